@@ -5,8 +5,9 @@
 
 use crate::api::html::{escape, size};
 use crate::api::latest::{Latest, Written};
-use crate::core::delays::{BOUNDS_MS, Delays, seconds};
+use crate::core::duration::seconds;
 use crate::core::gossip::members::{Member, Members, Process};
+use crate::core::histogram::{DELAY_BOUNDS_MS, Histogram};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -49,7 +50,7 @@ pub struct State<'a> {
 }
 
 /// The whole page; `members` is what [`members`] returns.
-pub fn render(state: &State<'_>, members: &str, delays: &Delays, latest: &Latest) -> String {
+pub fn render(state: &State<'_>, members: &str, delays: &Histogram, latest: &Latest) -> String {
     let mut out = format!(
         "<!DOCTYPE html><html lang=en><head><meta charset=utf-8>\
          <meta name=viewport content=\"width=device-width\">\
@@ -145,13 +146,13 @@ fn member_row(member: &Member<SocketAddr>, process: Option<&Process>, age_ms: u6
 }
 
 /// The delays as bars, and in words.
-fn histogram(delays: &Delays) -> String {
+fn histogram(delays: &Histogram) -> String {
     /// What a bar takes of the width, and what it leaves free of that.
     const PITCH: usize = 30;
     const GAP: usize = 4;
     /// The height of the longest bar.
     const HEIGHT: u64 = 72;
-    const BARS: usize = BOUNDS_MS.len() + 1;
+    const BARS: usize = DELAY_BOUNDS_MS.len() + 1;
     let cumulative = delays.cumulative();
     let all = cumulative[BARS - 1];
     if all == 0 {
@@ -160,8 +161,8 @@ fn histogram(delays: &Delays) -> String {
     let within = |percent: u64| {
         let rank = (u128::from(all) * u128::from(percent)).div_ceil(100);
         match cumulative.iter().position(|&count| u128::from(count) >= rank) {
-            Some(bar) if bar < BARS - 1 => format!("within {}", span(BOUNDS_MS[bar])),
-            _ => format!("after more than {}", span(BOUNDS_MS[BARS - 2])),
+            Some(bar) if bar < BARS - 1 => format!("within {}", span(DELAY_BOUNDS_MS[bar])),
+            _ => format!("after more than {}", span(DELAY_BOUNDS_MS[BARS - 2])),
         }
     };
     let mut out =
@@ -180,7 +181,7 @@ fn histogram(delays: &Delays) -> String {
             let (left, width) = (x + GAP / 2, PITCH - GAP);
             path += &format!("M{left} {HEIGHT}v-{bar_height}h{width}v{bar_height}z");
         }
-        let label = match BOUNDS_MS.get(bar) {
+        let label = match DELAY_BOUNDS_MS.get(bar) {
             Some(&bound_ms @ ..1_000) => format!("{bound_ms}{}", if bar == 0 { " ms" } else { "" }),
             Some(&bound_ms) => format!("{} s", seconds(Duration::from_millis(bound_ms))),
             None => "more".to_owned(),
@@ -282,9 +283,9 @@ mod tests {
         latest
     }
 
-    fn delays(all: &[u64]) -> Delays {
-        let mut delays = Delays::default();
-        all.iter().for_each(|&delay_ms| delays.record(delay_ms));
+    fn delays(all: &[u64]) -> Histogram {
+        let mut delays = Histogram::default();
+        all.iter().for_each(|&delay_ms| delays.record(delay_ms, &DELAY_BOUNDS_MS));
         delays
     }
 
@@ -315,8 +316,12 @@ mod tests {
         let long = SCRIPT.repeat(100);
         let pairs = [(SCRIPT, SCRIPT.as_bytes()), (&long, long.as_bytes()), ("", b"\xff<script>")];
         let state = State { pod: SCRIPT, not_ready: Some(SCRIPT), keys: 3, ..state() };
-        let page =
-            render(&state, &members(&many_members(1), 2_000), &Delays::default(), &latest(&pairs));
+        let page = render(
+            &state,
+            &members(&many_members(1), 2_000),
+            &Histogram::default(),
+            &latest(&pairs),
+        );
         let known = [
             "!DOCTYPE", "html", "head", "meta", "link", "title", "/title", "style", "/style",
             "/head", "body", "h1", "/h1", "p", "/p", "b", "/b", "dl", "div", "dt", "/dt", "dd",
@@ -347,9 +352,9 @@ mod tests {
             max_bytes: u64::MAX,
             ..state()
         };
-        let mut every = Delays::default();
-        BOUNDS_MS.iter().for_each(|bound| every.record(*bound));
-        every.record(u64::MAX);
+        let mut every = Histogram::default();
+        DELAY_BOUNDS_MS.iter().for_each(|bound| every.record(*bound, &DELAY_BOUNDS_MS));
+        every.record(u64::MAX, &DELAY_BOUNDS_MS);
         let mut all = members(&many_members(1000), u64::MAX);
         assert!(all.contains("1000 of 1000 agree") && all.contains("And 988 more"), "{all}");
         let page = render(&state, &all, &every, &latest(&pairs));
@@ -400,11 +405,15 @@ mod tests {
         known.set_addresses(&[SocketAddr::from(([127, 0, 0, 1], 1))]);
         assert!(members(&known, 0).contains("<td class=w>–<td>unknown<td class=n>–"));
         let page =
-            render(&State { pod: "", ..state() }, "", &Delays::default(), &Latest::default());
+            render(&State { pod: "", ..state() }, "", &Histogram::default(), &Latest::default());
         assert!(page.contains("<h1>gossip-sidecar</h1>") && page.contains("There are none"));
         assert!(page.contains("<b class=g>ready</b>") && page.contains("No write of another pod"));
-        let full =
-            render(&State { is_full: true, ..state() }, "", &Delays::default(), &Latest::default());
+        let full = render(
+            &State { is_full: true, ..state() },
+            "",
+            &Histogram::default(),
+            &Latest::default(),
+        );
         assert!(full.contains("<b class=a>full</b>"));
     }
 
@@ -412,7 +421,7 @@ mod tests {
     fn age_origin_and_expiry_of_a_key_are_shown() {
         let pairs = [("a", &b"1"[..]), ("b", b"2")];
         let foreign = State { node: 7, keys: 2, ..state() };
-        let page = render(&foreign, "", &Delays::default(), &latest(&pairs));
+        let page = render(&foreign, "", &Histogram::default(), &latest(&pairs));
         assert!(
             page.contains("<td class=k>a<td class=k>1<td class=n>2 s<td class=\"n w\">0000001a")
         );

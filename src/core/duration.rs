@@ -1,12 +1,12 @@
-//! Durations as people write them.
+//! Durations as text.
 
 use std::time::Duration;
 
-/// No duration that is allowed takes more characters, nor more digits in a row.
+/// Every duration that we accept fits in this many characters and consecutive digits.
 const MAX_LENGTH: usize = 64;
 const MAX_DIGITS: usize = 11;
 
-/// `250ms`, `30s` or `1h30m`; `None` if it is none. What is so long that `humantime` would panic over it is none
+/// Parses `250ms`, `30s` or `1h30m`. Overlong input is rejected first, because it can make `humantime` panic
 /// (chronotope/humantime#66).
 pub fn parse_duration(text: &str) -> Option<Duration> {
     let mut numbers = text.split(|c: char| !c.is_ascii_digit());
@@ -14,12 +14,31 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
     if is_short { humantime::parse_duration(text).ok() } else { None }
 }
 
+/// Formats seconds without trailing zeros. Avoids floats, whose formatting code would bloat the binary.
+pub fn seconds(time: Duration) -> String {
+    let text = format!("{}.{:09}", time.as_secs(), time.subsec_nanos());
+    text.trim_end_matches('0').trim_end_matches('.').to_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn what_is_too_long_is_no_duration() {
+    fn seconds_have_the_decimals_that_they_need() {
+        for (time, wanted) in [
+            (Duration::ZERO, "0"),
+            (Duration::from_secs(10), "10"),
+            (Duration::from_millis(2_500), "2.5"),
+            (Duration::from_micros(100), "0.0001"),
+            (Duration::from_nanos(100_000_000_001), "100.000000001"),
+        ] {
+            assert_eq!(seconds(time), wanted);
+        }
+    }
+
+    #[test]
+    fn overlong_durations_are_rejected() {
         assert_eq!(parse_duration("31622400000ms"), Some(Duration::from_secs(366 * 86_400)));
         assert_eq!(parse_duration("1h30m"), Some(Duration::from_secs(5400)));
         for text in ["18446744073709551615s1000ms", "584542046090y", "soon", ""] {

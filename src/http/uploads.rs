@@ -6,7 +6,7 @@
 //! thread cannot be woken before the client sends more.
 
 use crate::http::least_rate::slow_rate;
-use crate::sys::lock::lock;
+use crate::sys::sync::lock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};

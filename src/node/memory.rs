@@ -8,7 +8,7 @@ use crate::config::Config;
 use crate::core::store::defaults::{MAX_DEFAULTS, MAX_DEFAULTS_BYTES};
 use crate::core::store::quota::ceiling;
 use crate::node::response_memory::ResponseMemory;
-use crate::sys::semaphore::Semaphore;
+use crate::sys::sync::Semaphore;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 

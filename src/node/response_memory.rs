@@ -3,8 +3,7 @@
 //! musl's allocator gives the pages of a large buffer back to the kernel as soon as it is freed. To ask for new ones at
 //! each request would take longer than the rest of it.
 
-use crate::sys::lock::lock;
-use crate::sys::semaphore::{Permit, Semaphore};
+use crate::sys::sync::{Permit, Semaphore, lock};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 

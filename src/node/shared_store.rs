@@ -1,12 +1,12 @@
-//! The store behind its lock, and whoever has to learn of its changes.
+//! The store behind its lock.
 
 use crate::core::store::map::Store;
-use crate::sys::lock::lock;
+use crate::sys::sync::lock;
 use std::ops::{Deref, DerefMut};
 use std::sync::{Mutex, MutexGuard, OnceLock, TryLockError};
 use std::thread::Thread;
 
-/// The store, for all threads.
+/// A mutex around the store that can be taken fairly, and that reports changes to the watch thread.
 pub struct SharedStore {
     store: Mutex<Store>,
     /// Held by the one thread that waits for the store; others that wait queue behind it.
@@ -16,7 +16,6 @@ pub struct SharedStore {
 }
 
 impl SharedStore {
-    /// Puts a store behind a lock.
     pub fn new(store: Store) -> Self {
         Self { store: Mutex::new(store), next: Mutex::new(()), watch_thread: OnceLock::new() }
     }
@@ -30,10 +29,10 @@ impl SharedStore {
         }
     }
 
-    /// Locks the store for one of many steps in a row: a thread that waits for it already goes first.
+    /// Locks the store for one of many steps in a row: a thread that is already waiting goes first.
     ///
-    /// A mutex alone is not fair: a thread that unlocks it and locks it again at once keeps out the one that is
-    /// only just waking up. Here it finds that one in its way, and blocks until it has had the store.
+    /// A mutex alone is not fair: a thread that relocks it at once beats a waiter that is still waking up.
+    /// Here the waiter holds `next`, so the relocking thread has to queue behind it.
     pub fn lock_after_others(&self) -> LockedStore<'_> {
         let _next = lock(&self.next);
         self.locked(lock(&self.store))
@@ -54,8 +53,7 @@ impl SharedStore {
     }
 }
 
-/// The store, locked. If something has changed that may be watched, the watch thread is woken before
-/// the lock is released.
+/// The store, locked. Dropping it wakes the watch thread if a watched store has changed.
 pub struct LockedStore<'a> {
     store: MutexGuard<'a, Store>,
     changes_before: u64,

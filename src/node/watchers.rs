@@ -5,8 +5,7 @@ use crate::api::operation::Replicas;
 use crate::core::store::changes::Scope;
 use crate::node::event::Event;
 use crate::node::state::{Node, wall_ms};
-use crate::sys::lock::lock;
-use crate::sys::semaphore::Permit;
+use crate::sys::sync::{Permit, lock};
 use std::io::ErrorKind;
 use std::net::TcpStream;
 use std::sync::atomic::Ordering::Relaxed;
@@ -113,7 +112,7 @@ impl Watchers {
             self.node.tell(Event::ReplicasAwaited);
         }
         if has_to_look {
-            self.node.wake_watch_thread();
+            self.node.shared_store.wake_watch_thread();
         }
         while end.get().is_none() && Instant::now() < until {
             std::thread::park_timeout(until.saturating_duration_since(Instant::now()));
@@ -136,7 +135,7 @@ impl Watchers {
 
     /// Wakes watchers for as long as the process lives.
     pub fn keep_waking(&self) {
-        self.node.register_watch_thread();
+        self.node.shared_store.register_watch_thread();
         let mut looked_for_gone = Instant::now();
         loop {
             if looked_for_gone.elapsed() >= LOOK_EVERY {

@@ -29,12 +29,12 @@ pub fn keep_resolving(node: &Node) {
             addresses.retain(|address| !own_addresses.contains(address));
             node.tell(Event::Peers(addresses));
         } else {
-            node.readiness.lifecycle().looked_up(false);
+            node.lifecycle().looked_up(false);
         }
         if !problems.is_empty() {
             node.metrics.count(Counter::FailedLookUps);
         }
-        match warnings.after_look_up(problems.is_empty(), node.readiness.age()) {
+        match warnings.after_look_up(problems.is_empty(), node.age()) {
             Some(Say::Fails) => {
                 let problems = problems.join(", ");
                 let consequence = match (found, has_answered) {

@@ -2,7 +2,7 @@
 
 use crate::core::gossip::token_bucket::TokenBucket;
 use crate::node::state::Node;
-use crate::sys::lock::lock;
+use crate::sys::sync::lock;
 use std::net::{IpAddr, Shutdown, TcpStream};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
@@ -72,7 +72,7 @@ impl Place {
     /// A session is to be opened; not if there have been too many lately.
     pub fn begin_session(&self, ip: IpAddr) -> bool {
         let bucket = usize::from(!self.places.node.is_member(ip));
-        let now_ms = self.places.node.readiness.age_ms();
+        let now_ms = self.places.node.age_ms();
         let bucket = &mut lock(&self.places.sessions)[bucket];
         let has_token = bucket.refill(now_ms);
         bucket.take();

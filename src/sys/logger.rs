@@ -1,7 +1,7 @@
-//! The log: logfmt on standard error, at a bounded rate.
+//! The log: logfmt on standard error, without ever blocking the caller.
 
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
-use crate::sys::lock::lock;
+use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
 use log::{LevelFilter, Log, Metadata, Record};
 use std::collections::VecDeque;
@@ -13,38 +13,37 @@ use std::time::{Duration, SystemTime};
 /// The panics of this process so far; each one is our bug.
 pub static PANICS: AtomicU64 = AtomicU64::new(0);
 
-/// The lines that were lost, since whoever reads them was too slow.
+/// Lines dropped because standard error was read too slowly.
 pub static LOST_LINES: AtomicU64 = AtomicU64::new(0);
 
-/// So many lines wait at most to be written. After that the oldest is lost: the last one says how it ended.
-const MAX_WAITING_LINES: usize = 64;
+/// When the queue is full the oldest line is dropped, since the newest may say why the process ended.
+const MAX_QUEUED_LINES: usize = 64;
 
-/// How long the end of the process waits for its last lines to be written.
+/// How long an exiting process waits for its last lines to be written.
 const MAX_WAIT_AT_EXIT: Duration = Duration::from_secs(1);
 
-/// The lines on their way to a thread of their own: a write to a pipe that nobody reads blocks for good.
-static LINES: Lines = Lines { waiting: Mutex::new(Waiting::new()), changed: Condvar::new() };
+/// A dedicated thread writes the lines, because a write to a pipe that nobody reads blocks forever.
+static QUEUE: LogQueue = LogQueue { backlog: Mutex::new(Backlog::new()), changed: Condvar::new() };
 
-struct Lines {
-    waiting: Mutex<Waiting>,
+struct LogQueue {
+    backlog: Mutex<Backlog>,
     changed: Condvar,
 }
 
-struct Waiting {
+struct Backlog {
     lines: VecDeque<String>,
-    /// How many were lost before the first of them.
+    /// Lines dropped since the last one was written.
     lost: u64,
-    /// Whether one is being written.
     is_writing: bool,
 }
 
-impl Waiting {
+impl Backlog {
     const fn new() -> Self {
         Self { lines: VecDeque::new(), lost: 0, is_writing: false }
     }
 
     fn push(&mut self, line: String) {
-        if self.lines.len() == MAX_WAITING_LINES {
+        if self.lines.len() == MAX_QUEUED_LINES {
             self.lines.pop_front();
             self.lost += 1;
             LOST_LINES.fetch_add(1, Relaxed);
@@ -52,7 +51,7 @@ impl Waiting {
         self.lines.push_back(line);
     }
 
-    /// The next line to write, which says what was lost before it.
+    /// The next line to write, with the number of lines dropped before it.
     fn pop(&mut self) -> Option<String> {
         let line = self.lines.pop_front()?;
         Some(match std::mem::take(&mut self.lost) {
@@ -62,29 +61,29 @@ impl Waiting {
     }
 }
 
-impl Lines {
+impl LogQueue {
     fn keep_writing(&self) {
-        let mut waiting = lock(&self.waiting);
+        let mut backlog = lock(&self.backlog);
         loop {
-            let next = waiting.pop();
-            waiting.is_writing = next.is_some();
+            let next = backlog.pop();
+            backlog.is_writing = next.is_some();
             if let Some(line) = next {
-                drop(waiting);
-                // One write a line, so that it does not mix with those of other processes.
+                drop(backlog);
+                // One write per line, so that it does not interleave with other processes' output.
                 let _ = std::io::stderr().write_all(line.as_bytes());
-                waiting = lock(&self.waiting);
+                backlog = lock(&self.backlog);
             } else {
                 self.changed.notify_all();
-                waiting = self.changed.wait(waiting).unwrap_or_else(PoisonError::into_inner);
+                backlog = self.changed.wait(backlog).unwrap_or_else(PoisonError::into_inner);
             }
         }
     }
 }
 
-/// Has a line written after those of the log that wait already.
+/// Queues a raw line behind the pending log lines.
 pub fn print(line: String) {
-    lock(&LINES.waiting).push(line);
-    LINES.changed.notify_all();
+    lock(&QUEUE.backlog).push(line);
+    QUEUE.changed.notify_all();
 }
 
 struct Logger;
@@ -104,11 +103,11 @@ impl Log for Logger {
         }
     }
 
-    /// Waits until all lines are written, but not for long.
+    /// Waits up to [`MAX_WAIT_AT_EXIT`] for the queue to drain.
     fn flush(&self) {
-        let is_busy = |waiting: &mut Waiting| waiting.is_writing || !waiting.lines.is_empty();
-        let waiting = lock(&LINES.waiting);
-        let _ = LINES.changed.wait_timeout_while(waiting, MAX_WAIT_AT_EXIT, is_busy);
+        let is_busy = |backlog: &mut Backlog| backlog.is_writing || !backlog.lines.is_empty();
+        let backlog = lock(&QUEUE.backlog);
+        let _ = QUEUE.changed.wait_timeout_while(backlog, MAX_WAIT_AT_EXIT, is_busy);
     }
 }
 
@@ -126,12 +125,12 @@ pub fn start(level: LevelFilter) -> io::Result<()> {
             let name = thread.name().unwrap_or("unnamed");
             log::error!("bug: thread {name} panicked: {info}{suppressed}");
             if name == "main" {
-                // The process ends with it.
+                // The process is about to exit.
                 log::logger().flush();
             }
         }
     }));
-    supervise("log", || LINES.keep_writing())
+    supervise("log", || QUEUE.keep_writing())
 }
 
 #[cfg(test)]
@@ -140,13 +139,13 @@ mod tests {
 
     #[test]
     fn the_latest_lines_are_kept_and_the_next_one_says_how_many_were_lost() {
-        let mut waiting = Waiting::new();
-        let lines = MAX_WAITING_LINES + 2;
-        (0..lines).for_each(|line| waiting.push(line.to_string()));
-        assert_eq!(waiting.pop().as_deref(), Some("2 lost_before=2\n"));
+        let mut backlog = Backlog::new();
+        let lines = MAX_QUEUED_LINES + 2;
+        (0..lines).for_each(|line| backlog.push(line.to_string()));
+        assert_eq!(backlog.pop().as_deref(), Some("2 lost_before=2\n"));
         for line in 3..lines {
-            assert_eq!(waiting.pop(), Some(format!("{line}\n")));
+            assert_eq!(backlog.pop(), Some(format!("{line}\n")));
         }
-        assert_eq!(waiting.pop(), None);
+        assert_eq!(backlog.pop(), None);
     }
 }

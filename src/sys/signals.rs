@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
-/// Within this time the same signal again means nothing: `timeout` sends it to the process and to
-/// its group, a terminal to all of a pipeline, and the shell or supervisor in it passes it on.
+/// A repeat of the same signal within this time is ignored: `timeout` signals both the process and its
+/// group, and a shell or supervisor may forward a signal that the terminal has already delivered.
 const REPEATED_FOR: Duration = Duration::from_secs(1);
 
 /// A signal that has arrived.
@@ -17,7 +17,7 @@ const REPEATED_FOR: Duration = Duration::from_secs(1);
 pub struct Signal {
     /// `SIGTERM` or `SIGINT`.
     pub name: &'static str,
-    /// Whether another came before: whoever sends two wants the process to exit at once.
+    /// A second signal asks for an immediate exit.
     pub is_second: bool,
 }
 
@@ -25,7 +25,7 @@ pub struct Signal {
 pub struct Signals {
     /// A byte for each signal.
     pipe: UnixStream,
-    /// Each signal's name, and whether it has arrived since it was last looked at.
+    /// Each signal's name, and whether it has arrived since it was last checked.
     arrived: [(&'static str, Arc<AtomicBool>); 2],
     first: Cell<Option<(&'static str, Instant)>>,
 }
@@ -36,12 +36,12 @@ impl Signals {
         let (pipe, writer) = UnixStream::pair()?;
         let arrived = [("SIGTERM", Arc::default()), ("SIGINT", Arc::default())];
         for ((_, arrived), signal) in arrived.iter().zip([SIGTERM, SIGINT]) {
-            // Before the byte, whose reader looks at it.
+            // Handlers run in order: the flag must be set before the byte wakes the reader.
             signal_hook::flag::register(signal, Arc::clone(arrived))?;
             signal_hook::low_level::pipe::register(signal, writer.try_clone()?)?;
         }
-        // A write to a client that has gone must fail and not end the process. Programs whose `main` is not Rust's, and
-        // those that want it otherwise for their output, do not ignore this signal.
+        // Writing to a closed connection must fail, not kill the process. Rust's runtime ignores SIGPIPE, but a
+        // program that embeds the sidecar may not.
         signal_hook::flag::register(SIGPIPE, Arc::default())?;
         Ok(Self { pipe, arrived, first: Cell::new(None) })
     }
@@ -54,11 +54,11 @@ impl Signals {
             let left = until.saturating_duration_since(Instant::now());
             let left = Some(left.max(Duration::from_millis(1)));
             match self.pipe.set_read_timeout(left).and_then(|()| (&self.pipe).read(&mut [0])) {
-                // Two signals of a kind may have left one flag, and the second byte finds none.
+                // Two signals of one kind share a flag, so the second byte may find it cleared.
                 Ok(_) => {
                     let mut arrived = self.arrived.iter().filter(|(_, it)| it.swap(false, SeqCst));
                     let name = arrived.next().map(|&(name, _)| name);
-                    let signal = name.and_then(|name| meaning(&self.first, name, Instant::now()));
+                    let signal = name.and_then(|name| classify(&self.first, name, Instant::now()));
                     if signal.is_some() {
                         return signal;
                     }
@@ -70,8 +70,8 @@ impl Signals {
     }
 }
 
-/// What a signal means after the first one; `None` if it repeats that.
-fn meaning(
+/// Tells a first signal from a second one; `None` for a mere repeat.
+fn classify(
     first: &Cell<Option<(&'static str, Instant)>>,
     name: &'static str,
     now: Instant,
@@ -93,7 +93,7 @@ mod tests {
     #[test]
     fn the_same_signal_counts_again_after_a_second_and_another_at_once() {
         let (first, now) = (Cell::new(None), Instant::now());
-        let is_second = |name, after| meaning(&first, name, now + after).map(|it| it.is_second);
+        let is_second = |name, after| classify(&first, name, now + after).map(|it| it.is_second);
         assert_eq!(is_second("SIGTERM", Duration::ZERO), Some(false));
         assert_eq!(is_second("SIGTERM", REPEATED_FOR / 2), None);
         assert_eq!(is_second("SIGINT", REPEATED_FOR / 2), Some(true));

@@ -318,8 +318,8 @@ mutation "connections to random peers displace those to heads" src/peer/kept.rs 
     '>= self.capacity && !is_head' '> self.capacity && !is_head' --lib kept::
 mutation "a connection is kept for ever" src/peer/kept.rs \
     'now.duration_since(idle.since) < IDLE_TIMEOUT' 'now >= idle.since' --lib kept::
-mutation "a job waits for the one before" src/sys/pool.rs \
-    'queue.tasks.len() <= queue.waiting;' 'queue.waiting > 0 || Arc::strong_count(self) > 1;' --lib pool::
+mutation "a job waits for the one before" src/sys/threads.rs \
+    'queue.tasks.len() <= queue.waiting;' 'queue.waiting > 0 || Arc::strong_count(self) > 1;' --lib threads::
 mutation "a second exchange is opened with a peer" src/core/gossip/in_flight.rs \
     'self.open.iter().any(|flight| flight.peer == *peer)' 'self.open.iter().all(|flight| flight.peer != *peer) && false' \
     --test core_tests scheduler::in_flight

@@ -1,35 +1,38 @@
-//! A semaphore: bounds how many threads do one thing at a time, or how many bytes they hold.
+//! Locking that ignores poisoning, and a counting semaphore.
 
-use crate::sys::lock::lock;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// A number of permits.
+/// Locks a mutex even if it is poisoned: the panic has been logged, and it is better to keep serving.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Bounds how many threads do something at a time, or how many bytes they hold.
 #[derive(Clone)]
 pub struct Semaphore(Arc<Permits>);
 
 struct Permits {
     total: usize,
-    state: Mutex<State>,
+    state: Mutex<PermitCounts>,
     returned: Condvar,
 }
 
-struct State {
+struct PermitCounts {
     free: usize,
     /// Threads that wait for permits.
     waiting: usize,
 }
 
-/// The right to do what the semaphore bounds; returned when dropped.
+/// One or more permits, released on drop.
 pub struct Permit {
     permits: Arc<Permits>,
     count: usize,
 }
 
 impl Semaphore {
-    /// A semaphore with that many permits.
     pub fn new(total: usize) -> Self {
-        let state = Mutex::new(State { free: total, waiting: 0 });
+        let state = Mutex::new(PermitCounts { free: total, waiting: 0 });
         Self(Arc::new(Permits { total, state, returned: Condvar::new() }))
     }
 
@@ -38,13 +41,13 @@ impl Semaphore {
         self.acquire_many(1, Duration::ZERO)
     }
 
-    /// Takes `count` permits, or all if there are fewer, and waits `within` that time until they are free.
+    /// Takes `count` permits, capped at the total, waiting up to `within` for them.
     pub fn acquire_many(&self, count: usize, within: Duration) -> Option<Permit> {
         let count = count.min(self.0.total);
         let mut state = lock(&self.0.state);
         if state.free < count && !within.is_zero() {
             state.waiting += 1;
-            let too_few = |state: &mut State| state.free < count;
+            let too_few = |state: &mut PermitCounts| state.free < count;
             let waited = self.0.returned.wait_timeout_while(state, within, too_few);
             (state, _) = waited.unwrap_or_else(PoisonError::into_inner);
             state.waiting -= 1;
@@ -53,17 +56,15 @@ impl Semaphore {
         Some(Permit { permits: self.0.clone(), count })
     }
 
-    /// Takes `count` permits if as many others stay free.
+    /// Takes `count` permits if at least as many remain free.
     pub fn acquire_spare(&self, count: usize) -> Option<Permit> {
         (self.free() >= 2 * count).then(|| self.acquire_many(count, Duration::ZERO)).flatten()
     }
 
-    /// The number of permits that are taken at this moment.
     pub fn taken(&self) -> usize {
         self.0.total - self.free()
     }
 
-    /// The number of permits that are free at this moment.
     pub fn free(&self) -> usize {
         lock(&self.0.state).free
     }
@@ -78,7 +79,7 @@ impl Drop for Permit {
     fn drop(&mut self) {
         let mut state = lock(&self.permits.state);
         state.free += self.count;
-        // A system call even if nobody waits.
+        // Notifying costs a system call even if nobody is waiting.
         if state.waiting > 0 {
             self.permits.returned.notify_all();
         }
@@ -92,7 +93,7 @@ mod tests {
     const LONG: Duration = Duration::from_secs(60);
 
     #[test]
-    fn a_permit_is_given_back_to_whoever_waits_for_it() {
+    fn a_released_permit_goes_to_a_waiting_thread() {
         let semaphore = Semaphore::new(2);
         let (first, second) = (semaphore.acquire_many(1, LONG), semaphore.try_acquire());
         assert!(second.is_some() && semaphore.try_acquire().is_none());
@@ -106,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn many_permits_are_taken_together_and_no_more_than_there_are() {
+    fn permits_are_taken_all_or_nothing_and_capped_at_the_total() {
         let semaphore = Semaphore::new(10);
         let most = semaphore.acquire_many(8, Duration::ZERO);
         assert!(most.is_some() && semaphore.free() == 2);
