@@ -17,7 +17,7 @@ pub const COMMIT: &str = match option_env!("GOSSIP_SIDECAR_COMMIT") {
     _ => "unknown",
 };
 
-/// One setting, for `--help` and the README.
+/// One setting, for `--help` and `docs/SETTINGS.md`.
 pub struct Setting {
     /// The environment variable; in kebab-case, the flag.
     pub name: &'static str,
@@ -32,12 +32,17 @@ const fn setting(name: &'static str, default: &'static str, help: &'static str) 
 }
 
 /// All settings.
-pub const SETTINGS: [Setting; 23] = [
+pub const SETTINGS: [Setting; 26] = [
     setting("CLIENT_PORT", "80", "port of the HTTP interface for the application"),
     setting(
         "CLIENT_BIND",
         "127.0.0.1,::1",
         "comma-separated addresses of the HTTP interface; any but loopback exposes the map",
+    ),
+    setting(
+        "CLIENT_SOCKET",
+        "",
+        "path of a Unix socket for the HTTP interface; with CLIENT_PORT=off it replaces the port",
     ),
     setting(
         "API_TOKEN_FILE",
@@ -104,6 +109,8 @@ pub const SETTINGS: [Setting; 23] = [
         "",
         "a mounted ConfigMap, a file for each key, whose values are read where the map has none",
     ),
+    setting("SNAPSHOT_FILE", "", "file that the map is saved to, and restored from at startup"),
+    setting("SNAPSHOT_INTERVAL", "30s", "shortest time between two writes of SNAPSHOT_FILE"),
     setting(
         "TOMBSTONE_TTL",
         "24h",
@@ -161,9 +168,12 @@ pub struct Host {
 
 /// All settings, checked.
 #[derive(Clone, Debug)]
+#[allow(dead_code, reason = "the socket and snapshots are not served yet")]
 pub struct Config {
-    /// The addresses of the HTTP interface.
+    /// The addresses of the HTTP interface. Empty only if there is a `client_socket`.
     pub client: Vec<SocketAddr>,
+    /// The Unix socket of the HTTP interface.
+    pub client_socket: Option<PathBuf>,
     /// See [`origin::check`](crate::api::origin::check).
     pub allowed_hosts: Vec<String>,
     /// The addresses of the metrics listener.
@@ -198,6 +208,10 @@ pub struct Config {
     pub max_store_bytes: u64,
     /// Where the [defaults](crate::core::store::defaults) are.
     pub defaults_dir: Option<PathBuf>,
+    /// The file that the map is saved to.
+    pub snapshot_file: Option<PathBuf>,
+    /// The shortest time between two snapshots.
+    pub snapshot_interval: Duration,
     /// See [`crate::core::store::map::Limits`].
     pub tombstone_ttl: Duration,
     pub ready_timeout: Duration,
@@ -228,11 +242,17 @@ impl Config {
                 .unwrap_or_else(|| default_of(name).to_owned()),
         };
         let is_set = |name| lookup(name).is_some_and(|text| !text.is_empty());
-        let client_port = text("CLIENT_PORT").port()?;
         let peer_port = text("PEER_PORT").port()?;
         let with_port = |port| move |ip| SocketAddr::new(ip, port);
+        let client = if is_set("CLIENT_SOCKET") && text("CLIENT_PORT").value == "off" {
+            Vec::new()
+        } else {
+            let port = text("CLIENT_PORT").port()?;
+            text("CLIENT_BIND").ips()?.into_iter().map(with_port(port)).collect()
+        };
         Ok(Self {
-            client: text("CLIENT_BIND").ips()?.into_iter().map(with_port(client_port)).collect(),
+            client,
+            client_socket: text("CLIENT_SOCKET").path(),
             token_file: text("API_TOKEN_FILE").path(),
             client_insecure: text("CLIENT_INSECURE").truth()?,
             allowed_hosts: text("ALLOWED_HOSTS").names()?,
@@ -251,6 +271,9 @@ impl Config {
             max_value_bytes: text("MAX_VALUE_BYTES").size(wire::MAX_VALUE_BYTES as u64)? as usize,
             max_store_bytes: text("MAX_STORE_BYTES").size(1 << 40)?,
             defaults_dir: text("DEFAULTS_DIR").path(),
+            snapshot_file: text("SNAPSHOT_FILE").path(),
+            snapshot_interval: text("SNAPSHOT_INTERVAL")
+                .duration(Duration::from_millis(10)..=Duration::from_secs(24 * 3600))?,
             tombstone_ttl: text("TOMBSTONE_TTL")
                 .duration(Duration::from_secs(1)..=Duration::from_secs(366 * 24 * 3600))?,
             ready_timeout: text("READY_TIMEOUT")
@@ -331,8 +354,8 @@ impl Config {
     }
 
     /// The address at which a client on this machine reaches the HTTP interface.
-    pub fn local_client(&self) -> SocketAddr {
-        local(self.client[0])
+    pub fn local_client(&self) -> Option<SocketAddr> {
+        self.client.first().copied().map(local)
     }
 }
 

@@ -245,7 +245,9 @@ pub fn refused(response: &Response) -> Failure {
 }
 
 fn address(given: Option<&str>, config: &Config) -> Result<SocketAddr, Failure> {
-    let Some(given) = given else { return Ok(config.local_client()) };
+    let Some(given) = given else {
+        return config.local_client().ok_or_else(|| Failure(USAGE, "CLIENT_PORT is off".into()));
+    };
     let bad = |why: String| {
         Failure(
             USAGE,

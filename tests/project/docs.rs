@@ -8,8 +8,8 @@ const README: &str = include_str!("../../README.md");
 const CARGO: &str = include_str!("../../Cargo.toml");
 
 #[test]
-fn the_readme_lists_the_actual_settings() {
-    let rows: Vec<&str> = README
+fn the_manual_lists_the_actual_settings() {
+    let rows: Vec<&str> = include_str!("../../docs/SETTINGS.md")
         .lines()
         .skip_while(|line| *line != "| variable | meaning | default |")
         .skip(2)

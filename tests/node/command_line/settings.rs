@@ -6,7 +6,7 @@ use gossip_sidecar::SETTINGS;
 use std::net::{IpAddr, TcpListener};
 
 /// For each setting: invalid values, and the valid example in the message.
-const BAD_SETTINGS: [(&str, &[&str], &str); 19] = [
+const BAD_SETTINGS: [(&str, &[&str], &str); 20] = [
     ("CLIENT_PORT", &["0", "65536", "-1", "http", "80 ", "8080,8081"], "8080"),
     (
         "CLIENT_BIND",
@@ -38,6 +38,7 @@ const BAD_SETTINGS: [(&str, &[&str], &str); 19] = [
         &["0", "2048GiB", "99999999999999999999", "17179869185GiB", "1TB"],
         "such as 64MiB",
     ),
+    ("SNAPSHOT_INTERVAL", &["0s", "25h", "30"], "such as 30s"),
     ("TOMBSTONE_TTL", &["0s", "999ms", "367days", "1", "never"], "such as 24h"),
     ("READY_TIMEOUT", &["x", "2h", "10", "-1s"], "such as 10s"),
     ("DRAIN_TIMEOUT", &["x", "61m", "5", "-5s"], "such as 5s"),
@@ -64,7 +65,14 @@ fn an_invalid_setting_ends_the_start_with_a_valid_example() {
     // The pod's name and a path may be anything; every other setting is in the table.
     for setting in &SETTINGS {
         let is_listed = BAD_SETTINGS.iter().any(|(name, ..)| *name == setting.name);
-        let anything = ["MY_POD_NAME", "GOSSIP_KEY_FILE", "API_TOKEN_FILE", "DEFAULTS_DIR"];
+        let anything = [
+            "MY_POD_NAME",
+            "GOSSIP_KEY_FILE",
+            "API_TOKEN_FILE",
+            "DEFAULTS_DIR",
+            "CLIENT_SOCKET",
+            "SNAPSHOT_FILE",
+        ];
         let may_be_anything = anything.contains(&setting.name);
         assert!(is_listed != may_be_anything, "{}", setting.name);
     }
