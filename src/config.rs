@@ -32,7 +32,7 @@ const fn setting(name: &'static str, default: &'static str, help: &'static str) 
 }
 
 /// All settings.
-pub const SETTINGS: [Setting; 26] = [
+pub const SETTINGS: [Setting; 27] = [
     setting("CLIENT_PORT", "80", "port of the HTTP interface for the application"),
     setting(
         "CLIENT_BIND",
@@ -44,6 +44,7 @@ pub const SETTINGS: [Setting; 26] = [
         "",
         "path of a Unix socket for the HTTP interface; with CLIENT_PORT=off it replaces the port",
     ),
+    setting("CLIENT_SOCKET_MODE", "660", "permissions of CLIENT_SOCKET, in octal"),
     setting(
         "API_TOKEN_FILE",
         "",
@@ -174,6 +175,8 @@ pub struct Config {
     pub client: Vec<SocketAddr>,
     /// The Unix socket of the HTTP interface.
     pub client_socket: Option<PathBuf>,
+    /// Its permission bits.
+    pub client_socket_mode: u32,
     /// See [`origin::check`](crate::api::origin::check).
     pub allowed_hosts: Vec<String>,
     /// The addresses of the metrics listener.
@@ -253,6 +256,7 @@ impl Config {
         Ok(Self {
             client,
             client_socket: text("CLIENT_SOCKET").path(),
+            client_socket_mode: text("CLIENT_SOCKET_MODE").mode()?,
             token_file: text("API_TOKEN_FILE").path(),
             client_insecure: text("CLIENT_INSECURE").truth()?,
             allowed_hosts: text("ALLOWED_HOSTS").names()?,
@@ -418,6 +422,11 @@ impl Text {
     fn port(&self) -> Result<u16, String> {
         let port = self.value.parse().ok().filter(|&port: &u16| port > 0);
         self.valid(port, "a port from 1 to 65535, such as 8080")
+    }
+
+    fn mode(&self) -> Result<u32, String> {
+        let mode = u32::from_str_radix(&self.value, 8).ok().filter(|&mode| mode <= 0o777);
+        self.valid(mode, "permissions in octal, such as 660")
     }
 
     fn ips(&self) -> Result<Vec<IpAddr>, String> {

@@ -6,13 +6,14 @@ use gossip_sidecar::SETTINGS;
 use std::net::{IpAddr, TcpListener};
 
 /// For each setting: invalid values, and the valid example in the message.
-const BAD_SETTINGS: [(&str, &[&str], &str); 20] = [
+const BAD_SETTINGS: [(&str, &[&str], &str); 21] = [
     ("CLIENT_PORT", &["0", "65536", "-1", "http", "80 ", "8080,8081"], "8080"),
     (
         "CLIENT_BIND",
         &["localhost", "127.0.0.1:80", "127.0.0", "127.0.0.1,", "[::1]"],
         "127.0.0.1,::1",
     ),
+    ("CLIENT_SOCKET_MODE", &["rw", "680", "1777"], "such as 660"),
     ("CLIENT_INSECURE", &["1", "yes", "True", " true"], "true or false"),
     ("PEER_PORT", &["0", "65536", "-1", "gossip", " 1"], "8080"),
     ("PEER_BIND", &["*", "eth0", "0.0.0.0/0", ","], "127.0.0.1,::1"),
