@@ -1,6 +1,6 @@
 //! `API_TOKEN_FILE`: bearer tokens.
 
-use crate::support::{Node, RESPONSE_LIMIT, assert_refused, eventually, run, same};
+use crate::support::{Node, assert_refused, eventually, run, same};
 use std::path::PathBuf;
 
 const TOKEN: &str = "0123456789abcdef";
@@ -71,15 +71,15 @@ fn tokens_are_rotated_without_a_restart() {
     let (old, new) = (format!("Bearer {TOKEN}"), "Bearer the-next-token-of-it");
     assert_eq!((get(&node, "/stats", &old), get(&node, "/stats", new)), (200, 401));
     std::fs::write(&file.0, format!("the-next-token-of-it\n{TOKEN}")).unwrap();
-    eventually(RESPONSE_LIMIT, "the new one is accepted", || {
+    eventually("the new one is accepted", || {
         same((get(&node, "/stats", &old), get(&node, "/stats", new)), (200, 200))
     });
     std::fs::write(&file.0, "the-next-token-of-it").unwrap();
-    eventually(RESPONSE_LIMIT, "the old one is not", || {
+    eventually("the old one is not", || {
         same((get(&node, "/stats", &old), get(&node, "/stats", new)), (401, 200))
     });
     std::fs::write(&file.0, "short").unwrap();
-    eventually(RESPONSE_LIMIT, "a broken file is complained of", || {
+    eventually("a broken file is complained of", || {
         same(node.log().contains("what it said before is still used"), true)
     });
     assert_eq!(get(&node, "/stats", new), 200);

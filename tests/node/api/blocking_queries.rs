@@ -2,8 +2,8 @@
 
 use super::etag;
 use crate::support::{
-    Client, Cluster, Node, RESPONSE_LIMIT, allow_thousands_of_connections, assert_refused,
-    assert_serves, eventually, request_bytes, same,
+    Client, Cluster, Node, allow_thousands_of_connections, assert_refused, assert_serves,
+    eventually, request_bytes, same,
 };
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ fn blocking_query(node: &Node, target: &str, known: Option<&str>) -> Client {
     let headers: Vec<(&str, &str)> = known.map(|tag| ("If-None-Match", tag)).into_iter().collect();
     let before = node.count("blockedRequests");
     client.send(request_bytes("GET", target, &headers, &[]));
-    eventually(RESPONSE_LIMIT, "it blocks", || same(node.count("blockedRequests"), before + 1));
+    eventually("it blocks", || same(node.count("blockedRequests"), before + 1));
     client
 }
 
@@ -25,7 +25,7 @@ fn a_blocking_query_returns_when_the_key_changes_on_any_node() {
     let [near, far] = &cluster.nodes[..] else { panic!("two nodes") };
     near.write("k", "1");
     near.write("other", "1");
-    cluster.wait_for(RESPONSE_LIMIT, "k", "1");
+    cluster.wait_for("k", "1");
     let known = etag(&near.client().get("/map/k"));
     // Returns at once if the version differs, or if none is given.
     assert_eq!(near.client().get("/map/k?wait=30s").status, 200);
@@ -111,9 +111,7 @@ fn five_hundred_blocking_queries_take_little_memory_and_block_nobody() {
         client.send(request_bytes("GET", "/map/k?wait=60s", &[("If-None-Match", &known)], &[]));
         clients.push(client);
     }
-    eventually(Duration::from_secs(30), "all of them block", || {
-        same(node.count("blockedRequests"), 512)
-    });
+    eventually("all of them block", || same(node.count("blockedRequests"), 512));
     let grown_kib = node.resident_kib().saturating_sub(before_kib);
     println!("512 blocking queries take {grown_kib} KiB");
     assert!(grown_kib < 24 * 1024, "{grown_kib} KiB");
@@ -124,7 +122,7 @@ fn five_hundred_blocking_queries_take_little_memory_and_block_nobody() {
     // Clients that have hung up return their permits once others need them.
     clients.truncate(500);
     let mut late = node.client();
-    eventually(RESPONSE_LIMIT, "there is room again", || {
+    eventually("there is room again", || {
         late = node.client();
         late.send(request_bytes("GET", "/map/k?wait=60s", &known, &[]));
         same(node.count("blockedRequests"), 501)
@@ -147,9 +145,7 @@ fn a_refusal_costs_no_more_than_another_request() {
     for client in &mut clients[..512] {
         client.send(request_bytes("GET", "/map/k?wait=60s", &known, &[]));
     }
-    eventually(Duration::from_secs(30), "all of them block", || {
-        same(node.count("blockedRequests"), 512)
-    });
+    eventually("all of them block", || same(node.count("blockedRequests"), 512));
     let mut cost_ms = |target: &str, status| {
         let before = node.cpu_ms();
         for client in &mut clients[512..] {

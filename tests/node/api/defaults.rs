@@ -1,9 +1,7 @@
 //! `DEFAULTS_DIR`: what is read where the map has no value.
 
 use super::etag;
-use crate::support::{
-    Cluster, Node, RESPONSE_LIMIT, assert_refused, eventually, request_bytes, same,
-};
+use crate::support::{Cluster, Node, assert_refused, eventually, request_bytes, same};
 use std::ffi::OsStr;
 use std::fs;
 use std::io::Read;
@@ -134,7 +132,7 @@ fn a_change_of_the_files_is_read_and_wakes_blocking_queries() {
     let mut other = ask("/map/other?wait=60s", known("/map/other"));
     let mut keys = ask("/keys?wait=60s", known("/keys"));
     let mut covered = ask("/map/covered?wait=60s", known("/map/covered"));
-    eventually(RESPONSE_LIMIT, "all block", || same(node.count("blockedRequests"), 4));
+    eventually("all block", || same(node.count("blockedRequests"), 4));
     map.publish(&[("flag", b"on"), ("covered", b"2")]);
     assert_eq!(flag.response().text(), "on");
     assert_refused(&other.response(), 404);
@@ -205,7 +203,7 @@ fn defaults_are_not_gossiped_and_their_digest_is_that_of_their_content() {
     nodes.iter().for_each(Node::wait_until_ready);
     nodes[0].write("c", "3");
     for node in &nodes {
-        eventually(RESPONSE_LIMIT, "it arrives", || same(node.read("c"), "3".to_owned()));
+        eventually("it arrives", || same(node.read("c"), "3".to_owned()));
     }
     assert_eq!((nodes[2].read("b"), nodes[3].read("a")), ("(absent)".into(), "(absent)".into()));
     let digest = |name: &str| nodes.each_ref().map(|node| node.stats()[name].clone());
@@ -250,7 +248,7 @@ fn what_cannot_be_a_default_is_left_out_with_a_warning_that_names_it() {
     assert_eq!(node.read("large"), "(absent)");
     fs::write(map.path.join("late"), "x").expect("it is ours");
     // In the next reading, which warns of nothing that is known.
-    eventually(RESPONSE_LIMIT, "the next reading", || same(node.read("late"), "x".to_owned()));
+    eventually("the next reading", || same(node.read("late"), "x".to_owned()));
     assert_eq!(node.log().matches("fifo is left out").count(), 2, "once a change: {}", node.log());
 }
 
@@ -295,11 +293,11 @@ fn a_folder_that_cannot_be_read_leaves_the_defaults_as_they_are() {
     node.wait_for_log("cannot be read: No such file");
     assert_eq!(node.read("flag"), "(absent)");
     fs::rename(&hidden, &map.path).expect("it is ours");
-    eventually(RESPONSE_LIMIT, "it is read", || same(node.read("flag"), "off".to_owned()));
+    eventually("it is read", || same(node.read("flag"), "off".to_owned()));
     let warnings = || node.log().matches("cannot be read").count();
     let before = warnings();
     fs::rename(&map.path, &hidden).expect("it is ours");
-    eventually(RESPONSE_LIMIT, "it is missed", || same(warnings(), before + 1));
+    eventually("it is missed", || same(warnings(), before + 1));
     assert_eq!(node.read("flag"), "off");
     fs::rename(&hidden, &map.path).expect("it is ours");
 }

@@ -3,7 +3,7 @@
 use super::etag;
 use crate::peer_port::{replicate, version};
 use crate::support::{
-    Cluster, FORM, KIB, Node, RESPONSE_LIMIT, assert_refused, encode, eventually, map_target, same,
+    Cluster, FORM, KIB, Node, assert_refused, encode, eventually, map_target, same,
 };
 use gossip_sidecar::{END_OF_TIME_MS, Version};
 
@@ -103,7 +103,7 @@ fn a_blocking_query_waits_for_a_key_longer_than_clients_can_write() {
     let key = "k".repeat(2000);
     std::thread::scope(|scope| {
         let query = scope.spawn(|| node.client().get(&format!("/map/{key}?wait=10s")));
-        eventually(RESPONSE_LIMIT, "it blocks", || same(node.count("blockedRequests"), 1));
+        eventually("it blocks", || same(node.count("blockedRequests"), 1));
         replicate(&node, &version(), &key, "here");
         assert_eq!(query.join().expect("it does not panic").body, b"here");
     });
@@ -115,7 +115,7 @@ fn a_delete_reaches_every_node_and_nothing_is_resurrected() {
     for index in 0..20 {
         cluster.nodes[index % 3].write(&format!("key {index}"), "value");
     }
-    cluster.wait_for_agreement(RESPONSE_LIMIT);
+    cluster.wait_for_agreement();
     // One of them misses the deletions.
     cluster.nodes[2].signal("STOP");
     for index in 0..20 {
@@ -123,10 +123,10 @@ fn a_delete_reaches_every_node_and_nothing_is_resurrected() {
         assert_eq!(cluster.nodes[0].request("DELETE", &target, &[]).status, 204);
     }
     cluster.nodes[2].signal("CONT");
-    let (_, keys) = cluster.wait_for_agreement(RESPONSE_LIMIT);
+    let (_, keys) = cluster.wait_for_agreement();
     assert_eq!(keys, 0);
     cluster.nodes[1].kill();
     cluster.nodes[1].start_again(&[]);
     cluster.nodes[1].wait_until_ready();
-    assert_eq!(cluster.wait_for_agreement(RESPONSE_LIMIT).1, 0);
+    assert_eq!(cluster.wait_for_agreement().1, 0);
 }

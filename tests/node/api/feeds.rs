@@ -2,8 +2,8 @@
 
 use super::etag;
 use crate::support::{
-    Cluster, Event, Feed, MIB, Node, RESPONSE_LIMIT, allow_thousands_of_connections,
-    assert_refused, assert_serves, eventually, fold, request_bytes, same,
+    Cluster, Event, Feed, MIB, Node, allow_thousands_of_connections, assert_refused, assert_serves,
+    eventually, fold, request_bytes, same,
 };
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -13,7 +13,7 @@ const FEED: [(&str, &str); 1] = [("Accept", "text/event-stream")];
 const LINES: (&str, &str) = ("Accept", "application/x-ndjson");
 
 fn is_open(node: &Node, feeds: u64) {
-    eventually(RESPONSE_LIMIT, "so many feeds are open", || same(node.count("feeds"), feeds));
+    eventually("so many feeds are open", || same(node.count("feeds"), feeds));
 }
 
 fn names(events: &[Event]) -> Vec<&str> {
@@ -26,7 +26,7 @@ fn a_feed_has_the_state_and_then_each_change_on_any_node() {
     let [near, far] = &cluster.nodes[..] else { panic!("two nodes") };
     near.write("a/1", "one");
     near.write("b/1", "other");
-    cluster.wait_for(RESPONSE_LIMIT, "b/1", "other");
+    cluster.wait_for("b/1", "other");
     let mut feed = Feed::open(near, "a/", None);
     assert!(feed.head.contains("\r\nContent-Type: text/event-stream\r\n"), "{}", feed.head);
     assert!(!feed.head.contains("Content-Length"), "{}", feed.head);
@@ -77,7 +77,7 @@ fn whoever_wants_changed_values_only_is_not_told_of_a_rewrite() {
         ["a&changed=false", "a&changed=true"].map(|query| Feed::open(near, query, None));
     feeds.iter_mut().for_each(|feed| feed.fold_until(&mut BTreeMap::new(), "synced"));
     let known = etag(&near.client().request("GET", "/map?prefix=a&changed=true", &[LINES], &[]));
-    cluster.wait_for(RESPONSE_LIMIT, "a", "one");
+    cluster.wait_for("a", "one");
     // Here and on another node, also with a time to live.
     near.write("a", "one");
     assert!(feeds[0].next().data.contains("\"value\":\"one\""));
@@ -136,7 +136,7 @@ fn whoever_has_everything_loses_no_place_however_much_else_changes() {
         poll.send(request_bytes("GET", &target, &headers, &[]));
         poll
     });
-    eventually(RESPONSE_LIMIT, "both block", || same(node.count("blockedRequests"), 2));
+    eventually("both block", || same(node.count("blockedRequests"), 2));
     let resets = node.count("nFeedResets");
     // More than are kept, but never so many at a time.
     for form in 0..9 {
@@ -293,7 +293,7 @@ fn a_drain_ends_feeds_in_order() {
     let settings = [("DRAIN_TIMEOUT", "1h"), ("READY_TIMEOUT", "0s")];
     let node = Cluster::addresses(2).start(0, &settings);
     node.write("k", "v");
-    eventually(RESPONSE_LIMIT, "DNS lists the other", || same(node.count("peers"), 1));
+    eventually("DNS lists the other", || same(node.count("peers"), 1));
     let mut feed = Feed::open(&node, "", None);
     feed.fold_until(&mut BTreeMap::new(), "synced");
     node.signal("TERM");
@@ -313,7 +313,7 @@ fn a_poll_returns_what_has_changed_since_the_last_one() {
     assert_eq!(none.status, 304);
     let mut poll = node.client();
     poll.send(request_bytes("GET", "/map?prefix=a/&wait=30s", &headers, &[]));
-    eventually(RESPONSE_LIMIT, "it blocks", || same(node.count("blockedRequests"), 1));
+    eventually("it blocks", || same(node.count("blockedRequests"), 1));
     node.write("b", "other");
     node.write("a/2", "two");
     let changes = poll.response();

@@ -1,6 +1,6 @@
 //! Many values in one request, as a form.
 
-use crate::support::{Client, FORM, Node, RESPONSE_LIMIT, assert_refused, eventually, same};
+use crate::support::{Client, FORM, Node, assert_refused, eventually, same};
 
 #[test]
 fn a_form_is_written_completely_or_not_at_all() {
@@ -36,7 +36,7 @@ fn a_form_is_written_completely_or_not_at_all() {
     assert_refused(&client.request("POST", "/map", &[], b"x=1"), 415);
     assert_eq!(node.stats()["digest"], digest, "nothing has changed");
     assert_eq!(post(&mut client, "/map?ttl=20ms", b"a=short").status, 204);
-    eventually(RESPONSE_LIMIT, "it has expired", || same(node.get("a"), None));
+    eventually("it has expired", || same(node.get("a"), None));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! `GET /`: the page for a browser.
 
-use crate::support::{Cluster, Node, RESPONSE_LIMIT, assert_refused, encode, eventually, same};
+use crate::support::{Cluster, Node, assert_refused, encode, eventually, same};
 
 #[test]
 fn the_page_shows_members_and_keys_and_may_load_and_run_nothing() {
@@ -8,7 +8,7 @@ fn the_page_shows_members_and_keys_and_may_load_and_run_nothing() {
     let [one, two] = [&cluster.nodes[0], &cluster.nodes[1]];
     one.write("a/key", "a value");
     two.write("another", "\u{1}<b>bold</b>");
-    eventually(RESPONSE_LIMIT, "the page shows both keys and the other node", || {
+    eventually("the page shows both keys and the other node", || {
         let page = one.request("GET", "/", &[]).text();
         let wanted =
             ["a/key<td class=k>a value", "another<td class=k>\\u{1}&lt;b&gt;", "1 of 1 agree"];

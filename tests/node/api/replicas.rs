@@ -1,6 +1,6 @@
 //! Writes that wait until other nodes have them.
 
-use crate::support::{Cluster, FORM, Node, RESPONSE_LIMIT, assert_refused, eventually, same};
+use crate::support::{Cluster, FORM, Node, assert_refused, eventually, same};
 use std::time::{Duration, Instant};
 
 #[test]
@@ -47,7 +47,7 @@ fn a_node_that_drains_does_not_count_as_a_replica() {
     let nodes = [addresses.start(0, &settings), addresses.start(1, &settings)];
     assert_eq!(nodes[0].request("PUT", "/map?k=before&replicas=1", b"v").status, 201);
     nodes[1].signal("TERM");
-    eventually(RESPONSE_LIMIT, "it is draining", || same(nodes[1].is_ready(), false));
+    eventually("it is draining", || same(nodes[1].is_ready(), false));
     let response = nodes[0].request("PUT", "/map?k=late&replicas=1&wait=700ms", b"v");
     assert_refused(&response, 504);
     assert!(response.text().starts_with("0 of 1 "), "{response:?}");
@@ -69,7 +69,7 @@ fn a_killed_replica_and_the_process_that_replaces_it_are_one_replica() {
         let response = std::thread::scope(|scope| {
             let written =
                 scope.spawn(|| writer.request("PUT", "/map?k=key&replicas=2&wait=4s", b"v"));
-            eventually(RESPONSE_LIMIT, "one has it", || same(killed.read("key"), "v".into()));
+            eventually("one has it", || same(killed.read("key"), "v".into()));
             killed.kill();
             let _replacement = addresses.start(replacement, &settings);
             written.join().expect("there is a response")

@@ -1,6 +1,5 @@
 //! Conflicting writes, which k8s-gossipcar got wrong.
 
-use super::CONVERGENCE_LIMIT;
 use crate::support::{Cluster, eventually, map_target, next_millisecond};
 use std::sync::Barrier;
 
@@ -16,7 +15,7 @@ fn three_nodes_that_overwrite_a_key_at_once_agree() {
     for round in 0..10 {
         cluster.nodes[0].write(&format!("key{round}"), "before");
     }
-    cluster.wait_for_agreement(CONVERGENCE_LIMIT);
+    cluster.wait_for_agreement();
     write_at_once(&cluster, 3);
 }
 
@@ -38,7 +37,7 @@ fn write_at_once(cluster: &Cluster, writers: usize) {
                 });
             }
         });
-        eventually(CONVERGENCE_LIMIT, "all nodes have one of the values", || {
+        eventually("all nodes have one of the values", || {
             let found: Vec<String> = cluster.nodes.iter().map(|node| node.read(&key)).collect();
             let is_one = found[0].starts_with("of node ");
             if is_one && found.iter().all(|value| *value == found[0]) {
@@ -48,7 +47,7 @@ fn write_at_once(cluster: &Cluster, writers: usize) {
             }
         });
     }
-    cluster.wait_for_agreement(CONVERGENCE_LIMIT);
+    cluster.wait_for_agreement();
 }
 
 #[test]
@@ -74,6 +73,6 @@ fn a_later_write_beats_five_earlier_ones_of_another_node() {
     let third = third.start(0, &[("SERVICE_DNS_NAME", &list), ("SYNC_INTERVAL", "50ms")]);
     let cluster = Cluster { nodes: vec![first, second, third] };
     for round in 0..10 {
-        cluster.wait_for(CONVERGENCE_LIMIT, &format!("key{round}"), "late");
+        cluster.wait_for(&format!("key{round}"), "late");
     }
 }

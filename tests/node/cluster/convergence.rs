@@ -1,20 +1,19 @@
 //! Convergence: a write reaches all nodes.
 
-use super::{BULK_LIMIT, CONVERGENCE_LIMIT};
 use crate::support::{Cluster, eventually, same};
 
 #[test]
 fn three_nodes_converge_on_a_key() {
     let cluster = Cluster::start(3, &[]);
     // A node that was not up yet when another connected to it is left alone for a while.
-    eventually(BULK_LIMIT, "all have found each other", || {
+    eventually("all have found each other", || {
         same(cluster.nodes.iter().all(|node| node.count("nOutSyncs") >= 3), true)
     });
     let mut took = Vec::new();
     for index in 0..9 {
         let (key, writer) = (format!("key{}", index / 2), &cluster.nodes[index % 3]);
         writer.write(&key, format!("value {index}"));
-        took.push(cluster.wait_for(CONVERGENCE_LIMIT, &key, &format!("value {index}")));
+        took.push(cluster.wait_for(&key, &format!("value {index}")));
     }
     took.sort();
     println!("a write was on all three nodes after {:?}, and {:?} at most", took[4], took[8]);
@@ -27,7 +26,7 @@ fn an_overwrite_on_another_node_wins() {
         for (index, node) in cluster.nodes.iter().enumerate() {
             let value = format!("{round} of node {index}");
             node.write("key", &value);
-            cluster.wait_for(CONVERGENCE_LIMIT, "key", &value);
+            cluster.wait_for("key", &value);
         }
     }
 }
@@ -47,7 +46,7 @@ fn values_of_any_kind_and_size_arrive_intact() {
     for (index, (key, value)) in values.iter().enumerate() {
         cluster.nodes[index % 3].write(key, value);
     }
-    eventually(BULK_LIMIT, "all nodes have all values", || {
+    eventually("all nodes have all values", || {
         for node in &cluster.nodes {
             for (key, value) in &values {
                 let found = node.get(key);
@@ -72,8 +71,8 @@ fn nodes_that_know_only_some_of_the_others_converge() {
     let cluster = Cluster { nodes: nodes.collect() };
     cluster.nodes[0].write("from the first", "1");
     cluster.nodes[3].write("from the last", "2");
-    cluster.wait_for(CONVERGENCE_LIMIT, "from the first", "1");
-    cluster.wait_for(CONVERGENCE_LIMIT, "from the last", "2");
+    cluster.wait_for("from the first", "1");
+    cluster.wait_for("from the last", "2");
 }
 
 #[test]
@@ -83,9 +82,9 @@ fn keys_that_k8s_gossipcar_confused_are_distinct() {
         cluster.nodes[index % 3].write(key, format!("value of {key}"));
     }
     for key in ["Aa", "BB", "id-1P", "id-21", "AaAa", "BBBB", "AaBB"] {
-        cluster.wait_for(CONVERGENCE_LIMIT, key, &format!("value of {key}"));
+        cluster.wait_for(key, &format!("value of {key}"));
     }
     cluster.nodes[0].write("BB", "new");
-    cluster.wait_for(CONVERGENCE_LIMIT, "BB", "new");
-    cluster.wait_for(CONVERGENCE_LIMIT, "Aa", "value of Aa");
+    cluster.wait_for("BB", "new");
+    cluster.wait_for("Aa", "value of Aa");
 }

@@ -1,9 +1,8 @@
 //! Feeds of a cluster that is written to, and of which a node is restarted.
 
-use crate::support::{Cluster, Feed, Node, RESPONSE_LIMIT, eventually, fold, same};
+use crate::support::{Cluster, Feed, Node, eventually, fold, same};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Duration;
 
 /// What `GET` returns for a prefix.
 fn truth(node: &Node, prefix: &str) -> BTreeMap<String, String> {
@@ -85,7 +84,7 @@ fn feeds_have_the_map_after_writes_resumes_and_a_restart() {
             })
             .collect();
         restarted.signal("TERM");
-        let _ = restarted.wait_for_end(Duration::from_secs(20));
+        let _ = restarted.wait_for_end();
         restarted.start_again(&[]);
         restarted.wait_until_ready();
         // Its id is of the process before.
@@ -105,7 +104,7 @@ fn feeds_have_the_map_after_writes_resumes_and_a_restart() {
                 !values.values().any(is_short) && stats["keys"] == values.len().to_string();
             is_settled.then(|| stats["digest"].clone())
         };
-        eventually(RESPONSE_LIMIT, "all have the same, and nothing expires any more", || {
+        eventually("all have the same, and nothing expires any more", || {
             let states = [&others[0], &others[1], &*restarted].map(state);
             same(states[0].is_some() && states.iter().all(|state| *state == states[0]), true)
         });
@@ -117,7 +116,7 @@ fn feeds_have_the_map_after_writes_resumes_and_a_restart() {
             .map(|(node, prefix, (map, connections))| (node.http, prefix, map, connections))
             .collect::<Vec<_>>()
     });
-    cluster.wait_for_agreement(RESPONSE_LIMIT);
+    cluster.wait_for_agreement();
     for (http, prefix, map, connections) in &found {
         let node = cluster.nodes.iter().find(|node| node.http == *http).expect("it is one of them");
         assert_eq!(*map, truth(node, prefix), "{prefix} at {http}, {connections} connections");

@@ -1,6 +1,6 @@
 //! A node without room for what the others have: it says so, spins not, and catches up.
 
-use crate::support::{Client, KIB, Node, RESPONSE_LIMIT, eventually, free_port, fresh_ips, same};
+use crate::support::{Client, KIB, Node, eventually, free_port, fresh_ips, same};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
@@ -20,7 +20,7 @@ fn a_full_node_keeps_serving_says_so_and_catches_up_once_there_is_room() {
     for index in 0..20 {
         large.write(&format!("key-{index}"), vec![b'x'; 10 * KIB]);
     }
-    eventually(RESPONSE_LIMIT, "the small node is full", || same(small.count("full"), 1));
+    eventually("the small node is full", || same(small.count("full"), 1));
     let ready = small.request("GET", "/readyz", &[]);
     assert_eq!(ready.status, 200);
     assert!(ready.text().starts_with("ready, but full"), "{ready:?}");
@@ -33,7 +33,7 @@ fn a_full_node_keeps_serving_says_so_and_catches_up_once_there_is_room() {
     // It costs an exchange an interval, and next to no bytes.
     let counts = || (small.count("nOutSyncs"), small.count("nBytesReceived"));
     let (before, began) = (counts(), Instant::now());
-    eventually(RESPONSE_LIMIT, "some intervals pass", || {
+    eventually("some intervals pass", || {
         if began.elapsed() > Duration::from_secs(3) { Ok(()) } else { Err(String::new()) }
     });
     let after = counts();
@@ -54,13 +54,11 @@ fn a_full_node_keeps_serving_says_so_and_catches_up_once_there_is_room() {
     // A local write is refused, and a deletion and a smaller value from the other arrive.
     assert_eq!(small.put("mine", vec![b'x'; 30 * KIB]).status, 507);
     large.write(&known, "short");
-    eventually(RESPONSE_LIMIT, "the small node has it", || {
-        same(small.read(&known), "short".into())
-    });
+    eventually("the small node has it", || same(small.read(&known), "short".into()));
     for index in 8..20 {
         large.request("DELETE", &format!("/map/key-{index}"), &[]);
     }
-    eventually(RESPONSE_LIMIT, "both have the same", || {
+    eventually("both have the same", || {
         let digest = |node: &Node| node.stats()["digest"].clone();
         same((digest(&small), small.count("full")), (digest(&large), 0))
     });
@@ -75,10 +73,10 @@ fn a_full_node_hands_over_what_it_has_at_once() {
     small.wait_until_ready();
     small.write("its own", "value");
     large.write("large", vec![b'x'; 20 * KIB]);
-    eventually(RESPONSE_LIMIT, "the small node is full", || same(small.count("full"), 1));
+    eventually("the small node is full", || same(small.count("full"), 1));
     small.write("its own", "other");
     small.signal("TERM");
-    assert_eq!(small.wait_for_end(RESPONSE_LIMIT).code(), Some(0));
+    assert_eq!(small.wait_for_end().code(), Some(0));
     assert!(small.log().contains("peers have everything"), "{}", small.log());
     assert_eq!(large.read("its own"), "other");
 }

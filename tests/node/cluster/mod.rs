@@ -17,13 +17,6 @@ mod feeds;
 mod steady_state;
 
 use crate::support::{Node, request_bytes};
-use std::time::Duration;
-
-/// A write reaches all nodes within this time; it takes milliseconds on an idle machine.
-const CONVERGENCE_LIMIT: Duration = Duration::from_secs(3);
-
-/// The limit for tests with many keys.
-const BULK_LIMIT: Duration = Duration::from_secs(30);
 
 /// Writes keys over several connections, each of which pipelines many requests.
 fn fill(node: &Node, first: usize, count: usize, value_bytes: usize) {

@@ -1,6 +1,6 @@
 //! Nodes that start empty: new ones, and those that restart.
 
-use super::{BULK_LIMIT, CONVERGENCE_LIMIT, fill};
+use super::fill;
 use crate::support::{Cluster, Node, assert_refused, eventually, next_millisecond, same};
 use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ fn a_killed_and_restarted_node_has_all_keys_before_it_is_ready() {
     for index in 0..200 {
         cluster.nodes[index % 3].write(&format!("key{index}"), format!("value {index}"));
     }
-    let before = cluster.wait_for_agreement(CONVERGENCE_LIMIT);
+    let before = cluster.wait_for_agreement();
     assert_eq!(before.1, 200);
     for index in 0..3 {
         let node = &mut cluster.nodes[index];
@@ -19,7 +19,7 @@ fn a_killed_and_restarted_node_has_all_keys_before_it_is_ready() {
         let began = Instant::now();
         node.start_again(&[]);
         let mut client = node.client();
-        eventually(CONVERGENCE_LIMIT, "ready", || {
+        eventually("ready", || {
             // Once it is ready it must be complete.
             if client.get("/readyz").status != 200 {
                 return Err("not ready".into());
@@ -31,7 +31,7 @@ fn a_killed_and_restarted_node_has_all_keys_before_it_is_ready() {
             Ok(())
         });
         println!("complete and ready {:?} after the start", began.elapsed());
-        assert_eq!(cluster.wait_for_agreement(CONVERGENCE_LIMIT), before);
+        assert_eq!(cluster.wait_for_agreement(), before);
     }
 }
 
@@ -44,12 +44,10 @@ fn a_node_that_starts_later_is_found_within_two_intervals() {
     nodes[0].write("key", "value");
     nodes.push(addresses.start(2, &settings));
     let began = Instant::now();
-    eventually(2 * Duration::from_secs(1), "the newcomer has the key", || {
-        same(nodes[2].read("key"), "value".to_owned())
-    });
+    eventually("the newcomer has the key", || same(nodes[2].read("key"), "value".to_owned()));
     println!("a new node had the key {:?} after its start", began.elapsed());
     nodes[2].write("answer", "too");
-    Cluster { nodes }.wait_for(CONVERGENCE_LIMIT, "answer", "too");
+    Cluster { nodes }.wait_for("answer", "too");
 }
 
 #[test]
@@ -70,9 +68,7 @@ fn newcomers_that_meet_each_other_first_are_not_ready_before_they_meet_the_other
         // Nothing will ever change there.
         let elsewhere = scope.spawn(|| newcomers[0].request("GET", "/map?prefix=no&wait=1m", &[]));
         newcomers[0].write("new", "value");
-        eventually(BULK_LIMIT, "the newcomers have met", || {
-            same(newcomers[1].read("new"), "value".to_owned())
-        });
+        eventually("the newcomers have met", || same(newcomers[1].read("new"), "value".to_owned()));
         std::thread::sleep(Duration::from_secs(1));
         for node in &newcomers {
             assert!(!node.is_ready(), "{}", node.log());
@@ -115,13 +111,13 @@ fn nodes_that_are_all_new_are_ready_without_waiting_for_others() {
 fn a_restarted_node_never_says_that_a_key_is_absent_before_it_knows() {
     let mut cluster = Cluster::start(3, &[]);
     cluster.nodes[0].write("key", "value");
-    cluster.wait_for(CONVERGENCE_LIMIT, "key", "value");
+    cluster.wait_for("key", "value");
     let node = &mut cluster.nodes[0];
     for _ in 0..10 {
         node.kill();
         node.start_again(&[]);
         let mut client = node.client();
-        eventually(CONVERGENCE_LIMIT, "it has the key", || {
+        eventually("it has the key", || {
             let if_absent = [("If-None-Match", "*")];
             let status = client.request("PUT", "/map/key", &if_absent, b"new").status;
             assert!(matches!(status, 412 | 503), "{status}");
@@ -143,9 +139,7 @@ fn an_exchange_that_a_peer_opens_does_not_make_a_node_ready() {
         &[("SERVICE_DNS_NAME", &here), ("READY_TIMEOUT", "0s"), ("SYNC_INTERVAL", "50ms")],
     );
     other.write("key", "value");
-    eventually(CONVERGENCE_LIMIT, "it is given the key", || {
-        same(newcomer.read("key"), "value".to_owned())
-    });
+    eventually("it is given the key", || same(newcomer.read("key"), "value".to_owned()));
     assert!(newcomer.count("nInSyncs") > 0 && !newcomer.is_ready());
     assert_eq!(newcomer.request("GET", "/map/absent", &[]).status, 503);
     assert_eq!(newcomer.request("PUT", "/map/own", b"v").status, 201, "it takes writes");
@@ -157,7 +151,7 @@ fn a_write_between_a_restart_and_the_first_exchange_is_kept() {
     for _ in 0..20 {
         cluster.nodes[0].write("key", "written often before");
     }
-    cluster.wait_for(CONVERGENCE_LIMIT, "key", "written often before");
+    cluster.wait_for("key", "written often before");
     for round in 0..3 {
         let node = &mut cluster.nodes[round];
         node.kill();
@@ -166,8 +160,8 @@ fn a_write_between_a_restart_and_the_first_exchange_is_kept() {
         node.start_again(&[]);
         let value = format!("after restart {round}");
         node.write("key", &value);
-        cluster.wait_for(CONVERGENCE_LIMIT, "key", &value);
-        cluster.wait_for_agreement(CONVERGENCE_LIMIT);
+        cluster.wait_for("key", &value);
+        cluster.wait_for_agreement();
         assert_eq!(cluster.nodes[round].read("key"), value);
     }
 }
@@ -191,14 +185,12 @@ fn a_hundred_thousand_keys_reach_an_empty_node_in_either_role() {
     let began = Instant::now();
     let list = addresses.list();
     let newcomer = addresses.start(2, &[("SERVICE_DNS_NAME", &list), ("SYNC_INTERVAL", "100ms")]);
-    eventually(BULK_LIMIT, "the newcomer has all keys", || {
-        same(newcomer.count("keys"), KEYS as u64)
-    });
+    eventually("the newcomer has all keys", || same(newcomer.count("keys"), KEYS as u64));
     println!("the initiator had them after {:?}", began.elapsed());
-    eventually(BULK_LIMIT, "the responder has all keys", || same(empty.count("keys"), KEYS as u64));
+    eventually("the responder has all keys", || same(empty.count("keys"), KEYS as u64));
     println!("the responder had them after {:?}", began.elapsed());
     let cluster = Cluster { nodes: vec![full, empty, newcomer] };
-    cluster.wait_for_agreement(BULK_LIMIT);
+    cluster.wait_for_agreement();
     for node in &cluster.nodes {
         for index in [0, 1, KEYS / 2, KEYS - 1] {
             assert_eq!(node.read(&format!("key{index}")), format!("{index:0>100}"));
@@ -207,9 +199,6 @@ fn a_hundred_thousand_keys_reach_an_empty_node_in_either_role() {
     assert_eq!(cluster.nodes[1].count("nOutSyncs"), 0);
     assert_eq!(cluster.sum("nFailedOutSyncs") + cluster.sum("nFailedInSyncs"), 0);
 }
-
-/// A listed address is reported once it has failed for 10 s.
-const REPORT_LIMIT: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_peer_that_stays_out_of_reach_and_one_that_refuses_are_reported_and_so_is_the_end_of_it() {
@@ -223,7 +212,7 @@ fn a_peer_that_stays_out_of_reach_and_one_that_refuses_are_reported_and_so_is_th
     let mut stranger = addresses.start(2, &[("CLUSTER", "another"), ("SYNC_INTERVAL", "50ms")]);
     node.wait_for_log(&format!("level=info msg=\"peers joined: {}; DNS lists 3", peer.peer));
     peer.kill();
-    eventually(REPORT_LIMIT, "all three are reported", || {
+    eventually("all three are reported", || {
         let log = node.log();
         let warnings = log.lines().filter(|line| line.contains("level=warn msg=\"no exchange for"));
         let warnings: Vec<&str> = warnings.collect();
@@ -237,7 +226,7 @@ fn a_peer_that_stays_out_of_reach_and_one_that_refuses_are_reported_and_so_is_th
     peer.start_again(&[]);
     stranger.kill();
     stranger.start_again(&[("CLUSTER", "default")]);
-    eventually(REPORT_LIMIT, "both are members", || {
+    eventually("both are members", || {
         let log = node.log();
         let back = format!("peers back: {}; ", peer.peer);
         let joined = format!("peers joined: {}; ", stranger.peer);

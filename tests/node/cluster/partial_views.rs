@@ -1,6 +1,5 @@
 //! Nodes to which DNS shows only some of the others.
 
-use super::{BULK_LIMIT, CONVERGENCE_LIMIT};
 use crate::support::{Cluster, Node, eventually, same};
 
 /// As many addresses as musl's resolver returns.
@@ -29,7 +28,7 @@ fn a_node_that_dns_does_not_show_is_learned_from_a_peer_and_told_what_is_written
     let mut between = start(1, &[2]);
     let hidden = start(2, &[]);
     [&first, &between, &hidden].into_iter().for_each(Node::wait_until_ready);
-    eventually(BULK_LIMIT, "both others keep a connection to the hidden node", || {
+    eventually("both others keep a connection to the hidden node", || {
         same(hidden.count("acceptedConnections"), 2)
     });
     let peers = first.request("GET", "/peers", &[]).text();
@@ -38,7 +37,5 @@ fn a_node_that_dns_does_not_show_is_learned_from_a_peer_and_told_what_is_written
 
     between.kill();
     first.write("key", "value");
-    eventually(CONVERGENCE_LIMIT, "the hidden node has the write", || {
-        same(hidden.read("key"), "value".to_owned())
-    });
+    eventually("the hidden node has the write", || same(hidden.read("key"), "value".to_owned()));
 }

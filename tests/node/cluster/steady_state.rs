@@ -1,6 +1,6 @@
 //! Nodes in the steady state, and under a steady load.
 
-use super::{BULK_LIMIT, CONVERGENCE_LIMIT, fill};
+use super::fill;
 use crate::support::{Cluster, Node, eventually, same};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -10,7 +10,7 @@ use std::time::Instant;
 fn an_idle_exchange_is_small_however_many_keys_there_are() {
     let cluster = Cluster::start(2, &[("SYNC_INTERVAL", "50ms")]);
     fill(&cluster.nodes[0], 0, 10_000, 10);
-    cluster.wait_for_agreement(BULK_LIMIT);
+    cluster.wait_for_agreement();
     let measure = || {
         let numbers = ["nBytesSent", "nBytesReceived", "nOutSyncs", "nInSyncs"];
         let stats = cluster.nodes[0].stats();
@@ -18,20 +18,18 @@ fn an_idle_exchange_is_small_however_many_keys_there_are() {
     };
     let mut before = measure();
     // For some seconds the recent updates go along with each hello.
-    let bytes =
-        eventually(BULK_LIMIT, "an exchange of equal nodes takes at most 128 bytes", || {
-            let now = measure();
-            let grown: Vec<u64> =
-                now.iter().zip(before).map(|(now, before)| now - before).collect();
-            let exchanges = grown[2] + grown[3];
-            if exchanges < 20 {
-                return Err("too few exchanges to measure".into());
-            }
-            before = now;
-            // The two sides of an exchange count its bytes at different times.
-            let bytes = (grown[0] + grown[1]) as f64 / exchanges as f64;
-            if bytes <= 128.0 { Ok(bytes) } else { Err(format!("{bytes:.1} bytes")) }
-        });
+    let bytes = eventually("an exchange of equal nodes takes at most 128 bytes", || {
+        let now = measure();
+        let grown: Vec<u64> = now.iter().zip(before).map(|(now, before)| now - before).collect();
+        let exchanges = grown[2] + grown[3];
+        if exchanges < 20 {
+            return Err("too few exchanges to measure".into());
+        }
+        before = now;
+        // The two sides of an exchange count its bytes at different times.
+        let bytes = (grown[0] + grown[1]) as f64 / exchanges as f64;
+        if bytes <= 128.0 { Ok(bytes) } else { Err(format!("{bytes:.1} bytes")) }
+    });
     println!("an idle exchange with 10 000 equal keys: {bytes:.1} bytes of payload, both ways");
     assert_eq!(cluster.nodes[0].count("keys"), 10_000);
 }
@@ -42,7 +40,7 @@ fn a_node_alone_or_with_an_unknown_service_name_logs_little() {
     let unknown = Node::alone(&[("SERVICE_DNS_NAME", "no-such-name.invalid")]);
     let nobody = Cluster::addresses(3).start(0, &[]);
     // Five seconds by the nodes' clocks.
-    eventually(BULK_LIMIT, "they have run for five seconds", || {
+    eventually("they have run for five seconds", || {
         same([&alone, &unknown, &nobody].iter().all(|node| node.count("upTimeSecs") >= 5), true)
     });
     for node in [&alone, &unknown, &nobody] {
@@ -87,7 +85,7 @@ fn every_exchange_completes_under_a_write_load() {
                 }
             });
         }
-        eventually(BULK_LIMIT, "enough was written", || {
+        eventually("enough was written", || {
             let is_enough = began.elapsed().as_secs_f64() > SECONDS && written.load(Relaxed) > 3000;
             same(is_enough, true)
         });
@@ -96,7 +94,7 @@ fn every_exchange_completes_under_a_write_load() {
     let rate = written.load(Relaxed) as f64 / began.elapsed().as_secs_f64();
     let exchanges = cluster.sum("nOutSyncs") - exchanges;
     println!("{rate:.0} writes a second, and {exchanges} exchanges meanwhile");
-    cluster.wait_for_agreement(CONVERGENCE_LIMIT);
+    cluster.wait_for_agreement();
     assert_eq!(failures.map(|name| cluster.sum(name)), before, "{failures:?}");
     assert!(exchanges > 10, "{exchanges} exchanges under load");
 }

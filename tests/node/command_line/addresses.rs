@@ -1,6 +1,5 @@
 //! IPv4, IPv6, and both.
 
-use super::COMMAND_LIMIT;
 use crate::support::{Client, Cluster, Node, eventually, free_port, fresh_ips, run, same, skip};
 use std::net::{IpAddr, Ipv6Addr, Shutdown, SocketAddr, TcpListener};
 
@@ -23,14 +22,14 @@ fn two_nodes_converge_over_ipv6() {
     let cluster = Cluster { nodes: nodes.iter().map(start).collect() };
     cluster.nodes.iter().for_each(Node::wait_until_ready);
     cluster.nodes[0].write("key", "value");
-    cluster.wait_for(COMMAND_LIMIT, "key", "value");
+    cluster.wait_for("key", "value");
     // For a chunked upload the node asks the system whether the client is still connected.
     let mut client = cluster.nodes[1].client();
     client.send(
         "PUT /map?k=chunked HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n",
     );
     assert_eq!(client.response().status, 201);
-    cluster.wait_for(COMMAND_LIMIT, "chunked", "abc");
+    cluster.wait_for("chunked", "abc");
     let output = run(&["get", "key", "--server", &format!("[::1]:{}", ports[0])], &[]);
     assert_eq!(output.stdout, b"value");
 }
@@ -98,7 +97,7 @@ fn one_port_serves_both_address_families() {
         assert_eq!(response.body, b"ok\n");
     }
     // It discovers that both addresses are its own.
-    eventually(COMMAND_LIMIT, "ready, and alone", || {
+    eventually("ready, and alone", || {
         same((node.is_ready(), node.stats()["peers"].clone()), (true, "0".to_owned()))
     });
 }

@@ -1,6 +1,5 @@
 //! `gossip-sidecar demo`.
 
-use super::COMMAND_LIMIT;
 use crate::support::{Client, binary, eventually, find, same, signal};
 use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader};
@@ -49,7 +48,7 @@ fn the_demo_shows_a_write_and_a_recovery_and_cleans_up() {
 fn the_demo_cleans_up_whenever_it_is_ended() {
     // Before it has printed anything, and perhaps before all nodes have started.
     let mut demo = Demo::start();
-    eventually(COMMAND_LIMIT, "it has begun to start nodes", || {
+    eventually("it has begun to start nodes", || {
         same(!children_of(demo.child.id()).is_empty(), true)
     });
     let children = children_of(demo.child.id());
@@ -66,7 +65,7 @@ fn the_demo_cleans_up_if_nobody_reads_its_output() {
     drop(reader);
     for (out, code) in [(Stdio::from(OwnedFd::from(writer)), 0), (full.into(), 1)] {
         let mut demo = binary().arg("demo").stdout(out).stderr(Stdio::null()).spawn().unwrap();
-        let status = eventually(COMMAND_LIMIT, "the end of the demo", || {
+        let status = eventually("the end of the demo", || {
             demo.try_wait().expect("it is our child").ok_or_else(|| "still running".to_owned())
         });
         // Its nodes have a cluster of their own, and no parent any more.
@@ -119,7 +118,7 @@ impl Demo {
     }
 
     fn wait_for(&self, what: &str) {
-        eventually(COMMAND_LIMIT, &format!("the demo prints {what:?}"), || {
+        eventually(&format!("the demo prints {what:?}"), || {
             let printed = self.printed();
             if printed.contains(what) { Ok(()) } else { Err(printed) }
         });
@@ -164,7 +163,7 @@ fn processes(wanted: impl Fn(u32) -> bool) -> Vec<u32> {
 fn end_demo(demo: &mut Demo, with: &str) {
     signal(demo.child.id(), with);
     let child = &mut demo.child;
-    let status = eventually(COMMAND_LIMIT, "the end of the demo", || {
+    let status = eventually("the end of the demo", || {
         child.try_wait().expect("it is our child").ok_or_else(|| "still running".to_owned())
     });
     assert_eq!(status.code(), Some(0));

@@ -13,10 +13,6 @@ mod addresses;
 mod demo;
 
 use std::process::Output;
-use std::time::Duration;
-
-/// The time within which the client and the demo do what is asked of them.
-const COMMAND_LIMIT: Duration = Duration::from_secs(15);
 
 fn error(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()

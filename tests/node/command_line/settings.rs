@@ -1,6 +1,6 @@
 //! Settings, as variables and as flags.
 
-use super::{COMMAND_LIMIT, assert_fails, error, text};
+use super::{assert_fails, error, text};
 use crate::support::{Node, eventually, free_port, fresh_ips, run, skip};
 use gossip_sidecar::SETTINGS;
 use std::net::{IpAddr, TcpListener};
@@ -243,7 +243,7 @@ fn a_port_in_use_is_reported_with_its_setting() {
     };
     // A child process that another test is starting may hold the free port for a moment.
     let fails = |client: (&str, &str), peer_port: &str, named: [&str; 3]| {
-        let output = eventually(COMMAND_LIMIT, "it names the port in use", || {
+        let output = eventually("it names the port in use", || {
             let output = start(client, peer_port);
             if error(&output).contains(named[0]) { Ok(output) } else { Err(error(&output)) }
         });

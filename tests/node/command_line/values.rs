@@ -1,7 +1,7 @@
 //! Values by prefix, changes, export and import, and the exit codes of all of them.
 
-use super::{COMMAND_LIMIT, assert_fails, error, text};
-use crate::support::{FORM, Node, RESPONSE_LIMIT, binary, eventually, run, run_with_input, same};
+use super::{assert_fails, error, text};
+use crate::support::{FORM, Node, binary, eventually, run, run_with_input, same};
 use std::fs;
 use std::io::Read;
 use std::path::Path;
@@ -248,7 +248,5 @@ fn the_shells_complete_commands_options_and_keys() {
             assert!(script.contains(word), "{word} is not completed");
         }
     }
-    eventually(COMMAND_LIMIT.min(RESPONSE_LIMIT), "nothing blocks", || {
-        same(node.count("blockedRequests"), 0)
-    });
+    eventually("nothing blocks", || same(node.count("blockedRequests"), 0));
 }

@@ -1,7 +1,7 @@
 //! Bodies whose length is ambiguous, malformed or wrong: none may be stored, nor taken for
 //! requests.
 
-use crate::support::{Node, RESPONSE_LIMIT, assert_healthy, assert_refused, eventually, same};
+use crate::support::{Node, assert_healthy, assert_refused, eventually, same};
 use std::io::Read;
 use std::net::Shutdown;
 
@@ -143,9 +143,7 @@ fn a_truncated_body_is_not_stored() {
                 assert_eq!(node.read("old"), "value", "{headers} {body:?}");
                 assert_eq!(node.get("new"), None, "{headers} {body:?}");
                 // Once more, after the node has given up on the request. The absent key counts, too.
-                eventually(RESPONSE_LIMIT, "it is counted", || {
-                    same(node.count("nBadHttpReqs"), bad + 2)
-                });
+                eventually("it is counted", || same(node.count("nBadHttpReqs"), bad + 2));
                 assert_eq!(node.read("old"), "value", "{headers} {body:?}");
                 assert_eq!(node.get("new"), None, "{headers} {body:?}");
             }

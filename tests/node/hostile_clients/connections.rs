@@ -1,8 +1,7 @@
 //! Many connections, idle ones, reset ones, and more than there are descriptors for.
 
 use crate::support::{
-    Client, Node, RESPONSE_LIMIT, allow_thousands_of_connections, assert_healthy, eventually,
-    request_bytes, reset,
+    Client, Node, allow_thousands_of_connections, assert_healthy, eventually, request_bytes, reset,
 };
 use std::io::Write;
 
@@ -45,7 +44,7 @@ fn a_thousand_idle_connections_block_nobody_and_are_cleaned_up() {
     let response = idle[500].send("p?k=still HTTP/1.1\r\n\r\n").response();
     assert_eq!(response.body, b"still=serving\n");
     drop(idle);
-    eventually(3 * RESPONSE_LIMIT, "all threads and descriptors are released", || {
+    eventually("all threads and descriptors are released", || {
         let now = (node.threads(), node.descriptors());
         if now.0 < threads + 20 && now.1 < descriptors + 20 {
             Ok(())
@@ -106,7 +105,7 @@ fn three_thousand_connections_reset_on_arrival_block_nobody() {
     }
     node.signal("CONT");
     assert_healthy(&node);
-    eventually(3 * RESPONSE_LIMIT, "all threads and descriptors are released", || {
+    eventually("all threads and descriptors are released", || {
         let now = (node.threads(), node.descriptors());
         if now.0 < threads + 20 && now.1 < descriptors + 20 {
             Ok(())

@@ -1,6 +1,6 @@
 //! Restarts after clients have left many connections unusable.
 
-use crate::support::{Cluster, RESPONSE_LIMIT, assert_healthy};
+use crate::support::{Cluster, assert_healthy};
 
 #[test]
 fn after_abandoned_connections_a_restart_recovers_the_map() {
@@ -18,16 +18,16 @@ fn after_abandoned_connections_a_restart_recovers_the_map() {
             held.push(client);
         }
         cluster.nodes[0].write("last", name);
-        cluster.wait_for(RESPONSE_LIMIT, "last", name);
-        let (digest, keys) = cluster.wait_for_agreement(RESPONSE_LIMIT);
+        cluster.wait_for("last", name);
+        let (digest, keys) = cluster.wait_for_agreement();
         assert_eq!(keys, 21);
         let node = &mut cluster.nodes[0];
         node.signal(name);
-        let status = node.wait_for_end(RESPONSE_LIMIT);
+        let status = node.wait_for_end();
         assert_eq!(status.success(), name == "TERM", "{status}");
         node.start_again(&[]);
         node.wait_until_ready();
-        assert_eq!(cluster.wait_for_agreement(RESPONSE_LIMIT), (digest, 21));
+        assert_eq!(cluster.wait_for_agreement(), (digest, 21));
         assert_eq!(cluster.nodes[0].read("last"), name);
     }
     assert_healthy(&cluster.nodes[0]);

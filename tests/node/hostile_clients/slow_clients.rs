@@ -1,7 +1,7 @@
 //! Clients that send or read slowly, or not at all.
 
 use crate::support::{
-    Client, FORM, KIB, MIB, Node, RESPONSE_LIMIT, allow_thousands_of_connections, assert_healthy,
+    Client, FORM, HANG_LIMIT, KIB, MIB, Node, allow_thousands_of_connections, assert_healthy,
     assert_serves, eventually, find, same,
 };
 use std::io::Write;
@@ -195,7 +195,7 @@ fn forty_clients_that_do_not_read_block_nobody() {
             assert!(node.put("a", vec![b'1'; 5 * KIB]).status < 300);
         });
         // Somebody who reads gets long responses, too.
-        eventually(RESPONSE_LIMIT, "the stuck ones give way", || {
+        eventually("the stuck ones give way", || {
             same(node.get("big").map(|value| value.len()), Some(MIB))
         });
         slowest
@@ -215,7 +215,7 @@ fn stuck_clients_leave_room_for_the_short_responses_of_others() {
     }
     let is_stuck_with = |least_bytes: usize| {
         let mut looks = 0;
-        eventually(RESPONSE_LIMIT, "all of them are stuck", || {
+        eventually("all of them are stuck", || {
             let bytes = node.count("responseBytes") as usize;
             looks = if bytes < least_bytes { 0 } else { looks + 1 };
             if looks > 20 { Ok(()) } else { Err(format!("{bytes} bytes")) }
@@ -253,7 +253,7 @@ fn six_hundred_slow_uploads_do_not_keep_a_quick_one_waiting() {
     let is_soon = are_rounds_within(Duration::from_secs(2), || {
         slowest(10, || {
             // On a busy machine there may be no room for 5 s, which is a 503: a client tries again.
-            eventually(RESPONSE_LIMIT, "there is room", || {
+            eventually("there is room", || {
                 same(node.put("a", vec![b'1'; 5 * KIB]).status < 300, true)
             });
         })
@@ -295,14 +295,14 @@ fn after_a_truncated_response_nothing_more_is_written_to_the_connection() {
         client.send("GET /map?k=big HTTP/1.1\r\n\r\n".repeat(32));
         client.send("GET /map?k=after HTTP/1.1\r\n\r\n");
     }
-    eventually(RESPONSE_LIMIT, "one gives way", || {
+    eventually("one gives way", || {
         let truncated = node.count("nHttpTruncated");
         if truncated > 0 { Ok(()) } else { Err(truncated.to_string()) }
     });
     let mut truncated = 0;
     for client in stuck {
         client.stream.shutdown(std::net::Shutdown::Write).unwrap();
-        client.stream.set_read_timeout(Some(3 * RESPONSE_LIMIT)).unwrap();
+        client.stream.set_read_timeout(Some(*HANG_LIMIT)).unwrap();
         let rest = client.rest();
         let is_whole = find(&rest, b"smuggled").is_some();
         assert_eq!(is_whole, rest.len() > 32 * MIB, "{} bytes", rest.len());

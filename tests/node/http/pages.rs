@@ -1,6 +1,6 @@
 //! The other endpoints: `/stats`, `/healthz`, `/readyz` and `/metrics`.
 
-use crate::support::{Cluster, FORM, Node, RESPONSE_LIMIT, assert_refused, eventually, same};
+use crate::support::{Cluster, FORM, Node, assert_refused, eventually, same};
 
 #[test]
 fn stats_begins_with_the_names_of_k8s_gossipcar_and_counts_correctly() {
@@ -181,7 +181,7 @@ fn records_that_arrive_are_counted_by_their_delay_once_a_node_has_caught_up() {
     first.write("before", "1");
     let second = addresses.start(1, &[("SYNC_INTERVAL", "50ms")]);
     second.wait_until_ready();
-    eventually(RESPONSE_LIMIT, "it has caught up", || same(second.read("before"), "1".into()));
+    eventually("it has caught up", || same(second.read("before"), "1".into()));
     let delays = |node: &Node| {
         let text = node.request("GET", "/metrics", &[]).text();
         let sample = text
@@ -191,7 +191,7 @@ fn records_that_arrive_are_counted_by_their_delay_once_a_node_has_caught_up() {
     };
     assert_eq!((delays(&first), delays(&second)), ("0".into(), "0".into()));
     first.write("after", "2");
-    eventually(RESPONSE_LIMIT, "it has arrived", || same(delays(&second), "1".into()));
+    eventually("it has arrived", || same(delays(&second), "1".into()));
 }
 
 #[test]

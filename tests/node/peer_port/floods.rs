@@ -1,10 +1,7 @@
 //! Peers that send or announce far too much.
 
-use super::{
-    REACTION_LIMIT, assert_counted, assert_gossips, clock_ms, connect, hello, node, replicate,
-    version,
-};
-use crate::support::{RESPONSE_LIMIT, eventually, same};
+use super::{assert_counted, assert_gossips, clock_ms, connect, hello, node, replicate, version};
+use crate::support::{HANG_LIMIT, eventually, same};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
@@ -76,7 +73,7 @@ fn large_records_that_do_not_end_take_the_memory_of_a_few() {
             assert!((&stream).write(&bytes).expect("the node listens") > 100_000);
             halted.push(stream);
         }
-        eventually(REACTION_LIMIT, "each has sent what is small", || {
+        eventually("each has sent what is small", || {
             let read = node.count("nBytesReceived");
             if read > (PEERS * 32 * 1024) as u64 { Ok(()) } else { Err(read.to_string()) }
         });
@@ -86,9 +83,7 @@ fn large_records_that_do_not_end_take_the_memory_of_a_few() {
     let grown_kib = most_kib.saturating_sub(before_kib);
     println!("{PEERS} records of 1 MiB that do not end took {grown_kib} KiB more");
     assert!(grown_kib < 8192, "{grown_kib} KiB");
-    eventually(3 * REACTION_LIMIT, "each of them has failed", || {
-        same(node.count("nFailedInSyncs"), PEERS as u64)
-    });
+    eventually("each of them has failed", || same(node.count("nFailedInSyncs"), PEERS as u64));
     assert_eq!(node.get("key"), None);
     // A large one that does end arrives.
     replicate(&node, &version(), "large", &"x".repeat(SENT_BYTES));
@@ -127,7 +122,7 @@ const MAX_TURN_BYTES: u64 = 25_233_408;
 /// Writes until the node closes. Returns how many bytes it accepted, and its reply.
 fn write_until_closed(stream: &mut TcpStream, mut next: impl FnMut() -> Vec<u8>) -> (u64, String) {
     const TEN_GB: u64 = 10_000_000_000;
-    stream.set_write_timeout(Some(RESPONSE_LIMIT)).expect("the limit is not zero");
+    stream.set_write_timeout(Some(*HANG_LIMIT)).expect("the limit is not zero");
     let mut sent = 0;
     while sent < TEN_GB {
         match stream.write(&next()) {

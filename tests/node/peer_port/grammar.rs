@@ -1,8 +1,7 @@
 //! Input that violates the grammar, or claims what is not true.
 
 use super::{
-    FAILURE_COUNTERS, REACTION_LIMIT, assert_counted, assert_gossips, clock_ms, connect, hello,
-    node, send_and_read,
+    FAILURE_COUNTERS, assert_counted, assert_gossips, clock_ms, connect, hello, node, send_and_read,
 };
 use crate::support::{eventually, same};
 use std::io::{Read, Write};
@@ -197,7 +196,7 @@ fn random_bytes_change_nothing() {
     assert_eq!(node.read("ours"), "value");
     assert_eq!(node.count("panics"), 0);
     // Each connection is counted once.
-    eventually(REACTION_LIMIT, "all connections are counted", || {
+    eventually("all connections are counted", || {
         let stats = node.stats();
         let count = |name: &str| stats[name].parse::<u64>().expect("it is a number");
         same(FAILURE_COUNTERS.into_iter().map(count).sum::<u64>() + count("nInSyncs"), 300)

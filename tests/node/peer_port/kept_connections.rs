@@ -1,8 +1,6 @@
 //! Connections that carry one exchange after the other.
 
-use super::{
-    MAX_PLACES, REACTION_LIMIT, assert_counted, assert_gossips, connect, hello, node, send_and_read,
-};
+use super::{MAX_PLACES, assert_counted, assert_gossips, connect, hello, node, send_and_read};
 use crate::support::{Cluster, Node, eventually, free_port, fresh_ips, same};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -34,7 +32,7 @@ fn a_connection_carries_one_exchange_after_another() {
     let mut reply = String::new();
     stream.read_to_string(&mut reply).unwrap();
     assert_eq!(reply, "refuse cluster\n");
-    eventually(REACTION_LIMIT, "it is closed", || same(node.count("acceptedConnections"), 0));
+    eventually("it is closed", || same(node.count("acceptedConnections"), 0));
 }
 
 #[test]
@@ -54,18 +52,18 @@ fn idle_connections_make_room_for_new_ones_and_the_one_used_last_stays() {
     let node = node();
     let mut idle: Vec<TcpStream> = (0..MAX_PLACES).map(|_| connect(&node)).collect();
     idle.iter_mut().for_each(|stream| drop(exchange(stream)));
-    eventually(REACTION_LIMIT, "all are idle", || same(node.count("nInSyncs"), MAX_PLACES as u64));
+    eventually("all are idle", || same(node.count("nInSyncs"), MAX_PLACES as u64));
     let used_last = idle[0].local_addr().expect("it is connected");
     // The first one is no longer the one that has been idle for the longest time. Which one is, the
     // clients cannot tell: the node notes the end of an exchange after its last word.
     exchange(&mut idle[0]);
-    eventually(REACTION_LIMIT, "it is idle", || same(node.count("nInSyncs"), 65));
+    eventually("it is idle", || same(node.count("nInSyncs"), 65));
     let newcomers: Vec<String> =
         (0..3).map(|_| send_and_read(&node, hello("default", "00000002") + "\n")).collect();
     assert!(newcomers.iter().all(|reply| reply.contains("done ")), "{newcomers:?}");
     assert_eq!(node.count("nRefusedBusy"), 0);
     // A newcomer that has left gives its place to the next, so one is closed, and not the first.
-    eventually(REACTION_LIMIT, "one is closed in order", || {
+    eventually("one is closed in order", || {
         let is_closed = |stream: &TcpStream| {
             stream.set_nonblocking(true).unwrap();
             let is_closed = matches!(stream.peek(&mut [0]), Ok(0));
@@ -93,9 +91,7 @@ fn pair() -> (Node, Node) {
 
 fn wait_for_exchanges(node: &Node, more: u64) {
     let before = node.count("nOutSyncs");
-    eventually(REACTION_LIMIT, "exchanges go on", || {
-        same(node.count("nOutSyncs") >= before + more, true)
-    });
+    eventually("exchanges go on", || same(node.count("nOutSyncs") >= before + more, true));
 }
 
 #[test]
@@ -103,9 +99,7 @@ fn a_node_opens_one_connection_for_many_exchanges() {
     let (initiator, responder) = pair();
     wait_for_exchanges(&initiator, 20);
     initiator.write("key", "value");
-    eventually(REACTION_LIMIT, "the write is there", || {
-        same(responder.read("key"), "value".to_owned())
-    });
+    eventually("the write is there", || same(responder.read("key"), "value".to_owned()));
     assert_eq!(initiator.count("nConnectionsReplaced"), 0);
     // The first one may have come before the responder listened.
     let opened = initiator.count("nConnectionsOpened");
@@ -123,16 +117,14 @@ fn a_peer_that_closes_kept_connections_has_not_failed() {
         let replaced = initiator.count("nConnectionsReplaced");
         // As many newcomers as there are places: the node's connection is idle most of the time.
         let mut crowd: Vec<TcpStream> = Vec::new();
-        eventually(REACTION_LIMIT, "the node's connection made room", || {
+        eventually("the node's connection made room", || {
             crowd.push(connect(&responder));
             same(initiator.count("nConnectionsReplaced") > replaced, true)
         });
         drop(crowd);
         let key = format!("key {round}");
         initiator.write(&key, "value");
-        eventually(REACTION_LIMIT, "the write is there", || {
-            same(responder.read(&key), "value".to_owned())
-        });
+        eventually("the write is there", || same(responder.read(&key), "value".to_owned()));
     }
     // A new connection may find all places taken; nothing else goes wrong.
     let failed = initiator.count("nFailedOutSyncs") - failures;
@@ -171,9 +163,7 @@ fn is_replaced_within(limit: Duration, end: impl FnOnce(&TcpStream)) {
     let took = began.elapsed();
     assert!(took < limit, "replaced after {took:?}");
     respond(&second);
-    eventually(REACTION_LIMIT, "the second exchange is counted", || {
-        same(node.count("nOutSyncs") >= 2, true)
-    });
+    eventually("the second exchange is counted", || same(node.count("nOutSyncs") >= 2, true));
     assert_eq!(node.count("nFailedOutSyncs"), 0);
     assert_eq!((node.count("nConnectionsOpened"), node.count("nConnectionsReplaced")), (2, 1));
     assert!(!node.log().contains("level=warn"), "{}", node.log());
@@ -210,9 +200,7 @@ fn an_idle_connection_holds_a_thread_and_no_buffer() {
     // So that what stays for ever is there.
     let warm: Vec<TcpStream> = (0..MAX_PLACES).map(|_| connect(&node)).collect();
     drop(warm);
-    eventually(REACTION_LIMIT, "all places are free", || {
-        same(node.count("acceptedConnections"), 0)
-    });
+    eventually("all places are free", || same(node.count("acceptedConnections"), 0));
     let before = (node.resident_kib(), node.threads());
     let mut idle: Vec<TcpStream> = (0..MAX_PLACES).map(|_| connect(&node)).collect();
     idle.iter_mut().for_each(|stream| drop(exchange(stream)));
@@ -227,12 +215,10 @@ fn an_address_that_comes_back_in_another_cluster_is_refused_on_a_new_connection(
     let (initiator, mut responder) = pair();
     wait_for_exchanges(&initiator, 3);
     initiator.write("key", "blue");
-    eventually(REACTION_LIMIT, "the write is there", || {
-        same(responder.read("key"), "blue".to_owned())
-    });
+    eventually("the write is there", || same(responder.read("key"), "blue".to_owned()));
     responder.kill();
     responder.start_again(&[("CLUSTER", "green")]);
-    eventually(REACTION_LIMIT, "it refuses", || same(responder.count("nRefusedCluster") > 0, true));
+    eventually("it refuses", || same(responder.count("nRefusedCluster") > 0, true));
     assert_eq!(responder.get("key"), None);
     assert_eq!(initiator.read("key"), "blue");
 }
@@ -242,12 +228,10 @@ fn a_peer_that_is_halted_fails_and_goes_on_later_without_a_loss() {
     let (initiator, responder) = pair();
     wait_for_exchanges(&initiator, 3);
     responder.signal("STOP");
-    eventually(REACTION_LIMIT, "it fails", || same(initiator.count("nFailedOutSyncs") > 0, true));
+    eventually("it fails", || same(initiator.count("nFailedOutSyncs") > 0, true));
     initiator.write("key", "value");
     responder.signal("CONT");
-    eventually(Duration::from_secs(40), "the write is there", || {
-        same(responder.read("key"), "value".to_owned())
-    });
+    eventually("the write is there", || same(responder.read("key"), "value".to_owned()));
     let warnings = initiator.log().matches("level=warn").count();
     assert!(warnings <= 2, "{}", initiator.log());
 }

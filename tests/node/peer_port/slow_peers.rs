@@ -1,6 +1,6 @@
 //! Peers that say too little, too slowly: each holds up its own exchange, for a bounded time.
 
-use super::{REACTION_LIMIT, assert_counted, assert_gossips, clock_ms, connect, hello, node};
+use super::{assert_counted, assert_gossips, clock_ms, connect, hello, node};
 use crate::support::{Cluster, Node, eventually, free_port, fresh_ips, same, skip};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -107,37 +107,31 @@ fn a_responder_that_dribbles_delays_no_other_exchange() {
         let began = Instant::now();
         let key = format!("key {round}");
         node.write(&key, "value");
-        eventually(REACTION_LIMIT, "the write is there", || {
-            same(other.read(&key), "value".to_owned())
-        });
+        eventually("the write is there", || same(other.read(&key), "value".to_owned()));
         println!("there after {:?} while one dribbles", began.elapsed());
         assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
     }
-    eventually(REACTION_LIMIT, "it is given up", || same(node.count("nFailedOutSyncs") > 0, true));
+    eventually("it is given up", || same(node.count("nFailedOutSyncs") > 0, true));
 }
 
 #[test]
 fn halted_peers_do_not_delay_a_write_to_others() {
     let cluster = Cluster::start(6, &[("SYNC_INTERVAL", "1h"), ("LOG_LEVEL", "info")]);
     cluster.nodes[0].write("key", "before");
-    cluster.wait_for(REACTION_LIMIT, "key", "before");
+    cluster.wait_for("key", "before");
     for halted in &cluster.nodes[2..] {
         halted.signal("STOP");
     }
     let began = Instant::now();
     cluster.nodes[0].write("key", "after");
-    eventually(REACTION_LIMIT, "the write is there", || {
-        same(cluster.nodes[1].read("key"), "after".to_owned())
-    });
+    eventually("the write is there", || same(cluster.nodes[1].read("key"), "after".to_owned()));
     println!("there after {:?} while four are halted", began.elapsed());
     assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
-    eventually(REACTION_LIMIT, "a halted one fails", || {
-        same(cluster.nodes[0].count("nFailedOutSyncs") > 0, true)
-    });
+    eventually("a halted one fails", || same(cluster.nodes[0].count("nFailedOutSyncs") > 0, true));
     for halted in &cluster.nodes[2..] {
         halted.signal("CONT");
     }
-    cluster.wait_for(Duration::from_secs(40), "key", "after");
+    cluster.wait_for("key", "after");
 }
 
 /// An address of this machine that is not loopback, so that the node takes for a stranger's what
@@ -181,17 +175,13 @@ fn strangers_without_end_do_not_delay_a_member() {
                 }
             }
         });
-        eventually(REACTION_LIMIT, "strangers are refused", || {
-            same(crowded.count("nRefusedBusy") > 100, true)
-        });
+        eventually("strangers are refused", || same(crowded.count("nRefusedBusy") > 100, true));
         let mut slowest = Duration::ZERO;
         for round in 0..20 {
             let key = format!("key {round}");
             let began = Instant::now();
             member.write(&key, "value");
-            eventually(REACTION_LIMIT, "the write is there", || {
-                same(crowded.read(&key), "value".to_owned())
-            });
+            eventually("the write is there", || same(crowded.read(&key), "value".to_owned()));
             slowest = slowest.max(began.elapsed());
         }
         is_over.store(true, Relaxed);

@@ -1,8 +1,8 @@
 //! Exchanges that end early, or arrive slowly.
 
 use super::{
-    FAILURE_COUNTERS, REACTION_LIMIT, assert_counted, assert_gossips, clock_ms, connect, hello,
-    node, one_key_exchange, send_and_read,
+    FAILURE_COUNTERS, assert_counted, assert_gossips, clock_ms, connect, hello, node,
+    one_key_exchange, send_and_read,
 };
 use crate::support::{eventually, same};
 use std::io::{Read, Write};
@@ -74,7 +74,7 @@ fn a_hello_sent_byte_by_byte_is_answered() {
     let mut reply = String::new();
     stream.read_to_string(&mut reply).unwrap();
     assert!(reply.contains("done "), "{reply:?}");
-    eventually(REACTION_LIMIT, "it is counted", || same(node.count("nInSyncs"), 1));
+    eventually("it is counted", || same(node.count("nInSyncs"), 1));
     for name in FAILURE_COUNTERS {
         assert_eq!(node.count(name), 0, "{name}");
     }

@@ -1,6 +1,6 @@
 //! What is on the wire.
 
-use super::{Caller, KeyFile, REACTION_LIMIT, fresh_key, hello, node};
+use super::{Caller, KeyFile, fresh_key, hello, node};
 use crate::support::{Client, Node, Proxy, Tape, eventually, free_port, fresh_ips, same};
 use gossip_sidecar::sealing::{Key, begins_frame};
 use std::net::{IpAddr, SocketAddr};
@@ -35,7 +35,7 @@ fn pair(key_file: Option<&KeyFile>, mode: &str, keys: usize) -> (Node, Node, Pro
     let proxy = Proxy::to(responder.peer, ips[2]);
     let initiator = start(1, &proxy.address);
     initiator.wait_until_ready();
-    eventually(REACTION_LIMIT, "all is there", || same(initiator.count("keys"), keys as u64));
+    eventually("all is there", || same(initiator.count("keys"), keys as u64));
     (initiator, responder, proxy)
 }
 
@@ -50,17 +50,15 @@ fn capture(key: Option<&Key>) -> Vec<bool> {
     let file = key.map(|key| KeyFile::new(&[key]));
     let (initiator, responder, proxy) = pair(file.as_ref(), "require", 20);
     initiator.write("written-there", "a value from there");
-    eventually(REACTION_LIMIT, "it arrives", || {
+    eventually("it arrives", || {
         same(responder.read("written-there"), "a value from there".to_owned())
     });
     responder.write("written-here", "a value from here");
-    eventually(REACTION_LIMIT, "it arrives", || {
+    eventually("it arrives", || {
         same(initiator.read("written-here"), "a value from here".to_owned())
     });
     let before = initiator.count("nOutSyncs");
-    eventually(REACTION_LIMIT, "some more exchanges", || {
-        same(initiator.count("nOutSyncs") > before + 3, true)
-    });
+    eventually("some more exchanges", || same(initiator.count("nOutSyncs") > before + 3, true));
     let ids = [&initiator, &responder].map(|node| node.stats()["node"].clone());
     let tapes = proxy.tapes();
     let mut found: Vec<bool> = [
@@ -110,11 +108,11 @@ fn an_exchange_without_news_takes_one_round_trip_on_a_new_connection() {
     assert!(answer.contains("done "), "{answer:?}");
     assert_eq!((node.count("nInSyncs"), node.count("nSealedSyncs")), (0, 0));
     caller.send("");
-    eventually(REACTION_LIMIT, "the exchange counts", || same(node.count("nSealedSyncs"), 1));
+    eventually("the exchange counts", || same(node.count("nSealedSyncs"), 1));
     // The connection is kept, and needs no handshake any more.
     for count in 2..=4 {
         caller.exchange_again(&(hello("default") + "\n"));
-        eventually(REACTION_LIMIT, "it counts", || same(node.count("nInSyncs"), count));
+        eventually("it counts", || same(node.count("nInSyncs"), count));
     }
     assert_eq!(node.count("acceptedConnections"), 1);
 }

@@ -1,8 +1,8 @@
 //! Strangers with a recording, another key, or none.
 
 use super::{
-    Caller, KeyFile, REACTION_LIMIT, connect, failures, first_turn, fresh_key, hello, initiator,
-    node, read_frame, send_and_read,
+    Caller, KeyFile, connect, failures, first_turn, fresh_key, hello, initiator, node, read_frame,
+    send_and_read,
 };
 use crate::support::{Node, eventually, same};
 use gossip_sidecar::sealing::Key;
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 /// Asserts that this counter reaches a value, that nothing else has failed, and that nothing was taken.
 #[track_caller]
 fn assert_refused(node: &Node, name: &str, count: u64) {
-    eventually(REACTION_LIMIT, &format!("{name} is {count}"), || same(node.count(name), count));
+    eventually(&format!("{name} is {count}"), || same(node.count(name), count));
     assert_eq!((failures(node), node.count("keys"), node.count("nInSyncs")), (count, 0, 0));
 }
 
@@ -66,13 +66,13 @@ fn a_recording_is_of_no_use_as_a_whole_or_in_part() {
     // Each part of it, cut in the middle of the first message or behind it.
     for (count, length) in [1, 2, 3, 40, frames[0].len() - 1].into_iter().enumerate() {
         send_and_read(&node, &whole[..length]);
-        eventually(REACTION_LIMIT, "it is counted", || same(failures(&node), 4 + count as u64));
+        eventually("it is counted", || same(failures(&node), 4 + count as u64));
     }
     // In another order.
     send_and_read(&node, &[&frames[1][..], &frames[0], &frames[2]].concat());
     send_and_read(&node, &[&frames[0][..], &frames[2], &frames[1]].concat());
     send_and_read(&node, &frames[2]);
-    eventually(REACTION_LIMIT, "all are counted", || same(failures(&node), 11));
+    eventually("all are counted", || same(failures(&node), 11));
     assert_eq!((node.count("keys"), node.count("nInSyncs")), (0, 0));
     assert_takes(&node, &key, "honest");
     let log = node.log();
@@ -117,7 +117,7 @@ fn no_byte_of_a_call_can_be_changed() {
             let mut rest = Vec::new();
             // It may close before it has read all.
             let _ = caller.stream.read_to_end(&mut rest);
-            eventually(REACTION_LIMIT, &format!("frame {frame}, byte {position}"), || {
+            eventually(&format!("frame {frame}, byte {position}"), || {
                 same(failures(&node), before + 1)
             });
             assert_eq!(node.get("flipped"), None, "frame {frame}, byte {position}");
@@ -150,9 +150,7 @@ fn calls_under_another_key_for_another_cluster_or_without_a_key_are_refused() {
         .enumerate()
     {
         assert_eq!(send_and_read(&node, turn.as_bytes()), b"refuse protocol\n");
-        eventually(REACTION_LIMIT, "it is counted", || {
-            same(node.count("nRefusedPlain"), count as u64 + 1)
-        });
+        eventually("it is counted", || same(node.count("nRefusedPlain"), count as u64 + 1));
     }
     assert_eq!((node.count("keys"), node.count("nInSyncs"), failures(&node)), (0, 0, 5));
     assert_takes(&node, &key, "honest");
@@ -163,7 +161,7 @@ fn calls_under_another_key_for_another_cluster_or_without_a_key_are_refused() {
     caller.close();
     let mut rest = Vec::new();
     let _ = caller.stream.read_to_end(&mut rest);
-    eventually(REACTION_LIMIT, "it is counted", || same(node.count("nRefusedSeal"), 1));
+    eventually("it is counted", || same(node.count("nRefusedSeal"), 1));
     assert_eq!(node.get("key"), None);
 }
 
@@ -210,7 +208,7 @@ fn nodes_with_different_keys_stay_apart_and_say_why() {
         ("SYNC_INTERVAL", "50ms"),
     ]);
     one.write("key", "blue");
-    eventually(REACTION_LIMIT, "it is refused", || same(one.count("nRefusedKey") > 2, true));
+    eventually("it is refused", || same(one.count("nRefusedKey") > 2, true));
     other.wait_for_log("does not accept our key");
     one.wait_for_log("none of our keys");
     assert_eq!((other.count("keys"), one.count("keys")), (0, 1));

@@ -12,16 +12,13 @@ mod strangers;
 
 mod switching;
 
-use crate::support::{Node, RESPONSE_LIMIT, free_port, fresh_ips};
+use crate::support::{HANG_LIMIT, Node, free_port, fresh_ips};
 use gossip_sidecar::sealing::{Key, MAX_FRAME_BYTES, MAX_MESSAGE_BYTES, Session};
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
-/// The time within which a node reacts.
-const REACTION_LIMIT: Duration = Duration::from_secs(20);
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// A key file, removed when dropped.
 struct KeyFile(PathBuf);
@@ -171,7 +168,7 @@ impl Caller {
 
 fn connect(address: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(address).expect("the node listens");
-    stream.set_read_timeout(Some(RESPONSE_LIMIT)).expect("the limit is not zero");
+    stream.set_read_timeout(Some(*HANG_LIMIT)).expect("the limit is not zero");
     stream.set_nodelay(true).expect("the socket is open");
     stream
 }

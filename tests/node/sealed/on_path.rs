@@ -2,8 +2,8 @@
 //! passes.
 
 use super::{
-    Caller, KeyFile, REACTION_LIMIT, failures, first_turn, fresh_key, hello, initiator, node,
-    read_frame, send_and_read,
+    Caller, KeyFile, failures, first_turn, fresh_key, hello, initiator, node, read_frame,
+    send_and_read,
 };
 use crate::support::{Node, Proxy, eventually, free_port, fresh_ips, same};
 use gossip_sidecar::sealing::{MAX_FRAME_BYTES, MAX_MESSAGE_BYTES, Session};
@@ -24,7 +24,7 @@ fn a_node_whose_calls_come_back_to_it_goes_on_calling() {
             ("READY_TIMEOUT", "1h"),
         ];
         let node = Node::start((ips[0], http).into(), (ips[0], peer).into(), &settings);
-        eventually(REACTION_LIMIT, "it calls again", || same(node.count("nRefusedSelf") > 1, true));
+        eventually("it calls again", || same(node.count("nRefusedSelf") > 1, true));
         assert_eq!((node.is_ready(), node.count("peers")), (false, 1));
     }
 }
@@ -50,12 +50,12 @@ fn no_byte_of_an_answer_can_be_changed() {
     ];
     let node = Node::alone(&settings);
     for (position, proxy) in std::iter::zip(&positions, &proxies) {
-        eventually(REACTION_LIMIT, &format!("byte {position} arrives changed"), || {
+        eventually(&format!("byte {position} arrives changed"), || {
             let tapes = proxy.tapes();
             same(tapes.iter().any(|tape| tape.responder.len() > *position), true)
         });
     }
-    eventually(REACTION_LIMIT, "each is refused", || {
+    eventually("each is refused", || {
         same(node.count("nFailedOutSyncs") >= positions.len() as u64, true)
     });
     assert_eq!((node.count("nOutSyncs"), node.count("keys"), node.is_ready()), (0, 0, false));
@@ -76,7 +76,7 @@ fn messages_of_an_open_session_are_taken_once_whole_and_in_their_order() {
         caller.close();
         // It may close before it has read all.
         let _ = caller.stream.read_to_end(&mut Vec::new());
-        eventually(REACTION_LIMIT, name, || same(node.count(name), count));
+        eventually(name, || same(node.count(name), count));
         assert_eq!(failures(&node), before + 1);
     };
     let mut reordered = open();
@@ -124,7 +124,7 @@ fn an_answer_fits_no_call_but_its_own() {
         assert_eq!(!rest.is_empty(), calls == 3, "a proof follows the right answer alone");
         recorded = Some(own);
     }
-    eventually(REACTION_LIMIT, "the third call is complete", || same(node.count("nOutSyncs"), 1));
+    eventually("the third call is complete", || same(node.count("nOutSyncs"), 1));
     assert_eq!(node.count("nFailedOutSyncs"), 2);
 }
 
@@ -142,7 +142,7 @@ fn a_copy_of_a_question_brings_no_record() {
     node.write("key", "x".repeat(1000));
     let reply = send_and_read(&node, &question);
     assert!((1..200).contains(&reply.len()), "{} bytes", reply.len());
-    eventually(REACTION_LIMIT, "it is counted", || same(node.count("nRefusedUnproven"), 1));
+    eventually("it is counted", || same(node.count("nRefusedUnproven"), 1));
     // Whoever proves to be there gets it.
     let mut caller = Caller::new(&node, &key, "default");
     let answer = caller.exchange(&(hello("default") + "\n"));

@@ -1,6 +1,6 @@
 //! Keys and their files.
 
-use super::{Caller, KeyFile, REACTION_LIMIT, fresh_key, hello, node};
+use super::{Caller, KeyFile, fresh_key, hello, node};
 use crate::support::{Node, eventually, run, same};
 use gossip_sidecar::sealing::Key;
 
@@ -43,16 +43,14 @@ fn a_broken_file_changes_nothing_and_is_reported() {
     let (old, new) = (fresh_key(), fresh_key());
     let (node, file) = node(&old);
     file.write_text("half a k");
-    eventually(REACTION_LIMIT, "it is counted", || {
-        same(node.count("nSecretFileFailures") > 1, true)
-    });
+    eventually("it is counted", || same(node.count("nSecretFileFailures") > 1, true));
     node.wait_for_log("what it said before is still used");
     let log = node.log();
     assert!(!log.contains("half a k") && log.matches("level=warn").count() == 1, "{log}");
     Caller::new(&node, &old, "default").exchange(&(hello("default") + "\n"));
     file.write(&[&new, &old]);
     let both = format!("{},{}", new.fingerprint(), old.fingerprint());
-    eventually(REACTION_LIMIT, "both", || same(node.stats()["gossipKeys"].clone(), both.clone()));
+    eventually("both", || same(node.stats()["gossipKeys"].clone(), both.clone()));
     let text = node.request("GET", "/metrics", &[]).text();
     for (key, role) in [(&new, "call"), (&old, "accept")] {
         let labels =
@@ -67,9 +65,7 @@ fn a_broken_file_changes_nothing_and_is_reported() {
     caller.exchange(&(hello("default") + "\n"));
     file.write(&[&new]);
     let alone = new.fingerprint();
-    eventually(REACTION_LIMIT, "the new key alone", || {
-        same(node.stats()["gossipKeys"].clone(), alone.clone())
-    });
+    eventually("the new key alone", || same(node.stats()["gossipKeys"].clone(), alone.clone()));
     caller.send(&(hello("default") + "\n"));
     assert_eq!(caller.receive(), None);
     Caller::new(&node, &new, "default").exchange(&(hello("default") + "\n"));

@@ -1,8 +1,6 @@
 //! Many strangers at once.
 
-use super::{
-    Caller, KeyFile, REACTION_LIMIT, connect, failures, first_turn, fresh_key, node, send_and_read,
-};
+use super::{Caller, KeyFile, connect, failures, first_turn, fresh_key, node, send_and_read};
 use crate::support::{Cluster, allow_thousands_of_connections, eventually, is_fast, same};
 use std::io::{Read, Write};
 use std::time::{Duration, Instant};
@@ -48,14 +46,14 @@ fn five_hundred_strangers_cost_little_and_members_go_on() {
             let name = format!("written {number}");
             let wrote = Instant::now();
             other.write(&name, "value");
-            eventually(REACTION_LIMIT, "it arrives", || same(node.read(&name), "value".into()));
+            eventually("it arrives", || same(node.read(&name), "value".into()));
             println!("with {number} strangers a write took {:?}", wrote.elapsed());
         }
     }
     for mut stream in crowd {
         let _ = stream.read_to_end(&mut Vec::new());
     }
-    eventually(REACTION_LIMIT, "all of them are counted", || {
+    eventually("all of them are counted", || {
         let counted = failures(node) - failed;
         same(counted >= u64::from(STRANGERS), true).map_err(|_| format!("{counted} so far"))
     });
@@ -66,7 +64,7 @@ fn five_hundred_strangers_cost_little_and_members_go_on() {
     let warnings = node.log().lines().skip(lines).filter(|line| line.contains("warn")).count();
     assert!(warnings <= 10 + began.elapsed().as_secs() as usize / 6, "{}", node.log());
     assert_eq!(node.get("replayed"), None);
-    cluster.wait_for_agreement(Duration::from_secs(30));
+    cluster.wait_for_agreement();
 }
 
 #[test]
@@ -86,7 +84,7 @@ fn sessions_are_opened_at_a_bounded_pace() {
         }
     });
     let count = || (node.count("nRefusedUnproven"), node.count("nRefusedBusy"));
-    eventually(REACTION_LIMIT, "all are counted", || {
+    eventually("all are counted", || {
         let (opened, busy) = count();
         same(opened + busy, u64::from(4 * REPLAYS))
     });

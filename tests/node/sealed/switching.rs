@@ -1,7 +1,7 @@
 //! Turning it on in a running cluster, and rotating keys, while clients write.
 
-use super::{KeyFile, REACTION_LIMIT, fresh_key, initiator, read_frame};
-use crate::support::{Cluster, Node, RESPONSE_LIMIT, eventually, map_target, request_bytes, same};
+use super::{KeyFile, fresh_key, initiator, read_frame};
+use crate::support::{Cluster, HANG_LIMIT, Node, eventually, map_target, request_bytes, same};
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -31,7 +31,7 @@ fn put(node: SocketAddr, key: &str, value: &str) -> bool {
     let request = request_bytes("PUT", &map_target(&[key]), &headers, value.as_bytes());
     let mut response = Vec::new();
     let outcome = TcpStream::connect(node).and_then(|mut stream| {
-        stream.set_read_timeout(Some(RESPONSE_LIMIT))?;
+        stream.set_read_timeout(Some(*HANG_LIMIT))?;
         stream.write_all(&request)?;
         stream.read_to_end(&mut response)
     });
@@ -49,7 +49,7 @@ fn under_writes(mut cluster: Cluster, act: impl FnOnce(&mut Cluster)) -> Cluster
         writer.join().expect("the writer does not panic")
     });
     assert!(written.len() > 50, "{} keys were written", written.len());
-    cluster.wait_for_agreement(REACTION_LIMIT);
+    cluster.wait_for_agreement();
     for node in &cluster.nodes {
         for (key, value) in &written {
             // A write that was not acknowledged may have been done all the same.
@@ -76,7 +76,7 @@ fn sealing_is_turned_on_node_by_node_without_a_loss() {
         }
         let before: Vec<u64> =
             cluster.nodes.iter().map(|node| node.count("nSealedSyncs")).collect();
-        eventually(REACTION_LIMIT, "all exchanges are sealed", || {
+        eventually("all exchanges are sealed", || {
             let now = cluster.nodes.iter().map(|node| node.count("nSealedSyncs"));
             same(now.zip(&before).all(|(now, before)| now > before + 3), true)
         });
@@ -90,7 +90,7 @@ fn sealing_is_turned_on_node_by_node_without_a_loss() {
 /// As a rollout does it: the next pod is replaced when this one is ready.
 fn replace(node: &mut Node, file: &str, mode: &str) {
     node.signal("TERM");
-    assert!(node.wait_for_end(REACTION_LIMIT).success());
+    assert!(node.wait_for_end().success());
     node.start_again(&[("GOSSIP_KEY_FILE", file), ("GOSSIP_KEY_MODE", mode)]);
     node.wait_until_ready();
 }
@@ -112,15 +112,13 @@ fn keys_are_rotated_without_a_restart_or_a_loss() {
             // One after the other, as kubelets find a changed Secret.
             for (node, file) in cluster.nodes.iter().zip(&files) {
                 file.write(&keys);
-                eventually(REACTION_LIMIT, "the keys are there", || {
+                eventually("the keys are there", || {
                     same(node.stats()["gossipKeys"].clone(), wanted.join(","))
                 });
             }
         }
         let before = cluster.sum("nSealedSyncs");
-        eventually(REACTION_LIMIT, "exchanges go on", || {
-            same(cluster.sum("nSealedSyncs") > before + 10, true)
-        });
+        eventually("exchanges go on", || same(cluster.sum("nSealedSyncs") > before + 10, true));
     });
     for name in ["nRefusedKey", "nRefusedUnproven", "nRefusedSeal", "nPlainSyncs"] {
         assert_eq!(cluster.sum(name), 0, "{name}");

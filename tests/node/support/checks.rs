@@ -1,6 +1,6 @@
 //! Assertions that many tests share.
 
-use crate::support::{Node, RESPONSE_LIMIT, Response, eventually, same};
+use crate::support::{Node, Response, eventually, same};
 
 pub const KIB: usize = 1024;
 pub const MIB: usize = 1024 * 1024;
@@ -38,7 +38,7 @@ pub fn assert_healthy(node: &Node) {
     newcomer.wait_until_ready();
     node.write("from here", "news");
     newcomer.write("from the newcomer", "more news");
-    eventually(RESPONSE_LIMIT, "both have the same map", || {
+    eventually("both have the same map", || {
         same(newcomer.read("from here"), "news".to_owned())?;
         same(node.read("from the newcomer"), "more news".to_owned())?;
         same(newcomer.stats()["digest"].clone(), node.stats()["digest"].clone())

@@ -25,9 +25,9 @@ impl Cluster {
     }
 
     /// Waits until all nodes have the value, and returns how long that took.
-    pub fn wait_for(&self, limit: Duration, key: &str, value: &str) -> Duration {
+    pub fn wait_for(&self, key: &str, value: &str) -> Duration {
         let began = Instant::now();
-        eventually(limit, &format!("{key:?} is {value:?} on all nodes"), || {
+        eventually(&format!("{key:?} is {value:?} on all nodes"), || {
             let found: Vec<String> = self.nodes.iter().map(|node| node.read(key)).collect();
             same(found, vec![value.to_owned(); self.nodes.len()])
         });
@@ -35,8 +35,8 @@ impl Cluster {
     }
 
     /// Waits until all nodes have the same map, and returns its digest and its number of keys.
-    pub fn wait_for_agreement(&self, limit: Duration) -> (String, u64) {
-        eventually(limit, "all nodes have the same map", || {
+    pub fn wait_for_agreement(&self) -> (String, u64) {
+        eventually("all nodes have the same map", || {
             let state = |node: &Node| {
                 let stats = node.stats();
                 (stats["digest"].clone(), stats["keys"].parse().expect("it is a number"))

@@ -1,6 +1,6 @@
 //! A client of a feed.
 
-use crate::support::{Node, RESPONSE_LIMIT, request_bytes};
+use crate::support::{HANG_LIMIT, Node, request_bytes};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read};
 use std::net::TcpStream;
@@ -93,7 +93,7 @@ impl Feed {
             if !event.name.is_empty() {
                 return event;
             }
-            assert!(began.elapsed() < RESPONSE_LIMIT, "only heartbeats");
+            assert!(began.elapsed() < *HANG_LIMIT, "only heartbeats");
         }
     }
 

@@ -1,7 +1,7 @@
 //! A sidecar, run as a child process.
 
 use crate::support::{
-    Client, POLL_EVERY, RESPONSE_LIMIT, Response, binary, binary_path, eventually, free_port,
+    Client, HANG_LIMIT, POLL_EVERY, Response, binary, binary_path, eventually, free_port,
     fresh_ips, map_target, same, signal,
 };
 use std::collections::HashMap;
@@ -12,9 +12,6 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
-
-/// A node must serve within this time after its start.
-const START_LIMIT: Duration = Duration::from_secs(10);
 
 /// How often a node is started again if its port is in use.
 const MAX_STARTS: u32 = 50;
@@ -98,7 +95,7 @@ impl Node {
                 starts += 1;
                 (self.child, self.log_reader) = spawn(self.before, &self.settings, &self.log);
             }
-            assert!(began.elapsed() < START_LIMIT, "no response after the start: {}", self.log());
+            assert!(began.elapsed() < *HANG_LIMIT, "no response after the start: {}", self.log());
             std::thread::sleep(Duration::from_millis(1));
         }
     }
@@ -113,7 +110,7 @@ impl Node {
 
     /// Waits until it has logged this. What is counted is logged a little later.
     pub fn wait_for_log(&self, text: &str) {
-        eventually(RESPONSE_LIMIT, &format!("{text:?} is logged"), || {
+        eventually(&format!("{text:?} is logged"), || {
             let log = self.log();
             if log.contains(text) { Ok(()) } else { Err(log) }
         });
@@ -137,9 +134,9 @@ impl Node {
     }
 
     /// Waits until the process has exited.
-    pub fn wait_for_end(&mut self, limit: Duration) -> ExitStatus {
+    pub fn wait_for_end(&mut self) -> ExitStatus {
         let child = &mut self.child;
-        let status = eventually(limit, "the end of the process", || {
+        let status = eventually("the end of the process", || {
             child.try_wait().expect("it is our child").ok_or_else(|| "still running".to_owned())
         });
         self.read_log_to_its_end();
@@ -223,7 +220,7 @@ impl Node {
     }
 
     pub fn wait_until_ready(&self) {
-        eventually(RESPONSE_LIMIT, "ready", || same(self.is_ready(), true));
+        eventually("ready", || same(self.is_ready(), true));
     }
 
     /// Its resident memory in KiB.
@@ -327,7 +324,7 @@ fn spawn(
 fn responds(http: SocketAddr) -> bool {
     let ask = || -> io::Result<Vec<u8>> {
         let mut stream = TcpStream::connect(http)?;
-        stream.set_read_timeout(Some(RESPONSE_LIMIT))?;
+        stream.set_read_timeout(Some(*HANG_LIMIT))?;
         stream.write_all(b"GET /healthz HTTP/1.1\r\nConnection: close\r\n\r\n")?;
         let mut response = Vec::new();
         stream.read_to_end(&mut response)?;

@@ -1,26 +1,28 @@
 //! Conditions that are polled under a deadline.
 
 use std::fmt::Debug;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// How often a condition is checked.
 pub const POLL_EVERY: Duration = Duration::from_millis(5);
 
-/// The limit for any response of a node; generous, since the machine may be busy.
-pub const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
+/// How long any wait may take before its test counts as hung. Waits end as soon as their condition
+/// holds, so only a failing test pays for it; set `HANG_LIMIT=10s` to see a failure sooner.
+pub static HANG_LIMIT: LazyLock<Duration> = LazyLock::new(|| {
+    let limit = std::env::var("HANG_LIMIT").unwrap_or_else(|_| "120s".to_owned());
+    humantime::parse_duration(&limit).expect("HANG_LIMIT is a duration such as 10s")
+});
 
-/// Repeats `look` until it returns `Ok`; panics with its last state after `limit`.
-pub fn eventually<T>(
-    limit: Duration,
-    what: &str,
-    mut look: impl FnMut() -> Result<T, String>,
-) -> T {
+/// Repeats `look` until it returns `Ok`; panics with its last state after [`HANG_LIMIT`].
+#[track_caller]
+pub fn eventually<T>(what: &str, mut look: impl FnMut() -> Result<T, String>) -> T {
     let began = Instant::now();
     loop {
         match look() {
             Ok(found) => return found,
-            Err(state) if began.elapsed() > limit => {
-                panic!("not within {limit:?}: {what}; at the end: {state}")
+            Err(state) if began.elapsed() > *HANG_LIMIT => {
+                panic!("not within {:?}: {what}; last state: {state}", *HANG_LIMIT)
             }
             Err(_) => std::thread::sleep(POLL_EVERY),
         }

@@ -1,6 +1,6 @@
 //! The binary under test, and processes in general.
 
-use crate::support::RESPONSE_LIMIT;
+use crate::support::HANG_LIMIT;
 use std::io::Write;
 use std::process::{Command, ExitStatus, Output, Stdio};
 use std::sync::OnceLock;
@@ -44,7 +44,7 @@ pub fn run_with_input(arguments: &[&str], environment: &[(&str, &str)], input: &
     let (ended, ends) = std::sync::mpsc::channel::<()>();
     // A program that should have failed may serve instead.
     let watch = std::thread::spawn(move || {
-        if ends.recv_timeout(RESPONSE_LIMIT) == Err(RecvTimeoutError::Timeout) {
+        if ends.recv_timeout(*HANG_LIMIT) == Err(RecvTimeoutError::Timeout) {
             signal(pid, "KILL");
         }
     });

@@ -55,6 +55,10 @@ within() {
     check $status "$text ($took ms of at most $limit)"
 }
 
+# eventually TEXT COMMAND...: repeats the command until it succeeds, and fails only after $HANG_LIMIT.
+hang_limit=${HANG_LIMIT:-120s}
+eventually() { within $((${hang_limit%s} * 1000)) "$@"; }
+
 # same VALUE EXPECTED TEXT: passes if both are equal, and shows both if not.
 same() {
     if [ "$1" = "$2" ]; then check 0 "$3"; else check 1 "$3: is '$1', must be '$2'"; fi
