@@ -43,7 +43,7 @@ impl Side {
         match sealed {
             Some(payload) if !self.is_over => assert_eq!(opened, Ok(payload)),
             _ => {
-                assert!(opened.is_err(), "a message that was not sealed for this place");
+                assert!(opened.is_err(), "an altered or reordered message was accepted");
                 self.is_over = true;
             }
         }

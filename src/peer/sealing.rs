@@ -1,7 +1,12 @@
-//! A Noise session with a peer: a layer below the protocol, which knows nothing of it.
+//! The Noise session that encrypts a connection: a state machine without I/O.
 //!
-//! `Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s`: both sides hold the same key, and each session has fresh
-//! ones of its own. No socket here: bytes in, bytes out.
+//! Both sides hold the gossip key, and each session derives keys of its own from it. Anybody can replay
+//! the first message, so the responder trusts the initiator only after a third one, the proof.
+//!
+//! ```text
+//! initiator:  New ──call──► Called ──────────────────► Open ──proof──►
+//! responder:             Answering ──answer──► Unproven ─────────────► Open
+//! ```
 
 use crate::node::keys::{Key, KeyRing, Primitives};
 use snow::params::{
@@ -10,159 +15,156 @@ use snow::params::{
 };
 use snow::{Builder, HandshakeState, TransportState};
 use std::io::{self, ErrorKind, Read};
+use std::time::{Duration, Instant};
 
-/// The pattern and its primitives, as the Noise specification names them.
 const PROTOCOL: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 
-/// What both sides must agree on before anything else is said; the cluster's name follows.
+/// Followed by the cluster's name, so that a handshake between two clusters fails.
 const PROLOGUE: &str = "gossip-sidecar 1 ";
 
-/// The longest Noise message. Its first byte on the wire, the higher one of its length, is smaller than
-/// that of every line.
+/// The longest message. The high byte of its length is below every letter, so frames differ from lines.
 pub const MAX_MESSAGE_BYTES: usize = 16 * 1024;
-
-/// What the length of a message takes.
+/// The shortest message: an authentication tag without a payload.
+pub const MIN_MESSAGE_BYTES: usize = 16;
+/// The length prefix of a frame.
 pub const LENGTH_BYTES: usize = 2;
-
-/// The longest frame: a message and its length before it.
+/// The longest frame: a length prefix and a message.
 pub const MAX_FRAME_BYTES: usize = LENGTH_BYTES + MAX_MESSAGE_BYTES;
+/// The longest payload that fits into any message, including those of the handshake.
+pub const MAX_PAYLOAD_BYTES: usize = MAX_MESSAGE_BYTES - MIN_MESSAGE_BYTES - EPHEMERAL_KEY_BYTES;
+const EPHEMERAL_KEY_BYTES: usize = 32;
 
-/// What authenticates a message.
-const TAG_BYTES: usize = 16;
+/// A session expires at this age, or after this much traffic in both directions.
+const MAX_SESSION_AGE: Duration = Duration::from_secs(3600);
+const MAX_SESSION_BYTES: u64 = 1 << 30;
 
-/// The shortest message, which carries nothing.
-pub const MIN_MESSAGE_BYTES: usize = TAG_BYTES;
-
-/// What each message of the handshake carries besides.
-const EPHEMERAL_BYTES: usize = 32;
-
-/// The most that one message carries, be it one of the handshake.
-pub const MAX_PAYLOAD_BYTES: usize = MAX_MESSAGE_BYTES - TAG_BYTES - EPHEMERAL_BYTES;
-
-/// The most that a frame takes besides what its message carries.
-pub const MAX_OVERHEAD_BYTES: usize = MAX_FRAME_BYTES - MAX_PAYLOAD_BYTES;
-
-/// A message that is not what the peer has sealed for this place, or a session that can go on no
-/// longer.
+/// A message failed authentication or came out of turn. The session is unusable from then on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Broken;
 
-/// A session, seen from one side.
+/// One side of a session.
 pub struct Session {
-    state: State,
+    state: SessionState,
     key: Key,
+    began: Instant,
+    bytes: u64,
 }
 
-enum State {
-    /// The two messages that open a session.
-    Handshake(Box<HandshakeState>),
-    Transport(Box<TransportState>),
-    /// Something was wrong.
-    Over,
+pub(super) enum SessionState {
+    /// We are about to call.
+    New(Box<HandshakeState>),
+    /// We have called, and wait for the answer.
+    Called(Box<HandshakeState>),
+    /// We have read a call, which may be a replay.
+    Answering(Box<HandshakeState>),
+    /// We have answered, and wait for the proof.
+    Unproven(Box<TransportState>),
+    Open(Box<TransportState>),
+    Broken,
 }
 
 impl Session {
-    /// A session to open.
+    /// Starts a session as its initiator.
     pub fn initiate(key: &Key, cluster: &str) -> Result<Self, Broken> {
-        let state = handshake(key, &prologue(cluster), |builder| builder.build_initiator())?;
-        Ok(Self::new(state, key))
+        let noise = handshake(key, &prologue(cluster), |builder| builder.build_initiator())?;
+        Ok(Self::new(SessionState::New(noise), key))
     }
 
-    /// The session that a first message opens, if it is sealed with one of our keys, and how much the
-    /// message carries. The message may be a copy of an old one: see [`Self::seal`].
+    /// Starts a session from a call that one of `keys` opens. Also returns the length of its payload.
     pub fn respond(
         keys: &KeyRing,
         cluster: &str,
         message: &[u8],
         payload: &mut [u8],
     ) -> Result<(Self, usize), Broken> {
-        let prologue = prologue(cluster);
         for key in keys {
-            let mut state = handshake(key, &prologue, |builder| builder.build_responder())?;
-            if let Ok(length) = state.read_message(message, payload) {
-                return Ok((Self::new(state, key), length));
+            let mut noise =
+                handshake(key, &prologue(cluster), |builder| builder.build_responder())?;
+            if let Ok(length) = noise.read_message(message, payload) {
+                return Ok((Self::new(SessionState::Answering(noise), key), length));
             }
         }
         Err(Broken)
     }
 
-    fn new(state: HandshakeState, key: &Key) -> Self {
-        Self { state: State::Handshake(Box::new(state)), key: key.clone() }
+    fn new(state: SessionState, key: &Key) -> Self {
+        Self { state, key: key.clone(), began: Instant::now(), bytes: 0 }
     }
 
-    /// The key that both sides hold.
+    /// The gossip key that the session was opened with.
     pub fn key(&self) -> &Key {
         &self.key
     }
 
-    /// Seals a message of ours into a frame; returns the length of that. The first message of each
-    /// side is one of the handshake. Of the initiator's, only the ones after it can be no copies: their
-    /// keys depend on what the responder's first has drawn.
+    pub(super) fn state(&self) -> &SessionState {
+        &self.state
+    }
+
+    /// Whether another exchange may use it: it has not expired, and its key is still among `keys`.
+    pub(super) fn is_reusable(&self, keys: &[Key], now: Instant) -> bool {
+        keys.contains(&self.key)
+            && now < self.began + MAX_SESSION_AGE
+            && self.bytes < MAX_SESSION_BYTES
+    }
+
+    /// Encrypts our next message into `frame`, and returns the length of the frame.
     pub fn seal(&mut self, payload: &[u8], frame: &mut [u8]) -> Result<usize, Broken> {
-        let room = frame.get_mut(LENGTH_BYTES..).ok_or(Broken)?;
-        let written = match &mut self.state {
-            State::Handshake(state) => state.write_message(payload, room),
-            State::Transport(state) => state.write_message(payload, room),
-            State::Over => return Err(Broken),
+        use SessionState::{Answering, Called, New, Open, Unproven};
+        let (prefix, message) = frame.split_first_chunk_mut().ok_or(Broken)?;
+        let (length, next) = match std::mem::replace(&mut self.state, SessionState::Broken) {
+            New(mut noise) => (noise.write_message(payload, message), Called(noise)),
+            Answering(mut noise) => {
+                (noise.write_message(payload, message), Unproven(finish(*noise)?))
+            }
+            Unproven(mut noise) => (noise.write_message(payload, message), Unproven(noise)),
+            Open(mut noise) => (noise.write_message(payload, message), Open(noise)),
+            Called(_) | SessionState::Broken => return Err(Broken),
         };
-        let length = written.map_err(|_| self.broken())?;
-        self.go_on();
-        frame[..LENGTH_BYTES].copy_from_slice(&(length as u16).to_be_bytes());
+        let length = length.map_err(|_| Broken)?;
+        *prefix = (length as u16).to_be_bytes();
+        self.state = next;
+        self.bytes += length as u64;
         Ok(LENGTH_BYTES + length)
     }
 
-    /// Opens the peer's next message; returns how much it carries.
+    /// Decrypts the peer's next message into `payload`, and returns the length of the payload.
     pub fn open(&mut self, message: &[u8], payload: &mut [u8]) -> Result<usize, Broken> {
-        let opened = match &mut self.state {
-            State::Handshake(state) => state.read_message(message, payload),
-            State::Transport(state) => state.read_message(message, payload),
-            State::Over => return Err(Broken),
+        use SessionState::{Answering, Called, New, Open, Unproven};
+        let (length, noise) = match std::mem::replace(&mut self.state, SessionState::Broken) {
+            Called(mut noise) => (noise.read_message(message, payload), finish(*noise)?),
+            Unproven(mut noise) | Open(mut noise) => (noise.read_message(message, payload), noise),
+            New(_) | Answering(_) | SessionState::Broken => return Err(Broken),
         };
-        let length = opened.map_err(|_| self.broken())?;
-        self.go_on();
+        let length = length.map_err(|_| Broken)?;
+        self.state = Open(noise);
+        self.bytes += message.len() as u64;
         Ok(length)
-    }
-
-    fn broken(&mut self) -> Broken {
-        self.state = State::Over;
-        Broken
-    }
-
-    /// After the two messages of the handshake the keys of the session are there.
-    fn go_on(&mut self) {
-        if matches!(&self.state, State::Handshake(state) if state.is_handshake_finished()) {
-            if let State::Handshake(state) = std::mem::replace(&mut self.state, State::Over) {
-                if let Ok(state) = state.into_transport_mode() {
-                    self.state = State::Transport(Box::new(state));
-                }
-            }
-        }
     }
 }
 
-/// The length of the message that these bytes announce, if there can be one.
+/// Decodes a length prefix; `None` if it is out of range.
 pub fn message_length(bytes: [u8; LENGTH_BYTES]) -> Option<usize> {
     let length = usize::from(u16::from_be_bytes(bytes));
     (MIN_MESSAGE_BYTES..=MAX_MESSAGE_BYTES).contains(&length).then_some(length)
 }
 
-/// Reads the next frame into a buffer, and returns the message in it. Its first byte may have been read
-/// already. A length that no message has is [`ErrorKind::InvalidData`].
+/// Reads the next frame into `frame`, and returns its message. `first` is the frame's first byte, if the
+/// caller has consumed it. A length out of range is [`ErrorKind::InvalidData`].
 pub fn read_message<'a>(
     input: &mut impl Read,
     first: Option<u8>,
     frame: &'a mut Vec<u8>,
 ) -> io::Result<&'a [u8]> {
-    // What std says of an early end is meant for programmers.
-    let say_end = |error: io::Error| match error.kind() {
+    // Keeps "failed to fill whole buffer" out of the log.
+    let reword = |error: io::Error| match error.kind() {
         end @ ErrorKind::UnexpectedEof => end.into(),
         _ => error,
     };
     let mut length = [first.unwrap_or_default(); LENGTH_BYTES];
-    input.read_exact(&mut length[usize::from(first.is_some())..]).map_err(say_end)?;
+    input.read_exact(&mut length[usize::from(first.is_some())..]).map_err(reword)?;
     let length = message_length(length).ok_or(ErrorKind::InvalidData)?;
     frame.resize(length.max(frame.len()), 0);
-    input.read_exact(&mut frame[..length]).map_err(say_end)?;
+    input.read_exact(&mut frame[..length]).map_err(reword)?;
     Ok(&frame[..length])
 }
 
@@ -175,7 +177,7 @@ fn prologue(cluster: &str) -> Vec<u8> {
     [PROLOGUE, cluster].concat().into_bytes()
 }
 
-/// What [`PROTOCOL`] says, without the code that reads it.
+/// [`PROTOCOL`] spelled out, which keeps snow's parser out of the binary.
 fn params() -> NoiseParams {
     let pattern = HandshakeChoice {
         pattern: HandshakePattern::NN,
@@ -195,9 +197,14 @@ fn handshake(
     key: &Key,
     prologue: &[u8],
     build: impl FnOnce(Builder<'_>) -> Result<HandshakeState, snow::Error>,
-) -> Result<HandshakeState, Broken> {
+) -> Result<Box<HandshakeState>, Broken> {
     let builder = Builder::with_resolver(params(), Box::new(Primitives)).prologue(prologue);
-    builder.and_then(|builder| builder.psk(0, key.bytes())).and_then(build).map_err(|_| Broken)
+    let noise = builder.and_then(|builder| builder.psk(0, key.bytes())).and_then(build);
+    noise.map(Box::new).map_err(|_| Broken)
+}
+
+fn finish(handshake: HandshakeState) -> Result<Box<TransportState>, Broken> {
+    handshake.into_transport_mode().map(Box::new).map_err(|_| Broken)
 }
 
 #[cfg(test)]
@@ -249,7 +256,12 @@ mod tests {
         let responder = handshake(&key, prologue, |builder| {
             builder.fixed_ephemeral_key_for_testing_only(&EPHEMERALS[1]).build_responder()
         });
-        let mut sides = [initiator, responder].map(|state| Session::new(state.unwrap(), &key));
+        // `Session::respond` takes no fixed key, so the responder reads the call here.
+        let (mut responder, mut call) = (responder.unwrap(), [0; 16]);
+        responder.read_message(&hex(MESSAGES[0].1), &mut call).unwrap();
+        assert_eq!(call[..], hex(MESSAGES[0].0));
+        let states = [SessionState::New(initiator.unwrap()), SessionState::Answering(responder)];
+        let mut sides = states.map(|state| Session::new(state, &key));
         for (index, (payload, ciphertext)) in MESSAGES.into_iter().enumerate() {
             let (payload, ciphertext) = (hex(payload), hex(ciphertext));
             let (mut frame, mut opened) = ([0; MAX_FRAME_BYTES], [0; MAX_FRAME_BYTES]);
@@ -260,8 +272,10 @@ mod tests {
                 Some(ciphertext.len()),
                 "message {index}"
             );
-            let length = sides[(index + 1) % 2].open(&ciphertext, &mut opened).unwrap();
-            assert_eq!(opened[..length], payload, "message {index}");
+            if index > 0 {
+                let length = sides[(index + 1) % 2].open(&ciphertext, &mut opened).unwrap();
+                assert_eq!(opened[..length], payload, "message {index}");
+            }
         }
     }
 
@@ -299,7 +313,21 @@ mod tests {
     }
 
     #[test]
-    fn the_parameters_are_those_that_the_name_says() {
+    fn a_session_expires_after_an_hour_a_gibibyte_or_with_its_key() {
+        let (mut session, _) = pair();
+        let (began, later) = (session.began, session.began + MAX_SESSION_AGE);
+        let keys = [key(2), key(1)];
+        assert!(session.is_reusable(&keys, later - Duration::from_nanos(1)));
+        assert!(!session.is_reusable(&keys, later));
+        assert!(!session.is_reusable(&keys[..1], began));
+        session.bytes = MAX_SESSION_BYTES - 1;
+        assert!(session.is_reusable(&keys, began));
+        seal(&mut session, b"");
+        assert!(!session.is_reusable(&keys, began));
+    }
+
+    #[test]
+    fn the_parameters_match_the_protocol_name() {
         let named: NoiseParams = PROTOCOL.parse().unwrap();
         assert_eq!(params(), named);
     }
@@ -361,7 +389,7 @@ mod tests {
         let second = seal(&mut responder, b"");
         assert_eq!(open(&mut other, &second), Err(Broken));
         assert!(open(&mut one, &second).is_ok());
-        // A copy of the first message is answered, and what follows it fits no longer.
+        // A replayed call is answered, but the replayed proof does not fit that answer.
         let proof = seal(&mut one, b"");
         let (mut again, _) = respond(&vec![key(1)], "blue", &first).unwrap();
         let _ = seal(&mut again, b"");
@@ -376,7 +404,7 @@ mod tests {
         let message = seal(&mut initiator, &payload);
         assert_eq!(open(&mut responder, &message).unwrap(), payload);
         let mut frame = vec![0; MAX_FRAME_BYTES];
-        let longest = MAX_MESSAGE_BYTES - TAG_BYTES;
+        let longest = MAX_MESSAGE_BYTES - MIN_MESSAGE_BYTES;
         assert_eq!(initiator.seal(&vec![7; longest], &mut frame), Ok(MAX_FRAME_BYTES));
         assert_eq!(initiator.seal(&vec![7; longest + 1], &mut frame), Err(Broken));
         let length = |length: usize| message_length((length as u16).to_be_bytes());

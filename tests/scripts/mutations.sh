@@ -308,16 +308,16 @@ mutation "a shard is checked by the digest that the store has" src/core/exchange
 mutation "recent updates explain any difference" src/core/exchange/news.rs \
     'if unexplained != (0, 0) {' \
     'if unexplained != (0, 0) && first_turn.told.is_empty() {' --test core_tests exchange::
-mutation "strangers take all places" src/peer/places.rs \
-    'count(&is_stranger) >= MAX_STRANGERS' 'count(&is_stranger) >= MAX_PLACES' --lib places::
-mutation "an idle member makes room before a stranger" src/peer/places.rs \
-    '(is_member(self.taken[index].ip), ' '(!is_member(self.taken[index].ip), ' --lib places::
-mutation "a connection with an exchange under way makes room" src/peer/places.rs \
-    'self.taken[index].idle_since.is_some() && from' 'from' --lib places::
-mutation "connections to random peers displace those to heads" src/peer/kept.rs \
-    '>= self.capacity && !is_head' '> self.capacity && !is_head' --lib kept::
-mutation "a connection is kept for ever" src/peer/kept.rs \
-    'now.duration_since(idle.since) < IDLE_TIMEOUT' 'now >= idle.since' --lib kept::
+mutation "strangers take all slots" src/peer/admission.rs \
+    '!is_member(other), MAX_STRANGERS' '!is_member(other), MAX_SLOTS' --lib admission::
+mutation "an idle member makes room before a stranger" src/peer/admission.rs \
+    '(is_member(it.ip), ' '(!is_member(it.ip), ' --lib admission::
+mutation "a connection with an exchange under way makes room" src/peer/admission.rs \
+    'it.idle_since.is_some() && contains' 'contains' --lib admission::
+mutation "connections to random peers displace those to heads" src/peer/initiator.rs \
+    'self.idle.len() < self.capacity' 'self.idle.len() <= self.capacity' --lib initiator::
+mutation "a connection is kept for ever" src/peer/initiator.rs \
+    'now < used_at + IDLE_TIMEOUT' 'now >= used_at' --lib initiator::
 mutation "a job waits for the one before" src/sys/threads.rs \
     'queue.tasks.len() <= queue.waiting;' 'queue.waiting > 0 || Arc::strong_count(self) > 1;' --lib threads::
 mutation "a second exchange is opened with a peer" src/core/gossip/in_flight.rs \
