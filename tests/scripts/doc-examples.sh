@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the examples of a document and compares their output with what the document shows. An example is a line "$ COMMAND"
 # in a block of ```console, perhaps continued in lines "> MORE", and its output follows. One shell runs all of them in order,
-# against three nodes like those of the demo.
+# against three nodes like those of the demo. A block of ```python that starts with "# NAME.py" is saved under that name first.
 #
 # Usage: tests/scripts/doc-examples.sh DOCUMENT BINARY
 #
@@ -58,6 +58,11 @@ within 10000 "node 1 knows the others" know_each_other
 
 mkdir "$scratch/bin" "$scratch/work"
 ln -s "$binary" "$scratch/bin/gossip-sidecar"
+awk -v folder="$scratch/work" '
+    /^```/ { file = "" }
+    previous == "```python" && /^# [a-z]+\.py$/ { file = folder "/" $2 }
+    file { print > file }
+    { previous = $0 }' "$document"
 # Each command has an output file of its own, because background jobs of earlier ones may still write.
 coproc shell {
     cd "$scratch/work" || exit
