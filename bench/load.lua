@@ -13,13 +13,6 @@ local function get(number)
     return wrk.format("GET", "/map?k=" .. key(number))
 end
 
-local function get_ten(number)
-    local names = {}
-    for index = 0, 9 do names[#names + 1] = key((number + index) % keys) end
-    if dialect == "webdis" then return wrk.format("GET", "/MGET/" .. table.concat(names, "/") .. ".txt") end
-    return wrk.format("GET", "/map?k=" .. table.concat(names, "&k="))
-end
-
 local value, form
 local function put(name)
     if dialect == "webdis" then return wrk.format("PUT", "/SET/" .. name, nil, value) end
@@ -39,12 +32,8 @@ end
 function request()
     sent = sent + 1
     local number = sent * 7919 % keys
-    if kind == "GET hit" then return get(number) end
-    if kind == "GET miss" then return get(number + 1000000000) end
-    if kind == "GET of 10" then return get_ten(number) end
     if kind == "PUT new" then return put(string.format("new-%s-%09d", run, sent)) end
     if kind == "PUT over" then return put(key(number)) end
-    if sent % 10 == 0 then return put(key(number)) end
     return get(number)
 end
 

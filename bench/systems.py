@@ -1,5 +1,6 @@
-"""The systems that are compared: how each is started on loopback, and asked."""
+"""Starting, querying and filling the systems under test."""
 
+import itertools
 import os
 import pathlib
 import shutil
@@ -10,8 +11,8 @@ import tempfile
 import time
 
 REPO = pathlib.Path(__file__).resolve().parent.parent
-TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", REPO / "target"))
-EXAMPLES = TARGET / "release" / "examples"
+KEY_BYTES, VALUE_BYTES = 20, 100
+SUBNETS = itertools.cycle(range(256))
 START_LIMIT_S = 60
 # After writes the systems go on working: they replicate, merge and collect garbage.
 QUIET_LIMIT_S = 10
@@ -24,7 +25,7 @@ class Processes:
 
     def __init__(self):
         self.running = []
-        # Whoever writes to a disk writes to memory here: etcd would be as slow as the disk.
+        # In memory, or etcd would be as slow as the disk.
         self.folder = tempfile.mkdtemp(prefix="gossip-bench-", dir="/dev/shm")
 
     def __enter__(self):
@@ -91,7 +92,7 @@ class Connection:
             received += self.receive()
         head, body = received.split(b"\r\n\r\n", 1)
         lengths = [line.split(b":")[1] for line in head.split(b"\r\n") if line.lower().startswith(b"content-length:")]
-        while len(body) < int(lengths[0]):
+        while lengths and len(body) < int(lengths[0]):
             body += self.receive()
         return int(head.split(b" ")[1]), body
 
@@ -121,91 +122,98 @@ def wait_until(what, condition, pause_s=0.02):
         except (OSError, IndexError):
             pass
         time.sleep(pause_s)
-    raise TimeoutError(f"waited for {START_LIMIT_S} s in vain until {what}")
+    raise TimeoutError(f"timed out waiting until {what}")
 
 
-def start_sidecar(processes, binary, ip, peers, store="2GiB"):
-    process = processes.start(
-        [str(binary)], SERVICE_DNS_NAME=",".join(peers), CLIENT_BIND=ip, CLIENT_PORT="8080", PEER_BIND=ip,
-        CLUSTER="bench", DRAIN_TIMEOUT="0s", LOG_LEVEL="error", MAX_STORE_BYTES=store)
-    return process
+def turns(options, contenders):
+    """Yields each contender once per run, in a rotating order, so that all see the same machine."""
+    contenders = list(contenders)
+    for run in range(options.runs):
+        first = run % len(contenders)
+        yield from contenders[first:] + contenders[:first]
+
+
+def new_addresses(count):
+    subnet = next(SUBNETS)
+    return [f"127.66.{subnet}.{index + 1}" for index in range(count)]
+
+
+def start_sidecar(processes, binary, ip, peers, ready_timeout="1h"):
+    return processes.start(
+        [binary], SERVICE_DNS_NAME=",".join(peers), CLIENT_BIND=ip, CLIENT_PORT="8080", PEER_BIND=ip, CLUSTER="bench",
+        READY_TIMEOUT=ready_timeout, LOG_LEVEL="error", MAX_STORE_BYTES="2GiB")
 
 
 def is_ready(ip, port=8080, target="/readyz"):
     return Connection((ip, port)).http("GET", target)[0] == 200
 
 
-def sidecars(processes, binary, network, count):
-    """A cluster that is ready, and the addresses of its nodes."""
-    ips = [f"127.66.{network}.{index + 1}" for index in range(count)]
+def sidecars(processes, binary, count):
+    """The processes and addresses of a new cluster, once it is ready."""
+    ips = new_addresses(count)
     started = [start_sidecar(processes, binary, ip, ips) for ip in ips]
-    for ip in ips:
-        wait_until(f"the node at {ip} is ready", lambda ip=ip: is_ready(ip))
+    wait_until("the sidecars are ready", lambda: all(map(is_ready, ips)))
     return started, ips
 
 
-def start_redis(processes, port, *more):
-    process = processes.start([
-        "redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no",
-        "--dir", processes.folder, "--repl-diskless-sync-delay", "0", *more])
-    wait_until(f"Redis responds on port {port}", lambda: Connection(("127.0.0.1", port)).redis("PING") == b"+PONG\r\n")
+def fill(ip, numbers):
+    connection = Connection((ip, 8080))
+    for first in range(0, len(numbers), 1_000):
+        form = "&".join(f"key-{number:016}={'x' * VALUE_BYTES}" for number in numbers[first:first + 1_000])
+        status, body = connection.http("POST", "/map", form.encode())
+        assert status < 300, body
+
+
+def redis_command(processes, port, *more):
+    # A new folder each time, or a replica would load the dump of the one before it.
+    return ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--repl-diskless-sync-delay", "0",
+            "--dir", tempfile.mkdtemp(dir=processes.folder), *more]
+
+
+def ask_redis(port, *words):
+    return Connection(("127.0.0.1", port)).redis(*words)
+
+
+def start_redis(processes, port):
+    process = processes.start(redis_command(processes, port))
+    wait_until("Redis responds", lambda: ask_redis(port, "PING") == b"+PONG\r\n")
     return process
 
 
-def start_memcached(processes, port):
-    processes.start(["memcached", "-u", "nobody", "-l", "127.0.0.1", "-p", str(port), "-t", "2", "-m", "1024"])
-    wait_until(f"memcached responds on port {port}", lambda: socket.create_connection(("127.0.0.1", port)).close() is None)
+def fill_redis(port, numbers):
+    commands = "".join(
+        f"*3\r\n$3\r\nSET\r\n${KEY_BYTES}\r\nkey-{number:016}\r\n${VALUE_BYTES}\r\n{'x' * VALUE_BYTES}\r\n" for number in numbers)
+    subprocess.run(["redis-cli", "-p", str(port), "--pipe"], input=commands, text=True, check=True, capture_output=True)
 
 
-KINDS = ["GET hit", "GET of 10", "90/10", "PUT over", "GET miss", "PUT new"]
-# Whoever answers with a constant does not know one key from another.
-CONSTANT_KINDS = ["GET hit", "PUT over", "PUT new"]
+def start_http(processes, command, port, probe="/"):
+    """Starts a server and returns its URL."""
+    processes.start(command)
+    wait_until(f"{command[0]} responds", lambda: is_ready("127.0.0.1", port, probe))
+    return f"http://127.0.0.1:{port}"
 
 
-class System:
-    """A system that wrk drives: its name, its dialect in load.lua, its URL, and the kinds of requests that it gets."""
+def start_webdis(processes):
+    start_redis(processes, 7301)
+    config = processes.file(
+        "webdis.json",
+        '{"redis_host": "127.0.0.1", "redis_port": 7301, "http_host": "127.0.0.1", "http_port": 7302, "threads": 2,'
+        ' "pool_size": 20, "daemonize": false, "websockets": false, "verbosity": 0, "logfile": "/dev/null",'
+        ' "http_max_request_size": 134217728}')
+    return start_http(processes, ["webdis", config], 7302, "/PING.txt")
 
-    def __init__(self, name, dialect, url, start, kinds=KINDS):
-        self.name, self.dialect, self.url, self.start, self.kinds = name, dialect, url, start, kinds
+
+def start_etcd(processes):
+    command = ["etcd", "--data-dir", processes.folder + "/etcd", "--enable-v2", "--log-level", "error",
+               "--listen-client-urls", "http://127.0.0.1:7303", "--advertise-client-urls", "http://127.0.0.1:7303",
+               "--listen-peer-urls", "http://127.0.0.1:7304", "--snapshot-count", "1000000"]
+    return start_http(processes, command, 7303, "/health")
 
 
-def systems(binary, constant):
-    def webdis(processes):
-        start_redis(processes, 7301)
-        config = processes.file(
-            "webdis.json",
-            '{"redis_host": "127.0.0.1", "redis_port": 7301, "http_host": "127.0.0.1", "http_port": 7302, "threads": 2,'
-            ' "pool_size": 20, "daemonize": false, "websockets": false, "verbosity": 0, "logfile": "/dev/null",'
-            ' "http_max_request_size": 134217728}')
-        processes.start(["webdis", config])
-        wait_until("webdis responds", lambda: is_ready("127.0.0.1", 7302, "/PING.txt"))
-
-    def etcd(processes):
-        processes.start([
-            "etcd", "--data-dir", processes.folder + "/etcd", "--enable-v2", "--log-level", "error",
-            "--listen-client-urls", "http://127.0.0.1:7303", "--advertise-client-urls", "http://127.0.0.1:7303",
-            "--listen-peer-urls", "http://127.0.0.1:7304", "--snapshot-count", "1000000"])
-        wait_until("etcd responds", lambda: is_ready("127.0.0.1", 7303, "/health"))
-
-    def nginx(processes):
-        config = processes.file(
-            "nginx.conf",
-            f"daemon off; worker_processes 2; pid {processes.folder}/pid; error_log /dev/null crit; events {{}}"
-            " http { access_log off; client_body_buffer_size 64k; keepalive_requests 1000000000;"
-            " server { listen 127.0.0.1:7305; return 200 'constant'; } }")
-        processes.start(["nginx", "-p", processes.folder, "-c", config])
-        wait_until("nginx responds", lambda: is_ready("127.0.0.1", 7305))
-
-    def bare(processes):
-        processes.start([str(constant), "127.0.0.1:7306"])
-        wait_until("the bare tiny_http program responds", lambda: is_ready("127.0.0.1", 7306))
-
-    return [
-        System("sidecar", "sidecar", "http://127.66.1.1:8080", lambda processes: sidecars(processes, binary, 1, 1)),
-        System("sidecar, 3 gossiping", "sidecar", "http://127.66.2.1:8080", lambda processes: sidecars(processes, binary, 2, 3)),
-        System("webdis + Redis", "webdis", "http://127.0.0.1:7302", webdis),
-        System("etcd v2", "etcd", "http://127.0.0.1:7303", etcd,
-               [kind for kind in KINDS if kind != "GET of 10"]),
-        System("bare tiny_http", "sidecar", "http://127.0.0.1:7306", bare, CONSTANT_KINDS),
-        System("nginx constant", "sidecar", "http://127.0.0.1:7305", nginx, CONSTANT_KINDS),
-    ]
+def start_nginx(processes, port, directives):
+    config = processes.file(
+        f"nginx-{port}.conf",
+        f"daemon off; user root; worker_processes 2; pid {processes.folder}/pid-{port}; error_log /dev/null crit; events {{}}"
+        " http { access_log off; client_body_buffer_size 64k; keepalive_requests 1000000000;"
+        f" server {{ listen 127.0.0.1:{port}; {directives} }} }}")
+    return start_http(processes, ["nginx", "-p", processes.folder, "-c", config], port, "/map")

@@ -1,5 +1,5 @@
-//! A bare tiny_http program that answers every request with a constant: what is left of the sidecar's
-//! speed without the sidecar. `bench/run` compares the two.
+//! A bare tiny_http program that answers every request with a constant: a baseline for the sidecar's
+//! own HTTP server in `bench/run`.
 //!
 //! `cargo run --release -- 127.0.0.1:8080`
 
@@ -9,7 +9,7 @@ use tiny_http::Server;
 
 const RESPONSE: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 8\r\n\r\nconstant";
 
-/// As many as the sidecar has.
+/// As many as nginx and webdis get.
 const WORKERS: usize = 2;
 
 fn main() {

@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 
 const HELP: &str = "Usage: cluster [--nodes N] [--dead N] [--writes N] [--gap-ms MS] [--keys N]
                [--storm WRITES_A_SECOND] [--idle SECONDS] [--binary PATH]
-       cluster [--table SECONDS] [--binary PATH]
+       cluster [--table SECONDS [--table-rate WRITES_A_SECOND]...] [--binary PATH]
        cluster --feeds N [--rate N] [--seconds N] [--binary PATH]
        cluster --sealed ROUNDS [--binary PATH]
 
@@ -58,6 +58,7 @@ struct Options {
     storm: u64,
     idle_s: u64,
     table_s: Option<u64>,
+    table_rates: Vec<u64>,
     feeds: usize,
     rate: u64,
     seconds: u64,
@@ -75,6 +76,7 @@ fn options() -> Result<Options, lexopt::Error> {
         storm: 0,
         idle_s: 0,
         table_s: (std::env::args().count() == 1).then_some(10),
+        table_rates: Vec::new(),
         feeds: 0,
         rate: 50,
         seconds: 20,
@@ -92,6 +94,7 @@ fn options() -> Result<Options, lexopt::Error> {
             Long("storm") => options.storm = parser.value()?.parse()?,
             Long("idle") => options.idle_s = parser.value()?.parse()?,
             Long("table") => options.table_s = Some(parser.value()?.parse()?),
+            Long("table-rate") => options.table_rates.push(parser.value()?.parse()?),
             Long("feeds") => options.feeds = parser.value()?.parse()?,
             Long("rate") => options.rate = parser.value()?.parse()?,
             Long("seconds") => options.seconds = parser.value()?.parse()?,
@@ -234,7 +237,7 @@ fn main() {
         std::process::exit(2);
     });
     if let Some(seconds) = options.table_s {
-        return table::print(&options.binary, &[3, 12], seconds);
+        return table::print(&options.binary, &[3, 12], &options.table_rates, seconds);
     }
     if options.feeds > 0 {
         return feeds::measure(&options.binary, options.feeds, options.rate, options.seconds);

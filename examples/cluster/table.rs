@@ -33,26 +33,35 @@ pub trait Target {
     fn processes(&self) -> usize;
 }
 
-/// Prints the table.
-pub fn print(binary: &str, sizes: &[usize], seconds: u64) {
+/// Prints the table, for [`RATES`] if none are given.
+pub fn print(binary: &str, sizes: &[usize], rates: &[u64], seconds: u64) {
+    let rates = if rates.is_empty() { &RATES } else { rates };
     println!("p50/p99 ms until a write is on all nodes, and CPU a process in % of a core");
-    let head = RATES.map(|rate| format!("{rate:>16}")).concat();
+    let head: String = rates.iter().map(|rate| format!("{rate:>18}")).collect();
     println!("{:<22}{head}", "writes a second");
     for &size in sizes {
         let cluster = Cluster::start(binary, size, 0, None);
         let (mut target, reports) = Sidecars::watched(&cluster.nodes);
-        row(&format!("{size} sidecars"), &mut target, &reports, seconds);
+        row(&format!("{size} sidecars"), &mut target, &reports, rates, seconds);
     }
     match Redis::start() {
-        Some((mut redis, reports)) => row("Redis, two replicas", &mut redis, &reports, seconds),
+        Some((mut redis, reports)) => {
+            row("Redis, two replicas", &mut redis, &reports, rates, seconds)
+        }
         None => println!("Redis is not installed (redis-server)"),
     }
 }
 
-fn row(name: &str, target: &mut impl Target, reports: &Receiver<Seen>, seconds: u64) {
+fn row(
+    name: &str,
+    target: &mut impl Target,
+    reports: &Receiver<Seen>,
+    rates: &[u64],
+    seconds: u64,
+) {
     let mut line = format!("{name:<22}");
     let mut next = 1;
-    for rate in RATES {
+    for &rate in rates {
         // At slow rates too few writes would say nothing of p99.
         let seconds = seconds.max(60 / rate);
         let (began, ticks) = (Instant::now(), target.ticks());
@@ -62,7 +71,7 @@ fn row(name: &str, target: &mut impl Target, reports: &Receiver<Seen>, seconds: 
         let mut ms = latencies(&written, reports, target.reporters());
         ms.sort_by(f64::total_cmp);
         let at = |part: f64| ms[((ms.len() - 1) as f64 * part).round() as usize];
-        line += &format!("{:>16}", format!("{:.1}/{:.1} {percent:.1}%", at(0.5), at(0.99)));
+        line += &format!(" {:>17}", format!("{:.1}/{:.1} {percent:.1}%", at(0.5), at(0.99)));
     }
     println!("{line}");
 }
