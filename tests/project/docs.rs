@@ -4,7 +4,7 @@ use gossip_sidecar::SETTINGS;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const README: &str = include_str!("../../README.md");
+const SECURITY: &str = include_str!("../../docs/SECURITY.md");
 const CARGO: &str = include_str!("../../Cargo.toml");
 
 #[test]
@@ -29,7 +29,7 @@ fn the_manual_lists_the_actual_settings() {
 }
 
 #[test]
-fn the_readme_justifies_each_dependency() {
+fn the_security_page_justifies_each_dependency() {
     let (_, section) = CARGO.split_once("[dependencies]\n").expect("there are dependencies");
     let (section, _) = section.split_once("\n[").expect("more sections follow");
     let names: Vec<&str> = section
@@ -39,7 +39,7 @@ fn the_readme_justifies_each_dependency() {
         .collect();
     assert!(names.len() > 5, "{names:?}");
     for name in names {
-        assert!(README.contains(&format!("\n- `{name}`: ")), "{name} is not justified");
+        assert!(SECURITY.contains(&format!("`{name}`")), "{name} is not justified");
     }
 }
 
@@ -55,7 +55,7 @@ fn the_version_is_the_same_everywhere() {
         "deploy/plain.yaml",
         "compose.yaml",
         "Dockerfile.scratch",
-        "README.md",
+        "docs/ENCRYPTION.md",
         "docs/KUBERNETES.md",
         "docs/openapi.yaml",
         "fuzz/Cargo.lock",

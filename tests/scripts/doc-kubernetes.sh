@@ -1,0 +1,110 @@
+#!/usr/bin/env bash
+# Runs the documents' kubectl and docker commands and kustomizations, as far as that is possible without a cluster or a registry.
+#
+# Usage: tests/scripts/doc-kubernetes.sh BINARY    Needs kubectl, the docker client and kubernetes-validate.
+#
+# Kustomizations are rendered for the example Deployment and validated. Commands for the sidecar's container run against real
+# nodes, and Secrets are created client-side. For everything else the real client checks the options, and the names and labels
+# must exist in the rendered manifests.
+# shellcheck source=tests/scripts/lib/nodes.sh
+source "$(dirname "${BASH_SOURCE[0]}")/lib/nodes.sh" doc-kubernetes "${1:?usage: tests/scripts/doc-kubernetes.sh BINARY}"
+root=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
+
+rendered() { grep -qE "(^|[ -])$1$" "$scratch/rendered.yaml" || { echo "the manifests have no '$1'" >&2 && false; }; }
+
+# parses CLIENT ARGUMENT...: an unknown option fails even with --help, and an unknown command has no usage of its own.
+parses() {
+    local help
+    help=$(command "$@" --help 2>&1) && grep -qE "$1 (\w+ )?$2 " <<<"$help" && return
+    echo "$*: $help" >&2
+    return 1
+}
+
+kubectl() {
+    local arguments=("$@") previous=
+    while [ $# -gt 0 ] && [ "$1" != -- ]; do
+        case "$previous $1" in
+        '-l '*) rendered "${1/=/: }" ;;
+        '-c '* | *' deployment/'*) rendered "name: ${1#*/}" ;;
+        'generic '* | 'secret '*-*) rendered "secretName: $1" ;;
+        esac || return
+        previous=$1
+        shift
+    done
+    parses kubectl "${arguments[@]:0:${#arguments[@]}-$#}" || return
+    case ${arguments[*]} in
+    'exec '*' -- /gossip-sidecar '*) CLIENT_BIND=$net.1 CLIENT_PORT=8081 "$binary" "${@:3}" ;;
+    'exec '*) false ;;
+    'create secret '*) command kubectl "${arguments[@]}" --dry-run=client -o yaml | tee secret.yaml ;;
+    'get secret '*) command kubectl label --local -f secret.yaml read=yes "${arguments[@]:3}" ;;
+    'get pods '*) echo deployment/my-shop ;;
+    'apply -f -') grep -c '^kind: ' ;;
+    esac
+}
+
+docker() {
+    case $* in
+    'run --rm '*) rendered "image: $3" && "$binary" "${@:4}" ;;
+    'build -f '*) [ -f "$root/$3" ] && rendered "image: $5" && parses docker "$@" ;;
+    *) rendered "image: $2" && parses docker "$@" ;;
+    esac
+}
+
+# render: completes the kustomization on standard input with the keys that it lacks, and prints the manifests.
+render() {
+    local line
+    cat >kustomization.yaml
+    for line in 'resources: [deployment.yaml]' \
+        'components: [../gossip-sidecar/deploy/component, ../gossip-sidecar/deploy/encryption]' \
+        'images: [{name: gossip-sidecar, newName: registry.example.com/gossip-sidecar}]'; do
+        grep -q "^${line%% *}" kustomization.yaml || echo "$line" >>kustomization.yaml
+    done
+    command kubectl kustomize .
+}
+
+start_nodes 1 2 3
+mkdir "$scratch"/{gossip-sidecar,shop,blocks}
+cp -r "$root/deploy" "$scratch/gossip-sidecar"
+cd "$scratch/shop" && cp "$root/deploy/example/deployment.yaml" . || exit
+# Whatever a document says, kubectl must never reach the developer's cluster.
+export KUBECONFIG=$scratch/kubeconfig
+echo "{current-context: a, contexts: [{name: a, context: {cluster: a}}], clusters: [{name: a, cluster: {server: '${url[1]}'}}]}" >"$KUBECONFIG"
+render </dev/null >"$scratch/rendered.yaml"
+check $? "the example renders"
+
+for wrong in 'rolout status' 'apply --kustomise .' 'rollout status deployment/other' 'get pods -l group=my-shop' \
+    'exec deployment/my-shop -- /gossip-sidecar fetch'; do
+    # shellcheck disable=SC2086 # several arguments
+    ! kubectl $wrong >/dev/null 2>&1
+    check $? "a mistake is noticed: kubectl $wrong"
+done
+
+for page in "$root/README.md" "$root"/docs/*.md; do
+    name=$(basename "$page")
+    # A file for each kustomization, and one script with all of the page's blocks that use kubectl or docker.
+    awk -v to="$scratch/blocks/$name" '
+        /^```./ { language = substr($0, 4); block = ""; line = NR; next }
+        /^```$/ && language == "yaml" && block ~ /^(resources|components|patches):/ { printf "%s", block > (to ":" line ".yaml") }
+        /^```$/ && language == "sh" && block ~ /kubectl |docker |gossip\.keys/ { printf "%s", block > (to ".sh") }
+        { block = block $0 "\n" }' "$page"
+    inline=$(grep -oP '`\Kkubectl [^`]*my-shop[^`]*' "$page") && echo "$inline" >>"$scratch/blocks/$name.sh"
+done
+
+for block in "$scratch"/blocks/*.yaml; do
+    render <"$block" >"$block.out.yml" && ! { grep -q ^patches: "$block" && cmp -s "$block.out.yml" "$scratch/rendered.yaml"; }
+    check $? "$(basename "$block" .yaml) renders, and its patches apply"
+done
+kubernetes-validate --strict --quiet "$scratch"/blocks/*.out.yml
+check $? "the results are valid"
+
+for script in "$scratch"/blocks/*.sh; do
+    # `set -e` ignores failures before && and in the head of a loop, but they write to standard error.
+    (
+        set -e
+        # shellcheck disable=SC1090 # written above
+        source "$script"
+    ) </dev/null >/dev/null 2>"$scratch/errors"
+    status=$?
+    same "$status$(grep -vE '^gossip-sidecar: .*\b1 key' "$scratch/errors")" 0 "the commands of $(basename "$script" .sh)"
+done
+finish
