@@ -54,4 +54,4 @@ def memory(name, process, counts, write):
     yield "memory when empty, MiB", name, empty / 2**20
     for written, count in zip([0, *counts], counts):
         write(range(written, count))
-        yield f"overhead at {count:,} keys, bytes each", name, (resident_bytes() - empty) / count - KEY_BYTES - VALUE_BYTES
+        yield f"overhead at {count:,} keys, B each", name, (resident_bytes() - empty) / count - KEY_BYTES - VALUE_BYTES

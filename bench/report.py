@@ -9,7 +9,7 @@ import pathlib
 import re
 import statistics
 
-PANEL_PX, LABEL_PX, BAR_PX, ROW_PX, MARGIN_PX = 290, 112, 120, 17, 14
+PANEL_PX, LABEL_PX, BAR_PX, ROW_PX, MARGIN_PX = 290, 120, 116, 17, 14
 
 
 def write(results, docs):

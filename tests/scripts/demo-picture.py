@@ -3,18 +3,20 @@
 
 Usage: tests/scripts/demo-picture.py BINARY SVG     for the README: target/release/gossip-sidecar docs/demo.svg
 
-Fails unless the killed node comes back with the key.
+Fails unless the killed node comes back with the key, and the README's own curl commands work against the demo.
 """
 
 import html
 import pathlib
+import re
 import signal
 import subprocess
 import sys
 import textwrap
 
+README = pathlib.Path(__file__).resolve().parents[2] / "README.md"
 HANG_LIMIT_S = 120
-COLUMNS = 74
+COLUMNS = 70
 COLUMN_PX, LINE_PX, MARGIN_PX = 8.45, 19, 16
 # The picture has a background of its own, so it suits light and dark pages alike.
 BACKGROUND, BORDER, COMMAND, OUTPUT, EVENT = "#161b22", "#444c56", "#e6edf3", "#7ee787", "#79c0ff"
@@ -47,6 +49,12 @@ def record(demo):
     yield from run(kill, "")
     yield from ((EVENT, line) for line in read_until("is back with 1 key"))
     yield from run(get_again, "hello")
+
+    # The demo takes other ports if its own are in use.
+    addresses = dict(re.findall(r"node (\d): http://(\S+)", "\n".join(introduction)))
+    readme = re.sub(r"localhost:808(\d)", lambda port: addresses[port[1]], README.read_text())
+    run(f"curl -f -X DELETE 'http://{addresses['1']}/map/greeting?replicas=all&wait=60s'", "")
+    run("\n".join(re.findall(r"^curl .*", readme, re.MULTILINE)), "hello")
 
 
 def draw(lines):

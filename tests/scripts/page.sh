@@ -88,7 +88,7 @@ kill $browser
 same "$(stat_of 1 nBadHttpReqs)" "$bad" "and asks for nothing that is not there"
 
 for scheme in light dark; do
-    shoot "$scheme" "$scheme" 1000 1000
+    shoot "$scheme" "$scheme" 1400 1000
     shoot "$scheme-phone" "$scheme" 500 1200
 done
 same "$(($(brightness "$shots/light.png") > 200)) $(($(brightness "$shots/dark.png") < 60))" '1 1' "light is light, and dark is dark"
