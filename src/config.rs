@@ -177,7 +177,7 @@ pub struct Config {
     pub client_socket: Option<PathBuf>,
     /// Its permission bits.
     pub client_socket_mode: u32,
-    /// See [`origin::check`](crate::api::origin::check).
+    /// See [`access::check_origin`](crate::api::access::check_origin).
     pub allowed_hosts: Vec<String>,
     /// The addresses of the metrics listener.
     pub metrics: Vec<SocketAddr>,

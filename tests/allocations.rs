@@ -108,7 +108,8 @@ fn respond(store: &mut Store, method: &str, target: &str) -> u16 {
     let head = Head { method, target, header: &header };
     let response = match api::parse(&head, 1024).expect("it is well-formed") {
         Operation::Get { keys, representation, preconditions, .. } => {
-            api::get(store, &keys, representation, &preconditions, usize::MAX, Vec::new(), WALL_MS)
+            let allocate = &mut |bytes| Some(Vec::with_capacity(bytes));
+            api::get(store, &keys, representation, &preconditions, allocate, WALL_MS)
                 .expect("there is room for anything")
         }
         Operation::Put { key, ttl_ms, preconditions, .. } => {

@@ -1,106 +1,103 @@
-//! A feed: the state of a prefix, then each change of it, as Server-Sent Events (WHATWG HTML, section
+//! A feed: the state of a prefix, then its changes, as Server-Sent Events (WHATWG HTML, section
 //! 9.2).
 //!
-//! A client folds the events into a map of its own, which is that of the store whenever the feed is up
-//! to date. It may be coalesced: of several changes of a key that are not told yet, the last is. The id
-//! of an event is the [`Position`] up to which the client then has everything. If the changes after a
-//! position are no longer known, the client gets a `reset` and the state again: a feed may repeat
-//! itself, but leaves nothing out.
+//! A client that applies the events has a copy of the prefix whenever the feed is up to date.
+//! Pending changes of one key are coalesced. An event's id is the [`Position`] from which the
+//! client can resume. If the store has forgotten the changes since then, the client gets a `reset`
+//! and the whole state: a feed may repeat itself, but never skips anything.
 //!
-//! What is kept counts, and not the time: a value whose time is up stays in a feed until it is purged,
-//! which is a change like any other. Clocks may be set back, and a value that nobody has purged is
-//! there again then.
+//! An expired value stays in the feed until it is purged, which counts as a change. Going by the
+//! clock instead would miss a value that reappears because the clock was set back.
 
+use crate::api::encoding::Sink;
 use crate::api::listing::{Listing, MAX_PAGE_KEYS};
-use crate::api::map::TooLarge;
-use crate::api::position::Position;
-use crate::api::values::Item;
+use crate::api::preconditions::Position;
+use crate::api::representation::{KeyState, Representation::Lines};
+use crate::api::response::TooLarge;
 use crate::core::store::changes::{Change, Scope};
 use crate::core::store::map::Store;
 use crate::core::store::shards::SHARDS;
-use std::fmt::Write;
 
-/// About how many entries one step looks at: it bounds how long the store is locked.
+/// Roughly how many entries one step visits, which bounds how long the store is locked.
 const MAX_VISITED: usize = 10_000;
 
-/// What an event takes besides its data: its name and its id.
+/// An upper bound on the name, id and framing of an event.
 const EVENT_OVERHEAD_BYTES: usize = 64;
 
-/// A feed on its way through the changes of a store.
+/// One client's progress through the changes of a store.
 pub struct Feed {
     scope: Scope,
-    stage: Stage,
-    /// Of all that the client was told, it knows what has become of it after so many changes.
+    stage: FeedStage,
+    /// The keys sent so far are current as of this number of changes.
     seen: u64,
-    /// The number of changes in the id that was written last.
-    told: u64,
+    /// The count in the last id that was sent.
+    last_id: u64,
 }
 
-enum Stage {
-    /// The client has to forget what it has.
+enum FeedStage {
+    /// The client must discard its copy.
     Reset,
-    /// The client gets the state, shard by shard. After each piece it is told what has changed meanwhile, so
-    /// that it may take longer than changes are kept.
+    /// The state is sent shard by shard. Changes are sent between the pieces, so that the transfer
+    /// may outlast the store's memory of them.
     State {
         shard: usize,
-        /// The last key of this shard that the client has.
+        /// The last key sent from this shard.
         after: Option<String>,
-        /// Whether the next piece comes before any changes: it may need all the room that there is.
+        /// Whether the next step skips the changes, since a piece may need the whole buffer.
         is_next: bool,
     },
-    /// The client has the state.
+    /// Only changes are left to send.
     Synced,
 }
 
-/// What comes after a step.
+/// What the caller does after sending the events of a step.
 #[must_use]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Step {
-    /// Another step, once the client has what was written.
+pub enum FeedStep {
+    /// Take another step.
     GoOn,
-    /// The same; what was written begins with a `reset`.
+    /// Take another step. This one began with a `reset`.
     Reset,
-    /// Nothing, until there is a change after so many.
+    /// Wait for a change.
     UpToDate {
-        /// How many changes the client has then.
+        /// The number of changes that the client has seen.
         seen: u64,
     },
 }
 
 impl Feed {
-    /// A feed for a client that has everything up to the position `last`, if it says so.
+    /// A feed that resumes at `last` if possible, and otherwise starts with a `reset`.
     pub fn new(scope: Scope, last: Option<Position>, store: &Store) -> Self {
         let seen = last.and_then(|last| last.resume(store));
-        let stage = if seen.is_some() { Stage::Synced } else { Stage::Reset };
+        let stage = if seen.is_some() { FeedStage::Synced } else { FeedStage::Reset };
         let seen = seen.unwrap_or(0);
-        Self { scope, stage, seen, told: seen }
+        Self { scope, stage, seen, last_id: seen }
     }
 
     /// Whether the next step begins with a `reset`.
     pub fn is_reset(&self) -> bool {
-        matches!(self.stage, Stage::Reset)
+        matches!(self.stage, FeedStage::Reset)
     }
 
-    /// Appends the next events, about `room` bytes at most; an error if there is not enough room for
-    /// one. The store is to keep changed keys.
+    /// Appends up to about `room` bytes of events. The store's changes must be watched.
     pub fn write_next(
         &mut self,
         store: &Store,
         out: &mut String,
         room: usize,
         wall_ms: u64,
-    ) -> Result<Step, TooLarge> {
+    ) -> Result<FeedStep, TooLarge> {
         let now_ms = store.now_ms(wall_ms);
         if self.is_reset() || store.changes().since(self.seen).is_none() {
             out.push_str("event: reset\ndata: {}\n\n");
             self.seen = store.changes().count();
-            self.stage = Stage::State { shard: 0, after: None, is_next: true };
-            return self.write_state(store, out, room, now_ms).map(|_| Step::Reset);
+            self.stage = FeedStage::State { shard: 0, after: None, is_next: true };
+            return self.write_state(store, out, room, now_ms).map(|_| FeedStep::Reset);
         }
-        if !matches!(self.stage, Stage::State { is_next: true, .. }) {
+        if !matches!(self.stage, FeedStage::State { is_next: true, .. }) {
             let step = self.write_changes(store, out, room, now_ms)?;
             match &mut self.stage {
-                Stage::State { is_next, .. } if step != Step::GoOn => *is_next = true,
+                FeedStage::State { is_next, .. } if step != FeedStep::GoOn => *is_next = true,
                 _ => return Ok(step),
             }
         }
@@ -108,17 +105,17 @@ impl Feed {
     }
 
     fn is_synced(&self) -> bool {
-        matches!(self.stage, Stage::Synced)
+        matches!(self.stage, FeedStage::Synced)
     }
 
-    /// Nothing in the feed's scope has changed up to this number of changes.
+    /// Skips changes that are known to be outside the feed's scope.
     pub fn skip_to(&mut self, unchanged: u64) {
         self.seen = self.seen.max(unchanged);
     }
 
-    /// Appends what keeps the connection alive while nothing changes: the position, if it is new.
+    /// Appends a keep-alive: the position if it has advanced, otherwise a comment.
     pub fn write_heartbeat(&mut self, store: &Store, out: &mut String) {
-        if self.is_synced() && self.seen != self.told {
+        if self.is_synced() && self.seen != self.last_id {
             self.write_id(out, store);
             out.push('\n');
         } else {
@@ -132,8 +129,10 @@ impl Feed {
         out: &mut String,
         room: usize,
         now_ms: u64,
-    ) -> Result<Step, TooLarge> {
-        let Stage::State { shard, after, is_next } = &mut self.stage else { return Ok(Step::GoOn) };
+    ) -> Result<FeedStep, TooLarge> {
+        let FeedStage::State { shard, after, is_next } = &mut self.stage else {
+            return Ok(FeedStep::GoOn);
+        };
         let mut visited = 0;
         while *shard < SHARDS {
             visited += store.shard_len(*shard);
@@ -143,40 +142,33 @@ impl Feed {
                 limit: MAX_PAGE_KEYS,
             };
             let left = room.saturating_sub(out.len());
-            let mut page = listing.page_of(event_len, left, usize::MAX);
+            let mut page = listing.page_of(Some(Lines), left, usize::MAX);
             store.kept_values(*shard).for_each(|entry| page.add(entry));
             let (keys, has_more) = page.finish();
             for key in keys {
                 let Some(entry) = store.kept(&key) else { continue };
-                let item = Item::present(&key, entry);
-                let bytes = event_len(&item);
-                if out.len() + bytes > room {
-                    // Alone on its page, it may be longer than there is room for.
-                    return if out.is_empty() { Err(TooLarge { bytes }) } else { Ok(Step::GoOn) };
+                if !write_event(out, &KeyState::present(&key, entry), None, room, now_ms)? {
+                    return Ok(FeedStep::GoOn);
                 }
-                write_name(out, &item);
-                write_data(out, &item, now_ms);
                 (*after, *is_next) = (Some(key.into()), false);
             }
             if !has_more {
                 (*shard, *after, *is_next) = (*shard + 1, None, false);
             }
             if visited >= MAX_VISITED || has_more {
-                return Ok(Step::GoOn);
+                return Ok(FeedStep::GoOn);
             }
         }
         out.push_str("event: synced\n");
         self.write_id(out, store);
         out.push_str("data: {}\n\n");
-        self.stage = Stage::Synced;
-        Ok(Step::GoOn)
+        self.stage = FeedStage::Synced;
+        Ok(FeedStep::GoOn)
     }
 
-    /// Appends the id of an event after which the client has everything so far.
     fn write_id(&mut self, out: &mut String, store: &Store) {
-        self.told = self.seen;
-        writeln!(out, "id: {}", Position { node: store.node(), count: self.seen })
-            .expect("writing to memory cannot fail");
+        self.last_id = self.seen;
+        writeln!(out, "id: {}", Position { node: store.node(), count: self.seen });
     }
 
     fn write_changes(
@@ -185,52 +177,58 @@ impl Feed {
         out: &mut String,
         room: usize,
         now_ms: u64,
-    ) -> Result<Step, TooLarge> {
-        let before = self.seen;
-        let changes: Vec<&Change> = store.changes().since(before).into_iter().flatten().collect();
-        for (index, change) in latest_of_each(&changes, &self.scope) {
-            let item = Item::of(change, store);
-            let bytes = event_len(&item);
-            if out.len() + bytes > room {
-                return if out.is_empty() { Err(TooLarge { bytes }) } else { Ok(Step::GoOn) };
+    ) -> Result<FeedStep, TooLarge> {
+        for (count, change) in latest_of_each(store, self.seen, &self.scope).unwrap_or_default() {
+            let id = self.is_synced().then_some(Position { node: store.node(), count });
+            if !write_event(out, &KeyState::of(change, store), id, room, now_ms)? {
+                return Ok(FeedStep::GoOn);
             }
-            self.seen = before + index as u64 + 1;
-            write_name(out, &item);
-            if self.is_synced() {
-                self.write_id(out, store);
-            }
-            write_data(out, &item, now_ms);
+            (self.seen, self.last_id) = (count, count);
         }
-        self.seen = before + changes.len() as u64;
-        Ok(Step::UpToDate { seen: self.seen })
+        self.seen = store.changes().count();
+        Ok(FeedStep::UpToDate { seen: self.seen })
     }
 }
 
-/// Of the changes that are wanted the latest of each key, in their order.
-pub fn latest_of_each<'a>(changes: &[&'a Change], scope: &Scope) -> Vec<(usize, &'a Change)> {
-    let mut latest: Vec<(usize, &Change)> = changes.iter().copied().enumerate().collect();
+/// The last change of each key in `scope` after the first `seen` changes, in order, each with the count
+/// that it brings a client to. `None` if the store has forgotten some.
+pub fn latest_of_each<'a>(
+    store: &'a Store,
+    seen: u64,
+    scope: &Scope,
+) -> Option<Vec<(u64, &'a Change)>> {
+    let changes = store.changes().since(seen)?;
+    let mut latest: Vec<_> = (seen + 1..).zip(changes).collect();
     latest.retain(|(_, change)| scope.has(change));
     latest.sort_unstable_by(|(a, one), (b, other)| (&one.key, b).cmp(&(&other.key, a)));
     latest.dedup_by(|(_, one), (_, other)| one.key == other.key);
-    latest.sort_unstable_by_key(|(index, _)| *index);
-    latest
+    latest.sort_unstable_by_key(|(count, _)| *count);
+    Some(latest)
 }
 
-/// What an event takes at most.
-fn event_len(item: &Item<'_>) -> usize {
-    EVENT_OVERHEAD_BYTES + item.object_len()
-}
-
-fn write_name(out: &mut String, item: &Item<'_>) {
+/// Writes the event for a key if it fits into `room`, and returns whether it did. An event that would
+/// not even fit alone is an error.
+fn write_event(
+    out: &mut String,
+    item: &KeyState<'_>,
+    id: Option<Position>,
+    room: usize,
+    now_ms: u64,
+) -> Result<bool, TooLarge> {
+    let bytes = EVENT_OVERHEAD_BYTES + Lines.measure(item);
+    if out.len() + bytes > room {
+        return if out.is_empty() { Err(TooLarge { bytes }) } else { Ok(false) };
+    }
     out.push_str(match item.value() {
         Some(_) => "event: put\n",
         None if item.has_expired => "event: expire\n",
         None => "event: delete\n",
     });
-}
-
-fn write_data(out: &mut String, item: &Item<'_>, now_ms: u64) {
+    if let Some(id) = id {
+        writeln!(out, "id: {id}");
+    }
     out.push_str("data: ");
-    item.write_object(out, now_ms);
-    out.push_str("\n\n");
+    item.write_line(out, now_ms);
+    out.push('\n');
+    Ok(true)
 }

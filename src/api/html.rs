@@ -1,17 +1,15 @@
-//! Keys and values, which may be any bytes, as text of an HTML page.
+//! Showing arbitrary bytes safely in HTML.
 
-use std::fmt::Write;
+use crate::api::encoding::Sink;
 
 /// The most of a key or value that an [`Excerpt`] keeps, in bytes.
 const MAX_KEPT_BYTES: usize = 256;
 
-/// How many bytes are shown of what is not UTF-8.
+/// How many bytes of binary data are shown.
 const MAX_HEX_BYTES: usize = 12;
 
-/// Appends a text so that it is nothing but text wherever it stands, quoted attributes included, and
-/// returns whether all of it fitted into so many columns. A column takes 5 bytes at most.
-///
-/// What cannot be seen, or would change how the text around it is seen, is shown as an escape.
+/// Escapes `text` for element content or a quoted attribute, truncated to `columns` of at most 5
+/// bytes each. Returns whether all of it fitted. Invisible characters are spelled out.
 pub fn escape(out: &mut String, text: &str, columns: usize) -> bool {
     let mut left = columns;
     for char in text.chars() {
@@ -38,14 +36,14 @@ pub fn escape(out: &mut String, text: &str, columns: usize) -> bool {
     true
 }
 
-/// Control characters, line ends, and what changes the direction of writing.
+/// Control, zero-width and bidirectional formatting characters.
 fn is_hidden(char: char) -> bool {
     char.is_control()
         || matches!(char, '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')
         || matches!(char, '\u{2060}'..='\u{206f}' | '\u{feff}' | '\u{e0000}'..='\u{e007f}')
 }
 
-/// A size for people.
+/// A human-readable size.
 pub fn size(bytes: u64) -> String {
     let (unit_bytes, unit): (u64, _) = match bytes {
         0..1024 => return format!("{bytes} B"),
@@ -69,7 +67,7 @@ impl Excerpt {
         Self { first: first.into(), bytes: whole.len() }
     }
 
-    /// Its text, if it is UTF-8. A character at its end may be cut in two.
+    /// The excerpt as UTF-8, ignoring a last character that truncation has split.
     fn text(&self) -> Option<&str> {
         let is_cut = self.bytes > self.first.len();
         match std::str::from_utf8(&self.first) {
@@ -81,8 +79,8 @@ impl Excerpt {
         }
     }
 
-    /// Appends it, with the size of the whole if that is not shown. Remarks are in `<i>`, which no text
-    /// can imitate.
+    /// Appends the excerpt, and the full size if it is truncated. Remarks are set in `<i>`, which
+    /// escaped text cannot imitate.
     pub fn write(&self, out: &mut String, columns: usize) {
         let is_whole = match self.text() {
             Some("") => {
@@ -93,14 +91,13 @@ impl Excerpt {
             None => {
                 out.push_str("<i>not UTF-8:</i>");
                 for byte in self.first.iter().take(MAX_HEX_BYTES) {
-                    write!(out, " {byte:02x}").expect("writing to memory cannot fail");
+                    write!(out, " {byte:02x}");
                 }
                 self.bytes <= MAX_HEX_BYTES
             }
         };
         if !is_whole {
-            write!(out, "… <i>{}</i>", size(self.bytes as u64))
-                .expect("writing to memory cannot fail");
+            write!(out, "… <i>{}</i>", size(self.bytes as u64));
         }
     }
 }

@@ -1,51 +1,45 @@
-//! JSON text (RFC 8259), written piece by piece.
+//! Writing and recognizing JSON (RFC 8259).
 
-use crate::api::base64;
-use crate::core::store::entry::Entry;
-use std::fmt::{self, Write};
+use crate::api::encoding::{Sink, base64, measure};
 
-/// Appends a string with its quotes.
-pub fn string(out: &mut String, text: &str) {
-    out.push('"');
-    for (plain, special) in pieces(text) {
-        out.push_str(plain);
-        let Some(char) = special else { break };
-        match char {
-            '"' | '\\' => out.extend(['\\', char]),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            // Control characters, and two that JavaScript takes for line ends.
-            '\0'..='\x1f' | '\x7f' | '\u{2028}' | '\u{2029}' => {
-                write!(out, "\\u{:04x}", u32::from(char)).expect("writing to memory cannot fail");
+/// Writes a quoted string.
+pub fn string(out: &mut dyn Sink, mut text: &str) {
+    // Scanning bytes is ten times as fast as decoding characters. U+2028 and U+2029 start with 0xe2.
+    let may_need_escape = |byte: &u8| matches!(byte, 0..=0x1f | b'"' | b'\\' | 0x7f | 0xe2);
+    out.push_str("\"");
+    loop {
+        let plain = text.as_bytes().iter().position(may_need_escape).unwrap_or(text.len());
+        out.push_str(&text[..plain]);
+        let mut rest = text[plain..].chars();
+        match rest.next() {
+            None => return out.push_str("\""),
+            Some('"') => out.push_str("\\\""),
+            Some('\\') => out.push_str("\\\\"),
+            Some('\n') => out.push_str("\\n"),
+            Some('\r') => out.push_str("\\r"),
+            Some('\t') => out.push_str("\\t"),
+            // JavaScript treats the last two as line terminators.
+            Some(char @ ('\0'..='\x7f' | '\u{2028}' | '\u{2029}')) => {
+                if !out.skip(r"\u0000".len()) {
+                    write!(out, "\\u{:04x}", u32::from(char));
+                }
             }
-            _ => out.push(char),
+            Some(char) => out.push_str(char.encode_utf8(&mut [0; 4])),
         }
+        text = rest.as_str();
     }
-    out.push('"');
 }
 
-/// What is written as it is, each time with the character behind it, which may need an escape. Values are long,
-/// and to look at each of their characters would take ten times as long.
-fn pieces(text: &str) -> impl Iterator<Item = (&str, Option<char>)> {
-    // 0xe2 begins the two line ends, and other characters.
-    let is_special = |byte| matches!(byte, 0..=b'\x1f' | b'"' | b'\\' | b'\x7f' | 0xe2);
-    let mut rest = text;
-    std::iter::from_fn(move || {
-        let plain = rest.bytes().position(is_special).unwrap_or(rest.len());
-        let (plain, behind) = rest.split_at(plain);
-        let mut behind = behind.chars();
-        let special = behind.next();
-        rest = behind.as_str();
-        (special.is_some() || !plain.is_empty()).then_some((plain, special))
-    })
-}
-
-/// Appends a value: a string if it is UTF-8, otherwise `{"base64": "…"}`.
-pub fn value(out: &mut String, bytes: &[u8]) {
-    match short_text(bytes) {
-        Some((text, _)) => string(out, text),
-        None => {
+/// Writes a stored value as a string, or as `{"base64":"…"}` if it is not UTF-8 or escaping would
+/// more than double its length.
+pub fn value(out: &mut dyn Sink, bytes: &[u8]) {
+    match std::str::from_utf8(bytes).map(|text| (text, measure(&|out| string(out, text)))) {
+        Ok((text, length)) if length <= 2 * text.len() + 64 => {
+            if !out.skip(length) {
+                string(out, text);
+            }
+        }
+        _ => {
             out.push_str("{\"base64\":\"");
             base64::encode(out, bytes);
             out.push_str("\"}");
@@ -53,92 +47,22 @@ pub fn value(out: &mut String, bytes: &[u8]) {
     }
 }
 
-/// The length of what [`value`] appends: about twice that of the value at most.
-pub fn value_len(bytes: &[u8]) -> usize {
-    let base64_len = || "{\"base64\":\"\"}".len() + base64::encoded_len(bytes.len());
-    short_text(bytes).map_or_else(base64_len, |(_, string_len)| string_len)
-}
-
-/// A value that is written as a string, and the length of that: a text, unless the string would be much longer,
-/// since the text consists mostly of control characters.
-fn short_text(bytes: &[u8]) -> Option<(&str, usize)> {
-    let text = std::str::from_utf8(bytes).ok()?;
-    let string_len = string_len(text);
-    (string_len <= 2 * text.len() + 64).then_some((text, string_len))
-}
-
-/// The length of what [`string`] appends.
-pub fn string_len(text: &str) -> usize {
-    let escaped_len = |char: char| match char {
-        '"' | '\\' | '\n' | '\r' | '\t' => 2,
-        '\0'..='\x1f' | '\x7f' | '\u{2028}' | '\u{2029}' => 6,
-        char => char.len_utf8(),
-    };
-    let len = |(plain, special): (&str, Option<char>)| plain.len() + special.map_or(0, escaped_len);
-    2 + pieces(text).map(len).sum::<usize>()
-}
-
-/// The length of an object's member: its name, its value, and what separates them from others.
-pub fn member_len(name: &str, bytes: &[u8]) -> usize {
-    string_len(name) + ":,".len() + value_len(bytes)
-}
-
-/// What [`facts`] appends at most.
-pub const MAX_FACTS_BYTES: usize = 160;
-
-/// What [`record`] appends at most besides the value.
-pub const RECORD_OVERHEAD_BYTES: usize = MAX_FACTS_BYTES + "{\"value\":}".len();
-
-/// Appends a value and what is known of it.
-pub fn record(out: &mut String, entry: &Entry, now_ms: u64) {
-    out.push_str("{\"value\":");
-    value(out, entry.value().unwrap_or_default());
-    facts(out, entry, now_ms);
-    out.push('}');
-}
-
-/// Appends members to an object: the version, when and by which node the entry was written, and when it
-/// expires; or that it is a default.
-pub fn facts(out: &mut String, entry: &Entry, now_ms: u64) {
-    let version = entry.version;
-    let mut write = |text: fmt::Arguments<'_>| {
-        out.write_fmt(text).expect("writing to memory cannot fail");
-    };
-    write(format_args!(",\"version\":\"{version}\""));
-    if entry.is_default() {
-        write(format_args!(",\"default\":true"));
-    } else {
-        let (ms, node) = (version.ms(), version.node());
-        write(format_args!(",\"modifiedMs\":{ms},\"origin\":\"{node:08x}\""));
-    }
-    if let Some(expires_ms) = entry.expires_ms() {
-        write(format_args!(",\"ttlMs\":{}", expires_ms.saturating_sub(now_ms)));
-    }
-}
-
-/// An array or object being written, with a comma between members.
-pub struct Members {
+/// An array or object under construction.
+pub struct Composite {
     out: String,
     end: char,
 }
 
-impl Members {
+impl Composite {
     pub fn object() -> Self {
-        Self::object_of(0)
-    }
-
-    /// An object with room for so many bytes, which a large one needs: growing it would take twice that.
-    pub fn object_of(bytes: usize) -> Self {
-        let mut out = String::with_capacity(bytes);
-        out.push('{');
-        Self { out, end: '}' }
+        Self { out: "{".into(), end: '}' }
     }
 
     pub fn array() -> Self {
         Self { out: "[".into(), end: ']' }
     }
 
-    /// The text to append an array's next member to.
+    /// Starts the next element of an array.
     pub fn item(&mut self) -> &mut String {
         if self.out.len() > 1 {
             self.out.push(',');
@@ -146,7 +70,7 @@ impl Members {
         &mut self.out
     }
 
-    /// The text to append the value of an object's next member to.
+    /// Starts the next member of an object; the caller writes its value.
     pub fn named(&mut self, name: &str) -> &mut String {
         let out = self.item();
         string(out, name);
@@ -160,10 +84,77 @@ impl Members {
     }
 }
 
+/// Whether `text` is one JSON value. Not recursive, since clients choose the depth.
+pub fn is_valid(text: &str) -> bool {
+    let (mut rest, mut closers) = (skip_space(text), Vec::new());
+    loop {
+        if closers.last() == Some(&b'}') {
+            let value = skip_string(rest).and_then(|rest| skip_byte(skip_space(rest), b':'));
+            let Some(value) = value else { return false };
+            rest = value;
+        }
+        if let Some(inner) = rest.strip_prefix(['{', '[']) {
+            closers.push(if rest.starts_with('{') { b'}' } else { b']' });
+            rest = skip_space(inner);
+            if rest.as_bytes().first() != closers.last() {
+                continue;
+            }
+        } else {
+            let word = ["true", "false", "null"].iter().find_map(|word| rest.strip_prefix(word));
+            let after = word.or_else(|| skip_string(rest)).or_else(|| skip_number(rest));
+            let Some(after) = after else { return false };
+            rest = skip_space(after);
+        }
+        while let Some(after) = closers.last().and_then(|&closer| skip_byte(rest, closer)) {
+            closers.pop();
+            rest = after;
+        }
+        match skip_byte(rest, b',') {
+            Some(after) if !closers.is_empty() => rest = after,
+            _ => return closers.is_empty() && rest.is_empty(),
+        }
+    }
+}
+
+fn skip_space(text: &str) -> &str {
+    text.trim_start_matches([' ', '\t', '\r', '\n'])
+}
+
+fn skip_byte(text: &str, byte: u8) -> Option<&str> {
+    text.strip_prefix(char::from(byte)).map(skip_space)
+}
+
+fn skip_string(text: &str) -> Option<&str> {
+    let mut bytes = text.strip_prefix('"')?.bytes();
+    loop {
+        match bytes.next()? {
+            b'"' => return text.get(text.len() - bytes.len()..),
+            b'\\' => match bytes.next()? {
+                b'u' if bytes.by_ref().take(4).all(|byte| byte.is_ascii_hexdigit()) => {}
+                b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't' => {}
+                _ => return None,
+            },
+            0..b' ' => return None,
+            _ => {}
+        }
+    }
+}
+
+fn skip_number(text: &str) -> Option<&str> {
+    fn skip_digits(text: &str) -> Option<&str> {
+        let digits = text.bytes().take_while(u8::is_ascii_digit).count();
+        text.get(digits..).filter(|_| digits > 0)
+    }
+    let rest = text.strip_prefix('-').unwrap_or(text);
+    let rest = rest.strip_prefix('0').or_else(|| skip_digits(rest))?;
+    let rest = rest.strip_prefix('.').map_or(Some(rest), skip_digits)?;
+    let Some(exponent) = rest.strip_prefix(['e', 'E']) else { return Some(rest) };
+    skip_digits(exponent.strip_prefix(['+', '-']).unwrap_or(exponent))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::store::version::{END_OF_TIME_MS, Version};
 
     fn written(write: impl Fn(&mut String)) -> String {
         let mut out = String::new();
@@ -189,53 +180,19 @@ mod tests {
     }
 
     #[test]
-    fn the_length_of_a_member_is_known_before_it_is_written() {
-        for name in ["", "a\"b\\c\nd\u{1}\u{7f}é🦀\u{2028}"] {
-            for bytes in
-                [&b""[..], b"text\n\0", "é\u{2029}".as_bytes(), b"\xff", b"\xff\0", &[1; 100]]
-            {
-                let mut object = Members::object();
-                value(object.named(name), bytes);
-                assert_eq!(object.finish().len(), "{".len() + member_len(name, bytes), "{bytes:?}");
-            }
+    fn json_is_told_from_other_text() {
+        let document =
+            r#"{ "a" : [1, -0.5e+3, 2E9, true, null, {}, [ ]], "\u00e9\n\"é": {"b": ""}}"#;
+        let deep = "[".repeat(100_000) + &"]".repeat(100_000);
+        for text in [document, &deep, "0", " false\r\n", "\"\""] {
+            assert!(is_valid(text), "{text}");
         }
-    }
-
-    #[test]
-    fn a_record_says_what_is_known_of_a_value() {
-        let version = Version::new(1_700_000_000_000, 0x12, 0xabcdef);
-        let entry = Entry::new("", version, &b"on"[..], Some(1_700_000_000_500));
-        assert_eq!(
-            written(|out| record(out, &entry, 1_700_000_000_100)),
-            r#"{"value":"on","version":"018bcfe568000012-00abcdef","modifiedMs":1700000000000,"origin":"00abcdef","ttlMs":400}"#
-        );
-        let entry = Entry::default_value("", Version::new(0, 1, 2), &b"\xff\0"[..]);
-        assert_eq!(
-            written(|out| record(out, &entry, 1_700_000_000_100)),
-            r#"{"value":{"base64":"/wA="},"version":"0000000000000001-00000002","default":true}"#
-        );
-    }
-
-    #[test]
-    fn what_a_record_adds_to_a_value_is_bounded() {
-        let latest = Version::new(END_OF_TIME_MS - 1, u16::MAX, u32::MAX);
-        for value in [&b""[..], b"\xff"] {
-            let entry = Entry::new("", latest, value, Some(END_OF_TIME_MS));
-            let added = written(|out| record(out, &entry, 0)).len();
-            let value_len = written(|out| self::value(out, value)).len();
-            assert!(added - value_len <= RECORD_OVERHEAD_BYTES, "{added}");
+        for (end, _) in document.char_indices() {
+            assert!(!is_valid(&document[..end]), "{end}");
         }
-    }
-
-    #[test]
-    fn members_are_separated() {
-        let mut object = Members::object();
-        object.named("a").push('1');
-        let mut array = Members::array();
-        array.item().push('2');
-        array.item().push('3');
-        object.named("b").push_str(&array.finish());
-        assert_eq!(object.finish(), "{\"a\":1,\"b\":[2,3]}");
-        assert_eq!(Members::array().finish(), "[]");
+        let invalid = r#"on 01 1. .5 +1 - 1e 1,2 [1,] [,] [} {"a"} {"a":1,} {1:2} []] truex "\x" "\u12g4" 'a'"#;
+        for text in invalid.split(' ').chain(["1 2", "[1 2]", "\"\n\"", "\u{feff}1", "\u{c}1"]) {
+            assert!(!is_valid(text), "{text}");
+        }
     }
 }

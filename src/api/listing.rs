@@ -1,33 +1,32 @@
-//! A page of keys, in order.
+//! Sorted pages of keys, collected from the unsorted shards.
 
+use crate::api::encoding::{BodyWriter, Sink, fill, measure, percent_encode};
 use crate::api::json;
-use crate::api::map::encoded_len;
-use crate::api::preconditions::ETag;
-use crate::api::values::Item;
+use crate::api::preconditions::{ETag, Preconditions};
+use crate::api::representation::{KeyState, Representation};
+use crate::api::response::Response;
 use crate::core::store::entry::{Entry, fetch, fetched};
 use crate::core::store::map::Store;
 use crate::core::store::version::Version;
 use std::collections::BinaryHeap;
 
-/// The keys on a page by default.
 pub const DEFAULT_PAGE_KEYS: usize = 1_000;
 
-/// The most keys on a page.
+/// The largest `limit` of a page.
 pub const MAX_PAGE_KEYS: usize = 10_000;
 
-/// The keys on a page have at most this many bytes together, as they are encoded, unless there is only
-/// one.
+/// The longest encoded page, unless it holds a single key.
 pub const MAX_PAGE_BYTES: usize = 1024 * 1024;
 
-/// What a key takes in memory besides its bytes.
+/// The memory that a collected key needs besides its bytes.
 const KEY_OVERHEAD_BYTES: usize = 64;
 
 /// Which keys to list.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Listing {
-    /// The keys start with this …
+    /// Only keys with this prefix.
     pub prefix: String,
-    /// … and come after this one.
+    /// Only keys that sort after this one.
     pub after: Option<String>,
     /// The most keys to list.
     pub limit: usize,
@@ -35,48 +34,44 @@ pub struct Listing {
 
 /// A page being collected, shard by shard.
 ///
-/// The store can be unlocked between any two shards, so that a list of a million keys does not stop
-/// all others. A key that is present all the while is found; one that is written or deleted in the
-/// meantime may or may not be.
+/// The store may be unlocked between shards, so that listing a million keys does not stall other
+/// requests. A key that exists throughout is found; one written or deleted meanwhile may be missed.
 pub struct Page {
     listing: Listing,
-    /// What a key and its value take on the page.
-    measure: fn(&Item<'_>) -> usize,
-    /// What all of them take at most, unless there is only one.
+    /// The format of the values; `None` for keys alone.
+    values: Option<Representation>,
+    /// The limit on `bytes`. A single key may exceed it.
     max_bytes: usize,
-    /// The first keys so far, each with what it takes. The heap's top is the last one of them.
+    /// The smallest keys so far, with their encoded lengths, which add up to `bytes`.
     keys: BinaryHeap<(Box<str>, usize)>,
     bytes: usize,
     /// The first key that was left out.
     beyond: Option<Box<str>>,
-    /// What the keys on it, and what is made of them, may take in memory.
+    /// The memory reserved for the keys and the response, and how much of it is taken.
     room: usize,
-    /// What they take.
     taken: usize,
-    /// What the page would take, if that is more than there is room for: then no key is kept.
+    /// Set once the page outgrows `room`. From then on keys are only measured.
     excess: Option<Excess>,
-    /// The XOR of a number for each version under the prefix, on whatever page, and how many there are.
-    /// No two keys share a version, so this needs no hash of the keys, and the scan is twice as fast.
+    /// The XOR of the hashed versions of all keys with the prefix, and their number. Versions are
+    /// unique, so the keys need not be hashed, which halves the time of a scan.
     versions: (u64, u64),
 }
 
-/// Which part keys have in a page.
+/// What an interval of keys contributes to a page.
 #[derive(Clone, Copy)]
-enum Part {
-    /// None: they lack the prefix.
+enum Relevance {
+    /// Nothing: its keys lack the prefix.
     None,
-    /// They have the prefix, so that their versions belong to the ETag, and are on another page.
+    /// Only versions for the ETag: its keys are on other pages.
     Version,
-    /// That depends on the key.
+    /// Each key has to be examined.
     Any,
 }
 
-/// Keys that there is no room for.
+/// The memory needed by the keys of a page that did not fit.
 #[derive(Default)]
 struct Excess {
-    /// What all of them would take.
     sum: usize,
-    /// What the largest of them would take.
     largest: usize,
 }
 
@@ -87,28 +82,27 @@ impl Excess {
     }
 }
 
-/// What a key takes in memory with what is made of it.
-fn room_of(key: &str, bytes: usize) -> usize {
+/// The memory for a collected key and its `bytes` in the response.
+fn memory_for(key: &str, bytes: usize) -> usize {
     bytes + key.len() + KEY_OVERHEAD_BYTES
 }
 
 impl Listing {
-    /// What the keys of a page take at most, if none is longer than that.
-    pub fn most_bytes(&self, max_key_bytes: usize) -> usize {
+    /// An upper bound on the memory for the keys of a page.
+    pub fn max_bytes(&self, max_key_bytes: usize) -> usize {
         self.limit.saturating_mul(max_key_bytes + KEY_OVERHEAD_BYTES).min(MAX_PAGE_BYTES)
     }
 
-    /// A page of keys.
+    /// An empty page for keys without values.
     pub fn page(self) -> Page {
-        self.page_of(|item| text_len(item.key), MAX_PAGE_BYTES, usize::MAX)
+        self.page_of(None, MAX_PAGE_BYTES, usize::MAX)
     }
 
-    /// A page of at most `room` bytes of memory, on which a key takes what `measure` says, and all of them at most `max_bytes`, unless
-    /// there is only one.
-    pub fn page_of(self, measure: fn(&Item<'_>) -> usize, max_bytes: usize, room: usize) -> Page {
+    /// An empty page that encodes to at most `max_bytes` and uses at most `room` bytes of memory.
+    pub fn page_of(self, values: Option<Representation>, max_bytes: usize, room: usize) -> Page {
         Page {
             listing: self,
-            measure,
+            values,
             max_bytes,
             keys: BinaryHeap::new(),
             bytes: 0,
@@ -125,21 +119,22 @@ impl Page {
     /// Collects from one shard.
     pub fn visit(&mut self, store: &mut Store, shard: usize, wall_ms: u64) {
         let ranges = store.intervals(shard).ranges();
-        let parts: Vec<Part> = ranges.map(|(first, end)| self.part_of(first, end)).collect();
+        let relevance: Vec<Relevance> =
+            ranges.map(|(first, end)| self.relevance(first, end)).collect();
         fetch(store.entries(shard));
         let mut candidates = Vec::new();
         for entry in store.values(shard, wall_ms) {
-            match parts[entry.interval()] {
-                Part::None => {}
-                Part::Version => self.add_version(entry),
-                Part::Any => candidates.push(entry),
+            match relevance[entry.interval()] {
+                Relevance::None => {}
+                Relevance::Version => self.add_version(entry),
+                Relevance::Any => candidates.push(entry),
             }
         }
         fetched(candidates.into_iter()).for_each(|entry| self.add(entry));
     }
 
-    /// Which part the keys from `first` on and before `end` have in the page.
-    fn part_of(&self, first: &[u8], end: Option<&[u8]>) -> Part {
+    /// The relevance of the keys in `first..end`.
+    fn relevance(&self, first: &[u8], end: Option<&[u8]>) -> Relevance {
         let Listing { prefix, after, .. } = &self.listing;
         let prefix = prefix.as_bytes();
         let have_prefix = first.starts_with(prefix)
@@ -150,15 +145,15 @@ impl Page {
             end.zip(after.as_ref()).is_some_and(|(end, after)| end <= after.as_bytes());
         let are_beyond = self.beyond.as_ref().is_some_and(|beyond| first >= beyond.as_bytes());
         if lack_prefix {
-            Part::None
+            Relevance::None
         } else if have_prefix && (are_before || are_beyond) {
-            Part::Version
+            Relevance::Version
         } else {
-            Part::Any
+            Relevance::Any
         }
     }
 
-    /// Takes a key, if it has the prefix and is one of the first.
+    /// Adds a key if it belongs on the page, displacing later ones.
     pub fn add(&mut self, entry: &Entry) {
         let key = entry.key_bytes();
         if !key.starts_with(self.listing.prefix.as_bytes()) {
@@ -171,46 +166,51 @@ impl Page {
             return;
         }
         let key = entry.key();
-        let bytes = (self.measure)(&Item::present(key, entry));
+        let bytes = match self.values {
+            Some(representation) => representation.measure(&KeyState::present(key, entry)),
+            // The longer format counts, so that pages are the same in both.
+            None => {
+                measure(&|out| percent_encode(out, key)).max(measure(&|out| json::string(out, key)))
+            }
+        };
         if let Some(excess) = &mut self.excess {
-            return excess.add(room_of(key, bytes));
+            return excess.add(memory_for(key, bytes));
         }
         self.bytes += bytes;
-        self.taken += room_of(key, bytes);
+        self.taken += memory_for(key, bytes);
         self.keys.push((key.into(), bytes));
         while self.keys.len() > self.listing.limit
             || (self.bytes > self.max_bytes && self.keys.len() > 1)
         {
             if let Some((key, bytes)) = self.keys.pop() {
                 self.bytes -= bytes;
-                self.taken -= room_of(&key, bytes);
+                self.taken -= memory_for(&key, bytes);
                 self.beyond = Some(key);
             }
         }
         if self.taken > self.room {
             let mut excess = Excess::default();
             let kept = std::mem::take(&mut self.keys);
-            kept.iter().for_each(|(key, bytes)| excess.add(room_of(key, *bytes)));
+            kept.iter().for_each(|(key, bytes)| excess.add(memory_for(key, *bytes)));
             self.excess = Some(excess);
         }
     }
 
-    /// Takes the version of a key that has the prefix.
     fn add_version(&mut self, entry: &Entry) {
         self.versions.0 ^= mixed(entry.version);
         self.versions.1 += 1;
     }
 
-    /// How much room the page needs, if it is more than it has.
-    pub fn lacking_room(&self) -> Option<usize> {
+    /// The memory to reserve for another attempt, if the page did not fit.
+    pub fn needed_room(&self) -> Option<usize> {
         let Excess { sum, largest } = *self.excess.as_ref()?;
         let limit = self.listing.limit;
-        // Every key is a part of what is made of it.
+        // Twice, since the collected keys are at most as long as the response.
         let most = (2 * self.max_bytes + limit * KEY_OVERHEAD_BYTES).max(largest);
         Some(sum.min(limit.saturating_mul(largest)).min(most))
     }
 
-    /// Changes with every change of a key that has the prefix, on whatever page.
+    /// Changes whenever a key with the prefix does, on any page.
     pub fn etag(&self) -> ETag {
         ETag::Digest(self.versions.0, self.versions.1)
     }
@@ -222,12 +222,33 @@ impl Page {
     }
 }
 
-/// A key's length on the page, in the longer of the two representations.
-fn text_len(key: &str) -> usize {
-    encoded_len(key).max(json::string_len(key))
+/// The response to `GET /keys`: a JSON object, or one percent-encoded key per line.
+pub fn list(page: Page, json: bool, preconditions: &Preconditions) -> Response {
+    let etag = Some(page.etag());
+    if let Some(response) = Response::to_conditional_read(preconditions, etag) {
+        return response;
+    }
+    let (keys, has_more) = page.finish();
+    let write = |out: &mut BodyWriter| {
+        if json {
+            out.push_str("{\"keys\":[");
+            for (index, key) in keys.iter().enumerate() {
+                out.push_str(if index > 0 { "," } else { "" });
+                json::string(out, key);
+            }
+            writeln!(out, "],\"more\":{has_more}}}");
+        } else {
+            for key in &keys {
+                percent_encode(out, &**key);
+                out.push_str("\n");
+            }
+        }
+    };
+    let body = fill(Vec::with_capacity(measure(&write)), &write);
+    Response { etag, has_more: Some(has_more), ..Response::text(body, json) }
 }
 
-/// A number for a version, whose bits all depend on all of its bits (the finalizer of SplitMix64).
+/// Hashes a version with the finalizer of SplitMix64.
 fn mixed(version: Version) -> u64 {
     let (time, node) = version.numbers();
     let mut mixed = time ^ u64::from(node).wrapping_mul(0x9e37_79b9_7f4a_7c15);

@@ -1,113 +1,50 @@
-//! Operations on the map: each one call on the store.
+//! Reading, writing and deleting keys. Each operation runs under one lock of the store.
 
+use crate::api::encoding::{BodyWriter, fill, measure};
 use crate::api::json;
-use crate::api::listing::Page;
 use crate::api::preconditions::{ETag, Preconditions};
-use crate::api::response::{JSON, OCTET_STREAM, PLAIN_TEXT, Response};
+use crate::api::representation::{KeyState, Representation, preferred};
+use crate::api::response::{JSON, OCTET_STREAM, PLAIN_TEXT, Response, TooLarge};
 use crate::core::store::entry::Entry;
 use crate::core::store::map::{Pairs, Put, Store};
+use crate::core::store::shards::SHARDS;
 use crate::core::store::version::WallTime;
-use std::fmt::Write;
 
-/// How a response represents keys and values (RFC 9110, section 8).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Representation {
-    /// A `KEY=VALUE` line for each key.
-    Pairs,
-    /// The value of one key, and nothing else.
-    Value,
-    /// A JSON object with the keys as names.
-    Json,
-    /// The same with what is known of each value.
-    Records,
-}
-
-fn etag(entry: Option<&Entry>) -> Option<ETag> {
-    entry.map(|entry| ETag::Version(entry.version))
-}
-
-/// The body of a response would be larger than there is room for.
-#[must_use]
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct TooLarge {
-    /// Its size in bytes.
-    pub bytes: usize,
-}
-
-/// Reads keys, in the order requested. Absent ones are left out.
+/// Reads keys in the order requested, leaving out absent ones.
 ///
-/// A key may be named again and again, so the size of the body is known before anything of it is
-/// allocated, and is at most `max_bytes`. Values are written to the `buffer`, which is empty.
+/// `allocate` is given the exact length of the body, and returns a buffer if there is memory for it.
 pub fn get(
     store: &Store,
     keys: &[String],
     representation: Representation,
     preconditions: &Preconditions,
-    max_bytes: usize,
-    mut buffer: Vec<u8>,
+    allocate: &mut dyn FnMut(usize) -> Option<Vec<u8>>,
     wall_ms: u64,
 ) -> Result<Response, TooLarge> {
-    let find = |key| store.find(key, wall_ms).map(|entry| (key, entry));
+    let find = |key| store.find(key, wall_ms).map(|entry| KeyState::present(key, entry));
     let (mut only, mut several) = (None, Vec::new());
     match keys {
         [key] => only = find(&**key),
         _ => several.extend(keys.iter().filter_map(|key| find(&**key))),
     }
-    if matches!(representation, Representation::Json | Representation::Records) {
+    if representation.is_object() {
         // Names in an object are unique.
-        several.sort_unstable_by_key(|&(name, _)| name);
-        several.dedup_by_key(|&mut (name, _)| name);
+        several.sort_unstable_by_key(|item| item.key);
+        several.dedup_by_key(|item| item.key);
     }
     let found = if several.is_empty() { only.as_slice() } else { &several };
-    let only = only.map(|(_, entry)| entry);
+    let only = only.and_then(|item| item.entry);
     let etag = etag(only);
-    if preconditions.mismatches(etag) {
-        return Ok(Response::precondition_failed());
+    if let Some(response) = Response::to_conditional_read(preconditions, etag) {
+        return Ok(response);
     }
-    if preconditions.client_has(etag) {
-        return Ok(Response::not_modified(etag));
-    }
-    let Some(&(_, first)) = found.first() else {
+    if found.is_empty() {
         return Ok(Response::problem(404, "none of these keys is present"));
-    };
+    }
     let now_ms = store.now_ms(wall_ms);
-    let with_room_for = |bytes| if bytes > max_bytes { Err(TooLarge { bytes }) } else { Ok(bytes) };
-    let (content_type, body) = match representation {
-        Representation::Value => {
-            buffer.reserve_exact(with_room_for(value(first).len())?);
-            buffer.extend_from_slice(value(first));
-            (OCTET_STREAM, buffer)
-        }
-        Representation::Pairs => {
-            let bytes = found.iter().map(|(key, entry)| key.len() + value(entry).len() + 2).sum();
-            buffer.reserve_exact(with_room_for(bytes)?);
-            for (key, entry) in found {
-                buffer.extend_from_slice(key.as_bytes());
-                buffer.push(b'=');
-                buffer.extend_from_slice(value(entry));
-                buffer.push(b'\n');
-            }
-            (OCTET_STREAM, buffer)
-        }
-        Representation::Json | Representation::Records => {
-            let with_records = representation == Representation::Records;
-            let overhead = if with_records { json::RECORD_OVERHEAD_BYTES } else { 0 };
-            let members =
-                found.iter().map(|(name, entry)| json::member_len(name, value(entry)) + overhead);
-            // No comma follows the last one.
-            let bytes = members.sum::<usize>() - ",".len() + "{}\n".len();
-            let mut object = json::Members::object_of(with_room_for(bytes)?);
-            for (name, entry) in found {
-                let out = object.named(name);
-                if with_records {
-                    json::record(out, entry, now_ms);
-                } else {
-                    json::value(out, value(entry));
-                }
-            }
-            (JSON, (object.finish() + "\n").into_bytes())
-        }
-    };
+    let write = |out: &mut BodyWriter| representation.write(out, found, now_ms);
+    let bytes = measure(&write);
+    let body = fill(allocate(bytes).ok_or(TooLarge { bytes })?, &write);
     let expires_ms = only.and_then(Entry::expires_ms);
     let is_default = only.is_some_and(Entry::is_default);
     let written = only.filter(|_| !is_default).map(|entry| entry.version);
@@ -117,12 +54,23 @@ pub fn get(
         written_by: written.map(|version| version.node()),
         is_default,
         ttl_ms: expires_ms.map(|expires_ms| expires_ms.saturating_sub(now_ms)),
-        ..Response::ok(content_type, body)
+        ..Response::ok(representation.media_type(), body)
     })
 }
 
-fn value(entry: &Entry) -> &[u8] {
-    entry.value().unwrap_or_default()
+/// Labels a raw value as JSON or plain text, for a client that accepts no bytes. The map stores no
+/// media types, so the content decides; a value that is neither gets 406.
+pub fn label(response: Response, accept: &str) -> Response {
+    let available: &[_] = match std::str::from_utf8(&response.body) {
+        _ if response.status != 200 => return response,
+        Ok(text) if json::is_valid(text) => &[OCTET_STREAM, JSON, PLAIN_TEXT],
+        Ok(_) => &[OCTET_STREAM, PLAIN_TEXT],
+        Err(_) => &[OCTET_STREAM],
+    };
+    match preferred(accept, available) {
+        None => Response::not_acceptable(&available.join(", ")),
+        content_type => Response { content_type, ..response },
+    }
 }
 
 /// Writes a value: 201 if the key had none, 204 if it had.
@@ -188,9 +136,41 @@ pub fn delete(
             "none of these keys is present but by a default (DEFAULTS_DIR), which cannot be deleted",
         ),
         Ok(0) => Response::problem(404, "none of these keys is present"),
-        Ok(_) => Response::empty(204),
+        Ok(count) => {
+            Response { deleted: (keys.len() > 1).then_some(count), ..Response::empty(204) }
+        }
         Err(refused) => refusal(refused),
     }
+}
+
+/// Deletes all keys with a prefix, or none. Defaults are not affected.
+pub fn delete_prefix(store: &mut Store, prefix: &str, json: bool, wall: WallTime) -> Response {
+    if store.is_closed() {
+        return Response::draining();
+    }
+    let now_ms = store.now_ms(wall.ms);
+    let matches = |entry: &&Entry| {
+        entry.key_bytes().starts_with(prefix.as_bytes()) && entry.has_value(now_ms)
+    };
+    let newest = |shard| store.entries(shard).filter(matches).map(|entry| entry.version).max();
+    let mut shards: Vec<_> =
+        (0..SHARDS).filter_map(|shard| Some((newest(shard)?, shard))).collect();
+    // Only a version that cannot be exceeded makes a deletion fail. Starting with the shard that has
+    // the greatest one therefore fails before anything has changed, or not at all.
+    if let Some(greatest) = (0..shards.len()).max_by_key(|&index| shards[index]) {
+        shards.swap(0, greatest);
+    }
+    let mut deleted = 0;
+    // Shard by shard, since a copy of all keys could be as large as the store.
+    for (_, shard) in shards {
+        let keys = store.entries(shard).filter(matches).map(|entry| entry.key().to_owned());
+        match store.delete_all(&keys.collect::<Vec<_>>(), wall) {
+            Ok(count) => deleted += count,
+            Err(refused) => return refusal(refused),
+        }
+    }
+    let text = if json { format!("{{\"deleted\":{deleted}}}\n") } else { format!("{deleted}\n") };
+    Response { deleted: Some(deleted), ..Response::text(text, json) }
 }
 
 /// Whether the preconditions of a write hold.
@@ -202,58 +182,27 @@ fn allows(store: &Store, key: &str, preconditions: &Preconditions, wall_ms: u64)
     !preconditions.mismatches(etag) && !preconditions.client_has(etag)
 }
 
-/// A page of keys, as JSON or as a line each, percent-encoded.
-pub fn list(page: Page, json: bool, preconditions: &Preconditions) -> Response {
-    let etag = Some(page.etag());
-    if preconditions.mismatches(etag) {
-        return Response::precondition_failed();
-    }
-    if preconditions.client_has(etag) {
-        return Response::not_modified(etag);
-    }
-    let (keys, has_more) = page.finish();
-    let answer = if json {
-        let text: usize = keys.iter().map(|key| json::string_len(key) + ",".len()).sum();
-        let bytes = text + "{\"keys\":[],\"more\":false}\n".len();
-        let mut object = json::Members::object_of(bytes);
-        let list = object.named("keys");
-        list.push('[');
-        for (index, key) in keys.iter().enumerate() {
-            list.push_str(if index > 0 { "," } else { "" });
-            json::string(list, key);
-        }
-        list.push(']');
-        object.named("more").push_str(if has_more { "true" } else { "false" });
-        Response::ok(JSON, (object.finish() + "\n").into_bytes())
-    } else {
-        let bytes = keys.iter().map(|key| encoded_len(key) + "\n".len()).sum();
-        let mut text = String::with_capacity(bytes);
-        for key in &keys {
-            encode(&mut text, key);
-            text.push('\n');
-        }
-        Response::ok(PLAIN_TEXT, text.into_bytes())
-    };
-    Response { etag, has_more: Some(has_more), ..answer }
+fn etag(entry: Option<&Entry>) -> Option<ETag> {
+    entry.map(|entry| ETag::Version(entry.version))
 }
 
-/// Whether a byte of a key stands for itself in a URL (RFC 3986, section 2.3).
-fn is_unreserved(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || b"-._~".contains(&byte)
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::store::map::{Limits, Merged};
+    use crate::core::store::version::{END_OF_TIME_MS, Version};
 
-/// The length of what [`encode`] appends.
-pub fn encoded_len(key: &str) -> usize {
-    key.bytes().map(|byte| if is_unreserved(byte) { 1 } else { 3 }).sum()
-}
-
-/// Appends a key, percent-encoded but for unreserved characters.
-pub fn encode(out: &mut String, key: &str) {
-    for byte in key.bytes() {
-        if is_unreserved(byte) {
-            out.push(char::from(byte));
-        } else {
-            write!(out, "%{byte:02X}").expect("writing to memory cannot fail");
+    #[test]
+    fn one_undeletable_key_saves_the_whole_prefix() {
+        const WALL_MS: u64 = 1_700_000_000_000;
+        let mut store =
+            Store::new(1, 1, Limits { max_store_bytes: 1 << 20, tombstone_ttl_ms: 1_000 });
+        for number in 0..500 {
+            let _ = store.put(&format!("a/{number}"), Vec::new(), None, WALL_MS);
         }
+        let last = Version::new(END_OF_TIME_MS - 1, u16::MAX, 2);
+        assert_eq!(store.merge(Entry::lasting("a/last", last, []), WALL_MS), Merged::Taken);
+        assert_eq!(delete_prefix(&mut store, "a/", false, WALL_MS.into()).status, 507);
+        assert_eq!(store.live(), 501);
     }
 }

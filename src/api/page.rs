@@ -1,23 +1,22 @@
-//! The page at `/`: this node, its members, how fast writes arrive, and the keys that were written last.
+//! The status page at `/`: this node, its members, propagation delays and the latest writes.
 //!
-//! It is for a browser and `kubectl port-forward`: one HTML text without a script, that loads nothing and
-//! asks to be loaded again. Its size is bounded, so not every member and key is on it.
+//! It is a single self-refreshing HTML document without scripts or external resources, meant for
+//! `kubectl port-forward`. Its size is bounded, so it may omit members and keys.
 
-use crate::api::html::{escape, size};
-use crate::api::latest::{Latest, Written};
+use crate::api::html::{Excerpt, escape, size};
 use crate::core::duration::seconds;
 use crate::core::gossip::members::{Member, Members, Process};
 use crate::core::histogram::{DELAY_BOUNDS_MS, Histogram};
+use crate::core::store::map::Store;
+use crate::core::store::version::Version;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// The page is no longer than this.
 pub const MAX_PAGE_BYTES: usize = 10_000;
 
-/// The most members that are shown: those that agree come last, and are left out first.
+/// Members that agree with this node are sorted last, and so are omitted first.
 pub const MAX_SHOWN_MEMBERS: usize = 12;
 
-/// A browser loads the page again after this time.
 const REFRESH_S: u32 = 5;
 
 /// The longest name, reason, key and value that are shown.
@@ -26,13 +25,13 @@ const REASON_COLUMNS: usize = 100;
 const KEY_COLUMNS: usize = 48;
 const VALUE_COLUMNS: usize = 40;
 
-/// What follows the keys is shorter than this.
+/// Space reserved for everything after the table of keys.
 const MAX_END_BYTES: usize = 300;
 
 const STYLE: &str = include_str!("page.css");
 
-/// What there is to say of the node itself.
-pub struct State<'a> {
+/// The facts about the node itself.
+pub struct Overview<'a> {
     /// The pod's name; empty if it is unknown.
     pub pod: &'a str,
     pub node: u32,
@@ -45,12 +44,47 @@ pub struct State<'a> {
     pub keys: usize,
     pub bytes: u64,
     pub max_bytes: u64,
-    /// What time it is, in Unix milliseconds.
+    /// The current time in Unix milliseconds.
     pub now_ms: u64,
 }
 
+/// How many keys are collected.
+const MAX_LATEST: usize = 24;
+
+struct RecentWrite {
+    version: Version,
+    key: Excerpt,
+    value: Excerpt,
+    expires_ms: Option<u64>,
+}
+
+/// The most recently written keys, newest first, collected shard by shard.
+#[derive(Default)]
+pub struct Latest(Vec<RecentWrite>);
+
+impl Latest {
+    /// Collects from one shard.
+    pub fn visit(&mut self, store: &Store, shard: usize, wall_ms: u64) {
+        let written = store.values(shard, wall_ms).filter(|entry| !entry.is_default());
+        for entry in written {
+            let rank = self.0.partition_point(|written| written.version > entry.version);
+            if rank == MAX_LATEST {
+                continue;
+            }
+            self.0.truncate(MAX_LATEST - 1);
+            let written = RecentWrite {
+                version: entry.version,
+                key: Excerpt::of(entry.key_bytes()),
+                value: Excerpt::of(entry.value().unwrap_or_default()),
+                expires_ms: entry.expires_ms(),
+            };
+            self.0.insert(rank, written);
+        }
+    }
+}
+
 /// The whole page; `members` is what [`members`] returns.
-pub fn render(state: &State<'_>, members: &str, delays: &Histogram, latest: &Latest) -> String {
+pub fn render(state: &Overview<'_>, members: &str, delays: &Histogram, latest: &Latest) -> String {
     let mut out = format!(
         "<!DOCTYPE html><html lang=en><head><meta charset=utf-8>\
          <meta name=viewport content=\"width=device-width\">\
@@ -88,7 +122,7 @@ pub fn render(state: &State<'_>, members: &str, delays: &Histogram, latest: &Lat
     out += "<h2>Propagation delay</h2>\n";
     out += &histogram(delays);
     out += "<h2>Keys</h2>\n";
-    add_keys(&mut out, state, latest.keys());
+    add_keys(&mut out, state, &latest.0);
     out += "<p><a href=keys>all keys</a> · <a href=peers>peers</a> · <a href=stats>stats</a> · \
             <a href=metrics>metrics</a></p>\n</body></html>\n";
     out
@@ -108,7 +142,7 @@ pub fn members(members: &Members<SocketAddr>, age_ms: u64) -> String {
     let mut out = format!("<p>{agreeing} of {} agree with this node.</p>\n<table>", listed.len());
     out +=
         "<tr><th>Address<th>Node<th>State<th class=n>Last exchange<th class=\"n h\">Clock</tr>\n";
-    // Stable: otherwise they are in the order of their addresses.
+    // A stable sort keeps each group ordered by address.
     listed.sort_by_key(agrees);
     for &(member, process) in listed.iter().take(MAX_SHOWN_MEMBERS) {
         out += &member_row(member, process, age_ms);
@@ -147,7 +181,7 @@ fn member_row(member: &Member<SocketAddr>, process: Option<&Process>, age_ms: u6
 
 /// The delays as bars, and in words.
 fn histogram(delays: &Histogram) -> String {
-    /// What a bar takes of the width, and what it leaves free of that.
+    /// The horizontal distance between bars, and the gap within it.
     const PITCH: usize = 30;
     const GAP: usize = 4;
     /// The height of the longest bar.
@@ -176,7 +210,7 @@ fn histogram(delays: &Histogram) -> String {
     for (bar, count) in counts.into_iter().enumerate() {
         let x = bar * PITCH;
         if count > 0 {
-            // However few there are, they can be seen.
+            // A non-empty bucket is always visible.
             let bar_height = (u128::from(count) * u128::from(HEIGHT) / u128::from(most)).max(1);
             let (left, width) = (x + GAP / 2, PITCH - GAP);
             path += &format!("M{left} {HEIGHT}v-{bar_height}h{width}v{bar_height}z");
@@ -196,8 +230,8 @@ fn histogram(delays: &Histogram) -> String {
     out
 }
 
-/// As many keys as there is room for.
-fn add_keys(out: &mut String, state: &State<'_>, keys: &[Written]) {
+/// Appends as many keys as fit on the page.
+fn add_keys(out: &mut String, state: &Overview<'_>, keys: &[RecentWrite]) {
     if keys.is_empty() {
         *out += "<p>There are none.</p>\n";
         return;
@@ -219,7 +253,7 @@ fn add_keys(out: &mut String, state: &State<'_>, keys: &[Written]) {
     }
 }
 
-fn key_row(written: &Written, state: &State<'_>) -> String {
+fn key_row(written: &RecentWrite, state: &Overview<'_>) -> String {
     let mut row = "<tr><td class=k>".to_owned();
     written.key.write(&mut row, KEY_COLUMNS);
     row += "<td class=k>";
@@ -234,7 +268,7 @@ fn key_row(written: &Written, state: &State<'_>) -> String {
     row + &format!("<td class=n>{age}<td class=\"n w\">{node}</tr>\n")
 }
 
-/// A time for people, rounded down.
+/// A human-readable duration, rounded down.
 fn span(ms: u64) -> String {
     match ms {
         0..1_000 => format!("{ms} ms"),
@@ -255,8 +289,8 @@ mod tests {
     const NOW_MS: u64 = 1_700_000_000_000;
     const SCRIPT: &str = "\"'><script>alert(1)</script>&amp;<!--\u{202e}\r\n\0";
 
-    fn state() -> State<'static> {
-        State {
+    fn state() -> Overview<'static> {
+        Overview {
             pod: "pod-1",
             node: 0x1a,
             cluster: "default",
@@ -315,7 +349,7 @@ mod tests {
     fn hostile_keys_values_and_names_are_only_text() {
         let long = SCRIPT.repeat(100);
         let pairs = [(SCRIPT, SCRIPT.as_bytes()), (&long, long.as_bytes()), ("", b"\xff<script>")];
-        let state = State { pod: SCRIPT, not_ready: Some(SCRIPT), keys: 3, ..state() };
+        let state = Overview { pod: SCRIPT, not_ready: Some(SCRIPT), keys: 3, ..state() };
         let page = render(
             &state,
             &members(&many_members(1), 2_000),
@@ -343,7 +377,7 @@ mod tests {
         let worst = "&".repeat(1000);
         let keys: Vec<String> = (0..30).map(|number| format!("{number:02}{worst}")).collect();
         let pairs: Vec<_> = keys.iter().map(|key| (&**key, worst.as_bytes())).collect();
-        let state = State {
+        let state = Overview {
             pod: &worst,
             not_ready: Some(&worst),
             cluster: &worst,
@@ -369,7 +403,7 @@ mod tests {
         // With short keys there is room for all that are collected.
         let pairs: Vec<_> = keys.iter().map(|key| (&key[..2], &b"value"[..])).collect();
         all = members(&many_members(5), 0);
-        let page = render(&State { keys: 30, ..self::state() }, &all, &every, &latest(&pairs));
+        let page = render(&Overview { keys: 30, ..self::state() }, &all, &every, &latest(&pairs));
         assert!(page.contains("The latest 24 are shown, and not 6 more"), "{page}");
     }
 
@@ -405,11 +439,11 @@ mod tests {
         known.set_addresses(&[SocketAddr::from(([127, 0, 0, 1], 1))]);
         assert!(members(&known, 0).contains("<td class=w>–<td>unknown<td class=n>–"));
         let page =
-            render(&State { pod: "", ..state() }, "", &Histogram::default(), &Latest::default());
+            render(&Overview { pod: "", ..state() }, "", &Histogram::default(), &Latest::default());
         assert!(page.contains("<h1>gossip-sidecar</h1>") && page.contains("There are none"));
         assert!(page.contains("<b class=g>ready</b>") && page.contains("No write of another pod"));
         let full = render(
-            &State { is_full: true, ..state() },
+            &Overview { is_full: true, ..state() },
             "",
             &Histogram::default(),
             &Latest::default(),
@@ -420,7 +454,7 @@ mod tests {
     #[test]
     fn age_origin_and_expiry_of_a_key_are_shown() {
         let pairs = [("a", &b"1"[..]), ("b", b"2")];
-        let foreign = State { node: 7, keys: 2, ..state() };
+        let foreign = Overview { node: 7, keys: 2, ..state() };
         let page = render(&foreign, "", &Histogram::default(), &latest(&pairs));
         assert!(
             page.contains("<td class=k>a<td class=k>1<td class=n>2 s<td class=\"n w\">0000001a")
@@ -459,5 +493,27 @@ mod tests {
         ] {
             assert_eq!(span(ms), wanted);
         }
+    }
+
+    #[test]
+    fn the_latest_keys_come_first_and_no_others() {
+        let limits = Limits { max_store_bytes: u64::MAX / 2, tombstone_ttl_ms: 1_000_000 };
+        let mut store = Store::new(1, 1, limits);
+        let wall_ms = 1_700_000_000_000;
+        let collect = |store: &Store, shards: &mut dyn Iterator<Item = usize>| {
+            let mut latest = Latest::default();
+            shards.for_each(|shard| latest.visit(store, shard, wall_ms));
+            latest.0.iter().map(|written| written.version).collect::<Vec<_>>()
+        };
+        for number in 0..MAX_LATEST + 10 {
+            let _ = store.put(&format!("key {number}"), Vec::new(), None, wall_ms);
+        }
+        assert!(store.delete(&format!("key {}", MAX_LATEST + 9), wall_ms).is_some());
+        let wanted: Vec<Version> = (9..MAX_LATEST + 9)
+            .rev()
+            .map(|number| store.find(&format!("key {number}"), wall_ms).unwrap().version)
+            .collect();
+        assert_eq!(collect(&store, &mut (0..SHARDS)), wanted);
+        assert_eq!(collect(&store, &mut (0..SHARDS).rev()), wanted);
     }
 }

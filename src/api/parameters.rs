@@ -1,56 +1,46 @@
-//! Query parameters and forms: percent-decoded, and each asked for once.
+//! Decoding query strings and forms.
 
-use crate::api::operation::{
-    DEFAULT_REPLICAS_WAIT_MS, MAX_REPLICAS, MAX_WAIT_MS, Replicas, Wanted,
-};
 use crate::api::response::Response;
 use crate::core::duration::parse_duration;
 use crate::core::store::map::Pairs;
 use crate::core::wire::MAX_KEY_BYTES;
 use std::borrow::Cow;
 
-/// The parameters of a query, decoded; each is removed when it is asked for, so that what remains
-/// is unknown.
-pub struct Query<'a>(Vec<(Cow<'a, str>, Cow<'a, str>)>);
+/// The decoded parameters of a query. Reading one removes it, so the unknown ones remain.
+pub struct Parameters<'a>(Vec<(Cow<'a, str>, Cow<'a, str>)>);
 
-impl<'a> Query<'a> {
+impl<'a> Parameters<'a> {
     pub fn parse(query: &'a str) -> Result<Self, Response> {
         let pairs = pairs(query)
             .map(|(name, value)| Ok((decode_text(name, true)?, decode_text(value, true)?)));
         pairs.collect::<Result<_, Response>>().map(Self)
     }
 
-    /// All values of a name.
-    fn all(&mut self, name: &str) -> Vec<Cow<'a, str>> {
-        let mut found = Vec::new();
-        self.0.retain_mut(|(other, value)| {
-            let is_other = other != name;
-            found.extend((!is_other).then(|| std::mem::take(value)));
-            is_other
-        });
-        found
-    }
-
+    /// The values of all `k` parameters.
     pub fn keys(&mut self, max_bytes: usize) -> Result<Vec<String>, Response> {
-        self.all("k").into_iter().map(|key| checked_key(key, max_bytes)).collect()
+        let keys = self.0.iter_mut().filter(|(name, _)| name == "k");
+        let keys = keys.map(|(_, key)| checked_key(std::mem::take(key), max_bytes)).collect();
+        self.0.retain(|(name, _)| name != "k");
+        keys
     }
 
     pub fn text(&mut self, name: &str) -> Result<Option<Cow<'a, str>>, Response> {
-        let mut values = self.all(name).into_iter();
-        match (values.next(), values.next()) {
-            (_, Some(_)) => {
-                Err(Response::problem(422, format_args!("{name} is given more than once")))
-            }
-            (value, None) => Ok(value),
+        let Some(index) = self.0.iter().position(|(other, _)| other == name) else {
+            return Ok(None);
+        };
+        let (_, value) = self.0.remove(index);
+        if self.0.iter().any(|(other, _)| other == name) {
+            return Err(invalid(format_args!("{name} is given more than once")));
         }
+        Ok(Some(value))
     }
 
-    /// Whether it is `true`; without it, it is not.
+    /// A boolean that defaults to `false`.
     pub fn flag(&mut self, name: &str) -> Result<bool, Response> {
         match self.text(name)?.as_deref() {
             Some("true") => Ok(true),
             Some("false") | None => Ok(false),
-            Some(_) => Err(Response::problem(422, format_args!("{name} must be true or false"))),
+            Some(_) => Err(invalid(format_args!("{name} must be true or false"))),
         }
     }
 
@@ -63,14 +53,11 @@ impl<'a> Query<'a> {
         let ms = parse_duration(&text).map(|duration| duration.as_millis());
         match ms.and_then(|ms| u64::try_from(ms).ok()).filter(|ms| range.contains(ms)) {
             Some(ms) => Ok(Some(ms)),
-            None => Err(Response::problem(
-                422,
-                format_args!(
-                    "{name} is a duration from {} ms to {} s, such as 250ms or 30s",
-                    range.start(),
-                    range.end() / 1000
-                ),
-            )),
+            None => Err(invalid(format_args!(
+                "{name} is a duration from {} ms to {} s, such as 250ms or 30s",
+                range.start(),
+                range.end() / 1000
+            ))),
         }
     }
 
@@ -79,48 +66,32 @@ impl<'a> Query<'a> {
         let Some(text) = self.text(name)? else { return Ok(None) };
         match text.parse().ok().filter(|number| (1..=max).contains(number)) {
             Some(number) => Ok(Some(number)),
-            None => {
-                Err(Response::problem(422, format_args!("{name} must be a number from 1 to {max}")))
-            }
+            None => Err(invalid(format_args!("{name} must be a number from 1 to {max}"))),
         }
     }
 
-    pub fn replicas(&mut self) -> Result<Option<Replicas>, Response> {
-        let wanted = self.text("replicas")?.map(|text| match text.parse() {
-            _ if text == "all" => Ok(Wanted::All),
-            Ok(number @ 1..=MAX_REPLICAS) => Ok(Wanted::AtLeast(number)),
-            _ => Err(Response::problem(
-                422,
-                format_args!("replicas must be a number from 1 to {MAX_REPLICAS}, or all"),
-            )),
-        });
-        let wanted = wanted.transpose()?;
-        let wait_ms = self.duration_ms("wait", 0..=MAX_WAIT_MS)?;
-        if wanted.is_none() && wait_ms.is_some() {
-            let reason = "wait on a write needs replicas: replicas=1&wait=2s";
-            return Err(Response::problem(422, reason));
-        }
-        let wait_ms = wait_ms.unwrap_or(DEFAULT_REPLICAS_WAIT_MS);
-        Ok(wanted.map(|wanted| Replicas { wanted, wait_ms }))
-    }
-
-    /// Refuses the request if a parameter was never asked for.
-    pub fn finish(&mut self, right: &str) -> Result<(), Response> {
-        if self.0.is_empty() { Ok(()) } else { Err(Response::problem(422, right)) }
+    /// Refuses the request if it has an unknown parameter.
+    pub fn finish(&mut self, usage: &str) -> Result<(), Response> {
+        if self.0.is_empty() { Ok(()) } else { Err(invalid(usage)) }
     }
 }
 
-/// The most keys in a form. They are written in one step, so this bounds how long all others wait.
+/// The response to parameters that are well-formed but wrong.
+pub fn invalid(reason: impl std::fmt::Display) -> Response {
+    Response::problem(422, reason)
+}
+
+/// A form is written under one lock, so this bounds how long other requests wait.
 pub const MAX_FORM_KEYS: usize = 1_000;
 
-/// The keys and values of a form, in which each key occurs once.
+/// Decodes a form. Its keys must be distinct.
 pub fn form(body: &[u8], max_key_bytes: usize) -> Result<Pairs, Response> {
     let not_utf8 = |_| Response::problem(400, "the form is not UTF-8: encode its bytes as %XX");
     let body = std::str::from_utf8(body).map_err(not_utf8)?;
-    // Most likely a value for a single key, sent by `curl -d VALUE`, and not the key that it would be.
+    // Probably `curl -d VALUE` with a single key in mind. Storing it as a key would hide the
+    // mistake.
     if body.split('&').any(|field| !field.is_empty() && !field.contains('=')) {
-        return Err(Response::problem(
-            422,
+        return Err(invalid(
             "a field of the form has no =: POST KEY=VALUE&KEY=VALUE to /map, or PUT one value to /map/KEY",
         ));
     }
@@ -138,10 +109,10 @@ pub fn form(body: &[u8], max_key_bytes: usize) -> Result<Pairs, Response> {
     let mut keys: Vec<&str> = form.iter().map(|(key, _)| &**key).collect();
     keys.sort_unstable();
     if keys.windows(2).any(|pair| pair[0] == pair[1]) {
-        return Err(Response::problem(422, "a key occurs more than once in the form"));
+        return Err(invalid("a key occurs more than once in the form"));
     }
     if form.is_empty() {
-        return Err(Response::problem(422, "the form is empty: KEY=VALUE&KEY=VALUE"));
+        return Err(invalid("the form is empty: KEY=VALUE&KEY=VALUE"));
     }
     Ok(form)
 }
@@ -152,8 +123,7 @@ fn pairs(text: &str) -> impl Iterator<Item = (&str, &str)> {
     pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")))
 }
 
-/// Refuses a key that is too long: for a write one longer than the setting, otherwise one that no
-/// node can have.
+/// Refuses a key longer than `max_bytes`: the setting for writes, the protocol's limit otherwise.
 pub fn checked_key(key: Cow<'_, str>, max_bytes: usize) -> Result<String, Response> {
     if key.len() <= max_bytes {
         return Ok(key.into_owned());
@@ -164,7 +134,7 @@ pub fn checked_key(key: Cow<'_, str>, max_bytes: usize) -> Result<String, Respon
     Err(Response::problem(400, reason))
 }
 
-/// Decodes what must be UTF-8. Mostly there is nothing to decode.
+/// Decodes to UTF-8, without allocating if nothing is encoded.
 pub fn decode_text(text: &str, plus_is_space: bool) -> Result<Cow<'_, str>, Response> {
     if !text.bytes().any(|byte| matches!(byte, b'%' | b'+')) {
         return Ok(Cow::Borrowed(text));

@@ -1,17 +1,17 @@
 //! ETags, and preconditions on them (RFC 9110, section 13).
 
-use crate::api::position::Position;
+use crate::core::store::map::Store;
 use crate::core::store::version::Version;
 use std::fmt::{self, Display};
 
-/// What the ETag of a response stands for. It becomes text only where it is sent or compared.
+/// An entity tag. It is formatted only when it is sent or compared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ETag {
     /// The version of a key's value.
     Version(Version),
     /// The digest of a list, and the number of its keys.
     Digest(u64, u64),
-    /// What a client has once it has the response.
+    /// The position from which a client can poll for further changes.
     Position(Position),
 }
 
@@ -25,12 +25,47 @@ impl Display for ETag {
     }
 }
 
+/// A point in the sequence of changes of one process. It means nothing to another process.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Position {
+    /// The process.
+    pub node: u32,
+    /// How many changes the client has seen.
+    pub count: u64,
+}
+
+impl Position {
+    /// The position after the latest change.
+    pub fn now(store: &Store) -> Self {
+        Self { node: store.node(), count: store.changes().count() }
+    }
+
+    /// Parses what [`Display`](fmt::Display) writes, and nothing else.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (node, count) = text.split_once('-')?;
+        let position =
+            Self { node: u32::from_str_radix(node, 16).ok()?, count: count.parse().ok()? };
+        (position.to_string() == text).then_some(position)
+    }
+
+    /// The count, if this position is ours and the store still remembers all later changes.
+    pub fn resume(self, store: &Store) -> Option<u64> {
+        let is_ours = self.node == store.node();
+        (is_ours && store.changes().since(self.count).is_some()).then_some(self.count)
+    }
+}
+
+impl Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:08x}-{}", self.node, self.count)
+    }
+}
+
 /// The value of `If-Match` or `If-None-Match`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Tags {
     /// `*`: any value at all.
     Any,
-    /// One of these.
     OneOf(Vec<Tag>),
 }
 
@@ -64,7 +99,7 @@ impl Preconditions {
 
     /// Whether `If-Match` is given and does not match the current ETag, if there is one.
     pub fn mismatches(&self, tag: Option<impl Display>) -> bool {
-        // By strong comparison, in which a weak ETag matches nothing.
+        // Strong comparison: a weak ETag never matches.
         self.if_match.as_ref().is_some_and(|tags| !tags.include(tag, |given| !given.is_weak))
     }
 
@@ -73,12 +108,12 @@ impl Preconditions {
         self.if_none_match.as_ref().is_some_and(|tags| tags.include(tag, |_| true))
     }
 
-    /// Whether the request may only be carried out for certain versions.
+    /// Whether the request has `If-Match`.
     pub fn has_if_match(&self) -> bool {
         self.if_match.is_some()
     }
 
-    /// The ETags that the client says it has.
+    /// The ETags listed in `If-None-Match`.
     pub fn known_tags(&self) -> impl Iterator<Item = &str> {
         let tags = match &self.if_none_match {
             Some(Tags::OneOf(tags)) => &tags[..],
@@ -87,7 +122,7 @@ impl Preconditions {
         tags.iter().map(|tag| &*tag.opaque)
     }
 
-    /// Whether the client says which versions it has.
+    /// Whether the request has `If-None-Match`.
     pub fn has_if_none_match(&self) -> bool {
         self.if_none_match.is_some()
     }
@@ -164,5 +199,32 @@ mod tests {
         }
         let none = Preconditions::default();
         assert!(none.is_empty() && !none.mismatches(Some("a")) && !none.client_has(Some("a")));
+    }
+
+    #[test]
+    fn a_position_is_read_as_it_is_written_and_in_no_other_way() {
+        for position in [
+            Position { node: 0, count: 0 },
+            Position { node: u32::MAX, count: u64::MAX },
+            Position { node: 0xabc, count: 10 },
+        ] {
+            assert_eq!(Position::parse(&position.to_string()), Some(position));
+        }
+        for bad in [
+            "",
+            "-",
+            "0-0",
+            "00000abc-",
+            "00000ABC-1",
+            "00000abc-01",
+            "00000abc-+1",
+            "+0000abc-1",
+            "00000abc-1 ",
+            "00000abc-18446744073709551616",
+            "100000abc-1",
+            "01a20387abca0000-60f0ba4c",
+        ] {
+            assert_eq!(Position::parse(bad), None, "{bad}");
+        }
     }
 }

@@ -1,113 +1,179 @@
-//! Parsing a request: method, target and headers in, an operation out, or a 4xx response.
+//! Routing: method, target and headers in, an [`Operation`] or a 4xx response out.
 
-use crate::api::accept::preferred;
 use crate::api::listing::{DEFAULT_PAGE_KEYS, Listing, MAX_PAGE_KEYS};
-use crate::api::map::Representation;
-use crate::api::operation::{
-    DEFAULT_HEARTBEAT_MS, HEARTBEAT_MS, MAX_TTL_MS, MAX_WAIT_MS, Operation, Replicas,
-};
-use crate::api::parameters::{Query, checked_key, decode_text};
-use crate::api::position::Position;
-use crate::api::preconditions::Preconditions;
+use crate::api::parameters::{Parameters, checked_key, decode_text, invalid};
+use crate::api::preconditions::{Position, Preconditions};
+use crate::api::representation::{Representation, preferred};
 use crate::api::response::{EVENT_STREAM, JSON, NDJSON, OCTET_STREAM, PLAIN_TEXT, Response};
-use crate::api::values::{self, Form};
+use crate::api::values::Query;
 use crate::core::store::changes::Scope;
 use crate::core::wire::MAX_KEY_BYTES;
 use std::borrow::Cow;
 
-/// The longest target: it has room for the longest key, percent-encoded, and for other parameters.
+/// Enough for the longest key, percent-encoded, and other parameters.
 const MAX_TARGET_BYTES: usize = 4 * MAX_KEY_BYTES;
 
-/// The longest target that names several keys. A key may occur again and again, so this bounds how
-/// many values a response has.
+/// The longest target with several keys. Keys may repeat, so only this bounds their number.
 const MAX_KEYS_TARGET_BYTES: usize = 64 * 1024;
 
 /// The media type of a form, as `curl -d` sends it.
 const FORM: &str = "application/x-www-form-urlencoded";
 
+/// The longest wait of a blocking query or for replicas, in milliseconds.
+pub const MAX_WAIT_MS: u64 = 60_000;
+
+/// The allowed and the default interval between the heartbeats of a feed.
+const HEARTBEAT_MS: std::ops::RangeInclusive<u64> = 1_000..=60_000;
+const DEFAULT_HEARTBEAT_MS: u64 = 15_000;
+
+/// The longest time to live, in milliseconds: a leap year.
+pub const MAX_TTL_MS: u64 = 366 * 24 * 3_600_000;
+
+/// The most replicas that a write can wait for.
+pub const MAX_REPLICAS: usize = 1_000;
+
+/// How long a write waits for replicas by default, in milliseconds.
+const DEFAULT_REPLICAS_WAIT_MS: u64 = 2_000;
+
+/// Which other nodes a write waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Wanted {
+    /// Any nodes, at least this many.
+    AtLeast(usize),
+    /// Every member that DNS lists.
+    All,
+}
+
+/// The replicas that a write waits for before the response.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Replicas {
+    /// Which other nodes must hold the write.
+    pub wanted: Wanted,
+    /// How long to wait for them.
+    pub wait_ms: u64,
+}
+
+/// What a well-formed request asks for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "fields are named after the parameters and headers that give them")]
+pub enum Operation {
+    /// The page for a browser.
+    StatusPage,
+    /// Read these keys, in this order.
+    Get {
+        keys: Vec<String>,
+        representation: Representation,
+        preconditions: Preconditions,
+        /// `Accept`, if it excludes raw bytes and the value needs another label.
+        accept: Option<String>,
+        wait_ms: Option<u64>,
+    },
+    /// Read the keys that have a prefix.
+    GetValues { query: Query, preconditions: Preconditions, wait_ms: Option<u64> },
+    /// Stream the keys with a prefix, then their changes.
+    Feed { scope: Scope, last: Option<Position>, heartbeat_ms: u64 },
+    /// Write the body as the value of this key.
+    Put {
+        key: String,
+        ttl_ms: Option<u64>,
+        preconditions: Preconditions,
+        /// Whether the response has an `ETag`; k8s-gossipcar's has none.
+        sends_etag: bool,
+        replicas: Option<Replicas>,
+    },
+    /// Write all keys and values of the body, which is a form.
+    PutForm { ttl_ms: Option<u64>, replicas: Option<Replicas> },
+    /// Delete these keys.
+    Delete { keys: Vec<String>, preconditions: Preconditions, replicas: Option<Replicas> },
+    /// Delete all keys with a prefix.
+    DeletePrefix { prefix: String, json: bool, replicas: Option<Replicas> },
+    /// List keys.
+    List { listing: Listing, json: bool, preconditions: Preconditions, wait_ms: Option<u64> },
+    /// Counters and gauges.
+    Stats { json: bool },
+    /// The members.
+    Peers { json: bool },
+    /// Counters and gauges for Prometheus.
+    Metrics,
+    /// Whether the process is alive.
+    Healthz,
+    /// Whether the node is ready.
+    Readyz,
+}
+
+impl Operation {
+    /// Whether this is a read whose body depends on `Accept`.
+    pub(crate) fn is_negotiated(&self) -> bool {
+        use Operation::{Get, GetValues, List, Peers, Stats};
+        matches!(self, Get { .. } | GetValues { .. } | List { .. } | Stats { .. } | Peers { .. })
+    }
+}
+
 /// The head of a request.
 pub struct Head<'a> {
     /// `GET`, `PUT` and so on.
     pub method: &'a str,
-    /// Path and query.
+    /// The request target as it was sent.
     pub target: &'a str,
-    /// The value of the header with this name; of several, all of them, comma-separated.
+    /// Looks up a header. Repeated headers are joined with commas.
     pub header: &'a dyn Fn(&'static str) -> Option<Cow<'a, str>>,
+}
+
+impl<'a> Head<'a> {
+    /// Authority, path and query. Only the absolute form has an authority (RFC 9112, section 3.2.2).
+    pub(crate) fn split_target(&self) -> (Option<&'a str>, &'a str, &'a str) {
+        let (path, query) = self.target.split_once('?').unwrap_or((self.target, ""));
+        match path.split_at_checked("http://".len()) {
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http://") => {
+                let (authority, path) = rest.find('/').map_or((rest, "/"), |at| rest.split_at(at));
+                (Some(authority), path, query)
+            }
+            _ => (None, path, query),
+        }
+    }
 }
 
 /// Parses the head of a request into an operation, or into the response that refuses it.
 ///
-/// Keys to be written have at most `max_key_bytes`. Others may be longer: peers with another setting
-/// may have written them, and every key that is present can be read and deleted.
+/// `max_key_bytes` applies to writes only. A peer with a higher limit may have written longer keys,
+/// and those must remain readable and deletable.
 pub fn parse(head: &Head<'_>, max_key_bytes: usize) -> Result<Operation, Response> {
-    let target = head.target;
-    if target.len() > MAX_TARGET_BYTES {
+    if head.target.len() > MAX_TARGET_BYTES {
         return Err(too_long(MAX_TARGET_BYTES));
     }
-    // The absolute form, which is meant for proxies, must be accepted too (RFC 9112, section 3.2.2).
-    let target = match target.strip_prefix("http://") {
-        Some(absolute) => absolute.find('/').map_or("/", |path| &absolute[path..]),
-        None => target,
+    let (_, path, query) = head.split_target();
+    // Like k8s-gossipcar, ignore extra slashes around a route, and any parameters of `/stats`.
+    let path = path.strip_prefix('/').ok_or_else(no_such_path)?.trim_start_matches('/');
+    let route = path.trim_end_matches('/');
+    let mut query = Parameters::parse(if route == "stats" { "" } else { query })?;
+    if let Some(key) = path.strip_prefix("map/").filter(|key| !key.is_empty()) {
+        return one_key_operation(head, key, query, max_key_bytes);
+    }
+    let operation = match (route, head.method) {
+        ("map", "GET" | "HEAD") => return get_operation(head, query),
+        ("map", "PUT") => return put_operation(head, query, max_key_bytes),
+        ("map", "POST") => return form_operation(head, query),
+        ("map", "DELETE") => return delete_operation(head, query),
+        ("map", other) => return Err(not_allowed(other, "GET, HEAD, PUT, POST, DELETE")),
+        ("keys", _) => list_operation(head, &mut query),
+        ("stats", _) => json_or(head, PLAIN_TEXT, true).map(|json| Operation::Stats { json }),
+        ("peers", _) => json_or(head, PLAIN_TEXT, false).map(|json| Operation::Peers { json }),
+        ("metrics", _) => Ok(Operation::Metrics),
+        ("healthz", _) => Ok(Operation::Healthz),
+        ("readyz", _) => Ok(Operation::Readyz),
+        ("", _) => Ok(Operation::StatusPage),
+        _ => return Err(no_such_path()),
     };
-    let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    let method = Method::parse(head.method);
-    // As in k8s-gossipcar, parameters of this path are ignored, even malformed ones.
-    let mut query = Query::parse(if path == "/stats" { "" } else { query })?;
-    match path {
-        "/map" | "/map/" => match method {
-            Method::Read => get_operation(head, query),
-            Method::Put => put_operation(head, query, max_key_bytes),
-            Method::Post => form_operation(head, query),
-            Method::Delete => delete_operation(head, query),
-            Method::Other => Err(not_allowed(head.method, "GET, HEAD, PUT, POST, DELETE")),
-        },
-        "/keys" if method == Method::Read => list_operation(head, query),
-        "/stats" if method == Method::Read => {
-            Ok(Operation::Stats { json: json_or(head, PLAIN_TEXT, true)? })
-        }
-        "/" | "/peers" | "/metrics" | "/healthz" | "/readyz" if method == Method::Read => {
-            query.finish("this path takes no parameters")?;
-            Ok(match path {
-                "/" => Operation::StatusPage,
-                "/peers" => Operation::Peers { json: json_or(head, PLAIN_TEXT, false)? },
-                "/metrics" => Operation::Metrics,
-                "/healthz" => Operation::Healthz,
-                _ => Operation::Readyz,
-            })
-        }
-        "/" | "/keys" | "/stats" | "/peers" | "/metrics" | "/healthz" | "/readyz" => {
-            Err(not_allowed(head.method, "GET, HEAD"))
-        }
-        _ => match path.strip_prefix("/map/") {
-            Some(key) => one_key_operation(head, method, key, query, max_key_bytes),
-            None => Err(Response::problem(
-                404,
-                "no such path; the paths are /, /map, /map/KEY, /keys, /peers, /stats, /metrics, /healthz and /readyz",
-            )),
-        },
+    if !matches!(head.method, "GET" | "HEAD") {
+        return Err(not_allowed(head.method, "GET, HEAD"));
     }
+    operation
+        .and_then(|operation| query.finish("this path takes no parameters").map(|()| operation))
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Method {
-    /// `HEAD` is a `GET` whose body is not sent.
-    Read,
-    Put,
-    Post,
-    Delete,
-    Other,
-}
-
-impl Method {
-    fn parse(name: &str) -> Self {
-        match name {
-            "GET" | "HEAD" => Self::Read,
-            "PUT" => Self::Put,
-            "POST" => Self::Post,
-            "DELETE" => Self::Delete,
-            _ => Self::Other,
-        }
-    }
+fn no_such_path() -> Response {
+    let paths = "/, /map, /map/KEY, /keys, /peers, /stats, /metrics, /healthz and /readyz";
+    Response::problem(404, format_args!("no such path; the paths are {paths}"))
 }
 
 fn not_allowed(method: &str, allow: &'static str) -> Response {
@@ -128,7 +194,7 @@ fn too_long(max_bytes: usize) -> Response {
 }
 
 /// The keys to read or delete.
-fn known_keys(head: &Head<'_>, query: &mut Query<'_>) -> Result<Vec<String>, Response> {
+fn known_keys(head: &Head<'_>, query: &mut Parameters<'_>) -> Result<Vec<String>, Response> {
     let keys = query.keys(MAX_KEY_BYTES)?;
     if keys.len() > 1 && head.target.len() > MAX_KEYS_TARGET_BYTES {
         return Err(too_long(MAX_KEYS_TARGET_BYTES));
@@ -136,23 +202,19 @@ fn known_keys(head: &Head<'_>, query: &mut Query<'_>) -> Result<Vec<String>, Res
     Ok(keys)
 }
 
-fn get_operation(head: &Head<'_>, mut query: Query<'_>) -> Result<Operation, Response> {
+fn get_operation(head: &Head<'_>, mut query: Parameters<'_>) -> Result<Operation, Response> {
     // As in k8s-gossipcar, unknown parameters are ignored.
     let keys = known_keys(head, &mut query)?;
     if keys.is_empty() {
         if let Some(prefix) = query.text("prefix")? {
             return page_operation(head, query, prefix);
         }
-        return Err(Response::problem(
-            422,
-            "no key: GET /map?k=KEY, or several: ?k=A&k=B, or ?prefix=PREFIX",
-        ));
+        return Err(invalid("no key: GET /map?k=KEY, or several: ?k=A&k=B, or ?prefix=PREFIX"));
     }
     let preconditions = preconditions(head)?;
     let wait_ms = query.duration_ms("wait", 0..=MAX_WAIT_MS)?;
     if keys.len() > 1 && (!preconditions.is_empty() || wait_ms.is_some()) {
-        return Err(Response::problem(
-            422,
+        return Err(invalid(
             "If-Match, If-None-Match and wait need exactly one key: GET /map?k=KEY",
         ));
     }
@@ -163,12 +225,12 @@ fn get_operation(head: &Head<'_>, mut query: Query<'_>) -> Result<Operation, Res
     } else {
         Representation::Pairs
     };
-    Ok(Operation::Get { keys, representation, preconditions, wait_ms })
+    Ok(Operation::Get { keys, representation, preconditions, accept: None, wait_ms })
 }
 
 fn page_operation(
     head: &Head<'_>,
-    mut query: Query<'_>,
+    mut query: Parameters<'_>,
     prefix: Cow<'_, str>,
 ) -> Result<Operation, Response> {
     let available = [OCTET_STREAM, JSON, NDJSON, EVENT_STREAM];
@@ -190,28 +252,25 @@ fn page_operation(
     )?;
     let preconditions = preconditions(head)?;
     if wait_ms.is_some() && listing.after.is_some() {
-        return Err(Response::problem(422, "wait is for all keys with a prefix, not for a page"));
+        return Err(invalid("wait is for all keys with a prefix, not for a page"));
     }
     if preconditions.has_if_match() {
-        return Err(Response::problem(422, "If-Match needs exactly one key: GET /map?k=KEY"));
+        return Err(invalid("If-Match needs exactly one key: GET /map?k=KEY"));
     }
     let form = match preferred {
-        Some(OCTET_STREAM) => Form::Pairs,
-        Some(JSON) => Form::Json,
-        Some(_) => Form::Lines,
-        None => {
-            return Err(not_acceptable(&available.join(", ")));
-        }
+        Some(OCTET_STREAM) => Representation::Pairs,
+        Some(JSON) => Representation::Json,
+        Some(_) => Representation::Lines,
+        None => return Err(Response::not_acceptable(&available.join(", "))),
     };
-    // The latest, since the client has everything up to that.
+    // A later position includes the earlier ones.
     let known = preconditions.known_tags().filter_map(Position::parse);
     let known = known.max_by_key(|position| position.count);
-    let query = values::Query { listing, form, known, changed_only };
+    let query = Query { listing, form, known, changed_only };
     Ok(Operation::GetValues { query, preconditions, wait_ms })
 }
 
-/// Which keys to list.
-fn listing(query: &mut Query<'_>, prefix: Cow<'_, str>) -> Result<Listing, Response> {
+fn listing(query: &mut Parameters<'_>, prefix: Cow<'_, str>) -> Result<Listing, Response> {
     let prefix = checked_key(prefix, MAX_KEY_BYTES)?;
     let after = query.text("after")?.map(|key| checked_key(key, MAX_KEY_BYTES)).transpose()?;
     let limit = query.number("limit", MAX_PAGE_KEYS)?.unwrap_or(DEFAULT_PAGE_KEYS);
@@ -220,19 +279,19 @@ fn listing(query: &mut Query<'_>, prefix: Cow<'_, str>) -> Result<Listing, Respo
 
 fn put_operation(
     head: &Head<'_>,
-    mut query: Query<'_>,
+    mut query: Parameters<'_>,
     max_key_bytes: usize,
 ) -> Result<Operation, Response> {
     let mut keys = query.keys(max_key_bytes)?.into_iter();
     let ttl_ms = query.duration_ms("ttl", 1..=MAX_TTL_MS)?;
-    let replicas = query.replicas()?;
+    let replicas = replicas(&mut query)?;
     query.finish(
         "PUT /map takes only the parameters k, ttl, replicas and wait: PUT /map?k=KEY&ttl=30s",
     )?;
     match (keys.next(), keys.next()) {
         (Some(key), None) => put_one(head, key, ttl_ms, replicas, false),
-        (None, _) => Err(Response::problem(422, "no key: PUT /map?k=KEY")),
-        _ => Err(Response::problem(422, "more than one k: a PUT writes one key")),
+        (None, _) => Err(invalid("no key: PUT /map?k=KEY")),
+        _ => Err(invalid("more than one k: a PUT writes one key")),
     }
 }
 
@@ -250,18 +309,15 @@ fn put_one(
     Ok(Operation::Put { key, ttl_ms, preconditions: preconditions(head)?, sends_etag, replicas })
 }
 
-fn form_operation(head: &Head<'_>, mut query: Query<'_>) -> Result<Operation, Response> {
+fn form_operation(head: &Head<'_>, mut query: Parameters<'_>) -> Result<Operation, Response> {
     let ttl_ms = query.duration_ms("ttl", 1..=MAX_TTL_MS)?;
-    let replicas = query.replicas()?;
+    let replicas = replicas(&mut query)?;
     query.finish(
         "POST /map takes only the parameters ttl, replicas and wait, and the keys and values in its body",
     )?;
     check_encoding(head)?;
     if !preconditions(head)?.is_empty() {
-        return Err(Response::problem(
-            422,
-            "If-Match and If-None-Match need exactly one key: PUT /map?k=KEY",
-        ));
+        return Err(invalid("If-Match and If-None-Match need exactly one key: PUT /map?k=KEY"));
     }
     let content_type = (head.header)("Content-Type").unwrap_or_default();
     let media_type = content_type.split(';').next().unwrap_or_default().trim();
@@ -275,74 +331,96 @@ fn form_operation(head: &Head<'_>, mut query: Query<'_>) -> Result<Operation, Re
     }
 }
 
-fn delete_operation(head: &Head<'_>, mut query: Query<'_>) -> Result<Operation, Response> {
+fn delete_operation(head: &Head<'_>, mut query: Parameters<'_>) -> Result<Operation, Response> {
     let keys = known_keys(head, &mut query)?;
-    let replicas = query.replicas()?;
-    query
-        .finish("DELETE /map takes only the parameters k, replicas and wait: DELETE /map?k=KEY")?;
-    if keys.is_empty() {
-        return Err(Response::problem(422, "no key: DELETE /map?k=KEY, or several: ?k=A&k=B"));
+    let replicas = replicas(&mut query)?;
+    let (prefix, all) = (query.text("prefix")?, query.flag("all")?);
+    query.finish("DELETE /map takes only the parameters k, prefix, all, replicas and wait")?;
+    let by_prefix = prefix.is_some() || all;
+    if keys.is_empty() != by_prefix {
+        return Err(invalid(
+            "name either keys or a prefix: DELETE /map?k=A&k=B, or ?prefix=PREFIX",
+        ));
     }
     let preconditions = preconditions(head)?;
-    if keys.len() > 1 && !preconditions.is_empty() {
-        return Err(Response::problem(
-            422,
-            "If-Match and If-None-Match need exactly one key: DELETE /map?k=KEY",
-        ));
+    if keys.len() != 1 && !preconditions.is_empty() {
+        return Err(invalid("If-Match and If-None-Match need exactly one key: DELETE /map?k=KEY"));
+    }
+    if by_prefix {
+        let prefix = checked_key(prefix.unwrap_or_default(), MAX_KEY_BYTES)?;
+        // Otherwise an unset shell variable would empty every pod.
+        if prefix.is_empty() && !all {
+            return Err(invalid("an empty prefix deletes every key: confirm it with all=true"));
+        }
+        let json = json_or(head, PLAIN_TEXT, true)?;
+        return Ok(Operation::DeletePrefix { prefix, json, replicas });
     }
     Ok(Operation::Delete { keys, preconditions, replicas })
 }
 
 fn one_key_operation(
     head: &Head<'_>,
-    method: Method,
     key: &str,
-    mut query: Query<'_>,
+    mut query: Parameters<'_>,
     max_key_bytes: usize,
 ) -> Result<Operation, Response> {
-    let max_bytes = if method == Method::Put { max_key_bytes } else { MAX_KEY_BYTES };
+    let max_bytes = if head.method == "PUT" { max_key_bytes } else { MAX_KEY_BYTES };
     let key = checked_key(decode_text(key, false)?, max_bytes)?;
-    match method {
-        Method::Read => {
+    match head.method {
+        "GET" | "HEAD" => {
             let wait_ms = query.duration_ms("wait", 0..=MAX_WAIT_MS)?;
             query.finish("GET /map/KEY takes only the parameter wait: GET /map/KEY?wait=30s")?;
-            if preferred(&accept(head), &[OCTET_STREAM]).is_none() {
-                return Err(not_acceptable(OCTET_STREAM));
-            }
-            let preconditions = preconditions(head)?;
-            Ok(Operation::Get {
-                keys: vec![key],
-                representation: Representation::Value,
-                preconditions,
-                wait_ms,
-            })
+            let accept = accept(head);
+            let accept = match preferred(&accept, &[OCTET_STREAM]) {
+                Some(_) => None,
+                None if preferred(&accept, &[JSON, PLAIN_TEXT]).is_some() => Some(accept.into()),
+                None => return Err(Response::not_acceptable(OCTET_STREAM)),
+            };
+            let (representation, preconditions) = (Representation::Value, preconditions(head)?);
+            Ok(Operation::Get { keys: vec![key], representation, preconditions, accept, wait_ms })
         }
-        Method::Put => {
+        "PUT" => {
             let ttl_ms = query.duration_ms("ttl", 1..=MAX_TTL_MS)?;
-            let replicas = query.replicas()?;
+            let replicas = replicas(&mut query)?;
             query.finish(
                 "PUT /map/KEY takes only the parameters ttl, replicas and wait: PUT /map/KEY?ttl=30s",
             )?;
             put_one(head, key, ttl_ms, replicas, true)
         }
-        Method::Delete => {
-            let replicas = query.replicas()?;
+        "DELETE" => {
+            let replicas = replicas(&mut query)?;
             query.finish(
                 "DELETE /map/KEY takes only the parameters replicas and wait: DELETE /map/KEY",
             )?;
             Ok(Operation::Delete { keys: vec![key], preconditions: preconditions(head)?, replicas })
         }
-        Method::Post | Method::Other => Err(not_allowed(head.method, "GET, HEAD, PUT, DELETE")),
+        _ => Err(not_allowed(head.method, "GET, HEAD, PUT, DELETE")),
     }
 }
 
-fn list_operation(head: &Head<'_>, mut query: Query<'_>) -> Result<Operation, Response> {
+fn list_operation(head: &Head<'_>, query: &mut Parameters<'_>) -> Result<Operation, Response> {
     let prefix = query.text("prefix")?.unwrap_or_default();
-    let listing = listing(&mut query, prefix)?;
+    let listing = listing(query, prefix)?;
     let wait_ms = query.duration_ms("wait", 0..=MAX_WAIT_MS)?;
     query.finish("GET /keys takes only the parameters prefix, after, limit and wait")?;
     let json = json_or(head, PLAIN_TEXT, false)?;
     Ok(Operation::List { listing, json, preconditions: preconditions(head)?, wait_ms })
+}
+
+fn replicas(query: &mut Parameters<'_>) -> Result<Option<Replicas>, Response> {
+    let wanted = query.text("replicas")?.map(|text| match text.parse() {
+        _ if text == "all" => Ok(Wanted::All),
+        Ok(number @ 1..=MAX_REPLICAS) => Ok(Wanted::AtLeast(number)),
+        _ => {
+            Err(invalid(format_args!("replicas must be a number from 1 to {MAX_REPLICAS}, or all")))
+        }
+    });
+    let (wanted, wait_ms) = (wanted.transpose()?, query.duration_ms("wait", 0..=MAX_WAIT_MS)?);
+    if wanted.is_none() && wait_ms.is_some() {
+        return Err(invalid("wait on a write needs replicas: replicas=1&wait=2s"));
+    }
+    let wait_ms = wait_ms.unwrap_or(DEFAULT_REPLICAS_WAIT_MS);
+    Ok(wanted.map(|wanted| Replicas { wanted, wait_ms }))
 }
 
 fn preconditions(head: &Head<'_>) -> Result<Preconditions, Response> {
@@ -355,8 +433,7 @@ fn preconditions(head: &Head<'_>) -> Result<Preconditions, Response> {
     })
 }
 
-/// Refuses a body with a `Content-Encoding`: the encoding is not stored, so readers would not learn
-/// of it.
+/// Refuses a `Content-Encoding`: it is not stored, so readers could not decode the value.
 fn check_encoding(head: &Head<'_>) -> Result<(), Response> {
     match (head.header)("Content-Encoding") {
         Some(encoding) if !encoding.eq_ignore_ascii_case("identity") => Err(Response::problem(
@@ -371,16 +448,12 @@ fn accept<'a>(head: &Head<'a>) -> Cow<'a, str> {
     (head.header)("Accept").unwrap_or_default()
 }
 
-fn not_acceptable(media_type: &str) -> Response {
-    Response::problem(406, format_args!("available: {media_type}; Accept includes none of it"))
-}
-
-/// Whether JSON is preferred to the usual representation. k8s-gossipcar ignores `Accept`: on its paths
-/// a client that accepts neither gets the usual representation too.
+/// Whether the client prefers JSON to `usual`. Routes inherited from k8s-gossipcar, which ignores
+/// `Accept`, are lenient: they never answer 406.
 fn json_or(head: &Head<'_>, usual: &str, is_lenient: bool) -> Result<bool, Response> {
     match preferred(&accept(head), &[usual, JSON]) {
         Some(preferred) => Ok(preferred == JSON),
         None if is_lenient => Ok(false),
-        None => Err(not_acceptable(&format!("{usual} and {JSON}"))),
+        None => Err(Response::not_acceptable(&format!("{usual} and {JSON}"))),
     }
 }

@@ -1,7 +1,7 @@
 //! A small HTTP client for the command line and the probes: a scratch image has no curl.
 
-use crate::api::map;
-use crate::api::operation::MAX_WAIT_MS;
+use crate::api::MAX_WAIT_MS;
+use crate::api::encoding::percent_encode;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -36,7 +36,7 @@ pub fn map_target<'a>(keys: impl IntoIterator<Item = &'a str>) -> String {
     let mut target = "/map".to_owned();
     for (index, key) in keys.into_iter().enumerate() {
         target.push_str(if index == 0 { "?k=" } else { "&k=" });
-        map::encode(&mut target, key);
+        percent_encode(&mut target, key);
     }
     target
 }

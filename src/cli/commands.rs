@@ -4,7 +4,7 @@ use super::arguments::CommandLine;
 use super::client::{self, Response, map_target};
 use super::ndjson::Line;
 use super::{FAILED, Failure, USAGE, print};
-use crate::api::map;
+use crate::api::encoding::percent_encode;
 use crate::config::Config;
 use crate::daemon;
 use std::io::{BufRead, ErrorKind, IsTerminal, Read};
@@ -107,7 +107,7 @@ impl<'a> Client<'a> {
         for name in ["ttl", "replicas", "wait"] {
             if let Some(value) = self.line.option(name) {
                 text += &format!("&{name}=");
-                map::encode(&mut text, value);
+                percent_encode(&mut text, value);
             }
         }
         text
@@ -126,7 +126,7 @@ impl<'a> Client<'a> {
         let (mut after, mut is_empty) = (None::<String>, true);
         loop {
             let mut target = String::from("/keys?limit=10000&prefix=");
-            map::encode(&mut target, prefix);
+            percent_encode(&mut target, prefix);
             if let Some(after) = &after {
                 // Keys are listed percent-encoded.
                 target = target + "&after=" + after;
@@ -170,10 +170,10 @@ impl<'a> Client<'a> {
         let mut after = None::<String>;
         loop {
             let mut target = String::from("/map?limit=10000&prefix=");
-            map::encode(&mut target, prefix);
+            percent_encode(&mut target, prefix);
             if let Some(after) = &after {
                 target += "&after=";
-                map::encode(&mut target, after);
+                percent_encode(&mut target, after);
             }
             let response = self.read(&target, &[NDJSON])?;
             let goes_on = lines(&response.body, &mut |text, line| {

@@ -1,6 +1,7 @@
 //! A key and its value as a JSON object on a line, as the sidecar writes them.
 
-use crate::api::{base64, json};
+use crate::api::encoding::base64;
+use crate::api::json;
 use std::str::Chars;
 
 /// A key, its value unless it is gone, and its version if the line has one.
@@ -35,7 +36,7 @@ impl Line {
 
     /// The key and the value, without what only holds for one map.
     pub fn text(&self) -> String {
-        let mut object = json::Members::object();
+        let mut object = json::Composite::object();
         json::string(object.named("key"), &self.key);
         json::value(object.named("value"), self.value.as_deref().unwrap_or_default());
         object.finish() + "\n"

@@ -4,7 +4,7 @@ use super::client::{Response, map_target};
 use super::commands::{Client, NDJSON, lines, refused};
 use super::ndjson::Line;
 use super::{Failure, print};
-use crate::api::map;
+use crate::api::encoding::percent_encode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
@@ -64,7 +64,7 @@ impl Client<'_> {
 
     fn watch_prefix(&self, prefix: &str) -> Result<(), Failure> {
         let mut target = String::from("/map?prefix=");
-        map::encode(&mut target, prefix);
+        percent_encode(&mut target, prefix);
         if self.line.has("changed") {
             target += "&changed=true";
         }

@@ -1,79 +1,119 @@
-//! A response as it goes over the wire (RFC 9112).
+//! The head of a response on the wire.
 
-use crate::api::response::{HTML, Response};
+use crate::api::ETag;
+use crate::api::encoding::Sink;
+use crate::api::response::{EVENT_STREAM, HTML, Response};
 use httpdate::HttpDate;
-use std::fmt::{self, Write};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tiny_http::reason_phrase;
 
-/// Heads are shorter than this; most bodies are, too.
-const HEAD_BYTES: usize = 256;
-
-/// The page is not to be kept, loads nothing and runs nothing, whatever is in it, and tells no other site
-/// where it was.
+/// Defence in depth for the status page, which shows keys and values.
 const PAGE_HEADERS: &str = "Cache-Control: no-store\r\n\
     Content-Security-Policy: default-src 'none'; style-src 'unsafe-inline'\r\n\
-    X-Content-Type-Options: nosniff\r\n\
     Referrer-Policy: no-referrer\r\n";
 
-/// Encodes the head of a response. Nothing in it comes from the request as it is: a line break in that would begin a header.
-pub fn encode_head(response: &Response, closes: bool) -> Vec<u8> {
-    let mut head = String::with_capacity(HEAD_BYTES + response.body.len().min(HEAD_BYTES));
+/// The statuses that we send (RFC 9110, section 15), the frequent ones first.
+const STATUSES: [(u16, &str); 22] = [
+    (200, "200 OK"),
+    (204, "204 No Content"),
+    (201, "201 Created"),
+    (304, "304 Not Modified"),
+    (404, "404 Not Found"),
+    (400, "400 Bad Request"),
+    (401, "401 Unauthorized"),
+    (403, "403 Forbidden"),
+    (405, "405 Method Not Allowed"),
+    (406, "406 Not Acceptable"),
+    (408, "408 Request Timeout"),
+    (412, "412 Precondition Failed"),
+    (413, "413 Content Too Large"),
+    (414, "414 URI Too Long"),
+    (415, "415 Unsupported Media Type"),
+    (417, "417 Expectation Failed"),
+    (422, "422 Unprocessable Content"),
+    (431, "431 Request Header Fields Too Large"),
+    (503, "503 Service Unavailable"),
+    (504, "504 Gateway Timeout"),
+    (505, "505 HTTP Version Not Supported"),
+    (507, "507 Insufficient Storage"),
+];
+
+pub fn encode_head(head: &mut String, response: &Response, closes: bool) {
+    encode_fields(head, response);
+    if closes {
+        head.push_str("Connection: close\r\n");
+    }
+    // In a 304 it would have to be the length of the client's copy. A 204 should have none either (RFC
+    // 9110, section 8.6), but clients of k8s-gossipcar may rely on it.
+    if response.status != 304 {
+        write!(head, "Content-Length: {}\r\n", response.body.len());
+    }
+    head.push_str("\r\n");
+}
+
+/// The head of a feed, which ends with its connection and must not be buffered by proxies.
+pub fn feed_head(is_chunked: bool) -> String {
+    let mut head = String::new();
+    encode_fields(&mut head, &Response::ok(EVENT_STREAM, Vec::new()));
+    head += "Cache-Control: no-store\r\nX-Accel-Buffering: no\r\n";
+    head += if is_chunked { "Transfer-Encoding: chunked\r\n" } else { "" };
+    head + "Connection: close\r\n\r\n"
+}
+
+fn encode_fields(head: &mut String, response: &Response) {
     let now = SystemTime::now();
-    let reason = reason_phrase(response.status);
-    let mut write = || -> fmt::Result {
-        write!(head, "HTTP/1.1 {} {reason}\r\nDate: {}\r\n", response.status, HttpDate::from(now))?;
-        if let Some(content_type) = response.content_type {
-            head.extend(["Content-Type: ", content_type, "\r\n"]);
-        }
-        if response.content_type == Some(HTML) {
-            head.push_str(PAGE_HEADERS);
-        }
-        if let Some(challenge) = response.challenge {
-            head.extend(["WWW-Authenticate: ", challenge, "\r\n"]);
-        }
-        if let Some(allow) = response.allow {
-            head.extend(["Allow: ", allow, "\r\n"]);
-        }
-        if let Some(etag) = response.etag {
-            write!(head, "ETag: \"{etag}\"\r\n")?;
-        }
-        if let Some(modified_ms) = response.modified_ms {
-            // A version may be ahead of the clock, but this date must not be (RFC 9110, section 8.8.2).
-            let modified = (UNIX_EPOCH + Duration::from_millis(modified_ms)).min(now);
-            write!(head, "Last-Modified: {}\r\n", HttpDate::from(modified))?;
-            // Or a cache may take it for fresh, since it is old (RFC 9111, section 4.2.2).
+    head.push_str("HTTP/1.1 ");
+    match STATUSES.iter().find(|(status, _)| *status == response.status) {
+        Some((_, text)) => head.push_str(text),
+        None => write!(head, "{} ", response.status),
+    }
+    // Without `nosniff` another site could load a value such as `visitors=42` as a script.
+    write!(head, "\r\nDate: {}\r\nX-Content-Type-Options: nosniff\r\n", HttpDate::from(now));
+    if let Some(content_type) = response.content_type {
+        head.extend(["Content-Type: ", content_type, "\r\n"]);
+    }
+    if response.content_type == Some(HTML) {
+        head.push_str(PAGE_HEADERS);
+    }
+    if let Some(challenge) = response.challenge {
+        head.extend(["WWW-Authenticate: ", challenge, "\r\n"]);
+    }
+    if let Some(allow) = response.allow {
+        head.extend(["Allow: ", allow, "\r\n"]);
+    }
+    if let Some(etag) = response.etag {
+        write!(head, "ETag: \"{etag}\"\r\n");
+    }
+    if let Some(modified_ms) = response.modified_ms {
+        // A version may be ahead of the clock, but this date must not be (RFC 9110, section 8.8.2).
+        let modified = (UNIX_EPOCH + Duration::from_millis(modified_ms)).min(now);
+        write!(head, "Last-Modified: {}\r\n", HttpDate::from(modified));
+    }
+    if response.is_negotiated && response.status < 400 {
+        // Otherwise a cache may infer from `Last-Modified` that a value is fresh (RFC 9111, section 4.2.2).
+        if matches!(response.etag, Some(ETag::Version(_))) {
             head.push_str("Cache-Control: no-cache\r\n");
         }
-        if let Some(node) = response.written_by {
-            write!(head, "Written-By: {node:08x}\r\n")?;
-        }
-        if let Some(ttl_ms) = response.ttl_ms {
-            write!(head, "Ttl: {ttl_ms}ms\r\n")?;
-        }
-        if response.is_default {
-            head.push_str("Default: true\r\n");
-        }
-        if let Some(has_more) = response.has_more {
-            write!(head, "Has-More: {has_more}\r\n")?;
-        }
-        if let Some(next) = &response.next {
-            head.extend(["Link: <", next, ">; rel=\"next\"\r\n"]);
-        }
-        if let Some(base) = response.delta_base {
-            write!(head, "Delta-Base: \"{base}\"\r\n")?;
-        }
-        if closes {
-            head.push_str("Connection: close\r\n");
-        }
-        // In a 304 it would be the length of the response that the client has already. In a 204 it says nothing (RFC
-        // 9110, section 8.6), but clients of k8s-gossipcar may rely on it.
-        if response.status != 304 {
-            write!(head, "Content-Length: {}\r\n", response.body.len())?;
-        }
-        head.push_str("\r\n");
-        Ok(())
-    };
-    write().expect("writing to memory cannot fail");
-    head.into_bytes()
+        head.push_str("Vary: Accept\r\n");
+    }
+    if let Some(node) = response.written_by {
+        write!(head, "Written-By: {node:08x}\r\n");
+    }
+    if let Some(ttl_ms) = response.ttl_ms {
+        write!(head, "Ttl: {ttl_ms}ms\r\n");
+    }
+    if response.is_default {
+        head.push_str("Default: true\r\n");
+    }
+    if let Some(has_more) = response.has_more {
+        write!(head, "Has-More: {has_more}\r\n");
+    }
+    if let Some(next) = &response.next {
+        head.extend(["Link: <", next, ">; rel=\"next\"\r\n"]);
+    }
+    if let Some(base) = response.delta_base {
+        write!(head, "Delta-Base: \"{base}\"\r\n");
+    }
+    if let Some(count) = response.deleted {
+        write!(head, "Deleted: {count}\r\n");
+    }
 }

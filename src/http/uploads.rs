@@ -1,252 +1,184 @@
-//! The bodies that are being read: how many there are, how much memory they take together, and which
-//! of them gives way.
+//! Admission control for request bodies, by number and by total size.
 //!
-//! A body is admitted when there is room for all of it. While others wait for room, the slowest of
-//! those that are slower than a least rate goes: what it has sent is freed at once, although its
-//! thread cannot be woken before the client sends more.
+//! A body is admitted once there is memory for all of it. Waiting bodies are admitted newest first, so
+//! that a backlog of slow clients cannot starve a new one, and may evict the slowest running upload.
 
-use crate::http::least_rate::slow_rate;
+use crate::api::Response;
+use crate::http::connection::slow_rate;
 use crate::sys::sync::lock;
+use socket2::Socket;
+use std::net::Shutdown;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long one waits at most.
 const MAX_WAIT: Duration = Duration::from_secs(5);
 
-/// No body gives way before it has had this time.
+/// A younger upload is never evicted.
 const GRACE: Duration = Duration::from_millis(500);
 
-/// How often to look whether one has become slow enough to give way.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
-
-/// Why a body is not read on.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NoRoom {
-    /// Too many others are being read.
-    Busy,
-    /// It was the slowest of them.
-    TooSlow,
-}
+/// How often a waiting body checks for an upload to evict.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Uploads {
-    /// The most bodies that are read at a time; each takes a thread. As many others wait. The newest of
-    /// those goes first, so that whoever has just come is served however many slow ones came before;
-    /// beyond this number the oldest is refused.
+    /// The limit on running uploads, and again on waiting ones, of which the oldest is refused.
     max_uploads: usize,
     max_bytes: usize,
-    state: Mutex<State>,
-    changed: Condvar,
-    /// The same as [`State::bytes`], for people.
+    /// The memory reserved by running uploads. Changed under the lock; shared with the metrics.
     bytes: Arc<AtomicUsize>,
+    queue: Mutex<UploadQueue>,
+    changed: Condvar,
 }
 
 #[derive(Default)]
-struct State {
-    running: Vec<Running>,
-    /// What they have room for together.
-    bytes: usize,
-    /// Those that wait; the newest comes last.
+struct UploadQueue {
+    running: Vec<UploadProgress>,
+    /// Ids, oldest first.
     waiting: Vec<u64>,
-    next_id: u64,
+    last_id: u64,
 }
 
-struct Running {
+struct UploadProgress {
     id: u64,
+    socket: Arc<Socket>,
     began: Instant,
-    /// What it has room for.
-    room: usize,
-    received: usize,
-    /// What has been received, unless it is discarded.
-    body: Vec<u8>,
-    /// Whether nothing more is to come.
-    is_whole: bool,
+    /// The bytes so far; `None` once the body is complete.
+    received: Option<usize>,
+    is_evicted: bool,
 }
 
-/// A body being read. Its room is free again when this is dropped.
-pub struct Upload {
-    uploads: Arc<Uploads>,
+/// An admitted body. Dropping this releases its memory.
+pub struct Upload<'a> {
+    uploads: &'a Uploads,
     id: u64,
+    bytes: usize,
 }
 
 impl Uploads {
-    /// So many uploads at most, which take at most so many bytes together; `bytes` shows how many they
-    /// take.
     pub fn new(max_uploads: usize, max_bytes: usize, bytes: Arc<AtomicUsize>) -> Self {
-        Self { max_uploads, max_bytes, state: Mutex::default(), changed: Condvar::new(), bytes }
+        Self { max_uploads, max_bytes, bytes, queue: Mutex::default(), changed: Condvar::new() }
     }
 
-    /// Admits a body, with room for that many bytes; blocks until there is.
-    pub fn begin(self: &Arc<Self>, room: usize) -> Result<Upload, NoRoom> {
-        let (room, until) = (room.min(self.max_bytes), Instant::now() + MAX_WAIT);
-        let mut state = lock(&self.state);
-        state.next_id += 1;
-        let id = state.next_id;
-        state.waiting.push(id);
-        if state.waiting.len() > self.max_uploads {
-            state.waiting.remove(0);
-            self.changed.notify_all();
+    /// Blocks until `bytes` are reserved for a body that is to be read from `socket`.
+    pub fn admit(&self, socket: &Arc<Socket>, bytes: usize) -> Result<Upload<'_>, Response> {
+        let (bytes, mut now) = (bytes.min(self.max_bytes), Instant::now());
+        let until = now + MAX_WAIT;
+        let mut queue = lock(&self.queue);
+        queue.last_id += 1;
+        let id = queue.last_id;
+        queue.waiting.push(id);
+        if queue.waiting.len() > self.max_uploads {
+            queue.waiting.remove(0);
+            self.notify(&queue);
         }
-        loop {
-            let now = Instant::now();
-            if !state.waiting.contains(&id) {
-                return Err(NoRoom::Busy);
+        while now < until && queue.waiting.contains(&id) {
+            if queue.waiting.last() == Some(&id) {
+                let has_memory = self.bytes.load(Relaxed) + bytes <= self.max_bytes;
+                if has_memory && queue.running.len() < self.max_uploads {
+                    let (socket, received) = (socket.clone(), Some(0));
+                    queue.running.push(UploadProgress {
+                        id,
+                        socket,
+                        began: now,
+                        received,
+                        is_evicted: false,
+                    });
+                    queue.waiting.pop();
+                    self.bytes.fetch_add(bytes, Relaxed);
+                    self.notify(&queue);
+                    return Ok(Upload { uploads: self, id, bytes });
+                }
+                queue.evict_slowest(now);
             }
-            let is_newest = state.waiting.last() == Some(&id);
-            if is_newest && !self.has_room(&state, room) && state.drop_slowest(now) {
-                self.changed(&state);
-                continue;
-            }
-            if is_newest && self.has_room(&state, room) {
-                state.waiting.pop();
-                state.bytes += room;
-                let body = Vec::new();
-                let running = Running { id, began: now, room, received: 0, body, is_whole: false };
-                state.running.push(running);
-                self.changed(&state);
-                return Ok(Upload { uploads: self.clone(), id });
-            }
-            if now >= until {
-                state.waiting.retain(|&other| other != id);
-                self.changed.notify_all();
-                return Err(NoRoom::Busy);
-            }
-            let waited = self.changed.wait_timeout(state, LOOK_EVERY.min(until - now));
-            (state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+            let waited = self.changed.wait_timeout(queue, CHECK_INTERVAL);
+            (queue, now) = (waited.unwrap_or_else(PoisonError::into_inner).0, Instant::now());
         }
+        queue.waiting.retain(|&other| other != id);
+        self.notify(&queue);
+        Err(Response::problem(503, "too many bodies are being read: try again later"))
     }
 
-    fn has_room(&self, state: &State, room: usize) -> bool {
-        state.running.len() < self.max_uploads && state.bytes + room <= self.max_bytes
-    }
-
-    fn changed(&self, state: &State) {
-        self.bytes.store(state.bytes, Relaxed);
-        // A system call even if nobody waits.
-        if !state.waiting.is_empty() {
+    fn notify(&self, queue: &UploadQueue) {
+        // Notifying costs a system call even without waiters.
+        if !queue.waiting.is_empty() {
             self.changed.notify_all();
         }
     }
 }
 
-impl State {
-    /// Makes the slowest body give way, if it is slow enough.
-    fn drop_slowest(&mut self, now: Instant) -> bool {
-        let rate = |running: &Running| {
-            let age = now.saturating_duration_since(running.began);
-            slow_rate(running.received as u64, age, GRACE).filter(|_| !running.is_whole)
-        };
-        let rates = self.running.iter().filter_map(|running| Some((rate(running)?, running.id)));
-        let Some((_, slowest)) = rates.min() else { return false };
-        self.end(slowest);
-        true
-    }
-
-    fn end(&mut self, id: u64) {
-        if let Some(index) = self.running.iter().position(|running| running.id == id) {
-            self.bytes -= self.running.swap_remove(index).room;
+impl UploadQueue {
+    /// An evicted upload stays the slowest until its thread drops it, so they go one at a time.
+    fn evict_slowest(&mut self, now: Instant) {
+        let slow = self.running.iter_mut().filter_map(|upload| {
+            Some((slow_rate(upload.received?, now - upload.began, GRACE)?, upload))
+        });
+        if let Some((_, slowest)) = slow.min_by_key(|(rate, _)| *rate) {
+            slowest.is_evicted = true;
+            // Wakes its thread from `read`, and leaves the other direction open for the 408.
+            let _ = slowest.socket.shutdown(Shutdown::Read);
         }
     }
 }
 
-impl Upload {
-    /// Has the body kept in this buffer, which is empty and about as long as what there is room for.
-    pub fn use_buffer(&self, buffer: Vec<u8>) {
-        let mut state = lock(&self.uploads.state);
-        if let Some(running) = state.running.iter_mut().find(|running| running.id == self.id) {
-            running.body = buffer;
-        }
-    }
-
-    /// Takes note of received bytes, and keeps them unless they are `discarded`.
-    pub fn receive(&self, piece: &[u8], discarded: bool) -> Result<(), NoRoom> {
-        let mut state = lock(&self.uploads.state);
-        let running = state.running.iter_mut().find(|running| running.id == self.id);
-        let running = running.ok_or(NoRoom::TooSlow)?;
-        running.received += piece.len();
-        if !discarded {
-            if running.body.capacity() == 0 {
-                // The pages of a large allocation take no memory before they are written to.
-                running.body.reserve_exact(running.room.max(piece.len()));
-            }
-            running.body.extend_from_slice(piece);
-        }
+impl Upload<'_> {
+    /// Records a read. Fails if the upload has been evicted.
+    pub fn advance(&self, bytes: usize, is_complete: bool) -> Result<(), Response> {
+        let mut queue = lock(&self.uploads.queue);
+        let upload = queue.running.iter_mut().find(|it| it.id == self.id && !it.is_evicted);
+        let evicted =
+            || Response::problem(408, "the body came too slowly while others were waiting");
+        let received = &mut upload.ok_or_else(evicted)?.received;
+        *received = received.map(|before| before + bytes).filter(|_| !is_complete);
         Ok(())
     }
-
-    /// Nothing more is to come: returns what was kept. Its room is taken for as long as this lives.
-    pub fn whole(&self) -> Result<Vec<u8>, NoRoom> {
-        let mut state = lock(&self.uploads.state);
-        let running = state.running.iter_mut().find(|running| running.id == self.id);
-        let running = running.ok_or(NoRoom::TooSlow)?;
-        running.is_whole = true;
-        Ok(std::mem::take(&mut running.body))
-    }
 }
 
-impl Drop for Upload {
+impl Drop for Upload<'_> {
     fn drop(&mut self) {
-        let mut state = lock(&self.uploads.state);
-        state.end(self.id);
-        self.uploads.changed(&state);
+        let mut queue = lock(&self.uploads.queue);
+        queue.running.retain(|upload| upload.id != self.id);
+        self.uploads.bytes.fetch_sub(self.bytes, Relaxed);
+        self.uploads.notify(&queue);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use socket2::{Domain, Type};
 
-    fn uploads(max_bytes: usize) -> Arc<Uploads> {
-        Arc::new(Uploads::new(64, max_bytes, Arc::default()))
+    fn socket() -> Arc<Socket> {
+        Arc::new(Socket::new(Domain::UNIX, Type::STREAM, None).unwrap())
     }
 
     #[test]
-    fn bodies_wait_for_room_and_take_turns() {
-        let uploads = uploads(100);
-        let first = uploads.begin(60).unwrap();
-        let (mut threads, tries) = (Vec::new(), 8);
-        for _ in 0..tries {
-            let uploads = uploads.clone();
-            threads.push(std::thread::spawn(move || {
-                let upload = uploads.begin(60).unwrap();
-                upload.receive(b"value", false).unwrap();
-                assert!(lock(&uploads.state).bytes <= 100);
-                upload.whole().unwrap()
-            }));
-        }
-        first.receive(&[0; 60], false).unwrap();
-        assert_eq!(first.whole().unwrap().len(), 60);
-        drop(first);
-        assert!(threads.into_iter().all(|thread| thread.join().unwrap() == b"value"));
+    fn only_the_slowest_incomplete_upload_is_evicted_and_only_after_its_grace() {
+        let (uploads, began) = (Uploads::new(64, 100, Arc::default()), Instant::now());
+        let running = [(1000, false), (1, false), (0, true)].map(|(bytes, is_complete)| {
+            let upload = uploads.admit(&socket(), 30).unwrap();
+            upload.advance(bytes, is_complete).unwrap();
+            upload
+        });
+        let evicted_at = |now| {
+            lock(&uploads.queue).evict_slowest(now);
+            running.each_ref().map(|upload| upload.advance(0, false).is_err())
+        };
+        assert_eq!(evicted_at(began + GRACE / 2), [false; 3]);
+        assert_eq!(evicted_at(Instant::now() + GRACE), [false, true, false]);
+        assert_eq!(evicted_at(Instant::now() + GRACE), [false, true, false]);
+        drop(running);
         assert_eq!(uploads.bytes.load(Relaxed), 0);
     }
 
     #[test]
-    fn the_slowest_gives_way_and_loses_what_it_has_sent() {
-        let uploads = uploads(100);
-        let (slow, slower) = (uploads.begin(50).unwrap(), uploads.begin(50).unwrap());
-        slow.receive(b"two", false).unwrap();
-        slower.receive(b"1", false).unwrap();
-        let newcomer = uploads.begin(50).unwrap();
-        assert_eq!(slower.receive(b"more", false), Err(NoRoom::TooSlow));
-        assert_eq!(slower.whole(), Err(NoRoom::TooSlow));
-        assert_eq!(slow.receive(b"more", false), Ok(()));
-        newcomer.receive(b"fast", false).unwrap();
-        assert_eq!(newcomer.whole().unwrap(), b"fast");
-        drop((slower, newcomer));
-        assert_eq!(lock(&uploads.state).bytes, 50);
-    }
-
-    #[test]
-    fn what_is_whole_gives_way_to_none_and_too_many_are_refused() {
-        let uploads = uploads(100);
-        let whole = uploads.begin(100).unwrap();
-        whole.whole().unwrap();
+    fn a_body_waits_for_memory_and_is_then_refused() {
+        let uploads = Uploads::new(64, 100, Arc::default());
+        let complete = uploads.admit(&socket(), 100).unwrap();
+        complete.advance(100, true).unwrap();
         let began = Instant::now();
-        assert_eq!(uploads.begin(1).err(), Some(NoRoom::Busy));
+        assert_eq!(uploads.admit(&socket(), 1).err().map(|refusal| refusal.status), Some(503));
         assert!(began.elapsed() >= MAX_WAIT);
-        drop(whole);
-        // More than there is room for is still read, alone.
-        assert!(uploads.begin(101).is_ok());
+        drop(complete);
+        assert!(uploads.admit(&socket(), 101).is_ok(), "an oversized body runs alone");
     }
 }

@@ -1,6 +1,6 @@
 //! The gossip keys: what `GOSSIP_KEY_FILE` says.
 
-use crate::api::base64;
+use crate::api::encoding::base64;
 use crate::config::KeyMode;
 use crate::node::secret_file::SecretFile;
 use snow::params::{CipherChoice, DHChoice, HashChoice};

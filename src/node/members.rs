@@ -11,11 +11,11 @@ pub fn write(members: &Members<SocketAddr>, is_json: bool, now_ms: u64) -> Strin
     if !is_json {
         return members.listed().iter().map(|member| line(member, &fields(member))).collect();
     }
-    let mut array = json::Members::array();
+    let mut array = json::Composite::array();
     for member in members.listed() {
         array.item().push_str(&object(member, &fields(member)));
     }
-    let mut object = json::Members::object();
+    let mut object = json::Composite::object();
     object.named("peers").push_str(&array.finish());
     object.finish() + "\n"
 }
@@ -42,7 +42,7 @@ fn line(member: &Member<SocketAddr>, fields: &Fields) -> String {
 }
 
 fn object(member: &Member<SocketAddr>, fields: &Fields) -> String {
-    let mut object = json::Members::object();
+    let mut object = json::Composite::object();
     json::string(object.named("address"), &member.address.to_string());
     for (name, value) in fields {
         let out = object.named(name);

@@ -1,16 +1,16 @@
-//! How much memory everything may take that clients and peers can make grow: one total for each kind,
-//! which follows from the settings, and what is taken of it.
+//! The memory budget: a limit, derived from the settings, for everything that clients and peers can
+//! make grow.
 //!
-//! What a thread or a connection takes was measured on the static binary in a container, as the kernel counts
-//! for the container's limit: two thirds of it are the kernel's own, stacks of threads above all.
+//! The costs of threads and connections were measured on the static binary, as a container's cgroup
+//! counts them. Two thirds of them are kernel memory, mostly stacks.
 
 use crate::config::Config;
 use crate::core::store::defaults::{MAX_DEFAULTS, MAX_DEFAULTS_BYTES};
 use crate::core::store::quota::ceiling;
-use crate::node::response_memory::ResponseMemory;
-use crate::sys::sync::Semaphore;
-use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use crate::sys::sync::{Permit, Semaphore, lock};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
@@ -18,51 +18,47 @@ const MIB: u64 = 1024 * KIB;
 /// The process at rest: its code, the tables of an empty store, the threads that always run. Measured: 2.0 MiB.
 const IDLE_BYTES: u64 = 2 * MIB + 512 * KIB;
 
-/// What the allocator takes for 100 bytes that the quota counts.
+/// Real memory as a percentage of what the quota counts.
 const STORED_PERCENT: u64 = 115;
 
-/// Besides values, there is room for this much: keys, and forms and lists where values are short.
+/// Added to the budgets for bodies, so that keys, forms and lists fit even if values are limited to
+/// a few bytes.
 const MIN_BYTES: u64 = 128 * KIB;
 
-/// What a default takes besides its key and value.
+/// The cost of a default besides its key and value.
 const DEFAULT_OVERHEAD_BYTES: u64 = 128;
 
-/// What an exchange takes, beyond large records: its thread, its buffers, a piece of a turn. Measured: 63 KiB.
+/// The thread and buffers of an exchange, without large records. Measured: 63 KiB.
 const EXCHANGE_BYTES: u64 = 64 * KIB;
 
-/// How many there are at most: the places for connections of peers, and those that we open.
+/// The most exchanges at a time: inbound and outbound.
 const EXCHANGES: u64 = 64 + 8;
 
-/// How many records longer than a small one are received at a time, and how many are sent: from and to members, and
-/// from and to all others. Those must not keep the members waiting.
+/// Large records in transit in each direction: for members, and separately for strangers, so that
+/// strangers cannot hold up members.
 const LARGE_RECORDS: [usize; 2] = [2, 1];
 
-/// What they take besides where connections are sealed: a message for each, as it is on the wire.
+/// With encryption, each exchange also buffers one encrypted message.
 const SEALED_TURNS_BYTES: u64 = MIB + 128 * KIB;
 
-/// What a blocked request takes, with its thread and its connection. Measured: 47 KiB.
+/// A blocked request with its thread and connection. Measured: 47 KiB.
 const BLOCKED_REQUEST_BYTES: u64 = 48 * KIB;
 
-/// The same for a body that is being read, or waits for that. Measured: 60 KiB.
+/// A running or waiting upload, without its body. Measured: 60 KiB.
 const UPLOAD_BYTES: u64 = 60 * KIB;
 
-/// For so many blocked requests one body may be read at a time, and another one may wait …
-const BLOCKED_REQUESTS_OF_UPLOAD: u64 = 4;
-
-/// … within these bounds.
+/// The number of concurrent uploads scales with that of blocked requests, within bounds.
+const BLOCKED_REQUESTS_PER_UPLOAD: u64 = 4;
 const UPLOADS: std::ops::RangeInclusive<u64> = 16..=64;
 
-/// Other connections of the application: so many of them are allowed for, and more are possible. Each takes
-/// 38 to 45 KiB.
+/// An allowance, not a limit, for 64 other connections of 38 to 45 KiB each.
 const CONNECTIONS_BYTES: u64 = 64 * 45 * KIB;
 
-/// A request may be blocked for each of these parts of the quota …
-const QUOTA_OF_BLOCKED_REQUEST: u64 = 64 * KIB;
-
-/// … within these bounds.
+/// The number of blocked requests scales with the quota, within bounds.
+const QUOTA_PER_BLOCKED_REQUEST: u64 = 64 * KIB;
 const BLOCKED_REQUESTS: std::ops::RangeInclusive<u64> = 64..=512;
 
-/// The totals, in bytes.
+/// The limits, in bytes unless they are counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Totals {
     /// The store, filled to its ceiling.
@@ -75,7 +71,7 @@ pub struct Totals {
     pub defaults: u64,
     /// How many bodies are read at a time; as many others wait.
     pub uploads: u64,
-    /// What exchanges with peers hold of what they read and write.
+    /// The buffers of exchanges with peers.
     pub turns: u64,
     /// How many requests wait for a change or for replicas at a time, feeds included.
     pub blocked_requests: u64,
@@ -83,7 +79,7 @@ pub struct Totals {
 
 impl Totals {
     pub fn of(config: &Config) -> Self {
-        let blocked_requests = (config.max_store_bytes / QUOTA_OF_BLOCKED_REQUEST)
+        let blocked_requests = (config.max_store_bytes / QUOTA_PER_BLOCKED_REQUEST)
             .clamp(*BLOCKED_REQUESTS.start(), *BLOCKED_REQUESTS.end());
         let large_records =
             2 * LARGE_RECORDS.iter().sum::<usize>() as u64 * config.max_value_bytes as u64;
@@ -94,7 +90,7 @@ impl Totals {
             bodies: 2 * config.max_value_bytes as u64 + MIN_BYTES,
             responses: 2 * config.max_value_bytes as u64 + MIN_BYTES,
             defaults: config.defaults_dir.as_ref().map_or(0, |_| 2 * defaults),
-            uploads: (blocked_requests / BLOCKED_REQUESTS_OF_UPLOAD)
+            uploads: (blocked_requests / BLOCKED_REQUESTS_PER_UPLOAD)
                 .clamp(*UPLOADS.start(), *UPLOADS.end()),
             turns: turns + config.key_file.as_ref().map_or(0, |_| SEALED_TURNS_BYTES),
             blocked_requests,
@@ -106,7 +102,6 @@ impl Totals {
         self.blocked_requests / 2
     }
 
-    /// What each of them comes to, with a name for people.
     fn parts(&self) -> [(&'static str, u64); 9] {
         [
             ("the process at rest", IDLE_BYTES),
@@ -121,7 +116,7 @@ impl Totals {
         ]
     }
 
-    /// What a container with these settings needs, for people: each part, and last the limit.
+    /// The budget as a table that ends with the container's memory limit.
     pub fn text(&self) -> String {
         let mut text = String::new();
         for (name, bytes) in self.parts().into_iter().filter(|&(_, bytes)| bytes > 0) {
@@ -132,7 +127,7 @@ impl Totals {
     }
 }
 
-/// What a process may take, and has taken.
+/// The limits, and how much of each is in use.
 pub struct Memory {
     pub totals: Totals,
     /// The bytes of request bodies.
@@ -142,11 +137,15 @@ pub struct Memory {
     /// The same for those that are being sent.
     pub sent_records: [Semaphore; 2],
     /// The bytes of responses.
-    pub responses: Arc<ResponseMemory>,
+    pub responses: ResponseMemory,
     /// A permit for each blocked request and each feed.
     pub blocked_requests: Semaphore,
-    /// A permit for each feed. There are fewer than of the others, since feeds may last for ever.
+    /// Feeds may last for ever, so they get only a share of `blocked_requests`.
     pub feeds: Semaphore,
+    /// Blocked requests, without feeds, whose clients are still connected.
+    pub waiting_clients: AtomicUsize,
+    /// Feeds that still hold a permit although their clients have left.
+    pub abandoned_feeds: AtomicUsize,
 }
 
 impl Memory {
@@ -157,9 +156,160 @@ impl Memory {
             bodies: Arc::default(),
             received_records: LARGE_RECORDS.map(Semaphore::new),
             sent_records: LARGE_RECORDS.map(Semaphore::new),
-            responses: Arc::new(ResponseMemory::new(totals.responses as usize)),
+            responses: ResponseMemory::new(totals.responses as usize),
             blocked_requests: Semaphore::new(totals.blocked_requests as usize),
             feeds: Semaphore::new(totals.feeds() as usize),
+            waiting_clients: AtomicUsize::new(0),
+            abandoned_feeds: AtomicUsize::new(0),
         }
+    }
+}
+
+/// How often a thread that waits for memory frees buffers that were put aside just as it began.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The allocator reuses smaller buffers by itself.
+const MIN_SPARE_BYTES: usize = 4 * 1024;
+
+/// A spare buffer is freed after being unused for this long.
+const SPARE_FOR: Duration = Duration::from_secs(1);
+
+/// The memory for response bodies, a permit per byte, and a cache of buffers within that budget.
+///
+/// musl unmaps a large buffer as soon as it is freed, and mapping a new one would take longer than
+/// the rest of the request.
+pub struct ResponseMemory {
+    permits: Semaphore,
+    spares: Mutex<Vec<Spare>>,
+    is_sweep_scheduled: AtomicBool,
+}
+
+/// An unused buffer, freed as soon as a request needs its memory.
+struct Spare {
+    buffer: Vec<u8>,
+    room: Permit,
+    since: Instant,
+}
+
+impl ResponseMemory {
+    pub fn new(bytes: usize) -> Self {
+        Self {
+            permits: Semaphore::new(bytes),
+            spares: Mutex::default(),
+            is_sweep_scheduled: false.into(),
+        }
+    }
+
+    pub fn try_acquire(&self, bytes: usize) -> Option<Permit> {
+        self.permits.acquire_many(bytes, Duration::ZERO)
+    }
+
+    /// Reserves memory, waiting up to `within`.
+    pub fn acquire(&self, bytes: usize, within: Duration) -> Option<Permit> {
+        let until = Instant::now() + within;
+        let mut permit = self.try_acquire(bytes);
+        while permit.is_none() {
+            self.free_spares(Duration::ZERO);
+            let left = until.saturating_duration_since(Instant::now());
+            permit = self.permits.acquire_many(bytes, left.min(RECHECK_INTERVAL));
+            if left.is_zero() {
+                break;
+            }
+        }
+        permit
+    }
+
+    /// Reserves memory only if as much again stays free.
+    pub fn acquire_spare(&self, bytes: usize) -> Option<Permit> {
+        self.permits.acquire_spare(bytes).or_else(|| {
+            self.free_spares(Duration::ZERO);
+            self.permits.acquire_spare(bytes)
+        })
+    }
+
+    /// The bytes in use, not counting spare buffers.
+    pub fn taken(&self) -> usize {
+        let spares = lock(&self.spares);
+        self.permits.taken() - spares.iter().map(|spare| spare.buffer.capacity()).sum::<usize>()
+    }
+
+    /// Whether a request is waiting for memory.
+    pub fn is_awaited(&self) -> bool {
+        self.permits.is_awaited()
+    }
+
+    /// A spare buffer that `bytes` would nearly fill, with its permit. It holds stale data.
+    pub fn take_buffer(&self, bytes: usize) -> Option<(Vec<u8>, Permit)> {
+        let capacity = bytes.max(MIN_SPARE_BYTES)..=bytes + bytes / 8;
+        let mut spares = lock(&self.spares);
+        let index = spares.iter().rposition(|spare| capacity.contains(&spare.buffer.capacity()))?;
+        let Spare { buffer, room, .. } = spares.swap_remove(index);
+        Some((buffer, room))
+    }
+
+    /// Keeps a large buffer for reuse, with its contents, so that reading into it needs no zeroing.
+    /// Returns whether [`ResponseMemory::free_idle`] has to be scheduled.
+    pub fn keep_buffer(&self, buffer: Vec<u8>) -> bool {
+        if buffer.capacity() < MIN_SPARE_BYTES || self.is_awaited() {
+            return false;
+        }
+        let Some(room) = self.permits.acquire_spare(buffer.capacity()) else { return false };
+        let mut spares = lock(&self.spares);
+        spares.push(Spare { buffer, room, since: Instant::now() });
+        !self.is_sweep_scheduled.swap(true, Relaxed)
+    }
+
+    /// Frees idle buffers. Returns when to call this again, if any buffers remain.
+    pub fn free_idle(&self) -> Option<Duration> {
+        self.free_spares(SPARE_FOR);
+        let spares = lock(&self.spares);
+        self.is_sweep_scheduled.store(!spares.is_empty(), Relaxed);
+        spares.first().map(|_| SPARE_FOR)
+    }
+
+    fn free_spares(&self, age: Duration) {
+        let take_idle = || {
+            let mut spares = lock(&self.spares);
+            let index = spares.iter().position(|spare| spare.since.elapsed() >= age)?;
+            Some(spares.swap_remove(index))
+        };
+        // Dropped outside the lock, since unmapping takes a while.
+        while take_idle().is_some() {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_buffer_is_used_again_for_what_nearly_fills_it() {
+        let memory = ResponseMemory::new(100_000);
+        memory.keep_buffer(vec![1; 10_000]);
+        memory.keep_buffer(vec![1; MIN_SPARE_BYTES - 1]);
+        assert_eq!((memory.permits.taken(), memory.taken()), (10_000, 0));
+        assert!(memory.take_buffer(10_001).is_none() && memory.take_buffer(8_888).is_none());
+        let (buffer, room) = memory.take_buffer(8_889).expect("there is one");
+        assert_eq!((buffer.capacity(), memory.taken()), (10_000, 10_000));
+        assert!(memory.take_buffer(8_889).is_none());
+        drop(room);
+        assert_eq!(memory.taken(), 0);
+    }
+
+    #[test]
+    fn spare_buffers_give_way_and_do_not_stay() {
+        let memory = ResponseMemory::new(100_000);
+        let keep_many = || (0..20).for_each(|_| _ = memory.keep_buffer(vec![1; 10_000]));
+        keep_many();
+        assert_eq!(memory.permits.free(), 10_000);
+        drop(memory.acquire(100_000, Duration::ZERO).expect("they give way"));
+        keep_many();
+        drop(memory.acquire_spare(50_000).expect("they give way"));
+        keep_many();
+        assert_eq!(memory.free_idle(), Some(SPARE_FOR));
+        assert_eq!(memory.permits.free(), 10_000, "they may be wanted yet");
+        lock(&memory.spares).iter_mut().for_each(|spare| spare.since -= SPARE_FOR);
+        assert_eq!((memory.free_idle(), memory.permits.taken()), (None, 0));
+        assert_eq!([(); 2].map(|()| memory.keep_buffer(vec![1; 10_000])), [true, false]);
     }
 }

@@ -1,23 +1,28 @@
-//! Watchers: blocking queries, and writes that wait for replicas. Each blocks a thread, and one thread
-//! wakes them.
+//! Blocking queries, feeds, and writes that wait for replicas. Each parks its own thread, and the
+//! watch thread wakes those that a change concerns.
 
-use crate::api::operation::Replicas;
+use crate::api::Replicas;
 use crate::core::store::changes::Scope;
 use crate::node::event::Event;
 use crate::node::state::{Node, wall_ms};
-use crate::sys::sync::{Permit, lock};
+use crate::sys::sync::{Permit, Semaphore, lock};
+use socket2::Socket;
 use std::io::ErrorKind;
-use std::net::TcpStream;
-use std::sync::atomic::Ordering::Relaxed;
+use std::mem::MaybeUninit;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 
-/// The longest time between two checks.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How often to check for what wakes no thread: a clock that jumps past an expiry, or a change of
+/// the members that a write waits for.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The same while this node is starting: requests wait until it has caught up with the others.
-const LOOK_EVERY_WHILE_STARTING: Duration = Duration::from_millis(50);
+/// How often to check whether a starting node has caught up.
+const CHECK_INTERVAL_WHILE_STARTING: Duration = Duration::from_millis(50);
+
+/// The pause after a fruitless search for abandoned watchers, which costs a system call for each.
+const RECLAIM_PAUSE_MS: u64 = 1_000;
 
 /// What a request waits for.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -26,157 +31,178 @@ pub enum Watched {
     Key(String),
     /// A change of any key that starts with this.
     Prefix(String),
-    /// The same for a feed, or the drain of this node.
+    /// A change in the scope of a feed, or the start of the drain.
     Feed(Scope),
-    /// The other nodes that hold everything up to this revision.
+    /// Enough peers confirming this revision.
     Replicas { replicas: Replicas, revision: u64 },
 }
 
-/// What a request has seen before it waits. Whatever comes after that ends the wait.
+/// The state that a request saw before waiting. Only later events end the wait.
 #[derive(Clone, Copy, Default)]
-pub struct Seen {
+pub struct Observed {
     /// The number of changes.
     pub changes: u64,
     /// Whether this node might lack keys that others have.
     pub was_starting: bool,
 }
 
+/// The permits of a blocked request or a feed, shared so that they can be reclaimed while it is parked.
+pub type WaitPermits = Arc<Mutex<Vec<Permit>>>;
+
 /// A blocked request.
 struct Watcher {
     thread: Thread,
-    client: Arc<TcpStream>,
+    client: Arc<Socket>,
     watched: Watched,
-    /// What has been checked for this watcher; at first, what the request saw.
-    seen: Seen,
+    /// Advanced past changes that do not concern this watcher.
+    seen: Observed,
     /// Set when the wait ends: what [`Watchers::wait`] returns.
     end: Arc<OnceLock<Option<u64>>>,
-    _permit: Option<Permit>,
+    is_abandoned: bool,
+    permits: WaitPermits,
 }
 
 pub struct Watchers {
     node: Arc<Node>,
     watching: Mutex<Vec<Watcher>>,
+    /// The age of the node before which [`Watchers::admit`] does not try to reclaim permits.
+    next_reclaim_ms: AtomicU64,
 }
 
 impl Watchers {
     pub fn new(node: Arc<Node>) -> Self {
-        Self { node, watching: Mutex::default() }
+        Self { node, watching: Mutex::default(), next_reclaim_ms: 0.into() }
     }
 
-    /// A permit to wait, if there is one.
-    pub fn permit(&self) -> Option<Permit> {
-        self.node.memory.blocked_requests.try_acquire()
+    /// Takes a permit of each of the `limits`. If none is free, those of clients that have left
+    /// are reclaimed.
+    ///
+    /// They are not reclaimed earlier because TCP does not tell such a client from one that has only
+    /// closed its sending side, as `nc` does, and still expects the response.
+    pub fn admit(&self, limits: &[&Semaphore]) -> Option<WaitPermits> {
+        let acquire = || limits.iter().map(|limit| limit.try_acquire()).collect::<Option<_>>();
+        let permits = acquire().or_else(|| {
+            if self.node.age_ms() < self.next_reclaim_ms.load(Relaxed) {
+                return None;
+            }
+            self.find_abandoned();
+            let ended = self.end(&mut lock(&self.watching), false, &mut |watcher| {
+                if watcher.is_abandoned {
+                    lock(&watcher.permits).clear();
+                }
+                watcher.is_abandoned
+            });
+            ended.iter().for_each(Thread::unpark);
+            let permits = acquire();
+            if permits.is_none() {
+                self.next_reclaim_ms.store(self.node.age_ms() + RECLAIM_PAUSE_MS, Relaxed);
+            }
+            permits
+        });
+        Some(Arc::new(Mutex::new(permits?)))
     }
 
-    /// A permit for a feed, if there is one.
-    pub fn feed_permits(&self) -> Option<(Permit, Permit)> {
-        let memory = &self.node.memory;
-        Some((memory.feeds.try_acquire()?, memory.blocked_requests.try_acquire()?))
-    }
-
-    /// Takes back the permits of clients that have gone, if there are no others: the thread of a blocked request
-    /// does not notice that.
-    fn end_gone(&self) {
-        let memory = &self.node.memory;
-        if memory.blocked_requests.free() == 0 || memory.feeds.free() == 0 {
-            let gone =
-                self.end(&mut lock(&self.watching), false, |watcher| is_gone(&watcher.client));
-            gone.iter().for_each(Thread::unpark);
+    /// Finds the watchers whose clients have left, which a parked thread cannot notice. This runs when
+    /// the answer is needed, so that idle watchers cost no wake-ups.
+    pub fn find_abandoned(&self) {
+        let mut watching = lock(&self.watching);
+        for watcher in watching.iter_mut().filter(|watcher| has_closed(&watcher.client)) {
+            watcher.is_abandoned = true;
+            self.next_reclaim_ms.store(0, Relaxed);
         }
+        self.publish_counts(&watching);
     }
 
-    /// Blocks until what is watched may have changed since it was `seen`, or until `until`. Returns a number of
-    /// changes, none of which concerned what is watched; or `None` if the client is gone.
+    /// Blocks until `watched` may have changed since `seen`, or until the deadline. Returns the
+    /// number of changes up to which it certainly has not, or `None` if the wait was ended as
+    /// abandoned.
     pub fn wait(
         &self,
-        permit: Option<Permit>,
-        client: &Arc<TcpStream>,
+        permits: WaitPermits,
+        client: &Arc<Socket>,
         watched: &Watched,
-        seen: Seen,
+        seen: Observed,
         until: Instant,
     ) -> Option<u64> {
         let (thread, client, watched) = (std::thread::current(), client.clone(), watched.clone());
         let is_write = matches!(watched, Watched::Replicas { .. });
         let end = Arc::new(OnceLock::new());
-        let watcher = Watcher { thread, client, watched, seen, end: end.clone(), _permit: permit };
+        let watcher = Watcher {
+            thread,
+            client,
+            watched,
+            seen,
+            end: end.clone(),
+            is_abandoned: false,
+            permits,
+        };
         let mut watching = lock(&self.watching);
         watching.push(watcher);
         let is_first = is_write && self.node.blocked_writes.load(Relaxed) == 0;
-        self.count(&watching);
-        // The watch thread looks by itself while there are others; a look for each of hundreds of feeds that
-        // were woken together would delay them all.
-        let has_to_look = is_write || watching.len() == 1 || self.may_have_missed(seen);
+        self.publish_counts(&watching);
+        // Hundreds of feeds return together after a change, and a check for each would delay them
+        // all.
+        let needs_check = is_write || watching.len() == 1 || self.may_have_missed(seen);
         drop(watching);
         if is_first {
             // The gossip thread contacts everyone at once.
             self.node.tell(Event::ReplicasAwaited);
         }
-        if has_to_look {
+        if needs_check {
             self.node.shared_store.wake_watch_thread();
         }
         while end.get().is_none() && Instant::now() < until {
             std::thread::park_timeout(until.saturating_duration_since(Instant::now()));
         }
         if end.get().is_none() {
-            let is_own = |watcher: &mut Watcher| Arc::ptr_eq(&watcher.end, &end);
+            let is_own = &mut |watcher: &mut Watcher| Arc::ptr_eq(&watcher.end, &end);
             let _ = self.end(&mut lock(&self.watching), true, is_own);
         }
         *end.get()?
     }
 
-    /// Whether something has happened after what a request has `seen` of which the watch thread was told
-    /// before the request was on its list.
-    fn may_have_missed(&self, seen: Seen) -> bool {
+    /// Whether the watch thread may have handled an event between `seen` and the watcher's
+    /// registration.
+    fn may_have_missed(&self, seen: Observed) -> bool {
         let store = self.node.store();
         let changes = store.changes();
         let has_changed = changes.count() != seen.changes || !changes.is_watched();
         has_changed || seen.was_starting || store.is_draining()
     }
 
-    /// Wakes watchers for as long as the process lives.
+    /// The watch thread. It also frees idle buffers, which saves a thread for that.
     pub fn keep_waking(&self) {
         self.node.shared_store.register_watch_thread();
-        let mut looked_for_gone = Instant::now();
         loop {
-            if looked_for_gone.elapsed() >= LOOK_EVERY {
-                self.end_gone();
-                looked_for_gone = Instant::now();
-            }
-            match self.wake() {
+            let (concerned, next_check) = self.check();
+            // Outside the locks, which these threads need at once.
+            concerned.iter().for_each(Thread::unpark);
+            let next_sweep = self.node.memory.responses.free_idle();
+            match next_check.into_iter().chain(next_sweep).min() {
                 Some(pause) => std::thread::park_timeout(pause),
                 None => std::thread::park(),
             }
         }
     }
 
-    /// Wakes the watchers whose condition may hold; returns how long it is until the next check.
-    fn wake(&self) -> Option<Duration> {
-        let (concerned, pause) = self.look();
-        // Without a lock: they need both.
-        concerned.iter().for_each(Thread::unpark);
-        pause
-    }
-
-    /// Ends the waits of the watchers whose condition may hold; returns their threads, and how long it is
-    /// until the next check.
-    fn look(&self) -> (Vec<Thread>, Option<Duration>) {
+    /// Ends the waits whose condition may hold. Returns their threads, and the time to the next
+    /// check.
+    fn check(&self) -> (Vec<Thread>, Option<Duration>) {
         let mut watching = lock(&self.watching);
         let is_starting = self.node.may_lack_keys();
         let mut store = self.node.store();
         if watching.is_empty() {
-            if self.node.has_to_keep_changes() {
-                return (Vec::new(), None);
+            if !self.node.has_to_keep_changes() {
+                // A watcher that is registering right now notices this, and reads again.
+                store.changes_mut().unwatch();
             }
-            // A watcher that is just being added will find that changes are no longer kept, and look
-            // again.
-            store.changes_mut().unwatch();
             return (Vec::new(), None);
         }
         store.purge_expired(wall_ms());
         // The changes may have been unwatched when the first of these watchers came.
         let _ = store.changes_mut().watch();
         let changes = store.changes();
-        let concerned = self.end(&mut watching, true, |watcher| {
+        let concerned = self.end(&mut watching, true, &mut |watcher| {
             let is_concerned = match (&watcher.watched, changes.since(watcher.seen.changes)) {
                 _ if watcher.seen.was_starting && !is_starting => true,
                 (Watched::Replicas { replicas, revision }, _) => {
@@ -197,18 +223,19 @@ impl Watchers {
             }
             is_concerned
         });
-        let pause = if is_starting { LOOK_EVERY_WHILE_STARTING } else { LOOK_EVERY };
-        let due_in = store.next_expiry_in_ms(wall_ms()).map_or(pause, Duration::from_millis);
-        (concerned, Some(due_in.min(pause)))
+        let interval = if is_starting { CHECK_INTERVAL_WHILE_STARTING } else { CHECK_INTERVAL };
+        let polls = is_starting || self.node.blocked_writes.load(Relaxed) > 0;
+        let expiry = store.next_expiry_in_ms(wall_ms()).map(Duration::from_millis);
+        (concerned, expiry.map(|due_in| due_in.min(interval)).or(polls.then_some(interval)))
     }
 
-    /// Ends the waits of the watchers that are chosen; returns their threads, to be unparked.
+    /// Ends the selected waits, and returns their threads for the caller to unpark.
     #[must_use]
     fn end(
         &self,
         watching: &mut Vec<Watcher>,
         is_client_there: bool,
-        mut is_concerned: impl FnMut(&mut Watcher) -> bool,
+        is_concerned: &mut dyn FnMut(&mut Watcher) -> bool,
     ) -> Vec<Thread> {
         let mut threads = Vec::new();
         watching.retain_mut(|watcher| {
@@ -219,20 +246,25 @@ impl Watchers {
             }
             !ends
         });
-        self.count(watching);
+        self.publish_counts(watching);
         threads
     }
 
-    fn count(&self, watching: &[Watcher]) {
-        let is_write = |watcher: &&Watcher| matches!(watcher.watched, Watched::Replicas { .. });
-        self.node.blocked_writes.store(watching.iter().filter(is_write).count(), Relaxed);
+    fn publish_counts(&self, watching: &[Watcher]) {
+        let (mut writes, mut requests, mut feeds) = (0, 0, 0);
+        for Watcher { watched, is_abandoned, .. } in watching {
+            writes += usize::from(matches!(watched, Watched::Replicas { .. }));
+            requests += usize::from(!is_abandoned && !matches!(watched, Watched::Feed(_)));
+            feeds += usize::from(*is_abandoned && matches!(watched, Watched::Feed(_)));
+        }
+        self.node.blocked_writes.store(writes, Relaxed);
+        self.node.memory.waiting_clients.store(requests, Relaxed);
+        self.node.memory.abandoned_feeds.store(feeds, Relaxed);
     }
 }
 
-/// Whether a client has closed its side of a connection whose thread is blocked, and uses the socket for nothing.
-fn is_gone(client: &TcpStream) -> bool {
-    let _ = client.set_nonblocking(true);
-    let peeked = client.peek(&mut [0]);
-    let _ = client.set_nonblocking(false);
-    peeked.map_or_else(|error| error.kind() != ErrorKind::WouldBlock, |read| read == 0)
+fn has_closed(client: &Socket) -> bool {
+    let flags = libc::MSG_PEEK | libc::MSG_DONTWAIT;
+    let peeked = client.recv_with_flags(&mut [MaybeUninit::uninit()], flags);
+    peeked.map_or_else(|error| error.kind() != ErrorKind::WouldBlock, |count| count == 0)
 }

@@ -208,24 +208,13 @@ fn folders_import_only_folders_before_them() {
     assert_eq!(check_imports("core/store.rs", bad), ["api", "http"]);
     assert_eq!(check_imports("api/json.rs", bad), ["http"]);
     assert_eq!(check_imports("http/server.rs", bad), [""; 0]);
-    // tiny_http is a crate of its own.
-    let is_ours = |name: &str| name != "main.rs" && !name.starts_with("http/tiny_http/");
-    for (name, text) in sources().iter().filter(|(name, _)| is_ours(name)) {
+    for (name, text) in sources().iter().filter(|(name, _)| *name != "main.rs") {
         assert_eq!(check_imports(name, text), [""; 0], "src/{name}");
     }
     // A row allows only rows before it, so that there is no cycle.
     for (row, (folder, allowed)) in FOLDERS.iter().enumerate() {
         let is_before = |name: &&str| FOLDERS[..row].iter().any(|(before, _)| before == name);
         assert!(allowed.iter().all(is_before), "{folder} may import a later folder");
-    }
-}
-
-#[test]
-fn only_the_http_folder_knows_tiny_http() {
-    let knows = |text: &str| code(text, true).contains("tiny_http");
-    assert!(knows("use tiny_http::Server;") && !knows("// tiny_http\n"));
-    for (name, text) in sources() {
-        assert!(!knows(&text) || name.starts_with("http/"), "src/{name}");
     }
 }
 

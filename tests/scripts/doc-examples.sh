@@ -5,7 +5,7 @@
 #
 # Usage: tests/scripts/doc-examples.sh DOCUMENT BINARY
 #
-# Date headers are ignored, and … matches anything. Versions, ETags of lists, positions, dates and times, ids of nodes, addresses and states
+# Date and nosniff headers are ignored, and … matches anything. Versions, ETags of lists, positions, dates and times, ids of nodes, addresses and states
 # of peers, and times in /peers match any other of their kind; a Ttl matches if it is less than 5 s off.
 usage='usage: tests/scripts/doc-examples.sh DOCUMENT BINARY'
 document=$(realpath "${1:?$usage}")
@@ -16,7 +16,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/lib/nodes.sh" "$suite" "${2:?$usage}"
 # normalize: replaces what differs from run to run.
 normalize() {
     tr -d '\r' | awk '
-        /^Date: / { next }
+        /^(Date|X-Content-Type-Options): / { next }
         /^Ttl: [0-9]+ms$/ { $0 = "Ttl: " 5 * int(($2 + 4999) / 5000) "s or up to 5 s less" }
         { print }' | sed -E '
         s/[0-9a-f]{16}-[0-9a-f]{8}\b/VERSION/g

@@ -294,6 +294,8 @@ mutation "rows do not count entries" src/core/store/digest.rs \
     'self.xor.wrapping_mul(salt | 1).wrapping_add(count * 0)' --test core_tests exchange::crafted_keys
 mutation "keys can be chosen that collide in a table" src/core/store/shards.rs \
     'hash.wrapping_mul(self.0).reverse_bits()' '(hash ^ self.0).reverse_bits()' --lib shards::
+mutation "a deletion by prefix fails halfway" src/api/map.rs \
+    'shards.swap(0, greatest);' 'shards.swap(greatest, greatest);' --lib api::map::
 mutation "a list counts the versions of keys without the prefix" src/api/listing.rs \
     'end.is_some_and(|end| end.starts_with(prefix))' 'end.is_some()' --lib listing::
 mutation "a list skips the keys of the interval in which its page ends" src/api/listing.rs \
@@ -376,19 +378,19 @@ everywhere "a feed resumes one change too late" src/api/feed.rs \
     'let seen = seen.map_or(0, |seen| (seen + 1).min(store.changes().count()));'
 everywhere "a value expires without a change" src/core/store/map.rs \
     'if !(was_gone && is_tombstone) {' 'if !(was_gone && is_tombstone) && !has_merely_expired {'
-feed "a position of another process is taken for ours" src/api/position.rs \
+feed "a position of another process is taken for ours" src/api/preconditions.rs \
     'let is_ours = self.node == store.node();' 'let is_ours = self.node == store.node() || self.count > 0;'
 mutation "the state counts from its end" src/api/feed.rs \
     'out.push_str("event: synced\n");' 'self.seen = store.changes().count();
         out.push_str("event: synced\n");' --test core_tests feeds::a_state
 mutation "what changes while the state is sent is told at its end only" src/api/feed.rs \
-    'if !matches!(self.stage, Stage::State { is_next: true, .. }) {' 'if self.is_synced() {' \
+    'if !matches!(self.stage, FeedStage::State { is_next: true, .. }) {' 'if self.is_synced() {' \
     --test core_tests feeds::a_state
 feed "an event has the position behind the next change" src/api/feed.rs \
-    'self.seen = before + index as u64 + 1;' 'self.seen = (before + index as u64 + 2).min(store.changes().count());'
+    'Position { node: store.node(), count }' 'Position { node: store.node(), count: store.changes().count().min(count + 1) }'
 feed "a poll that returns a part goes on behind the rest" src/api/values.rs \
-    '(at.count, has_more) = (has + index as u64, true);' \
-    '(at.count, has_more) = (has + index as u64 + 1, true);'
+    '(at.count, has_more) = (count - 1, true);' \
+    '(at.count, has_more) = (count, true);'
 feed "a deletion from another node is no change" src/core/store/map.rs \
     'if !(was_gone && is_tombstone) {' 'if !is_tombstone || has_merely_expired {'
 

@@ -56,7 +56,7 @@ ids = [package["SPDXID"] for package in document["packages"]]
 assert len(ids) == len(set(ids)), "two packages have one id"
 for identifier in ids:
     assert re.fullmatch(r"SPDXRef-[A-Za-z0-9.-]+", identifier), identifier
-linked = {"gossip-sidecar", "tiny_http", "musl-dev", "libunwind-14-dev", "rust-web-src"}
+linked = {"gossip-sidecar", "httparse", "musl-dev", "libunwind-14-dev", "rust-web-src"}
 missing = linked - {package["name"] for package in document["packages"]}
 assert not missing, missing
 END

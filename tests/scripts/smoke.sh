@@ -13,9 +13,9 @@ start() {
     url[$1]=http://$net.$1:8081
 }
 
-# answer CURL-ARGUMENTS...: prints status line, headers and body, without the Date header.
-answer() { fetch --include "$@" | tr -d '\r' | grep -v '^Date: '; }
-versionless() { grep -v '^ETag: \|^Last-Modified: \|^Cache-Control: \|^Written-By: '; }
+# answer CURL-ARGUMENTS...: prints status line, headers and body, without the headers that every response has.
+answer() { fetch --include "$@" | tr -d '\r' | grep -v '^Date: \|^X-Content-Type-Options: '; }
+versionless() { grep -v '^ETag: \|^Last-Modified: \|^Cache-Control: \|^Vary: \|^Written-By: '; }
 
 start_nodes "${nodes[@]}"
 

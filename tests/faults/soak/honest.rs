@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 const KEYS: usize = 20;
 
 /// All values of a key have the same length, so that the map does not grow. With the longer ones a
-/// request does not fit into what tiny_http reads ahead.
+/// request does not fit into what the server reads ahead.
 const SHORT_BYTES: usize = 100;
 const LONG_BYTES: usize = 5_000;
 

@@ -54,7 +54,7 @@ fn a_body_of_ambiguous_length_is_refused_and_not_stored() {
 }
 
 /// Malformed chunked bodies.
-const MALFORMED_CHUNKS: [&str; 25] = [
+const MALFORMED_CHUNKS: [&str; 27] = [
     "xyz\r\nvalue\r\n0\r\n\r\n",
     "-5\r\nvalue\r\n0\r\n\r\n",
     "\r\nvalue\r\n0\r\n\r\n",
@@ -79,7 +79,9 @@ const MALFORMED_CHUNKS: [&str; 25] = [
     "5;\0\r\nvalue\r\n0\r\n\r\n",
     "5\r\nvalue\r\n+0\r\n\r\n",
     "5\r\nvalue\r\n\r\n\r\n",
-    "5\r\nvalue\r\n0\r\nTrailer: of the body\r\n\r\n",
+    "5\r\nvalue\r\n0\r\nGET / HTTP/1.1\r\n\r\n",
+    "5\r\nvalue\r\n0\r\nX: y\n\r\n",
+    "5\r\nvalue\r\n0\r\nX: y\r\n folded\r\n\r\n",
 ];
 
 #[test]

@@ -17,6 +17,8 @@ fn nothing_from_a_request_is_echoed_into_a_header() {
         "Last-Modified",
         "Cache-Control",
         "Written-By",
+        "Vary",
+        "X-Content-Type-Options",
     ];
     let evil = "%0d%0aEvil:%20yes%0d%0a%0d%0aEVIL";
     let mut responses = Vec::new();
@@ -94,6 +96,13 @@ fn a_head_with_control_bytes_or_a_bad_name_is_refused() {
         "GET /map?k=a HTTP/1.1\r\n(X): y",
         "GET /map?k=a HTTP/1.1\r\nno colon",
         "GET /map?k=a HTTP/1.1\nX: y",
+        "GET /map?k=a HTTP/1.1\r\nX: y\nZ: y",
+        "GET /map?k=a HTTP/1.1\r\n\n",
+        "\nGET /map?k=a HTTP/1.1",
+        "GET /map/é HTTP/1.1",
+        "GET /map?k=a HTTP/1.1\r\nX : y",
+        "GET /map?k=a HTTP/1.1\r\nÜ: y",
+        "GET /map?k=a HTTP/1.1\r\nContent-Length: 0\u{a0}",
     ] {
         let mut client = node.client();
         client.send(format!("{head}\r\n\r\nGET /map?k=a HTTP/1.1\r\n\r\n"));

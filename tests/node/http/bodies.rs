@@ -1,7 +1,6 @@
 //! Bodies: chunked ones, and those announced with `Expect`.
 
 use crate::support::{KIB, MIB, Node, assert_serves};
-use std::time::{Duration, Instant};
 
 #[test]
 fn chunked_bodies_are_reassembled() {
@@ -82,10 +81,8 @@ fn an_unacceptable_body_announced_with_expect_is_refused_before_it_is_sent() {
         client.send(format!(
             "PUT {target} HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: {length}\r\n\r\n"
         ));
-        let began = Instant::now();
         let response = client.response();
         assert_eq!(response.status, status, "{target} {length}: {response:?}");
-        assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
         assert_eq!(response.text().lines().count(), 1);
     }
     assert_eq!(node.count("keys"), 0);

@@ -12,9 +12,15 @@ fn a_put_returns_201_for_a_new_key_and_204_for_an_existing_one_without_a_body() 
     let node = Node::alone(&[]);
     let mut client = node.client();
     let created = client.put("/map?k=a", b"1");
-    assert_eq!(without_date(&created), "HTTP/1.1 201 Created|Content-Length: 0");
+    assert_eq!(
+        without_date(&created),
+        "HTTP/1.1 201 Created|X-Content-Type-Options: nosniff|Content-Length: 0"
+    );
     let replaced = client.put("/map?k=a", b"2");
-    assert_eq!(without_date(&replaced), "HTTP/1.1 204 No Content|Content-Length: 0");
+    assert_eq!(
+        without_date(&replaced),
+        "HTTP/1.1 204 No Content|X-Content-Type-Options: nosniff|Content-Length: 0"
+    );
     // If the responses before had a body, this one would begin with it.
     let found = client.get("/map?k=a");
     let etag = found.header("ETag").expect("the response for one key has its version");
@@ -23,7 +29,7 @@ fn a_put_returns_201_for_a_new_key_and_204_for_an_existing_one_without_a_body() 
     assert_eq!(
         without_date(&found),
         format!(
-            "HTTP/1.1 200 OK|Content-Type: application/octet-stream|ETag: {etag}|Last-Modified: {modified}|Cache-Control: no-cache|Written-By: {writer}|Content-Length: 4"
+            "HTTP/1.1 200 OK|X-Content-Type-Options: nosniff|Content-Type: application/octet-stream|ETag: {etag}|Last-Modified: {modified}|Cache-Control: no-cache|Vary: Accept|Written-By: {writer}|Content-Length: 4"
         )
     );
     assert_eq!(found.body, b"a=2\n");

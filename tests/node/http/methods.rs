@@ -52,18 +52,28 @@ fn other_methods_get_405_with_allow() {
 }
 
 #[test]
+fn extra_slashes_are_ignored_around_a_route_but_not_in_a_key() {
+    let node = Node::alone(&[]);
+    let mut client = node.client();
+    assert_eq!(client.put("//map?k=a", b"1").status, 201);
+    for target in ["//map/?k=a", "//map/a", "/stats/", "//stats//?%zz", "/keys/", "/readyz/", "//"]
+    {
+        assert_eq!(client.get(target).status, 200, "{target}");
+    }
+    assert_eq!(client.put("//map//a/", b"2").status, 201);
+    assert_eq!(node.read("/a/"), "2");
+}
+
+#[test]
 fn an_unknown_path_gets_404() {
     let node = Node::alone(&[]);
     let mut client = node.client();
     for target in [
-        "//",
         "/Map?k=a",
         "/map2?k=a",
         "/maps/x",
-        "/keys/",
-        "//map?k=a",
         "/map%3Fk=a",
-        "/stats/",
+        "/stats/x",
         "/m%61p",
         "*",
         "map?k=a",

@@ -1,12 +1,8 @@
 //! `METRICS_BIND`: metrics and health on addresses of their own, and nothing of the map.
 
-use crate::support::{Client, Node, free_port, fresh_ips};
+use crate::support::{Client, Node, eventually, free_port, fresh_ips, same};
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
-
-/// Well below the second that a kubelet's probe waits by default.
-const PROBE_LIMIT: Duration = Duration::from_millis(500);
 
 /// A node, and its metrics listener.
 fn node() -> (Node, SocketAddr) {
@@ -49,7 +45,7 @@ fn readiness_is_that_of_the_node() {
     let metrics = SocketAddr::new(ip, free_port(&[ip]));
     let settings = [
         ("METRICS_BIND", metrics.to_string()),
-        ("SERVICE_DNS_NAME", "192.0.2.1".into()),
+        ("SERVICE_DNS_NAME", fresh_ips(1)[0].to_string()),
         ("READY_TIMEOUT", "1h".into()),
     ];
     let settings: Vec<(&str, &str)> =
@@ -60,18 +56,26 @@ fn readiness_is_that_of_the_node() {
 }
 
 #[test]
-fn silent_clients_do_not_keep_a_probe_waiting() {
+fn slow_clients_are_displaced_by_a_probe() {
     let (_node, metrics) = node();
-    // The best of three, since this machine may be busy with other tests.
-    let took = (0..3).map(|_| {
-        let connect = |_| TcpStream::connect(metrics).expect("it listens");
-        let _silent: Vec<TcpStream> = (0..60).map(connect).collect();
-        let began = Instant::now();
-        assert_eq!(get(metrics, "/healthz").0, 200);
-        began.elapsed()
+    let mut slow: Vec<TcpStream> = Vec::new();
+    // A byte now and then keeps a connection from timing out, so only displacement closes it.
+    let trickle = |slow: &mut Vec<TcpStream>| slow.retain_mut(|stream| stream.write(b"G").is_ok());
+    for _ in 0..60 {
+        slow.push(TcpStream::connect(metrics).expect("it listens"));
+        trickle(&mut slow);
+    }
+    std::thread::scope(|scope| {
+        let probe = scope.spawn(|| get(metrics, "/healthz").0);
+        let mut rounds = 0;
+        eventually("the probe is served, and at most 7 others remain", || {
+            trickle(&mut slow);
+            rounds += 1;
+            same(probe.is_finished() && slow.len() < 8, true)
+        });
+        assert!(rounds < 4000, "they were closed for the length of their heads");
+        assert_eq!(probe.join().unwrap(), 200);
     });
-    let best = took.min().expect("there are three");
-    assert!(best < PROBE_LIMIT, "{best:?}");
 }
 
 #[test]

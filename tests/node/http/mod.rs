@@ -6,11 +6,21 @@ mod limits;
 
 mod methods;
 
-mod bursts;
-
 mod connections;
 
 mod bodies;
+
+mod syntax;
+
+mod caching;
+
+mod prefix_deletion;
+
+mod departed_clients;
+
+mod unix_socket;
+
+mod binding;
 
 mod pages;
 

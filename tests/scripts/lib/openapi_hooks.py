@@ -48,6 +48,17 @@ def before_call(context, case, kwargs):
         # It is for `k`: with `prefix`, JSON and NDJSON always say more.
         query.pop("meta", None)
         case.headers.pop("If-Match", None)
+    if case.operation.path == "/map" and case.method == "DELETE":
+        # Either keys or a prefix, which takes no preconditions and must be confirmed if it is empty.
+        if query.get("k"):
+            query.pop("prefix", None)
+            query.pop("all", None)
+        else:
+            if not query.get("prefix"):
+                query["all"] = "true"
+                case.query = query
+            for name in "If-Match", "If-None-Match":
+                case.headers.pop(name, None)
     keys = query.get("k")
     if isinstance(keys, list) and len(keys) > 1:
         # A request for several keys must not have these.

@@ -1,25 +1,67 @@
-//! Whether a request may have been sent by a page of another site, in the browser of somebody who forwards
-//! the port to a machine of their own.
-//!
-//! Browsers say where a request comes from (`Origin`, `Sec-Fetch-Site`). A page that makes its own name
-//! resolve to our address (DNS rebinding) is of the same origin; it is given away by that name in `Host`.
+//! Who may make a request: bearer tokens, and protection from other sites in a browser.
 
+use crate::api::encoding::base64;
 use crate::api::request::Head;
 use crate::api::response::Response;
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
 
-/// Refuses a request that names a foreign host, or that a page of another origin has sent. `allowed`
-/// are the names besides addresses and `localhost` by which this server is known.
-pub fn check(head: &Head<'_>, allowed: &[String]) -> Result<(), Response> {
+/// Requires one of the `tokens` (RFC 6750), except from probes.
+///
+/// The status page also takes a token as a Basic password (RFC 7617). No other route does, because
+/// a browser attaches a remembered password even to requests made by other sites.
+pub fn check_token<'a>(
+    head: &Head<'_>,
+    tokens: impl IntoIterator<Item = &'a [u8]>,
+) -> Result<(), Response> {
+    if matches!(head.target, "/healthz" | "/readyz") {
+        return Ok(());
+    }
+    let header = (head.header)("Authorization");
+    let is_page = head.target == "/";
+    let given = header.as_deref().and_then(|header| {
+        let (scheme, given) = header.split_once(' ')?;
+        let given = given.trim_start_matches(' ');
+        if scheme.eq_ignore_ascii_case("Bearer") {
+            return Some(given.as_bytes().to_vec());
+        }
+        // The user name is ignored.
+        let is_password = is_page && scheme.eq_ignore_ascii_case("Basic");
+        let pair = is_password.then(|| base64::decode(given))??;
+        let colon = pair.iter().position(|byte| *byte == b':')?;
+        Some(pair[colon + 1..].to_vec())
+    });
+    let challenge = Some(if is_page { "Basic realm=\"gossip-sidecar\"" } else { "Bearer" });
+    let refuse = |reason| Err(Response { challenge, ..Response::problem(401, reason) });
+    let Some(given) = given else {
+        return refuse("no token: Authorization: Bearer TOKEN, with a line of API_TOKEN_FILE");
+    };
+    let mut is_accepted = false;
+    // No early exit, so that timing does not reveal which token matched.
+    for token in tokens {
+        is_accepted |= is_equal(&given, token);
+    }
+    if is_accepted { Ok(()) } else { refuse("wrong token: it must be a line of API_TOKEN_FILE") }
+}
+
+/// Compares in constant time for given lengths.
+fn is_equal(one: &[u8], other: &[u8]) -> bool {
+    let differing = one.iter().zip(other).fold(0, |bits, (one, other)| bits | (one ^ other));
+    std::hint::black_box(differing) == 0 && one.len() == other.len()
+}
+
+/// Refuses requests that another site may have made through a browser and a forwarded port.
+///
+/// `Origin` and `Sec-Fetch-Site` reveal most. After DNS rebinding only `Host` does, so it must be
+/// an address, `localhost` or one of the `allowed` names. `None` allows any name.
+pub fn check_origin(head: &Head<'_>, allowed: Option<&[String]>) -> Result<(), Response> {
     let host = (head.header)("Host");
     if host.as_ref().is_some_and(|host| host.contains(',')) {
         return Err(Response::problem(400, "more than one Host: send it once"));
     }
-    let target = head.target.strip_prefix("http://");
-    let target = target.map(|target| target.split(['/', '?']).next().unwrap_or_default());
-    for host in host.as_deref().into_iter().chain(target) {
-        if !is_ours(host, allowed) {
+    let (authority, ..) = head.split_target();
+    for host in host.as_deref().into_iter().chain(authority) {
+        if allowed.is_some_and(|allowed| !is_ours(host, allowed)) {
             return Err(Response::problem(
                 403,
                 "foreign Host: only addresses, localhost and the names in ALLOWED_HOSTS are served",
@@ -30,22 +72,21 @@ pub fn check(head: &Head<'_>, allowed: &[String]) -> Result<(), Response> {
         let authority = origin.split_once("://").map(|(_, authority)| authority);
         !authority.is_some_and(|it| host.as_ref().is_some_and(|host| it.eq_ignore_ascii_case(host)))
     };
-    let is_cross_site = says(head, "Sec-Fetch-Site", "cross-site") && !is_link_to_page(head);
+    let is_cross_site = has_header(head, "Sec-Fetch-Site", "cross-site") && !is_link_to_page(head);
     if (head.header)("Origin").is_some_and(is_foreign) || is_cross_site {
         return Err(Response::problem(403, "a page of another origin must not use this server"));
     }
     Ok(())
 }
 
-/// Whether somebody follows a link to the page for browsers, which changes nothing: it fills the tab, where no
-/// script of another site can read it.
+/// Whether the user followed a link to the status page, which the linking site cannot read.
 fn is_link_to_page(head: &Head<'_>) -> bool {
-    let fills_tab =
-        says(head, "Sec-Fetch-Mode", "navigate") && says(head, "Sec-Fetch-Dest", "document");
-    fills_tab && head.method == "GET" && head.target == "/"
+    let is_top_level = has_header(head, "Sec-Fetch-Mode", "navigate")
+        && has_header(head, "Sec-Fetch-Dest", "document");
+    is_top_level && head.method == "GET" && head.target == "/"
 }
 
-fn says(head: &Head<'_>, name: &'static str, value: &str) -> bool {
+fn has_header(head: &Head<'_>, name: &'static str, value: &str) -> bool {
     (head.header)(name).is_some_and(|it| it == value)
 }
 
@@ -72,7 +113,8 @@ mod tests {
             (!values.is_empty()).then(|| values.join(",").into())
         };
         let head = Head { method: "GET", target, header: &header };
-        check(&head, &["map.example".to_owned()]).map_or_else(|refusal| refusal.status, |()| 200)
+        check_origin(&head, Some(&["map.example".to_owned()]))
+            .map_or_else(|refusal| refusal.status, |()| 200)
     }
 
     #[test]
@@ -171,6 +213,71 @@ mod tests {
             ("/", "navigate", "document", Some("http://evil.example")),
         ] {
             assert_eq!(status(target, mode, destination, origin), 403, "{target} {destination}");
+        }
+    }
+
+    const TOKENS: [&[u8]; 2] = [b"0123456789abcdef", b"another token of it"];
+
+    fn token_status(target: &str, authorization: Option<&str>) -> u16 {
+        let header = |name: &'static str| {
+            authorization.filter(|_| name == "Authorization").map(Cow::Borrowed)
+        };
+        let head = Head { method: "GET", target, header: &header };
+        check_token(&head, TOKENS).map_or_else(|refusal| refusal.status, |()| 200)
+    }
+
+    #[test]
+    fn each_token_is_accepted_whole_and_nothing_else_is() {
+        for (header, wanted) in [
+            ("Bearer 0123456789abcdef", 200),
+            ("bearer another token of it", 200),
+            ("BEARER  0123456789abcdef", 200),
+            ("Bearer 0123456789abcdeg", 401),
+            ("Bearer 0123456789abcde", 401),
+            ("Bearer 0123456789abcdef0", 401),
+            ("Bearer 0123456789abcdef,Bearer 0123456789abcdef", 401),
+            ("Bearer 0123456789ABCDEF", 401),
+            ("Bearer ", 401),
+            ("Bearer", 401),
+            ("Basic 0123456789abcdef", 401),
+            ("0123456789abcdef", 401),
+            ("", 401),
+        ] {
+            assert_eq!(token_status("/map", Some(header)), wanted, "{header:?}");
+        }
+        assert_eq!(token_status("/map", None), 401);
+    }
+
+    #[test]
+    fn the_page_takes_a_token_for_a_password() {
+        for (header, wanted) in [
+            // :0123456789abcdef, user:0123456789abcdef, user:another token of it
+            ("Basic OjAxMjM0NTY3ODlhYmNkZWY=", 200),
+            ("basic  dXNlcjowMTIzNDU2Nzg5YWJjZGVm", 200),
+            ("Basic dXNlcjphbm90aGVyIHRva2VuIG9mIGl0", 200),
+            // 0123456789abcdef, user:0123456789abcdeg
+            ("Basic MDEyMzQ1Njc4OWFiY2RlZg==", 401),
+            ("Basic dXNlcjowMTIzNDU2Nzg5YWJjZGVn", 401),
+            ("Basic OjAxMjM0NTY3ODlhYmNkZWY", 401),
+            ("Basic 0123456789abcdef", 401),
+            ("Digest OjAxMjM0NTY3ODlhYmNkZWY=", 401),
+            ("Bearer 0123456789abcdef", 200),
+        ] {
+            assert_eq!(token_status("/", Some(header)), wanted, "{header}");
+            let elsewhere = if header.starts_with("Bearer") { 200 } else { 401 };
+            assert_eq!(token_status("/map/a", Some(header)), elsewhere, "{header}");
+        }
+    }
+
+    #[test]
+    fn only_probes_need_none() {
+        for target in ["/healthz", "/readyz"] {
+            assert_eq!(token_status(target, None), 200);
+        }
+        for target in
+            ["/", "/stats", "/metrics", "/peers", "/healthz/", "/readyz?k=a", "/map/healthz", "*"]
+        {
+            assert_eq!(token_status(target, None), 401, "{target}");
         }
     }
 }

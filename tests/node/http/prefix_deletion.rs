@@ -1,0 +1,59 @@
+//! `DELETE /map?prefix=P`.
+
+use crate::support::{FORM, Node, assert_refused, fresh_ips};
+
+#[test]
+fn exactly_the_keys_with_the_prefix_are_deleted_and_counted() {
+    let node = Node::alone(&[]);
+    let mut client = node.client();
+    let form: String = (0..990).map(|number| format!("a/{number}=x&")).collect();
+    assert_eq!(
+        client.request("POST", "/map", &FORM, (form + "a/=x&a=x&ba/=x").as_bytes()).status,
+        204
+    );
+    assert_eq!(node.request("DELETE", "/map?k=a/0&k=absent", b"").header("Deleted"), Some("1"));
+    for count in ["990", "0"] {
+        let response = node.request("DELETE", "/map?prefix=a%2F", b"");
+        assert_eq!((response.status, response.header("Deleted")), (200, Some(count)));
+        assert_eq!(response.text(), format!("{count}\n"));
+        assert_eq!(client.get("/keys").text(), "a\nba%2F\n");
+    }
+    let unconfirmed = node.request("DELETE", "/map?prefix=b&replicas=1&wait=0s", b"");
+    assert_eq!((unconfirmed.status, unconfirmed.header("Deleted")), (504, Some("1")));
+    let all =
+        client.request("DELETE", "/map?prefix=&all=true", &[("Accept", "application/json")], b"");
+    assert_eq!((&*all.text(), node.count("keys")), ("{\"deleted\":1}\n", 0));
+}
+
+#[test]
+fn an_unclear_request_deletes_nothing() {
+    let node = Node::alone(&[]);
+    node.write("a", "1");
+    for query in [
+        "prefix=",
+        "prefix",
+        "prefix=&all=false",
+        "all=",
+        "prefix=a&k=a",
+        "k=a&all=true",
+        "prefix=a&prefix=b",
+        "prefix=a&limit=1",
+        "prefx=b&all=true",
+    ] {
+        assert_refused(&node.request("DELETE", &format!("/map?{query}"), b""), 422);
+    }
+    assert_refused(
+        &node.client().request("DELETE", "/map?prefix=a", &[("If-Match", "*")], b""),
+        422,
+    );
+    assert_eq!(node.read("a"), "1");
+}
+
+#[test]
+fn a_node_that_may_lack_keys_deletes_none() {
+    let absent_peer = fresh_ips(1)[0].to_string();
+    let node = Node::alone(&[("SERVICE_DNS_NAME", &absent_peer), ("READY_TIMEOUT", "1h")]);
+    node.write("a", "1");
+    assert_refused(&node.request("DELETE", "/map?prefix=a", b""), 503);
+    assert_eq!(node.read("a"), "1");
+}
