@@ -1,12 +1,15 @@
 // The sidecar from Go, with the standard library only.
 //
-// Usage: go run client.go [URL [WAIT_SECONDS]]
+// Usage: go run client.go [SERVER [WAIT_SECONDS]]
+// SERVER is a URL or the absolute path of a Unix socket.
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -86,7 +89,7 @@ func watch(key string, changed func(value string, found bool) bool) {
 			}
 			tag = ""
 		case http.StatusNotModified:
-		default: // 503: too many wait already, or it has just started
+		default: // 503: too many blocked requests, or still starting
 			time.Sleep(time.Second)
 		}
 		if !goOn {
@@ -96,7 +99,7 @@ func watch(key string, changed func(value string, found bool) bool) {
 	}
 }
 
-// A sidecar has nothing after its start, until it has met another one.
+// A restarted sidecar is empty until it has synced with a peer.
 func waitUntilReady() {
 	for {
 		if status, _, _, err := ask("GET", "/readyz", "", ""); err == nil && status == http.StatusOK {
@@ -129,6 +132,12 @@ func main() {
 		seconds, err := strconv.Atoi(os.Args[2])
 		check(err)
 		wait = seconds
+	}
+	if socket := base; strings.HasPrefix(socket, "/") {
+		base = "http://localhost"
+		client.Transport = &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", socket)
+		}}
 	}
 	client.Timeout = time.Duration(wait+10) * time.Second
 

@@ -1,28 +1,37 @@
 """The sidecar from Python, with the standard library only.
 
-Usage: python3 client.py [URL [WAIT_SECONDS]]
+Usage: python3 client.py [SERVER [WAIT_SECONDS]]
+SERVER is a URL or the absolute path of a Unix socket.
 """
 
 import http.client
+import socket
 import sys
 import time
-import urllib.error
 import urllib.parse
-import urllib.request
+from contextlib import closing
 
-URL = sys.argv[1] if len(sys.argv) > 1 else "http://localhost:8081"
-WAIT_S = int(sys.argv[2]) if len(sys.argv) > 2 else 30
+SERVER = "http://localhost:8081"
+WAIT_S = 30
 NO_ANSWER = (OSError, http.client.HTTPException)
+
+
+def connect(server, timeout):
+    if not server.startswith("/"):
+        return http.client.HTTPConnection(urllib.parse.urlsplit(server).netloc, timeout=timeout)
+    connection = http.client.HTTPConnection("localhost")
+    connection.sock = socket.socket(socket.AF_UNIX)
+    connection.sock.settimeout(timeout)
+    connection.sock.connect(server)
+    return connection
 
 
 def ask(method, path, body=None, headers={}):
     """Status, headers and body."""
-    request = urllib.request.Request(URL + path, method=method, data=body, headers=headers)
-    try:
-        with urllib.request.urlopen(request, timeout=WAIT_S + 10) as answer:
-            return answer.status, answer.headers, answer.read()
-    except urllib.error.HTTPError as answer:
-        return answer.code, answer.headers, answer.read()
+    with closing(connect(SERVER, timeout=WAIT_S + 10)) as connection:
+        connection.request(method, path, body, headers)
+        answer = connection.getresponse()
+        return answer.status, answer.headers, answer.read()
 
 
 def path_of(key):
@@ -65,13 +74,13 @@ def watch(key):
             if tag or wait == 0:
                 yield None
             tag = None
-        elif status != 304:  # 503: too many wait already, or it has just started
+        elif status != 304:  # 503: too many blocked requests, or still starting
             time.sleep(1)
         wait = WAIT_S
 
 
 def wait_until_ready():
-    """A sidecar has nothing after its start, until it has met another one."""
+    """A restarted sidecar is empty until it has synced with a peer."""
     while True:
         try:
             if ask("GET", "/readyz")[0] == 200:
@@ -81,14 +90,18 @@ def wait_until_ready():
         time.sleep(0.2)
 
 
-put("demo/python", "blue")
-print("demo/python =", get("demo/python"))
-put("demo/python", "red", ttl="60s")
-print("demo/python =", get("demo/python"))
-delete("demo/python")
-print("demo/python =", get("demo/python"))
+if __name__ == "__main__":
+    SERVER = sys.argv[1] if len(sys.argv) > 1 else SERVER
+    WAIT_S = int(sys.argv[2]) if len(sys.argv) > 2 else WAIT_S
 
-for flag in watch("flag"):
-    print("flag =", flag, flush=True)
-    if flag == "end":
-        break
+    put("demo/python", "blue")
+    print("demo/python =", get("demo/python"))
+    put("demo/python", "red", ttl="60s")
+    print("demo/python =", get("demo/python"))
+    delete("demo/python")
+    print("demo/python =", get("demo/python"))
+
+    for flag in watch("flag"):
+        print("flag =", flag, flush=True)
+        if flag == "end":
+            break

@@ -1,21 +1,24 @@
 #!/usr/bin/env bash
 # The sidecar from a shell, with curl (7.84 or later).
 #
-# Usage: client.sh [URL [WAIT_SECONDS]]
+# Usage: client.sh [SERVER [WAIT_SECONDS]]
+# SERVER is a URL or the absolute path of a Unix socket.
 set -uo pipefail
-url=${1:-http://localhost:8081}
+server=${1:-http://localhost:8081}
+url=$server via=()
+[[ $server != /* ]] || url=http://localhost via=(--unix-socket "$server")
 wait=${2:-30}
 value=$(mktemp)
 trap 'rm -f "$value"' EXIT
 
-ask() { curl --silent --max-time $((wait + 10)) "$@"; }
+ask() { curl "${via[@]}" --silent --max-time $((wait + 10)) "$@"; }
 
 # Keys go into the URL as they are here: percent-encode them, as /keys prints them.
 put() { ask --fail-with-body --request PUT --data-binary "$2" "$url/map/$1${3:+?ttl=$3}"; }
 get() { ask --fail "$url/map/$1" || printf '(absent)'; }
 delete() { ask --fail --request DELETE "$url/map/$1"; }
 
-# watch KEY COMMAND: carries the command out with the value now and after each change, until it fails.
+# watch KEY COMMAND: runs the command with the value now and after each change, until it fails.
 watch() {
     local key=$1 changed=$2 tag='' seconds=0 status new_tag
     while true; do
@@ -36,7 +39,7 @@ watch() {
             tag=
             ;;
         304) ;;
-        *) sleep 1 ;; # 503: too many wait already, or it has just started
+        *) sleep 1 ;; # 503: too many blocked requests, or still starting
         esac
         seconds=$wait
     done

@@ -1,19 +1,26 @@
-// Follows all keys with a prefix from Go, with the standard library only: prints each change until the key PREFIX/end is
-// written.
+// Follows a prefix, using only the standard library. Prints each change until the key PREFIX + "end" exists.
 //
-// Usage: go run feed.go [URL [PREFIX]]
+// Usage: go run feed.go [SERVER [PREFIX]]
+// SERVER is a URL or the absolute path of a Unix socket.
 package main
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
+	"log"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
+	"reflect"
+	"sort"
 	"strings"
 	"time"
 )
+
+var client http.Client
 
 type change struct {
 	Key   string
@@ -28,16 +35,16 @@ func follow(target, lastID string, take func(name string, data change)) string {
 	}
 	request.Header.Set("Accept", "text/event-stream")
 	request.Header.Set("Last-Event-ID", lastID)
-	answer, err := http.DefaultClient.Do(request)
+	answer, err := client.Do(request)
 	if err != nil {
 		return lastID
 	}
 	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		return lastID
+	if answer.StatusCode != http.StatusOK && answer.StatusCode != http.StatusServiceUnavailable {
+		log.Fatal(answer.Status)
 	}
 	lines := bufio.NewReader(answer.Body)
-	name, data := "", ""
+	name, data, id := "", "", lastID
 	for {
 		line, err := lines.ReadString('\n')
 		if err != nil {
@@ -50,14 +57,39 @@ func follow(target, lastID string, take func(name string, data change)) string {
 		case "data":
 			data = value
 		case "id":
-			lastID = value
+			id = value
 		case "":
 			var parsed change
 			if name != "" && json.Unmarshal([]byte(data), &parsed) == nil {
 				take(name, parsed)
 			}
-			name, data = "", ""
+			// An id counts only once its event is complete.
+			name, data, lastID = "", "", id
 		}
+	}
+}
+
+// difference returns the sorted keys that were added, changed or removed.
+func difference(before, after map[string]any) (keys []string) {
+	for key, value := range after {
+		if !reflect.DeepEqual(before[key], value) {
+			keys = append(keys, key)
+		}
+	}
+	for key := range before {
+		if _, found := after[key]; !found {
+			keys = append(keys, key)
+		}
+	}
+	sort.Strings(keys)
+	return keys
+}
+
+func report(key string, values map[string]any) {
+	if value, found := values[key]; found {
+		fmt.Println(key, "=", value)
+	} else {
+		fmt.Println(key, "is gone")
 	}
 }
 
@@ -69,23 +101,35 @@ func main() {
 	if len(os.Args) > 2 {
 		prefix = os.Args[2]
 	}
-	values, isSynced := map[string]any{}, false
+	if socket := base; strings.HasPrefix(socket, "/") {
+		base = "http://localhost"
+		client.Transport = &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", socket)
+		}}
+	}
+	// values stays usable while a new state arrives in incoming. Once synced, they are one map.
+	var values, incoming map[string]any
+	isSynced := false
 	take := func(name string, data change) {
 		switch name {
 		case "reset":
-			values, isSynced = map[string]any{}, false
+			incoming, isSynced = map[string]any{}, false
 		case "synced":
-			isSynced = true
-			fmt.Println("synced with", len(values), "keys")
-		case "put":
-			values[data.Key] = data.Value
-			if isSynced {
-				fmt.Println(data.Key, "=", data.Value)
+			fmt.Println("synced with", len(incoming), "keys")
+			if values != nil {
+				for _, key := range difference(values, incoming) {
+					report(key, incoming)
+				}
 			}
-		default: // delete, expire
-			delete(values, data.Key)
+			values, isSynced = incoming, true
+		default:
+			if name == "put" {
+				incoming[data.Key] = data.Value
+			} else { // delete, expire
+				delete(incoming, data.Key)
+			}
 			if isSynced {
-				fmt.Println(data.Key, "is gone")
+				report(data.Key, values)
 			}
 		}
 		if _, isOver := values[prefix+"end"]; isOver {

@@ -1,50 +1,79 @@
-// Follows all keys with a prefix from Node (18 or later), with its own fetch: prints each change until the key PREFIX/end is
-// written. In a browser, and in Node 22 with --experimental-eventsource, EventSource does what events() does here.
+// Follows a prefix from Node 18 or later. Prints each change until the key PREFIX + "end" exists.
+// In a browser, EventSource does what events() does here.
 //
-// Usage: node feed.mjs [URL [PREFIX]]
+// Usage: node feed.mjs [SERVER [PREFIX]]
+// SERVER is a URL or the absolute path of a Unix socket.
 
-const [url = "http://localhost:8081", prefix = "demo/"] = process.argv.slice(2);
+import { once } from "node:events";
+import { existsSync, realpathSync } from "node:fs";
+import http from "node:http";
+import { text } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+import { isDeepStrictEqual } from "node:util";
 
-// Yields the name and the data of each event, through lost connections.
-async function* events() {
+// Uses node:http, since fetch cannot reach a Unix socket.
+async function send(server, options) {
+  const request = server.startsWith("/") ? http.request({ ...options, socketPath: server }) : http.request(server, options);
+  request.on("timeout", () => request.destroy());
+  request.on("error", () => {}); // Errors surface in once(), or while the response is read.
+  const [response] = await once(request.end(), "response");
+  return response;
+}
+
+// Yields the name and data of each event, reconnecting as needed.
+export async function* events(server, prefix) {
+  const path = `/map?prefix=${encodeURIComponent(prefix)}`;
   let lastId = "";
   for (;;) {
     try {
-      const target = `${url}/map?prefix=${encodeURIComponent(prefix)}`;
       const headers = { Accept: "text/event-stream", "Last-Event-ID": lastId };
-      const answer = await fetch(target, { headers });
-      if (!answer.ok) throw new Error(`${answer.status} ${await answer.text()}`);
-      let text = "";
-      for await (const chunk of answer.body.pipeThrough(new TextDecoderStream())) {
-        const blocks = (text + chunk).split("\n\n");
-        text = blocks.pop();
+      // Three missed heartbeats mean that the connection is dead.
+      const feed = await send(server, { path, headers, timeout: 45_000 });
+      if (![200, 503].includes(feed.statusCode)) throw new Error(`${feed.statusCode} ${await text(feed)}`);
+      let pending = "";
+      for await (const chunk of feed.setEncoding("utf8")) {
+        const blocks = (pending + chunk).split("\n\n");
+        pending = blocks.pop();
         for (const block of blocks) {
           const fields = Object.fromEntries(block.split("\n").map((line) => line.split(/: (.*)/s)));
           lastId = fields.id ?? lastId;
           if (fields.event) yield [fields.event, JSON.parse(fields.data)];
         }
       }
-    } catch {
-      // The sidecar is down, or the connection was lost.
+    } catch (error) {
+      if (!error.syscall && !error.code?.startsWith("ECONN")) throw error;
     }
-    await new Promise((resolve) => setTimeout(resolve, 200));
+    await sleep(200);
   }
 }
 
-let values = new Map();
-let isSynced = false;
-for await (const [name, data] of events()) {
-  if (name === "reset") {
-    [values, isSynced] = [new Map(), false];
-  } else if (name === "synced") {
-    isSynced = true;
-    console.log("synced with", values.size, "keys");
-  } else if (name === "put") {
-    values.set(data.key, data.value); // a string, or {base64: …} if it is not UTF-8
-    if (isSynced) console.log(data.key, "=", data.value);
-  } else {
-    values.delete(data.key); // delete, expire
-    if (isSynced) console.log(data.key, "is gone");
-  }
-  if (values.has(prefix + "end")) process.exit();
+function report(key, values) {
+  if (values.has(key)) console.log("%s =", key, values.get(key));
+  else console.log("%s is gone", key);
 }
+
+async function main(server = "http://localhost:8081", prefix = "demo/") {
+  // `values` stays usable while a new state arrives in `incoming`. Once synced, they are one map.
+  let values, incoming;
+  for await (const [name, data] of events(server, prefix)) {
+    if (name === "reset") {
+      incoming = new Map();
+    } else if (name === "synced") {
+      console.log("synced with", incoming.size, "keys");
+      values ??= incoming;
+      for (const key of [...new Set([...values.keys(), ...incoming.keys()])].sort()) {
+        if (!isDeepStrictEqual(values.get(key), incoming.get(key))) report(key, incoming);
+      }
+      values = incoming;
+    } else {
+      if (name === "put") incoming.set(data.key, data.value); // a string, or {base64: …} for binary data
+      else incoming.delete(data.key); // delete, expire
+      if (incoming === values) report(data.key, values);
+    }
+    if (values?.has(prefix + "end")) return;
+  }
+}
+
+const isMain = existsSync(process.argv[1] ?? "") && realpathSync(process.argv[1]) === fileURLToPath(import.meta.url);
+if (isMain) await main(...process.argv.slice(2));
