@@ -10,17 +10,20 @@ fn a_value_with_a_ttl_expires_on_all_nodes() {
     let began = Instant::now();
     assert_eq!(first.request("PUT", "/map?k=short&ttl=1500ms", b"v").status, 201);
     assert_eq!(first.request("PUT", "/map/long?ttl=1h", b"v").status, 201);
-    cluster.wait_for("short", "v");
-    let get = third.client().get("/map?k=short");
+    let written = Instant::now();
+    cluster.wait_for("long", "v");
+    let get = third.client().get("/map?k=long");
     let ttl = get.header("Ttl").and_then(|ttl| ttl.strip_suffix("ms")?.parse::<u64>().ok());
-    assert!(ttl.is_some_and(|ms| ms <= 1500), "{get:?}");
-    eventually("it has expired", || same(second.get("short"), None));
-    let took = began.elapsed();
-    assert!(took >= Duration::from_millis(1400), "expired too soon: {took:?}");
-    assert!(took < Duration::from_secs(4), "expired too late: {took:?}");
-    eventually("it has expired everywhere", || {
-        same((first.get("short"), third.get("short")), (None, None))
-    });
+    assert!(ttl.is_some_and(|ms| (3_000_000..=3_601_000).contains(&ms)), "{get:?}");
+    cluster.wait_for_agreement();
+    for node in [second, third, first] {
+        eventually("it has expired", || {
+            let (asked_after, value) = (written.elapsed(), node.get("short"));
+            assert!(value.is_none() || asked_after.as_secs() < 4, "still there: {asked_after:?}");
+            same(value, None)
+        });
+        assert!(began.elapsed() >= Duration::from_millis(1400), "it expired too soon");
+    }
     // Expiry changes no digest, so no exchange was needed.
     eventually("it is counted as a tombstone everywhere", || {
         same(cluster.wait_for_agreement().1, 1)

@@ -2,12 +2,12 @@
 
 use super::etag;
 use crate::support::{
-    Cluster, Event, Feed, MIB, Node, allow_thousands_of_connections, assert_refused, assert_serves,
-    eventually, fold, request_bytes, same,
+    Cluster, Event, Feed, HANG_LIMIT, MIB, Node, allow_thousands_of_connections, assert_refused,
+    assert_serves, eventually, fold, request_bytes, same,
 };
 use std::collections::BTreeMap;
 use std::io::Read;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 const FEED: [(&str, &str); 1] = [("Accept", "text/event-stream")];
 const LINES: (&str, &str) = ("Accept", "application/x-ndjson");
@@ -45,7 +45,7 @@ fn a_feed_has_the_state_and_then_each_change_on_any_node() {
     let delete = feed.next();
     assert_eq!(delete.name, "delete");
     assert!(delete.data.starts_with("{\"key\":\"a/1\",\"deleted\":true,\"version\":\""));
-    assert_eq!(far.request("PUT", "/map/a%2F3?ttl=300ms", b"short").status, 201);
+    assert_eq!(far.request("PUT", "/map/a%2F3?ttl=2s", b"short").status, 201);
     let put = feed.next();
     assert!(put.name == "put" && put.data.contains("\"ttlMs\":"), "{put:?}");
     let expire = feed.next();
@@ -130,7 +130,7 @@ fn whoever_has_everything_loses_no_place_however_much_else_changes() {
     let mut feeds = ["a/", "b/"].map(|prefix| Feed::open(&node, prefix, None));
     feeds.iter_mut().for_each(|feed| feed.fold_until(&mut BTreeMap::new(), "synced"));
     let headers = [LINES, ("If-None-Match", known.as_str())];
-    let mut polls = ["3s", "30s"].map(|wait| {
+    let mut polls = ["3s", "60s"].map(|wait| {
         let mut poll = node.client();
         let target = format!("/map?prefix=a/&wait={wait}");
         poll.send(request_bytes("GET", &target, &headers, &[]));
@@ -275,7 +275,7 @@ fn a_client_that_does_not_read_is_cut_off_and_holds_up_nobody() {
     let mut round: u64 = 0;
     // It would take more memory than is granted below if what was not read was kept.
     while node.count("nFeedsCutOff") == 0 || round < 64 {
-        assert!(began.elapsed() < Duration::from_secs(60), "it is not cut off");
+        assert!(began.elapsed() < *HANG_LIMIT, "it is not cut off");
         round += 1;
         node.write("k", vec![b'a' + (round % 26) as u8; MIB]);
         fold(&mut map, &reader.next());
@@ -312,7 +312,7 @@ fn a_poll_returns_what_has_changed_since_the_last_one() {
     let none = node.client().request("GET", "/map?prefix=a/&wait=50ms", &headers, &[]);
     assert_eq!(none.status, 304);
     let mut poll = node.client();
-    poll.send(request_bytes("GET", "/map?prefix=a/&wait=30s", &headers, &[]));
+    poll.send(request_bytes("GET", "/map?prefix=a/&wait=60s", &headers, &[]));
     eventually("it blocks", || same(node.count("blockedRequests"), 1));
     node.write("b", "other");
     node.write("a/2", "two");
@@ -326,19 +326,19 @@ fn a_poll_returns_what_has_changed_since_the_last_one() {
         [("*/*", "a/2=two\na/1\n"), ("application/json", "{\"a/2\":\"two\",\"a/1\":null}\n")]
     {
         let headers = [("Accept", accept), ("If-None-Match", known.as_str())];
-        let changes = node.client().request("GET", "/map?prefix=a/&wait=30s", &headers, &[]);
+        let changes = node.client().request("GET", "/map?prefix=a/&wait=60s", &headers, &[]);
         assert_eq!(changes.text(), wanted);
-        let page = node.client().request("GET", "/map?prefix=a/&wait=30s&limit=1", &headers, &[]);
+        let page = node.client().request("GET", "/map?prefix=a/&wait=60s&limit=1", &headers, &[]);
         assert_eq!(page.header("Has-More"), Some("true"));
         let next = etag(&page);
         let headers = [("Accept", accept), ("If-None-Match", next.as_str())];
-        let rest = node.client().request("GET", "/map?prefix=a/&wait=30s", &headers, &[]);
+        let rest = node.client().request("GET", "/map?prefix=a/&wait=60s", &headers, &[]);
         assert_eq!(rest.header("Delta-Base"), Some(next.as_str()));
         assert!(rest.text().contains("a/1") && !rest.text().contains("a/2"), "{rest:?}");
         // A client that names several positions has everything up to the latest.
         let both = format!("{known}, {next}");
         let headers = [("Accept", accept), ("If-None-Match", both.as_str())];
-        let latest = node.client().request("GET", "/map?prefix=a/&wait=30s", &headers, &[]);
+        let latest = node.client().request("GET", "/map?prefix=a/&wait=60s", &headers, &[]);
         assert_eq!(
             (latest.header("Delta-Base"), latest.text()),
             (Some(next.as_str()), rest.text())
@@ -349,7 +349,7 @@ fn a_poll_returns_what_has_changed_since_the_last_one() {
     assert_eq!((page.header("Delta-Base"), page.text().lines().count()), (None, 1));
     // A position that is not known here is no error.
     let unknown = [LINES, ("If-None-Match", "\"00000000-7\"")];
-    let page = node.client().request("GET", "/map?prefix=a/&wait=30s", &unknown, &[]);
+    let page = node.client().request("GET", "/map?prefix=a/&wait=60s", &unknown, &[]);
     assert_eq!((page.header("Delta-Base"), page.text().lines().count()), (None, 1));
     assert_refused(&node.client().get("/map?prefix=a/&after=a&wait=1s"), 422);
 }

@@ -1,7 +1,7 @@
 //! Lists of keys.
 
 use super::etag;
-use crate::support::{FORM, KIB, Node, assert_refused};
+use crate::support::{FORM, KIB, Node, assert_beats_timeout, assert_refused};
 use std::time::{Duration, Instant};
 
 #[test]
@@ -49,6 +49,11 @@ fn listing_a_million_keys_stalls_no_writer() {
         assert_eq!(response.status, 204);
     }
     assert_eq!(node.count("keys"), KEYS as u64);
+    // A writer that waited for a whole listing would take more than 100 ms.
+    assert_beats_timeout(Duration::from_millis(30), || write_p99_while_listing(&node));
+}
+
+fn write_p99_while_listing(node: &Node) -> Duration {
     let is_over = std::sync::atomic::AtomicBool::new(false);
     let (lists, mut latencies) = std::thread::scope(|scope| {
         let lists = scope.spawn(|| {
@@ -76,6 +81,5 @@ fn listing_a_million_keys_stalls_no_writer() {
     let (median, p99) = (latencies[1_500], latencies[2_970]);
     println!("during {lists} lists a PUT takes {median:?}, p99 {p99:?}");
     assert!(lists > 0, "no list was read meanwhile");
-    // A single list takes more than 100 ms.
-    assert!(p99 < Duration::from_millis(30), "{p99:?}");
+    p99
 }

@@ -9,6 +9,11 @@ fn the_page_shows_members_and_keys_and_may_load_and_run_nothing() {
     one.write("a/key", "a value");
     two.write("another", "\u{1}<b>bold</b>");
     eventually("the page shows both keys and the other node", || {
+        // Only records that arrive after a node has caught up are timed.
+        if !one.request("GET", "/", &[]).text().contains("records arrived") {
+            two.write("timed", "value");
+            return Err("no record was timed".to_owned());
+        }
         let page = one.request("GET", "/", &[]).text();
         let wanted =
             ["a/key<td class=k>a value", "another<td class=k>\\u{1}&lt;b&gt;", "1 of 1 agree"];

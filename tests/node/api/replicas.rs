@@ -8,7 +8,7 @@ fn a_write_with_replicas_is_acknowledged_once_that_many_others_have_it() {
     // An interval so long that the timer does not spread the writes.
     let mut cluster = Cluster::start(4, &[("SYNC_INTERVAL", "30s")]);
     for wanted in 1..=3 {
-        let target = format!("/map?k=key{wanted}&replicas={wanted}&wait=20s");
+        let target = format!("/map?k=key{wanted}&replicas={wanted}&wait=60s");
         assert_eq!(cluster.nodes[0].request("PUT", &target, b"v").status, 201);
         let key = format!("key{wanted}");
         let others = cluster.nodes[1..].iter().filter(|node| node.get(&key).is_some()).count();
@@ -82,7 +82,7 @@ fn a_killed_replica_and_the_process_that_replaces_it_are_one_replica() {
 #[test]
 fn a_write_for_all_waits_for_every_listed_node_and_names_who_lacks_it() {
     let mut cluster = Cluster::start(3, &[("SYNC_INTERVAL", "30s")]);
-    let response = cluster.nodes[0].request("PUT", "/map?k=key&replicas=all&wait=20s", b"v");
+    let response = cluster.nodes[0].request("PUT", "/map?k=key&replicas=all&wait=60s", b"v");
     assert_eq!(response.status, 201);
     assert!(cluster.nodes[1..].iter().all(|node| node.read("key") == "v"));
     cluster.nodes[2].kill();

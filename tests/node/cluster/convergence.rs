@@ -1,23 +1,6 @@
 //! Convergence: a write reaches all nodes.
 
-use crate::support::{Cluster, eventually, same};
-
-#[test]
-fn three_nodes_converge_on_a_key() {
-    let cluster = Cluster::start(3, &[]);
-    // A node that was not up yet when another connected to it is left alone for a while.
-    eventually("all have found each other", || {
-        same(cluster.nodes.iter().all(|node| node.count("nOutSyncs") >= 3), true)
-    });
-    let mut took = Vec::new();
-    for index in 0..9 {
-        let (key, writer) = (format!("key{}", index / 2), &cluster.nodes[index % 3]);
-        writer.write(&key, format!("value {index}"));
-        took.push(cluster.wait_for(&key, &format!("value {index}")));
-    }
-    took.sort();
-    println!("a write was on all three nodes after {:?}, and {:?} at most", took[4], took[8]);
-}
+use crate::support::{Cluster, eventually};
 
 #[test]
 fn an_overwrite_on_another_node_wins() {

@@ -1,4 +1,4 @@
-//! A node without room for what the others have: it says so, spins not, and catches up.
+//! A node without room for what the others have: it says so, does not spin, and catches up.
 
 use crate::support::{Client, KIB, Node, eventually, free_port, fresh_ips, same};
 use std::net::{IpAddr, SocketAddr};
@@ -44,11 +44,11 @@ fn a_full_node_keeps_serving_says_so_and_catches_up_once_there_is_room() {
     // What it writes is safe at the other, and not the other way round.
     let known = |node: &Node| node.client().get("/keys").text().lines().next().map(str::to_owned);
     let known = known(&small).expect("it has some");
-    let write = |node: &Node, key: &str, body: &[u8]| {
-        node.request("PUT", &format!("/map/{key}?replicas=1&wait=5s"), body).status
+    let write = |node: &Node, key: &str, wait: &str, body: &[u8]| {
+        node.request("PUT", &format!("/map/{key}?replicas=1&wait={wait}"), body).status
     };
-    assert_eq!(write(&small, &known, b"its own"), 204);
-    assert_eq!(write(&large, "new", &[b'x'; 50 * KIB]), 504);
+    assert_eq!(write(&small, &known, "60s", b"its own"), 204);
+    assert_eq!(write(&large, "new", "3s", &[b'x'; 50 * KIB]), 504);
     assert_eq!(large.request("DELETE", "/map/new", &[]).status, 204);
 
     // A local write is refused, and a deletion and a smaller value from the other arrive.
@@ -68,7 +68,11 @@ fn a_full_node_keeps_serving_says_so_and_catches_up_once_there_is_room() {
 fn a_full_node_hands_over_what_it_has_at_once() {
     let large = Node::alone(&[]);
     let there = large.peer.to_string();
-    let settings = [("SERVICE_DNS_NAME", there.as_str()), ("MAX_STORE_BYTES", "10KiB")];
+    let settings = [
+        ("SERVICE_DNS_NAME", there.as_str()),
+        ("MAX_STORE_BYTES", "10KiB"),
+        ("DRAIN_TIMEOUT", "1h"),
+    ];
     let mut small = Node::alone(&settings);
     small.wait_until_ready();
     small.write("its own", "value");

@@ -12,8 +12,6 @@ mod drain;
 
 mod full;
 
-mod feeds;
-
 mod steady_state;
 
 use crate::support::{Node, request_bytes};

@@ -3,11 +3,11 @@
 use super::fill;
 use crate::support::{Cluster, Node, assert_refused, eventually, next_millisecond, same};
 use std::net::{SocketAddr, TcpListener};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 #[test]
 fn a_killed_and_restarted_node_has_all_keys_before_it_is_ready() {
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::start(3, &[("READY_TIMEOUT", "1h")]);
     for index in 0..200 {
         cluster.nodes[index % 3].write(&format!("key{index}"), format!("value {index}"));
     }
@@ -16,7 +16,6 @@ fn a_killed_and_restarted_node_has_all_keys_before_it_is_ready() {
     for index in 0..3 {
         let node = &mut cluster.nodes[index];
         node.kill();
-        let began = Instant::now();
         node.start_again(&[]);
         let mut client = node.client();
         eventually("ready", || {
@@ -30,22 +29,21 @@ fn a_killed_and_restarted_node_has_all_keys_before_it_is_ready() {
             );
             Ok(())
         });
-        println!("complete and ready {:?} after the start", began.elapsed());
         assert_eq!(cluster.wait_for_agreement(), before);
     }
 }
 
 #[test]
-fn a_node_that_starts_later_is_found_within_two_intervals() {
+fn a_node_that_starts_later_catches_up_without_waiting_for_an_interval() {
     let addresses = Cluster::addresses(3);
-    let settings = [("SYNC_INTERVAL", "1s")];
+    let list = addresses.list_of(&[0, 1]);
+    let settings = [("SERVICE_DNS_NAME", list.as_str())];
     let mut nodes: Vec<Node> = (0..2).map(|index| addresses.start(index, &settings)).collect();
     nodes.iter().for_each(Node::wait_until_ready);
     nodes[0].write("key", "value");
-    nodes.push(addresses.start(2, &settings));
-    let began = Instant::now();
+    eventually("both have the key", || same(nodes[1].read("key"), "value".to_owned()));
+    nodes.push(addresses.start(2, &[("SYNC_INTERVAL", "1h")]));
     eventually("the newcomer has the key", || same(nodes[2].read("key"), "value".to_owned()));
-    println!("a new node had the key {:?} after its start", began.elapsed());
     nodes[2].write("answer", "too");
     Cluster { nodes }.wait_for("answer", "too");
 }
@@ -63,7 +61,7 @@ fn newcomers_that_meet_each_other_first_are_not_ready_before_they_meet_the_other
     std::thread::scope(|scope| {
         let waiting: Vec<_> = newcomers
             .iter()
-            .map(|node| scope.spawn(|| node.request("GET", "/map/key?wait=20s", &[])))
+            .map(|node| scope.spawn(|| node.request("GET", "/map/key?wait=60s", &[])))
             .collect();
         // Nothing will ever change there.
         let elsewhere = scope.spawn(|| newcomers[0].request("GET", "/map?prefix=no&wait=1m", &[]));
@@ -83,7 +81,11 @@ fn newcomers_that_meet_each_other_first_are_not_ready_before_they_meet_the_other
                 let put = node.client().request("PUT", "/map/key", &[(precondition, "*")], b"v");
                 assert_refused(&put, 503);
             }
-            assert_eq!(node.request("GET", "/map/new", &[]).status, 200, "what it has it serves");
+            assert_eq!(
+                node.request("GET", "/map/new", &[]).status,
+                200,
+                "it serves the keys it has"
+            );
         }
         old.signal("CONT");
         for response in waiting {
@@ -175,20 +177,15 @@ fn a_hundred_thousand_keys_reach_an_empty_node_in_either_role() {
         addresses.start(index, &[("SERVICE_DNS_NAME", addresses.list_of(&[index]).as_str())])
     };
     let (full, empty) = (knows_no_peer(0), knows_no_peer(1));
-    let began = Instant::now();
     fill(&full, 0, KEYS, 100);
-    println!("{KEYS} keys written in {:?}", began.elapsed());
     assert_eq!(full.count("keys"), KEYS as u64);
 
     // The newcomer initiates exchanges with both: it fetches all keys from the full one, and brings
     // them to the empty one.
-    let began = Instant::now();
     let list = addresses.list();
     let newcomer = addresses.start(2, &[("SERVICE_DNS_NAME", &list), ("SYNC_INTERVAL", "100ms")]);
     eventually("the newcomer has all keys", || same(newcomer.count("keys"), KEYS as u64));
-    println!("the initiator had them after {:?}", began.elapsed());
     eventually("the responder has all keys", || same(empty.count("keys"), KEYS as u64));
-    println!("the responder had them after {:?}", began.elapsed());
     let cluster = Cluster { nodes: vec![full, empty, newcomer] };
     cluster.wait_for_agreement();
     for node in &cluster.nodes {

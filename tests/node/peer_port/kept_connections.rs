@@ -1,7 +1,7 @@
 //! Connections that carry one exchange after the other.
 
 use super::{MAX_PLACES, assert_counted, assert_gossips, connect, hello, node, send_and_read};
-use crate::support::{Cluster, Node, eventually, free_port, fresh_ips, same};
+use crate::support::{Cluster, Node, assert_beats_timeout, eventually, free_port, fresh_ips, same};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
@@ -138,8 +138,8 @@ fn a_peer_that_closes_kept_connections_has_not_failed() {
 const FIRST_BYTE_LIMIT: Duration = Duration::from_secs(1);
 
 /// A node whose only peer is the test: after one exchange the test ends the connection in its way,
-/// and the next exchange must go well all the same, on a new connection that comes within this time.
-fn is_replaced_within(limit: Duration, end: impl FnOnce(&TcpStream)) {
+/// and the next exchange must go well all the same, on a new connection. Returns how long that took.
+fn time_to_replace(end: impl FnOnce(&TcpStream)) -> Duration {
     let ips = fresh_ips(2);
     let all = ips.iter().copied().map(IpAddr::from).collect::<Vec<_>>();
     let (http, peer) = (free_port(&all), free_port(&all));
@@ -161,12 +161,12 @@ fn is_replaced_within(limit: Duration, end: impl FnOnce(&TcpStream)) {
     end(&first);
     let (second, _) = listener.accept().expect("the node connects again");
     let took = began.elapsed();
-    assert!(took < limit, "replaced after {took:?}");
     respond(&second);
     eventually("the second exchange is counted", || same(node.count("nOutSyncs") >= 2, true));
     assert_eq!(node.count("nFailedOutSyncs"), 0);
     assert_eq!((node.count("nConnectionsOpened"), node.count("nConnectionsReplaced")), (2, 1));
     assert!(!node.log().contains("level=warn"), "{}", node.log());
+    took
 }
 
 /// Takes part in one exchange, as a node that has nothing.
@@ -184,14 +184,15 @@ fn respond(stream: &TcpStream) {
 fn a_kept_connection_that_is_closed_is_replaced_at_once() {
     // Whoever waits for a byte instead takes this long at least.
     let at_once = FIRST_BYTE_LIMIT - Duration::from_millis(100);
-    is_replaced_within(at_once, |stream| stream.shutdown(Shutdown::Both).expect("it is open"));
+    assert_beats_timeout(at_once, || {
+        time_to_replace(|stream| stream.shutdown(Shutdown::Both).expect("it is open"))
+    });
 }
 
 #[test]
 fn a_kept_connection_whose_peer_has_vanished_is_replaced_within_the_first_byte_limit() {
-    // Nothing is closed and nothing is said. A loaded machine takes a little longer, but not as long as
-    // for a later byte.
-    is_replaced_within(FIRST_BYTE_LIMIT + Duration::from_secs(2), |_| {});
+    // The timeout for later bytes, five seconds, must not apply.
+    assert_beats_timeout(FIRST_BYTE_LIMIT + Duration::from_secs(2), || time_to_replace(|_| {}));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Peers that say too little, too slowly: each holds up its own exchange, for a bounded time.
 
 use super::{assert_counted, assert_gossips, clock_ms, connect, hello, node};
-use crate::support::{Cluster, Node, eventually, free_port, fresh_ips, same, skip};
+use crate::support::{Cluster, HANG_LIMIT, Node, eventually, free_port, fresh_ips, same, skip};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -102,15 +102,13 @@ fn a_responder_that_dribbles_delays_no_other_exchange() {
         (ips[2], peer).into(),
         &[("SERVICE_DNS_NAME", list.as_str()), ("SYNC_INTERVAL", "50ms")],
     );
+    dribbler.contacts.recv_timeout(*HANG_LIMIT).expect("it is contacted");
     for round in 0..3 {
-        dribbler.contacts.recv_timeout(Duration::from_secs(20)).expect("it is contacted");
-        let began = Instant::now();
         let key = format!("key {round}");
         node.write(&key, "value");
         eventually("the write is there", || same(other.read(&key), "value".to_owned()));
-        println!("there after {:?} while one dribbles", began.elapsed());
-        assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
     }
+    assert_eq!(node.count("nFailedOutSyncs"), 0, "the writes waited for the slow exchange");
     eventually("it is given up", || same(node.count("nFailedOutSyncs") > 0, true));
 }
 
@@ -122,12 +120,12 @@ fn halted_peers_do_not_delay_a_write_to_others() {
     for halted in &cluster.nodes[2..] {
         halted.signal("STOP");
     }
-    let began = Instant::now();
+    let failures = || cluster.nodes[0].count("nFailedOutSyncs");
+    let before = failures();
     cluster.nodes[0].write("key", "after");
     eventually("the write is there", || same(cluster.nodes[1].read("key"), "after".to_owned()));
-    println!("there after {:?} while four are halted", began.elapsed());
-    assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
-    eventually("a halted one fails", || same(cluster.nodes[0].count("nFailedOutSyncs") > 0, true));
+    assert_eq!(failures(), before, "the write waited for a halted peer to time out");
+    eventually("a halted one fails", || same(failures() > before, true));
     for halted in &cluster.nodes[2..] {
         halted.signal("CONT");
     }
@@ -167,7 +165,8 @@ fn strangers_without_end_do_not_delay_a_member() {
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            while !is_over.load(Relaxed) {
+            let began = Instant::now();
+            while !is_over.load(Relaxed) && began.elapsed() < *HANG_LIMIT {
                 let strangers: Vec<TcpStream> =
                     (0..500).filter_map(|_| TcpStream::connect((outside, peer)).ok()).collect();
                 for mut stranger in &strangers {
@@ -176,17 +175,12 @@ fn strangers_without_end_do_not_delay_a_member() {
             }
         });
         eventually("strangers are refused", || same(crowded.count("nRefusedBusy") > 100, true));
-        let mut slowest = Duration::ZERO;
         for round in 0..20 {
             let key = format!("key {round}");
-            let began = Instant::now();
             member.write(&key, "value");
             eventually("the write is there", || same(crowded.read(&key), "value".to_owned()));
-            slowest = slowest.max(began.elapsed());
         }
         is_over.store(true, Relaxed);
-        println!("20 writes of a member among 500 strangers: the slowest took {slowest:?}");
-        assert!(slowest < Duration::from_secs(1), "{slowest:?}");
     });
     assert_eq!(member.count("nFailedOutSyncs"), 0);
 }

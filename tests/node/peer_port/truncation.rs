@@ -4,7 +4,7 @@ use super::{
     FAILURE_COUNTERS, assert_counted, assert_gossips, clock_ms, connect, hello, node,
     one_key_exchange, send_and_read,
 };
-use crate::support::{eventually, same};
+use crate::support::{assert_beats_timeout, eventually, same};
 use std::io::{Read, Write};
 use std::net::Shutdown;
 use std::time::{Duration, Instant};
@@ -41,13 +41,15 @@ fn half_closed_exchanges_count_as_broken_and_end_at_once() {
         format!("{greeting}put {version} 3 16777216\nkeyvalue"),
         format!("{greeting}put {version} 3 5\nkeyvalue"),
     ] {
-        let began = Instant::now();
-        let mut stream = connect(&node);
-        stream.write_all(said.as_bytes()).unwrap();
-        stream.shutdown(Shutdown::Write).unwrap();
-        assert_eq!(stream.read_to_end(&mut Vec::new()).unwrap(), 0, "{said:?}");
-        assert!(began.elapsed() < Duration::from_secs(4), "{said:?}: {:?}", began.elapsed());
-        broken += 1;
+        assert_beats_timeout(Duration::from_secs(4), || {
+            let began = Instant::now();
+            let mut stream = connect(&node);
+            stream.write_all(said.as_bytes()).unwrap();
+            stream.shutdown(Shutdown::Write).unwrap();
+            assert_eq!(stream.read_to_end(&mut Vec::new()).unwrap(), 0, "{said:?}");
+            broken += 1;
+            began.elapsed()
+        });
         assert_counted(&node, "nFailedInSyncs", broken);
     }
     assert_eq!(node.count("keys"), 0);
@@ -67,8 +69,6 @@ fn a_hello_sent_byte_by_byte_is_answered() {
     let mut stream = connect(&node);
     for byte in (hello("default", "00000001") + "\n").bytes() {
         stream.write_all(&[byte]).unwrap();
-        // Lets the bytes travel one by one; no condition depends on it.
-        std::thread::yield_now();
     }
     stream.shutdown(Shutdown::Write).unwrap();
     let mut reply = String::new();

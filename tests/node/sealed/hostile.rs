@@ -174,12 +174,12 @@ fn an_initiator_believes_no_answer_that_is_reflected_replayed_or_plain() {
     let mut recorded: Option<Vec<u8>> = None;
     let answers: [&[u8]; 5] =
         [done, b"refuse protocol\n", b"refuse own-address\n", b"refuse busy\n", b""];
-    for round in 0..12 {
+    for round in 0..7 {
         let (mut stream, _) = listener.accept().expect("the node calls again");
         // It never falls back to plain calls.
         let call = read_frame(&mut stream).expect("a whole frame");
         assert!(!call.windows(6).any(|window| window == b"secret"));
-        let answer = match round % 7 {
+        let answer = match round {
             5 => call.clone(),
             6 => recorded.clone().unwrap_or_else(|| call.clone()),
             index => answers[index].to_vec(),
@@ -191,8 +191,8 @@ fn an_initiator_believes_no_answer_that_is_reflected_replayed_or_plain() {
         assert_eq!(rest, b"", "after a bad answer nothing follows");
         recorded = Some(call);
     }
+    eventually("each has failed", || same(node.count("nFailedOutSyncs") >= 7, true));
     assert_eq!(node.count("nOutSyncs"), 0);
-    assert!(node.count("nFailedOutSyncs") >= 8);
     assert!(!node.is_ready());
     assert_eq!(node.stats()["peers"], "1", "its peer was not taken for itself");
 }

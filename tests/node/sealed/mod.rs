@@ -12,7 +12,7 @@ mod strangers;
 
 mod switching;
 
-use crate::support::{HANG_LIMIT, Node, free_port, fresh_ips};
+use crate::support::{Node, free_port, fresh_ips, read_limit};
 use gossip_sidecar::sealing::{Key, MAX_FRAME_BYTES, MAX_MESSAGE_BYTES, Session};
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -168,7 +168,7 @@ impl Caller {
 
 fn connect(address: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(address).expect("the node listens");
-    stream.set_read_timeout(Some(*HANG_LIMIT)).expect("the limit is not zero");
+    stream.set_read_timeout(Some(read_limit())).expect("the limit is not zero");
     stream.set_nodelay(true).expect("the socket is open");
     stream
 }

@@ -1,6 +1,6 @@
 //! An HTTP client that sends and shows every byte.
 
-use crate::support::HANG_LIMIT;
+use crate::support::{HANG_LIMIT, read_limit};
 use std::fmt::{Debug, Write as _};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -16,7 +16,7 @@ pub struct Client {
 impl Client {
     pub fn connect(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).expect("the node listens");
-        stream.set_read_timeout(Some(*HANG_LIMIT)).expect("the limit is not zero");
+        stream.set_read_timeout(Some(read_limit())).expect("the limit is not zero");
         stream.set_write_timeout(Some(*HANG_LIMIT)).expect("the limit is not zero");
         stream.set_nodelay(true).expect("the socket is open");
         Self { stream, buffer: Vec::new() }

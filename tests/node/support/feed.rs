@@ -31,7 +31,14 @@ impl Feed {
         let mut client = node.client();
         let mut headers = vec![("Accept", "text/event-stream")];
         headers.extend(last_id.map(|id| ("Last-Event-ID", id)));
-        client.send(request_bytes("GET", &format!("/map?prefix={query}"), &headers, &[]));
+        // A heartbeat would wake a feed that has missed a change, and so hide the bug.
+        let heartbeat = if query.contains("heartbeat=") { "" } else { "&heartbeat=60s" };
+        client.send(request_bytes(
+            "GET",
+            &format!("/map?prefix={query}{heartbeat}"),
+            &headers,
+            &[],
+        ));
         let mut reader = BufReader::new(client.stream);
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 use std::sync::LazyLock;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 /// How often a condition is checked.
 pub const POLL_EVERY: Duration = Duration::from_millis(5);
@@ -13,6 +13,12 @@ pub static HANG_LIMIT: LazyLock<Duration> = LazyLock::new(|| {
     let limit = std::env::var("HANG_LIMIT").unwrap_or_else(|_| "120s".to_owned());
     humantime::parse_duration(&limit).expect("HANG_LIMIT is a duration such as 10s")
 });
+
+/// The timeout for reading from a node. It is shorter than `wait=60s`, `heartbeat=60s` and the idle
+/// timeouts, so that a node that reacts only when one of those expires fails its test.
+pub fn read_limit() -> Duration {
+    HANG_LIMIT.min(Duration::from_secs(50))
+}
 
 /// Repeats `look` until it returns `Ok`; panics with its last state after [`HANG_LIMIT`].
 #[track_caller]
@@ -29,6 +35,16 @@ pub fn eventually<T>(what: &str, mut look: impl FnMut() -> Result<T, String>) ->
     }
 }
 
+/// Asserts that something does not wait for a timeout that no setting can change. `attempt` returns
+/// its duration, and is repeated: a busy machine delays some attempts, but a timeout delays all.
+#[track_caller]
+pub fn assert_beats_timeout(timeout: Duration, mut attempt: impl FnMut() -> Duration) {
+    eventually(&format!("an attempt takes less than {timeout:?}"), || {
+        let took = attempt();
+        if took < timeout { Ok(()) } else { Err(format!("{took:?}")) }
+    });
+}
+
 /// `Ok` if both are equal, for [`eventually`].
 pub fn same<T: PartialEq + Debug>(found: T, wanted: T) -> Result<(), String> {
     if found == wanted { Ok(()) } else { Err(format!("{found:?} instead of {wanted:?}")) }
@@ -37,9 +53,5 @@ pub fn same<T: PartialEq + Debug>(found: T, wanted: T) -> Result<(), String> {
 /// Waits for the next millisecond of the wall clock, so that what is written then is the later
 /// write.
 pub fn next_millisecond() {
-    let now_ms = || SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis();
-    let start_ms = now_ms();
-    while now_ms() < start_ms + 2 {
-        std::thread::yield_now();
-    }
+    std::thread::sleep(Duration::from_millis(2));
 }

@@ -16,12 +16,6 @@ pub fn binary_path() -> &'static str {
     PATH.get_or_init(|| std::env::var(OTHER_BINARY).unwrap_or_else(|_| built()))
 }
 
-/// Whether the binary under test runs as fast as it can. One without optimisation does not, and nor may
-/// another one.
-pub fn is_fast() -> bool {
-    !cfg!(debug_assertions) && std::env::var_os(OTHER_BINARY).is_none()
-}
-
 /// The binary under test, with an empty environment.
 pub fn binary() -> Command {
     let mut command = Command::new(binary_path());
