@@ -4,38 +4,14 @@
 #   tests/scripts/mutations.sh [PATTERN]      all mutations, or those whose name matches the regular expression
 #   tests/scripts/mutations.sh --check        none, but checks that each rule to break is still there
 #
-# Needs Rust. The last line is the verdict, "mutations: N passed, N failed": a mutation passes if a test catches it.
+# SHARD=2/3 runs the second of three shards; each has its own build directory, so they can run side by side.
+# Needs Rust and python3. The last line is the verdict, "mutations: N passed, N failed": a mutation passes if a test catches it.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 
 pattern=${1:-.}
 # shellcheck source=tests/scripts/lib/mutant.sh
 source tests/scripts/lib/mutant.sh
-# The tests of the core do not run the program, and cargo would link it for each mutation.
-rm "$copy/src/main.rs"
-
-# A broken rule may also make a test run for ever.
-run() { (cd "$copy" && timeout 600 cargo test --quiet --locked --no-fail-fast "$@" 2>&1); }
-
-# try NAME TEST-ARGUMENTS...: runs the tests that cargo selects by the arguments. They are few and not optimised, because most of
-# the time goes into compiling.
-try() {
-    local name=$1 log caught began=$SECONDS
-    shift
-    if ! log=$(run --no-run "$@"); then
-        fail "$name" "does not compile" "$log"
-    elif log=$(run "$@"); then
-        fail "$name" "survives" "$log"
-    else
-        caught=$(sed -nE 's/^---- (.*) stdout ----$/\1/p' <<<"$log" | sort -u)
-        if [ -n "$caught" ]; then
-            passed=$((passed + 1))
-            echo "caught  $name, by $(head -n 1 <<<"$caught") and $(($(wc -l <<<"$caught") - 1)) more ($((SECONDS - began)) s)"
-        else
-            fail "$name" "the run failed, but no test did" "$log"
-        fi
-    fi
-}
 
 # mutation NAME FILE OLD NEW TEST-ARGUMENTS...: a rule to break, and the tests of which one must fail then.
 mutation() { rule "$@"; }
@@ -396,12 +372,16 @@ feed "a deletion from another node is no change" src/core/store/map.rs \
 
 require_rules mutations
 
-# A test that always fails would catch every mutation. Those left out take minutes where they are not optimised, and catch none.
-if ! log=$(run --lib --test core_tests -- --skip simulation::convergence); then
-    fail "no mutation" "the tests fail on the unchanged code" "$log"
-    verdict mutations
+if ! [[ ${SHARD:-1/1} =~ ^([1-9][0-9]*)/([1-9][0-9]*)$ ]] || ((BASH_REMATCH[1] > BASH_REMATCH[2])); then
+    echo "mutations: SHARD is '$SHARD', must be like 2/3" >&2
+    exit 2
 fi
-echo "the tests pass on the unchanged code ($SECONDS s)"
+shard=${BASH_REMATCH[1]} shards=${BASH_REMATCH[2]}
 
-break_rules try
-verdict mutations
+cd "$copy" || exit 1
+# These tests do not run the program, and cargo would link it for each build.
+rm src/main.rs
+for ((index = shard - 1; index < ${#rules[@]}; index += shards)); do
+    eval "set -- ${rules[index]}"
+    printf '%s\0' "${@:1:4}" "${*:5}"
+done | python3 tests/scripts/lib/mutate.py

@@ -7,14 +7,10 @@ failed=0
 
 # A target folder of its own, so that nobody takes a broken program for the real one. The copy is always at the same place,
 # since cargo would compile and keep everything once more for each new path.
-export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}/mutations
+export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}/mutations${SHARD:+-${SHARD%/*}}
 # Slightly optimised: the tests run four times as fast, and compiling hardly takes longer.
 export CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_INCREMENTAL=1 PROPTEST_MAX_SHRINK_ITERS=0
 copy=$CARGO_TARGET_DIR/copy
-rm -rf "$copy"
-mkdir -p "$copy"
-# Tests compare with transcripts in docs, and with the words and seeds in fuzz.
-cp -r Cargo.toml Cargo.lock src tests examples docs fuzz "$copy"
 
 # verdict NAME
 verdict() {
@@ -43,16 +39,21 @@ rule() {
         fail "$name" "$file must contain this exactly once: $old"
     fi
     # shellcheck disable=SC2154 # set by the script that sources this
-    ! grep -qE -- "$pattern" <<<"$name" || rules+=("${*@Q}")
+    [[ ! $name =~ $pattern ]] || rules+=("${*@Q}")
 }
 
 # require_rules NAME: ends the script if there is a rule that is not where it should be, or if that is all it was asked to check.
+# Otherwise it makes the copy.
 require_rules() {
     [ $failed -eq 0 ] || verdict "$1"
     if [ "$pattern" = --check ]; then
         echo "$1: all $checked rules to break are there"
         exit
     fi
+    rm -rf "$copy"
+    mkdir -p "$copy"
+    # Tests compare with transcripts in docs, and with the words and seeds in fuzz.
+    cp -r Cargo.toml Cargo.lock src tests examples docs fuzz "$copy"
 }
 
 # break_rules COMMAND: breaks one rule after the other in the copy, and runs COMMAND NAME [ARGUMENT]... for each of them.
