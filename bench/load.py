@@ -45,7 +45,7 @@ def start_servers(options, processes, size, busy=False):
     servers.append(Server("webdis + Redis", start_webdis(processes), "webdis"))
     if everything:
         servers.append(Server("etcd", start_etcd(processes), "etcd"))
-        servers.append(Server("tiny_http", start_http(processes, [options.built / "constant", "127.0.0.1:7306"], 7306)))
+        servers.append(Server("tiny_http", start_http(processes, [options.built / "examples/constant", "127.0.0.1:7306"], 7306)))
     servers.append(Server("nginx", start_nginx(processes, 7305, "return 200 'constant';")))
     if size > VALUE_BYTES:
         processes.file("map", "x" * size)

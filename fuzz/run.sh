@@ -2,6 +2,7 @@
 # Fuzzes the targets side by side, for the given time.
 #
 #   fuzz/run.sh SECONDS [TARGET...]      all targets, or those that are named
+#   fuzz/run.sh --build                  only compiles them
 #
 # Needs Rust (stable is enough) and a C++ compiler (g++ or clang++). The last line is the verdict, "fuzz: N passed,
 # N failed". An input that breaks a target is left in fuzz/artifacts.
@@ -9,13 +10,13 @@ set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")" || exit 1
 
 seconds=${1:-}
-if ! [[ $seconds =~ ^[1-9][0-9]*$ ]]; then # libFuzzer takes 0 for "without end"
+if ! [[ $seconds =~ ^([1-9][0-9]*|--build)$ ]]; then # libFuzzer takes 0 for "without end"
     echo "usage: fuzz/run.sh SECONDS [TARGET...]" >&2
     exit 2
 fi
 shift
 targets=("$@")
-[ $# -gt 0 ] || targets=(message exchange sealing request http)
+[ $# -gt 0 ] || mapfile -t targets < <(basename --suffix .rs targets/*.rs)
 
 # The flags of cargo-fuzz, without AddressSanitizer: that needs a nightly compiler, and there is no unsafe code to watch.
 flags=(--cfg fuzzing -Ccodegen-units=1 -Cpasses=sancov-module)
@@ -28,16 +29,17 @@ out=${CARGO_TARGET_DIR:-../target}/fuzz
 # With an explicit target cargo does not apply the flags to build scripts.
 host=$(rustc -vV | sed -n 's/^host: //p')
 echo "compiling the targets"
-if ! cargo build --quiet --release --locked --target "$host" --target-dir "$out"; then
+if ! cargo build --quiet --release --examples --locked --target "$host" --target-dir "$out"; then
     echo "fuzz: 0 passed, ${#targets[@]} failed"
     exit 1
 fi
+[ "$seconds" != --build ] || exit 0
 
 fuzz() {
     local target=$1 dictionary=wire.dict
     [[ $target != request && $target != http ]] || dictionary=http.dict
     mkdir -p "corpus/$target" artifacts
-    "$out/$host/release/$target" -max_total_time="$seconds" -timeout=10 -rss_limit_mb=512 -max_len=4096 \
+    "$out/$host/release/examples/$target" -max_total_time="$seconds" -timeout=10 -rss_limit_mb=512 -max_len=4096 \
         -dict=$dictionary -artifact_prefix="artifacts/$target-" "corpus/$target" "seeds/$target" >"$logs/$target" 2>&1
 }
 

@@ -3,10 +3,11 @@
 
 use gossip_sidecar::{
     Entry, Exchange, FULL_TURN_BYTES, Identity, Known, MAX_CLOCK_LEAD_MS, MAX_PURGED_AT_ONCE,
-    MAX_TOLD, MAX_TURNS, Message, Next, Store, Subtree, Version,
-    WIRE_VERSIONS,
+    MAX_TOLD, MAX_TURNS, Message, Next, Store, Subtree, Version, WIRE_VERSIONS,
 };
-use gossip_sidecar_fuzz::{TOMBSTONE_TTL_MS, WALL_MS, assert_consistent, contents, peak_bytes, store};
+use gossip_sidecar_fuzz::{
+    TOMBSTONE_TTL_MS, WALL_MS, assert_consistent, contents, peak_bytes, store,
+};
 use libfuzzer_sys::fuzz_target;
 use std::collections::BTreeMap;
 use std::net::IpAddr;

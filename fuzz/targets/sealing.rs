@@ -78,7 +78,8 @@ struct Pieces<'a> {
 
 impl Read for Pieces<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let length = if self.lengths.0.is_empty() { usize::MAX } else { self.lengths.next().into() };
+        let length =
+            if self.lengths.0.is_empty() { usize::MAX } else { self.lengths.next().into() };
         if length == 0 {
             return Err(ErrorKind::Interrupted.into());
         }
