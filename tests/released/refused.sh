@@ -25,10 +25,10 @@ says_refused() { fetch "${url[$1]}/readyz" | grep -q 'refuse each other'; }
 has_run_for() { [ "$(stat_of "$1" upSecs)" -ge "$2" ]; }
 
 for node in 1 2 3; do start_old $node; done
-for node in 1 2 3; do within 30000 "old node $node turns ready" answers $node /readyz 200; done
+for node in 1 2 3; do eventually "old node $node turns ready" answers $node /readyz 200; done
 fill 1
 check $? "$keys keys are written"
-for node in 1 2 3; do within 30000 "old node $node has them" has_all $node; done
+for node in 1 2 3; do eventually "old node $node has them" has_all $node; done
 
 for node in 2 3; do
     stop $node
@@ -36,15 +36,14 @@ for node in 2 3; do
     start_new $node
 done
 for node in 2 3; do
-    within 30000 "new node $node says that it is refused" says_refused $node
-    grep -q 'level=warn msg="not ready as long as' "$scratch/log-$node"
-    check $? "and has logged it"
+    eventually "new node $node says that it is refused" says_refused $node
+    eventually "and logs it" grep -q 'level=warn msg="not ready as long as' "$scratch/log-$node"
 done
 stop 3 KILL
 start_new 3
-within 30000 "so it does after its startup probe has killed it" says_refused 3
+eventually "so it does after its startup probe has killed it" says_refused 3
 for node in 2 3; do
-    within 30000 "new node $node runs for longer than READY_TIMEOUT" has_run_for $node 12
+    eventually "new node $node runs for longer than READY_TIMEOUT" has_run_for $node 12
     answers $node /readyz 503 && [ "$(stat_of $node peersRefusing)" -gt 0 ]
     check $? "and is not ready, though another new one lets it in"
 done
@@ -53,17 +52,17 @@ check $? "the old node has all keys"
 
 stop 3
 start_old 3
-within 30000 "undone: old node 3 turns ready" answers 3 /readyz 200
+eventually "undone: old node 3 turns ready" answers 3 /readyz 200
 has_all 3
 check $? "with all keys"
 
 stop 3 KILL
 stop 1 KILL
 start_old 1
-within 30000 "the only old node restarts, and the new one does not hold it up" answers 1 /readyz 200
+eventually "the only old node restarts, and the new one does not hold it up" answers 1 /readyz 200
 answers 2 /readyz 503
 check $? "nor is the new one ready"
 stop 2
 ready_timeout=1s start_new 2
-within 30000 "with a READY_TIMEOUT that is set it is" answers 2 /readyz 200
+eventually "with a READY_TIMEOUT that is set it is" answers 2 /readyz 200
 finish

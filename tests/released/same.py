@@ -91,6 +91,31 @@ def words_of_help(binary):
     return re.findall(r"^  (--[\w-]+|\w+)(?= )", run(binary, ["--help"])[1].decode(), re.MULTILINE)
 
 
+def texts(binary):
+    """The lines of --help and of the pages of a sidecar with one key, with numbers and ids masked."""
+    found = {"--help": run(binary, ["--help"])[1]}
+    with Sidecar(binary, 249, {"CLIENT_PORT": "8081", "GOSSIP_KEY_FILE": ONE_KEY}) as sidecar:
+        until(lambda: sidecar.status("GET", "/readyz") == 200)
+        sidecar.request("PUT", "/map/greeting", b"hello")
+        found |= {page: sidecar.request("GET", page)[1] for page in ["/stats", "/metrics", "/"]}
+    varying = r"\b[0-9a-f]{7,}\b(-dirty)?|\bunknown\b|\d[\d.]*( ?m?s\b)?"
+    return {name: re.sub(varying, "N", text.decode()).splitlines() for name, text in found.items()}
+
+
+def lost_lines(old, new):
+    """The old lines that no new line contains, word for word and in order. Lines and words may have been added."""
+
+    def words(line):
+        return re.findall(r"\w+", line)
+
+    def contains(line, wanted):
+        rest = iter(line)
+        return all(word in rest for word in wanted)
+
+    new = [words(line) for line in new]
+    return [line for line in old if not any(contains(other, words(line)) for other in new)]
+
+
 # --- settings ---------------------------------------------------------------------------------------------------------
 
 
@@ -264,6 +289,10 @@ def carry(name, giver, taker, place):
 # --- all of it --------------------------------------------------------------------------------------------------------
 
 compare("--help lists every command, option and setting", set(words_of_help(OLD)), set(words_of_help(NEW)))
+compare("a changed line is noticed, and an addition is not", ["c d"], lost_lines(["a b", "c d"], ["new", "a x b", "d c"]))
+new_texts = texts(NEW)
+for name, lines in texts(OLD).items():
+    check(f"{name} has the same text, apart from additions", lost_lines(lines, new_texts[name]) if lines else "it is empty")
 settings = [word for word in words_of_help(OLD) if word.isupper()]
 check("each setting is tried", None if settings and set(settings) == FORMS.keys() else f"not the same: {settings}")
 
