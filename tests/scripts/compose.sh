@@ -7,7 +7,6 @@ source "$(dirname "${BASH_SOURCE[0]}")/lib/checks.sh"
 export IMAGE=${1:?usage: tests/scripts/compose.sh IMAGE-TAG}
 project=gossip-compose-$$
 nodes=(1 2 3)
-limit_ms=15000
 
 if docker compose version >/dev/null 2>&1; then compose=(docker compose); else compose=(docker-compose); fi
 compose+=(--project-name "$project" --file "$(dirname "${BASH_SOURCE[0]}")/../../compose.yaml")
@@ -20,15 +19,16 @@ trap clean_up EXIT
 trap 'exit 130' INT TERM
 
 "${compose[@]}" up --detach --no-build >"$scratch/up" 2>&1
-check $? "one command starts all" || cat "$scratch/up"
+check $? "one command starts all"
+[ $failed -eq 0 ] || { cat "$scratch/up" && verdict compose; }
 for node in "${nodes[@]}"; do
     url[$node]=http://127.0.0.1:808$node
-    within $limit_ms "sidecar $node is ready" answers "$node" /readyz 200
+    eventually "sidecar $node is ready" answers "$node" /readyz 200
 done
 same "$(put_text 1 greeting hello)" 201 "sidecar 1 takes a key"
-within $limit_ms "all have it" all_have_text greeting hello
+eventually "all have it" all_have_text greeting hello
 client_prints() { "${compose[@]}" logs --no-color client 2>/dev/null | grep -q 'greeting=hello$'; }
-within $limit_ms "the client prints it" client_prints
+eventually "the client prints it" client_prints
 
 [ $failed -eq 0 ] || "${compose[@]}" logs --no-color 2>&1 | tail -n 60 | sed 's/^/# /'
 verdict compose

@@ -9,13 +9,16 @@ set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 
 # Always at the same place, since cargo would check and keep everything once more for each new path.
-export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}/purity
-copy=$CARGO_TARGET_DIR/copy
+CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+export CARGO_TARGET_DIR
+copy=$CARGO_TARGET_DIR/purity
 rm -rf "$copy"
 mkdir -p "$copy"
 cp -r Cargo.toml Cargo.lock clippy.toml src "$copy"
 # The copy has only the library, and the manifest must not name other targets.
 sed -i '/^\[\[/,$ { /^\[\[/,/^$/d }' "$copy/Cargo.toml"
+# Under another version it shares the checked dependencies with the original, but none of its own results.
+sed -i '/^name = "gossip-sidecar"$/ { n; s/".*"/"0.0.0"/ }' "$copy"/Cargo.{toml,lock}
 
 planted=(
     'std::net::TcpStream::connect("127.0.0.1:1").is_ok()'

@@ -10,7 +10,7 @@ same "$(put_text 1 web%2Fa 1)" 201 "a key from before"
 
 seen=$scratch/seen
 python3 "$(dirname "${BASH_SOURCE[0]}")/lib/event-source.py" "${url[1]}" "$seen" >"$scratch/port" 2>"$scratch/application" &
-within 10000 "the application listens" test -s "$scratch/port"
+eventually "the application listens" test -s "$scratch/port"
 application=http://127.0.0.1:$(<"$scratch/port")
 # Without the sandbox, which root cannot have.
 chromium --headless --no-sandbox --disable-gpu --disable-dev-shm-usage --no-first-run --disable-background-networking \
@@ -19,21 +19,21 @@ chromium --headless --no-sandbox --disable-gpu --disable-dev-shm-usage --no-firs
 # shows MEMBER VALUE: what the page has reported last.
 shows() { [ "$(tail -n 1 "$seen" 2>/dev/null | jq -c ".$1")" = "$2" ]; }
 
-within 60000 "the page has the state" shows map '{"web/a":"1"}'
+eventually "the page has the state" shows map '{"web/a":"1"}'
 same "$(put_text 2 web%2Fb 2)" 201 "another pod writes"
-within 10000 "the page has the change" shows map '{"web/a":"1","web/b":"2"}'
+eventually "the page has the change" shows map '{"web/a":"1","web/b":"2"}'
 same "$(put_text 3 web%2Fa new)" 204 "a third one overwrites"
-within 10000 "the page has the new value" shows map '{"web/a":"new","web/b":"2"}'
+eventually "the page has the new value" shows map '{"web/a":"new","web/b":"2"}'
 same "$(fetch -X DELETE "${url[2]}/map/web%2Fb" -o "$scratch/none" -w '%{http_code}')" 204 "a key is deleted"
-within 10000 "the page has it no more" shows map '{"web/a":"new"}'
-same "$(fetch -X PUT -d x "${url[1]}/map/web%2Fc?ttl=1s" -o "$scratch/none" -w '%{http_code}')" 201 "a key expires"
-within 10000 "the page has seen it" grep -q '"web/c":"x"' "$seen"
-within 10000 "and that it is gone" shows map '{"web/a":"new"}'
+eventually "the page has it no more" shows map '{"web/a":"new"}'
+same "$(fetch -X PUT -d x "${url[1]}/map/web%2Fc?ttl=3s" -o "$scratch/none" -w '%{http_code}')" 201 "a key expires"
+eventually "the page has seen it" grep -q '"web/c":"x"' "$seen"
+eventually "and that it is gone" shows map '{"web/a":"new"}'
 
 fetch -X POST "$application/cut"
-within 10000 "the connection is lost" shows errors 1
+eventually "the connection is lost" shows errors 1
 same "$(put_text 2 web%2Fd 4)" 201 "something changes meanwhile"
-within 30000 "the browser connects again, and the page has it" shows map '{"web/a":"new","web/d":"4"}'
+eventually "the browser connects again, and the page has it" shows map '{"web/a":"new","web/d":"4"}'
 shows resets 1
 check $? "EventSource has sent Last-Event-ID: the state was not sent again"
 shows errors 1

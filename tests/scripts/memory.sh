@@ -42,7 +42,7 @@ start() {
             --env MAX_STORE_BYTES="$quota" "$image" >/dev/null || die "cannot start container $run-$node"
         url[$node]=http://$(docker port "$run-$node" 8080/tcp | head -n 1)
     done
-    for node in "${nodes[@]}"; do within 15000 "node $node turns ready" answers "$node" /readyz 200; done
+    for node in "${nodes[@]}"; do eventually "node $node turns ready" answers "$node" /readyz 200; done
 }
 
 stat_of() { fetch "${url[$1]}/stats" | sed -n "s/^$2=//p"; }
@@ -58,7 +58,7 @@ differences_are_said() {
     [ "$(printf '%s\n' "${digests[@]}" | sort -u | wc -l)" -eq 1 ]
 }
 settled() {
-    within 60000 "every node has all that others have, or says that it is full" differences_are_said
+    eventually "every node has all that others have, or says that it is full" differences_are_said
     echo "# full: $full of ${#nodes[@]}"
 }
 
@@ -90,7 +90,7 @@ docker network create "$run" >/dev/null || die "cannot create network $run"
 head -c 1048576 /dev/urandom >"$scratch/mib"
 
 # Ten applications fill their maps at the same time, each within its quota. How many writes are taken depends on how quickly
-# the others' arrive, but no fewer than fill one map: three of these values are within 4 MiB, 63 within 64.
+# the others' arrive, but no fewer than fill one map: three of these values are eventually MiB, 63 within 64.
 start 4MiB 1 2 3 4 5 6 7 8 9 10
 : >"$scratch/statuses"
 writers=()

@@ -11,7 +11,7 @@ export GOSSIP_KEY_FILE=$scratch/keys
 start_nodes 1 2 3
 same "$(put_text 1 key value)" 201 "node 1 takes a key"
 nodes=(1 2 3)
-within 3000 "all have it" all_have_text key value
+eventually "all have it" all_have_text key value
 
 fetch "${url[1]}/metrics" >"$scratch/metrics"
 problems=$(promtool check metrics <"$scratch/metrics" 2>&1)

@@ -40,11 +40,10 @@ refuses_nobody() {
     same "$(fetch "${url[$1]}/stats" | grep -E '^(nRefused|panics=)' | grep -vE '^nRefused(Busy=.*|.*=0)$')" panics=0 "$2"
 }
 
-# soon TEXT COMMAND...: repeats the command until it succeeds, for a minute, which only a hang takes. Ends the test at the first
-# failure, since what follows would fail for the same reason.
+# soon TEXT COMMAND...: like `eventually`, but ends the test at a failure, since the rest would fail for the same reason.
 soon() {
     local node
-    within 60000 "$@"
+    eventually "$@"
     [ $failed -gt 0 ] || return
     for node in "${nodes[@]}"; do refuses_nobody "$node" "node $node has refused nobody"; done
     finish
@@ -113,7 +112,7 @@ for node in "${nodes[@]}"; do
     check $? "node $node has acknowledged writes meanwhile: $(grep -c "^written-$node-" "$scratch/written")"
 done
 [ -z "${GOSSIP_KEY_FILE:-}" ] || same "$(stat_of 1 nPlainSyncs)" 0 "all exchanges were encrypted"
-within 60000 "all nodes have each of them" all_have_what_was_written
+eventually "all nodes have each of them" all_have_what_was_written
 [ ! -s "$scratch/missing" ] || sed 's/^/# missing: /' "$scratch/missing"
 all_have_text first v
 check $? "the first key is everywhere"

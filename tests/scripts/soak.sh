@@ -46,7 +46,7 @@ for node in "${nodes[@]}"; do start "$node" || die "cannot start container $run-
 for node in "${nodes[@]}"; do
     ip=$(fact "$node" '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}')
     url[$node]=http://$ip
-    within 15000 "node $node turns ready" answers "$node" /readyz 200
+    eventually "node $node turns ready" answers "$node" /readyz 200
     arguments+=("node-$node=$(fact "$node" '{{.State.Pid}}')=$ip")
     states+=("$(state "$node")")
 done

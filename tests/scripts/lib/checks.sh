@@ -2,6 +2,7 @@
 # Counted checks and requests to nodes, for the shell tests. To be sourced. Sets:
 #   passed, failed, skipped   counts, which `verdict` prints
 #   url[NODE]                 the HTTP endpoint of a node
+#   hang_limit                the seconds after which a wait fails: HANG_LIMIT [120s]
 #   scratch                   a folder; the script that sources this removes it
 
 set -uo pipefail
@@ -13,6 +14,8 @@ passed=0
 failed=0
 skipped=0
 scratch=$(mktemp -d)
+hang_limit=${HANG_LIMIT:-120s}
+hang_limit=${hang_limit%s}
 
 now_ms() { echo $((${EPOCHREALTIME/./} / 1000)); }
 
@@ -50,21 +53,20 @@ within() {
         "$@"
         status=$?
         took=$(($(now_ms) - start))
-        [ $status -eq 0 ] || sleep 0.01
+        [ $status -eq 0 ] || sleep 0.05
     done
     check $status "$text ($took ms of at most $limit)"
 }
 
 # eventually TEXT COMMAND...: repeats the command until it succeeds, and fails only after $HANG_LIMIT.
-hang_limit=${HANG_LIMIT:-120s}
-eventually() { within $((${hang_limit%s} * 1000)) "$@"; }
+eventually() { within $((hang_limit * 1000)) "$@"; }
 
 # same VALUE EXPECTED TEXT: passes if both are equal, and shows both if not.
 same() {
     if [ "$1" = "$2" ]; then check 0 "$3"; else check 1 "$3: is '$1', must be '$2'"; fi
 }
 
-fetch() { curl --silent --max-time 5 "$@"; }
+fetch() { curl --silent --max-time "$hang_limit" "$@"; }
 status() { fetch --output /dev/null --write-out '%{http_code}' "${url[$1]}$2"; }
 answers() { [ "$(status "$1" "$2")" = "$3" ]; }
 

@@ -39,7 +39,7 @@ start() {
 start_nodes() {
     local node
     for node in "$@"; do start "$node"; done
-    for node in "$@"; do within 10000 "node $node turns ready" answers "$node" /readyz 200; done
+    for node in "$@"; do eventually "node $node turns ready" answers "$node" /readyz 200; done
 }
 
 # stop NODE [SIGNAL]: sends SIGTERM, as Kubernetes does, or another signal. Returns the node's exit code.

@@ -1,0 +1,143 @@
+# shellcheck shell=bash disable=SC2154
+# Runs the steps of ./test.sh and adds up their results. The step NAME is the function step_NAME, and ${needs[NAME]} lists what
+# it requires. Steps run in subshells, so results are kept in files.
+
+logs=$target/test-logs
+results=$(mktemp -d)
+mkdir -p "$logs"
+touch "$results"/{counts,report,failures}
+is_verbose=false
+background=()
+
+# The exit code of a step that has nothing to test in this checkout.
+not_applicable=77
+
+clean_up() {
+    [ ${#background[@]} -eq 0 ] || { kill -- "${background[@]/#/-}"; wait; } 2>/dev/null
+    [ ! -e "$results/image.ok" ] || docker image rm "$image" >/dev/null 2>&1
+    rm -rf "$results"
+}
+trap clean_up EXIT
+trap 'exit 130' INT TERM
+
+# --- tools --------------------------------------------------------------------------------------------------------------
+
+may_install() { [ "${INSTALL:-true}" = true ] && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; }
+
+# tools_of PLAN: walks through a plan without running its steps, and prints the tools that they need.
+tools_of() (
+    run_step() { tr ' ' '\n' <<<"${needs[$1]}"; }
+    meanwhile() { run "$@"; }
+    "$1" | grep -vxE 'root|build|image|' | sort -u
+)
+
+# install_tools PLAN: leaves in $missing the tools that it could not install.
+install_tools() {
+    # shellcheck disable=SC2046 # one argument for each tool
+    read -ra missing < <(.ci/install --missing $(tools_of "$1"))
+    if [ ${#missing[@]} -gt 0 ] && may_install; then
+        echo "Installing missing tools: ${missing[*]} (INSTALL=false skips their steps instead)"
+        .ci/install "${missing[@]}"
+        read -ra missing < <(.ci/install --missing "${missing[@]}")
+    fi
+}
+
+# unmet_need STEP: prints why the step cannot run, if there is a reason.
+unmet_need() {
+    local need
+    for need in ${needs[$1]}; do
+        [[ " ${missing[*]} " != *" $need "* ]] || echo "$need is not installed"
+        case $need in
+        root) [ "$(id -u)" = 0 ] || echo "it must run as root" ;;
+        docker) docker info >/dev/null 2>&1 || echo "no docker engine responds" ;;
+        build | image) [ -e "$results/$need.ok" ] || echo "there is no $need" ;;
+        esac
+    done | sed -n 1p
+}
+
+# --- steps --------------------------------------------------------------------------------------------------------------
+
+# counts LOG: prints "PASSED FAILED SKIPPED", summed over the verdicts in a log, or nothing if there are none.
+# cargo's verdict is "test result: ok. N passed; N failed; …", a script's "NAME: N passed, N failed[, N skipped]".
+counts() {
+    sed -nE 's/^(test result: [a-zA-Z]+\.|[a-z-]+:) ([0-9]+) passed[;,] ([0-9]+) failed(, ([0-9]+) skipped)?.*/\2 \3 \5/p' "$1" |
+        awk '{ p += $1; f += $2; s += $3 } END { if (NR) print p, f, s + 0 }'
+}
+
+# record RESULT NAME SECONDS TEXT PASSED FAILED SKIPPED
+record() {
+    echo "${*:5}" >>"$results/counts"
+    printf '%-8s %-13s %4d s  %s\n' "${@:1:4}" | tee -a "$results/report"
+}
+
+# run_step NAME [ARGUMENT]...: a step that prints no verdict counts as one test.
+run_step() {
+    local name=$1 log=$logs/$1.log began=$SECONDS reason status p f s
+    reason=$(unmet_need "$name")
+    if [ -n "$reason" ]; then
+        record skipped "$name" 0 "$reason" 0 0 1
+        return
+    fi
+    echo "running  $*"
+    if $is_verbose; then "step_$name" "${@:2}" 2>&1 | tee "$log"; else ("step_$name" "${@:2}") >"$log" 2>&1; fi </dev/null
+    status=$?
+    if [ $status -eq $not_applicable ]; then
+        record 'left out' "$name" 0 "$(tail -n 1 "$log")" 0 0 0
+        return
+    fi
+    read -r p f s < <(counts "$log") || p=$((status == 0)) f=0 s=0
+    if [ "$f" -eq 0 ] && ((status != 0 || p + s == 0)); then
+        echo "error: exit code $status after $p tests" >>"$log"
+        f=1
+    fi
+    local result=ok
+    if [ "$f" -eq 0 ]; then
+        touch "$results/$name.ok"
+    else
+        result=FAILED
+        $is_verbose || grep -avE '^ok |\.\.\. ok$' "$log" | tail -n 300
+        { echo "=== from $log" && grep -aE -A 12 '^not ok|FAILED|panicked at|^error' "$log" | tail -n 60; } >>"$results/failures"
+    fi
+    record $result "$name" $((SECONDS - began)) "$p passed, $f failed, $s skipped" "$p" "$f" "$s"
+}
+
+# run STEP...: each is a name, followed by its arguments if it has any.
+run() {
+    local step
+    # shellcheck disable=SC2086 # splits the name from the arguments
+    for step in "$@"; do run_step $step; done
+}
+
+# With job control the steps get a process group that clean_up can end, and do not inherit an ignored SIGINT.
+meanwhile() {
+    set -m
+    {
+        [ -z "${niceness:-}" ] || renice -n "$niceness" -p $BASHPID >/dev/null
+        run "$@"
+    } &
+    set +m
+    background+=($!)
+}
+
+# finish: waits for the steps in the background.
+finish() {
+    local pid
+    for pid in "${background[@]}"; do wait "$pid" || record FAILED background 0 "steps were aborted with exit code $?" 0 1 0; done
+    background=()
+}
+
+# verdict: prints the report and the last line, and fails if a test did.
+verdict() {
+    local passed failed skipped
+    read -r passed failed skipped < <(awk '{ p += $1; f += $2; s += $3 } END { print p, f, s }' "$results/counts")
+    cat "$results/failures"
+    echo "=== $SECONDS s in total; the logs are in $logs"
+    cat "$results/report"
+    [ ${#missing[@]} -eq 0 ] || echo "To install the missing tools on Debian or Ubuntu: .ci/install ${missing[*]}"
+    if [ "$skipped" -gt 0 ] && [[ ${CI:-} = true || ($plan = single && ! -e $results/$command.ok) ]]; then
+        echo "Skipping counts as a failure with CI=true, and for a step that was asked for by name."
+        failed=$((failed + 1))
+    fi
+    echo "$passed passed, $failed failed$([ "$skipped" -eq 0 ] || echo ", $skipped skipped")"
+    [ "$failed" -eq 0 ]
+}
