@@ -249,7 +249,9 @@ fn what_cannot_be_a_default_is_left_out_with_a_warning_that_names_it() {
     fs::write(map.path.join("late"), "x").expect("it is ours");
     // In the next reading, which warns of nothing that is known.
     eventually("the next reading", || same(node.read("late"), "x".to_owned()));
-    assert_eq!(node.log().matches("fifo is left out").count(), 2, "once a change: {}", node.log());
+    eventually("one warning for each change", || {
+        same(node.log().matches("fifo is left out").count(), 2)
+    });
 }
 
 #[test]

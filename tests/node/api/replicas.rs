@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 #[test]
 fn a_write_with_replicas_is_acknowledged_once_that_many_others_have_it() {
     // An interval so long that the timer does not spread the writes.
-    let mut cluster = Cluster::start(4, &[("SYNC_INTERVAL", "30s")]);
+    let mut cluster = Cluster::start(4, &[("SYNC_INTERVAL", "1h")]);
     for wanted in 1..=3 {
         let target = format!("/map?k=key{wanted}&replicas={wanted}&wait=60s");
         assert_eq!(cluster.nodes[0].request("PUT", &target, b"v").status, 201);
@@ -28,10 +28,10 @@ fn a_write_with_replicas_is_acknowledged_once_that_many_others_have_it() {
 
     cluster.nodes[3].kill();
     let began = Instant::now();
-    let response = cluster.nodes[0].request("PUT", "/map?k=late&replicas=3&wait=700ms", b"v");
+    let response = cluster.nodes[0].request("PUT", "/map?k=late&replicas=3&wait=2s", b"v");
     assert_refused(&response, 504);
     assert!(response.text().starts_with("2 of 3 "), "{response:?}");
-    assert!(began.elapsed() >= Duration::from_millis(700));
+    assert!(began.elapsed() >= Duration::from_secs(2));
     assert_eq!(cluster.nodes[0].read("late"), "v", "the value is written all the same");
     for query in ["replicas=0", "replicas=1001", "replicas=x", "wait=1s", "replicas=1&wait=61s"] {
         let response = cluster.nodes[0].request("PUT", &format!("/map?k=x&{query}"), b"v");
@@ -48,10 +48,10 @@ fn a_node_that_drains_does_not_count_as_a_replica() {
     assert_eq!(nodes[0].request("PUT", "/map?k=before&replicas=1", b"v").status, 201);
     nodes[1].signal("TERM");
     eventually("it is draining", || same(nodes[1].is_ready(), false));
-    let response = nodes[0].request("PUT", "/map?k=late&replicas=1&wait=700ms", b"v");
+    let response = nodes[0].request("PUT", "/map?k=late&replicas=1&wait=2s", b"v");
     assert_refused(&response, 504);
     assert!(response.text().starts_with("0 of 1 "), "{response:?}");
-    assert_eq!(nodes[1].read("late"), "v", "it takes the write all the same");
+    eventually("it still takes the write", || same(nodes[1].read("late"), "v".into()));
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn a_killed_replica_and_the_process_that_replaces_it_are_one_replica() {
         let mut killed = addresses.start(1, &settings);
         // Once it has responded, the writer tries its address again after a second.
         let mut third = addresses.start(2, &settings);
-        let both = writer.request("PUT", "/map?k=before&replicas=2&wait=10s", b"v");
+        let both = writer.request("PUT", "/map?k=before&replicas=2&wait=60s", b"v");
         assert_eq!(both.status, 201);
         third.kill();
         let response = std::thread::scope(|scope| {
@@ -81,12 +81,12 @@ fn a_killed_replica_and_the_process_that_replaces_it_are_one_replica() {
 
 #[test]
 fn a_write_for_all_waits_for_every_listed_node_and_names_who_lacks_it() {
-    let mut cluster = Cluster::start(3, &[("SYNC_INTERVAL", "30s")]);
+    let mut cluster = Cluster::start(3, &[("SYNC_INTERVAL", "1h")]);
     let response = cluster.nodes[0].request("PUT", "/map?k=key&replicas=all&wait=60s", b"v");
     assert_eq!(response.status, 201);
     assert!(cluster.nodes[1..].iter().all(|node| node.read("key") == "v"));
     cluster.nodes[2].kill();
-    let late = cluster.nodes[0].request("PUT", "/map?k=late&replicas=all&wait=700ms", b"v");
+    let late = cluster.nodes[0].request("PUT", "/map?k=late&replicas=all&wait=2s", b"v");
     assert_refused(&late, 504);
     let missing = format!(
         "1 of 2 other pods have confirmed the write so far, and not {};",

@@ -5,6 +5,7 @@ use crate::support::{Cluster, HANG_LIMIT, Node, eventually, map_target, request_
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -44,8 +45,15 @@ fn under_writes(mut cluster: Cluster, act: impl FnOnce(&mut Cluster)) -> Cluster
     let stop = AtomicBool::new(false);
     let written = std::thread::scope(|scope| {
         let writer = scope.spawn(|| write(&addresses, &stop));
-        act(&mut cluster);
+        let outcome = catch_unwind(AssertUnwindSafe(|| {
+            eventually("the writer is under way", || {
+                same(cluster.nodes[0].count("keys") > 51, true)
+            });
+            act(&mut cluster);
+        }));
+        // Also after a failure, or the scope would wait for the writer forever.
         stop.store(true, Relaxed);
+        outcome.unwrap_or_else(|panic| resume_unwind(panic));
         writer.join().expect("the writer does not panic")
     });
     assert!(written.len() > 50, "{} keys were written", written.len());
