@@ -5,7 +5,7 @@ use crate::api::json;
 use crate::api::preconditions::{ETag, Preconditions};
 use crate::api::representation::{KeyState, Representation};
 use crate::api::response::Response;
-use crate::core::store::entry::{Entry, fetch, fetched};
+use crate::core::store::entry::{Entry, prefetch, prefetched};
 use crate::core::store::map::Store;
 use crate::core::store::version::Version;
 use std::collections::BinaryHeap;
@@ -121,7 +121,7 @@ impl Page {
         let ranges = store.intervals(shard).ranges();
         let relevance: Vec<Relevance> =
             ranges.map(|(first, end)| self.relevance(first, end)).collect();
-        fetch(store.entries(shard));
+        prefetch(store.entries(shard));
         let mut candidates = Vec::new();
         for entry in store.values(shard, wall_ms) {
             match relevance[entry.interval()] {
@@ -130,7 +130,7 @@ impl Page {
                 Relevance::Any => candidates.push(entry),
             }
         }
-        fetched(candidates.into_iter()).for_each(|entry| self.add(entry));
+        prefetched(candidates.into_iter()).for_each(|entry| self.add(entry));
     }
 
     /// The relevance of the keys in `first..end`.

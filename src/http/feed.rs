@@ -136,7 +136,7 @@ fn stream(
 /// next write is due. Both times count from `began`.
 fn pace(node: &Node, began: Instant, due: Duration, seen: u64) -> Duration {
     while let Some(pause) = due.checked_sub(began.elapsed()) {
-        if !node.store().changes().keeps_long(seen) {
+        if !node.store().changes().has_headroom(seen) {
             break;
         }
         std::thread::sleep(pause.min(MAX_PAUSE));

@@ -6,7 +6,7 @@
 
 use crate::config::Config;
 use crate::core::store::defaults::{MAX_DEFAULTS, MAX_DEFAULTS_BYTES};
-use crate::core::store::quota::ceiling;
+use crate::core::store::entry::ceiling;
 use crate::sys::sync::{Permit, Semaphore, lock};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};

@@ -16,25 +16,25 @@ source tests/scripts/lib/mutant.sh
 # mutation NAME FILE OLD NEW TEST-ARGUMENTS...: a rule to break, and the tests of which one must fail then.
 mutation() { rule "$@"; }
 
-mutation "neither of two writes with the same time wins" src/core/store/map.rs \
+mutation "neither of two writes with the same time wins" src/core/store/merge.rs \
     'Some(ours) if ours.version >= entry.version =>' \
     'Some(ours) if ours.version.to_bytes()[..8] >= entry.version.to_bytes()[..8] =>' --test core_tests store::
-mutation "of two writes with the same time the one with the smaller node id wins" src/core/store/map.rs \
+mutation "of two writes with the same time the one with the smaller node id wins" src/core/store/merge.rs \
     'Some(ours) if ours.version >= entry.version =>' \
     'Some(ours) if {
                 let (a, b) = (ours.version.to_bytes(), entry.version.to_bytes());
                 (&a[..8], &b[8..]) >= (&b[..8], &a[8..])
             } =>' --test core_tests store::
-mutation "an expired tombstone is merged like any other" src/core/store/map.rs \
+mutation "an expired tombstone is merged like any other" src/core/store/merge.rs \
     'None if is_outdated =>' 'None if is_outdated && false =>' --test core_tests store::
-mutation "a tombstone is purged too early" src/core/store/expiry_queue.rs \
+mutation "a tombstone is purged too early" src/core/store/expiry.rs \
     'ms.saturating_add(self.ttl_ms(now_ms));' 'ms.saturating_add(self.ttl_ms(now_ms) / 2);' --test core_tests store::
-mutation "two settings of TOMBSTONE_TTL never agree" src/core/store/expiry_queue.rs \
+mutation "two settings of TOMBSTONE_TTL never agree" src/core/store/expiry.rs \
     'if ttl_ms >= self.ttl_ms(now_ms) {' 'if ttl_ms == u64::MAX {' --test core_tests simulation::tombstone_ttls
 mutation "an expired value is still readable" src/core/store/map.rs \
     'self.entry(key).filter(|entry| entry.has_value(self.now_ms(wall_ms)))' \
     'self.entry(key).filter(|entry| entry.has_value(self.now_ms(wall_ms).min(0)))' --test core_tests store::
-mutation "a value that expired on its way is merged as a value" src/core/store/map.rs \
+mutation "a value that expired on its way is merged as a value" src/core/store/merge.rs \
     'if !entry.has_value(forget_up_to_ms) {' 'if !entry.has_value(0) {' --test core_tests simulation::swarm
 mutation "a value that expires gets a new version" src/core/store/map.rs \
     'let tombstone = Entry::tombstone(&key, version);
@@ -42,57 +42,56 @@ mutation "a value that expires gets a new version" src/core/store/map.rs \
     'let version = self.clock.next(wall_ms, Some(version)).unwrap_or(version);
                     let tombstone = Entry::tombstone(&key, version);
                     self.replace(hash, key' --test core_tests simulation::swarm
-mutation "values expire by the local clock alone" src/core/store/peer_clocks.rs \
+mutation "values expire by the local clock alone" src/core/store/expiry.rs \
     'wall_ms.saturating_add_signed(self.ahead_ms)' \
     'wall_ms.saturating_add_signed(self.ahead_ms * 0)' --test core_tests simulation::hundred_nodes
-mutation "a clock that was set is believed alone" src/core/store/peer_clocks.rs \
+mutation "a clock that was set is believed alone" src/core/store/expiry.rs \
     'if jump_ms != 0 {' 'if jump_ms != 0 && false {' --test core_tests simulation::clocks
-mutation "a newcomer forgets by its own clock" src/core/store/peer_clocks.rs \
+mutation "a newcomer forgets by its own clock" src/core/store/expiry.rs \
     'if is_early && self.clocks.is_empty() { 0 }' 'if is_early && wall_ms == 0 { 0 }' --test core_tests simulation::clocks
-mutation "the others' clocks are forgotten between rare rounds" src/core/store/peer_clocks.rs \
+mutation "the others' clocks are forgotten between rare rounds" src/core/store/expiry.rs \
     'if jump_ms != 0 {' 'if age_ms > 60_000 {
             self.clocks.clear();
             self.take_median();
         }
         if jump_ms != 0 {' --test core_tests simulation::clocks
-mutation "a node that comes back elsewhere has two votes" src/core/store/peer_clocks.rs \
-    'peers.clamp(1, MAX_CLOCKS)' 'peers.max(MAX_CLOCKS)' --lib peer_clocks::
+mutation "a node that comes back elsewhere has two votes" src/core/store/expiry.rs \
+    'peers.clamp(1, MAX_CLOCKS)' 'peers.max(MAX_CLOCKS)' --lib expiry::
 mutation "an isolation of any length counts" src/core/store/isolation.rs \
     'age_ms.saturating_sub(began_ms) > tombstone_ttl_ms / 2' 'age_ms.saturating_sub(began_ms) > 0' \
     --lib isolation::
-mutation "a clock that comes late is believed" src/core/exchange/mod.rs \
+mutation "a clock that comes late is believed" src/core/exchange/receive.rs \
     '(took_ms < MAX_CLOCK_AGE_MS).then' '(took_ms < u64::MAX).then' --test core_tests exchange::clocks
-mutation "a clock that is set back makes a late reply look fresh" src/core/exchange/mod.rs \
+mutation "a clock that is set back makes a late reply look fresh" src/core/exchange/receive.rs \
     'store.age_ms(self.heard_at_ms).saturating_sub(self.hello_at_age_ms);' \
     'store.age_ms(self.heard_at_ms).min(self.heard_at_ms.saturating_sub(self.hello_clock_ms));' --test core_tests exchange::clocks
-mutation "another cluster is not refused" src/core/exchange/mod.rs \
+mutation "another cluster is not refused" src/core/exchange/receive.rs \
     'if hello.cluster != self.me.cluster {' 'if hello.cluster.is_empty() {' --test core_tests exchange::refusals
-mutation "a responder that speaks version 1 only is called in version 2" src/core/exchange/mod.rs \
-    'if ttl_ms == self.peer_ttl_ms {' 'if ttl_ms > 0 {' --test core_tests exchange::versions
-mutation "what only later nodes understand is refused in version 2" src/core/exchange/mod.rs \
+mutation "a responder that speaks version 1 only is called in version 2" src/core/exchange/receive.rs \
+    'if ms == self.peer.tombstone_ttl_ms' 'if ms > 0' --test core_tests exchange::versions
+mutation "what only later nodes understand is refused in version 2" src/core/exchange/receive.rs \
     'self.summary.peer_version > 1' 'self.summary.peer_version > 2' --test core_tests exchange::versions
 mutation "digests are truncated without the salt" src/core/store/digest.rs \
     'let sum = self.xor.wrapping_mul(salt | 1)' 'let sum = self.xor.wrapping_mul(salt * 0 | 1)' --test core_tests digest::
 mutation "digests are truncated to their lower half" src/core/store/digest.rs \
     '((sum >> 32) as u32)' '((self.xor ^ salt ^ sum & 0) as u32)' --test core_tests digest::
-mutation "an isolated node brings deleted keys back" src/core/exchange/isolation.rs \
+mutation "an isolated node brings deleted keys back" src/core/exchange/reply.rs \
     'seen.is_some_and(|revision|' 'seen.filter(|_| false).is_some_and(|revision|' --test core_tests exchange::isolation
-mutation "a node that was not isolated drops what a peer lacks" src/core/exchange/isolation.rs \
-    'self.peer_saw_us_at.filter(|_| self.me.is_isolated)' 'self.peer_saw_us_at.filter(|_| self.me.is_isolated || true)' \
-    --lib isolation::
-mutation "a peer that never had an entry makes an isolated node drop it" src/core/exchange/isolation.rs \
-    'let seen = self.peer_saw_us_at.filter' 'let seen = self.peer_saw_us_at.or(Some(u64::MAX)).filter' \
+mutation "a node that was not isolated drops what a peer lacks" src/core/exchange/reply.rs \
+    'self.peer.saw_us_at.filter(|_| self.me.is_isolated)' 'self.peer.saw_us_at.filter(|_| self.me.is_isolated || true)' --lib exchange::
+mutation "a peer that never had an entry makes an isolated node drop it" src/core/exchange/reply.rs \
+    'let seen = self.peer.saw_us_at.filter' 'let seen = self.peer.saw_us_at.or(Some(u64::MAX)).filter' \
     --test core_tests isolation::
-mutation "an old entry that came late counts as seen" src/core/store/checkpoints.rs \
-    'oldest <= version' 'oldest != version' --lib checkpoints::
-mutation "what was there hundreds of exchanges ago is forgotten" src/core/store/checkpoints.rs \
-    'min_by_key(gap)' 'min()' --lib checkpoints::
+mutation "an old entry that came late counts as seen" src/core/store/isolation.rs \
+    'oldest <= version' 'oldest != version' --lib isolation::
+mutation "what was there hundreds of exchanges ago is forgotten" src/core/store/isolation.rs \
+    'min_by_key(gap)' 'min()' --lib isolation::
 mutation "whoever contacts an isolated node can make it purge" src/core/exchange/reply.rs \
     'if self.trusts_peer() {
             self.summary.purged' 'if self.trusts_peer() || true {
             self.summary.purged' --test core_tests exchange::isolation
-mutation "an exchange that left something out counts as seen" src/core/exchange/isolation.rs \
-    '!self.misses && self.trusts_peer()' 'self.trusts_peer()' --test core_tests exchange::isolation
+mutation "an exchange that left something out counts as seen" src/core/exchange/receive.rs \
+    'if !self.misses {' 'if true {' --test core_tests exchange::isolation
 mutation "a write takes its time from the wall clock alone" src/core/store/version.rs \
     'let time = own.max(current.map_or(0, |version| version.time + 1));' \
     'let time = current.map_or(own, |_| wall.time);' --test core_tests store::
@@ -104,54 +103,53 @@ mutation "a version from the far future advances the clock" src/core/store/versi
 mutation "a clock that is set back makes writes older than the last exchange" src/core/store/version.rs \
     'self.last = self.last.max(ms.min(END_OF_TIME_MS - 1) << FRACTION_BITS);' \
     'let _ = ms;' --test core_tests isolation::
-mutation "what a node with a slow clock deletes is forgotten at once" src/core/store/map.rs \
+mutation "what a node with a slow clock deletes is forgotten at once" src/core/store/merge.rs \
     'wall_ms.clamp(earliest_ms, now_ms' \
     'wall_ms.clamp(earliest_ms.min(0), now_ms' --test core_tests exchange::isolation
-mutation "writes are dated by what others' clocks seem to show" src/core/store/map.rs \
+mutation "writes are dated by what others' clocks seem to show" src/core/store/merge.rs \
     'now_ms.saturating_sub(MAX_CLOCK_AGE_MS)' \
     'now_ms.max(MAX_CLOCK_AGE_MS)' --test core_tests simulation::swarm
-mutation "an exchange under a mad clock takes later writes along" src/core/store/map.rs \
+mutation "an exchange under a mad clock takes later writes along" src/core/store/merge.rs \
     'now_ms.saturating_add(MAX_CLOCK_LEAD_MS)' 'now_ms.max(u64::MAX)' --test core_tests exchange::isolation
-mutation "the responder takes an exchange for a confirmation" src/core/exchange/mod.rs \
-    'summary.confirmed = trusts_peer &&' 'summary.confirmed = (trusts_peer || true) &&' --test core_tests exchange::confirmation
-mutation "a peer that drains confirms" src/core/exchange/mod.rs \
+mutation "the responder takes an exchange for a confirmation" src/core/exchange/reply.rs \
+    'self.summary.given = self.summary.sent;' 'self.summary.given = self.summary.sent; self.summary.confirmed = true;' --test core_tests exchange::confirmation
+mutation "a peer that drains confirms" src/core/exchange/receive.rs \
     '!summary.peer_is_draining && !self.peer_misses;' '!self.peer_misses;' --test core_tests exchange::confirmation
 mutation "a responder that has begun to drain does not say so" src/core/exchange/reply.rs \
-    'self.end(store);
-            self.say_state(store);' 'self.end(store);' --test core_tests exchange::confirmation
-mutation "records are taken beyond the ceiling" src/core/store/map.rs \
+    'self.say_state(store);' '' --test core_tests exchange::confirmation
+mutation "records are taken beyond the ceiling" src/core/store/merge.rs \
     'if bytes > ceiling(self.limits.max_store_bytes)' 'if bytes > u64::MAX - ceiling(self.limits.max_store_bytes)' --test core_tests store::quota
 mutation "a full node is sent what it lacks" src/core/exchange/reply.rs \
-    'peer_lacks_key && !self.fits_peer(cost(entry))' 'peer_lacks_key && !self.fits_peer(cost(entry).min(0))' --test core_tests exchange::full
-mutation "what a peer refuses for lack of room counts as held there" src/core/exchange/mod.rs \
+    'peer_lacks_key && !self.reserve_at_peer(entry.cost())' 'peer_lacks_key && !self.reserve_at_peer(entry.cost().min(0))' --test core_tests exchange::full
+mutation "what a peer refuses for lack of room counts as held there" src/core/exchange/receive.rs \
     'Message::Missing => self.peer_misses = true,' 'Message::Missing => {}' --test core_tests exchange::full
-mutation "a full node confirms what it lacks, and its peer does not see it" src/core/exchange/news.rs \
+mutation "a full node confirms what it lacks, and its peer does not see it" src/core/exchange/receive.rs \
     'self.say_full(store);
-                self.go_without();' 'self.say_full(store);' --test core_tests simulation::full
-mutation "once there is something else that fits, a node no longer says that it is full" src/core/exchange/mod.rs \
-    'if summary.caught_up {' 'if trusts_peer {' --test core_tests exchange::full
-mutation "deletions of others take any amount of room" src/core/store/map.rs \
+                self.say_missing();' 'self.say_full(store);' --test core_tests simulation::full
+mutation "once there is something else that fits, a node no longer says that it is full" src/core/exchange/receive.rs \
+    'if summary.caught_up {' 'if true {' --test core_tests exchange::full
+mutation "deletions of others take any amount of room" src/core/store/merge.rs \
     '&& bytes > self.bytes {
             return Merged::Full(' '&& bytes > self.bytes && !entry.is_tombstone() {
             return Merged::Full(' --test core_tests store::quota
-mutation "a deletion takes more room than the value did" src/core/store/quota.rs \
+mutation "a deletion takes more room than the value did" src/core/store/entry.rs \
     'value_bytes.max(EXPIRY_OVERHEAD_BYTES)' 'value_bytes' --test core_tests store::quota
-mutation "whoever calls a node can make it full" src/core/exchange/news.rs \
+mutation "whoever calls a node can make it full" src/core/exchange/receive.rs \
     'if self.trusts_peer() {
-                    store.misses(room);' 'if self.trusts_peer() || true {
-                    store.misses(room);' --test core_tests exchange::full
+                    store.record_refused(room);' 'if self.trusts_peer() || true {
+                    store.record_refused(room);' --test core_tests exchange::full
 mutation "a full member keeps others from exiting" src/core/gossip/members.rs \
     'process.filled >= revision' 'process.filled > revision.max(1 << 60)' --lib members::
 mutation "what found no room is sent again at once" src/core/gossip/outcome.rs \
     'Some(_) if summary.is_full =>' 'Some(_) if summary.is_full && summary.sent > u64::MAX / 2 =>' --test core_tests exchange::full
-mutation "an exchange that left something out confirms" src/core/exchange/mod.rs \
+mutation "an exchange that left something out confirms" src/core/exchange/receive.rs \
     '!summary.peer_is_draining && !self.peer_misses;' '!summary.peer_is_draining;' --test core_tests exchange::turns
-mutation "an exchange that left something out makes ready" src/core/exchange/mod.rs \
+mutation "an exchange that left something out makes ready" src/core/exchange/receive.rs \
     '!summary.peer_is_starting && !self.misses;' '!summary.peer_is_starting;' --test core_tests exchange::turns
-mutation "an exchange with a peer that starts makes ready" src/core/exchange/mod.rs \
-    'trusts_peer && !summary.peer_is_starting &&' 'trusts_peer &&' --test core_tests exchange::confirmation
-mutation "an exchange that somebody else opened makes ready" src/core/exchange/mod.rs \
-    'summary.caught_up = trusts_peer && ' 'summary.caught_up = ' --test core_tests exchange::confirmation
+mutation "an exchange with a peer that starts makes ready" src/core/exchange/receive.rs \
+    '!summary.peer_is_starting &&' '' --test core_tests exchange::confirmation
+mutation "an exchange that somebody else opened makes ready" src/core/exchange/reply.rs \
+    'self.summary.given = self.summary.sent;' 'self.summary.given = self.summary.sent; self.summary.caught_up = true;' --test core_tests exchange::confirmation
 mutation "what was received before the drain is not handed over" src/core/store/map.rs \
     'self.hand_over.get_or_insert(self.revision);' 'self.hand_over.get_or_insert(0);' --test core_tests store::writes
 mutation "a write while draining is not handed over" src/core/store/map.rs \
@@ -204,28 +202,28 @@ mutation "an address that is missing from one answer has left" src/core/gossip/m
     'return !is_settled(since_ms);' 'return false;' --lib membership_changes::
 mutation "what never responded is said to be back" src/core/gossip/membership_changes.rs \
     'was_reported && known.has_joined' 'was_reported' --lib membership_changes::
-mutation "the peer may want more than was offered" src/core/exchange/mod.rs \
+mutation "the peer may want more than was offered" src/core/exchange/receive.rs \
     'self.offered.checked_sub(hashes.len()).ok_or(Refusal::Grammar)?' 'self.offered.saturating_sub(hashes.len())' \
     --test core_tests exchange::turns
 mutation "a turn is held in memory whole" src/core/exchange/reply.rs \
-    'let is_full = self.out.len() >= FULL_PIECE_BYTES || self.sends_large_next;' 'let is_full = false;' --test core_tests exchange::turns
+    'let is_full = self.turn.out.len() >= FULL_PIECE_BYTES || self.turn.sends_large_next;' 'let is_full = false;' --test core_tests exchange::turns
 mutation "a large record is sent before there is room for it" src/core/exchange/reply.rs \
-    'self.sends_large_next = is_large && !self.sends_large_next;' 'let _ = is_large;' --test core_tests exchange::turns
+    'self.turn.sends_large_next = is_large && !self.turn.sends_large_next;' 'let _ = is_large;' --test core_tests exchange::turns
 mutation "a newcomer asks for everything a step after it has looked at its store" src/core/exchange/mod.rs \
     'exchange.say(Message::List(Prefix::ROOT, Vec::new()));' 'exchange.ask(Prefix::ROOT);' --test core_tests exchange::turns
 mutation "a shard whose records fill a piece is sent no further" src/core/exchange/reply.rs \
-    'if !self.rest_of_shard.is_empty() {' 'if !std::mem::take(&mut self.rest_of_shard).is_empty() && false {' --test core_tests exchange::turns
+    'self.turn.bytes_sent += bytes.len();' 'self.turn.bytes_sent += bytes.len(); self.turn.rest_of_bucket.truncate(1);' --test core_tests exchange::turns
 mutation "a turn ends in the middle of a shard" src/core/exchange/reply.rs \
     'FULL_TURN_BYTES + room_for_rest' 'FULL_TURN_BYTES + room_for_rest.min(0)' --test core_tests exchange::turns
 mutation "all peers begin with the same shard" src/core/exchange/reply.rs \
     'next.bucket.first() ^ first' 'next.bucket.first() | first & 0' --test core_tests exchange::turns
-mutation "records that were left out count as sent" src/core/exchange/mod.rs \
+mutation "records that were left out count as sent" src/core/exchange/receive.rs \
     'Message::Withheld => self.misses = true,' 'Message::Withheld => {}' --test core_tests exchange::turns
 slow() {
     mutation "$@" --test core_tests simulation::drain::nodes_on_busy
 }
-slow "each message is received in a step of its own" src/core/exchange/step.rs \
-    'self.messages % MAX_MESSAGES == 0 ||' 'self.messages < usize::MAX ||'
+slow "each message is received in a step of its own" src/core/exchange/mod.rs \
+    'self.messages % MAX_STEP_MESSAGES == 0 ||' 'self.messages < usize::MAX ||'
 slow "each record is a piece by itself" src/core/exchange/mod.rs \
     'FULL_PIECE_BYTES: usize = 15 * 1024;' 'FULL_PIECE_BYTES: usize = 1;'
 # Promises that broke once: the swarm of small clusters must find them by itself.
@@ -242,24 +240,24 @@ promise "nodes take writes until their drain ends" src/core/store/map.rs '    pu
         self.is_closed = true;' '    pub fn close(&mut self) {'
 promise "a peer has everything, says a node of which none has" src/core/gossip/members.rs \
     'confirmed.unwrap_or(0)' 'confirmed.unwrap_or(u64::MAX)'
-promise "an isolated node drops what its peer never had" src/core/exchange/isolation.rs \
-    'let seen = self.peer_saw_us_at.filter' 'let seen = self.peer_saw_us_at.or(Some(u64::MAX)).filter'
+promise "an isolated node drops what its peer never had" src/core/exchange/reply.rs \
+    'let seen = self.peer.saw_us_at.filter' 'let seen = self.peer.saw_us_at.or(Some(u64::MAX)).filter'
 promise "a clock that is set back makes a write look old" src/core/store/version.rs \
     'self.last = self.last.max(ms.min(END_OF_TIME_MS - 1) << FRACTION_BITS);' 'let _ = ms;'
-promise "a process that was halted takes the time from what waited" src/core/exchange/mod.rs \
+promise "a process that was halted takes the time from what waited" src/core/exchange/receive.rs \
     '(took_ms < MAX_CLOCK_AGE_MS).then' '(took_ms < u64::MAX).then'
-promise "a newcomer is ready through another newcomer" src/core/exchange/mod.rs \
+promise "a newcomer is ready through another newcomer" src/core/exchange/receive.rs \
     'Message::Starting => self.summary.peer_is_starting = true,' 'Message::Starting => {}'
 
-mutation "the numbers of entries are not compared" src/core/exchange/news.rs \
+mutation "the numbers of entries are not compared" src/core/exchange/compare.rs \
     'if unexplained != (0, 0) {' 'if unexplained.0 != 0 {' --test core_tests exchange::crafted_keys
-mutation "a first turn may have any number of updates" src/core/exchange/news.rs \
-    'if self.told.len() == MAX_RECENT_UPDATES {' 'if self.told.len() == usize::MAX {' --test core_tests exchange::news
-mutation "an update of the initiator explains nothing" src/core/exchange/news.rs \
+mutation "a first turn may have any number of updates" src/core/exchange/receive.rs \
+    'updates != Some(MAX_RECENT_UPDATES)' 'updates != Some(usize::MAX)' --test core_tests exchange::news
+mutation "an update of the initiator explains nothing" src/core/exchange/compare.rs \
     '*xor ^= fingerprint(theirs) ^ ours.map_or(0, fingerprint);' '*xor ^= 0;' --test core_tests exchange::news
-mutation "the responder sends what an isolated node has perhaps seen deleted" src/core/exchange/news.rs \
+mutation "the responder sends what an isolated node has perhaps seen deleted" src/core/exchange/compare.rs \
     'match updates.filter(|_| may_send) {' 'match updates.filter(|_| may_send || true) {' --test core_tests exchange::
-mutation "an isolated node tells its news whole" src/core/exchange/news.rs \
+mutation "an isolated node tells its news whole" src/core/exchange/reply.rs \
     'let may_send = !self.me.is_isolated;' 'let may_send = true;' --test core_tests exchange::
 mutation "news is told to whoever is known to have it" src/core/store/recent_updates.rs \
     'update.revision > known.revision' 'update.revision > known.revision.min(0)' --test core_tests exchange::news
@@ -276,16 +274,16 @@ mutation "a list counts the versions of keys without the prefix" src/api/listing
     'end.is_some_and(|end| end.starts_with(prefix))' 'end.is_some()' --lib listing::
 mutation "a list skips the keys of the interval in which its page ends" src/api/listing.rs \
     'first >= beyond.as_bytes()' '!first.is_empty()' --lib listing::
-mutation "the intervals of a shard are never drawn anew" src/core/store/intervals.rs \
-    'new > self.until_next_draw' 'self.bounds.is_empty()' --lib intervals::
+mutation "the intervals of a shard are never drawn anew" src/core/store/shards.rs \
+    'new > self.until_resampling' 'self.bounds.is_empty()' --lib shards::
 mutation "digests below the shards can be crafted" src/core/store/digest.rs \
     'self.keyed_fingerprint(salt, 0x7361_6c74_6564_2d31)' \
     'self.keyed_fingerprint(salt * 0, 0x7361_6c74_6564_2d31)' --lib digest::
-mutation "a shard is checked by the digest that the store has" src/core/exchange/shard_items.rs \
+mutation "a shard is checked by the digest that the store has" src/core/exchange/compare.rs \
     'xor ^ item.salted_fingerprint(salt)' 'xor ^ (item.fingerprint() ^ salt & 0)' --test core_tests exchange::crafted_keys
-mutation "recent updates explain any difference" src/core/exchange/news.rs \
+mutation "recent updates explain any difference" src/core/exchange/compare.rs \
     'if unexplained != (0, 0) {' \
-    'if unexplained != (0, 0) && first_turn.told.is_empty() {' --test core_tests exchange::
+    'if unexplained != (0, 0) && told.is_empty() {' --test core_tests exchange::
 mutation "strangers take all slots" src/peer/admission.rs \
     '!is_member(other), MAX_STRANGERS' '!is_member(other), MAX_SLOTS' --lib admission::
 mutation "an idle member makes room before a stranger" src/peer/admission.rs \

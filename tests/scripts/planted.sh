@@ -54,11 +54,11 @@ planted "a node that has just started is ready" '^   FAILED: Early: it was ready
     'age_ms >= self.ready_at_ms(members)' 'age_ms * 0 == 0'
 planted "a node that starts says that a key is absent" '^   FAILED: Early: it did not say' src/core/gossip/lifecycle.rs \
     '!(self.is_ready ||' '!(true || self.is_ready ||'
-planted "the version that came last wins" '^   FAILED: (Stale|Lost)|same map' src/core/store/map.rs \
+planted "the version that came last wins" '^   FAILED: (Stale|Lost)|same map' src/core/store/merge.rs \
     'Some(ours) if ours.version >= entry.version =>' 'Some(ours) if ours.version == entry.version =>'
 planted "one version names the values of two nodes" '^   FAILED: (Ambiguous|Misordered)|same map' src/core/store/version.rs \
     'let version = Version { time, node: self.node };' 'let version = Version { time: time | 0x3ff_ffff, node: 0 };'
-planted "a deletion is not told to others" '^   FAILED: (Resurrected|Stale)|same map' src/core/store/map.rs \
+planted "a deletion is not told to others" '^   FAILED: (Resurrected|Stale)|same map' src/core/store/merge.rs \
     'None if is_outdated =>' '_ if is_outdated || entry.is_tombstone() =>'
 planted "If-Match is ignored" '^   FAILED: Condition:' src/api/preconditions.rs \
     'self.if_match.as_ref().is_some_and(|tags| !tags.include' 'self.if_match.as_ref().is_some_and(|tags| false && !tags.include'

@@ -1,229 +1,169 @@
-//! Our turn: what the peer's turn has led to, written piece by piece.
+//! Our turn: the queued questions and records, written piece by piece.
 
 use super::{
-    Exchange, FULL_PIECE_BYTES, FULL_TURN_BYTES, LARGE_VALUE_BYTES, MAX_LISTED_ENTRIES,
-    MAX_REST_BYTES, Next, Piece, Role,
+    Exchange, FULL_PIECE_BYTES, FULL_TURN_BYTES, LARGE_VALUE_BYTES, MAX_NEWS_TURN_BYTES,
+    MAX_REST_BYTES, Next, Piece, Role, ToSend,
 };
-use crate::core::store::digest::{MAX_DEPTH, Prefix, key_hash};
-use crate::core::store::entry::{Entry, fetched};
+use crate::core::store::digest::{MAX_DEPTH, Prefix};
+use crate::core::store::entry::Entry;
 use crate::core::store::map::Store;
-use crate::core::store::quota::cost;
-use crate::core::store::shards::{SHARD_DEPTH, shard_of, within_shards};
-use crate::core::store::version::END_OF_TIME_MS;
+use crate::core::store::recent_updates::Known;
+use crate::core::store::shards::{SHARD_DEPTH, shard_of};
+use crate::core::store::version::{END_OF_TIME_MS, Version};
 use crate::core::wire::{MAX_LINE_ITEMS, Message, USUAL_TOMBSTONE_TTL_MS, write_record};
-use std::cmp::Reverse;
 
 impl Exchange {
-    /// Puts in order what the peer's turn has led to.
-    pub(super) fn begin_turn(&mut self) {
-        self.offered = 0;
-        self.bytes_sent = 0;
-        self.sends_large_next = false;
-        // In descending order, so that the next one can be popped off the end.
-        for hashes in [&mut self.lacked, &mut self.wanted] {
-            hashes.sort_unstable_by(|a, b| b.cmp(a));
-            hashes.dedup();
-        }
-        // Several peers may give a newcomer everything at the same time: each begins with another shard.
-        let first = Prefix::of(self.shard_items.salt, SHARD_DEPTH).first();
-        self.to_send.sort_unstable_by_key(|next| Reverse((next.bucket.first() ^ first, *next)));
-        let to_send = &self.to_send;
-        // A key whose bucket is sent goes along with it.
-        self.keys_to_send.retain(|key| {
-            let hash = key_hash(key);
-            !to_send.iter().any(|to_send| to_send.bucket.contains(hash))
-        });
-        self.keys_to_send.sort_unstable_by(|a, b| b.cmp(a));
-        self.keys_to_send.dedup();
-    }
-
-    /// Writes the next piece of our turn, or as much of it as concerns the entries of one shard.
+    /// Writes the next piece of our turn. One call scans at most one shard.
     pub fn reply(&mut self, store: &mut Store) -> Piece {
-        if self.bytes_sent > 0 && self.out.is_empty() {
-            // Most likely this one is as long as the one before. To grow step by step would copy it several times.
-            self.out.reserve(FULL_PIECE_BYTES + 1024);
+        if self.turn.bytes_sent > 0 && self.turn.out.is_empty() {
+            // A long turn will probably fill this piece too.
+            self.turn.out.reserve(FULL_PIECE_BYTES + 1024);
         }
         let shard = self.next_shard();
-        while self.go_on(store) {
-            let is_full = self.out.len() >= FULL_PIECE_BYTES || self.sends_large_next;
+        while self.write_more(store) {
+            let is_full = self.turn.out.len() >= FULL_PIECE_BYTES || self.turn.sends_large_next;
             if is_full || self.next_shard().is_some_and(|next| Some(next) != shard) {
-                let bytes = if is_full { self.take_piece() } else { Vec::new() };
+                let bytes = if is_full { std::mem::take(&mut self.turn.out) } else { Vec::new() };
+                self.turn.bytes_sent += bytes.len();
                 return Piece { bytes, next: Next::Speak };
             }
         }
-        let is_last = self.role == Role::Responder && !self.asks;
-        if is_last {
-            self.end(store);
-            self.say_state(store);
-            if self.me.tombstone_ttl_ms != USUAL_TOMBSTONE_TTL_MS {
-                self.say(Message::Keeps(self.me.tombstone_ttl_ms));
-            }
-            if self.summary.peer_version < self.me.version {
-                // It tells the initiator nothing else than that we speak version 2.
-                self.say(Message::Keeps(self.me.tombstone_ttl_ms));
-            }
-            self.say_revision();
-            let clock_ms = self.heard_at_ms.min(END_OF_TIME_MS - 1);
-            let ahead_ms = clock_ms as i64 - self.hello_clock_ms as i64;
-            let taken = self.summary.taken;
-            self.say(Message::Done { node: store.node(), ahead_ms, taken });
+        let next = if self.role == Role::Responder && !self.turn.has_question {
+            self.say_done(store);
+            Next::Over
         } else {
             self.say(Message::End);
-        }
-        self.asks = false;
-        let next = if is_last { Next::Over } else { Next::Listen };
-        Piece { bytes: self.take_piece(), next }
+            Next::Listen
+        };
+        Piece { bytes: std::mem::take(&mut self.turn).out, next }
     }
 
-    /// Whether the next piece has a large record. It is in memory until it has been sent, so that only a few may be sent
-    /// at a time.
+    /// Whether the next piece holds a large record, for which the caller must reserve memory first.
     pub fn sends_large_next(&self) -> bool {
-        self.sends_large_next
+        self.turn.sends_large_next
     }
 
-    /// Whether a record has to wait for the next piece, so that room can be made for it.
-    fn waits_for_room(&mut self, is_large: bool) -> bool {
-        self.sends_large_next = is_large && !self.sends_large_next;
-        self.sends_large_next
-    }
-
-    fn take_piece(&mut self) -> Vec<u8> {
-        self.bytes_sent += self.out.len();
-        std::mem::take(&mut self.out)
-    }
-
-    /// Writes a little more of the turn, if there is more.
-    fn go_on(&mut self, store: &mut Store) -> bool {
-        if self.is_turn_full() {
-            self.drop_the_rest();
+    /// Fills the first packet with recent updates: small ones whole, others by key and version.
+    pub(super) fn say_news(&mut self, store: &Store, wall_ms: u64, known: Known) {
+        let mut news: Vec<(&Entry, Vec<u8>)> = Vec::new();
+        for update in store.recent_updates().news(known, wall_ms) {
+            let is_current = |entry: &&Entry| entry.version == update.version;
+            let Some(entry) = store.entry(&update.key).filter(is_current) else { continue };
+            let (key, mut line) = (update.key.clone(), Vec::new());
+            Message::RecentUpdate { key, version: update.version }.write(&mut line);
+            news.push((entry, line));
         }
-        if let Some(bucket) = self.to_ask.pop_front() {
-            self.asks = true;
-            self.say_question(store, bucket);
-        } else if !self.lacked.is_empty() {
-            self.asks = true;
-            let hashes = next_line(&mut self.lacked);
-            self.say(Message::Lack(hashes));
-        } else if !self.wanted.is_empty() {
-            self.asks = true;
-            let hashes = next_line(&mut self.wanted);
-            self.say(Message::Want(hashes));
-        } else if let Some(key) = self.keys_to_send.pop() {
-            if let Some(entry) = store.entry(&key) {
-                if self.waits_for_room(is_large(entry)) {
-                    self.keys_to_send.push(key);
-                    return true;
+        news.sort_by_key(|(entry, _)| entry.size());
+        // An isolated node's entries may have been deleted elsewhere, so they are compared first.
+        let may_send = !self.me.is_isolated;
+        let mut reserved: usize = news.iter().map(|(_, line)| line.len()).sum();
+        for (entry, line) in news {
+            reserved -= line.len();
+            let start = self.turn.out.len();
+            if may_send && entry.size() < MAX_NEWS_TURN_BYTES {
+                write_record(&mut self.turn.out, entry);
+                let end = self.turn.out.len();
+                // A record longer than its announcement must leave room for the later ones.
+                let reserved = if end > start + line.len() { reserved } else { 0 };
+                if end + reserved < MAX_NEWS_TURN_BYTES {
+                    self.summary.sent += 1;
+                    continue;
                 }
-                write_record(&mut self.out, entry);
-                self.summary.sent += 1;
+                self.turn.out.truncate(start);
             }
-        } else if let Some(to_send) = self.to_send.last() {
-            self.send_shard(store, shard_of(to_send.bucket.first()));
+            if start + line.len() < MAX_NEWS_TURN_BYTES {
+                self.turn.out.extend(line);
+                self.offered += 1;
+            }
+        }
+    }
+
+    /// Sorts the queues and removes duplicates.
+    pub(super) fn begin_turn(&mut self) {
+        self.offered = 0;
+        for hashes in [&mut self.turn.lacked, &mut self.turn.wanted] {
+            hashes.sort_unstable();
+            hashes.dedup();
+        }
+        // Several peers may fill a newcomer at once, so each starts with a different shard.
+        let first = Prefix::of(self.salt, SHARD_DEPTH).first();
+        let to_send = &mut self.turn.to_send;
+        to_send.sort_unstable_by_key(|next| (next.bucket.first() ^ first, *next));
+        to_send.dedup_by(|next, whole| whole.bucket.contains(next.bucket.first()));
+        to_send.reverse();
+    }
+
+    /// Writes the next line or record; returns false if there is none.
+    fn write_more(&mut self, store: &mut Store) -> bool {
+        self.drop_rest_if_full();
+        let question = if let Some(bucket) = self.turn.to_ask.pop_front() {
+            self.question(store, bucket)
+        } else if !self.turn.lacked.is_empty() {
+            Message::Lack(take_line(&mut self.turn.lacked))
+        } else if !self.turn.wanted.is_empty() {
+            Message::Want(take_line(&mut self.turn.wanted))
+        } else if let Some(&to_send) = self.turn.to_send.last() {
+            self.send_next(store, to_send);
+            return true;
         } else {
             return false;
-        }
+        };
+        self.turn.has_question = true;
+        self.say(question);
         true
     }
 
-    /// The shard at whose entries we look next. That takes longest: the rest is found without a search.
+    /// The shard that the next task has to scan, if any.
     fn next_shard(&self) -> Option<usize> {
-        let bucket = match self.to_ask.front() {
-            Some(bucket) => Some(bucket).filter(|bucket| bucket.depth() >= SHARD_DEPTH),
-            None => self.to_send.last().map(|next| &next.bucket),
+        let bucket = match self.turn.to_ask.front() {
+            Some(&bucket) => Some(bucket).filter(|bucket| bucket.depth() >= SHARD_DEPTH),
+            None => Some(self.turn.to_send.last()?.bucket).filter(|it| it.depth() < MAX_DEPTH),
         };
         bucket.map(|bucket| shard_of(bucket.first()))
     }
 
-    /// A shard of which the peer has a part costs both sides much more in the next exchange than one that is complete. So
-    /// the last one may take some more room.
-    fn is_turn_full(&self) -> bool {
-        let room_for_rest = if self.rest_of_shard.is_empty() { 0 } else { MAX_REST_BYTES };
-        self.bytes_sent + self.out.len() >= FULL_TURN_BYTES + room_for_rest
-    }
-
-    /// Leaves out what is still to be asked about and to be sent. What is to be asked for is short.
-    fn drop_the_rest(&mut self) {
-        if !self.to_ask.is_empty() {
-            self.go_without();
-            self.withhold();
+    /// A full turn leaves its remaining buckets to the next exchange. Requests are short and stay.
+    fn drop_rest_if_full(&mut self) {
+        let turn = &mut self.turn;
+        let room_for_rest = if turn.rest_of_bucket.is_empty() { 0 } else { MAX_REST_BYTES };
+        if turn.bytes_sent + turn.out.len() < FULL_TURN_BYTES + room_for_rest {
+            return;
         }
-        if !self.keys_to_send.is_empty() || !self.to_send.is_empty() {
-            self.withhold();
+        let had_questions = !std::mem::take(&mut turn.to_ask).is_empty();
+        let had_records = !std::mem::take(&mut turn.to_send).is_empty();
+        if had_questions {
+            self.say_missing();
         }
-        self.to_ask.clear();
-        self.keys_to_send.clear();
-        self.to_send.clear();
-        self.rest_of_shard.clear();
-    }
-
-    /// Says what we have in a bucket that differs, so that the peer can say what it needs.
-    fn say_question(&mut self, store: &Store, bucket: Prefix) {
-        let count = self.shard_items.digest(store, bucket).count;
-        if count <= MAX_LISTED_ENTRIES || bucket.depth() == MAX_DEPTH {
-            let mut items = Vec::new();
-            for part in within_shards(bucket) {
-                if store.digest(part).count > 0 {
-                    items.extend_from_slice(self.shard_items.items(store, part));
-                }
-            }
-            items.truncate(MAX_LINE_ITEMS);
-            self.offered += items.len();
-            self.say(Message::List(bucket, items));
-        } else {
-            let child = |index| bucket.child(index).expect("only leaves have no children");
-            let children = std::array::from_fn(|index| {
-                self.shard_items.digest(store, child(index)).salted(self.shard_items.salt)
-            });
-            self.say(Message::Row(bucket, children));
+        if had_questions || had_records {
+            self.say_withheld();
         }
     }
 
-    /// Sends what is to be sent of one shard, or as much of it as fills a piece.
-    fn send_shard(&mut self, store: &mut Store, shard: usize) {
-        let rest = self.to_send.partition_point(|next| shard_of(next.bucket.first()) != shard);
-        let mut to_send = self.to_send.split_off(rest);
-        to_send.reverse();
-        // A bucket that is sent as a whole includes the keys in it that were asked for one by one.
-        to_send.dedup_by(|next, whole| whole.bucket.contains(next.bucket.first()));
-        let find = |hash: u64| {
-            let after = to_send.partition_point(|next| next.bucket.first() <= hash);
-            to_send[..after].last().filter(|last| last.bucket.contains(hash))
-        };
-        if self.rest_of_shard.is_empty() {
-            // Once a shard: to look for the next ones at each piece would take a large one's square.
-            let hashes = fetched(store.entries(shard)).map(Entry::hash);
-            self.rest_of_shard = hashes.filter(|&hash| find(hash).is_some()).collect();
-            self.rest_of_shard.sort_unstable_by(|a, b| b.cmp(a));
-            self.rest_of_shard.dedup();
+    /// Sends the next key of a bucket, unless it was deleted at the peer or does not fit there.
+    fn send_next(&mut self, store: &mut Store, ToSend { bucket, peer_lacks_key }: ToSend) {
+        if self.turn.rest_of_bucket.is_empty() && bucket.depth() < MAX_DEPTH {
+            let items = self.items(store, bucket).iter().rev();
+            self.turn.rest_of_bucket = items.map(|item| item.hash).collect();
+            self.turn.rest_of_bucket.dedup();
+        }
+        // A leaf is its own hash.
+        let hash = self.turn.rest_of_bucket.pop().unwrap_or(bucket.first());
+        if self.waits_for_memory(store, hash) {
+            return self.turn.rest_of_bucket.push(hash);
+        }
+        if self.turn.rest_of_bucket.is_empty() {
+            self.turn.to_send.pop();
         }
         let mut deleted: Vec<Box<str>> = Vec::new();
-        let mut entries = Vec::new();
-        while let Some(hash) = self.rest_of_shard.pop() {
-            // Found only once: each key that is compared is hashed.
-            entries.clear();
-            entries.extend(store.with_hash(hash));
-            if self.waits_for_room(entries.iter().any(|entry| is_large(entry))) {
-                self.rest_of_shard.push(hash);
-                break;
+        for entry in store.with_hash(hash) {
+            if peer_lacks_key && self.was_deleted(store, entry.version) {
+                deleted.push(entry.key().into());
+            } else if peer_lacks_key && !self.reserve_at_peer(entry.cost()) {
+                self.say_withheld();
+            } else {
+                write_record(&mut self.turn.out, entry);
+                self.summary.sent += 1;
             }
-            let peer_lacks_key = find(hash).is_some_and(|to_send| to_send.peer_lacks_key);
-            for &entry in &entries {
-                if peer_lacks_key && self.was_deleted(store, entry.version) {
-                    deleted.push(entry.key().into());
-                } else if peer_lacks_key && !self.fits_peer(cost(entry)) {
-                    self.withhold();
-                } else {
-                    write_record(&mut self.out, entry);
-                    self.summary.sent += 1;
-                }
-            }
-            if self.out.len() >= FULL_PIECE_BYTES || self.is_turn_full() {
-                break;
-            }
-        }
-        if !self.rest_of_shard.is_empty() {
-            to_send.reverse();
-            self.to_send.append(&mut to_send);
         }
         if self.trusts_peer() {
             self.summary.purged += deleted.len() as u64;
@@ -231,22 +171,70 @@ impl Exchange {
         }
     }
 
-    /// Whether the peer has room for a record that costs this, which is then taken off it.
-    fn fits_peer(&mut self, cost: u64) -> bool {
-        let Some(room) = self.peer_room else { return true };
-        let left = room.checked_sub(cost);
-        self.peer_room = left.or(Some(room));
-        left.is_some()
+    /// A large record first ends the current piece: see [`Exchange::sends_large_next`].
+    fn waits_for_memory(&mut self, store: &Store, hash: u64) -> bool {
+        let mut values = store.with_hash(hash).filter_map(Entry::value);
+        let is_large = values.any(|value| value.len() > LARGE_VALUE_BYTES);
+        self.turn.sends_large_next = is_large && !self.turn.sends_large_next;
+        self.turn.sends_large_next
+    }
+
+    /// Whether an entry that the peer lacks was deleted there while we were isolated.
+    fn was_deleted(&self, store: &Store, version: Version) -> bool {
+        let seen = self.peer.saw_us_at.filter(|_| self.me.is_isolated);
+        seen.is_some_and(|revision| store.had_at(revision, version))
+    }
+
+    /// Deducts `cost` from a full peer's free space; returns false if it does not fit.
+    fn reserve_at_peer(&mut self, cost: u64) -> bool {
+        let Some(room) = self.peer.room else { return true };
+        self.peer.room = room.checked_sub(cost).or(Some(room));
+        cost <= room
+    }
+
+    fn say_done(&mut self, store: &Store) {
+        self.summary.complete = !self.misses && !self.peer_misses;
+        self.summary.given = self.summary.sent;
+        // Sent last: without `draining`, everything taken so far is part of a later hand-over.
+        self.say_state(store);
+        if self.me.tombstone_ttl_ms != USUAL_TOMBSTONE_TTL_MS {
+            self.say(Message::Keeps(self.me.tombstone_ttl_ms));
+        }
+        if self.summary.peer_version < self.me.version {
+            // The redundant line announces version 2.
+            self.say(Message::Keeps(self.me.tombstone_ttl_ms));
+        }
+        // Longer exchanges save these bytes, since a short one will follow.
+        if self.turns == 1 {
+            self.say(Message::At(self.summary.revision));
+        }
+        let ahead_ms = self.heard_at_ms.min(END_OF_TIME_MS - 1) as i64 - self.hello_clock_ms as i64;
+        self.say(Message::Done { node: store.node(), ahead_ms, taken: self.summary.taken });
     }
 }
 
-fn is_large(entry: &Entry) -> bool {
-    entry.value().is_some_and(|value| value.len() > LARGE_VALUE_BYTES)
+fn take_line(hashes: &mut Vec<u64>) -> Vec<u64> {
+    hashes.drain(..hashes.len().min(MAX_LINE_ITEMS)).collect()
 }
 
-/// The next hashes in ascending order, as many as a line takes, of those in descending order.
-fn next_line(hashes: &mut Vec<u64>) -> Vec<u64> {
-    let mut line = hashes.split_off(hashes.len().saturating_sub(MAX_LINE_ITEMS));
-    line.reverse();
-    line
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::exchange::Identity;
+    use crate::core::store::map::Limits;
+
+    #[test]
+    fn a_node_that_was_not_isolated_drops_nothing_whatever_a_peer_says() {
+        let limits = Limits { max_store_bytes: 1 << 20, tombstone_ttl_ms: 1_000 };
+        let mut store = Store::new(1, 1, limits);
+        let _ = store.put("key", vec![1], None, 1_000);
+        let revision = store.set_checkpoint();
+        let version = store.entry("key").expect("it was just written").version;
+        for is_isolated in [true, false] {
+            let mut exchange = Exchange::respond(Identity { is_isolated, ..Identity::default() });
+            assert!(!exchange.was_deleted(&store, version), "the peer may never have had it");
+            exchange.peer.saw_us_at = Some(revision);
+            assert_eq!(exchange.was_deleted(&store, version), is_isolated);
+        }
+    }
 }

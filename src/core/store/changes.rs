@@ -1,9 +1,9 @@
-//! The keys that have changed lately, for watchers and feeds.
+//! The log of recently changed keys, for blocking queries and feeds.
 
 use std::collections::VecDeque;
 
-/// The most changed keys that are kept: enough for all changes between a query's read of the map and
-/// its registration as a watcher, and while a client of a feed connects again.
+/// The most changes kept. They bridge the gap between a query's read and its registration, or a
+/// feed client's reconnect.
 pub const MAX_CHANGES: usize = 4096;
 
 /// The most bytes of changed keys that are kept.
@@ -14,7 +14,7 @@ pub const MAX_CHANGED_BYTES: usize = 256 * 1024;
 pub enum Kind {
     /// It was written or deleted.
     Changed,
-    /// It was written with the value that it had.
+    /// It was written again with the same value.
     Rewritten,
     /// Its value has expired.
     Expired,
@@ -27,17 +27,17 @@ pub struct Change {
     pub kind: Kind,
 }
 
-/// Which changes somebody wants to be told of.
+/// A filter for changes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Scope {
-    /// Of the keys.
+    /// The prefix that keys must have.
     pub prefix: String,
-    /// Whether a value that was rewritten as it was is left out.
+    /// Whether to skip writes that leave the value unchanged.
     pub changed_only: bool,
 }
 
 impl Scope {
-    /// Whether a change is to be told.
+    /// Whether a change passes the filter.
     pub fn has(&self, change: &Change) -> bool {
         let is_wanted = !self.changed_only || change.kind != Kind::Rewritten;
         is_wanted && change.key.starts_with(&*self.prefix)
@@ -53,7 +53,7 @@ pub struct Changes {
     /// The number of changes so far.
     count: u64,
     is_watched: bool,
-    /// The keys of the latest changes, in the order of the changes.
+    /// Oldest first.
     latest: VecDeque<Change>,
     bytes: usize,
 }
@@ -93,9 +93,8 @@ impl Changes {
         self.count
     }
 
-    /// Whether half of what can be kept may still change before any change after the first `count` of them is
-    /// forgotten.
-    pub fn keeps_long(&self, count: u64) -> bool {
+    /// Whether the log can take half its capacity again before it drops a change after `count`.
+    pub fn has_headroom(&self, count: u64) -> bool {
         let is_half_empty =
             self.latest.len() <= MAX_CHANGES / 2 && self.bytes <= MAX_CHANGED_BYTES / 2;
         is_half_empty || self.count.saturating_sub(count) <= self.latest.len() as u64 / 2
@@ -163,8 +162,8 @@ mod tests {
         assert_eq!(since(&long, 0), None);
         assert_eq!(since(&changes, 1).map(|keys| (keys.len(), keys[0])), Some((MAX_CHANGES, "1")));
         let count = changes.count();
-        assert!(changes.keeps_long(count - MAX_CHANGES as u64 / 2));
-        assert!(!changes.keeps_long(count - MAX_CHANGES as u64 / 2 - 1));
-        assert!(long.keeps_long(3) && !long.keeps_long(1), "four of five are kept");
+        assert!(changes.has_headroom(count - MAX_CHANGES as u64 / 2));
+        assert!(!changes.has_headroom(count - MAX_CHANGES as u64 / 2 - 1));
+        assert!(long.has_headroom(3) && !long.has_headroom(1), "four of five are kept");
     }
 }

@@ -1,8 +1,7 @@
 //! Defaults: what readers see where the map has no value.
 //!
-//! They come with the node's configuration, are replaced as a whole, and are never sent to peers. A
-//! default looks like an entry, with a version of its content alone, which is older than that of any
-//! write.
+//! They come from the configuration, are replaced as a whole, and are never sent to peers. A
+//! default's version is a hash of its content, and older than that of any write.
 
 use crate::core::store::digest::key_hash;
 use crate::core::store::entry::Entry;
@@ -10,26 +9,26 @@ use crate::core::store::shards::shard_of;
 use crate::core::store::version::Version;
 use siphasher::sip::SipHasher13;
 
-/// The most defaults of a node.
+/// The most defaults on one node.
 pub const MAX_DEFAULTS: usize = 1_000;
 
-/// The most bytes of their keys and values together: what a ConfigMap holds.
+/// The limit for their keys and values together: the capacity of a ConfigMap.
 pub const MAX_DEFAULTS_BYTES: usize = 1024 * 1024;
 
-/// What the limits of a node leave no room for.
+/// Why a default was refused.
 #[must_use]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NoRoom {
     /// There are [`MAX_DEFAULTS`] already.
     TooMany,
-    /// With its key and value there would be more than [`MAX_DEFAULTS_BYTES`].
+    /// It would exceed [`MAX_DEFAULTS_BYTES`].
     TooLarge,
 }
 
 /// The defaults of a node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Defaults {
-    /// With the shards of their keys, sorted by shard and key.
+    /// Each with its shard, sorted by shard and key.
     entries: Vec<(usize, Entry)>,
     bytes: usize,
     /// The XOR of a hash of each key and its value.
@@ -56,7 +55,7 @@ impl Defaults {
         Ok(())
     }
 
-    /// The bytes of a key and its value for which there is room.
+    /// The bytes left for further keys and values.
     pub fn room(&self) -> usize {
         MAX_DEFAULTS_BYTES - self.bytes
     }
@@ -73,14 +72,14 @@ impl Defaults {
         rest.map(|(_, entry)| entry)
     }
 
-    /// The keys that have a default here or there, and not the same in both.
+    /// The keys whose defaults differ between the two.
     pub fn differences<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a str> {
         let gone = self.entries.iter().filter(|(_, entry)| other.get(entry.key()).is_none());
         let new = other.entries.iter().filter(|(_, entry)| self.get(entry.key()) != Some(entry));
         gone.chain(new).map(|(_, entry)| entry.key())
     }
 
-    /// How many there are.
+    /// The number of defaults.
     pub fn count(&self) -> usize {
         self.entries.len()
     }
@@ -90,18 +89,18 @@ impl Defaults {
         self.bytes
     }
 
-    /// The same on two nodes that have the same defaults.
+    /// A hash of all keys and values, for comparing nodes.
     pub fn digest(&self) -> u64 {
         self.digest
     }
 
     fn index(&self, key: &str) -> Result<usize, usize> {
-        let place = (shard_of(key_hash(key)), key.as_bytes());
-        self.entries.binary_search_by(|(shard, entry)| (*shard, entry.key_bytes()).cmp(&place))
+        let wanted = (shard_of(key_hash(key)), key.as_bytes());
+        self.entries.binary_search_by(|(shard, entry)| (*shard, entry.key_bytes()).cmp(&wanted))
     }
 }
 
-/// The same on all nodes, and in all releases: digests are compared across them.
+/// Must not change between releases, since digests are compared across them.
 fn content_hash(key: &str, value: &[u8]) -> u64 {
     SipHasher13::new_with_keys(key_hash(key), 0x6465_6661_756c_7473).hash(value)
 }

@@ -1,4 +1,4 @@
-//! The hash trie: hashes place the keys, prefixes name the buckets, digests sum up what they hold.
+//! The hash trie: key hashes, the buckets that they fall into, and bucket digests.
 //!
 //! A stable 64-bit hash places a key in a trie of fan-out 16. The digest of a bucket is the XOR of
 //! the fingerprints of its entries, so that it is kept up to date in constant time.
@@ -18,13 +18,13 @@ pub fn key_hash(key: &str) -> u64 {
     key_bytes_hash(key.as_bytes())
 }
 
-/// The same by the bytes of a key.
+/// [`key_hash`] of a key given as bytes.
 pub fn key_bytes_hash(key: &[u8]) -> u64 {
     const HASHER: (u64, u64) = (0x676f_7373_6970_2d6b, 0x6579_2d68_6173_6831);
     SipHasher13::new_with_keys(HASHER.0, HASHER.1).hash(key)
 }
 
-/// An entry without its key and value: enough to tell whether it is older or fresher than one's own.
+/// An entry without its key and value: enough to tell which side has the newer one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Item {
     /// See [`key_hash`].
@@ -39,10 +39,8 @@ impl Item {
         self.keyed_fingerprint(0x676f_7373_6970_2d66, 0x696e_6765_7270_7231)
     }
 
-    /// Another fingerprint, for one exchange alone. Part of the protocol.
-    ///
-    /// Whoever chooses keys and versions can choose some whose fingerprints cancel each other out,
-    /// but not for a salt that is not drawn yet.
+    /// A fingerprint for one exchange. Keys can be crafted so that plain fingerprints cancel out,
+    /// but not for a future salt. Part of the protocol.
     pub fn salted_fingerprint(&self, salt: u64) -> u64 {
         self.keyed_fingerprint(salt, 0x7361_6c74_6564_2d31)
     }
@@ -83,12 +81,10 @@ impl Digest {
         self.count += other.count;
     }
 
-    /// The digest as it is sent: `None` for an empty bucket, else 32 bits of XOR and count under the
-    /// exchange's salt.
+    /// The digest on the wire: 32 salted bits of XOR and count, or `None` for an empty bucket.
     ///
-    /// Multiply-shift hashing (Dietzfelbinger et al., 1997): two digests that differ are truncated to the
-    /// same 32 bits with probability 2⁻³¹, independently for each salt, so that a difference which
-    /// one exchange misses is found by the next.
+    /// With multiply-shift hashing (Dietzfelbinger et al., 1997) two digests collide with
+    /// probability 2⁻³¹ per salt, so the next exchange finds a difference that this one misses.
     pub fn salted(self, salt: u64) -> Option<u32> {
         let count = (self.count as u64).wrapping_mul(salt.rotate_left(32) | 1);
         let sum = self.xor.wrapping_mul(salt | 1).wrapping_add(count);
@@ -118,7 +114,7 @@ impl Prefix {
         Self { bits, depth }
     }
 
-    /// The deepest bucket that holds `hash`, and nothing else but collisions.
+    /// The bucket that holds only `hash`.
     pub fn leaf(hash: u64) -> Self {
         Self { bits: hash, depth: MAX_DEPTH }
     }

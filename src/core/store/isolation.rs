@@ -1,47 +1,139 @@
-//! The isolation rule: what happens when a node that had no peer for long meets the others again.
+//! Keeps a node that was cut off for long from bringing deleted keys back.
 //!
-//! Tombstones are purged after a time. A node that was isolated for more than half of it may hold
-//! entries that were deleted, and whose tombstones were purged, in the meantime; nothing that the
-//! others still hold says so. If it merged as usual, the deleted keys would come back everywhere. So
-//! the isolated node drops an entry that a peer lacks, but only if the peer has provably had it:
+//! Such a node may hold entries whose tombstones the others have already purged. It drops an entry
+//! that a peer lacks, but only if the peer provably had it:
 //!
-//! - Each node remembers, for the process of each peer, how far it has had everything that the peer
-//!   had: up to which revision of the peer's store ([`seen_revisions`](crate::core::store::seen_revisions)).
-//!   A newcomer learns that from the node from which it learns everything else.
-//! - The isolated node says that it is, and the peer says up to which revision it has seen.
-//! - The isolated node knows which of its entries were there at that revision
-//!   ([`checkpoints`](crate::core::store::checkpoints)). What was there and is gone at the peer was deleted.
+//! 1. The node announces that it is isolated ([`LastComplete`]).
+//! 2. The peer names a revision of that node up to which it has had everything ([`SeenRevisions`]).
+//! 3. An entry that existed at that revision ([`Checkpoints`]) and is gone at the peer was deleted.
 //!
-//! Where any of this is missing the two merge as usual: a deleted key may come back, and nothing that
-//! lives is lost. No clock is compared with that of another node.
-//!
-//! What a node says of itself may be false if it contacts us, since anybody can. So revisions are taken
-//! from exchanges that we opened, an entry is dropped only in such an exchange, and only such an exchange ends
-//! an isolation, if it was complete. In one that a peer opens, the entry is withheld.
+//! Without this proof the two merge as usual: a deleted key may return, but no live one is lost.
+//! Since anybody can call us, only exchanges that we opened record revisions, drop entries or end
+//! an isolation. In an incoming exchange the entry is merely not sent.
 
-/// When the latest complete exchange began that we opened, by the time for which the process has been
-/// running: a wall clock that is set forwards or backwards isolates nobody, and ends no isolation.
-///
-/// The last message of an exchange that began before a process was halted may wait for it. So it is the
-/// beginning that counts: what the peer had then is no news of what was deleted meanwhile.
+use crate::core::store::version::Version;
+
+/// Our uptime when the latest complete exchange that we opened began. Unlike the wall clock, uptime
+/// cannot be set. The start counts because a halted process may read the last message much later.
 #[derive(Clone, Copy, Default)]
 pub struct LastComplete(Option<u64>);
 
 impl LastComplete {
-    /// A complete exchange that we opened has ended. Several may be under way at a time.
+    /// Records a complete exchange. Concurrent ones may end in any order.
     pub fn record(&mut self, began_at_age_ms: u64) {
         self.0 = self.0.max(Some(began_at_age_ms));
     }
 
-    /// Whether it is longer ago than half of the tombstones' time to live, or there was none.
+    /// Whether there was none within half of the tombstone TTL.
     pub fn is_isolated(self, age_ms: u64, tombstone_ttl_ms: u64) -> bool {
         self.0.is_none_or(|began_ms| age_ms.saturating_sub(began_ms) > tombstone_ttl_ms / 2)
+    }
+}
+
+/// The most processes remembered. A forgotten one merges as usual when it returns.
+pub const MAX_SEEN: usize = 1024;
+
+/// For each process id, a revision of its store up to which this node has had everything.
+#[derive(Default)]
+pub struct SeenRevisions {
+    /// The least recent first.
+    seen: Vec<(u32, u64)>,
+}
+
+impl SeenRevisions {
+    /// Records that we have everything that `node` had at `revision`.
+    pub fn record(&mut self, node: u32, revision: u64) {
+        self.seen.retain(|&(other, _)| other != node);
+        if self.seen.len() == MAX_SEEN {
+            self.seen.remove(0);
+        }
+        self.seen.push((node, revision));
+    }
+
+    /// Adopts the revisions of a peer whose data we now hold in full. Evicts none of our own.
+    pub fn inherit(&mut self, inherited: &[(u32, u64)]) {
+        for &(node, revision) in inherited {
+            match self.seen.iter().position(|&(other, _)| other == node) {
+                Some(index) => self.seen[index].1 = revision.max(self.seen[index].1),
+                None if self.seen.len() < MAX_SEEN => self.seen.insert(0, (node, revision)),
+                None => {}
+            }
+        }
+    }
+
+    /// All process ids with their revisions.
+    pub fn all(&self) -> &[(u32, u64)] {
+        &self.seen
+    }
+
+    /// The revision up to which a process has been seen.
+    pub fn of(&self, node: u32) -> Option<u64> {
+        self.seen.iter().find(|(other, _)| *other == node).map(|&(_, revision)| revision)
+    }
+}
+
+/// The most checkpoints kept. Older ones lie further apart: even among a million revisions, the gap
+/// before any of them is at most half its age.
+pub const MAX_CHECKPOINTS: usize = 64;
+
+struct Checkpoint {
+    revision: u64,
+    /// The oldest version among all changes since then, if there were any.
+    oldest_since: Option<Version>,
+}
+
+/// Tells which entries existed at an earlier revision, with no memory per entry: an entry older
+/// than everything stored since a checkpoint was there at the checkpoint. Sorted by revision.
+#[derive(Default)]
+pub struct Checkpoints(Vec<Checkpoint>);
+
+impl Checkpoints {
+    /// Sets a checkpoint at the current revision.
+    pub fn set(&mut self, revision: u64) {
+        if self.0.last().is_some_and(|last| last.revision == revision) {
+            return;
+        }
+        if self.0.len() == MAX_CHECKPOINTS {
+            self.drop_one(revision);
+        }
+        self.0.push(Checkpoint { revision, oldest_since: None });
+    }
+
+    /// Drops the checkpoint that leaves the smallest gap relative to its age.
+    fn drop_one(&mut self, now: u64) {
+        let revision =
+            |index: usize| self.0.get(index).map_or(now, |checkpoint| checkpoint.revision);
+        let gap = |&index: &usize| {
+            let (before, after) = (revision(index - 1), revision(index + 1));
+            (after - before).saturating_mul(1 << 16) / (now - before)
+        };
+        if let Some(index) = (1..self.0.len()).min_by_key(gap) {
+            self.0.remove(index);
+        }
+    }
+
+    /// Records that an entry with this version was written or merged.
+    pub fn changed(&mut self, version: Version) {
+        for checkpoint in self.0.iter_mut().rev() {
+            if checkpoint.oldest_since.is_some_and(|oldest| oldest <= version) {
+                break;
+            }
+            checkpoint.oldest_since = Some(version);
+        }
+    }
+
+    /// Whether a current entry with this version existed at `revision`. False if in doubt.
+    pub fn had(&self, revision: u64, version: Version) -> bool {
+        let before = self.0.iter().rfind(|checkpoint| checkpoint.revision <= revision);
+        before
+            .is_some_and(|checkpoint| checkpoint.oldest_since.is_none_or(|oldest| version < oldest))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
 
     #[test]
     fn half_of_the_tombstones_time_without_a_peer_isolates_a_node() {
@@ -65,5 +157,101 @@ mod tests {
         assert!(last.is_isolated(9_000, 100), "its last message was only read now");
         last.record(8_999);
         assert!(!last.is_isolated(9_000, 100));
+    }
+
+    #[test]
+    fn the_latest_exchange_with_a_process_counts() {
+        let mut seen = SeenRevisions::default();
+        seen.record(1, 5);
+        seen.record(2, 7);
+        seen.record(1, 6);
+        assert_eq!((seen.of(1), seen.of(2), seen.of(3)), (Some(6), Some(7), None));
+    }
+
+    #[test]
+    fn what_is_inherited_replaces_nothing_that_is_known_better() {
+        let mut seen = SeenRevisions::default();
+        seen.record(1, 5);
+        seen.inherit(&[(1, 4), (2, 9)]);
+        seen.inherit(&[(1, 8)]);
+        assert_eq!((seen.of(1), seen.of(2)), (Some(8), Some(9)));
+    }
+
+    #[test]
+    fn the_processes_met_last_are_remembered() {
+        let mut seen = SeenRevisions::default();
+        for node in 0..2 * MAX_SEEN as u32 {
+            seen.record(node, 1);
+        }
+        let stranger = 3 * MAX_SEEN as u32;
+        seen.inherit(&[(stranger, 1)]);
+        assert_eq!(seen.all().len(), MAX_SEEN);
+        assert_eq!(
+            (seen.of(0), seen.of(MAX_SEEN as u32), seen.of(stranger)),
+            (None, Some(1), None)
+        );
+    }
+
+    fn version(ms: u64) -> Version {
+        Version::new(ms, 0, 1)
+    }
+
+    #[test]
+    fn an_entry_older_than_all_changes_since_a_checkpoint_was_there() {
+        let mut checkpoints = Checkpoints::default();
+        assert!(!checkpoints.had(9, version(1)), "nothing is known");
+        checkpoints.set(5);
+        assert!(checkpoints.had(5, version(99)) && !checkpoints.had(4, version(1)));
+        checkpoints.changed(version(50));
+        assert!(checkpoints.had(5, version(49)) && !checkpoints.had(5, version(50)));
+        checkpoints.set(6);
+        assert!(checkpoints.had(6, version(50)) && !checkpoints.had(5, version(50)));
+        checkpoints.changed(version(30));
+        assert!(!checkpoints.had(6, version(30)), "an old one came late");
+        checkpoints.changed(version(70));
+        assert!(checkpoints.had(7, version(29)) && !checkpoints.had(7, version(31)));
+    }
+
+    proptest! {
+        #![proptest_config(crate::fixed_seed(64))]
+
+        #[test]
+        fn what_was_there_is_never_mistaken(
+            changes in prop::collection::vec((1..1_000u64, any::<bool>()), 1..400),
+            asked in prop::collection::vec((0..400u64, 0..400usize), 50),
+        ) {
+            let mut checkpoints = Checkpoints::default();
+            for (revision, &(ms, sets)) in (0..).zip(&changes) {
+                if sets {
+                    checkpoints.set(revision);
+                }
+                checkpoints.changed(version(ms));
+                prop_assert!(checkpoints.0.len() <= MAX_CHECKPOINTS);
+            }
+            for (revision, index) in asked {
+                let index = index % changes.len();
+                if checkpoints.had(revision, version(changes[index].0)) {
+                    prop_assert!((index as u64) < revision);
+                }
+            }
+        }
+
+        #[test]
+        fn what_was_there_is_known_however_many_checkpoints_follow(
+            count in 1..20_000u64,
+            ages in prop::collection::vec(0..20_000u64, 50),
+        ) {
+            let mut checkpoints = Checkpoints::default();
+            for revision in 0..count {
+                checkpoints.set(revision);
+                checkpoints.changed(version(revision));
+            }
+            for age in ages {
+                let age = age % count;
+                let revision = count - age;
+                let long_before = revision.checked_sub(age / 2 + 2);
+                prop_assert!(long_before.is_none_or(|ms| checkpoints.had(revision, version(ms))), "{age}");
+            }
+        }
     }
 }

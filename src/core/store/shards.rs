@@ -1,11 +1,10 @@
-//! The shards of a store: how keys are spread over them, and which of them a bucket touches.
+//! The shards of a store: hash tables, each with its digest and a rough order of its keys.
 
 use crate::core::store::digest::{Digest, FAN_OUT, Item, Prefix};
-use crate::core::store::entry::Entry;
-use crate::core::store::intervals::Intervals;
+use crate::core::store::entry::{Entry, MAX_INTERVALS, PREFETCH_BATCH, prefetch_keys};
 use hashbrown::HashTable;
 
-/// Entries are spread over this many maps, so that growing or listing one takes little time.
+/// The number of hash tables. Each is small enough to grow or scan under the lock.
 pub const SHARDS: usize = FAN_OUT * FAN_OUT;
 
 /// The depth in the trie at which a bucket is a shard.
@@ -16,12 +15,12 @@ pub fn shard_of(hash: u64) -> usize {
     (hash >> (64 - 4 * SHARD_DEPTH)) as usize
 }
 
-/// The shards that a bucket touches: many if it is shallow, otherwise the one that it lies in.
+/// The shards that overlap a bucket.
 pub fn shards_of(prefix: Prefix) -> std::ops::Range<usize> {
     shard_of(prefix.first())..shard_of(prefix.last()) + 1
 }
 
-/// A bucket's parts that lie within one shard each: itself, or the shards that it spans.
+/// Splits a bucket at the shard boundaries.
 pub fn within_shards(bucket: Prefix) -> impl Iterator<Item = Prefix> {
     let depth = bucket.depth().max(SHARD_DEPTH);
     shards_of(bucket).map(move |shard| {
@@ -33,42 +32,41 @@ pub fn within_shards(bucket: Prefix) -> impl Iterator<Item = Prefix> {
 /// The entries of one shard, and their digest.
 pub struct Shard {
     entries: HashTable<Entry>,
-    places: Places,
+    hasher: TableHasher,
     digest: Digest,
     intervals: Intervals,
 }
 
 impl Shard {
-    /// An empty one. The seed is drawn by each process, so that whoever chooses the keys cannot choose
-    /// collisions.
+    /// An empty shard. A secret `seed` keeps clients from choosing keys that collide.
     pub fn new(seed: u64) -> Self {
         Self {
             entries: HashTable::new(),
-            places: Places::new(seed),
+            hasher: TableHasher::new(seed),
             digest: Digest::default(),
             intervals: Intervals::default(),
         }
     }
 
-    /// The entry with this key, whose hash is given.
+    /// The entry of `key`, whose hash is `hash`.
     pub fn get(&self, hash: u64, key: &str) -> Option<&Entry> {
-        self.entries.find(self.places.of(hash), |entry| entry.has_key(key))
+        self.entries.find(self.hasher.of(hash), |entry| entry.has_key(key))
     }
 
     /// The entries whose keys have this hash.
     pub fn with_hash(&self, hash: u64) -> impl Iterator<Item = &Entry> {
-        let near = self.entries.iter_hash(self.places.of(hash));
+        let near = self.entries.iter_hash(self.hasher.of(hash));
         near.filter(move |entry| entry.hash() == hash)
     }
 
-    /// Puts an entry in place of the one with the same key, which it returns.
+    /// Inserts an entry and returns the previous one for its key.
     pub fn replace(&mut self, hash: u64, key: &str, mut entry: Entry) -> Option<Entry> {
         self.digest.add(Item { hash, version: entry.version });
-        let (places, place) = (self.places, self.places.of(hash));
-        let Some(old) = self.entries.find_mut(place, |entry| entry.has_key(key)) else {
+        let (hasher, slot) = (self.hasher, self.hasher.of(hash));
+        let Some(old) = self.entries.find_mut(slot, |entry| entry.has_key(key)) else {
             entry.set_interval(0);
-            self.entries.insert_unique(place, entry, |entry| places.of(entry.hash()));
-            self.intervals.key_added();
+            self.entries.insert_unique(slot, entry, |entry| hasher.of(entry.hash()));
+            self.intervals.new += 1;
             return None;
         };
         entry.set_interval(old.interval());
@@ -78,7 +76,7 @@ impl Shard {
 
     /// Removes the entry with this key.
     pub fn remove(&mut self, hash: u64, key: &str) -> Option<Entry> {
-        let found = self.entries.find_entry(self.places.of(hash), |entry| entry.has_key(key));
+        let found = self.entries.find_entry(self.hasher.of(hash), |entry| entry.has_key(key));
         let (old, _) = found.ok()?.remove();
         self.digest.remove(Item { hash, version: old.version });
         Some(old)
@@ -89,29 +87,27 @@ impl Shard {
         self.entries.iter()
     }
 
-    /// Roughly where the keys lie in their order. Each entry remembers its interval from then on.
+    /// Assigns an interval to each entry that has none, and returns the intervals.
     pub fn intervals(&mut self) -> &Intervals {
-        self.intervals.place(&mut self.entries);
+        self.intervals.assign(&mut self.entries);
         &self.intervals
     }
 
-    /// The digest of all of them.
+    /// The digest of the shard.
     pub fn digest(&self) -> Digest {
         self.digest
     }
 }
 
-/// Where entries belong in a table, which goes by the lowest bits: the highest of the product of the
-/// key's hash and a secret odd number.
-///
-/// They collide for two hashes at most twice as often as random ones, whatever the hashes are
-/// (Dietzfelbinger et al., "A Reliable Randomized Algorithm for the Closest-Pair Problem", 1997).
+/// Multiply-shift hashing with a secret odd factor (Dietzfelbinger et al., 1997): any two key
+/// hashes collide at most twice as often as random ones. The best bits of the product are the high
+/// ones and the table uses the low ones, hence the reversal.
 #[derive(Clone, Copy)]
-struct Places(u64);
+struct TableHasher(u64);
 
-impl Places {
+impl TableHasher {
     fn new(seed: u64) -> Self {
-        // A random seed stays one, and a small one, as tests have it, reaches the highest bits.
+        // The constant spreads small seeds, as tests use them, over all bits.
         Self(seed ^ 0x9e37_79b9_7f4a_7c15 | 1)
     }
 
@@ -120,22 +116,110 @@ impl Places {
     }
 }
 
+/// The smallest interval worth having.
+const KEYS_PER_INTERVAL: usize = 64;
+
+/// Bounds are truncated to this length, since no quota covers them.
+const MAX_BOUND_BYTES: usize = 64;
+
+/// More samples make the intervals more even.
+const SAMPLES_PER_INTERVAL: usize = 4;
+
+/// Divides a shard's keys into ranges, numbered from 1. Each entry stores its number in spare bits,
+/// so a listing skips most keys without the cache miss of reading them.
+#[derive(Default)]
+pub struct Intervals {
+    /// The start of each interval but the first, in ascending order.
+    bounds: Vec<Box<[u8]>>,
+    /// The number of keys without an interval.
+    new: usize,
+    /// New keys left until the bounds are sampled again: they may all fall into one interval.
+    until_resampling: usize,
+}
+
+impl Intervals {
+    fn assign(&mut self, entries: &mut HashTable<Entry>) {
+        let new = std::mem::take(&mut self.new);
+        if new == 0 {
+            return;
+        }
+        let is_resampled = new > self.until_resampling;
+        if is_resampled {
+            self.bounds = sample_bounds(entries);
+            self.until_resampling = entries.len();
+        } else {
+            self.until_resampling -= new;
+        }
+        let has_none = |entry: &&mut Entry| is_resampled || entry.interval() == 0;
+        let mut unassigned: Vec<&mut Entry> = entries.iter_mut().filter(has_none).collect();
+        for entries in unassigned.chunks_mut(PREFETCH_BATCH) {
+            prefetch_keys(entries.iter().map(|entry| &**entry));
+            for entry in entries {
+                let key = entry.key_bytes();
+                let interval = 1 + self.bounds.partition_point(|bound| **bound <= *key);
+                entry.set_interval(interval);
+            }
+        }
+    }
+
+    /// The start and the exclusive end for each value of [`Entry::interval`].
+    pub fn ranges(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        let bounds = || self.bounds.iter().map(|bound| &**bound);
+        let first_keys = std::iter::once(&[][..]).chain(bounds());
+        let ranges = first_keys.zip(bounds().map(Some).chain([None]));
+        // A key without an interval may lie anywhere.
+        std::iter::once((&[][..], None)).chain(ranges)
+    }
+}
+
+/// Bounds that divide the keys into roughly equal parts.
+fn sample_bounds(entries: &HashTable<Entry>) -> Vec<Box<[u8]>> {
+    let intervals = (entries.len() / KEYS_PER_INTERVAL).min(MAX_INTERVALS);
+    // Table order is unrelated to key order, so this is a random sample.
+    let sample = entries.iter().take(intervals * SAMPLES_PER_INTERVAL);
+    let mut sample: Vec<&[u8]> = sample.map(Entry::key_bytes).collect();
+    sample.sort_unstable();
+    let bounds = sample.into_iter().step_by(SAMPLES_PER_INTERVAL).skip(1);
+    bounds.map(|key| key[..key.len().min(MAX_BOUND_BYTES)].into()).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::store::digest::key_hash;
+    use crate::core::store::version::Version;
     use std::collections::BTreeSet;
 
     #[test]
     fn hashes_that_are_equal_but_for_a_few_bits_do_not_collide() {
         for shift in [0, 5, 30, 54] {
             let different = |seed| {
-                let places = Places::new(seed);
-                let lowest_bits = (0..1024).map(|number| places.of(number << shift) % 1024);
+                let hasher = TableHasher::new(seed);
+                let lowest_bits = (0..1024).map(|number| hasher.of(number << shift) % 1024);
                 lowest_bits.collect::<BTreeSet<_>>().len()
             };
             // Of 1024 random numbers 650 would differ.
             let different: usize = (0..100).map(|seed| different((seed * seed) << 40)).sum();
             assert!(different > 100 * 400, "{shift}: {different}");
+        }
+    }
+
+    #[test]
+    fn no_interval_has_most_of_the_keys_even_if_all_new_ones_are_greater() {
+        const KEYS: usize = 2_000;
+        let mut shard = Shard::new(1);
+        for round in 1..5 {
+            for number in (round - 1) * KEYS..round * KEYS {
+                let key = format!("{number:05}{}", " ".repeat(2 * MAX_BOUND_BYTES));
+                let entry = Entry::lasting(&key, Version::new(1, 2, 3), []);
+                assert_eq!(shard.replace(key_hash(&key), &key, entry), None);
+            }
+            let bounds = &shard.intervals().bounds;
+            assert!(bounds.iter().all(|bound| bound.len() <= MAX_BOUND_BYTES));
+            let mut counts = [0; 1 + MAX_INTERVALS];
+            shard.entries().for_each(|entry| counts[entry.interval()] += 1);
+            assert_eq!(counts[0], 0, "a key has no interval");
+            assert!(counts.iter().all(|&count| count <= round * KEYS * 3 / 5), "{counts:?}");
         }
     }
 }

@@ -93,7 +93,7 @@ fn full_nodes_that_have_become_equal_are_full_no_longer() {
     let mut second = Store::new(3, 1, LIMITS);
     for small in [&mut first, &mut second] {
         contents(&all).into_values().for_each(|record| _ = small.merge(record, WALL_MS));
-        small.misses(2_100);
+        small.record_refused(2_100);
     }
     assert!(exchange(&mut first, &mut second, WALL_MS + 10).initiator.caught_up);
     assert!(first.is_full(), "both may lack the same");
@@ -120,7 +120,7 @@ fn an_isolated_node_drops_what_was_deleted_at_a_full_peer_and_sends_it_nothing_e
         let refused =
             (0..100).find(|&index| matches!(full.merge(theirs(index), WALL_MS), Merged::Full(_)));
         assert_eq!(refused, Some(5));
-        full.misses(2_100);
+        full.record_refused(2_100);
         let has = contents(&full);
         if they_open {
             let us = (&mut isolated, isolated_member());

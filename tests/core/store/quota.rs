@@ -98,13 +98,13 @@ fn whatever_fits_can_be_deleted() {
 fn a_store_is_full_until_nothing_is_missing() {
     let mut store = store_with_quota(1_000);
     assert_eq!((store.room(), store.is_full()), (1_250, false));
-    store.misses(1_251);
-    store.misses(1_000);
+    store.record_refused(1_251);
+    store.record_refused(1_000);
     for (peer_is_full, is_full) in [(true, true), (false, false)] {
         store.has_caught_up(peer_is_full);
         assert_eq!(store.is_full(), is_full);
     }
-    store.misses(1_250);
+    store.record_refused(1_250);
     store.has_caught_up(true);
     assert!(!store.is_full(), "there is room, and the peer does not have it either");
 }

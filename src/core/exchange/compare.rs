@@ -1,0 +1,198 @@
+//! Finds where two stores differ, and queues the questions and records of our next turn.
+
+use super::{Exchange, MAX_LISTED_ENTRIES, MAX_PENDING, Opening, ToSend, Turn};
+use crate::core::store::digest::{Digest, FAN_OUT, Item, MAX_DEPTH, Prefix, key_hash};
+use crate::core::store::entry::ENTRY_OVERHEAD_BYTES;
+use crate::core::store::map::Store;
+use crate::core::store::shards::{SHARD_DEPTH, SHARDS, shard_of, within_shards};
+use crate::core::store::version::Version;
+use crate::core::wire::{MAX_LINE_ITEMS, Message};
+
+/// One exchange in this many checks a shard by its salted digest.
+const EXCHANGES_PER_CHECK: u64 = 64;
+
+impl Exchange {
+    /// Compares a recent update that came without its record.
+    pub(super) fn compare_announced(&mut self, store: &Store, key: &str, theirs: Version) {
+        let ours = self.compare_update(store, key, theirs);
+        if ours < Some(theirs) {
+            self.want(store, key_hash(key), ours.is_none());
+        }
+    }
+
+    /// Takes one of the initiator's recent updates out of the difference between the roots.
+    /// Returns our version of the key.
+    pub(super) fn compare_update(
+        &mut self,
+        store: &Store,
+        key: &str,
+        theirs: Version,
+    ) -> Option<Version> {
+        let (hash, ours) = (key_hash(key), store.entry(key).map(|entry| entry.version));
+        let Opening { root: (xor, count), told, .. } = self.turn.opening.as_mut()?;
+        told.push(hash);
+        if ours != Some(theirs) {
+            let fingerprint = |version| Item { hash, version }.fingerprint();
+            *xor ^= fingerprint(theirs) ^ ours.map_or(0, fingerprint);
+            *count = count.wrapping_sub(u64::from(ours.is_none()));
+        }
+        if ours > Some(theirs) {
+            self.send(Prefix::leaf(hash), false);
+        }
+        ours
+    }
+
+    /// Compares the roots after the initiator's first turn. If recent updates explain the whole
+    /// difference, the exchange takes one round trip however large the stores are.
+    pub(super) fn compare_roots(&mut self, store: &Store) {
+        let Some(Opening { root, told, check }) = self.turn.opening.take() else { return };
+        let ours = store.root();
+        let unexplained = (root.0 ^ ours.xor, (ours.count as u64).wrapping_sub(root.1));
+        if unexplained != (0, 0) {
+            // With an isolated or full node it matters which keys are absent. Only lists show that.
+            let may_send =
+                !self.me.is_isolated && !self.peer.is_isolated && self.peer.room.is_none();
+            let updates = store.recent_updates().explain(unexplained, &told);
+            match updates.filter(|_| may_send) {
+                Some(hashes) => hashes.iter().for_each(|&it| self.send(Prefix::leaf(it), false)),
+                None => return self.ask(Prefix::ROOT),
+            }
+        }
+        if let Some((shard, theirs)) = check {
+            if self.salted_digest(store, shard).salted(self.salt) != theirs {
+                self.ask(shard);
+            }
+        }
+    }
+
+    /// Now and then has a random shard checked, since crafted keys can make stored digests collide.
+    pub(super) fn say_check(&mut self, store: &Store) {
+        if self.salt % EXCHANGES_PER_CHECK == 0 {
+            let number = self.salt / EXCHANGES_PER_CHECK % SHARDS as u64;
+            let shard = Prefix::of(number << (64 - 4 * SHARD_DEPTH), SHARD_DEPTH);
+            let digest = self.salted_digest(store, shard).salted(self.salt);
+            self.say(Message::Check(shard, digest));
+        }
+    }
+
+    /// Describes a differing bucket: by its items if they are few, else by its children's digests.
+    pub(super) fn question(&mut self, store: &Store, bucket: Prefix) -> Message {
+        if self.digest(store, bucket).count > MAX_LISTED_ENTRIES && bucket.depth() < MAX_DEPTH {
+            let digest = |index| self.digest(store, bucket.child(index)?).salted(self.salt);
+            return Message::Row(bucket, std::array::from_fn(digest));
+        }
+        let mut items = Vec::new();
+        for part in within_shards(bucket).filter(|&part| store.digest(part).count > 0) {
+            items.extend_from_slice(self.items(store, part));
+        }
+        items.truncate(MAX_LINE_ITEMS);
+        self.offered += items.len();
+        Message::List(bucket, items)
+    }
+
+    pub(super) fn compare_row(&mut self, store: &Store, of: Prefix, row: &[Option<u32>; FAN_OUT]) {
+        for (index, &theirs) in row.iter().enumerate() {
+            let Some(child) = of.child(index) else { return };
+            if theirs.is_none() {
+                self.compare_list(store, child, &[]);
+            } else if self.digest(store, child).salted(self.salt) != theirs {
+                self.ask(child);
+            }
+        }
+    }
+
+    pub(super) fn compare_list(&mut self, store: &Store, bucket: Prefix, items: &[Item]) {
+        if bucket == Prefix::ROOT {
+            // The list supersedes the root digest.
+            self.turn.opening = None;
+        }
+        for part in within_shards(bucket) {
+            let theirs = in_bucket(items, part);
+            if !theirs.is_empty() {
+                let ours = self.items(store, part).to_vec();
+                self.compare_items(store, &ours, theirs);
+            } else if self.digest(store, part).count > 0 {
+                self.send(part, true);
+            }
+        }
+    }
+
+    /// Sends or requests the newer entry of each key. Items with the same hash are matched as sets,
+    /// so colliding keys converge like any others.
+    fn compare_items(&mut self, store: &Store, ours: &[Item], theirs: &[Item]) {
+        let mut hashes: Vec<u64> = ours.iter().chain(theirs).map(|item| item.hash).collect();
+        hashes.sort_unstable();
+        hashes.dedup();
+        for hash in hashes {
+            let bucket = Prefix::leaf(hash);
+            let (ours, theirs) = (in_bucket(ours, bucket), in_bucket(theirs, bucket));
+            let our_best = ours.iter().rfind(|item| !theirs.contains(item));
+            let their_best = theirs.iter().rfind(|item| !ours.contains(item));
+            if their_best > our_best {
+                self.want(store, hash, ours.is_empty());
+            } else if our_best > their_best {
+                self.send(bucket, theirs.is_empty());
+            }
+        }
+    }
+
+    fn want(&mut self, store: &Store, hash: u64, is_absent: bool) {
+        // Even a full node names all absent keys to an isolated peer, which may have to drop them.
+        let room = if self.said_full && !self.peer.is_isolated { store.room() } else { u64::MAX };
+        let least_cost = (self.turn.lacked.len() as u64 + 1) * ENTRY_OVERHEAD_BYTES;
+        if !self.can_queue() || is_absent && least_cost > room {
+            self.say_missing();
+        } else if is_absent && (self.said_full || self.peer.is_isolated) {
+            self.turn.lacked.push(hash);
+        } else {
+            self.turn.wanted.push(hash);
+        }
+    }
+
+    pub(super) fn ask(&mut self, bucket: Prefix) {
+        if self.can_queue() {
+            self.turn.to_ask.push_back(bucket);
+        } else {
+            self.say_missing();
+            self.say_withheld();
+        }
+    }
+
+    pub(super) fn send(&mut self, bucket: Prefix, peer_lacks_key: bool) {
+        match self.can_queue() {
+            true => self.turn.to_send.push(ToSend { bucket, peer_lacks_key }),
+            false => self.say_withheld(),
+        }
+    }
+
+    fn can_queue(&self) -> bool {
+        let Turn { to_ask, wanted, lacked, to_send, .. } = &self.turn;
+        to_ask.len() + wanted.len() + lacked.len() + to_send.len() < MAX_PENDING
+    }
+
+    /// The store keeps digests down to the shards. Deeper ones are computed, so they can be salted.
+    fn digest(&mut self, store: &Store, bucket: Prefix) -> Digest {
+        let is_stored = bucket.depth() <= SHARD_DEPTH;
+        if is_stored { store.digest(bucket) } else { self.salted_digest(store, bucket) }
+    }
+
+    fn salted_digest(&mut self, store: &Store, bucket: Prefix) -> Digest {
+        let (salt, items) = (self.salt, self.items(store, bucket));
+        let xor = items.iter().fold(0, |xor, item| xor ^ item.salted_fingerprint(salt));
+        Digest { xor, count: items.len() }
+    }
+
+    /// The sorted items of a bucket within one shard.
+    pub(super) fn items(&mut self, store: &Store, bucket: Prefix) -> &[Item] {
+        let shard = shard_of(bucket.first());
+        self.scanned.take_if(|(scanned, _)| *scanned != shard);
+        let (_, items) = self.scanned.get_or_insert_with(|| (shard, store.items(shard)));
+        in_bucket(items, bucket)
+    }
+}
+
+fn in_bucket(sorted: &[Item], bucket: Prefix) -> &[Item] {
+    let start = sorted.partition_point(|item| item.hash < bucket.first());
+    let end = sorted.partition_point(|item| item.hash <= bucket.last());
+    &sorted[start..end]
+}

@@ -1,0 +1,213 @@
+//! The peer's turn: what each message does.
+
+use super::{Exchange, MAX_TURNS, Next, Opening, Role};
+use crate::core::histogram::DELAY_BOUNDS_MS;
+use crate::core::store::digest::Prefix;
+use crate::core::store::entry::Entry;
+use crate::core::store::expiry::MAX_CLOCK_AGE_MS;
+use crate::core::store::isolation::MAX_SEEN;
+use crate::core::store::map::{Merged, Store};
+use crate::core::store::recent_updates::MAX_RECENT_UPDATES;
+use crate::core::wire::{Hello, MAX_LINE_ITEMS, Message, Refusal};
+use std::net::IpAddr;
+
+impl Exchange {
+    /// Handles one message of the peer's turn.
+    ///
+    /// A refusal ends the exchange. The caller sends it to the peer, unless it came from there.
+    pub fn receive(
+        &mut self,
+        store: &mut Store,
+        message: Message,
+        wall_ms: u64,
+    ) -> Result<Next, Refusal> {
+        self.heard_at_ms = wall_ms;
+        let is_greeted = self.role == Role::Initiator || self.summary.peer.is_some();
+        let updates = self.turn.opening.as_ref().map(|opening| opening.told.len());
+        let may_update = updates != Some(MAX_RECENT_UPDATES);
+        match message {
+            Message::Refuse(refusal) => return Err(refusal),
+            Message::Hello(hello) if !is_greeted => self.hear_hello(store, &hello)?,
+            _ if !is_greeted => return Err(Refusal::Grammar),
+            Message::Starting => self.summary.peer_is_starting = true,
+            Message::Draining => self.summary.peer_is_draining = true,
+            Message::Full(room) => {
+                self.peer.room = Some(room);
+                self.summary.is_full = true;
+                self.summary.peer_is_full = true;
+            }
+            Message::Isolated(node) => self.hear_isolated(store, node),
+            Message::Seen(seen) => self.hear_seen(store, &seen),
+            Message::Peers(addresses) => self.hear_peers(addresses)?,
+            Message::At(revision) => self.peer.revision = Some(revision),
+            // A redundant `keeps` announces version 2: version 1 accepts it and never sends it.
+            Message::Keeps(ms) if ms == self.peer.tombstone_ttl_ms => self.summary.peer_version = 2,
+            Message::Keeps(ms) => self.peer.tombstone_ttl_ms = ms,
+            Message::Relay(subtree) => self.summary.subtree = Some(subtree),
+            Message::RecentUpdate { key, version } if updates.is_some() && may_update => {
+                self.compare_announced(store, &key, version);
+            }
+            Message::Check(shard, digest) if self.role == Role::Responder => {
+                if let Some(opening) = &mut self.turn.opening {
+                    opening.check = Some((shard, digest));
+                }
+            }
+            Message::Row(bucket, children) => {
+                self.check_order(bucket)?;
+                self.compare_row(store, bucket, &children);
+            }
+            Message::List(bucket, items) => {
+                self.check_order(bucket)?;
+                self.compare_list(store, bucket, &items);
+            }
+            Message::Want(hashes) => self.hear_request(&hashes, false)?,
+            Message::Lack(hashes) => self.hear_request(&hashes, true)?,
+            Message::Record(record) if may_update => self.hear_record(store, record),
+            Message::Missing => self.peer_misses = true,
+            Message::Withheld => self.misses = true,
+            Message::End if self.turns < MAX_TURNS => {
+                self.turns += 1;
+                self.compare_roots(store);
+                self.begin_turn();
+                return Ok(Next::Speak);
+            }
+            Message::Done { node, ahead_ms, taken } if self.role == Role::Initiator => {
+                self.summary.peer = Some(node);
+                self.summary.given = taken;
+                self.summary.complete = !self.misses && !self.peer_misses;
+                if self.trusts_peer() {
+                    self.conclude(store, node, ahead_ms);
+                }
+                return Ok(Next::Over);
+            }
+            Message::Unknown(_) if self.summary.peer_version > 1 => {}
+            _ => return Err(Refusal::Grammar),
+        }
+        Ok(Next::Listen)
+    }
+
+    fn hear_hello(&mut self, store: &mut Store, hello: &Hello) -> Result<(), Refusal> {
+        if hello.cluster != self.me.cluster {
+            return Err(Refusal::Cluster);
+        }
+        if hello.node == store.node() {
+            return Err(Refusal::OwnAddress);
+        }
+        self.begin(store, hello, self.heard_at_ms);
+        store.set_checkpoint();
+        self.summary.peer = Some(hello.node);
+        self.peer.node = Some(hello.node);
+        let root = (hello.root, hello.count);
+        self.turn.opening = Some(Opening { root, told: Vec::new(), check: None });
+        self.say_isolated(store);
+        if store.is_full() {
+            self.say_full(store);
+        }
+        Ok(())
+    }
+
+    /// Tells an isolated peer how far we have seen it. An initiator also gets our revisions of all
+    /// other processes to inherit; a responder would not trust them.
+    fn hear_isolated(&mut self, store: &Store, node: u32) {
+        if std::mem::replace(&mut self.peer.is_isolated, true) {
+            return;
+        }
+        let mut seen = store.seen_revisions().all().to_vec();
+        seen.retain(|&(other, _)| self.role == Role::Responder || other == node);
+        seen.sort_unstable();
+        for line in seen.chunks(MAX_LINE_ITEMS) {
+            self.say(Message::Seen(line.to_vec()));
+        }
+    }
+
+    fn hear_seen(&mut self, store: &Store, seen: &[(u32, u64)]) {
+        for &(node, revision) in seen {
+            if node == store.node() {
+                self.peer.saw_us_at = Some(revision);
+            } else if self.trusts_peer() && self.peer.saw_others_at.len() < MAX_SEEN {
+                self.peer.saw_others_at.push((node, revision));
+            }
+        }
+    }
+
+    fn hear_peers(&mut self, addresses: Vec<IpAddr>) -> Result<(), Refusal> {
+        if self.role == Role::Responder && self.turns == 0 && addresses.is_empty() {
+            let known = std::mem::take(&mut self.me.addresses);
+            if !known.is_empty() {
+                self.say(Message::Peers(known));
+            }
+            return Ok(());
+        }
+        let told = self.peer.addresses.as_mut().filter(|told| told.is_empty());
+        *told.ok_or(Refusal::Grammar)? = addresses;
+        Ok(())
+    }
+
+    /// Questions must ascend without overlap, which bounds the work that one turn can cause.
+    fn check_order(&mut self, bucket: Prefix) -> Result<(), Refusal> {
+        let before = self.turn.asked_up_to.replace(bucket.last());
+        if before < Some(bucket.first()) { Ok(()) } else { Err(Refusal::Grammar) }
+    }
+
+    fn hear_request(&mut self, hashes: &[u64], peer_lacks_key: bool) -> Result<(), Refusal> {
+        self.offered = self.offered.checked_sub(hashes.len()).ok_or(Refusal::Grammar)?;
+        hashes.iter().for_each(|&hash| self.send(Prefix::leaf(hash), peer_lacks_key));
+        Ok(())
+    }
+
+    fn hear_record(&mut self, store: &mut Store, record: Entry) {
+        let version = record.version;
+        let updated_key = self.turn.opening.is_some().then(|| record.key().to_owned());
+        match store.merge(record, self.heard_at_ms) {
+            Merged::Taken => {
+                self.summary.taken += 1;
+                if self.me.is_ready {
+                    let delay_ms = self.heard_at_ms.saturating_sub(version.ms());
+                    self.summary.delays.record(delay_ms, &DELAY_BOUNDS_MS);
+                }
+                if let Some(peer) = self.peer.node {
+                    store.learned_from(peer);
+                }
+            }
+            Merged::Full(room) => {
+                self.summary.refused += 1;
+                // A stranger may send what no member has.
+                if self.trusts_peer() {
+                    store.record_refused(room);
+                }
+                self.say_full(store);
+                self.say_missing();
+            }
+            Merged::Known | Merged::Outdated => {}
+        }
+        if let Some(key) = updated_key {
+            self.compare_update(store, &key, version);
+        }
+    }
+
+    /// Records what a finished exchange with a trusted responder proves.
+    fn conclude(&mut self, store: &mut Store, responder: u32, ahead_ms: i64) {
+        self.summary.clock_offset_ms = self.clock_offset_ms(store, ahead_ms);
+        let summary = &mut self.summary;
+        summary.caught_up = !summary.peer_is_starting && !self.misses;
+        summary.confirmed = !summary.peer_is_draining && !self.peer_misses;
+        if summary.caught_up {
+            store.has_caught_up(summary.peer_is_full);
+        }
+        if !self.misses {
+            let seen = store.seen_revisions_mut();
+            seen.inherit(&self.peer.saw_others_at);
+            self.peer.revision.into_iter().for_each(|revision| seen.record(responder, revision));
+        }
+        store.keep_tombstones_like_peer(self.peer.tombstone_ttl_ms, self.heard_at_ms);
+    }
+
+    /// Assumes that the responder read its clock halfway through the exchange, and allows for ours
+    /// having been set meanwhile. A slow exchange gives no usable reading.
+    fn clock_offset_ms(&self, store: &Store, ahead_ms: i64) -> Option<i64> {
+        let took_ms = store.age_ms(self.heard_at_ms).saturating_sub(self.hello_at_age_ms);
+        let passed_ms = self.heard_at_ms.wrapping_sub(self.hello_clock_ms) as i64;
+        let set_by_ms = passed_ms.saturating_sub_unsigned(took_ms);
+        (took_ms < MAX_CLOCK_AGE_MS).then(|| ahead_ms - set_by_ms - took_ms as i64 / 2)
+    }
+}

@@ -1,0 +1,114 @@
+//! The store's side of replication: merging records, and what exchanges tell about peers.
+
+use crate::core::store::entry::{Entry, ceiling};
+use crate::core::store::expiry::MAX_CLOCK_AGE_MS;
+use crate::core::store::isolation::SeenRevisions;
+use crate::core::store::map::{Merged, Store};
+use crate::core::store::shards::shard_of;
+use crate::core::store::version::{MAX_CLOCK_LEAD_MS, Version};
+
+impl Store {
+    /// Stores an entry from another node if it is newer than ours.
+    ///
+    /// Merging is commutative, associative and idempotent: in whatever order a set of entries
+    /// arrives, and however often, the outcome is the greatest version of each key. A value that
+    /// has expired counts as a tombstone of the same version, here as on all other nodes.
+    pub fn merge(&mut self, mut entry: Entry, wall_ms: u64) -> Merged {
+        self.clock.observe(entry.version, wall_ms);
+        self.peer_clocks.meet_others(wall_ms);
+        let now_ms = self.now_ms(wall_ms);
+        let forget_up_to_ms = self.peer_clocks.forget_up_to_ms(wall_ms);
+        if !entry.has_value(forget_up_to_ms) {
+            entry = Entry::tombstone(entry.key(), entry.version);
+        }
+        let version = entry.version;
+        let is_outdated =
+            entry.is_tombstone() && self.expiry_queue.is_outdated(version, forget_up_to_ms);
+        let (hash, key) = (entry.hash(), entry.key());
+        let current = self.shards[shard_of(hash)].get(hash, key);
+        match current {
+            Some(ours) if ours.version >= entry.version => return Merged::Known,
+            None if is_outdated => return Merged::Outdated,
+            _ => {}
+        }
+        let bytes = self.bytes - current.map_or(0, Entry::cost) + entry.cost();
+        if bytes > ceiling(self.limits.max_store_bytes) && bytes > self.bytes {
+            return Merged::Full(bytes - self.bytes);
+        }
+        self.replace(hash, key.into(), entry, now_ms);
+        self.revision += 1;
+        self.checkpoints.changed(version);
+        Merged::Taken
+    }
+
+    /// Records who sent the entry merged last, so that it is not sent back.
+    pub fn learned_from(&mut self, node: u32) {
+        self.recent_updates.came_from(node, self.revision);
+    }
+
+    /// The space left for records from other nodes.
+    pub fn room(&self) -> u64 {
+        ceiling(self.limits.max_store_bytes).saturating_sub(self.bytes)
+    }
+
+    /// Records that a member's record was refused, and the space that it needs.
+    pub fn record_refused(&mut self, room: u64) {
+        self.missing = self.missing.max(Some(room));
+    }
+
+    /// Whether a record was refused for lack of room, and may still be missing.
+    pub fn is_full(&self) -> bool {
+        self.missing.is_some()
+    }
+
+    /// Records that we have everything of a peer. A full peer may lack the same records as we do,
+    /// so it proves nothing unless they would fit by now.
+    pub fn has_caught_up(&mut self, peer_is_full: bool) {
+        if !peer_is_full || self.missing <= Some(self.room()) {
+            self.missing = None;
+        }
+    }
+
+    /// Ensures that later writes are not dated before this exchange, even if the clock is set back.
+    ///
+    /// Our wall clock is clamped to a range around the median. Far behind it, our tombstones would
+    /// be purged at once; far ahead, our writes would win for years. The median itself is too
+    /// imprecise to date writes by.
+    pub fn begin_exchange(&mut self, wall_ms: u64) {
+        let now_ms = self.now_ms(wall_ms);
+        let earliest_ms = now_ms.saturating_sub(MAX_CLOCK_AGE_MS);
+        self.clock.advance_to(wall_ms.clamp(earliest_ms, now_ms.saturating_add(MAX_CLOCK_LEAD_MS)));
+    }
+
+    /// Records how far a peer's clock is ahead of ours. `address` is any number that identifies the
+    /// peer's address, and `peers` is the number of listed addresses.
+    pub fn record_peer_clock(&mut self, address: u64, node: u32, ahead_ms: i64, peers: usize) {
+        self.peer_clocks.record(address, node, ahead_ms, peers);
+    }
+
+    /// Adopts a peer's tombstone TTL if it is longer than ours.
+    pub fn keep_tombstones_like_peer(&mut self, ttl_ms: u64, wall_ms: u64) {
+        self.expiry_queue.keep_tombstones_like_peer(ttl_ms, self.now_ms(wall_ms));
+    }
+
+    /// Sets a checkpoint for [`Store::had_at`], and returns its revision.
+    pub fn set_checkpoint(&mut self) -> u64 {
+        self.checkpoints.set(self.revision);
+        self.revision
+    }
+
+    /// Whether a current entry with this version existed at `revision`. False if in doubt.
+    pub fn had_at(&self, revision: u64, version: Version) -> bool {
+        self.checkpoints.had(revision, version)
+    }
+
+    /// The revisions up to which we have had everything of other processes.
+    pub fn seen_revisions(&self) -> &SeenRevisions {
+        &self.seen_revisions
+    }
+
+    /// Mutable access to [`Store::seen_revisions`].
+    pub fn seen_revisions_mut(&mut self) -> &mut SeenRevisions {
+        &mut self.seen_revisions
+    }
+}
