@@ -215,6 +215,12 @@ mutation "a shard whose records fill a piece is sent no further" src/core/exchan
     'self.turn.bytes_sent += bytes.len();' 'self.turn.bytes_sent += bytes.len(); self.turn.rest_of_bucket.truncate(1);' --test core_tests exchange::turns
 mutation "a turn ends in the middle of a shard" src/core/exchange/reply.rs \
     'FULL_TURN_BYTES + room_for_rest' 'FULL_TURN_BYTES + room_for_rest.min(0)' --test core_tests exchange::turns
+mutation "large records travel among the small ones" src/core/exchange/reply.rs \
+    'value.len() > MAX_NEWS_TURN_BYTES' 'value.len() > LARGE_VALUE_BYTES' --test core_tests exchange::small_first
+mutation "a path that has stalled still gets large packets" src/core/exchange/path_mtu.rs \
+    'now_ms < it.since_ms + it.for_ms' 'now_ms < it.since_ms' --test core_tests simulation::small_mtu
+mutation "large packets are tried again every minute" src/core/exchange/path_mtu.rs \
+    '(4 * last_ms)' 'last_ms' --test core_tests simulation::small_mtu
 mutation "all peers begin with the same shard" src/core/exchange/reply.rs \
     'next.bucket.first() ^ first' 'next.bucket.first() | first & 0' --test core_tests exchange::turns
 mutation "records that were left out count as sent" src/core/exchange/receive.rs \

@@ -22,8 +22,9 @@ impl Exchange {
         let shard = self.next_shard();
         while self.write_more(store) {
             let is_full = self.turn.out.len() >= FULL_PIECE_BYTES || self.turn.sends_large_next;
-            if is_full || self.next_shard().is_some_and(|next| Some(next) != shard) {
-                let bytes = if is_full { std::mem::take(&mut self.turn.out) } else { Vec::new() };
+            let is_due = is_full || self.ends_small_records();
+            if is_due || self.next_shard().is_some_and(|next| Some(next) != shard) {
+                let bytes = if is_due { std::mem::take(&mut self.turn.out) } else { Vec::new() };
                 self.turn.bytes_sent += bytes.len();
                 return Piece { bytes, next: Next::Speak };
             }
@@ -105,12 +106,22 @@ impl Exchange {
         } else if let Some(&to_send) = self.turn.to_send.last() {
             self.send_next(store, to_send);
             return true;
+        } else if let Some(&(_, hash)) = self.turn.deferred.first() {
+            self.send_deferred(store, hash);
+            return true;
         } else {
             return false;
         };
         self.turn.has_question = true;
         self.say(question);
         true
+    }
+
+    /// True once per turn: small records leave in their own write, so they share no packet with a
+    /// deferred one.
+    fn ends_small_records(&mut self) -> bool {
+        let is_rest_deferred = self.turn.to_send.is_empty() && !self.turn.deferred.is_empty();
+        is_rest_deferred && !std::mem::replace(&mut self.turn.is_flushed, true)
     }
 
     /// The shard that the next task has to scan, if any.
@@ -126,7 +137,8 @@ impl Exchange {
     fn drop_rest_if_full(&mut self) {
         let turn = &mut self.turn;
         let room_for_rest = if turn.rest_of_bucket.is_empty() { 0 } else { MAX_REST_BYTES };
-        if turn.bytes_sent + turn.out.len() < FULL_TURN_BYTES + room_for_rest {
+        if turn.bytes_sent + turn.out.len() + turn.deferred_bytes < FULL_TURN_BYTES + room_for_rest
+        {
             return;
         }
         let had_questions = !std::mem::take(&mut turn.to_ask).is_empty();
@@ -148,9 +160,6 @@ impl Exchange {
         }
         // A leaf is its own hash.
         let hash = self.turn.rest_of_bucket.pop().unwrap_or(bucket.first());
-        if self.waits_for_memory(store, hash) {
-            return self.turn.rest_of_bucket.push(hash);
-        }
         if self.turn.rest_of_bucket.is_empty() {
             self.turn.to_send.pop();
         }
@@ -160,9 +169,12 @@ impl Exchange {
                 deleted.push(entry.key().into());
             } else if peer_lacks_key && !self.reserve_at_peer(entry.cost()) {
                 self.say_withheld();
+            } else if entry.value().is_some_and(|value| value.len() > MAX_NEWS_TURN_BYTES) {
+                self.turn.deferred.insert((entry.size(), hash));
+                // Capped, so that a few huge records cannot crowd the small ones out of the turn.
+                self.turn.deferred_bytes += entry.size().min(FULL_PIECE_BYTES);
             } else {
-                write_record(&mut self.turn.out, entry);
-                self.summary.sent += 1;
+                self.say_record(entry);
             }
         }
         if self.trusts_peer() {
@@ -171,12 +183,26 @@ impl Exchange {
         }
     }
 
-    /// A large record first ends the current piece: see [`Exchange::sends_large_next`].
-    fn waits_for_memory(&mut self, store: &Store, hash: u64) -> bool {
+    /// Sends the shortest deferred record.
+    fn send_deferred(&mut self, store: &Store, hash: u64) {
         let mut values = store.with_hash(hash).filter_map(Entry::value);
         let is_large = values.any(|value| value.len() > LARGE_VALUE_BYTES);
+        let limit = FULL_TURN_BYTES + if is_large { 0 } else { MAX_REST_BYTES };
+        if self.turn.bytes_sent + self.turn.out.len() >= limit {
+            self.turn.deferred.clear();
+            return self.say_withheld();
+        }
+        // A large record takes two calls. The first ends the piece, so that memory can be reserved.
         self.turn.sends_large_next = is_large && !self.turn.sends_large_next;
-        self.turn.sends_large_next
+        if !self.turn.sends_large_next {
+            self.turn.deferred.pop_first();
+            store.with_hash(hash).for_each(|entry| self.say_record(entry));
+        }
+    }
+
+    fn say_record(&mut self, entry: &Entry) {
+        write_record(&mut self.turn.out, entry);
+        self.summary.sent += 1;
     }
 
     /// Whether an entry that the peer lacks was deleted there while we were isolated.

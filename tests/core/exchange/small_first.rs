@@ -1,0 +1,31 @@
+//! Large records never hold up small ones.
+
+use crate::support::{WALL_MS, call, exchange, member, store, store_with, value, values};
+use gossip_sidecar::{Entry, FULL_TURN_BYTES, Message, Next, Prefix};
+
+fn mixed(large_bytes: usize) -> Vec<Entry> {
+    let enlarged = |it: Entry| value(it.key(), it.version, &vec![b'x'; large_bytes]);
+    values("large", 3).into_iter().map(enlarged).chain(values("small", 20)).collect()
+}
+
+#[test]
+fn small_records_leave_first_and_in_a_piece_of_their_own() {
+    let mut ours = store_with(1, &mixed(3_000));
+    let mut initiator = call(member(), &mut ours, WALL_MS);
+    assert_eq!(initiator.reply(&mut ours).next, Next::Listen);
+    for message in [Message::List(Prefix::ROOT, Vec::new()), Message::End] {
+        assert!(initiator.receive(&mut ours, message, WALL_MS).is_ok());
+    }
+    let pieces = std::iter::repeat_with(|| initiator.reply(&mut ours).bytes);
+    let counts = pieces.filter(|bytes| !bytes.is_empty()).take(2).map(|bytes| {
+        ["small", "large"].map(|key| String::from_utf8_lossy(&bytes).matches(key).count())
+    });
+    assert_eq!(counts.collect::<Vec<_>>(), [[20, 0], [0, 3]]);
+}
+
+#[test]
+fn records_that_overflow_a_turn_leave_room_for_all_small_ones() {
+    let (mut newcomer, mut giver) = (store(1), store_with(2, &mixed(FULL_TURN_BYTES)));
+    assert!(!exchange(&mut newcomer, &mut giver, WALL_MS).initiator.complete);
+    assert!(values("small", 20).iter().all(|it| newcomer.entry(it.key()) == Some(it)));
+}
