@@ -60,6 +60,8 @@ mutation "a node that comes back elsewhere has two votes" src/core/store/expiry.
 mutation "an isolation of any length counts" src/core/store/isolation.rs \
     'age_ms.saturating_sub(began_ms) > tombstone_ttl_ms / 2' 'age_ms.saturating_sub(began_ms) > 0' \
     --lib isolation::
+mutation "a halted process reads what waited in its sockets" src/core/store/isolation.rs \
+    'self.resumed_at_ms = age_ms;' '' --test core_tests simulation::isolation::records_that_waited
 mutation "a clock that comes late is believed" src/core/exchange/receive.rs \
     '(took_ms < MAX_CLOCK_AGE_MS).then' '(took_ms < u64::MAX).then' --test core_tests exchange::clocks
 mutation "a clock that is set back makes a late reply look fresh" src/core/exchange/receive.rs \

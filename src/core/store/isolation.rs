@@ -30,6 +30,29 @@ impl LastComplete {
     }
 }
 
+/// A running process calls [`Halts::observe`] at least this often.
+pub const HEARTBEAT_MS: u64 = 1_000;
+
+/// Detects that the process was halted. Records that waited in its sockets meanwhile look like news,
+/// though their keys may have been deleted and purged since.
+#[derive(Default)]
+pub struct Halts {
+    seen_at_ms: u64,
+    resumed_at_ms: u64,
+}
+
+impl Halts {
+    /// Notes that the process is running. Returns the uptime at which its latest halt ended, or 0.
+    /// Connections from before that must be closed unread.
+    pub fn observe(&mut self, age_ms: u64) -> u64 {
+        if age_ms > self.seen_at_ms + HEARTBEAT_MS * 3 / 2 {
+            self.resumed_at_ms = age_ms;
+        }
+        self.seen_at_ms = self.seen_at_ms.max(age_ms);
+        self.resumed_at_ms
+    }
+}
+
 /// The most processes remembered. A forgotten one merges as usual when it returns.
 pub const MAX_SEEN: usize = 1024;
 

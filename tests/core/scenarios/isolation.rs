@@ -147,3 +147,21 @@ fn what_only_a_dead_partner_has_confirmed_is_kept() {
         simulator.check_all_hold(&expected);
     }
 }
+
+#[test]
+fn records_that_waited_for_a_halted_node_bring_no_deleted_key_back() {
+    for seed in 0..5 {
+        let mut simulator = ten_nodes(seed);
+        simulator.halt(9, 40 * SECOND_US);
+        (0..9).for_each(|node| simulator.put(node, &format!("new {node}"), b"value"));
+        simulator.run_for(2 * SECOND_US);
+        // The tombstones do not reach its sockets.
+        simulator.partition(&[9]);
+        (0..9).for_each(|node| simulator.delete(node, &format!("new {node}")));
+        simulator.run_for(37 * SECOND_US);
+        assert!(simulator.counters.put_off > 0 && simulator.nodes[0].store.tombstones() == 0);
+        simulator.heal();
+        simulator.run_for(10 * SECOND_US);
+        assert!(simulator.nodes.iter().all(|node| node.store.live() == 100));
+    }
+}

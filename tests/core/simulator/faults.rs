@@ -1,6 +1,7 @@
 //! Faults of processes, clocks, DNS and the network.
 
 use super::{Event, Partition, Simulator};
+use gossip_sidecar::{HEARTBEAT_MS, Halts};
 
 /// A series of random faults.
 #[derive(Clone, Debug)]
@@ -147,7 +148,15 @@ impl Simulator {
     /// Stops a process for a time. Its kernel goes on accepting connections, and its clock runs.
     pub fn halt(&mut self, node: usize, for_us: u64) {
         self.counters.halts += 1;
-        self.nodes[node].halted_until_us = self.now_us + for_us;
+        let it = &mut self.nodes[node];
+        it.halted_until_us = it.halted_until_us.max(self.now_us + for_us);
+        let mut halts = Halts::default();
+        for age_ms in (0..=it.now_ms(self.now_us)).step_by(HEARTBEAT_MS as usize) {
+            assert_eq!(halts.observe(age_ms), 0, "a running process takes itself for halted");
+        }
+        if halts.observe(it.now_ms(it.halted_until_us)) > 0 {
+            it.resumed_us = it.halted_until_us;
+        }
     }
 
     /// Puts an event off that a halted process would have to handle.
@@ -164,7 +173,14 @@ impl Simulator {
         };
         let left_us = self.nodes[node].halted_until_us.saturating_sub(self.now_us);
         if left_us == 0 {
-            return Some(event);
+            let is_stale = |id| self.sessions[&id].began_us < self.nodes[node].resumed_us;
+            return Some(match event {
+                Event::Arrive { id, to: side, .. } if is_stale(id) => {
+                    self.time_out(id);
+                    Event::Broken { id, side }
+                }
+                _ => event,
+            });
         }
         if let Event::Arrive { id, .. } = event {
             self.counters.put_off += 1;
