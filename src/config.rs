@@ -1,17 +1,17 @@
-//! Settings: from the environment, or from a flag of the same name, which wins.
+//! The settings: their names, defaults and validation.
 
-use crate::core::duration::parse_duration;
 use crate::core::wire::{self, is_cluster_name};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub use crate::core::duration::parse_duration;
 pub use crate::core::wire::WIRE_VERSIONS;
 
 /// The version of this program.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The commit that it was built from, if the build said so.
+/// The commit that it was built from, if the build recorded one.
 pub const COMMIT: &str = match option_env!("GOSSIP_SIDECAR_COMMIT") {
     Some(commit) if !commit.is_empty() => commit,
     _ => "unknown",
@@ -130,15 +130,15 @@ pub const SETTINGS: [Setting; 27] = [
     setting("LOG_LEVEL", "info", "off, error, warn, info, debug or trace"),
 ];
 
-/// Which exchanges are sealed, if there is a key file. Each step can be taken while other pods are a
-/// step behind.
+/// Which connections are encrypted if there is a key file. Adjacent modes work together, so a running
+/// group can switch one step at a time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum KeyMode {
-    /// Our calls are plain; both kinds are accepted.
+    /// Outgoing connections are plain; both kinds are accepted.
     Accept,
-    /// Our calls are sealed; both kinds are accepted.
+    /// Outgoing connections are encrypted; both kinds are accepted.
     Send,
-    /// All are sealed.
+    /// Plain connections are refused.
     Require,
 }
 
@@ -155,7 +155,7 @@ impl KeyMode {
     }
 }
 
-/// A response may have this many bytes, however short values are.
+/// The response size that is allowed even with a tiny `MAX_VALUE_BYTES`.
 const MIN_RESPONSE_BYTES: usize = 64 * 1024;
 
 /// A host to look up peers at.
@@ -167,58 +167,38 @@ pub struct Host {
     pub port: u16,
 }
 
-/// All settings, checked.
+/// The parsed [`SETTINGS`].
 #[derive(Clone, Debug)]
 #[allow(dead_code, reason = "the socket and snapshots are not served yet")]
 pub struct Config {
-    /// The addresses of the HTTP interface. Empty only if there is a `client_socket`.
+    /// `CLIENT_BIND` with `CLIENT_PORT`. Empty only if there is a `client_socket`.
     pub client: Vec<SocketAddr>,
-    /// The Unix socket of the HTTP interface.
     pub client_socket: Option<PathBuf>,
-    /// Its permission bits.
     pub client_socket_mode: u32,
-    /// See [`access::check_origin`](crate::api::access::check_origin).
     pub allowed_hosts: Vec<String>,
-    /// The addresses of the metrics listener.
     pub metrics: Vec<SocketAddr>,
-    /// The addresses on which peers connect.
+    /// `PEER_BIND` with `PEER_PORT`. Never empty.
     pub peer: Vec<SocketAddr>,
-    /// The hosts at which peers are looked up.
     pub service: Vec<Host>,
-    /// The address at which peers reach this pod.
     pub pod_ip: Option<IpAddr>,
-    /// Shown to people.
     pub pod_name: Option<String>,
-    /// See [`message::Hello::cluster`].
     pub cluster: Box<str>,
-    /// The file with the tokens of clients.
     pub token_file: Option<PathBuf>,
-    /// Whether HTTP may leave loopback without a token.
     pub client_insecure: bool,
-    /// The file with the gossip keys.
     pub key_file: Option<PathBuf>,
-    /// How they are used.
     pub key_mode: KeyMode,
-    /// Whether the mode was set, and not left to the default.
+    /// Whether `GOSSIP_KEY_MODE` was set explicitly.
     has_key_mode: bool,
-    /// The mean time between two rounds.
     pub sync_interval: Duration,
-    /// The longest key that clients can write.
     pub max_key_bytes: usize,
-    /// The longest value that clients can write.
     pub max_value_bytes: usize,
-    /// See [`crate::core::store::map::Limits`].
     pub max_store_bytes: u64,
-    /// Where the [defaults](crate::core::store::defaults) are.
     pub defaults_dir: Option<PathBuf>,
-    /// The file that the map is saved to.
     pub snapshot_file: Option<PathBuf>,
-    /// The shortest time between two snapshots.
     pub snapshot_interval: Duration,
-    /// See [`crate::core::store::map::Limits`].
     pub tombstone_ttl: Duration,
     pub ready_timeout: Duration,
-    /// Whether it was set, and not left to the default.
+    /// Whether `READY_TIMEOUT` was set explicitly.
     pub has_ready_timeout: bool,
     pub drain_timeout: Duration,
     pub log_level: log::LevelFilter,
@@ -238,13 +218,15 @@ impl Config {
     /// Parses all settings. `lookup` returns a setting's text by its name; an empty text counts as
     /// unset.
     pub fn new(lookup: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
-        let text = |name: &'static str| Text {
+        Self::parse(&|name| lookup(name).filter(|text| !text.is_empty() && !is_link(name, text)))
+    }
+
+    fn parse(lookup: &dyn Fn(&str) -> Option<String>) -> Result<Self, String> {
+        let text = |name: &'static str| SettingText {
             name,
-            value: lookup(name)
-                .filter(|value| !value.is_empty())
-                .unwrap_or_else(|| default_of(name).to_owned()),
+            value: lookup(name).unwrap_or_else(|| default_of(name).to_owned()),
         };
-        let is_set = |name| lookup(name).is_some_and(|text| !text.is_empty());
+        let is_set = |name| lookup(name).is_some();
         let peer_port = text("PEER_PORT").port()?;
         let with_port = |port| move |ip| SocketAddr::new(ip, port);
         let client = if is_set("CLIENT_SOCKET") && text("CLIENT_PORT").value == "off" {
@@ -258,13 +240,13 @@ impl Config {
             client_socket: text("CLIENT_SOCKET").path(),
             client_socket_mode: text("CLIENT_SOCKET_MODE").mode()?,
             token_file: text("API_TOKEN_FILE").path(),
-            client_insecure: text("CLIENT_INSECURE").truth()?,
+            client_insecure: text("CLIENT_INSECURE").boolean()?,
             allowed_hosts: text("ALLOWED_HOSTS").names()?,
             metrics: text("METRICS_BIND").addresses()?,
             peer: text("PEER_BIND").ips()?.into_iter().map(with_port(peer_port)).collect(),
             service: text("SERVICE_DNS_NAME").hosts(peer_port)?,
             pod_ip: text("MY_POD_IP").optional_ip()?,
-            pod_name: Some(text("MY_POD_NAME").value).filter(|name| !name.is_empty()),
+            pod_name: lookup("MY_POD_NAME"),
             cluster: text("CLUSTER").cluster()?,
             key_file: text("GOSSIP_KEY_FILE").path(),
             key_mode: text("GOSSIP_KEY_MODE").key_mode()?,
@@ -289,14 +271,13 @@ impl Config {
         })
     }
 
-    /// The longest response to a request that names several keys, or that wants JSON. A value alone can
-    /// be read however long it is.
+    /// The size limit for responses with several keys or in JSON. A single raw value has no limit.
     pub fn max_response_bytes(&self) -> usize {
         2 * self.max_value_bytes.max(MIN_RESPONSE_BYTES / 2)
     }
 
-    /// Refuses a mode without keys: whoever sets one believes that exchanges are sealed.
-    pub fn check_keys(&self) -> Result<(), String> {
+    /// Rejects combinations of settings that are unsafe to serve with, or that cannot work.
+    pub fn check(&self) -> Result<(), String> {
         if self.key_file.is_none() && self.has_key_mode {
             let mode = self.key_mode.name();
             return Err(format!(
@@ -304,11 +285,7 @@ impl Config {
                  set GOSSIP_KEY_FILE to a file with a key, as `gossip-sidecar keygen` prints it"
             ));
         }
-        Ok(())
-    }
-
-    /// Refuses to open the map to a network unless clients need a token, or the user insists.
-    pub fn check_clients(&self) -> Result<(), String> {
+        self.check_ports()?;
         match self.exposed() {
             Some(address) if !self.client_insecure => Err(format!(
                 "CLIENT_BIND has {address}, which is not loopback: whoever reaches it could read and write the map; \
@@ -325,9 +302,8 @@ impl Config {
         if self.token_file.is_some() { None } else { exposed.next().copied() }
     }
 
-    /// Refuses a port for two purposes on addresses that overlap: the second listener would find it in
-    /// use by this very process.
-    pub fn check_ports(&self) -> Result<(), String> {
+    /// Without this check, a clash between our own listeners would be blamed on another process.
+    fn check_ports(&self) -> Result<(), String> {
         let [client, peer, metrics] = [
             ("CLIENT_PORT", &self.client),
             ("PEER_PORT", &self.peer),
@@ -356,11 +332,58 @@ impl Config {
         let bound = self.peer.iter().copied().filter(|address| !address.ip().is_unspecified());
         pod.into_iter().chain(bound).collect()
     }
+}
 
-    /// The address at which a client on this machine reaches the HTTP interface.
-    pub fn local_client(&self) -> Option<SocketAddr> {
-        self.client.first().copied().map(local)
+/// Describes probable mistakes in the settings and the environment that are not errors.
+pub fn warnings(lookup: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (name, value) in std::env::vars_os() {
+        let name = name.to_string_lossy();
+        let is_setting = SETTINGS.iter().any(|setting| setting.name == name);
+        match (is_setting, is_link(&name, &value.to_string_lossy())) {
+            (true, true) => warnings.push(format!(
+                "ignoring {name}, which Kubernetes has set for the Service {:?}; \
+                 set {name} yourself, or enableServiceLinks: false",
+                name.trim_end_matches("_PORT").to_ascii_lowercase()
+            )),
+            (false, false) => warnings.extend(intended_setting(&name).map(|setting| {
+                format!("ignoring {name}, which is not a setting; did you mean {setting}?")
+            })),
+            _ => {}
+        }
     }
+    // The only setting whose range allows months.
+    warnings.extend(lookup("TOMBSTONE_TTL").and_then(|ttl| months_warning("TOMBSTONE_TTL", &ttl)));
+    warnings
+}
+
+/// Whether this is a service link: for each Service, Kubernetes sets `NAME_PORT=tcp://IP:PORT` in
+/// every pod of its namespace.
+fn is_link(name: &str, value: &str) -> bool {
+    name.ends_with("_PORT") && matches!(value.split_once(':'), Some(("tcp" | "udp" | "sctp", _)))
+}
+
+/// The setting of which an unknown variable is probably a misspelling.
+fn intended_setting(variable: &str) -> Option<&'static str> {
+    let variable = variable.to_ascii_uppercase();
+    let bare = variable.trim_start_matches("GOSSIP_").trim_start_matches("SIDECAR_");
+    let letters = |name: &str| name.chars().filter(char::is_ascii_alphanumeric).collect::<String>();
+    SETTINGS.iter().map(|setting| setting.name).find(|&name| {
+        // In short names, two edits make a different word: MY_NODE_NAME is not MY_POD_NAME.
+        let max_edits = if name.len() > 12 { 2 } else { 1 };
+        // GOSSIP_KEY, API_TOKEN_PATH, MAX_STORE_SIZE.
+        let stem = ["_FILE", "_DIR", "_BYTES"].iter().find_map(|suffix| name.strip_suffix(suffix));
+        let suffix = stem.and_then(|stem| variable.strip_prefix(stem));
+        bare == name
+            || matches!(suffix, Some("" | "S" | "_PATH" | "_SIZE" | "_DIR" | "_FILE"))
+            || strsim::osa_distance(&letters(&variable), &letters(name)) <= max_edits
+    })
+}
+
+/// Warns about a duration such as `5M`, which was probably meant as minutes.
+pub fn months_warning(name: &str, text: &str) -> Option<String> {
+    let days = parse_duration(text).filter(|_| text.contains('M'))?.as_secs() / (24 * 3600);
+    Some(format!("{name} {text} is {days} days: M means months, m means minutes"))
 }
 
 /// The address at which this machine itself reaches a listener.
@@ -373,7 +396,7 @@ pub fn local(listener: SocketAddr) -> SocketAddr {
     SocketAddr::new(ip, listener.port())
 }
 
-/// Whether only one of two addresses can be listened on.
+/// Whether listeners on these two addresses would conflict.
 fn overlap(one: &SocketAddr, other: &SocketAddr) -> bool {
     let ips = [one.ip().to_canonical(), other.ip().to_canonical()];
     one.port() == other.port()
@@ -393,16 +416,16 @@ fn is_name(text: &str) -> bool {
 }
 
 /// The text of a setting, to be parsed.
-struct Text {
+struct SettingText {
     name: &'static str,
     value: String,
 }
 
-impl Text {
-    /// What the text means, or an error that says what would be right.
-    fn valid<T>(&self, parsed: Option<T>, right: &str) -> Result<T, String> {
+impl SettingText {
+    /// The parsed value, or an error that says what was expected.
+    fn valid<T>(&self, parsed: Option<T>, expected: &str) -> Result<T, String> {
         let Self { name, value } = self;
-        parsed.ok_or_else(|| format!("{name}={value:?} is invalid: expected {right}"))
+        parsed.ok_or_else(|| format!("{name}={value:?} is invalid: expected {expected}"))
     }
 
     /// The comma-separated items, if all of them are valid.
@@ -410,7 +433,7 @@ impl Text {
         self.value.split(',').map(|item| parse(item.trim())).collect()
     }
 
-    /// The same of a setting that may be empty.
+    /// Like `items`, for a setting that may be empty.
     fn items_or_none<T>(&self, parse: impl Fn(&str) -> Option<T>) -> Option<Vec<T>> {
         if self.value.is_empty() { Some(Vec::new()) } else { self.items(parse) }
     }
@@ -421,7 +444,8 @@ impl Text {
 
     fn port(&self) -> Result<u16, String> {
         let port = self.value.parse().ok().filter(|&port: &u16| port > 0);
-        self.valid(port, "a port from 1 to 65535, such as 8080")
+        let or_off = if self.name == "CLIENT_PORT" { ", or off with CLIENT_SOCKET" } else { "" };
+        self.valid(port, &format!("a port from 1 to 65535, such as 8080{or_off}"))
     }
 
     fn mode(&self) -> Result<u32, String> {
@@ -436,8 +460,8 @@ impl Text {
 
     fn addresses(&self) -> Result<Vec<SocketAddr>, String> {
         let address = |text: &str| text.parse().ok().filter(|at: &SocketAddr| at.port() > 0);
-        let right = "comma-separated IP:PORT, such as 0.0.0.0:9464,[::]:9464";
-        self.valid(self.items_or_none(address), right)
+        let expected = "comma-separated IP:PORT, such as 0.0.0.0:9464,[::]:9464";
+        self.valid(self.items_or_none(address), expected)
     }
 
     fn optional_ip(&self) -> Result<Option<IpAddr>, String> {
@@ -469,16 +493,17 @@ impl Text {
 
     fn cluster(&self) -> Result<Box<str>, String> {
         let max = wire::MAX_CLUSTER_BYTES;
-        let right = format!("1 to {max} letters, digits, '.', '_' or '-', such as shop-eu.1");
-        self.valid(is_cluster_name(&self.value).then(|| self.value.as_str().into()), &right)
+        let expected = format!("1 to {max} letters, digits, '.', '_' or '-', such as shop-eu.1");
+        self.valid(is_cluster_name(&self.value).then(|| self.value.as_str().into()), &expected)
     }
 
     fn duration(&self, range: std::ops::RangeInclusive<Duration>) -> Result<Duration, String> {
         let duration = parse_duration(&self.value).filter(|duration| range.contains(duration));
         let (least, most) = range.into_inner();
         let [least, most] = [least, most].map(humantime::format_duration);
-        let right = format!("a duration from {least} to {most}, such as {}", default_of(self.name));
-        self.valid(duration, &right)
+        let expected =
+            format!("a duration from {least} to {most}, such as {}", default_of(self.name));
+        self.valid(duration, &expected)
     }
 
     fn size(&self, max: u64) -> Result<u64, String> {
@@ -490,21 +515,27 @@ impl Text {
             number.checked_mul(1 << shift)
         });
         let bytes = bytes.filter(|bytes| (1..=max).contains(bytes));
-        let right = default_of(self.name);
-        let right = format!("a size from 1 to {max} bytes (or KiB, MiB, GiB), such as {right}");
-        self.valid(bytes, &right)
+        let expected = default_of(self.name);
+        let expected =
+            format!("a size from 1 to {max} bytes (or KiB, MiB, GiB), such as {expected}");
+        self.valid(bytes, &expected)
     }
 
-    fn key_mode(&self) -> Result<KeyMode, String> {
+    fn key_mode(mut self) -> Result<KeyMode, String> {
+        // A long value may be the key itself, pasted into the wrong variable.
+        if self.value.len() >= 16 {
+            self.value = "…".into();
+        }
         let mode = KeyMode::ALL.into_iter().find(|mode| mode.name() == self.value);
         self.valid(mode, "accept, send or require")
     }
 
-    fn truth(&self) -> Result<bool, String> {
+    fn boolean(&self) -> Result<bool, String> {
         self.valid(self.value.parse().ok(), "true or false")
     }
 
     fn level(&self) -> Result<log::LevelFilter, String> {
-        self.valid(self.value.parse().ok(), "off, error, warn, info, debug or trace")
+        let name = if self.value.eq_ignore_ascii_case("warning") { "warn" } else { &self.value };
+        self.valid(name.parse().ok(), "off, error, warn, info, debug or trace")
     }
 }

@@ -14,7 +14,7 @@ use std::borrow::Cow;
 const MAX_TARGET_BYTES: usize = 4 * MAX_KEY_BYTES;
 
 /// The longest target with several keys. Keys may repeat, so only this bounds their number.
-const MAX_KEYS_TARGET_BYTES: usize = 64 * 1024;
+pub const MAX_KEYS_TARGET_BYTES: usize = 64 * 1024;
 
 /// The media type of a form, as `curl -d` sends it.
 const FORM: &str = "application/x-www-form-urlencoded";

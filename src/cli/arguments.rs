@@ -1,85 +1,196 @@
-//! The command line: its commands, its options, and the help text.
+//! The interface of the command line: commands, options, help text and exit codes.
 
-use crate::config::{COMMIT, SETTINGS, VERSION, WIRE_VERSIONS, flag};
+use crate::api::parameters::decode_text;
+use crate::config::{COMMIT, SETTINGS, VERSION, WIRE_VERSIONS, flag, parse_duration};
 use lexopt::prelude::*;
+use std::io::Write;
 
-/// The command line, parsed.
+/// Nothing was found, the request was refused, the sidecar is unreachable, or output failed.
+pub const FAILED: u8 = 1;
+
+/// The command line, a setting or standard input is invalid.
+const USAGE: u8 = 2;
+
+/// Ends a command with an exit code, and usually with a message on stderr.
+pub struct CommandError {
+    pub code: u8,
+    pub message: Option<String>,
+}
+
+impl CommandError {
+    pub fn silent(code: u8) -> Self {
+        Self { code, message: None }
+    }
+}
+
+pub fn failed(message: impl ToString) -> CommandError {
+    CommandError { code: FAILED, message: Some(message.to_string()) }
+}
+
+pub fn usage(message: impl ToString) -> CommandError {
+    CommandError { code: USAGE, ..failed(message) }
+}
+
+/// Writes a line to stderr. Unlike `eprintln!`, it does not panic if that fails.
+pub fn note(message: &str) {
+    let _ = writeln!(std::io::stderr(), "gossip-sidecar: {message}");
+}
+
+pub fn count_keys(count: usize) -> String {
+    format!("{count} {}", if count == 1 { "key" } else { "keys" })
+}
+
+/// Names and values, in the order given. The value of a switch is empty.
+pub type Flags = Vec<(&'static str, String)>;
+
 #[derive(Default)]
 pub struct CommandLine {
     /// The command and its arguments.
     pub words: Vec<String>,
-    /// Settings that were given as flags, in the order given.
-    pub settings: Vec<(&'static str, String)>,
-    /// The other options, in the order given; the value of a switch is empty.
-    options: Vec<(&'static str, String)>,
+    pub settings: Flags,
+    options: Flags,
 }
 
 impl CommandLine {
-    /// The value of an option that is given; the last one counts.
+    pub fn command(&self) -> &str {
+        self.words.first().map_or("serve", |command| command)
+    }
+
     pub fn option(&self, name: &str) -> Option<&str> {
-        let given = self.options.iter().rev().find(|(option, _)| *option == name);
-        given.map(|(_, value)| &**value)
+        last_value(&self.options, name)
     }
 
     pub fn has(&self, name: &str) -> bool {
         self.option(name).is_some()
     }
 
-    /// An option that is given and is none of this command, and the commands that it is one of.
-    pub fn misplaced(&self, command: &str) -> Option<(&'static str, String)> {
-        OPTIONS.iter().find_map(|option| {
-            let is_misplaced = self.has(option.name) && !option.commands.contains(&command);
-            is_misplaced.then(|| (option.name, option.commands.join(", ")))
-        })
+    /// A setting from its flag, or else from the environment.
+    pub fn setting(&self, name: &str) -> Option<String> {
+        let variable = || Some(std::env::var_os(name)?.to_string_lossy().into_owned());
+        last_value(&self.settings, name).map(str::to_owned).or_else(variable)
+    }
+
+    /// Rejects options that do not apply to the command, or that do not go together.
+    fn check(&self) -> Result<(), CommandError> {
+        let (command, has) = (self.command(), |name| self.has(name));
+        for CommandOption { name, commands, .. } in OPTIONS {
+            if has(name) && !commands.contains(&command) {
+                return Err(usage(format!(
+                    "--{name} is an option of {} only",
+                    commands.join(", ")
+                )));
+            }
+        }
+        let has_value = self.words.get(2).is_some_and(|value| value != "-");
+        Err(usage(match command {
+            "put" if has("empty") && has_value => "--empty is for a value from standard input",
+            "ls" | "list" if has("json") && !has("values") => "list --json needs --values",
+            "ls" | "list" if has("null") && has("values") => "-0 cannot be used with --values",
+            "get" | "watch" if has("prefix") && (has("wait") || has("until")) => {
+                "--wait and --until need a key, not --prefix"
+            }
+            _ if has("prefix") && has("encoded") => "--encoded applies to keys, not to --prefix",
+            _ => return Ok(()),
+        }))
     }
 }
 
-/// An option of some commands.
-struct CommandOption {
-    name: &'static str,
-    /// What its value is; empty for a switch.
-    value: &'static str,
-    commands: &'static [&'static str],
-    help: &'static str,
+fn last_value<'a>(flags: &'a Flags, name: &str) -> Option<&'a str> {
+    flags.iter().rev().find(|(flag, _)| *flag == name).map(|(_, value)| &**value)
 }
 
-/// What the command line asks for.
-pub enum Asked {
-    /// To print this: the help or the version.
-    Text(String),
-    Command(CommandLine),
+pub fn parse(parser: lexopt::Parser) -> Result<CommandLine, CommandError> {
+    let mut line = read(parser).map_err(|error| usage(describe(error)))?;
+    line.check()?;
+    if line.has("encoded") {
+        for key in &mut line.words[1..] {
+            let invalid = |_| usage(format!("{key:?} is not a percent-encoded key"));
+            *key = decode_text(key, false).map_err(invalid)?.into_owned();
+        }
+    }
+    Ok(line)
 }
 
-pub fn parse(mut parser: lexopt::Parser) -> Result<Asked, lexopt::Error> {
-    let mut line = CommandLine::default();
-    while let Some(argument) = parser.next()? {
+fn read(mut parser: lexopt::Parser) -> Result<CommandLine, lexopt::Error> {
+    let (mut line, mut options_ended) = (CommandLine::default(), false);
+    let only = |command: &str| CommandLine { words: vec![command.into()], ..Default::default() };
+    loop {
+        options_ended |=
+            parser.try_raw_args().is_some_and(|rest| rest.peek() == Some("--".as_ref()));
+        if line.command() == "put" && line.words.len() == 2 && !options_ended {
+            let value = next_if(&mut parser, &|word| !is_known_flag(word));
+            if value.as_deref().is_some_and(looks_like_option) {
+                note("the value looks like an option, but is stored; put -- before it to confirm");
+            }
+            line.words.extend(value);
+        }
+        let Some(argument) = parser.next()? else { return Ok(line) };
         match argument {
-            Short('h') | Long("help") => return Ok(Asked::Text(help())),
-            Short('V') | Long("version") => {
-                let arch = std::env::consts::ARCH;
-                // Scripts parse its start and its end.
-                let (first, last) = WIRE_VERSIONS.into_inner();
-                let built = format!("commit {COMMIT}, wire protocol {first} and {last}, {arch}");
-                return Ok(Asked::Text(format!("gossip-sidecar {VERSION} ({built})\n")));
-            }
-            Long(name) if OPTIONS.iter().any(|option| option.name == name) => {
-                let option = OPTIONS.iter().find(|option| option.name == name);
-                let CommandOption { name, value, .. } = option.expect("it has just been found");
-                let value =
-                    if value.is_empty() { String::new() } else { parser.value()?.string()? };
-                line.options.push((name, value));
-            }
-            Long(name) => {
-                let Some(setting) = SETTINGS.iter().find(|setting| flag(setting) == name) else {
-                    return Err(argument.unexpected());
+            Short('h') | Long("help") => return Ok(only("help")),
+            Short('V') | Long("version") => return Ok(only("version")),
+            Short('0') => line.options.push(("null", String::new())),
+            // The duration is optional here, so the next word may be a key.
+            Long("wait") if line.command() == "get" => {
+                let is_limit = |word: &str| {
+                    parse_duration(word).is_some()
+                        || (line.words.len() > 1 && word.parse::<u64>().is_ok())
                 };
-                line.settings.push((setting.name, parser.value()?.string()?));
+                let limit = parser.optional_value().map(|value| value.string()).transpose()?;
+                let limit = limit.or_else(|| next_if(&mut parser, &is_limit));
+                line.options.push(("wait", limit.unwrap_or_default()));
             }
+            Long(name) => match (find_option(name), find_setting(name)) {
+                (Some(CommandOption { name, value: "", .. }), _) => {
+                    line.options.push((name, String::new()));
+                }
+                (Some(option), _) => line.options.push((option.name, parser.value()?.string()?)),
+                (_, Some(setting)) => line.settings.push((setting, parser.value()?.string()?)),
+                _ => return Err(argument.unexpected()),
+            },
             Value(word) => line.words.push(word.string()?),
             Short(_) => return Err(argument.unexpected()),
         }
     }
-    Ok(Asked::Command(line))
+}
+
+/// Takes the next word as it is, even if it starts with a dash.
+fn next_if(parser: &mut lexopt::Parser, wanted: &dyn Fn(&str) -> bool) -> Option<String> {
+    parser.try_raw_args()?.next_if(|word| word.to_str().is_some_and(wanted))?.into_string().ok()
+}
+
+fn find_option(name: &str) -> Option<&'static CommandOption> {
+    OPTIONS.iter().find(|option| option.name == name)
+}
+
+fn find_setting(name: &str) -> Option<&'static str> {
+    Some(SETTINGS.iter().find(|setting| flag(setting) == name)?.name)
+}
+
+/// The `NAME` of `--NAME` or `--NAME=VALUE`.
+fn long_name(word: &str) -> Option<&str> {
+    word.strip_prefix("--")?.split('=').next()
+}
+
+fn is_known_flag(word: &str) -> bool {
+    long_name(word).is_some_and(|name| find_option(name).is_some() || find_setting(name).is_some())
+}
+
+fn looks_like_option(word: &str) -> bool {
+    let is_word = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_alphabetic());
+    long_name(word).is_some_and(|name| name.len() <= 24 && name.split(['-', '_']).all(is_word))
+}
+
+/// Describes a parse error without quoting anything that may be a value: values can be secrets.
+fn describe(error: lexopt::Error) -> String {
+    use lexopt::Error::{NonUnicodeValue, UnexpectedOption, UnexpectedValue};
+    match error {
+        UnexpectedOption(word) if word.len() > 2 && !looks_like_option(&word) => {
+            "an argument starts with a dash, but is not an option; put -- before it".into()
+        }
+        UnexpectedValue { option, .. } => format!("{option} takes no value"),
+        NonUnicodeValue(_) => "an argument is not UTF-8; pass such values on standard input".into(),
+        error => format!("{error}; see `gossip-sidecar --help`"),
+    }
 }
 
 /// Each command with its arguments, what it does, and an example.
@@ -141,6 +252,14 @@ pub const COMMANDS: &[(&str, &str, &str, &str)] = &[
     ),
 ];
 
+struct CommandOption {
+    name: &'static str,
+    /// The placeholder for its value; empty for a switch.
+    value: &'static str,
+    commands: &'static [&'static str],
+    help: &'static str,
+}
+
 const fn option(
     name: &'static str,
     value: &'static str,
@@ -153,13 +272,23 @@ const fn option(
 const OPTIONS: &[CommandOption] = &[
     option("server", "HOST:PORT", CLIENTS, "the sidecar to talk to"),
     option("keys", "", &["get"], "print KEY=VALUE for a single key too"),
-    option("prefix", "PREFIX", &["get", "watch"], "all keys that start with it"),
+    option("prefix", "PREFIX", &["get", "watch", "del"], "all keys that start with it"),
+    option("all", "", &["del"], "delete every key"),
+    option("encoded", "", &["get", "del"], "the keys are percent-encoded, as list prints them"),
+    option("null", "", &["list", "ls"], "or -0: keys unencoded and NUL-terminated, for xargs -0"),
     option("json", "", &["get", "list", "ls"], "JSON, with version, time and origin of each value"),
     option("values", "", &["list", "ls"], "the values too"),
     option("changed", "", &["watch"], "leave out a write of the value that the key had"),
+    option("until", "VALUE", &["watch"], "exit once the key has this value"),
     option("ttl", "DURATION", &["put", "import"], "the value expires after that"),
     option("replicas", "N|all", &["put", "del", "import"], "wait until so many other pods have it"),
-    option("wait", "DURATION", &["put", "del", "import"], "how long to wait for them"),
+    option(
+        "wait",
+        "DURATION",
+        &["put", "del", "import", "get", "watch"],
+        "how long to wait for them, or for a value",
+    ),
+    option("expect-keys", "", &["import"], "fail if the input is empty"),
     option("if-match", "VERSION|*", &["put", "del"], "only if the key has this version, or any"),
     option("empty", "", &["put"], "an empty value from standard input is meant"),
     #[cfg(feature = "processes")]
@@ -171,11 +300,20 @@ const OPTIONS: &[CommandOption] = &[
 const CLIENTS: &[&str] =
     &["get", "put", "del", "list", "ls", "watch", "export", "import", "stats", "peers", "health"];
 
-fn help() -> String {
+/// Scripts parse the start and the end of this line.
+pub fn version() -> String {
+    let ((first, last), arch) = (WIRE_VERSIONS.into_inner(), std::env::consts::ARCH);
+    format!(
+        "gossip-sidecar {VERSION} (commit {COMMIT}, wire protocol {first} and {last}, {arch})\n"
+    )
+}
+
+pub fn help() -> String {
     let mut text = String::from(
         "gossip-sidecar replicates one in-memory key-value map to every pod.
 
 Usage: gossip-sidecar [COMMAND] [--SETTING VALUE]…
+       gossip-sidecar help | version
 
 Commands:
 ",
@@ -199,6 +337,9 @@ All commands but serve, demo, sizing and keygen talk to the sidecar at CLIENT_BI
 or at --server HOST:PORT. Exit codes: 0, success; 1, nothing found, request
 refused, sidecar unreachable, or output not written; 2, invalid command line
 or setting, or no value on standard input.
+
+With CLIENT_SOCKET or --server unix:PATH they use that socket instead. get KEY --wait needs no
+DURATION. After -- nothing is an option: gossip-sidecar put -- \"$KEY\" \"$VALUE\".
 
 Settings, from the environment or as a flag (CLIENT_PORT=8080 or --client-port 8080):
 ";

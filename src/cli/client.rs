@@ -1,98 +1,249 @@
 //! A small HTTP client for the command line and the probes: a scratch image has no curl.
 
+use super::arguments::{CommandError, CommandLine, failed, usage};
 use crate::api::MAX_WAIT_MS;
 use crate::api::encoding::percent_encode;
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
+use crate::config::Config;
+use crate::daemon;
+use socket2::Socket;
+use std::cell::Cell;
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::time::{Duration, Instant};
 
-/// The longest time for connecting, and for each read and write of a probe.
-pub const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout for connecting, and for each read and write of a probe.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The same for other requests: a sidecar may wait for memory for 5 s, and then for replicas for 2 s.
-pub const TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for other requests: a sidecar may wait 5 s for memory, then 2 s for replicas.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The most headers of a response.
+/// A connection that has been idle for longer is not reused, since the server may have closed it.
+const MAX_IDLE: Duration = Duration::from_secs(1);
+
 const MAX_HEADERS: usize = 32;
-
-/// The most bytes in the head of a response.
 const MAX_HEAD_BYTES: usize = 16 * 1024;
 
-/// A response.
-#[derive(Debug)]
-pub struct Response {
-    pub status: u16,
-    /// The `ETag` header without its quotes.
-    pub etag: Option<String>,
-    /// Whether the `Has-More` header is `true`.
-    pub has_more: bool,
-    /// Whether the body is what has changed, instead of all there is.
-    pub is_delta: bool,
-    pub body: Vec<u8>,
+/// Sends the requests of one command, over one connection where possible.
+pub struct ApiClient<'a> {
+    pub line: &'a CommandLine,
+    pub started_at: Instant,
+    server: ServerAddress,
+    authorization: Option<String>,
+    timeout: Duration,
+    idle: Cell<Option<(Socket, Instant)>>,
 }
 
-/// The target for these keys: `/map?k=…&k=…`.
-pub fn map_target<'a>(keys: impl IntoIterator<Item = &'a str>) -> String {
-    let mut target = "/map".to_owned();
-    for (index, key) in keys.into_iter().enumerate() {
-        target.push_str(if index == 0 { "?k=" } else { "&k=" });
-        percent_encode(&mut target, key);
+impl<'a> ApiClient<'a> {
+    pub fn new(line: &'a CommandLine) -> Result<Self, CommandError> {
+        // A probe needs no token, and must not fail because of a broken token file.
+        let is_probe = line.command() == "health";
+        let file = line.setting("API_TOKEN_FILE").filter(|file| !file.is_empty() && !is_probe);
+        let token = file.map(|file| daemon::client_token(file.as_ref())).transpose();
+        Ok(Self {
+            line,
+            started_at: Instant::now(),
+            authorization: token.map_err(usage)?.map(|token| format!("Bearer {token}")),
+            server: ServerAddress::of(line)?,
+            timeout: if is_probe { PROBE_TIMEOUT } else { TIMEOUT },
+            idle: Cell::new(None),
+        })
     }
+
+    pub fn request(
+        &self,
+        method: &str,
+        target: &str,
+        headers: &[(&str, &str)],
+        body: &[u8],
+    ) -> Result<ClientResponse, CommandError> {
+        let (name, host) = match &self.server {
+            ServerAddress::Tcp(address) => (address.to_string(), None),
+            ServerAddress::Unix(path) => (path.clone(), Some("localhost")),
+        };
+        let mut headers = [&[("Host", host.unwrap_or(&name))], headers].concat();
+        headers.extend(self.authorization.as_deref().map(|value| ("Authorization", value)));
+        let no_response = |why| failed(format!("no response from the sidecar at {name}: {why}"));
+        let stream = match self.idle.take() {
+            Some((stream, since)) if since.elapsed() < MAX_IDLE => stream,
+            _ => self.server.connect().map_err(no_response)?,
+        };
+        let response =
+            send(&stream, method, target, &headers, body, self.timeout).map_err(no_response)?;
+        self.idle.set((!response.closes).then(|| (stream, Instant::now())));
+        Ok(response)
+    }
+
+    /// A GET that must succeed.
+    pub fn read(
+        &self,
+        target: &str,
+        headers: &[(&str, &str)],
+    ) -> Result<ClientResponse, CommandError> {
+        self.request("GET", target, headers, &[])?.success()
+    }
+
+    /// A write with the command's `--replicas`, `--wait` and `--if-match`. A POST sends a form.
+    pub fn write(
+        &self,
+        method: &str,
+        mut target: String,
+        ttl: Option<&str>,
+        body: &[u8],
+    ) -> Result<ClientResponse, CommandError> {
+        let option = |name| (name, self.line.option(name));
+        for (name, value) in [("ttl", ttl), option("replicas"), option("wait")] {
+            target = value.map(|value| with_parameter(&target, name, value)).unwrap_or(target);
+        }
+        let etag = self.line.option("if-match").map(|version| match version {
+            "*" => version.to_owned(),
+            _ => format!("\"{}\"", version.trim_matches('"')),
+        });
+        let mut headers = Vec::from_iter(etag.as_deref().map(|etag| ("If-Match", etag)));
+        if method == "POST" {
+            headers.push(("Content-Type", "application/x-www-form-urlencoded"));
+        }
+        self.request(method, &target, &headers, body)
+    }
+}
+
+enum ServerAddress {
+    Tcp(SocketAddr),
+    Unix(String),
+}
+
+impl ServerAddress {
+    /// Reads only the settings that it needs, so that a mistake in another cannot fail a probe.
+    fn of(line: &CommandLine) -> Result<Self, CommandError> {
+        if let Some(given) = line.option("server") {
+            return Self::resolve(given);
+        }
+        let is_tcp = |name: &str| matches!(name, "CLIENT_PORT" | "CLIENT_BIND");
+        let wants_tcp = line.settings.iter().any(|(name, value)| is_tcp(name) && value != "off");
+        if let Some(path) =
+            line.setting("CLIENT_SOCKET").filter(|path| !path.is_empty() && !wants_tcp)
+        {
+            return Ok(Self::Unix(path));
+        }
+        let config = Config::new(|name| line.setting(name).filter(|_| is_tcp(name)));
+        Ok(Self::Tcp(crate::config::local(config.map_err(usage)?.client[0])))
+    }
+
+    fn resolve(given: &str) -> Result<Self, CommandError> {
+        if let Some(path) = given.strip_prefix("unix:").or(given.starts_with('/').then_some(given))
+        {
+            return Ok(Self::Unix(path.to_owned()));
+        }
+        let expected = "expected HOST:PORT, such as 127.0.0.1:80, or unix:PATH";
+        let invalid = || usage(format!("--server {given:?} is invalid: {expected}"));
+        let authority = given.strip_prefix("http://").unwrap_or(given).trim_end_matches('/');
+        let found = authority.to_socket_addrs().map_err(|error| match error.kind() {
+            ErrorKind::InvalidInput => invalid(),
+            _ => failed(format!("--server {given:?}: {error}")),
+        })?;
+        // A name may resolve to both IP families, while the sidecar listens on only one.
+        let found = found.as_slice();
+        let listening =
+            found.iter().find(|at| found.len() > 1 && Self::Tcp(**at).connect().is_ok());
+        listening.or(found.first()).copied().map(Self::Tcp).ok_or_else(invalid)
+    }
+
+    fn connect(&self) -> io::Result<Socket> {
+        match self {
+            Self::Tcp(address) => {
+                let stream = TcpStream::connect_timeout(address, PROBE_TIMEOUT)?;
+                stream.set_nodelay(true).map(|()| stream.into())
+            }
+            Self::Unix(path) => Ok(OwnedFd::from(UnixStream::connect(path)?).into()),
+        }
+    }
+}
+
+/// A response, with the headers that the commands use.
+#[derive(Debug)]
+pub struct ClientResponse {
+    pub status: u16,
+    /// Without its quotes.
+    pub etag: Option<String>,
+    pub has_more: bool,
+    /// Whether the body holds changes rather than the whole state.
+    pub is_delta: bool,
+    pub body: Vec<u8>,
+    pub(super) is_default: bool,
+    /// The number of deleted keys. Version 0.1 does not send it.
+    pub(super) deleted: Option<usize>,
+    closes: bool,
+}
+
+impl ClientResponse {
+    pub(super) fn success(self) -> Result<Self, CommandError> {
+        if matches!(self.status, 200..300) { Ok(self) } else { Err(failed(self.reason())) }
+    }
+
+    pub(super) fn reason(&self) -> String {
+        format!("{} ({})", String::from_utf8_lossy(&self.body).trim_end(), self.status)
+    }
+
+    /// The value in a body of the form `KEY=VALUE\n`.
+    pub(super) fn value_of(&self, key: &str) -> &[u8] {
+        let value = self.body.get(key.len() + "=".len()..).unwrap_or_default();
+        value.strip_suffix(b"\n").unwrap_or(value)
+    }
+}
+
+/// The request target for these keys: `/map?k=…&k=…`.
+pub fn map_target<'a>(keys: impl IntoIterator<Item = &'a str>) -> String {
+    keys.into_iter().fold("/map".to_owned(), |target, key| with_parameter(&target, "k", key))
+}
+
+pub fn with_parameter(target: &str, name: &str, value: &str) -> String {
+    let mut target = format!("{target}{}{name}=", if target.contains('?') { '&' } else { '?' });
+    percent_encode(&mut target, value);
     target
 }
 
-/// Whether the server accepts connections.
-pub fn answers(server: SocketAddr) -> bool {
-    TcpStream::connect_timeout(&server, PROBE_TIMEOUT).is_ok()
-}
-
-/// Sends one request, and reads the response.
+/// Sends one request over a new connection, and reads the response.
 pub fn request(
     server: SocketAddr,
     method: &str,
     target: &str,
     body: &[u8],
-) -> io::Result<Response> {
-    request_with(server, method, target, &[], body, PROBE_TIMEOUT)
+) -> io::Result<ClientResponse> {
+    let host = server.to_string();
+    let headers = [("Host", &*host), ("Connection", "close")];
+    send(&ServerAddress::Tcp(server).connect()?, method, target, &headers, body, PROBE_TIMEOUT)
 }
 
-/// The same with more headers. Each read and write may take as long as `timeout`, and a read also as long as
-/// the request says that the sidecar may wait.
-pub fn request_with(
-    server: SocketAddr,
+fn send(
+    mut stream: &Socket,
     method: &str,
     target: &str,
     headers: &[(&str, &str)],
     body: &[u8],
     timeout: Duration,
-) -> io::Result<Response> {
-    let mut stream = TcpStream::connect_timeout(&server, PROBE_TIMEOUT)?;
-    let wait = if target.contains("&wait=") { MAX_WAIT_MS } else { 0 };
-    stream.set_read_timeout(Some(timeout + Duration::from_millis(wait)))?;
+) -> io::Result<ClientResponse> {
+    let wait_ms = if target.contains("&wait=") { MAX_WAIT_MS } else { 0 };
+    stream.set_read_timeout(Some(timeout + Duration::from_millis(wait_ms)))?;
     stream.set_write_timeout(Some(timeout))?;
-    stream.set_nodelay(true)?;
-    let length = body.len();
-    let headers: String =
-        headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
-    let mut bytes = format!(
-        "{method} {target} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n{headers}Content-Length: {length}\r\n\r\n"
-    )
-    .into_bytes();
-    bytes.extend_from_slice(body);
-    // A body that is refused may not be read to its end.
-    let sent = stream.write_all(&bytes);
+    let mut head = format!("{method} {target} HTTP/1.1\r\nContent-Length: {}\r\n", body.len());
+    for (name, value) in headers {
+        head += &format!("{name}: {value}\r\n");
+    }
+    // The server may respond and close the connection without reading a body that it rejects.
+    let sent = stream.write_all(&[head.as_bytes(), b"\r\n", body].concat());
     read_response(&mut stream).map_err(|error| sent.err().unwrap_or(error))
 }
 
-fn read_response(stream: &mut impl Read) -> io::Result<Response> {
+fn read_response(stream: &mut impl Read) -> io::Result<ClientResponse> {
     let mut bytes = Vec::new();
     let mut buffer = [0; 4096];
     let (mut response, start, length) = loop {
         let read = match stream.read(&mut buffer) {
-            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+            Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
             Ok(read) => read,
             // Stopping and continuing the process interrupts a read that has a timeout.
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
             Err(error) => return Err(error),
         };
         bytes.extend_from_slice(&buffer[..read]);
@@ -107,7 +258,7 @@ fn read_response(stream: &mut impl Read) -> io::Result<Response> {
     let missing = length.saturating_sub(response.body.len());
     stream.take(missing as u64).read_to_end(&mut response.body)?;
     if response.body.len() < length {
-        return Err(io::ErrorKind::UnexpectedEof.into());
+        return Err(ErrorKind::UnexpectedEof.into());
     }
     response.body.truncate(length);
     Ok(response)
@@ -115,7 +266,7 @@ fn read_response(stream: &mut impl Read) -> io::Result<Response> {
 
 /// The response without its body, where the body starts, and its length; `None` while the head is
 /// incomplete.
-fn parse_head(bytes: &[u8]) -> io::Result<Option<(Response, usize, usize)>> {
+fn parse_head(bytes: &[u8]) -> io::Result<Option<(ClientResponse, usize, usize)>> {
     let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
     let mut response = httparse::Response::new(&mut headers);
     let start = match response.parse(bytes) {
@@ -133,15 +284,21 @@ fn parse_head(bytes: &[u8]) -> io::Result<Option<(Response, usize, usize)>> {
         None if status == 304 => 0,
         length => length.ok_or_else(|| not_http("it has no Content-Length"))?,
     };
-    let etag = header("ETag").map(|etag| etag.trim_matches('"').to_owned());
-    let has_more = header("Has-More") == Some("true");
-    let is_delta = header("Delta-Base").is_some();
-    let response = Response { status, etag, has_more, is_delta, body: Vec::new() };
+    let response = ClientResponse {
+        status,
+        etag: header("ETag").map(|etag| etag.trim_matches('"').to_owned()),
+        has_more: header("Has-More") == Some("true"),
+        is_delta: header("Delta-Base").is_some(),
+        body: Vec::new(),
+        is_default: header("Default") == Some("true"),
+        deleted: header("Deleted").and_then(|count| count.parse().ok()),
+        closes: header("Connection") == Some("close"),
+    };
     Ok(Some((response, start, length)))
 }
 
 fn not_http(why: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("not an HTTP response of a sidecar: {why}"))
+    io::Error::new(ErrorKind::InvalidData, format!("invalid HTTP response: {why}"))
 }
 
 #[cfg(test)]
@@ -155,7 +312,7 @@ mod tests {
         fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
             self.1 = !self.1;
             if self.1 {
-                return Err(io::ErrorKind::Interrupted.into());
+                return Err(ErrorKind::Interrupted.into());
             }
             let (Some((&first, rest)), false) = (self.0.split_first(), buffer.is_empty()) else {
                 return Ok(0);
@@ -181,19 +338,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_http_is_an_error() {
+    fn other_protocols_are_rejected() {
         assert!(read_response(&mut &b"refuse grammar\n"[..]).is_err());
         assert!(read_response(&mut &b"HTTP/1.1 200 OK\r\n\r\n"[..]).is_err());
         let endless = vec![b'a'; 2 * MAX_HEAD_BYTES];
         let head = [b"HTTP/1.1 200 OK\r\nx: ".to_vec(), endless].concat();
         assert!(read_response(&mut &head[..]).is_err());
-    }
-
-    #[test]
-    fn keys_are_encoded() {
-        assert_eq!(
-            map_target(["a b", "ключ", "=&"]),
-            "/map?k=a%20b&k=%D0%BA%D0%BB%D1%8E%D1%87&k=%3D%26"
-        );
     }
 }

@@ -1,267 +1,330 @@
-//! The commands that talk to a sidecar.
+//! The commands that read, write and watch the map of a running sidecar.
 
-use super::arguments::CommandLine;
-use super::client::{self, Response, map_target};
-use super::ndjson::Line;
-use super::{FAILED, Failure, USAGE, print};
-use crate::api::encoding::percent_encode;
-use crate::config::Config;
-use crate::daemon;
-use std::io::{BufRead, ErrorKind, IsTerminal, Read};
-use std::net::{SocketAddr, ToSocketAddrs};
-use std::process::ExitCode;
+use super::arguments::{CommandError, FAILED, count_keys, failed, note, usage};
+use super::client::{ApiClient, ClientResponse, map_target, with_parameter};
+use super::ndjson::JsonLine;
+use crate::api::MAX_WAIT_MS;
+use crate::api::parameters::decode_text;
+use crate::api::request::MAX_KEYS_TARGET_BYTES;
+use crate::config::parse_duration;
+use crate::sys::threads::supervise;
+use rustix::event::{PollFd, PollFlags, poll};
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind, IsTerminal, Read, Write};
 use std::time::Duration;
 
-/// The longest line of an import: the longest value of all and its key fit, in whatever way they are written.
-const MAX_LINE_BYTES: u64 = 128 * 1024 * 1024;
+const NDJSON: (&str, &str) = ("Accept", "application/x-ndjson");
 
-/// Asks for a JSON object a line.
-pub const NDJSON: (&str, &str) = ("Accept", "application/x-ndjson");
+/// The pause before a waiting command asks a starting or busy sidecar again.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// A client of one sidecar.
-pub struct Client<'a> {
-    server: SocketAddr,
-    token: Option<String>,
-    timeout: Duration,
-    pub line: &'a CommandLine,
-}
+/// Receives a line of NDJSON, as text and parsed.
+type Visitor<'a> = &'a mut dyn FnMut(&str, JsonLine) -> Result<(), CommandError>;
 
-impl<'a> Client<'a> {
-    /// A client of the sidecar at `--server`, or of the one that the settings describe.
-    pub fn new(line: &'a CommandLine, config: &Config) -> Result<Self, Failure> {
-        let token = daemon::client_token(config);
-        let token = token.map_err(|reason| Failure(USAGE, reason))?;
-        Ok(Self { token, timeout: client::TIMEOUT, ..Self::for_probes(line, config)? })
-    }
-
-    /// The same for probes: one needs no token, must not fail for a broken token file, and says soon that
-    /// there is no response.
-    pub fn for_probes(line: &'a CommandLine, config: &Config) -> Result<Self, Failure> {
-        let server = address(line.option("server"), config)?;
-        Ok(Self { server, token: None, timeout: client::PROBE_TIMEOUT, line })
-    }
-
-    pub fn request(
-        &self,
-        method: &str,
-        target: &str,
-        headers: &[(&str, &str)],
-        body: &[u8],
-    ) -> Result<Response, Failure> {
-        let bearer = self.token.as_ref().map(|token| format!("Bearer {token}"));
-        let authorization = bearer.as_ref().map(|bearer| ("Authorization", &**bearer));
-        let headers: Vec<_> = headers.iter().copied().chain(authorization).collect();
-        let server = self.server;
-        client::request_with(server, method, target, &headers, body, self.timeout).map_err(
-            |error| Failure(FAILED, format!("no response from the sidecar at {server}: {error}")),
-        )
-    }
-
-    fn read(&self, target: &str, headers: &[(&str, &str)]) -> Result<Response, Failure> {
-        let response = self.request("GET", target, headers, &[])?;
-        if response.status == 200 { Ok(response) } else { Err(refused(&response)) }
-    }
-
-    pub fn show(&self, target: &str) -> Result<ExitCode, Failure> {
+impl ApiClient<'_> {
+    pub fn show(&self, target: &str) -> Result<(), CommandError> {
         let response = self.request("GET", target, &[], &[])?;
-        print(&response.body)?;
-        Ok(if response.status == 200 { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
+        match print(&response.body) {
+            // A closed pipe must not make a failed probe succeed.
+            Err(error) if error.code != 0 => Err(error),
+            _ => succeed_if(response.status == 200),
+        }
     }
 
-    pub fn get(&self, keys: &[&str], with_keys: bool, json: bool) -> Result<ExitCode, Failure> {
-        let mut target = map_target(keys.iter().copied());
-        if json {
-            target += "&meta=true";
+    pub fn get(&self, keys: &[&str]) -> Result<(), CommandError> {
+        if self.line.has("wait") {
+            for key in keys {
+                self.follow(key, &mut |value| Ok(value.is_some()))?;
+            }
         }
-        let body = self.read(&target, &[])?.body;
+        let is_json = self.line.has("json");
+        let target = map_target(keys.iter().copied()) + if is_json { "&meta=true" } else { "" };
+        let response = self.request("GET", &target, &[], &[])?;
+        if response.status == 404 {
+            self.suggest_decoding(keys);
+        }
+        let response = response.success()?;
         match keys {
-            [key] if !with_keys && !json => {
-                let value = body.get(key.len() + "=".len()..).unwrap_or_default();
-                let value = value.strip_suffix(b"\n").unwrap_or(value);
-                print(value)?;
-                // A program gets the value as it is, a person a line.
-                if std::io::stdout().is_terminal() {
-                    print(b"\n")?;
-                }
+            [key] if !self.line.has("keys") && !is_json => {
+                print(response.value_of(key))?;
+                print(if io::stdout().is_terminal() { b"\n" } else { b"" })
             }
-            _ => {
-                print(&body)?;
+            _ => print(&response.body),
+        }
+    }
+
+    /// Points out a key that was probably copied from `ls`, which prints keys percent-encoded.
+    fn suggest_decoding(&self, keys: &[&str]) {
+        for key in keys.iter().filter(|key| key.contains('%')) {
+            let Ok(decoded) = decode_text(key, false) else { continue };
+            if self.read(&map_target([&*decoded]), &[]).is_ok() {
+                let advice = "add --encoded for keys as ls prints them";
+                return note(&format!("there is no {key:?}, but there is {decoded:?}: {advice}"));
             }
         }
-        Ok(ExitCode::SUCCESS)
     }
 
-    pub fn put(&self, key: &str, value: Vec<u8>) -> Result<ExitCode, Failure> {
-        let target = map_target([key]) + &self.parameters();
-        done(&self.request("PUT", &target, &self.if_match(&mut String::new()), &value)?)
+    pub fn put(&self, key: &str, value: &[u8]) -> Result<(), CommandError> {
+        self.write("PUT", map_target([key]), self.line.option("ttl"), value)?.success().map(drop)
     }
 
-    pub fn delete(&self, keys: &[&str]) -> Result<ExitCode, Failure> {
-        let target = map_target(keys.iter().copied()) + &self.parameters();
-        done(&self.request("DELETE", &target, &self.if_match(&mut String::new()), &[])?)
-    }
-
-    /// The parameters of a write.
-    fn parameters(&self) -> String {
-        let mut text = String::new();
-        for name in ["ttl", "replicas", "wait"] {
-            if let Some(value) = self.line.option(name) {
-                text += &format!("&{name}=");
-                percent_encode(&mut text, value);
-            }
+    pub fn put_from_stdin(&self, key: &str) -> Result<(), CommandError> {
+        let mut value = Vec::new();
+        let read = io::stdin().read_to_end(&mut value);
+        read.map_err(|why| failed(format!("cannot read the value from standard input: {why}")))?;
+        // Empty input usually comes from a command that failed earlier in the pipeline.
+        if value.is_empty() && !self.line.has("empty") {
+            let advice = "give the value as an argument, or --empty to write an empty one";
+            return Err(usage(format!("no value: standard input is empty; {advice}")));
         }
-        text
+        self.put(key, &value)
     }
 
-    fn if_match<'b>(&self, quoted: &'b mut String) -> Vec<(&'static str, &'b str)> {
-        let Some(version) = self.line.option("if-match") else { return Vec::new() };
-        *quoted = match version {
-            "*" => version.to_owned(),
-            _ => format!("\"{}\"", version.trim_matches('"')),
+    pub fn delete(&self, keys: &[&str]) -> Result<(), CommandError> {
+        let target = map_target(keys.iter().copied());
+        // `xargs` passes more keys than fit in one request.
+        if target.len() > MAX_KEYS_TARGET_BYTES && keys.len() > 1 {
+            let (first, second) = keys.split_at(keys.len() / 2);
+            return self.delete(first).and(self.delete(second));
+        }
+        let response = self.write("DELETE", target, None, &[])?;
+        if response.status == 404 || response.deleted.is_some_and(|count| count < keys.len()) {
+            self.suggest_decoding(keys);
+        }
+        // For a single key, the exit code is the count.
+        if let (Some(count), 2..) = (response.success()?.deleted, keys.len()) {
+            note(&format!("deleted {}", count_keys(count)));
+        }
+        Ok(())
+    }
+
+    pub fn delete_prefix(&self, prefix: &str) -> Result<(), CommandError> {
+        let target = match prefix {
+            "" if self.line.has("all") => "/map?all=true".to_owned(),
+            "" => return Err(usage("an empty --prefix deletes every key; confirm with --all")),
+            _ => with_parameter("/map", "prefix", prefix),
         };
-        vec![("If-Match", quoted)]
+        let count = self.write("DELETE", target, None, &[])?.success()?.deleted.unwrap_or(0);
+        note(&format!("deleted {}", count_keys(count)));
+        succeed_if(count > 0)
     }
 
-    pub fn list(&self, prefix: &str) -> Result<ExitCode, Failure> {
-        let (mut after, mut is_empty) = (None::<String>, true);
+    pub fn list(&self, prefix: &str) -> Result<(), CommandError> {
+        let first_page = with_parameter("/keys?limit=10000", "prefix", prefix);
+        let mut response = self.read(&first_page, &[])?;
+        succeed_if(!response.body.is_empty())?;
         loop {
-            let mut target = String::from("/keys?limit=10000&prefix=");
-            percent_encode(&mut target, prefix);
-            if let Some(after) = &after {
-                // Keys are listed percent-encoded.
-                target = target + "&after=" + after;
+            let keys = String::from_utf8_lossy(&response.body);
+            if !self.line.has("null") {
+                print(&response.body)?;
+            } else if keys.contains("%00") {
+                return Err(failed("a key contains a NUL byte: use ls without -0, and --encoded"));
+            } else {
+                let keys = keys.replace('\n', "\0");
+                let keys = decode_text(&keys, false).map_err(|_| failed("not a list of keys"))?;
+                print(keys.as_bytes())?;
             }
-            let response = self.read(&target, &[])?;
-            is_empty &= response.body.is_empty();
-            let text = String::from_utf8_lossy(&response.body);
-            let last = text.lines().last().map(str::to_owned);
-            if !print(&response.body)? || !response.has_more {
-                return Ok(found(!is_empty));
-            }
-            after = last;
+            let (true, Some(last)) = (response.has_more, keys.lines().last()) else {
+                return Ok(());
+            };
+            response = self.read(&format!("{first_page}&after={last}"), &[])?;
         }
     }
 
-    /// Prints keys and values: `KEY=VALUE`, or a JSON object a line.
-    pub fn values(&self, prefix: Option<&str>, json: bool) -> Result<ExitCode, Failure> {
-        let mut any = false;
-        self.each(prefix.unwrap_or_default(), |text, line| {
-            any = true;
-            if json {
+    pub fn values(&self, prefix: &str) -> Result<(), CommandError> {
+        let mut found = false;
+        self.scan(prefix, &mut |text, JsonLine { key, value, .. }| {
+            found = true;
+            if self.line.has("json") {
                 return print(text.as_bytes());
             }
-            let value = line.value.unwrap_or_default();
-            print(&[line.key.as_bytes(), b"=", &value, b"\n"].concat())
+            self.report(&key, value.as_deref())
         })?;
-        Ok(found(any))
+        succeed_if(found)
     }
 
-    pub fn export(&self, prefix: Option<&str>) -> Result<ExitCode, Failure> {
-        self.each(prefix.unwrap_or_default(), |_, line| print(line.text().as_bytes()))?;
-        Ok(ExitCode::SUCCESS)
+    pub fn export(&self, prefix: &str) -> Result<(), CommandError> {
+        self.scan(prefix, &mut |_, line| print(line.text().as_bytes()))
     }
 
-    /// Calls `visit` for each key with the prefix that has a value, until that returns false.
-    pub fn each(
-        &self,
-        prefix: &str,
-        mut visit: impl FnMut(&str, Line) -> Result<bool, Failure>,
-    ) -> Result<(), Failure> {
-        let mut after = None::<String>;
+    /// Visits every key with the prefix, page by page.
+    fn scan(&self, prefix: &str, visit: Visitor<'_>) -> Result<(), CommandError> {
+        let first_page = with_parameter("/map?limit=10000", "prefix", prefix);
+        let mut target = first_page.clone();
         loop {
-            let mut target = String::from("/map?limit=10000&prefix=");
-            percent_encode(&mut target, prefix);
-            if let Some(after) = &after {
-                target += "&after=";
-                percent_encode(&mut target, after);
-            }
-            let response = self.read(&target, &[NDJSON])?;
-            let goes_on = lines(&response.body, &mut |text, line| {
-                after = Some(line.key.clone());
+            let (response, mut last) = (self.read(&target, &[NDJSON])?, String::new());
+            visit_lines(&response.body, &mut |text, line| {
+                last.clone_from(&line.key);
                 visit(text, line)
             })?;
-            if !goes_on || !response.has_more {
+            if !response.has_more {
                 return Ok(());
             }
+            target = with_parameter(&first_page, "after", &last);
         }
     }
 
-    /// Writes a key and a value for each line of standard input.
-    pub fn import(&self) -> Result<ExitCode, Failure> {
-        let mut input = std::io::stdin().lock();
-        for number in 1.. {
-            let bad = |why: &str| Failure(USAGE, format!("line {number} of standard input {why}"));
-            let mut text = String::new();
-            let read = (&mut input).take(MAX_LINE_BYTES).read_line(&mut text);
-            match read {
-                Ok(0) => break,
-                Err(error) => return Err(bad(&format!("cannot be read: {error}"))),
-                Ok(_) if text.trim().is_empty() => continue,
-                Ok(_) => {}
+    pub fn watch_key(&self, key: &str) -> Result<(), CommandError> {
+        self.exit_when_stdout_closes()?;
+        let until = self.line.option("until").map(str::as_bytes);
+        let mut previous = None;
+        self.follow(key, &mut |value| {
+            let is_same = previous.as_ref().map(Option::as_deref) == Some(value);
+            // An absent key has no ETag, so each long poll ends with another 404.
+            if !is_same || (value.is_some() && !self.line.has("changed")) {
+                self.report(key, value)?;
             }
-            let Some(Line { key, value: Some(value), .. }) = Line::parse(&text) else {
-                return Err(bad("is not {\"key\":\"…\",\"value\":\"…\"}, as export prints it"));
-            };
-            self.put(&key, value).map_err(|Failure(code, reason)| {
-                Failure(code, format!("line {number} and what follows are not imported: {reason}"))
-            })?;
-        }
-        Ok(ExitCode::SUCCESS)
+            previous = Some(value.map(<[u8]>::to_vec));
+            Ok(until.is_some() && value == until)
+        })
     }
-}
 
-/// Calls `visit` for each line of a response, until that returns false; returns what it has returned.
-pub fn lines(
-    body: &[u8],
-    visit: &mut dyn FnMut(&str, Line) -> Result<bool, Failure>,
-) -> Result<bool, Failure> {
-    for text in String::from_utf8_lossy(body).split_inclusive('\n') {
-        let Some(line) = Line::parse(text) else {
-            return Err(Failure(FAILED, format!("not a line of a sidecar: {text:?}")));
+    /// Passes each state of a key to `is_done`, until that returns true or `--wait` runs out.
+    fn follow(
+        &self,
+        key: &str,
+        is_done: &mut impl FnMut(Option<&[u8]>) -> Result<bool, CommandError>,
+    ) -> Result<(), CommandError> {
+        let limit = match self.line.option("wait") {
+            None | Some("") => Duration::MAX,
+            Some(text) => parse_duration(text)
+                .ok_or_else(|| usage("--wait is invalid: expected a duration, such as 30s"))?,
         };
-        if !visit(text, line)? {
-            return Ok(false);
+        let retries = self.line.has("wait") || self.line.has("until");
+        let (target, mut etag) = (map_target([key]), None);
+        let mut response = self.request("GET", &target, &[], &[])?;
+        loop {
+            match response.status {
+                200 if is_done(Some(response.value_of(key)))? => return Ok(()),
+                404 if is_done(None)? => return Ok(()),
+                200 | 404 => etag = response.etag,
+                304 => {}
+                503 if retries => std::thread::sleep(RETRY_PAUSE),
+                _ => return Err(failed(response.reason())),
+            }
+            let left = limit.checked_sub(self.started_at.elapsed());
+            let left = left.ok_or_else(|| failed(format!("timed out waiting for {key:?}")))?;
+            response = self.long_poll(&target, etag.as_deref(), left)?;
         }
     }
-    Ok(true)
-}
 
-/// The exit code of a list.
-fn found(any: bool) -> ExitCode {
-    ExitCode::from(u8::from(!any) * FAILED)
-}
+    pub fn watch_prefix(&self, prefix: &str) -> Result<(), CommandError> {
+        self.exit_when_stdout_closes()?;
+        let by_value = self.line.has("changed");
+        let target = if by_value { "/map?changed=true" } else { "/map" };
+        let target = with_parameter(target, "prefix", prefix);
+        // The version last reported for each key, or with `--changed` its value.
+        let mut reported = BTreeMap::new();
+        // Take the position before reading the state, so that no change in between is missed.
+        let (mut response, mut etag) = (self.read(&format!("{target}&limit=1"), &[])?, None);
+        loop {
+            let is_reset = response.status == 200 && !response.is_delta;
+            let mut stale = if is_reset { std::mem::take(&mut reported) } else { BTreeMap::new() };
+            let mut update = |_: &str, JsonLine { key, value, version, .. }| {
+                let old = stale.remove(&key).or_else(|| reported.remove(&key));
+                let new = if by_value {
+                    value.clone()
+                } else {
+                    value.as_ref().map(|_| version.into_bytes())
+                };
+                if new != old {
+                    self.report(&key, value.as_deref())?;
+                }
+                reported.extend(new.map(|new| (key, new)));
+                Ok(())
+            };
+            match response.status {
+                200 if is_reset => self.scan(prefix, &mut update)?,
+                200 | 304 => visit_lines(&response.body, &mut update)?,
+                _ => return Err(failed(response.reason())),
+            }
+            stale.keys().try_for_each(|key| self.report(key, None))?;
+            etag = response.etag.or(etag);
+            response = self.long_poll(&target, etag.as_deref(), Duration::MAX)?;
+        }
+    }
 
-/// The exit code of a write.
-fn done(response: &Response) -> Result<ExitCode, Failure> {
-    match response.status {
-        201 | 204 => Ok(ExitCode::SUCCESS),
-        _ => Err(refused(response)),
+    fn long_poll(
+        &self,
+        target: &str,
+        etag: Option<&str>,
+        limit: Duration,
+    ) -> Result<ClientResponse, CommandError> {
+        let wait_ms = (limit.as_millis() + 1).min(MAX_WAIT_MS.into()) as u64;
+        let etag = etag.map(|etag| format!("\"{etag}\""));
+        let mut headers = vec![NDJSON];
+        headers.extend(etag.as_deref().map(|etag| ("If-None-Match", etag)));
+        self.request("GET", &format!("{target}&wait={wait_ms}ms"), &headers, &[])
+    }
+
+    /// Without this, `watch | head -1` would not notice the closed pipe until the next change.
+    fn exit_when_stdout_closes(&self) -> Result<(), CommandError> {
+        let wait = || {
+            let stdout = io::stdout();
+            // With no events requested, `poll` reports only errors and hang-ups.
+            let mut descriptors = [PollFd::new(&stdout, PollFlags::empty())];
+            if rustix::io::retry_on_intr(|| poll(&mut descriptors, None)).is_ok() {
+                std::process::exit(0);
+            }
+        };
+        if self.line.has("exec") { Ok(()) } else { supervise("stdout", wait).map_err(failed) }
+    }
+
+    /// Prints `KEY=VALUE`, or `KEY` for an absent key; with `--exec`, runs the command instead.
+    fn report(&self, key: &str, value: Option<&[u8]>) -> Result<(), CommandError> {
+        #[cfg(feature = "processes")]
+        if let Some(command) = self.line.option("exec") {
+            return exec(command, key, value);
+        }
+        let equals: &[u8] = if value.is_some() { b"=" } else { b"" };
+        print(&[key.as_bytes(), equals, value.unwrap_or_default(), b"\n"].concat())
     }
 }
 
-pub fn refused(response: &Response) -> Failure {
-    let reason = String::from_utf8_lossy(&response.body);
-    Failure(FAILED, format!("{} ({})", reason.trim_end(), response.status))
+#[cfg(feature = "processes")]
+fn exec(command: &str, key: &str, value: Option<&[u8]>) -> Result<(), CommandError> {
+    use std::process::{Command, Stdio};
+    /// Linux limits an environment variable to 128 KiB, including its name.
+    const MAX_VARIABLE_BYTES: usize = 128 * 1024 - "VALUE=\0".len();
+
+    let mut shell = Command::new("sh");
+    shell.args(["-c", command]).stdin(Stdio::piped());
+    shell.env("EVENT", if value.is_some() { "put" } else { "delete" });
+    let text = value.and_then(|value| std::str::from_utf8(value).ok());
+    for (name, text) in [("KEY", Some(key)), ("VALUE", text)] {
+        match text.filter(|text| text.len() <= MAX_VARIABLE_BYTES && !text.contains('\0')) {
+            Some(text) => shell.env(name, text),
+            None => shell.env_remove(name),
+        };
+    }
+    let cannot_run = |error| failed(format!("cannot run {command:?} with sh: {error}"));
+    let mut child = shell.spawn().map_err(cannot_run)?;
+    if let Some(mut input) = child.stdin.take() {
+        // The command may exit without reading its input.
+        let _ = input.write_all(value.unwrap_or_default());
+    }
+    let status = child.wait().map_err(cannot_run)?;
+    if !status.success() {
+        note(&format!("{command:?} for {key:?}: {status}"));
+    }
+    Ok(())
 }
 
-fn address(given: Option<&str>, config: &Config) -> Result<SocketAddr, Failure> {
-    let Some(given) = given else {
-        return config.local_client().ok_or_else(|| Failure(USAGE, "CLIENT_PORT is off".into()));
-    };
-    let bad = |why: String| {
-        Failure(
-            USAGE,
-            format!("--server {given:?}: {why}; expected HOST:PORT, such as 127.0.0.1:80"),
-        )
-    };
-    let place = given.strip_prefix("http://").unwrap_or(given).trim_end_matches('/');
-    let found = place.to_socket_addrs().map_err(|error| match error.kind() {
-        ErrorKind::InvalidInput => bad(error.to_string()),
-        _ => Failure(FAILED, format!("--server {given:?}: {error}")),
-    });
-    let found: Vec<SocketAddr> = found?.collect();
-    // A name may have addresses of both families, and the sidecar may listen on one of them only.
-    let answers = |&&address: &&SocketAddr| client::answers(address);
-    let server = if found.len() > 1 { found.iter().find(answers) } else { None };
-    server.or(found.first()).copied().ok_or_else(|| bad("no address found".into()))
+fn visit_lines(body: &[u8], visit: Visitor<'_>) -> Result<(), CommandError> {
+    String::from_utf8_lossy(body).split_inclusive('\n').try_for_each(|text| {
+        visit(text, JsonLine::parse(text).ok_or_else(|| failed("the response is not NDJSON"))?)
+    })
+}
+
+fn succeed_if(condition: bool) -> Result<(), CommandError> {
+    if condition { Ok(()) } else { Err(CommandError::silent(FAILED)) }
+}
+
+/// Writes to stdout. If the reader has left, as `head` does, the command ends with exit code 0.
+pub fn print(text: &[u8]) -> Result<(), CommandError> {
+    let mut out = io::stdout();
+    out.write_all(text).and_then(|()| out.flush()).map_err(|error| match error.kind() {
+        ErrorKind::BrokenPipe => CommandError::silent(0),
+        _ => failed(format!("cannot write to standard output: {error}")),
+    })
 }

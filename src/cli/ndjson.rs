@@ -1,87 +1,96 @@
-//! A key and its value as a JSON object on a line, as the sidecar writes them.
+//! The line format of `export`, `import` and pages of values: one JSON object per key.
 
 use crate::api::encoding::base64;
 use crate::api::json;
 use std::str::Chars;
 
-/// A key, its value unless it is gone, and its version if the line has one.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Line {
+#[derive(PartialEq, Eq, Debug, Default)]
+pub struct JsonLine {
     pub key: String,
+    /// `None` if the key was deleted or has expired.
     pub value: Option<Vec<u8>>,
     pub version: String,
+    /// The remaining time to live, such as `1500ms`.
+    pub ttl: Option<String>,
+    pub is_default: bool,
 }
 
-impl Line {
-    /// Parses `{"key":"…","value":"…"}`, where the value may be `{"base64":"…"}`. Other members are
-    /// ignored, but for the version.
+impl JsonLine {
+    /// Parses `{"key":"…","value":"…"}`, where the value may be `{"base64":"…"}`. Unknown members
+    /// are ignored.
     pub fn parse(text: &str) -> Option<Self> {
-        let mut parser = Parser(text.chars());
-        let (mut key, mut value, mut version) = (None, None, String::new());
+        let mut parser = JsonParser(text.chars());
+        let (mut key, mut line) = (None, Self::default());
         parser.object(|parser, name| {
             match name {
                 "key" => key = Some(parser.string()?),
-                "value" => value = Some(parser.value()?),
-                "version" => version = parser.string()?,
-                _ => parser.skip()?,
+                "value" => line.value = Some(parser.value()?),
+                _ => match (name, parser.scalar()?) {
+                    (_, null) if null == "null" => {}
+                    ("version", version) => line.version = version,
+                    ("ttl", ttl) => line.ttl = Some(ttl),
+                    ("ttlMs", ms) => line.ttl = Some(ms + "ms"),
+                    ("default", flag) => line.is_default = flag == "true",
+                    _ => {}
+                },
             }
             Some(())
         })?;
-        parser.blank();
-        if !parser.0.as_str().is_empty() {
-            return None;
-        }
-        Some(Self { key: key?, value, version })
+        parser.skip_whitespace();
+        parser.0.as_str().is_empty().then_some(Self { key: key?, ..line })
     }
 
-    /// The key and the value, without what only holds for one map.
+    /// The line for an export. It omits the version, which means nothing to another map.
     pub fn text(&self) -> String {
-        let mut object = json::Composite::object();
-        json::string(object.named("key"), &self.key);
-        json::value(object.named("value"), self.value.as_deref().unwrap_or_default());
-        object.finish() + "\n"
+        let mut text = String::from("{\"key\":");
+        json::string(&mut text, &self.key);
+        text += ",\"value\":";
+        json::value(&mut text, self.value.as_deref().unwrap_or_default());
+        if let Some(ttl) = &self.ttl {
+            text += ",\"ttl\":";
+            json::string(&mut text, ttl);
+        }
+        text + if self.is_default { ",\"default\":true}\n" } else { "}\n" }
     }
 }
 
-/// What is left of a text.
-struct Parser<'a>(Chars<'a>);
+/// The text that remains to be parsed.
+struct JsonParser<'a>(Chars<'a>);
 
-impl Parser<'_> {
-    fn blank(&mut self) {
+impl JsonParser<'_> {
+    fn skip_whitespace(&mut self) {
         let rest = self.0.as_str().trim_start_matches([' ', '\t', '\r', '\n']);
         self.0 = rest.chars();
     }
 
-    fn has(&mut self, char: char) -> bool {
-        self.blank();
-        let rest = self.0.as_str().strip_prefix(char).map(str::chars);
-        let has = rest.is_some();
-        self.0 = rest.unwrap_or_else(|| self.0.clone());
-        has
+    /// Consumes `char` if it comes next.
+    fn eat(&mut self, char: char) -> bool {
+        self.skip_whitespace();
+        self.0.as_str().starts_with(char) && self.0.next().is_some()
     }
 
-    fn take(&mut self, char: char) -> Option<()> {
-        self.has(char).then_some(())
+    fn require(&mut self, char: char) -> Option<()> {
+        self.eat(char).then_some(())
     }
 
     fn object(&mut self, mut member: impl FnMut(&mut Self, &str) -> Option<()>) -> Option<()> {
-        self.take('{')?;
-        if self.has('}') {
+        self.require('{')?;
+        if self.eat('}') {
             return Some(());
         }
         loop {
             let name = self.string()?;
-            self.take(':')?;
+            self.require(':')?;
             member(self, &name)?;
-            if self.has('}') {
+            if self.eat('}') {
                 return Some(());
             }
-            self.take(',')?;
+            self.require(',')?;
         }
     }
 
     fn value(&mut self) -> Option<Vec<u8>> {
-        self.blank();
+        self.skip_whitespace();
         if self.0.as_str().starts_with('"') {
             return self.string().map(String::into_bytes);
         }
@@ -94,20 +103,20 @@ impl Parser<'_> {
     }
 
     /// A string, a number, `true`, `false` or `null`.
-    fn skip(&mut self) -> Option<()> {
-        self.blank();
+    fn scalar(&mut self) -> Option<String> {
+        self.skip_whitespace();
         if self.0.as_str().starts_with('"') {
-            return self.string().map(drop);
+            return self.string();
         }
         let is_part = |char: char| char.is_ascii_alphanumeric() || "+-.".contains(char);
         let rest = self.0.as_str().trim_start_matches(is_part);
-        let is_empty = rest.len() == self.0.as_str().len();
+        let word = self.0.as_str().strip_suffix(rest)?;
         self.0 = rest.chars();
-        (!is_empty).then_some(())
+        (!word.is_empty()).then(|| word.to_owned())
     }
 
     fn string(&mut self) -> Option<String> {
-        self.take('"')?;
+        self.require('"')?;
         let mut text = String::new();
         loop {
             text.push(match self.0.next()? {
@@ -128,7 +137,7 @@ impl Parser<'_> {
         }
     }
 
-    /// The character after `\u`, which may be written as two halves.
+    /// The character after `\u`, which may be a surrogate pair.
     fn escape(&mut self) -> Option<char> {
         let first = self.hex()?;
         if !(0xd800..0xdc00).contains(&first) {
@@ -161,27 +170,32 @@ mod tests {
         ] {
             for key in ["", "a\"b\\c\n\u{1}\u{7f}é🦀"] {
                 let line =
-                    Line { key: key.into(), value: Some(value.into()), version: String::new() };
+                    JsonLine { key: key.into(), value: Some(value.into()), ..JsonLine::default() };
                 let text = line.text();
-                assert_eq!(Line::parse(&text), Some(line), "{text}");
+                assert_eq!(JsonLine::parse(&text), Some(line), "{text}");
                 for end in (0..text.len() - 1).filter(|end| text.is_char_boundary(*end)) {
-                    assert_eq!(Line::parse(&text[..end]), None, "{}", &text[..end]);
+                    assert_eq!(JsonLine::parse(&text[..end]), None, "{}", &text[..end]);
                 }
             }
         }
     }
 
     #[test]
-    fn a_line_may_be_written_by_others() {
-        let text = r#" { "ttlMs" : 1.5e-3, "x": null, "value": "\ud83e\udd80\u00e9\/" , "key":"k","version":"v" } "#;
-        let line = Line { key: "k".into(), value: Some("🦀é/".into()), version: "v".into() };
-        assert_eq!(Line::parse(text), Some(line));
-        let gone = Line { key: "k".into(), ..Line::default() };
-        assert_eq!(Line::parse(r#"{"key":"k","deleted":true}"#), Some(gone));
+    fn json_from_other_tools_is_accepted() {
+        let text = r#" { "x" : 1.5e-3, "ttl": null, "value": "\ud83e\udd80\u00e9\/" , "key":"k","version":"v" } "#;
+        let line = JsonLine {
+            key: "k".into(),
+            value: Some("🦀é/".into()),
+            version: "v".into(),
+            ..JsonLine::default()
+        };
+        assert_eq!(JsonLine::parse(text), Some(line));
+        let gone = JsonLine { key: "k".into(), ..JsonLine::default() };
+        assert_eq!(JsonLine::parse(r#"{"key":"k","deleted":true}"#), Some(gone));
     }
 
     #[test]
-    fn what_is_no_line_is_refused() {
+    fn malformed_lines_are_rejected() {
         for text in [
             "",
             "{}",
@@ -203,7 +217,7 @@ mod tests {
             r#"{"key":"k","value":"v","x":}"#,
             r#"{"key":"k","value":"v","x":{}}"#,
         ] {
-            assert_eq!(Line::parse(text), None, "{text}");
+            assert_eq!(JsonLine::parse(text), None, "{text}");
         }
     }
 }

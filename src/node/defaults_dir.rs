@@ -1,118 +1,130 @@
-//! The defaults in `DEFAULTS_DIR`: a file for each key, which is the file's path below that folder.
+//! Loads `DEFAULTS_DIR`: each file's relative path is a key, and its content is the default value.
 //!
-//! Such a folder is a mounted ConfigMap, or holds several. The kubelet changes one by swapping its
-//! symbolic link `..data`, which all files are reached through. So the files are read again every few
-//! seconds, and a change counts once it is read the same twice.
+//! The directory is usually a mounted ConfigMap, which the kubelet updates by swapping the symbolic
+//! link `..data`. A scan may straddle the swap, so a change counts only once two scans agree.
 
 use crate::config::Config;
 use crate::core::store::defaults::{Defaults, MAX_DEFAULTS, MAX_DEFAULTS_BYTES, NoRoom};
 use crate::node::state::{Node, wall_ms};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::thread::sleep;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// How often the files are read.
-const LOAD_EVERY: Duration = Duration::from_secs(2);
-
-/// How long after a change they are read again.
+/// The pause between the two scans that confirm a change.
 const SETTLE: Duration = Duration::from_millis(100);
 
-/// Folders below `DEFAULTS_DIR` are read to this depth, or symbolic links could lead in circles.
-pub const MAX_DEPTH: usize = 8;
+/// Bounds the recursion, since symbolic links may form a loop.
+const MAX_DEPTH: usize = 8;
 
-/// The most names that are read in all folders together.
-pub const MAX_NAMES: usize = 2 * MAX_DEFAULTS;
+/// The most directory entries in one scan.
+const MAX_NAMES: usize = 2 * MAX_DEFAULTS;
 
-/// The most files that the log names as left out at a time.
-const MAX_NAMED: usize = 20;
+/// The most warnings that are logged for one scan.
+const MAX_WARNINGS: usize = 20;
 
-/// The defaults as they are in the files.
-#[derive(Clone, PartialEq, Eq, Default)]
-pub struct Loaded {
-    digest: u64,
-    /// What is left out, and why.
-    left_out: Vec<String>,
+/// An unreadable directory is reported again after this many reloads: once a minute when idle.
+const RELOADS_PER_REMINDER: u64 = 6;
+
+#[derive(Clone, Default)]
+pub struct DefaultsDir {
+    path: PathBuf,
+    /// The digest and the warnings of the scan in use.
+    applied: Option<(u64, Vec<String>)>,
+    /// A hash of the files' metadata in the last scan, unless a file needs another try.
+    metadata: Option<u64>,
+    failures_in_a_row: u64,
 }
 
-/// Loads the defaults for the first time.
-pub fn load(node: &Node, dir: &Path) -> Loaded {
-    let (defaults, left_out) = read(dir, &node.config);
-    apply(node, dir, defaults, left_out)
-}
+impl DefaultsDir {
+    pub fn load(node: &Node, path: &Path) -> Self {
+        let mut dir = Self { path: path.to_owned(), ..Self::default() };
+        dir.reload(node, false);
+        dir
+    }
 
-/// Loads the defaults whenever they change, for as long as the process lives.
-pub fn keep_loading(node: &Node, dir: &Path, mut latest: Loaded) {
-    loop {
-        sleep(LOAD_EVERY);
-        let (defaults, left_out) = read(dir, &node.config);
-        let loaded = Loaded { digest: digest(node, &defaults), left_out };
-        drop(defaults);
-        if loaded == latest {
-            continue;
+    /// Returns whether the files have changed. Timestamps are too coarse to tell quick edits apart,
+    /// so they replace reading the files only when nothing has changed for a while (`is_idle`).
+    pub fn reload(&mut self, node: &Node, is_idle: bool) -> bool {
+        let result = self.update(node, is_idle);
+        node.defaults_unreadable.store(result.is_err(), Relaxed);
+        self.failures_in_a_row = if result.is_ok() { 0 } else { self.failures_in_a_row + 1 };
+        if let (Err(error), 1) = (&result, self.failures_in_a_row % RELOADS_PER_REMINDER) {
+            log::warn!("DEFAULTS_DIR: {} cannot be read: {error}", self.path.display());
         }
-        sleep(SETTLE);
-        let (defaults, left_out) = read(dir, &node.config);
-        if (digest(node, &defaults), &left_out) == (loaded.digest, &loaded.left_out) {
-            latest = apply(node, dir, defaults, left_out);
+        result.unwrap_or(false)
+    }
+
+    fn update(&mut self, node: &Node, is_idle: bool) -> io::Result<bool> {
+        let run = |reads_files| DirScan::run(&self.path, &node.config, reads_files);
+        if is_idle && self.metadata == Some(run(false)?.metadata.finish()) {
+            return Ok(false);
         }
+        let mut scan = run(true)?;
+        let found = (scan.defaults.digest(), std::mem::take(&mut scan.warnings));
+        if self.applied.as_ref() == Some(&found) {
+            self.metadata = found.1.is_empty().then(|| scan.metadata.finish());
+            return Ok(false);
+        }
+        let (digest, warnings) = found;
+        if self.applied.is_some() {
+            drop(scan);
+            std::thread::sleep(SETTLE);
+            scan = run(true)?;
+            if scan.defaults.digest() != digest || scan.warnings != warnings {
+                return Ok(true);
+            }
+        }
+        for warning in warnings.iter().take(MAX_WARNINGS) {
+            log::warn!("DEFAULTS_DIR: {warning}");
+        }
+        if warnings.len() > MAX_WARNINGS {
+            log::warn!("DEFAULTS_DIR: {} more warnings", warnings.len() - MAX_WARNINGS);
+        }
+        let count = scan.defaults.count();
+        log::info!("{count} defaults from {}, digest {digest:016x}", self.path.display());
+        // The binding delays freeing the old defaults until the store is unlocked.
+        let _old = node.store().set_defaults(scan.defaults, wall_ms());
+        self.applied = Some((digest, warnings));
+        Ok(true)
     }
 }
 
-/// The digest of what has been read; the current one where the folder cannot be read.
-fn digest(node: &Node, defaults: &Option<Defaults>) -> u64 {
-    defaults.as_ref().map_or_else(|| node.store().defaults().digest(), Defaults::digest)
-}
-
-fn apply(node: &Node, dir: &Path, defaults: Option<Defaults>, left_out: Vec<String>) -> Loaded {
-    let digest = digest(node, &defaults);
-    for reason in left_out.iter().take(MAX_NAMED) {
-        log::warn!("DEFAULTS_DIR: {reason}");
-    }
-    if left_out.len() > MAX_NAMED {
-        log::warn!("DEFAULTS_DIR: {} more are left out", left_out.len() - MAX_NAMED);
-    }
-    if let Some(defaults) = defaults {
-        log::info!("{} defaults from {}, digest {digest:016x}", defaults.count(), dir.display());
-        // The old ones are freed after the store is unlocked.
-        let _old = node.store().set_defaults(defaults, wall_ms());
-    }
-    Loaded { digest, left_out }
-}
-
-/// The defaults, unless the folder cannot be read, and what is left out.
-fn read(dir: &Path, config: &Config) -> (Option<Defaults>, Vec<String>) {
-    let mut reader =
-        Reader { config, defaults: Defaults::default(), names: 0, left_out: Vec::new() };
-    match reader.folder(dir, "", 0) {
-        Ok(()) => (Some(reader.defaults), reader.left_out),
-        Err(error) => (None, vec![format!("{} cannot be read: {error}", dir.display())]),
-    }
-}
-
-struct Reader<'a> {
+/// One walk over the directory.
+struct DirScan<'a> {
     config: &'a Config,
+    /// If false, only `metadata` is collected.
+    reads_files: bool,
     defaults: Defaults,
+    metadata: DefaultHasher,
     names: usize,
-    left_out: Vec<String>,
+    warnings: Vec<String>,
 }
 
-impl Reader<'_> {
+impl<'a> DirScan<'a> {
+    fn run(dir: &Path, config: &'a Config, reads_files: bool) -> io::Result<Self> {
+        let (defaults, metadata, names, warnings) = Default::default();
+        let mut scan = Self { config, reads_files, defaults, metadata, names, warnings };
+        scan.folder(dir, "", 0).map(|()| scan)
+    }
+
     fn folder(&mut self, dir: &Path, prefix: &str, depth: usize) -> io::Result<()> {
         let (mut names, mut has_more) = (BTreeSet::new(), false);
         for name in fs::read_dir(dir)? {
             names.insert(name?.file_name());
             if self.names + names.len() > MAX_NAMES {
-                // The last one in order, so that all pods leave out the same.
+                // Drop the greatest name, so that all pods keep the same ones.
                 names.pop_last();
                 has_more = true;
             }
         }
         self.names += names.len();
         if has_more {
-            self.left_out.push(format!(
+            self.warnings.push(format!(
                 "{} has names beyond the {MAX_NAMES} that are read in all: use fewer files",
                 dir.display()
             ));
@@ -123,19 +135,19 @@ impl Reader<'_> {
                 self.leave_out(&path, "its name is not UTF-8");
                 continue;
             };
-            // The kubelet's own: `..data` and what it points to.
+            // The kubelet's `..data` link and its target.
             if name.starts_with("..") {
                 continue;
             }
             let key = format!("{prefix}{name}");
-            if let Err(reason) = self.any(&path, &key, depth) {
+            if let Err(reason) = self.entry(&path, &key, depth) {
                 self.leave_out(&path, &reason);
             }
         }
         Ok(())
     }
 
-    fn any(&mut self, path: &PathBuf, key: &str, depth: usize) -> Result<(), String> {
+    fn entry(&mut self, path: &Path, key: &str, depth: usize) -> Result<(), String> {
         let metadata = fs::metadata(path).map_err(|error| error.to_string())?;
         if metadata.is_dir() {
             if depth == MAX_DEPTH {
@@ -145,9 +157,9 @@ impl Reader<'_> {
                 .folder(path, &format!("{key}/"), depth + 1)
                 .map_err(|error| error.to_string());
         }
-        // To open a FIFO would block.
+        // Opening a FIFO would block.
         if !metadata.is_file() {
-            return Err("it is no regular file".to_owned());
+            return Err("it is not a regular file".to_owned());
         }
         let max_key_bytes = self.config.max_key_bytes;
         if key.len() > max_key_bytes {
@@ -156,7 +168,16 @@ impl Reader<'_> {
                 "its key has {bytes} bytes; the limit is {max_key_bytes} (MAX_KEY_BYTES)"
             ));
         }
+        let changed_at = (metadata.ctime(), metadata.ctime_nsec());
+        (key, metadata.ino(), metadata.len(), changed_at).hash(&mut self.metadata);
+        if !self.reads_files {
+            return Ok(());
+        }
         let value = self.value(path, metadata.len())?;
+        if let [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = value[..] {
+            let problem = "has a byte order mark, and is served as it is: save it as plain UTF-8";
+            self.warnings.push(format!("{} {problem}", path.display()));
+        }
         match self.defaults.insert(key, value) {
             Ok(()) => Ok(()),
             Err(NoRoom::TooMany) => Err(format!("there are {MAX_DEFAULTS} defaults already")),
@@ -172,7 +193,7 @@ impl Reader<'_> {
         if bytes > max_bytes as u64 {
             return Err(too_long());
         }
-        // What there is no room for is not read to its end.
+        // Read no more than would fit.
         let most_bytes = max_bytes.min(self.defaults.room()) as u64;
         let mut value = Vec::with_capacity(bytes.min(most_bytes) as usize + 1);
         let file = File::open(path).map_err(|error| error.to_string())?;
@@ -181,6 +202,25 @@ impl Reader<'_> {
     }
 
     fn leave_out(&mut self, path: &Path, reason: &str) {
-        self.left_out.push(format!("{} is left out: {reason}", path.display()));
+        self.warnings.push(format!("{} is left out: {reason}", path.display()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_idle_node_notices_a_change_by_metadata() {
+        let path = std::env::temp_dir().join(format!("gossip-defaults-{}", std::process::id()));
+        fs::create_dir_all(&path).unwrap();
+        let (node, _events) = Node::new(Config::new(|_| None).unwrap(), None, None);
+        let mut dir = DefaultsDir::load(&node, &path);
+        for value in ["on", "off"] {
+            assert!(!dir.reload(&node, true) && dir.metadata.is_some());
+            fs::write(path.join("flag"), value).unwrap();
+            assert!(dir.reload(&node, true));
+        }
+        fs::remove_dir_all(path).unwrap();
     }
 }

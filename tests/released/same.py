@@ -259,6 +259,7 @@ def command_line(binary, place):
             words = [word for word in command if isinstance(word, str)]
             code, out, err = run(binary, [*words, *server], stdin=stdin)
             out = re.sub(rb"[0-9a-f]{16}-[0-9a-f]{8}|(?<=\"origin\":\")[0-9a-f]{8}|(?<=Ms\":)\d+", b"X", out)
+            err = re.sub(rb"gossip-sidecar: (imported|deleted) \d+ keys?\n", b"", err)  # a count is no complaint
             seen[str(command)] = {"exit code": code, "prints": out, "complains": bool(err)}
         for words in [["watch", "b"], ["watch", "--prefix", "", "--changed"]]:
             watching = subprocess.Popen([binary, *words, *server], env={}, stdout=subprocess.PIPE)

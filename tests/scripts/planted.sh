@@ -75,7 +75,7 @@ changed "the flag of a setting is gone" settings 'drain-timeout 1s .*exit code: 
     'flag(setting) == name' 'flag(setting) == name && name != "drain-timeout"'
 changed "a metric has another name" settings 'no gossip_sidecar_dns_failures_total' src/node/metrics.rs \
     '"dns_failures_total"' '"look_up_failures_total"'
-changed "a command has another exit code" settings "exit code: 3 instead of 1" src/cli/mod.rs \
+changed "a command has another exit code" settings "exit code: 3 instead of 1" src/cli/arguments.rs \
     'const FAILED: u8 = 1;' 'const FAILED: u8 = 3;'
 changed "a new key gets another status" smoke 'a new key: 201' src/api/map.rs \
     'Put::Created(version) => (201, version)' 'Put::Created(version) => (200, version)'

@@ -240,7 +240,7 @@ fn what_cannot_be_a_default_is_left_out_with_a_warning_that_names_it() {
         "key-of-20-characters is left out: its key has 20 bytes; the limit is 19 (MAX_KEY_BYTES)",
         "is left out: its name is not UTF-8",
         "dangling is left out: No such file",
-        "fifo is left out: it is no regular file",
+        "fifo is left out: it is not a regular file",
     ] {
         node.wait_for_log(warning);
     }

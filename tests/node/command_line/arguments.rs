@@ -100,7 +100,7 @@ fn the_limit_in_the_manifest_is_what_sizing_prints() {
     let sizing = text(&sizing);
     let last = sizing.lines().last().expect("it prints something");
     let limit = last.trim().strip_suffix(" MiB  limits.memory").expect("the limit comes last");
-    for of in ["limits:", "cpu: 10m"] {
+    for of in ["limits:", "cpu: 5m"] {
         let memory = after(&format!("{of}\n              memory: "));
         assert_eq!(memory, format!("{limit}Mi"), "{of} {sizing}");
     }

@@ -7,7 +7,7 @@ use std::net::{IpAddr, TcpListener};
 
 /// For each setting: invalid values, and the valid example in the message.
 const BAD_SETTINGS: [(&str, &[&str], &str); 21] = [
-    ("CLIENT_PORT", &["0", "65536", "-1", "http", "80 ", "8080,8081"], "8080"),
+    ("CLIENT_PORT", &["0", "65536", "-1", "http", "off", "80 ", "8080,8081"], "8080"),
     (
         "CLIENT_BIND",
         &["localhost", "127.0.0.1:80", "127.0.0", "127.0.0.1,", "[::1]"],
@@ -51,6 +51,13 @@ const BAD_SETTINGS: [(&str, &[&str], &str); 21] = [
 ];
 
 const LONG_NAME: &str = "0123456789012345678901234567890123456789012345678901234567890123";
+
+/// `sizing` parses all settings, without serving.
+#[track_caller]
+fn assert_accepted(settings: &[(&str, &str)]) {
+    let output = run(&["sizing"], settings);
+    assert_eq!((output.status.code(), error(&output)), (Some(0), String::new()), "{settings:?}");
+}
 
 #[test]
 fn an_invalid_setting_ends_the_start_with_a_valid_example() {
@@ -105,9 +112,7 @@ fn the_smallest_and_largest_values_of_each_setting_are_accepted() {
         ("LOG_LEVEL", &["off", "error", "warn", "info", "debug", "trace", "INFO"]),
     ] {
         for value in values {
-            // Every command checks all settings; this one then finds no server.
-            let output = run(&["health", "--server", "127.0.0.1:1"], &[(name, value)]);
-            assert_fails(&output, 1, &["no response from the sidecar at 127.0.0.1:1"]);
+            assert_accepted(&[(name, value)]);
         }
     }
 }
@@ -147,8 +152,7 @@ fn flags_override_the_environment_and_the_last_one_wins() {
 #[test]
 fn an_empty_variable_counts_as_unset() {
     let all: Vec<(&str, &str)> = SETTINGS.iter().map(|setting| (setting.name, "")).collect();
-    let output = run(&["health", "--server", "127.0.0.1:1"], &all);
-    assert_fails(&output, 1, &["no response"]);
+    assert_accepted(&all);
     let node =
         Node::alone(&[("CLUSTER", ""), ("MY_POD_IP", ""), ("MY_POD_NAME", ""), ("LOG_LEVEL", "")]);
     let stats = node.stats();
@@ -164,8 +168,7 @@ fn the_environment_of_k8s_gossipcar_is_accepted() {
         ("MY_POD_NAME", "gossipcar-0"),
         ("MY_POD_IP", "10.1.2.3"),
     ];
-    let output = run(&["health", "--server", "127.0.0.1:1"], &k8s_gossipcar);
-    assert_fails(&output, 1, &["no response"]);
+    assert_accepted(&k8s_gossipcar);
     // With k8s-gossipcar's ports, at an address that no other test uses.
     let ip = IpAddr::from(fresh_ips(1)[0]);
     for port in [80, 46747] {

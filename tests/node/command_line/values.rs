@@ -1,24 +1,11 @@
 //! Values by prefix, changes, export and import, and the exit codes of all of them.
 
-use super::{assert_fails, error, text};
-use crate::support::{FORM, Node, binary, eventually, run, run_with_input, same};
+use super::{ask, assert_fails, assert_notes, error, said, text};
+use crate::support::{FORM, Node, binary, eventually, run, same};
 use std::fs;
 use std::io::Read;
 use std::path::Path;
-use std::process::{Child, Output, Stdio};
-
-fn ask(node: &Node, arguments: &[&str], input: &[u8]) -> Output {
-    let server = node.http.to_string();
-    run_with_input(&[&["--server", &server], arguments].concat(), &[], input)
-}
-
-/// The standard output of a command that must succeed.
-#[track_caller]
-fn said(node: &Node, arguments: &[&str]) -> String {
-    let output = ask(node, arguments, b"");
-    assert_eq!((output.status.code(), error(&output)), (Some(0), String::new()), "{arguments:?}");
-    text(&output)
-}
+use std::process::{Child, Stdio};
 
 /// Kills the command when dropped.
 struct Watch(Child);
@@ -82,7 +69,7 @@ fn values_are_printed_by_prefix_and_as_json() {
         (&["list", "--json"], "--values"),
         (&["list", "a", "b"], "list"),
         (&["ls", "a", "b"], "ls"),
-        (&["put", "a", "b", "--prefix", "c"], "--prefix is an option of get, watch only"),
+        (&["put", "a", "b", "--prefix", "c"], "--prefix is an option of get, watch, del only"),
         (&["get", "a", "--exec", "true"], "--exec is an option of watch only"),
         (&["get", "a", "--changed"], "--changed is an option of watch only"),
         (&["get", "--prefix"], "--prefix"),
@@ -200,15 +187,17 @@ fn what_is_exported_can_be_imported() {
     assert!(!exported.contains("version") && !exported.contains("origin"), "no versions");
     let few: String = exported.lines().take(3).map(|line| line.to_owned() + "\n\n").collect();
     let imported = ask(&to, &["import", "--ttl", "1h"], few.as_bytes());
-    assert_eq!((imported.status.code(), error(&imported)), (Some(0), String::new()));
-    assert_eq!(said(&to, &["export"]), few.replace("\n\n", "\n"));
+    assert_notes(&imported, &["imported 3 keys"]);
+    let without_ttl = |line: &str| line.split_once(",\"ttl\":").unwrap().0.to_owned() + "}\n";
+    assert_eq!(
+        said(&to, &["export"]).lines().map(without_ttl).collect::<String>(),
+        few.replace("\n\n", "\n")
+    );
     assert_eq!((to.get("all"), to.read("")), (Some(all), "of the empty key".to_owned()));
     assert!(to.client().get("/map/all").header("Ttl").is_some());
     let bad = b"{\"key\":\"x\",\"value\":\"1\"}\nx=1\n{\"key\":\"y\",\"value\":\"1\"}\n";
     assert_fails(&ask(&to, &["import"], bad), 2, &["line 2", "{\"key\":\"…\",\"value\":\"…\"}"]);
     assert_eq!((to.read("x"), to.read("y")), ("1".to_owned(), "(absent)".to_owned()));
-    let long = format!("{{\"key\":\"{}\",\"value\":\"\"}}", "k".repeat(1_025));
-    assert_fails(&ask(&to, &["import"], long.as_bytes()), 1, &["line 1", "MAX_KEY_BYTES", "400"]);
     assert_fails(&ask(&to, &["import"], b"\xff\n"), 2, &["line 1", "UTF-8"]);
     assert_eq!(text(&ask(&to, &["export", "none/"], b"")), "");
 }

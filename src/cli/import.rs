@@ -1,0 +1,205 @@
+//! `import`: writes the lines of an export, in batches.
+
+use super::arguments::{CommandError, count_keys, failed, note, usage};
+use super::client::{ApiClient, map_target};
+use super::ndjson::JsonLine;
+use crate::api::encoding::percent_encode;
+use crate::api::parameters::MAX_FORM_KEYS;
+use crate::config::{months_warning, parse_duration};
+use crate::sys::text::TextLines;
+use crate::sys::threads::supervise;
+use std::io::{self, IsTerminal, Write};
+use std::time::Duration;
+
+/// Fits the longest key and value, however they are escaped.
+const MAX_LINE_BYTES: u64 = 128 * 1024 * 1024;
+
+/// The input buffer, which also bounds a batch. Percent-encoded, it fits a default form.
+const BUFFER_BYTES: usize = 256 * 1024;
+
+/// A rejected batch is retried in this many parts, so two splits reach single keys.
+const RETRY_PARTS: usize = 32;
+
+/// The most lines that get a message of their own.
+const MAX_NOTES: usize = 20;
+
+/// How long a failed import keeps discarding its input.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(30);
+
+struct ImportLine {
+    number: usize,
+    key: String,
+    value: Vec<u8>,
+    ttl: Option<Duration>,
+}
+
+struct Importer<'a> {
+    client: &'a ApiClient<'a>,
+    /// Lines not yet sent, sorted by key. No key occurs twice, so their order does not matter.
+    batch: Vec<ImportLine>,
+    written: usize,
+    same_defaults: usize,
+    rejected: usize,
+    notes: usize,
+}
+
+pub fn run(client: &ApiClient<'_>) -> Result<(), CommandError> {
+    let batch = Vec::new();
+    let mut import =
+        Importer { client, batch, written: 0, same_defaults: 0, rejected: 0, notes: 0 };
+    // The lines before a malformed one are still written.
+    let result = import.read();
+    let result = import.flush().and(result);
+    progress("");
+    let Importer { written, same_defaults, rejected, .. } = import;
+    let mut summary = format!("imported {}", count_keys(written));
+    if same_defaults > 0 {
+        summary += &format!("; skipped {} with the same default here", count_keys(same_defaults));
+    }
+    if rejected > 0 {
+        summary += &format!("; {} did not fit", count_keys(rejected));
+    }
+    match result {
+        Err(CommandError { code, message }) => {
+            note(&format!("{}; {summary}", message.unwrap_or_default()));
+            discard_input(code);
+            return Err(CommandError::silent(code));
+        }
+        Ok(()) if rejected > 0 => return Err(failed(summary)),
+        Ok(()) if written + same_defaults == 0 => {
+            summary += ": standard input is empty (kubectl exec needs -i)";
+            if client.line.has("expect-keys") {
+                return Err(failed(summary));
+            }
+        }
+        Ok(()) => {}
+    }
+    note(&summary);
+    Ok(())
+}
+
+impl Importer<'_> {
+    fn read(&mut self) -> Result<(), CommandError> {
+        let invalid_ttl = || failed("--ttl is invalid: expected a duration, such as 30s");
+        let max_ttl = self.client.line.option("ttl").map(parse_duration);
+        let max_ttl = max_ttl.map(|ttl| ttl.ok_or_else(invalid_ttl)).transpose()?;
+        let unreadable = |error| usage(format!("cannot read standard input: {error}"));
+        let mut stdin = io::stdin();
+        let mut input = TextLines::new(&mut stdin, BUFFER_BYTES).map_err(unreadable)?;
+        for number in 1.. {
+            // A slow producer's lines are written as they arrive.
+            if input.may_block() || self.batch.len() == MAX_FORM_KEYS {
+                self.flush()?;
+            }
+            let Some(bytes) = input.next(MAX_LINE_BYTES).map_err(unreadable)? else { break };
+            let is_not = |what| usage(format!("line {number} of standard input is not {what}"));
+            let text = std::str::from_utf8(&bytes).map_err(|_| is_not("UTF-8"))?;
+            if text.trim().is_empty() {
+                continue;
+            }
+            let Some(JsonLine { key, value: Some(value), ttl, is_default, .. }) =
+                JsonLine::parse(text)
+            else {
+                return Err(is_not(r#"{"key":"…","value":"…"} on one line, as export prints it"#));
+            };
+            let ttl = ttl.and_then(|ttl| self.parse_ttl(number, &ttl));
+            let ttl = ttl.into_iter().chain(max_ttl).min();
+            let index = match self.batch.binary_search_by(|line| line.key.cmp(&key)) {
+                Ok(_duplicate) => self.flush().map(|()| 0)?,
+                Err(index) => index,
+            };
+            if is_default && self.has_default(&key, &value)? {
+                self.same_defaults += 1;
+            } else {
+                self.batch.insert(index, ImportLine { number, key, value, ttl });
+            }
+        }
+        Ok(())
+    }
+
+    /// An invalid `ttl` is not an error, because version 0.1 accepted any such member.
+    fn parse_ttl(&mut self, number: usize, text: &str) -> Option<Duration> {
+        let ttl = parse_duration(text).filter(|ttl| ttl.as_millis() > 0);
+        if ttl.is_none() {
+            self.note(number, "ignoring its ttl: expected a duration with a unit, such as \"30s\"");
+        } else if let Some(warning) = months_warning("ttl", text) {
+            self.note(number, &warning);
+        }
+        ttl
+    }
+
+    fn has_default(&self, key: &str, value: &[u8]) -> Result<bool, CommandError> {
+        let response = self.client.request("GET", &map_target([key]), &[], &[])?;
+        Ok(response.is_default && response.value_of(key) == value)
+    }
+
+    fn flush(&mut self) -> Result<(), CommandError> {
+        let batch = std::mem::take(&mut self.batch);
+        let mut rest: Vec<&ImportLine> = batch.iter().collect();
+        // A request has a single TTL. Keys share one if it extends theirs by at most 1 % and 1 s.
+        while let Some(ttl) = rest.iter().map(|line| line.ttl).max() {
+            let shortest = ttl.map(|ttl| ttl - (ttl / 101).min(Duration::from_secs(1)));
+            let group: Vec<&ImportLine>;
+            (group, rest) = rest.into_iter().partition(|line| line.ttl >= shortest);
+            self.send(&group, ttl.map(|ttl| format!("{}ms", ttl.as_millis() as u64)).as_deref())?;
+        }
+        progress(&format!("imported {}…", count_keys(self.written)));
+        Ok(())
+    }
+
+    fn send(&mut self, lines: &[&ImportLine], ttl: Option<&str>) -> Result<(), CommandError> {
+        let response = if let [line] = lines {
+            self.client.write("PUT", map_target([&*line.key]), ttl, &line.value)?
+        } else {
+            let mut form = String::new();
+            for line in lines {
+                percent_encode(&mut form, &line.key);
+                form.push('=');
+                percent_encode(&mut form, &line.value);
+                form.push('&');
+            }
+            self.client.write("POST", "/map".to_owned(), ttl, form.as_bytes())?
+        };
+        // A key or a value is too long, or the map is full: other lines may still fit.
+        let is_too_large = matches!(response.status, 400 | 413 | 414 | 507);
+        if !is_too_large {
+            // After a 504 the keys are written, but too few replicas have confirmed them.
+            self.written +=
+                if matches!(response.status, 201 | 204 | 504) { lines.len() } else { 0 };
+            response.success().map(drop)
+        } else if let [ImportLine { number, key, .. }] = lines {
+            self.rejected += 1;
+            self.note(*number, &format!("{key:?} was not imported: {}", response.reason()));
+            Ok(())
+        } else {
+            let mut parts = lines.chunks(lines.len().div_ceil(RETRY_PARTS));
+            parts.try_for_each(|part| self.send(part, ttl))
+        }
+    }
+
+    fn note(&mut self, number: usize, text: &str) {
+        self.notes += 1;
+        if self.notes <= MAX_NOTES {
+            progress("");
+            note(&format!("line {number}: {text}"));
+        }
+    }
+}
+
+/// Replaces the status line, if stderr is a terminal.
+fn progress(text: &str) {
+    if io::stderr().is_terminal() {
+        let _ = write!(io::stderr(), "\r\x1b[K{text}");
+    }
+}
+
+/// `kubectl exec -i` hangs if the command exits before it has read all of its input.
+fn discard_input(code: u8) {
+    let give_up = move || {
+        std::thread::sleep(DISCARD_TIMEOUT);
+        std::process::exit(code.into());
+    };
+    if !io::stdin().is_terminal() && supervise("timeout", give_up).is_ok() {
+        while let Ok(1..) = io::Read::read(&mut io::stdin(), &mut [0; 8192]) {}
+    }
+}
