@@ -23,6 +23,8 @@ Usage: cargo run --release --example simulate -- [OPTIONS]
       --seed N                the first one's seed [7]
       --eager on|off          spread news at once, or by the timer only [on]
       --interval-ms MS        the timer's interval [1000]
+      --rest                  let the interval grow while all agree; waking up counts as a cost
+      --step-us US            processor time that a step of an exchange takes [0]
       --one-way-ms MS         how long a packet takes, on average [0.5]
       --fail SHARE            share of exchanges that break somewhere [0]
       --silent SHARE          share of those after which both sides have to time out [0]
@@ -60,6 +62,7 @@ struct Run {
     messages_for_news: f64,
     /// The same for bytes.
     bytes_for_news: f64,
+    idle_calls: f64,
     idle_bytes: f64,
     busy_bytes: f64,
     wall_s: f64,
@@ -84,7 +87,7 @@ fn main() {
 
 fn parse() -> Result<Option<Plan>, lexopt::Error> {
     let mut plan = Plan {
-        settings: Settings { nodes: 100, seed: 7, ..Settings::default() },
+        settings: Settings { nodes: 100, seed: 7, rests: false, ..Settings::default() },
         runs: None,
         dead: 0.0,
         seconds: 4.0,
@@ -110,6 +113,8 @@ fn parse() -> Result<Option<Plan>, lexopt::Error> {
             Long("one-way-ms") => {
                 settings.leg_us = (arguments.value()?.parse::<f64>()? * 1000.0) as u64;
             }
+            Long("rest") => settings.rests = true,
+            Long("step-us") => settings.step_us = arguments.value()?.parse()?,
             Long("fail") => settings.fail = arguments.value()?.parse()?,
             Long("silent") => settings.silent = arguments.value()?.parse()?,
             Long("dead") => plan.dead = arguments.value()?.parse()?,
@@ -211,6 +216,7 @@ fn run(plan: &Plan, seed: u64) -> Run {
         calls_for_news: beyond_idle(|counters| counters.calls),
         messages_for_news: beyond_idle(|counters| counters.messages),
         bytes_for_news: beyond_idle(|counters| counters.bytes),
+        idle_calls: (idle.calls - before.calls) as f64 / all / plan.seconds,
         idle_bytes: (idle.bytes - before.bytes) as f64 / all / plan.seconds,
         busy_bytes: per_node(after.bytes - idle.bytes) / measured_s,
         wall_s: started.elapsed().as_secs_f64(),
@@ -256,6 +262,7 @@ fn report(plan: &Plan, runs: &[Run]) {
     row("exchanges an update and node", 2, of(|run| run.calls_for_news));
     row("messages an update and node", 2, of(|run| run.messages_for_news));
     row("bytes an update and node", 0, of(|run| run.bytes_for_news));
+    row("calls a node and second, before", 2, of(|run| run.idle_calls));
     row("bytes a node and second, before", 0, of(|run| run.idle_bytes));
     row("bytes a node and second, after", 0, of(|run| run.busy_bytes));
     row("real seconds a run", 2, of(|run| run.wall_s));

@@ -190,6 +190,10 @@ pub struct Config {
     /// Whether `GOSSIP_KEY_MODE` was set explicitly.
     has_key_mode: bool,
     pub sync_interval: Duration,
+    /// Whether `SYNC_INTERVAL` is set: only the default grows at rest.
+    pub has_sync_interval: bool,
+    /// Whether `SERVICE_DNS_NAME` is set.
+    pub has_service: bool,
     pub max_key_bytes: usize,
     pub max_value_bytes: usize,
     pub max_store_bytes: u64,
@@ -265,6 +269,8 @@ impl Config {
             ready_timeout: text("READY_TIMEOUT")
                 .duration(Duration::ZERO..=Duration::from_secs(3600))?,
             has_ready_timeout: is_set("READY_TIMEOUT"),
+            has_sync_interval: is_set("SYNC_INTERVAL"),
+            has_service: is_set("SERVICE_DNS_NAME"),
             drain_timeout: text("DRAIN_TIMEOUT")
                 .duration(Duration::ZERO..=Duration::from_secs(3600))?,
             log_level: text("LOG_LEVEL").level()?,

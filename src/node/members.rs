@@ -1,4 +1,4 @@
-//! The members as text and as JSON.
+//! The members as text and JSON, for `/peers` and for messages.
 
 use crate::api::json;
 use crate::core::gossip::members::{Member, Members, Process};
@@ -23,10 +23,10 @@ pub fn write(members: &Members<SocketAddr>, is_json: bool, now_ms: u64) -> Strin
 /// The most peers that a line names.
 const MAX_NAMED_PEERS: usize = 10;
 
-/// Up to ten of these, separated by commas, and how many there are besides.
-pub fn enumerate(peers: impl ExactSizeIterator<Item = String>) -> String {
-    let others = peers.len().saturating_sub(MAX_NAMED_PEERS);
-    let named = peers.take(MAX_NAMED_PEERS).collect::<Vec<_>>().join(", ");
+/// The first few peers, separated by commas, and the number of the rest.
+pub fn enumerate(mut peers: impl Iterator<Item = String>) -> String {
+    let named = peers.by_ref().take(MAX_NAMED_PEERS).collect::<Vec<_>>().join(", ");
+    let others = peers.count();
     if others == 0 { named } else { format!("{named} and {others} others") }
 }
 

@@ -2,8 +2,8 @@
 //! watch thread wakes those that a change concerns.
 
 use crate::api::Replicas;
+use crate::core::gossip::scheduler::Event;
 use crate::core::store::changes::Scope;
-use crate::node::event::Event;
 use crate::node::state::{Node, wall_ms};
 use crate::sys::sync::{Permit, Semaphore, lock};
 use socket2::Socket;
@@ -146,7 +146,7 @@ impl Watchers {
         drop(watching);
         if is_first {
             // The gossip thread contacts everyone at once.
-            self.node.tell(Event::ReplicasAwaited);
+            self.node.tell(Event::Changed);
         }
         if needs_check {
             self.node.shared_store.wake_watch_thread();

@@ -1,14 +1,12 @@
 //! Finding the other sidecars through DNS.
 
 use crate::config::Host;
-use crate::node::event::Event;
+use crate::core::gossip::discovery::Resolution;
 use crate::node::metrics::Counter;
 use crate::node::state::Node;
+use crate::peer::gossip::{looked_up, wait_for_look_up};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
-
-/// How often peers are looked up until DNS has answered for the first time.
-const FIRST_LOOK_UPS_EVERY: Duration = Duration::from_millis(200);
 
 /// Nothing is said of look-ups that fail this early: the first pods are ahead of their records.
 const GRACE: Duration = Duration::from_secs(2);
@@ -19,17 +17,20 @@ const WARN_EVERY: Duration = Duration::from_secs(60);
 /// Looks the peers up again and again, and passes each answer on. The last good answer stays in use
 /// while look-ups fail or come back empty.
 pub fn keep_resolving(node: &Node) {
-    let own_addresses = node.config.own_addresses();
     let mut has_answered = false;
     let mut warnings = Warnings::default();
     loop {
-        let (mut addresses, problems) = resolve(&node.config.service);
-        let found = addresses.len();
-        if found > 0 {
-            addresses.retain(|address| !own_addresses.contains(address));
-            node.tell(Event::Peers(addresses));
-        } else {
-            node.lifecycle().looked_up(false);
+        let (mut found, mut problems) = (0, Vec::new());
+        for (name, host) in node.config.service.chunks(1).enumerate() {
+            let (addresses, problem) = resolve(host);
+            found += addresses.len();
+            let resolution = if problem.is_empty() {
+                Resolution::Complete(addresses)
+            } else {
+                Resolution::NotYet
+            };
+            looked_up(node, name, resolution);
+            problems.extend(problem);
         }
         if !problems.is_empty() {
             node.metrics.count(Counter::FailedLookUps);
@@ -51,12 +52,7 @@ pub fn keep_resolving(node: &Node) {
             None => {}
         }
         has_answered |= found > 0;
-        let interval = node.config.sync_interval;
-        std::thread::sleep(if has_answered {
-            interval
-        } else {
-            interval.min(FIRST_LOOK_UPS_EVERY)
-        });
+        wait_for_look_up(node, 0);
     }
 }
 

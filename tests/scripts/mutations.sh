@@ -141,8 +141,8 @@ mutation "whoever calls a node can make it full" src/core/exchange/receive.rs \
                     store.record_refused(room);' 'if self.trusts_peer() || true {
                     store.record_refused(room);' --test core_tests exchange::full
 mutation "a full member keeps others from exiting" src/core/gossip/members.rs \
-    'process.filled >= revision' 'process.filled > revision.max(1 << 60)' --lib members::
-mutation "what found no room is sent again at once" src/core/gossip/outcome.rs \
+    'process.filled >= revision' 'process.filled > revision.max(1 << 60)' --test core_tests scheduler::members
+mutation "what found no room is sent again at once" src/core/gossip/peers.rs \
     'Some(_) if summary.is_full =>' 'Some(_) if summary.is_full && summary.sent > u64::MAX / 2 =>' --test core_tests exchange::full
 mutation "an exchange that left something out confirms" src/core/exchange/receive.rs \
     '!summary.peer_is_draining && !self.peer_misses;' '!summary.peer_is_draining;' --test core_tests exchange::turns
@@ -166,13 +166,25 @@ mutation "a newcomer that could not hear the others lets more of them become rea
     'self.has_map = reason != Ready::TimedOut ||' 'self.has_map = true ||' --test core_tests simulation::roll_outs
 mutation "two newcomers that let each other in are ready though the others refuse them" src/core/gossip/members.rs \
     'self.is_admitted |= !summary.peer_is_starting;' 'self.is_admitted = true;' --test core_tests simulation::roll_outs
-mutation "a look-up that finds nothing says that a node is alone" src/core/gossip/lifecycle.rs \
-    'self.has_found_any |= has_found_any;' 'self.has_found_any |= has_found_any || self.has_looked_up;' --lib lifecycle::
+mutation "a look-up that finds nothing says that a node is alone" src/core/gossip/members.rs \
+    'self.discovery.lists_us && self.listed.is_empty()' 'self.listed.is_empty()' --test core_tests scheduler::discovery
+mutation "DNS: a failed look-up means that there is nobody" src/core/gossip/discovery.rs \
+    'Resolution::Unknown => None,' 'Resolution::Unknown => Some((Coverage::Empty, Vec::new())),' --test core_tests simulation::promises
+mutation "DNS: one NXDOMAIN removes pods that respond" src/core/gossip/discovery.rs \
+    'if coverage != Coverage::Complete {' 'if coverage == Coverage::Truncated {' --test core_tests simulation::dns
+mutation "DNS: a cached NXDOMAIN is not waited for" src/core/gossip/lifecycle.rs \
+    '=> DENIED_TIMEOUT_MS,' '=> DENIED_TIMEOUT_MS / 2,' --test core_tests simulation::dns
+mutation "DNS: replicas=all goes by a stale list" src/core/gossip/members.rs \
+    'self.discovery.is_fresh(now_ms)' 'self.discovery.is_fresh(now_ms * 0)' --test core_tests simulation::promises
+mutation "DNS: an unlisted caller is looked up only once" src/core/gossip/members.rs \
+    'hurry(LOOK_UP_EVERY_MS, now_ms)' 'hurry(0, now_ms)' --test core_tests simulation::dns
+mutation "DNS: a load balancer counts as all pods" src/core/gossip/members.rs \
+    'self.load_balanced().is_some()' 'false' --test core_tests scheduler::discovery
 mutation "a node that starts says that a key is absent" src/core/gossip/lifecycle.rs \
     '!(self.is_ready ||' '!(!self.is_ready ||' --lib lifecycle::
 mutation "a node that drains contacts only those that respond" src/core/gossip/lifecycle.rs \
-    'Everyone::All
-        } else if' 'Everyone::Responsive
+    'Outreach::LastChance
+        } else if' 'Outreach::Reachable
         } else if' --lib lifecycle::
 mutation "a node exits before others have everything" src/core/gossip/lifecycle.rs \
     'members.have_taken_over(revision)' '(members.have_taken_over(revision) || elapsed_ms > 0)' --lib lifecycle::
@@ -185,25 +197,27 @@ mutation "a write is taken after the last look at who has everything" src/core/g
 mutation "a drain never ends" src/core/gossip/lifecycle.rs \
     '(elapsed_ms >= drain.timeout_ms)' '(elapsed_ms == u64::MAX - drain.timeout_ms)' --lib lifecycle::
 mutation "a node that has met nobody waits for others" src/core/gossip/lifecycle.rs \
-    'self.has_looked_up && members.has_always_been_alone()' 'self.has_looked_up && !members.has_always_been_alone() && revision == 0' \
+    'is_list_current && members.has_always_been_alone()' 'is_list_current && !members.has_always_been_alone() && revision == 0' \
     --lib lifecycle::
 mutation "a signal that comes twice at once ends the drain" src/sys/signals.rs \
     'first == name && now' 'first != name && now' --lib signals::
-mutation "a node counts once for each of its addresses" src/core/gossip/members.rs 'nodes.dedup();' '' --lib members::
+mutation "a node counts once for each of its addresses" src/core/gossip/members.rs 'nodes.dedup();' '' --test core_tests scheduler::members
 mutation "a holder that no longer responds counts" src/core/gossip/members.rs \
-    'member.responded_in = None;' '' --lib members::
+    'member.responded_in = None;' '' --test core_tests scheduler::members
 mutation "a holder need not respond again after a newcomer" src/core/gossip/members.rs \
-    'at >= self.newcomer_in' 'at >= self.newcomer_in.min(0)' --lib members::
-mutation "nodes that all drain let each other go" src/core/gossip/members.rs '0 => false,' '0 => self.listed.iter().all(has_what_it_can),' --lib members::
-mutation "the drain counts on what was confirmed before it" src/core/gossip/members.rs '(process.confirmed, process.filled) = (0, 0);' 'process.filled = 0;' --lib members::
+    'at >= self.newcomer_in' 'at >= self.newcomer_in.min(0)' --test core_tests scheduler::members
+mutation "nodes that all drain let each other go" src/core/gossip/members.rs '0 => false,' '0 => self.listed.iter().all(is_done),' --test core_tests scheduler::members
+mutation "the drain counts on what was confirmed before it" src/core/gossip/members.rs '(process.confirmed, process.filled) = (0, 0);' 'process.filled = 0;' --test core_tests scheduler::members
 mutation "replicas=all counts who has not confirmed" src/core/gossip/members.rs \
-    'filter(move |member| !self.holds(member, revision))' 'filter(move |member| !self.holds(member, revision * 0))' --lib members::
-mutation "a pod that is gone is said to be out of reach at once" src/core/gossip/membership_changes.rs \
-    'if is_settled(*since_ms) {' 'if is_settled(*since_ms) || now_ms > 0 {' --lib membership_changes::
-mutation "an address that is missing from one answer has left" src/core/gossip/membership_changes.rs \
-    'return !is_settled(since_ms);' 'return false;' --lib membership_changes::
-mutation "what never responded is said to be back" src/core/gossip/membership_changes.rs \
-    'was_reported && known.has_joined' 'was_reported' --lib membership_changes::
+    '!self.holds(it, revision)' '!self.holds(it, revision * 0)' --test core_tests scheduler::members
+mutation "a pod that is gone is said to be out of reach at once" src/core/gossip/peers.rs \
+    'last_ms >= first_ms + SETTLED_MS' 'last_ms >= first_ms' --test core_tests scheduler::transitions
+mutation "an address that is missing from one answer has left" src/core/gossip/peers.rs \
+    'get_or_insert(now_ms) + SETTLED_MS' 'get_or_insert(now_ms)' --test core_tests scheduler::transitions
+mutation "what never responded is said to be back" src/core/gossip/peers.rs \
+    'has_joined, true) {' 'has_joined, true) && !was_failing {' --test core_tests scheduler::transitions
+mutation "a peer that has failed once waits for its round" src/core/gossip/scheduler.rs \
+    '.chain(self.peers.suspects())' '' --test core_tests scheduler::transitions
 mutation "the peer may want more than was offered" src/core/exchange/receive.rs \
     'self.offered.checked_sub(hashes.len()).ok_or(Refusal::Grammar)?' 'self.offered.saturating_sub(hashes.len())' \
     --test core_tests exchange::turns
@@ -238,7 +252,7 @@ slow "each record is a piece by itself" src/core/exchange/mod.rs \
 promise() {
     mutation "$@" --test core_tests simulation::promises
 }
-promise "nodes that drain count on each other" src/core/gossip/members.rs '0 => false,' '0 => self.listed.iter().all(has_what_it_can),'
+promise "nodes that drain count on each other" src/core/gossip/members.rs '0 => false,' '0 => self.listed.iter().all(is_done),'
 promise "a node is counted once for each of its addresses" src/core/gossip/members.rs 'nodes.dedup();' ''
 promise "a holder that was replaced still counts" src/core/gossip/members.rs 'at >= self.newcomer_in' 'at >= self.newcomer_in.min(0)'
 promise "a holder that is gone still counts" src/core/gossip/members.rs 'member.responded_in = None;' ''
@@ -304,42 +318,42 @@ mutation "a connection is kept for ever" src/peer/initiator.rs \
     'now < used_at + IDLE_TIMEOUT' 'now >= used_at' --lib initiator::
 mutation "a job waits for the one before" src/sys/threads.rs \
     'queue.tasks.len() <= queue.waiting;' 'queue.waiting > 0 || Arc::strong_count(self) > 1;' --lib threads::
-mutation "a second exchange is opened with a peer" src/core/gossip/in_flight.rs \
+mutation "a second exchange is opened with a peer" src/core/gossip/pacing.rs \
     'self.open.iter().any(|flight| flight.peer == *peer)' 'self.open.iter().all(|flight| flight.peer != *peer) && false' \
     --test core_tests scheduler::in_flight
-mutation "a head that does not respond is waited for" src/core/gossip/in_flight.rs \
+mutation "a head that does not respond is waited for" src/core/gossip/pacing.rs \
     'now_ms >= flight.began_ms + timeout_ms' 'now_ms >= flight.began_ms + 100 * timeout_ms' --test core_tests scheduler::in_flight
-mutation "exchanges that take long leave no room" src/core/gossip/in_flight.rs \
-    'let prompt = self.open.len() - late;' 'let prompt = self.open.len();' --test core_tests scheduler::in_flight
+mutation "exchanges that take long leave no room" src/core/gossip/pacing.rs \
+    'late.min(MAX_LATE)' 'late.min(0)' --test core_tests scheduler::in_flight
 mutation "the near half waits for the far half" src/core/gossip/relay_trees.rs \
-    'self.waiting.iter().position(is_ready)' 'self.waiting.first().filter(|half| is_ready(half)).map(|_| 0)' --lib dissemination::
-mutation "an address that is known to be dead uses up a try" src/core/gossip/scheduler/mod.rs \
-    'self.trees[tree].pass_over_head(half);' 'self.trees[tree].head_failed(half);' --test core_tests scheduler::relay_trees
-mutation "a busy peer has failed" src/core/gossip/scheduler/mod.rs \
-    'Outcome::Busy => self.back_off.busy(peer, now_ms),' 'Outcome::Busy => self.back_off.failed(peer, now_ms),' \
-    --test core_tests scheduler::back_off
-mutation "what a busy peer has left is forgotten until the next round" src/core/gossip/scheduler/mod.rs \
-    '} else if outcome != Outcome::Busy {' '} else {' --test core_tests scheduler::rounds
-mutation "a peer that always has more is asked for ever" src/core/gossip/continuations.rs \
-    'unfinished.futile <= MAX_FUTILE' 'unfinished.exchanges > 0' --test core_tests scheduler::pacing
-mutation "a large map is fetched by rounds" src/core/gossip/continuations.rs \
-    'unfinished.futile <= MAX_FUTILE' 'unfinished.exchanges <= MAX_FUTILE' --test core_tests scheduler::pacing
-mutation "rumor mongering goes on while others lack something" src/core/gossip/rumor_mongering.rs \
+    'self.waiting.iter().position(is_ready)' 'self.waiting.first().filter(|half| is_ready(half)).map(|_| 0)' --lib relay_trees::
+mutation "an address that is known to be dead uses up a try" src/core/gossip/scheduler.rs \
+    'self.trees[tree].skip_head(half);' 'self.trees[tree].head_failed(half);' --test core_tests scheduler::relay_trees
+mutation "a busy peer has failed" src/core/gossip/peers.rs \
+    'now_ms + BUSY_BACK_OFF_MS;' 'now_ms + MIN_BACK_OFF_MS;' --test core_tests scheduler::back_off
+mutation "what a busy peer has left is forgotten until the next round" src/core/gossip/peers.rs \
+    'Outcome::Busy => {' 'Outcome::Busy => { peer.incomplete = 0;' --test core_tests scheduler::rounds
+mutation "a peer that always has more is asked for ever" src/core/gossip/peers.rs \
+    'peer.futile <= MAX_FUTILE' 'peer.incomplete > 0' --test core_tests scheduler::pacing
+mutation "a large map is fetched by rounds" src/core/gossip/peers.rs \
+    'peer.futile <= MAX_FUTILE' 'peer.incomplete <= MAX_FUTILE' --test core_tests scheduler::pacing
+mutation "rumor mongering goes on while others lack something" src/core/gossip/rumors.rs \
     'self.contacts >= MAX_CONTACTS' 'self.contacts > 100 * MAX_CONTACTS' --test core_tests scheduler::rumor_mongering
-mutation "the other tree's call says nothing" src/core/gossip/scheduler/mod.rs \
+mutation "the other tree's call says nothing" src/core/gossip/scheduler.rs \
     'self.relay_to(subtree);
         self.rumors.contacted(false);' 'self.relay_to(subtree);' --test core_tests scheduler::rumor_mongering
-mutation "a leaf is told by both trees" src/core/gossip/scheduler/mod.rs \
-    'half.delegated() == 0 && self.told.contains(&peer)' 'half.delegated() == 0 && self.told.len() == usize::MAX' --test core_tests scheduler::pacing
-mutation "a write after the hello counts as told" src/core/gossip/scheduler/mod.rs \
-    'flight.news == self.news' 'flight.news <= self.news' --test core_tests scheduler::pacing
-mutation "full answers do not add up" src/core/gossip/sightings.rs \
-    'answer.len() + 1 >= FULL_ANSWER' 'answer.len() >= 1000' --lib sightings::
-mutation "a peer that was told tells more" src/core/gossip/scheduler/peers.rs \
-    'self.sightings.may_learn() && self.sightings.is_listed(by)' 'self.sightings.may_learn()' \
-    --test core_tests scheduler::peer_exchange
-mutation "what is told may be all made up" src/core/gossip/peer_exchange.rs \
-    'is_new && self.candidates.len() < MAX_CANDIDATES' 'is_new' --test core_tests scheduler::peer_exchange
+mutation "a leaf is told by both trees" src/core/gossip/scheduler.rs \
+    'half.delegated() == 0 && has_news' 'half.delegated() == 0 && has_news && false' --test core_tests scheduler::pacing
+mutation "a write after the hello counts as told" src/core/gossip/scheduler.rs \
+    'Some(flight.news)' 'Some(self.news)' --test core_tests scheduler::pacing
+mutation "truncated answers do not add up" src/core/gossip/discovery.rs \
+    'if coverage != Coverage::Complete {' 'if coverage == Coverage::Empty {' --test core_tests simulation::convergence::shuffled
+mutation "rest: a node rests although nobody calls it" src/core/gossip/scheduler.rs \
+    'is_called && members' 'members' --test core_tests simulation::rest
+mutation "rest: rounds form no ring" src/core/gossip/scheduler.rs \
+    'self.cycle.extend(self.trees[0].successor());' '' --test core_tests simulation::rest
+mutation "rest: the interval outgrows the tombstones" src/core/gossip/scheduler.rs \
+    'tombstone_ttl_ms / 10' 'tombstone_ttl_ms' --test core_tests simulation::rest
 mutation "an address that a peer has told proves something" src/core/exchange/mod.rs \
     'self.role == Role::Initiator && self.me.trusts_responder' 'self.role == Role::Initiator' \
     --test core_tests exchange::addresses

@@ -10,13 +10,12 @@
 pub const RELAY_TREES: usize = 2;
 
 /// How many nodes are tried as the head of one subtree before the subtree is given up.
-pub const MAX_HEADS_TRIED: u32 = 3;
+const MAX_HEADS_TRIED: u32 = 3;
 
-/// Where there are few peers, a connection to each is kept.
+/// Up to this many peers, a connection to each is kept.
 pub const MIN_KEPT_CONNECTIONS: usize = 16;
 
-/// How many connections a node keeps between exchanges: those to the heads of its relay trees, log2 N of N
-/// peers in each, or to all peers where they are few.
+/// How many idle connections a node keeps: enough for the log2 N heads of each relay tree.
 pub fn connections_to_keep(peers: usize) -> usize {
     let heads = RELAY_TREES * peers.checked_ilog2().unwrap_or(0) as usize;
     heads.max(MIN_KEPT_CONNECTIONS).min(peers)
@@ -31,12 +30,12 @@ pub struct Subtree {
     pub size: u32,
 }
 
-/// The far half of what was left to tell: a head, and the peers behind it that are delegated to it.
-/// The numbers are places in the tree's order.
+/// The far half of the peers left to tell: a head and the peers delegated to it, as indexes into
+/// the tree's order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FarHalf {
     head: u32,
-    /// The place behind its last peer.
+    /// One past its last peer.
     end: u32,
     /// How many of its peers have failed as its head.
     heads_failed: u32,
@@ -55,19 +54,18 @@ pub struct RelayTree<P> {
     order: Vec<P>,
     /// How many of them are still to be told, by us or by a delegate.
     remaining: u32,
-    /// Halves whose head failed or was occupied, each with the head that is next.
+    /// Halves whose head failed or was occupied, each with its next head.
     waiting: Vec<FarHalf>,
-    /// How many are to be told next: news that came, or was delegated to us, in the meantime.
+    /// The size of the next pass, for news that arrived during this one.
     pending: u32,
 }
 
 impl<P: Copy> RelayTree<P> {
-    /// A tree without any peers.
     pub fn new() -> Self {
         Self { order: Vec::new(), remaining: 0, waiting: Vec::new(), pending: 0 }
     }
 
-    /// Takes the peers in the tree's order, beginning with the one that follows us.
+    /// Sets the peers in the tree's order, beginning with the one that follows us.
     pub fn set_order(&mut self, order: Vec<P>) {
         let len = order.len() as u32;
         self.order = order;
@@ -79,14 +77,12 @@ impl<P: Copy> RelayTree<P> {
         });
     }
 
-    /// Tells everybody.
-    pub fn relay_to_all(&mut self) {
-        self.pending = self.order.len() as u32;
+    /// The peer that follows us.
+    pub fn successor(&self) -> Option<P> {
+        self.order.first().copied()
     }
 
-    /// Tells the next `size` peers.
-    ///
-    /// Of several subtrees the largest is kept: relaying along it carries the news of the others.
+    /// Tells the next `size` peers. The largest pending subtree covers all smaller ones.
     pub fn relay_to(&mut self, size: u32) {
         self.pending = self.pending.max(size.min(self.order.len() as u32));
     }
@@ -108,7 +104,7 @@ impl<P: Copy> RelayTree<P> {
             }
             if self.remaining == 0 {
                 self.remaining = std::mem::take(&mut self.pending);
-                // These get the news on the way that begins now.
+                // The new pass covers these halves.
                 self.waiting.retain(|half| half.end > self.remaining);
             }
             if self.remaining == 0 {
@@ -120,16 +116,16 @@ impl<P: Copy> RelayTree<P> {
         }
     }
 
-    /// The head of a half failed, or does not respond: the one after it is next.
+    /// Replaces a head that failed or is late with the next peer of its half.
     pub fn head_failed(&mut self, half: FarHalf) {
         let heads_failed = half.heads_failed + 1;
         if heads_failed < MAX_HEADS_TRIED {
-            self.pass_over_head(FarHalf { heads_failed, ..half });
+            self.skip_head(FarHalf { heads_failed, ..half });
         }
     }
 
-    /// The head of a half is known to fail, so that no try is lost on it: the one after it is next.
-    pub fn pass_over_head(&mut self, half: FarHalf) {
+    /// Replaces a head without using up a try.
+    pub fn skip_head(&mut self, half: FarHalf) {
         let (head, end) = (half.head + 1, half.end.min(self.order.len() as u32));
         if head < end && self.pending < end {
             self.waiting.push(FarHalf { head, end, ..half });
@@ -147,12 +143,10 @@ pub fn orders<P: Copy + Ord>(
 ) -> [Vec<P>; RELAY_TREES] {
     let mut by_address = peers.to_vec();
     by_address.rotate_left(peers.partition_point(|peer| *peer < own));
-    let mut by_hash = peers.to_vec();
-    by_hash.sort_by_cached_key(|peer| (hash(peer), *peer));
-    let own_hash = (hash(&own), own);
-    let first = by_hash.partition_point(|peer| (hash(peer), *peer) < own_hash);
-    by_hash.rotate_left(first);
-    [by_address, by_hash]
+    let mut by_hash: Vec<(u64, P)> = peers.iter().map(|peer| (hash(peer), *peer)).collect();
+    by_hash.sort_unstable();
+    let (before, after) = by_hash.split_at(by_hash.partition_point(|it| *it < (hash(&own), own)));
+    [by_address, after.iter().chain(before).map(|it| it.1).collect()]
 }
 
 #[cfg(test)]
@@ -229,7 +223,7 @@ mod tests {
         tree.set_order(vec![1, 2, 3, 4]);
         tree.relay_to(2);
         assert_eq!(next_head(&mut tree, &[]), Some((2, 0)));
-        tree.relay_to_all();
+        tree.relay_to(u32::MAX);
         assert_eq!(next_head(&mut tree, &[]), Some((1, 0)));
         assert_eq!(next_head(&mut tree, &[]), Some((3, 1)), "all four, from the middle");
         tree.relay_to(u32::MAX);
@@ -241,7 +235,7 @@ mod tests {
     fn a_half_waits_for_its_occupied_head_and_the_near_half_does_not() {
         let mut tree = RelayTree::new();
         tree.set_order(vec![1, 2, 3, 4, 5, 6, 7]);
-        tree.relay_to_all();
+        tree.relay_to(u32::MAX);
         assert_eq!(next_head(&mut tree, &[4]), Some((2, 1)));
         assert_eq!(next_head(&mut tree, &[4]), Some((1, 0)));
         assert_eq!(next_head(&mut tree, &[4]), None);
@@ -255,7 +249,7 @@ mod tests {
         let mut tree = RelayTree::new();
         tree.set_order((0..1_000).collect());
         for _ in 0..1_000 {
-            tree.relay_to_all();
+            tree.relay_to(u32::MAX);
             assert_eq!(tree.next_head(|_| true), None);
         }
         assert_eq!(tree.waiting.len(), 10);

@@ -11,13 +11,12 @@ struct Cost {
 
 /// Measures one write once the cluster has run for a while; `before_write` may do it harm.
 fn write(settings: Settings, warm_up_s: u64, before_write: impl FnOnce(&mut Simulator)) -> Cost {
-    let mut simulator = Simulator::new(settings);
+    // The rounds of the timer can only be subtracted if their rate is constant.
+    let mut simulator = Simulator::new(Settings { rests: false, ..settings });
     simulator.put(0, "older", b"something");
     simulator.run_for(warm_up_s * SECOND_US);
     assert!(simulator.run_until_equal(60 * SECOND_US) || simulator.settings.writes_a_second > 0.0);
-    let (from_us, calls) = (simulator.now_us(), simulator.counters.calls);
     simulator.run_for(2 * SECOND_US);
-    let idle_calls = simulator.counters.calls - calls;
     before_write(&mut simulator);
     let (written_us, calls) = (simulator.now_us(), simulator.counters.calls);
     simulator.put_and_watch(0, "news");
@@ -25,10 +24,10 @@ fn write(settings: Settings, warm_up_s: u64, before_write: impl FnOnce(&mut Simu
     simulator.run_while(written_us + 60 * SECOND_US, |it| it.learned_at_us.len() < living);
     assert_eq!(simulator.learned_at_us.len(), living, "not everyone has learned of it");
     let seconds = (simulator.now_us() - written_us) as f64 / 1e6;
-    let end_us = written_us + 2 * (written_us - from_us);
+    let end_us = written_us + 4 * SECOND_US;
     simulator.run_for(end_us.saturating_sub(simulator.now_us()));
     let took_us = simulator.now_us() - written_us;
-    let idle_calls = idle_calls as f64 * took_us as f64 / (written_us - from_us) as f64;
+    let idle_calls = living as f64 * took_us as f64 / (1e3 * simulator.settings.interval_ms as f64);
     let calls = (simulator.counters.calls - calls) as f64 - idle_calls;
     Cost { seconds, exchanges_a_node: calls / living as f64 }
 }

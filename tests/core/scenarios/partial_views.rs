@@ -24,11 +24,14 @@ fn to_all_us(view: View) -> Vec<u64> {
 }
 
 #[test]
-fn after_a_minute_writes_spread_as_fast_as_if_dns_showed_all() {
-    let [full, drawn, fixed] = [View::Full, View::Drawn(48), View::Fixed(48)].map(to_all_us);
-    println!("full {full:?}\ndrawn {drawn:?}\nfixed {fixed:?}");
-    for partial in [drawn, fixed] {
-        // The first nineteen of twenty: a node that the trees miss is found by rumor mongering.
-        assert!(partial[18] <= 2 * full[18] && partial[19] < SECOND_US / 10, "{partial:?} µs");
-    }
+fn shuffled_truncated_answers_spread_writes_as_fast_as_complete_ones() {
+    let [full, drawn] = [View::Full, View::Drawn(48)].map(to_all_us);
+    // The first nineteen of twenty: a node that the trees miss is found by rumor mongering.
+    assert!(drawn[18] <= 2 * full[18] && drawn[19] < SECOND_US / 10, "{drawn:?}, {full:?} µs");
+}
+
+#[test]
+fn the_same_truncated_answer_each_time_costs_two_rounds_at_most() {
+    let fixed = to_all_us(View::Fixed(48));
+    assert!(fixed[19] < 2 * SECOND_US, "{fixed:?} µs");
 }

@@ -4,7 +4,7 @@
 use super::{
     HOUR_MS, KNEW_IT, OWN, calls_at, calls_until, peers, scheduler, scheduler_at_rest, sorted,
 };
-use gossip_sidecar::{Action, Everyone, Outcome};
+use gossip_sidecar::{Action, Outcome, Outreach};
 
 fn everyone(count: u32) -> Vec<u32> {
     (1..=count).collect()
@@ -13,14 +13,14 @@ fn everyone(count: u32) -> Vec<u32> {
 #[test]
 fn everyone_is_called_every_200_ms() {
     let mut scheduler = scheduler_at_rest(10);
-    scheduler.contact(Everyone::Responsive, 50);
+    scheduler.contact(Outreach::Reachable, 50);
     for now_ms in [50, 250, 450] {
         assert_eq!(sorted(peers(&calls_at(&mut scheduler, now_ms, |_| KNEW_IT))), everyone(10));
         // Saying so again changes nothing.
-        scheduler.contact(Everyone::Responsive, now_ms);
+        scheduler.contact(Outreach::Reachable, now_ms);
         assert!(calls_until(&mut scheduler, now_ms, now_ms + 199, |_| KNEW_IT).is_empty());
     }
-    scheduler.contact(Everyone::No, 451);
+    scheduler.contact(Outreach::Normal, 451);
     let calls = calls_until(&mut scheduler, 451, HOUR_MS / 2, |_| KNEW_IT);
     assert_eq!(calls.len(), 1, "then one ordinary round, and the timer's interval");
 }
@@ -28,7 +28,7 @@ fn everyone_is_called_every_200_ms() {
 #[test]
 fn while_replicas_are_awaited_failing_peers_are_left_alone() {
     let mut scheduler = scheduler_at_rest(10);
-    scheduler.contact(Everyone::Responsive, 50);
+    scheduler.contact(Outreach::Reachable, 50);
     let fails = |peer| if peer == 4 { Outcome::Failed } else { KNEW_IT };
     assert_eq!(calls_at(&mut scheduler, 50, |call| fails(call.peer)).len(), 10);
     assert!(!peers(&calls_at(&mut scheduler, 250, |_| KNEW_IT)).contains(&4));
@@ -39,7 +39,7 @@ fn while_replicas_are_awaited_failing_peers_are_left_alone() {
 #[test]
 fn a_draining_node_calls_everyone_every_200_ms_also_those_that_fail() {
     let mut scheduler = scheduler_at_rest(10);
-    scheduler.contact(Everyone::All, 50);
+    scheduler.contact(Outreach::LastChance, 50);
     for now_ms in [50, 250, 450] {
         let calls = calls_at(&mut scheduler, now_ms, |_| Outcome::Failed);
         assert_eq!(sorted(peers(&calls)), everyone(10));
@@ -49,7 +49,7 @@ fn a_draining_node_calls_everyone_every_200_ms_also_those_that_fail() {
 #[test]
 fn a_draining_node_calls_those_that_fail_after_the_others() {
     let mut scheduler = scheduler_at_rest(10);
-    scheduler.contact(Everyone::All, 50);
+    scheduler.contact(Outreach::LastChance, 50);
     let fails = |peer| if peer % 2 == 0 { Outcome::Failed } else { KNEW_IT };
     calls_at(&mut scheduler, 50, |call| fails(call.peer));
     for now_ms in [250, 450] {
@@ -62,7 +62,7 @@ fn a_draining_node_calls_those_that_fail_after_the_others() {
 #[test]
 fn those_that_have_responded_are_called_before_new_ones() {
     let mut scheduler = scheduler_at_rest(3);
-    scheduler.contact(Everyone::Responsive, 50);
+    scheduler.contact(Outreach::Reachable, 50);
     calls_at(&mut scheduler, 50, |_| KNEW_IT);
     scheduler.set_peers(everyone(6), 60);
     let calls = peers(&calls_at(&mut scheduler, 250, |_| KNEW_IT));
@@ -73,7 +73,7 @@ fn those_that_have_responded_are_called_before_new_ones() {
 fn everyone_is_called_before_anybody_is_called_again() {
     // Each call takes longer than the time after which all are called again.
     let mut scheduler = scheduler_at_rest(6);
-    scheduler.contact(Everyone::All, 50);
+    scheduler.contact(Outreach::LastChance, 50);
     let mut calls = Vec::new();
     for now_ms in (50..).step_by(300).take(12) {
         let Action::Exchange { peer, .. } = scheduler.next(now_ms) else { panic!("{now_ms}") };
@@ -89,9 +89,9 @@ fn everyone_is_called_before_anybody_is_called_again() {
 #[test]
 fn a_drain_begins_at_once_while_replicas_are_awaited() {
     let mut scheduler = scheduler_at_rest(10);
-    scheduler.contact(Everyone::Responsive, 50);
+    scheduler.contact(Outreach::Reachable, 50);
     calls_at(&mut scheduler, 50, |_| KNEW_IT);
-    scheduler.contact(Everyone::All, 60);
+    scheduler.contact(Outreach::LastChance, 60);
     assert_eq!(sorted(peers(&calls_at(&mut scheduler, 60, |_| KNEW_IT))), everyone(10));
 }
 
@@ -100,7 +100,7 @@ fn a_draining_node_calls_back_whoever_calls_it() {
     let mut scheduler = scheduler_at_rest(3);
     scheduler.heard_from(7, 40);
     assert!(calls_until(&mut scheduler, 40, 49, |_| KNEW_IT).is_empty());
-    scheduler.contact(Everyone::All, 50);
+    scheduler.contact(Outreach::LastChance, 50);
     assert_eq!(sorted(peers(&calls_at(&mut scheduler, 50, |_| KNEW_IT))), [1, 2, 3]);
     scheduler.heard_from(7, 60);
     scheduler.heard_from(2, 60);
@@ -126,7 +126,7 @@ fn a_draining_node_calls_back_whoever_calls_it() {
 #[test]
 fn an_unlisted_peer_that_is_listed_later_is_one_like_the_others() {
     let mut scheduler = scheduler_at_rest(1);
-    scheduler.contact(Everyone::All, 50);
+    scheduler.contact(Outreach::LastChance, 50);
     scheduler.heard_from(7, 60);
     scheduler.set_peers(vec![1, 7], 70);
     calls_at(&mut scheduler, 260, |_| Outcome::Failed);
@@ -138,7 +138,7 @@ fn an_unlisted_peer_that_is_listed_later_is_one_like_the_others() {
 #[test]
 fn strangers_are_called_back_only_up_to_a_limit() {
     let mut scheduler = scheduler(HOUR_MS, 1);
-    scheduler.contact(Everyone::All, 0);
+    scheduler.contact(Outreach::LastChance, 0);
     (1..=100).for_each(|stranger| scheduler.heard_from(stranger, 0));
     assert_eq!(scheduler.peers().len(), 64);
 }

@@ -1,7 +1,7 @@
 //! Several exchanges are in flight at a time, and one that takes long delays nobody else.
 
 use super::{HOUR_MS, KNEW_IT, LEARNED_IT, calls_at, peers, scheduler, scheduler_at_rest, sorted};
-use gossip_sidecar::{Action, Everyone, Outcome, Scheduler, Subtree};
+use gossip_sidecar::{Action, Outcome, Outreach, Scheduler, Subtree};
 
 /// Opens as many exchanges as it may now; none of them ends.
 fn open(scheduler: &mut Scheduler<u32>, now_ms: u64) -> Vec<(u32, Option<Subtree>)> {
@@ -39,7 +39,7 @@ fn there_are_never_two_exchanges_with_one_peer() {
     assert_eq!(peers_of(&open(&mut scheduler, 1)), [1], "both trees have the same head");
     scheduler.wrote(2);
     scheduler.learned(None, 2);
-    scheduler.contact(Everyone::All, 2);
+    scheduler.contact(Outreach::LastChance, 2);
     assert!(open(&mut scheduler, 2).is_empty());
     scheduler.exchange_ended(1, LEARNED_IT, 3);
     assert_eq!(peers_of(&open(&mut scheduler, 3)), [1], "the news since then");
@@ -93,7 +93,7 @@ fn exchanges_that_take_long_leave_room_for_others_up_to_a_limit() {
 #[test]
 fn everything_but_relays_leaves_room_for_relays() {
     let mut scheduler = scheduler_at_rest(100);
-    scheduler.contact(Everyone::All, 1);
+    scheduler.contact(Outreach::LastChance, 1);
     scheduler.learned(None, 1);
     assert_eq!(open(&mut scheduler, 1).len(), 2);
     scheduler.wrote(2);

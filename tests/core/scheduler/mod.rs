@@ -16,7 +16,11 @@ mod pacing;
 
 mod own_address;
 
-mod peer_exchange;
+mod members;
+
+mod discovery;
+
+mod transitions;
 
 mod confirmation;
 
@@ -67,8 +71,7 @@ fn scheduler_at_rest(count: u32) -> Scheduler<u32> {
     scheduler
 }
 
-/// Makes all calls that are due up to `end_ms`, each of which takes no time. A peer that is asked for
-/// addresses tells none.
+/// Makes all calls that are due up to `end_ms`, each of which takes no time.
 fn calls_until(
     scheduler: &mut Scheduler<u32>,
     from_ms: u64,
@@ -82,12 +85,7 @@ fn calls_until(
                 let call = Call { at_ms: now_ms, peer, subtree };
                 calls.push(call);
                 assert!(calls.len() < 100_000, "it calls for ever");
-                let asks = scheduler.wants_addresses(now_ms);
-                let outcome = outcome(call);
-                if asks && outcome == KNEW_IT {
-                    scheduler.hear_addresses(&peer, &[], now_ms);
-                }
-                scheduler.exchange_ended(peer, outcome, now_ms);
+                scheduler.exchange_ended(peer, outcome(call), now_ms);
             }
             Action::WaitUntil(ms) => {
                 assert!(ms > now_ms, "waiting for {ms} at {now_ms} is a busy loop");

@@ -1,57 +1,127 @@
-//! DNS, and what the resolver thread of each node does with it.
+//! DNS, its faults, and the resolver threads of each node.
 
-use super::node::Notice;
 use super::{Event, Simulator, View, process_at};
+use gossip_sidecar::Resolution;
 use siphasher::sip::SipHasher13;
 use std::hash::Hasher;
 
-/// The shell's interval between look-ups until the first one succeeds.
-const FIRST_LOOK_UPS_EVERY_US: u64 = 200_000;
+/// The most names that the nodes are spread over.
+pub(super) const MAX_NAMES: usize = 3;
+
+/// How long a resolver waits for a silent server.
+const SILENCE_US: u64 = 3_000_000;
+
+/// How look-ups of a name go wrong.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DnsFault {
+    /// SERVFAIL or REFUSED.
+    Error,
+    /// No reply at all.
+    Silence,
+    /// NXDOMAIN although the name has pods, as from a stale cache.
+    Denial,
+}
+
+/// What DNS has really told one node about one name.
+#[derive(Default)]
+pub(super) struct Resolver {
+    /// The last answer that was not an error.
+    pub answer: Option<Vec<u32>>,
+    /// When the last look-up ended, or when the one under way times out.
+    pub ends_us: u64,
+    is_waiting: bool,
+}
 
 impl Simulator {
     pub(super) fn change_listing(&mut self, node: usize, is_listed: bool) {
         let others = self.listed.iter().copied().filter(|&other| process_at(other) != node);
         let own = self.settings.addresses(node).filter(|_| is_listed);
         self.listed = others.chain(own).collect();
-        self.listing += 1;
     }
 
-    /// One look-up by the node's resolver thread.
+    /// Makes every look-up fail, or ends all faults of DNS.
+    pub fn fail_look_ups(&mut self, fail: bool) {
+        self.dns_faults = [fail.then_some(DnsFault::Error); MAX_NAMES];
+    }
+
+    /// Breaks a random name in a random way.
+    pub(super) fn break_a_name(&mut self) {
+        let fault = self.rng.choice([DnsFault::Error, DnsFault::Silence, DnsFault::Denial]);
+        self.dns_faults[self.rng.usize(..self.settings.names)] = fault;
+    }
+
+    /// Runs the look-ups of a node that are due.
     pub(super) fn look_up(&mut self, node: usize, incarnation: u32) {
-        if !self.nodes[node].is_up || self.nodes[node].incarnation != incarnation {
+        if !self.is_same(node, incarnation) || self.now_us < self.nodes[node].look_up_at_us {
             return;
         }
-        let fails = self.look_ups_fail || self.nodes[node].look_ups_fail;
-        self.counters.failed_look_ups += u64::from(fails);
-        let unchanged =
-            self.nodes[node].seen_listing == self.listing && self.settings.view == View::Full;
-        if !fails && !unchanged && !self.listed.is_empty() {
-            let answer = self.answer(node);
-            self.nodes[node].seen_listing = self.listing;
-            let own = self.settings.knows_own_address.then_some(node as u32);
-            let peers: Vec<u32> =
-                answer.iter().copied().filter(|&peer| Some(peer) != own).collect();
-            self.notify(node, Notice::Peers(peers));
+        let mut has_changed = false;
+        for name in 0..self.settings.names {
+            if self.now_us < self.look_up_due_us(node, name) {
+                continue;
+            }
+            if let Some(resolution) = self.resolve(node, name) {
+                self.counters.look_ups += 1;
+                let it = &mut self.nodes[node];
+                has_changed |= it.members.looked_up(name, resolution, it.now_ms(self.now_us));
+            }
         }
-        if fails || self.listed.is_empty() {
-            self.nodes[node].lifecycle.looked_up(false);
+        self.schedule_look_up(node);
+        if has_changed {
+            self.run_gossip(node);
+        } else if !self.exit_if_drained(node) {
+            self.confirm_replicas(node);
         }
-        let has_answered = self.nodes[node].seen_listing > 0;
-        let interval_us = self.settings.interval_ms * 1000;
-        let pause_us =
-            if has_answered { interval_us } else { interval_us.min(FIRST_LOOK_UPS_EVERY_US) };
-        self.schedule(pause_us, Event::LookUp { node, incarnation });
     }
 
-    fn answer(&mut self, node: usize) -> Vec<u32> {
+    fn look_up_due_us(&self, node: usize, name: usize) -> u64 {
+        let it = &self.nodes[node];
+        (it.started_us + it.members.discovery.due_ms(name) * 1000).max(it.resolvers[name].ends_us)
+    }
+
+    pub(super) fn schedule_look_up(&mut self, node: usize) {
+        let due = (0..self.settings.names).map(|name| self.look_up_due_us(node, name));
+        let at_us = due.min().expect("there is a name");
+        self.nodes[node].look_up_at_us = at_us;
+        let incarnation = self.nodes[node].incarnation;
+        self.schedule(at_us.saturating_sub(self.now_us), Event::LookUp { node, incarnation });
+    }
+
+    /// `None` while the resolver waits for a silent server.
+    fn resolve(&mut self, node: usize, name: usize) -> Option<Resolution<u32>> {
+        let (mut answer, is_truncated) = self.answer(node, name);
+        let it = &mut self.nodes[node];
+        let resolver = &mut it.resolvers[name];
+        resolver.ends_us = self.now_us;
+        let fails = std::mem::take(&mut resolver.is_waiting) || it.look_ups_fail;
+        let fault = if fails { Some(DnsFault::Error) } else { self.dns_faults[name] };
+        self.counters.failed_look_ups += u64::from(fault.is_some());
+        match fault {
+            Some(DnsFault::Error) => return Some(Resolution::Unknown),
+            Some(DnsFault::Silence) => {
+                (resolver.is_waiting, resolver.ends_us) = (true, self.now_us + SILENCE_US);
+                return None;
+            }
+            Some(DnsFault::Denial) => answer.clear(),
+            None => {}
+        }
+        resolver.answer = Some(answer.clone());
+        Some(match (answer.is_empty(), is_truncated) {
+            (true, _) => Resolution::NotYet,
+            (false, true) => Resolution::Truncated(answer),
+            (false, false) => Resolution::Complete(answer),
+        })
+    }
+
+    /// The addresses that a node is shown for a name, and whether there are more.
+    fn answer(&mut self, node: usize, name: usize) -> (Vec<u32>, bool) {
         let mut answer = self.listed.to_vec();
+        answer.retain(|&address| process_at(address) % self.settings.names == name);
+        let all = answer.len();
         match self.settings.view {
             View::Full => {}
             View::Drawn(most) => {
-                for index in 0..most.min(answer.len()) {
-                    let drawn = self.rng.usize(index..answer.len());
-                    answer.swap(index, drawn);
-                }
+                self.rng.shuffle(&mut answer);
                 answer.truncate(most);
             }
             View::Fixed(most) => {
@@ -65,6 +135,14 @@ impl Simulator {
                 answer.truncate(most);
             }
         }
-        answer
+        let is_truncated = answer.len() < all;
+        (answer, is_truncated)
+    }
+
+    /// Asserts that a node makes a claim about the whole cluster only once every name has answered.
+    pub(super) fn check_all_names_answered(&self, node: usize, claim: &str) {
+        let resolvers = &self.nodes[node].resolvers[..self.settings.names];
+        let is_answered = resolvers.iter().all(|resolver| resolver.answer.is_some());
+        assert!(is_answered, "node {node} says that {claim} while DNS does not know");
     }
 }

@@ -18,7 +18,7 @@ impl Simulator {
         it.life.closes_us = Some(self.now_us + timeout_us / 2);
         self.schedule(timeout_us / 2, Event::Look { node, incarnation });
         self.schedule(timeout_us, Event::Look { node, incarnation });
-        self.notify(node, Notice::Drain);
+        self.notify(node, Notice::Changed);
     }
 
     pub(super) fn look(&mut self, node: usize, incarnation: u32) {

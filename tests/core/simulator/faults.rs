@@ -44,6 +44,7 @@ impl Simulator {
                 self.jump_clock(victim, by_ms);
             }
             7 => self.freeze_clock(victim),
+            8 if self.settings.names > 1 && self.rng.bool() => self.break_a_name(),
             8 => {
                 let victim = &mut self.nodes[victim];
                 victim.look_ups_fail = !victim.look_ups_fail;
@@ -60,7 +61,7 @@ impl Simulator {
     pub fn end_faults(&mut self) {
         self.settings.chaos = None;
         self.settings.fail = 0.0;
-        self.look_ups_fail = false;
+        self.fail_look_ups(false);
         for node in &mut self.nodes {
             node.look_ups_fail = false;
             node.wall.frozen_ms = None;
@@ -194,11 +195,6 @@ impl Simulator {
     pub fn freeze_clock(&mut self, node: usize) {
         self.counters.clock_freezes += 1;
         self.nodes[node].wall.frozen_ms = Some(self.wall_ms(node));
-    }
-
-    /// Makes every look-up fail, or succeed again.
-    pub fn fail_look_ups(&mut self, fail: bool) {
-        self.look_ups_fail = fail;
     }
 
     /// Kills this share of the nodes, which DNS continues to list.

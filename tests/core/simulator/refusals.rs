@@ -1,5 +1,6 @@
 //! Nodes that do not understand each other, since they have different gossip keys.
 
+use super::node::Notice;
 use super::session::{Side, refuse};
 use super::{Event, Simulator, process_at};
 use gossip_sidecar::Refusal;
@@ -30,6 +31,7 @@ impl Simulator {
             self.schedule(after_us, Event::Arrive { id, to, bytes, is_reset: true });
         }
         self.close(id, Side::Responder);
+        self.notify(node, Notice::Refused(caller as u32));
     }
 
     /// A node and another process refuse each other.

@@ -66,7 +66,7 @@ impl Simulator {
             }
             9 => {
                 self.stay_calm(for_us + trouble.calm_us);
-                self.fail_look_ups(true);
+                self.break_a_name();
                 self.schedule(for_us, Event::Heal);
             }
             _ => {

@@ -6,7 +6,7 @@ mod conflicts;
 
 mod newcomers;
 
-mod partial_views;
+mod load_balancer;
 
 mod drain;
 

@@ -1,0 +1,193 @@
+//! What DNS says about each name in `SERVICE_DNS_NAME`, and when to ask again.
+//!
+//! Only a complete answer removes a working address. Look-ups are rare at rest, and any hint that
+//! the list is out of date brings the next one forward.
+
+/// The time between look-ups at rest, unless `SYNC_INTERVAL` is longer.
+pub const LOOK_UP_EVERY_MS: u64 = 10_000;
+
+/// How long an answer counts as current. Also the rate limit of look-ups that are brought forward,
+/// unless `SYNC_INTERVAL` is shorter.
+const FRESH_FOR_MS: u64 = 1_000;
+
+/// Once a look-up is this overdue, nobody waits for it: the previous answer has to do.
+const OVERDUE_MS: u64 = 500;
+
+/// The first pause of a new process whose record is not in DNS yet. It grows with the process's age.
+const FIRST_PAUSE_MS: u64 = 200;
+
+/// How long a cached NXDOMAIN may hide a new Service: the 30 s of CoreDNS, and a margin.
+const NEGATIVE_CACHE_MS: u64 = 35_000;
+
+/// The most addresses carried over from earlier answers for one name.
+const MAX_CARRIED_OVER: usize = 16_384;
+
+/// The result of looking up one name. Addresses include our own, in any order.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Resolution<P> {
+    /// All addresses of the name.
+    Complete(Vec<P>),
+    /// As many of them as fit into the answer.
+    Truncated(Vec<P>),
+    /// NXDOMAIN or no data: what a headless Service answers until it has a pod.
+    NotYet,
+    /// An error or a timeout, which says nothing about the name.
+    Unknown,
+}
+
+/// The kind of the last answer other than [`Resolution::Unknown`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Coverage {
+    Complete,
+    Truncated,
+    Empty,
+}
+
+struct ServiceName<P> {
+    /// An IP address, which is resolved once and never goes stale.
+    is_literal: bool,
+    /// Sorted.
+    addresses: Vec<P>,
+    coverage: Option<Coverage>,
+    looked_up_ms: u64,
+    due_ms: u64,
+}
+
+/// The state of all names; `P` is an address, and time is the age of the process.
+pub struct Discovery<P> {
+    names: Vec<ServiceName<P>>,
+    interval_ms: u64,
+    is_pod: bool,
+    /// Whether one of the addresses is known to be ours.
+    pub(super) lists_us: bool,
+    /// Whether the scheduler has yet to pick up a change.
+    pub has_changed: bool,
+    hurry_until_ms: u64,
+    is_rescheduled: bool,
+}
+
+impl<P: Copy + Ord> Discovery<P> {
+    /// `literals` says for each name whether it is an IP address. `is_pod` says that a Service is
+    /// expected to list this process.
+    pub fn new(literals: &[bool], interval_ms: u64, is_pod: bool) -> Self {
+        let name = |&is_literal| ServiceName {
+            is_literal,
+            addresses: Vec::new(),
+            coverage: None,
+            looked_up_ms: 0,
+            due_ms: 0,
+        };
+        Self {
+            names: literals.iter().map(name).collect(),
+            interval_ms,
+            is_pod,
+            lists_us: false,
+            has_changed: false,
+            hurry_until_ms: 0,
+            is_rescheduled: false,
+        }
+    }
+
+    /// Records a look-up and schedules the next. Returns whether the scheduler has to run.
+    pub(super) fn record(
+        &mut self,
+        index: usize,
+        resolution: Resolution<P>,
+        is_dead: impl Fn(&P) -> bool,
+        now_ms: u64,
+    ) -> bool {
+        let answer = match resolution {
+            Resolution::Complete(addresses) => Some((Coverage::Complete, addresses)),
+            Resolution::Truncated(addresses) => Some((Coverage::Truncated, addresses)),
+            Resolution::NotYet => Some((Coverage::Empty, Vec::new())),
+            Resolution::Unknown => None,
+        };
+        if let Some((coverage, mut addresses)) = answer {
+            self.has_changed |= self.names[index].coverage.replace(coverage) != Some(coverage);
+            // DNS that lists nobody, not even us, is more likely broken than right.
+            let is_credible = self.any_is(Coverage::Complete) || self.is_truncated();
+            let name = &mut self.names[index];
+            if coverage != Coverage::Complete {
+                let kept = name.addresses.iter().filter(|known| !(is_credible && is_dead(known)));
+                addresses.extend(kept.take(MAX_CARRIED_OVER));
+            }
+            addresses.sort_unstable();
+            addresses.dedup();
+            if coverage == Coverage::Truncated && addresses != name.addresses {
+                // A server that shuffles its records reveals more with each answer.
+                self.hurry_until_ms = now_ms + LOOK_UP_EVERY_MS;
+            }
+            self.has_changed |= addresses != name.addresses;
+            name.addresses = addresses;
+        }
+        self.names[index].due_ms = now_ms + self.pause_ms(&self.names[index], now_ms);
+        self.names[index].looked_up_ms = now_ms;
+        self.has_changed
+    }
+
+    fn pause_ms(&self, name: &ServiceName<P>, now_ms: u64) -> u64 {
+        let awaits_cache = self.denies_us() && now_ms < NEGATIVE_CACHE_MS;
+        let usual_ms = if awaits_cache || now_ms < self.hurry_until_ms {
+            self.interval_ms.min(FRESH_FOR_MS)
+        } else {
+            self.interval_ms.max(LOOK_UP_EVERY_MS)
+        };
+        let is_early = !self.lists_us || name.coverage.is_none();
+        if is_early { usual_ms.min(FIRST_PAUSE_MS.max(now_ms / 4)) } else { usual_ms }
+    }
+
+    /// Looks up all names as soon as the rate limit allows, and keeps doing so for `for_ms`.
+    pub(super) fn hurry(&mut self, for_ms: u64, now_ms: u64) {
+        self.hurry_until_ms = self.hurry_until_ms.max(now_ms + for_ms);
+        for name in &mut self.names {
+            let due_ms = now_ms.max(name.looked_up_ms + self.interval_ms.min(FRESH_FOR_MS));
+            self.is_rescheduled |= due_ms < name.due_ms;
+            name.due_ms = name.due_ms.min(due_ms);
+        }
+    }
+
+    /// When to look up this name next.
+    pub fn due_ms(&self, index: usize) -> u64 {
+        self.names[index].due_ms
+    }
+
+    /// Whether a look-up was brought forward since the last call, so that resolvers must be woken.
+    pub fn take_rescheduled(&mut self) -> bool {
+        std::mem::take(&mut self.is_rescheduled)
+    }
+
+    /// The addresses of all names, if anything has changed since the last call.
+    pub(super) fn take_change(&mut self) -> Option<Vec<P>> {
+        let addresses = self.names.iter().flat_map(|name| &name.addresses);
+        std::mem::take(&mut self.has_changed).then(|| addresses.copied().collect())
+    }
+
+    /// Whether every name has been answered at some time, and the members reflect the answers.
+    pub(super) fn is_answered(&self) -> bool {
+        !self.has_changed && self.names.iter().all(|name| name.coverage.is_some())
+    }
+
+    /// Whether no newer answer is worth waiting for.
+    pub(super) fn is_fresh(&self, now_ms: u64) -> bool {
+        let mut names = self.names.iter().filter(|name| !name.is_literal);
+        names.all(|it| now_ms <= it.looked_up_ms + FRESH_FOR_MS || now_ms >= it.due_ms + OVERDUE_MS)
+    }
+
+    pub(super) fn is_truncated(&self) -> bool {
+        self.any_is(Coverage::Truncated)
+    }
+
+    /// Whether DNS denies that this pod's Service has any pod, as a stale negative cache entry does.
+    pub(super) fn denies_us(&self) -> bool {
+        let has_none = self.names.iter().all(|name| name.addresses.is_empty());
+        self.is_pod && has_none && self.any_is(Coverage::Empty)
+    }
+
+    pub(super) fn has_only_literals(&self) -> bool {
+        self.names.iter().all(|name| name.is_literal)
+    }
+
+    fn any_is(&self, coverage: Coverage) -> bool {
+        self.names.iter().any(|name| name.coverage == Some(coverage))
+    }
+}

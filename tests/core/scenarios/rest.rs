@@ -1,0 +1,68 @@
+//! What a cluster costs while nothing happens, and how quickly it wakes up.
+
+use super::SECOND_US;
+use crate::simulator::{Settings, Simulator};
+
+fn rested(settings: Settings) -> Simulator {
+    let mut simulator = Simulator::new(Settings { starts_ready: false, ..settings });
+    simulator.put(0, "older", b"something");
+    simulator.run_for(180 * SECOND_US);
+    simulator
+}
+
+/// Exchanges, new connections and look-ups per node in the next ten minutes.
+fn cost(simulator: &mut Simulator) -> [u64; 3] {
+    let totals =
+        |it: &Simulator| [it.counters.calls, it.counters.connections, it.counters.look_ups];
+    let before = totals(simulator);
+    simulator.run_for(600 * SECOND_US);
+    [0, 1, 2].map(|index| (totals(simulator)[index] - before[index]) / simulator.nodes.len() as u64)
+}
+
+#[test]
+fn at_rest_a_node_calls_every_30_s_on_a_kept_connection_and_looks_up_every_10_s() {
+    for nodes in [2, 3, 40] {
+        let cost = cost(&mut rested(Settings { nodes, ..Settings::default() }));
+        println!("{nodes} nodes: {cost:?}");
+        assert!(matches!(cost, [20..=24, 0..=3, 60]), "{nodes} nodes: {cost:?}");
+    }
+}
+
+#[test]
+fn a_short_tombstone_ttl_limits_the_interval() {
+    let [calls, ..] =
+        cost(&mut rested(Settings { tombstone_ttl_ms: 40_000, ..Settings::default() }));
+    assert!((150..175).contains(&calls), "{calls}");
+}
+
+#[test]
+fn a_write_into_a_partition_arrives_within_seconds_of_its_end() {
+    for seed in 0..10 {
+        let mut simulator = rested(Settings { seed, ..Settings::default() });
+        simulator.partition(&[0]);
+        simulator.put(0, "key", b"value");
+        simulator.run_for((20 + 10 * seed) * SECOND_US);
+        assert!(!simulator.is_equal());
+        simulator.heal();
+        assert!(simulator.run_until_equal(7 * SECOND_US), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_dead_node_is_noticed_within_one_interval() {
+    for seed in 0..10 {
+        let mut simulator = rested(Settings { seed, nodes: 8, ..Settings::default() });
+        simulator.kill(3);
+        simulator.run_for(35 * SECOND_US);
+        assert!(simulator.counters.unreachable > 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_node_that_nobody_can_call_keeps_polling() {
+    let mut simulator = rested(Settings::default());
+    simulator.partition_one_way(&[0, 1]);
+    simulator.run_for(120 * SECOND_US);
+    simulator.put(0, "key", b"value");
+    assert!(simulator.run_until_equal(12 * SECOND_US / 10));
+}

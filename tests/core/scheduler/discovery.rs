@@ -1,0 +1,90 @@
+//! What each kind of DNS answer means, and when the next look-up is due.
+
+use super::{OWN, scheduler};
+use gossip_sidecar::Resolution::{self, Complete, NotYet, Truncated, Unknown};
+use gossip_sidecar::{Discovery, Event, Exit, Lifecycle, Limits, Members, Store, Summary};
+
+/// The members after one look-up of each name.
+fn after(answers: &[Resolution<u32>]) -> Members<u32> {
+    let mut members = Members::new(Discovery::new(&vec![false; answers.len()], 1_000, true));
+    for (name, answer) in answers.iter().enumerate() {
+        members.looked_up(name, answer.clone(), 0);
+    }
+    let mut scheduler = scheduler(1_000, 1);
+    scheduler.set_advertise_address(OWN);
+    scheduler.update_members(&mut members, 0);
+    members
+}
+
+/// The process `node` confirms revision 1 at address 1.
+fn confirm(members: &mut Members<u32>, node: u32) {
+    let summary = Summary { peer: Some(node), confirmed: true, revision: 1, ..Summary::default() };
+    members.record_exchange(Some(1), &summary, 0);
+}
+
+#[test]
+fn only_an_answer_with_our_address_and_no_other_means_alone() {
+    for (answers, is_alone, may_have_peers) in [
+        (vec![Complete(vec![OWN])], true, false),
+        (vec![Complete(vec![OWN]), NotYet], true, false),
+        (vec![NotYet], false, false),
+        (vec![Unknown], false, true),
+        (vec![Complete(vec![OWN]), Unknown], false, true),
+        (vec![Complete(vec![OWN, 1])], false, true),
+    ] {
+        let (members, mut life) = (after(&answers), Lifecycle::new(10_000, false));
+        assert_eq!(life.may_lack_keys(&members), may_have_peers, "{answers:?}");
+        assert_eq!(life.become_ready(&members, false, 0).is_some(), is_alone, "{answers:?}");
+        assert_eq!(members.all_hold(1, 0), is_alone, "{answers:?}");
+        let mut store = Store::new(1, 1, Limits { max_store_bytes: 4096, tombstone_ttl_ms: 1_000 });
+        let _ = store.put("key", [1].into(), None, 1_000);
+        life.drain(&store, 0, 5_000);
+        let exit = life.exit(&mut store, &members, 0);
+        assert_eq!(exit, (!may_have_peers).then_some(Exit::Alone), "{answers:?}");
+    }
+}
+
+#[test]
+fn a_truncated_answer_does_not_tell_who_all_are() {
+    for (answer, is_all) in [(Complete(vec![OWN, 1]), true), (Truncated(vec![OWN, 1]), false)] {
+        let mut members = after(&[answer]);
+        confirm(&mut members, 7);
+        assert_eq!((members.confirmations(1), members.all_hold(1, 0)), (1, is_all));
+    }
+}
+
+#[test]
+fn a_failure_or_a_new_unlisted_caller_brings_the_look_up_forward_within_the_rate_limit() {
+    let (mut members, mut scheduler) = (after(&[Complete(vec![OWN, 1])]), scheduler(1_000, 1));
+    for (looked_up_ms, event, event_ms, due_ms) in [
+        (10_000, Event::Heard(1, 7), 13_000, 20_000),
+        (20_000, Event::Ended(1, Err("refused".into())), 23_000, 23_000),
+        (23_000, Event::Ended(1, Err("refused".into())), 23_001, 24_000),
+        (24_000, Event::Heard(2, 8), 26_000, 26_000),
+        // The caller's record may take a while.
+        (35_000, Event::Changed, 35_000, 36_000),
+        // It is behind a proxy, and will never be listed.
+        (36_000, Event::Heard(2, 8), 38_000, 46_000),
+    ] {
+        assert!(!members.looked_up(0, Complete(vec![1, OWN]), looked_up_ms), "nothing has changed");
+        scheduler.handle(event, &mut members, event_ms);
+        assert_eq!(members.discovery.due_ms(0), due_ms);
+    }
+}
+
+#[test]
+fn a_lone_foreign_address_counts_as_all_pods_only_if_one_process_keeps_answering() {
+    let mut members = after(&[Complete(vec![1])]);
+    for restart in 0..6 {
+        assert!(members.load_balanced().is_none());
+        confirm(&mut members, restart);
+        assert!(!members.all_hold(1, 0) && !members.may_reuse_connection(1));
+        (0..8).for_each(|_| confirm(&mut members, restart));
+        assert!(members.all_hold(1, 0) && members.may_reuse_connection(1));
+    }
+    for turn in 0..20 {
+        confirm(&mut members, 10 + turn % 2);
+        assert!(!members.all_hold(1, 0) && !members.may_reuse_connection(1));
+    }
+    assert_eq!(members.load_balanced(), Some(1));
+}
