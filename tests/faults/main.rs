@@ -9,6 +9,7 @@
 //! record the results. A scenario breaks something, proves that it was broken, and repairs it. Then
 //! all nodes must have the same map, and nothing that was promised may be missing.
 
+mod attacker;
 mod checker;
 mod cluster;
 mod dns;

@@ -301,9 +301,7 @@ impl Node {
 
     /// The state letter in `/proc/PID/stat`: `T` means stopped.
     pub fn state(&self) -> char {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid())).unwrap_or_default();
-        let state = stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next());
-        state.unwrap_or('-')
+        stat_field(&format!("/proc/{}/stat", self.pid()), 3).unwrap_or('-')
     }
 
     /// Regular files that the process has open for writing.
@@ -340,12 +338,7 @@ impl Node {
 
     /// The values of `/stats`; none if the node does not respond.
     pub fn stats(&self) -> HashMap<String, String> {
-        let Ok(answer) = http::request(self.target.http, "GET", "/stats", "", &[]) else {
-            return HashMap::new();
-        };
-        let text = String::from_utf8_lossy(&answer.body).into_owned();
-        let pairs = text.lines().filter_map(|line| line.split_once('='));
-        pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+        http::stats(self.target.http)
     }
 
     /// A number in `/stats`; 0 if the node does not respond.
@@ -381,12 +374,14 @@ impl Node {
     }
 }
 
-/// The CPU time in a file of `/proc` on a process or a thread.
-pub fn cpu_ms(stat: &str) -> u64 {
-    let stat = fs::read_to_string(stat).unwrap_or_default();
-    let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields).split(' ');
-    // utime and stime, fields 14 and 15 of proc(5), of which the third is the first here.
-    fields.skip(11).take(2).filter_map(|ticks| ticks.parse::<u64>().ok()).sum::<u64>() * 10
+/// A field of a `stat` file in `/proc`, numbered as in proc(5).
+pub fn stat_field<T: std::str::FromStr>(path: &str, number: usize) -> Option<T> {
+    fs::read_to_string(path).ok()?.rsplit_once(") ")?.1.split(' ').nth(number - 3)?.parse().ok()
+}
+
+/// User and system time from a `stat` file, which counts in ticks of 10 ms.
+pub fn cpu_ms(path: &str) -> u64 {
+    [14, 15].into_iter().filter_map(|number| stat_field::<u64>(path, number)).sum::<u64>() * 10
 }
 
 impl Drop for Node {

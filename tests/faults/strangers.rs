@@ -2,17 +2,16 @@
 //!
 //! They call from addresses that DNS does not list, so that the node can tell them from members.
 
+use crate::attacker::peer_port::{REPLAYED, crowd, openings, recorded_call, say};
 use crate::cluster::Setup;
 use crate::history::{Kind, Outcome};
 use crate::http;
 use crate::load::Common;
 use crate::node::{PEER_PORT, Target};
 use crate::scenarios::{Proof, Run, Scenario, Unfinished, ensure};
-use gossip_sidecar::sealing::{Key, MAX_FRAME_BYTES, Session};
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 /// How many come at a time.
 const STRANGERS: usize = 500;
@@ -28,18 +27,12 @@ const CPU_LIMIT: Duration = Duration::from_millis(1);
 const DELAY_LIMIT: Duration = Duration::from_millis(100);
 /// A node logs at most so many lines of one kind a minute.
 const LINES_A_MINUTE: u64 = 5;
-/// A machine that is busy delays writes too: once in so many attempts it must not.
+/// A busy machine delays writes too, so one good attempt out of this many is enough.
 const ATTEMPTS: usize = 3;
-/// The kernel queues 128 connections, and tries again after a second.
-const CONNECT_LIMIT: Duration = Duration::from_secs(10);
-/// A node hangs up on whoever says nothing for a second.
-const HANG_UP_LIMIT: Duration = Duration::from_secs(10);
 /// Longer than anything but a node that is cut off.
 const TRIP_LIMIT: Duration = Duration::from_secs(10);
 const COUNT_LIMIT: Duration = Duration::from_secs(10);
 const COUNT_EVERY: Duration = Duration::from_millis(20);
-/// The key that the replayed message would write.
-const REPLAYED: &str = "replayed";
 
 /// The scenario of this file.
 pub const SCENARIOS: &[Scenario] = &[Scenario {
@@ -50,7 +43,7 @@ pub const SCENARIOS: &[Scenario] = &[Scenario {
     run: strangers,
 }];
 
-/// All counters of calls that came to nothing.
+/// All counters of failed calls.
 const FAILURES: [&str; 10] = [
     "nFailedInSyncs",
     "nRefusedProtocol",
@@ -64,85 +57,19 @@ const FAILURES: [&str; 10] = [
     "nRefusedSeal",
 ];
 
-/// What strangers say, one after the other in this order.
-fn words(key: &Key) -> Result<Vec<Vec<u8>>, String> {
-    let first = first_message(key)?;
-    let other = first_message(&Key::generate().ok_or("the system gives no randomness")?)?;
-    Ok(vec![
-        // They stall, before or within the first message.
-        Vec::new(),
-        first[..first.len() / 2].to_vec(),
-        // They replay, the first message or more.
-        first.clone(),
-        [first.clone(), first].concat(),
-        other,
-        // Junk, a plain call.
-        vec![0; 100],
-        vec![0xff; 5000],
-        b"hello 1 a 00000007 000000000000 0 0000000000000000\n".to_vec(),
-    ])
-}
-
-/// What a member would begin a call with that writes a key. Whoever listens can record such a message.
-fn first_message(key: &Key) -> Result<Vec<u8>, String> {
-    let broken = |_| "a message cannot be sealed".to_owned();
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-    let call = format!(
-        "hello 1 a 00000007 {now:012x} 0 0000000000000000\nput {now:012x}0000-00000007 {} 1\n{REPLAYED}v\n\n",
-        REPLAYED.len()
-    );
-    let mut frame = vec![0; MAX_FRAME_BYTES];
-    let mut session = Session::initiate(key, "a").map_err(broken)?;
-    let length = session.seal(call.as_bytes(), &mut frame).map_err(broken)?;
-    frame.truncate(length);
-    Ok(frame)
-}
-
-fn connect(ip: Ipv4Addr) -> Result<TcpStream, String> {
-    let address = SocketAddr::from((ip, PEER_PORT));
-    let stream = TcpStream::connect_timeout(&address, CONNECT_LIMIT)
-        .map_err(|error| format!("a stranger cannot connect to {address}: {error}"))?;
-    stream.set_read_timeout(Some(HANG_UP_LIMIT)).map_err(|error| error.to_string())?;
-    Ok(stream)
-}
-
-/// Reads until the node hangs up.
-fn wait_until_closed(mut stream: TcpStream) -> Result<Vec<u8>, String> {
-    let mut answer = Vec::new();
-    match stream.read_to_end(&mut answer) {
-        Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
-            Err(format!("after {HANG_UP_LIMIT:?} a stranger is still connected"))
-        }
-        // A node that has not read everything resets the connection.
-        _ => Ok(answer),
-    }
-}
-
-/// Lets strangers come in crowds until the end; returns how many have been there.
-fn besiege(doors: &[Ipv4Addr], words: &[Vec<u8>], ends: &AtomicBool) -> Result<u64, String> {
-    let mut all = 0;
+/// Sends one crowd after another until `ends`; returns how many strangers came.
+fn besiege(
+    addresses: &[SocketAddr],
+    openings: &[Vec<u8>],
+    ends: &AtomicBool,
+) -> Result<u64, String> {
+    let mut came = 0;
     while !ends.load(Relaxed) {
-        let mut crowd = Vec::new();
-        for index in 0..STRANGERS {
-            let mut stream = connect(doors[index % doors.len()])?;
-            // It may have been refused by now.
-            let _ = stream.write_all(&words[index % words.len()]);
-            crowd.push(stream);
-        }
-        all += crowd.len() as u64;
-        crowd.into_iter().try_for_each(|stream| wait_until_closed(stream).map(drop))?;
+        came += crowd(addresses, openings, STRANGERS)
+            .map_err(|error| format!("a stranger: {error}"))?
+            .len() as u64;
     }
-    Ok(all)
-}
-
-/// Replays a first message, each time when the one before has been dealt with.
-fn replay(doors: &[Ipv4Addr], message: &[u8]) -> Result<(), String> {
-    for index in 0..REPLAYS {
-        let mut stream = connect(doors[index % doors.len()])?;
-        let _ = stream.write_all(message).and_then(|()| stream.shutdown(Shutdown::Write));
-        wait_until_closed(stream)?;
-    }
-    Ok(())
+    Ok(came)
 }
 
 /// How long a write at one node takes to be readable at another.
@@ -203,9 +130,9 @@ impl std::fmt::Display for Service {
 struct Account {
     at: Instant,
     cpu_ms: u64,
-    /// Calls that came to nothing.
+    /// Failed calls.
     failures: u64,
-    /// Sessions that were opened to whoever may have sent a copy.
+    /// Handshakes that were answered and never completed.
     unproven: u64,
     busy: u64,
     lines: u64,
@@ -265,11 +192,14 @@ fn strangers(run: &mut Run) -> Result<Proof, Unfinished> {
     let nodes = run.cluster.nodes.len();
     let (member, victim) = (run.random.usize(..nodes - 1), nodes - 1);
     let key = run.cluster.key().ok_or("the cluster is not sealed".to_owned())?.clone();
-    let words = words(&key)?;
-    let doors = run.cluster.network.open_to_strangers(victim, ADDRESSES)?;
+    let (openings, call) = (openings(&key, "a"), recorded_call(&key, "a"));
+    let ips = run.cluster.network.open_to_strangers(victim, ADDRESSES)?;
+    let addresses: Vec<SocketAddr> = ips.into_iter().map(|ip| (ip, PEER_PORT).into()).collect();
 
     let before = Account::of(run, victim);
-    replay(&doors, &words[2])?;
+    for &address in addresses.iter().cycle().take(REPLAYS) {
+        say(address, &call).map_err(|error| format!("a replay: {error}"))?;
+    }
     let replays = before.after(run, victim, REPLAYS as u64)?;
     ensure(replays.unproven > 0 && replays.busy > 0, || {
         format!("{REPLAYS} replays: {} answered, {} busy", replays.unproven, replays.busy)
@@ -278,7 +208,7 @@ fn strangers(run: &mut Run) -> Result<Proof, Unfinished> {
     let mut attempts = 0;
     let siege = loop {
         attempts += 1;
-        let siege = Siege::lay(run, member, victim, &doors, &words)?;
+        let siege = Siege::lay(run, member, victim, &addresses, &openings)?;
         let [with, without] = [&siege.service, &siege.quiet].map(|service| service.percentile(95));
         if with <= without + DELAY_LIMIT {
             break siege;
@@ -319,21 +249,21 @@ impl Siege {
         run: &mut Run,
         member: usize,
         victim: usize,
-        doors: &[Ipv4Addr],
-        words: &[Vec<u8>],
+        addresses: &[SocketAddr],
+        openings: &[Vec<u8>],
     ) -> Result<Self, String> {
         let quiet = Service::measure(run, member, victim)?;
         let before = Account::of(run, victim);
         let ends = AtomicBool::new(false);
         let (service, came) = std::thread::scope(|scope| {
-            let crowds = scope.spawn(|| besiege(doors, words, &ends));
+            let crowds = scope.spawn(|| besiege(addresses, openings, &ends));
             let service = Service::measure(run, member, victim);
             ends.store(true, Relaxed);
             let came = crowds.join().map_err(|_| "the strangers panicked".to_owned())?;
             Ok::<_, String>((service?, came?))
         })?;
         let account = before.after(run, victim, came)?;
-        ensure(account.busy > 0, || "no stranger was one too many".into())?;
+        ensure(account.busy > 0, || "no stranger was refused as busy".into())?;
         let usual_ms = quiet.cpu_ms as f64 * (account.at - before.at).div_duration_f64(quiet.took);
         let cost_ms = (account.cpu_ms as f64 - usual_ms).max(0.0) / came as f64;
         ensure(cost_ms < CPU_LIMIT.as_secs_f64() * 1e3, || {

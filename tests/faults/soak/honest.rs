@@ -1,7 +1,7 @@
 //! Honest clients, as an application would be one: each has keys of its own, which it writes through one
 //! node, reads at once from there, and at times from another.
 
-use crate::soak::connection::{Connection, Response};
+use crate::http::{Connection, Response};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 const KEYS: usize = 20;
 
 /// All values of a key have the same length, so that the map does not grow. With the longer ones a
-/// request does not fit into what the server reads ahead.
+/// request does not fit into the server's read buffer.
 const SHORT_BYTES: usize = 100;
 const LONG_BYTES: usize = 5_000;
 
@@ -33,7 +33,7 @@ pub struct Record {
     pub times: [Vec<u32>; 3],
     /// Requests that were refused at first, by status.
     pub refused: BTreeMap<u16, u64>,
-    /// What must not be.
+    /// Wrong responses.
     pub wrong: Vec<String>,
     /// The latest acknowledged value of each key.
     pub values: BTreeMap<String, Vec<u8>>,

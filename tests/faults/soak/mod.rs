@@ -5,16 +5,13 @@
 //! requests must have been quick, each attack must have reached its node, and the memory that it took must
 //! be free again.
 
-mod connection;
 mod honest;
-mod hostile;
 mod process;
-mod strangers;
 
-use connection::Connection;
-use hostile::Attack;
+use crate::attacker::{Attack, http_port, peer_port};
+use crate::http::Connection;
 use process::Sidecar;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::process::{Command, ExitCode, Stdio};
 use std::sync::Mutex;
@@ -102,7 +99,7 @@ pub fn main(attacks: bool, arguments: &[String]) -> ExitCode {
 
 fn soak(time: Duration, sidecars: &[Sidecar], arguments: &[String]) -> std::io::Result<Verdict> {
     let mut verdict = Verdict::default();
-    hostile::prepare(&sidecars[0])?;
+    http_port::prepare(sidecars[0].http)?;
     let mut quiet = honestly(sidecars, || sleep(ALONE_FOR));
     within(SETTLE_LIMIT, || are_equal(sidecars));
     let before_kib: Vec<u64> = sidecars.iter().map(|one| one.kib("VmRSS")).collect();
@@ -143,7 +140,7 @@ fn soak(time: Duration, sidecars: &[Sidecar], arguments: &[String]) -> std::io::
         sidecars.len()
     );
     println!("|---|---|---|");
-    let all: Vec<Attack> = hostile::attacks().into_iter().chain(strangers::attacks()).collect();
+    let all: Vec<Attack> = http_port::attacks().into_iter().chain(peer_port::attacks()).collect();
     for Attack { name, proof, .. } in &all {
         println!("| {name} | {proof} | {} |", applied.get(*name).unwrap_or(&0));
     }
@@ -170,7 +167,7 @@ fn soak(time: Duration, sidecars: &[Sidecar], arguments: &[String]) -> std::io::
         verdict.check(applied > 0, &format!("{name}: applied {applied} times"));
     }
     for (index, one) in sidecars.iter().enumerate() {
-        let count = |stats: &BTreeMap<String, String>, name: &str| -> u64 {
+        let count = |stats: &HashMap<String, String>, name: &str| -> u64 {
             stats.get(name).and_then(|count| count.parse().ok()).unwrap_or(0)
         };
         let moved = COUNTERS
@@ -194,7 +191,7 @@ fn soak(time: Duration, sidecars: &[Sidecar], arguments: &[String]) -> std::io::
     );
     // What is still on its way would come after its deletion, and take memory.
     within(SETTLE_LIMIT, || are_equal(sidecars));
-    for target in hostile::leftovers() {
+    for target in http_port::leftovers() {
         Connection::open(sidecars[0].http)?.request("DELETE", &target, b"")?;
     }
     verdict
@@ -259,7 +256,7 @@ fn attack_meanwhile(arguments: &[String]) -> std::io::Result<BTreeMap<String, u6
 fn attack(time: Duration, sidecars: &[Sidecar]) -> BTreeMap<&'static str, u64> {
     let until = Instant::now() + time;
     let applied = Mutex::new(BTreeMap::new());
-    let run = |node: &Sidecar, attack: &Attack| {
+    let run = |node: SocketAddr, attack: &Attack| {
         let mut count = 0;
         // An error is that the node has closed the connection, or refused it.
         let _ = (attack.round)(node, &mut count);
@@ -271,19 +268,19 @@ fn attack(time: Duration, sidecars: &[Sidecar]) -> BTreeMap<&'static str, u64> {
     };
     std::thread::scope(|scope| {
         for node in sidecars {
-            for attack in hostile::attacks() {
+            for attack in http_port::attacks() {
                 scope.spawn(move || {
                     while Instant::now() < until {
-                        run(node, &attack);
-                        sleep(hostile::PAUSE);
+                        run(node.http, &attack);
+                        sleep(http_port::PAUSE);
                     }
                 });
             }
             scope.spawn(move || {
                 for attack in
-                    strangers::attacks().iter().cycle().take_while(|_| Instant::now() < until)
+                    peer_port::attacks().iter().cycle().take_while(|_| Instant::now() < until)
                 {
-                    run(node, attack);
+                    run(node.peer, attack);
                 }
             });
         }

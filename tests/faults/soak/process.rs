@@ -1,7 +1,7 @@
 //! What the kernel and the node itself say of one sidecar.
 
-use crate::soak::connection::Connection;
-use std::collections::BTreeMap;
+use crate::node::{cpu_ms, stat_field};
+use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 
 pub struct Sidecar {
@@ -9,7 +9,7 @@ pub struct Sidecar {
     pub pid: u32,
     pub http: SocketAddr,
     pub peer: SocketAddr,
-    /// When the process began, in the kernel's ticks since the machine began.
+    /// When the process began, in the kernel's ticks since boot.
     began: u64,
 }
 
@@ -35,35 +35,21 @@ impl Sidecar {
         line.and_then(|line| line.split_whitespace().next()?.parse().ok()).unwrap_or(0)
     }
 
-    /// Makes the kernel forget the most that was resident so far.
+    /// Resets the peak of its resident memory.
     pub fn forget_peak(&self) -> std::io::Result<()> {
         std::fs::write(format!("/proc/{}/clear_refs", self.pid), "5")
     }
 
     pub fn cpu_ms(&self) -> u64 {
-        /// What Linux counts it in.
-        const TICKS_PER_SECOND: u64 = 100;
-        (stat(self.pid, 11).unwrap_or(0) + stat(self.pid, 12).unwrap_or(0)) * 1000
-            / TICKS_PER_SECOND
+        cpu_ms(&format!("/proc/{}/stat", self.pid))
     }
 
     /// The values of `/stats`.
-    pub fn stats(&self) -> BTreeMap<String, String> {
-        let ask = || Connection::open(self.http)?.request("GET", "/stats", b"");
-        let text = ask().map(|response| response.body).unwrap_or_default();
-        let text = String::from_utf8_lossy(&text);
-        let pairs = text.lines().filter_map(|line| line.split_once('='));
-        pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    pub fn stats(&self) -> HashMap<String, String> {
+        crate::http::stats(self.http)
     }
 }
 
 fn began(pid: u32) -> Option<u64> {
-    stat(pid, 19)
-}
-
-/// A number in `/proc/PID/stat`, counted from behind the process's name.
-fn stat(pid: u32, index: usize) -> Option<u64> {
-    let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    let (_, rest) = text.rsplit_once(") ")?;
-    rest.split(' ').nth(index)?.parse().ok()
+    stat_field(&format!("/proc/{pid}/stat"), 22)
 }

@@ -4,20 +4,12 @@
 //! Together they have some 150 connections to a node at a time. Their number is the one thing that the
 //! memory limit does not allow for.
 
-use crate::soak::connection::Connection;
-use crate::soak::process::Sidecar;
+use super::{Attack, connect, dribble};
+use crate::http::Connection;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::thread::ScopedJoinHandle;
-use std::time::{Duration, Instant};
-
-/// One kind of attack.
-pub struct Attack {
-    pub name: &'static str,
-    /// What is counted.
-    pub proof: &'static str,
-    pub round: fn(&Sidecar, &mut u64) -> io::Result<()>,
-}
+use std::time::Duration;
 
 /// The pause between two rounds of an attack.
 pub const PAUSE: Duration = Duration::from_millis(200);
@@ -50,8 +42,8 @@ pub fn attacks() -> Vec<Attack> {
 }
 
 /// Writes what stays, so that it counts as what is there at the beginning.
-pub fn prepare(node: &Sidecar) -> io::Result<()> {
-    Connection::open(node.http)?.request("PUT", BIG.0, &vec![b'x'; BIG.1])?;
+pub fn prepare(node: SocketAddr) -> io::Result<()> {
+    Connection::open(node)?.request("PUT", BIG.0, &vec![b'x'; BIG.1])?;
     batches(node, &mut 0)
 }
 
@@ -59,14 +51,6 @@ pub fn prepare(node: &Sidecar) -> io::Result<()> {
 pub fn leftovers() -> Vec<String> {
     let over_quota = (0..OVER_QUOTA_KEYS).map(|index| format!("/map/hostile-{index}"));
     over_quota.chain(["/map/hostile-slow".into(), "/map/hostile-turn".into()]).collect()
-}
-
-pub fn connect(server: SocketAddr) -> io::Result<TcpStream> {
-    const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-    let stream = TcpStream::connect_timeout(&server, CONNECT_LIMIT)?;
-    stream.set_write_timeout(Some(CONNECT_LIMIT))?;
-    stream.set_read_timeout(Some(CONNECT_LIMIT))?;
-    Ok(stream)
 }
 
 fn connect_many(server: SocketAddr, count: usize) -> Vec<TcpStream> {
@@ -89,28 +73,14 @@ fn received(streams: &[TcpStream], text: &str) -> u64 {
     found as u64
 }
 
-/// Writes a byte to each of them at a time, for a while. Returns how many were taken.
-pub fn dribble(streams: &[TcpStream], text: &[u8], time: Duration) -> u64 {
-    const EVERY: Duration = Duration::from_millis(100);
-    let (began, mut taken) = (Instant::now(), 0);
-    for byte in text.iter().cycle() {
-        taken += streams.iter().filter(|&(mut stream)| stream.write_all(&[*byte]).is_ok()).count();
-        if began.elapsed() > time {
-            break;
-        }
-        std::thread::sleep(EVERY);
-    }
-    taken as u64
-}
-
-fn slow_heads(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
-    let streams = connect_many(node.http, 16);
+fn slow_heads(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
+    let streams = connect_many(node, 16);
     *applied += dribble(&streams, b"GET /map/hostile-slow-head-and-so-on", Duration::from_secs(3));
     Ok(())
 }
 
-fn slow_uploads(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
-    let streams = connect_many(node.http, 24);
+fn slow_uploads(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
+    let streams = connect_many(node, 24);
     for (index, mut stream) in streams.iter().enumerate() {
         let length = ["Content-Length: 1048576", "Transfer-Encoding: chunked"][index % 2];
         let start = ["x", "40000\r\nx"][index % 2];
@@ -122,8 +92,8 @@ fn slow_uploads(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
     Ok(())
 }
 
-fn unread_responses(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
-    let streams = connect_many(node.http, 4);
+fn unread_responses(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
+    let streams = connect_many(node, 4);
     let request = format!("GET {} HTTP/1.1\r\n\r\n", BIG.0).repeat(16);
     let sent = streams.iter().filter(|&(mut stream)| stream.write_all(request.as_bytes()).is_ok());
     *applied += sent.count() as u64;
@@ -131,8 +101,8 @@ fn unread_responses(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
     Ok(())
 }
 
-fn blocking_queries(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
-    let streams = connect_many(node.http, 40);
+fn blocking_queries(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
+    let streams = connect_many(node, 40);
     for mut stream in &streams {
         let _ = stream.write_all(b"GET /map/hostile-absent?wait=60s HTTP/1.1\r\n\r\n");
     }
@@ -141,8 +111,8 @@ fn blocking_queries(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
     Ok(())
 }
 
-fn feeds(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
-    let streams = connect_many(node.http, 36);
+fn feeds(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
+    let streams = connect_many(node, 36);
     for mut stream in &streams {
         let _ = stream
             .write_all(b"GET /map?prefix=honest HTTP/1.1\r\nAccept: text/event-stream\r\n\r\n");
@@ -152,7 +122,7 @@ fn feeds(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
     Ok(())
 }
 
-fn malformed(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
+fn malformed(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     for request in [
         "hello\r\n\r\n",
         "GET /map/a\0 HTTP/1.1\r\n\r\n",
@@ -165,27 +135,27 @@ fn malformed(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
         "PUT /map/a HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n-5\r\nvalue\r\n0\r\n\r\n",
         "PUT /map/a HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nvalueX\r\n0\r\n\r\n",
     ] {
-        let mut connection = Connection::open(node.http)?;
+        let mut connection = Connection::open(node)?;
         connection.send(request.as_bytes())?;
         *applied += u64::from(connection.response()?.status == 400);
     }
     Ok(())
 }
 
-fn huge_answers(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
+fn huge_answers(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     let target = format!("/map?k=hostile-big{}", "&k=hostile-big".repeat(4000));
     for _ in 0..10 {
-        let response = Connection::open(node.http)?.request("GET", &target, b"")?;
+        let response = Connection::open(node)?.request("GET", &target, b"")?;
         *applied += u64::from(response.status == 413);
     }
     Ok(())
 }
 
-fn foreign_pages(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
+fn foreign_pages(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     for header in
         ["Origin: http://evil.example", "Sec-Fetch-Site: cross-site", "Host: evil.example"]
     {
-        let mut connection = Connection::open(node.http)?;
+        let mut connection = Connection::open(node)?;
         let head =
             format!("PUT /map/hostile-page HTTP/1.1\r\n{header}\r\nContent-Length: 1\r\n\r\nx");
         connection.send(head.as_bytes())?;
@@ -194,8 +164,8 @@ fn foreign_pages(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
     Ok(())
 }
 
-fn resets(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
-    let streams = connect_many(node.http, 20);
+fn resets(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
+    let streams = connect_many(node, 20);
     for mut stream in &streams {
         stream.write_all(b"GET /healthz HTTP/1.1\r\n\r\n")?;
         // Closed with something unread, a connection is reset.
@@ -205,17 +175,17 @@ fn resets(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
     Ok(())
 }
 
-fn long_bodies(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
-    let response = Connection::open(node.http)?.request("PUT", "/map/a", &vec![b'x'; 2 * MIB])?;
+fn long_bodies(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
+    let response = Connection::open(node)?.request("PUT", "/map/a", &vec![b'x'; 2 * MIB])?;
     *applied += u64::from(response.status == 413);
     Ok(())
 }
 
-fn over_quota(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
+fn over_quota(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     let value = vec![b'x'; MIB];
     let put = |index: usize| -> io::Result<u16> {
         let target = format!("/map/hostile-{}", index % OVER_QUOTA_KEYS);
-        Ok(Connection::open(node.http)?.request("PUT", &target, &value)?.status)
+        Ok(Connection::open(node)?.request("PUT", &target, &value)?.status)
     };
     *applied += std::thread::scope(|scope| {
         let all: Vec<_> = (0..8).map(|index| scope.spawn(move || put(index))).collect();
@@ -227,13 +197,13 @@ fn over_quota(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
     Ok(())
 }
 
-fn batches(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
+fn batches(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     let form: String = (0..1000).map(|index| format!("hostile-batch-{index}=x&")).collect();
     let head = format!(
         "POST /map HTTP/1.1\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{form}",
         form.len()
     );
-    let mut connection = Connection::open(node.http)?;
+    let mut connection = Connection::open(node)?;
     connection.send(head.as_bytes())?;
     *applied += u64::from(connection.response()?.status < 300);
     for target in ["/keys?limit=1", "/keys", "/map?prefix=hostile-batch"] {
@@ -243,8 +213,8 @@ fn batches(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
     Ok(())
 }
 
-fn terabyte(node: &Sidecar, applied: &mut u64) -> io::Result<()> {
-    let mut connection = Connection::open(node.http)?;
+fn terabyte(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
+    let mut connection = Connection::open(node)?;
     connection.send(b"PUT /map/a HTTP/1.1\r\nContent-Length: 1000000000000\r\n\r\nx")?;
     *applied += u64::from(connection.response()?.status == 413);
     Ok(())
