@@ -306,6 +306,10 @@ mutation "a shard is checked by the digest that the store has" src/core/exchange
 mutation "recent updates explain any difference" src/core/exchange/compare.rs \
     'if unexplained != (0, 0) {' \
     'if unexplained != (0, 0) && told.is_empty() {' --test core_tests exchange::
+mutation "an exchange goes on after a halt" src/peer/connection.rs \
+    'if self.is_stale() {' 'if self.is_stale() && false {' --test node_tests peer_port::halts
+mutation "calls that queued up during a halt are served" src/peer/responder.rs \
+    'MAX_BACKLOG: usize = 4096' 'MAX_BACKLOG: usize = 0' --test node_tests peer_port::halts
 mutation "strangers take all slots" src/peer/admission.rs \
     '!is_member(other), MAX_STRANGERS' '!is_member(other), MAX_SLOTS' --lib admission::
 mutation "an idle member makes room before a stranger" src/peer/admission.rs \
