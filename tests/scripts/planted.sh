@@ -80,7 +80,7 @@ changed "a command has another exit code" settings "exit code: 3 instead of 1" s
 changed "a new key gets another status" smoke 'a new key: 201' src/api/map.rs \
     'Put::Created(version) => (201, version)' 'Put::Created(version) => (200, version)'
 changed "nodes begin with a line that the released version refuses" 'one cluster' 'has refused nobody' src/peer/initiator.rs \
-    'connection, *WIRE_VERSIONS.start()' 'connection, *WIRE_VERSIONS.end()'
+    'version: *WIRE_VERSIONS.start()' 'version: *WIRE_VERSIONS.end()'
 
 require_rules planted
 
