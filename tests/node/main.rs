@@ -12,6 +12,8 @@ mod cluster;
 
 mod wire;
 
+mod resolver;
+
 mod peer_port;
 
 mod sealed;

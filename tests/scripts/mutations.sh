@@ -316,6 +316,10 @@ mutation "an idle member makes room before a stranger" src/peer/admission.rs \
     '(is_member(it.ip), ' '(!is_member(it.ip), ' --lib admission::
 mutation "a connection with an exchange under way makes room" src/peer/admission.rs \
     'it.idle_since.is_some() && contains' 'contains' --lib admission::
+mutation "a DNS reply with another id is believed" src/peer/dns/message.rs \
+    'id != self.id ||' 'id != id ||' --lib dns::
+mutation "one nameserver's denial outweighs another's failure" src/peer/dns/mod.rs \
+    'if found.is_empty() => {}' 'if found.is_empty() => result = Ok((found, false)),' --test node_tests resolver::a_failure
 mutation "connections to random peers displace those to heads" src/peer/initiator.rs \
     'self.idle.len() < self.capacity' 'self.idle.len() <= self.capacity' --lib initiator::
 mutation "a connection is kept for ever" src/peer/initiator.rs \

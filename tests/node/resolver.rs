@@ -1,0 +1,290 @@
+//! The resolver against nameservers that misbehave. Its resolv.conf, hosts file and system resolver are the
+//! test's own; the `dns-` scenarios of tests/faults use the real ones.
+
+#[path = "../faults/dns.rs"]
+mod server;
+
+use crate::support::{eventually, free_port, fresh_ips, same};
+use gossip_sidecar::Resolution::{self, Complete, NotYet, Truncated, Unknown};
+use gossip_sidecar::{Platform, Resolver};
+use server::Answer::{self, Addresses, NoData, NoSuchName, Refused, ServerFailure, Silence};
+use server::Dns;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+
+const KUBERNETES: &str = "search ns.svc.test svc.test test\noptions ndots:5";
+const SERVICE: &str = "gossip.ns.svc.test";
+
+#[derive(Default)]
+struct Machine {
+    resolv_conf: String,
+    port: u16,
+    hosts: Mutex<&'static str>,
+    /// What the system's resolver finds. It hangs while a test holds the lock.
+    system: Mutex<Vec<IpAddr>>,
+    system_calls: AtomicUsize,
+}
+
+impl Platform for Machine {
+    fn resolve(&self, _: &str, _: u16) -> Vec<SocketAddr> {
+        self.system_calls.fetch_add(1, Relaxed);
+        peers(&self.system.lock().unwrap())
+    }
+
+    fn read(&self, path: &str) -> String {
+        if path == "/etc/hosts" {
+            self.hosts.lock().unwrap().to_string()
+        } else {
+            self.resolv_conf.clone()
+        }
+    }
+
+    fn dns_port(&self) -> u16 {
+        self.port
+    }
+}
+
+struct Pod {
+    resolver: Resolver,
+    machine: Arc<Machine>,
+    own: IpAddr,
+}
+
+impl Pod {
+    fn new<const N: usize>(name: &str, options: &str) -> (Self, [Dns; N]) {
+        let ips: Vec<IpAddr> = fresh_ips(N as u32).into_iter().map(IpAddr::from).collect();
+        let port = free_port(&ips);
+        let bind = |index: usize| Dns::new((ips[index], port).into()).map_err(|it| it.to_string());
+        let servers = std::array::from_fn(|index| eventually("the port is free", || bind(index)));
+        let lines: Vec<String> = ips.iter().map(|ip| format!("nameserver {ip}\n")).collect();
+        let machine =
+            Arc::new(Machine { resolv_conf: lines.concat() + options, port, ..Machine::default() });
+        (
+            Self { resolver: Resolver::new(name, 7, machine.clone()), machine, own: v4(1)[0] },
+            servers,
+        )
+    }
+
+    /// All that one look-up reports.
+    fn reports(&mut self) -> Vec<Resolution<SocketAddr>> {
+        let mut reports = Vec::new();
+        let _ = self.resolver.look_up(Some(self.own), &mut |mut resolution| {
+            if let Complete(found) | Truncated(found) = &mut resolution {
+                found.sort();
+            }
+            reports.push(resolution);
+        });
+        reports
+    }
+
+    fn look_up(&mut self) -> Resolution<SocketAddr> {
+        self.reports().pop().expect("every look-up has a result")
+    }
+
+    /// Repeats the look-up, since the server may miss a deadline on a busy machine.
+    fn finds(&mut self, ips: &[IpAddr]) {
+        eventually("the addresses are found", || same(self.look_up(), Complete(peers(ips))));
+    }
+}
+
+fn v4(count: u16) -> Vec<IpAddr> {
+    (1..=count).map(|index| [10, 0, (index >> 8) as u8, index as u8].into()).collect()
+}
+
+fn v6(count: u16) -> Vec<IpAddr> {
+    (1..=count).map(|index| [0xfd00, 0, 0, 0, 0, 0, 0, index].into()).collect()
+}
+
+fn peers(ips: &[IpAddr]) -> Vec<SocketAddr> {
+    ips.iter().map(|&ip| (ip, 7).into()).collect()
+}
+
+fn by_family(dns: &Dns, a: Answer, aaaa: Answer) {
+    dns.set(move |query| if query.is_a { a.clone() } else { aaaa.clone() });
+}
+
+fn by_name(dns: &Dns, service: Answer, others: Answer) {
+    dns.set(move |query| if query.name == SERVICE { service.clone() } else { others.clone() });
+}
+
+#[test]
+fn a_bad_reply_for_one_family_does_not_spoil_the_other() {
+    for bad in [NoData, NoSuchName, ServerFailure, Refused, Silence] {
+        for good in [v4(3), v6(3)] {
+            let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
+            pod.own = good[0];
+            let (is_a, answers) = (pod.own.is_ipv4(), [bad.clone(), Addresses(good.clone())]);
+            dns.set(move |query| answers[usize::from(query.is_a == is_a)].clone());
+            pod.finds(&good);
+            eventually("the bad reply was given", || {
+                same(dns.count(|it| it.is_a != is_a) > 0, true)
+            });
+        }
+    }
+}
+
+#[test]
+fn a_family_keeps_its_addresses_while_it_fails() {
+    let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
+    by_family(&dns, Addresses(v4(2)), Addresses(v6(2)));
+    pod.finds(&[v4(2), v6(2)].concat());
+    by_family(&dns, Addresses(v4(3)), ServerFailure);
+    pod.finds(&[v4(3), v6(2)].concat());
+    by_family(&dns, Addresses(v4(3)), NoData);
+    pod.finds(&v4(3));
+}
+
+#[test]
+fn a_failure_is_not_taken_for_an_absent_name() {
+    let (mut pod, [dns, public]) = Pod::new("gossip.test.", KUBERNETES);
+    let endless = Answer::Alias("other.test", vec![]);
+    for a in [ServerFailure, Refused, Silence, Answer::UseTcp, Answer::WrongId(v4(1)), endless] {
+        by_family(&dns, a.clone(), NoData);
+        assert_eq!(pod.reports(), [Unknown], "{a:?}");
+    }
+    assert!(public.count(|_| true) > 0, "the second server has denied the name");
+    for (a, aaaa) in [(NoSuchName, NoSuchName), (NoData, NoData), (NoSuchName, ServerFailure)] {
+        by_family(&dns, a, aaaa);
+        eventually("the name is absent", || same(pod.look_up(), NotYet));
+    }
+}
+
+#[test]
+fn the_first_nameserver_that_has_addresses_is_believed() {
+    for bad in [NoSuchName, NoData, ServerFailure, Refused, Silence] {
+        let (mut pod, [first, second, third]) = Pod::new("gossip", KUBERNETES);
+        first.set(move |_| bad.clone());
+        second.set(|_| Addresses(v4(2)));
+        third.set(|_| Addresses(v4(3)[1..].to_vec()));
+        pod.finds(&v4(2));
+        assert!(first.count(|_| true) > 0);
+        second.set(|_| ServerFailure);
+        pod.finds(&v4(3)[1..]);
+    }
+}
+
+#[test]
+fn names_are_tried_in_the_order_of_resolv_conf() {
+    for (name, options, wanted) in [
+        ("a", "", &["a"][..]),
+        ("a", "search x y.", &["a.x", "a.y", "a"]),
+        ("A.b", "search x", &["a.b", "a.b.x"]),
+        ("a.b", "search x\noptions edns0 ndots:2", &["a.b.x", "a.b"]),
+        ("a", "search x\noptions ndots:0", &["a", "a.x"]),
+        ("a.b.", KUBERNETES, &["a.b"]),
+        ("a", "search x\r\ndomain\ty # z\r\n; search w\nnameserver junk", &["a.y", "a"]),
+    ] {
+        eventually(options, || {
+            let (mut pod, [dns]) = Pod::new(name, options);
+            let (log, asked) = std::sync::mpsc::channel();
+            dns.set(move |query| log.send(query.name.clone()).map_or(Silence, |()| NoSuchName));
+            pod.look_up();
+            let mut asked: Vec<String> = asked.try_iter().collect();
+            asked.dedup();
+            same(asked.join(" "), wanted.join(" "))
+        });
+    }
+}
+
+#[test]
+fn a_repeated_look_up_takes_two_queries_for_the_name_that_worked() {
+    for (system, others) in [(v4(3), NoSuchName), (vec![], ServerFailure)] {
+        let (mut pod, [dns]) = Pod::new(SERVICE, KUBERNETES);
+        *pod.machine.system.lock().unwrap() = system;
+        eventually("six look-ups take twelve queries", || {
+            by_name(&dns, Addresses(v4(3)), others.clone());
+            let calls = pod.machine.system_calls.load(Relaxed);
+            (0..6).for_each(|_| pod.finds(&v4(3)));
+            same((dns.count(|_| true), pod.machine.system_calls.load(Relaxed)), (12, calls))
+        });
+    }
+}
+
+#[test]
+fn a_namesake_in_a_later_domain_does_not_replace_the_service() {
+    let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
+    let namesake = vec![IpAddr::from([192, 0, 2, 1])];
+    by_name(&dns, NoSuchName, Addresses(namesake.clone()));
+    pod.finds(&namesake);
+    by_name(&dns, Addresses(v4(2)), Addresses(namesake.clone()));
+    pod.finds(&v4(2));
+    by_name(&dns, ServerFailure, Addresses(namesake));
+    assert_eq!(pod.look_up(), Unknown);
+}
+
+#[test]
+fn a_list_that_the_system_cuts_short_is_completed() {
+    for (cut, all) in [(28, 40), (48, 100), (48, 4000)] {
+        let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
+        *pod.machine.system.lock().unwrap() = v4(cut);
+        dns.set(move |_| Addresses(v4(all)));
+        assert_ne!(pod.reports()[0], Complete(peers(&v4(cut))));
+        pod.finds(&v4(all));
+        assert!(all < 100 || dns.count(|query| query.over_tcp) > 0);
+    }
+}
+
+#[test]
+fn without_tcp_a_long_list_is_known_to_be_truncated() {
+    let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
+    dns.set(|query| if query.over_tcp { Silence } else { Addresses(v4(200)) });
+    eventually("all that fits into 1232 bytes", || match pod.look_up() {
+        Truncated(found) => same(found.len(), 74),
+        Unknown => Err("no answer".into()),
+        other => panic!("{other:?}"),
+    });
+}
+
+#[test]
+fn servers_without_edns_or_without_udp_are_understood() {
+    for (with_edns, plain, tcp) in [
+        (Answer::FormatError, Addresses(v4(2)), Silence),
+        (Silence, Addresses(v4(2)), Silence),
+        (Answer::UseTcp, Answer::UseTcp, Addresses(v4(2))),
+        (Silence, Silence, Addresses(v4(2))),
+    ] {
+        let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
+        dns.set(move |query| match (query.over_tcp, query.has_edns) {
+            (true, _) => tcp.clone(),
+            (_, true) => with_edns.clone(),
+            _ => plain.clone(),
+        });
+        pod.finds(&v4(2));
+    }
+}
+
+#[test]
+fn aliases_are_followed() {
+    let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
+    dns.set(|query| match query.name.as_str() {
+        SERVICE => Answer::Alias("Second.test", vec![]),
+        "second.test" => Answer::Alias("third.test", v4(2)),
+        _ => NoSuchName,
+    });
+    pod.finds(&v4(2));
+}
+
+#[test]
+fn the_hosts_file_overrides_dns() {
+    let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
+    *pod.machine.system.lock().unwrap() = v4(1);
+    *pod.machine.hosts.lock().unwrap() = "10.0.0.1\tother Gossip\n";
+    dns.set(|_| Addresses(v4(3)));
+    pod.finds(&v4(1));
+    assert_eq!(dns.count(|_| true), 0);
+    *pod.machine.hosts.lock().unwrap() = "# 10.0.0.1 gossip\n";
+    pod.finds(&v4(3));
+}
+
+#[test]
+fn a_hanging_system_resolver_is_called_once_and_its_late_answer_counts() {
+    let (mut pod, [_dns]) = Pod::new("printer.local", "");
+    let machine = pod.machine.clone();
+    let mut hanging = machine.system.lock().unwrap();
+    (0..3).for_each(|_| eventually("DNS denies the name", || same(pod.look_up(), NotYet)));
+    eventually("one call", || same(machine.system_calls.load(Relaxed), 1));
+    *hanging = v4(2);
+    drop(hanging);
+    pod.finds(&v4(2));
+}
