@@ -1,16 +1,16 @@
 //! The nodes and their network: starting them, healing all faults, and checking whether they agree.
 
-use crate::dns::{Answer, Dns};
+use crate::dns::{Answer, Dns, Query};
 use crate::history::{Contents, Recorder};
 use crate::http;
-use crate::network::{self, Network};
+use crate::network::{self, Network, OTHER_SERVICE, SERVICE};
 use crate::node::{Node, Surroundings, Target};
 use crate::tally::Tally;
 use crate::wire::{Faults, Wire};
 use gossip_sidecar::client::map_target;
 use gossip_sidecar::sealing::Key;
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -20,6 +20,8 @@ use std::time::{Duration, Instant};
 const POLL_EVERY: Duration = Duration::from_millis(20);
 /// A node must be ready within this time after its start.
 pub const START_LIMIT: Duration = Duration::from_secs(15);
+/// A node at rest looks its peers up every 10 s, and a look-up without an answer takes a few more.
+pub const LOOK_UP_LIMIT: Duration = Duration::from_secs(25);
 /// Keys read in one request.
 const KEYS_A_REQUEST: usize = 50;
 
@@ -37,6 +39,30 @@ pub enum Setup {
     Clocks,
     /// One cluster that takes sealed calls only, at all of its nodes' addresses.
     Sealed,
+    /// One cluster whose first node is listed under [`SERVICE`], and the rest under [`OTHER_SERVICE`].
+    TwoNames,
+    /// One cluster that writes a snapshot every second.
+    Snapshots,
+    SnapshotsAndShortTombstones,
+    SnapshotsAndClocks,
+}
+
+impl Setup {
+    /// Whether tombstones are purged while a fault lasts.
+    pub fn forgets(self) -> bool {
+        matches!(self, Self::ShortTombstones | Self::SnapshotsAndShortTombstones)
+    }
+
+    pub fn has_snapshots(self) -> bool {
+        matches!(
+            self,
+            Self::Snapshots | Self::SnapshotsAndShortTombstones | Self::SnapshotsAndClocks
+        )
+    }
+
+    pub fn has_wrong_clocks(self) -> bool {
+        matches!(self, Self::Clocks | Self::SnapshotsAndClocks)
+    }
 }
 
 /// `TOMBSTONE_TTL` of a forgetful cluster.
@@ -55,9 +81,9 @@ pub struct Cluster {
     pub network: Network,
     /// What has happened so far.
     pub tally: Tally,
-    binary: PathBuf,
-    setup: Option<Setup>,
-    keeps_tombstones_briefly: bool,
+    pub binary: PathBuf,
+    pub setup: Setup,
+    needs_restart: bool,
     /// The key of a sealed cluster.
     key: Option<Key>,
     next_host: u8,
@@ -74,7 +100,8 @@ impl Cluster {
     ) -> Result<Self, String> {
         let mut network = Network::new()?;
         let wire = Wire::new(network.driver(), seed)?;
-        let dns = Dns::new(network.driver())?;
+        let dns = Dns::new((network.driver(), 53).into())
+            .map_err(|error| format!("the DNS server: {error}"))?;
         network.make(nodes, wire.port())?;
         for (index, namespace) in network.namespaces.iter().enumerate() {
             wire.attach(namespace.data, Some(network.tunnel(index)));
@@ -91,8 +118,8 @@ impl Cluster {
             network,
             tally: Tally::default(),
             binary,
-            setup: None,
-            keeps_tombstones_briefly: false,
+            setup: Setup::Usual,
+            needs_restart: true,
             key: None,
             next_host: 100,
             interrupted,
@@ -101,11 +128,11 @@ impl Cluster {
 
     /// Makes the nodes run with these settings, and restarts them if they run with others.
     pub fn set_up(&mut self, setup: Setup) -> Result<(), String> {
-        if self.setup == Some(setup) {
+        if self.setup == setup && !self.needs_restart {
             return Ok(());
         }
         // Unless everything succeeds, the next scenario restarts them.
-        self.setup = None;
+        (self.setup, self.needs_restart) = (setup, true);
         let half = self.nodes.len() / 2;
         for (index, node) in self.nodes.iter_mut().enumerate() {
             if node.has_ended().is_none() && node.is_started() {
@@ -115,29 +142,41 @@ impl Cluster {
             node.cluster = if is_second { "b" } else { "a" }.into();
         }
         self.dns_is_good();
-        self.keeps_tombstones_briefly = setup == Setup::ShortTombstones;
+        let snapshots = network::snapshot_dir(std::process::id());
+        let _ = std::fs::remove_dir_all(&snapshots);
+        std::fs::create_dir(&snapshots).map_err(|error| format!("{snapshots}: {error}"))?;
         self.key = if setup == Setup::Sealed { Some(network::write_key()?) } else { None };
         (0..self.nodes.len()).try_for_each(|index| self.start(index))?;
         self.wait_until_ready()?;
         // A node to which others connect is ready before its first look-up.
-        self.wait("all nodes know all others", START_LIMIT, |cluster| {
-            let knows =
-                |node: &&Node| node.count("peers") as usize + 1 == cluster.size(&node.cluster);
-            let other = cluster.nodes.iter().find(|node| !knows(node));
-            other.map_or(Ok(()), |node| Err(format!("node {} does not", node.target.index)))
-        })?;
-        self.setup = Some(setup);
+        self.wait_until_all_are_known()?;
+        self.needs_restart = false;
         Ok(())
+    }
+
+    /// Waits until every running node lists all others of its cluster.
+    pub fn wait_until_all_are_known(&mut self) -> Result<Duration, String> {
+        self.wait_for_each("lists all others", |cluster, node| {
+            node.count("peers") as usize + 1 == cluster.size(&node.cluster)
+        })
+    }
+
+    /// Waits until something holds for every running node, which may take a look-up.
+    pub fn wait_for_each(
+        &mut self,
+        what: &str,
+        holds: impl Fn(&Self, &Node) -> bool,
+    ) -> Result<Duration, String> {
+        self.wait(&format!("each node {what}"), LOOK_UP_LIMIT, |cluster| {
+            let other =
+                cluster.nodes.iter().find(|node| node.is_started() && !holds(cluster, node));
+            other.map_or(Ok(()), |node| Err(format!("node {} does not", node.target.index)))
+        })
     }
 
     /// Makes the next scenario restart all nodes, since this one may have left them broken.
     pub fn restart_before_next(&mut self) {
-        self.setup = None;
-    }
-
-    /// Whether tombstones are purged while a fault lasts.
-    pub fn forgets(&self) -> bool {
-        self.keeps_tombstones_briefly
+        self.needs_restart = true;
     }
 
     /// The key of a sealed cluster.
@@ -146,9 +185,16 @@ impl Cluster {
     }
 
     /// The settings of the processes other than their addresses.
-    fn settings(&self) -> Vec<(&'static str, String)> {
+    fn settings(&self, index: usize) -> Vec<(&'static str, String)> {
         let mut settings = vec![("LOG_LEVEL", "info".to_owned())];
-        if self.keeps_tombstones_briefly {
+        if self.setup == Setup::TwoNames {
+            settings.push(("SERVICE_DNS_NAME", format!("{SERVICE},{OTHER_SERVICE}")));
+        }
+        if self.setup.has_snapshots() {
+            let file = format!("{}/{index}", network::snapshot_dir(std::process::id()));
+            settings.extend([("SNAPSHOT_FILE", file), ("SNAPSHOT_INTERVAL", "1s".into())]);
+        }
+        if self.setup.forgets() {
             settings.push(("TOMBSTONE_TTL", "6s".into()));
         }
         if self.key.is_some() {
@@ -165,7 +211,7 @@ impl Cluster {
 
     /// Starts a node with more variables in its environment.
     pub fn start_with(&mut self, index: usize, more: &[(&str, &str)]) -> Result<(), String> {
-        let usual = self.settings();
+        let usual = self.settings(index);
         let mut settings: Vec<(&str, &str)> =
             usual.iter().map(|(name, value)| (*name, value.as_str())).collect();
         settings.extend_from_slice(more);
@@ -225,19 +271,30 @@ impl Cluster {
         self.addresses(cluster).len()
     }
 
-    /// Sets what each node gets when it looks up its peers.
-    pub fn dns_says(&self, answer: impl Fn(&Node) -> Answer) {
-        self.nodes.iter().for_each(|node| self.dns.set(node.namespace.control, answer(node)));
+    /// Replaces the answers for the services' names. `fault` gets the index of the node that asks, and
+    /// returns `None` for the right answer.
+    pub fn dns_says(&self, fault: impl Fn(usize, &Query) -> Option<Answer> + Send + 'static) {
+        let peers_of = |node: &Node| (node.namespace.control.into(), self.addresses(&node.cluster));
+        let askers: Vec<(IpAddr, Vec<Ipv4Addr>)> = self.nodes.iter().map(peers_of).collect();
+        let is_split = self.setup == Setup::TwoNames;
+        self.dns.set(move |query| {
+            let Some(index) = askers.iter().position(|(ip, _)| *ip == query.from) else {
+                return Answer::Refused;
+            };
+            let all = &askers[index].1;
+            let right = match query.name.as_str() {
+                SERVICE if is_split => &all[..1],
+                SERVICE => all,
+                OTHER_SERVICE => &all[1..],
+                _ => return Answer::NoSuchName,
+            };
+            fault(index, query).unwrap_or_else(|| Answer::listing(right))
+        });
     }
 
     /// Makes DNS return the addresses of its own cluster to each node.
     pub fn dns_is_good(&self) {
-        self.dns_says(|node| Answer::Addresses(self.addresses(&node.cluster)));
-    }
-
-    /// How often the node got this kind of answer.
-    pub fn asked(&self, index: usize, kind: &'static str) -> u64 {
-        self.dns.count(self.nodes[index].namespace.control, kind)
+        self.dns_says(|_, _| None);
     }
 
     /// Drops all packets between two nodes for which this returns false.

@@ -1,194 +1,168 @@
-//! A small DNS server that gives each node the answers that a scenario wants.
-//!
-//! Answers A queries over UDP, and over TCP where an answer is too long for UDP (RFC 1035, RFC
-//! 7766).
+//! A DNS server that answers as a test tells it to, over UDP and TCP. The node tests use it too.
+
+#![allow(dead_code, reason = "each of the two test programs uses a part")]
 
 use std::collections::HashMap;
-use std::io::{Read, Write};
-use std::net::{IpAddr, Ipv4Addr, TcpListener, TcpStream, UdpSocket};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::JoinHandle;
-use std::time::Duration;
+use std::io::{self, Read, Write};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::sync::{Arc, Mutex};
 
-/// More addresses than this do not fit into 512 bytes, the least that UDP must take.
-const MAX_UDP_ADDRESSES: usize = 28;
-/// How often the threads check whether they should end.
-const WAIT_FOR: Duration = Duration::from_millis(50);
-const TYPE_A: [u8; 2] = [0, 1];
 const HEADER_BYTES: usize = 12;
+/// The limit of a UDP reply without EDNS0.
+const PLAIN_UDP_BYTES: usize = 512;
 
-/// What a node gets when it looks up its peers.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Query {
+    pub from: IpAddr,
+    /// Without the final dot.
+    pub name: String,
+    /// A, as opposed to AAAA.
+    pub is_a: bool,
+    pub has_edns: bool,
+    pub over_tcp: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Answer {
-    /// These, in random order.
-    Addresses(Vec<Ipv4Addr>),
-    /// The name exists and has no address (NOERROR, no records).
-    Nothing,
-    /// The name does not exist.
+    /// Those of the family that was asked for, shuffled, and truncated to what the transport takes.
+    Addresses(Vec<IpAddr>),
+    /// A CNAME, and these addresses of its target.
+    Alias(&'static str, Vec<IpAddr>),
+    /// These addresses, under the id of another query.
+    WrongId(Vec<IpAddr>),
+    /// The truncation flag, and no record.
+    UseTcp,
+    NoData,
     NoSuchName,
-    /// The server fails (SERVFAIL).
     ServerFailure,
-    /// The server does not answer.
+    Refused,
+    FormatError,
     Silence,
 }
 
 impl Answer {
-    /// The name under which the answer is counted; a long answer does not fit into UDP.
-    pub fn kind(&self) -> &'static str {
-        match self {
-            Self::Addresses(list) if list.len() > MAX_UDP_ADDRESSES => "long",
-            Self::Addresses(_) => "addresses",
-            Self::Nothing => "nothing",
-            Self::NoSuchName => "NXDOMAIN",
-            Self::ServerFailure => "SERVFAIL",
-            Self::Silence => "silence",
-        }
+    pub fn listing<T: Copy + Into<IpAddr>>(addresses: &[T]) -> Self {
+        Self::Addresses(addresses.iter().map(|&ip| ip.into()).collect())
     }
 }
 
-#[derive(Default)]
 struct State {
-    answers: HashMap<Ipv4Addr, Answer>,
-    /// A queries, by who asked and the kind of the answer.
-    counts: HashMap<(Ipv4Addr, &'static str), u64>,
-    /// Answers that were truncated, so that the query had to be repeated over TCP.
-    truncated: u64,
+    answer: Box<dyn Fn(&Query) -> Answer + Send>,
+    /// The queries since `answer` was set.
+    counts: HashMap<Query, usize>,
 }
 
-/// The server.
-pub struct Dns {
-    state: Arc<Mutex<State>>,
-    ends: Arc<AtomicBool>,
-    threads: Vec<JoinHandle<()>>,
-}
+/// The server. Its threads sleep in their sockets until the process ends.
+pub struct Dns(Arc<Mutex<State>>);
 
 impl Dns {
-    /// Serves at port 53 of this address.
-    pub fn new(ip: Ipv4Addr) -> Result<Self, String> {
-        let failed = |error: std::io::Error| format!("the DNS server at {ip}:53: {error}");
-        let udp = UdpSocket::bind((ip, 53)).map_err(failed)?;
-        udp.set_read_timeout(Some(WAIT_FOR)).map_err(failed)?;
-        let tcp = TcpListener::bind((ip, 53)).map_err(failed)?;
-        tcp.set_nonblocking(true).map_err(failed)?;
-        let (state, ends) = (Arc::<Mutex<State>>::default(), Arc::<AtomicBool>::default());
-        let (by_udp, udp_ends) = (state.clone(), ends.clone());
-        let udp_thread = std::thread::spawn(move || {
+    pub fn new(address: SocketAddr) -> io::Result<Self> {
+        let (udp, tcp) = (UdpSocket::bind(address)?, TcpListener::bind(address)?);
+        let state = State { answer: Box::new(|_| Answer::NoSuchName), counts: HashMap::new() };
+        let state = Arc::new(Mutex::new(state));
+        let (over_udp, over_tcp) = (Self(state.clone()), state.clone());
+        std::thread::spawn(move || {
             let mut buffer = [0; 1500];
-            while !udp_ends.load(Relaxed) {
-                let Ok((length, from)) = udp.recv_from(&mut buffer) else { continue };
-                if let Some(reply) = reply(&by_udp, &buffer[..length], from.ip(), true) {
+            while let Ok((length, from)) = udp.recv_from(&mut buffer) {
+                if let Some(reply) = over_udp.reply(&buffer[..length], from.ip(), false) {
                     let _ = udp.send_to(&reply, from);
                 }
             }
         });
-        let (by_tcp, tcp_ends) = (state.clone(), ends.clone());
-        let tcp_thread = std::thread::spawn(move || {
-            while !tcp_ends.load(Relaxed) {
-                match tcp.accept() {
-                    // Each thread ends by itself when its node is silent for a second.
-                    Ok((stream, from)) => {
-                        let state = by_tcp.clone();
-                        std::thread::spawn(move || run_exchange(&state, stream, from.ip()));
-                    }
-                    Err(_) => std::thread::sleep(Duration::from_millis(5)),
-                }
+        std::thread::spawn(move || {
+            for stream in tcp.incoming().flatten() {
+                let server = Self(over_tcp.clone());
+                std::thread::spawn(move || server.serve(stream));
             }
         });
-        Ok(Self { state, ends, threads: vec![udp_thread, tcp_thread] })
+        Ok(Self(state))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Sets how queries are answered, and starts counting them afresh.
+    pub fn set(&self, answer: impl Fn(&Query) -> Answer + Send + 'static) {
+        *self.0.lock().unwrap() = State { answer: Box::new(answer), counts: HashMap::new() };
     }
 
-    /// Sets the answer for the node with this control address.
-    pub fn set(&self, asker: Ipv4Addr, answer: Answer) {
-        self.state().answers.insert(asker, answer);
+    pub fn count(&self, which: impl Fn(&Query) -> bool) -> usize {
+        let state = self.0.lock().unwrap();
+        state.counts.iter().filter(|(query, _)| which(query)).map(|(_, count)| count).sum()
     }
 
-    /// How often this node got this kind of answer.
-    pub fn count(&self, asker: Ipv4Addr, kind: &'static str) -> u64 {
-        self.state().counts.get(&(asker, kind)).copied().unwrap_or(0)
-    }
-
-    /// How many answers were truncated.
-    pub fn truncated(&self) -> u64 {
-        self.state().truncated
-    }
-}
-
-impl Drop for Dns {
-    fn drop(&mut self) {
-        self.ends.store(true, Relaxed);
-        self.threads.drain(..).for_each(|thread| drop(thread.join()));
-    }
-}
-
-/// Answers the queries of one TCP connection, where a length precedes each message.
-fn run_exchange(state: &Mutex<State>, mut stream: TcpStream, from: IpAddr) -> std::io::Result<()> {
-    stream.set_nonblocking(false)?;
-    stream.set_read_timeout(Some(Duration::from_secs(1)))?;
-    stream.set_write_timeout(Some(Duration::from_secs(1)))?;
-    // glibc sends both its queries over one connection, and closes it.
-    loop {
-        let mut length = [0; 2];
-        stream.read_exact(&mut length)?;
-        let mut question = vec![0; usize::from(u16::from_be_bytes(length))];
-        stream.read_exact(&mut question)?;
-        if let Some(reply) = reply(state, &question, from, false) {
-            stream.write_all(&[&(reply.len() as u16).to_be_bytes()[..], &reply[..]].concat())?;
+    fn serve(&self, mut stream: TcpStream) -> io::Result<()> {
+        stream.set_nodelay(true)?;
+        loop {
+            let mut length = [0; 2];
+            stream.read_exact(&mut length)?;
+            let mut query = vec![0; usize::from(u16::from_be_bytes(length))];
+            stream.read_exact(&mut query)?;
+            if let Some(reply) = self.reply(&query, stream.peer_addr()?.ip(), true) {
+                stream.write_all(&(reply.len() as u16).to_be_bytes())?;
+                stream.write_all(&reply)?;
+            }
         }
     }
+
+    fn reply(&self, message: &[u8], from: IpAddr, over_tcp: bool) -> Option<Vec<u8>> {
+        let (mut end, mut labels) = (HEADER_BYTES, Vec::new());
+        while let length @ 1.. = usize::from(*message.get(end)?) {
+            labels.push(String::from_utf8_lossy(message.get(end + 1..=end + length)?));
+            end += 1 + length;
+        }
+        let (head, additional) = message.split_at_checked(end + 5)?;
+        let limit = match additional {
+            _ if over_tcp => u16::MAX.into(),
+            &[0, 0, 41, high, low, 0, 0, 0, 0, 0, 0] => u16::from_be_bytes([high, low]).into(),
+            _ => PLAIN_UDP_BYTES,
+        };
+        let (is_a, has_edns) = (head[end + 2] == 1, head[11] > 0);
+        let query = Query { from, name: labels.join("."), is_a, has_edns, over_tcp };
+        let mut state = self.0.lock().unwrap();
+        let answer = (state.answer)(&query);
+        *state.counts.entry(query).or_default() += 1;
+        encode(head, answer, is_a, limit)
+    }
 }
 
-/// The reply to a message with one question, if there is one.
-fn reply(state: &Mutex<State>, message: &[u8], from: IpAddr, by_udp: bool) -> Option<Vec<u8>> {
-    let IpAddr::V4(asker) = from else { return None };
-    let (question, is_a) = question(message)?;
-    let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
-    let answer = state.answers.get(&asker).cloned().unwrap_or(Answer::NoSuchName);
-    if is_a {
-        *state.counts.entry((asker, answer.kind())).or_default() += 1;
-    }
-    let (code, mut addresses) = match answer {
-        Answer::Silence => return None,
-        Answer::NoSuchName => (3, Vec::new()),
-        Answer::ServerFailure => (2, Vec::new()),
-        Answer::Nothing => (0, Vec::new()),
-        Answer::Addresses(list) => (0, if is_a { list } else { Vec::new() }),
+/// Turns the header and question of a query into its reply.
+fn encode(head: &[u8], answer: Answer, is_a: bool, limit: usize) -> Option<Vec<u8>> {
+    const TRUNCATED: u8 = 2;
+    let record = |owner: &[u8], kind: u8, data: &[u8]| {
+        [owner, &[0, kind, 0, 1, 0, 0, 0, 0, 0, data.len() as u8], data].concat()
     };
-    let is_cut = by_udp && addresses.len() > MAX_UDP_ADDRESSES;
-    if is_cut {
-        state.truncated += 1;
-        addresses.truncate(MAX_UDP_ADDRESSES);
+    let mut reply = head.to_vec();
+    reply[2..HEADER_BYTES].copy_from_slice(&[0x85, 0x80, 0, 1, 0, 0, 0, 0, 0, 0]);
+    let (mut owner, mut addresses, mut count) = (vec![0xc0, HEADER_BYTES as u8], Vec::new(), 0u16);
+    match answer {
+        Answer::Addresses(list) => addresses = list,
+        Answer::Alias(target, list) => {
+            let labels = target.split('.').chain([""]);
+            let target: Vec<u8> =
+                labels.flat_map(|it| [&[it.len() as u8], it.as_bytes()].concat()).collect();
+            reply.extend(record(&owner, 5, &target));
+            (owner, addresses, count) = (target, list, 1);
+        }
+        Answer::WrongId(list) => (reply[0], addresses) = (!reply[0], list),
+        Answer::UseTcp => reply[2] |= TRUNCATED,
+        Answer::NoData => {}
+        Answer::FormatError => reply[3] |= 1,
+        Answer::ServerFailure => reply[3] |= 2,
+        Answer::NoSuchName => reply[3] |= 3,
+        Answer::Refused => reply[3] |= 5,
+        Answer::Silence => return None,
     }
-    drop(state);
     fastrand::shuffle(&mut addresses);
-    // A response, authoritative, perhaps truncated; recursion is available, and desired as in the
-    // query.
-    let flags = [0x84 | u8::from(is_cut) << 1 | message[2] & 1, 0x80 | code];
-    let mut reply = message[..2].to_vec();
-    reply.extend(flags);
-    reply.extend([0, 1]);
-    reply.extend((addresses.len() as u16).to_be_bytes());
-    reply.extend([0, 0, 0, 0]);
-    reply.extend(question);
-    for address in addresses {
-        // A pointer to the question's name; class IN, no time to live, four bytes.
-        reply.extend([0xc0, HEADER_BYTES as u8, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4]);
-        reply.extend(address.octets());
+    for ip in addresses.iter().filter(|ip| ip.is_ipv4() == is_a) {
+        let record = match ip {
+            IpAddr::V4(ip) => record(&owner, 1, &ip.octets()),
+            IpAddr::V6(ip) => record(&owner, 28, &ip.octets()),
+        };
+        if reply.len() + record.len() > limit {
+            reply[2] |= TRUNCATED;
+            break;
+        }
+        reply.extend(record);
+        count += 1;
     }
+    reply[6..8].copy_from_slice(&count.to_be_bytes());
     Some(reply)
-}
-
-/// The bytes of a message's question, and whether it asks for IPv4 addresses.
-fn question(message: &[u8]) -> Option<(&[u8], bool)> {
-    let is_query = message.get(2)? & 0x80 == 0 && message.get(4..6)? == [0, 1];
-    let mut end = HEADER_BYTES;
-    while *message.get(end)? > 0 {
-        end += 1 + usize::from(message[end]);
-    }
-    let question = message.get(HEADER_BYTES..end + 5)?;
-    is_query.then_some((question, question[question.len() - 4..][..2] == TYPE_A))
 }

@@ -1,6 +1,7 @@
 //! What clients requested, and what became of it, as it happened.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
@@ -133,6 +134,10 @@ pub struct History {
     /// Whether clocks jump: what a node writes right after such a jump, before it has learned of
     /// other clocks, expires too early or too late.
     pub clocks_jump: bool,
+    /// When a halted process was the only fault. What is sent to it meanwhile never comes back.
+    pub halted: Range<u64>,
+    /// Whether a process restores what its predecessor had saved.
+    pub has_snapshots: bool,
 }
 
 /// What a node has at the end.
@@ -192,6 +197,11 @@ impl Recorder {
     /// Records that tombstones are purged while others are out of reach.
     pub fn forgets_deletions(&self) {
         self.history().forgets_deletions = true;
+    }
+
+    /// Records that a halted process was the only fault from then until now.
+    pub fn halted_since(&self, from: Instant) {
+        self.history().halted = self.at(from)..self.now();
     }
 
     /// Records that clocks jump.

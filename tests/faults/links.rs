@@ -1,6 +1,7 @@
 //! Scenarios: faults of the network between the nodes.
 
 use crate::cluster::{SHORT_MEMORY, Setup};
+use crate::history::Kind;
 use crate::scenarios::{Proof, Run, Scenario, Unfinished, ensure, usual};
 use crate::wire::{Counts, Faults};
 use std::time::Duration;
@@ -18,15 +19,15 @@ pub const SCENARIOS: &[Scenario] = &[
     usual("ring", "each node reaches only the two beside it", ring),
     usual("loss", "20 % of all packets are lost", loss),
     usual("latency", "each packet takes 100 ± 50 ms", latency),
+    usual("small-mtu", "packets above 600 to 1400 bytes vanish", |run| Ok(small_mtu(run)?)),
     usual("duplicated", "30 % of all packets are duplicated", duplicated),
     usual("reordered", "25 % of all packets are overtaken", reordered),
-    Scenario {
-        name: "all-alone",
-        about: "no node reaches any other for longer than half of TOMBSTONE_TTL",
-        is_cheap: true,
-        setup: Setup::ShortTombstones,
-        run: all_alone,
-    },
+    usual(
+        "all-alone",
+        "no node reaches any other for longer than half of TOMBSTONE_TTL",
+        all_alone,
+    )
+    .with(Setup::ShortTombstones),
 ];
 
 /// Blocks all links except some for a while.
@@ -121,6 +122,35 @@ fn duplicated(run: &mut Run) -> Result<Proof, Unfinished> {
 fn reordered(run: &mut Run) -> Result<Proof, Unfinished> {
     let seen = disturb(run, Faults { reorder: 0.25, ..Faults::default() })?;
     share("were overtaken", &seen, 0.02, |counts| counts.reordered)
+}
+
+/// A value that needs full-size packets must arrive, and must not block the writes after it.
+pub fn small_mtu(run: &mut Run) -> Result<Proof, String> {
+    run.cluster.wait_until_ready()?;
+    let (mtu, before) = (run.random.usize(600..=1400), run.cluster.wire.counts().oversized);
+    let common = run.loads[0].common.clone();
+    let key = format!("{}-large-{}", common.prefix, common.recorder.now());
+    run.disturbed(|run| {
+        run.cluster.wire.set(Faults { mtu: Some(mtu), ..Faults::default() });
+        common.ask(&run.cluster.nodes[0].target, Kind::Put, &key, Some("x".repeat(3000)));
+        let mut slowest = Duration::ZERO;
+        for to in 1..run.cluster.nodes.len() {
+            slowest = slowest.max(run.spreads(0, to, SPREAD_LIMIT)?);
+        }
+        run.cluster.wait_for_each("has the large value", |_, node| {
+            common.ask_knowing(&node.target, Kind::Get, &key, None, None).value.is_some()
+        })?;
+        run.cluster.wait("the log names the cause", SPREAD_LIMIT, |cluster| {
+            ensure(cluster.nodes.iter().any(|node| node.logged("MTU") > 0), || "it does not".into())
+        })?;
+        let dropped = run.cluster.wire.counts().oversized - before;
+        ensure(dropped > 0, || "no packet was too long".into())?;
+        run.cluster.wire.set(Faults::default());
+        run.cluster.tally.fault("small MTU");
+        Ok(format!(
+            "{dropped} packets above {mtu} bytes dropped; small writes took up to {slowest:.1?}"
+        ))
+    })
 }
 
 fn all_alone(run: &mut Run) -> Result<Proof, Unfinished> {

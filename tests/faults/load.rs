@@ -337,10 +337,14 @@ impl<'a> Client<'a> {
         if !self.common.shares && own.incarnation != own.target.incarnation.load(Relaxed) {
             own.renew(self.common);
         }
+        // An expiring value has to bury an older one only if its writer knew that one.
+        let knows_all =
+            self.common.shares && own.incarnation == own.target.incarnation.load(Relaxed);
         let kind = match self.random.u8(..100) {
             _ if own.ends => Kind::PutFor(LIFE_MS),
             0..20 => Kind::Delete,
             20..30 => Kind::PutHeld(self.random.usize(1..=MAX_REPLICAS)),
+            30..40 if knows_all => Kind::PutFor(LIFE_MS),
             _ => Kind::Put,
         };
         let value = (kind != Kind::Delete).then(|| self.common.value());

@@ -24,6 +24,7 @@ mod neighbours;
 mod nemesis;
 mod network;
 mod node;
+mod power;
 mod processes;
 mod resources;
 mod scenarios;
@@ -35,7 +36,7 @@ mod wire;
 
 use cluster::Cluster;
 use lexopt::prelude::*;
-use scenarios::{End, Scenario};
+use scenarios::{End, SHORT, Scenario};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -48,7 +49,7 @@ const HELP: &str =
               [--binary PATH] [--list] [--clean]
        faults soak SECONDS NAME=PID=IP...
 
-  --short     the cheap scenarios, each as short as it can be
+  --short     ten scenarios, each as short as it can be
   --scenario  only this one; may be given several times
   --times     how often each scenario is run               [1]
   --busy      beside busy neighbours, every other time
@@ -110,8 +111,11 @@ fn options() -> Result<Option<Options>, lexopt::Error> {
             Long("binary") => options.binary = parser.value()?.into(),
             Long("clean") => options.cleans = true,
             Long("list") => {
-                for Scenario { name, about, is_cheap, .. } in scenarios::all() {
-                    println!("{name:<20} {about}{}", if is_cheap { "" } else { " (not short)" });
+                for Scenario { name, about, .. } in scenarios::all() {
+                    println!(
+                        "{name:<20} {about}{}",
+                        if SHORT.contains(&name) { " (short)" } else { "" }
+                    );
                 }
                 return Ok(None);
             }
@@ -173,7 +177,7 @@ fn main() -> ExitCode {
     let mut chosen: Vec<Scenario> = all
         .into_iter()
         .filter(|one| match &options.only[..] {
-            [] => one.is_cheap || !options.is_short,
+            [] => SHORT.contains(&one.name) || !options.is_short,
             names => names.iter().any(|name| name == one.name),
         })
         .collect();
@@ -212,9 +216,9 @@ fn run(
     let began = Instant::now();
     // The scenario and the seed of each run.
     let next = |number: usize| match options.history {
-        // Several of each kind in a row, since a change restarts all nodes.
+        // Repeats follow each other, since a change of setup restarts all nodes.
         Some(limit) => (began.elapsed() < Duration::from_secs(limit))
-            .then(|| (&episodes[[0, 0, 0, 1, 1, 2][number % 6]], number)),
+            .then(|| (&episodes[[0, 3, 4, 1, 1, 2, 0, 0][number % 8]], number)),
         None => {
             let scenario = chosen.get(number / options.times)?;
             Some((scenario, number % options.times))

@@ -1,137 +1,89 @@
 //! Scenarios: faults of DNS, such as missing, wrong or too many answers.
 
-use crate::cluster::{Cluster, SHORT_MEMORY, Setup};
-use crate::dns::Answer;
+use crate::cluster::{LOOK_UP_LIMIT, SHORT_MEMORY, START_LIMIT, Setup};
+use crate::dns::Answer::{self, NoData, NoSuchName, Refused, ServerFailure, Silence};
+use crate::http;
+use crate::nemesis::pin;
+use crate::network::OTHER_SERVICE;
 use crate::node::Node;
-use crate::scenarios::{Proof, Run, Scenario, Unfinished, ensure};
+use crate::processes::LEAVE_LIMIT;
+use crate::scenarios::{Proof, Run, Scenario, Unfinished, ensure, usual};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-/// Two rounds of one second, and the time that a pending look-up may take.
-const RECOVERY_LIMIT: Duration = Duration::from_millis(2000 + 2000);
-/// Until each node has looked up its peers again; a look-up without an answer takes 2 s, and there
-/// are two.
-const ASK_LIMIT: Duration = Duration::from_secs(12);
-/// Useless answers may take effect late, but the test requires that they do.
-const TAKE_LIMIT: Duration = Duration::from_secs(60);
+/// Every way for a nameserver to give no address.
+pub const BAD_ANSWERS: [Answer; 5] = [ServerFailure, Refused, Silence, NoSuchName, NoData];
 
 /// The scenarios of this file.
 pub const SCENARIOS: &[Scenario] = &[
-    Scenario {
-        name: "dns-modes",
-        about: "NXDOMAIN, SERVFAIL, silence, no address, 1000, only dead ones, only our own",
-        is_cheap: true,
-        setup: Setup::Usual,
-        run: modes,
-    },
-    Scenario {
-        name: "dns-new-address",
-        about: "nodes that come back under other addresses",
-        is_cheap: true,
-        setup: Setup::Usual,
-        run: new_address,
-    },
-    Scenario {
-        name: "dns-death",
-        about: "no DNS at all for longer than half of TOMBSTONE_TTL",
-        is_cheap: true,
-        setup: Setup::ShortTombstones,
-        run: death,
-    },
-    Scenario {
-        name: "swapped-clusters",
-        about: "each of two clusters is told the addresses of the other",
-        is_cheap: true,
-        setup: Setup::Two,
-        run: swapped,
-    },
+    usual("dns-modes", "errors, silence, no address, 1000, only dead ones, only our own", modes),
+    usual("dns-aaaa", "nodes start while AAAA queries fail in every way", bad_aaaa),
+    usual("dns-new-address", "nodes that come back under other addresses", new_address),
+    usual("dns-hundred", "100 more nodes, in one answer over TCP", hundred),
+    usual("dns-at-rest", "no fault: counts the queries of a minute", at_rest),
+    usual("dns-one-name", "one of two names fails, and a node starts", |run| Ok(one_name(run)?))
+        .with(Setup::TwoNames),
+    usual("dns-death", "no DNS for longer than half of TOMBSTONE_TTL", death)
+        .with(Setup::ShortTombstones),
+    usual("swapped-clusters", "each of two clusters is given the other's addresses", swapped)
+        .with(Setup::Two),
 ];
 
-/// Waits until every node has got this kind of answer this many times more.
-fn wait_for_questions(run: &mut Run, kind: &'static str, times: u64) -> Result<u64, String> {
-    let nodes = 0..run.cluster.nodes.len();
-    let before: Vec<u64> = nodes.clone().map(|node| run.cluster.asked(node, kind)).collect();
-    run.cluster.wait(&format!("each node is answered: {kind}"), ASK_LIMIT, |cluster| {
-        let waiting = before
-            .iter()
-            .enumerate()
-            .find(|&(node, before)| cluster.asked(node, kind) < before + times);
-        waiting.map_or(Ok(()), |(node, _)| Err(format!("node {node} has not asked")))
-    })?;
-    Ok(nodes.map(|node| run.cluster.asked(node, kind) - before[node]).sum())
+fn failed_look_ups(run: &Run) -> Vec<u64> {
+    run.cluster.nodes.iter().map(|node| node.count("nFailedLookUps")).collect()
 }
 
-/// Waits until every running node has this many addresses from DNS.
-fn wait_for_peers(
-    run: &mut Run,
-    wanted: impl Fn(&Cluster, &Node) -> usize,
-    limit: Duration,
-) -> Result<Duration, String> {
-    run.cluster.wait("all nodes take up what DNS says", limit, |cluster| {
-        for node in cluster.nodes.iter().filter(|node| node.is_started()) {
-            let (index, known) = (node.target.index, node.count("peers") as usize);
-            let wanted = wanted(cluster, node);
-            ensure(known == wanted, || format!("node {index} has {known} peers, not {wanted}"))?;
-        }
-        Ok(())
-    })
+fn restart(run: &mut Run, index: usize) -> Result<(), String> {
+    run.cluster.nodes[index].leave(LEAVE_LIMIT)?;
+    run.cluster.start(index)
 }
 
-fn wait_until_all_are_known(run: &mut Run) -> Result<Duration, String> {
-    wait_for_peers(run, |cluster, node| cluster.size(&node.cluster) - 1, RECOVERY_LIMIT)
-}
-
+/// Each node gets another kind of answer, since a look-up happens only every 10 s.
 fn modes(run: &mut Run) -> Result<Proof, Unfinished> {
-    let dead = run.cluster.network.dead_addresses(1000);
-    let many = dead[..1000 - run.cluster.nodes.len()].to_vec();
-    let of_all = run.cluster.addresses("a");
-    let among_many = [many, of_all].concat();
-    let ten_dead = dead[..10].to_vec();
-    let others = run.cluster.nodes.len() - 1;
-    type AnswerFor = Box<dyn Fn(&Node) -> Answer>;
-    // The number of peers that a node then has: those that it knew, if it gets no answer.
-    let told: [(&str, usize, AnswerFor); 7] = [
-        ("NXDOMAIN", others, Box::new(|_| Answer::NoSuchName)),
-        ("SERVFAIL", others, Box::new(|_| Answer::ServerFailure)),
-        ("silence", others, Box::new(|_| Answer::Silence)),
-        ("nothing", others, Box::new(|_| Answer::Nothing)),
-        ("1000 addresses", 999, Box::new(move |_| Answer::Addresses(among_many.clone()))),
-        ("dead ones", 10, Box::new(move |_| Answer::Addresses(ten_dead.clone()))),
-        ("the own address", 0, Box::new(|node| Answer::Addresses(vec![node.namespace.data]))),
-    ];
-    let mut proof = Vec::new();
-    for (name, peers, told) in told {
-        let truncated = run.cluster.dns.truncated();
-        run.cluster.dns_says(&told);
-        let kind = told(&run.cluster.nodes[0]).kind();
-        // The first answer may belong to an earlier query.
-        let answers = wait_for_questions(run, kind, 2)?;
-        if kind == "long" {
-            let truncated = run.cluster.dns.truncated() - truncated;
-            ensure(truncated > 0, || "no long answer was truncated".into())?;
-            proof.push(format!("{truncated} truncated"));
+    let (all, before) = (run.cluster.addresses("a"), failed_look_ups(run));
+    let dead = run.cluster.network.dead_addresses(1000 - all.len());
+    let lists = [all[..1].to_vec(), dead[..10].to_vec(), [&dead[..], &all].concat()];
+    run.cluster.dns_says(move |index, _| {
+        let bad = BAD_ANSWERS[index % BAD_ANSWERS.len()].clone();
+        Some(lists.get(index).map_or(bad, |list| Answer::listing(list)))
+    });
+    run.cluster.wait_for_each("follows its answer, or keeps its peers", |_, node| {
+        let (index, peers) = (node.target.index, node.count("peers") as usize);
+        match [0, 10, 999].get(index) {
+            Some(&wanted) => peers == wanted,
+            None => node.count("nFailedLookUps") > before[index] && peers == all.len() - 1,
         }
-        let taken = wait_for_peers(run, |_, _| peers, TAKE_LIMIT)
-            .map_err(|why| format!("told {name}: {why}"))?;
-        run.cluster.endure(run.time / 4)?;
-        run.cluster.dns_is_good();
-        let took = wait_until_all_are_known(run).map_err(|why| format!("after {name}: {why}"))?;
-        let (taken, took) = (taken.as_secs_f64(), took.as_secs_f64());
-        proof.push(format!("{answers} {name} ({taken:.1}, {took:.1} s)"));
+    })?;
+    run.endure()?;
+    let (queries, over_tcp) =
+        (run.cluster.dns.count(|_| true), run.cluster.dns.count(|query| query.over_tcp));
+    Ok(format!("{queries} queries, {over_tcp} over TCP; nodes with 0, 10 and 999 peers"))
+}
+
+fn bad_aaaa(run: &mut Run) -> Result<Proof, Unfinished> {
+    pin(run)?;
+    run.cluster.dns_says(|index, query| BAD_ANSWERS.get(index).filter(|_| !query.is_a).cloned());
+    for index in 0..BAD_ANSWERS.len() {
+        restart(run, index)?;
+        run.cluster.wait_until_all_are_known()?;
+        let from = run.cluster.nodes[index].namespace.control;
+        let asked = run.cluster.dns.count(|query| query.from == from && !query.is_a);
+        ensure(asked > 0, || format!("node {index} has not asked for AAAA"))?;
     }
-    Ok(format!("answers (until taken up, until recovered): {}", proof.join(", ")))
+    Ok(format!("nodes found all peers despite {BAD_ANSWERS:?}"))
 }
 
 fn new_address(run: &mut Run) -> Result<Proof, Unfinished> {
     let mut moves = Vec::new();
     for index in [1, run.cluster.nodes.len() - 1] {
         let old = run.cluster.nodes[index].namespace.data;
-        run.cluster.nodes[index].leave(Duration::from_secs(8))?;
+        run.cluster.nodes[index].leave(LEAVE_LIMIT)?;
         run.cluster.readdress(index)?;
         run.cluster.start(index)?;
         run.cluster.dns_is_good();
         let new = run.cluster.nodes[index].namespace.data;
         run.cluster.wait_until_ready()?;
-        wait_until_all_are_known(run)?;
+        run.cluster.wait_until_all_are_known()?;
         run.spreads(index, 0, Duration::from_secs(5))?;
         run.spreads(0, index, Duration::from_secs(5))?;
         moves.push(format!("node {index} from {old} to {new}"));
@@ -139,43 +91,106 @@ fn new_address(run: &mut Run) -> Result<Proof, Unfinished> {
     Ok(moves.join(", "))
 }
 
+/// A cluster of its own, on the loopback addresses of the first namespace.
+fn hundred(run: &mut Run) -> Result<Proof, Unfinished> {
+    const FIRST_HTTP_PORT: u16 = 9000;
+    let ips: Vec<Ipv4Addr> = (1..=100).map(|host| Ipv4Addr::new(127, 0, 1, host)).collect();
+    let answer = Answer::listing(&ips);
+    run.cluster.dns_says(move |_, query| (query.name == OTHER_SERVICE).then(|| answer.clone()));
+    let mut nodes = Vec::new();
+    for (&data, port) in ips.iter().zip(FIRST_HTTP_PORT..) {
+        let mut node = Node::new(port.into(), run.cluster.nodes[0].namespace.clone());
+        node.namespace.data = data;
+        node.start(
+            &run.cluster.binary,
+            &[("SERVICE_DNS_NAME", OTHER_SERVICE), ("CLIENT_PORT", &port.to_string())],
+        )?;
+        nodes.push((SocketAddr::from((node.namespace.control, port)), node));
+    }
+    for (http, _) in &nodes {
+        run.cluster.wait("each of 100 nodes lists 99", LOOK_UP_LIMIT, |_| {
+            let peers = http::stats(*http).remove("peers");
+            ensure(peers.as_deref() == Some("99"), || format!("{http} lists {peers:?}"))
+        })?;
+    }
+    let over_tcp = run.cluster.dns.count(|query| query.over_tcp);
+    ensure(over_tcp >= nodes.len(), || format!("only {over_tcp} queries over TCP"))?;
+    Ok(format!("100 nodes list 99 peers each; {over_tcp} queries over TCP"))
+}
+
+fn at_rest(run: &mut Run) -> Result<Proof, Unfinished> {
+    // Look-ups are more frequent after a start.
+    run.cluster.endure(LOOK_UP_LIMIT)?;
+    run.cluster.dns_is_good();
+    run.cluster.endure(Duration::from_secs(60))?;
+    let asked = |node: &Node| run.cluster.dns.count(|query| query.from == node.namespace.control);
+    let mut queries: Vec<usize> = run.cluster.nodes.iter().map(asked).collect();
+    queries.sort_unstable();
+    let proof = format!("queries of each node in a minute: {queries:?}");
+    // The median, since a node rightly asks again if one of its exchanges fails.
+    ensure((1..=12).contains(&queries[queries.len() / 2]), || proof.clone())?;
+    Ok(proof)
+}
+
+/// Node 0 restarts while it can resolve only the name that lists itself, and must not conclude that it
+/// is alone. The others must keep the addresses of the failing name.
+pub fn one_name(run: &mut Run) -> Result<Proof, String> {
+    pin(run)?;
+    let answer = [ServerFailure, Refused, Silence][run.random.usize(..3)].clone();
+    let (proof, before) = (format!("{OTHER_SERVICE} got {answer:?}"), failed_look_ups(run));
+    run.disturbed(|run| {
+        run.cluster.dns_says(move |_, query| (query.name == OTHER_SERVICE).then(|| answer.clone()));
+        restart(run, 0)?;
+        run.cluster.wait("node 0 does not confirm replicas=all", START_LIMIT, |cluster| {
+            let put = http::request(
+                cluster.nodes[0].target.http,
+                "PUT",
+                "/map/all?replicas=all&wait=200ms",
+                "",
+                b"",
+            );
+            let status = put.map_err(|broken| broken.to_string())?.status;
+            let has_failed = cluster.nodes[0].count("nFailedLookUps") > 0;
+            ensure(has_failed && status >= 500, || format!("it answers {status}"))
+        })?;
+        run.cluster.wait_for_each("keeps its peers after a failed look-up", |cluster, node| {
+            let (index, peers) = (node.target.index, node.count("peers") as usize);
+            index == 0
+                || node.count("nFailedLookUps") > before[index] && peers + 1 == cluster.nodes.len()
+        })?;
+        run.cluster.dns_is_good();
+        run.cluster.wait_until_all_are_known()
+    })?;
+    run.cluster.tally.fault("one of two names fails");
+    Ok(proof)
+}
+
 fn death(run: &mut Run) -> Result<Proof, Unfinished> {
-    run.cluster.dns_says(|_| Answer::Silence);
-    let restarted = run.cluster.nodes.len() - 1;
-    wait_for_questions(run, "silence", 1)?;
+    let mut before = failed_look_ups(run);
+    run.cluster.dns.set(|_| Silence);
     // A newcomer without DNS knows no peer, but the others still connect to its address.
-    run.cluster.nodes[restarted].leave(Duration::from_secs(8))?;
-    run.cluster.start(restarted)?;
+    restart(run, 0)?;
+    before[0] = 0;
     let time = run.time.max(SHORT_MEMORY / 2 + Duration::from_secs(2));
     run.cluster.endure(time)?;
-    let failed = run.cluster.nodes.iter().map(|node| node.count("nFailedLookUps")).min();
-    let failed = failed.unwrap_or(0);
-    ensure(failed > 0, || "a node has not noticed that there is no DNS".into())?;
-    run.cluster.dns_is_good();
-    let took = wait_until_all_are_known(run)?;
-    Ok(format!(
-        "at least {failed} failed look-ups a node in {} s, node {restarted} restarted without DNS; all known {:.1} s after",
-        time.as_secs(),
-        took.as_secs_f64()
-    ))
+    let time = time
+        + run.cluster.wait_for_each("notices that DNS is gone", |_, node| {
+            node.count("nFailedLookUps") > before[node.target.index]
+        })?;
+    let queries = run.cluster.dns.count(|_| true);
+    Ok(format!("{queries} queries unanswered in {} s; node 0 restarted meanwhile", time.as_secs()))
 }
 
 fn swapped(run: &mut Run) -> Result<Proof, Unfinished> {
-    let refused = |run: &Run| -> Vec<u64> {
-        run.cluster.nodes.iter().map(|node| node.count("nRefusedCluster")).collect()
-    };
-    let before: u64 = refused(run).iter().sum();
+    let refused = |node: &Node| node.count("nRefusedCluster");
+    let before: Vec<u64> = run.cluster.nodes.iter().map(refused).collect();
     let [a, b] = ["a", "b"].map(|name| run.cluster.addresses(name));
-    run.cluster.dns_says(|node| {
-        Answer::Addresses(if node.cluster == "a" { b.clone() } else { a.clone() })
-    });
-    run.endure()?;
-    run.cluster.wait("all nodes refuse the other cluster", ASK_LIMIT, |cluster| {
-        let none = cluster.nodes.iter().find(|node| node.count("nRefusedCluster") == 0);
-        none.map_or(Ok(()), |node| Err(format!("node {} has not", node.target.index)))
+    run.cluster
+        .dns_says(move |index, _| Some(Answer::listing(if index < a.len() { &b } else { &a })));
+    run.cluster.wait_for_each("refuses the other cluster", |_, node| {
+        refused(node) > before[node.target.index]
     })?;
-    let after: u64 = refused(run).iter().sum();
-    run.cluster.dns_is_good();
-    wait_until_all_are_known(run)?;
-    Ok(format!("{} exchanges refused for the cluster's name", after - before))
+    run.endure()?;
+    let count = run.cluster.nodes.iter().map(refused).sum::<u64>() - before.iter().sum::<u64>();
+    Ok(format!("{count} exchanges refused for the cluster's name"))
 }

@@ -3,12 +3,15 @@
 //! An episode is a scenario of its own: it begins and ends with nodes that work and agree, and its
 //! history is checked by itself. The seed chooses the faults of all episodes.
 
-use crate::cluster::{SHORT_MEMORY, START_LIMIT, Setup};
+use crate::cluster::{LOOK_UP_LIMIT, SHORT_MEMORY, START_LIMIT, Setup};
 use crate::dns::Answer;
 use crate::history::{Kind, Outcome};
+use crate::names::{BAD_ANSWERS, one_name};
+use crate::network::SERVICE;
 use crate::processes::{Clock, LEAVE_LIMIT};
-use crate::scenarios::{Proof, Run, Scenario, Unfinished, ensure};
+use crate::scenarios::{Proof, Run, Scenario, Unfinished, ensure, usual};
 use crate::wire::Faults;
+use crate::{links, power};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -19,30 +22,14 @@ const PINNED_KEYS: usize = 3;
 /// This many nodes are always ready and left alone: a leaving node needs two heirs.
 const UNTOUCHED: usize = 3;
 
-/// An episode with the usual settings, one in which tombstones are soon purged, and one in which
-/// clocks are wrong.
-pub const EPISODES: [Scenario; 3] = [
-    Scenario {
-        name: "episode",
-        about: "random faults",
-        is_cheap: false,
-        setup: Setup::Usual,
-        run: episode,
-    },
-    Scenario {
-        name: "episode-forgets",
-        about: "random faults, while tombstones are soon purged",
-        is_cheap: false,
-        setup: Setup::ShortTombstones,
-        run: episode,
-    },
-    Scenario {
-        name: "episode-clocks",
-        about: "random faults, while the clocks of two nodes jump",
-        is_cheap: false,
-        setup: Setup::Clocks,
-        run: episode_with_clocks,
-    },
+/// The kinds of episodes.
+pub const EPISODES: [Scenario; 5] = [
+    usual("episode", "random faults", episode),
+    usual("episode-forgets", "tombstones are soon purged", episode).with(Setup::ShortTombstones),
+    usual("episode-clocks", "the clocks of two nodes jump", episode_with_clocks)
+        .with(Setup::Clocks),
+    usual("episode-power", "the power fails, too", episode).with(Setup::Snapshots),
+    usual("episode-names", "one of two names fails, too", episode).with(Setup::TwoNames),
 ];
 
 type Act = fn(&mut Run) -> Result<(), String>;
@@ -73,11 +60,11 @@ fn acts(
     run: &mut Run,
     before_each: impl Fn(&mut Run) -> Result<(), String>,
 ) -> Result<Proof, Unfinished> {
-    if run.cluster.forgets() {
+    if run.cluster.setup.forgets() {
         // Each of them may isolate a node, for which what it got right before may come back.
         run.loads.iter().for_each(|load| load.common.recorder.forgets_deletions());
     }
-    let acts: [(&str, Act); 8] = [
+    let acts: [(&str, Act); 9] = [
         ("kill", kill),
         ("halt", halt),
         ("restart", restart),
@@ -86,12 +73,21 @@ fn acts(
         ("partition", partition),
         ("network", bad_network),
         ("names", names),
+        ("mtu", |run| links::small_mtu(run).map(drop)),
     ];
+    let mut chosen = [(); ACTS].map(|()| acts[run.random.usize(..acts.len())]);
+    // A setup that exists for one fault always gets it.
+    match run.cluster.setup {
+        Setup::Snapshots => chosen[run.random.usize(..ACTS)] = ("power cut", power_cut),
+        Setup::TwoNames => {
+            chosen[run.random.usize(..ACTS)] = ("one name", |run| one_name(run).map(drop))
+        }
+        _ => {}
+    }
     let mut proof = Vec::new();
-    for _ in 0..ACTS {
+    for (name, act) in chosen {
         pin(run)?;
         before_each(run)?;
-        let (name, act) = acts[run.random.usize(..acts.len())];
         act(run).map_err(|why| format!("{name}: {why}"))?;
         proof.push(name);
         run.cluster.endure(Duration::from_millis(run.random.u64(..500)))?;
@@ -169,6 +165,11 @@ fn kill_some(run: &mut Run, most: usize) -> Result<(), String> {
 fn kill(run: &mut Run) -> Result<(), String> {
     let most = run.cluster.nodes.len();
     kill_some(run, most)
+}
+
+fn power_cut(run: &mut Run) -> Result<(), String> {
+    let has_dns = run.random.bool();
+    power::cut(run, has_dns, &[])
 }
 
 /// Halts one or two nodes, and sometimes kills others meanwhile.
@@ -257,12 +258,12 @@ fn partition(run: &mut Run) -> Result<(), String> {
     let nodes = run.cluster.nodes.len();
     let mut order: Vec<usize> = (0..nodes).collect();
     run.random.shuffle(&mut order);
-    let place = |index: usize| order.iter().position(|&one| one == index).unwrap_or(0);
-    let places: Vec<usize> = (0..nodes).map(place).collect();
+    let position = |index: usize| order.iter().position(|&one| one == index).unwrap_or(0);
+    let positions: Vec<usize> = (0..nodes).map(position).collect();
     let size = run.random.usize(1..=nodes / 2);
     let shape = run.random.usize(..4);
     let may_pass = |from: usize, to: usize| {
-        let (from, to) = (places[from], places[to]);
+        let (from, to) = (positions[from], positions[to]);
         match shape {
             // Two parts, one of them often a single node.
             0 | 1 => (from < size) == (to < size),
@@ -275,7 +276,8 @@ fn partition(run: &mut Run) -> Result<(), String> {
     let before = run.cluster.wire.counts().blocked;
     run.disturbed(|run| {
         run.cluster.connect_only(may_pass);
-        let longest = if run.cluster.forgets() { SHORT_MEMORY } else { Duration::from_secs(4) };
+        let longest =
+            if run.cluster.setup.forgets() { SHORT_MEMORY } else { Duration::from_secs(4) };
         let time = Duration::from_millis(run.random.u64(500..longest.as_millis() as u64));
         run.cluster.endure(time / 2)?;
         match run.random.u8(..3) {
@@ -327,26 +329,17 @@ fn names(run: &mut Run) -> Result<(), String> {
     let all = run.cluster.addresses("a");
     let dead = run.cluster.network.dead_addresses(8);
     let listed = all[..1 + run.random.usize(..all.len())].to_vec();
-    let answer = match run.random.u8(..6) {
-        0 => Answer::NoSuchName,
-        1 => Answer::ServerFailure,
-        2 => Answer::Silence,
-        3 => Answer::Nothing,
-        4 => Answer::Addresses([all, dead].concat()),
-        _ => Answer::Addresses(listed),
-    };
-    let kind = answer.kind();
-    let asked = |run: &Run| -> u64 {
-        (0..run.cluster.nodes.len()).map(|index| run.cluster.asked(index, kind)).sum()
-    };
-    let before = asked(run);
+    let lists = [[all, dead].concat(), listed].map(|list| Answer::listing(&list));
+    let mut answers = [&BAD_ANSWERS[..], &lists].concat();
+    let answer = answers.swap_remove(run.random.usize(..answers.len()));
     run.disturbed(|run| {
-        run.cluster.dns_says(|_| answer.clone());
+        run.cluster.dns_says(move |_, _| Some(answer.clone()));
+        run.cluster.wait("a node gets the wrong answer", LOOK_UP_LIMIT, |cluster| {
+            ensure(cluster.dns.count(|query| query.name == SERVICE) > 0, || "none has asked".into())
+        })?;
         run.cluster.endure(Duration::from_millis(run.random.u64(1500..3000)))?;
-        let more = asked(run) - before;
-        ensure(more > 0, || format!("no node was answered: {kind}"))?;
         run.cluster.dns_is_good();
         run.cluster.tally.fault("wrong DNS");
-        Ok(())
+        run.cluster.wait_until_all_are_known().map(drop)
     })
 }

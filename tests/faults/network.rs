@@ -18,6 +18,9 @@ const PREFIX: &str = "gsf";
 /// The name under which the nodes look each other up.
 pub const SERVICE: &str = "peers.test";
 
+/// A second name, for nodes that are split between two.
+pub const OTHER_SERVICE: &str = "others.test";
+
 /// The prefix length of the link with all data addresses, including unused ones.
 const DATA_PREFIX_LENGTH: u8 = 16;
 
@@ -40,6 +43,11 @@ const TOOLS: [(&str, &str); 6] = [
 /// The file with the key of a sealed cluster of the run with this process id.
 pub fn key_file(pid: u32) -> String {
     std::env::temp_dir().join(format!("{PREFIX}-{pid}-keys")).to_string_lossy().into_owned()
+}
+
+/// The folder with the snapshots of the run with this process id.
+pub fn snapshot_dir(pid: u32) -> String {
+    std::env::temp_dir().join(format!("{PREFIX}-{pid}-snapshots")).to_string_lossy().into_owned()
 }
 
 /// Writes a new key into that file.
@@ -174,8 +182,11 @@ impl Network {
             let control = Ipv4Addr::new(198, 18, self.subnet, 10 + index as u8);
             let data = self.data_address(10 + index as u8);
             let etc = format!("{NETNS_ETC}/{name}");
-            // One attempt a second: the system's default of five would hide what is tested here.
-            let resolver = format!("nameserver {}\noptions timeout:1 attempts:2\n", self.driver());
+            // As in a pod: the search domains are tried before the name itself.
+            let resolver = format!(
+                "nameserver {}\nsearch ns.svc.test svc.test\noptions ndots:5\n",
+                self.driver()
+            );
             std::fs::create_dir_all(&etc)
                 .and_then(|()| std::fs::write(format!("{etc}/resolv.conf"), resolver))
                 .map_err(|error| format!("{etc}/resolv.conf: {error}"))?;
@@ -278,6 +289,7 @@ fn clean(pid: u32) {
         let _ = std::fs::remove_dir_all(format!("{NETNS_ETC}/{name}"));
     }
     let _ = std::fs::remove_file(key_file(pid));
+    let _ = std::fs::remove_dir_all(snapshot_dir(pid));
     // Succeeds only if it is empty.
     let _ = std::fs::remove_dir(NETNS_ETC);
     // The kernel removes a namespace's end of a cable some time after the namespace.

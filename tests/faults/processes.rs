@@ -3,7 +3,7 @@
 use crate::checker::SEEN_AFTER;
 use crate::cluster::{SHORT_MEMORY, START_LIMIT, Setup};
 use crate::history::{Kind, Outcome};
-use crate::scenarios::{Proof, Run, Scenario, Unfinished, ensure};
+use crate::scenarios::{Proof, Run, Scenario, Unfinished, ensure, usual};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -16,41 +16,16 @@ const FAKED: [(&str, &str); 2] = [("LD_PRELOAD", FAKETIME), ("FAKETIME_DONT_FAKE
 
 /// The scenarios of this file.
 pub const SCENARIOS: &[Scenario] = &[
-    Scenario {
-        name: "sigkill",
-        about: "random nodes are killed and started again",
-        is_cheap: true,
-        setup: Setup::Usual,
-        run: sigkill,
-    },
-    Scenario {
-        name: "sigstop",
-        about: "two nodes are halted for a moment",
-        is_cheap: true,
-        setup: Setup::Usual,
-        run: sigstop,
-    },
-    Scenario {
-        name: "sigstop-long",
-        about: "a node is halted until the others have purged their deletions",
-        is_cheap: true,
-        setup: Setup::ShortTombstones,
-        run: sigstop_long,
-    },
-    Scenario {
-        name: "rolling-restart",
-        about: "all nodes leave and come back, one after another",
-        is_cheap: true,
-        setup: Setup::Usual,
-        run: rolling_restart,
-    },
-    Scenario {
-        name: "clocks",
-        about: "clocks that are ahead, behind, and that jump",
-        is_cheap: false,
-        setup: Setup::Clocks,
-        run: clocks,
-    },
+    usual("sigkill", "random nodes are killed and started again", sigkill),
+    usual("sigstop", "two nodes are halted for a moment", sigstop),
+    usual(
+        "sigstop-long",
+        "a node is halted until the others have purged their deletions",
+        sigstop_long,
+    )
+    .with(Setup::ShortTombstones),
+    usual("rolling-restart", "all nodes leave and come back, one after another", rolling_restart),
+    usual("clocks", "clocks that are ahead, behind, and that jump", clocks).with(Setup::Clocks),
 ];
 
 fn sigkill(run: &mut Run) -> Result<Proof, Unfinished> {
@@ -114,8 +89,7 @@ fn sigstop_long(run: &mut Run) -> Result<Proof, Unfinished> {
     ensure(written == Outcome::Acknowledged, || format!("not taken: {written:?}"))?;
     // The others have to have seen them there, or they may come back.
     run.cluster.endure(Duration::from_micros(SEEN_AFTER) + Duration::from_secs(1))?;
-    let tombstones = || run.cluster.nodes[0].count("tombstones");
-    let before = tombstones();
+    let before = run.cluster.nodes[0].count("tombstones");
     let exchanges = run.cluster.nodes[halted].count("nOutSyncs");
     let purged_before = run.cluster.nodes[halted].count("nEntriesPurged");
     // It is to learn of what follows only after it was isolated.
@@ -124,11 +98,16 @@ fn sigstop_long(run: &mut Run) -> Result<Proof, Unfinished> {
     common.recorder.forgets_deletions();
     let isolated = Instant::now();
     node.signal("STOP")?;
+    run.cluster.wait_for_each("is halted or not, as intended", |_, node| {
+        (node.state() == 'T') == (node.target.index == halted)
+    })?;
+    let stopped = Instant::now();
     for key in &keys {
         common.ask(&first, Kind::Delete, key, None);
     }
-    let after = tombstones();
+    let after = run.cluster.nodes[0].count("tombstones");
     halt(run, halted, SHORT_MEMORY + Duration::from_secs(3))?;
+    common.recorder.halted_since(stopped);
     let exchange_took =
         run.cluster.wait("the node has had an exchange", Duration::from_secs(10), |cluster| {
             let now = cluster.nodes[halted].count("nOutSyncs");
@@ -137,7 +116,6 @@ fn sigstop_long(run: &mut Run) -> Result<Proof, Unfinished> {
         })?;
     common.recorder.disturbed_since(isolated);
     let (seconds, moment) = (SHORT_MEMORY.as_secs() + 3, exchange_took.as_secs_f64());
-    // It may have learned of some deletions from what waited in its sockets.
     let purged = run.cluster.nodes[halted].count("nEntriesPurged") - purged_before;
     Ok(format!(
         "node {halted} in state T for {seconds} s; tombstones elsewhere {before} then {after}; it purged {purged} entries, and had an exchange within {moment:.1} s"

@@ -7,7 +7,7 @@ use crate::history::{Kind, Outcome};
 use crate::load::Load;
 use crate::neighbours::Neighbours;
 use crate::node::Node;
-use crate::{links, names, processes, resources, strangers, trials};
+use crate::{links, names, power, processes, resources, strangers, trials};
 use std::time::{Duration, Instant};
 
 /// All nodes of a cluster must have the same map within this time after all faults have ended.
@@ -26,27 +26,45 @@ const LOG_LINES_SHOWN: usize = 12;
 /// How many nodes' logs are shown if the failure names none.
 const LOGS_SHOWN: usize = 2;
 
+/// The short run: faults that the simulator cannot cause, since they involve the kernel or the C library.
+pub const SHORT: [&str; 10] = [
+    "one-way",
+    "small-mtu",
+    "all-alone",
+    "sigstop-long",
+    "dns-aaaa",
+    "dns-hundred",
+    "dns-one-name",
+    "power-cut",
+    "power-cut-isolated",
+    "strangers",
+];
+
 /// One fault, or several that belong together.
 pub struct Scenario {
     /// Its name on the command line.
     pub name: &'static str,
     /// A description in one line.
     pub about: &'static str,
-    /// Whether it belongs to the short run.
-    pub is_cheap: bool,
     /// The settings of its nodes.
     pub setup: Setup,
     /// Causes the fault, and returns the proof that it happened.
     pub run: fn(&mut Run) -> Result<Proof, Unfinished>,
 }
 
-/// A scenario of the short run with the usual settings.
+/// A scenario with the usual settings.
 pub const fn usual(
     name: &'static str,
     about: &'static str,
     run: fn(&mut Run) -> Result<Proof, Unfinished>,
 ) -> Scenario {
-    Scenario { name, about, is_cheap: true, setup: Setup::Usual, run }
+    Scenario { name, about, setup: Setup::Usual, run }
+}
+
+impl Scenario {
+    pub const fn with(self, setup: Setup) -> Self {
+        Self { setup, ..self }
+    }
 }
 
 /// Evidence that a fault really happened.
@@ -77,6 +95,7 @@ pub fn all() -> Vec<Scenario> {
         links::SCENARIOS,
         names::SCENARIOS,
         processes::SCENARIOS,
+        power::SCENARIOS,
         trials::SCENARIOS,
         resources::SCENARIOS,
         strangers::SCENARIOS,
@@ -205,7 +224,7 @@ pub fn run(
     let prefix = format!("{name}-{}", fastrand::u32(..));
     let start = |cluster_name: &str| {
         // Of two writes by different clocks, the later one need not win.
-        let shares = scenario.setup != Setup::Clocks;
+        let shares = !scenario.setup.has_wrong_clocks();
         Load::start(cluster.targets(cluster_name), &prefix, shares, seed)
     };
     let names: &[&str] = if scenario.setup == Setup::Two { &["a", "b"] } else { &["a"] };
@@ -289,6 +308,7 @@ fn execute(
         (scenario.run)(run)?
     };
     run.cluster.heal()?;
+    run.cluster.wait_until_all_are_known()?;
     let healed = Instant::now();
     run.cluster.wait_until_ready()?;
     run.loads.iter_mut().for_each(Load::stop);
@@ -357,6 +377,7 @@ fn judge(run: &mut Run) -> Result<Verdict, String> {
         let mut history = recorder.snapshot();
         history.processes =
             load.common.targets.iter().flat_map(|target| target.processes(recorder)).collect();
+        history.has_snapshots = run.cluster.setup.has_snapshots();
         let verdict = checker::check(&history, &contents);
         run.cluster.tally.checked(&history, &verdict);
         all.add(verdict);

@@ -8,7 +8,7 @@ use crate::history::{Kind, Outcome};
 use crate::http;
 use crate::load::Common;
 use crate::node::{PEER_PORT, Target};
-use crate::scenarios::{Proof, Run, Scenario, Unfinished, ensure};
+use crate::scenarios::{Proof, Run, Scenario, Unfinished, ensure, usual};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -35,13 +35,9 @@ const COUNT_LIMIT: Duration = Duration::from_secs(10);
 const COUNT_EVERY: Duration = Duration::from_millis(20);
 
 /// The scenario of this file.
-pub const SCENARIOS: &[Scenario] = &[Scenario {
-    name: "strangers",
-    about: "500 strangers at a time stall, replay and send junk",
-    is_cheap: true,
-    setup: Setup::Sealed,
-    run: strangers,
-}];
+pub const SCENARIOS: &[Scenario] =
+    &[usual("strangers", "500 strangers at a time stall, replay and send junk", strangers)
+        .with(Setup::Sealed)];
 
 /// All counters of failed calls.
 const FAILURES: [&str; 10] = [

@@ -1,6 +1,6 @@
 //! Scenarios: the life of pods, from the first exchange to the last.
 
-use crate::cluster::{START_LIMIT, Setup};
+use crate::cluster::START_LIMIT;
 use crate::dns::Answer;
 use crate::history::Kind;
 use crate::nemesis::pin;
@@ -23,20 +23,18 @@ pub const SCENARIOS: &[Scenario] = &[
     ),
     usual("shrink", "all nodes but one leave at once, and DNS lists all for 3 s", shrink),
     usual("newcomers", "two newcomers meet each other before anybody else", newcomers),
-    Scenario {
-        name: "rolling-writer",
-        about: "a rolling restart under a client that writes without a pause",
-        is_cheap: false,
-        setup: Setup::Usual,
-        run: rolling_writer,
-    },
+    usual(
+        "rolling-writer",
+        "a rolling restart under a client that writes without a pause",
+        rolling_writer,
+    ),
 ];
 
 /// Makes DNS list these nodes only.
 fn list(run: &Run, range: impl Fn(usize) -> bool) {
     let members = run.cluster.nodes.iter().filter(|node| range(node.target.index));
-    let answer = Answer::Addresses(members.map(|node| node.namespace.data).collect());
-    run.cluster.dns_says(|_| answer.clone());
+    let answer = Answer::Addresses(members.map(|node| node.namespace.data.into()).collect());
+    run.cluster.dns_says(move |_, _| Some(answer.clone()));
 }
 
 /// Waits until nodes that were asked to leave have ended, and so many others have everything.

@@ -33,6 +33,8 @@ pub struct Faults {
     pub duplicate: f64,
     /// The share of packets that are held back until later ones have overtaken them.
     pub reorder: f64,
+    /// Longer IP packets are dropped without an ICMP message, as by an overlay with a wrong MTU.
+    pub mtu: Option<usize>,
     /// Links, from sender to receiver, on which all packets are dropped.
     pub blocked: HashSet<(Ipv4Addr, Ipv4Addr)>,
 }
@@ -47,6 +49,8 @@ pub struct Counts {
     pub delivered: u64,
     /// Dropped because the link was blocked.
     pub blocked: u64,
+    /// Dropped because they exceed the MTU.
+    pub oversized: u64,
     /// Dropped at random.
     pub lost: u64,
     /// Delivered with at least half of the wanted delay.
@@ -179,6 +183,10 @@ fn forward(
         let faults = &state.faults;
         if faults.blocked.contains(&link) {
             state.counts.blocked += 1;
+            continue;
+        }
+        if faults.mtu.is_some_and(|mtu| packet.len() - IP_AT > mtu) {
+            state.counts.oversized += 1;
             continue;
         }
         if faults.loss > 0.0 && random.f64() < faults.loss {

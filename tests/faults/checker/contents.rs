@@ -51,7 +51,9 @@ pub fn check(
         let required = missing.iter().copied().filter(|write| must_survive(history, key, write));
         let mut text = what;
         match (required.max_by_key(|write| write.began), missing.first()) {
-            (Some(write), _) if write.kind == Kind::Delete && may_return => {
+            (Some(write), _)
+                if matches!(write.kind, Kind::Delete | Kind::PutFor(_)) && may_return =>
+            {
                 let _ = write!(text, ", back after {write}");
                 verdict.within_promise.push(text);
             }

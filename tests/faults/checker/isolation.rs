@@ -2,8 +2,7 @@
 
 use crate::history::{History, Operation};
 
-/// How long before it was isolated a node had a value, at least, that its peers must have seen there: in
-/// microseconds. Under load each peer has contacted it by then.
+/// Under load, all peers have seen a value at a node within this many microseconds.
 pub const SEEN_AFTER: u64 = 2_000_000;
 
 /// Whether a value that was deleted may come back: it was written so late that the peers which deleted it
@@ -12,5 +11,7 @@ pub fn may_come_back(history: &History, write: &Operation) -> bool {
     let isolates = |&(from, until): &(u64, u64)| {
         write.began <= until && (!write.is_acknowledged() || write.ended + SEEN_AFTER >= from)
     };
-    history.forgets_deletions && history.disturbed.iter().any(isolates)
+    history.forgets_deletions
+        && !history.halted.contains(&write.began)
+        && history.disturbed.iter().any(isolates)
 }

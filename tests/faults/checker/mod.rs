@@ -13,6 +13,7 @@ mod readiness;
 mod survival;
 
 pub use isolation::SEEN_AFTER;
+pub use survival::SAVED_AFTER;
 
 use crate::history::{Contents, History, Kind, Operation, Outcome, ProcessId};
 use std::collections::{BTreeMap, HashMap};

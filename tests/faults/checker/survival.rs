@@ -6,6 +6,9 @@ use crate::history::{End, History, Kind, Operation, ProcessId};
 /// A write that a process has reaches all others that it can reach within this many microseconds.
 pub const SPREAD: u64 = 5_000_000;
 
+/// A write is in a snapshot after this many microseconds: the interval of 1 s, and time for the disk.
+pub const SAVED_AFTER: u64 = 3_000_000;
+
 /// Whether an acknowledged write must not be missing, because some process that had it lived for
 /// long enough to spread it.
 pub fn must_survive(history: &History, key: &Key, write: &Operation) -> bool {
@@ -38,6 +41,7 @@ fn lives_on(history: &History, process: ProcessId, since: u64) -> bool {
     let of_process = history.processes.iter().find(|one| one.id == process);
     match of_process.and_then(|one| one.end) {
         Some((_, over, _)) if over > spread_by(history, since) => true,
+        Some((_, over, _)) if history.has_snapshots && over > since + SAVED_AFTER => true,
         Some((_, _, End::Lost)) => false,
         Some((began, over, End::HandedOver(heirs))) => {
             ends(history, process, began, spread_by(history, over)) < heirs

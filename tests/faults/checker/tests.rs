@@ -503,3 +503,31 @@ fn only_what_was_written_shortly_before_an_isolation_or_in_it_may_come_back() {
     let after = story().disturbed(9).later(10).put(0, "a").delete(0).end(0, Some("a"));
     assert_eq!(ends_with(after), broken(Broken::Resurrected));
 }
+
+#[test]
+fn what_was_sent_to_a_halted_process_may_not_come_back() {
+    let mut back = story().disturbed(SPREAD).put(0, "a").delete(0).end(0, Some("a"));
+    back.history.forgets_deletions = true;
+    assert_eq!(back.counts(), WITHIN);
+    back.history.halted = 0..SPREAD;
+    assert_eq!(back.counts(), broken(Broken::Resurrected));
+}
+
+#[test]
+fn a_power_cut_may_lose_only_what_was_not_saved_yet() {
+    let cut_after = |us, has_snapshots| {
+        let mut cut = story().put(0, "a").later(us).kill(0).kill(1).end(1, None);
+        cut.history.has_snapshots = has_snapshots;
+        cut.counts()
+    };
+    assert_eq!(cut_after(SAVED_AFTER - 20_000, true), WITHIN);
+    assert_eq!(cut_after(SAVED_AFTER, true), broken(Broken::Lost));
+    assert_eq!(cut_after(SAVED_AFTER, false), WITHIN);
+}
+
+#[test]
+fn an_expiry_does_not_uncover_the_value_that_was_replaced() {
+    let expired = || story().put(0, "a").add(0, Kind::PutFor(1), Some("b")).later(END_SLACK);
+    assert_eq!(expired().end(1, None).counts(), GOOD);
+    assert_eq!(expired().end(1, Some("a")).counts(), broken(Broken::Lost));
+}

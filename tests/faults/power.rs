@@ -1,0 +1,99 @@
+//! Scenarios: the power fails for all nodes, and they restart from their snapshots.
+
+use crate::checker::{SAVED_AFTER, SEEN_AFTER};
+use crate::cluster::{SHORT_MEMORY, START_LIMIT, Setup};
+use crate::dns::Answer;
+use crate::history::{Kind, Outcome};
+use crate::nemesis::pin;
+use crate::processes::Clock;
+use crate::scenarios::{Proof, Run, Scenario, Unfinished, ensure, usual};
+use crate::wire::Faults;
+use std::time::{Duration, UNIX_EPOCH};
+
+/// The scenarios of this file.
+pub const SCENARIOS: &[Scenario] = &[
+    usual("power-cut", "all nodes are killed, and start with or without DNS", twice)
+        .with(Setup::Snapshots),
+    usual("power-cut-isolated", "the same after one was isolated for TOMBSTONE_TTL", isolated)
+        .with(Setup::SnapshotsAndShortTombstones),
+    usual("power-cut-1970", "the same, and one comes back in 1970", wrong_clock)
+        .with(Setup::SnapshotsAndClocks),
+];
+
+/// Kills all nodes at random moments and starts them together, node 0 with `environment`.
+pub fn cut(run: &mut Run, has_dns: bool, environment: &[(&str, &str)]) -> Result<(), String> {
+    // The checker expects pinned keys on every ready node, so they have to be on disk.
+    run.cluster.endure(Duration::from_micros(SAVED_AFTER))?;
+    run.disturbed(|run| {
+        let mut order: Vec<usize> = (0..run.cluster.nodes.len()).collect();
+        run.random.shuffle(&mut order);
+        for &index in &order {
+            run.cluster.endure(Duration::from_millis(run.random.u64(..50)))?;
+            run.cluster.nodes[index].kill()?;
+        }
+        run.cluster.wire.set(Faults::default());
+        run.cluster.dns_says(move |_, _| (!has_dns).then_some(Answer::ServerFailure));
+        for index in order {
+            run.cluster.start_with(index, if index == 0 { environment } else { &[] })?;
+        }
+        run.cluster.wait_for_each("has tried DNS", |_, node| {
+            has_dns || node.count("nFailedLookUps") > 1
+        })?;
+        run.cluster.dns_is_good();
+        run.cluster.tally.fault("power cut");
+        run.cluster.wait_until_ready().map(drop)
+    })
+}
+
+fn twice(run: &mut Run) -> Result<Proof, Unfinished> {
+    for has_dns in [true, false] {
+        pin(run)?;
+        cut(run, has_dns, &[])?;
+    }
+    Ok(format!("all killed twice; {} keys are back", run.cluster.nodes[0].count("keys")))
+}
+
+/// Node 0's file is recent, but has keys whose tombstones the others have purged.
+fn isolated(run: &mut Run) -> Result<Proof, Unfinished> {
+    let (common, writer) = (run.loads[0].common.clone(), run.cluster.nodes[1].target.clone());
+    let prefix = format!("{}-gone-", common.prefix);
+    let keys: Vec<String> = (0..10).map(|number| format!("{prefix}{number}")).collect();
+    for key in &keys {
+        common.ask(&writer, Kind::Put, key, Some(key.clone()));
+    }
+    run.cluster.wait("node 0 has the keys", START_LIMIT, |cluster| {
+        ensure(cluster.map(0, &prefix)?.len() == keys.len(), || "it lacks some".into())
+    })?;
+    pin(run)?;
+    run.cluster.endure(Duration::from_micros(SEEN_AFTER) + Duration::from_secs(1))?;
+    common.recorder.forgets_deletions();
+    run.disturbed(|run| {
+        run.cluster.connect_only(|from, to| from != 0 && to != 0);
+        let deleted =
+            |key: &String| common.ask(&writer, Kind::Delete, key, None) == Outcome::Acknowledged;
+        ensure(keys.iter().all(deleted), || "node 1 has refused a deletion".into())?;
+        run.cluster.endure(SHORT_MEMORY)?;
+        ensure(run.cluster.map(0, &prefix)?.len() == keys.len(), || {
+            "node 0 was not isolated".into()
+        })?;
+        cut(run, true, &[])
+    })?;
+    Ok(format!(
+        "node 0 dropped {} entries of its file",
+        run.cluster.nodes[0].count("nEntriesPurged")
+    ))
+}
+
+fn wrong_clock(run: &mut Run) -> Result<Proof, Unfinished> {
+    let clock = Clock::new()?;
+    clock.set(&format!("-{}s", UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()))?;
+    run.loads[0].common.recorder.clocks_jump();
+    pin(run)?;
+    cut(run, true, &clock.environment())?;
+    run.spreads(0, 1, START_LIMIT)?;
+    run.spreads(1, 0, START_LIMIT)?;
+    let off = run.cluster.nodes[0].count("nClocksOff");
+    ensure(off > 0, || "node 0 has not noticed its clock".into())?;
+    run.cluster.restart_before_next();
+    Ok(format!("node 0 came back in 1970, and met {off} clocks that differ"))
+}
