@@ -1,15 +1,17 @@
-//! How often the core allocates, counted and not timed: the figures are the same on every machine.
+//! How often the core and the HTTP server allocate, counted and not timed: the figures are the same on every machine.
 //!
 //! A test binary of its own, with one test, since every thread counts.
 
 #[path = "core/support.rs"]
 mod support;
 
-use gossip_sidecar::api::{self, Head, Operation};
 use gossip_sidecar::{Entry, Exchange, Known, Limits, Merged, Message, Next, Prefix, Put, Store};
 use gossip_sidecar::{Version, write_record};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 use std::alloc::System;
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::os::unix::net::UnixStream;
 
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
@@ -19,15 +21,13 @@ const WALL_MS: u64 = 1_800_000_000_000;
 
 /// What each step allocates: blocks, and bytes. All but the exchange are for [`COUNT`] entries together. A change
 /// for the worse is at most a tenth above; after one for the better, or one that is worth it, these change.
-const BUDGETS: [(&str, usize, usize); 10] = [
+const BUDGETS: [(&str, usize, usize); 8] = [
     ("put of new keys", 21_276, 2_461_632),
     ("put over existing keys", 20_000, 1_400_000),
     ("get", 0, 0),
     ("merge", 11_276, 1_261_632),
     ("encode", 19, 2_621_440),
     ("parse", 30_000, 1_770_000),
-    ("a GET: parse and look up", 40_000, 4_300_000),
-    ("a PUT: parse and write", 50_000, 4_480_000),
     ("an exchange of 10 differing keys", 253, 44_366),
     ("a newcomer gets a large shard", 12_389, 1_405_008),
 ];
@@ -38,7 +38,6 @@ fn no_step_allocates_a_tenth_more_than_it_did() {
     let mut store = Store::new(1, 2, limits);
     let mut other = Store::new(3, 4, limits);
     let keys: Vec<String> = (0..COUNT).map(|index| format!("key-{index:016}")).collect();
-    let targets: Vec<String> = keys.iter().map(|key| format!("/map?k={key}")).collect();
     let version = |index: usize| Version::new(WALL_MS + 1_000 + index as u64, 0, 9);
     let records: Vec<Entry> = (keys.iter().enumerate())
         .map(|(index, key)| Entry::lasting(key, version(index), [b'x'; 100]))
@@ -77,11 +76,6 @@ fn no_step_allocates_a_tenth_more_than_it_did() {
             assert!(matches!(Message::read(&mut input), Ok(Message::Record(_))));
         }
     });
-    for method in ["GET", "PUT"] {
-        measure(&mut || {
-            targets.iter().for_each(|target| assert!(respond(&mut store, method, target) < 300));
-        });
-    }
     let (mut ours, mut theirs) = stores_that_differ();
     measure(&mut || exchange([&mut ours, &mut theirs]));
     assert!(ours.root() == theirs.root(), "the exchange has made them equal");
@@ -93,6 +87,7 @@ fn no_step_allocates_a_tenth_more_than_it_did() {
         let is_within = now.0 * 10 <= blocks * 11 && now.1 * 10 <= bytes * 11;
         assert!(is_within, "{name}: {now:?} is more than a tenth above {blocks}, {bytes}");
     }
+    check_requests();
 }
 
 /// A value with room for its key, as a worker reads it.
@@ -102,22 +97,59 @@ fn value_for(key: &str) -> Vec<u8> {
     value
 }
 
-/// Serves a request as a worker does; returns the status.
-fn respond(store: &mut Store, method: &str, target: &str) -> u16 {
-    let header = |name| (name == "Host").then_some("localhost".into());
-    let head = Head { method, target, header: &header };
-    let response = match api::parse(&head, 1024).expect("it is well-formed") {
-        Operation::Get { keys, representation, preconditions, .. } => {
-            let allocate = &mut |bytes| Some(Vec::with_capacity(bytes));
-            api::get(store, &keys, representation, &preconditions, allocate, WALL_MS)
-                .expect("there is room for anything")
+/// Whole requests to a server in this process: method, target, bytes of the value, and the most allocations.
+const REQUESTS: [(&str, &str, usize, usize); 6] = [
+    ("PUT", "/map/key", 100, 3),
+    ("GET", "/map/key", 100, 2),
+    ("PUT", "/map?k=key", 100, 5),
+    ("GET", "/map?k=key", 100, 3),
+    ("PUT", "/map/key", 10_000, 2),
+    ("GET", "/map/key", 10_000, 2),
+];
+
+fn check_requests() {
+    const REPEATS: usize = 1_000;
+    let mut client = connect_to_server();
+    for (method, target, bytes, budget) in REQUESTS {
+        let body = "x".repeat(if method == "PUT" { bytes } else { 0 });
+        let length = body.len();
+        let request = format!("{method} {target} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}");
+        let (mut response, region) = ([0; 16 * 1024], Region::new(ALLOCATOR));
+        for _ in 0..REPEATS {
+            client.write_all(request.as_bytes()).unwrap();
+            // A Unix socket delivers a write of this size in one piece.
+            let count = client.read(&mut response).unwrap();
+            assert!(response.starts_with(b"HTTP/1.1 20") && count + length > bytes);
         }
-        Operation::Put { key, ttl_ms, preconditions, .. } => {
-            api::put(store, &key, value_for(&key), ttl_ms, &preconditions, WALL_MS.into())
+        let change = region.change();
+        let (blocks, allocated) = (change.allocations + change.reallocations, change.bytes_allocated);
+        println!("{REPEATS} times {method} {target}, {bytes} bytes: {blocks} blocks, {allocated} bytes");
+        // Rounding down leaves out what the other threads allocate meanwhile.
+        assert!(blocks / REPEATS <= budget && allocated / REPEATS < 1_000);
+    }
+}
+
+fn connect_to_server() -> UnixStream {
+    let path = format!("/tmp/gossip-sidecar-{}-allocations.sock", std::process::id());
+    let (socket, port) = (path.clone(), TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port());
+    let server = std::thread::spawn(move || {
+        gossip_sidecar::serve(|name| match name {
+            "CLIENT_SOCKET" => Some(socket.clone()),
+            "CLIENT_PORT" => Some("off".into()),
+            "PEER_PORT" => Some(port.to_string()),
+            "PEER_BIND" | "SERVICE_DNS_NAME" => Some("127.0.0.1".into()),
+            "SYNC_INTERVAL" => Some("1h".into()),
+            _ => None,
+        })
+    });
+    loop {
+        if let Ok(client) = UnixStream::connect(&path) {
+            std::fs::remove_file(path).unwrap();
+            return client;
         }
-        other => panic!("{other:?}"),
-    };
-    response.status
+        assert!(!server.is_finished(), "{:?}", server.join());
+        std::thread::sleep(std::time::Duration::from_millis(1));
+    }
 }
 
 /// Two stores with [`COUNT`] keys. Of 10 others each has a half, which it got so long ago that they are not told as

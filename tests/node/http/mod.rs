@@ -22,6 +22,8 @@ mod unix_socket;
 
 mod binding;
 
+mod system_calls;
+
 mod pages;
 
 mod metrics_listener;

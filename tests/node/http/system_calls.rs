@@ -1,0 +1,48 @@
+//! The system calls that a request costs, counted with strace.
+
+use crate::support::{KIB, Node, skip};
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+const REQUESTS: usize = 100;
+
+/// Not a property of the request: a contended lock, and a clock on machines without a vDSO.
+const IGNORED: &str = "trace=!futex,clock_gettime";
+
+#[test]
+fn a_request_costs_one_read_and_one_write_and_a_large_body_one_more_read() {
+    let node = Node::alone(&[]);
+    let mut client = node.client();
+    assert_eq!(client.get("/healthz").status, 200);
+    let mut command = Command::new("strace");
+    command.args(["-f", "-e", IGNORED, "-p", &node.pid().to_string()]).stderr(Stdio::piped());
+    let Ok(mut strace) = command.spawn() else { return skip("strace is not installed") };
+    let mut lines = BufReader::new(strace.stderr.take().unwrap()).lines().map_while(Result::ok);
+    if !lines.any(|line| line.contains(" attached")) {
+        strace.wait().unwrap();
+        return skip("strace may not attach to a process here");
+    }
+    let trace = std::thread::spawn(|| lines.collect::<Vec<_>>());
+    let cases = [("PUT", 100, 2), ("GET", 0, 2), ("PUT", 10 * KIB, 3), ("GET", 0, 2)];
+    client.get("/marker");
+    for (method, bytes, _) in cases {
+        for _ in 0..REQUESTS {
+            assert!(client.request(method, "/map/a", &[], &vec![b'x'; bytes]).status < 300);
+        }
+        client.get("/marker");
+    }
+    drop(node);
+    strace.wait().unwrap();
+    let trace = trace.join().unwrap();
+    let is_marker = |line: &&String| line.contains("GET /marker");
+    let (thread, _) = trace.iter().find(is_marker).unwrap().split_once(']').unwrap();
+    let is_call = |line: &&String| line.starts_with(thread) && !line.ends_with("<unfinished ...>");
+    let calls: Vec<&String> = trace.iter().filter(is_call).collect();
+    let phases: Vec<_> = calls.split(is_marker).skip(1).collect();
+    assert_eq!(phases.len(), cases.len() + 1);
+    for (calls, (method, bytes, each)) in phases.into_iter().zip(cases) {
+        // The slack is for the marker and for mapping the first buffers.
+        let expected = each * REQUESTS..each * REQUESTS + REQUESTS / 2;
+        assert!(expected.contains(&calls.len()), "{method} of {bytes} bytes: {calls:#?}");
+    }
+}
