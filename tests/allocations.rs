@@ -113,7 +113,9 @@ fn check_requests() {
     for (method, target, bytes, budget) in REQUESTS {
         let body = "x".repeat(if method == "PUT" { bytes } else { 0 });
         let length = body.len();
-        let request = format!("{method} {target} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}");
+        let request = format!(
+            "{method} {target} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}"
+        );
         let (mut response, region) = ([0; 16 * 1024], Region::new(ALLOCATOR));
         for _ in 0..REPEATS {
             client.write_all(request.as_bytes()).unwrap();
@@ -122,8 +124,11 @@ fn check_requests() {
             assert!(response.starts_with(b"HTTP/1.1 20") && count + length > bytes);
         }
         let change = region.change();
-        let (blocks, allocated) = (change.allocations + change.reallocations, change.bytes_allocated);
-        println!("{REPEATS} times {method} {target}, {bytes} bytes: {blocks} blocks, {allocated} bytes");
+        let (blocks, allocated) =
+            (change.allocations + change.reallocations, change.bytes_allocated);
+        println!(
+            "{REPEATS} times {method} {target}, {bytes} bytes: {blocks} blocks, {allocated} bytes"
+        );
         // Rounding down leaves out what the other threads allocate meanwhile.
         assert!(blocks / REPEATS <= budget && allocated / REPEATS < 1_000);
     }
@@ -131,7 +136,8 @@ fn check_requests() {
 
 fn connect_to_server() -> UnixStream {
     let path = format!("/tmp/gossip-sidecar-{}-allocations.sock", std::process::id());
-    let (socket, port) = (path.clone(), TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port());
+    let (socket, port) =
+        (path.clone(), TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port());
     let server = std::thread::spawn(move || {
         gossip_sidecar::serve(|name| match name {
             "CLIENT_SOCKET" => Some(socket.clone()),

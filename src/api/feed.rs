@@ -136,11 +136,8 @@ impl Feed {
         let mut visited = 0;
         while *shard < SHARDS {
             visited += store.shard_len(*shard);
-            let listing = Listing {
-                prefix: self.scope.prefix.clone(),
-                after: after.clone(),
-                limit: MAX_PAGE_KEYS,
-            };
+            let prefix = self.scope.prefix.clone();
+            let listing = Listing { prefix, after: after.clone(), limit: MAX_PAGE_KEYS };
             let left = room.saturating_sub(out.len());
             let mut page = listing.page_of(Some(Lines), left, usize::MAX);
             store.kept_values(*shard).for_each(|entry| page.add(entry));

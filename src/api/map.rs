@@ -3,8 +3,8 @@
 use crate::api::encoding::{BodyWriter, fill, measure};
 use crate::api::json;
 use crate::api::preconditions::{ETag, Preconditions};
-use crate::api::representation::{KeyState, Representation, preferred};
-use crate::api::response::{JSON, OCTET_STREAM, PLAIN_TEXT, Response, TooLarge};
+use crate::api::representation::{KeyState, Representation};
+use crate::api::response::{JSON, OCTET_STREAM, Response, TooLarge};
 use crate::core::store::entry::Entry;
 use crate::core::store::map::{Pairs, Put, Store};
 use crate::core::store::shards::SHARDS;
@@ -60,15 +60,12 @@ pub fn get(
 
 /// Labels a raw value as JSON or plain text, for a client that accepts no bytes. The map stores no
 /// media types, so the content decides; a value that is neither gets 406.
-pub fn label(response: Response, accept: &str) -> Response {
-    let available: &[_] = match std::str::from_utf8(&response.body) {
-        _ if response.status != 200 => return response,
-        Ok(text) if json::is_valid(text) => &[OCTET_STREAM, JSON, PLAIN_TEXT],
-        Ok(_) => &[OCTET_STREAM, PLAIN_TEXT],
-        Err(_) => &[OCTET_STREAM],
-    };
-    match preferred(accept, available) {
-        None => Response::not_acceptable(&available.join(", ")),
+pub fn label(response: Response, labels: &[&'static str]) -> Response {
+    let text = std::str::from_utf8(&response.body);
+    let fits = |label: &&str| text.is_ok_and(|text| *label != JSON || json::is_valid(text));
+    match labels.iter().copied().find(fits) {
+        _ if response.status != 200 => response,
+        None => Response::not_acceptable(OCTET_STREAM),
         content_type => Response { content_type, ..response },
     }
 }

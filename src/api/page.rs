@@ -3,6 +3,7 @@
 //! It is a single self-refreshing HTML document without scripts or external resources, meant for
 //! `kubectl port-forward`. Its size is bounded, so it may omit members and keys.
 
+use crate::api::encoding::Sink;
 use crate::api::html::{Excerpt, escape, size};
 use crate::core::duration::seconds;
 use crate::core::gossip::members::{Member, Members, Process};
@@ -92,7 +93,7 @@ pub fn render(state: &Overview<'_>, members: &str, delays: &Histogram, latest: &
     );
     let name = if state.pod.is_empty() { "gossip-sidecar" } else { state.pod };
     escape(&mut out, name, NAME_COLUMNS);
-    out += &format!("</title><style>{STYLE}</style></head><body>\n<h1>");
+    write!(out, "</title><style>{STYLE}</style></head><body>\n<h1>");
     escape(&mut out, name, NAME_COLUMNS);
     out += "</h1>\n<p>";
     match (state.not_ready, state.is_full) {
@@ -113,7 +114,7 @@ pub fn render(state: &Overview<'_>, members: &str, delays: &Histogram, latest: &
         ("Cluster", state.cluster.to_owned()),
         ("Version", state.version.to_owned()),
     ] {
-        out += &format!("<div><dt>{name}</dt><dd>");
+        write!(out, "<div><dt>{name}</dt><dd>");
         escape(&mut out, &fact, NAME_COLUMNS);
         out += "</dd></div>";
     }
@@ -148,11 +149,8 @@ pub fn members(members: &Members<SocketAddr>, age_ms: u64) -> String {
         out += &member_row(member, process, age_ms);
     }
     out += "</table>\n";
-    match listed.len().saturating_sub(MAX_SHOWN_MEMBERS) {
-        0 => {}
-        others => {
-            out += &format!("<p>And {others} more, all of them in <a href=peers>/peers</a>.</p>\n")
-        }
+    if let others @ 1.. = listed.len().saturating_sub(MAX_SHOWN_MEMBERS) {
+        writeln!(out, "<p>And {others} more, all of them in <a href=peers>/peers</a>.</p>");
     }
     out
 }
@@ -213,7 +211,7 @@ fn histogram(delays: &Histogram) -> String {
             // A non-empty bucket is always visible.
             let bar_height = (u128::from(count) * u128::from(HEIGHT) / u128::from(most)).max(1);
             let (left, width) = (x + GAP / 2, PITCH - GAP);
-            path += &format!("M{left} {HEIGHT}v-{bar_height}h{width}v{bar_height}z");
+            write!(path, "M{left} {HEIGHT}v-{bar_height}h{width}v{bar_height}z");
         }
         let label = match DELAY_BOUNDS_MS.get(bar) {
             Some(&bound_ms @ ..1_000) => format!("{bound_ms}{}", if bar == 0 { " ms" } else { "" }),
@@ -221,11 +219,12 @@ fn histogram(delays: &Histogram) -> String {
             None => "more".to_owned(),
         };
         let (x, y) = (x + PITCH / 2, HEIGHT + 14);
-        labels += &format!("<text x={x} y={y}>{label}</text>");
+        write!(labels, "<text x={x} y={y}>{label}</text>");
     }
-    out += &format!(
+    writeln!(
+        out,
         "<svg viewBox=\"0 0 {width} {height}\" role=img><title>Records by delay in ms</title>\
-         <path d=\"{path}\"/><line x2={width} y1={HEIGHT} y2={HEIGHT} />{labels}</svg>\n"
+         <path d=\"{path}\"/><line x2={width} y1={HEIGHT} y2={HEIGHT} />{labels}</svg>"
     );
     out
 }
@@ -248,8 +247,7 @@ fn add_keys(out: &mut String, state: &Overview<'_>, keys: &[RecentWrite]) {
     }
     *out += "</table>\n";
     if state.keys > shown {
-        *out +=
-            &format!("<p>The latest {shown} are shown, and not {} more.</p>\n", state.keys - shown);
+        writeln!(out, "<p>The latest {shown} are shown, and not {} more.</p>", state.keys - shown);
     }
 }
 
@@ -260,7 +258,7 @@ fn key_row(written: &RecentWrite, state: &Overview<'_>) -> String {
     written.value.write(&mut row, VALUE_COLUMNS);
     if let Some(expires_ms) = written.expires_ms {
         let left = span(expires_ms.saturating_sub(state.now_ms));
-        row += &format!(" <i>expires in {left}</i>");
+        write!(row, " <i>expires in {left}</i>");
     }
     let age = span(state.now_ms.saturating_sub(written.version.ms()));
     let (_, node) = written.version.numbers();

@@ -64,8 +64,8 @@ pub enum Operation {
         keys: Vec<String>,
         representation: Representation,
         preconditions: Preconditions,
-        /// `Accept`, if it excludes raw bytes and the value needs another label.
-        accept: Option<String>,
+        /// If `Accept` excludes raw bytes: the media types to try instead, best first.
+        labels: Vec<&'static str>,
         wait_ms: Option<u64>,
     },
     /// Read the keys that have a prefix.
@@ -109,6 +109,9 @@ impl Operation {
     }
 }
 
+/// An operation, or the response that refuses the request.
+pub type Routed = Result<Operation, Response>;
+
 /// The head of a request.
 pub struct Head<'a> {
     /// `GET`, `PUT` and so on.
@@ -133,11 +136,11 @@ impl<'a> Head<'a> {
     }
 }
 
-/// Parses the head of a request into an operation, or into the response that refuses it.
+/// Routes a request.
 ///
 /// `max_key_bytes` applies to writes only. A peer with a higher limit may have written longer keys,
 /// and those must remain readable and deletable.
-pub fn parse(head: &Head<'_>, max_key_bytes: usize) -> Result<Operation, Response> {
+pub fn parse(head: &Head<'_>, max_key_bytes: usize) -> Routed {
     if head.target.len() > MAX_TARGET_BYTES {
         return Err(too_long(MAX_TARGET_BYTES));
     }
@@ -147,15 +150,15 @@ pub fn parse(head: &Head<'_>, max_key_bytes: usize) -> Result<Operation, Respons
     let route = path.trim_end_matches('/');
     let mut query = Parameters::parse(if route == "stats" { "" } else { query })?;
     if let Some(key) = path.strip_prefix("map/").filter(|key| !key.is_empty()) {
-        return one_key_operation(head, key, query, max_key_bytes);
+        return route_key(head, key, query, max_key_bytes);
     }
     let operation = match (route, head.method) {
-        ("map", "GET" | "HEAD") => return get_operation(head, query),
-        ("map", "PUT") => return put_operation(head, query, max_key_bytes),
-        ("map", "POST") => return form_operation(head, query),
-        ("map", "DELETE") => return delete_operation(head, query),
+        ("map", "GET" | "HEAD") => return route_get(head, query),
+        ("map", "PUT") => return route_put(head, query, max_key_bytes),
+        ("map", "POST") => return route_form(head, query),
+        ("map", "DELETE") => return route_delete(head, query),
         ("map", other) => return Err(not_allowed(other, "GET, HEAD, PUT, POST, DELETE")),
-        ("keys", _) => list_operation(head, &mut query),
+        ("keys", _) => route_list(head, &mut query),
         ("stats", _) => json_or(head, PLAIN_TEXT, true).map(|json| Operation::Stats { json }),
         ("peers", _) => json_or(head, PLAIN_TEXT, false).map(|json| Operation::Peers { json }),
         ("metrics", _) => Ok(Operation::Metrics),
@@ -179,18 +182,12 @@ fn no_such_path() -> Response {
 fn not_allowed(method: &str, allow: &'static str) -> Response {
     let known = ["GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS", "TRACE", "CONNECT"];
     let method = known.iter().find(|known| **known == method).unwrap_or(&"this method");
-    let problem = Response::problem(
-        405,
-        format_args!("this path does not support {method}; it supports {allow}"),
-    );
-    Response { allow: Some(allow), ..problem }
+    let reason = format!("this path does not support {method}; it supports {allow}");
+    Response { allow: Some(allow), ..Response::problem(405, reason) }
 }
 
-fn too_long(max_bytes: usize) -> Response {
-    Response::problem(
-        414,
-        format_args!("the URL is longer than {max_bytes} bytes: name fewer keys"),
-    )
+fn too_long(max: usize) -> Response {
+    Response::problem(414, format_args!("the URL is longer than {max} bytes: name fewer keys"))
 }
 
 /// The keys to read or delete.
@@ -202,12 +199,12 @@ fn known_keys(head: &Head<'_>, query: &mut Parameters<'_>) -> Result<Vec<String>
     Ok(keys)
 }
 
-fn get_operation(head: &Head<'_>, mut query: Parameters<'_>) -> Result<Operation, Response> {
+fn route_get(head: &Head<'_>, mut query: Parameters<'_>) -> Routed {
     // As in k8s-gossipcar, unknown parameters are ignored.
     let keys = known_keys(head, &mut query)?;
     if keys.is_empty() {
         if let Some(prefix) = query.text("prefix")? {
-            return page_operation(head, query, prefix);
+            return route_page(head, query, prefix);
         }
         return Err(invalid("no key: GET /map?k=KEY, or several: ?k=A&k=B, or ?prefix=PREFIX"));
     }
@@ -225,14 +222,10 @@ fn get_operation(head: &Head<'_>, mut query: Parameters<'_>) -> Result<Operation
     } else {
         Representation::Pairs
     };
-    Ok(Operation::Get { keys, representation, preconditions, accept: None, wait_ms })
+    Ok(Operation::Get { keys, representation, preconditions, labels: Vec::new(), wait_ms })
 }
 
-fn page_operation(
-    head: &Head<'_>,
-    mut query: Parameters<'_>,
-    prefix: Cow<'_, str>,
-) -> Result<Operation, Response> {
+fn route_page(head: &Head<'_>, mut query: Parameters<'_>, prefix: Cow<'_, str>) -> Routed {
     let available = [OCTET_STREAM, JSON, NDJSON, EVENT_STREAM];
     let preferred = preferred(&accept(head), &available);
     let changed_only = query.flag("changed")?;
@@ -277,11 +270,7 @@ fn listing(query: &mut Parameters<'_>, prefix: Cow<'_, str>) -> Result<Listing, 
     Ok(Listing { prefix, after, limit })
 }
 
-fn put_operation(
-    head: &Head<'_>,
-    mut query: Parameters<'_>,
-    max_key_bytes: usize,
-) -> Result<Operation, Response> {
+fn route_put(head: &Head<'_>, mut query: Parameters<'_>, max_key_bytes: usize) -> Routed {
     let mut keys = query.keys(max_key_bytes)?.into_iter();
     let ttl_ms = query.duration_ms("ttl", 1..=MAX_TTL_MS)?;
     let replicas = replicas(&mut query)?;
@@ -301,7 +290,7 @@ fn put_one(
     ttl_ms: Option<u64>,
     replicas: Option<Replicas>,
     sends_etag: bool,
-) -> Result<Operation, Response> {
+) -> Routed {
     if (head.header)("Content-Range").is_some() {
         return Err(Response::problem(400, "Content-Range is not supported: send the whole value"));
     }
@@ -309,7 +298,7 @@ fn put_one(
     Ok(Operation::Put { key, ttl_ms, preconditions: preconditions(head)?, sends_etag, replicas })
 }
 
-fn form_operation(head: &Head<'_>, mut query: Parameters<'_>) -> Result<Operation, Response> {
+fn route_form(head: &Head<'_>, mut query: Parameters<'_>) -> Routed {
     let ttl_ms = query.duration_ms("ttl", 1..=MAX_TTL_MS)?;
     let replicas = replicas(&mut query)?;
     query.finish(
@@ -321,26 +310,21 @@ fn form_operation(head: &Head<'_>, mut query: Parameters<'_>) -> Result<Operatio
     }
     let content_type = (head.header)("Content-Type").unwrap_or_default();
     let media_type = content_type.split(';').next().unwrap_or_default().trim();
-    if media_type.eq_ignore_ascii_case(FORM) {
-        Ok(Operation::PutForm { ttl_ms, replicas })
-    } else {
-        Err(Response::problem(
-            415,
-            format_args!("a POST must be a form, with Content-Type: {FORM}"),
-        ))
+    if !media_type.eq_ignore_ascii_case(FORM) {
+        let reason = format!("a POST must be a form, with Content-Type: {FORM}");
+        return Err(Response::problem(415, reason));
     }
+    Ok(Operation::PutForm { ttl_ms, replicas })
 }
 
-fn delete_operation(head: &Head<'_>, mut query: Parameters<'_>) -> Result<Operation, Response> {
+fn route_delete(head: &Head<'_>, mut query: Parameters<'_>) -> Routed {
     let keys = known_keys(head, &mut query)?;
     let replicas = replicas(&mut query)?;
     let (prefix, all) = (query.text("prefix")?, query.flag("all")?);
     query.finish("DELETE /map takes only the parameters k, prefix, all, replicas and wait")?;
     let by_prefix = prefix.is_some() || all;
     if keys.is_empty() != by_prefix {
-        return Err(invalid(
-            "name either keys or a prefix: DELETE /map?k=A&k=B, or ?prefix=PREFIX",
-        ));
+        return Err(invalid("name either keys or a prefix: DELETE /map?k=A&k=B, or ?prefix=P"));
     }
     let preconditions = preconditions(head)?;
     if keys.len() != 1 && !preconditions.is_empty() {
@@ -358,26 +342,16 @@ fn delete_operation(head: &Head<'_>, mut query: Parameters<'_>) -> Result<Operat
     Ok(Operation::Delete { keys, preconditions, replicas })
 }
 
-fn one_key_operation(
-    head: &Head<'_>,
-    key: &str,
-    mut query: Parameters<'_>,
-    max_key_bytes: usize,
-) -> Result<Operation, Response> {
-    let max_bytes = if head.method == "PUT" { max_key_bytes } else { MAX_KEY_BYTES };
+fn route_key(head: &Head<'_>, key: &str, mut query: Parameters<'_>, max_written: usize) -> Routed {
+    let max_bytes = if head.method == "PUT" { max_written } else { MAX_KEY_BYTES };
     let key = checked_key(decode_text(key, false)?, max_bytes)?;
     match head.method {
         "GET" | "HEAD" => {
             let wait_ms = query.duration_ms("wait", 0..=MAX_WAIT_MS)?;
             query.finish("GET /map/KEY takes only the parameter wait: GET /map/KEY?wait=30s")?;
-            let accept = accept(head);
-            let accept = match preferred(&accept, &[OCTET_STREAM]) {
-                Some(_) => None,
-                None if preferred(&accept, &[JSON, PLAIN_TEXT]).is_some() => Some(accept.into()),
-                None => return Err(Response::not_acceptable(OCTET_STREAM)),
-            };
+            let labels = labels(&accept(head))?;
             let (representation, preconditions) = (Representation::Value, preconditions(head)?);
-            Ok(Operation::Get { keys: vec![key], representation, preconditions, accept, wait_ms })
+            Ok(Operation::Get { keys: vec![key], representation, preconditions, labels, wait_ms })
         }
         "PUT" => {
             let ttl_ms = query.duration_ms("ttl", 1..=MAX_TTL_MS)?;
@@ -398,7 +372,7 @@ fn one_key_operation(
     }
 }
 
-fn list_operation(head: &Head<'_>, query: &mut Parameters<'_>) -> Result<Operation, Response> {
+fn route_list(head: &Head<'_>, query: &mut Parameters<'_>) -> Routed {
     let prefix = query.text("prefix")?.unwrap_or_default();
     let listing = listing(query, prefix)?;
     let wait_ms = query.duration_ms("wait", 0..=MAX_WAIT_MS)?;
@@ -435,13 +409,19 @@ fn preconditions(head: &Head<'_>) -> Result<Preconditions, Response> {
 
 /// Refuses a `Content-Encoding`: it is not stored, so readers could not decode the value.
 fn check_encoding(head: &Head<'_>) -> Result<(), Response> {
-    match (head.header)("Content-Encoding") {
-        Some(encoding) if !encoding.eq_ignore_ascii_case("identity") => Err(Response::problem(
-            415,
-            "Content-Encoding is not supported: send the body unencoded",
-        )),
-        _ => Ok(()),
+    if (head.header)("Content-Encoding").is_none_or(|name| name.eq_ignore_ascii_case("identity")) {
+        return Ok(());
     }
+    Err(Response::problem(415, "Content-Encoding is not supported: send the body unencoded"))
+}
+
+fn labels(accept: &str) -> Result<Vec<&'static str>, Response> {
+    if preferred(accept, &[OCTET_STREAM]).is_some() {
+        return Ok(Vec::new());
+    }
+    let best = preferred(accept, &[JSON, PLAIN_TEXT]);
+    let best = best.ok_or_else(|| Response::not_acceptable(OCTET_STREAM))?;
+    Ok(vec![best, preferred(accept, &[PLAIN_TEXT]).unwrap_or(best)])
 }
 
 fn accept<'a>(head: &Head<'a>) -> Cow<'a, str> {

@@ -72,18 +72,15 @@ fn stream(
         // A node that has not caught up has no state to send yet.
         let was_starting = feed.is_none() && node.may_lack_keys();
         let mut events = String::new();
-        let (step, is_draining) = {
-            let mut store = node.store();
-            let seen = store.changes_mut().watch();
-            let step = if was_starting {
-                Ok(FeedStep::UpToDate { seen })
-            } else {
-                let new = || Feed::new(scope.clone(), last, &store);
-                let feed = feed.get_or_insert_with(new);
-                feed.write_next(&store, &mut events, room, wall_ms())
-            };
-            (step, store.is_draining())
+        let mut store = node.store();
+        let (seen, is_draining) = (store.changes_mut().watch(), store.is_draining());
+        let step = if was_starting {
+            Ok(FeedStep::UpToDate { seen })
+        } else {
+            let feed = feed.get_or_insert_with(|| Feed::new(scope.clone(), last, &store));
+            feed.write_next(&store, &mut events, room, wall_ms())
         };
+        drop(store);
         if matches!(step, Ok(FeedStep::Reset)) {
             node.metrics.count(Counter::FeedResets);
         }
@@ -106,19 +103,17 @@ fn stream(
             Ok(FeedStep::UpToDate { .. }) if is_draining => {
                 return send(connection, String::new(), &|| false);
             }
+            Ok(FeedStep::UpToDate { .. }) if sent_at.elapsed() >= heartbeat => {
+                let mut text = String::new();
+                match &mut feed {
+                    Some(feed) => feed.write_heartbeat(&node.store(), &mut text),
+                    None => text.push_str(":\n\n"),
+                }
+                send(connection, text, &|| false)?;
+                sent_at = Instant::now();
+            }
             Ok(FeedStep::UpToDate { seen }) => {
                 let due = sent_at + heartbeat;
-                let now = Instant::now();
-                if now >= due {
-                    let mut text = String::new();
-                    match &mut feed {
-                        Some(feed) => feed.write_heartbeat(&node.store(), &mut text),
-                        None => text.push_str(":\n\n"),
-                    }
-                    send(connection, text, &|| false)?;
-                    sent_at = now;
-                    continue;
-                }
                 let seen = Observed { changes: seen, was_starting };
                 let unchanged =
                     watchers.wait(permits.clone(), &connection.socket, &watched, seen, due);

@@ -1,6 +1,7 @@
 //! Accepts the application's connections, and serves the requests of each in order.
 
-use crate::api::{self, Head, Operation, Response, access};
+use crate::api::request::Routed;
+use crate::api::{self, Head, Operation, access};
 use crate::http::connection::HttpConnection;
 use crate::http::metrics_listener;
 use crate::http::transaction::{Server, Transaction};
@@ -76,7 +77,7 @@ fn serve(server: &Server, socket: Socket, is_tcp: bool) {
     connection.close();
 }
 
-fn route(node: &Node, head: &Head<'_>, is_tcp: bool) -> Result<Operation, Response> {
+fn route(node: &Node, head: &Head<'_>, is_tcp: bool) -> Routed {
     // Browsers cannot reach a Unix socket, and its clients put all sorts of things in `Host`.
     access::check_origin(head, is_tcp.then_some(&node.config.allowed_hosts))?;
     if let Some(tokens) = &node.tokens {
@@ -86,7 +87,7 @@ fn route(node: &Node, head: &Head<'_>, is_tcp: bool) -> Result<Operation, Respon
 }
 
 /// Carries out a request and responds. Returns whether the connection stays open.
-fn answer(mut transaction: Transaction<'_>, routed: Result<Operation, Response>) -> bool {
+fn answer(mut transaction: Transaction<'_>, routed: Routed) -> bool {
     let operation = match routed {
         Ok(operation) => operation,
         Err(refusal) => return transaction.finish(RequestKind::Unknown, refusal),
