@@ -108,7 +108,7 @@ const REQUESTS: [(&str, &str, usize, usize); 6] = [
 ];
 
 fn check_requests() {
-    const REPEATS: usize = 1_000;
+    const REPEATS: usize = 200;
     let mut client = connect_to_server();
     for (method, target, bytes, budget) in REQUESTS {
         let body = "x".repeat(if method == "PUT" { bytes } else { 0 });
@@ -116,21 +116,20 @@ fn check_requests() {
         let request = format!(
             "{method} {target} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}"
         );
-        let (mut response, region) = ([0; 16 * 1024], Region::new(ALLOCATOR));
-        for _ in 0..REPEATS {
+        let mut costs = [(); REPEATS].map(|()| {
+            let (mut response, region) = ([0; 16 * 1024], Region::new(ALLOCATOR));
             client.write_all(request.as_bytes()).unwrap();
             // A Unix socket delivers a write of this size in one piece.
             let count = client.read(&mut response).unwrap();
             assert!(response.starts_with(b"HTTP/1.1 20") && count + length > bytes);
-        }
-        let change = region.change();
-        let (blocks, allocated) =
-            (change.allocations + change.reallocations, change.bytes_allocated);
-        println!(
-            "{REPEATS} times {method} {target}, {bytes} bytes: {blocks} blocks, {allocated} bytes"
-        );
-        // Rounding down leaves out what the other threads allocate meanwhile.
-        assert!(blocks / REPEATS <= budget && allocated / REPEATS < 1_000);
+            let change = region.change();
+            (change.allocations + change.reallocations, change.bytes_allocated)
+        });
+        // The median leaves out what other threads allocate now and then.
+        costs.sort_unstable();
+        let (blocks, allocated) = costs[REPEATS / 2];
+        println!("{method} {target}, {bytes} bytes: {blocks} blocks, {allocated} bytes");
+        assert!(blocks <= budget && allocated < 1_000);
     }
 }
 

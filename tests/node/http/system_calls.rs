@@ -24,6 +24,8 @@ fn a_request_costs_one_read_and_one_write_and_a_large_body_one_more_read() {
     }
     let trace = std::thread::spawn(|| lines.collect::<Vec<_>>());
     let cases = [("PUT", 100, 2), ("GET", 0, 2), ("PUT", 10 * KIB, 3), ("GET", 0, 2)];
+    // The read that was under way when strace attached may be missing from the trace.
+    client.get("/healthz");
     client.get("/marker");
     for (method, bytes, _) in cases {
         for _ in 0..REQUESTS {
