@@ -22,6 +22,8 @@ const OUR_KEYS: [usize; 4] = [0, 4, 13, 150];
 struct Scene {
     is_initiator: bool,
     is_isolated: bool,
+    former_ids: Vec::new(),
+    is_withholding: false,
     keys: usize,
 }
 

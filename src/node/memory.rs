@@ -5,6 +5,7 @@
 //! counts them. Two thirds of them are kernel memory, mostly stacks.
 
 use crate::config::Config;
+use crate::core::snapshot::SNAPSHOT_STEP_BYTES;
 use crate::core::store::defaults::{MAX_DEFAULTS, MAX_DEFAULTS_BYTES};
 use crate::core::store::entry::ceiling;
 use crate::sys::sync::{Permit, Semaphore, lock};
@@ -69,6 +70,8 @@ pub struct Totals {
     pub responses: u64,
     /// The defaults, and those that are read to replace them.
     pub defaults: u64,
+    /// The part of a snapshot that is being written.
+    pub snapshot: u64,
     /// How many bodies are read at a time; as many others wait.
     pub uploads: u64,
     /// The buffers of exchanges with peers.
@@ -84,12 +87,14 @@ impl Totals {
         let large_records =
             2 * LARGE_RECORDS.iter().sum::<usize>() as u64 * config.max_value_bytes as u64;
         let turns = EXCHANGES * EXCHANGE_BYTES + large_records;
+        let snapshot = 2 * SNAPSHOT_STEP_BYTES + config.max_value_bytes;
         let defaults = MAX_DEFAULTS_BYTES as u64 + MAX_DEFAULTS as u64 * DEFAULT_OVERHEAD_BYTES;
         Self {
             store: ceiling(config.max_store_bytes) * STORED_PERCENT / 100,
             bodies: 2 * config.max_value_bytes as u64 + MIN_BYTES,
             responses: 2 * config.max_value_bytes as u64 + MIN_BYTES,
             defaults: config.defaults_dir.as_ref().map_or(0, |_| 2 * defaults),
+            snapshot: config.snapshot_file.as_ref().map_or(0, |_| snapshot as u64),
             uploads: (blocked_requests / BLOCKED_REQUESTS_PER_UPLOAD)
                 .clamp(*UPLOADS.start(), *UPLOADS.end()),
             turns: turns + config.key_file.as_ref().map_or(0, |_| SEALED_TURNS_BYTES),
@@ -102,7 +107,7 @@ impl Totals {
         self.blocked_requests / 2
     }
 
-    fn parts(&self) -> [(&'static str, u64); 9] {
+    fn parts(&self) -> [(&'static str, u64); 10] {
         [
             ("the process at rest", IDLE_BYTES),
             ("the map at 1.25 times MAX_STORE_BYTES, and the allocator's share", self.store),
@@ -110,6 +115,7 @@ impl Totals {
             ("reading them, and those that wait", 2 * self.uploads * UPLOAD_BYTES),
             ("bodies of responses, twice MAX_VALUE_BYTES and 128 KiB", self.responses),
             ("defaults from DEFAULTS_DIR, and those that replace them", self.defaults),
+            ("writing SNAPSHOT_FILE", self.snapshot),
             ("exchanges with peers, and six times MAX_VALUE_BYTES", self.turns),
             ("blocked requests and feeds", self.blocked_requests * BLOCKED_REQUEST_BYTES),
             ("64 other connections of the application", CONNECTIONS_BYTES),

@@ -10,6 +10,8 @@ mod hostile_clients;
 
 mod cluster;
 
+mod snapshots;
+
 mod wire;
 
 mod resolver;

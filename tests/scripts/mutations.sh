@@ -105,6 +105,22 @@ mutation "a version from the far future advances the clock" src/core/store/versi
 mutation "a clock that is set back makes writes older than the last exchange" src/core/store/version.rs \
     'self.last = self.last.max(ms.min(END_OF_TIME_MS - 1) << FRACTION_BITS);' \
     'let _ = ms;' --test core_tests isolation::
+mutation "a snapshot is read in spite of its checksum" src/core/snapshot.rs \
+    'if last_line != checksum_line(&checksum).as_bytes() {' 'if last_line.len() != checksum_line(&checksum).len() {' --test core_tests snapshot::every
+mutation "a snapshot forgets what its node has seen" src/core/snapshot.rs \
+    'store.seen_revisions_mut().inherit(&seen)' 'drop(seen)' --test core_tests power_cuts::
+mutation "a snapshot forgets the processes before its writer" src/core/snapshot.rs \
+    'if recovery.is_isolated { 0 }' 'if false { 0 }' --test core_tests snapshot::a_node_that
+mutation "a snapshot is sent before the peers were asked" src/core/snapshot.rs \
+    'is_withholding: true' 'is_withholding: false' --test core_tests power_cuts::
+mutation "any peer vouches for a snapshot" src/core/snapshot.rs \
+    'summary.caught_up && !summary.peer_is_isolated' 'true' --test core_tests power_cuts::
+mutation "what was seen after a snapshot counts for the next process" src/core/exchange/receive.rs \
+    'revision.min(last)' 'revision.max(last)' --test core_tests snapshot::what
+mutation "a node is ready with deleted keys of its snapshot" src/core/exchange/receive.rs \
+    'summary.caught_up &= summary.complete || summary.purged == 0;' '' --test core_tests snapshot::a_node_has
+mutation "the clock starts behind its snapshot" src/core/store/merge.rs \
+    'observe(newest, clock_ms)' 'observe(newest, clock_ms.min(0))' --test core_tests snapshot::a_clock
 mutation "what a node with a slow clock deletes is forgotten at once" src/core/store/merge.rs \
     'wall_ms.clamp(earliest_ms, now_ms' \
     'wall_ms.clamp(earliest_ms.min(0), now_ms' --test core_tests exchange::isolation

@@ -51,7 +51,7 @@ impl Exchange {
         if unexplained != (0, 0) {
             // With an isolated or full node it matters which keys are absent. Only lists show that.
             let may_send =
-                !self.me.is_isolated && !self.peer.is_isolated && self.peer.room.is_none();
+                !self.me.is_isolated && !self.summary.peer_is_isolated && self.peer.room.is_none();
             let updates = store.recent_updates().explain(unexplained, &told);
             match updates.filter(|_| may_send) {
                 Some(hashes) => hashes.iter().for_each(|&it| self.send(Prefix::leaf(it), false)),
@@ -138,11 +138,12 @@ impl Exchange {
 
     fn want(&mut self, store: &Store, hash: u64, is_absent: bool) {
         // Even a full node names all absent keys to an isolated peer, which may have to drop them.
-        let room = if self.said_full && !self.peer.is_isolated { store.room() } else { u64::MAX };
+        let room =
+            if self.said_full && !self.summary.peer_is_isolated { store.room() } else { u64::MAX };
         let least_cost = (self.turn.lacked.len() as u64 + 1) * ENTRY_OVERHEAD_BYTES;
         if !self.can_queue() || is_absent && least_cost > room {
             self.say_missing();
-        } else if is_absent && (self.said_full || self.peer.is_isolated) {
+        } else if is_absent && (self.said_full || self.summary.peer_is_isolated) {
             self.turn.lacked.push(hash);
         } else {
             self.turn.wanted.push(hash);

@@ -109,11 +109,14 @@ impl Exchange {
     /// Tells an isolated peer how far we have seen it. An initiator also gets our revisions of all
     /// other processes to inherit; a responder would not trust them.
     fn hear_isolated(&mut self, store: &Store, node: u32) {
-        if std::mem::replace(&mut self.peer.is_isolated, true) {
+        if self.peer.has_all_seen {
             return;
         }
+        // A restored node names two ids, and we may know it only by an even older one.
+        let is_restored = std::mem::replace(&mut self.summary.peer_is_isolated, true);
+        self.peer.has_all_seen = self.role == Role::Responder || is_restored;
         let mut seen = store.seen_revisions().all().to_vec();
-        seen.retain(|&(other, _)| self.role == Role::Responder || other == node);
+        seen.retain(|&(other, _)| self.peer.has_all_seen || other == node);
         seen.sort_unstable();
         for line in seen.chunks(MAX_LINE_ITEMS) {
             self.say(Message::Seen(line.to_vec()));
@@ -122,8 +125,12 @@ impl Exchange {
 
     fn hear_seen(&mut self, store: &Store, seen: &[(u32, u64)]) {
         for &(node, revision) in seen {
+            // Beyond its snapshot, a former process counted other changes than we do.
+            let former = self.me.former_ids.iter().find(|(former, _)| *former == node);
+            let saw_former_at = former.map(|&(_, last)| revision.min(last));
+            self.peer.saw_us_at = self.peer.saw_us_at.max(saw_former_at);
             if node == store.node() {
-                self.peer.saw_us_at = Some(revision);
+                self.peer.saw_us_at = self.peer.saw_us_at.max(Some(revision));
             } else if self.trusts_peer() && self.peer.saw_others_at.len() < MAX_SEEN {
                 self.peer.saw_others_at.push((node, revision));
             }
@@ -190,6 +197,8 @@ impl Exchange {
         self.summary.clock_offset_ms = self.clock_offset_ms(store, ahead_ms);
         let summary = &mut self.summary;
         summary.caught_up = !summary.peer_is_starting && !self.misses;
+        // An incomplete exchange that dropped deleted keys may have left others behind.
+        summary.caught_up &= summary.complete || summary.purged == 0;
         summary.confirmed = !summary.peer_is_draining && !self.peer_misses;
         if summary.caught_up {
             store.has_caught_up(summary.peer_is_full);

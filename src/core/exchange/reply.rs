@@ -167,7 +167,9 @@ impl Exchange {
         for entry in store.with_hash(hash) {
             if peer_lacks_key && self.was_deleted(store, entry.version) {
                 deleted.push(entry.key().into());
-            } else if peer_lacks_key && !self.reserve_at_peer(entry.cost()) {
+            } else if self.withholds(store, entry)
+                || (peer_lacks_key && !self.reserve_at_peer(entry.cost()))
+            {
                 self.say_withheld();
             } else if entry.value().is_some_and(|value| value.len() > MAX_NEWS_TURN_BYTES) {
                 self.turn.deferred.insert((entry.size(), hash));
@@ -209,6 +211,14 @@ impl Exchange {
     fn was_deleted(&self, store: &Store, version: Version) -> bool {
         let seen = self.peer.saw_us_at.filter(|_| self.me.is_isolated);
         seen.is_some_and(|revision| store.had_at(revision, version))
+    }
+
+    /// An established peer that remembers us shows what was deleted, and may have the rest. A draining
+    /// node withholds nothing, since it may hold the last copy.
+    fn withholds(&self, store: &Store, entry: &Entry) -> bool {
+        let is_witness = self.peer.saw_us_at.is_some() && !self.summary.peer_is_isolated;
+        let is_own = entry.version.node() == store.node();
+        self.me.is_withholding && !is_witness && !is_own && !store.is_draining()
     }
 
     /// Deducts `cost` from a full peer's free space; returns false if it does not fit.

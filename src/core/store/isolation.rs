@@ -99,16 +99,16 @@ impl SeenRevisions {
 /// before any of them is at most half its age.
 pub const MAX_CHECKPOINTS: usize = 64;
 
-struct Checkpoint {
-    revision: u64,
+pub struct Checkpoint {
+    pub revision: u64,
     /// The oldest version among all changes since then, if there were any.
-    oldest_since: Option<Version>,
+    pub oldest_since: Option<Version>,
 }
 
 /// Tells which entries existed at an earlier revision, with no memory per entry: an entry older
 /// than everything stored since a checkpoint was there at the checkpoint. Sorted by revision.
 #[derive(Default)]
-pub struct Checkpoints(Vec<Checkpoint>);
+pub struct Checkpoints(pub(super) Vec<Checkpoint>);
 
 impl Checkpoints {
     /// Sets a checkpoint at the current revision.

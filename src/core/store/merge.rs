@@ -2,7 +2,7 @@
 
 use crate::core::store::entry::{Entry, ceiling};
 use crate::core::store::expiry::MAX_CLOCK_AGE_MS;
-use crate::core::store::isolation::SeenRevisions;
+use crate::core::store::isolation::{Checkpoint, SeenRevisions};
 use crate::core::store::map::{Merged, Store};
 use crate::core::store::shards::shard_of;
 use crate::core::store::version::{MAX_CLOCK_LEAD_MS, Version};
@@ -100,6 +100,29 @@ impl Store {
     /// Whether a current entry with this version existed at `revision`. False if in doubt.
     pub fn had_at(&self, revision: u64, version: Version) -> bool {
         self.checkpoints.had(revision, version)
+    }
+
+    pub(crate) fn checkpoints(&self) -> &[Checkpoint] {
+        &self.checkpoints.0
+    }
+
+    /// The latest time that this node has reason to believe in.
+    pub(crate) fn clock_ms(&self, wall_ms: u64) -> u64 {
+        self.clock.last_ms().max(self.now_ms(wall_ms))
+    }
+
+    /// Continues the history of the process whose snapshot has just been merged. Its clock stands in
+    /// for our wall clock, which may show 1970.
+    pub(crate) fn resume(
+        &mut self,
+        checkpoints: Vec<Checkpoint>,
+        clock_ms: u64,
+        newest: Option<Version>,
+    ) {
+        self.revision = checkpoints.last().map_or(0, |last| last.revision);
+        self.checkpoints.0 = checkpoints;
+        self.recent_updates = Default::default();
+        newest.into_iter().for_each(|newest| self.clock.observe(newest, clock_ms));
     }
 
     /// The revisions up to which we have had everything of other processes.

@@ -1,0 +1,209 @@
+//! The snapshot format, and what a restored store keeps, drops and sends.
+
+use crate::support::{
+    WALL_MS, assert_consistent, contents, exchange, exchange_as, isolated_member, keys_in, member,
+    store, store_with, tombstone, value, values,
+};
+use gossip_sidecar::{
+    Identity, Limits, MAX_CLOCK_LEAD_MS, MAX_PENDING, Members, Prefix, Recovery, SHARDS,
+    SNAPSHOT_STEP_BYTES, SnapshotWriter, Store, Summary, Version, read_snapshot, snapshot_stamp,
+};
+
+/// Writes a snapshot; `meanwhile` runs after the given number of steps.
+fn save_while(
+    store: &mut Store,
+    recovery: &Recovery,
+    steps: usize,
+    mut meanwhile: impl FnMut(&mut Store),
+) -> Vec<u8> {
+    let (mut writer, mut file) = (SnapshotWriter::new(store, "default", recovery), Vec::new());
+    for step in 0.. {
+        if step == steps {
+            meanwhile(store);
+        }
+        let has_more = writer.step(store, WALL_MS);
+        assert!(writer.flush(&mut file).unwrap() < 2 * SNAPSHOT_STEP_BYTES);
+        if !has_more {
+            break;
+        }
+    }
+    file
+}
+
+fn save(store: &mut Store) -> Vec<u8> {
+    save_while(store, &Recovery::default(), 0, |_| {})
+}
+
+fn read(file: &[u8], into: Store, wall_ms: u64) -> Result<(Store, Recovery), String> {
+    read_snapshot(&mut &*file, file.len() as u64, "default", into, wall_ms)
+        .map_err(|error| error.to_string())
+}
+
+fn restore(file: &[u8], node: u32) -> (Store, Recovery) {
+    read(file, store(node), WALL_MS).unwrap()
+}
+
+/// The restored node calls an established peer.
+fn rejoin((store, recovery): &mut (Store, Recovery), peer: &mut Store) -> Summary {
+    exchange_as((store, recovery.identity(member())), (peer, member()), WALL_MS).initiator
+}
+
+/// Node 1, and a peer that has seen all its keys and then lost all trace of `old-0`.
+fn node_and_witness(keys: usize) -> (Store, Store) {
+    let [mut node, mut witness] = [1, 2].map(|id| store_with(id, &values("old", keys)));
+    exchange(&mut witness, &mut node, WALL_MS);
+    witness.purge("old-0");
+    (node, witness)
+}
+
+#[test]
+fn every_kind_of_entry_comes_back_even_from_an_oversized_shard() {
+    let mut saved = store_with(1, &[tombstone("gone", Version::new(WALL_MS, 0, 9))]);
+    let _ = saved.put("", Vec::new(), None, WALL_MS);
+    let _ = saved.put("two\nlines ✓", b"\n\nend 1 \xff".to_vec(), None, WALL_MS);
+    let _ = saved.put("expiring", b"soon".to_vec(), Some(60_000), WALL_MS);
+    for key in keys_in(Prefix::of(u64::MAX, 2), "large", 10) {
+        let _ = saved.put(&key, vec![7; SNAPSHOT_STEP_BYTES / 3], None, WALL_MS);
+    }
+    let (restored, _) = restore(&save(&mut saved), 2);
+    assert_eq!(contents(&restored), contents(&saved));
+    assert_eq!((restored.node(), restored.revision()), (2, saved.revision()));
+    assert_consistent(&restored);
+}
+
+#[test]
+fn every_truncation_flipped_bit_and_appendix_is_rejected() {
+    let file = save(&mut node_and_witness(3).1);
+    for at in 0..file.len() {
+        assert!(read(&file[..at], store(3), WALL_MS).is_err(), "cut at {at}");
+        for bit in 0..8 {
+            let mut damaged = file.clone();
+            damaged[at] ^= 1 << bit;
+            assert!(read(&damaged, store(3), WALL_MS).is_err(), "bit {bit} of byte {at}");
+        }
+        assert!(read(&[&file, &file[at..]].concat(), store(3), WALL_MS).is_err());
+    }
+}
+
+#[test]
+fn a_file_that_does_not_fit_is_rejected_as_a_whole() {
+    let file = save(&mut store_with(1, &values("old", 100)));
+    let small = Store::new(2, 2, Limits { max_store_bytes: 1_000, tombstone_ttl_ms: 1_000 });
+    assert_eq!(read(&file, small, WALL_MS).err().unwrap(), "it does not fit into MAX_STORE_BYTES");
+}
+
+#[test]
+fn expiry_and_purges_call_for_a_new_snapshot_and_exchanges_do_not() {
+    let (mut node, mut witness) = node_and_witness(3);
+    let _ = node.put("old-1", Vec::new(), Some(1), WALL_MS);
+    let written = snapshot_stamp(&node);
+    exchange(&mut witness, &mut node, WALL_MS);
+    assert_eq!(snapshot_stamp(&node), written);
+    node.purge_expired(WALL_MS + 10);
+    let expired = snapshot_stamp(&node);
+    node.purge("old-1");
+    assert!(written != expired && expired != snapshot_stamp(&node));
+}
+
+#[test]
+fn a_clock_at_1970_resumes_after_the_file_but_follows_no_version_from_the_future() {
+    let first_write_after = |version| {
+        let file = save(&mut store_with(1, &[value("old", version, b"")]));
+        let (mut restored, _) = read(&file, store(2), 0).unwrap();
+        let _ = restored.put("new", Vec::new(), None, 0);
+        restored.entry("new").unwrap().version
+    };
+    let newest = Version::new(WALL_MS, 77, 9);
+    assert!(first_write_after(newest) > newest);
+    assert!(first_write_after(Version::new(2 * WALL_MS, 0, 9)).ms() <= WALL_MS + MAX_CLOCK_LEAD_MS);
+}
+
+#[test]
+fn an_entry_that_arrives_during_a_snapshot_is_not_taken_for_deleted() {
+    let (mut node, mut witness) = node_and_witness(3);
+    let file = save_while(&mut node, &Recovery::default(), 0, |node| {
+        let _ = node.put("new", Vec::new(), None, WALL_MS);
+    });
+    let mut restored = restore(&file, 3);
+    assert_eq!(rejoin(&mut restored, &mut witness).purged, 1);
+    assert!(restored.0.entry("new").is_some());
+}
+
+#[test]
+fn a_file_does_not_vouch_for_an_entry_that_arrived_after_its_shard_was_written() {
+    let (mut node, mut writer) = (store(1), store_with(2, &values("late", 1)));
+    let file = save_while(&mut node, &Recovery::default(), SHARDS, |node| {
+        exchange(node, &mut writer, WALL_MS);
+        assert_eq!(node.seen_revisions().of(2), Some(1));
+    });
+    let (mut restored, _) = restore(&file, 3);
+    assert_eq!(restored.live(), 0);
+    exchange_as((&mut writer, isolated_member()), (&mut restored, member()), WALL_MS);
+    assert_eq!(restored.live(), 1);
+}
+
+#[test]
+fn what_a_peer_saw_after_the_snapshot_says_nothing_about_the_next_process() {
+    let (mut node, mut witness) = (store(1), store(2));
+    let file = save(&mut node);
+    let _ = node.put("unsaved", Vec::new(), None, WALL_MS);
+    exchange(&mut witness, &mut node, WALL_MS);
+    let mut restored = restore(&file, 3);
+    let _ = restored.0.put("new", Vec::new(), None, WALL_MS);
+    assert_eq!(Some(restored.0.set_checkpoint()), witness.seen_revisions().of(1));
+    rejoin(&mut restored, &mut witness);
+    assert!(witness.entry("new").is_some());
+}
+
+#[test]
+fn a_node_that_restarts_again_and_again_in_isolation_is_still_recognized() {
+    let (node, mut witness) = node_and_witness(3);
+    let mut restored = (node, Recovery::default());
+    for id in 10..50 {
+        let _ = restored.0.put(&format!("boot {id}"), Vec::new(), None, WALL_MS);
+        restored = restore(&save_while(&mut restored.0, &restored.1, 0, |_| {}), id);
+    }
+    let called = restored.1.identity(member());
+    exchange_as((&mut witness, member()), (&mut restored.0, called), WALL_MS);
+    assert_eq!(rejoin(&mut restored, &mut witness).purged, 1);
+    assert_eq!([restored.0.live(), witness.live()], [2 + 40; 2]);
+}
+
+#[test]
+fn a_node_has_not_caught_up_while_deleted_keys_remain() {
+    let (mut node, mut witness) = node_and_witness(4 * MAX_PENDING);
+    (0..3 * MAX_PENDING).for_each(|number| witness.purge(&format!("old-{number}")));
+    let mut restored = restore(&save(&mut node), 3);
+    let exchanges = (1..100).find(|_| rejoin(&mut restored, &mut witness).caught_up);
+    assert!(exchanges > Some(1));
+    assert_eq!(restored.0.live(), MAX_PENDING);
+}
+
+#[test]
+fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minutes() {
+    let (mut node, mut witness) = node_and_witness(3);
+    let (mut restored, mut recovery) = restore(&save(&mut node), 3);
+    let mut members = Members::default();
+    members.set_addresses(&[4, 5]);
+    let mut newcomer = store(4);
+    for (age_ms, given) in [(60_000, 0), (64_000, 0), (65_000, 3)] {
+        let me = recovery.identity(Identity { age_ms, ..member() });
+        let starting = Identity { is_ready: false, ..isolated_member() };
+        let summary =
+            exchange_as((&mut restored, me), (&mut newcomer, starting), WALL_MS).initiator;
+        members.record_exchange(Some(4), &summary, age_ms);
+        recovery.record_exchange(&members, true, &summary);
+        assert_eq!(newcomer.live(), given);
+    }
+    let me = recovery.identity(Identity { age_ms: 600_000, ..member() });
+    let outcome = exchange_as((&mut witness, member()), (&mut restored, me), WALL_MS);
+    assert!(outcome.transcript().contains("cut 00000001") && witness.entry("old-0").is_none());
+    assert!(!recovery.identity(Identity { age_ms: 660_000, ..member() }).is_isolated);
+}
+
+#[test]
+fn a_draining_node_withholds_nothing() {
+    let mut restored = restore(&save(&mut store_with(1, &values("old", 3))), 2);
+    restored.0.drain();
+    assert!(rejoin(&mut restored, &mut store(3)).confirmed);
+}

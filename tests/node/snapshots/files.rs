@@ -1,0 +1,164 @@
+//! One node and its file: starts, drains, bad files and bad disks.
+
+use super::{Volume, fill, status};
+use crate::support::{Cluster, Feed, Node, eventually, same};
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+fn alone(volume: &Volume, settings: &[(&str, &str)]) -> Node {
+    let node = volume.start(&Cluster::addresses(1), 0, settings);
+    node.wait_until_ready();
+    node
+}
+
+fn stop(node: &mut Node) {
+    node.signal("TERM");
+    assert!(node.wait_for_end().success());
+}
+
+/// Leaves a file in which `key` is `saved`, beside a thousand others.
+fn prepare(volume: &Volume) -> Node {
+    let mut node = alone(volume, &[("SNAPSHOT_INTERVAL", "1h")]);
+    fill(&node, 1_000);
+    node.write("key", "saved");
+    assert!(!volume.holds("saved"), "the interval is not over");
+    stop(&mut node);
+    node
+}
+
+#[test]
+fn a_drain_writes_a_private_durable_file_unless_nothing_has_changed() {
+    let volume = Volume::faulty();
+    fs::write(volume.path("map.tmp"), "left by a crash").unwrap();
+    let log = prepare(&volume).log();
+    let syncs: Vec<&str> = log.lines().filter(|line| line.starts_with("fsync")).collect();
+    assert_eq!(
+        syncs,
+        ["fsync of a file, map.tmp exists", "fsync of a directory, map.tmp is renamed"]
+    );
+    assert_eq!(fs::metadata(volume.path("map")).unwrap().permissions().mode() & 0o777, 0o600);
+
+    let mut node = alone(&volume, &[("SNAPSHOT_INTERVAL", "10ms")]);
+    assert_eq!((node.read("key").as_str(), node.count("keys")), ("saved", 1_001));
+    stop(&mut node);
+    assert!(!node.log().contains("fsync"));
+}
+
+#[test]
+fn defaults_stay_beside_a_restored_map_and_out_of_the_file() {
+    let (volume, defaults) = (Volume::new(), Volume::new());
+    fs::write(defaults.path("colour"), "turquoise").unwrap();
+    prepare(&volume);
+    let node = alone(&volume, &[("DEFAULTS_DIR", &defaults.path(""))]);
+    assert_eq!([node.read("key"), node.read("colour")], ["saved", "turquoise"]);
+    node.write("key", "changed");
+    volume.wait_for("changed");
+    assert!(!volume.holds("turquoise"));
+}
+
+#[test]
+fn an_unusable_file_is_moved_aside_and_none_of_it_is_served() {
+    let volume = Volume::new();
+    prepare(&volume);
+    let good = fs::read_to_string(volume.path("map")).unwrap();
+    let small = [("MAX_STORE_BYTES", "65536"), ("MAX_VALUE_BYTES", "1024")];
+    for (file, settings, reason) in [
+        (&good[..good.len() - 1], &[][..], "damaged or truncated"),
+        (&good.replace("saved", "paved"), &[], "damaged or truncated"),
+        (&good.replace("snapshot 1", "snapshot 9"), &[], "not a snapshot"),
+        ("", &[], "not a snapshot"),
+        (&good, &[("CLUSTER", "other")], "another CLUSTER"),
+        (&good, &small, "does not fit into MAX_STORE_BYTES"),
+    ] {
+        fs::write(volume.path("map"), file).unwrap();
+        let node = alone(&volume, settings);
+        node.wait_for_log(reason);
+        node.wait_for_log(&volume.path("map.rejected"));
+        assert_eq!((node.count("keys"), node.count("nSnapshotsRejected")), (0, 1));
+        assert!(fs::read_to_string(volume.path("map.rejected")).unwrap() == file);
+    }
+}
+
+#[test]
+fn a_directory_at_the_path_is_left_alone() {
+    let volume = Volume::new();
+    fs::create_dir(volume.path("map")).unwrap();
+    let node = alone(&volume, &[]);
+    node.write("key", "value");
+    node.wait_for_log("cannot write the snapshot");
+    assert!(fs::metadata(volume.path("map")).unwrap().is_dir());
+}
+
+#[test]
+fn a_full_disk_keeps_the_old_file_and_is_tried_again() {
+    let volume = Volume::faulty();
+    prepare(&volume);
+    volume.set_fault("full", true);
+    let node = alone(&volume, &[]);
+    node.write("key", "changed");
+    node.wait_for_log("No space left");
+    assert!(node.count("nSnapshotsFailed") > 0 && node.is_ready() && volume.holds("saved"));
+    volume.set_fault("full", false);
+    volume.wait_for("changed");
+    eventually("it is counted", || same(node.count("nSnapshotsWritten"), 1));
+}
+
+#[test]
+fn a_hanging_disk_blocks_neither_requests_nor_the_exit() {
+    let volume = Volume::faulty();
+    let mut node = alone(&volume, &[]);
+    volume.set_fault("hang", true);
+    node.write("key", "first");
+    node.wait_for_log("the disk hangs");
+    node.write("key", "second");
+    assert_eq!(node.read("key"), "second");
+    stop(&mut node);
+    assert!(node.log().contains("the last snapshot is unfinished"));
+}
+
+#[test]
+fn until_the_file_is_read_the_map_answers_503_and_a_signal_leaves_the_file_intact() {
+    let volume = Volume::faulty();
+    prepare(&volume);
+    volume.set_fault("hang", true);
+    let mut node = volume.start(&Cluster::addresses(1), 0, &[("READY_TIMEOUT", "0s")]);
+    node.wait_for_log("the disk hangs");
+    for target in ["/readyz", "/map/key", "/keys", "/map?prefix=k"] {
+        assert_eq!(status(&node, "GET", target), 503, "{target}");
+    }
+    assert_eq!([node.put("key", "early").status, status(&node, "DELETE", "/map/key")], [503; 2]);
+    stop(&mut node);
+
+    node.start_again(&[]);
+    let mut waiting = node.client();
+    waiting.send("GET /map/key?wait=60s HTTP/1.1\r\n\r\n");
+    eventually("the query waits", || same(node.count("blockedRequests"), 1));
+    volume.set_fault("hang", false);
+    assert_eq!(waiting.response().text(), "saved");
+}
+
+#[test]
+fn keys_from_the_file_are_hidden_until_the_node_is_ready() {
+    let (volume, addresses) = (Volume::new(), Cluster::addresses(2));
+    prepare(&volume);
+    let node = volume.start(&addresses, 0, &[]);
+    eventually("writes are accepted", || same(node.put("own", "write").status, 201));
+    assert_eq!((node.read("own").as_str(), node.count("keys")), ("write", 1_002));
+    for target in ["/map/key", "/map?k=own&k=key", "/keys", "/map?prefix=k"] {
+        assert_eq!(status(&node, "GET", target), 503, "{target}");
+    }
+    assert_eq!(status(&node, "DELETE", "/map/key"), 503);
+    assert_eq!(node.client().request("PUT", "/map/key", &[("If-Match", "*")], b"").status, 503);
+    let mut feed = Feed::open(&node, "key-999", None);
+    node.write("key-999", "overwritten");
+
+    let newcomer = addresses.start(1, &[("READY_TIMEOUT", "1h")]);
+    for node in [&newcomer, &node] {
+        node.wait_until_ready();
+        assert_eq!(node.read("key"), "saved");
+    }
+    let mut first_state = BTreeMap::new();
+    feed.fold_until(&mut first_state, "synced");
+    assert_eq!(first_state["key-999"], "overwritten");
+}

@@ -1,0 +1,222 @@
+//! Clusters that lose power, and what large snapshots cost. The ignored tests run at full size and
+//! print their timings.
+
+use super::{Volume, fill, status};
+use crate::support::{Cluster, Node, eventually, same};
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+const ROOMY: (&str, &str) = ("MAX_STORE_BYTES", "1073741824");
+
+fn start(volumes: &[Volume], settings: &[(&str, &str)]) -> Cluster {
+    let addresses = Cluster::addresses(volumes.len() as u32);
+    let start = |(index, volume): (usize, &Volume)| volume.start(&addresses, index, settings);
+    let nodes: Vec<Node> = volumes.iter().enumerate().map(start).collect();
+    nodes.iter().for_each(Node::wait_until_ready);
+    Cluster { nodes }
+}
+
+fn cut_power(cluster: &mut Cluster) {
+    let pids = cluster.nodes.iter().map(|node| node.pid().to_string());
+    assert!(Command::new("kill").arg("-KILL").args(pids).status().unwrap().success());
+    cluster.nodes.iter_mut().for_each(Node::kill);
+}
+
+/// Returns the time from the last start until all nodes are ready.
+fn restore_power(cluster: &mut Cluster) -> Duration {
+    let mut started = Instant::now();
+    for node in cluster.nodes.iter_mut().rev() {
+        started = Instant::now();
+        node.start_again(&[]);
+    }
+    cluster.nodes.iter().for_each(Node::wait_until_ready);
+    started.elapsed()
+}
+
+/// Overwrites the keys below `key-100` until the node is gone.
+fn keep_writing(http: SocketAddr) -> std::io::Result<()> {
+    let mut stream = TcpStream::connect(http)?;
+    loop {
+        let request =
+            format!("PUT /map/key-{} HTTP/1.1\r\nContent-Length: 1\r\n\r\nx", fastrand::u32(..100));
+        stream.write_all(request.as_bytes())?;
+        if stream.read(&mut [0; 1024])? == 0 {
+            return Ok(());
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+/// Each round adds one key and deletes another.
+fn survives_power_cuts(keys: usize, rounds: usize) {
+    let volumes = [Volume::new(), Volume::new(), Volume::new()];
+    let mut cluster = start(&volumes, &[ROOMY, ("SNAPSHOT_INTERVAL", "500ms")]);
+    fill(&cluster.nodes[0], keys);
+    cluster.wait_for_agreement();
+    let mut times = Vec::new();
+    for round in 0..rounds {
+        let addresses = cluster.nodes.iter().map(|node| node.http);
+        let writers: Vec<_> =
+            addresses.map(|http| std::thread::spawn(move || keep_writing(http))).collect();
+        let node = &cluster.nodes[round % 3];
+        node.write(&format!("round-{round}"), "kept");
+        assert_eq!(status(node, "DELETE", &format!("/map/key-{}", 100 + round)), 204);
+        // One snapshot may have begun before these writes.
+        let wanted = node.count("nSnapshotsWritten") + 2;
+        eventually("they are saved", || same(node.count("nSnapshotsWritten") >= wanted, true));
+        cut_power(&mut cluster);
+        writers.into_iter().for_each(|writer| drop(writer.join().unwrap()));
+        times.push(restore_power(&mut cluster));
+        for node in &cluster.nodes {
+            assert_eq!(node.count("keys"), keys as u64);
+            for round in 0..=round {
+                assert_eq!(node.read(&format!("round-{round}")), "kept");
+                assert_eq!(status(node, "GET", &format!("/map/key-{}", 100 + round)), 404);
+            }
+        }
+    }
+    times.sort();
+    println!(
+        "ready after the last start: median {:?}, worst {:?}",
+        times[rounds / 2],
+        times[rounds - 1]
+    );
+}
+
+fn survives_1970(keys: usize) {
+    let volumes = [Volume::faulty(), Volume::faulty(), Volume::faulty()];
+    let mut cluster = start(&volumes, &[ROOMY]);
+    fill(&cluster.nodes[0], keys);
+    assert_eq!(status(&cluster.nodes[0], "DELETE", "/map/key-0"), 204);
+    let before = cluster.wait_for_agreement();
+    volumes.iter().for_each(|volume| volume.wait_for(&format!("\nend {keys} ")));
+    volumes[0].wait_for("\nkey-0\n");
+    cut_power(&mut cluster);
+    volumes.iter().for_each(|volume| volume.set_fault("1970", true));
+    println!("ready after {:?} in 1970", restore_power(&mut cluster));
+    assert_eq!(cluster.wait_for_agreement(), before);
+    let node = &cluster.nodes[1];
+    assert!(node.stats()["upSince"].starts_with("1970"));
+    node.write("new", "value");
+    cluster.wait_for("new", "value");
+    let [old, new] = ["/map/key-1", "/map/new"].map(|target| node.request("GET", target, &[]));
+    assert!(new.header("ETag").unwrap() > old.header("ETag").unwrap());
+}
+
+/// Node 2 misses a deletion and its tombstone, and keeps writing its file in isolation.
+fn survives_a_stale_file(keys: usize) {
+    let volumes = [Volume::new(), Volume::new(), Volume::new()];
+    let mut cluster = start(&volumes, &[ROOMY, ("TOMBSTONE_TTL", "5s"), ("SYNC_INTERVAL", "50ms")]);
+    fill(&cluster.nodes[0], keys);
+    cluster.wait_for_agreement();
+    volumes[2].wait_for(&format!("\nend {keys} "));
+    for node in &cluster.nodes[..2] {
+        // Quiet exchanges, in which the node notes how far it has seen each peer.
+        let wanted = node.count("nOutSyncs") + 10;
+        eventually("all peers are seen", || same(node.count("nOutSyncs") >= wanted, true));
+    }
+    cluster.nodes[2].kill();
+    let isolated = volumes[2].start(&Cluster::addresses(1), 0, &[ROOMY]);
+    assert_eq!(status(&cluster.nodes[0], "DELETE", "/map/key-0?replicas=1&wait=1m"), 204);
+    volumes[..2].iter().for_each(|volume| volume.wait_for(&format!("\nend {} ", keys - 1)));
+    isolated.wait_until_ready();
+    isolated.write("own", "written in isolation");
+    volumes[2].wait_for("written in isolation");
+    assert!(isolated.get("key-0").is_some());
+    drop(isolated);
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    println!("ready after {:?} with a stale file", restore_power(&mut cluster));
+    for node in &cluster.nodes {
+        assert_eq!(status(node, "GET", "/map/key-0"), 404);
+        assert_eq!(node.read("own"), "written in isolation");
+        assert_eq!(node.count("keys"), keys as u64);
+    }
+}
+
+/// One key in a thousand changes while the node is down.
+fn fetches_only_the_difference(keys: usize) {
+    let (volume, addresses) = (Volume::new(), Cluster::addresses(2));
+    let peer = addresses.start(0, &[ROOMY, ("READY_TIMEOUT", "0s")]);
+    fill(&peer, keys);
+    let mut node = volume.start(&addresses, 1, &[ROOMY, ("SNAPSHOT_INTERVAL", "1s")]);
+    node.wait_until_ready();
+    let without_file = node.count("nBytesReceived");
+    volume.wait_for(&format!("\nend {keys} "));
+    node.kill();
+    fill(&peer, keys / 1_000);
+    let started = Instant::now();
+    node.start_again(&[]);
+    node.wait_until_ready();
+    let with_file = node.count("nBytesReceived");
+    println!(
+        "ready after {:?} with {with_file} bytes from peers, not {without_file}",
+        started.elapsed()
+    );
+    assert_eq!(node.stats()["digest"], peer.stats()["digest"]);
+    assert!(with_file <= without_file / 10);
+}
+
+#[test]
+fn the_map_is_back_after_all_nodes_were_killed() {
+    survives_power_cuts(500, 3);
+}
+
+#[test]
+fn the_map_is_back_though_all_clocks_stand_at_1970() {
+    survives_1970(500);
+}
+
+#[test]
+fn the_file_of_an_isolated_node_brings_no_deleted_key_back() {
+    survives_a_stale_file(500);
+}
+
+#[test]
+fn a_restarted_node_fetches_a_tenth_at_most() {
+    fetches_only_the_difference(3_000);
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn a_hundred_thousand_keys_survive_fifty_power_cuts() {
+    survives_power_cuts(100_000, 50);
+    survives_1970(100_000);
+    survives_a_stale_file(100_000);
+}
+
+#[test]
+#[ignore = "needs a million keys"]
+fn a_restarted_node_with_a_million_keys_fetches_a_tenth_at_most() {
+    fetches_only_the_difference(1_000_000);
+}
+
+#[test]
+#[ignore = "needs a million keys"]
+fn writing_a_million_keys_takes_no_more_memory_than_a_shard() {
+    let volume = Volume::new();
+    let node = volume.start(&Cluster::addresses(1), 0, &[ROOMY, ("SNAPSHOT_INTERVAL", "30s")]);
+    node.wait_until_ready();
+    fill(&node, 1_000_000);
+    let (mut client, temporary) = (node.client(), volume.path("map.tmp"));
+    let mut p99_while = |is_saving: bool| {
+        eventually("the phase begins", || same(Path::new(&temporary).exists(), is_saving));
+        let mut times = Vec::new();
+        while times.is_empty() || Path::new(&temporary).exists() == is_saving {
+            let began = Instant::now();
+            assert_eq!(client.put("/map/key-0", &[b'x'; 100]).status, 204);
+            times.push(began.elapsed());
+        }
+        times.sort();
+        times[times.len() * 99 / 100]
+    };
+    let (before_kib, mut p99) = (node.resident_kib(), [Duration::ZERO; 2]);
+    let (_, peak_kib) = node.peaks_while(|| p99 = [false, true].map(&mut p99_while));
+    let (grown_kib, shard_kib) = (peak_kib.saturating_sub(before_kib), before_kib / 256);
+    println!(
+        "PUT p99 without and during a snapshot: {p99:?}; {grown_kib} KiB more, a shard has {shard_kib}"
+    );
+    assert!(grown_kib <= shard_kib);
+}
