@@ -28,11 +28,11 @@ same "$(grep -c 'name: .* fires$' deploy/monitoring/alerts-test.yaml)" "$alerts"
 
 # "NAME TYPE" for each family, from the program and from the docs.
 sed -n 's/^# TYPE //p' "$scratch/metrics" | sort >"$scratch/families"
-sed -nE 's/^\| `(gossip_sidecar_\w+)` \| (\w+) \|.*/\1 \2/p' docs/METRICS.md | sort >"$scratch/documented"
+awk -F '[`{]' '/^## / { type = tolower(substr($0, 4, length($0) - 4)) } /^- `/ { print $2, type }' docs/METRICS.md | sort >"$scratch/documented"
 diff "$scratch/families" "$scratch/documented"
 check $? "docs/METRICS.md lists every series, with its type, and no other"
 sed -n 's/^# HELP \S* //p' "$scratch/metrics" >"$scratch/help"
-missing=$(while read -r help; do grep -qF "| $help |" docs/METRICS.md || echo "$help"; done <"$scratch/help")
+missing=$(while read -r help; do grep -qF "\`: $help" docs/METRICS.md || echo "$help"; done <"$scratch/help")
 same "$missing" '' "with the same words"
 
 cut -d ' ' -f 1 "$scratch/families" >"$scratch/names"
