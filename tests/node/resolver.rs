@@ -288,3 +288,22 @@ fn a_hanging_system_resolver_is_called_once_and_its_late_answer_counts() {
     drop(hanging);
     pod.finds(&v4(2));
 }
+
+#[test]
+fn a_late_answer_of_the_system_does_not_override_a_newer_one() {
+    let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
+    let machine = pod.machine.clone();
+    dns.set(|_| Addresses(v4(2)));
+    pod.finds(&v4(2));
+    let mut hanging = machine.system.lock().unwrap();
+    dns.set(|_| ServerFailure);
+    assert_eq!(pod.look_up(), Unknown);
+    dns.set(|_| Addresses(v4(3)));
+    pod.finds(&v4(3));
+    let calls = machine.system_calls.load(Relaxed);
+    *hanging = v4(2);
+    drop(hanging);
+    dns.set(|_| ServerFailure);
+    pod.finds(&v4(2));
+    assert!(machine.system_calls.load(Relaxed) > calls, "the answer is that of the old call");
+}

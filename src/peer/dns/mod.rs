@@ -19,6 +19,7 @@ use message::DnsReply;
 use nameservers::{ask, search_order, words_before_comment};
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -27,9 +28,10 @@ const SYSTEM_HEAD_START: Duration = Duration::from_millis(300);
 /// and how long if only it knows the name.
 const SYSTEM_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// musl returns at most this many addresses. Before 1.2.4 it also stops at what fits into 512 bytes,
-/// which can be as few as `MIN_TRUNCATED_ADDRESSES` if names are long and not compressed.
+/// musl returns at most 48 addresses, and before 1.2.4 only what fits into 512 bytes. That is usually
+/// about 28, but can be far fewer if names are long and not compressed.
 const MUSL_MAX_ADDRESSES: usize = 48;
+const USUAL_TRUNCATED_ADDRESSES: RangeInclusive<usize> = 26..=30;
 const MIN_TRUNCATED_ADDRESSES: usize = 5;
 const IS_MUSL: bool = cfg!(target_env = "musl");
 
@@ -160,6 +162,7 @@ impl Resolver {
                 // our own record existed. So the search is repeated, less and less often.
                 let lists_us = found.iter().any(|address| Some(address.ip()) == own);
                 if !found.is_empty() && (lists_us || !self.fallback_uses.is_power_of_two()) {
+                    self.system.abandon();
                     return Ok((found, is_truncated));
                 }
             }
@@ -182,7 +185,8 @@ impl Resolver {
             return direct;
         }
         (self.source, self.is_system_only) = (None, true);
-        let is_truncated = IS_MUSL && system.len() == MUSL_MAX_ADDRESSES;
+        let fills_packet = !is_local && USUAL_TRUNCATED_ADDRESSES.contains(&system.len());
+        let is_truncated = IS_MUSL && (fills_packet || system.len() == MUSL_MAX_ADDRESSES);
         Ok((system, is_truncated))
     }
 
