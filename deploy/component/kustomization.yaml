@@ -4,8 +4,9 @@
 #     - deployment.yaml
 #   components:
 #     - ../gossip-sidecar/deploy/component   # the path to this folder from your kustomization.yaml, or a git URL
+#     - ../gossip-sidecar/deploy/encryption  # recommended for a new group; create its Secret first
 #
-# and `kubectl apply -k .` as before. ../example is a whole one; docs/KUBERNETES.md shows how to change settings.
+# and `kubectl apply -k .` as before. ../example is a complete example; docs/KUBERNETES.md shows how to change settings.
 #
 # All names follow from the Deployment's, which may have 56 characters and must begin with a letter, since it becomes a part of a
 # Service's name. For a Deployment `shop`:
@@ -14,11 +15,10 @@
 #                        and spec.selector, which nobody can change once the Deployment exists, stay as they are.
 #   CLUSTER              shop, from the label: only sidecars with the same one talk to each other
 #
-# What a newcomer trips over
-#   "new root cannot be absolute": kustomize takes a path that begins with / for none. Write it from where your
-#   kustomization.yaml is.
-#   "nothing selected by Deployment": there is none in your resources. For a StatefulSet copy from ../plain.yaml.
-#   One Deployment a kustomization: with two, kustomize says "multiple matches for selector Deployment". Give each
+# Common problems
+#   "new root cannot be absolute": write the path relative to your kustomization.yaml.
+#   "nothing selected by Deployment": your resources have no Deployment. See ../statefulset and ../daemonset.
+#   One Deployment per kustomization: with two, kustomize says "multiple matches for selector Deployment". Give each
 #   application a kustomization.yaml of its own.
 #   HTTP is on port 4747, not 80: the containers of a pod share their ports, and an application that listens on :80 itself
 #   would crash-loop, since the sidecar starts first. sidecar.yaml says how to change it.
@@ -61,12 +61,12 @@ replacements:
       - select: {kind: Deployment}
         fieldPaths: ["spec.template.spec.initContainers.[name=gossip-sidecar].env.[name=GOSSIP_SERVICE].value"]
         options: {delimiter: "-", index: 0}
-  # The names last: the selections above go by them.
+  # Rename last, since the rules above select by name.
   - source:
       kind: Deployment
       fieldPath: metadata.name
     targets:
       - select: {name: GROUP-gossip}
         fieldPaths: [metadata.name]
-        # Replaces what stands before the first hyphen.
+        # Replaces the part before the first hyphen.
         options: {delimiter: "-", index: 0}

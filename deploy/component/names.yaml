@@ -1,4 +1,4 @@
-# Where the Service's name stands besides the Service itself.
+# The fields that refer to the Service by name.
 nameReference:
   - kind: Service
     version: v1

@@ -2,7 +2,7 @@
 # they are ready. Without it the first pods would not find each other, and become ready after READY_TIMEOUT, each with a map
 # of its own.
 #
-# On a dual-stack cluster this lists one address a pod, of the cluster's first family, and that is enough: with
+# On a dual-stack cluster this lists one address per pod, of the cluster's first family, and that is enough: with
 # ipFamilyPolicy: PreferDualStack every pod would be listed, and contacted, twice.
 apiVersion: v1
 kind: Service

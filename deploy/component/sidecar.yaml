@@ -1,7 +1,7 @@
 # What is added to the Deployment. Needs Kubernetes 1.29 or later (native sidecars).
 #
 # Nothing is set for the pod as a whole: runAsNonRoot there would keep an image from starting that runs as root, and the
-# sidecar needs neither a sysctl nor a service account. What it does need stands in its own container.
+# sidecar needs neither a sysctl nor a service account. Its own container has all that it needs.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -18,6 +18,8 @@ spec:
           image: gossip-sidecar:0.2.0
           imagePullPolicy: IfNotPresent
           restartPolicy: Always
+          # Keeps the probes' port open if your overlay sets METRICS_BIND to another address.
+          args: ["--metrics-bind=$(METRICS_BIND),[::]:46748,0.0.0.0:46748"]
           ports:
             # Informational; the sidecar listens on PEER_PORT.
             - name: gossip
@@ -58,13 +60,17 @@ spec:
             # cluster's domain is another.
             - name: SERVICE_DNS_NAME
               value: $(GOSSIP_SERVICE).$(MY_POD_NAMESPACE).svc.cluster.local.
-            # Health and metrics, and nothing of the map, for the kubelet's probes and Prometheus. They cost a twentieth of probes that
-            # start a process.
+            # Serves probes and metrics, but not the map. Periodic exec probes would use ten times the CPU of the idle sidecar.
             - name: METRICS_BIND
               value: "[::]:46748,0.0.0.0:46748"
             # The memory limit below follows from this and MAX_VALUE_BYTES: gossip-sidecar sizing --max-store-bytes 4MiB
             - name: MAX_STORE_BYTES
               value: 4MiB
+            # To survive a reboot of all nodes, patch in the snapshot lines here and below (docs/SNAPSHOTS.md).
+            # - {name: SNAPSHOT_FILE, value: /snapshot/map}
+          # volumeMounts:
+          #   - {name: snapshot, mountPath: /snapshot}
+          # With a key and snapshots, raise both memory values to 33Mi.
           resources:
             requests:
               cpu: 5m
@@ -73,6 +79,7 @@ spec:
             limits:
               memory: 31Mi
           # The application starts once this succeeds: when the map has arrived, or after READY_TIMEOUT (10 s) without peers.
+          # It runs only during startup, so exec is cheap here.
           startupProbe:
             exec:
               command: ["/gossip-sidecar", "health", "--ready"]
@@ -84,7 +91,7 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 2
             failureThreshold: 2
-          # Without --ready: a sidecar that has lost its peers must not be restarted, or its copy of the map is lost too.
+          # Not /readyz: a sidecar that has lost its peers must not be restarted, or its copy of the map is lost too.
           livenessProbe:
             httpGet: {path: /healthz, port: 46748}
             periodSeconds: 10
@@ -100,3 +107,5 @@ spec:
               drop: ["ALL"]
             seccompProfile:
               type: RuntimeDefault
+      # volumes:
+      #   - {name: snapshot, emptyDir: {}}

@@ -5,10 +5,10 @@
 #     - ../gossip-sidecar/deploy/daemonset/encryption
 #
 # A roll-out ends the pod of a node before it starts the new one, unless the DaemonSet says otherwise as ../example/daemonset does;
-# the other nodes keep the map meanwhile. With a single node the map is gone without that. There is no disruption budget:
+# the other nodes keep the map meanwhile. A single node needs that setting to keep its map. There is no disruption budget:
 # draining a node leaves DaemonSets alone.
 #
-# The DaemonSet passes for a Deployment while the component works on it.
+# The DaemonSet is turned into a Deployment for the component, and then turned back.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:

@@ -28,5 +28,5 @@ spec:
       volumes:
         - name: gossip-key
           secret:
-            # In the pod, and nowhere but there, all users may read it: the sidecar is not root.
+            # Keep the default mode, 0644, since the sidecar is not root. Only its container mounts the volume.
             secretName: GROUP-gossip

@@ -1,4 +1,4 @@
-# Somebody's Deployment, as it was before: an image that runs as root and listens on port 80 itself.
+# An existing Deployment, unchanged: an image that runs as root and listens on port 80 itself.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -1,4 +1,4 @@
-# The five lines that add the sidecar to an application, and where to say which image it is.
+# Adds the sidecar to an unchanged Deployment, and names its image.
 #
 #   kubectl apply -k deploy/example
 #   kubectl exec deployment/my-shop -c gossip-sidecar -- /gossip-sidecar put greeting hello
@@ -8,6 +8,7 @@ resources:
   - deployment.yaml
 components:
   - ../component
+  # - ../encryption   # recommended; create its Secret first
 images:
   - name: gossip-sidecar
     newName: registry.example.com/gossip-sidecar

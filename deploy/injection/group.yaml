@@ -1,5 +1,5 @@
 # What the injected sidecars of one group need besides the container: a headless Service, a disruption budget and a network
-# policy. Put the group's name, which is the value of the label gossip-sidecar/group, in the place of GROUP:
+# policy. Put the group's name, which is the value of the label gossip-sidecar/group, in place of GROUP:
 #
 #   sed s/GROUP/my-shop/ deploy/injection/group.yaml | kubectl apply -n NAMESPACE -f -
 #
@@ -9,7 +9,7 @@
 # they are ready. Without it the first pods would not find each other, and become ready after READY_TIMEOUT, each with a map
 # of its own.
 #
-# On a dual-stack cluster this lists one address a pod, of the cluster's first family, and that is enough: with
+# On a dual-stack cluster this lists one address per pod, of the cluster's first family, and that is enough: with
 # ipFamilyPolicy: PreferDualStack every pod would be listed, and contacted, twice.
 apiVersion: v1
 kind: Service
@@ -68,7 +68,7 @@ spec:
         - protocol: TCP
           port: 46747
     - ports:
-        # The usual ports by themselves, since some network plugins read only the first port of a range (Cilium before 1.16). If your
+        # Common ports are listed singly, since some network plugins read only the first port of a range (Cilium before 1.16). If your
         # application serves another, add it, or leave this policy out: docs/KUBERNETES.md.
         - {protocol: TCP, port: 80}
         - {protocol: TCP, port: 443}

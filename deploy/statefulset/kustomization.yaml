@@ -7,7 +7,7 @@
 # Its pods are replaced one after the other, and each takes the map from the others before the next one goes. With `replicas: 1`
 # the map is gone after each roll-out.
 #
-# The StatefulSet passes for a Deployment while the component works on it.
+# The StatefulSet is turned into a Deployment for the component, and then turned back.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:

@@ -84,7 +84,8 @@ def sizing(environment):
 
 
 def group_of(documents, name, kind="Deployment"):
-    """Whether the objects of a group select its pods, and are found by its DNS name; and whether Prometheus finds the pods."""
+    """Whether the objects of a group select its pods, and are found by its DNS name; and whether Prometheus finds the pods.
+    Also checks the sidecar's memory, ports and files, and returns its settings."""
     labels = one(documents, kind)["spec"]["template"]["metadata"]["labels"]
     service, policy = one(documents, "Service"), one(documents, "NetworkPolicy")
     budgets = [document for document in documents if document["kind"] == "PodDisruptionBudget"]
@@ -116,6 +117,21 @@ def group_of(documents, name, kind="Deployment"):
     same(f"{name}: SERVICE_DNS_NAME is the Service", host, service["metadata"]["name"])
     memory = [container["resources"][of]["memory"] for of in ["requests", "limits"]]
     same(f"{name}: the memory is what sizing prints", memory, [f"{sizing(variables)}Mi"] * 2)
+    for argument in container.get("args", []):
+        flag, value = re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], argument).split("=")
+        variables[flag.removeprefix("--").upper().replace("-", "_")] = value
+    probed = {container[probe]["httpGet"]["port"] for probe in ["readinessProbe", "livenessProbe"]}
+    served = {int(address.rpartition(":")[2]) for address in variables["METRICS_BIND"].split(",")}
+    same(f"{name}: the sidecar listens where it is probed", probed - served, set())
+    pod = one(documents, kind)["spec"]["template"]["spec"]
+    served |= {port["containerPort"] for it in pod["containers"] for port in it.get("ports", [])}
+    allowed = {port["port"] for port in policy["spec"]["ingress"][1]["ports"] if port["protocol"] == "TCP"}
+    same(f"{name}: a plugin without endPort blocks no served port", served - allowed, set())
+    volumes = {volume["name"] for volume in pod.get("volumes", [])}
+    mounted = {Path(mount["mountPath"]) for mount in container.get("volumeMounts", []) if mount["name"] in volumes}
+    needed = {Path(path).parent for setting, path in variables.items() if setting.endswith(("_FILE", "_SOCKET"))}
+    same(f"{name}: its files are on volumes", needed - mounted, set())
+    return variables
 
 
 # --- the admission policy ---------------------------------------------------------------------------------------------
@@ -180,6 +196,13 @@ check("a misspelt field is refused", None if invalid(broken, VERSIONS[-1]) else 
 
 for path in ["k8s-deploy.yaml", "deploy/plain.yaml"]:
     group_of(load(path), path)
+    text, name = (ROOT / path).read_text(), f"{path}, uncommented"
+    [memory] = re.findall(r"raise both memory values to (\w+)", text)
+    documents = [it for it in yaml.safe_load_all(re.sub(r"# (?= *- \{|volume\w+:)", "", text)) if it]
+    for amounts in sidecar(one(documents, "Deployment")["spec"]["template"]["spec"])["resources"].values():
+        amounts["memory"] = memory
+    validate(name, [one(documents, "Deployment")], VERSIONS[-1:])
+    same(f"{name}: it has a key and snapshots", {"GOSSIP_KEY_FILE", "SNAPSHOT_FILE"} - group_of(documents, name).keys(), set())
 
 # As the end of k8s-deploy.yaml says.
 old = load("k8s-deploy.yaml")
@@ -255,6 +278,27 @@ if merged:
             same(f"{name}: the mode", found["GOSSIP_KEY_MODE"], mode or "require")
             same(f"{name}: the rest is there", "SERVICE_DNS_NAME" in found, True)
 
+# Version 0.1 told users to add this setting in their overlays.
+with tempfile.TemporaryDirectory(dir=ROOT / "deploy") as folder:
+    container = {"name": "gossip-sidecar", "env": [{"name": "METRICS_BIND", "value": "0.0.0.0:9464"}]}
+    patch = yaml.dump(before | {"spec": {"template": {"spec": {"initContainers": [container]}}}})
+    Path(folder, "kustomization.yaml").write_text(yaml.dump({"resources": ["../example"], "patches": [{"patch": patch}]}))
+    documents, problem = kustomize(folder)
+name = "an overlay with its own METRICS_BIND"
+check(f"{name}: kustomize merges it", problem)
+if documents:
+    same(f"{name}: it is served too", "0.0.0.0:9464" in group_of(documents, name)["METRICS_BIND"], True)
+
+name = "deploy/example/socket"
+documents, problem = kustomize(ROOT / name)
+check(f"{name}: kustomize merges it", problem)
+if documents:
+    validate(name, [one(documents, "Deployment")])
+    same(f"{name}: there is no HTTP port", group_of(documents, name)["CLIENT_PORT"], "off")
+    pod = one(documents, "Deployment")["spec"]["template"]["spec"]
+    same(f"{name}: the application sees the socket", pod["containers"][0]["volumeMounts"], sidecar(pod)["volumeMounts"])
+    same(f"{name}: and may connect", pod["securityContext"]["supplementalGroups"], [sidecar(pod)["securityContext"]["runAsGroup"]])
+
 for kind, folder in [("StatefulSet", "statefulset"), ("DaemonSet", "daemonset")]:
     for component in ["", f"components: [../{folder}/encryption]\nnamePrefix: new-\n"]:
         with tempfile.TemporaryDirectory(dir=ROOT / "deploy") as path:
@@ -272,6 +316,8 @@ policy = one(load("deploy/injection/policy.yaml"), "MutatingAdmissionPolicy")["s
 [mutation] = policy["mutations"]
 expected = sidecar(one(load("deploy/component/sidecar.yaml"), "Deployment")["spec"]["template"]["spec"])
 expected["image"] = IMAGE
+# No overlay can change an injected container.
+del expected["args"]
 # What kustomize renames has a variable of its own there.
 expected["env"] = [v for v in expected["env"] if v["name"] != "GOSSIP_SERVICE"]
 for variable in expected["env"]:

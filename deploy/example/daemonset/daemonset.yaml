@@ -1,4 +1,4 @@
-# Somebody's DaemonSet, as it was before.
+# An existing DaemonSet, unchanged.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:

@@ -5,6 +5,7 @@ resources:
   - daemonset.yaml
 components:
   - ../../daemonset
+  # - ../../daemonset/encryption   # recommended; create its Secret first
 images:
   - name: gossip-sidecar
     newName: registry.example.com/gossip-sidecar

@@ -5,6 +5,7 @@ resources:
   - statefulset.yaml
 components:
   - ../../statefulset
+  # - ../../statefulset/encryption   # recommended; create its Secret first
 images:
   - name: gossip-sidecar
     newName: registry.example.com/gossip-sidecar

@@ -1,4 +1,4 @@
-# Somebody's StatefulSet, as it was before.
+# An existing StatefulSet, unchanged.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -1,4 +1,4 @@
-# The first half of ..: ../../component knows Deployments alone.
+# Internal: turns the workload into a Deployment, the only kind that ../../component patches.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:

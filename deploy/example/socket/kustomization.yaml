@@ -1,0 +1,31 @@
+# Serves the map on a Unix socket instead of a port. No port can clash with the application's, and only containers that mount
+# the volume can reach the map:
+#
+#   curl --unix-socket /run/gossip/http.sock http://localhost/map/greeting
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources:
+  - deployment.yaml
+components:
+  - ../../component
+  # - ../../encryption   # recommended; create its Secret first
+images:
+  - name: gossip-sidecar
+    newName: registry.example.com/gossip-sidecar
+    newTag: 0.2.0
+patches:
+  - patch: |
+      apiVersion: apps/v1
+      kind: Deployment
+      metadata: {name: my-shop}
+      spec:
+        template:
+          spec:
+            initContainers:
+              - name: gossip-sidecar
+                env:
+                  - {name: CLIENT_SOCKET, value: /run/gossip/http.sock}
+                  # The quotes keep YAML from reading it as false.
+                  - {name: CLIENT_PORT, value: "off"}
+                volumeMounts:
+                  - {name: gossip-socket, mountPath: /run/gossip}
