@@ -92,15 +92,15 @@ impl Importer<'_> {
                 self.flush()?;
             }
             let Some(bytes) = input.next(MAX_LINE_BYTES).map_err(unreadable)? else { break };
-            let is_not = |what| usage(format!("line {number} of standard input is not {what}"));
-            let text = std::str::from_utf8(&bytes).map_err(|_| is_not("UTF-8"))?;
+            let invalid = |why| usage(format!("line {number} of standard input {why}"));
+            let text = std::str::from_utf8(&bytes).map_err(|_| invalid("is not UTF-8"))?;
             if text.trim().is_empty() {
                 continue;
             }
             let Some(JsonLine { key, value: Some(value), ttl, is_default, .. }) =
                 JsonLine::parse(text)
             else {
-                return Err(is_not(r#"{"key":"…","value":"…"} on one line, as export prints it"#));
+                return Err(invalid(diagnose(text.trim())));
             };
             let ttl = ttl.and_then(|ttl| self.parse_ttl(number, &ttl));
             let ttl = ttl.into_iter().chain(max_ttl).min();
@@ -183,6 +183,16 @@ impl Importer<'_> {
             progress("");
             note(&format!("line {number}: {text}"));
         }
+    }
+}
+
+fn diagnose(line: &str) -> &'static str {
+    match line.as_bytes() {
+        [b'[', ..] => "starts a JSON array: convert it with jq -c '.[]'",
+        [b'{'] => "starts an object of several lines: convert it with jq -c",
+        [.., b','] | [.., b',', b'}'] => "has a trailing comma",
+        _ if line.contains('\r') => "contains a carriage return without a line feed",
+        _ => r#"is not {"key":"…","value":"…"}, as export prints it"#,
     }
 }
 

@@ -121,3 +121,16 @@ fn an_export_is_read_however_it_was_saved() {
         assert_eq!(said(&node, &["export"]), export);
     }
 }
+
+#[test]
+fn other_layouts_of_json_are_refused_with_their_cause() {
+    let (node, good) = (Node::alone(&[]), line("k", "v", ""));
+    for (input, cause) in [
+        (format!("[{good}]"), "JSON array"),
+        (good.replace('{', "{\n"), "several lines"),
+        (line("k", "v", ","), "trailing comma"),
+        (good.replace('\n', "\r").repeat(2), "carriage return"),
+    ] {
+        assert_fails(&ask(&node, &["import"], input.as_bytes()), 2, &["line 1", cause]);
+    }
+}
