@@ -120,7 +120,7 @@ pub const SETTINGS: [Setting; 27] = [
     setting(
         "READY_TIMEOUT",
         "10s",
-        "/readyz is 200 after this time without a peer; if set explicitly, even if peers refuse it",
+        "/readyz is 200 after this time even without a peer; if set explicitly, even if peers refuse it",
     ),
     setting(
         "DRAIN_TIMEOUT",
@@ -169,7 +169,6 @@ pub struct Host {
 
 /// The parsed [`SETTINGS`].
 #[derive(Clone, Debug)]
-#[allow(dead_code, reason = "the socket and snapshots are not served yet")]
 pub struct Config {
     /// `CLIENT_BIND` with `CLIENT_PORT`. Empty only if there is a `client_socket`.
     pub client: Vec<SocketAddr>,
