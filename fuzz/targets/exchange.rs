@@ -121,10 +121,10 @@ fn run_exchange(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry
     records
 }
 
-/// Whether an entry is the given one or, if that may have expired, its tombstone.
+/// Whether an entry is the given one or its tombstone after expiry, ephemeral or not.
 fn is_of(entry: &Entry, given: &Entry) -> bool {
-    entry == given
-        || (*entry == Entry::tombstone(given.key(), given.version) && given.expires_ms().is_some())
+    let given = given.clone().ephemeral(entry.is_ephemeral());
+    *entry == given || given.expires_ms().is_some_and(|ms| *entry == given.expired_at(ms))
 }
 
 fn check(scene: &Scene, before: &BTreeMap<Box<str>, Entry>, records: &[Entry], ours: &Store) {

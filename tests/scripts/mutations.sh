@@ -28,20 +28,36 @@ mutation "of two writes with the same time the one with the smaller node id wins
 mutation "an expired tombstone is merged like any other" src/core/store/merge.rs \
     'None if is_outdated =>' 'None if is_outdated && false =>' --test core_tests store::
 mutation "a tombstone is purged too early" src/core/store/expiry.rs \
-    'ms.saturating_add(self.ttl_ms(now_ms));' 'ms.saturating_add(self.ttl_ms(now_ms) / 2);' --test core_tests store::
+    '(ms + 1).saturating_add(self.ttl_ms(now_ms))' '(ms + 1).saturating_add(self.ttl_ms(now_ms) / 2)' --test core_tests store::
 mutation "two settings of TOMBSTONE_TTL never agree" src/core/store/expiry.rs \
     'if ttl_ms >= self.ttl_ms(now_ms) {' 'if ttl_ms == u64::MAX {' --test core_tests simulation::tombstone_ttls
 mutation "an expired value is still readable" src/core/store/map.rs \
     'self.entry(key).filter(|entry| entry.has_value(self.now_ms(wall_ms)))' \
     'self.entry(key).filter(|entry| entry.has_value(self.now_ms(wall_ms).min(0)))' --test core_tests store::
 mutation "a value that expired on its way is merged as a value" src/core/store/merge.rs \
-    'if !entry.has_value(forget_up_to_ms) {' 'if !entry.has_value(0) {' --test core_tests simulation::swarm
-mutation "a value that expires gets a new version" src/core/store/map.rs \
-    'let tombstone = Entry::tombstone(&key, version);
-                    self.replace(hash, key' \
-    'let version = self.clock.next(wall_ms, Some(version)).unwrap_or(version);
-                    let tombstone = Entry::tombstone(&key, version);
-                    self.replace(hash, key' --test core_tests simulation::swarm
+    'ms <= forget_up_to_ms' 'ms == 0' --test core_tests simulation::swarm
+mutation "a value that expires gets a new version" src/core/store/entry.rs \
+    'Self::new(self.key(), self.version, []' \
+    'Self::new(self.key(), Version::new(ms, 0, 0), []' --test core_tests simulation::swarm
+expiry() {
+    mutation "expiry: $1" "${@:2}" --test core_tests simulation::expiry
+}
+expiry "a tombstone's age counts from the write" src/core/store/expiry.rs \
+    'if now_ms < self.legacy_until_ms' 'if true'
+expiry "no value is ephemeral" src/core/store/map.rs '.ephemeral(is_ephemeral)' '.ephemeral(false)'
+expiry "a value that replaces a tombstone is ephemeral" src/core/store/entry.rs \
+    'self.is_ephemeral() && !self.has_value(ms)' '!self.has_value(ms)'
+expiry "a value that replaces a longer-lived one is ephemeral" src/core/store/entry.rs \
+    'self.is_ephemeral() && !self.has_value(ms)' 'self.is_ephemeral()'
+expiry "a record stays ephemeral though it replaces a lasting value" src/core/store/merge.rs \
+    'entry.ephemeral(false)' 'entry'
+expiry "a new connection loses the ephemeral mark" src/core/exchange/receive.rs \
+    'record.ephemeral(true)' 'record'
+expiry "expired entries block writes" src/core/store/map.rs 'while self.bytes + needed > limit' 'while false'
+expiry "older releases are sent the same tombstones again and again" src/core/exchange/receive.rs \
+    'legacy_until_ms.unwrap_or(u64::MAX)' 'legacy_until_ms.unwrap_or(0)'
+expiry "a current peer is taken for an older release" src/core/exchange/reply.rs \
+    'if self.heard_expired &&' 'if false &&'
 mutation "values expire by the local clock alone" src/core/store/expiry.rs \
     'wall_ms.saturating_add_signed(self.ahead_ms)' \
     'wall_ms.saturating_add_signed(self.ahead_ms * 0)' --test core_tests simulation::hundred_nodes
@@ -147,9 +163,7 @@ mutation "a full node confirms what it lacks, and its peer does not see it" src/
 mutation "once there is something else that fits, a node no longer says that it is full" src/core/exchange/receive.rs \
     'if summary.caught_up {' 'if true {' --test core_tests exchange::full
 mutation "deletions of others take any amount of room" src/core/store/merge.rs \
-    '&& bytes > self.bytes {
-            return Merged::Full(' '&& bytes > self.bytes && !entry.is_tombstone() {
-            return Merged::Full(' --test core_tests store::quota
+    '&& bytes > self.bytes {' '&& bytes > self.bytes && !entry.is_tombstone() {' --test core_tests store::quota
 mutation "a deletion takes more room than the value did" src/core/store/entry.rs \
     'value_bytes.max(EXPIRY_OVERHEAD_BYTES)' 'value_bytes' --test core_tests store::quota
 mutation "whoever calls a node can make it full" src/core/exchange/receive.rs \

@@ -25,6 +25,7 @@ impl Exchange {
         let is_greeted = self.role == Role::Initiator || self.summary.peer.is_some();
         let updates = self.turn.opening.as_ref().map(|opening| opening.told.len());
         let may_update = updates != Some(MAX_RECENT_UPDATES);
+        let is_ephemeral = std::mem::take(&mut self.turn.next_is_ephemeral);
         match message {
             Message::Refuse(refusal) => return Err(refusal),
             Message::Hello(hello) if !is_greeted => self.hear_hello(store, &hello)?,
@@ -37,6 +38,7 @@ impl Exchange {
                 self.summary.peer_is_full = true;
             }
             Message::Isolated(node) => self.hear_isolated(store, node),
+            Message::Seen(seen) if seen.is_empty() => self.turn.next_is_ephemeral = true,
             Message::Seen(seen) => self.hear_seen(store, &seen),
             Message::Peers(addresses) => self.hear_peers(addresses)?,
             Message::At(revision) => self.peer.revision = Some(revision),
@@ -62,7 +64,10 @@ impl Exchange {
             }
             Message::Want(hashes) => self.hear_request(&hashes, false)?,
             Message::Lack(hashes) => self.hear_request(&hashes, true)?,
-            Message::Record(record) if may_update => self.hear_record(store, record),
+            Message::Record(record) if may_update => {
+                self.hear_record(store, if is_ephemeral { record.ephemeral(true) } else { record });
+            }
+            Message::Legacy(ms) if self.version > 1 => self.peer.legacy_until_ms = Some(ms),
             Message::Missing => self.peer_misses = true,
             Message::Withheld => self.misses = true,
             Message::End if self.turns < MAX_TURNS => {
@@ -164,6 +169,7 @@ impl Exchange {
 
     fn hear_record(&mut self, store: &mut Store, record: Entry) {
         let version = record.version;
+        self.heard_expired |= record.expired_ms().is_some() && !record.is_ephemeral();
         let updated_key = self.turn.opening.is_some().then(|| record.key().to_owned());
         match store.merge(record, self.heard_at_ms) {
             Merged::Taken => {
@@ -209,6 +215,10 @@ impl Exchange {
             self.peer.revision.into_iter().for_each(|revision| seen.record(responder, revision));
         }
         store.keep_tombstones_like_peer(self.peer.tombstone_ttl_ms, self.heard_at_ms);
+        // No `?legacy` means an older release, unless the connection is only now being upgraded.
+        if self.sent_overdue && self.version == self.summary.peer_version {
+            store.age_like_legacy(self.peer.legacy_until_ms.unwrap_or(u64::MAX), self.heard_at_ms);
+        }
     }
 
     /// Assumes that the responder read its clock halfway through the exchange, and allows for ours

@@ -10,7 +10,7 @@ use crate::core::store::map::Store;
 use crate::core::store::recent_updates::Known;
 use crate::core::store::shards::{SHARD_DEPTH, shard_of};
 use crate::core::store::version::{END_OF_TIME_MS, Version};
-use crate::core::wire::{MAX_LINE_ITEMS, Message, USUAL_TOMBSTONE_TTL_MS, write_record};
+use crate::core::wire::{MAX_LINE_ITEMS, Message, USUAL_TOMBSTONE_TTL_MS, write_record_in};
 
 impl Exchange {
     /// Writes the next piece of our turn. One call scans at most one shard.
@@ -62,7 +62,7 @@ impl Exchange {
             reserved -= line.len();
             let start = self.turn.out.len();
             if may_send && entry.size() < MAX_NEWS_TURN_BYTES {
-                write_record(&mut self.turn.out, entry);
+                write_record_in(self.version, &mut self.turn.out, entry);
                 let end = self.turn.out.len();
                 // A record longer than its announcement must leave room for the later ones.
                 let reserved = if end > start + line.len() { reserved } else { 0 };
@@ -176,6 +176,7 @@ impl Exchange {
                 // Capped, so that a few huge records cannot crowd the small ones out of the turn.
                 self.turn.deferred_bytes += entry.size().min(FULL_PIECE_BYTES);
             } else {
+                self.sent_overdue |= store.outlives_legacy(entry, self.heard_at_ms);
                 self.say_record(entry);
             }
         }
@@ -203,7 +204,7 @@ impl Exchange {
     }
 
     fn say_record(&mut self, entry: &Entry) {
-        write_record(&mut self.turn.out, entry);
+        write_record_in(self.version, &mut self.turn.out, entry);
         self.summary.sent += 1;
     }
 
@@ -239,6 +240,9 @@ impl Exchange {
         if self.summary.peer_version < self.me.version {
             // The redundant line announces version 2.
             self.say(Message::Keeps(self.me.tombstone_ttl_ms));
+        }
+        if self.heard_expired && self.version > 1 {
+            self.say(Message::Legacy(store.legacy_until_ms()));
         }
         // Longer exchanges save these bytes, since a short one will follow.
         if self.turns == 1 {

@@ -1,11 +1,14 @@
 //! The store's side of replication: merging records, and what exchanges tell about peers.
 
 use crate::core::store::entry::{Entry, ceiling};
-use crate::core::store::expiry::MAX_CLOCK_AGE_MS;
+use crate::core::store::expiry::{Countdown, EPHEMERAL_GRACE_MS, MAX_CLOCK_AGE_MS};
 use crate::core::store::isolation::{Checkpoint, SeenRevisions};
 use crate::core::store::map::{Merged, Store};
 use crate::core::store::shards::shard_of;
 use crate::core::store::version::{MAX_CLOCK_LEAD_MS, Version};
+
+/// How long one encounter with an older release makes a cluster age tombstones in the old way.
+const LEGACY_AGEING_MS: u64 = 60_000;
 
 impl Store {
     /// Stores an entry from another node if it is newer than ours.
@@ -18,24 +21,33 @@ impl Store {
         self.peer_clocks.meet_others(wall_ms);
         let now_ms = self.now_ms(wall_ms);
         let forget_up_to_ms = self.peer_clocks.forget_up_to_ms(wall_ms);
-        if !entry.has_value(forget_up_to_ms) {
-            entry = Entry::tombstone(entry.key(), entry.version);
+        if let Some(ms) = entry.expires_ms().filter(|&ms| ms <= forget_up_to_ms) {
+            entry = entry.expired_at(ms);
         }
         let version = entry.version;
         let is_outdated =
-            entry.is_tombstone() && self.expiry_queue.is_outdated(version, forget_up_to_ms);
-        let (hash, key) = (entry.hash(), entry.key());
-        let current = self.shards[shard_of(hash)].get(hash, key);
+            entry.is_tombstone() && self.expiry_queue.pending(&entry, forget_up_to_ms).is_none();
+        let (hash, key): (_, Box<str>) = (entry.hash(), entry.key().into());
+        let current = self.shards[shard_of(hash)].get(hash, &key);
+        let gone_ms = entry.expires_ms().unwrap_or(now_ms).saturating_add(EPHEMERAL_GRACE_MS);
         match current {
             Some(ours) if ours.version >= entry.version => return Merged::Known,
             None if is_outdated => return Merged::Outdated,
+            // The writer may not have known our entry. Only a lasting tombstone keeps it away.
+            Some(ours) if !ours.vanishes_by(gone_ms) => entry = entry.ephemeral(false),
             _ => {}
         }
         let bytes = self.bytes - current.map_or(0, Entry::cost) + entry.cost();
-        if bytes > ceiling(self.limits.max_store_bytes) && bytes > self.bytes {
-            return Merged::Full(bytes - self.bytes);
+        let is_expendable = current.is_none() && entry.is_ephemeral() && entry.is_tombstone();
+        if is_expendable && bytes > self.limits.max_store_bytes {
+            return Merged::Outdated;
         }
-        self.replace(hash, key.into(), entry, now_ms);
+        if bytes > ceiling(self.limits.max_store_bytes) && bytes > self.bytes {
+            let needed = bytes - self.bytes;
+            let has_freed = self.reclaim(needed, ceiling(self.limits.max_store_bytes));
+            return if has_freed { self.merge(entry, wall_ms) } else { Merged::Full(needed) };
+        }
+        self.replace(hash, key, entry, now_ms);
         self.revision += 1;
         self.checkpoints.changed(version);
         Merged::Taken
@@ -89,6 +101,25 @@ impl Store {
     /// Adopts a peer's tombstone TTL if it is longer than ours.
     pub fn keep_tombstones_like_peer(&mut self, ttl_ms: u64, wall_ms: u64) {
         self.expiry_queue.keep_tombstones_like_peer(ttl_ms, self.now_ms(wall_ms));
+    }
+
+    /// Whether an older release, which counts a tombstone's age from its version and not from the
+    /// expiry, would have purged this entry.
+    pub fn outlives_legacy(&self, entry: &Entry, wall_ms: u64) -> bool {
+        let pending = self.expiry_queue.pending(entry, self.now_ms(wall_ms));
+        matches!(pending, Some((Countdown::FromExpiry, _)))
+    }
+
+    /// Ages tombstones as older releases do, until `until_ms` but for a minute at most. Otherwise we
+    /// would send such a peer the same tombstones in every exchange.
+    pub fn age_like_legacy(&mut self, until_ms: u64, wall_ms: u64) {
+        let limit_ms = self.now_ms(wall_ms).saturating_add(LEGACY_AGEING_MS);
+        self.expiry_queue.legacy_until_ms = until_ms.max(self.legacy_until_ms()).min(limit_ms);
+    }
+
+    /// When [`Store::age_like_legacy`] ends.
+    pub fn legacy_until_ms(&self) -> u64 {
+        self.expiry_queue.legacy_until_ms
     }
 
     /// Sets a checkpoint for [`Store::had_at`], and returns its revision.

@@ -2,6 +2,8 @@
 
 mod round_trip;
 
+mod attributes;
+
 mod fuzzing;
 
 mod grammar;

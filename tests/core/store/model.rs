@@ -3,8 +3,8 @@
 use super::{TTL_MS, any_record, store_with_quota};
 use crate::support::{Contents, WALL_MS, assert_consistent, contents, fixed_seed};
 use gossip_sidecar::{
-    Clock, ENTRY_OVERHEAD_BYTES, EXPIRY_OVERHEAD_BYTES, Entry, Known, MAX_RECENT_UPDATES, Merged,
-    Put, Version,
+    Clock, ENTRY_OVERHEAD_BYTES, EPHEMERAL_GRACE_MS, EXPIRY_OVERHEAD_BYTES, Entry, Known,
+    MAX_RECENT_UPDATES, Merged, Put, Version,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -106,8 +106,22 @@ impl Model {
             .sum()
     }
 
-    fn is_outdated(&self, version: Version) -> bool {
-        version.ms() + TTL_MS < self.wall_ms
+    fn is_outdated(&self, tombstone: &Entry) -> bool {
+        let since_ms = tombstone.expired_ms().unwrap_or(0);
+        match tombstone.is_ephemeral() {
+            true => since_ms + EPHEMERAL_GRACE_MS <= self.wall_ms / 1_000 * 1_000,
+            false => since_ms.max(tombstone.version.ms()) + TTL_MS < self.wall_ms,
+        }
+    }
+
+    /// Drops expired ephemeral entries, the oldest first, until `bytes` are left at most.
+    fn reclaim(&mut self, bytes: u64) -> bool {
+        let expired = self.entries.values().filter(|it| it.is_ephemeral() && it.is_tombstone());
+        let oldest = expired.min_by_key(|it| (it.expired_ms(), it.hash())).cloned();
+        let Some(oldest) = oldest.filter(|_| self.bytes() > bytes) else { return false };
+        self.entries.remove(oldest.key());
+        self.reclaim(bytes);
+        true
     }
 
     fn has_value(&self, entry: &Entry) -> bool {
@@ -126,13 +140,17 @@ impl Model {
         let expires_ms = ttl_ms.map(|ttl_ms| self.wall_ms + ttl_ms);
         // The size of an entry does not depend on its version.
         let priced = Entry::new(key, Version::new(0, 0, 0), value, expires_ms);
-        self.entries.insert(key.into(), priced);
+        let ends_no_later = |old: &Entry| old.is_ephemeral() && old.expires_ms() <= expires_ms;
+        self.entries
+            .insert(key.into(), priced.ephemeral(current.as_ref().is_none_or(ends_no_later)));
+        let needed = self.bytes().saturating_sub(before);
         if self.bytes() > self.max_store_bytes && self.bytes() > before {
             match current {
                 Some(current) => self.entries.insert(key.into(), current),
                 None => self.entries.remove(key),
             };
-            return Put::Full;
+            let has_freed = self.reclaim(self.max_store_bytes.saturating_sub(needed));
+            return if has_freed { self.put(key, value, ttl_ms) } else { Put::Full };
         }
         let version = self.clock.next(self.wall_ms, version).unwrap();
         self.entries.get_mut(key).unwrap().version = version;
@@ -150,19 +168,19 @@ impl Model {
     fn merge(&mut self, mut record: Entry) -> Merged {
         let version = record.version;
         self.clock.observe(version, self.wall_ms);
-        if !self.has_value(&record) {
-            record = Entry::tombstone(record.key(), version);
+        if let Some(ms) = record.expires_ms().filter(|_| !self.has_value(&record)) {
+            record = record.expired_at(ms);
         }
         match self.entries.get(record.key()) {
             Some(ours) if ours.version >= version => return Merged::Known,
-            None if record.value().is_none() && self.is_outdated(version) => {
+            None if record.value().is_none() && self.is_outdated(&record) => {
                 return Merged::Outdated;
             }
             _ => {}
         }
         let before = self.bytes();
         let key: Box<str> = record.key().into();
-        let ours = self.entries.insert(key.clone(), record);
+        let ours = self.entries.insert(key.clone(), record.clone());
         let max_bytes = self.max_store_bytes + self.max_store_bytes / 4;
         let needed = self.bytes().saturating_sub(before);
         if self.bytes() > max_bytes && needed > 0 {
@@ -170,7 +188,8 @@ impl Model {
                 Some(ours) => self.entries.insert(key, ours),
                 None => self.entries.remove(&key),
             };
-            return Merged::Full(needed);
+            let has_freed = self.reclaim(max_bytes.saturating_sub(needed));
+            return if has_freed { self.merge(record) } else { Merged::Full(needed) };
         }
         Merged::Taken
     }
@@ -179,13 +198,13 @@ impl Model {
         let mut purged = 0;
         for (key, entry) in self.entries.clone() {
             if !self.has_value(&entry) && entry.value().is_some() {
-                let tombstone = Entry::tombstone(&key, entry.version);
+                let tombstone = entry.expired_at(entry.expires_ms().unwrap());
                 self.entries.insert(key, tombstone);
                 purged += 1;
             }
         }
         for (key, entry) in self.entries.clone() {
-            if entry.value().is_none() && self.is_outdated(entry.version) {
+            if entry.value().is_none() && self.is_outdated(&entry) {
                 self.entries.remove(&key);
                 purged += 1;
             }

@@ -12,6 +12,8 @@ mod drain;
 
 mod full;
 
+mod short_lived_keys;
+
 mod steady_state;
 
 use crate::support::{Node, request_bytes};
