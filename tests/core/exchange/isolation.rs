@@ -76,7 +76,7 @@ impl Scene<'_> {
                         let outcome = exchange_as((&mut they, self.they.clone()), us, WALL_MS);
                         assert_eq!(outcome.responder.purged, 0, "{context}");
                         for (key, entry) in had {
-                            assert!(contents(&we)[&key].version >= entry.version, "{context}");
+                            assert!(we.entry(&key).unwrap().version >= entry.version, "{context}");
                         }
                         check(&contents(&they));
                     }

@@ -2,6 +2,7 @@
 
 use super::{HOUR_MS, SECOND_US};
 use crate::simulator::{Settings, Simulator};
+use crate::support::seeds;
 
 /// How far the time by which a node's values expire is from its clock, which is right.
 fn error_ms(simulator: &Simulator, node: usize) -> u64 {
@@ -11,7 +12,7 @@ fn error_ms(simulator: &Simulator, node: usize) -> u64 {
 
 #[test]
 fn a_process_that_was_halted_does_not_take_the_time_from_what_waited_meanwhile() {
-    for seed in 0..20 {
+    for seed in seeds(20) {
         println!("seed {seed}");
         let mut simulator =
             Simulator::new(Settings { seed, nodes: 8, leg_us: 5_000, ..Settings::default() });
@@ -58,7 +59,7 @@ fn after_a_jump(seed: u64, by_ms: i64) -> Simulator {
 
 #[test]
 fn a_clock_that_jumps_makes_nobody_forget() {
-    for seed in 0..10 {
+    for seed in seeds(10) {
         for hours in [13, 25, 1_000, -13, -1_000] {
             let mut simulator = after_a_jump(seed, hours * HOUR_MS as i64);
             assert_eq!(simulator.counters.purged, 0, "purged as deleted elsewhere");

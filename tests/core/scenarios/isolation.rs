@@ -2,6 +2,7 @@
 
 use super::SECOND_US;
 use crate::simulator::{Settings, Simulator};
+use crate::support::seeds;
 use gossip_sidecar::Entry;
 
 /// Ten nodes with the same hundred keys, and tombstones that are purged soon.
@@ -25,7 +26,7 @@ fn ten_nodes(seed: u64) -> Simulator {
 
 #[test]
 fn an_isolated_node_resurrects_nothing_and_keeps_its_own_writes() {
-    for seed in 0..5 {
+    for seed in seeds(5) {
         let mut simulator = ten_nodes(seed);
         simulator.partition(&[9]);
         simulator.run_for(SECOND_US);
@@ -61,7 +62,7 @@ fn an_isolated_node_resurrects_nothing_and_keeps_its_own_writes() {
 
 #[test]
 fn nothing_is_lost_when_every_node_is_isolated() {
-    for seed in 0..5 {
+    for seed in seeds(5) {
         let mut simulator = ten_nodes(seed);
         simulator.settings.deletes = 0.0;
         simulator.settings.writes_a_second = 20.0;
@@ -84,7 +85,7 @@ fn nothing_is_lost_when_every_node_is_isolated() {
 
 #[test]
 fn a_write_right_before_a_partition_is_kept() {
-    for seed in 0..30 {
+    for seed in seeds(30) {
         let mut simulator = Simulator::new(Settings {
             seed,
             tombstone_ttl_ms: 20_000,
@@ -108,7 +109,7 @@ fn a_write_right_before_a_partition_is_kept() {
 
 #[test]
 fn writes_made_while_isolated_are_kept_though_the_clock_was_set_back() {
-    for seed in 0..5 {
+    for seed in seeds(5) {
         let mut simulator = ten_nodes(seed);
         simulator.partition(&[9]);
         simulator.jump_clock(9, -5_000);
@@ -127,7 +128,7 @@ fn writes_made_while_isolated_are_kept_though_the_clock_was_set_back() {
 /// written there.
 #[test]
 fn what_only_a_dead_partner_has_confirmed_is_kept() {
-    for seed in 0..10 {
+    for seed in seeds(10) {
         let mut simulator = ten_nodes(seed);
         simulator.partition(&[0, 9]);
         for number in 0..40 {
@@ -150,7 +151,7 @@ fn what_only_a_dead_partner_has_confirmed_is_kept() {
 
 #[test]
 fn records_that_waited_for_a_halted_node_bring_no_deleted_key_back() {
-    for seed in 0..5 {
+    for seed in seeds(5) {
         let mut simulator = ten_nodes(seed);
         simulator.halt(9, 40 * SECOND_US);
         (0..9).for_each(|node| simulator.put(node, &format!("new {node}"), b"value"));
