@@ -13,6 +13,8 @@ pattern=${1:-.}
 # shellcheck source=tests/scripts/lib/mutant.sh
 source tests/scripts/lib/mutant.sh
 
+export ALL_SEEDS=1
+
 # mutation NAME FILE OLD NEW TEST-ARGUMENTS...: a rule to break, and the tests of which one must fail then.
 mutation() { rule "$@"; }
 

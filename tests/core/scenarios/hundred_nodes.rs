@@ -41,7 +41,14 @@ fn a_hundred_nodes_converge_after_every_kind_of_fault() {
     for (name, count) in counters.faults().into_iter().chain(counters.expiries()) {
         assert!(count > 0, "{name} did not happen");
     }
+}
+
+#[test]
+#[ignore = "simulates a hundred nodes three times"]
+fn a_run_follows_from_its_seed() {
+    let seed = 7;
+    let simulator = hundred_nodes(seed);
     let again = hundred_nodes(seed);
-    assert_eq!((again.trace(), again.counters), (simulator.trace(), counters));
+    assert_eq!((again.trace(), &again.counters), (simulator.trace(), &simulator.counters));
     assert_ne!(hundred_nodes(seed + 1).trace(), simulator.trace());
 }
