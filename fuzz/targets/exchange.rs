@@ -3,14 +3,13 @@
 
 use gossip_sidecar::{
     Entry, Exchange, FULL_TURN_BYTES, Identity, Known, MAX_CLOCK_LEAD_MS, MAX_PURGED_AT_ONCE,
-    MAX_TOLD, MAX_TURNS, Message, Next, Store, Subtree, Version, WIRE_VERSIONS,
+    MAX_TURNS, Message, Next, Store, Subtree, Version, WIRE_VERSIONS,
 };
 use gossip_sidecar_fuzz::{
     TOMBSTONE_TTL_MS, WALL_MS, assert_consistent, contents, peak_bytes, store,
 };
 use libfuzzer_sys::fuzz_target;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 /// More than any turn of these small stores.
 const MOST_TURN_BYTES: usize = FULL_TURN_BYTES / 2;
@@ -22,8 +21,6 @@ const OUR_KEYS: [usize; 4] = [0, 4, 13, 150];
 struct Scene {
     is_initiator: bool,
     is_isolated: bool,
-    former_ids: Vec::new(),
-    is_withholding: false,
     keys: usize,
 }
 
@@ -42,8 +39,6 @@ impl Scene {
             tombstone_ttl_ms: TOMBSTONE_TTL_MS,
             is_ready: !self.is_isolated,
             trusts_responder: true,
-            wants_addresses: self.keys > 0,
-            addresses: vec![IpAddr::from([10, 0, 0, 1]); MAX_TOLD],
         }
     }
 

@@ -9,7 +9,6 @@ use crate::core::store::isolation::MAX_SEEN;
 use crate::core::store::map::{Merged, Store};
 use crate::core::store::recent_updates::MAX_RECENT_UPDATES;
 use crate::core::wire::{Hello, MAX_LINE_ITEMS, Message, Refusal};
-use std::net::IpAddr;
 
 impl Exchange {
     /// Handles one message of the peer's turn.
@@ -40,7 +39,8 @@ impl Exchange {
             Message::Isolated(node) => self.hear_isolated(store, node),
             Message::Seen(seen) if seen.is_empty() => self.turn.next_is_ephemeral = true,
             Message::Seen(seen) => self.hear_seen(store, &seen),
-            Message::Peers(addresses) => self.hear_peers(addresses)?,
+            Message::Peers(it)
+                if it.is_empty() && self.role == Role::Responder && self.turns == 0 => {}
             Message::At(revision) => self.peer.revision = Some(revision),
             // A redundant `keeps` announces version 2: version 1 accepts it and never sends it.
             Message::Keeps(ms) if ms == self.peer.tombstone_ttl_ms => self.summary.peer_version = 2,
@@ -140,19 +140,6 @@ impl Exchange {
                 self.peer.saw_others_at.push((node, revision));
             }
         }
-    }
-
-    fn hear_peers(&mut self, addresses: Vec<IpAddr>) -> Result<(), Refusal> {
-        if self.role == Role::Responder && self.turns == 0 && addresses.is_empty() {
-            let known = std::mem::take(&mut self.me.addresses);
-            if !known.is_empty() {
-                self.say(Message::Peers(known));
-            }
-            return Ok(());
-        }
-        let told = self.peer.addresses.as_mut().filter(|told| told.is_empty());
-        *told.ok_or(Refusal::Grammar)? = addresses;
-        Ok(())
     }
 
     /// Questions must ascend without overlap, which bounds the work that one turn can cause.

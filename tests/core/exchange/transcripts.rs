@@ -48,17 +48,6 @@ fn an_idle_exchange_matches_its_transcript_on_a_new_and_on_a_kept_connection() {
 }
 
 #[test]
-fn addresses_that_were_asked_for_match_their_transcript() {
-    let fruit = [written("apple", 1, 0xa11c_e001), written("pear", 2, 0xb0b0_0002)];
-    let (mut alice, mut bob) = alice_and_bob(&fruit, &fruit);
-    let asking = Identity { wants_addresses: true, ..caller() };
-    let addresses = ["10.244.1.17", "10.244.2.5", "fd00::1:2a"].map(|text| text.parse().unwrap());
-    let knowing = Identity { addresses: addresses.to_vec(), ..member() };
-    let outcome = exchange_as((&mut alice, asking), (&mut bob, knowing), WALL_MS);
-    assert_golden("addresses", &outcome);
-}
-
-#[test]
 fn one_key_each_way_matches_its_transcript() {
     let version = |ms, node| Version::new(WALL_MS - 60_000 + ms, 0, node);
     let in_common = values("key", 12);
