@@ -26,7 +26,7 @@ may_install() { [ "${INSTALL:-true}" = true ] && [ "$(id -u)" = 0 ] && command -
 
 # tools_of PLAN: walks through a plan without running its steps, and prints the tools that they need.
 tools_of() (
-    run_step() { tr ' ' '\n' <<<"${needs[$1]}"; }
+    run_step() { printf '%s\n' ${needs[$1]//\?}; }
     meanwhile() { run "$@"; }
     "$1" | grep -vxE 'root|build|image|' | sort -u
 )
