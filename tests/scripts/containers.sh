@@ -147,7 +147,7 @@ disconnect 3
 start 3
 eventually "node 3, started in isolation, is alive" answers 3 /healthz 200
 same "$(status 3 /readyz)" 503 "and not ready"
-same "$(status 3 "/map?k=$all_keys")" 404 "and has none of the keys"
+same "$(stat_of 3 keys)" 0 "and has none of the keys"
 # Watched from before on, because it may have caught up by the time that connecting it returns.
 watch_until_ready 3 >"$scratch/states" &
 watcher=$!

@@ -45,8 +45,6 @@ start() {
     for node in "${nodes[@]}"; do eventually "node $node turns ready" answers "$node" /readyz 200; done
 }
 
-stat_of() { fetch "${url[$1]}/stats" | sed -n "s/^$2=//p"; }
-
 # differences_are_said: all nodes that do not say `full` have the same map, and none is past its ceiling.
 differences_are_said() {
     local node digests=()

@@ -70,6 +70,9 @@ fetch() { curl --silent --max-time "$hang_limit" "$@"; }
 status() { fetch --output /dev/null --write-out '%{http_code}' "${url[$1]}$2"; }
 answers() { [ "$(status "$1" "$2")" = "$3" ]; }
 
+# stat_of NODE NAME: prints one value of /stats.
+stat_of() { fetch "${url[$1]}/stats" | sed -n "s/^$2=//p"; }
+
 # put NODE KEY VALUE-FILE: prints the status. The key must be percent-encoded already.
 put() { fetch --request PUT --data-binary "@$3" --output /dev/null --write-out '%{http_code}' "${url[$1]}/map?k=$2"; }
 put_text() {

@@ -48,9 +48,6 @@ stop() {
     { wait "${pid[$1]}"; } 2>/dev/null
 }
 
-# stat_of NODE NAME: prints one value of /stats.
-stat_of() { fetch "${url[$1]}/stats" | sed -n "s/^$2=//p"; }
-
 # finish: ends the script with its verdict, and with the nodes' logs if a check has failed.
 finish() {
     if [ $failed -gt 0 ]; then
