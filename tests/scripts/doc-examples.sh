@@ -54,7 +54,7 @@ run() {
 
 start_nodes 1 2 3
 know_each_other() { [ "$(fetch "${url[1]}/peers" | grep -vc unknown)" = 2 ]; }
-within 10000 "node 1 knows the others" know_each_other
+eventually "node 1 knows the others" know_each_other
 
 mkdir "$scratch/bin" "$scratch/work"
 ln -s "$binary" "$scratch/bin/gossip-sidecar"

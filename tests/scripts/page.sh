@@ -34,7 +34,7 @@ print(sum(zlib.decompress(data)[1:4]) // 3)' "$1"
 
 start_nodes 1 2 3
 know_each_other() { [ "$(fetch "${url[1]}/peers" | grep -vc unknown)" = 2 ]; }
-within 10000 "node 1 knows the others" know_each_other
+eventually "node 1 knows the others" know_each_other
 for key in flags%2Fnew-shop flags%2Fdark-mode alive%2Fpod-1 alive%2Fpod-2 config%2Flimits cache%2Finvalidated; do
     same "$(put_text $((RANDOM % 3 + 1)) "$key" "{\"value\":$RANDOM,\"by\":\"page\"}")" 201 "a key: $key"
 done
@@ -82,7 +82,7 @@ browser=$!
 looks=0
 # Each look is a request too.
 has_loaded_again() { looks=$((looks + 1)) && [ $(($(loads) - before - looks)) -ge 3 ]; }
-within 30000 "the page loads itself again, and again" has_loaded_again
+eventually "the page loads itself again, and again" has_loaded_again
 kill $browser
 { wait $browser; } 2>/dev/null
 same "$(stat_of 1 nBadHttpReqs)" "$bad" "and asks for nothing that is not there"

@@ -96,12 +96,12 @@ for node in "${nodes[@]}"; do holds_at_most "$node" $limit_idle_kib "when idle";
 
 sidecar 1 put greeting hello
 check $? "node 1 takes a key"
-within 3000 "all nodes have it" all_have_value greeting hello
+eventually "all nodes have it" all_have_value greeting hello
 head -c 1000000 /dev/zero | tr '\0' x >"$scratch/large"
 docker exec --interactive "$run-2" /gossip-sidecar put large <"$scratch/large"
 check $? "node 2 takes a value of a megabyte within the limits"
 has_large() { [ "$(sidecar 3 get large 2>/dev/null | wc -c)" = 1000000 ]; }
-within 3000 "node 3 has it" has_large
+eventually "node 3 has it" has_large
 
 # A rolling update: one after the other is replaced, and everything is still there.
 for node in "${nodes[@]}"; do

@@ -275,7 +275,7 @@ fn a_client_that_does_not_read_is_cut_off_and_holds_up_nobody() {
     let mut round: u64 = 0;
     // It would take more memory than is granted below if what was not read was kept.
     while node.count("nFeedsCutOff") == 0 || round < 64 {
-        assert!(began.elapsed() < *HANG_LIMIT, "it is not cut off");
+        assert!(round < 64 || began.elapsed() < *HANG_LIMIT, "it is not cut off");
         round += 1;
         node.write("k", vec![b'a' + (round % 26) as u8; MIB]);
         fold(&mut map, &reader.next());

@@ -169,32 +169,42 @@ fn a_write_between_a_restart_and_the_first_exchange_is_kept() {
 }
 
 #[test]
-fn a_hundred_thousand_keys_reach_an_empty_node_in_either_role() {
-    const KEYS: usize = 100_000;
+fn a_map_of_several_turns_reaches_an_empty_node_in_either_role() {
+    transfer(10_000, 1000);
+}
+
+#[test]
+#[ignore = "100 000 keys; run by ./test.sh long"]
+fn a_hundred_thousand_keys_reach_an_empty_node_without_a_failed_exchange() {
+    let cluster = transfer(100_000, 100);
+    assert_eq!(cluster.sum("nFailedOutSyncs") + cluster.sum("nFailedInSyncs"), 0);
+}
+
+fn transfer(keys: usize, value_bytes: usize) -> Cluster {
     let addresses = Cluster::addresses(3);
     // The first two initiate no exchange, since they know no peer.
     let knows_no_peer = |index: usize| {
         addresses.start(index, &[("SERVICE_DNS_NAME", addresses.list_of(&[index]).as_str())])
     };
     let (full, empty) = (knows_no_peer(0), knows_no_peer(1));
-    fill(&full, 0, KEYS, 100);
-    assert_eq!(full.count("keys"), KEYS as u64);
+    fill(&full, 0, keys, value_bytes);
+    assert_eq!(full.count("keys"), keys as u64);
 
     // The newcomer initiates exchanges with both: it fetches all keys from the full one, and brings
     // them to the empty one.
     let list = addresses.list();
     let newcomer = addresses.start(2, &[("SERVICE_DNS_NAME", &list), ("SYNC_INTERVAL", "100ms")]);
-    eventually("the newcomer has all keys", || same(newcomer.count("keys"), KEYS as u64));
-    eventually("the responder has all keys", || same(empty.count("keys"), KEYS as u64));
+    eventually("the newcomer has all keys", || same(newcomer.count("keys"), keys as u64));
+    eventually("the responder has all keys", || same(empty.count("keys"), keys as u64));
     let cluster = Cluster { nodes: vec![full, empty, newcomer] };
     cluster.wait_for_agreement();
     for node in &cluster.nodes {
-        for index in [0, 1, KEYS / 2, KEYS - 1] {
-            assert_eq!(node.read(&format!("key{index}")), format!("{index:0>100}"));
+        for index in [0, 1, keys / 2, keys - 1] {
+            assert_eq!(node.read(&format!("key{index}")), format!("{index:0>value_bytes$}"));
         }
     }
     assert_eq!(cluster.nodes[1].count("nOutSyncs"), 0);
-    assert_eq!(cluster.sum("nFailedOutSyncs") + cluster.sum("nFailedInSyncs"), 0);
+    cluster
 }
 
 #[test]

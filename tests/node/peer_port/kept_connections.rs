@@ -18,6 +18,13 @@ fn exchange(stream: &mut TcpStream) -> String {
     reply
 }
 
+/// A connection after its first exchange, which must begin within a second of connecting.
+fn idle_connection(node: &Node) -> TcpStream {
+    let mut stream = connect(node);
+    exchange(&mut stream);
+    stream
+}
+
 #[test]
 fn a_connection_carries_one_exchange_after_another() {
     let node = node();
@@ -50,8 +57,7 @@ fn an_initiator_that_speaks_out_of_turn_is_not_kept() {
 #[test]
 fn idle_connections_make_room_for_new_ones_and_the_one_used_last_stays() {
     let node = node();
-    let mut idle: Vec<TcpStream> = (0..MAX_PLACES).map(|_| connect(&node)).collect();
-    idle.iter_mut().for_each(|stream| drop(exchange(stream)));
+    let mut idle: Vec<TcpStream> = (0..MAX_PLACES).map(|_| idle_connection(&node)).collect();
     eventually("all are idle", || same(node.count("nInSyncs"), MAX_PLACES as u64));
     let used_last = idle[0].local_addr().expect("it is connected");
     // The first one is no longer the one that has been idle for the longest time. Which one is, the
@@ -118,7 +124,7 @@ fn a_peer_that_closes_kept_connections_has_not_failed() {
         // As many newcomers as there are places: the node's connection is idle most of the time.
         let mut crowd: Vec<TcpStream> = Vec::new();
         eventually("the node's connection made room", || {
-            crowd.push(connect(&responder));
+            crowd = (0..MAX_PLACES).map(|_| connect(&responder)).collect();
             same(initiator.count("nConnectionsReplaced") > replaced, true)
         });
         drop(crowd);
@@ -203,8 +209,7 @@ fn an_idle_connection_holds_a_thread_and_no_buffer() {
     drop(warm);
     eventually("all places are free", || same(node.count("acceptedConnections"), 0));
     let before = (node.resident_kib(), node.threads());
-    let mut idle: Vec<TcpStream> = (0..MAX_PLACES).map(|_| connect(&node)).collect();
-    idle.iter_mut().for_each(|stream| drop(exchange(stream)));
+    let _idle: Vec<TcpStream> = (0..MAX_PLACES).map(|_| idle_connection(&node)).collect();
     let (kib, threads) = (node.resident_kib().saturating_sub(before.0), node.threads());
     println!("{MAX_PLACES} idle connections: {kib} KiB, {} threads", threads - before.1);
     assert!(threads <= before.1 + MAX_PLACES, "{threads}");

@@ -2,7 +2,6 @@
 
 use crate::support::{Node, eventually, free_port, fresh_ips, same};
 use std::net::{IpAddr, SocketAddr};
-use std::time::{Duration, Instant};
 
 /// Nodes that know each other.
 pub struct Cluster {
@@ -24,14 +23,12 @@ impl Cluster {
         Addresses { ips, http_port, peer_port }
     }
 
-    /// Waits until all nodes have the value, and returns how long that took.
-    pub fn wait_for(&self, key: &str, value: &str) -> Duration {
-        let began = Instant::now();
+    /// Waits until all nodes have the value.
+    pub fn wait_for(&self, key: &str, value: &str) {
         eventually(&format!("{key:?} is {value:?} on all nodes"), || {
             let found: Vec<String> = self.nodes.iter().map(|node| node.read(key)).collect();
             same(found, vec![value.to_owned(); self.nodes.len()])
         });
-        began.elapsed()
     }
 
     /// Waits until all nodes have the same map, and returns its digest and its number of keys.
