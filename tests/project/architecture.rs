@@ -26,7 +26,7 @@ const FOLDERS: [(&str, &[&str]); 10] = [
 ];
 
 /// The text without its comments and, if `blank`, without the contents of its strings.
-fn code(text: &str, blank: bool) -> String {
+pub fn code(text: &str, blank: bool) -> String {
     let chars: Vec<char> = text.chars().collect();
     let at = |index: usize| chars.get(index).copied().unwrap_or('\0');
     let mut code = String::new();
@@ -67,7 +67,7 @@ fn code(text: &str, blank: bool) -> String {
 }
 
 /// The text up to its tests, which are at its end.
-fn without_tests(text: &str) -> &str {
+pub fn without_tests(text: &str) -> &str {
     text.split("\n#[cfg(test)]\nmod tests").next().unwrap_or_default()
 }
 
@@ -175,7 +175,7 @@ fn check_manifest(text: &str) -> Vec<String> {
 }
 
 /// The files of `src` by their paths in it.
-fn sources() -> BTreeMap<String, String> {
+pub fn sources() -> BTreeMap<String, String> {
     fn add(folder: &Path, prefix: &str, files: &mut BTreeMap<String, String>) {
         for entry in std::fs::read_dir(folder).expect("there is src") {
             let path = entry.expect("it can be read").path();

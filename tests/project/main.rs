@@ -2,6 +2,8 @@
 
 mod architecture;
 
+mod modules;
+
 mod docs;
 
 mod programs;
