@@ -39,6 +39,7 @@ impl Scene {
             tombstone_ttl_ms: TOMBSTONE_TTL_MS,
             is_ready: !self.is_isolated,
             trusts_responder: true,
+            ..Identity::default()
         }
     }
 
