@@ -9,7 +9,7 @@ use crate::api::request::MAX_KEYS_TARGET_BYTES;
 use crate::config::parse_duration;
 use crate::sys::threads::supervise;
 use rustix::event::{PollFd, PollFlags, poll};
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::io::{self, ErrorKind, IsTerminal, Read, Write};
 use std::time::Duration;
 
@@ -214,12 +214,12 @@ impl ApiClient<'_> {
         let target = if by_value { "/map?changed=true" } else { "/map" };
         let target = with_parameter(target, "prefix", prefix);
         // The version last reported for each key, or with `--changed` its value.
-        let mut reported = BTreeMap::new();
+        let mut reported = HashMap::new();
         // Take the position before reading the state, so that no change in between is missed.
         let (mut response, mut etag) = (self.read(&format!("{target}&limit=1"), &[])?, None);
         loop {
             let is_reset = response.status == 200 && !response.is_delta;
-            let mut stale = if is_reset { std::mem::take(&mut reported) } else { BTreeMap::new() };
+            let mut stale = if is_reset { std::mem::take(&mut reported) } else { HashMap::new() };
             let mut update = |_: &str, JsonLine { key, value, version, .. }| {
                 let old = stale.remove(&key).or_else(|| reported.remove(&key));
                 let new = if by_value {
@@ -238,7 +238,9 @@ impl ApiClient<'_> {
                 200 | 304 => visit_lines(&response.body, &mut update)?,
                 _ => return Err(failed(response.reason())),
             }
-            stale.keys().try_for_each(|key| self.report(key, None))?;
+            let mut deleted: Vec<String> = stale.into_keys().collect();
+            deleted.sort_unstable();
+            deleted.iter().try_for_each(|key| self.report(key, None))?;
             etag = response.etag.or(etag);
             response = self.long_poll(&target, etag.as_deref(), Duration::MAX)?;
         }

@@ -6,7 +6,7 @@
 use crate::config::Config;
 use crate::core::store::defaults::{Defaults, MAX_DEFAULTS, MAX_DEFAULTS_BYTES, NoRoom};
 use crate::node::state::{Node, wall_ms};
-use std::collections::BTreeSet;
+use std::collections::BinaryHeap;
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read};
@@ -113,12 +113,12 @@ impl<'a> DirScan<'a> {
     }
 
     fn folder(&mut self, dir: &Path, prefix: &str, depth: usize) -> io::Result<()> {
-        let (mut names, mut has_more) = (BTreeSet::new(), false);
+        let (mut names, mut has_more) = (BinaryHeap::new(), false);
         for name in fs::read_dir(dir)? {
-            names.insert(name?.file_name());
+            names.push(name?.file_name());
             if self.names + names.len() > MAX_NAMES {
                 // Drop the greatest name, so that all pods keep the same ones.
-                names.pop_last();
+                names.pop();
                 has_more = true;
             }
         }
@@ -129,7 +129,7 @@ impl<'a> DirScan<'a> {
                 dir.display()
             ));
         }
-        for name in names {
+        for name in names.into_sorted_vec() {
             let path = dir.join(&name);
             let Some(name) = name.to_str() else {
                 self.leave_out(&path, "its name is not UTF-8");
@@ -214,7 +214,7 @@ mod tests {
     fn an_idle_node_notices_a_change_by_metadata() {
         let path = std::env::temp_dir().join(format!("gossip-defaults-{}", std::process::id()));
         fs::create_dir_all(&path).unwrap();
-        let (node, _events) = Node::new(Config::new(|_| None).unwrap(), None, None);
+        let node = Node::new(Config::new(|_| None).unwrap(), None, None);
         let mut dir = DefaultsDir::load(&node, &path);
         for value in ["on", "off"] {
             assert!(!dir.reload(&node, true) && dir.metadata.is_some());

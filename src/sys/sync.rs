@@ -1,4 +1,4 @@
-//! Locking that ignores poisoning, and a counting semaphore.
+//! Locking that ignores poisoning, a queue of events and a counting semaphore.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -6,6 +6,35 @@ use std::time::Duration;
 /// Locks a mutex even if it is poisoned: the panic has been logged, and it is better to keep serving.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Carries events from any thread to one consumer. `std::sync::mpsc` would add 20 kB to the binary,
+/// and it spins and yields under contention.
+pub struct EventQueue<T> {
+    events: Mutex<Vec<T>>,
+    filled: Condvar,
+}
+
+impl<T> EventQueue<T> {
+    pub const fn new() -> Self {
+        Self { events: Mutex::new(Vec::new()), filled: Condvar::new() }
+    }
+
+    pub fn push(&self, event: T) {
+        let mut events = lock(&self.events);
+        events.push(event);
+        // The consumer only waits on an empty queue.
+        if events.len() == 1 {
+            drop(events);
+            self.filled.notify_one();
+        }
+    }
+
+    /// Moves all events to `batch`, waiting up to `within` for the first.
+    pub fn take(&self, batch: &mut Vec<T>, within: Duration) {
+        let waited = self.filled.wait_timeout_while(lock(&self.events), within, |it| it.is_empty());
+        batch.append(&mut waited.unwrap_or_else(PoisonError::into_inner).0);
+    }
 }
 
 /// Bounds how many threads do something at a time, or how many bytes they hold.

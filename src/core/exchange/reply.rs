@@ -172,7 +172,7 @@ impl Exchange {
             {
                 self.say_withheld();
             } else if entry.value().is_some_and(|value| value.len() > MAX_NEWS_TURN_BYTES) {
-                self.turn.deferred.insert((entry.size(), hash));
+                self.turn.deferred.insert((entry.size() as u64, hash));
                 // Capped, so that a few huge records cannot crowd the small ones out of the turn.
                 self.turn.deferred_bytes += entry.size().min(FULL_PIECE_BYTES);
             } else {
