@@ -19,8 +19,8 @@ WRITES_PER_S = 1_000_000 / 86_400
 
 
 def idle(options):
-    # The warm-up lets the interval between rounds grow to its maximum.
-    pods, warm_up_s, window_s = (2, 0, 3) if options.smoke else (20, 65, 60)
+    # The warm-up lets the interval between rounds grow to its maximum, and the connections from start-up time out.
+    pods, warm_up_s, window_s = (2, 0, 3) if options.smoke else (20, 95, 90)
     for name, binary in options.binaries.items():
         with contextlib.ExitStack() as stack:
             near, far, small = Site(stack, 1, pods), Site(stack, 2, pods), Site(stack, 3, 3)
@@ -38,7 +38,7 @@ def idle(options):
             yield "idle: DNS look-ups, GB/month", name, lookups
 
             traffic = meter(far)
-            write_steadily(near.pods + far.pods, window_s / 4)
+            write_steadily(near.pods + far.pods, window_s / 6)
             yield "a million writes a day: gossip and look-ups, GB/month", name, sum(traffic())
 
 

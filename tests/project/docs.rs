@@ -44,6 +44,39 @@ fn the_security_page_justifies_each_dependency() {
 }
 
 #[test]
+fn the_explained_log_lines_are_in_the_source() {
+    let source = text_below(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
+    // Joins string literals that continue on the next line.
+    let source: String = source.split("\\\n").map(str::trim_start).collect();
+    let page = include_str!("../../docs/KUBERNETES.md").lines();
+    let rows = page.skip_while(|row| *row != "| line | meaning |");
+    let cells = rows.map_while(|row| row.split('|').nth(1));
+    let lines: Vec<&str> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
+    assert!(lines.len() > 15, "{lines:?}");
+    for line in lines {
+        let has_all_parts = |code: &str| line.split('…').all(|part| code.contains(part));
+        assert!(source.lines().any(has_all_parts), "nothing logs '{line}'");
+    }
+}
+
+fn text_below(path: &Path) -> String {
+    match fs::read_dir(path) {
+        Ok(files) => files.map(|file| text_below(&file.unwrap().path())).collect(),
+        Err(_) => fs::read_to_string(path).unwrap(),
+    }
+}
+
+#[test]
+fn the_architecture_page_names_files_that_exist() {
+    let quoted = include_str!("../../docs/ARCHITECTURE.md").split('`').skip(1).step_by(2);
+    let paths: Vec<&str> = quoted.filter(|text| text.contains('/')).collect();
+    assert!(paths.len() > 15, "{paths:?}");
+    for path in paths {
+        assert!(Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(path).exists(), "{path}");
+    }
+}
+
+#[test]
 fn the_version_is_the_same_everywhere() {
     let current = env!("CARGO_PKG_VERSION");
     assert_eq!(named_versions("image: gossip-sidecar:1.2.3\n    newTag: 1.2\n"), ["1.2.3", "1.2"]);
