@@ -25,6 +25,8 @@ pub struct Signal {
 pub struct Signals {
     /// A byte for each signal.
     pipe: UnixStream,
+    /// The read timeout that is set on `pipe`.
+    timeout: Cell<Duration>,
     /// Each signal's name, and whether it has arrived since it was last checked.
     arrived: [(&'static str, Arc<AtomicBool>); 2],
     first: Cell<Option<(&'static str, Instant)>>,
@@ -43,7 +45,7 @@ impl Signals {
         // Writing to a closed connection must fail, not kill the process. Rust's runtime ignores SIGPIPE, but a
         // program that embeds the sidecar may not.
         signal_hook::flag::register(SIGPIPE, Arc::default())?;
-        Ok(Self { pipe, arrived, first: Cell::new(None) })
+        Ok(Self { pipe, timeout: Cell::default(), arrived, first: Cell::new(None) })
     }
 
     /// The next signal, if it arrives within that time.
@@ -52,8 +54,11 @@ impl Signals {
         loop {
             // A timeout of zero is an error.
             let left = until.saturating_duration_since(Instant::now());
-            let left = Some(left.max(Duration::from_millis(1)));
-            match self.pipe.set_read_timeout(left).and_then(|()| (&self.pipe).read(&mut [0])) {
+            let left = Duration::from_millis(left.as_millis() as u64 + 1);
+            if self.timeout.replace(left) != left {
+                self.pipe.set_read_timeout(Some(left)).ok()?;
+            }
+            match (&self.pipe).read(&mut [0]) {
                 // Two signals of one kind share a flag, so the second byte may find it cleared.
                 Ok(_) => {
                     let mut arrived = self.arrived.iter().filter(|(_, it)| it.swap(false, SeqCst));
