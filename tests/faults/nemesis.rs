@@ -169,7 +169,7 @@ fn kill(run: &mut Run) -> Result<(), String> {
 
 fn power_cut(run: &mut Run) -> Result<(), String> {
     let has_dns = run.random.bool();
-    power::cut(run, has_dns, &[])
+    power::cut(run, has_dns, &[]).map(drop)
 }
 
 /// Halts one or two nodes, and sometimes kills others meanwhile.

@@ -20,8 +20,9 @@ pub const SCENARIOS: &[Scenario] = &[
         .with(Setup::SnapshotsAndClocks),
 ];
 
-/// Kills all nodes at random moments and starts them together, node 0 with `environment`.
-pub fn cut(run: &mut Run, has_dns: bool, environment: &[(&str, &str)]) -> Result<(), String> {
+/// Kills all nodes at random moments and starts them together, node 0 with `environment`. Returns
+/// how long they took to become ready.
+pub fn cut(run: &mut Run, has_dns: bool, environment: &[(&str, &str)]) -> Result<Duration, String> {
     // The checker expects pinned keys on every ready node, so they have to be on disk.
     run.cluster.endure(Duration::from_micros(SAVED_AFTER))?;
     run.disturbed(|run| {
@@ -41,16 +42,20 @@ pub fn cut(run: &mut Run, has_dns: bool, environment: &[(&str, &str)]) -> Result
         })?;
         run.cluster.dns_is_good();
         run.cluster.tally.fault("power cut");
-        run.cluster.wait_until_ready().map(drop)
+        run.cluster.wait_until_ready()
     })
 }
 
 fn twice(run: &mut Run) -> Result<Proof, Unfinished> {
+    let mut took = Vec::new();
     for has_dns in [true, false] {
         pin(run)?;
-        cut(run, has_dns, &[])?;
+        took.push(cut(run, has_dns, &[])?);
     }
-    Ok(format!("all killed twice; {} keys are back", run.cluster.nodes[0].count("keys")))
+    Ok(format!(
+        "all killed twice, ready after {took:.1?}; {} keys are back",
+        run.cluster.nodes[0].count("keys")
+    ))
 }
 
 /// Node 0's file is recent, but has keys whose tombstones the others have purged.

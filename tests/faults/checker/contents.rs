@@ -51,14 +51,15 @@ pub fn check(
         let required = missing.iter().copied().filter(|write| must_survive(history, key, write));
         let mut text = what;
         match (required.max_by_key(|write| write.began), missing.first()) {
-            (Some(write), _)
-                if matches!(write.kind, Kind::Delete | Kind::PutFor(_)) && may_return =>
-            {
+            (Some(write), _) if may_return && key.ends().any(|end| !loses(end, write)) => {
                 let _ = write!(text, ", back after {write}");
                 verdict.within_promise.push(text);
             }
             (Some(write), _) => {
                 let _ = write!(text, "\n      although {write}");
+                for later in key.writes.iter().filter(|later| later.began > write.began) {
+                    let _ = write!(text, "\n      and then {later}");
+                }
                 let is_delete = write.kind == Kind::Delete;
                 verdict.found(if is_delete { Broken::Resurrected } else { Broken::Lost }, text);
             }

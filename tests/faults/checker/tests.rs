@@ -514,6 +514,17 @@ fn what_was_sent_to_a_halted_process_may_not_come_back() {
 }
 
 #[test]
+fn a_write_is_not_lost_if_a_forgotten_deletion_removed_it() {
+    let two = || story().disturbed(SPREAD).put(0, "a").put(0, "b").later(SAVED_AFTER);
+    let after_cut = |mut story: Story| {
+        (story.history.forgets_deletions, story.history.has_snapshots) = (true, true);
+        story.kill(0).end(1, Some("a")).counts()
+    };
+    assert_eq!(after_cut(two().delete(0)), WITHIN);
+    assert_eq!(after_cut(two()), broken(Broken::Lost));
+}
+
+#[test]
 fn a_power_cut_may_lose_only_what_was_not_saved_yet() {
     let cut_after = |us, has_snapshots| {
         let mut cut = story().put(0, "a").later(us).kill(0).kill(1).end(1, None);
