@@ -119,6 +119,7 @@ fn hundred(run: &mut Run) -> Result<Proof, Unfinished> {
 }
 
 fn at_rest(run: &mut Run) -> Result<Proof, Unfinished> {
+    run.loads.iter_mut().for_each(|load| load.stop());
     // Look-ups are more frequent after a start.
     run.cluster.endure(LOOK_UP_LIMIT)?;
     run.cluster.dns_is_good();
