@@ -5,6 +5,7 @@
 
 use crate::api::Response;
 use crate::http::connection::slow_rate;
+use crate::sys::listeners::peek;
 use crate::sys::sync::lock;
 use socket2::Socket;
 use std::net::Shutdown;
@@ -112,7 +113,9 @@ impl UploadQueue {
         let slow = self.running.iter_mut().filter_map(|upload| {
             Some((slow_rate(upload.received?, now - upload.began, GRACE)?, upload))
         });
-        if let Some((_, slowest)) = slow.min_by_key(|(rate, _)| *rate) {
+        let Some((_, slowest)) = slow.min_by_key(|(rate, _)| *rate) else { return };
+        // If input is pending, the delay is ours: the sidecar is short of CPU.
+        if !matches!(peek(&slowest.socket), Ok(1)) {
             slowest.is_evicted = true;
             // Wakes its thread from `read`, and leaves the other direction open for the 408.
             let _ = slowest.socket.shutdown(Shutdown::Read);
@@ -168,6 +171,17 @@ mod tests {
         assert_eq!(evicted_at(Instant::now() + GRACE), [false, true, false]);
         drop(running);
         assert_eq!(uploads.bytes.load(Relaxed), 0);
+    }
+
+    #[test]
+    fn an_upload_is_not_evicted_while_its_input_is_unread() {
+        let (client, server) = std::os::unix::net::UnixStream::pair().unwrap();
+        std::io::Write::write_all(&mut &client, b"x").unwrap();
+        let uploads = Uploads::new(64, 100, Arc::default());
+        let upload =
+            uploads.admit(&Arc::new(std::os::fd::OwnedFd::from(server).into()), 1).unwrap();
+        lock(&uploads.queue).evict_slowest(Instant::now() + GRACE);
+        assert!(upload.advance(1, true).is_ok());
     }
 
     #[test]

@@ -5,10 +5,10 @@ use crate::api::Replicas;
 use crate::core::gossip::scheduler::Event;
 use crate::core::store::changes::Scope;
 use crate::node::state::{Node, wall_ms};
+use crate::sys::listeners::peek;
 use crate::sys::sync::{Permit, Semaphore, lock};
 use socket2::Socket;
 use std::io::ErrorKind;
-use std::mem::MaybeUninit;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::Thread;
@@ -264,7 +264,5 @@ impl Watchers {
 }
 
 fn has_closed(client: &Socket) -> bool {
-    let flags = libc::MSG_PEEK | libc::MSG_DONTWAIT;
-    let peeked = client.recv_with_flags(&mut [MaybeUninit::uninit()], flags);
-    peeked.map_or_else(|error| error.kind() != ErrorKind::WouldBlock, |count| count == 0)
+    peek(client).map_or_else(|error| error.kind() != ErrorKind::WouldBlock, |count| count == 0)
 }

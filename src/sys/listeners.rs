@@ -4,6 +4,7 @@ use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind};
+use std::mem::MaybeUninit;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::Path;
@@ -122,6 +123,11 @@ fn is_stale(address: &SockAddr) -> io::Result<bool> {
         Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(error),
         result => Ok(result.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)),
     }
+}
+
+/// Looks at an accepted socket without blocking or consuming: 1 if input is pending, 0 at its end.
+pub fn peek(socket: &Socket) -> io::Result<usize> {
+    socket.recv_with_flags(&mut [MaybeUninit::uninit()], libc::MSG_PEEK | libc::MSG_DONTWAIT)
 }
 
 /// Calls `accept` for ever, pausing after errors. `what` names the connections in the log.

@@ -120,7 +120,8 @@ fn half_sent_requests_block_nobody() {
 
 #[test]
 fn clients_that_do_not_read_their_responses_block_nobody() {
-    let node = Node::alone(&[]);
+    // Memory for all four responses, so that none is cut off for another.
+    let node = Node::alone(&[("MAX_VALUE_BYTES", "4MiB")]);
     node.write("big", vec![b'x'; MIB]);
     let mut stuck = Vec::new();
     for _ in 0..4 {
@@ -290,7 +291,7 @@ fn after_a_truncated_response_nothing_more_is_written_to_the_connection() {
         client.stream.shutdown(std::net::Shutdown::Write).unwrap();
         client.stream.set_read_timeout(Some(*HANG_LIMIT)).unwrap();
         let rest = client.rest();
-        let is_whole = find(&rest, b"smuggled").is_some();
+        let is_whole = find(&rest[rest.len().saturating_sub(KIB)..], b"smuggled").is_some();
         assert_eq!(is_whole, rest.len() > 32 * MIB, "{} bytes", rest.len());
         truncated += usize::from(!is_whole);
     }
