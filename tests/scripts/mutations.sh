@@ -382,6 +382,10 @@ mutation "rumor mongering goes on while others lack something" src/core/gossip/r
 mutation "the other tree's call says nothing" src/core/gossip/scheduler.rs \
     'self.relay_to(subtree);
         self.rumors.contacted(false);' 'self.relay_to(subtree);' --test core_tests scheduler::rumor_mongering
+mutation "relays are paced alike whatever they cost" src/core/gossip/pacing.rs \
+    '1.5 * cost_ms' '0.0 * cost_ms' --test core_tests simulation::convergence::a_storm
+mutation "a refused caller is not looked up" src/core/gossip/scheduler.rs \
+    'Event::Refused(_) => members.discovery.hurry(LOOK_UP_EVERY_MS, now_ms),' 'Event::Refused(_) => {}' --test core_tests simulation::roll_outs
 mutation "a leaf is told by both trees" src/core/gossip/scheduler.rs \
     'half.delegated() == 0 && has_news' 'half.delegated() == 0 && has_news && false' --test core_tests scheduler::pacing
 mutation "a write after the hello counts as told" src/core/gossip/scheduler.rs \

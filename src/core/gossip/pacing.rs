@@ -9,6 +9,12 @@ const MAX_LATE: usize = 4;
 /// No exchange is late before this time: its threads may be waiting for a processor.
 const MIN_TIMEOUT_MS: u64 = 50;
 
+/// The least time between relays after a burst. Each carries all news, however many writes.
+pub const MIN_RELAY_EVERY_MS: u64 = 2;
+
+/// The most, because a mix of near and distant peers looks like a high cost too.
+const MAX_RELAY_EVERY_MS: u64 = 8;
+
 /// An exchange in flight.
 pub struct Flight<P, R> {
     peer: P,
@@ -25,11 +31,13 @@ pub struct Flights<P, R> {
     open: Vec<Flight<P, R>>,
     /// The smoothed duration of an exchange and its variation, as in TCP (RFC 6298).
     duration_ms: Option<(f64, f64)>,
+    /// The shortest exchange so far, which approximates the latency of the network.
+    fastest_ms: f64,
 }
 
 impl<P: Copy + PartialEq, R: Copy> Flights<P, R> {
     pub fn new() -> Self {
-        Self { open: Vec::new(), duration_ms: None }
+        Self { open: Vec::new(), duration_ms: None, fastest_ms: f64::INFINITY }
     }
 
     pub fn begin(&mut self, peer: P, purpose: R, news: u64, now_ms: u64) {
@@ -41,6 +49,7 @@ impl<P: Copy + PartialEq, R: Copy> Flights<P, R> {
         let flight = self.open.swap_remove(index);
         if succeeded {
             let ms = now_ms.saturating_sub(flight.began_ms) as f64;
+            self.fastest_ms = self.fastest_ms.min(ms);
             self.duration_ms = Some(self.duration_ms.map_or((ms, ms / 2.0), |(mean, spread)| {
                 (mean + (ms - mean) / 8.0, spread + ((ms - mean).abs() - spread) / 4.0)
             }));
@@ -84,6 +93,13 @@ impl<P: Copy + PartialEq, R: Copy> Flights<P, R> {
     /// How long an exchange usually takes.
     pub fn mean_ms(&self) -> u64 {
         self.duration_ms.map_or(0, |(mean, _)| mean as u64)
+    }
+
+    /// The time between relays under load. What an exchange takes beyond the network's latency is
+    /// work, or waiting for a processor. The more that is, the fewer and fuller the relays.
+    pub fn relay_every_ms(&self) -> u64 {
+        let cost_ms = self.duration_ms.map_or(0.0, |(mean, _)| mean - self.fastest_ms);
+        ((1.5 * cost_ms) as u64).clamp(MIN_RELAY_EVERY_MS, MAX_RELAY_EVERY_MS)
     }
 
     fn timeout_ms(&self) -> u64 {

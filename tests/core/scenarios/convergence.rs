@@ -88,3 +88,21 @@ fn long_ways_are_not_added_up() {
     assert!(cost.seconds < 1.0, "{} s", cost.seconds);
     assert!(cost.exchanges_a_node <= 2.0, "{} exchanges", cost.exchanges_a_node);
 }
+
+#[test]
+fn a_storm_of_writes_does_not_swamp_slow_processors() {
+    for (step_us, budget_us) in [(20, 12_000), (600, 40_000)] {
+        let settings = Settings { nodes: 12, leg_us: 100, step_us, ..Settings::default() };
+        let mut simulator = Simulator::new(settings);
+        simulator.run_for(2 * SECOND_US);
+        simulator.settings.writes_a_second = 1_000.0;
+        simulator.set_writing(true);
+        simulator.run_for(SECOND_US);
+        for index in 0..24 {
+            simulator.put_and_watch(index % 12, &format!("news {index}"));
+            simulator.run_for(budget_us);
+            assert_eq!(simulator.learned_at_us.len(), 12, "steps of {step_us} µs, write {index}");
+        }
+        assert!(simulator.counters.writes > 1_000);
+    }
+}
