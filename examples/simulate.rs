@@ -170,7 +170,8 @@ fn run(plan: &Plan, seed: u64) -> Run {
     let mut simulator = Simulator::new(Settings { seed, ..plan.settings.clone() });
     let us = |seconds: f64| (seconds * 1e6) as u64;
     let writer = seed as usize % plan.settings.nodes;
-    // A first value, so that no node is a newcomer.
+    // Once all have looked up their peers, a first write opens the connections of the relay trees.
+    simulator.run_for(plan.settings.interval_ms * 1000);
     simulator.put(writer, "older", b"something");
     simulator.run_for(us(plan.warm_up));
     simulator.run_until_equal(us(60.0));

@@ -13,6 +13,8 @@ struct Cost {
 fn write(settings: Settings, warm_up_s: u64, before_write: impl FnOnce(&mut Simulator)) -> Cost {
     // The rounds of the timer can only be subtracted if their rate is constant.
     let mut simulator = Simulator::new(Settings { rests: false, ..settings });
+    // Once all have looked up their peers, a first write opens the connections of the relay trees.
+    simulator.run_for(SECOND_US);
     simulator.put(0, "older", b"something");
     simulator.run_for(warm_up_s * SECOND_US);
     assert!(simulator.run_until_equal(60 * SECOND_US) || simulator.settings.writes_a_second > 0.0);
