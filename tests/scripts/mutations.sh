@@ -66,7 +66,7 @@ mutation "values expire by the local clock alone" src/core/store/expiry.rs \
 mutation "a clock that was set is believed alone" src/core/store/expiry.rs \
     'if jump_ms != 0 {' 'if jump_ms != 0 && false {' --test core_tests simulation::clocks
 mutation "a newcomer forgets by its own clock" src/core/store/expiry.rs \
-    'if is_early && self.clocks.is_empty() { 0 }' 'if is_early && wall_ms == 0 { 0 }' --test core_tests simulation::clocks
+    'if is_early {' 'if is_early && wall_ms == 0 {' --test core_tests simulation::clocks
 mutation "the others' clocks are forgotten between rare rounds" src/core/store/expiry.rs \
     'if jump_ms != 0 {' 'if age_ms > 60_000 {
             self.clocks.clear();

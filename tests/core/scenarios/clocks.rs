@@ -117,10 +117,10 @@ fn newcomers_whose_clocks_are_fast_forget_nothing_before_they_have_heard_others(
     let mut simulator = with_an_hour_to_live(1_000);
     for _ in 0..2 {
         let newcomer = simulator.join();
-        // If the first clock that it hears is fast too, the two are a majority.
-        (3..newcomer).for_each(|fast| simulator.halt(fast, SECOND_US / 2));
         simulator.nodes[newcomer].wall.ahead_ms = 13 * HOUR_MS as i64;
         assert!(simulator.run_until_equal(10 * SECOND_US));
+        // Until it has heard enough clocks it may hide the values, but it must keep them.
+        simulator.run_for(SECOND_US);
         assert_all_live(&simulator);
     }
 }
