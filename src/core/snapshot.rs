@@ -217,7 +217,7 @@ pub fn read_snapshot(
                 records += 1;
                 newest = newest.max(Some(entry.version));
                 // With only a part of the map, the seen revisions would make peers drop the rest.
-                if let Merged::Full(_) = store.merge(entry, wall_ms) {
+                if let Merged::Full(_) = store.restore(entry, wall_ms) {
                     return Err(io::Error::other("it does not fit into MAX_STORE_BYTES"));
                 }
             }

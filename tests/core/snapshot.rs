@@ -86,6 +86,14 @@ fn every_truncation_flipped_bit_and_appendix_is_rejected() {
 }
 
 #[test]
+fn a_file_that_churn_has_taken_over_the_ceiling_is_read_whole() {
+    let mut full = store_with(1, &values("old", 100));
+    let limits = Limits { max_store_bytes: full.bytes() * 2 / 3, tombstone_ttl_ms: 1_000 };
+    let (restored, _) = read(&save(&mut full), Store::new(2, 2, limits), WALL_MS).unwrap();
+    assert_eq!((restored.root(), restored.room()), (full.root(), 0));
+}
+
+#[test]
 fn a_file_that_does_not_fit_is_rejected_as_a_whole() {
     let file = save(&mut store_with(1, &values("old", 100)));
     let small = Store::new(2, 2, Limits { max_store_bytes: 1_000, tombstone_ttl_ms: 1_000 });

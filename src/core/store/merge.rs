@@ -142,6 +142,16 @@ impl Store {
         self.clock.last_ms().max(self.now_ms(wall_ms))
     }
 
+    /// Merges a record of a snapshot, with half as much room again. The shards of a file are copied at
+    /// different moments, so together they may exceed what the store ever held.
+    pub(crate) fn restore(&mut self, entry: Entry, wall_ms: u64) -> Merged {
+        let quota = self.limits.max_store_bytes;
+        self.limits.max_store_bytes = quota.saturating_add(quota / 2);
+        let merged = self.merge(entry, wall_ms);
+        self.limits.max_store_bytes = quota;
+        merged
+    }
+
     /// Continues the history of the process whose snapshot has just been merged. Its clock stands in
     /// for our wall clock, which may show 1970.
     pub(crate) fn resume(
