@@ -58,10 +58,11 @@ impl Snapshots {
     }
 
     fn run(&self, node: &Node, path: &Path) {
-        let mut saved = None;
+        let (mut saved, mut is_unread) = (None, false);
         // False when the thread restarts after a panic.
         if node.lifecycle().is_loading() {
             let is_restored = restore(node, path);
+            is_unread = !is_restored;
             saved = Some(snapshot_stamp(&node.store()));
             node.lifecycle().end_loading(is_restored, node.age_ms());
         }
@@ -72,7 +73,11 @@ impl Snapshots {
             began = Instant::now();
             let stamp = Some(snapshot_stamp(&node.store()));
             if stamp != saved {
-                if let Err(error) = save(node, path) {
+                // A file that could be neither read nor moved at the start may still be a good one.
+                let is_in_the_way = is_unread && !matches!(path.try_exists(), Ok(false));
+                let cleared = if is_in_the_way { move_aside(path).map(drop) } else { Ok(()) };
+                is_unread = cleared.is_err();
+                if let Err(error) = cleared.and_then(|()| save(node, path)) {
                     node.metrics.count(Counter::SnapshotsFailed);
                     // A failure during the drain is always worth a line.
                     if let Some(more) = warnings.pass().or((request > 0).then(String::new)) {
@@ -112,15 +117,23 @@ fn restore(node: &Node, path: &Path) -> bool {
         }
         Err(error) => {
             node.metrics.count(Counter::SnapshotsRejected);
-            let aside = with_suffix(path, ".rejected");
-            let outcome = match check_replaceable(path).and_then(|()| fs::rename(path, &aside)) {
-                Ok(()) => format!("moved it to {}", aside.display()),
+            let outcome = match move_aside(path) {
+                Ok(aside) => format!("moved it to {}", aside.display()),
                 Err(error) => format!("cannot move it aside: {error}"),
             };
             log::warn!("cannot use the snapshot {name}: {error}; {outcome}");
         }
     }
     false
+}
+
+/// Keeps the first rejected file and the latest: undoing a wrong `CLUSTER` rejects a second file, and
+/// the first is the one with the map.
+fn move_aside(path: &Path) -> io::Result<PathBuf> {
+    check_replaceable(path)?;
+    let first = with_suffix(path, ".rejected");
+    let aside = if first.exists() { with_suffix(&first, ".2") } else { first };
+    fs::rename(path, &aside).map(|()| aside)
 }
 
 fn read(node: &Node, path: &Path) -> io::Result<(Store, Recovery)> {

@@ -77,7 +77,20 @@ fn an_unusable_file_is_moved_aside_and_none_of_it_is_served() {
         node.wait_for_log(&volume.path("map.rejected"));
         assert_eq!((node.count("keys"), node.count("nSnapshotsRejected")), (0, 1));
         assert!(fs::read_to_string(volume.path("map.rejected")).unwrap() == file);
+        fs::remove_file(volume.path("map.rejected")).unwrap();
     }
+}
+
+#[test]
+fn undoing_a_wrong_setting_keeps_the_file_that_it_rejected() {
+    let volume = Volume::new();
+    prepare(&volume);
+    let good = fs::read(volume.path("map")).unwrap();
+    let mut node = alone(&volume, &[("CLUSTER", "typo")]);
+    node.write("key", "other");
+    stop(&mut node);
+    alone(&volume, &[]).wait_for_log(&volume.path("map.rejected.2"));
+    assert!(fs::read(volume.path("map.rejected")).unwrap() == good);
 }
 
 #[test]
