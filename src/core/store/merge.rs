@@ -98,6 +98,11 @@ impl Store {
         self.peer_clocks.record(address, node, ahead_ms, peers);
     }
 
+    /// The node is alone, so there is no other clock to wait for before it purges.
+    pub fn stop_waiting_for_clocks(&mut self) {
+        self.peer_clocks.stop_waiting();
+    }
+
     /// Adopts a peer's tombstone TTL if it is longer than ours.
     pub fn keep_tombstones_like_peer(&mut self, ttl_ms: u64, wall_ms: u64) {
         self.expiry_queue.keep_tombstones_like_peer(ttl_ms, self.now_ms(wall_ms));

@@ -94,6 +94,17 @@ fn undoing_a_wrong_setting_keeps_the_file_that_it_rejected() {
 }
 
 #[test]
+fn a_restored_node_that_is_alone_waits_for_no_other_clock() {
+    let volume = Volume::new();
+    prepare(&volume);
+    let node = alone(&volume, &[]);
+    let keys = node.count("keys");
+    assert_eq!(node.request("PUT", "/map/brief?ttl=1ms", b"v").status, 201);
+    eventually("the value is purged", || same(node.count("keys"), keys));
+    assert!(node.count("upTimeSecs") < 30, "the wait for a clock has run out");
+}
+
+#[test]
 fn a_directory_at_the_path_is_left_alone() {
     let volume = Volume::new();
     fs::create_dir(volume.path("map")).unwrap();
