@@ -3,6 +3,7 @@
 use super::arguments::{CommandError, count_keys, failed, note, usage};
 use super::client::{ApiClient, map_target};
 use super::ndjson::JsonLine;
+use crate::api::MAX_TTL_MS;
 use crate::api::encoding::percent_encode;
 use crate::api::parameters::MAX_FORM_KEYS;
 use crate::config::{months_warning, parse_duration};
@@ -119,9 +120,13 @@ impl Importer<'_> {
 
     /// An invalid `ttl` is not an error, because version 0.1 accepted any such member.
     fn parse_ttl(&mut self, number: usize, text: &str) -> Option<Duration> {
-        let ttl = parse_duration(text).filter(|ttl| ttl.as_millis() > 0);
+        let ttl =
+            parse_duration(text).filter(|ttl| (1..=MAX_TTL_MS.into()).contains(&ttl.as_millis()));
         if ttl.is_none() {
-            self.note(number, "ignoring its ttl: expected a duration with a unit, such as \"30s\"");
+            self.note(
+                number,
+                "ignoring its ttl: expected a duration of 366 days at most, such as \"30s\"",
+            );
         } else if let Some(warning) = months_warning("ttl", text) {
             self.note(number, &warning);
         }
