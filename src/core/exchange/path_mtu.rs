@@ -41,7 +41,10 @@ impl<P: Copy + PartialEq> PathMtu<P> {
             return;
         }
         let index = self.0.iter().position(|it| it.peer == peer);
-        let last_ms = index.map_or(0, |index| self.0.remove(index).for_ms);
+        // A stall long after the last fallback ended is a new incident, such as a peer that paused.
+        let is_recurring = |last: &Fallback<P>| now_ms < last.since_ms + 4 * last.for_ms;
+        let last = index.map(|index| self.0.remove(index)).filter(is_recurring);
+        let last_ms = last.map_or(0, |last| last.for_ms);
         if self.0.len() == MAX_PATHS {
             self.0.remove(0);
         }
