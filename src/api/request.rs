@@ -3,9 +3,9 @@
 use crate::api::listing::{DEFAULT_PAGE_KEYS, Listing, MAX_PAGE_KEYS};
 use crate::api::parameters::{Parameters, checked_key, decode_text, invalid};
 use crate::api::preconditions::{Position, Preconditions};
+use crate::api::prefix::Query;
 use crate::api::representation::{Representation, preferred};
 use crate::api::response::{EVENT_STREAM, JSON, NDJSON, OCTET_STREAM, PLAIN_TEXT, Response};
-use crate::api::values::Query;
 use crate::core::store::changes::Scope;
 use crate::core::wire::MAX_KEY_BYTES;
 use std::borrow::Cow;

@@ -428,7 +428,7 @@ mutation "what changes while the state is sent is told at its end only" src/api/
     --test core_tests feeds::a_state
 feed "an event has the position behind the next change" src/api/feed.rs \
     'Position { node: store.node(), count }' 'Position { node: store.node(), count: store.changes().count().min(count + 1) }'
-feed "a poll that returns a part goes on behind the rest" src/api/values.rs \
+feed "a poll that returns a part goes on behind the rest" src/api/prefix.rs \
     '(at.count, has_more) = (count - 1, true);' \
     '(at.count, has_more) = (count, true);'
 feed "a deletion from another node is no change" src/core/store/map.rs \
