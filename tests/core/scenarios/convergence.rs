@@ -36,14 +36,15 @@ fn write(settings: Settings, warm_up_s: u64, before_write: impl FnOnce(&mut Simu
 
 /// The slowest of some runs, and their mean number of exchanges.
 fn slowest(settings: &Settings, warm_up_s: u64, before_write: impl Fn(&mut Simulator)) -> Cost {
-    const RUNS: u64 = 5;
+    // Over long distances a rumor now and then overtakes the relays, so the mean needs more runs.
+    let runs = if settings.leg_us > Settings::default().leg_us { 40 } else { 5 };
     let mut all = Cost { seconds: 0.0, exchanges_a_node: 0.0 };
-    for seed in 0..RUNS {
+    for seed in 0..runs {
         let settings = Settings { seed, ..settings.clone() };
         let cost = write(settings, warm_up_s, &before_write);
         println!("seed {seed}: {} s, {} exchanges a node", cost.seconds, cost.exchanges_a_node);
         all.seconds = all.seconds.max(cost.seconds);
-        all.exchanges_a_node += cost.exchanges_a_node / RUNS as f64;
+        all.exchanges_a_node += cost.exchanges_a_node / runs as f64;
     }
     all
 }
