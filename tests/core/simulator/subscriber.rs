@@ -222,8 +222,8 @@ impl Simulator {
             }
             self.check_purged(node, purged);
         }
+        let (store, is_sure) = (&self.nodes[node].store, self.has_heard_clocks(node));
         let (rng, seen) = (&mut self.subscribers_rng, &mut self.counters.feeds);
-        let (store, is_sure) = (&self.nodes[node].store, self.nodes[node].has_heard_clock);
         let value = |key: &str| match is_sure {
             true => store.get(key, wall_ms),
             false => store.entry(key)?.value(),
