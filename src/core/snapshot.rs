@@ -41,7 +41,8 @@ const MAX_RECOVERY_MS: u64 = 600_000;
 /// The state of a node that started from a snapshot. The default is that of any other node.
 ///
 /// The first peer to answer may be an empty newcomer, or have an equally stale file, and would spread
-/// deleted keys. So the node waits for the verdict of an established peer, or else of all listed peers.
+/// deleted keys. So the node waits for the verdict of an established peer that remembers it, or else
+/// of all listed peers.
 #[derive(Clone, Default)]
 pub struct Recovery {
     /// The processes whose store this one continues, newest first, each with its last revision. After
@@ -70,6 +71,12 @@ impl Recovery {
         me
     }
 
+    /// Whether peers are waiting for entries that the node withholds, so it should call everyone now.
+    pub fn is_urgent(&self, age_ms: u64) -> bool {
+        self.is_withholding
+            && self.first_incomplete_ms.is_some_and(|ms| age_ms < ms + MAX_WITHHOLDING_MS)
+    }
+
     /// Records a finished exchange after `members` has. `is_trusted`: we opened it, with a listed peer.
     pub fn record_exchange<P: Copy + Ord>(
         &mut self,
@@ -79,7 +86,8 @@ impl Recovery {
     ) {
         let Some(peer) = summary.peer.filter(|_| self.is_isolated) else { return };
         self.first_exchange_ms.get_or_insert(summary.began_at_age_ms);
-        if !summary.complete {
+        // Without DNS the node has had no chance to ask anyone.
+        if !summary.complete && (is_trusted || members.why_incomplete().is_none()) {
             self.first_incomplete_ms.get_or_insert(summary.began_at_age_ms);
         }
         // An incomplete exchange that dropped entries may have stopped short of others.
@@ -91,7 +99,8 @@ impl Recovery {
         self.verdicts.push((peer, summary.complete));
         let verdict = |node| self.verdicts.iter().find(|(id, _)| Some(*id) == node);
         let is_established = summary.caught_up && !summary.peer_is_isolated;
-        if is_established || listed().all(|node| verdict(node).is_some()) {
+        let is_witness = is_established && summary.peer_remembers_us;
+        if is_witness || listed().all(|node| verdict(node).is_some()) {
             self.is_withholding = false;
             self.is_isolated = match is_established {
                 true => !summary.complete,
