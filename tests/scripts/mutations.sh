@@ -65,6 +65,9 @@ mutation "values expire by the local clock alone" src/core/store/expiry.rs \
     'wall_ms.saturating_add_signed(self.ahead_ms * 0)' --test core_tests simulation::hundred_nodes
 mutation "a clock that was set is believed alone" src/core/store/expiry.rs \
     'if jump_ms != 0 {' 'if jump_ms != 0 && false {' --test core_tests simulation::clocks
+mutation "a resting node goes by old readings of clocks that were set" src/core/store/expiry.rs \
+    'std::mem::take(&mut self.was_set) || self.clocks.iter().any(has_moved)' 'false && self.clocks.iter().any(has_moved)' \
+    --test core_tests simulation::clocks
 mutation "a newcomer forgets by its own clock" src/core/store/expiry.rs \
     'if is_early {' 'if is_early && wall_ms == 0 {' --test core_tests simulation::clocks
 mutation "the others' clocks are forgotten between rare rounds" src/core/store/expiry.rs \

@@ -93,9 +93,15 @@ impl Store {
     }
 
     /// Records how far a peer's clock is ahead of ours. `address` is any number that identifies the
-    /// peer's address, and `peers` is the number of listed addresses.
-    pub fn record_peer_clock(&mut self, address: u64, node: u32, ahead_ms: i64, peers: usize) {
-        self.peer_clocks.record(address, node, ahead_ms, peers);
+    /// peer's address, and `peers` is the number of listed addresses. Returns whether either clock was set.
+    pub fn record_peer_clock(
+        &mut self,
+        address: u64,
+        node: u32,
+        ahead_ms: i64,
+        peers: usize,
+    ) -> bool {
+        self.peer_clocks.record(address, node, ahead_ms, peers)
     }
 
     /// The node is alone, so there is no other clock to wait for before it purges.

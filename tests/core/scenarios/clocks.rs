@@ -58,6 +58,17 @@ fn after_a_jump(seed: u64, by_ms: i64) -> Simulator {
 }
 
 #[test]
+fn a_resting_cluster_follows_when_all_clocks_are_set() {
+    let mut simulator = Simulator::new(Settings { nodes: 8, ..Settings::default() });
+    simulator.run_for(300 * SECOND_US);
+    simulator.nodes.iter_mut().for_each(|node| node.wall.ahead_ms += HOUR_MS as i64);
+    simulator.run_for(60 * SECOND_US);
+    for node in simulator.live() {
+        assert!(error_ms(&simulator, node) < 1_000, "node {node}");
+    }
+}
+
+#[test]
 fn a_clock_that_jumps_makes_nobody_forget() {
     for seed in seeds(10) {
         for hours in [13, 25, 1_000, -13, -1_000] {
