@@ -446,8 +446,6 @@ fi
 shard=${BASH_REMATCH[1]} shards=${BASH_REMATCH[2]}
 
 cd "$copy" || exit 1
-# These tests do not run the program, and cargo would link it for each build.
-rm src/main.rs
 for ((index = shard - 1; index < ${#rules[@]}; index += shards)); do
     eval "set -- ${rules[index]}"
     printf '%s\0' "${@:1:4}" "${*:5}"
