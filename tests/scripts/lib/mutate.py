@@ -54,7 +54,7 @@ def build(mutations):
     done = subprocess.run(["cargo", "test", "--locked", "--no-run", "--message-format=json", *targets], capture_output=True, text=True)
     binaries, errors = {}, []
     for line in map(json.loads, done.stdout.splitlines()):
-        if line.get("executable"):
+        if line.get("executable") and line["profile"]["test"]:
             binaries["--lib" if line["target"]["kind"] == ["lib"] else f"--test {line['target']['name']}"] = line["executable"]
         elif line["reason"] == "compiler-message" and line["message"]["level"] == "error":
             errors.append(line["message"])
