@@ -22,7 +22,7 @@ HANG_LIMIT_SECS = 600
 SWITCH = """
 fn mutation() -> usize {
     static NUMBER: std::sync::LazyLock<usize> =
-        std::sync::LazyLock::new(|| std::env::var("MUTATION").unwrap().parse().unwrap());
+        std::sync::LazyLock::new(|| std::env::var("MUTATION").map_or(0, |it| it.parse().unwrap()));
     *NUMBER
 }
 """
@@ -65,7 +65,8 @@ def build(mutations):
 
 def build_shared(mutations):
     """Builds as many mutations as possible into one set of binaries. Returns those mutations, and the binaries."""
-    shared = [mutation for mutation in mutations if mutation.can_share_build()]
+    # Node tests start the program with an empty environment, so the switch would not reach it.
+    shared = [mutation for mutation in mutations if mutation.can_share_build() and "node_tests" not in mutation.target]
     while True:
         sources = {mutation.file: mutation.source for mutation in mutations}
         for mutation in sorted(shared, key=lambda mutation: -mutation.function.end()):
