@@ -188,6 +188,16 @@ fn a_node_has_not_caught_up_while_deleted_keys_remain() {
 }
 
 #[test]
+fn a_node_has_not_caught_up_by_an_incomplete_exchange_that_dropped_keys() {
+    let (mut node, mut witness) = node_and_witness(3);
+    let _ = node.put("withheld", b"new".to_vec(), None, WALL_MS + 1_000);
+    let (mut restored, recovery) = restore(&save(&mut node), 3);
+    let ours = (&mut restored, recovery.identity(member()));
+    let summary = exchange_as(ours, (&mut witness, isolated_member()), WALL_MS).initiator;
+    assert_eq!((summary.purged, summary.complete, summary.caught_up), (1, false, false));
+}
+
+#[test]
 fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minutes() {
     let (mut node, mut witness) = node_and_witness(3);
     let (mut restored, mut recovery) = restore(&save(&mut node), 3);

@@ -51,8 +51,8 @@ expiry "a value that replaces a tombstone is ephemeral" src/core/store/entry.rs 
     'self.is_ephemeral() && !self.has_value(ms)' '!self.has_value(ms)'
 expiry "a value that replaces a longer-lived one is ephemeral" src/core/store/entry.rs \
     'self.is_ephemeral() && !self.has_value(ms)' 'self.is_ephemeral()'
-expiry "a record stays ephemeral though it replaces a lasting value" src/core/store/merge.rs \
-    'entry.ephemeral(false)' 'entry'
+mutation "expiry: a record stays ephemeral though it replaces a lasting value" src/core/store/merge.rs \
+    'entry.ephemeral(false)' 'entry' --test core_tests store::merging
 expiry "a new connection loses the ephemeral mark" src/core/exchange/receive.rs \
     'record.ephemeral(true)' 'record'
 expiry "expired entries block writes" src/core/store/map.rs 'while self.bytes + needed > limit' 'while false'
@@ -69,7 +69,7 @@ mutation "a resting node goes by old readings of clocks that were set" src/core/
     'std::mem::take(&mut self.was_set) || self.clocks.iter().any(has_moved)' 'false && self.clocks.iter().any(has_moved)' \
     --test core_tests simulation::clocks
 mutation "a newcomer forgets by its own clock" src/core/store/expiry.rs \
-    'if is_early {' 'if is_early && wall_ms == 0 {' --test core_tests simulation::clocks
+    'if is_early {' 'if is_early && wall_ms == 0 {' --lib expiry::
 mutation "the others' clocks are forgotten between rare rounds" src/core/store/expiry.rs \
     'if jump_ms != 0 {' 'if age_ms > 60_000 {
             self.clocks.clear();
@@ -84,7 +84,7 @@ mutation "an isolation of any length counts" src/core/store/isolation.rs \
 mutation "a halted process reads what waited in its sockets" src/core/store/isolation.rs \
     'self.resumed_at_ms = age_ms;' '' --test core_tests simulation::isolation::records_that_waited
 mutation "a clock that comes late is believed" src/core/exchange/receive.rs \
-    '(took_ms < MAX_CLOCK_AGE_MS).then' '(took_ms < u64::MAX).then' --test core_tests exchange::clocks
+    '(took_ms < MAX_CLOCK_AGE_MS).then' '(took_ms < u64::MAX).then' --test core_tests exchange::clocks --test core_tests exchange::clocks
 mutation "a clock that is set back makes a late reply look fresh" src/core/exchange/receive.rs \
     'store.age_ms(self.heard_at_ms).saturating_sub(self.hello_at_age_ms);' \
     'store.age_ms(self.heard_at_ms).min(self.heard_at_ms.saturating_sub(self.hello_clock_ms));' --test core_tests exchange::clocks
@@ -210,7 +210,7 @@ mutation "DNS: one NXDOMAIN removes pods that respond" src/core/gossip/discovery
 mutation "DNS: a cached NXDOMAIN is not waited for" src/core/gossip/lifecycle.rs \
     '=> DENIED_TIMEOUT_MS,' '=> DENIED_TIMEOUT_MS / 2,' --test core_tests simulation::dns
 mutation "DNS: replicas=all goes by a stale list" src/core/gossip/members.rs \
-    'self.discovery.is_fresh(now_ms)' 'self.discovery.is_fresh(now_ms * 0)' --test core_tests simulation::promises
+    'self.discovery.is_fresh(now_ms)' 'self.discovery.is_fresh(now_ms * 0)' --test core_tests scheduler::discovery
 mutation "DNS: an unlisted caller is looked up only once" src/core/gossip/members.rs \
     'hurry(LOOK_UP_EVERY_MS, now_ms)' 'hurry(0, now_ms)' --test core_tests simulation::dns
 mutation "DNS: a load balancer counts as all pods" src/core/gossip/members.rs \
@@ -279,8 +279,8 @@ mutation "records that were left out count as sent" src/core/exchange/receive.rs
 slow() {
     mutation "$@" --test core_tests simulation::drain::nodes_on_busy
 }
-slow "each message is received in a step of its own" src/core/exchange/mod.rs \
-    'self.messages % MAX_STEP_MESSAGES == 0 ||' 'self.messages < usize::MAX ||'
+mutation "each message is received in a step of its own" src/core/exchange/mod.rs \
+    'self.messages % MAX_STEP_MESSAGES == 0 ||' 'self.messages < usize::MAX ||' --test core_tests exchange::turns::records
 slow "each record is a piece by itself" src/core/exchange/mod.rs \
     'FULL_PIECE_BYTES: usize = 15 * 1024;' 'FULL_PIECE_BYTES: usize = 1;'
 # Promises that broke once: the swarm of small clusters must find them by itself.
@@ -301,7 +301,7 @@ promise "an isolated node drops what its peer never had" src/core/exchange/reply
     'let seen = self.peer.saw_us_at.filter' 'let seen = self.peer.saw_us_at.or(Some(u64::MAX)).filter'
 promise "a clock that is set back makes a write look old" src/core/store/version.rs \
     'self.last = self.last.max(ms.min(END_OF_TIME_MS - 1) << FRACTION_BITS);' 'let _ = ms;'
-promise "a process that was halted takes the time from what waited" src/core/exchange/receive.rs \
+mutation "a process that was halted takes the time from what waited" src/core/exchange/receive.rs \
     '(took_ms < MAX_CLOCK_AGE_MS).then' '(took_ms < u64::MAX).then'
 promise "a newcomer is ready through another newcomer" src/core/exchange/receive.rs \
     'Message::Starting => self.summary.peer_is_starting = true,' 'Message::Starting => {}'
@@ -386,7 +386,7 @@ mutation "the other tree's call says nothing" src/core/gossip/scheduler.rs \
     'self.relay_to(subtree);
         self.rumors.contacted(false);' 'self.relay_to(subtree);' --test core_tests scheduler::rumor_mongering
 mutation "relays are paced alike whatever they cost" src/core/gossip/pacing.rs \
-    '1.5 * cost_ms' '0.0 * cost_ms' --test core_tests simulation::convergence::a_storm
+    '1.5 * cost_ms' '0.0 * cost_ms' --test core_tests scheduler::pacing
 mutation "a refused caller is not looked up" src/core/gossip/scheduler.rs \
     'Event::Refused(_) => members.discovery.hurry(LOOK_UP_EVERY_MS, now_ms),' 'Event::Refused(_) => {}' --test core_tests simulation::roll_outs
 mutation "a leaf is told by both trees" src/core/gossip/scheduler.rs \

@@ -7,7 +7,7 @@ use crate::support::{
 };
 use gossip_sidecar::{
     Entry, Exchange, FULL_PIECE_BYTES, FULL_TURN_BYTES, LARGE_VALUE_BYTES, MAX_LINE_ITEMS,
-    MAX_PENDING, MAX_REST_BYTES, MAX_TURNS, Message, Next, Prefix, Refusal, SHARDS, key_hash,
+    MAX_PENDING, MAX_REST_BYTES, MAX_TURNS, Message, Next, Prefix, Refusal, SHARDS, Step, key_hash,
 };
 
 /// Values that fill about this many turns.
@@ -234,4 +234,11 @@ fn a_large_record_is_a_piece_by_itself_and_is_announced() {
         }
     }
     assert_eq!((large, responder.summary().sent), (3, 43));
+}
+
+#[test]
+fn records_that_arrive_together_share_steps() {
+    let mut step = Step::default();
+    let records = values("key", 100).into_iter().map(Message::Record);
+    assert_eq!(records.filter(|record| step.add(record)).count(), 4);
 }

@@ -88,3 +88,13 @@ fn a_lone_foreign_address_counts_as_all_pods_only_if_one_process_keeps_answering
     }
     assert_eq!(members.load_balanced(), Some(1));
 }
+
+#[test]
+fn an_old_answer_does_not_tell_who_all_are() {
+    let mut members = after(&[Complete(vec![OWN, 1])]);
+    confirm(&mut members, 7);
+    members.looked_up(0, Complete(vec![OWN, 1]), 200);
+    assert!(!members.all_hold(1, 5_000));
+    members.looked_up(0, Complete(vec![OWN, 1]), 5_000);
+    assert!(members.all_hold(1, 5_000));
+}

@@ -153,3 +153,22 @@ fn an_hour_without_news_costs_nothing_but_rounds() {
     let mut scheduler = scheduler_at_rest(100);
     assert!(calls_until(&mut scheduler, 1, HOUR_MS / 2, |_| KNEW_IT).is_empty());
 }
+
+#[test]
+fn relays_are_further_apart_while_exchanges_take_longer_than_the_network_needs() {
+    let mut scheduler = scheduler_at_rest(100);
+    assert_eq!(relays(&mut scheduler, 1_000), (64, 1_002));
+    // One at a time, and each takes 4 ms: without pacing there would always be a token.
+    let (mut now_ms, mut count) = (1_002, 0);
+    while now_ms < 5_002 {
+        scheduler.wrote(now_ms);
+        match scheduler.next(now_ms) {
+            Action::Exchange { peer, subtree } => {
+                (now_ms, count) = (now_ms + 4, count + usize::from(subtree.is_some()));
+                scheduler.exchange_ended(peer, LEARNED_IT, now_ms);
+            }
+            Action::WaitUntil(ms) => now_ms = ms,
+        }
+    }
+    assert!((500..900).contains(&count), "{count} relays in the time for 1000");
+}

@@ -2,6 +2,7 @@
 
 use super::any_record;
 use crate::support::{WALL_MS, contents, fixed_seed, freshest, store_with};
+use gossip_sidecar::{Entry, Version};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -38,4 +39,13 @@ proptest! {
         prop_assert_eq!(&contents(&left), &best);
         prop_assert_eq!(left.root(), forth.root());
     }
+}
+
+#[test]
+fn an_ephemeral_record_that_replaces_a_lasting_value_loses_its_mark() {
+    let lasting = Entry::new("key", Version::new(WALL_MS, 0, 2), b"old", None);
+    let brief = Entry::new("key", Version::new(WALL_MS, 1, 3), b"new", Some(WALL_MS + 1_000));
+    let records = [lasting, brief.ephemeral(true)];
+    let is_marked = |records| store_with(1, records).entry("key").unwrap().is_ephemeral();
+    assert!(is_marked(&records[1..]) && !is_marked(&records[..]));
 }
