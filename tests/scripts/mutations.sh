@@ -84,7 +84,7 @@ mutation "an isolation of any length counts" src/core/store/isolation.rs \
 mutation "a halted process reads what waited in its sockets" src/core/store/isolation.rs \
     'self.resumed_at_ms = age_ms;' '' --test core_tests simulation::isolation::records_that_waited
 mutation "a clock that comes late is believed" src/core/exchange/receive.rs \
-    '(took_ms < MAX_CLOCK_AGE_MS).then' '(took_ms < u64::MAX).then' --test core_tests exchange::clocks --test core_tests exchange::clocks
+    '(took_ms < MAX_CLOCK_AGE_MS).then' '(took_ms < u64::MAX).then' --test core_tests exchange::clocks
 mutation "a clock that is set back makes a late reply look fresh" src/core/exchange/receive.rs \
     'store.age_ms(self.heard_at_ms).saturating_sub(self.hello_at_age_ms);' \
     'store.age_ms(self.heard_at_ms).min(self.heard_at_ms.saturating_sub(self.hello_clock_ms));' --test core_tests exchange::clocks
@@ -301,8 +301,6 @@ promise "an isolated node drops what its peer never had" src/core/exchange/reply
     'let seen = self.peer.saw_us_at.filter' 'let seen = self.peer.saw_us_at.or(Some(u64::MAX)).filter'
 promise "a clock that is set back makes a write look old" src/core/store/version.rs \
     'self.last = self.last.max(ms.min(END_OF_TIME_MS - 1) << FRACTION_BITS);' 'let _ = ms;'
-mutation "a process that was halted takes the time from what waited" src/core/exchange/receive.rs \
-    '(took_ms < MAX_CLOCK_AGE_MS).then' '(took_ms < u64::MAX).then'
 promise "a newcomer is ready through another newcomer" src/core/exchange/receive.rs \
     'Message::Starting => self.summary.peer_is_starting = true,' 'Message::Starting => {}'
 
