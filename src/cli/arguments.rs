@@ -17,6 +17,8 @@ pub struct CommandError {
     pub message: Option<String>,
 }
 
+pub type CommandResult<T = ()> = Result<T, CommandError>;
+
 impl CommandError {
     pub fn silent(code: u8) -> Self {
         Self { code, message: None }
@@ -71,14 +73,12 @@ impl CommandLine {
     }
 
     /// Rejects options that do not apply to the command, or that do not go together.
-    fn check(&self) -> Result<(), CommandError> {
+    fn check(&self) -> CommandResult {
         let (command, has) = (self.command(), |name| self.has(name));
         for CommandOption { name, commands, .. } in OPTIONS {
             if has(name) && !commands.contains(&command) {
-                return Err(usage(format!(
-                    "--{name} is an option of {} only",
-                    commands.join(", ")
-                )));
+                let commands = commands.join(", ");
+                return Err(usage(format!("--{name} is an option of {commands} only")));
             }
         }
         let has_value = self.words.get(2).is_some_and(|value| value != "-");
@@ -99,7 +99,7 @@ fn last_value<'a>(flags: &'a Flags, name: &str) -> Option<&'a str> {
     flags.iter().rev().find(|(flag, _)| *flag == name).map(|(_, value)| &**value)
 }
 
-pub fn parse(parser: lexopt::Parser) -> Result<CommandLine, CommandError> {
+pub fn parse(parser: lexopt::Parser) -> CommandResult<CommandLine> {
     let mut line = read(parser).map_err(|error| usage(describe(error)))?;
     line.check()?;
     if line.has("encoded") {
@@ -193,63 +193,37 @@ fn describe(error: lexopt::Error) -> String {
     }
 }
 
-/// Each command with its arguments, what it does, and an example.
-pub const COMMANDS: &[(&str, &str, &str, &str)] = &[
-    ("serve", "", "run the sidecar (the default)", "gossip-sidecar --client-port 8080"),
+/// Each command as the help prints it. The first word is its name.
+pub const COMMANDS: &[&str] = &[
+    "serve              run the sidecar (the default)
+                       gossip-sidecar --client-port 8080",
     #[cfg(feature = "processes")]
-    ("demo", "", "run three sidecars on this machine", "gossip-sidecar demo"),
-    (
-        "get",
-        "KEY…",
-        "print the value of a key, or KEY=VALUE for each of several or with --keys",
-        "gossip-sidecar get flags/new-shop",
-    ),
-    (
-        "put",
-        "KEY [VALUE|-]",
-        "write a value; - or none reads it from standard input, which may be empty only with --empty",
-        "gossip-sidecar put alive/pod-7 yes --ttl 30s",
-    ),
-    ("del", "KEY…", "delete keys", "gossip-sidecar del a b"),
-    (
-        "list",
-        "[PREFIX]",
-        "list keys, percent-encoded, or with --values KEY=VALUE; ls is short for it",
-        "gossip-sidecar list flags/ --values",
-    ),
-    (
-        "watch",
-        "KEY",
-        "print KEY=VALUE now and after each change, KEY alone once it is gone; or of all keys with --prefix",
-        "gossip-sidecar watch --prefix flags/",
-    ),
-    (
-        "export",
-        "[PREFIX]",
-        "print keys and values, a JSON object a line",
-        "gossip-sidecar export flags/ >flags.ndjson",
-    ),
-    ("import", "", "write what export printed", "gossip-sidecar import <flags.ndjson"),
-    ("stats", "", "print counters and gauges", "gossip-sidecar stats"),
-    ("peers", "", "list the other sidecars", "gossip-sidecar peers"),
-    (
-        "health",
-        "[--ready]",
-        "check that the sidecar is alive (or ready)",
-        "gossip-sidecar health --ready",
-    ),
-    (
-        "sizing",
-        "",
-        "print the memory limit for a container with these settings",
-        "gossip-sidecar sizing --max-store-bytes 4MiB",
-    ),
-    (
-        "keygen",
-        "",
-        "print a new gossip key, a line for GOSSIP_KEY_FILE",
-        "gossip-sidecar keygen > gossip.keys",
-    ),
+    "demo               run three sidecars on this machine
+                       gossip-sidecar demo",
+    "get KEY…           print the value of a key, or KEY=VALUE for each of several or with --keys
+                       gossip-sidecar get flags/new-shop",
+    "put KEY [VALUE|-]  write a value; - or none reads it from standard input, which may be empty only with --empty
+                       gossip-sidecar put alive/pod-7 yes --ttl 30s",
+    "del KEY…           delete keys
+                       gossip-sidecar del a b",
+    "list [PREFIX]      list keys, percent-encoded, or with --values KEY=VALUE; ls is short for it
+                       gossip-sidecar list flags/ --values",
+    "watch KEY          print KEY=VALUE now and after each change, KEY alone once it is gone; or of all keys with --prefix
+                       gossip-sidecar watch --prefix flags/",
+    "export [PREFIX]    print keys and values, a JSON object a line
+                       gossip-sidecar export flags/ >flags.ndjson",
+    "import             write what export printed
+                       gossip-sidecar import <flags.ndjson",
+    "stats              print counters and gauges
+                       gossip-sidecar stats",
+    "peers              list the other sidecars
+                       gossip-sidecar peers",
+    "health [--ready]   check that the sidecar is alive (or ready)
+                       gossip-sidecar health --ready",
+    "sizing             print the memory limit for a container with these settings
+                       gossip-sidecar sizing --max-store-bytes 4MiB",
+    "keygen             print a new gossip key, a line for GOSSIP_KEY_FILE
+                       gossip-sidecar keygen > gossip.keys",
 ];
 
 struct CommandOption {
@@ -282,12 +256,7 @@ const OPTIONS: &[CommandOption] = &[
     option("until", "VALUE", &["watch"], "exit once the key has this value"),
     option("ttl", "DURATION", &["put", "import"], "the value expires after that"),
     option("replicas", "N|all", &["put", "del", "import"], "wait until so many other pods have it"),
-    option(
-        "wait",
-        "DURATION",
-        &["put", "del", "import", "get", "watch"],
-        "how long to wait for them, or for a value",
-    ),
+    option("wait", "DURATION", WAITERS, "how long to wait for them, or for a value"),
     option("expect-keys", "", &["import"], "fail if the input is empty"),
     option("if-match", "VERSION|*", &["put", "del"], "only if the key has this version, or any"),
     option("empty", "", &["put"], "an empty value from standard input is meant"),
@@ -295,6 +264,8 @@ const OPTIONS: &[CommandOption] = &[
     option("exec", "COMMAND", &["watch"], "run it by sh for each change, with KEY and VALUE set"),
     option("ready", "", &["health"], "whether the sidecar is ready"),
 ];
+
+const WAITERS: &[&str] = &["put", "del", "import", "get", "watch"];
 
 /// The commands that talk to a sidecar.
 const CLIENTS: &[&str] =
@@ -309,30 +280,28 @@ pub fn version() -> String {
 }
 
 pub fn help() -> String {
-    let mut text = String::from(
+    let commands = COMMANDS.join("\n  ");
+    let (mut options, mut settings) = (String::new(), String::new());
+    for &CommandOption { name, value, commands, help } in OPTIONS {
+        let (usage, scope) = (format!("--{name} {value}"), format!(" ({})", commands.join(", ")));
+        let scope = if commands == CLIENTS { "" } else { &scope };
+        options += &format!("  {usage:<21} {help}{scope}\n");
+    }
+    for setting in &SETTINGS {
+        let default = if setting.default.is_empty() { "none" } else { setting.default };
+        settings += &format!("  {:<17} {} [{default}]\n", setting.name, setting.help);
+    }
+    format!(
         "gossip-sidecar replicates one in-memory key-value map to every pod.
 
 Usage: gossip-sidecar [COMMAND] [--SETTING VALUE]…
        gossip-sidecar help | version
 
 Commands:
-",
-    );
-    for (name, words, help, example) in COMMANDS {
-        let usage = format!("{name} {words}");
-        text += &format!("  {usage:<18} {help}\n  {:<18}   {example}\n", "");
-    }
-    text += "\nOptions of commands:\n";
-    for CommandOption { name, value, commands, help } in OPTIONS.iter() {
-        let usage = format!("--{name} {value}");
-        let of = if *commands == CLIENTS {
-            String::new()
-        } else {
-            format!(" ({})", commands.join(", "))
-        };
-        text += &format!("  {usage:<21} {help}{of}\n");
-    }
-    text += "
+  {commands}
+
+Options of commands:
+{options}
 All commands but serve, demo, sizing and keygen talk to the sidecar at CLIENT_BIND:CLIENT_PORT,
 or at --server HOST:PORT. Exit codes: 0, success; 1, nothing found, request
 refused, sidecar unreachable, or output not written; 2, invalid command line
@@ -342,10 +311,6 @@ With CLIENT_SOCKET or --server unix:PATH they use that socket instead. get KEY -
 DURATION. After -- nothing is an option: gossip-sidecar put -- \"$KEY\" \"$VALUE\".
 
 Settings, from the environment or as a flag (CLIENT_PORT=8080 or --client-port 8080):
-";
-    for setting in &SETTINGS {
-        let default = if setting.default.is_empty() { "none" } else { setting.default };
-        text += &format!("  {:<17} {} [{default}]\n", setting.name, setting.help);
-    }
-    text
+{settings}"
+    )
 }

@@ -1,6 +1,6 @@
 //! A small HTTP client for the command line and the probes: a scratch image has no curl.
 
-use super::arguments::{CommandError, CommandLine, failed, usage};
+use super::arguments::{CommandLine, CommandResult, failed, usage};
 use crate::api::MAX_WAIT_MS;
 use crate::api::encoding::percent_encode;
 use crate::config::Config;
@@ -8,7 +8,7 @@ use crate::daemon;
 use socket2::Socket;
 use std::cell::Cell;
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
@@ -36,7 +36,7 @@ pub struct ApiClient<'a> {
 }
 
 impl<'a> ApiClient<'a> {
-    pub fn new(line: &'a CommandLine) -> Result<Self, CommandError> {
+    pub fn new(line: &'a CommandLine) -> CommandResult<Self> {
         // A probe needs no token, and must not fail because of a broken token file.
         let is_probe = line.command() == "health";
         let file = line.setting("API_TOKEN_FILE").filter(|file| !file.is_empty() && !is_probe);
@@ -57,7 +57,7 @@ impl<'a> ApiClient<'a> {
         target: &str,
         headers: &[(&str, &str)],
         body: &[u8],
-    ) -> Result<ClientResponse, CommandError> {
+    ) -> CommandResult<ClientResponse> {
         let (name, host) = match &self.server {
             ServerAddress::Tcp(address) => (address.to_string(), None),
             ServerAddress::Unix(path) => (path.clone(), Some("localhost")),
@@ -76,11 +76,7 @@ impl<'a> ApiClient<'a> {
     }
 
     /// A GET that must succeed.
-    pub fn read(
-        &self,
-        target: &str,
-        headers: &[(&str, &str)],
-    ) -> Result<ClientResponse, CommandError> {
+    pub fn read(&self, target: &str, headers: &[(&str, &str)]) -> CommandResult<ClientResponse> {
         self.request("GET", target, headers, &[])?.success()
     }
 
@@ -91,7 +87,7 @@ impl<'a> ApiClient<'a> {
         mut target: String,
         ttl: Option<&str>,
         body: &[u8],
-    ) -> Result<ClientResponse, CommandError> {
+    ) -> CommandResult<ClientResponse> {
         let option = |name| (name, self.line.option(name));
         for (name, value) in [("ttl", ttl), option("replicas"), option("wait")] {
             target = value.map(|value| with_parameter(&target, name, value)).unwrap_or(target);
@@ -115,25 +111,28 @@ enum ServerAddress {
 
 impl ServerAddress {
     /// Reads only the settings that it needs, so that a mistake in another cannot fail a probe.
-    fn of(line: &CommandLine) -> Result<Self, CommandError> {
+    fn of(line: &CommandLine) -> CommandResult<Self> {
         if let Some(given) = line.option("server") {
             return Self::resolve(given);
         }
         let is_tcp = |name: &str| matches!(name, "CLIENT_PORT" | "CLIENT_BIND");
         let wants_tcp = line.settings.iter().any(|(name, value)| is_tcp(name) && value != "off");
-        if let Some(path) =
-            line.setting("CLIENT_SOCKET").filter(|path| !path.is_empty() && !wants_tcp)
-        {
+        let socket = line.setting("CLIENT_SOCKET");
+        if let Some(path) = socket.filter(|path| !path.is_empty() && !wants_tcp) {
             return Ok(Self::Unix(path));
         }
         let config = Config::new(|name| line.setting(name).filter(|_| is_tcp(name)));
-        Ok(Self::Tcp(crate::config::local(config.map_err(usage)?.client[0])))
+        let mut address = config.map_err(usage)?.client[0];
+        if address.ip().is_unspecified() {
+            // `[::]` takes IPv4 connections too, and `::1` is missing where IPv6 is disabled.
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        Ok(Self::Tcp(address))
     }
 
-    fn resolve(given: &str) -> Result<Self, CommandError> {
-        if let Some(path) = given.strip_prefix("unix:").or(given.starts_with('/').then_some(given))
-        {
-            return Ok(Self::Unix(path.to_owned()));
+    fn resolve(given: &str) -> CommandResult<Self> {
+        if given.starts_with("unix:") || given.starts_with('/') {
+            return Ok(Self::Unix(given.strip_prefix("unix:").unwrap_or(given).to_owned()));
         }
         let expected = "expected HOST:PORT, such as 127.0.0.1:80, or unix:PATH";
         let invalid = || usage(format!("--server {given:?} is invalid: {expected}"));
@@ -177,7 +176,7 @@ pub struct ClientResponse {
 }
 
 impl ClientResponse {
-    pub(super) fn success(self) -> Result<Self, CommandError> {
+    pub(super) fn success(self) -> CommandResult<Self> {
         if matches!(self.status, 200..300) { Ok(self) } else { Err(failed(self.reason())) }
     }
 
@@ -269,11 +268,8 @@ fn read_response(stream: &mut impl Read) -> io::Result<ClientResponse> {
 fn parse_head(bytes: &[u8]) -> io::Result<Option<(ClientResponse, usize, usize)>> {
     let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
     let mut response = httparse::Response::new(&mut headers);
-    let start = match response.parse(bytes) {
-        Ok(httparse::Status::Complete(start)) => start,
-        Ok(httparse::Status::Partial) => return Ok(None),
-        Err(error) => return Err(not_http(&error.to_string())),
-    };
+    let parsed = response.parse(bytes).map_err(|error| not_http(&error.to_string()))?;
+    let httparse::Status::Complete(start) = parsed else { return Ok(None) };
     let header = |name: &str| {
         let header = response.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name));
         header.and_then(|header| std::str::from_utf8(header.value).ok())

@@ -1,6 +1,6 @@
 //! The commands that read, write and watch the map of a running sidecar.
 
-use super::arguments::{CommandError, FAILED, count_keys, failed, note, usage};
+use super::arguments::{CommandError, CommandResult, FAILED, count_keys, failed, note, usage};
 use super::client::{ApiClient, ClientResponse, map_target, with_parameter};
 use super::ndjson::JsonLine;
 use crate::api::MAX_WAIT_MS;
@@ -19,10 +19,10 @@ const NDJSON: (&str, &str) = ("Accept", "application/x-ndjson");
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Receives a line of NDJSON, as text and parsed.
-type Visitor<'a> = &'a mut dyn FnMut(&str, JsonLine) -> Result<(), CommandError>;
+type Visitor<'a> = &'a mut dyn FnMut(&str, JsonLine) -> CommandResult;
 
 impl ApiClient<'_> {
-    pub fn show(&self, target: &str) -> Result<(), CommandError> {
+    pub fn show(&self, target: &str) -> CommandResult {
         let response = self.request("GET", target, &[], &[])?;
         match print(&response.body) {
             // A closed pipe must not make a failed probe succeed.
@@ -31,7 +31,7 @@ impl ApiClient<'_> {
         }
     }
 
-    pub fn get(&self, keys: &[&str]) -> Result<(), CommandError> {
+    pub fn get(&self, keys: &[&str]) -> CommandResult {
         if self.line.has("wait") {
             for key in keys {
                 self.follow(key, &mut |value| Ok(value.is_some()))?;
@@ -64,11 +64,11 @@ impl ApiClient<'_> {
         }
     }
 
-    pub fn put(&self, key: &str, value: &[u8]) -> Result<(), CommandError> {
+    pub fn put(&self, key: &str, value: &[u8]) -> CommandResult {
         self.write("PUT", map_target([key]), self.line.option("ttl"), value)?.success().map(drop)
     }
 
-    pub fn put_from_stdin(&self, key: &str) -> Result<(), CommandError> {
+    pub fn put_from_stdin(&self, key: &str) -> CommandResult {
         let mut value = Vec::new();
         let read = io::stdin().read_to_end(&mut value);
         read.map_err(|why| failed(format!("cannot read the value from standard input: {why}")))?;
@@ -80,7 +80,7 @@ impl ApiClient<'_> {
         self.put(key, &value)
     }
 
-    pub fn delete(&self, keys: &[&str]) -> Result<(), CommandError> {
+    pub fn delete(&self, keys: &[&str]) -> CommandResult {
         let target = map_target(keys.iter().copied());
         // `xargs` passes more keys than fit in one request.
         if target.len() > MAX_KEYS_TARGET_BYTES && keys.len() > 1 {
@@ -98,7 +98,7 @@ impl ApiClient<'_> {
         Ok(())
     }
 
-    pub fn delete_prefix(&self, prefix: &str) -> Result<(), CommandError> {
+    pub fn delete_prefix(&self, prefix: &str) -> CommandResult {
         let target = match prefix {
             "" if self.line.has("all") => "/map?all=true".to_owned(),
             "" => return Err(usage("an empty --prefix deletes every key; confirm with --all")),
@@ -109,7 +109,7 @@ impl ApiClient<'_> {
         succeed_if(count > 0)
     }
 
-    pub fn list(&self, prefix: &str) -> Result<(), CommandError> {
+    pub fn list(&self, prefix: &str) -> CommandResult {
         let first_page = with_parameter("/keys?limit=10000", "prefix", prefix);
         let mut response = self.read(&first_page, &[])?;
         succeed_if(!response.body.is_empty())?;
@@ -131,7 +131,7 @@ impl ApiClient<'_> {
         }
     }
 
-    pub fn values(&self, prefix: &str) -> Result<(), CommandError> {
+    pub fn values(&self, prefix: &str) -> CommandResult {
         let mut found = false;
         self.scan(prefix, &mut |text, JsonLine { key, value, .. }| {
             found = true;
@@ -143,12 +143,12 @@ impl ApiClient<'_> {
         succeed_if(found)
     }
 
-    pub fn export(&self, prefix: &str) -> Result<(), CommandError> {
+    pub fn export(&self, prefix: &str) -> CommandResult {
         self.scan(prefix, &mut |_, line| print(line.text().as_bytes()))
     }
 
     /// Visits every key with the prefix, page by page.
-    fn scan(&self, prefix: &str, visit: Visitor<'_>) -> Result<(), CommandError> {
+    fn scan(&self, prefix: &str, visit: Visitor<'_>) -> CommandResult {
         let first_page = with_parameter("/map?limit=10000", "prefix", prefix);
         let mut target = first_page.clone();
         loop {
@@ -164,7 +164,7 @@ impl ApiClient<'_> {
         }
     }
 
-    pub fn watch_key(&self, key: &str) -> Result<(), CommandError> {
+    pub fn watch_key(&self, key: &str) -> CommandResult {
         self.exit_when_stdout_closes()?;
         let until = self.line.option("until").map(str::as_bytes);
         let mut previous = None;
@@ -183,8 +183,8 @@ impl ApiClient<'_> {
     fn follow(
         &self,
         key: &str,
-        is_done: &mut impl FnMut(Option<&[u8]>) -> Result<bool, CommandError>,
-    ) -> Result<(), CommandError> {
+        is_done: &mut impl FnMut(Option<&[u8]>) -> CommandResult<bool>,
+    ) -> CommandResult {
         let limit = match self.line.option("wait") {
             None | Some("") => Duration::MAX,
             Some(text) => parse_duration(text)
@@ -208,7 +208,7 @@ impl ApiClient<'_> {
         }
     }
 
-    pub fn watch_prefix(&self, prefix: &str) -> Result<(), CommandError> {
+    pub fn watch_prefix(&self, prefix: &str) -> CommandResult {
         self.exit_when_stdout_closes()?;
         let by_value = self.line.has("changed");
         let target = if by_value { "/map?changed=true" } else { "/map" };
@@ -222,11 +222,8 @@ impl ApiClient<'_> {
             let mut stale = if is_reset { std::mem::take(&mut reported) } else { HashMap::new() };
             let mut update = |_: &str, JsonLine { key, value, version, .. }| {
                 let old = stale.remove(&key).or_else(|| reported.remove(&key));
-                let new = if by_value {
-                    value.clone()
-                } else {
-                    value.as_ref().map(|_| version.into_bytes())
-                };
+                let state = |value: &Vec<u8>| if by_value { value.clone() } else { version.into() };
+                let new = value.as_ref().map(state);
                 if new != old {
                     self.report(&key, value.as_deref())?;
                 }
@@ -251,7 +248,7 @@ impl ApiClient<'_> {
         target: &str,
         etag: Option<&str>,
         limit: Duration,
-    ) -> Result<ClientResponse, CommandError> {
+    ) -> CommandResult<ClientResponse> {
         let wait_ms = (limit.as_millis() + 1).min(MAX_WAIT_MS.into()) as u64;
         let etag = etag.map(|etag| format!("\"{etag}\""));
         let mut headers = vec![NDJSON];
@@ -260,7 +257,7 @@ impl ApiClient<'_> {
     }
 
     /// Without this, `watch | head -1` would not notice the closed pipe until the next change.
-    fn exit_when_stdout_closes(&self) -> Result<(), CommandError> {
+    fn exit_when_stdout_closes(&self) -> CommandResult {
         let wait = || {
             let stdout = io::stdout();
             // With no events requested, `poll` reports only errors and hang-ups.
@@ -273,7 +270,7 @@ impl ApiClient<'_> {
     }
 
     /// Prints `KEY=VALUE`, or `KEY` for an absent key; with `--exec`, runs the command instead.
-    fn report(&self, key: &str, value: Option<&[u8]>) -> Result<(), CommandError> {
+    fn report(&self, key: &str, value: Option<&[u8]>) -> CommandResult {
         #[cfg(feature = "processes")]
         if let Some(command) = self.line.option("exec") {
             return exec(command, key, value);
@@ -284,7 +281,7 @@ impl ApiClient<'_> {
 }
 
 #[cfg(feature = "processes")]
-fn exec(command: &str, key: &str, value: Option<&[u8]>) -> Result<(), CommandError> {
+fn exec(command: &str, key: &str, value: Option<&[u8]>) -> CommandResult {
     use std::process::{Command, Stdio};
     /// Linux limits an environment variable to 128 KiB, including its name.
     const MAX_VARIABLE_BYTES: usize = 128 * 1024 - "VALUE=\0".len();
@@ -312,18 +309,18 @@ fn exec(command: &str, key: &str, value: Option<&[u8]>) -> Result<(), CommandErr
     Ok(())
 }
 
-fn visit_lines(body: &[u8], visit: Visitor<'_>) -> Result<(), CommandError> {
+fn visit_lines(body: &[u8], visit: Visitor<'_>) -> CommandResult {
     String::from_utf8_lossy(body).split_inclusive('\n').try_for_each(|text| {
         visit(text, JsonLine::parse(text).ok_or_else(|| failed("the response is not NDJSON"))?)
     })
 }
 
-fn succeed_if(condition: bool) -> Result<(), CommandError> {
+fn succeed_if(condition: bool) -> CommandResult {
     if condition { Ok(()) } else { Err(CommandError::silent(FAILED)) }
 }
 
 /// Writes to stdout. If the reader has left, as `head` does, the command ends with exit code 0.
-pub fn print(text: &[u8]) -> Result<(), CommandError> {
+pub fn print(text: &[u8]) -> CommandResult {
     let mut out = io::stdout();
     out.write_all(text).and_then(|()| out.flush()).map_err(|error| match error.kind() {
         ErrorKind::BrokenPipe => CommandError::silent(0),

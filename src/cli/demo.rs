@@ -1,6 +1,6 @@
 //! Three sidecars on this machine, to try things out without root, DNS server or containers.
 
-use super::arguments::Flags;
+use super::arguments::{Flags, count_keys};
 use super::client;
 use crate::sys::signals::Signals;
 use std::io::{self, Write};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 const NODES: usize = 3;
 
-/// The first of the HTTP ports; where one is taken, any free port readdresses it.
+/// The first of the HTTP ports. One that is taken is replaced by any free port.
 const FIRST_HTTP_PORT: u16 = 8081;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -21,16 +21,16 @@ const RESTART_DELAY: Duration = Duration::from_secs(3);
 struct Sidecar {
     name: String,
     http: SocketAddr,
-    peer: SocketAddr,
+    command: Command,
     child: Child,
     gone_since: Option<Instant>,
     back_since: Option<Instant>,
 }
 
-#[derive(Clone, PartialEq, Eq)]
+#[derive(PartialEq, Eq)]
 struct MapSummary {
     digest: String,
-    keys: String,
+    keys: usize,
 }
 
 /// Runs the sidecars, and prints what happens to them, until a signal arrives.
@@ -49,11 +49,12 @@ pub fn run(settings: &Flags) -> io::Result<()> {
     let mut sidecars = Vec::new();
     for (index, &(http, peer)) in addresses.iter().enumerate() {
         let name = format!("node {}", index + 1);
-        let child = start(&name, http, peer, &settings)?;
-        sidecars.push(Sidecar { name, http, peer, child, gone_since: None, back_since: None });
+        let mut command = command(&name, http, peer, &settings)?;
+        let child = command.spawn()?;
+        sidecars.push(Sidecar { name, http, command, child, gone_since: None, back_since: None });
     }
     introduce(&sidecars)?;
-    watch(&mut sidecars, &settings, &signals)?;
+    watch(&mut sidecars, &signals)?;
     drop(sidecars);
     say("All three are stopped; nothing is left behind.")
 }
@@ -84,10 +85,11 @@ fn free_addresses() -> io::Result<Vec<(SocketAddr, SocketAddr)>> {
     (0..NODES).map(|index| Ok((hold(FIRST_HTTP_PORT + index as u16)?, hold(0)?))).collect()
 }
 
-fn start(name: &str, http: SocketAddr, peer: SocketAddr, settings: &Flags) -> io::Result<Child> {
-    Command::new(std::env::current_exe()?)
+fn command(name: &str, http: SocketAddr, peer: SocketAddr, flags: &Flags) -> io::Result<Command> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command
         .arg("serve")
-        .envs(settings.iter().map(|(name, value)| (name, value)))
+        .envs(flags.iter().map(|(name, value)| (name, value)))
         .env_remove("API_TOKEN_FILE")
         .env_remove("METRICS_BIND")
         .env_remove("CLIENT_SOCKET")
@@ -97,8 +99,8 @@ fn start(name: &str, http: SocketAddr, peer: SocketAddr, settings: &Flags) -> io
         .env("PEER_BIND", peer.ip().to_string())
         .env("PEER_PORT", peer.port().to_string())
         .env("MY_POD_NAME", name)
-        .stdin(Stdio::null())
-        .spawn()
+        .stdin(Stdio::null());
+    Ok(command)
 }
 
 fn introduce(sidecars: &[Sidecar]) -> io::Result<()> {
@@ -128,7 +130,7 @@ What happens is shown below. Ctrl-C stops the demo.\n",
 }
 
 /// Polls the sidecars, and prints what has changed.
-fn watch(sidecars: &mut [Sidecar], settings: &Flags, signals: &Signals) -> io::Result<()> {
+fn watch(sidecars: &mut [Sidecar], signals: &Signals) -> io::Result<()> {
     let began = Instant::now();
     let mut agreed: Option<MapSummary> = None;
     // Any difference comes from a write made after this time.
@@ -138,37 +140,26 @@ fn watch(sidecars: &mut [Sidecar], settings: &Flags, signals: &Signals) -> io::R
         let say = |text: &str| say(&format!("{:5} ms  {text}", began.elapsed().as_millis()));
         let mut states = Vec::new();
         for sidecar in sidecars.iter_mut() {
-            sidecar.restart_if_dead(settings, say)?;
+            sidecar.restart_if_dead(say)?;
             states.extend(sidecar.summary());
         }
-        let Some(state) = states.first().filter(|first| states.iter().all(|state| state == *first))
-        else {
-            continue;
-        };
-        if states.len() < NODES {
+        if states.len() < NODES || states.iter().any(|state| *state != states[0]) {
             continue;
         }
-        let keys = match state.keys.as_str() {
-            "1" => "1 key".to_owned(),
-            keys => format!("{keys} keys"),
-        };
+        let keys = count_keys(states[0].keys);
         for sidecar in sidecars.iter_mut() {
             if let Some(since) = sidecar.back_since.take() {
                 let ms = since.elapsed().as_millis();
                 say(&format!("{} is back with {keys}, {ms} ms after its start", sidecar.name))?;
             }
         }
-        if agreed.as_ref() != Some(state) {
-            match agreed {
-                None => say("all three have found each other")?,
-                Some(_) => {
-                    let ms = agreed_at.elapsed().as_millis();
-                    say(&format!("a write has reached all three, in {ms} ms or less: {keys}"))?;
-                }
-            }
-            agreed = Some(state.clone());
+        if agreed.is_none() {
+            say("all three have found each other")?;
+        } else if agreed.as_ref() != states.first() {
+            let ms = agreed_at.elapsed().as_millis();
+            say(&format!("a write has reached all three, in {ms} ms or less: {keys}"))?;
         }
-        agreed_at = polled_at;
+        (agreed, agreed_at) = (states.pop(), polled_at);
     }
     say("")
 }
@@ -178,37 +169,20 @@ impl Sidecar {
     fn summary(&self) -> Option<MapSummary> {
         let response = client::request(self.http, "GET", "/stats", &[]).ok()?;
         let text = String::from_utf8(response.body).ok()?;
-        let stat = |name: &str| {
-            let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='))?;
-            Some(line.to_owned())
-        };
+        let stat = |name| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+        let (digest, keys) = (stat("digest")?.to_owned(), stat("keys")?.parse().ok()?);
         // Sidecars that have not found each other agree too, on an empty map.
-        let is_ready = stat("ready")? == "1";
-        Some(MapSummary { digest: stat("digest")?, keys: stat("keys")? }).filter(|_| is_ready)
+        (stat("ready")? == "1").then_some(MapSummary { digest, keys })
     }
 
-    fn restart_if_dead(
-        &mut self,
-        settings: &Flags,
-        say: impl Fn(&str) -> io::Result<()>,
-    ) -> io::Result<()> {
-        match self.gone_since {
-            None => {
-                if let Some(status) = self.child.try_wait()? {
-                    say(&format!(
-                        "{} is gone ({status}); it comes back in {} s",
-                        self.name,
-                        RESTART_DELAY.as_secs()
-                    ))?;
-                    self.gone_since = Some(Instant::now());
-                }
-            }
-            Some(since) if since.elapsed() >= RESTART_DELAY => {
-                self.child = start(&self.name, self.http, self.peer, settings)?;
-                self.gone_since = None;
-                self.back_since = Some(Instant::now());
-            }
-            Some(_) => {}
+    fn restart_if_dead(&mut self, say: impl Fn(&str) -> io::Result<()>) -> io::Result<()> {
+        if self.gone_since.take_if(|since| since.elapsed() >= RESTART_DELAY).is_some() {
+            self.child = self.command.spawn()?;
+            self.back_since = Some(Instant::now());
+        } else if let (None, Some(status)) = (self.gone_since, self.child.try_wait()?) {
+            let delay = RESTART_DELAY.as_secs();
+            say(&format!("{} is gone ({status}); it comes back in {delay} s", self.name))?;
+            self.gone_since = Some(Instant::now());
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! `import`: writes the lines of an export, in batches.
 
-use super::arguments::{CommandError, count_keys, failed, note, usage};
+use super::arguments::{CommandError, CommandResult, count_keys, failed, note, usage};
 use super::client::{ApiClient, map_target};
 use super::ndjson::JsonLine;
 use crate::api::MAX_TTL_MS;
@@ -44,7 +44,7 @@ struct Importer<'a> {
     notes: usize,
 }
 
-pub fn run(client: &ApiClient<'_>) -> Result<(), CommandError> {
+pub fn run(client: &ApiClient<'_>) -> CommandResult {
     let batch = Vec::new();
     let mut import =
         Importer { client, batch, written: 0, same_defaults: 0, rejected: 0, notes: 0 };
@@ -60,27 +60,24 @@ pub fn run(client: &ApiClient<'_>) -> Result<(), CommandError> {
     if rejected > 0 {
         summary += &format!("; {} did not fit", count_keys(rejected));
     }
-    match result {
-        Err(CommandError { code, message }) => {
-            note(&format!("{}; {summary}", message.unwrap_or_default()));
-            discard_input(code);
-            return Err(CommandError::silent(code));
-        }
-        Ok(()) if rejected > 0 => return Err(failed(summary)),
-        Ok(()) if written + same_defaults == 0 => {
-            summary += ": standard input is empty (kubectl exec needs -i)";
-            if client.line.has("expect-keys") {
-                return Err(failed(summary));
-            }
-        }
-        Ok(()) => {}
+    if let Err(CommandError { code, message }) = result {
+        note(&format!("{}; {summary}", message.unwrap_or_default()));
+        discard_input(code);
+        return Err(CommandError::silent(code));
+    }
+    let is_empty = written + same_defaults + rejected == 0;
+    if is_empty {
+        summary += ": standard input is empty (kubectl exec needs -i)";
+    }
+    if rejected > 0 || (is_empty && client.line.has("expect-keys")) {
+        return Err(failed(summary));
     }
     note(&summary);
     Ok(())
 }
 
 impl Importer<'_> {
-    fn read(&mut self) -> Result<(), CommandError> {
+    fn read(&mut self) -> CommandResult {
         let invalid_ttl = || failed("--ttl is invalid: expected a duration, such as 30s");
         let max_ttl = self.client.line.option("ttl").map(parse_duration);
         let max_ttl = max_ttl.map(|ttl| ttl.ok_or_else(invalid_ttl)).transpose()?;
@@ -123,22 +120,20 @@ impl Importer<'_> {
         let ttl =
             parse_duration(text).filter(|ttl| (1..=MAX_TTL_MS.into()).contains(&ttl.as_millis()));
         if ttl.is_none() {
-            self.note(
-                number,
-                "ignoring its ttl: expected a duration of 366 days at most, such as \"30s\"",
-            );
+            let expected = "a duration of 366 days at most, such as \"30s\"";
+            self.note(number, &format!("ignoring its ttl: expected {expected}"));
         } else if let Some(warning) = months_warning("ttl", text) {
             self.note(number, &warning);
         }
         ttl
     }
 
-    fn has_default(&self, key: &str, value: &[u8]) -> Result<bool, CommandError> {
+    fn has_default(&self, key: &str, value: &[u8]) -> CommandResult<bool> {
         let response = self.client.request("GET", &map_target([key]), &[], &[])?;
         Ok(response.is_default && response.value_of(key) == value)
     }
 
-    fn flush(&mut self) -> Result<(), CommandError> {
+    fn flush(&mut self) -> CommandResult {
         let batch = std::mem::take(&mut self.batch);
         let mut rest: Vec<&ImportLine> = batch.iter().collect();
         // A request has a single TTL. Keys share one if it extends theirs by at most 1 % and 1 s.
@@ -152,7 +147,7 @@ impl Importer<'_> {
         Ok(())
     }
 
-    fn send(&mut self, lines: &[&ImportLine], ttl: Option<&str>) -> Result<(), CommandError> {
+    fn send(&mut self, lines: &[&ImportLine], ttl: Option<&str>) -> CommandResult {
         let response = if let [line] = lines {
             self.client.write("PUT", map_target([&*line.key]), ttl, &line.value)?
         } else {

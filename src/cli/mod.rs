@@ -13,7 +13,9 @@ mod import;
 #[cfg(feature = "processes")]
 mod demo;
 
-use self::arguments::{COMMANDS, CommandError, CommandLine, FAILED, failed, note, usage};
+use self::arguments::{
+    COMMANDS, CommandError, CommandLine, CommandResult, FAILED, failed, note, usage,
+};
 use self::client::ApiClient;
 use self::commands::print;
 use crate::config::{self, Config};
@@ -32,7 +34,7 @@ pub fn run() -> ExitCode {
     }
 }
 
-fn dispatch(line: &CommandLine) -> Result<(), CommandError> {
+fn dispatch(line: &CommandLine) -> CommandResult {
     let words: Vec<&str> = line.words.iter().skip(1).map(String::as_str).collect();
     let config = || Config::new(|name| line.setting(name)).map_err(usage);
     let client = || ApiClient::new(line);
@@ -75,7 +77,7 @@ fn dispatch(line: &CommandLine) -> Result<(), CommandError> {
         ("export", [] | [_], _) => client()?.export(first),
         ("import", [], _) => import::run(&client()?),
         (command, ..) => {
-            let names: Vec<&str> = COMMANDS.iter().map(|(name, ..)| *name).collect();
+            let names: Vec<&str> = COMMANDS.iter().filter_map(|it| it.split(' ').next()).collect();
             Err(usage(if names.contains(&command) || matches!(command, "ls" | "version") {
                 format!("wrong number of arguments for {command}; see `gossip-sidecar --help`")
             } else {
@@ -85,7 +87,7 @@ fn dispatch(line: &CommandLine) -> Result<(), CommandError> {
     }
 }
 
-fn serve(line: &CommandLine, config: Config) -> Result<(), CommandError> {
+fn serve(line: &CommandLine, config: Config) -> CommandResult {
     logger::start(config.log_level).map_err(failed)?;
     for warning in config::warnings(&|name| line.setting(name)) {
         log::warn!("{warning}");

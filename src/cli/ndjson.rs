@@ -36,8 +36,7 @@ impl JsonLine {
             }
             Some(())
         })?;
-        parser.skip_whitespace();
-        parser.0.as_str().is_empty().then_some(Self { key: key?, ..line })
+        parser.peek().is_none().then_some(Self { key: key?, ..line })
     }
 
     /// The line for an export. It omits the version, which means nothing to another map.
@@ -58,54 +57,45 @@ impl JsonLine {
 struct JsonParser<'a>(Chars<'a>);
 
 impl JsonParser<'_> {
-    fn skip_whitespace(&mut self) {
-        let rest = self.0.as_str().trim_start_matches([' ', '\t', '\r', '\n']);
-        self.0 = rest.chars();
-    }
-
-    /// Consumes `char` if it comes next.
-    fn eat(&mut self, char: char) -> bool {
-        self.skip_whitespace();
-        self.0.as_str().starts_with(char) && self.0.next().is_some()
+    /// Skips whitespace, and returns the next character without consuming it.
+    fn peek(&mut self) -> Option<char> {
+        self.0 = self.0.as_str().trim_start_matches([' ', '\t', '\r', '\n']).chars();
+        self.0.clone().next()
     }
 
     fn require(&mut self, char: char) -> Option<()> {
-        self.eat(char).then_some(())
+        if self.peek()? == char { self.0.next().map(drop) } else { None }
     }
 
+    /// An object with at least one member: an empty one is valid nowhere in a line.
     fn object(&mut self, mut member: impl FnMut(&mut Self, &str) -> Option<()>) -> Option<()> {
         self.require('{')?;
-        if self.eat('}') {
-            return Some(());
-        }
         loop {
             let name = self.string()?;
             self.require(':')?;
             member(self, &name)?;
-            if self.eat('}') {
-                return Some(());
+            if self.peek()? == '}' {
+                return self.require('}');
             }
             self.require(',')?;
         }
     }
 
     fn value(&mut self) -> Option<Vec<u8>> {
-        self.skip_whitespace();
-        if self.0.as_str().starts_with('"') {
+        if self.peek()? == '"' {
             return self.string().map(String::into_bytes);
         }
         let mut bytes = None;
         self.object(|parser, name| {
-            bytes = Some(if name == "base64" { base64::decode(&parser.string()?)? } else { None? });
-            Some(())
+            bytes = Some(base64::decode(&parser.string()?)?);
+            (name == "base64").then_some(())
         })?;
         bytes
     }
 
     /// A string, a number, `true`, `false` or `null`.
     fn scalar(&mut self) -> Option<String> {
-        self.skip_whitespace();
-        if self.0.as_str().starts_with('"') {
+        if self.peek()? == '"' {
             return self.string();
         }
         let is_part = |char: char| char.is_ascii_alphanumeric() || "+-.".contains(char);
@@ -143,8 +133,7 @@ impl JsonParser<'_> {
         if !(0xd800..0xdc00).contains(&first) {
             return char::from_u32(first);
         }
-        let rest = self.0.as_str().strip_prefix("\\u")?;
-        self.0 = rest.chars();
+        self.0 = self.0.as_str().strip_prefix("\\u")?.chars();
         let second = self.hex()?.checked_sub(0xdc00).filter(|half| *half < 0x400)?;
         char::from_u32(0x10000 + ((first - 0xd800) << 10) + second)
     }
