@@ -1,7 +1,7 @@
 //! The settings: their names, defaults and validation.
 
 use crate::core::wire::{self, is_cluster_name};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -27,108 +27,119 @@ pub struct Setting {
     pub help: &'static str,
 }
 
-const fn setting(name: &'static str, default: &'static str, help: &'static str) -> Setting {
-    Setting { name, default, help }
+/// Defines `SETTINGS`, `Config` and its parser from one table. A row has a setting's name, default
+/// and help, and then the fields that are parsed from its text.
+macro_rules! settings {
+    (|$text:ident, $client_port:ident, $peer_port:ident| $(
+        $name:literal = $default:literal, $help:literal;
+        $($(#[$doc:meta])* $field:ident: $type:ty = $value:expr;)*
+    )*) => {
+        /// All settings.
+        pub const SETTINGS: [Setting; [$($name),*].len()] =
+            [$(Setting { name: $name, default: $default, help: $help }),*];
+
+        /// The parsed [`SETTINGS`].
+        #[derive(Clone, Debug)]
+        pub struct Config { $($($(#[$doc])* pub $field: $type,)*)* }
+
+        fn parse(lookup: Lookup<'_>) -> Result<Config, String> {
+            let ($client_port, $peer_port) = ports(lookup)?;
+            Ok(Config { $($($field: { let $text = SettingText::new($name, lookup); $value },)*)* })
+        }
+    };
 }
 
-/// All settings.
-pub const SETTINGS: [Setting; 27] = [
-    setting("CLIENT_PORT", "80", "port of the HTTP interface for the application"),
-    setting(
-        "CLIENT_BIND",
-        "127.0.0.1,::1",
-        "comma-separated addresses of the HTTP interface; any but loopback exposes the map",
-    ),
-    setting(
-        "CLIENT_SOCKET",
-        "",
-        "path of a Unix socket for the HTTP interface; with CLIENT_PORT=off it replaces the port",
-    ),
-    setting("CLIENT_SOCKET_MODE", "660", "permissions of CLIENT_SOCKET, in octal"),
-    setting(
-        "API_TOKEN_FILE",
-        "",
-        "file of accepted client tokens, one per line, at least 16 characters each",
-    ),
-    setting(
-        "CLIENT_INSECURE",
-        "false",
-        "true allows non-loopback addresses in CLIENT_BIND without a token",
-    ),
-    setting(
-        "ALLOWED_HOSTS",
-        "",
-        "comma-separated names in Host that are served besides addresses and localhost",
-    ),
-    setting(
-        "METRICS_BIND",
-        "",
-        "comma-separated IP:PORT for /metrics, /healthz and /readyz alone, such as 0.0.0.0:9464",
-    ),
-    setting(
-        "PEER_PORT",
-        "46747",
-        "port on which the sidecars talk to each other; must be the same on all of them",
-    ),
-    setting("PEER_BIND", "::,0.0.0.0", "comma-separated addresses on which peers connect"),
-    setting(
-        "SERVICE_DNS_NAME",
-        "gossip-sidecar",
-        "the headless Service: comma-separated DNS names, IP addresses or HOST:PORT",
-    ),
-    setting("MY_POD_IP", "", "the address at which peers reach this pod"),
-    setting("MY_POD_NAME", "", "this pod's name, shown in /stats"),
-    setting(
-        "CLUSTER",
-        "default",
-        "the cluster's name; only sidecars with the same one talk to each other",
-    ),
-    setting(
-        "GOSSIP_KEY_FILE",
-        "",
-        "file of base64 keys, one per line: the first encrypts outgoing connections, all are accepted",
-    ),
-    setting(
-        "GOSSIP_KEY_MODE",
-        "require",
-        "accept: take encrypted connections too; send: open them, too; require: refuse others",
-    ),
-    setting(
-        "SYNC_INTERVAL",
-        "1s",
-        "mean time between the exchanges that a sidecar opens, such as 250ms, 1s or 5m",
-    ),
-    setting("MAX_KEY_BYTES", "1KiB", "longest key that clients can write, at most 64KiB"),
-    setting(
-        "MAX_VALUE_BYTES",
-        "1MiB",
-        "longest value or form that clients can write, at most 16MiB",
-    ),
-    setting("MAX_STORE_BYTES", "64MiB", "a client's write that would make the map larger gets 507"),
-    setting(
-        "DEFAULTS_DIR",
-        "",
-        "a mounted ConfigMap, a file for each key, whose values are read where the map has none",
-    ),
-    setting("SNAPSHOT_FILE", "", "file that the map is saved to, and restored from at startup"),
-    setting("SNAPSHOT_INTERVAL", "30s", "shortest time between two writes of SNAPSHOT_FILE"),
-    setting(
-        "TOMBSTONE_TTL",
-        "24h",
-        "how long deletions are remembered; a node isolated for half of it drops deleted keys",
-    ),
-    setting(
-        "READY_TIMEOUT",
-        "10s",
-        "/readyz is 200 after this time even without a peer; if set explicitly, even if peers refuse it",
-    ),
-    setting(
-        "DRAIN_TIMEOUT",
-        "5s",
-        "longest time for which the last writes are pushed to peers after SIGTERM",
-    ),
-    setting("LOG_LEVEL", "info", "off, error, warn, info, debug or trace"),
-];
+settings! {
+    |text, client_port, peer_port|
+    "CLIENT_PORT" = "80", "port of the HTTP interface for the application";
+    "CLIENT_BIND" = "127.0.0.1,::1",
+        "comma-separated addresses of the HTTP interface; any but loopback exposes the map";
+        /// Empty only if there is a `client_socket`.
+        client: Vec<SocketAddr> = client_port.map_or(Ok(Vec::new()), |port| text.listeners(port))?;
+    "CLIENT_SOCKET" = "",
+        "path of a Unix socket for the HTTP interface; with CLIENT_PORT=off it replaces the port";
+        client_socket: Option<PathBuf> = text.path();
+    "CLIENT_SOCKET_MODE" = "660", "permissions of CLIENT_SOCKET, in octal";
+        client_socket_mode: u32 = text.mode()?;
+    "API_TOKEN_FILE" = "",
+        "file of accepted client tokens, one per line, at least 16 characters each";
+        token_file: Option<PathBuf> = text.path();
+    "CLIENT_INSECURE" = "false",
+        "true allows non-loopback addresses in CLIENT_BIND without a token";
+        client_insecure: bool = text.valid(text.value.parse().ok(), "true or false")?;
+    "ALLOWED_HOSTS" = "",
+        "comma-separated names in Host that are served besides addresses and localhost";
+        allowed_hosts: Vec<String> = text.names()?;
+    "METRICS_BIND" = "",
+        "comma-separated IP:PORT for /metrics, /healthz and /readyz alone, such as 0.0.0.0:9464";
+        metrics: Vec<SocketAddr> = text.addresses()?;
+    "PEER_PORT" = "46747",
+        "port on which the sidecars talk to each other; must be the same on all of them";
+    "PEER_BIND" = "::,0.0.0.0", "comma-separated addresses on which peers connect";
+        /// Never empty.
+        peer: Vec<SocketAddr> = text.listeners(peer_port)?;
+    "SERVICE_DNS_NAME" = "gossip-sidecar",
+        "the headless Service: comma-separated DNS names, IP addresses or HOST:PORT";
+        service: Vec<Host> = text.hosts(peer_port)?;
+        has_service: bool = text.is_set;
+    "MY_POD_IP" = "", "the address at which peers reach this pod";
+        pod_ip: Option<IpAddr> = text.optional_ip()?;
+    "MY_POD_NAME" = "", "this pod's name, shown in /stats";
+        pod_name: Option<String> = text.is_set.then_some(text.value);
+    "CLUSTER" = "default", "the cluster's name; only sidecars with the same one talk to each other";
+        cluster: Box<str> = text.cluster()?;
+    "GOSSIP_KEY_FILE" = "",
+        "file of base64 keys, one per line: the first encrypts outgoing connections, all are accepted";
+        key_file: Option<PathBuf> = text.path();
+    "GOSSIP_KEY_MODE" = "require",
+        "accept: take encrypted connections too; send: open them, too; require: refuse others";
+        has_key_mode: bool = text.is_set;
+        key_mode: KeyMode = text.key_mode()?;
+    "SYNC_INTERVAL" = "1s",
+        "mean time between the exchanges that a sidecar opens, such as 250ms, 1s or 5m";
+        sync_interval: Duration = text.duration(Duration::from_millis(10), HOUR)?;
+        /// Only the default interval grows while the map is idle.
+        has_sync_interval: bool = text.is_set;
+    "MAX_KEY_BYTES" = "1KiB", "longest key that clients can write, at most 64KiB";
+        max_key_bytes: usize = text.size(wire::MAX_KEY_BYTES as u64)? as usize;
+    "MAX_VALUE_BYTES" = "1MiB", "longest value or form that clients can write, at most 16MiB";
+        max_value_bytes: usize = text.size(wire::MAX_VALUE_BYTES as u64)? as usize;
+    "MAX_STORE_BYTES" = "64MiB", "a client's write that would make the map larger gets 507";
+        max_store_bytes: u64 = text.size(1 << 40)?;
+    "DEFAULTS_DIR" = "",
+        "a mounted ConfigMap, a file for each key, whose values are read where the map has none";
+        defaults_dir: Option<PathBuf> = text.path();
+    "SNAPSHOT_FILE" = "", "file that the map is saved to, and restored from at startup";
+        snapshot_file: Option<PathBuf> = text.path();
+    "SNAPSHOT_INTERVAL" = "30s", "shortest time between two writes of SNAPSHOT_FILE";
+        snapshot_interval: Duration = text.duration(Duration::from_millis(10), DAY)?;
+    "TOMBSTONE_TTL" = "24h",
+        "how long deletions are remembered; a node isolated for half of it drops deleted keys";
+        tombstone_ttl: Duration = text.duration(Duration::from_secs(1), 366 * DAY)?;
+    "READY_TIMEOUT" = "10s",
+        "/readyz is 200 after this time even without a peer; if set explicitly, even if peers refuse it";
+        ready_timeout: Duration = text.duration(Duration::ZERO, HOUR)?;
+        has_ready_timeout: bool = text.is_set;
+    "DRAIN_TIMEOUT" = "5s",
+        "longest time for which the last writes are pushed to peers after SIGTERM";
+        drain_timeout: Duration = text.duration(Duration::ZERO, HOUR)?;
+    "LOG_LEVEL" = "info", "off, error, warn, info, debug or trace";
+        log_level: log::LevelFilter = text.level()?;
+}
+
+const HOUR: Duration = Duration::from_secs(3600);
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+/// Returns a setting's text by its name.
+type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// The client port unless it is off, and the peer port. Other settings depend on them.
+fn ports(lookup: Lookup<'_>) -> Result<(Option<u16>, u16), String> {
+    let peer = SettingText::new("PEER_PORT", lookup).port()?;
+    let client = SettingText::new("CLIENT_PORT", lookup);
+    let is_off = client.value == "off" && lookup("CLIENT_SOCKET").is_some();
+    Ok((if is_off { None } else { Some(client.port()?) }, peer))
+}
 
 /// Which connections are encrypted if there is a key file. Adjacent modes work together, so a running
 /// group can switch one step at a time.
@@ -143,8 +154,6 @@ pub enum KeyMode {
 }
 
 impl KeyMode {
-    const ALL: [Self; 3] = [Self::Accept, Self::Send, Self::Require];
-
     /// Its name in the settings and in metrics.
     pub fn name(self) -> &'static str {
         match self {
@@ -163,53 +172,7 @@ const MIN_RESPONSE_BYTES: usize = 64 * 1024;
 pub struct Host {
     /// A DNS name or an IP address.
     pub name: String,
-    /// Its peer port.
     pub port: u16,
-}
-
-/// The parsed [`SETTINGS`].
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// `CLIENT_BIND` with `CLIENT_PORT`. Empty only if there is a `client_socket`.
-    pub client: Vec<SocketAddr>,
-    pub client_socket: Option<PathBuf>,
-    pub client_socket_mode: u32,
-    pub allowed_hosts: Vec<String>,
-    pub metrics: Vec<SocketAddr>,
-    /// `PEER_BIND` with `PEER_PORT`. Never empty.
-    pub peer: Vec<SocketAddr>,
-    pub service: Vec<Host>,
-    pub pod_ip: Option<IpAddr>,
-    pub pod_name: Option<String>,
-    pub cluster: Box<str>,
-    pub token_file: Option<PathBuf>,
-    pub client_insecure: bool,
-    pub key_file: Option<PathBuf>,
-    pub key_mode: KeyMode,
-    /// Whether `GOSSIP_KEY_MODE` was set explicitly.
-    has_key_mode: bool,
-    pub sync_interval: Duration,
-    /// Whether `SYNC_INTERVAL` is set: only the default grows at rest.
-    pub has_sync_interval: bool,
-    /// Whether `SERVICE_DNS_NAME` is set.
-    pub has_service: bool,
-    pub max_key_bytes: usize,
-    pub max_value_bytes: usize,
-    pub max_store_bytes: u64,
-    pub defaults_dir: Option<PathBuf>,
-    pub snapshot_file: Option<PathBuf>,
-    pub snapshot_interval: Duration,
-    pub tombstone_ttl: Duration,
-    pub ready_timeout: Duration,
-    /// Whether `READY_TIMEOUT` was set explicitly.
-    pub has_ready_timeout: bool,
-    pub drain_timeout: Duration,
-    pub log_level: log::LevelFilter,
-}
-
-fn default_of(name: &str) -> &'static str {
-    let setting = SETTINGS.iter().find(|setting| setting.name == name);
-    setting.expect("every setting is in the table").default
 }
 
 /// A setting's flag: `CLIENT_PORT` is `--client-port`.
@@ -218,62 +181,9 @@ pub fn flag(setting: &Setting) -> String {
 }
 
 impl Config {
-    /// Parses all settings. `lookup` returns a setting's text by its name; an empty text counts as
-    /// unset.
+    /// Parses all settings. An empty text counts as unset.
     pub fn new(lookup: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
-        Self::parse(&|name| lookup(name).filter(|text| !text.is_empty() && !is_link(name, text)))
-    }
-
-    fn parse(lookup: &dyn Fn(&str) -> Option<String>) -> Result<Self, String> {
-        let text = |name: &'static str| SettingText {
-            name,
-            value: lookup(name).unwrap_or_else(|| default_of(name).to_owned()),
-        };
-        let is_set = |name| lookup(name).is_some();
-        let peer_port = text("PEER_PORT").port()?;
-        let with_port = |port| move |ip| SocketAddr::new(ip, port);
-        let client = if is_set("CLIENT_SOCKET") && text("CLIENT_PORT").value == "off" {
-            Vec::new()
-        } else {
-            let port = text("CLIENT_PORT").port()?;
-            text("CLIENT_BIND").ips()?.into_iter().map(with_port(port)).collect()
-        };
-        Ok(Self {
-            client,
-            client_socket: text("CLIENT_SOCKET").path(),
-            client_socket_mode: text("CLIENT_SOCKET_MODE").mode()?,
-            token_file: text("API_TOKEN_FILE").path(),
-            client_insecure: text("CLIENT_INSECURE").boolean()?,
-            allowed_hosts: text("ALLOWED_HOSTS").names()?,
-            metrics: text("METRICS_BIND").addresses()?,
-            peer: text("PEER_BIND").ips()?.into_iter().map(with_port(peer_port)).collect(),
-            service: text("SERVICE_DNS_NAME").hosts(peer_port)?,
-            pod_ip: text("MY_POD_IP").optional_ip()?,
-            pod_name: lookup("MY_POD_NAME"),
-            cluster: text("CLUSTER").cluster()?,
-            key_file: text("GOSSIP_KEY_FILE").path(),
-            key_mode: text("GOSSIP_KEY_MODE").key_mode()?,
-            has_key_mode: is_set("GOSSIP_KEY_MODE"),
-            sync_interval: text("SYNC_INTERVAL")
-                .duration(Duration::from_millis(10)..=Duration::from_secs(3600))?,
-            max_key_bytes: text("MAX_KEY_BYTES").size(wire::MAX_KEY_BYTES as u64)? as usize,
-            max_value_bytes: text("MAX_VALUE_BYTES").size(wire::MAX_VALUE_BYTES as u64)? as usize,
-            max_store_bytes: text("MAX_STORE_BYTES").size(1 << 40)?,
-            defaults_dir: text("DEFAULTS_DIR").path(),
-            snapshot_file: text("SNAPSHOT_FILE").path(),
-            snapshot_interval: text("SNAPSHOT_INTERVAL")
-                .duration(Duration::from_millis(10)..=Duration::from_secs(24 * 3600))?,
-            tombstone_ttl: text("TOMBSTONE_TTL")
-                .duration(Duration::from_secs(1)..=Duration::from_secs(366 * 24 * 3600))?,
-            ready_timeout: text("READY_TIMEOUT")
-                .duration(Duration::ZERO..=Duration::from_secs(3600))?,
-            has_ready_timeout: is_set("READY_TIMEOUT"),
-            has_sync_interval: is_set("SYNC_INTERVAL"),
-            has_service: is_set("SERVICE_DNS_NAME"),
-            drain_timeout: text("DRAIN_TIMEOUT")
-                .duration(Duration::ZERO..=Duration::from_secs(3600))?,
-            log_level: text("LOG_LEVEL").level()?,
-        })
+        parse(&|name| lookup(name).filter(|text| !text.is_empty() && !is_link(name, text)))
     }
 
     /// The size limit for responses with several keys or in JSON. A single raw value has no limit.
@@ -309,14 +219,11 @@ impl Config {
 
     /// Without this check, a clash between our own listeners would be blamed on another process.
     fn check_ports(&self) -> Result<(), String> {
-        let [client, peer, metrics] = [
-            ("CLIENT_PORT", &self.client),
-            ("PEER_PORT", &self.peer),
-            ("METRICS_BIND", &self.metrics),
-        ];
-        for ((one, addresses), (other, others)) in
-            [(client, peer), (client, metrics), (peer, metrics)]
-        {
+        let client = ("CLIENT_PORT", &self.client);
+        let peer = ("PEER_PORT", &self.peer);
+        let metrics = ("METRICS_BIND", &self.metrics);
+        let pairs = [(client, peer), (client, metrics), (peer, metrics)];
+        for ((one, addresses), (other, others)) in pairs {
             for at in addresses {
                 if let Some(address) = others.iter().find(|address| overlap(at, address)) {
                     let port = at.port();
@@ -340,7 +247,7 @@ impl Config {
 }
 
 /// Describes probable mistakes in the settings and the environment that are not errors.
-pub fn warnings(lookup: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
+pub fn warnings(lookup: Lookup<'_>) -> Vec<String> {
     let mut warnings = Vec::new();
     for (name, value) in std::env::vars_os() {
         let name = name.to_string_lossy();
@@ -387,31 +294,17 @@ fn intended_setting(variable: &str) -> Option<&'static str> {
 
 /// Warns about a duration such as `5M`, which was probably meant as minutes.
 pub fn months_warning(name: &str, text: &str) -> Option<String> {
-    let days = parse_duration(text).filter(|_| text.contains('M'))?.as_secs() / (24 * 3600);
+    let days = parse_duration(text).filter(|_| text.contains('M'))?.as_secs() / DAY.as_secs();
     Some(format!("{name} {text} is {days} days: M means months, m means minutes"))
-}
-
-/// The address at which this machine itself reaches a listener.
-pub fn local(listener: SocketAddr) -> SocketAddr {
-    let ip = match listener.ip() {
-        ip if !ip.is_unspecified() => ip,
-        // An unspecified IPv6 address takes IPv4 connections too, and `::1` is missing where IPv6 is disabled.
-        _ => Ipv4Addr::LOCALHOST.into(),
-    };
-    SocketAddr::new(ip, listener.port())
 }
 
 /// Whether listeners on these two addresses would conflict.
 fn overlap(one: &SocketAddr, other: &SocketAddr) -> bool {
-    let ips = [one.ip().to_canonical(), other.ip().to_canonical()];
-    one.port() == other.port()
-        && match ips {
-            [one, other] if one.is_ipv4() == other.is_ipv4() => {
-                one == other || one.is_unspecified() || other.is_unspecified()
-            }
-            // An unspecified IPv6 socket takes IPv4 connections too.
-            _ => ips.iter().any(|ip| ip.is_ipv6() && ip.is_unspecified()),
-        }
+    // An unspecified IPv6 socket takes IPv4 connections too.
+    let covers =
+        |wide: IpAddr, ip: IpAddr| wide.is_unspecified() && (wide.is_ipv6() || ip.is_ipv4());
+    let (a, b) = (one.ip().to_canonical(), other.ip().to_canonical());
+    one.port() == other.port() && (a == b || covers(a, b) || covers(b, a))
 }
 
 /// Whether this can be a DNS name.
@@ -423,28 +316,33 @@ fn is_name(text: &str) -> bool {
 /// The text of a setting, to be parsed.
 struct SettingText {
     name: &'static str,
+    default: &'static str,
     value: String,
+    is_set: bool,
 }
 
 impl SettingText {
+    fn new(name: &'static str, lookup: Lookup<'_>) -> Self {
+        let setting = SETTINGS.iter().find(|setting| setting.name == name);
+        let default = setting.expect("every setting is in the table").default;
+        let given = lookup(name);
+        Self { name, default, is_set: given.is_some(), value: given.unwrap_or(default.into()) }
+    }
+
     /// The parsed value, or an error that says what was expected.
     fn valid<T>(&self, parsed: Option<T>, expected: &str) -> Result<T, String> {
-        let Self { name, value } = self;
+        let Self { name, value, .. } = self;
         parsed.ok_or_else(|| format!("{name}={value:?} is invalid: expected {expected}"))
     }
 
     /// The comma-separated items, if all of them are valid.
     fn items<T>(&self, parse: impl Fn(&str) -> Option<T>) -> Option<Vec<T>> {
-        self.value.split(',').map(|item| parse(item.trim())).collect()
-    }
-
-    /// Like `items`, for a setting that may be empty.
-    fn items_or_none<T>(&self, parse: impl Fn(&str) -> Option<T>) -> Option<Vec<T>> {
-        if self.value.is_empty() { Some(Vec::new()) } else { self.items(parse) }
+        let items = self.value.split(',').map(|item| parse(item.trim()));
+        if self.value.is_empty() { Some(Vec::new()) } else { items.collect() }
     }
 
     fn path(self) -> Option<PathBuf> {
-        Some(self.value).filter(|path| !path.is_empty()).map(PathBuf::from)
+        self.is_set.then(|| self.value.into())
     }
 
     fn port(&self) -> Result<u16, String> {
@@ -458,15 +356,15 @@ impl SettingText {
         self.valid(mode, "permissions in octal, such as 660")
     }
 
-    fn ips(&self) -> Result<Vec<IpAddr>, String> {
-        let ips = self.items(|ip| ip.parse().ok());
-        self.valid(ips, "comma-separated IP addresses, such as 127.0.0.1,::1")
+    fn listeners(&self, port: u16) -> Result<Vec<SocketAddr>, String> {
+        let listeners = self.items(|ip| Some(SocketAddr::new(ip.parse().ok()?, port)));
+        self.valid(listeners, "comma-separated IP addresses, such as 127.0.0.1,::1")
     }
 
     fn addresses(&self) -> Result<Vec<SocketAddr>, String> {
         let address = |text: &str| text.parse().ok().filter(|at: &SocketAddr| at.port() > 0);
         let expected = "comma-separated IP:PORT, such as 0.0.0.0:9464,[::]:9464";
-        self.valid(self.items_or_none(address), expected)
+        self.valid(self.items(address), expected)
     }
 
     fn optional_ip(&self) -> Result<Option<IpAddr>, String> {
@@ -492,7 +390,7 @@ impl SettingText {
     }
 
     fn names(&self) -> Result<Vec<String>, String> {
-        let names = self.items_or_none(|name| is_name(name).then(|| name.to_owned()));
+        let names = self.items(|name| is_name(name).then(|| name.to_owned()));
         self.valid(names, "comma-separated DNS names without a port, such as map.example")
     }
 
@@ -502,28 +400,21 @@ impl SettingText {
         self.valid(is_cluster_name(&self.value).then(|| self.value.as_str().into()), &expected)
     }
 
-    fn duration(&self, range: std::ops::RangeInclusive<Duration>) -> Result<Duration, String> {
-        let duration = parse_duration(&self.value).filter(|duration| range.contains(duration));
-        let (least, most) = range.into_inner();
-        let [least, most] = [least, most].map(humantime::format_duration);
-        let expected =
-            format!("a duration from {least} to {most}, such as {}", default_of(self.name));
-        self.valid(duration, &expected)
+    fn duration(&self, min: Duration, max: Duration) -> Result<Duration, String> {
+        let duration = parse_duration(&self.value).filter(|it| (min..=max).contains(it));
+        let [min, max] = [min, max].map(humantime::format_duration);
+        self.valid(duration, &format!("a duration from {min} to {max}, such as {}", self.default))
     }
 
     fn size(&self, max: u64) -> Result<u64, String> {
         const UNITS: [(&str, u32); 4] = [("KiB", 10), ("MiB", 20), ("GiB", 30), ("", 0)];
         let bytes = UNITS.iter().find_map(|&(unit, shift)| {
-            let digits = self.value.strip_suffix(unit)?;
-            let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-            let number: u64 = is_number.then(|| digits.parse().ok())??;
-            number.checked_mul(1 << shift)
+            let digits = self.value.strip_suffix(unit).filter(|digits| !digits.starts_with('+'))?;
+            digits.parse::<u64>().ok()?.checked_mul(1 << shift)
         });
         let bytes = bytes.filter(|bytes| (1..=max).contains(bytes));
-        let expected = default_of(self.name);
-        let expected =
-            format!("a size from 1 to {max} bytes (or KiB, MiB, GiB), such as {expected}");
-        self.valid(bytes, &expected)
+        let range = format!("from 1 to {max} bytes (or KiB, MiB, GiB)");
+        self.valid(bytes, &format!("a size {range}, such as {}", self.default))
     }
 
     fn key_mode(mut self) -> Result<KeyMode, String> {
@@ -531,12 +422,9 @@ impl SettingText {
         if self.value.len() >= 16 {
             self.value = "…".into();
         }
-        let mode = KeyMode::ALL.into_iter().find(|mode| mode.name() == self.value);
+        let modes = [KeyMode::Accept, KeyMode::Send, KeyMode::Require];
+        let mode = modes.into_iter().find(|mode| mode.name() == self.value);
         self.valid(mode, "accept, send or require")
-    }
-
-    fn boolean(&self) -> Result<bool, String> {
-        self.valid(self.value.parse().ok(), "true or false")
     }
 
     fn level(&self) -> Result<log::LevelFilter, String> {
