@@ -124,24 +124,19 @@ impl<'a> DirScan<'a> {
         }
         self.names += names.len();
         if has_more {
-            self.warnings.push(format!(
-                "{} has names beyond the {MAX_NAMES} that are read in all: use fewer files",
-                dir.display()
-            ));
+            let problem = format!("has names beyond the {MAX_NAMES} that are read in all");
+            self.warnings.push(format!("{} {problem}: use fewer files", dir.display()));
         }
         for name in names.into_sorted_vec() {
             let path = dir.join(&name);
-            let Some(name) = name.to_str() else {
-                self.leave_out(&path, "its name is not UTF-8");
-                continue;
+            let result = match name.to_str() {
+                // The kubelet's `..data` link and its target.
+                Some(name) if name.starts_with("..") => continue,
+                Some(name) => self.entry(&path, &format!("{prefix}{name}"), depth),
+                None => Err("its name is not UTF-8".to_owned()),
             };
-            // The kubelet's `..data` link and its target.
-            if name.starts_with("..") {
-                continue;
-            }
-            let key = format!("{prefix}{name}");
-            if let Err(reason) = self.entry(&path, &key, depth) {
-                self.leave_out(&path, &reason);
+            if let Err(reason) = result {
+                self.warnings.push(format!("{} is left out: {reason}", path.display()));
             }
         }
         Ok(())
@@ -153,20 +148,16 @@ impl<'a> DirScan<'a> {
             if depth == MAX_DEPTH {
                 return Err(format!("folders are read to a depth of {MAX_DEPTH}"));
             }
-            return self
-                .folder(path, &format!("{key}/"), depth + 1)
-                .map_err(|error| error.to_string());
+            let prefix = format!("{key}/");
+            return self.folder(path, &prefix, depth + 1).map_err(|error| error.to_string());
         }
         // Opening a FIFO would block.
         if !metadata.is_file() {
             return Err("it is not a regular file".to_owned());
         }
-        let max_key_bytes = self.config.max_key_bytes;
-        if key.len() > max_key_bytes {
-            let bytes = key.len();
-            return Err(format!(
-                "its key has {bytes} bytes; the limit is {max_key_bytes} (MAX_KEY_BYTES)"
-            ));
+        let (bytes, limit) = (key.len(), self.config.max_key_bytes);
+        if bytes > limit {
+            return Err(format!("its key has {bytes} bytes; the limit is {limit} (MAX_KEY_BYTES)"));
         }
         let changed_at = (metadata.ctime(), metadata.ctime_nsec());
         (key, metadata.ino(), metadata.len(), changed_at).hash(&mut self.metadata);
@@ -199,10 +190,6 @@ impl<'a> DirScan<'a> {
         let file = File::open(path).map_err(|error| error.to_string())?;
         file.take(most_bytes + 1).read_to_end(&mut value).map_err(|error| error.to_string())?;
         if value.len() > max_bytes { Err(too_long()) } else { Ok(value) }
-    }
-
-    fn leave_out(&mut self, path: &Path, reason: &str) {
-        self.warnings.push(format!("{} is left out: {reason}", path.display()));
     }
 }
 

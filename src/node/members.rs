@@ -2,7 +2,6 @@
 
 use crate::api::json;
 use crate::core::gossip::members::{Member, Members, Process};
-use std::fmt::Write;
 use std::net::SocketAddr;
 
 /// The text of `/peers`: one line for each address, or JSON.
@@ -15,9 +14,7 @@ pub fn write(members: &Members<SocketAddr>, is_json: bool, now_ms: u64) -> Strin
     for member in members.listed() {
         array.item().push_str(&object(member, &fields(member)));
     }
-    let mut object = json::Composite::object();
-    object.named("peers").push_str(&array.finish());
-    object.finish() + "\n"
+    format!("{{\"peers\":{}}}\n", array.finish())
 }
 
 /// The most peers that a line names.
@@ -35,8 +32,7 @@ type Fields = [(&'static str, Option<String>); 5];
 fn line(member: &Member<SocketAddr>, fields: &Fields) -> String {
     let mut line = member.address.to_string();
     for (name, value) in fields {
-        let value = value.as_deref().unwrap_or("unknown");
-        write!(line, " {name}={value}").expect("writing to memory cannot fail");
+        line.extend([" ", name, "=", value.as_deref().unwrap_or("unknown")]);
     }
     line + "\n"
 }

@@ -44,9 +44,8 @@ pub fn bind_all(
             }
             Err(error) => {
                 let advice = advice(&error, port_setting, bind_setting);
-                return Err(io::Error::other(format!(
-                    "cannot listen on {address}: {error}: {advice}"
-                )));
+                let message = format!("cannot listen on {address}: {error}: {advice}");
+                return Err(io::Error::other(message));
             }
         }
     }
@@ -130,7 +129,7 @@ pub fn peek(socket: &Socket) -> io::Result<usize> {
     socket.recv_with_flags(&mut [MaybeUninit::uninit()], libc::MSG_PEEK | libc::MSG_DONTWAIT)
 }
 
-/// Calls `accept` for ever, pausing after errors. `what` names the connections in the log.
+/// Calls `accept` forever, pausing after errors. `what` names the connections in the log.
 pub fn keep_accepting(what: &str, accept: &mut dyn FnMut() -> io::Result<()>) {
     let lines = Limiter::new(MAX_LINES_A_MINUTE);
     loop {

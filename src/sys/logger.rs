@@ -23,12 +23,8 @@ const MAX_QUEUED_LINES: usize = 64;
 const MAX_WAIT_AT_EXIT: Duration = Duration::from_secs(1);
 
 /// A dedicated thread writes the lines, because a write to a pipe that nobody reads blocks forever.
-static QUEUE: LogQueue = LogQueue { backlog: Mutex::new(Backlog::new()), changed: Condvar::new() };
-
-struct LogQueue {
-    backlog: Mutex<Backlog>,
-    changed: Condvar,
-}
+static BACKLOG: Mutex<Backlog> = Mutex::new(Backlog::new());
+static BACKLOG_CHANGED: Condvar = Condvar::new();
 
 struct Backlog {
     lines: VecDeque<String>,
@@ -61,29 +57,27 @@ impl Backlog {
     }
 }
 
-impl LogQueue {
-    fn keep_writing(&self) {
-        let mut backlog = lock(&self.backlog);
-        loop {
-            let next = backlog.pop();
-            backlog.is_writing = next.is_some();
-            if let Some(line) = next {
-                drop(backlog);
-                // One write per line, so that it does not interleave with other processes' output.
-                let _ = std::io::stderr().write_all(line.as_bytes());
-                backlog = lock(&self.backlog);
-            } else {
-                self.changed.notify_all();
-                backlog = self.changed.wait(backlog).unwrap_or_else(PoisonError::into_inner);
-            }
+fn keep_writing() {
+    let mut backlog = lock(&BACKLOG);
+    loop {
+        let next = backlog.pop();
+        backlog.is_writing = next.is_some();
+        if let Some(line) = next {
+            drop(backlog);
+            // One write per line, so that it does not interleave with other processes' output.
+            let _ = std::io::stderr().write_all(line.as_bytes());
+            backlog = lock(&BACKLOG);
+        } else {
+            BACKLOG_CHANGED.notify_all();
+            backlog = BACKLOG_CHANGED.wait(backlog).unwrap_or_else(PoisonError::into_inner);
         }
     }
 }
 
 /// Queues a raw line behind the pending log lines.
 pub fn print(line: String) {
-    lock(&QUEUE.backlog).push(line);
-    QUEUE.changed.notify_all();
+    lock(&BACKLOG).push(line);
+    BACKLOG_CHANGED.notify_all();
 }
 
 struct Logger;
@@ -106,8 +100,7 @@ impl Log for Logger {
     /// Waits up to [`MAX_WAIT_AT_EXIT`] for the queue to drain.
     fn flush(&self) {
         let is_busy = |backlog: &mut Backlog| backlog.is_writing || !backlog.lines.is_empty();
-        let backlog = lock(&QUEUE.backlog);
-        let _ = QUEUE.changed.wait_timeout_while(backlog, MAX_WAIT_AT_EXIT, is_busy);
+        let _ = BACKLOG_CHANGED.wait_timeout_while(lock(&BACKLOG), MAX_WAIT_AT_EXIT, is_busy);
     }
 }
 
@@ -130,7 +123,7 @@ pub fn start(level: LevelFilter) -> io::Result<()> {
             }
         }
     }));
-    supervise("log", || QUEUE.keep_writing())
+    supervise("log", keep_writing)
 }
 
 #[cfg(test)]

@@ -48,7 +48,7 @@ impl Signals {
         Ok(Self { pipe, timeout: Cell::default(), arrived, first: Cell::new(None) })
     }
 
-    /// The next signal, if it arrives within that time.
+    /// The next signal, if it arrives within `limit`.
     pub fn wait(&self, limit: Duration) -> Option<Signal> {
         let until = Instant::now() + limit;
         loop {

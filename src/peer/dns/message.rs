@@ -33,7 +33,7 @@ pub struct DnsQuestion<'a> {
     pub kind: u16,
 }
 
-/// What a nameserver made of a question.
+/// A nameserver's reply to a question.
 #[derive(PartialEq, Debug)]
 pub enum DnsReply {
     /// All addresses; empty for NXDOMAIN and for a name without any.
@@ -66,7 +66,7 @@ impl DnsQuestion<'_> {
         parts[..if with_edns { 5 } else { 3 }].concat()
     }
 
-    /// `None` unless `message` is a reply to this very question.
+    /// `None` unless `message` is a reply to this question.
     pub fn read_reply(&self, message: &[u8]) -> Option<DnsReply> {
         let [id, flags, questions, answers] = words(message, 0)?;
         let is_repeated = read_name(message, HEADER_BYTES).is_some_and(|(name, end)| {

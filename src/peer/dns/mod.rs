@@ -23,9 +23,9 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long the system's resolver gets before the nameservers are asked,
+/// How long the system's resolver gets before the nameservers are asked.
 const SYSTEM_HEAD_START: Duration = Duration::from_millis(300);
-/// and how long if only it knows the name.
+/// How long it gets for a name that the nameservers do not know.
 const SYSTEM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// musl returns at most 48 addresses, and before 1.2.4 only what fits into 512 bytes. That is usually
@@ -63,14 +63,13 @@ fn keep_resolving(node: &Node, index: usize) {
     loop {
         let own = node.advertise_address.get().map(SocketAddr::ip);
         let result = resolver.look_up(own, &mut |resolution| looked_up(node, index, resolution));
+        let may_warn = node.age() >= warned_at.map_or(FIRST_WARNING_AFTER, |at| at + WARN_EVERY);
         match result {
             Ok(found) if warned_at.take().is_some() => {
                 let again = if has_worked { " again" } else { "" };
                 log::info!("look-up of SERVICE_DNS_NAME works{again}: {name}: {found} addresses");
             }
-            Err(reason)
-                if node.age() >= warned_at.map_or(FIRST_WARNING_AFTER, |at| at + WARN_EVERY) =>
-            {
+            Err(reason) if may_warn => {
                 warned_at = Some(node.age());
                 let effect = match node.members().listed().len() {
                     _ if has_worked => "keeping the previous addresses",
@@ -109,7 +108,7 @@ struct OperatingSystem;
 
 impl Platform for OperatingSystem {}
 
-/// Looks up one name again and again, and remembers what worked.
+/// Looks up one name repeatedly, and remembers what worked.
 pub struct Resolver {
     system: Arc<SystemResolver>,
     /// The full name and the nameserver that last gave addresses.
@@ -158,8 +157,8 @@ impl Resolver {
         self.fallback_uses += u64::from(self.fallback_uses > 0);
         if let Some((name, server)) = self.source.clone().filter(|_| !is_local) {
             if let Ok((found, is_truncated)) = self.ask(&name, server, own) {
-                // A list without this node may be a namesake's, further down the search list, from before
-                // our own record existed. So the search is repeated, less and less often.
+                // A list without this node may belong to the same name in a later search domain, found
+                // before our own record existed. So the search is repeated, with exponential backoff.
                 let lists_us = found.iter().any(|address| Some(address.ip()) == own);
                 if !found.is_empty() && (lists_us || !self.fallback_uses.is_power_of_two()) {
                     self.system.abandon();
@@ -209,7 +208,7 @@ impl Resolver {
                     }
                 }
             }
-            // A passing failure of the name that worked is no reason to move on to a namesake.
+            // A transient failure of the name that worked is no reason to try the next search domain.
             if result.is_err() && self.source.as_ref().is_some_and(|(known, _)| known == name) {
                 break;
             }
@@ -217,7 +216,7 @@ impl Resolver {
         result
     }
 
-    /// Combines a server's A and AAAA replies. Where neither has addresses, that for our own family decides.
+    /// Combines a server's A and AAAA replies. If both lack addresses, the one for our IP family decides.
     fn ask(&mut self, name: &[u8], server: IpAddr, own: Option<IpAddr>) -> LookUpResult {
         let only_ipv6 = self.families[0].0.is_empty() && !self.families[1].0.is_empty();
         let needed = usize::from(own.map_or(only_ipv6, |own| own.is_ipv6()));
@@ -268,9 +267,7 @@ enum SystemLookUp {
 impl SystemResolver {
     fn is_in_hosts_file(&self) -> bool {
         let hosts = self.platform.read("/etc/hosts");
-        hosts
-            .lines()
-            .any(|line| words_before_comment(line).any(|it| it.eq_ignore_ascii_case(&self.name)))
+        hosts.lines().flat_map(words_before_comment).any(|it| it.eq_ignore_ascii_case(&self.name))
     }
 
     /// Starts a call unless an earlier one is still outstanding, and waits for it.

@@ -2,7 +2,8 @@
 
 use crate::peer::dns::message::{A, AAAA, DnsQuestion, DnsReply, MAX_ALIASES, encode_name};
 use std::hash::{BuildHasher, RandomState};
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::ErrorKind::{Interrupted, WouldBlock};
+use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
@@ -95,16 +96,11 @@ fn ask_over_udp(
             *reply = DnsReply::Missing;
         }
         let deadline = Instant::now() + UDP_ATTEMPT_TIMEOUT;
-        while let ([DnsReply::Missing, _] | [_, DnsReply::Missing], Some(left)) =
-            (&*replies, time_left(deadline))
-        {
+        while replies.iter().any(|reply| matches!(reply, DnsReply::Missing)) {
+            let Some(left) = time_left(deadline) else { break };
             socket.set_read_timeout(Some(left))?;
             let length = match socket.recv(buffer) {
-                Err(error)
-                    if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) =>
-                {
-                    continue;
-                }
+                Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => continue,
                 length => length?,
             };
             for (question, reply) in questions.iter().zip(&mut *replies) {
