@@ -47,7 +47,7 @@ impl Representation {
         out.push_str("}\n");
     }
 
-    /// The most that an item adds to a body. At time 0 its `ttlMs` has the most digits.
+    /// An upper bound on what an item adds to a body. At time 0 its `ttlMs` has the most digits.
     pub(crate) fn measure(self, item: &KeyState<'_>) -> usize {
         let comma = usize::from(self.is_object());
         comma + measure(&|out| self.write_item(out, item, 0))
@@ -156,8 +156,8 @@ fn quality(accept: &str, media_type: &str) -> u32 {
     for range in accept.split(',') {
         let mut parts = range.split(';').map(str::trim);
         let name = parts.next().unwrap_or_default();
-        let quality =
-            parts.find_map(|part| part.strip_prefix("q=")).map_or(Some(1000), thousandths);
+        let weight = parts.find_map(|part| part.strip_prefix(['q', 'Q'])?.strip_prefix('='));
+        let quality = weight.map_or(Some(1000), thousandths);
         let (Some(quality), Some((range_class, subtype))) = (quality, name.split_once('/')) else {
             continue;
         };
@@ -230,6 +230,7 @@ mod tests {
             ("application/*, text/plain;q=0.999", Some(true)),
             ("application/xml", None),
             ("text/plain;q=0", None),
+            ("text/plain;Q=0, */*", Some(true)),
             ("text/html, image/gif, *; q=.2, */*; q=.2", Some(false)),
             ("nonsense", Some(false)),
             ("application/json;q=2", Some(false)),
