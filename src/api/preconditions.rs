@@ -66,13 +66,7 @@ impl Display for Position {
 enum Tags {
     /// `*`: any value at all.
     Any,
-    OneOf(Vec<Tag>),
-}
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-struct Tag {
-    opaque: String,
-    is_weak: bool,
+    OneOf(Vec<String>),
 }
 
 /// The conditions under which a request is carried out.
@@ -85,11 +79,12 @@ pub struct Preconditions {
 impl Preconditions {
     /// Parses `If-Match` and `If-None-Match`; `None` if one of them is malformed.
     pub fn parse(if_match: Option<&str>, if_none_match: Option<&str>) -> Option<Self> {
-        let parse = |header: Option<&str>| match header {
-            Some(text) => Tags::parse(text).map(Some),
+        let parse = |header: Option<&str>, keeps_weak| match header {
+            Some(text) => Tags::parse(text, keeps_weak).map(Some),
             None => Some(None),
         };
-        Some(Self { if_match: parse(if_match)?, if_none_match: parse(if_none_match)? })
+        // `If-Match` uses strong comparison, in which a weak ETag never matches.
+        Some(Self { if_match: parse(if_match, false)?, if_none_match: parse(if_none_match, true)? })
     }
 
     /// Whether the request has neither of the two headers.
@@ -99,13 +94,12 @@ impl Preconditions {
 
     /// Whether `If-Match` is given and does not match the current ETag, if there is one.
     pub fn mismatches(&self, tag: Option<impl Display>) -> bool {
-        // Strong comparison: a weak ETag never matches.
-        self.if_match.as_ref().is_some_and(|tags| !tags.include(tag, |given| !given.is_weak))
+        self.if_match.as_ref().is_some_and(|tags| !tags.include(tag))
     }
 
     /// Whether `If-None-Match` is given and matches the current ETag: the client has this version.
     pub fn client_has(&self, tag: Option<impl Display>) -> bool {
-        self.if_none_match.as_ref().is_some_and(|tags| tags.include(tag, |_| true))
+        self.if_none_match.as_ref().is_some_and(|tags| tags.include(tag))
     }
 
     /// Whether the request has `If-Match`.
@@ -119,7 +113,7 @@ impl Preconditions {
             Some(Tags::OneOf(tags)) => &tags[..],
             Some(Tags::Any) | None => &[],
         };
-        tags.iter().map(|tag| &*tag.opaque)
+        tags.iter().map(String::as_str)
     }
 
     /// Whether the request has `If-None-Match`.
@@ -130,36 +124,31 @@ impl Preconditions {
 
 impl Tags {
     /// Parses `*`, or a comma-separated list of `"ETAG"` and `W/"ETAG"`.
-    fn parse(text: &str) -> Option<Self> {
-        let mut text = text.trim();
-        if text == "*" {
+    fn parse(mut text: &str, keeps_weak: bool) -> Option<Self> {
+        if text.trim() == "*" {
             return Some(Self::Any);
         }
+        // An element of a list may be empty (RFC 9110, section 5.6.1.2).
+        let is_separator = |char: char| char == ',' || char.is_whitespace();
         let mut tags = Vec::new();
-        while !text.is_empty() {
-            // An element of a list may be empty (RFC 9110, section 5.6.1.2).
-            if let Some(rest) = text.strip_prefix(',') {
-                text = rest.trim_start();
-                continue;
+        loop {
+            text = text.trim_matches(is_separator);
+            let weak = text.strip_prefix("W/");
+            let (tag, rest) = weak.unwrap_or(text).strip_prefix('"')?.split_once('"')?;
+            if keeps_weak || weak.is_none() {
+                tags.push(tag.to_owned());
             }
-            let strong = text.strip_prefix("W/");
-            let (opaque, rest) = strong.unwrap_or(text).strip_prefix('"')?.split_once('"')?;
-            tags.push(Tag { opaque: opaque.to_owned(), is_weak: strong.is_some() });
-            text = rest.trim_start();
-            if !text.is_empty() && !text.starts_with(',') {
-                return None;
+            if rest.is_empty() {
+                return Some(Self::OneOf(tags));
             }
+            text = rest.trim_start().strip_prefix(',')?;
         }
-        (!tags.is_empty()).then_some(Self::OneOf(tags))
     }
 
-    fn include(&self, tag: Option<impl Display>, counts: impl Fn(&Tag) -> bool) -> bool {
+    fn include(&self, tag: Option<impl Display>) -> bool {
         match self {
             Self::Any => tag.is_some(),
-            Self::OneOf(tags) => {
-                let tag = tag.map(|tag| tag.to_string());
-                tags.iter().any(|given| counts(given) && Some(&given.opaque) == tag.as_ref())
-            }
+            Self::OneOf(tags) => tag.is_some_and(|tag| tags.contains(&tag.to_string())),
         }
     }
 }
