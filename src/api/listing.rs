@@ -22,7 +22,7 @@ pub const MAX_PAGE_BYTES: usize = 1024 * 1024;
 const KEY_OVERHEAD_BYTES: usize = 64;
 
 /// Which keys to list.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Listing {
     /// Only keys with this prefix.
     pub prefix: String,
@@ -36,6 +36,7 @@ pub struct Listing {
 ///
 /// The store may be unlocked between shards, so that listing a million keys does not stall other
 /// requests. A key that exists throughout is found; one written or deleted meanwhile may be missed.
+#[derive(Default)]
 pub struct Page {
     listing: Listing,
     /// The format of the values; `None` for keys alone.
@@ -47,11 +48,12 @@ pub struct Page {
     bytes: usize,
     /// The first key that was left out.
     beyond: Option<Box<str>>,
-    /// The memory reserved for the keys and the response, and how much of it is taken.
+    /// The memory reserved for the keys and the response, and the memory that they need.
     room: usize,
-    taken: usize,
-    /// Set once the page outgrows `room`. From then on keys are only measured.
-    excess: Option<Excess>,
+    needed: usize,
+    /// The memory for the largest key. Set once the page outgrows `room`; from then on keys are only
+    /// measured.
+    largest: Option<usize>,
     /// The XOR of the hashed versions of all keys with the prefix, and their number. Versions are
     /// unique, so the keys need not be hashed, which halves the time of a scan.
     versions: (u64, u64),
@@ -66,20 +68,6 @@ enum Relevance {
     Version,
     /// Each key has to be examined.
     Any,
-}
-
-/// The memory needed by the keys of a page that did not fit.
-#[derive(Default)]
-struct Excess {
-    sum: usize,
-    largest: usize,
-}
-
-impl Excess {
-    fn add(&mut self, bytes: usize) {
-        self.sum += bytes;
-        self.largest = self.largest.max(bytes);
-    }
 }
 
 /// The memory for a collected key and its `bytes` in the response.
@@ -100,18 +88,7 @@ impl Listing {
 
     /// An empty page that encodes to at most `max_bytes` and uses at most `room` bytes of memory.
     pub fn page_of(self, values: Option<Representation>, max_bytes: usize, room: usize) -> Page {
-        Page {
-            listing: self,
-            values,
-            max_bytes,
-            keys: BinaryHeap::new(),
-            bytes: 0,
-            beyond: None,
-            room,
-            taken: 0,
-            excess: None,
-            versions: (0, 0),
-        }
+        Page { listing: self, values, max_bytes, room, ..Page::default() }
     }
 }
 
@@ -173,26 +150,24 @@ impl Page {
                 measure(&|out| percent_encode(out, key)).max(measure(&|out| json::string(out, key)))
             }
         };
-        if let Some(excess) = &mut self.excess {
-            return excess.add(memory_for(key, bytes));
+        self.needed += memory_for(key, bytes);
+        if let Some(largest) = &mut self.largest {
+            *largest = memory_for(key, bytes).max(*largest);
+            return;
         }
         self.bytes += bytes;
-        self.taken += memory_for(key, bytes);
         self.keys.push((key.into(), bytes));
         while self.keys.len() > self.listing.limit
             || (self.bytes > self.max_bytes && self.keys.len() > 1)
         {
-            if let Some((key, bytes)) = self.keys.pop() {
-                self.bytes -= bytes;
-                self.taken -= memory_for(&key, bytes);
-                self.beyond = Some(key);
-            }
+            let Some((key, bytes)) = self.keys.pop() else { break };
+            self.bytes -= bytes;
+            self.needed -= memory_for(&key, bytes);
+            self.beyond = Some(key);
         }
-        if self.taken > self.room {
-            let mut excess = Excess::default();
+        if self.needed > self.room {
             let kept = std::mem::take(&mut self.keys);
-            kept.iter().for_each(|(key, bytes)| excess.add(memory_for(key, *bytes)));
-            self.excess = Some(excess);
+            self.largest = kept.iter().map(|(key, bytes)| memory_for(key, *bytes)).max();
         }
     }
 
@@ -203,11 +178,10 @@ impl Page {
 
     /// The memory to reserve for another attempt, if the page did not fit.
     pub fn needed_room(&self) -> Option<usize> {
-        let Excess { sum, largest } = *self.excess.as_ref()?;
-        let limit = self.listing.limit;
+        let (largest, limit) = (self.largest?, self.listing.limit);
         // Twice, since the collected keys are at most as long as the response.
         let most = (2 * self.max_bytes + limit * KEY_OVERHEAD_BYTES).max(largest);
-        Some(sum.min(limit.saturating_mul(largest)).min(most))
+        Some(self.needed.min(limit.saturating_mul(largest)).min(most))
     }
 
     /// Changes whenever a key with the prefix does, on any page.
@@ -318,6 +292,20 @@ mod tests {
             ["a", "b", "c"].map(|name| name.to_owned() + &"\u{1}".repeat(MAX_PAGE_BYTES / 13));
         let mut store = self::store(&names.each_ref().map(String::as_str));
         assert_eq!(list(&mut store, "", None, 10).finish().0.len(), 2);
+    }
+
+    #[test]
+    fn a_page_that_outgrows_its_room_says_how_much_it_needs() {
+        let mut store = store(&["a", "bbb", "cc"]);
+        let mut needed = |limit, room| {
+            let listing = Listing { limit, ..Listing::default() };
+            let mut page = listing.page_of(None, MAX_PAGE_BYTES, room);
+            (0..SHARDS).for_each(|shard| page.visit(&mut store, shard, WALL_MS));
+            page.needed_room()
+        };
+        let all = memory_for("a", 3) + memory_for("bbb", 5) + memory_for("cc", 4);
+        assert_eq!([0, all - 1, all].map(|room| needed(3, room)), [Some(all), Some(all), None]);
+        assert_eq!(needed(1, 0), Some(memory_for("bbb", 5)));
     }
 
     #[test]

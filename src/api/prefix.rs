@@ -49,14 +49,13 @@ impl Query {
         &self,
         store: &Store,
         keys: &[Box<str>],
-        has_more: bool,
+        mut has_more: bool,
         at: Position,
         room: Room,
         wall_ms: u64,
     ) -> Result<Response, TooLarge> {
         let mut items = Vec::with_capacity(keys.len());
-        let mut bytes = 0;
-        let mut visited = 0;
+        let (mut bytes, mut last) = (0, None);
         for key in keys {
             if let Some(entry) = store.find(key, wall_ms) {
                 let item = KeyState::present(key, entry);
@@ -69,15 +68,14 @@ impl Query {
                 }
                 // Values may have been replaced by longer ones since the keys were collected.
                 if !items.is_empty() && bytes + item_bytes > room.bytes {
+                    has_more = true;
                     break;
                 }
                 bytes += item_bytes;
                 items.push(item);
             }
-            visited += 1;
+            last = Some(key);
         }
-        let has_more = has_more || visited < keys.len();
-        let last = visited.checked_sub(1).map(|last| &*keys[last]);
         Ok(Response {
             etag: Some(ETag::Position(at)),
             has_more: Some(has_more),
@@ -88,10 +86,8 @@ impl Query {
 
     fn response(&self, items: &[KeyState<'_>], bytes: usize, now_ms: u64) -> Response {
         let buffer = Vec::with_capacity(bytes + "{}\n".len());
-        Response::ok(
-            self.form.media_type(),
-            fill(buffer, &|out| self.form.write(out, items, now_ms)),
-        )
+        let body = fill(buffer, &|out| self.form.write(out, items, now_ms));
+        Response::ok(self.form.media_type(), body)
     }
 
     /// The target of the next page.
