@@ -87,21 +87,29 @@ impl Feed {
         room: usize,
         wall_ms: u64,
     ) -> Result<FeedStep, TooLarge> {
-        let now_ms = store.now_ms(wall_ms);
+        let piece = &mut EventWriter { out, room, now_ms: store.now_ms(wall_ms) };
         if self.is_reset() || store.changes().since(self.seen).is_none() {
-            out.push_str("event: reset\ndata: {}\n\n");
+            piece.out.push_str("event: reset\ndata: {}\n\n");
             self.seen = store.changes().count();
             self.stage = FeedStage::State { shard: 0, after: None, is_next: true };
-            return self.write_state(store, out, room, now_ms).map(|_| FeedStep::Reset);
+            return self.write_state(store, piece).map(|()| FeedStep::Reset);
         }
         if !matches!(self.stage, FeedStage::State { is_next: true, .. }) {
-            let step = self.write_changes(store, out, room, now_ms)?;
+            for (count, change) in latest_of_each(store, self.seen, &self.scope).unwrap_or_default()
+            {
+                let id = self.is_synced().then_some(Position { node: store.node(), count });
+                if !piece.write(&KeyState::of(change, store), id)? {
+                    return Ok(FeedStep::GoOn);
+                }
+                (self.seen, self.last_id) = (count, count);
+            }
+            self.seen = store.changes().count();
             match &mut self.stage {
-                FeedStage::State { is_next, .. } if step != FeedStep::GoOn => *is_next = true,
-                _ => return Ok(step),
+                FeedStage::State { is_next, .. } => *is_next = true,
+                _ => return Ok(FeedStep::UpToDate { seen: self.seen }),
             }
         }
-        self.write_state(store, out, room, now_ms)
+        self.write_state(store, piece).map(|()| FeedStep::GoOn)
     }
 
     fn is_synced(&self) -> bool {
@@ -123,29 +131,21 @@ impl Feed {
         }
     }
 
-    fn write_state(
-        &mut self,
-        store: &Store,
-        out: &mut String,
-        room: usize,
-        now_ms: u64,
-    ) -> Result<FeedStep, TooLarge> {
-        let FeedStage::State { shard, after, is_next } = &mut self.stage else {
-            return Ok(FeedStep::GoOn);
-        };
+    fn write_state(&mut self, store: &Store, piece: &mut EventWriter<'_>) -> Result<(), TooLarge> {
+        let FeedStage::State { shard, after, is_next } = &mut self.stage else { return Ok(()) };
         let mut visited = 0;
         while *shard < SHARDS {
             visited += store.shard_len(*shard);
             let prefix = self.scope.prefix.clone();
             let listing = Listing { prefix, after: after.clone(), limit: MAX_PAGE_KEYS };
-            let left = room.saturating_sub(out.len());
+            let left = piece.room.saturating_sub(piece.out.len());
             let mut page = listing.page_of(Some(Lines), left, usize::MAX);
             store.kept_values(*shard).for_each(|entry| page.add(entry));
             let (keys, has_more) = page.finish();
             for key in keys {
                 let Some(entry) = store.kept(&key) else { continue };
-                if !write_event(out, &KeyState::present(&key, entry), None, room, now_ms)? {
-                    return Ok(FeedStep::GoOn);
+                if !piece.write(&KeyState::present(&key, entry), None)? {
+                    return Ok(());
                 }
                 (*after, *is_next) = (Some(key.into()), false);
             }
@@ -153,42 +153,25 @@ impl Feed {
                 (*shard, *after, *is_next) = (*shard + 1, None, false);
             }
             if visited >= MAX_VISITED || has_more {
-                return Ok(FeedStep::GoOn);
+                return Ok(());
             }
         }
+        let out = &mut *piece.out;
         out.push_str("event: synced\n");
         self.write_id(out, store);
         out.push_str("data: {}\n\n");
         self.stage = FeedStage::Synced;
-        Ok(FeedStep::GoOn)
+        Ok(())
     }
 
     fn write_id(&mut self, out: &mut String, store: &Store) {
         self.last_id = self.seen;
         writeln!(out, "id: {}", Position { node: store.node(), count: self.seen });
     }
-
-    fn write_changes(
-        &mut self,
-        store: &Store,
-        out: &mut String,
-        room: usize,
-        now_ms: u64,
-    ) -> Result<FeedStep, TooLarge> {
-        for (count, change) in latest_of_each(store, self.seen, &self.scope).unwrap_or_default() {
-            let id = self.is_synced().then_some(Position { node: store.node(), count });
-            if !write_event(out, &KeyState::of(change, store), id, room, now_ms)? {
-                return Ok(FeedStep::GoOn);
-            }
-            (self.seen, self.last_id) = (count, count);
-        }
-        self.seen = store.changes().count();
-        Ok(FeedStep::UpToDate { seen: self.seen })
-    }
 }
 
-/// The last change of each key in `scope` after the first `seen` changes, in order, each with the count
-/// that it brings a client to. `None` if the store has forgotten some.
+/// The last change of each key in `scope` after the first `seen` changes, oldest first and with its
+/// sequence number. `None` if the store has forgotten some.
 pub fn latest_of_each<'a>(
     store: &'a Store,
     seen: u64,
@@ -203,29 +186,32 @@ pub fn latest_of_each<'a>(
     Some(latest)
 }
 
-/// Writes the event for a key if it fits into `room`, and returns whether it did. An event that would
-/// not even fit alone is an error.
-fn write_event(
-    out: &mut String,
-    item: &KeyState<'_>,
-    id: Option<Position>,
+/// The output of one step, limited to about `room` bytes.
+struct EventWriter<'a> {
+    out: &'a mut String,
     room: usize,
     now_ms: u64,
-) -> Result<bool, TooLarge> {
-    let bytes = EVENT_OVERHEAD_BYTES + Lines.measure(item);
-    if out.len() + bytes > room {
-        return if out.is_empty() { Err(TooLarge { bytes }) } else { Ok(false) };
+}
+
+impl EventWriter<'_> {
+    /// Returns whether the event fitted. One that would not even fit alone is an error.
+    fn write(&mut self, item: &KeyState<'_>, id: Option<Position>) -> Result<bool, TooLarge> {
+        let out = &mut *self.out;
+        let bytes = EVENT_OVERHEAD_BYTES + Lines.measure(item);
+        if out.len() + bytes > self.room {
+            return if out.is_empty() { Err(TooLarge { bytes }) } else { Ok(false) };
+        }
+        out.push_str(match item.value() {
+            Some(_) => "event: put\n",
+            None if item.has_expired => "event: expire\n",
+            None => "event: delete\n",
+        });
+        if let Some(id) = id {
+            writeln!(out, "id: {id}");
+        }
+        out.push_str("data: ");
+        item.write_line(out, self.now_ms);
+        out.push('\n');
+        Ok(true)
     }
-    out.push_str(match item.value() {
-        Some(_) => "event: put\n",
-        None if item.has_expired => "event: expire\n",
-        None => "event: delete\n",
-    });
-    if let Some(id) = id {
-        writeln!(out, "id: {id}");
-    }
-    out.push_str("data: ");
-    item.write_line(out, now_ms);
-    out.push('\n');
-    Ok(true)
 }

@@ -43,7 +43,7 @@ pub fn serve(
     let permits = watchers.admit(&limits).ok_or_else(busy)?;
     node.metrics.count(Counter::GoodHttp);
     request.connection.release_buffers();
-    let end = stream(request.server, request.connection, &permits, scope, last, heartbeat);
+    let end = stream(request, &permits, scope, last, heartbeat);
     // The client may reconnect and resume.
     node.keep_changes(&mut node.store());
     if end == Err(CutShort::TooSlow) {
@@ -53,15 +53,14 @@ pub fn serve(
 }
 
 fn stream(
-    server: &Server,
-    connection: &HttpConnection,
+    request: &Transaction<'_>,
     permits: &WaitPermits,
     scope: &Scope,
     last: Option<Position>,
     heartbeat: Duration,
 ) -> Result<(), CutShort> {
-    let Server { node, watchers, .. } = server;
-    let responses = &node.memory.responses;
+    let Server { node, watchers, .. } = request.server;
+    let (connection, responses) = (&*request.connection, &node.memory.responses);
     let watched = Watched::Feed(scope.clone());
     connection.send([feed_head(connection.transfer.is_http_1_1).as_bytes(), b""], &|| false)?;
     let mut feed = None;
