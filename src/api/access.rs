@@ -36,15 +36,12 @@ pub fn check_token<'a>(
     let Some(given) = given else {
         return refuse("no token: Authorization: Bearer TOKEN, with a line of API_TOKEN_FILE");
     };
-    let mut is_accepted = false;
     // No early exit, so that timing does not reveal which token matched.
-    for token in tokens {
-        is_accepted |= is_equal(&given, token);
-    }
+    let is_accepted = tokens.into_iter().fold(false, |any, token| any | is_equal(&given, token));
     if is_accepted { Ok(()) } else { refuse("wrong token: it must be a line of API_TOKEN_FILE") }
 }
 
-/// Compares in constant time for given lengths.
+/// Compares in a time that depends only on the lengths.
 fn is_equal(one: &[u8], other: &[u8]) -> bool {
     let differing = one.iter().zip(other).fold(0, |bits, (one, other)| bits | (one ^ other));
     std::hint::black_box(differing) == 0 && one.len() == other.len()
@@ -60,34 +57,25 @@ pub fn check_origin(head: &Head<'_>, allowed: Option<&[String]>) -> Result<(), R
         return Err(Response::problem(400, "more than one Host: send it once"));
     }
     let (authority, ..) = head.split_target();
-    for host in host.as_deref().into_iter().chain(authority) {
-        if allowed.is_some_and(|allowed| !is_ours(host, allowed)) {
-            return Err(Response::problem(
-                403,
-                "foreign Host: only addresses, localhost and the names in ALLOWED_HOSTS are served",
-            ));
-        }
+    let mut hosts = host.as_deref().into_iter().chain(authority);
+    if allowed.is_some_and(|allowed| !hosts.all(|host| is_ours(host, allowed))) {
+        let reason =
+            "foreign Host: only addresses, localhost and the names in ALLOWED_HOSTS are served";
+        return Err(Response::problem(403, reason));
     }
     let is_foreign = |origin: Cow<'_, str>| {
         let authority = origin.split_once("://").map(|(_, authority)| authority);
         !authority.is_some_and(|it| host.as_ref().is_some_and(|host| it.eq_ignore_ascii_case(host)))
     };
-    let is_cross_site = has_header(head, "Sec-Fetch-Site", "cross-site") && !is_link_to_page(head);
+    let has = |name, value: &str| (head.header)(name).is_some_and(|it| it == value);
+    // Any site may link to the status page, since it cannot read what the link opens.
+    let is_link = || has("Sec-Fetch-Mode", "navigate") && has("Sec-Fetch-Dest", "document");
+    let is_link_to_page = || head.method == "GET" && head.target == "/" && is_link();
+    let is_cross_site = has("Sec-Fetch-Site", "cross-site") && !is_link_to_page();
     if (head.header)("Origin").is_some_and(is_foreign) || is_cross_site {
         return Err(Response::problem(403, "a page of another origin must not use this server"));
     }
     Ok(())
-}
-
-/// Whether the user followed a link to the status page, which the linking site cannot read.
-fn is_link_to_page(head: &Head<'_>) -> bool {
-    let is_top_level = has_header(head, "Sec-Fetch-Mode", "navigate")
-        && has_header(head, "Sec-Fetch-Dest", "document");
-    is_top_level && head.method == "GET" && head.target == "/"
-}
-
-fn has_header(head: &Head<'_>, name: &'static str, value: &str) -> bool {
-    (head.header)(name).is_some_and(|it| it == value)
 }
 
 /// Whether a host, with or without a port, is an address, `localhost`, or one of the allowed names.
@@ -95,7 +83,7 @@ fn is_ours(host: &str, allowed: &[String]) -> bool {
     let (name, port) = host.split_once(':').unwrap_or((host, ""));
     let mut names = std::iter::once("localhost").chain(allowed.iter().map(|name| &**name));
     let has_name = names.any(|ours| name.eq_ignore_ascii_case(ours));
-    // An IPv6 address has brackets without a port too.
+    // An IPv6 address is bracketed even without a port.
     let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     (has_name && port.bytes().all(|byte| byte.is_ascii_digit()))
         || host.parse::<SocketAddr>().is_ok()

@@ -1,4 +1,4 @@
-//! What bodies are written to, and the encodings of bytes as text: percent-encoding and base64.
+//! Sinks for response bodies, percent-encoding and base64.
 //!
 //! Memory for a response is reserved before it is allocated, so its length has to be known first.
 //! Each body has one function that writes it, and [`measure`] runs that function to get the length.

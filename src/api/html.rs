@@ -2,7 +2,7 @@
 
 use crate::api::encoding::Sink;
 
-/// The most of a key or value that an [`Excerpt`] keeps, in bytes.
+/// How much of a key or value an [`Excerpt`] keeps.
 const MAX_KEPT_BYTES: usize = 256;
 
 /// How many bytes of binary data are shown.
@@ -13,24 +13,19 @@ const MAX_HEX_BYTES: usize = 12;
 pub fn escape(out: &mut String, text: &str, columns: usize) -> bool {
     let mut left = columns;
     for char in text.chars() {
-        let shown = match char {
-            '&' => Some("&amp;"),
-            '<' => Some("&lt;"),
-            '>' => Some("&gt;"),
-            '"' => Some("&#34;"),
-            '\'' => Some("&#39;"),
-            _ => None,
-        };
-        let hidden = is_hidden(char).then(|| char.escape_default());
-        let width = hidden.as_ref().map_or(1, ExactSizeIterator::len);
+        let width = if is_hidden(char) { char.escape_default().len() } else { 1 };
         if width > left {
             return false;
         }
         left -= width;
-        match (shown, hidden) {
-            (Some(shown), _) => out.push_str(shown),
-            (None, Some(hidden)) => out.extend(hidden),
-            (None, None) => out.push(char),
+        match char {
+            '&' => out.push_str("&amp;"),
+            '<' => out.push_str("&lt;"),
+            '>' => out.push_str("&gt;"),
+            '"' => out.push_str("&#34;"),
+            '\'' => out.push_str("&#39;"),
+            _ if is_hidden(char) => out.extend(char.escape_default()),
+            _ => out.push(char),
         }
     }
     true
@@ -83,10 +78,7 @@ impl Excerpt {
     /// escaped text cannot imitate.
     pub fn write(&self, out: &mut String, columns: usize) {
         let is_whole = match self.text() {
-            Some("") => {
-                out.push_str("<i>empty</i>");
-                true
-            }
+            Some("") => return out.push_str("<i>empty</i>"),
             Some(text) => escape(out, text, columns) && self.bytes == self.first.len(),
             None => {
                 out.push_str("<i>not UTF-8:</i>");

@@ -16,7 +16,7 @@ use std::time::Duration;
 pub const MAX_PAGE_BYTES: usize = 10_000;
 
 /// Members that agree with this node are sorted last, and so are omitted first.
-pub const MAX_SHOWN_MEMBERS: usize = 12;
+const MAX_SHOWN_MEMBERS: usize = 12;
 
 const REFRESH_S: u32 = 5;
 
@@ -66,8 +66,7 @@ pub struct Latest(Vec<RecentWrite>);
 impl Latest {
     /// Collects from one shard.
     pub fn visit(&mut self, store: &Store, shard: usize, wall_ms: u64) {
-        let written = store.values(shard, wall_ms).filter(|entry| !entry.is_default());
-        for entry in written {
+        for entry in store.values(shard, wall_ms).filter(|entry| !entry.is_default()) {
             let rank = self.0.partition_point(|written| written.version > entry.version);
             if rank == MAX_LATEST {
                 continue;
@@ -118,11 +117,8 @@ pub fn render(state: &Overview<'_>, members: &str, delays: &Histogram, latest: &
         escape(&mut out, &fact, NAME_COLUMNS);
         out += "</dd></div>";
     }
-    out += "</dl>\n<h2>Members</h2>\n";
-    out += members;
-    out += "<h2>Propagation delay</h2>\n";
-    out += &histogram(delays);
-    out += "<h2>Keys</h2>\n";
+    writeln!(out, "</dl>\n<h2>Members</h2>\n{members}<h2>Propagation delay</h2>");
+    writeln!(out, "{}<h2>Keys</h2>", histogram(delays));
     add_keys(&mut out, state, &latest.0);
     out += "<p><a href=keys>all keys</a> · <a href=peers>peers</a> · <a href=stats>stats</a> · \
             <a href=metrics>metrics</a></p>\n</body></html>\n";
@@ -203,8 +199,7 @@ fn histogram(delays: &Histogram) -> String {
         std::array::from_fn(|bar| cumulative[bar] - if bar > 0 { cumulative[bar - 1] } else { 0 });
     let most = counts.into_iter().max().unwrap_or(1).max(1);
     let (width, height) = (PITCH * BARS, HEIGHT + 20);
-    let mut path = String::new();
-    let mut labels = String::new();
+    let (mut path, mut labels) = (String::new(), String::new());
     for (bar, count) in counts.into_iter().enumerate() {
         let x = bar * PITCH;
         if count > 0 {
@@ -232,8 +227,7 @@ fn histogram(delays: &Histogram) -> String {
 /// Appends as many keys as fit on the page.
 fn add_keys(out: &mut String, state: &Overview<'_>, keys: &[RecentWrite]) {
     if keys.is_empty() {
-        *out += "<p>There are none.</p>\n";
-        return;
+        return out.push_str("<p>There are none.</p>\n");
     }
     *out += "<table><tr><th>Key<th>Value<th class=n>Age<th class=n>Written by</tr>\n";
     let mut shown = 0;
@@ -261,7 +255,7 @@ fn key_row(written: &RecentWrite, state: &Overview<'_>) -> String {
         write!(row, " <i>expires in {left}</i>");
     }
     let age = span(state.now_ms.saturating_sub(written.version.ms()));
-    let (_, node) = written.version.numbers();
+    let node = written.version.node();
     let node = if node == state.node { "this node".to_owned() } else { format!("{node:08x}") };
     row + &format!("<td class=n>{age}<td class=\"n w\">{node}</tr>\n")
 }

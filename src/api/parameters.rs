@@ -71,7 +71,7 @@ impl<'a> Parameters<'a> {
     }
 
     /// Refuses the request if it has an unknown parameter.
-    pub fn finish(&mut self, usage: &str) -> Result<(), Response> {
+    pub fn finish(&self, usage: &str) -> Result<(), Response> {
         if self.0.is_empty() { Ok(()) } else { Err(invalid(usage)) }
     }
 }
@@ -99,10 +99,8 @@ pub fn form(body: &[u8], max_key_bytes: usize) -> Result<Pairs, Response> {
     for pair in pairs(body) {
         let (key, value) = (decode_text(pair.0, true)?, decode(pair.1, true)?);
         if form.len() == MAX_FORM_KEYS {
-            return Err(Response::problem(
-                413,
-                format_args!("the form has more than {MAX_FORM_KEYS} keys: send several forms"),
-            ));
+            let reason = format!("the form has more than {MAX_FORM_KEYS} keys: send several forms");
+            return Err(Response::problem(413, reason));
         }
         form.push((checked_key(key, max_key_bytes)?, value));
     }

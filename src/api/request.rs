@@ -32,7 +32,6 @@ pub const MAX_TTL_MS: u64 = 366 * 24 * 3_600_000;
 /// The most replicas that a write can wait for.
 pub const MAX_REPLICAS: usize = 1_000;
 
-/// How long a write waits for replicas by default, in milliseconds.
 const DEFAULT_REPLICAS_WAIT_MS: u64 = 2_000;
 
 /// Which other nodes a write waits for.
@@ -170,8 +169,8 @@ pub fn parse(head: &Head<'_>, max_key_bytes: usize) -> Routed {
     if !matches!(head.method, "GET" | "HEAD") {
         return Err(not_allowed(head.method, "GET, HEAD"));
     }
-    operation
-        .and_then(|operation| query.finish("this path takes no parameters").map(|()| operation))
+    let operation = operation?;
+    query.finish("this path takes no parameters").map(|()| operation)
 }
 
 fn no_such_path() -> Response {
@@ -399,12 +398,9 @@ fn replicas(query: &mut Parameters<'_>) -> Result<Option<Replicas>, Response> {
 
 fn preconditions(head: &Head<'_>) -> Result<Preconditions, Response> {
     let (if_match, if_none_match) = ((head.header)("If-Match"), (head.header)("If-None-Match"));
-    Preconditions::parse(if_match.as_deref(), if_none_match.as_deref()).ok_or_else(|| {
-        Response::problem(
-            400,
-            "If-Match and If-None-Match must be * or a comma-separated list of quoted versions, as in ETag",
-        )
-    })
+    let reason = "If-Match and If-None-Match must be * or a comma-separated list of quoted versions, as in ETag";
+    Preconditions::parse(if_match.as_deref(), if_none_match.as_deref())
+        .ok_or_else(|| Response::problem(400, reason))
 }
 
 /// Refuses a `Content-Encoding`: it is not stored, so readers could not decode the value.
@@ -415,6 +411,7 @@ fn check_encoding(head: &Head<'_>) -> Result<(), Response> {
     Err(Response::problem(415, "Content-Encoding is not supported: send the body unencoded"))
 }
 
+/// The media types to try for a value, best first; none if the client accepts raw bytes.
 fn labels(accept: &str) -> Result<Vec<&'static str>, Response> {
     if preferred(accept, &[OCTET_STREAM]).is_some() {
         return Ok(Vec::new());

@@ -18,7 +18,7 @@ const HEAD_LIMIT_BYTES: usize = 4096;
 const MAX_CONNECTIONS: usize = 8;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The pause before displacing a connection, which gives each time for its request during a flood.
+/// The pause before displacing a connection, so that requests can complete even during a flood.
 const PAUSE: Duration = Duration::from_millis(3);
 
 pub fn serve(server: &Arc<Server>, listener: &TcpListener) {

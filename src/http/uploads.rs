@@ -15,14 +15,14 @@ use std::time::{Duration, Instant};
 
 const MAX_WAIT: Duration = Duration::from_secs(5);
 
-/// A younger upload is never evicted.
+/// An upload younger than this is never evicted.
 const GRACE: Duration = Duration::from_millis(500);
 
 /// How often a waiting body checks for an upload to evict.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Uploads {
-    /// The limit on running uploads, and again on waiting ones, of which the oldest is refused.
+    /// How many uploads may run, and how many may wait. Beyond that the oldest waiter is refused.
     max_uploads: usize,
     max_bytes: usize,
     /// The memory reserved by running uploads. Changed under the lock; shared with the metrics.
@@ -77,13 +77,9 @@ impl Uploads {
                 let has_memory = self.bytes.load(Relaxed) + bytes <= self.max_bytes;
                 if has_memory && queue.running.len() < self.max_uploads {
                     let (socket, received) = (socket.clone(), Some(0));
-                    queue.running.push(UploadProgress {
-                        id,
-                        socket,
-                        began: now,
-                        received,
-                        is_evicted: false,
-                    });
+                    let upload =
+                        UploadProgress { id, socket, began: now, received, is_evicted: false };
+                    queue.running.push(upload);
                     queue.waiting.pop();
                     self.bytes.fetch_add(bytes, Relaxed);
                     self.notify(&queue);

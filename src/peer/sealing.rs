@@ -22,7 +22,7 @@ const PROTOCOL: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 /// Followed by the cluster's name, so that a handshake between two clusters fails.
 const PROLOGUE: &str = "gossip-sidecar 1 ";
 
-/// The longest message. The high byte of its length is below every letter, so frames differ from lines.
+/// The longest message. The high byte of a length is never a letter, which tells frames from lines.
 pub const MAX_MESSAGE_BYTES: usize = 16 * 1024;
 /// The shortest message: an authentication tag without a payload.
 pub const MIN_MESSAGE_BYTES: usize = 16;

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 
 /// The most changes kept. They bridge the gap between a query's read and its registration, or a
 /// feed client's reconnect.
-pub const MAX_CHANGES: usize = 4096;
+const MAX_CHANGES: usize = 4096;
 
 /// The most bytes of changed keys that are kept.
-pub const MAX_CHANGED_BYTES: usize = 256 * 1024;
+const MAX_CHANGED_BYTES: usize = 256 * 1024;
 
 /// What has happened to a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,7 +50,6 @@ impl Scope {
 /// misses nothing that happens between the two steps.
 #[derive(Default)]
 pub struct Changes {
-    /// The number of changes so far.
     count: u64,
     is_watched: bool,
     /// Oldest first.
@@ -78,12 +77,9 @@ impl Changes {
 
     /// Stops keeping changed keys: while nobody watches, writes pay nothing for it.
     pub fn unwatch(&mut self) {
-        self.is_watched = false;
-        self.latest = VecDeque::new();
-        self.bytes = 0;
+        *self = Self { count: self.count, ..Self::default() };
     }
 
-    /// Whether changed keys are kept.
     pub fn is_watched(&self) -> bool {
         self.is_watched
     }
