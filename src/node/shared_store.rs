@@ -1,45 +1,65 @@
 //! The store behind its lock.
+//!
+//! A plain mutex wakes one waiter, which wakes the next once it has been scheduled. When its holder is
+//! preempted on a busy processor, all connections queue up, and that convoy takes tens of milliseconds
+//! to clear. So only one thread waits on the mutex itself, and it wakes all the others at once.
 
 use crate::core::store::map::Store;
 use crate::sys::sync::lock;
 use std::ops::{Deref, DerefMut};
-use std::sync::{Mutex, MutexGuard, OnceLock, TryLockError};
+use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::Thread;
 
 /// A mutex around the store that can be taken fairly, and that reports changes to the watch thread.
 pub struct SharedStore {
     store: Mutex<Store>,
-    /// Held by the one thread that waits for the store; others that wait queue behind it.
-    next: Mutex<()>,
+    waiters: Mutex<Waiters>,
+    released: Condvar,
     /// Wakes the watchers of whatever has changed.
     watch_thread: OnceLock<Thread>,
 }
 
+#[derive(Default)]
+struct Waiters {
+    /// Whether a thread waits on the mutex itself.
+    has_heir: bool,
+    /// Whether others wait for the heir to release it.
+    has_sleepers: bool,
+}
+
 impl SharedStore {
     pub fn new(store: Store) -> Self {
-        Self { store: Mutex::new(store), next: Mutex::new(()), watch_thread: OnceLock::new() }
+        let (waiters, released, watch_thread) = Default::default();
+        Self { store: Mutex::new(store), waiters, released, watch_thread }
     }
 
     /// Locks the store. Hold it for one call, and never while waiting for anything.
     pub fn lock(&self) -> LockedStore<'_> {
-        match self.store.try_lock() {
-            Ok(store) => self.locked(store),
-            Err(TryLockError::Poisoned(store)) => self.locked(store.into_inner()),
-            Err(TryLockError::WouldBlock) => self.lock_after_others(),
+        if let Ok(store) = self.store.try_lock() {
+            return self.locked(store, false);
         }
+        self.lock_after_others()
     }
 
-    /// Locks the store for one of many steps in a row: a thread that is already waiting goes first.
-    ///
-    /// A mutex alone is not fair: a thread that relocks it at once beats a waiter that is still waking up.
-    /// Here the waiter holds `next`, so the relocking thread has to queue behind it.
+    /// Locks the store for one of many steps in a row. A thread that is already waiting goes first:
+    /// otherwise the caller would relock it before that one has woken up.
     pub fn lock_after_others(&self) -> LockedStore<'_> {
-        let _next = lock(&self.next);
-        self.locked(lock(&self.store))
+        let mut waiters = lock(&self.waiters);
+        while std::mem::replace(&mut waiters.has_heir, true) {
+            waiters.has_sleepers = true;
+            waiters = self.released.wait(waiters).unwrap_or_else(PoisonError::into_inner);
+            if let Ok(store) = self.store.try_lock() {
+                return self.locked(store, false);
+            }
+        }
+        drop(waiters);
+        let store = lock(&self.store);
+        self.locked(store, std::mem::take(&mut *lock(&self.waiters)).has_sleepers)
     }
 
-    fn locked<'a>(&'a self, store: MutexGuard<'a, Store>) -> LockedStore<'a> {
-        LockedStore { changes_before: store.changes().count(), store, shared: self }
+    fn locked<'a>(&'a self, store: MutexGuard<'a, Store>, has_sleepers: bool) -> LockedStore<'a> {
+        let wake_ups = WakeUps { shared: self, has_sleepers, has_changed: false };
+        LockedStore { changes_before: store.changes().count(), store, wake_ups }
     }
 
     /// From now on changes unpark the calling thread.
@@ -57,7 +77,8 @@ impl SharedStore {
 pub struct LockedStore<'a> {
     store: MutexGuard<'a, Store>,
     changes_before: u64,
-    shared: &'a SharedStore,
+    /// Dropped after `store`, so that the woken threads find it unlocked.
+    wake_ups: WakeUps<'a>,
 }
 
 impl Deref for LockedStore<'_> {
@@ -77,7 +98,22 @@ impl DerefMut for LockedStore<'_> {
 impl Drop for LockedStore<'_> {
     fn drop(&mut self) {
         let changes = self.store.changes();
-        if changes.is_watched() && changes.count() != self.changes_before {
+        self.wake_ups.has_changed = changes.is_watched() && changes.count() != self.changes_before;
+    }
+}
+
+struct WakeUps<'a> {
+    shared: &'a SharedStore,
+    has_sleepers: bool,
+    has_changed: bool,
+}
+
+impl Drop for WakeUps<'_> {
+    fn drop(&mut self) {
+        if self.has_sleepers {
+            self.shared.released.notify_all();
+        }
+        if self.has_changed {
             self.shared.wake_watch_thread();
         }
     }
@@ -89,10 +125,47 @@ mod tests {
     use crate::core::store::map::Limits;
     use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
+    fn shared() -> SharedStore {
+        let limits = Limits { max_store_bytes: 1 << 20, tombstone_ttl_ms: 1_000 };
+        SharedStore::new(Store::new(1, 1, limits))
+    }
+
+    #[test]
+    fn no_waiter_is_left_asleep() {
+        let (shared, has_slept) = (&shared(), &AtomicBool::new(false));
+        // Short rounds, since only the last release of one can leave a thread behind.
+        for _ in 0..300 {
+            std::thread::scope(|scope| {
+                for lock in [SharedStore::lock, SharedStore::lock_after_others].repeat(4) {
+                    scope.spawn(move || {
+                        for micros in [0, 1, 0] {
+                            let mut store = lock(shared);
+                            has_slept.fetch_or(store.wake_ups.has_sleepers, SeqCst);
+                            let _ = store.put("key", Vec::new(), None, 1);
+                            std::thread::sleep(std::time::Duration::from_micros(micros));
+                        }
+                    });
+                }
+            });
+        }
+        assert_eq!(shared.lock().revision(), 300 * 8 * 3);
+        assert!(has_slept.load(SeqCst));
+    }
+
+    #[test]
+    fn a_panic_does_not_leave_the_store_locked() {
+        let shared = shared();
+        let holder = || {
+            let _store = shared.lock();
+            panic!("on purpose");
+        };
+        assert!(std::thread::scope(|scope| scope.spawn(holder).join()).is_err());
+        assert!(shared.store.is_poisoned() && shared.lock().live() == 0);
+    }
+
     #[test]
     fn whoever_waits_goes_before_the_next_of_many_steps() {
-        let limits = Limits { max_store_bytes: 1 << 20, tombstone_ttl_ms: 1_000 };
-        let shared = SharedStore::new(Store::new(1, 1, limits));
+        let shared = shared();
         for _ in 0..1_000 {
             let has_had_it = AtomicBool::new(false);
             std::thread::scope(|scope| {
@@ -101,7 +174,7 @@ mod tests {
                     let _store = shared.lock();
                     has_had_it.store(true, SeqCst);
                 });
-                while shared.next.try_lock().is_ok() {
+                while !lock(&shared.waiters).has_heir {
                     std::thread::sleep(std::time::Duration::from_micros(10));
                 }
                 drop(step);
