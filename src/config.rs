@@ -280,15 +280,24 @@ fn intended_setting(variable: &str) -> Option<&'static str> {
     let variable = variable.to_ascii_uppercase();
     let bare = variable.trim_start_matches("GOSSIP_").trim_start_matches("SIDECAR_");
     let letters = |name: &str| name.chars().filter(char::is_ascii_alphanumeric).collect::<String>();
+    // A namespace with many Services has thousands of variables, too many for an edit distance each.
+    let alphabet = |name: &str| {
+        name.bytes()
+            .filter(u8::is_ascii_uppercase)
+            .fold(0_u32, |set, letter| set | 1 << (letter - b'A'))
+    };
+    let used = alphabet(&variable);
     SETTINGS.iter().map(|setting| setting.name).find(|&name| {
         // In short names, two edits make a different word: MY_NODE_NAME is not MY_POD_NAME.
         let max_edits = if name.len() > 12 { 2 } else { 1 };
         // GOSSIP_KEY, API_TOKEN_PATH, MAX_STORE_SIZE.
         let stem = ["_FILE", "_DIR", "_BYTES"].iter().find_map(|suffix| name.strip_suffix(suffix));
         let suffix = stem.and_then(|stem| variable.strip_prefix(stem));
+        let may_be_close = (used ^ alphabet(name)).count_ones() as usize <= 2 * max_edits;
         bare == name
             || matches!(suffix, Some("" | "S" | "_PATH" | "_SIZE" | "_DIR" | "_FILE"))
-            || strsim::osa_distance(&letters(&variable), &letters(name)) <= max_edits
+            || may_be_close
+                && strsim::osa_distance(&letters(&variable), &letters(name)) <= max_edits
     })
 }
 
