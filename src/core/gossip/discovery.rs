@@ -3,7 +3,7 @@
 //! Only a complete answer removes a working address. Look-ups are rare at rest, and any hint that
 //! the list is out of date brings the next one forward.
 
-/// The time between look-ups at rest, unless `SYNC_INTERVAL` is longer.
+/// The usual time between look-ups, unless rounds are further apart.
 pub const LOOK_UP_EVERY_MS: u64 = 10_000;
 
 /// How long an answer counts as current. Also the rate limit of look-ups that are brought forward,
@@ -57,6 +57,8 @@ struct ServiceName<P> {
 pub struct Discovery<P> {
     names: Vec<ServiceName<P>>,
     interval_ms: u64,
+    /// The time between rounds, which grows at rest.
+    pub(super) round_ms: u64,
     is_pod: bool,
     /// Whether one of the addresses is known to be ours.
     pub(super) lists_us: bool,
@@ -80,6 +82,7 @@ impl<P: Copy + Ord> Discovery<P> {
         Self {
             names: literals.iter().map(name).collect(),
             interval_ms,
+            round_ms: interval_ms,
             is_pod,
             lists_us: false,
             has_changed: false,
@@ -127,8 +130,14 @@ impl<P: Copy + Ord> Discovery<P> {
 
     fn pause_ms(&self, name: &ServiceName<P>, now_ms: u64) -> u64 {
         let awaits_cache = self.denies_us() && now_ms < NEGATIVE_CACHE_MS;
+        // A cache may hide the reason for the last hurry for a while.
+        let is_settled = self.lists_us
+            && name.coverage == Some(Coverage::Complete)
+            && now_ms >= self.hurry_until_ms + NEGATIVE_CACHE_MS;
         let usual_ms = if awaits_cache || now_ms < self.hurry_until_ms {
             self.interval_ms.min(FRESH_FOR_MS)
+        } else if is_settled {
+            self.round_ms.max(LOOK_UP_EVERY_MS)
         } else {
             self.interval_ms.max(LOOK_UP_EVERY_MS)
         };

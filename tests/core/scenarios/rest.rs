@@ -20,11 +20,11 @@ fn cost(simulator: &mut Simulator) -> [u64; 3] {
 }
 
 #[test]
-fn at_rest_a_node_calls_every_30_s_on_a_kept_connection_and_looks_up_every_10_s() {
+fn at_rest_a_node_looks_up_and_calls_every_30_s_on_a_kept_connection() {
     for nodes in [2, 3, 40] {
         let cost = cost(&mut rested(Settings { nodes, ..Settings::default() }));
         println!("{nodes} nodes: {cost:?}");
-        assert!(matches!(cost, [20..=24, 0..=3, 60]), "{nodes} nodes: {cost:?}");
+        assert!(matches!(cost, [20..=24, 0..=3, 20]), "{nodes} nodes: {cost:?}");
     }
 }
 

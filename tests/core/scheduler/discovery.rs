@@ -2,7 +2,9 @@
 
 use super::{OWN, scheduler};
 use gossip_sidecar::Resolution::{self, Complete, NotYet, Truncated, Unknown};
-use gossip_sidecar::{Discovery, Event, Exit, Lifecycle, Limits, Members, Store, Summary};
+use gossip_sidecar::{
+    Discovery, Event, Exit, Lifecycle, Limits, Members, Outreach, Store, Summary,
+};
 
 /// The members after one look-up of each name.
 fn after(answers: &[Resolution<u32>]) -> Members<u32> {
@@ -97,4 +99,30 @@ fn an_old_answer_does_not_tell_who_all_are() {
     assert!(!members.all_hold(1, 5_000));
     members.looked_up(0, Complete(vec![OWN, 1]), 5_000);
     assert!(members.all_hold(1, 5_000));
+}
+
+#[test]
+fn look_ups_slow_down_at_rest_only_if_nothing_is_in_doubt() {
+    for (answer, event, pause_ms) in [
+        (Complete(vec![OWN]), Event::Changed, 30_000),
+        (Complete(vec![OWN]), Event::Heard(2, 8), 10_000),
+        (NotYet, Event::Changed, 10_000),
+        (Unknown, Event::Changed, 10_000),
+    ] {
+        let (mut members, mut scheduler) =
+            (after(std::slice::from_ref(&answer)), scheduler(1_000, 1));
+        scheduler.allow_rest(86_400_000);
+        (0..300)
+            .for_each(|second| _ = scheduler.step(&mut members, Outreach::Normal, second * 1_000));
+        scheduler.handle(event, &mut members, 300_000);
+        members.looked_up(0, answer, 320_000);
+        assert_eq!(members.discovery.due_ms(0), 320_000 + pause_ms);
+    }
+}
+
+#[test]
+fn a_slow_snapshot_does_not_use_up_the_wait_for_a_denied_name() {
+    let mut life = Lifecycle::new(10_000, false);
+    life.end_loading(true, 40_000);
+    assert_eq!(life.ready_in_ms(&after(&[NotYet]), 40_000), Some(10_000));
 }
