@@ -256,6 +256,9 @@ impl Redis {
             addresses.push(address);
         }
         let mut redis = Self { servers, primary: connect(addresses[0]) };
+        // `WAIT` counts a replica that does not stream yet, unless there is a write to wait for.
+        super::wait("the replicas connect", || redis.command("WAIT 2 100\r\n") == ":2");
+        redis.write(None, 0);
         super::wait("the replicas follow", || redis.command("WAIT 2 100\r\n") == ":2");
         let (seen, reports) = channel();
         for (index, &address) in addresses[1..].iter().enumerate() {
