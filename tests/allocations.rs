@@ -22,14 +22,14 @@ const WALL_MS: u64 = 1_800_000_000_000;
 /// What each step allocates: blocks, and bytes. All but the exchange are for [`COUNT`] entries together. A change
 /// for the worse is at most a tenth above; after one for the better, or one that is worth it, these change.
 const BUDGETS: [(&str, usize, usize); 8] = [
-    ("put of new keys", 21_276, 2_461_632),
-    ("put over existing keys", 20_000, 1_400_000),
+    ("put of new keys", 11_287, 2_491_008),
+    ("put over existing keys", 10_000, 1_200_000),
     ("get", 0, 0),
-    ("merge", 11_276, 1_261_632),
+    ("merge", 1_287, 1_291_008),
     ("encode", 19, 2_621_440),
-    ("parse", 30_000, 1_770_000),
-    ("an exchange of 10 differing keys", 253, 44_366),
-    ("a newcomer gets a large shard", 12_389, 1_405_008),
+    ("parse", 10_000, 1_200_000),
+    ("an exchange of 10 differing keys", 180, 38_037),
+    ("a newcomer gets a large shard", 3_347, 1_498_356),
 ];
 
 #[test]
@@ -99,11 +99,11 @@ fn value_for(key: &str) -> Vec<u8> {
 
 /// Whole requests to a server in this process: method, target, bytes of the value, and the most allocations.
 const REQUESTS: [(&str, &str, usize, usize); 6] = [
-    ("PUT", "/map/key", 100, 3),
+    ("PUT", "/map/key", 100, 2),
     ("GET", "/map/key", 100, 2),
-    ("PUT", "/map?k=key", 100, 5),
+    ("PUT", "/map?k=key", 100, 4),
     ("GET", "/map?k=key", 100, 3),
-    ("PUT", "/map/key", 10_000, 2),
+    ("PUT", "/map/key", 10_000, 1),
     ("GET", "/map/key", 10_000, 2),
 ];
 

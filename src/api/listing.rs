@@ -5,7 +5,7 @@ use crate::api::json;
 use crate::api::preconditions::{ETag, Preconditions};
 use crate::api::representation::{KeyState, Representation};
 use crate::api::response::Response;
-use crate::core::store::entry::{Entry, prefetch, prefetched};
+use crate::core::store::entry::{Entry, prefetch, visit_prefetched};
 use crate::core::store::map::Store;
 use crate::core::store::version::Version;
 use std::collections::BinaryHeap;
@@ -107,7 +107,7 @@ impl Page {
                 Relevance::Any => candidates.push(entry),
             }
         }
-        prefetched(candidates.into_iter()).for_each(|entry| self.add(entry));
+        visit_prefetched(candidates.into_iter(), &mut |entry| self.add(entry));
     }
 
     /// The relevance of the keys in `first..end`.

@@ -9,11 +9,10 @@
 
 use crate::core::exchange::{Identity, Summary};
 use crate::core::gossip::members::Members;
-use crate::core::store::digest::Digest;
-use crate::core::store::entry::prefetched;
+use crate::core::store::digest::{Digest, Prefix};
 use crate::core::store::isolation::{Checkpoint, MAX_CHECKPOINTS};
 use crate::core::store::map::{Merged, Store};
-use crate::core::store::shards::SHARDS;
+use crate::core::store::shards::SHARD_DEPTH;
 use crate::core::store::version::parse_hex;
 use crate::core::wire::{MAX_LINE_BYTES, MAX_LINE_ITEMS, Message, ReadError, write_record};
 use siphasher::sip::SipHasher13;
@@ -25,8 +24,11 @@ const FIRST_LINE: &str = "gossip-sidecar snapshot 1";
 /// 16 hex digits and a line feed.
 const CHECKSUM_BYTES: usize = 17;
 
-/// A step copies one shard, but stops at this size plus one record.
-pub const SNAPSHOT_STEP_BYTES: usize = 256 * 1024;
+/// A step scans at most one slice and copies this much plus one record, so requests hardly wait.
+pub const SNAPSHOT_STEP_BYTES: usize = 1024;
+
+/// The buffer for reading or writing the file.
+pub const SNAPSHOT_BUFFER_BYTES: usize = 64 * 1024;
 
 /// How many predecessors of the writing process a file names.
 const MAX_FORMER_IDS: usize = 16;
@@ -123,8 +125,9 @@ pub fn snapshot_stamp(store: &Store) -> (u64, Digest, usize) {
 #[derive(Default)]
 pub struct SnapshotWriter {
     former_ids: Vec<(u32, u64)>,
-    next_shard: usize,
-    /// The hashes of the previous shard that did not fit into its step.
+    /// The shard or slice to copy next.
+    next: Option<Prefix>,
+    /// The hashes of the previous one that did not fit into its step.
     deferred: Vec<u64>,
     records: u64,
     is_finished: bool,
@@ -145,29 +148,36 @@ impl SnapshotWriter {
             // A node that keeps restarting in isolation is known only by its older ids.
             former_ids.remove(if recovery.is_isolated { 0 } else { MAX_FORMER_IDS });
         }
-        Self { former_ids, out, ..Self::default() }
+        Self { former_ids, out, next: Some(Prefix::of(0, SHARD_DEPTH)), ..Self::default() }
     }
 
     /// Copies the next part of the store; returns whether there is more. Call [`Self::flush`] next.
     pub fn step(&mut self, store: &mut Store, wall_ms: u64) -> bool {
+        // Short steps take twice the work, and a drain has little time.
+        let limit = if store.is_draining() { SNAPSHOT_BUFFER_BYTES } else { SNAPSHOT_STEP_BYTES };
         if !self.deferred.is_empty() {
-            while self.out.len() < SNAPSHOT_STEP_BYTES {
+            while self.out.len() < limit {
                 let Some(hash) = self.deferred.pop() else { break };
                 for entry in store.with_hash(hash) {
                     write_record(&mut self.out, entry);
                     self.records += 1;
                 }
             }
-        } else if self.next_shard < SHARDS {
-            for entry in prefetched(store.entries(self.next_shard)) {
-                if self.out.len() < SNAPSHOT_STEP_BYTES {
+        } else if let Some(next) = self.next {
+            let shard = store.shard(next.first());
+            // A shard that was begun in slices is finished in slices, even if it shrinks.
+            let slice = Some(shard.slice_at(next.first()))
+                .filter(|it| it.first() == next.first())
+                .unwrap_or(next);
+            shard.scan(slice, &mut |entry| {
+                if self.out.len() < limit {
                     write_record(&mut self.out, entry);
                     self.records += 1;
                 } else {
                     self.deferred.push(entry.hash());
                 }
-            }
-            self.next_shard += 1;
+            });
+            self.next = slice.next();
         } else {
             self.write_trailer(store, wall_ms);
         }
@@ -216,11 +226,12 @@ pub fn read_snapshot(
     wall_ms: u64,
 ) -> io::Result<(Store, Recovery)> {
     let content = file.take(length.saturating_sub(CHECKSUM_BYTES as u64));
-    let mut input = BufReader::new(Checksummed(content, SipHasher13::new()));
+    let mut input =
+        BufReader::with_capacity(SNAPSHOT_BUFFER_BYTES, Checksummed(content, SipHasher13::new()));
     let node = read_head(&mut input, cluster)?;
     let (mut records, mut newest) = (0, None);
     loop {
-        match Message::read(&mut (&mut input as &mut dyn BufRead)) {
+        match Message::read(&mut input) {
             Ok(Message::Seen(seen)) => store.seen_revisions_mut().inherit(&seen),
             Ok(Message::Record(entry)) => {
                 records += 1;

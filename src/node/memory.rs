@@ -5,7 +5,7 @@
 //! counts them. Two thirds of them are kernel memory, mostly stacks.
 
 use crate::config::Config;
-use crate::core::snapshot::SNAPSHOT_STEP_BYTES;
+use crate::core::snapshot::SNAPSHOT_BUFFER_BYTES;
 use crate::core::store::defaults::{MAX_DEFAULTS, MAX_DEFAULTS_BYTES};
 use crate::core::store::entry::ceiling;
 use crate::sys::sync::{Permit, Semaphore, lock};
@@ -87,7 +87,7 @@ impl Totals {
         let large_records =
             2 * LARGE_RECORDS.iter().sum::<usize>() as u64 * config.max_value_bytes as u64;
         let turns = EXCHANGES * EXCHANGE_BYTES + large_records;
-        let snapshot = 2 * SNAPSHOT_STEP_BYTES + config.max_value_bytes;
+        let snapshot = 2 * SNAPSHOT_BUFFER_BYTES + config.max_value_bytes;
         let defaults = MAX_DEFAULTS_BYTES as u64 + MAX_DEFAULTS as u64 * DEFAULT_OVERHEAD_BYTES;
         Self {
             store: ceiling(config.max_store_bytes) * STORED_PERCENT / 100,

@@ -1,7 +1,9 @@
 //! The thread that reads and writes `SNAPSHOT_FILE`. No other thread touches the file, so a disk that
 //! hangs cannot stall requests, gossip or the exit.
 
-use crate::core::snapshot::{Recovery, SnapshotWriter, read_snapshot, snapshot_stamp};
+use crate::core::snapshot::{
+    Recovery, SNAPSHOT_BUFFER_BYTES, SnapshotWriter, read_snapshot, snapshot_stamp,
+};
 use crate::core::store::map::Store;
 use crate::node::metrics::Counter;
 use crate::node::state::{Node, empty_store, wall_ms};
@@ -9,14 +11,16 @@ use crate::sys::limiter::Limiter;
 use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Writing pauses for a millisecond per this many bytes, to leave the store and the processor to requests.
-const BYTES_PER_PAUSE_MS: usize = 32 * 1024;
+/// Writing pauses after each burst, to leave the store and the processor to requests. Bursts are
+/// few and long, because each wake-up may push a request off its core.
+const BURST_BYTES: usize = 2 * 1024 * 1024;
+const PAUSE: Duration = Duration::from_millis(64);
 
 /// All pauses together take at most `SNAPSHOT_INTERVAL` divided by this.
 const PAUSE_SHARE: u32 = 5;
@@ -166,22 +170,25 @@ fn save(node: &Node, path: &Path) -> io::Result<()> {
     }
 }
 
-fn write(node: &Node, mut file: File) -> io::Result<()> {
+fn write(node: &Node, file: File) -> io::Result<()> {
+    let mut file = io::BufWriter::with_capacity(SNAPSHOT_BUFFER_BYTES, file);
     let recovery = lock(&node.recovery).clone();
     let mut writer = SnapshotWriter::new(&node.store(), &node.config.cluster, &recovery);
     let mut pause_left = node.config.snapshot_interval / PAUSE_SHARE;
+    let mut bytes = 0;
     loop {
         let (has_more, is_draining) = {
-            let mut store = node.store_after_others();
+            // Steps are as short as requests. If each gave way, a busy node would never finish.
+            let mut store = node.store();
             (writer.step(&mut store, wall_ms()), store.is_draining())
         };
-        let bytes = writer.flush(&mut file)?;
+        bytes += writer.flush(&mut file)?;
         if !has_more {
-            return file.sync_all();
+            return file.flush().and_then(|()| file.get_ref().sync_all());
         }
-        if !is_draining {
-            let pause = Duration::from_millis((bytes / BYTES_PER_PAUSE_MS) as u64).min(pause_left);
-            pause_left -= pause;
+        if !is_draining && bytes >= BURST_BYTES {
+            let pause = PAUSE.min(pause_left);
+            (bytes, pause_left) = (0, pause_left - pause);
             std::thread::sleep(pause);
         }
     }

@@ -1,8 +1,8 @@
 //! The snapshot format, and what a restored store keeps, drops and sends.
 
 use crate::support::{
-    WALL_MS, assert_consistent, contents, exchange, exchange_as, isolated_member, keys_in, member,
-    store, store_with, tombstone, value, values,
+    WALL_MS, assert_consistent, contents, exchange, exchange_as, has_all, isolated_member, keys_in,
+    member, store, store_with, tombstone, value, values,
 };
 use gossip_sidecar::{
     Identity, Limits, MAX_CLOCK_LEAD_MS, MAX_PENDING, Members, Prefix, Recovery, SHARDS,
@@ -22,10 +22,11 @@ fn save_while(
             meanwhile(store);
         }
         let has_more = writer.step(store, WALL_MS);
-        assert!(writer.flush(&mut file).unwrap() < 2 * SNAPSHOT_STEP_BYTES);
+        let bytes = writer.flush(&mut file).unwrap();
         if !has_more {
             break;
         }
+        assert!(bytes < 2 * SNAPSHOT_STEP_BYTES);
     }
     file
 }
@@ -69,6 +70,30 @@ fn every_kind_of_entry_comes_back_even_from_an_oversized_shard() {
     assert_eq!(contents(&restored), contents(&saved));
     assert_eq!((restored.node(), restored.revision()), (2, saved.revision()));
     assert_consistent(&restored);
+}
+
+#[test]
+fn a_shard_that_shrinks_or_grows_while_it_is_copied_in_slices_loses_nothing() {
+    let keys = keys_in(Prefix::of(0, 2), "key", 600);
+    let records: Vec<_> =
+        keys.iter().map(|key| value(key, Version::new(WALL_MS, 0, 9), b"")).collect();
+    let stable = contents(&store_with(1, &records[..100]));
+    for steps in 0..40 {
+        let shrunk =
+            save_while(&mut store_with(1, &records), &Recovery::default(), steps, |store| {
+                keys[100..].iter().for_each(|key| store.purge(key));
+            });
+        let grown =
+            save_while(&mut store_with(1, &records[..100]), &Recovery::default(), steps, |store| {
+                records.iter().for_each(|record| _ = store.merge(record.clone(), WALL_MS));
+            });
+        for file in [shrunk, grown] {
+            let (restored, _) = restore(&file, 2);
+            assert!(has_all(&restored, &stable), "after {steps} steps");
+            let count = format!("\nend {} ", restored.live());
+            assert!(String::from_utf8_lossy(&file).contains(&count), "a record is there twice");
+        }
+    }
 }
 
 #[test]

@@ -311,7 +311,7 @@ mutation "a first turn may have any number of updates" src/core/exchange/receive
 mutation "an update of the initiator explains nothing" src/core/exchange/compare.rs \
     '*xor ^= fingerprint(theirs) ^ ours.map_or(0, fingerprint);' '*xor ^= 0;' --test core_tests exchange::news
 mutation "the responder sends what an isolated node has perhaps seen deleted" src/core/exchange/compare.rs \
-    'match updates.filter(|_| may_send) {' 'match updates.filter(|_| may_send || true) {' --test core_tests exchange::
+    'match updates.filter(|_| self.may_send_unasked()) {' 'match updates.filter(|_| self.may_send_unasked() || true) {' --test core_tests exchange::
 mutation "an isolated node tells its news whole" src/core/exchange/reply.rs \
     'let may_send = !self.me.is_isolated;' 'let may_send = true;' --test core_tests exchange::
 mutation "news is told to whoever is known to have it" src/core/store/recent_updates.rs \
@@ -335,7 +335,7 @@ mutation "digests below the shards can be crafted" src/core/store/digest.rs \
     'self.keyed_fingerprint(salt, 0x7361_6c74_6564_2d31)' \
     'self.keyed_fingerprint(salt * 0, 0x7361_6c74_6564_2d31)' --lib digest::
 mutation "a shard is checked by the digest that the store has" src/core/exchange/compare.rs \
-    'xor ^ item.salted_fingerprint(salt)' 'xor ^ (item.fingerprint() ^ salt & 0)' --test core_tests exchange::crafted_keys
+    'xor: item.salted_fingerprint(salt)' 'xor: (item.fingerprint() ^ salt & 0)' --test core_tests exchange::crafted_keys
 mutation "recent updates explain any difference" src/core/exchange/compare.rs \
     'if unexplained != (0, 0) {' \
     'if unexplained != (0, 0) && told.is_empty() {' --test core_tests exchange::
@@ -434,6 +434,13 @@ feed "a poll that returns a part goes on behind the rest" src/api/prefix.rs \
     '(at.count, has_more) = (count, true);'
 feed "a deletion from another node is no change" src/core/store/map.rs \
     'if !(was_gone && is_tombstone) {' 'if !is_tombstone || has_merely_expired {'
+backlog() {
+    mutation "backlog: $1" "${@:2}" --test core_tests exchange::backlog
+}
+backlog "the roots are not compared again" src/core/exchange/compare.rs 'return self.ask(of);' 'return;'
+backlog "an isolated node sends one" src/core/exchange/reply.rs '|_| self.may_send_unasked()' '|_| true'
+mutation "only the first slice of a large shard is sent" src/core/exchange/reply.rs \
+    'bucket.contains(next.first())' 'bucket.contains(next.first()) && false' --test core_tests exchange::turns
 
 require_rules mutations
 

@@ -1,12 +1,15 @@
 //! Finds where two stores differ, and queues the questions and records of our next turn.
 
 use super::{Exchange, MAX_LISTED_ENTRIES, MAX_PENDING, Opening, ToSend, Turn};
-use crate::core::store::digest::{Digest, FAN_OUT, Item, MAX_DEPTH, Prefix, key_hash};
+use crate::core::store::digest::{Digest, FAN_OUT, Item, MAX_DEPTH, Prefix, digit_at, key_hash};
 use crate::core::store::entry::ENTRY_OVERHEAD_BYTES;
 use crate::core::store::map::Store;
-use crate::core::store::shards::{SHARD_DEPTH, SHARDS, shard_of, within_shards};
+use crate::core::store::shards::{SHARD_DEPTH, SHARDS, within_shards};
 use crate::core::store::version::Version;
 use crate::core::wire::{MAX_LINE_ITEMS, Message};
+
+/// If this many children of the root differ, so do about 20 keys or more: too many for a hello.
+const FAR_BEHIND_CHILDREN: usize = 12;
 
 /// One exchange in this many checks a shard by its salted digest.
 const EXCHANGES_PER_CHECK: u64 = 64;
@@ -49,11 +52,8 @@ impl Exchange {
         let ours = store.root();
         let unexplained = (root.0 ^ ours.xor, (ours.count as u64).wrapping_sub(root.1));
         if unexplained != (0, 0) {
-            // With an isolated or full node it matters which keys are absent. Only lists show that.
-            let may_send =
-                !self.me.is_isolated && !self.summary.peer_is_isolated && self.peer.room.is_none();
             let updates = store.recent_updates().explain(unexplained, &told);
-            match updates.filter(|_| may_send) {
+            match updates.filter(|_| self.may_send_unasked()) {
                 Some(hashes) => hashes.iter().for_each(|&it| self.send(Prefix::leaf(it), false)),
                 None => return self.ask(Prefix::ROOT),
             }
@@ -77,9 +77,8 @@ impl Exchange {
 
     /// Describes a differing bucket: by its items if they are few, else by its children's digests.
     pub(super) fn question(&mut self, store: &Store, bucket: Prefix) -> Message {
-        if self.digest(store, bucket).count > MAX_LISTED_ENTRIES && bucket.depth() < MAX_DEPTH {
-            let digest = |index| self.digest(store, bucket.child(index)?).salted(self.salt);
-            return Message::Row(bucket, std::array::from_fn(digest));
+        if self.count(store, bucket) > MAX_LISTED_ENTRIES && bucket.depth() < MAX_DEPTH {
+            return Message::Row(bucket, self.row(store, bucket));
         }
         let mut items = Vec::new();
         for part in within_shards(bucket).filter(|&part| store.digest(part).count > 0) {
@@ -91,11 +90,16 @@ impl Exchange {
     }
 
     pub(super) fn compare_row(&mut self, store: &Store, of: Prefix, row: &[Option<u32>; FAN_OUT]) {
+        let ours = self.row(store, of);
+        let differing = ours.iter().zip(row).filter(|(ours, theirs)| ours != theirs).count();
+        if of == Prefix::ROOT && differing >= FAR_BEHIND_CHILDREN && self.queue_backlog(store) {
+            return self.ask(of);
+        }
         for (index, &theirs) in row.iter().enumerate() {
             let Some(child) = of.child(index) else { return };
             if theirs.is_none() {
                 self.compare_list(store, child, &[]);
-            } else if self.digest(store, child).salted(self.salt) != theirs {
+            } else if ours[index] != theirs {
                 self.ask(child);
             }
         }
@@ -111,7 +115,7 @@ impl Exchange {
             if !theirs.is_empty() {
                 let ours = self.items(store, part).to_vec();
                 self.compare_items(store, &ours, theirs);
-            } else if self.digest(store, part).count > 0 {
+            } else if self.count(store, part) > 0 {
                 self.send(part, true);
             }
         }
@@ -171,23 +175,46 @@ impl Exchange {
         to_ask.len() + wanted.len() + lacked.len() + to_send.len() < MAX_PENDING
     }
 
-    /// The store keeps digests down to the shards. Deeper ones are computed, so they can be salted.
-    fn digest(&mut self, store: &Store, bucket: Prefix) -> Digest {
+    fn count(&mut self, store: &Store, bucket: Prefix) -> usize {
         let is_stored = bucket.depth() <= SHARD_DEPTH;
-        if is_stored { store.digest(bucket) } else { self.salted_digest(store, bucket) }
+        if is_stored { store.digest(bucket).count } else { self.items(store, bucket).len() }
     }
 
-    fn salted_digest(&mut self, store: &Store, bucket: Prefix) -> Digest {
-        let (salt, items) = (self.salt, self.items(store, bucket));
-        let xor = items.iter().fold(0, |xor, item| xor ^ item.salted_fingerprint(salt));
-        Digest { xor, count: items.len() }
+    fn row(&mut self, store: &Store, of: Prefix) -> [Option<u32>; FAN_OUT] {
+        self.children(store, of).map(|digest| digest.salted(self.salt))
+    }
+
+    fn salted_digest(&mut self, store: &Store, shard: Prefix) -> Digest {
+        let mut digest = Digest::default();
+        self.children(store, shard).into_iter().for_each(|child| digest.join(child));
+        digest
+    }
+
+    /// The store keeps digests down to the shards. Deeper ones are computed, so they can be salted.
+    fn children(&mut self, store: &Store, of: Prefix) -> [Digest; FAN_OUT] {
+        let (mut digests, salt) = ([Digest::default(); FAN_OUT], self.salt);
+        let mut add = |item: Item| {
+            let digest = Digest { xor: item.salted_fingerprint(salt), count: 1 };
+            digests[digit_at(of.depth(), item.hash)].join(digest);
+        };
+        match of.depth() {
+            // Each shard is split once, so there is no point in sorting and keeping its items.
+            SHARD_DEPTH => store.shard(of.first()).scan(of, &mut |entry| add(entry.item())),
+            ..SHARD_DEPTH => {
+                let stored = |index| of.child(index).map(|child| store.digest(child));
+                return std::array::from_fn(|index| stored(index).unwrap_or_default());
+            }
+            _ => self.items(store, of).iter().copied().for_each(add),
+        }
+        digests
     }
 
     /// The sorted items of a bucket within one shard.
     pub(super) fn items(&mut self, store: &Store, bucket: Prefix) -> &[Item] {
-        let shard = shard_of(bucket.first());
-        self.scanned.take_if(|(scanned, _)| *scanned != shard);
-        let (_, items) = self.scanned.get_or_insert_with(|| (shard, store.items(shard)));
+        // Of two nested buckets the outer one sorts first.
+        let wanted = bucket.min(store.shard(bucket.first()).slice_at(bucket.first()));
+        self.scanned.take_if(|(scanned, _)| *scanned != wanted);
+        let (_, items) = self.scanned.get_or_insert_with(|| (wanted, store.items(wanted)));
         in_bucket(items, bucket)
     }
 }

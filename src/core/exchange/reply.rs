@@ -7,18 +7,23 @@ use super::{
 use crate::core::store::digest::{MAX_DEPTH, Prefix};
 use crate::core::store::entry::Entry;
 use crate::core::store::map::Store;
-use crate::core::store::recent_updates::Known;
+use crate::core::store::recent_updates::{Known, MAX_RECENT_KEY_BYTES, MAX_RECENT_UPDATES};
 use crate::core::store::shards::{SHARD_DEPTH, shard_of};
 use crate::core::store::version::{END_OF_TIME_MS, Version};
-use crate::core::wire::{MAX_LINE_ITEMS, Message, USUAL_TOMBSTONE_TTL_MS, write_record_in};
+use crate::core::wire::{
+    MAX_LINE_ITEMS, Message, USUAL_TOMBSTONE_TTL_MS, announcement_bytes, write_record_in,
+};
+
+/// A backlog may hold records that the peer has from elsewhere. Up to this size, sending one in vain
+/// costs no more bytes than finding out whether it is needed.
+const MAX_BACKLOG_RECORD_BYTES: usize = 400;
+
+/// This many writes may join a backlog while it is being sent, so that the roots match at its end.
+const MAX_BACKLOG_GROWTH: u64 = 1024;
 
 impl Exchange {
     /// Writes the next piece of our turn. One call scans at most one shard.
     pub fn reply(&mut self, store: &mut Store) -> Piece {
-        if self.turn.bytes_sent > 0 && self.turn.out.is_empty() {
-            // A long turn will probably fill this piece too.
-            self.turn.out.reserve(FULL_PIECE_BYTES + 1024);
-        }
         let shard = self.next_shard();
         while self.write_more(store) {
             let is_full = self.turn.out.len() >= FULL_PIECE_BYTES || self.turn.sends_large_next;
@@ -39,6 +44,15 @@ impl Exchange {
         Piece { bytes: std::mem::take(&mut self.turn).out, next }
     }
 
+    /// Takes back a piece that has been sent, to write the next one into the same buffer.
+    pub fn recycle(&mut self, Piece { mut bytes, next }: Piece) -> Next {
+        if next == Next::Speak && (1..=2 * FULL_PIECE_BYTES).contains(&bytes.len()) {
+            bytes.clear();
+            self.turn.out = bytes;
+        }
+        next
+    }
+
     /// Whether the next piece holds a large record, for which the caller must reserve memory first.
     pub fn sends_large_next(&self) -> bool {
         self.turn.sends_large_next
@@ -46,37 +60,44 @@ impl Exchange {
 
     /// Fills the first packet with recent updates: small ones whole, others by key and version.
     pub(super) fn say_news(&mut self, store: &Store, wall_ms: u64, known: Known) {
-        let mut news: Vec<(&Entry, Vec<u8>)> = Vec::new();
-        for update in store.recent_updates().news(known, wall_ms) {
-            let is_current = |entry: &&Entry| entry.version == update.version;
-            let Some(entry) = store.entry(&update.key).filter(is_current) else { continue };
-            let (key, mut line) = (update.key.clone(), Vec::new());
-            Message::RecentUpdate { key, version: update.version }.write(&mut line);
-            news.push((entry, line));
-        }
-        news.sort_by_key(|(entry, _)| entry.size());
+        let updates = store.recent_updates().news(known, wall_ms);
+        let mut news: Vec<&Entry> =
+            updates.into_iter().filter_map(|it| store.updated(it)).collect();
+        news.retain(|entry| entry.key_bytes().len() <= MAX_RECENT_KEY_BYTES);
+        news.sort_by_key(|entry| entry.size());
         // An isolated node's entries may have been deleted elsewhere, so they are compared first.
         let may_send = !self.me.is_isolated;
-        let mut reserved: usize = news.iter().map(|(_, line)| line.len()).sum();
-        for (entry, line) in news {
-            reserved -= line.len();
-            let start = self.turn.out.len();
+        let mut reserved: usize = news.iter().map(|entry| announcement_bytes(entry)).sum();
+        for entry in news {
+            let (start, announcement) = (self.turn.out.len(), announcement_bytes(entry));
+            reserved -= announcement;
             if may_send && entry.size() < MAX_NEWS_TURN_BYTES {
                 write_record_in(self.version, &mut self.turn.out, entry);
                 let end = self.turn.out.len();
                 // A record longer than its announcement must leave room for the later ones.
-                let reserved = if end > start + line.len() { reserved } else { 0 };
+                let reserved = if end > start + announcement { reserved } else { 0 };
                 if end + reserved < MAX_NEWS_TURN_BYTES {
                     self.summary.sent += 1;
                     continue;
                 }
                 self.turn.out.truncate(start);
             }
-            if start + line.len() < MAX_NEWS_TURN_BYTES {
-                self.turn.out.extend(line);
+            if start + announcement < MAX_NEWS_TURN_BYTES {
+                self.say(Message::RecentUpdate { key: entry.key().into(), version: entry.version });
                 self.offered += 1;
             }
         }
+    }
+
+    /// Queues all news for the responder if that is more than a hello takes; returns whether it did.
+    /// Sending a burst and comparing the roots again is much cheaper than finding each of its writes.
+    pub(super) fn queue_backlog(&mut self, store: &Store) -> bool {
+        let is_long = |known: &Known| {
+            backlog(store, *known, self.heard_at_ms).nth(MAX_RECENT_UPDATES).is_some()
+        };
+        let known = self.backlog_after.take().filter(is_long).filter(|_| self.may_send_unasked());
+        self.turn.backlog = known.map(|known| (known, store.revision() + MAX_BACKLOG_GROWTH));
+        known.is_some()
     }
 
     /// Sorts the queues and removes duplicates.
@@ -97,6 +118,13 @@ impl Exchange {
     /// Writes the next line or record; returns false if there is none.
     fn write_more(&mut self, store: &mut Store) -> bool {
         self.drop_rest_if_full();
+        if let Some((known, end)) = self.turn.backlog.take() {
+            if let Some((revision, entry)) = backlog(store, known, self.heard_at_ms).next() {
+                self.turn.backlog = (revision < end).then_some((Known { revision, ..known }, end));
+                self.say_record(entry);
+                return true;
+            }
+        }
         let question = if let Some(bucket) = self.turn.to_ask.pop_front() {
             self.question(store, bucket)
         } else if !self.turn.lacked.is_empty() {
@@ -136,7 +164,7 @@ impl Exchange {
     /// A full turn leaves its remaining buckets to the next exchange. Requests are short and stay.
     fn drop_rest_if_full(&mut self) {
         let turn = &mut self.turn;
-        let room_for_rest = if turn.rest_of_bucket.is_empty() { 0 } else { MAX_REST_BYTES };
+        let room_for_rest = if turn.is_within_bucket() { MAX_REST_BYTES } else { 0 };
         if turn.bytes_sent + turn.out.len() + turn.deferred_bytes < FULL_TURN_BYTES + room_for_rest
         {
             return;
@@ -154,13 +182,16 @@ impl Exchange {
     /// Sends the next key of a bucket, unless it was deleted at the peer or does not fit there.
     fn send_next(&mut self, store: &mut Store, ToSend { bucket, peer_lacks_key }: ToSend) {
         if self.turn.rest_of_bucket.is_empty() && bucket.depth() < MAX_DEPTH {
-            let items = self.items(store, bucket).iter().rev();
+            let first_slice = bucket.max(store.shard(bucket.first()).slice_at(bucket.first()));
+            let slice = self.turn.next_slice.unwrap_or(first_slice);
+            self.turn.next_slice = slice.next().filter(|next| bucket.contains(next.first()));
+            let items = self.items(store, slice).iter().rev();
             self.turn.rest_of_bucket = items.map(|item| item.hash).collect();
             self.turn.rest_of_bucket.dedup();
         }
         // A leaf is its own hash.
         let hash = self.turn.rest_of_bucket.pop().unwrap_or(bucket.first());
-        if self.turn.rest_of_bucket.is_empty() {
+        if !self.turn.is_within_bucket() {
             self.turn.to_send.pop();
         }
         let mut deleted: Vec<Box<str>> = Vec::new();
@@ -251,6 +282,13 @@ impl Exchange {
         let ahead_ms = self.heard_at_ms.min(END_OF_TIME_MS - 1) as i64 - self.hello_clock_ms as i64;
         self.say(Message::Done { node: store.node(), ahead_ms, taken: self.summary.taken });
     }
+}
+
+/// The small records that are news to a peer, oldest first, each with its revision.
+fn backlog(store: &Store, known: Known, wall_ms: u64) -> impl Iterator<Item = (u64, &Entry)> {
+    let updates = store.recent_updates().backlog(known, wall_ms);
+    let current = updates.filter_map(|update| Some((update.revision, store.updated(update)?)));
+    current.filter(|(_, entry)| entry.size() <= MAX_BACKLOG_RECORD_BYTES)
 }
 
 fn take_line(hashes: &mut Vec<u64>) -> Vec<u64> {

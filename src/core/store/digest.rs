@@ -24,6 +24,11 @@ pub fn key_bytes_hash(key: &[u8]) -> u64 {
     SipHasher13::new_with_keys(HASHER.0, HASHER.1).hash(key)
 }
 
+/// The hex digit of `hash` that selects a child of its bucket at `depth`.
+pub fn digit_at(depth: u8, hash: u64) -> usize {
+    (hash << (4 * depth) >> 60) as usize
+}
+
 /// An entry without its key and value: enough to tell which side has the newer one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Item {
@@ -81,6 +86,12 @@ impl Digest {
         self.count += other.count;
     }
 
+    /// Follows a change of one of the bucket's parts.
+    pub fn update(&mut self, before: Digest, after: Digest) {
+        self.xor ^= before.xor ^ after.xor;
+        self.count = self.count - before.count + after.count;
+    }
+
     /// The digest on the wire: 32 salted bits of XOR and count, or `None` for an empty bucket.
     ///
     /// With multiply-shift hashing (Dietzfelbinger et al., 1997) two digests collide with
@@ -128,6 +139,11 @@ impl Prefix {
     pub fn child(self, index: usize) -> Option<Self> {
         let shift = 60u32.checked_sub(4 * u32::from(self.depth))?;
         Some(Self { bits: self.bits | (index as u64) << shift, depth: self.depth + 1 })
+    }
+
+    /// The following bucket at the same depth.
+    pub fn next(self) -> Option<Self> {
+        Some(Self { bits: self.last().checked_add(1)?, ..self })
     }
 
     /// The least hash in the bucket.

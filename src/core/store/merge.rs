@@ -4,7 +4,6 @@ use crate::core::store::entry::{Entry, ceiling};
 use crate::core::store::expiry::{Countdown, EPHEMERAL_GRACE_MS, MAX_CLOCK_AGE_MS};
 use crate::core::store::isolation::{Checkpoint, SeenRevisions};
 use crate::core::store::map::{Merged, Store};
-use crate::core::store::shards::shard_of;
 use crate::core::store::version::{MAX_CLOCK_LEAD_MS, Version};
 
 /// How long one encounter with an older release makes a cluster age tombstones in the old way.
@@ -27,8 +26,8 @@ impl Store {
         let version = entry.version;
         let is_outdated =
             entry.is_tombstone() && self.expiry_queue.pending(&entry, forget_up_to_ms).is_none();
-        let (hash, key): (_, Box<str>) = (entry.hash(), entry.key().into());
-        let current = self.shards[shard_of(hash)].get(hash, &key);
+        let hash = entry.hash();
+        let current = self.shard(hash).get(hash, entry.key_bytes());
         let gone_ms = entry.expires_ms().unwrap_or(now_ms).saturating_add(EPHEMERAL_GRACE_MS);
         match current {
             Some(ours) if ours.version >= entry.version => return Merged::Known,
@@ -47,7 +46,7 @@ impl Store {
             let has_freed = self.reclaim(needed, ceiling(self.limits.max_store_bytes));
             return if has_freed { self.merge(entry, wall_ms) } else { Merged::Full(needed) };
         }
-        self.replace(hash, key, entry, now_ms);
+        self.replace(hash, entry, now_ms);
         self.revision += 1;
         self.checkpoints.changed(version);
         Merged::Taken

@@ -1,7 +1,9 @@
 //! The shards of a store: hash tables, each with its digest and a rough order of its keys.
 
-use crate::core::store::digest::{Digest, FAN_OUT, Item, Prefix};
-use crate::core::store::entry::{Entry, MAX_INTERVALS, PREFETCH_BATCH, prefetch_keys};
+use crate::core::store::digest::{Digest, FAN_OUT, Item, Prefix, digit_at};
+use crate::core::store::entry::{
+    Entry, MAX_INTERVALS, PREFETCH_BATCH, prefetch_keys, visit_prefetched,
+};
 use hashbrown::HashTable;
 
 /// The number of hash tables. Each is small enough to grow or scan under the lock.
@@ -9,6 +11,9 @@ pub const SHARDS: usize = FAN_OUT * FAN_OUT;
 
 /// The depth in the trie at which a bucket is a shard.
 pub const SHARD_DEPTH: u8 = 2;
+
+/// A larger shard has 16 slices, each of which can be scanned without reading the keys of the others.
+pub const MAX_UNSLICED_ENTRIES: usize = 256;
 
 /// The shard that holds a hash.
 pub fn shard_of(hash: u64) -> usize {
@@ -49,8 +54,8 @@ impl Shard {
     }
 
     /// The entry of `key`, whose hash is `hash`.
-    pub fn get(&self, hash: u64, key: &str) -> Option<&Entry> {
-        self.entries.find(self.hasher.of(hash), |entry| entry.has_key(key))
+    pub fn get(&self, hash: u64, key: &[u8]) -> Option<&Entry> {
+        self.entries.find(self.hasher.of(hash), |entry| entry.key_bytes() == key)
     }
 
     /// The entries whose keys have this hash.
@@ -60,10 +65,12 @@ impl Shard {
     }
 
     /// Inserts an entry and returns the previous one for its key.
-    pub fn replace(&mut self, hash: u64, key: &str, mut entry: Entry) -> Option<Entry> {
+    pub fn replace(&mut self, hash: u64, mut entry: Entry) -> Option<Entry> {
         self.digest.add(Item { hash, version: entry.version });
         let (hasher, slot) = (self.hasher, self.hasher.of(hash));
-        let Some(old) = self.entries.find_mut(slot, |entry| entry.has_key(key)) else {
+        entry.set_slice(digit_at(SHARD_DEPTH, hash));
+        let Some(old) = self.entries.find_mut(slot, |old| old.key_bytes() == entry.key_bytes())
+        else {
             entry.set_interval(0);
             self.entries.insert_unique(slot, entry, |entry| hasher.of(entry.hash()));
             self.intervals.new += 1;
@@ -75,8 +82,8 @@ impl Shard {
     }
 
     /// Removes the entry with this key.
-    pub fn remove(&mut self, hash: u64, key: &str) -> Option<Entry> {
-        let found = self.entries.find_entry(self.hasher.of(hash), |entry| entry.has_key(key));
+    pub fn remove(&mut self, hash: u64, key: &[u8]) -> Option<Entry> {
+        let found = self.entries.find_entry(self.hasher.of(hash), |entry| entry.key_bytes() == key);
         let (old, _) = found.ok()?.remove();
         self.digest.remove(Item { hash, version: old.version });
         Some(old)
@@ -85,6 +92,18 @@ impl Shard {
     /// All entries, in no order.
     pub fn entries(&self) -> impl Iterator<Item = &Entry> + Clone {
         self.entries.iter()
+    }
+
+    /// The bucket around `hash` that is scanned at once: the shard, or a sixteenth of a large one.
+    pub fn slice_at(&self, hash: u64) -> Prefix {
+        Prefix::of(hash, SHARD_DEPTH + u8::from(self.entries.len() > MAX_UNSLICED_ENTRIES))
+    }
+
+    /// Visits the entries of the shard or of one slice, in no order. Other keys are not read.
+    pub fn scan(&self, bucket: Prefix, visit: &mut dyn FnMut(&Entry)) {
+        let (is_whole, slice) =
+            (bucket.depth() == SHARD_DEPTH, digit_at(SHARD_DEPTH, bucket.first()));
+        visit_prefetched(self.entries().filter(|entry| is_whole || entry.slice() == slice), visit);
     }
 
     /// Assigns an interval to each entry that has none, and returns the intervals.
@@ -212,7 +231,7 @@ mod tests {
             for number in (round - 1) * KEYS..round * KEYS {
                 let key = format!("{number:05}{}", " ".repeat(2 * MAX_BOUND_BYTES));
                 let entry = Entry::lasting(&key, Version::new(1, 2, 3), []);
-                assert_eq!(shard.replace(key_hash(&key), &key, entry), None);
+                assert_eq!(shard.replace(key_hash(&key), entry), None);
             }
             let bounds = &shard.intervals().bounds;
             assert!(bounds.iter().all(|bound| bound.len() <= MAX_BOUND_BYTES));

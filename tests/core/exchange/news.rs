@@ -6,8 +6,8 @@ use crate::support::{
     member, store_with, tombstone, value, values,
 };
 use gossip_sidecar::{
-    Exchange, Known, MAX_NEWS_TURN_BYTES, MAX_RECENT_UPDATES, Message, Next, RECENT_FOR_MS,
-    Refusal, Store, Version,
+    Exchange, Known, MAX_NEWS_TURN_BYTES, MAX_RECENT_KEY_BYTES, MAX_RECENT_UPDATES, Message, Next,
+    RECENT_FOR_MS, Refusal, Store, Version,
 };
 
 /// Two stores with the same thousand entries.
@@ -167,6 +167,17 @@ fn the_first_turn_with_news_fits_into_one_packet() {
         }
     }
     assert!(whole > 100 && announced > 100 && left_to_comparison > 100);
+}
+
+#[test]
+fn a_key_beyond_the_limit_is_no_news() {
+    for (key_bytes, lines) in [(MAX_RECENT_KEY_BYTES, 3), (MAX_RECENT_KEY_BYTES + 1, 2)] {
+        let (mut initiator, mut responder) = pair();
+        put(&mut initiator, &"k".repeat(key_bytes), 1);
+        let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+        assert_agree(&outcome, &initiator, &responder);
+        assert_eq!(verbs(&outcome.turns[0]).len(), lines);
+    }
 }
 
 #[test]

@@ -2,12 +2,13 @@
 
 use super::{hello, turn};
 use crate::support::{
-    Contents, WALL_MS, assert_consistent, call, contents, exchange, freshest, has_all, member,
-    store, store_with, values,
+    Contents, WALL_MS, assert_consistent, call, contents, exchange, freshest, has_all, keys_in,
+    member, store, store_with, value, values,
 };
 use gossip_sidecar::{
     Entry, Exchange, FULL_PIECE_BYTES, FULL_TURN_BYTES, LARGE_VALUE_BYTES, MAX_LINE_ITEMS,
-    MAX_PENDING, MAX_REST_BYTES, MAX_TURNS, Message, Next, Prefix, Refusal, SHARDS, Step, key_hash,
+    MAX_PENDING, MAX_REST_BYTES, MAX_TURNS, Message, Next, Prefix, Refusal, SHARDS, Step, Version,
+    key_hash,
 };
 
 /// Values that fill about this many turns.
@@ -241,4 +242,17 @@ fn records_that_arrive_together_share_steps() {
     let mut step = Step::default();
     let records = values("key", 100).into_iter().map(Message::Record);
     assert_eq!(records.filter(|record| step.add(record)).count(), 4);
+}
+
+#[test]
+fn a_shard_that_is_sent_in_slices_arrives_whole_and_once() {
+    let version = Version::new(WALL_MS, 0, 9);
+    // The first and the last shard, and one with all its keys in one slice.
+    for bucket in [Prefix::of(0, 2), Prefix::of(u64::MAX, 2), Prefix::of(0x777 << 52, 3)] {
+        let records: Vec<_> =
+            keys_in(bucket, "key", 300).iter().map(|key| value(key, version, b"")).collect();
+        let (mut newcomer, mut donor) = (store(1), store_with(2, &records));
+        let outcome = exchange(&mut newcomer, &mut donor, WALL_MS);
+        assert_eq!((newcomer.root(), outcome.responder.sent), (donor.root(), 300));
+    }
 }

@@ -21,6 +21,7 @@ fn the_seed_of_the_hash_maps_has_no_visible_effect() {
     assert_eq!(one.root(), other.root());
     assert_eq!(contents(&one), contents(&other));
     for shard in 0..SHARDS {
+        let shard = Prefix::of((shard as u64) << (64 - 4 * SHARD_DEPTH), SHARD_DEPTH);
         assert_eq!(one.items(shard), other.items(shard));
     }
 }
@@ -39,7 +40,9 @@ proptest! {
         for shard in 0..SHARDS {
             let prefix = Prefix::of((shard as u64) << (64 - 4 * SHARD_DEPTH), SHARD_DEPTH);
             prop_assert_eq!(shards_of(prefix), shard..shard + 1);
-            let items = store.items(shard);
+            let items = store.items(prefix);
+            let slices = (0..16).flat_map(|digit| store.items(prefix.child(digit).unwrap()));
+            prop_assert_eq!(&slices.collect::<Vec<_>>(), &items);
             prop_assert!(items.is_sorted());
             let mut digest = Digest::default();
             for &item in &items {

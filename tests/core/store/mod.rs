@@ -28,8 +28,8 @@ fn bytes(text: &str) -> Vec<u8> {
     text.as_bytes().into()
 }
 
-/// Keys and their versions.
-type Versions = Vec<(Box<str>, Version)>;
+/// Key hashes and their versions.
+type Versions = Vec<(u64, Version)>;
 
 /// All visible state of a store.
 fn everything(store: &Store) -> (Contents, Digest, u64, usize, usize, Versions) {
@@ -37,7 +37,7 @@ fn everything(store: &Store) -> (Contents, Digest, u64, usize, usize, Versions) 
         .recent_updates()
         .news(Known::default(), WALL_MS)
         .iter()
-        .map(|update| (update.key.clone(), update.version))
+        .map(|update| (update.hash, update.version))
         .collect();
     let (live, tombstones) = (store.live(), store.tombstones());
     (contents(store), store.root(), store.bytes(), live, tombstones, recent)

@@ -2,14 +2,12 @@
 
 use super::{bytes, store_with_quota};
 use crate::support::{WALL_MS, value};
-use gossip_sidecar::{
-    Known, MAX_RECENT_KEY_BYTES, MAX_RECENT_UPDATES, Merged, RECENT_FOR_MS, Store, Version,
-};
+use gossip_sidecar::{Known, MAX_RECENT_UPDATES, Merged, RECENT_FOR_MS, Store, Version, key_hash};
 
 /// The keys that are news to a peer of which this is known.
 fn news_to(store: &Store, known: Known, wall_ms: u64) -> Vec<String> {
     let news = store.recent_updates().news(known, wall_ms);
-    news.iter().map(|update| update.key.to_string()).collect()
+    news.iter().map(|update| store.updated(update).unwrap().key().to_owned()).collect()
 }
 
 fn news(store: &Store, wall_ms: u64) -> Vec<String> {
@@ -25,7 +23,7 @@ fn recent_updates_are_the_newest_changes_one_for_each_key() {
     let is_recent = |store: &Store, key: &str| {
         let version = store.entry(key).unwrap().version;
         let news = store.recent_updates().news(Known::default(), WALL_MS);
-        news.iter().any(|update| &*update.key == key && update.version == version)
+        news.iter().any(|update| update.hash == key_hash(key) && update.version == version)
     };
     assert_eq!(news(&store, WALL_MS).len(), MAX_RECENT_UPDATES);
     for index in 0..MAX_RECENT_UPDATES + 4 {
@@ -54,15 +52,6 @@ fn a_change_is_recent_for_a_limited_time() {
     let known = store.entry("a").unwrap().clone();
     assert_eq!(store.merge(known, WALL_MS + 2 * RECENT_FOR_MS), Merged::Known);
     assert!(news(&store, WALL_MS + 2 * RECENT_FOR_MS).is_empty());
-}
-
-#[test]
-fn a_key_beyond_the_limit_is_no_recent_update() {
-    let mut store = store_with_quota(1 << 20);
-    let longest = "k".repeat(MAX_RECENT_KEY_BYTES);
-    let _ = store.put(&longest, bytes("v"), None, WALL_MS);
-    let _ = store.put(&format!("{longest}k"), bytes("v"), None, WALL_MS);
-    assert_eq!(news(&store, WALL_MS), [longest]);
 }
 
 #[test]
