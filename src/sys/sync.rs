@@ -1,6 +1,7 @@
 //! Locking that ignores poisoning, a queue of events and a counting semaphore.
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::thread::Thread;
 use std::time::Duration;
 
 /// Locks a mutex even if it is poisoned: the panic has been logged, and it is better to keep serving.
@@ -12,28 +13,32 @@ pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// and it spins and yields under contention.
 pub struct EventQueue<T> {
     events: Mutex<Vec<T>>,
-    filled: Condvar,
+    consumer: OnceLock<Thread>,
 }
 
 impl<T> EventQueue<T> {
     pub const fn new() -> Self {
-        Self { events: Mutex::new(Vec::new()), filled: Condvar::new() }
+        Self { events: Mutex::new(Vec::new()), consumer: OnceLock::new() }
     }
 
     pub fn push(&self, event: T) {
-        let mut events = lock(&self.events);
-        events.push(event);
-        // The consumer only waits on an empty queue.
-        if events.len() == 1 {
-            drop(events);
-            self.filled.notify_one();
-        }
+        self.push_quietly(event);
+        // Unlike a condition variable, this needs no system call while the consumer is awake.
+        self.consumer.get().into_iter().for_each(Thread::unpark);
     }
 
-    /// Moves all events to `batch`, waiting up to `within` for the first.
+    /// Adds an event without waking the consumer.
+    pub fn push_quietly(&self, event: T) {
+        lock(&self.events).push(event);
+    }
+
+    /// Moves all events to `batch`, waiting up to `within` for the first. May return early with none.
     pub fn take(&self, batch: &mut Vec<T>, within: Duration) {
-        let waited = self.filled.wait_timeout_while(lock(&self.events), within, |it| it.is_empty());
-        batch.append(&mut waited.unwrap_or_else(PoisonError::into_inner).0);
+        self.consumer.get_or_init(std::thread::current);
+        if lock(&self.events).is_empty() {
+            std::thread::park_timeout(within);
+        }
+        batch.append(&mut lock(&self.events));
     }
 }
 
