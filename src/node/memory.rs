@@ -17,6 +17,7 @@ const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
 
 /// The process at rest: its code, the tables of an empty store, the threads that always run. Measured: 2.0 MiB.
+/// The rest is for the logs of recent updates and changes.
 const IDLE_BYTES: u64 = 2 * MIB + 512 * KIB;
 
 /// Real memory as a percentage of what the quota counts.

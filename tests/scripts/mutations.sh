@@ -208,7 +208,7 @@ mutation "DNS: a failed look-up means that there is nobody" src/core/gossip/disc
 mutation "DNS: one NXDOMAIN removes pods that respond" src/core/gossip/discovery.rs \
     'if coverage != Coverage::Complete {' 'if coverage == Coverage::Truncated {' --test core_tests simulation::dns
 mutation "DNS: a cached NXDOMAIN is not waited for" src/core/gossip/lifecycle.rs \
-    '=> DENIED_TIMEOUT_MS,' '=> DENIED_TIMEOUT_MS / 2,' --test core_tests simulation::dns
+    'DENIED_TIMEOUT_MS.max(' '(DENIED_TIMEOUT_MS / 2).max(' --test core_tests simulation::dns
 mutation "DNS: replicas=all goes by a stale list" src/core/gossip/members.rs \
     'self.discovery.is_fresh(now_ms)' 'self.discovery.is_fresh(now_ms * 0)' --test core_tests scheduler::discovery
 mutation "DNS: an unlisted caller is looked up only once" src/core/gossip/members.rs \

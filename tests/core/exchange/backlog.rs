@@ -4,7 +4,7 @@ use crate::support::{
     Hook, Outcome, WALL_MS, contents, exchange_knowing, finish_exchange, has_all, isolated_member,
     member, store_with, values,
 };
-use gossip_sidecar::{Exchange, Identity, Known, Store, Subtree};
+use gossip_sidecar::{Exchange, FULL_TURN_BYTES, Identity, Known, Store, Subtree};
 use std::ops::ControlFlow::Continue;
 
 /// Two stores that were equal before the first took a burst of writes.
@@ -115,6 +115,6 @@ fn a_writer_that_outruns_its_backlog_is_still_confirmed() {
         }
         Continue(())
     });
-    assert!(has_backlog(&outcome) && outcome.turns[2].len() < 600_000);
+    assert!(has_backlog(&outcome) && outcome.turns[2].len() < FULL_TURN_BYTES / 2);
     assert!(outcome.initiator.confirmed && has_all(&burst.head, &before));
 }
