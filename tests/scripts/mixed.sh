@@ -35,9 +35,10 @@ all_have_what_was_written() {
     done
 }
 
-# refuses_nobody NODE TEXT: neither for the protocol and its words, nor for keys. Being busy is no refusal of that kind.
+# refuses_nobody NODE TEXT: neither for the protocol and its words, nor for keys. Being busy is no refusal of that kind, nor is
+# a handshake that one of the three other nodes cut short by exiting.
 refuses_nobody() {
-    same "$(fetch "${url[$1]}/stats" | grep -E '^(nRefused|panics=)' | grep -vE '^nRefused(Busy=.*|.*=0)$')" panics=0 "$2"
+    same "$(fetch "${url[$1]}/stats" | grep -E '^(nRefused|panics=)' | grep -vE '^nRefused(Busy=.*|Unproven=[1-3]|.*=0)$')" panics=0 "$2"
 }
 
 # soon TEXT COMMAND...: like `eventually`, but ends the test at a failure, since the rest would fail for the same reason.
