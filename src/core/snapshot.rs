@@ -12,7 +12,7 @@ use crate::core::gossip::members::Members;
 use crate::core::store::digest::{Digest, Prefix};
 use crate::core::store::isolation::{Checkpoint, MAX_CHECKPOINTS};
 use crate::core::store::map::{Merged, Store};
-use crate::core::store::shards::SHARD_DEPTH;
+use crate::core::store::shards::{Cursor, SHARD_DEPTH};
 use crate::core::store::version::parse_hex;
 use crate::core::wire::{MAX_LINE_BYTES, MAX_LINE_ITEMS, Message, ReadError, write_record};
 use siphasher::sip::SipHasher13;
@@ -24,7 +24,7 @@ const FIRST_LINE: &str = "gossip-sidecar snapshot 1";
 /// 16 hex digits and a line feed.
 const CHECKSUM_BYTES: usize = 17;
 
-/// A step scans at most one slice and copies this much plus one record, so requests hardly wait.
+/// A step copies at most this much plus one record, so requests hardly wait.
 pub const SNAPSHOT_STEP_BYTES: usize = 1024;
 
 /// The buffer for reading or writing the file.
@@ -125,9 +125,10 @@ pub fn snapshot_stamp(store: &Store) -> (u64, Digest, usize) {
 #[derive(Default)]
 pub struct SnapshotWriter {
     former_ids: Vec<(u32, u64)>,
-    /// The shard or slice to copy next.
+    /// The shard that is being copied.
     next: Option<Prefix>,
-    /// The hashes of the previous one that did not fit into its step.
+    cursor: Cursor,
+    /// The hashes left of the previous shard, if its table was rebuilt while it was being copied.
     deferred: Vec<u64>,
     records: u64,
     is_finished: bool,
@@ -153,7 +154,7 @@ impl SnapshotWriter {
 
     /// Copies the next part of the store; returns whether there is more. Call [`Self::flush`] next.
     pub fn step(&mut self, store: &mut Store, wall_ms: u64) -> bool {
-        // Short steps take twice the work, and a drain has little time.
+        // A drain has little time, and each step may have to wait for the lock.
         let limit = if store.is_draining() { SNAPSHOT_BUFFER_BYTES } else { SNAPSHOT_STEP_BYTES };
         if !self.deferred.is_empty() {
             while self.out.len() < limit {
@@ -165,19 +166,19 @@ impl SnapshotWriter {
             }
         } else if let Some(next) = self.next {
             let shard = store.shard(next.first());
-            // A shard that was begun in slices is finished in slices, even if it shrinks.
-            let slice = Some(shard.slice_at(next.first()))
-                .filter(|it| it.first() == next.first())
-                .unwrap_or(next);
-            shard.scan(slice, &mut |entry| {
-                if self.out.len() < limit {
+            if shard.has_lost(&self.cursor) {
+                // Starting over might never end. Some records are now written twice, which is harmless.
+                shard.scan(next, &mut |entry| self.deferred.push(entry.hash()));
+            } else {
+                while let Some(entry) = shard.advance(&mut self.cursor) {
                     write_record(&mut self.out, entry);
                     self.records += 1;
-                } else {
-                    self.deferred.push(entry.hash());
+                    if self.out.len() >= limit {
+                        return true;
+                    }
                 }
-            });
-            self.next = slice.next();
+            }
+            (self.next, self.cursor) = (next.next(), Cursor::default());
         } else {
             self.write_trailer(store, wall_ms);
         }

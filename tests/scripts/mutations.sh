@@ -441,6 +441,8 @@ backlog "the roots are not compared again" src/core/exchange/compare.rs 'return 
 backlog "an isolated node sends one" src/core/exchange/reply.rs '|_| self.may_send_unasked()' '|_| true'
 mutation "only the first slice of a large shard is sent" src/core/exchange/reply.rs \
     'bucket.contains(next.first())' 'bucket.contains(next.first()) && false' --test core_tests exchange::turns
+mutation "a snapshot walks on through a rebuilt table" src/core/snapshot.rs \
+    'shard.has_lost(&self.cursor)' 'shard.has_lost(&self.cursor) && false' --test core_tests snapshot::
 
 require_rules mutations
 

@@ -2,7 +2,7 @@
 
 use crate::core::store::digest::{Digest, FAN_OUT, Item, Prefix, digit_at};
 use crate::core::store::entry::{
-    Entry, MAX_INTERVALS, PREFETCH_BATCH, prefetch_keys, visit_prefetched,
+    Entry, MAX_INTERVALS, PREFETCH_BATCH, prefetch_keys, prefetch_whole, visit_prefetched,
 };
 use hashbrown::HashTable;
 
@@ -40,6 +40,15 @@ pub struct Shard {
     hasher: TableHasher,
     digest: Digest,
     intervals: Intervals,
+    /// Changes whenever entries may have moved to other slots.
+    layout: u64,
+}
+
+/// A position in a shard's table, from which a walk can resume after the store was unlocked.
+#[derive(Default)]
+pub struct Cursor {
+    slot: usize,
+    layout: u64,
 }
 
 impl Shard {
@@ -50,6 +59,7 @@ impl Shard {
             hasher: TableHasher::new(seed),
             digest: Digest::default(),
             intervals: Intervals::default(),
+            layout: 0,
         }
     }
 
@@ -72,6 +82,7 @@ impl Shard {
         let Some(old) = self.entries.find_mut(slot, |old| old.key_bytes() == entry.key_bytes())
         else {
             entry.set_interval(0);
+            self.layout += u64::from(self.entries.len() == self.entries.capacity());
             self.entries.insert_unique(slot, entry, |entry| hasher.of(entry.hash()));
             self.intervals.new += 1;
             return None;
@@ -92,6 +103,26 @@ impl Shard {
     /// All entries, in no order.
     pub fn entries(&self) -> impl Iterator<Item = &Entry> + Clone {
         self.entries.iter()
+    }
+
+    /// The next entry in the table. A walk meets each lasting entry once, unless it loses its position.
+    pub fn advance(&self, cursor: &mut Cursor) -> Option<&Entry> {
+        let mut slots = cursor.slot..self.entries.num_buckets();
+        let entry = slots.find_map(|slot| {
+            if slot % PREFETCH_BATCH == 0 {
+                let ahead =
+                    (slot..slot + PREFETCH_BATCH).filter_map(|it| self.entries.get_bucket(it));
+                prefetch_whole(ahead);
+            }
+            self.entries.get_bucket(slot)
+        });
+        *cursor = Cursor { slot: slots.start, layout: self.layout };
+        entry
+    }
+
+    /// Whether the table was rebuilt since the cursor last advanced.
+    pub fn has_lost(&self, cursor: &Cursor) -> bool {
+        cursor.slot > 0 && cursor.layout != self.layout
     }
 
     /// The bucket around `hash` that is scanned at once: the shard, or a sixteenth of a large one.
