@@ -26,7 +26,7 @@ pub fn key_bytes_hash(key: &[u8]) -> u64 {
 
 /// The hex digit of `hash` that selects a child of its bucket at `depth`.
 pub fn digit_at(depth: u8, hash: u64) -> usize {
-    (hash << (4 * depth) >> 60) as usize
+    (hash.rotate_left(4 * u32::from(depth)) >> 60) as usize
 }
 
 /// An entry without its key and value: enough to tell which side has the newer one.
