@@ -443,6 +443,8 @@ mutation "only the first slice of a large shard is sent" src/core/exchange/reply
     'bucket.contains(next.first())' 'bucket.contains(next.first()) && false' --test core_tests exchange::turns
 mutation "a snapshot walks on through a rebuilt table" src/core/snapshot.rs \
     'shard.has_lost(&self.cursor)' 'shard.has_lost(&self.cursor) && false' --test core_tests snapshot::
+mutation "a node rests before it has seen every peer" src/core/gossip/members.rs \
+    'it.seen_at == self.revision' 'it.seen_at <= self.revision' --test core_tests simulation::rest
 
 require_rules mutations
 

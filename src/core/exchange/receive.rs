@@ -198,6 +198,7 @@ impl Exchange {
             store.has_caught_up(summary.peer_is_full);
         }
         if !self.misses {
+            summary.is_peer_seen = self.peer.revision.is_some();
             let seen = store.seen_revisions_mut();
             seen.inherit(&self.peer.saw_others_at);
             self.peer.revision.into_iter().for_each(|revision| seen.record(responder, revision));

@@ -66,3 +66,23 @@ fn a_node_that_nobody_can_call_keeps_polling() {
     simulator.put(0, "key", b"value");
     assert!(simulator.run_until_equal(12 * SECOND_US / 10));
 }
+
+/// A node that was isolated drops deleted keys only as far as its peer has seen it.
+#[test]
+fn no_node_rests_before_it_has_seen_the_last_revision_of_every_peer() {
+    for seed in 0..10 {
+        let mut simulator = rested(Settings { seed, nodes: 10, ..Settings::default() });
+        (0..100).for_each(|number| simulator.put(number % 10, &format!("key {number}"), b""));
+        simulator.run_for(25 * SECOND_US);
+        let stores = || simulator.nodes.iter().map(|node| &node.store);
+        for store in stores() {
+            for peer in stores().filter(|peer| peer.node() != store.node()) {
+                assert_eq!(
+                    store.seen_revisions().of(peer.node()),
+                    Some(peer.revision()),
+                    "seed {seed}"
+                );
+            }
+        }
+    }
+}
