@@ -77,25 +77,23 @@ fn a_shard_that_shrinks_or_grows_while_it_is_copied_loses_nothing() {
     let keys = keys_in(Prefix::of(0, 2), "key", 600);
     let records: Vec<_> =
         keys.iter().map(|key| value(key, Version::new(WALL_MS, 0, 9), b"")).collect();
-    let stable = contents(&store_with(1, &records[..100]));
-    let mut repeated = 0;
-    for steps in 0..40 {
-        let shrunk =
-            save_while(&mut store_with(1, &records), &Recovery::default(), steps, |store| {
-                keys[100..].iter().for_each(|key| store.purge(key));
-            });
-        let grown =
-            save_while(&mut store_with(1, &records[..100]), &Recovery::default(), steps, |store| {
-                records.iter().for_each(|record| _ = store.merge(record.clone(), WALL_MS));
-            });
-        for file in [shrunk, grown] {
+    for round in 0..40 {
+        // A full table, in which many entries lie beyond their slot and move back when it grows.
+        let (stable, others) = records[10 * round..].split_at(112);
+        let (steps, recovery) = (1 + round % 3, Recovery::default());
+        let shrunk = save_while(&mut store_with(1, &records), &recovery, steps, |store| {
+            others.iter().for_each(|record| store.purge(record.key()));
+        });
+        let grown = save_while(&mut store_with(1, stable), &recovery, steps, |store| {
+            others.iter().for_each(|record| _ = store.merge(record.clone(), WALL_MS));
+        });
+        for (file, has_repeats) in [(shrunk, false), (grown, true)] {
             let (restored, _) = restore(&file, 2);
-            assert!(has_all(&restored, &stable), "after {steps} steps");
+            assert!(has_all(&restored, &contents(&store_with(1, stable))), "round {round}");
             let count = format!("\nend {} ", restored.live());
-            repeated += usize::from(!String::from_utf8_lossy(&file).contains(&count));
+            assert_eq!(!String::from_utf8_lossy(&file).contains(&count), has_repeats);
         }
     }
-    assert!((1..10).contains(&repeated), "only a rebuilt table repeats records: {repeated}");
 }
 
 #[test]

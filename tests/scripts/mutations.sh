@@ -252,7 +252,7 @@ mutation "an address that is missing from one answer has left" src/core/gossip/p
 mutation "what never responded is said to be back" src/core/gossip/peers.rs \
     'has_joined, true) {' 'has_joined, true) && !was_failing {' --test core_tests scheduler::transitions
 mutation "a peer that has failed once waits for its round" src/core/gossip/scheduler.rs \
-    '.chain(self.peers.suspects())' '' --test core_tests scheduler::transitions
+    'self.peers.suspects()' 'self.peers.suspects().take(0)' --test core_tests scheduler::transitions
 mutation "the peer may want more than was offered" src/core/exchange/receive.rs \
     'self.offered.checked_sub(hashes.len()).ok_or(Refusal::Grammar)?' 'self.offered.saturating_sub(hashes.len())' \
     --test core_tests exchange::turns
