@@ -14,7 +14,9 @@ pub fn write(members: &Members<SocketAddr>, is_json: bool, now_ms: u64) -> Strin
     for member in members.listed() {
         array.item().push_str(&object(member, &fields(member)));
     }
-    format!("{{\"peers\":{}}}\n", array.finish())
+    let mut object = json::Composite::object();
+    object.named("peers").push_str(&array.finish());
+    object.finish() + "\n"
 }
 
 /// The most peers that a line names.

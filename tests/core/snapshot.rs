@@ -24,6 +24,7 @@ fn save_while(
         let has_more = writer.step(store, WALL_MS);
         let bytes = writer.flush(&mut file).unwrap();
         if !has_more {
+            assert!(bytes < 8 * SNAPSHOT_STEP_BYTES, "the trailer is written in one step");
             break;
         }
         assert!(bytes < 2 * SNAPSHOT_STEP_BYTES);

@@ -95,7 +95,7 @@ impl Exchange {
         let is_long = |known: &Known| {
             backlog(store, *known, self.heard_at_ms).nth(MAX_RECENT_UPDATES).is_some()
         };
-        let known = self.backlog_after.take().filter(is_long).filter(|_| self.may_send_unasked());
+        let known = self.backlog_after.take().filter(|_| self.may_send_unasked()).filter(is_long);
         self.turn.backlog = known.map(|known| (known, store.revision() + MAX_BACKLOG_GROWTH));
         known.is_some()
     }

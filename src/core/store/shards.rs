@@ -101,7 +101,7 @@ impl Shard {
     }
 
     /// All entries, in no order.
-    pub fn entries(&self) -> impl Iterator<Item = &Entry> + Clone {
+    pub fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.entries.iter()
     }
 
