@@ -62,6 +62,7 @@ for target in "${targets[@]}"; do
         passed=$((passed + 1))
     else
         echo "=== $target"
+        grep -a -A 3 'panicked at' "$logs/$target" # The backtrace may push it out of the tail.
         tail -n 40 "$logs/$target"
         failed=$((failed + 1))
     fi

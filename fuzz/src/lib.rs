@@ -1,8 +1,8 @@
 //! What the targets share: measured memory, and the invariants of a store.
 
 use gossip_sidecar::{
-    Digest, ENTRY_OVERHEAD_BYTES, EXPIRY_OVERHEAD_BYTES, Entry, Item, Limits, SHARDS, Store,
-    key_hash,
+    Digest, ENTRY_OVERHEAD_BYTES, EPHEMERAL_GRACE_MS, EXPIRY_OVERHEAD_BYTES, Entry, Item, Limits,
+    SHARDS, Store, key_hash,
 };
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::collections::BTreeMap;
@@ -62,7 +62,7 @@ pub fn contents(store: &Store) -> BTreeMap<Box<str>, Entry> {
 /// Asserts that everything that a store derives from its entries agrees with them.
 pub fn assert_consistent(store: &Store) {
     let mut root = Digest::default();
-    let (mut bytes, mut live, mut expiry_in_ms) = (0, 0, None);
+    let (mut bytes, mut live, mut due) = (0, 0, Vec::new());
     let now_ms = store.now_ms(WALL_MS);
     for (key, entry) in contents(store) {
         root.add(Item { hash: key_hash(&key), version: entry.version });
@@ -72,19 +72,28 @@ pub fn assert_consistent(store: &Store) {
             length => length.unwrap_or(0) + EXPIRY_OVERHEAD_BYTES,
         };
         live += usize::from(!entry.is_tombstone());
-        let expiry_ms = match entry.expires_ms() {
-            // A tombstone is kept through the whole of its last millisecond, a value is not.
-            None if entry.is_tombstone() => Some(entry.version.ms() + TOMBSTONE_TTL_MS + 1),
-            expires_ms => expires_ms.map(|expires_ms| expires_ms.max(1)),
-        };
-        if let Some(expiry_ms) = expiry_ms {
-            let left_ms = expiry_ms.saturating_sub(now_ms);
-            expiry_in_ms = Some(expiry_in_ms.map_or(left_ms, |least: u64| least.min(left_ms)));
-        }
+        due.extend(due_ms(&entry).map(|bounds| bounds.map(|ms| ms.saturating_sub(now_ms))));
     }
     assert_eq!(store.root(), root, "digest");
     assert_eq!(store.bytes(), bytes, "bytes");
     assert_eq!(store.live(), live, "live");
     assert_eq!(store.tombstones(), root.count - live, "tombstones");
-    assert_eq!(store.next_expiry_in_ms(WALL_MS), expiry_in_ms, "due");
+    let [earliest, latest] = [0, 1].map(|end| due.iter().map(|bounds| bounds[end]).min());
+    let next = store.next_expiry_in_ms(WALL_MS);
+    assert!((earliest..=latest).contains(&next), "due in {next:?}, not {earliest:?}..={latest:?}");
+}
+
+/// The earliest and the latest time at which the store may next look at an entry. They differ for
+/// the tombstone of an expired value, whose age counts first from its version, then from its expiry.
+fn due_ms(entry: &Entry) -> Option<[u64; 2]> {
+    let written_ms = entry.version.ms();
+    let expired_ms = entry.expired_ms().unwrap_or(written_ms);
+    if !entry.is_tombstone() {
+        entry.expires_ms().map(|ms| [ms; 2])
+    } else if entry.is_ephemeral() {
+        Some([(expired_ms + EPHEMERAL_GRACE_MS).next_multiple_of(1_000); 2])
+    } else {
+        // A tombstone is kept through the whole of its last millisecond, a value is not.
+        Some([written_ms, expired_ms.max(written_ms)].map(|ms| ms + TOMBSTONE_TTL_MS + 1))
+    }
 }
