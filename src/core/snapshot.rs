@@ -43,8 +43,8 @@ const MAX_RECOVERY_MS: u64 = 600_000;
 /// The state of a node that started from a snapshot. The default is that of any other node.
 ///
 /// The first peer to answer may be an empty newcomer, or have an equally stale file, and would spread
-/// deleted keys. So the node waits for the verdict of an established peer that remembers it, or else
-/// of all listed peers.
+/// deleted keys. Even one that remembers us may have seen less of us than another. So the node waits
+/// for the verdicts of all listed peers, unless an established one has every entry that is left.
 #[derive(Clone, Default)]
 pub struct Recovery {
     /// The processes whose store this one continues, newest first, each with its last revision. After
@@ -101,8 +101,7 @@ impl Recovery {
         self.verdicts.push((peer, summary.complete));
         let verdict = |node| self.verdicts.iter().find(|(id, _)| Some(*id) == node);
         let is_established = summary.caught_up && !summary.peer_is_isolated;
-        let is_witness = is_established && summary.peer_remembers_us;
-        if is_witness || listed().all(|node| verdict(node).is_some()) {
+        if is_established && summary.complete || listed().all(|node| verdict(node).is_some()) {
             self.is_withholding = false;
             self.is_isolated = match is_established {
                 true => !summary.complete,

@@ -200,7 +200,31 @@ fn a_node_that_restarts_again_and_again_in_isolation_is_still_recognized() {
     let called = restored.1.identity(member());
     exchange_as((&mut witness, member()), (&mut restored.0, called), WALL_MS);
     assert_eq!(rejoin(&mut restored, &mut witness).purged, 1);
+    restored.1 = Recovery::default();
+    rejoin(&mut restored, &mut witness);
     assert_eq!([restored.0.live(), witness.live()], [2 + 40; 2]);
+}
+
+#[test]
+fn a_peer_that_saw_only_a_part_of_the_file_does_not_vouch_for_the_rest() {
+    let (mut node, mut early) = node_and_witness(3);
+    let _ = node.put("deleted", Vec::new(), None, WALL_MS + 1);
+    let mut late = store(4);
+    (0..2).for_each(|_| drop(exchange(&mut late, &mut node, WALL_MS)));
+    late.purge("deleted");
+    let _ = node.put("unsent", Vec::new(), None, WALL_MS + 2);
+    let mut restored = restore(&save(&mut node), 3);
+    let mut members = Members::default();
+    members.set_addresses(&[2, 4]);
+    let mut call = |peer: &mut Store| {
+        let summary = rejoin(&mut restored, peer);
+        members.record_exchange(Some(peer.node()), &summary, 0);
+        restored.1.record_exchange(&members, true, &summary);
+        ["deleted", "unsent"].map(|key| peer.entry(key).is_some())
+    };
+    assert_eq!([(); 3].map(|()| call(&mut early)), [[false, false]; 3]);
+    assert_eq!([(); 2].map(|()| call(&mut late)), [[false, false]; 2]);
+    assert_eq!(call(&mut early), [false, true]);
 }
 
 #[test]

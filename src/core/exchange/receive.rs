@@ -189,7 +189,6 @@ impl Exchange {
     fn conclude(&mut self, store: &mut Store, responder: u32, ahead_ms: i64) {
         self.summary.clock_offset_ms = self.clock_offset_ms(store, ahead_ms);
         let summary = &mut self.summary;
-        summary.peer_remembers_us = self.peer.saw_us_at.is_some();
         summary.caught_up = !summary.peer_is_starting && !self.misses;
         // An incomplete exchange that dropped deleted keys may have left others behind.
         summary.caught_up &= summary.complete || summary.purged == 0;

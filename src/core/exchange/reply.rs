@@ -245,12 +245,10 @@ impl Exchange {
         seen.is_some_and(|revision| store.had_at(revision, version))
     }
 
-    /// An established peer that remembers us shows what was deleted, and may have the rest. A draining
-    /// node withholds nothing, since it may hold the last copy.
+    /// A draining node withholds nothing, since it may hold the last copy.
     fn withholds(&self, store: &Store, entry: &Entry) -> bool {
-        let is_witness = self.peer.saw_us_at.is_some() && !self.summary.peer_is_isolated;
         let is_own = entry.version.node() == store.node();
-        self.me.is_withholding && !is_witness && !is_own && !store.is_draining()
+        self.me.is_withholding && !is_own && !store.is_draining()
     }
 
     /// Deducts `cost` from a full peer's free space; returns false if it does not fit.
