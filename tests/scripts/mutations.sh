@@ -53,6 +53,8 @@ expiry "a value that replaces a longer-lived one is ephemeral" src/core/store/en
     'self.is_ephemeral() && !self.has_value(ms)' 'self.is_ephemeral()'
 mutation "expiry: a record stays ephemeral though it replaces a lasting value" src/core/store/merge.rs \
     'entry.ephemeral(false)' 'entry' --test core_tests store::merging
+mutation "expiry: a version that is ahead of the clock is forgotten and issued again" src/core/store/version.rs \
+    'version.time <= self.last' 'version.time > 0' --test core_tests store::merging
 expiry "a new connection loses the ephemeral mark" src/core/exchange/receive.rs \
     'record.ephemeral(true)' 'record'
 expiry "expired entries block writes" src/core/store/map.rs 'while self.bytes + needed > limit' 'while false'
@@ -136,6 +138,8 @@ mutation "a snapshot is sent before the peers were asked" src/core/snapshot.rs \
     'is_withholding: true' 'is_withholding: false' --test core_tests power_cuts::
 mutation "any peer vouches for a snapshot" src/core/snapshot.rs \
     'summary.caught_up && !summary.peer_is_isolated' 'true' --test core_tests power_cuts::
+mutation "a peer vouches for entries of a snapshot that it lacks" src/core/snapshot.rs \
+    'is_established && summary.complete ||' 'is_established ||' --test core_tests snapshot::
 mutation "what was seen after a snapshot counts for the next process" src/core/exchange/receive.rs \
     'revision.min(last)' 'revision.max(last)' --test core_tests snapshot::what
 mutation "a node is ready with deleted keys of its snapshot" src/core/exchange/receive.rs \

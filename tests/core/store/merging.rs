@@ -1,7 +1,7 @@
 //! Merging: its laws.
 
 use super::any_record;
-use crate::support::{WALL_MS, contents, fixed_seed, freshest, store_with};
+use crate::support::{WALL_MS, contents, fixed_seed, freshest, store, store_with};
 use gossip_sidecar::{Entry, Version};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -48,4 +48,20 @@ fn an_ephemeral_record_that_replaces_a_lasting_value_loses_its_mark() {
     let records = [lasting, brief.ephemeral(true)];
     let is_marked = |records| store_with(1, records).entry("key").unwrap().is_ephemeral();
     assert!(is_marked(&records[1..]) && !is_marked(&records[..]));
+}
+
+#[test]
+fn a_record_from_the_future_that_arrives_again_does_not_make_a_version_repeat() {
+    let later_ms = WALL_MS + 3_600_000;
+    let future = Entry::new("key", Version::new(later_ms, 0, 2), b"old", Some(WALL_MS + 1_000));
+    let mut store = store(1);
+    let [first, second] = [b"one", b"two"].map(|value| {
+        let _ = store.merge(future.clone().ephemeral(true), WALL_MS);
+        let _ = store.put("key", value.to_vec(), Some(2_000), WALL_MS);
+        let version = store.entry("key").unwrap().version;
+        // The time jumps ahead for a moment.
+        assert!(store.purge_expired(WALL_MS + 60_000) > 0);
+        version
+    });
+    assert!(first < second);
 }
