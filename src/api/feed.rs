@@ -32,6 +32,8 @@ pub struct Feed {
     seen: u64,
     /// The count in the last id that was sent.
     last_id: u64,
+    /// Whether the client came with the id of another process.
+    has_foreign_id: bool,
 }
 
 enum FeedStage {
@@ -71,7 +73,8 @@ impl Feed {
         let seen = last.and_then(|last| last.resume(store));
         let stage = if seen.is_some() { FeedStage::Synced } else { FeedStage::Reset };
         let seen = seen.unwrap_or(0);
-        Self { scope, stage, seen, last_id: seen }
+        let has_foreign_id = last.is_some_and(|last| last.node != store.node());
+        Self { scope, stage, seen, last_id: seen, has_foreign_id }
     }
 
     /// Whether the next step begins with a `reset`.
@@ -89,7 +92,9 @@ impl Feed {
     ) -> Result<FeedStep, TooLarge> {
         let piece = &mut EventWriter { out, room, now_ms: store.now_ms(wall_ms) };
         if self.is_reset() || store.changes().since(self.seen).is_none() {
-            piece.out.push_str("event: reset\ndata: {}\n\n");
+            // An empty id clears the client's. Otherwise it could resume elsewhere with half a copy.
+            let id = if std::mem::take(&mut self.has_foreign_id) { "id: \n" } else { "" };
+            writeln!(piece.out, "event: reset\n{id}data: {{}}\n");
             self.seen = store.changes().count();
             self.stage = FeedStage::State { shard: 0, after: None, is_next: true };
             return self.write_state(store, piece).map(|()| FeedStep::Reset);

@@ -298,6 +298,24 @@ fn a_state_is_told_to_its_end_while_more_changes_than_are_kept() {
     }
 }
 
+#[test]
+fn a_client_that_is_cut_off_after_another_pods_reset_does_not_resume_at_the_first() {
+    let [mut first, mut second] = [1, 2].map(store);
+    for store in [&mut first, &mut second] {
+        (0..20).for_each(|key| _ = store.put(&key.to_string(), b"v".to_vec(), None, START_MS));
+    }
+    let (rng, seen) = (&mut Rng::with_seed(0), &mut Feeds::default());
+    let mut client = Subscriber::new("", false, &first);
+    for _ in 0..20 {
+        while !client.step(&first, START_MS, false, rng, seen) {}
+        assert_eq!(client.map.len(), 20);
+        client.reconnect(&second, seen);
+        client.step(&second, START_MS, true, rng, seen);
+        client.reconnect(&first, seen);
+    }
+    assert!(seen.cut_off_in_state > 1, "{seen:?}");
+}
+
 fn check_seeds(seeds: std::ops::Range<u64>) {
     let mut seen = Seen::default();
     seeds.for_each(|seed| check(seed, &mut seen));

@@ -425,6 +425,8 @@ everywhere "a value expires without a change" src/core/store/map.rs \
     'if !(was_gone && is_tombstone) {' 'if !(was_gone && is_tombstone) && !has_merely_expired {'
 feed "a position of another process is taken for ours" src/api/preconditions.rs \
     'let is_ours = self.node == store.node();' 'let is_ours = self.node == store.node() || self.count > 0;'
+mutation "a reset leaves a client with the id of another process" src/api/feed.rs \
+    'last.node != store.node()' 'last.node == store.node()' --test core_tests feeds::a_client
 mutation "the state counts from its end" src/api/feed.rs \
     'out.push_str("event: synced\n");' 'self.seen = store.changes().count();
         out.push_str("event: synced\n");' --test core_tests feeds::a_state

@@ -115,7 +115,7 @@ impl Subscriber {
             None => assert!(event == ":\n\n" || event.starts_with("id: "), "{event}"),
         }
         if let Some(id) = field("id: ") {
-            self.last_id = Some(id.to_owned());
+            self.last_id = (!id.is_empty()).then(|| id.to_owned());
         }
     }
 
