@@ -83,10 +83,11 @@ fn statuses(mut bytes: &[u8], whole: bool) -> Vec<u16> {
             let found = response.headers.iter().find(|one| one.name.eq_ignore_ascii_case(name));
             found.map(|one| std::str::from_utf8(one.value).expect("headers are text"))
         };
-        if header("Transfer-Encoding").is_some() {
-            assert_eq!(header("Content-Type"), Some("text/event-stream"), "only feeds are chunked");
+        // A feed takes the rest of the connection, and is not chunked for HTTP/1.0.
+        if header("Content-Type") == Some("text/event-stream") {
             break;
         }
+        assert_eq!(header("Transfer-Encoding"), None, "only feeds are chunked");
         let length = header("Content-Length").map_or(0, |length| length.parse().expect("a number"));
         bytes = &bytes[start..];
         // The response to a HEAD has the length of a body, and none.
