@@ -13,7 +13,7 @@ use crate::core::store::digest::{Digest, Prefix};
 use crate::core::store::isolation::{Checkpoint, MAX_CHECKPOINTS};
 use crate::core::store::map::{Merged, Store};
 use crate::core::store::shards::{Cursor, SHARD_DEPTH};
-use crate::core::store::version::parse_hex;
+use crate::core::store::version::{Version, parse_hex};
 use crate::core::wire::{MAX_LINE_BYTES, MAX_LINE_ITEMS, Message, ReadError, write_record};
 use siphasher::sip::SipHasher13;
 use std::hash::Hasher;
@@ -50,8 +50,8 @@ pub struct Recovery {
     /// The processes whose store this one continues, newest first, each with its last revision. After
     /// two crashes in a row, peers may know only an earlier one.
     former_ids: Vec<(u32, u64)>,
-    /// Until the peers have shown what to drop, the node sends only its own writes.
-    is_withholding: bool,
+    /// The newest version in the file, until the peers have shown what to drop.
+    withholds_up_to: Option<Version>,
     /// Until its exchanges with them were complete, the node counts as isolated.
     is_isolated: bool,
     first_exchange_ms: Option<u64>,
@@ -64,18 +64,19 @@ impl Recovery {
     /// Adds the node's past to how it presents itself in an exchange.
     pub fn identity(&self, mut me: Identity) -> Identity {
         let since = |at_ms: Option<u64>| at_ms.map_or(0, |at_ms| me.age_ms.saturating_sub(at_ms));
-        if self.is_isolated && since(self.first_exchange_ms) < MAX_RECOVERY_MS {
+        let is_early = since(self.first_exchange_ms) < MAX_RECOVERY_MS;
+        if self.is_isolated && (is_early || me.is_isolated) {
             me.is_isolated = true;
             me.former_ids.clone_from(&self.former_ids);
-            me.is_withholding =
-                self.is_withholding && since(self.first_incomplete_ms) < MAX_WITHHOLDING_MS;
+            let may_withhold = is_early && since(self.first_incomplete_ms) < MAX_WITHHOLDING_MS;
+            me.withholds_up_to = self.withholds_up_to.filter(|_| may_withhold);
         }
         me
     }
 
     /// Whether peers are waiting for entries that the node withholds, so it should call everyone now.
     pub fn is_urgent(&self, age_ms: u64) -> bool {
-        self.is_withholding
+        self.withholds_up_to.is_some()
             && self.first_incomplete_ms.is_some_and(|ms| age_ms < ms + MAX_WITHHOLDING_MS)
     }
 
@@ -92,21 +93,18 @@ impl Recovery {
         if !summary.complete && (is_trusted || members.why_incomplete().is_none()) {
             self.first_incomplete_ms.get_or_insert(summary.began_at_age_ms);
         }
-        // An incomplete exchange that dropped entries may have stopped short of others.
-        if !is_trusted || (summary.purged > 0 && !summary.complete) {
+        // After progress, the next exchange reaches entries that this one did not.
+        if !is_trusted || (summary.is_cut_short && summary.purged + summary.taken > 0) {
             return;
         }
         let listed = || members.listed().iter().map(|member| member.node);
         self.verdicts.retain(|&(id, _)| id != peer && listed().any(|other| other == Some(id)));
         self.verdicts.push((peer, summary.complete));
         let verdict = |node| self.verdicts.iter().find(|(id, _)| Some(*id) == node);
-        let is_established = summary.caught_up && !summary.peer_is_isolated;
-        if is_established && summary.complete || listed().all(|node| verdict(node).is_some()) {
-            self.is_withholding = false;
-            self.is_isolated = match is_established {
-                true => !summary.complete,
-                false => self.verdicts.iter().any(|&(_, is_complete)| !is_complete),
-            };
+        let is_settled = summary.complete && summary.caught_up && !summary.peer_is_isolated;
+        if is_settled || listed().all(|node| verdict(node).is_some()) {
+            self.withholds_up_to = None;
+            self.is_isolated = !is_settled && self.verdicts.iter().any(|&(_, complete)| !complete);
         }
     }
 }
@@ -256,7 +254,7 @@ pub fn read_snapshot(
     let Trailer { clock_ms, former_ids, checkpoints } = trailer;
     store.resume(checkpoints, clock_ms, newest);
     let recovery =
-        Recovery { former_ids, is_withholding: true, is_isolated: true, ..Recovery::default() };
+        Recovery { former_ids, withholds_up_to: newest, is_isolated: true, ..Recovery::default() };
     Ok((store, recovery))
 }
 

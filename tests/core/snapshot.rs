@@ -50,6 +50,15 @@ fn rejoin((store, recovery): &mut (Store, Recovery), peer: &mut Store) -> Summar
     exchange_as((store, recovery.identity(member())), (peer, member()), WALL_MS).initiator
 }
 
+/// Like [`rejoin`], and records the result. DNS lists the nodes 2 and 4.
+fn consult(node: &mut (Store, Recovery), members: &mut Members<u32>, peer: &mut Store) -> Summary {
+    let summary = rejoin(node, peer);
+    members.set_addresses(&[2, 4]);
+    members.record_exchange(Some(peer.node()), &summary, 0);
+    node.1.record_exchange(members, true, &summary);
+    summary
+}
+
 /// Node 1, and a peer that has seen all its keys and then lost all trace of `old-0`.
 fn node_and_witness(keys: usize) -> (Store, Store) {
     let [mut node, mut witness] = [1, 2].map(|id| store_with(id, &values("old", keys)));
@@ -215,16 +224,45 @@ fn a_peer_that_saw_only_a_part_of_the_file_does_not_vouch_for_the_rest() {
     let _ = node.put("unsent", Vec::new(), None, WALL_MS + 2);
     let mut restored = restore(&save(&mut node), 3);
     let mut members = Members::default();
-    members.set_addresses(&[2, 4]);
     let mut call = |peer: &mut Store| {
-        let summary = rejoin(&mut restored, peer);
-        members.record_exchange(Some(peer.node()), &summary, 0);
-        restored.1.record_exchange(&members, true, &summary);
-        ["deleted", "unsent"].map(|key| peer.entry(key).is_some())
+        let summary = consult(&mut restored, &mut members, peer);
+        assert!(peer.entry("deleted").is_none());
+        (peer.entry("unsent").is_some(), summary.caught_up)
     };
-    assert_eq!([(); 3].map(|()| call(&mut early)), [[false, false]; 3]);
-    assert_eq!([(); 2].map(|()| call(&mut late)), [[false, false]; 2]);
-    assert_eq!(call(&mut early), [false, true]);
+    assert_eq!([call(&mut early), call(&mut early), call(&mut late)], [(false, false); 3]);
+    assert_eq!(call(&mut early), (true, true));
+}
+
+#[test]
+fn a_comparison_that_was_cut_short_is_no_verdict() {
+    let deleted = keys_in(Prefix::of(u64::MAX, 2), "deleted", 1).remove(0);
+    let mut node = store_with(1, &values("old", 3 * MAX_PENDING));
+    let mut witness = store_with(2, &values("old", 3 * MAX_PENDING));
+    let _ = node.put(&deleted, Vec::new(), None, WALL_MS);
+    exchange(&mut witness, &mut node, WALL_MS);
+    witness.purge(&deleted);
+    for key in contents(&witness).keys() {
+        let _ = witness.put(key, Vec::new(), None, WALL_MS);
+    }
+    let (mut restored, mut newcomer) = (restore(&save(&mut node), 3), store(4));
+    let mut members = Members::default();
+    let summary = consult(&mut restored, &mut members, &mut witness);
+    assert!(summary.is_cut_short && summary.purged == 0 && summary.taken > 0, "{summary:?}");
+    (0..5).for_each(|_| _ = consult(&mut restored, &mut members, &mut newcomer));
+    assert!(newcomer.entry(&deleted).is_none());
+    assert_eq!(newcomer.live() as u64, summary.taken, "what is newer than the file passes");
+}
+
+#[test]
+fn a_node_that_is_only_ever_called_keeps_deleted_keys_to_itself() {
+    let (mut node, mut witness) = node_and_witness(3);
+    let (mut restored, mut recovery) = restore(&save(&mut node), 3);
+    for age_ms in [0, 3_600_000] {
+        let me = recovery.identity(Identity { age_ms, ..isolated_member() });
+        let outcome = exchange_as((&mut witness, member()), (&mut restored, me), WALL_MS);
+        recovery.record_exchange(&Members::<u32>::default(), false, &outcome.responder);
+        assert_eq!([restored.live(), witness.live()], [3, 2]);
+    }
 }
 
 #[test]

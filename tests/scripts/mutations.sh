@@ -135,15 +135,21 @@ mutation "a snapshot forgets what its node has seen" src/core/snapshot.rs \
 mutation "a snapshot forgets the processes before its writer" src/core/snapshot.rs \
     'if recovery.is_isolated { 0 }' 'if false { 0 }' --test core_tests snapshot::a_node_that
 mutation "a snapshot is sent before the peers were asked" src/core/snapshot.rs \
-    'is_withholding: true' 'is_withholding: false' --test core_tests power_cuts::
+    'withholds_up_to: newest' 'withholds_up_to: None' --test core_tests power_cuts::
 mutation "any peer vouches for a snapshot" src/core/snapshot.rs \
     'summary.caught_up && !summary.peer_is_isolated' 'true' --test core_tests power_cuts::
 mutation "a peer vouches for entries of a snapshot that it lacks" src/core/snapshot.rs \
-    'is_established && summary.complete ||' 'is_established ||' --test core_tests snapshot::
+    'summary.complete && summary.caught_up' '!summary.peer_is_starting' --test core_tests snapshot::
+mutation "half a comparison is a verdict on a snapshot" src/core/snapshot.rs \
+    'summary.purged + summary.taken > 0' 'summary.purged > 0' --test core_tests snapshot::
+mutation "a node is ready while it withholds its snapshot" src/core/exchange/receive.rs \
+    ' && self.me.withholds_up_to.is_none()' '' --test core_tests snapshot::
+mutation "a restored node that is only ever called forgets its former ids" src/core/snapshot.rs \
+    '(is_early || me.is_isolated)' 'is_early' --test core_tests snapshot::
 mutation "what was seen after a snapshot counts for the next process" src/core/exchange/receive.rs \
     'revision.min(last)' 'revision.max(last)' --test core_tests snapshot::what
 mutation "a node is ready with deleted keys of its snapshot" src/core/exchange/receive.rs \
-    'summary.caught_up &= summary.complete || summary.purged == 0;' '' --test core_tests snapshot::a_node_has
+    'summary.purged == 0 && ' '' --test core_tests snapshot::a_node_has
 mutation "the clock starts behind its snapshot" src/core/store/merge.rs \
     'observe(newest, clock_ms)' 'observe(newest, clock_ms.min(0))' --test core_tests snapshot::a_clock
 mutation "what a node with a slow clock deletes is forgotten at once" src/core/store/merge.rs \
@@ -165,7 +171,7 @@ mutation "records are taken beyond the ceiling" src/core/store/merge.rs \
 mutation "a full node is sent what it lacks" src/core/exchange/reply.rs \
     'peer_lacks_key && !self.reserve_at_peer(entry.cost())' 'peer_lacks_key && !self.reserve_at_peer(entry.cost().min(0))' --test core_tests exchange::full
 mutation "what a peer refuses for lack of room counts as held there" src/core/exchange/receive.rs \
-    'Message::Missing => self.peer_misses = true,' 'Message::Missing => {}' --test core_tests exchange::full
+    'is_cut_short) = (true, true),' 'is_cut_short) = (false, true),' --test core_tests exchange::full
 mutation "a full node confirms what it lacks, and its peer does not see it" src/core/exchange/receive.rs \
     'self.say_full(store);
                 self.say_missing();' 'self.say_full(store);' --test core_tests simulation::full

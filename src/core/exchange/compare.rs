@@ -159,14 +159,14 @@ impl Exchange {
             self.turn.to_ask.push_back(bucket);
         } else {
             self.say_missing();
-            self.say_withheld();
+            self.cut_short();
         }
     }
 
     pub(super) fn send(&mut self, bucket: Prefix, peer_lacks_key: bool) {
         match self.can_queue() {
             true => self.turn.to_send.push(ToSend { bucket, peer_lacks_key }),
-            false => self.say_withheld(),
+            false => self.cut_short(),
         }
     }
 

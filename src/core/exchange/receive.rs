@@ -68,7 +68,7 @@ impl Exchange {
                 self.hear_record(store, if is_ephemeral { record.ephemeral(true) } else { record });
             }
             Message::Legacy(ms) if self.version > 1 => self.peer.legacy_until_ms = Some(ms),
-            Message::Missing => self.peer_misses = true,
+            Message::Missing => (self.peer_misses, self.summary.is_cut_short) = (true, true),
             Message::Withheld => self.misses = true,
             Message::End if self.turns < MAX_TURNS => {
                 self.turns += 1;
@@ -190,8 +190,9 @@ impl Exchange {
         self.summary.clock_offset_ms = self.clock_offset_ms(store, ahead_ms);
         let summary = &mut self.summary;
         summary.caught_up = !summary.peer_is_starting && !self.misses;
-        // An incomplete exchange that dropped deleted keys may have left others behind.
-        summary.caught_up &= summary.complete || summary.purged == 0;
+        // An incomplete exchange that dropped or withheld entries may have left deleted keys here.
+        summary.caught_up &=
+            summary.complete || summary.purged == 0 && self.me.withholds_up_to.is_none();
         summary.confirmed = !summary.peer_is_draining && !self.peer_misses;
         if summary.caught_up {
             store.has_caught_up(summary.peer_is_full);

@@ -175,7 +175,7 @@ impl Exchange {
             self.say_missing();
         }
         if had_questions || had_records {
-            self.say_withheld();
+            self.cut_short();
         }
     }
 
@@ -248,7 +248,7 @@ impl Exchange {
     /// A draining node withholds nothing, since it may hold the last copy.
     fn withholds(&self, store: &Store, entry: &Entry) -> bool {
         let is_own = entry.version.node() == store.node();
-        self.me.is_withholding && !is_own && !store.is_draining()
+        Some(entry.version) <= self.me.withholds_up_to && !is_own && !store.is_draining()
     }
 
     /// Deducts `cost` from a full peer's free space; returns false if it does not fit.
