@@ -234,6 +234,23 @@ fn a_peer_that_saw_only_a_part_of_the_file_does_not_vouch_for_the_rest() {
 }
 
 #[test]
+fn only_an_established_peer_with_the_same_entries_ends_the_withholding() {
+    let starting = Identity { is_ready: false, ..member() };
+    for (peer, withholds) in [(member(), false), (isolated_member(), true), (starting, true)] {
+        let mut twin = store_with(2, &values("old", 3));
+        let (mut restored, mut recovery) = restore(&save(&mut twin), 3);
+        let ours = (&mut restored, recovery.identity(member()));
+        let summary = exchange_as(ours, (&mut twin, peer), WALL_MS).initiator;
+        let mut members = Members::default();
+        members.set_addresses(&[2, 4]);
+        members.record_exchange(Some(2), &summary, 0);
+        recovery.record_exchange(&members, true, &summary);
+        assert!(summary.complete);
+        assert_eq!(recovery.identity(member()).withholds_up_to.is_some(), withholds);
+    }
+}
+
+#[test]
 fn a_comparison_that_was_cut_short_is_no_verdict() {
     let deleted = keys_in(Prefix::of(u64::MAX, 2), "deleted", 1).remove(0);
     let mut node = store_with(1, &values("old", 3 * MAX_PENDING));
@@ -277,11 +294,14 @@ fn a_node_has_not_caught_up_while_deleted_keys_remain() {
 
 #[test]
 fn a_node_has_not_caught_up_by_an_incomplete_exchange_that_dropped_keys() {
-    let (mut node, mut witness) = node_and_witness(3);
-    let _ = node.put("withheld", b"new".to_vec(), None, WALL_MS + 1_000);
+    let mut node = store_with(1, &values("old", 3));
+    let mut witness = Store::new(2, 2, Limits { max_store_bytes: 1_000, tombstone_ttl_ms: 1_000 });
+    exchange(&mut witness, &mut node, WALL_MS);
+    witness.purge("old-0");
+    let _ = node.put("too large", vec![0; 2_000], None, WALL_MS + 1_000);
     let (mut restored, recovery) = restore(&save(&mut node), 3);
-    let ours = (&mut restored, recovery.identity(member()));
-    let summary = exchange_as(ours, (&mut witness, isolated_member()), WALL_MS).initiator;
+    let ours = (&mut restored, Identity { withholds_up_to: None, ..recovery.identity(member()) });
+    let summary = exchange_as(ours, (&mut witness, member()), WALL_MS).initiator;
     assert_eq!((summary.purged, summary.complete, summary.caught_up), (1, false, false));
 }
 

@@ -137,7 +137,7 @@ mutation "a snapshot forgets the processes before its writer" src/core/snapshot.
 mutation "a snapshot is sent before the peers were asked" src/core/snapshot.rs \
     'withholds_up_to: newest' 'withholds_up_to: None' --test core_tests power_cuts::
 mutation "any peer vouches for a snapshot" src/core/snapshot.rs \
-    'summary.caught_up && !summary.peer_is_isolated' 'true' --test core_tests power_cuts::
+    'summary.caught_up && !summary.peer_is_isolated' 'true' --test core_tests snapshot::
 mutation "a peer vouches for entries of a snapshot that it lacks" src/core/snapshot.rs \
     'summary.complete && summary.caught_up' '!summary.peer_is_starting' --test core_tests snapshot::
 mutation "half a comparison is a verdict on a snapshot" src/core/snapshot.rs \
