@@ -68,7 +68,7 @@ fn exchange(bytes: &[u8]) -> (Vec<u8>, bool) {
 }
 
 /// The statuses of the responses in these bytes, which may be truncated unless they are `whole`.
-fn statuses(mut bytes: &[u8], whole: bool) -> Vec<u16> {
+fn statuses(mut bytes: &[u8], whole: bool, sent_head: bool) -> Vec<u16> {
     let mut statuses = Vec::new();
     while !bytes.is_empty() {
         let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
@@ -91,7 +91,7 @@ fn statuses(mut bytes: &[u8], whole: bool) -> Vec<u16> {
         let length = header("Content-Length").map_or(0, |length| length.parse().expect("a number"));
         bytes = &bytes[start..];
         // The response to a HEAD has the length of a body, and none.
-        if length > 0 && !bytes.is_empty() && !bytes.starts_with(b"HTTP/1.1 ") {
+        if !(sent_head && (bytes.is_empty() || bytes.starts_with(b"HTTP/1.1 "))) {
             assert!(!whole || bytes.len() >= length, "a body is truncated");
             bytes = &bytes[length.min(bytes.len())..];
         }
@@ -120,7 +120,8 @@ fn serves() {
 
 fuzz_target!(|bytes: &[u8]| {
     let (reply, is_whole) = exchange(bytes);
-    let statuses = statuses(&reply, is_whole);
+    let sent_head = bytes.windows(4).any(|part| part == b"HEAD");
+    let statuses = statuses(&reply, is_whole, sent_head);
     assert!(statuses.iter().all(|status| (100..600).contains(status)));
     // Nothing is carried out that does not look like a request.
     let carried_out = statuses.iter().filter(|status| (200..400).contains(*status)).count();
