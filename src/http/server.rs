@@ -36,14 +36,14 @@ pub fn start(
         Uploads::new(totals.uploads as usize, totals.bodies as usize, node.memory.bodies.clone());
     let server =
         Arc::new(Server { node: node.clone(), watchers: Watchers::new(node.clone()), uploads });
-    let shared = server.clone();
-    let pool = Arc::new(Pool::new("http", move |(socket, is_tcp)| serve(&shared, socket, is_tcp)));
+    let pool = Pool::new("http");
     for listener in ports.into_iter().map(Socket::from).chain(unix) {
-        let pool = pool.clone();
+        let (pool, server) = (pool.clone(), server.clone());
         supervise("http-accept", move || {
             keep_accepting("HTTP connections", &mut || {
                 let (socket, client) = listener.accept()?;
-                pool.run((socket, client.as_socket().is_some()))
+                let (server, is_tcp) = (server.clone(), client.as_socket().is_some());
+                pool.run(Box::new(move || serve(&server, socket, is_tcp)))
             });
         })?;
     }
