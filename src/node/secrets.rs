@@ -86,10 +86,8 @@ impl SecretFile {
             Ok(true) => log::info!("{} has changed and was reloaded", self.kind.setting()),
             Err(reason) => {
                 metrics.count(Counter::SecretFileFailures);
-                if let Some(suppressed) = self.warnings.pass() {
-                    let reason = self.describe(reason);
-                    log::warn!("{reason}; what it said before is still used{suppressed}");
-                }
+                let reason = self.describe(reason);
+                self.warnings.warn(format_args!("{reason}; what it said before is still used"));
             }
         }
         result == Ok(true)

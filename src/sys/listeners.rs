@@ -137,9 +137,7 @@ pub fn keep_accepting(what: &str, accept: &mut dyn FnMut() -> io::Result<()>) {
         if error.kind() == ErrorKind::Interrupted {
             continue;
         }
-        if let Some(suppressed) = lines.pass() {
-            log::warn!("cannot accept {what}: {error}{suppressed}");
-        }
+        lines.warn(format_args!("cannot accept {what}: {error}"));
         std::thread::sleep(RETRY_PAUSE);
     }
 }
