@@ -80,7 +80,7 @@ fn serve(server: &Server, socket: Socket, is_tcp: bool) {
 fn route(node: &Node, head: &Head<'_>, is_tcp: bool) -> Routed {
     // Browsers cannot reach a Unix socket, and its clients put all sorts of things in `Host`.
     access::check_origin(head, is_tcp.then_some(&node.config.allowed_hosts))?;
-    if let Some(tokens) = &node.tokens {
+    if let Some(tokens) = &node.secrets.tokens {
         access::check_token(head, tokens.secrets().iter().map(String::as_bytes))?;
     }
     api::parse(head, node.config.max_key_bytes)

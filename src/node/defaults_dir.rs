@@ -196,12 +196,14 @@ impl<'a> DirScan<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::secrets::Secrets;
 
     #[test]
     fn an_idle_node_notices_a_change_by_metadata() {
         let path = std::env::temp_dir().join(format!("gossip-defaults-{}", std::process::id()));
         fs::create_dir_all(&path).unwrap();
-        let node = Node::new(Config::new(|_| None).unwrap(), None, None);
+        let config = Config::new(|_| None).unwrap();
+        let node = Node::new(config.clone(), Secrets::load(&config).unwrap());
         let mut dir = DefaultsDir::load(&node, &path);
         for value in ["on", "off"] {
             assert!(!dir.reload(&node, true) && dir.metadata.is_some());

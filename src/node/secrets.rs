@@ -1,7 +1,7 @@
 //! Gossip keys and API tokens. Their files are reloaded, so both rotate without a restart.
 
 use crate::api::encoding::base64;
-use crate::config::KeyMode;
+use crate::config::{Config, KeyMode};
 use crate::node::metrics::{Counter, Metrics};
 use crate::sys::limiter::Limiter;
 use crate::sys::sync::lock;
@@ -260,33 +260,38 @@ impl fmt::Debug for Key {
 /// The keys of a file: the first encrypts outgoing connections, and all are accepted.
 pub type KeyRing = Vec<Key>;
 
-/// The keys of a node, and how it uses them.
-pub struct Keys {
-    pub file: SecretFile,
+/// The gossip keys and the API tokens of a node, if it has any.
+pub struct Secrets {
+    pub keys: Option<SecretFile>,
+    pub tokens: Option<SecretFile>,
     mode: KeyMode,
 }
 
-impl Keys {
-    pub fn load(path: &Path, mode: KeyMode) -> Result<Self, String> {
-        Ok(Self { file: SecretFile::load(SecretKind::Key, path)?, mode })
+impl Secrets {
+    /// Reads the files. An invalid file is reported like an invalid setting.
+    pub fn load(config: &Config) -> Result<Self, String> {
+        let keys = config.key_file.as_ref().map(|it| SecretFile::load(SecretKind::Key, it));
+        let tokens = config.token_file.as_ref().map(|it| SecretFile::load(SecretKind::Token, it));
+        Ok(Self { keys: keys.transpose()?, tokens: tokens.transpose()?, mode: config.key_mode })
+    }
+
+    pub fn files(&self) -> impl Iterator<Item = &SecretFile> {
+        self.keys.iter().chain(&self.tokens)
     }
 
     pub fn ring(&self) -> KeyRing {
-        self.file.secrets().iter().filter_map(|line| Key::from_base64(line)).collect()
-    }
-
-    pub fn mode(&self) -> KeyMode {
-        self.mode
+        let Some(file) = &self.keys else { return Vec::new() };
+        file.secrets().iter().filter_map(|line| Key::from_base64(line)).collect()
     }
 
     /// The key for outgoing connections, if they are encrypted.
-    pub fn calling(&self) -> Option<Key> {
+    pub fn outgoing_key(&self) -> Option<Key> {
         if self.mode == KeyMode::Accept { None } else { self.ring().into_iter().next() }
     }
 
     /// Whether plain connections are refused.
     pub fn requires_seals(&self) -> bool {
-        self.mode == KeyMode::Require
+        self.keys.is_some() && self.mode == KeyMode::Require
     }
 
     /// The fingerprints, in file order.
