@@ -47,41 +47,17 @@ pub fn value(out: &mut dyn Sink, bytes: &[u8]) {
     }
 }
 
-/// An array or object under construction.
-pub struct Composite {
-    out: String,
-    end: char,
+/// A string as a JSON value.
+pub fn quoted(text: &str) -> String {
+    let mut out = String::new();
+    string(&mut out, text);
+    out
 }
 
-impl Composite {
-    pub fn object() -> Self {
-        Self { out: "{".into(), end: '}' }
-    }
-
-    pub fn array() -> Self {
-        Self { out: "[".into(), end: ']' }
-    }
-
-    /// Starts the next element of an array.
-    pub fn item(&mut self) -> &mut String {
-        if self.out.len() > 1 {
-            self.out.push(',');
-        }
-        &mut self.out
-    }
-
-    /// Starts the next member of an object; the caller writes its value.
-    pub fn named(&mut self, name: &str) -> &mut String {
-        let out = self.item();
-        string(out, name);
-        out.push(':');
-        out
-    }
-
-    pub fn finish(mut self) -> String {
-        self.out.push(self.end);
-        self.out
-    }
+/// An object of these names and values. The values are JSON already.
+pub fn object(members: &[(&str, String)]) -> String {
+    let members: Vec<_> = members.iter().map(|(name, value)| quoted(name) + ":" + value).collect();
+    format!("{{{}}}", members.join(","))
 }
 
 /// Whether `text` is one JSON value. Not recursive, since clients choose the depth.

@@ -10,13 +10,8 @@ pub fn write(members: &Members<SocketAddr>, is_json: bool, now_ms: u64) -> Strin
     if !is_json {
         return members.listed().iter().map(|member| line(member, &fields(member))).collect();
     }
-    let mut array = json::Composite::array();
-    for member in members.listed() {
-        array.item().push_str(&object(member, &fields(member)));
-    }
-    let mut object = json::Composite::object();
-    object.named("peers").push_str(&array.finish());
-    object.finish() + "\n"
+    let peers: Vec<_> = members.listed().iter().map(|it| object(it, fields(it))).collect();
+    format!("{{\"peers\":[{}]}}\n", peers.join(","))
 }
 
 /// The most peers that a line names.
@@ -39,17 +34,13 @@ fn line(member: &Member<SocketAddr>, fields: &Fields) -> String {
     line + "\n"
 }
 
-fn object(member: &Member<SocketAddr>, fields: &Fields) -> String {
-    let mut object = json::Composite::object();
-    json::string(object.named("address"), &member.address.to_string());
-    for (name, value) in fields {
-        let out = object.named(name);
-        match value {
-            Some(value) if matches!(*name, "node" | "state") => json::string(out, value),
-            value => out.push_str(value.as_deref().unwrap_or("null")),
-        }
-    }
-    object.finish()
+fn object(member: &Member<SocketAddr>, fields: Fields) -> String {
+    let mut members = vec![("address", json::quoted(&member.address.to_string()))];
+    members.extend(fields.map(|(name, value)| match value {
+        Some(value) if matches!(name, "node" | "state") => (name, json::quoted(&value)),
+        value => (name, value.unwrap_or("null".into())),
+    }));
+    json::object(&members)
 }
 
 fn fields(member: &Member<SocketAddr>, process: Option<&Process>, now_ms: u64) -> Fields {
