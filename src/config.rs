@@ -1,6 +1,7 @@
 //! The settings: their names, defaults and validation.
 
 use crate::core::wire::{self, is_cluster_name};
+use crate::sys::listeners::covers;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -309,11 +310,8 @@ pub fn months_warning(name: &str, text: &str) -> Option<String> {
 
 /// Whether listeners on these two addresses would conflict.
 fn overlap(one: &SocketAddr, other: &SocketAddr) -> bool {
-    // An unspecified IPv6 socket takes IPv4 connections too.
-    let covers =
-        |wide: IpAddr, ip: IpAddr| wide.is_unspecified() && (wide.is_ipv6() || ip.is_ipv4());
-    let (a, b) = (one.ip().to_canonical(), other.ip().to_canonical());
-    one.port() == other.port() && (a == b || covers(a, b) || covers(b, a))
+    let [a, b] = [one, other].map(|at| SocketAddr::new(at.ip().to_canonical(), at.port()));
+    a == b || covers(a, b) || covers(b, a)
 }
 
 /// Whether this can be a DNS name.

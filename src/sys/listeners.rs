@@ -52,7 +52,8 @@ pub fn bind_all(
     Ok(listeners)
 }
 
-fn covers(wide: SocketAddr, other: SocketAddr) -> bool {
+/// Whether a listener on `wide` takes the connections to `other` too. `[::]` includes IPv4.
+pub fn covers(wide: SocketAddr, other: SocketAddr) -> bool {
     wide.ip().is_unspecified() && wide.port() == other.port() && (wide.is_ipv6() || other.is_ipv4())
 }
 

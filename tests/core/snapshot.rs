@@ -50,13 +50,18 @@ fn rejoin((store, recovery): &mut (Store, Recovery), peer: &mut Store) -> Summar
     exchange_as((store, recovery.identity(member())), (peer, member()), WALL_MS).initiator
 }
 
-/// Like [`rejoin`], and records the result. DNS lists the nodes 2 and 4.
+/// Like [`rejoin`], and records the result.
 fn consult(node: &mut (Store, Recovery), members: &mut Members<u32>, peer: &mut Store) -> Summary {
     let summary = rejoin(node, peer);
-    members.set_addresses(&[2, 4]);
-    members.record_exchange(Some(peer.node()), &summary, 0);
-    node.1.record_exchange(members, true, &summary);
+    record(&mut node.1, members, &summary);
     summary
+}
+
+/// Records an exchange that the restored node opened. DNS lists the nodes 2 and 4.
+fn record(recovery: &mut Recovery, members: &mut Members<u32>, summary: &Summary) {
+    members.set_addresses(&[2, 4]);
+    members.record_exchange(summary.peer, summary, 0);
+    recovery.record_exchange(members, true, summary);
 }
 
 /// Node 1, and a peer that has seen all its keys and then lost all trace of `old-0`.
@@ -241,10 +246,7 @@ fn only_an_established_peer_with_the_same_entries_ends_the_withholding() {
         let (mut restored, mut recovery) = restore(&save(&mut twin), 3);
         let ours = (&mut restored, recovery.identity(member()));
         let summary = exchange_as(ours, (&mut twin, peer), WALL_MS).initiator;
-        let mut members = Members::default();
-        members.set_addresses(&[2, 4]);
-        members.record_exchange(Some(2), &summary, 0);
-        recovery.record_exchange(&members, true, &summary);
+        record(&mut recovery, &mut Members::default(), &summary);
         assert!(summary.complete);
         assert_eq!(recovery.identity(member()).withholds_up_to.is_some(), withholds);
     }

@@ -16,7 +16,7 @@ const FOLDERS: [(&str, &[&str]); 10] = [
     ("core", &[]),
     ("api", &["core"]),
     ("sys", &[]),
-    ("config", &["core"]),
+    ("config", &["core", "sys"]),
     ("node", &["core", "api", "sys", "config"]),
     ("peer", &["core", "sys", "config", "node"]),
     ("http", &["core", "api", "sys", "config", "node"]),
