@@ -13,7 +13,7 @@ use crate::core::store::version::Version;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-pub const MAX_PAGE_BYTES: usize = 10_000;
+pub const MAX_HTML_BYTES: usize = 10_000;
 
 /// Members that agree with this node are sorted last, and so are omitted first.
 const MAX_SHOWN_MEMBERS: usize = 12;
@@ -29,7 +29,7 @@ const VALUE_COLUMNS: usize = 40;
 /// Space reserved for everything after the table of keys.
 const MAX_END_BYTES: usize = 300;
 
-const STYLE: &str = include_str!("page.css");
+const STYLE: &str = include_str!("status_page.css");
 
 /// The facts about the node itself.
 pub struct Overview<'a> {
@@ -233,7 +233,7 @@ fn add_keys(out: &mut String, state: &Overview<'_>, keys: &[RecentWrite]) {
     let mut shown = 0;
     for written in keys {
         let row = key_row(written, state);
-        if out.len() + row.len() + MAX_END_BYTES > MAX_PAGE_BYTES {
+        if out.len() + row.len() + MAX_END_BYTES > MAX_HTML_BYTES {
             break;
         }
         *out += &row;
@@ -384,7 +384,7 @@ mod tests {
         let mut all = members(&many_members(1000), u64::MAX);
         assert!(all.contains("1000 of 1000 agree") && all.contains("And 988 more"), "{all}");
         let page = render(&state, &all, &every, &latest(&pairs));
-        assert!(page.len() <= MAX_PAGE_BYTES, "{}", page.len());
+        assert!(page.len() <= MAX_HTML_BYTES, "{}", page.len());
         assert!(page.ends_with("</html>\n"));
         let shown = page.matches("this node</tr>").count();
         assert!((3..24).contains(&shown), "{shown} keys");
