@@ -24,17 +24,18 @@ trap 'exit 130' INT TERM
 
 may_install() { [ "${INSTALL:-true}" = true ] && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; }
 
-# tools_of PLAN: walks through a plan without running its steps, and prints the tools that they need.
+# tools_of COMMAND...: walks through a plan without running its steps, and prints the tools that they need.
 tools_of() (
     run_step() { printf '%s\n' ${needs[$1]//\?}; }
     meanwhile() { run "$@"; }
-    "$1" | grep -vxE 'root|build|image|' | sort -u
+    finish() { :; }
+    "$@" | grep -vxE 'root|build|image|' | sort -u
 )
 
-# install_tools PLAN: leaves in $missing the tools that it could not install.
+# install_tools COMMAND...: leaves in $missing the tools that it could not install.
 install_tools() {
     # shellcheck disable=SC2046 # one argument for each tool
-    read -ra missing < <(.ci/install --missing $(tools_of "$1"))
+    read -ra missing < <(.ci/install --missing $(tools_of "$@"))
     if [ ${#missing[@]} -gt 0 ] && may_install; then
         echo "Installing missing tools: ${missing[*]} (INSTALL=false skips their steps instead)"
         .ci/install "${missing[@]}"
