@@ -56,7 +56,7 @@ fn newcomers_that_meet_each_other_first_are_not_ready_before_they_meet_the_other
     let old = addresses.start(0, &[("SERVICE_DNS_NAME", &own)]);
     old.write("key", "old");
     // It accepts connections, and says nothing.
-    old.signal("STOP");
+    old.halt();
     let newcomers = [1, 2].map(|index| addresses.start(index, &settings));
     std::thread::scope(|scope| {
         let waiting: Vec<_> = newcomers

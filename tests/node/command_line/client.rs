@@ -149,7 +149,7 @@ fn only_probes_give_up_soon_on_a_slow_sidecar() {
     let node = Node::alone(&[]);
     node.write("key", "value");
     let server = node.http.to_string();
-    node.signal("STOP");
+    node.halt();
     let mut get = binary();
     get.args(["get", "key", "--server", &server]).stdout(Stdio::piped()).stderr(Stdio::piped());
     let get = get.spawn().expect("the binary was built");

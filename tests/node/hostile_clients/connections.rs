@@ -97,7 +97,7 @@ fn three_thousand_connections_reset_on_arrival_block_nobody() {
     }
     assert_healthy(&node);
     // All of these are reset before the node accepts them, since it is stopped.
-    node.signal("STOP");
+    node.halt();
     for index in 0..100 {
         let mut client = node.client();
         client.send(sent[index % 3]);

@@ -19,12 +19,7 @@ fn records_that_waited_for_a_halted_process_are_not_merged() {
     let mut active = open(hello("default", "00000007") + &record("before"));
     eventually("an exchange is under way", || same(node.read("before"), "v".into()));
 
-    node.signal("STOP");
-    eventually("all threads are stopped", || {
-        let threads = std::fs::read_dir(format!("/proc/{}/task", node.pid())).unwrap().flatten();
-        let mut states = threads.flat_map(|it| std::fs::read_to_string(it.path().join("stat")));
-        same(states.all(|stat| stat.contains(") T ")), true)
-    });
+    node.halt();
     idle.write_all(one_key_exchange("idle", "v").as_bytes()).unwrap();
     active.write_all((record("active") + "\n\n").as_bytes()).unwrap();
     let queued = [(); 3].map(|()| open(one_key_exchange("queued", "v")));

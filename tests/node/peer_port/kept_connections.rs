@@ -233,7 +233,7 @@ fn an_address_that_comes_back_in_another_cluster_is_refused_on_a_new_connection(
 fn a_peer_that_is_halted_fails_and_goes_on_later_without_a_loss() {
     let (initiator, responder) = pair();
     wait_for_exchanges(&initiator, 3);
-    responder.signal("STOP");
+    responder.halt();
     eventually("it fails", || same(initiator.count("nFailedOutSyncs") > 0, true));
     initiator.write("key", "value");
     responder.signal("CONT");

@@ -118,7 +118,7 @@ fn halted_peers_do_not_delay_a_write_to_others() {
     cluster.nodes[0].write("key", "before");
     cluster.wait_for("key", "before");
     for halted in &cluster.nodes[2..] {
-        halted.signal("STOP");
+        halted.halt();
     }
     let failures = || cluster.nodes[0].count("nFailedOutSyncs");
     let before = failures();

@@ -133,6 +133,16 @@ impl Node {
         signal(self.pid(), name);
     }
 
+    /// Stops the process until `CONT`. Its threads keep serving until one of them gets to the signal.
+    pub fn halt(&self) {
+        self.signal("STOP");
+        eventually("all threads are stopped", || {
+            let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid())).unwrap();
+            let paths = threads.flatten().map(|thread| thread.path().join("stat"));
+            same(paths.flat_map(std::fs::read_to_string).all(|stat| stat.contains(") T ")), true)
+        });
+    }
+
     /// Waits until the process has exited.
     pub fn wait_for_end(&mut self) -> ExitStatus {
         let child = &mut self.child;
