@@ -91,11 +91,11 @@ impl Feed {
         wall_ms: u64,
     ) -> Result<FeedStep, TooLarge> {
         let piece = &mut EventWriter { out, room, now_ms: store.now_ms(wall_ms) };
-        if self.is_reset() || store.changes().since(self.seen).is_none() {
+        if self.is_reset() || store.changes.since(self.seen).is_none() {
             // An empty id clears the client's. Otherwise it could resume elsewhere with half a copy.
             let id = if std::mem::take(&mut self.has_foreign_id) { "id: \n" } else { "" };
             writeln!(piece.out, "event: reset\n{id}data: {{}}\n");
-            self.seen = store.changes().count();
+            self.seen = store.changes.count();
             self.stage = FeedStage::State { shard: 0, after: None, is_next: true };
             return self.write_state(store, piece).map(|()| FeedStep::Reset);
         }
@@ -108,7 +108,7 @@ impl Feed {
                 }
                 (self.seen, self.last_id) = (count, count);
             }
-            self.seen = store.changes().count();
+            self.seen = store.changes.count();
             match &mut self.stage {
                 FeedStage::State { is_next, .. } => *is_next = true,
                 _ => return Ok(FeedStep::UpToDate { seen: self.seen }),
@@ -182,7 +182,7 @@ pub fn latest_of_each<'a>(
     seen: u64,
     scope: &Scope,
 ) -> Option<Vec<(u64, &'a Change)>> {
-    let changes = store.changes().since(seen)?;
+    let changes = store.changes.since(seen)?;
     let mut latest: Vec<_> = (seen + 1..).zip(changes).collect();
     latest.retain(|(_, change)| scope.has(change));
     latest.sort_unstable_by(|(a, one), (b, other)| (&one.key, b).cmp(&(&other.key, a)));

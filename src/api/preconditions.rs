@@ -37,7 +37,7 @@ pub struct Position {
 impl Position {
     /// The position after the latest change.
     pub fn now(store: &Store) -> Self {
-        Self { node: store.node(), count: store.changes().count() }
+        Self { node: store.node(), count: store.changes.count() }
     }
 
     /// Parses what [`Display`](fmt::Display) writes, and nothing else.
@@ -51,7 +51,7 @@ impl Position {
     /// The count, if this position is ours and the store still remembers all later changes.
     pub fn resume(self, store: &Store) -> Option<u64> {
         let is_ours = self.node == store.node();
-        (is_ours && store.changes().since(self.count).is_some()).then_some(self.count)
+        (is_ours && store.changes.since(self.count).is_some()).then_some(self.count)
     }
 }
 

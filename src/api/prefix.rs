@@ -104,7 +104,7 @@ impl Query {
     /// `seen` advances that position past the changes that were found irrelevant.
     pub fn client_has_all(&self, store: &Store, seen: Option<u64>) -> bool {
         let known = self.known.filter(|known| known.node == store.node());
-        let changes = known.and_then(|known| store.changes().since(seen.unwrap_or(known.count)));
+        let changes = known.and_then(|known| store.changes.since(seen.unwrap_or(known.count)));
         let scope = self.scope();
         changes.is_some_and(|mut changes| !changes.any(|change| scope.has(change)))
     }
@@ -179,7 +179,7 @@ mod tests {
         const WALL_MS: u64 = 1_700_000_000_000;
         let limits = Limits { max_store_bytes: u64::MAX / 2, tombstone_ttl_ms: 1_000_000 };
         let mut store = Store::new(1, 1, limits);
-        let _ = store.changes_mut().watch();
+        let _ = store.changes.watch();
         let known = Some(Position::now(&store));
         for (key, length) in [("a", 100), ("b", 1)] {
             let _ = store.put(key, vec![b'x'; length], None, WALL_MS);

@@ -138,7 +138,7 @@ impl SnapshotWriter {
     pub fn new(store: &Store, cluster: &str, recovery: &Recovery) -> Self {
         let node = store.node();
         let mut out = format!("{FIRST_LINE}\ncluster {cluster}\nnode {node:08x}\n").into_bytes();
-        let mut seen = store.seen_revisions().all().to_vec();
+        let mut seen = store.seen_revisions.all().to_vec();
         seen.sort_unstable();
         seen.chunks(MAX_LINE_ITEMS).for_each(|line| Message::Seen(line.to_vec()).write(&mut out));
         let mut former_ids = recovery.former_ids.clone();
@@ -188,7 +188,7 @@ impl SnapshotWriter {
         for (node, revision) in &self.former_ids {
             text += &format!("former {node:08x} {revision}\n");
         }
-        for Checkpoint { revision, oldest_since } in store.checkpoints() {
+        for Checkpoint { revision, oldest_since } in &store.checkpoints.0 {
             let oldest = oldest_since.map_or("-".to_owned(), |version| version.to_string());
             text += &format!("checkpoint {revision} {oldest}\n");
         }
@@ -230,7 +230,7 @@ pub fn read_snapshot(
     let (mut records, mut newest) = (0, None);
     loop {
         match Message::read(&mut input) {
-            Ok(Message::Seen(seen)) => store.seen_revisions_mut().inherit(&seen),
+            Ok(Message::Seen(seen)) => store.seen_revisions.inherit(&seen),
             Ok(Message::Record(entry)) => {
                 records += 1;
                 newest = newest.max(Some(entry.version));

@@ -72,7 +72,7 @@ fn stream(
         let was_starting = feed.is_none() && node.may_lack_keys();
         let mut events = String::new();
         let mut store = node.store();
-        let (seen, is_draining) = (store.changes_mut().watch(), store.is_draining());
+        let (seen, is_draining) = (store.changes.watch(), store.is_draining());
         let step = if was_starting {
             Ok(FeedStep::UpToDate { seen })
         } else {
@@ -130,7 +130,7 @@ fn stream(
 /// next write is due. Both times count from `began`.
 fn pace(node: &Node, began: Instant, due: Duration, seen: u64) -> Duration {
     while let Some(pause) = due.checked_sub(began.elapsed()) {
-        if !node.store().changes().has_headroom(seen) {
+        if !node.store().changes.has_headroom(seen) {
             break;
         }
         std::thread::sleep(pause.min(MAX_PAUSE));

@@ -59,7 +59,7 @@ impl SharedStore {
 
     fn locked<'a>(&'a self, store: MutexGuard<'a, Store>, has_sleepers: bool) -> LockedStore<'a> {
         let wake_ups = WakeUps { shared: self, has_sleepers, has_changed: false };
-        LockedStore { changes_before: store.changes().count(), store, wake_ups }
+        LockedStore { changes_before: store.changes.count(), store, wake_ups }
     }
 
     /// From now on changes unpark the calling thread.
@@ -97,7 +97,7 @@ impl DerefMut for LockedStore<'_> {
 
 impl Drop for LockedStore<'_> {
     fn drop(&mut self) {
-        let changes = self.store.changes();
+        let changes = &self.store.changes;
         self.wake_ups.has_changed = changes.is_watched() && changes.count() != self.changes_before;
     }
 }

@@ -165,7 +165,7 @@ impl Watchers {
     /// registration.
     fn may_have_missed(&self, seen: Observed) -> bool {
         let store = self.node.store();
-        let changes = store.changes();
+        let changes = &store.changes;
         let has_changed = changes.count() != seen.changes || !changes.is_watched();
         has_changed || seen.was_starting || store.is_draining()
     }
@@ -194,14 +194,14 @@ impl Watchers {
         if watching.is_empty() {
             if !self.node.has_to_keep_changes() {
                 // A watcher that is registering right now notices this, and reads again.
-                store.changes_mut().unwatch();
+                store.changes.unwatch();
             }
             return (Vec::new(), None);
         }
         store.purge_expired(wall_ms());
         // The changes may have been unwatched when the first of these watchers came.
-        let _ = store.changes_mut().watch();
-        let changes = store.changes();
+        let _ = store.changes.watch();
+        let changes = &store.changes;
         let concerned = self.end(&mut watching, true, &mut |watcher| {
             let is_concerned = match (&watcher.watched, changes.since(watcher.seen.changes)) {
                 _ if watcher.seen.was_starting && !is_starting => true,

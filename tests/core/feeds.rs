@@ -50,7 +50,7 @@ struct Poller {
 fn store(node: u32) -> Store {
     let limits = Limits { max_store_bytes: u64::MAX / 2, tombstone_ttl_ms: 60_000 };
     let mut store = Store::new(node, 7, limits);
-    let _ = store.changes_mut().watch();
+    let _ = store.changes.watch();
     store
 }
 
@@ -108,9 +108,9 @@ impl Cluster {
                 defaults.insert(key, value).expect("there is room");
             }
         }
-        let before = self.store.changes().count();
+        let before = self.store.changes.count();
         let _ = self.store.set_defaults(defaults, self.wall_ms);
-        seen.defaults += usize::from(self.store.changes().count() > before);
+        seen.defaults += usize::from(self.store.changes.count() > before);
     }
 
     fn restart(&mut self) {
@@ -235,9 +235,9 @@ fn check(seed: u64, seen: &mut Seen) {
             95 => {
                 // Nobody has watched for a while.
                 reconnect(&mut clients, &cluster.store, seen);
-                cluster.store.changes_mut().unwatch();
+                cluster.store.changes.unwatch();
                 cluster.write(seen);
-                let _ = cluster.store.changes_mut().watch();
+                let _ = cluster.store.changes.watch();
             }
             _ => {
                 // All is quiet.

@@ -182,7 +182,7 @@ fn a_file_does_not_vouch_for_an_entry_that_arrived_after_its_shard_was_written()
     let (mut node, mut writer) = (store(1), store_with(2, &values("late", 1)));
     let file = save_while(&mut node, &Recovery::default(), SHARDS, |node| {
         exchange(node, &mut writer, WALL_MS);
-        assert_eq!(node.seen_revisions().of(2), Some(1));
+        assert_eq!(node.seen_revisions.of(2), Some(1));
     });
     let (mut restored, _) = restore(&file, 3);
     assert_eq!(restored.live(), 0);
@@ -198,7 +198,7 @@ fn what_a_peer_saw_after_the_snapshot_says_nothing_about_the_next_process() {
     exchange(&mut witness, &mut node, WALL_MS);
     let mut restored = restore(&file, 3);
     let _ = restored.0.put("new", Vec::new(), None, WALL_MS);
-    assert_eq!(Some(restored.0.set_checkpoint()), witness.seen_revisions().of(1));
+    assert_eq!(Some(restored.0.set_checkpoint()), witness.seen_revisions.of(1));
     rejoin(&mut restored, &mut witness);
     assert!(witness.entry("new").is_some());
 }

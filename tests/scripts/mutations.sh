@@ -131,7 +131,7 @@ mutation "a clock that is set back makes writes older than the last exchange" sr
 mutation "a snapshot is read in spite of its checksum" src/core/snapshot.rs \
     'if last_line != checksum_line(&checksum).as_bytes() {' 'if last_line.len() != checksum_line(&checksum).len() {' --test core_tests snapshot::every
 mutation "a snapshot forgets what its node has seen" src/core/snapshot.rs \
-    'store.seen_revisions_mut().inherit(&seen)' 'drop(seen)' --test core_tests power_cuts::
+    'store.seen_revisions.inherit(&seen)' 'drop(seen)' --test core_tests power_cuts::
 mutation "a snapshot forgets the processes before its writer" src/core/snapshot.rs \
     'if recovery.is_isolated { 0 }' 'if false { 0 }' --test core_tests snapshot::a_node_that
 mutation "a snapshot is sent before the peers were asked" src/core/snapshot.rs \
@@ -426,7 +426,7 @@ everywhere "a change is dropped at the edge of what is kept" src/core/store/chan
     'let known = (self.latest.len() + 1).checked_sub(number)?.saturating_sub(1);'
 everywhere "a feed resumes one change too late" src/api/feed.rs \
     'let seen = seen.unwrap_or(0);' \
-    'let seen = seen.map_or(0, |seen| (seen + 1).min(store.changes().count()));'
+    'let seen = seen.map_or(0, |seen| (seen + 1).min(store.changes.count()));'
 everywhere "a value expires without a change" src/core/store/map.rs \
     'if !(was_gone && is_tombstone) {' 'if !(was_gone && is_tombstone) && !has_merely_expired {'
 feed "a position of another process is taken for ours" src/api/preconditions.rs \
@@ -434,13 +434,13 @@ feed "a position of another process is taken for ours" src/api/preconditions.rs 
 mutation "a reset leaves a client with the id of another process" src/api/feed.rs \
     'last.node != store.node()' 'last.node == store.node()' --test core_tests feeds::a_client
 mutation "the state counts from its end" src/api/feed.rs \
-    'out.push_str("event: synced\n");' 'self.seen = store.changes().count();
+    'out.push_str("event: synced\n");' 'self.seen = store.changes.count();
         out.push_str("event: synced\n");' --test core_tests feeds::a_state
 mutation "what changes while the state is sent is told at its end only" src/api/feed.rs \
     'if !matches!(self.stage, FeedStage::State { is_next: true, .. }) {' 'if self.is_synced() {' \
     --test core_tests feeds::a_state
 feed "an event has the position behind the next change" src/api/feed.rs \
-    'Position { node: store.node(), count }' 'Position { node: store.node(), count: store.changes().count().min(count + 1) }'
+    'Position { node: store.node(), count }' 'Position { node: store.node(), count: store.changes.count().min(count + 1) }'
 feed "a poll that returns a part goes on behind the rest" src/api/prefix.rs \
     '(at.count, has_more) = (count - 1, true);' \
     '(at.count, has_more) = (count, true);'

@@ -120,7 +120,7 @@ impl Exchange {
         // A restored node names two ids, and we may know it only by an even older one.
         let is_restored = std::mem::replace(&mut self.summary.peer_is_isolated, true);
         self.peer.has_all_seen = self.role == Role::Responder || is_restored;
-        let mut seen = store.seen_revisions().all().to_vec();
+        let mut seen = store.seen_revisions.all().to_vec();
         seen.retain(|&(other, _)| self.peer.has_all_seen || other == node);
         seen.sort_unstable();
         for line in seen.chunks(MAX_LINE_ITEMS) {
@@ -199,7 +199,7 @@ impl Exchange {
         }
         if !self.misses {
             summary.is_peer_seen = self.peer.revision.is_some();
-            let seen = store.seen_revisions_mut();
+            let seen = &mut store.seen_revisions;
             seen.inherit(&self.peer.saw_others_at);
             self.peer.revision.into_iter().for_each(|revision| seen.record(responder, revision));
         }

@@ -242,7 +242,7 @@ impl Exchange {
     /// Whether an entry that the peer lacks was deleted there while we were isolated.
     fn was_deleted(&self, store: &Store, version: Version) -> bool {
         let seen = self.peer.saw_us_at.filter(|_| self.me.is_isolated);
-        seen.is_some_and(|revision| store.had_at(revision, version))
+        seen.is_some_and(|revision| store.checkpoints.had(revision, version))
     }
 
     /// A draining node withholds nothing, since it may hold the last copy.

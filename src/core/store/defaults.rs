@@ -167,11 +167,11 @@ mod tests {
         let mut store = store();
         store.set_defaults(defaults(&[("same", "1"), ("new", "1"), ("covered", "1")]), WALL_MS);
         let _ = store.put("covered", b"v"[..].into(), None, WALL_MS);
-        let seen = store.changes_mut().watch();
+        let seen = store.changes.watch();
         store.set_defaults(defaults(&[("same", "1"), ("new", "2"), ("covered", "2")]), WALL_MS);
         let noted = |store: &Store, seen| {
             store
-                .changes()
+                .changes
                 .since(seen)
                 .unwrap()
                 .map(|change| change.key.to_string())

@@ -108,7 +108,7 @@ pub struct Checkpoint {
 /// Tells which entries existed at an earlier revision, with no memory per entry: an entry older
 /// than everything stored since a checkpoint was there at the checkpoint. Sorted by revision.
 #[derive(Default)]
-pub struct Checkpoints(pub(super) Vec<Checkpoint>);
+pub struct Checkpoints(pub(crate) Vec<Checkpoint>);
 
 impl Checkpoints {
     /// Sets a checkpoint at the current revision.

@@ -2,7 +2,7 @@
 
 use crate::core::store::entry::{Entry, ceiling};
 use crate::core::store::expiry::{Countdown, EPHEMERAL_GRACE_MS, MAX_CLOCK_AGE_MS};
-use crate::core::store::isolation::{Checkpoint, SeenRevisions};
+use crate::core::store::isolation::Checkpoint;
 use crate::core::store::map::{Merged, Store};
 use crate::core::store::version::{MAX_CLOCK_LEAD_MS, Version};
 
@@ -23,7 +23,6 @@ impl Store {
         if let Some(ms) = entry.expires_ms().filter(|&ms| ms <= forget_up_to_ms) {
             entry = entry.expired_at(ms);
         }
-        let version = entry.version;
         let is_outdated =
             entry.is_tombstone() && self.expiry_queue.pending(&entry, forget_up_to_ms).is_none();
         let hash = entry.hash();
@@ -47,8 +46,6 @@ impl Store {
             return if has_freed { self.merge(entry, wall_ms) } else { Merged::Full(needed) };
         }
         self.replace(hash, entry, now_ms);
-        self.revision += 1;
-        self.checkpoints.changed(version);
         Merged::Taken
     }
 
@@ -91,23 +88,6 @@ impl Store {
         self.clock.advance_to(wall_ms.clamp(earliest_ms, now_ms.saturating_add(MAX_CLOCK_LEAD_MS)));
     }
 
-    /// Records how far a peer's clock is ahead of ours. `address` is any number that identifies the
-    /// peer's address, and `peers` is the number of listed addresses. Returns whether either clock was set.
-    pub fn record_peer_clock(
-        &mut self,
-        address: u64,
-        node: u32,
-        ahead_ms: i64,
-        peers: usize,
-    ) -> bool {
-        self.peer_clocks.record(address, node, ahead_ms, peers)
-    }
-
-    /// The node is alone, so there is no other clock to wait for before it purges.
-    pub fn stop_waiting_for_clocks(&mut self) {
-        self.peer_clocks.stop_waiting();
-    }
-
     /// Adopts a peer's tombstone TTL if it is longer than ours.
     pub fn keep_tombstones_like_peer(&mut self, ttl_ms: u64, wall_ms: u64) {
         self.expiry_queue.keep_tombstones_like_peer(ttl_ms, self.now_ms(wall_ms));
@@ -132,19 +112,10 @@ impl Store {
         self.expiry_queue.legacy_until_ms
     }
 
-    /// Sets a checkpoint for [`Store::had_at`], and returns its revision.
+    /// Sets a checkpoint for [`Checkpoints::had`](super::isolation::Checkpoints::had), and returns its revision.
     pub fn set_checkpoint(&mut self) -> u64 {
         self.checkpoints.set(self.revision);
         self.revision
-    }
-
-    /// Whether a current entry with this version existed at `revision`. False if in doubt.
-    pub fn had_at(&self, revision: u64, version: Version) -> bool {
-        self.checkpoints.had(revision, version)
-    }
-
-    pub(crate) fn checkpoints(&self) -> &[Checkpoint] {
-        &self.checkpoints.0
     }
 
     /// The latest time that this node has reason to believe in.
@@ -174,15 +145,5 @@ impl Store {
         self.checkpoints.0 = checkpoints;
         self.recent_updates = Default::default();
         newest.into_iter().for_each(|newest| self.clock.observe(newest, clock_ms));
-    }
-
-    /// The revisions up to which we have had everything of other processes.
-    pub fn seen_revisions(&self) -> &SeenRevisions {
-        &self.seen_revisions
-    }
-
-    /// Mutable access to [`Store::seen_revisions`].
-    pub fn seen_revisions_mut(&mut self) -> &mut SeenRevisions {
-        &mut self.seen_revisions
     }
 }

@@ -35,7 +35,7 @@ fn what_is_said_at_an_unlisted_address_is_merged_and_counts_for_nothing() {
         assert!(summary.complete && ours.root() == theirs.root());
         let counts = [summary.caught_up, summary.confirmed, summary.clock_offset_ms.is_some()];
         assert_eq!(counts, [trusts_responder; 3]);
-        let remembers = ours.seen_revisions().all().iter().any(|&(node, _)| node == 2);
+        let remembers = ours.seen_revisions.all().iter().any(|&(node, _)| node == 2);
         assert_eq!(remembers, trusts_responder);
     }
 }
@@ -46,7 +46,7 @@ fn no_entry_is_purged_on_the_word_of_an_unlisted_address() {
         let records = values("key", 30);
         let (mut ours, mut theirs) = (store_with(1, &records), store_with(2, &records[1..]));
         let revision = ours.set_checkpoint();
-        theirs.seen_revisions_mut().record(1, revision);
+        theirs.seen_revisions.record(1, revision);
         let isolated = Identity { trusts_responder, ..isolated_member() };
         let outcome = exchange_as((&mut ours, isolated), (&mut theirs, member()), WALL_MS);
         assert_eq!(outcome.initiator.purged, u64::from(trusts_responder));

@@ -53,7 +53,7 @@ impl Scene<'_> {
         learn(&mut we, self.ours);
         let revision = we.set_checkpoint();
         if self.seen {
-            they.seen_revisions_mut().record(1, revision);
+            they.seen_revisions.record(1, revision);
         }
         learn(&mut we, self.ours_since);
         learn(&mut they, self.theirs);
@@ -106,7 +106,7 @@ fn an_isolated_node_knows_what_it_had_hundreds_of_exchanges_ago() {
         }
         let revision = we.set_checkpoint();
         if exchange == 500 {
-            they.seen_revisions_mut().record(1, revision);
+            they.seen_revisions.record(1, revision);
         }
     }
     let outcome = exchange_as((&mut we, isolated_member()), (&mut they, member()), WALL_MS);
@@ -231,8 +231,8 @@ fn whoever_contacts_an_isolated_node_cannot_make_it_drop_anything() {
 #[test]
 fn a_newcomer_inherits_what_its_peer_has_seen() {
     let mut peer = store_with(2, &values("key", 100));
-    peer.seen_revisions_mut().record(1, 77);
-    let seen = |store: &Store| [1, 2, 3].map(|node| store.seen_revisions().of(node));
+    peer.seen_revisions.record(1, 77);
+    let seen = |store: &Store| [1, 2, 3].map(|node| store.seen_revisions.of(node));
 
     let mut newcomer = store(3);
     exchange_as((&mut newcomer, isolated_member()), (&mut peer, member()), WALL_MS);
@@ -253,11 +253,11 @@ fn nothing_counts_as_seen_after_an_exchange_that_left_something_out() {
     let half = vec![7; FULL_TURN_BYTES / 2];
     let record = |index| value(&format!("{index}"), Version::new(ISOLATED_MS, 0, 9), &half);
     let mut peer = store_with(2, &[1, 2, 3, 4].map(record));
-    peer.seen_revisions_mut().record(1, 77);
+    peer.seen_revisions.record(1, 77);
     let mut newcomer = store(3);
     let outcome = exchange_as((&mut newcomer, isolated_member()), (&mut peer, member()), WALL_MS);
     assert!(!outcome.initiator.complete);
-    assert!(newcomer.seen_revisions().all().is_empty());
+    assert!(newcomer.seen_revisions.all().is_empty());
 }
 
 #[test]
@@ -266,7 +266,7 @@ fn an_isolated_node_drops_what_a_newcomer_lacks_only_if_its_predecessor_had_it()
     let revision = we.set_checkpoint();
     let _ = we.merge(since("kept"), WALL_MS);
     let (mut gone, mut newcomer) = (store(2), store(3));
-    gone.seen_revisions_mut().record(1, revision);
+    gone.seen_revisions.record(1, revision);
     exchange_as((&mut newcomer, isolated_member()), (&mut gone, member()), WALL_MS);
     let outcome = exchange_as((&mut we, isolated_member()), (&mut newcomer, member()), WALL_MS);
     assert_eq!(outcome.initiator.purged, 1);
@@ -326,7 +326,7 @@ fn what_a_node_with_a_slow_clock_deletes_stays_deleted() {
     let mut ours = Store::new(1, 1, limits);
     assert_eq!(ours.merge(old, slow_ms), Merged::Taken);
     for node in [2, 3] {
-        ours.record_peer_clock(node.into(), node, ten_years_ms as i64, 2);
+        ours.peer_clocks.record(node.into(), node, ten_years_ms as i64, 2);
     }
     ours.begin_exchange(slow_ms);
     assert!(ours.delete("key", slow_ms).is_some());
@@ -340,7 +340,7 @@ fn an_exchange_during_which_the_clock_is_mad_does_not_take_later_writes_along() 
     let ten_years_ms = 10 * 365 * 86_400_000;
     let mad_ms = WALL_MS + ten_years_ms;
     for node in [2, 3] {
-        ours.record_peer_clock(node.into(), node, -(ten_years_ms as i64), 2);
+        ours.peer_clocks.record(node.into(), node, -(ten_years_ms as i64), 2);
     }
     let mut initiator = call(member(), &mut ours, mad_ms);
     let mut responder = Exchange::respond(member());
@@ -363,7 +363,7 @@ proptest! {
     ) {
         let mut we = store_that_learned(1, &[both.clone(), ours].concat());
         let mut they = store_that_learned(2, &[both, theirs].concat());
-        they.seen_revisions_mut().record(1, we.set_checkpoint());
+        they.seen_revisions.record(1, we.set_checkpoint());
         let seen = contents(&we);
         for (record, _) in ours_since {
             let _ = we.merge(record, WALL_MS - 3_600_000);
@@ -396,7 +396,7 @@ proptest! {
             true => (&mut initiator, &mut responder),
             false => (&mut responder, &mut initiator),
         };
-        other.seen_revisions_mut().record(isolated.node(), isolated.set_checkpoint());
+        other.seen_revisions.record(isolated.node(), isolated.set_checkpoint());
         let before = contents(isolated);
         let mut seen = vec![contents(&initiator), contents(&responder)];
         let mut steps = steps.iter();

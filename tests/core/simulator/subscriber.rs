@@ -156,7 +156,7 @@ impl Simulator {
             }
             for &prefix in prefixes {
                 let store = &mut self.nodes[node].store;
-                let _ = store.changes_mut().watch();
+                let _ = store.changes.watch();
                 self.subscribers
                     .push((node, Subscriber::new(prefix, self.subscribers_rng.bool(), store)));
                 self.schedule_subscriber(self.subscribers.len() - 1);
@@ -202,7 +202,7 @@ impl Simulator {
         let it = &mut self.nodes[*node];
         let is_served = it.is_up && it.halted_until_us <= self.now_us;
         if is_served && subscriber.process != it.store.node() {
-            let _ = it.store.changes_mut().watch();
+            let _ = it.store.changes.watch();
             subscriber.reconnect(&it.store, &mut self.counters.feeds);
         }
         is_served
