@@ -1,4 +1,4 @@
-//! Writing and recognizing JSON (RFC 8259).
+//! Writing and reading JSON (RFC 8259).
 
 use crate::api::encoding::{Sink, base64, measure};
 
@@ -60,72 +60,140 @@ pub fn object(members: &[(&str, String)]) -> String {
     format!("{{{}}}", members.join(","))
 }
 
-/// Whether `text` is one JSON value. Not recursive, since clients choose the depth.
+/// Whether `text` is one JSON value.
 pub fn is_valid(text: &str) -> bool {
-    let (mut rest, mut closers) = (skip_space(text), Vec::new());
-    loop {
-        if closers.last() == Some(&b'}') {
-            let value = skip_string(rest).and_then(|rest| skip_byte(skip_space(rest), b':'));
-            let Some(value) = value else { return false };
-            rest = value;
-        }
-        if let Some(inner) = rest.strip_prefix(['{', '[']) {
-            closers.push(if rest.starts_with('{') { b'}' } else { b']' });
-            rest = skip_space(inner);
-            if rest.as_bytes().first() != closers.last() {
-                continue;
+    let mut reader = JsonReader(text);
+    reader.skip_value().is_some() && reader.peek().is_none()
+}
+
+/// The text that remains to be read. Every method skips leading whitespace.
+pub struct JsonReader<'a>(pub &'a str);
+
+impl<'a> JsonReader<'a> {
+    pub fn peek(&mut self) -> Option<u8> {
+        self.0 = self.0.trim_start_matches([' ', '\t', '\r', '\n']);
+        self.0.bytes().next()
+    }
+
+    /// Consumes this ASCII character if it comes next.
+    fn take(&mut self, byte: u8) -> Option<()> {
+        (self.peek()? == byte).then(|| self.0 = &self.0[1..])
+    }
+
+    /// An object that is not empty. `member` is given each name, and reads the value.
+    pub fn object(&mut self, member: &mut dyn FnMut(&mut Self, &str) -> Option<()>) -> Option<()> {
+        self.take(b'{')?;
+        loop {
+            let name = self.string()?;
+            self.take(b':')?;
+            member(self, &name)?;
+            if self.take(b',').is_none() {
+                return self.take(b'}');
             }
-        } else {
-            let word = ["true", "false", "null"].iter().find_map(|word| rest.strip_prefix(word));
-            let after = word.or_else(|| skip_string(rest)).or_else(|| skip_number(rest));
-            let Some(after) = after else { return false };
-            rest = skip_space(after);
         }
-        while let Some(after) = closers.last().and_then(|&closer| skip_byte(rest, closer)) {
-            closers.pop();
-            rest = after;
+    }
+
+    /// A stored value, as [`value`] writes it.
+    pub fn value(&mut self) -> Option<Vec<u8>> {
+        if self.peek()? == b'"' {
+            return self.string().map(String::into_bytes);
         }
-        match skip_byte(rest, b',') {
-            Some(after) if !closers.is_empty() => rest = after,
-            _ => return closers.is_empty() && rest.is_empty(),
+        let mut bytes = None;
+        self.object(&mut |reader, name| {
+            bytes = Some(base64::decode(&reader.string()?)?);
+            (name == "base64").then_some(())
+        })?;
+        bytes
+    }
+
+    /// Anything that is spelled like a number, `true`, `false` or `null`.
+    pub fn word(&mut self) -> Option<&'a str> {
+        self.peek()?;
+        let is_part = |byte: &u8| byte.is_ascii_alphanumeric() || b"+-.".contains(byte);
+        let word;
+        (word, self.0) = self.0.split_at(self.0.bytes().take_while(is_part).count());
+        (!word.is_empty()).then_some(word)
+    }
+
+    pub fn string(&mut self) -> Option<String> {
+        // By way of UTF-16, since `\u` spells its code units.
+        let mut units = self.escaped_string()?.encode_utf16();
+        let unescaped = std::iter::from_fn(|| match units.next()? {
+            backslash if backslash == b'\\'.into() => Some(match units.next()? as u8 {
+                b'b' => 0x8,
+                b't' => 0x9,
+                b'n' => 0xa,
+                b'f' => 0xc,
+                b'r' => 0xd,
+                b'u' => (0..4).try_fold(0, |unit, _| {
+                    Some(unit << 4 | char::from(units.next()? as u8).to_digit(16)? as u16)
+                })?,
+                itself => itself.into(),
+            }),
+            unit => Some(unit),
+        });
+        char::decode_utf16(unescaped).map(Result::ok).collect()
+    }
+
+    /// What stands between the quotes of a well-formed string.
+    fn escaped_string(&mut self) -> Option<&'a str> {
+        self.take(b'"')?;
+        let mut bytes = self.0.bytes();
+        loop {
+            match bytes.next()? {
+                b'"' => break,
+                b'\\' => match bytes.next()? {
+                    b'u' if bytes.by_ref().take(4).all(|byte| byte.is_ascii_hexdigit()) => {}
+                    b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't' => {}
+                    _ => return None,
+                },
+                0..b' ' => return None,
+                _ => {}
+            }
+        }
+        let text;
+        (text, self.0) = self.0.split_at(self.0.len() - bytes.len());
+        text.strip_suffix('"')
+    }
+
+    /// Not recursive, since clients choose the depth.
+    fn skip_value(&mut self) -> Option<()> {
+        let mut closers = Vec::new();
+        loop {
+            if closers.last() == Some(&b'}') {
+                self.escaped_string()?;
+                self.take(b':')?;
+            }
+            match self.peek()? {
+                opener @ (b'{' | b'[') => {
+                    self.take(opener)?;
+                    closers.push(if opener == b'{' { b'}' } else { b']' });
+                    if self.peek().as_ref() != closers.last() {
+                        continue;
+                    }
+                }
+                b'"' => _ = self.escaped_string()?,
+                _ => _ = self.word().filter(|word| is_literal(word))?,
+            }
+            while closers.last().and_then(|&closer| self.take(closer)).is_some() {
+                closers.pop();
+            }
+            if closers.is_empty() {
+                return Some(());
+            }
+            self.take(b',')?;
         }
     }
 }
 
-fn skip_space(text: &str) -> &str {
-    text.trim_start_matches([' ', '\t', '\r', '\n'])
-}
-
-fn skip_byte(text: &str, byte: u8) -> Option<&str> {
-    text.strip_prefix(char::from(byte)).map(skip_space)
-}
-
-fn skip_string(text: &str) -> Option<&str> {
-    let mut bytes = text.strip_prefix('"')?.bytes();
-    loop {
-        match bytes.next()? {
-            b'"' => return text.get(text.len() - bytes.len()..),
-            b'\\' => match bytes.next()? {
-                b'u' if bytes.by_ref().take(4).all(|byte| byte.is_ascii_hexdigit()) => {}
-                b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't' => {}
-                _ => return None,
-            },
-            0..b' ' => return None,
-            _ => {}
-        }
-    }
-}
-
-fn skip_number(text: &str) -> Option<&str> {
-    fn skip_digits(text: &str) -> Option<&str> {
-        let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-        text.get(digits..).filter(|_| digits > 0)
-    }
-    let rest = text.strip_prefix('-').unwrap_or(text);
-    let rest = rest.strip_prefix('0').or_else(|| skip_digits(rest))?;
-    let rest = rest.strip_prefix('.').map_or(Some(rest), skip_digits)?;
-    let Some(exponent) = rest.strip_prefix(['e', 'E']) else { return Some(rest) };
-    skip_digits(exponent.strip_prefix(['+', '-']).unwrap_or(exponent))
+fn is_literal(word: &str) -> bool {
+    let are_digits = |text: &str| !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit());
+    let number = word.strip_prefix('-').unwrap_or(word);
+    let (number, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
+    let parts = [whole, fraction, exponent.strip_prefix(['+', '-']).unwrap_or(exponent)];
+    matches!(word, "true" | "false" | "null")
+        || parts.into_iter().all(are_digits) && (whole == "0" || !whole.starts_with('0'))
 }
 
 #[cfg(test)]

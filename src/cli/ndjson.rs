@@ -1,8 +1,6 @@
 //! The line format of `export`, `import` and pages of values: one JSON object per key.
 
-use crate::api::encoding::base64;
-use crate::api::json;
-use std::str::Chars;
+use crate::api::json::{self, JsonReader};
 
 #[derive(PartialEq, Eq, Debug, Default)]
 pub struct JsonLine {
@@ -19,13 +17,16 @@ impl JsonLine {
     /// Parses `{"key":"…","value":"…"}`, where the value may be `{"base64":"…"}`. Unknown members
     /// are ignored.
     pub fn parse(text: &str) -> Option<Self> {
-        let mut parser = JsonParser(text.chars());
-        let (mut key, mut line) = (None, Self::default());
-        parser.object(|parser, name| {
+        let (mut reader, mut key, mut line) = (JsonReader(text), None, Self::default());
+        reader.object(&mut |reader, name| {
+            let mut scalar = || match reader.peek()? {
+                b'"' => reader.string(),
+                _ => reader.word().map(str::to_owned),
+            };
             match name {
-                "key" => key = Some(parser.string()?),
-                "value" => line.value = Some(parser.value()?),
-                _ => match (name, parser.scalar()?) {
+                "key" => key = Some(reader.string()?),
+                "value" => line.value = Some(reader.value()?),
+                _ => match (name, scalar()?) {
                     (_, null) if null == "null" => {}
                     ("version", version) => line.version = version,
                     ("ttl", ttl) => line.ttl = Some(ttl),
@@ -36,7 +37,7 @@ impl JsonLine {
             }
             Some(())
         })?;
-        parser.peek().is_none().then_some(Self { key: key?, ..line })
+        reader.peek().is_none().then_some(Self { key: key?, ..line })
     }
 
     /// The line for an export. It omits the version, which means nothing to another map.
@@ -50,96 +51,6 @@ impl JsonLine {
             json::string(&mut text, ttl);
         }
         text + if self.is_default { ",\"default\":true}\n" } else { "}\n" }
-    }
-}
-
-/// The text that remains to be parsed.
-struct JsonParser<'a>(Chars<'a>);
-
-impl JsonParser<'_> {
-    /// Skips whitespace, and returns the next character without consuming it.
-    fn peek(&mut self) -> Option<char> {
-        self.0 = self.0.as_str().trim_start_matches([' ', '\t', '\r', '\n']).chars();
-        self.0.clone().next()
-    }
-
-    fn require(&mut self, char: char) -> Option<()> {
-        if self.peek()? == char { self.0.next().map(drop) } else { None }
-    }
-
-    /// An object with at least one member: an empty one is valid nowhere in a line.
-    fn object(&mut self, mut member: impl FnMut(&mut Self, &str) -> Option<()>) -> Option<()> {
-        self.require('{')?;
-        loop {
-            let name = self.string()?;
-            self.require(':')?;
-            member(self, &name)?;
-            if self.peek()? == '}' {
-                return self.require('}');
-            }
-            self.require(',')?;
-        }
-    }
-
-    fn value(&mut self) -> Option<Vec<u8>> {
-        if self.peek()? == '"' {
-            return self.string().map(String::into_bytes);
-        }
-        let mut bytes = None;
-        self.object(|parser, name| {
-            bytes = Some(base64::decode(&parser.string()?)?);
-            (name == "base64").then_some(())
-        })?;
-        bytes
-    }
-
-    /// A string, a number, `true`, `false` or `null`.
-    fn scalar(&mut self) -> Option<String> {
-        if self.peek()? == '"' {
-            return self.string();
-        }
-        let is_part = |char: char| char.is_ascii_alphanumeric() || "+-.".contains(char);
-        let rest = self.0.as_str().trim_start_matches(is_part);
-        let word = self.0.as_str().strip_suffix(rest)?;
-        self.0 = rest.chars();
-        (!word.is_empty()).then(|| word.to_owned())
-    }
-
-    fn string(&mut self) -> Option<String> {
-        self.require('"')?;
-        let mut text = String::new();
-        loop {
-            text.push(match self.0.next()? {
-                '"' => return Some(text),
-                '\\' => match self.0.next()? {
-                    'b' => '\u{8}',
-                    'f' => '\u{c}',
-                    'n' => '\n',
-                    'r' => '\r',
-                    't' => '\t',
-                    'u' => self.escape()?,
-                    char if "\"\\/".contains(char) => char,
-                    _ => return None,
-                },
-                '\0'..='\x1f' => return None,
-                char => char,
-            });
-        }
-    }
-
-    /// The character after `\u`, which may be a surrogate pair.
-    fn escape(&mut self) -> Option<char> {
-        let first = self.hex()?;
-        if !(0xd800..0xdc00).contains(&first) {
-            return char::from_u32(first);
-        }
-        self.0 = self.0.as_str().strip_prefix("\\u")?.chars();
-        let second = self.hex()?.checked_sub(0xdc00).filter(|half| *half < 0x400)?;
-        char::from_u32(0x10000 + ((first - 0xd800) << 10) + second)
-    }
-
-    fn hex(&mut self) -> Option<u32> {
-        (0..4).try_fold(0, |number, _| Some(number * 16 + self.0.next()?.to_digit(16)?))
     }
 }
 
