@@ -14,9 +14,7 @@ use crate::api::listing::{Listing, MAX_PAGE_KEYS};
 use crate::api::preconditions::Position;
 use crate::api::representation::{KeyState, Representation::Lines};
 use crate::api::response::TooLarge;
-use crate::core::store::changes::{Change, Scope};
-use crate::core::store::map::Store;
-use crate::core::store::shards::SHARDS;
+use crate::core::store::{Change, SHARDS, Scope, Store};
 
 /// Roughly how many entries one step visits, which bounds how long the store is locked.
 const MAX_VISITED: usize = 10_000;

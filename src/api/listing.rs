@@ -5,9 +5,7 @@ use crate::api::json;
 use crate::api::preconditions::{ETag, Preconditions};
 use crate::api::representation::{KeyState, Representation};
 use crate::api::response::Response;
-use crate::core::store::entry::{Entry, prefetch, visit_prefetched};
-use crate::core::store::map::Store;
-use crate::core::store::version::Version;
+use crate::core::store::{Entry, Store, Version, prefetch, visit_prefetched};
 use std::collections::BinaryHeap;
 
 pub const DEFAULT_PAGE_KEYS: usize = 1_000;
@@ -234,8 +232,7 @@ fn mixed(version: Version) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::store::map::Limits;
-    use crate::core::store::shards::SHARDS;
+    use crate::core::store::{Limits, SHARDS};
     use proptest::prelude::*;
 
     const WALL_MS: u64 = 1_700_000_000_000;

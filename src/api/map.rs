@@ -5,10 +5,7 @@ use crate::api::json;
 use crate::api::preconditions::{ETag, Preconditions};
 use crate::api::representation::{KeyState, Representation};
 use crate::api::response::{JSON, OCTET_STREAM, Response, TooLarge};
-use crate::core::store::entry::Entry;
-use crate::core::store::map::{Pairs, Put, Store};
-use crate::core::store::shards::SHARDS;
-use crate::core::store::version::WallTime;
+use crate::core::store::{Entry, Pairs, Put, SHARDS, Store, WallTime};
 
 /// Reads keys in the order requested, leaving out absent ones.
 ///
@@ -186,8 +183,7 @@ fn etag(entry: Option<&Entry>) -> Option<ETag> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::store::map::{Limits, Merged};
-    use crate::core::store::version::{END_OF_TIME_MS, Version};
+    use crate::core::store::{END_OF_TIME_MS, Limits, Merged, Version};
 
     #[test]
     fn one_undeletable_key_saves_the_whole_prefix() {

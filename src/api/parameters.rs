@@ -2,7 +2,7 @@
 
 use crate::api::response::Response;
 use crate::core::duration::parse_duration;
-use crate::core::store::map::Pairs;
+use crate::core::store::Pairs;
 use crate::core::wire::MAX_KEY_BYTES;
 use std::borrow::Cow;
 

@@ -1,7 +1,6 @@
 //! ETags, and preconditions on them (RFC 9110, section 13).
 
-use crate::core::store::map::Store;
-use crate::core::store::version::Version;
+use crate::core::store::{Store, Version};
 use std::fmt::{self, Display};
 
 /// An entity tag. It is formatted only when it is sent or compared.

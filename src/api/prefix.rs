@@ -6,8 +6,7 @@ use crate::api::listing::{Listing, Page};
 use crate::api::preconditions::{ETag, Position};
 use crate::api::representation::{KeyState, Representation};
 use crate::api::response::{Response, TooLarge};
-use crate::core::store::changes::Scope;
-use crate::core::store::map::Store;
+use crate::core::store::{Scope, Store};
 
 /// A longer link is omitted, since clients limit the length of headers.
 const MAX_LINK_BYTES: usize = 4 * 1024;
@@ -172,7 +171,7 @@ fn too_large_alone(key: &str, bytes: usize, max_bytes: usize, at: Position) -> R
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::store::map::Limits;
+    use crate::core::store::Limits;
 
     #[test]
     fn a_client_goes_on_behind_a_value_that_is_too_long_for_a_response() {

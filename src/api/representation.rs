@@ -3,9 +3,7 @@
 use crate::api::encoding::{BodyWriter, Sink, measure};
 use crate::api::json;
 use crate::api::response::{JSON, NDJSON, OCTET_STREAM};
-use crate::core::store::changes::{Change, Kind};
-use crate::core::store::entry::Entry;
-use crate::core::store::map::Store;
+use crate::core::store::{Change, Entry, Kind, Store};
 
 /// How a response represents keys and values (RFC 9110, section 8).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -191,7 +189,7 @@ fn thousandths(text: &str) -> Option<u32> {
 mod tests {
     use super::*;
     use crate::api::encoding::fill;
-    use crate::core::store::version::Version;
+    use crate::core::store::Version;
 
     #[test]
     fn bodies_are_measured_exactly_and_items_are_never_underestimated() {

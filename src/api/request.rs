@@ -6,7 +6,7 @@ use crate::api::preconditions::{Position, Preconditions};
 use crate::api::prefix::Query;
 use crate::api::representation::{Representation, preferred};
 use crate::api::response::{EVENT_STREAM, JSON, NDJSON, OCTET_STREAM, PLAIN_TEXT, Response};
-use crate::core::store::changes::Scope;
+use crate::core::store::Scope;
 use crate::core::wire::MAX_KEY_BYTES;
 use std::borrow::Cow;
 

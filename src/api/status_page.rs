@@ -6,10 +6,9 @@
 use crate::api::encoding::Sink;
 use crate::api::html::{Excerpt, escape, size};
 use crate::core::duration::seconds;
-use crate::core::gossip::members::{Member, Members, Process};
+use crate::core::gossip::{Member, Members, Process};
 use crate::core::histogram::{DELAY_BOUNDS_MS, Histogram};
-use crate::core::store::map::Store;
-use crate::core::store::version::Version;
+use crate::core::store::{Store, Version};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -275,8 +274,7 @@ fn span(ms: u64) -> String {
 mod tests {
     use super::*;
     use crate::core::exchange::Summary;
-    use crate::core::store::map::{Limits, Store};
-    use crate::core::store::shards::SHARDS;
+    use crate::core::store::{Limits, SHARDS, Store};
 
     const NOW_MS: u64 = 1_700_000_000_000;
     const SCRIPT: &str = "\"'><script>alert(1)</script>&amp;<!--\u{202e}\r\n\0";

@@ -1,15 +1,10 @@
 //! The command line: runs the sidecar, or talks to one.
 
 mod arguments;
-
 pub mod client;
-
 mod ndjson;
-
 mod commands;
-
 mod import;
-
 #[cfg(feature = "processes")]
 mod demo;
 

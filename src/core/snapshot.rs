@@ -1,6 +1,6 @@
 //! Snapshots: the file format, and how a restored node rejoins its cluster.
 //!
-//! A restored node is an [isolated](crate::core::store::isolation) node that comes back. It continues
+//! A restored node is an isolated node (see `store/isolation.rs`) that comes back. It continues
 //! the revisions and checkpoints of the process that wrote the file, and drops what a peer provably had
 //! of that process and now lacks. The file's age is never used: clocks are often wrong after a power
 //! cut, and a fresh file may come from a node that was cut off for days.
@@ -8,12 +8,11 @@
 //! `docs/SNAPSHOTS.md` shows the format.
 
 use crate::core::exchange::{Identity, Summary};
-use crate::core::gossip::members::Members;
-use crate::core::store::digest::{Digest, Prefix};
-use crate::core::store::isolation::{Checkpoint, MAX_CHECKPOINTS};
-use crate::core::store::map::{Merged, Store};
-use crate::core::store::shards::{Cursor, SHARD_DEPTH};
-use crate::core::store::version::{Version, parse_hex};
+use crate::core::gossip::Members;
+use crate::core::store::{
+    Checkpoint, Cursor, Digest, MAX_CHECKPOINTS, Merged, Prefix, SHARD_DEPTH, Store, Version,
+    parse_hex,
+};
 use crate::core::wire::{MAX_LINE_BYTES, MAX_LINE_ITEMS, Message, ReadError, write_record};
 use siphasher::sip::SipHasher13;
 use std::hash::Hasher;

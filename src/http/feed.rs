@@ -2,13 +2,11 @@
 
 use crate::api::feed::{Feed, FeedStep};
 use crate::api::{Position, Response, TooLarge};
-use crate::core::store::changes::Scope;
+use crate::core::store::Scope;
 use crate::http::connection::{CutShort, HttpConnection, WRITE_TIMEOUT};
 use crate::http::response::feed_head;
 use crate::http::transaction::{MAX_WAIT_FOR_MEMORY, SMALL_RESPONSE_BYTES, Server, Transaction};
-use crate::node::metrics::Counter;
-use crate::node::state::{Node, wall_ms};
-use crate::node::watchers::{Observed, WaitPermits, Watched};
+use crate::node::{Counter, Node, Observed, WaitPermits, Watched, wall_ms};
 use std::time::{Duration, Instant};
 
 /// A large state is sent in pieces of this size while memory is plentiful.

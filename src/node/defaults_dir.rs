@@ -3,9 +3,9 @@
 //! The directory is usually a mounted ConfigMap, which the kubelet updates by swapping the symbolic
 //! link `..data`. A scan may straddle the swap, so a change counts only once two scans agree.
 
+use super::state::{Node, wall_ms};
 use crate::config::Config;
-use crate::core::store::defaults::{Defaults, MAX_DEFAULTS, MAX_DEFAULTS_BYTES, NoRoom};
-use crate::node::state::{Node, wall_ms};
+use crate::core::store::{Defaults, MAX_DEFAULTS, MAX_DEFAULTS_BYTES, NoRoom};
 use std::collections::BinaryHeap;
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash, Hasher};

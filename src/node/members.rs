@@ -1,11 +1,11 @@
 //! The members as text and JSON, for `/peers` and for messages.
 
 use crate::api::json;
-use crate::core::gossip::members::{Member, Members, Process};
+use crate::core::gossip::{Member, Members, Process};
 use std::net::SocketAddr;
 
 /// The text of `/peers`: one line for each address, or JSON.
-pub fn write(members: &Members<SocketAddr>, is_json: bool, now_ms: u64) -> String {
+pub fn peers_text(members: &Members<SocketAddr>, is_json: bool, now_ms: u64) -> String {
     let fields = |member| fields(member, members.process(member), now_ms);
     if !is_json {
         return members.listed().iter().map(|member| line(member, &fields(member))).collect();
@@ -75,12 +75,12 @@ mod tests {
         };
         members.record_exchange(Some(first), &summary, 1_000);
         assert_eq!(
-            write(&members, false, 1_040),
+            peers_text(&members, false, 1_040),
             "127.0.0.1:1 node=0000001a lastExchangeMs=40 state=agree clockOffsetMs=-3 failures=0\n\
              127.0.0.1:2 node=unknown lastExchangeMs=unknown state=unknown clockOffsetMs=unknown failures=1\n"
         );
         assert_eq!(
-            write(&members, true, 1_040),
+            peers_text(&members, true, 1_040),
             concat!(
                 r#"{"peers":[{"address":"127.0.0.1:1","node":"0000001a","lastExchangeMs":40,"state":"agree","#,
                 r#""clockOffsetMs":-3,"failures":0},{"address":"127.0.0.1:2","node":null,"#,

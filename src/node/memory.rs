@@ -6,8 +6,7 @@
 
 use crate::config::Config;
 use crate::core::snapshot::SNAPSHOT_BUFFER_BYTES;
-use crate::core::store::defaults::{MAX_DEFAULTS, MAX_DEFAULTS_BYTES};
-use crate::core::store::entry::ceiling;
+use crate::core::store::{MAX_DEFAULTS, MAX_DEFAULTS_BYTES, ceiling};
 use crate::sys::sync::{Permit, Semaphore, lock};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};

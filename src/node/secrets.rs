@@ -1,8 +1,8 @@
 //! Gossip keys and API tokens. Their files are reloaded, so both rotate without a restart.
 
+use super::metrics::{Counter, Metrics};
 use crate::api::encoding::base64;
 use crate::config::{Config, KeyMode};
-use crate::node::metrics::{Counter, Metrics};
 use crate::sys::limiter::Limiter;
 use crate::sys::sync::lock;
 use crate::sys::text::TextLines;

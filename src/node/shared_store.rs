@@ -4,7 +4,7 @@
 //! preempted on a busy processor, all connections queue up, and that convoy takes tens of milliseconds
 //! to clear. So only one thread waits on the mutex itself, and it wakes all the others at once.
 
-use crate::core::store::map::Store;
+use crate::core::store::Store;
 use crate::sys::sync::lock;
 use std::ops::{Deref, DerefMut};
 use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -122,7 +122,7 @@ impl Drop for WakeUps<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::store::map::Limits;
+    use crate::core::store::Limits;
     use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
     fn shared() -> SharedStore {

@@ -1,12 +1,12 @@
 //! The thread that reads and writes `SNAPSHOT_FILE`. No other thread touches the file, so a disk that
 //! hangs cannot stall requests, gossip or the exit.
 
+use super::metrics::Counter;
+use super::state::{Node, empty_store, wall_ms};
 use crate::core::snapshot::{
     Recovery, SNAPSHOT_BUFFER_BYTES, SnapshotWriter, read_snapshot, snapshot_stamp,
 };
-use crate::core::store::map::Store;
-use crate::node::metrics::Counter;
-use crate::node::state::{Node, empty_store, wall_ms};
+use crate::core::store::Store;
 use crate::sys::limiter::Limiter;
 use crate::sys::sync::lock;
 use crate::sys::threads::supervise;

@@ -1,10 +1,10 @@
 //! Blocking queries, feeds, and writes that wait for replicas. Each parks its own thread, and the
 //! watch thread wakes those that a change concerns.
 
+use super::state::{Node, wall_ms};
 use crate::api::Replicas;
-use crate::core::gossip::scheduler::Event;
-use crate::core::store::changes::Scope;
-use crate::node::state::{Node, wall_ms};
+use crate::core::gossip::Event;
+use crate::core::store::Scope;
 use crate::sys::listeners::peek;
 use crate::sys::sync::{Permit, Semaphore, lock};
 use socket2::Socket;

@@ -8,7 +8,7 @@
 //! responder:             Answering ──answer──► Unproven ─────────────► Open
 //! ```
 
-use crate::node::secrets::{Key, KeyRing, Primitives};
+use crate::node::{Key, KeyRing, Primitives};
 use snow::params::{
     BaseChoice, CipherChoice, DHChoice, HandshakeChoice, HandshakeModifier, HandshakeModifierList,
     HandshakePattern, HashChoice, NoiseParams,

@@ -1,11 +1,10 @@
 //! Finds where two stores differ, and queues the questions and records of our next turn.
 
 use super::{Exchange, MAX_LISTED_ENTRIES, MAX_PENDING, Opening, ToSend, Turn};
-use crate::core::store::digest::{Digest, FAN_OUT, Item, MAX_DEPTH, Prefix, digit_at, key_hash};
-use crate::core::store::entry::ENTRY_OVERHEAD_BYTES;
-use crate::core::store::map::Store;
-use crate::core::store::shards::{SHARD_DEPTH, SHARDS, within_shards};
-use crate::core::store::version::Version;
+use crate::core::store::{
+    Digest, ENTRY_OVERHEAD_BYTES, FAN_OUT, Item, MAX_DEPTH, Prefix, SHARD_DEPTH, SHARDS, Store,
+    Version, digit_at, key_hash, within_shards,
+};
 use crate::core::wire::{MAX_LINE_ITEMS, Message};
 
 /// If this many children of the root differ, so do about 20 keys or more: too many for a hello.

@@ -2,12 +2,9 @@
 
 use super::{Exchange, MAX_TURNS, Next, Opening, Role};
 use crate::core::histogram::DELAY_BOUNDS_MS;
-use crate::core::store::digest::Prefix;
-use crate::core::store::entry::Entry;
-use crate::core::store::expiry::MAX_CLOCK_AGE_MS;
-use crate::core::store::isolation::MAX_SEEN;
-use crate::core::store::map::{Merged, Store};
-use crate::core::store::recent_updates::MAX_RECENT_UPDATES;
+use crate::core::store::{
+    Entry, MAX_CLOCK_AGE_MS, MAX_RECENT_UPDATES, MAX_SEEN, Merged, Prefix, Store,
+};
 use crate::core::wire::{Hello, MAX_LINE_ITEMS, Message, Refusal};
 
 impl Exchange {

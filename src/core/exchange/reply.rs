@@ -4,12 +4,10 @@ use super::{
     Exchange, FULL_PIECE_BYTES, FULL_TURN_BYTES, LARGE_VALUE_BYTES, MAX_NEWS_TURN_BYTES,
     MAX_REST_BYTES, Next, Piece, Role, ToSend,
 };
-use crate::core::store::digest::{MAX_DEPTH, Prefix};
-use crate::core::store::entry::Entry;
-use crate::core::store::map::Store;
-use crate::core::store::recent_updates::{Known, MAX_RECENT_KEY_BYTES, MAX_RECENT_UPDATES};
-use crate::core::store::shards::{SHARD_DEPTH, shard_of};
-use crate::core::store::version::{END_OF_TIME_MS, Version};
+use crate::core::store::{
+    END_OF_TIME_MS, Entry, Known, MAX_DEPTH, MAX_RECENT_KEY_BYTES, MAX_RECENT_UPDATES, Prefix,
+    SHARD_DEPTH, Store, Version, shard_of,
+};
 use crate::core::wire::{
     MAX_LINE_ITEMS, Message, USUAL_TOMBSTONE_TTL_MS, announcement_bytes, write_record_in,
 };
@@ -297,7 +295,7 @@ fn take_line(hashes: &mut Vec<u64>) -> Vec<u64> {
 mod tests {
     use super::*;
     use crate::core::exchange::Identity;
-    use crate::core::store::map::Limits;
+    use crate::core::store::Limits;
 
     #[test]
     fn a_node_that_was_not_isolated_drops_nothing_whatever_a_peer_says() {

@@ -1,18 +1,18 @@
-//! Which peers exist, which to contact and when, and what they are known to hold. The modules are
-//! in reading order.
+//! Which peers exist, which to contact and when, and what they are known to hold.
 
-pub mod discovery;
+mod discovery;
+mod members;
+mod lifecycle;
+mod peers;
+mod pacing;
+mod relay_trees;
+mod rumors;
+mod scheduler;
 
-pub mod members;
-
-pub mod lifecycle;
-
-pub mod peers;
-
-pub mod pacing;
-
-pub mod relay_trees;
-
-pub mod rumors;
-
-pub mod scheduler;
+pub use discovery::{Discovery, Resolution};
+pub use lifecycle::{Exit, Lifecycle, Outreach, Ready};
+pub use members::{Member, Members, Process};
+pub use pacing::TokenBucket;
+pub use peers::{Outcome, SETTLED_MS, Transition};
+pub use relay_trees::{RELAY_TREES, Subtree, connections_to_keep};
+pub use scheduler::{Action, Event, Scheduler};

@@ -13,7 +13,7 @@ pub const RELAY_TREES: usize = 2;
 const MAX_HEADS_TRIED: u32 = 3;
 
 /// Up to this many peers, a connection to each is kept.
-pub const MIN_KEPT_CONNECTIONS: usize = 16;
+const MIN_KEPT_CONNECTIONS: usize = 16;
 
 /// How many idle connections a node keeps: enough for the log2 N heads of each relay tree.
 pub fn connections_to_keep(peers: usize) -> usize {

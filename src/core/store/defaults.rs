@@ -3,10 +3,10 @@
 //! They come from the configuration, are replaced as a whole, and are never sent to peers. A
 //! default's version is a hash of its content, and older than that of any write.
 
-use crate::core::store::digest::key_hash;
-use crate::core::store::entry::Entry;
-use crate::core::store::shards::shard_of;
-use crate::core::store::version::Version;
+use super::digest::key_hash;
+use super::entry::Entry;
+use super::shards::shard_of;
+use super::version::Version;
 use siphasher::sip::SipHasher13;
 
 /// The most defaults on one node.

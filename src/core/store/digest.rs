@@ -3,7 +3,7 @@
 //! A stable 64-bit hash places a key in a trie of fan-out 16. The digest of a bucket is the XOR of
 //! the fingerprints of its entries, so that it is kept up to date in constant time.
 
-use crate::core::store::version::{Version, parse_hex};
+use super::version::{Version, parse_hex};
 use siphasher::sip::SipHasher13;
 use std::fmt;
 

@@ -11,7 +11,7 @@
 //! Since anybody can call us, only exchanges that we opened record revisions, drop entries or end
 //! an isolation. In an incoming exchange the entry is merely not sent.
 
-use crate::core::store::version::Version;
+use super::version::Version;
 
 /// Our uptime when the latest complete exchange that we opened began. Unlike the wall clock, uptime
 /// cannot be set. The start counts because a halted process may read the last message much later.

@@ -1,10 +1,10 @@
 //! The store's side of replication: merging records, and what exchanges tell about peers.
 
-use crate::core::store::entry::{Entry, ceiling};
-use crate::core::store::expiry::{Countdown, EPHEMERAL_GRACE_MS, MAX_CLOCK_AGE_MS};
-use crate::core::store::isolation::Checkpoint;
-use crate::core::store::map::{Merged, Store};
-use crate::core::store::version::{MAX_CLOCK_LEAD_MS, Version};
+use super::entry::{Entry, ceiling};
+use super::expiry::{Countdown, EPHEMERAL_GRACE_MS, MAX_CLOCK_AGE_MS};
+use super::isolation::Checkpoint;
+use super::map::{Merged, Store};
+use super::version::{MAX_CLOCK_LEAD_MS, Version};
 
 /// How long one encounter with an older release makes a cluster age tombstones in the old way.
 const LEGACY_AGEING_MS: u64 = 60_000;

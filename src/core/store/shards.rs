@@ -1,7 +1,7 @@
 //! The shards of a store: hash tables, each with its digest and a rough order of its keys.
 
-use crate::core::store::digest::{Digest, FAN_OUT, Item, Prefix, digit_at};
-use crate::core::store::entry::{
+use super::digest::{Digest, FAN_OUT, Item, Prefix, digit_at};
+use super::entry::{
     Entry, MAX_INTERVALS, PREFETCH_BATCH, prefetch_keys, prefetch_whole, visit_prefetched,
 };
 use hashbrown::HashTable;

@@ -6,12 +6,10 @@
 //! are asked directly too, and once that works, later look-ups repeat just the question that did.
 
 mod nameservers;
-
 mod message;
 
-use crate::core::gossip::discovery::Resolution;
-use crate::node::metrics::Counter;
-use crate::node::state::Node;
+use crate::core::gossip::Resolution;
+use crate::node::{Counter, Node};
 use crate::peer::gossip::{looked_up, wait_for_look_up};
 use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
