@@ -59,10 +59,7 @@ pub enum FeedStep {
     /// Take another step. This one began with a `reset`.
     Reset,
     /// Wait for a change.
-    UpToDate {
-        /// The number of changes that the client has seen.
-        seen: u64,
-    },
+    UpToDate { seen: u64 },
 }
 
 impl Feed {
@@ -75,7 +72,6 @@ impl Feed {
         Self { scope, stage, seen, last_id: seen, has_foreign_id }
     }
 
-    /// Whether the next step begins with a `reset`.
     pub fn is_reset(&self) -> bool {
         matches!(self.stage, FeedStage::Reset)
     }

@@ -19,14 +19,11 @@ pub const MAX_PAGE_BYTES: usize = 1024 * 1024;
 /// The memory that a collected key needs besides its bytes.
 const KEY_OVERHEAD_BYTES: usize = 64;
 
-/// Which keys to list.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Listing {
-    /// Only keys with this prefix.
     pub prefix: String,
     /// Only keys that sort after this one.
     pub after: Option<String>,
-    /// The most keys to list.
     pub limit: usize,
 }
 

@@ -27,7 +27,6 @@ impl Display for ETag {
 /// A point in the sequence of changes of one process. It means nothing to another process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Position {
-    /// The process.
     pub node: u32,
     /// How many changes the client has seen.
     pub count: u64,
@@ -101,7 +100,6 @@ impl Preconditions {
         self.if_none_match.as_ref().is_some_and(|tags| tags.include(tag))
     }
 
-    /// Whether the request has `If-Match`.
     pub fn has_if_match(&self) -> bool {
         self.if_match.is_some()
     }
@@ -115,7 +113,6 @@ impl Preconditions {
         tags.iter().map(String::as_str)
     }
 
-    /// Whether the request has `If-None-Match`.
     pub fn has_if_none_match(&self) -> bool {
         self.if_none_match.is_some()
     }

@@ -14,9 +14,7 @@ const MAX_LINK_BYTES: usize = 4 * 1024;
 /// A request for values by prefix.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Query {
-    /// Which keys to read.
     pub listing: Listing,
-    /// How to represent them.
     pub form: Representation,
     /// The position in `If-None-Match`.
     pub known: Option<Position>,

@@ -46,15 +46,12 @@ pub enum Wanted {
 /// The replicas that a write waits for before the response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Replicas {
-    /// Which other nodes must hold the write.
     pub wanted: Wanted,
-    /// How long to wait for them.
     pub wait_ms: u64,
 }
 
 /// What a well-formed request asks for.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "fields are named after the parameters and headers that give them")]
 pub enum Operation {
     /// The page for a browser.
     StatusPage,
@@ -111,9 +108,7 @@ impl Operation {
 /// An operation, or the response that refuses the request.
 pub type Routed = Result<Operation, Response>;
 
-/// The head of a request.
 pub struct Head<'a> {
-    /// `GET`, `PUT` and so on.
     pub method: &'a str,
     /// The request target as it was sent.
     pub target: &'a str,

@@ -162,12 +162,15 @@ impl ServerAddress {
 /// A response, with the headers that the commands use.
 #[derive(Debug)]
 pub struct ClientResponse {
+    /// The status code.
     pub status: u16,
-    /// Without its quotes.
+    /// The `ETag`, without its quotes.
     pub etag: Option<String>,
+    /// Whether another page follows.
     pub has_more: bool,
     /// Whether the body holds changes rather than the whole state.
     pub is_delta: bool,
+    /// The whole body.
     pub body: Vec<u8>,
     pub(super) is_default: bool,
     /// The number of deleted keys. Version 0.1 does not send it.

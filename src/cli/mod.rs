@@ -1,6 +1,7 @@
 //! The command line: runs the sidecar, or talks to one.
 
 mod arguments;
+#[warn(missing_docs)]
 pub mod client;
 mod ndjson;
 mod commands;

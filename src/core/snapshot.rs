@@ -133,7 +133,6 @@ pub struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    /// Begins a snapshot.
     pub fn new(store: &Store, cluster: &str, recovery: &Recovery) -> Self {
         let node = store.node();
         let mut out = format!("{FIRST_LINE}\ncluster {cluster}\nnode {node:08x}\n").into_bytes();

@@ -70,7 +70,6 @@ impl Semaphore {
         Self(Arc::new(Permits { total, state, returned: Condvar::new() }))
     }
 
-    /// Takes a permit, if there is one.
     pub fn try_acquire(&self) -> Option<Permit> {
         self.acquire_many(1, Duration::ZERO)
     }

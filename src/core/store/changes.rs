@@ -30,14 +30,12 @@ pub struct Change {
 /// A filter for changes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Scope {
-    /// The prefix that keys must have.
     pub prefix: String,
     /// Whether to skip writes that leave the value unchanged.
     pub changed_only: bool,
 }
 
 impl Scope {
-    /// Whether a change passes the filter.
     pub fn has(&self, change: &Change) -> bool {
         let is_wanted = !self.changed_only || change.kind != Kind::Rewritten;
         is_wanted && change.key.starts_with(&*self.prefix)
@@ -84,7 +82,6 @@ impl Changes {
         self.is_watched
     }
 
-    /// The number of changes so far.
     pub fn count(&self) -> u64 {
         self.count
     }

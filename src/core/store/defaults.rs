@@ -25,7 +25,6 @@ pub enum NoRoom {
     TooLarge,
 }
 
-/// The defaults of a node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Defaults {
     /// Each with its shard, sorted by shard and key.
@@ -60,7 +59,6 @@ impl Defaults {
         MAX_DEFAULTS_BYTES - self.bytes
     }
 
-    /// The default of a key.
     pub fn get(&self, key: &str) -> Option<&Entry> {
         self.index(key).ok().map(|index| &self.entries[index].1)
     }
@@ -79,7 +77,6 @@ impl Defaults {
         gone.chain(new).map(|(_, entry)| entry.key())
     }
 
-    /// The number of defaults.
     pub fn count(&self) -> usize {
         self.entries.len()
     }

@@ -34,7 +34,6 @@ pub fn digit_at(depth: u8, hash: u64) -> usize {
 pub struct Item {
     /// See [`key_hash`].
     pub hash: u64,
-    /// The version of the key's entry.
     pub version: Version,
 }
 
@@ -130,7 +129,6 @@ impl Prefix {
         Self { bits: hash, depth: MAX_DEPTH }
     }
 
-    /// The number of digits.
     pub fn depth(self) -> u8 {
         self.depth
     }
@@ -156,12 +154,10 @@ impl Prefix {
         self.bits | u64::MAX.checked_shr(4 * u32::from(self.depth)).unwrap_or(0)
     }
 
-    /// Whether the bucket holds `hash`.
     pub fn contains(self, hash: u64) -> bool {
         (self.first()..=self.last()).contains(&hash)
     }
 
-    /// Parses the text form.
     pub fn parse(text: &str) -> Option<Self> {
         if text == "-" {
             return Some(Self::ROOT);

@@ -84,12 +84,10 @@ impl SeenRevisions {
         }
     }
 
-    /// All process ids with their revisions.
     pub fn all(&self) -> &[(u32, u64)] {
         &self.seen
     }
 
-    /// The revision up to which a process has been seen.
     pub fn of(&self, node: u32) -> Option<u64> {
         self.seen.iter().find(|(other, _)| *other == node).map(|&(_, revision)| revision)
     }

@@ -112,7 +112,7 @@ impl Store {
         self.expiry_queue.legacy_until_ms
     }
 
-    /// Sets a checkpoint for [`Checkpoints::had`](super::isolation::Checkpoints::had), and returns its revision.
+    /// Sets a checkpoint at the current revision, and returns that.
     pub fn set_checkpoint(&mut self) -> u64 {
         self.checkpoints.set(self.revision);
         self.revision

@@ -15,7 +15,6 @@ pub const SHARD_DEPTH: u8 = 2;
 /// A larger shard has 16 slices, each of which can be scanned without reading the keys of the others.
 pub const MAX_UNSLICED_ENTRIES: usize = 256;
 
-/// The shard that holds a hash.
 pub fn shard_of(hash: u64) -> usize {
     (hash >> (64 - 4 * SHARD_DEPTH)) as usize
 }
@@ -63,7 +62,6 @@ impl Shard {
         }
     }
 
-    /// The entry of `key`, whose hash is `hash`.
     pub fn get(&self, hash: u64, key: &[u8]) -> Option<&Entry> {
         self.entries.find(self.hasher.of(hash), |entry| entry.key_bytes() == key)
     }
@@ -92,7 +90,6 @@ impl Shard {
         Some(std::mem::replace(old, entry))
     }
 
-    /// Removes the entry with this key.
     pub fn remove(&mut self, hash: u64, key: &[u8]) -> Option<Entry> {
         let found = self.entries.find_entry(self.hasher.of(hash), |entry| entry.key_bytes() == key);
         let (old, _) = found.ok()?.remove();
@@ -143,7 +140,6 @@ impl Shard {
         &self.intervals
     }
 
-    /// The digest of the shard.
     pub fn digest(&self) -> Digest {
         self.digest
     }
