@@ -8,9 +8,8 @@
 mod nameservers;
 mod message;
 
-use crate::core::gossip::Resolution;
+use crate::core::gossip::{Event, Resolution};
 use crate::node::{Counter, Node};
-use crate::peer::gossip::{looked_up, wait_for_look_up};
 use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
 use message::DnsReply;
@@ -81,6 +80,31 @@ fn keep_resolving(node: &Node, index: usize) {
         has_worked |= result.is_ok();
         node.metrics.add(Counter::FailedLookUps, result.is_err().into());
         wait_for_look_up(node, index);
+    }
+}
+
+/// Reports a look-up of `config.service[name]`. Only a change wakes the gossip thread.
+fn looked_up(node: &Node, name: usize, mut resolution: Resolution<SocketAddr>) {
+    // A sidecar started without any settings has no cluster to miss, and many desktop resolvers
+    // answer its single-label default name with an error.
+    let is_standalone = !node.config.has_service && node.config.pod_ip.is_none();
+    if is_standalone && resolution == Resolution::Unknown {
+        resolution = Resolution::NotYet;
+    }
+    let has_changed = node.members().looked_up(name, resolution, node.age_ms());
+    if has_changed {
+        node.tell(Event::Changed);
+    } else {
+        node.recheck_blocked_writes();
+    }
+}
+
+/// Blocks until the next look-up of `config.service[name]` is due.
+fn wait_for_look_up(node: &Node, name: usize) {
+    let mut members = node.members();
+    while let wait_ms @ 1.. = members.discovery.due_ms(name).saturating_sub(node.age_ms()) {
+        let woken = node.look_up_rescheduled.wait_timeout(members, Duration::from_millis(wait_ms));
+        members = woken.unwrap_or_else(PoisonError::into_inner).0;
     }
 }
 
