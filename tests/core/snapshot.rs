@@ -46,8 +46,12 @@ fn restore(file: &[u8], node: u32) -> (Store, Recovery) {
 }
 
 /// The restored node calls an established peer.
-fn rejoin((store, recovery): &mut (Store, Recovery), peer: &mut Store) -> Summary {
-    exchange_as((store, recovery.identity(member())), (peer, member()), WALL_MS).initiator
+fn rejoin(node: &mut (Store, Recovery), peer: &mut Store) -> Summary {
+    call(node, (peer, member()))
+}
+
+fn call((store, recovery): &mut (Store, Recovery), peer: (&mut Store, Identity)) -> Summary {
+    exchange_as((store, recovery.identity(member())), peer, WALL_MS).initiator
 }
 
 /// Like [`rejoin`], and records the result.
@@ -243,12 +247,11 @@ fn only_an_established_peer_with_the_same_entries_ends_the_withholding() {
     let starting = Identity { is_ready: false, ..member() };
     for (peer, withholds) in [(member(), false), (isolated_member(), true), (starting, true)] {
         let mut twin = store_with(2, &values("old", 3));
-        let (mut restored, mut recovery) = restore(&save(&mut twin), 3);
-        let ours = (&mut restored, recovery.identity(member()));
-        let summary = exchange_as(ours, (&mut twin, peer), WALL_MS).initiator;
-        record(&mut recovery, &mut Members::default(), &summary);
+        let mut restored = restore(&save(&mut twin), 3);
+        let summary = call(&mut restored, (&mut twin, peer));
+        record(&mut restored.1, &mut Members::default(), &summary);
         assert!(summary.complete);
-        assert_eq!(recovery.identity(member()).withholds_up_to.is_some(), withholds);
+        assert_eq!(restored.1.identity(member()).withholds_up_to.is_some(), withholds);
     }
 }
 
