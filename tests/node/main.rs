@@ -1,23 +1,13 @@
 //! The real binary, in processes that communicate over loopback.
 
 mod support;
-
 mod http;
-
 mod api;
-
 mod hostile_clients;
-
 mod cluster;
-
 mod snapshots;
-
 mod wire;
-
 mod resolver;
-
 mod peer_port;
-
 mod sealed;
-
 mod command_line;

@@ -32,17 +32,17 @@ mutation "an expired tombstone is merged like any other" src/core/store/merge.rs
 mutation "a tombstone is purged too early" src/core/store/expiry.rs \
     '(ms + 1).saturating_add(self.ttl_ms(now_ms))' '(ms + 1).saturating_add(self.ttl_ms(now_ms) / 2)' --test core_tests store::
 mutation "two settings of TOMBSTONE_TTL never agree" src/core/store/expiry.rs \
-    'if ttl_ms >= self.ttl_ms(now_ms) {' 'if ttl_ms == u64::MAX {' --test core_tests simulation::tombstone_ttls
+    'if ttl_ms >= self.ttl_ms(now_ms) {' 'if ttl_ms == u64::MAX {' --test core_tests scenarios::tombstone_ttls
 mutation "an expired value is still readable" src/core/store/map.rs \
     'self.entry(key).filter(|entry| entry.has_value(self.now_ms(wall_ms)))' \
     'self.entry(key).filter(|entry| entry.has_value(self.now_ms(wall_ms).min(0)))' --test core_tests store::
 mutation "a value that expired on its way is merged as a value" src/core/store/merge.rs \
-    'ms <= forget_up_to_ms' 'ms == 0' --test core_tests simulation::swarm
+    'ms <= forget_up_to_ms' 'ms == 0' --test core_tests scenarios::swarm
 mutation "a value that expires gets a new version" src/core/store/entry.rs \
     'Self::new(self.key(), self.version, []' \
-    'Self::new(self.key(), Version::new(ms, 0, 0), []' --test core_tests simulation::swarm
+    'Self::new(self.key(), Version::new(ms, 0, 0), []' --test core_tests scenarios::swarm
 expiry() {
-    mutation "expiry: $1" "${@:2}" --test core_tests simulation::expiry
+    mutation "expiry: $1" "${@:2}" --test core_tests scenarios::expiry
 }
 expiry "a tombstone's age counts from the write" src/core/store/expiry.rs \
     'if now_ms < self.legacy_until_ms' 'if true'
@@ -64,12 +64,12 @@ expiry "a current peer is taken for an older release" src/core/exchange/reply.rs
     'if self.heard_expired &&' 'if false &&'
 mutation "values expire by the local clock alone" src/core/store/expiry.rs \
     'wall_ms.saturating_add_signed(self.ahead_ms)' \
-    'wall_ms.saturating_add_signed(self.ahead_ms * 0)' --test core_tests simulation::hundred_nodes
+    'wall_ms.saturating_add_signed(self.ahead_ms * 0)' --test core_tests scenarios::hundred_nodes
 mutation "a clock that was set is believed alone" src/core/store/expiry.rs \
-    'if jump_ms != 0 {' 'if jump_ms != 0 && false {' --test core_tests simulation::clocks
+    'if jump_ms != 0 {' 'if jump_ms != 0 && false {' --test core_tests scenarios::clocks
 mutation "a resting node goes by old readings of clocks that were set" src/core/store/expiry.rs \
     'std::mem::take(&mut self.was_set) || self.clocks.iter().any(has_moved)' 'false && self.clocks.iter().any(has_moved)' \
-    --test core_tests simulation::clocks
+    --test core_tests scenarios::clocks
 mutation "a newcomer forgets by its own clock" src/core/store/expiry.rs \
     'if is_early {' 'if is_early && wall_ms == 0 {' --lib expiry::
 mutation "the others' clocks are forgotten between rare rounds" src/core/store/expiry.rs \
@@ -77,14 +77,14 @@ mutation "the others' clocks are forgotten between rare rounds" src/core/store/e
             self.clocks.clear();
             self.take_median();
         }
-        if jump_ms != 0 {' --test core_tests simulation::clocks
+        if jump_ms != 0 {' --test core_tests scenarios::clocks
 mutation "a node that comes back elsewhere has two votes" src/core/store/expiry.rs \
     'peers.clamp(1, MAX_CLOCKS)' 'peers.max(MAX_CLOCKS)' --lib expiry::
 mutation "an isolation of any length counts" src/core/store/isolation.rs \
     'age_ms.saturating_sub(began_ms) > tombstone_ttl_ms / 2' 'age_ms.saturating_sub(began_ms) > 0' \
     --lib isolation::
 mutation "a halted process reads what waited in its sockets" src/core/store/isolation.rs \
-    'self.resumed_at_ms = age_ms;' '' --test core_tests simulation::isolation::records_that_waited
+    'self.resumed_at_ms = age_ms;' '' --test core_tests scenarios::isolation::records_that_waited
 mutation "a clock that comes late is believed" src/core/exchange/receive.rs \
     '(took_ms < MAX_CLOCK_AGE_MS).then' '(took_ms < u64::MAX).then' --test core_tests exchange::clocks
 mutation "a clock that is set back makes a late reply look fresh" src/core/exchange/receive.rs \
@@ -122,7 +122,7 @@ mutation "a write takes its time from the wall clock alone" src/core/store/versi
     'let time = current.map_or(own, |_| wall.time);' --test core_tests store::
 mutation "versions count whole milliseconds" src/core/store/version.rs \
     'END_OF_TIME_MS - 1), fraction, self' 'END_OF_TIME_MS - 1), fraction & 0, self' \
-    --test core_tests simulation::swarm
+    --test core_tests scenarios::swarm
 mutation "a version from the far future advances the clock" src/core/store/version.rs \
     'seen.time.min(bound)' 'seen.time.max(bound.min(0))' --lib version::
 mutation "a clock that is set back makes writes older than the last exchange" src/core/store/version.rs \
@@ -157,7 +157,7 @@ mutation "what a node with a slow clock deletes is forgotten at once" src/core/s
     'wall_ms.clamp(earliest_ms.min(0), now_ms' --test core_tests exchange::isolation
 mutation "writes are dated by what others' clocks seem to show" src/core/store/merge.rs \
     'now_ms.saturating_sub(MAX_CLOCK_AGE_MS)' \
-    'now_ms.max(MAX_CLOCK_AGE_MS)' --test core_tests simulation::swarm
+    'now_ms.max(MAX_CLOCK_AGE_MS)' --test core_tests scenarios::swarm
 mutation "an exchange under a mad clock takes later writes along" src/core/store/merge.rs \
     'now_ms.saturating_add(MAX_CLOCK_LEAD_MS)' 'now_ms.max(u64::MAX)' --test core_tests exchange::isolation
 mutation "the responder takes an exchange for a confirmation" src/core/exchange/reply.rs \
@@ -174,7 +174,7 @@ mutation "what a peer refuses for lack of room counts as held there" src/core/ex
     'is_cut_short) = (true, true),' 'is_cut_short) = (false, true),' --test core_tests exchange::full
 mutation "a full node confirms what it lacks, and its peer does not see it" src/core/exchange/receive.rs \
     'self.say_full(store);
-                self.say_missing();' 'self.say_full(store);' --test core_tests simulation::full
+                self.say_missing();' 'self.say_full(store);' --test core_tests scenarios::full
 mutation "once there is something else that fits, a node no longer says that it is full" src/core/exchange/receive.rs \
     'if summary.caught_up {' 'if true {' --test core_tests exchange::full
 mutation "deletions of others take any amount of room" src/core/store/merge.rs \
@@ -206,23 +206,23 @@ mutation "a node is ready as soon as it starts" src/core/gossip/lifecycle.rs \
 mutation "a node waits for a ready peer for ever" src/core/gossip/lifecycle.rs \
     'age_ms >= self.ready_at_ms(members)' 'age_ms == u64::MAX' --lib lifecycle::
 mutation "a node is ready after a while though its peers refuse it" src/core/gossip/lifecycle.rs \
-    'Some(at_ms) => at_ms + SILENT_TIMEOUTS' 'Some(at_ms) => at_ms * 0 + SILENT_TIMEOUTS' --test core_tests simulation::roll_outs
+    'Some(at_ms) => at_ms + SILENT_TIMEOUTS' 'Some(at_ms) => at_ms * 0 + SILENT_TIMEOUTS' --test core_tests scenarios::roll_outs
 mutation "a newcomer that could not hear the others lets more of them become ready" src/core/gossip/lifecycle.rs \
-    'self.has_map = reason != Ready::TimedOut ||' 'self.has_map = true ||' --test core_tests simulation::roll_outs
+    'self.has_map = reason != Ready::TimedOut ||' 'self.has_map = true ||' --test core_tests scenarios::roll_outs
 mutation "two newcomers that let each other in are ready though the others refuse them" src/core/gossip/members.rs \
-    'self.is_admitted |= !summary.peer_is_starting;' 'self.is_admitted = true;' --test core_tests simulation::roll_outs
+    'self.is_admitted |= !summary.peer_is_starting;' 'self.is_admitted = true;' --test core_tests scenarios::roll_outs
 mutation "a look-up that finds nothing says that a node is alone" src/core/gossip/members.rs \
     'self.discovery.lists_us && self.listed.is_empty()' 'self.listed.is_empty()' --test core_tests scheduler::discovery
 mutation "DNS: a failed look-up means that there is nobody" src/core/gossip/discovery.rs \
-    'Resolution::Unknown => None,' 'Resolution::Unknown => Some((Coverage::Empty, Vec::new())),' --test core_tests simulation::promises
+    'Resolution::Unknown => None,' 'Resolution::Unknown => Some((Coverage::Empty, Vec::new())),' --test core_tests scenarios::promises
 mutation "DNS: one NXDOMAIN removes pods that respond" src/core/gossip/discovery.rs \
-    'if coverage != Coverage::Complete {' 'if coverage == Coverage::Truncated {' --test core_tests simulation::dns
+    'if coverage != Coverage::Complete {' 'if coverage == Coverage::Truncated {' --test core_tests scenarios::dns
 mutation "DNS: a cached NXDOMAIN is not waited for" src/core/gossip/lifecycle.rs \
-    'DENIED_TIMEOUT_MS.max(' '(DENIED_TIMEOUT_MS / 2).max(' --test core_tests simulation::dns
+    'DENIED_TIMEOUT_MS.max(' '(DENIED_TIMEOUT_MS / 2).max(' --test core_tests scenarios::dns
 mutation "DNS: replicas=all goes by a stale list" src/core/gossip/members.rs \
     'self.discovery.is_fresh(now_ms)' 'self.discovery.is_fresh(now_ms * 0)' --test core_tests scheduler::discovery
 mutation "DNS: an unlisted caller is looked up only once" src/core/gossip/members.rs \
-    'hurry(LOOK_UP_EVERY_MS, now_ms)' 'hurry(0, now_ms)' --test core_tests simulation::dns
+    'hurry(LOOK_UP_EVERY_MS, now_ms)' 'hurry(0, now_ms)' --test core_tests scenarios::dns
 mutation "DNS: a load balancer counts as all pods" src/core/gossip/members.rs \
     'self.load_balanced().is_some()' 'false' --test core_tests scheduler::discovery
 mutation "a node that starts says that a key is absent" src/core/gossip/lifecycle.rs \
@@ -279,15 +279,15 @@ mutation "a turn ends in the middle of a shard" src/core/exchange/reply.rs \
 mutation "large records travel among the small ones" src/core/exchange/reply.rs \
     'value.len() > MAX_NEWS_TURN_BYTES' 'value.len() > LARGE_VALUE_BYTES' --test core_tests exchange::small_first
 mutation "a path that has stalled still gets large packets" src/core/exchange/path_mtu.rs \
-    'now_ms < it.since_ms + it.for_ms' 'now_ms < it.since_ms' --test core_tests simulation::small_mtu
+    'now_ms < it.since_ms + it.for_ms' 'now_ms < it.since_ms' --test core_tests scenarios::small_mtu
 mutation "large packets are tried again every minute" src/core/exchange/path_mtu.rs \
-    '(4 * last_ms)' 'last_ms' --test core_tests simulation::small_mtu
+    '(4 * last_ms)' 'last_ms' --test core_tests scenarios::small_mtu
 mutation "all peers begin with the same shard" src/core/exchange/reply.rs \
     'next.bucket.first() ^ first' 'next.bucket.first() | first & 0' --test core_tests exchange::turns
 mutation "records that were left out count as sent" src/core/exchange/receive.rs \
     'Message::Withheld => self.misses = true,' 'Message::Withheld => {}' --test core_tests exchange::turns
 slow() {
-    mutation "$@" --test core_tests simulation::drain::nodes_on_busy
+    mutation "$@" --test core_tests scenarios::drain::nodes_on_busy
 }
 mutation "each message is received in a step of its own" src/core/exchange/mod.rs \
     'self.messages % MAX_STEP_MESSAGES == 0 ||' 'self.messages < usize::MAX ||' --test core_tests exchange::turns::records
@@ -295,7 +295,7 @@ slow "each record is a piece by itself" src/core/exchange/mod.rs \
     'FULL_PIECE_BYTES: usize = 15 * 1024;' 'FULL_PIECE_BYTES: usize = 1;'
 # Promises that broke once: the swarm of small clusters must find them by itself.
 promise() {
-    mutation "$@" --test core_tests simulation::promises
+    mutation "$@" --test core_tests scenarios::promises
 }
 promise "nodes that drain count on each other" src/core/gossip/members.rs '0 => false,' '0 => self.listed.iter().all(is_done),'
 promise "a node is counted once for each of its addresses" src/core/gossip/members.rs 'nodes.dedup();' ''
@@ -396,19 +396,19 @@ mutation "the other tree's call says nothing" src/core/gossip/scheduler.rs \
 mutation "relays are paced alike whatever they cost" src/core/gossip/pacing.rs \
     '1.5 * cost_ms' '0.0 * cost_ms' --test core_tests scheduler::pacing
 mutation "a refused caller is not looked up" src/core/gossip/scheduler.rs \
-    'Event::Refused(_) => members.discovery.hurry(LOOK_UP_EVERY_MS, now_ms),' 'Event::Refused(_) => {}' --test core_tests simulation::roll_outs
+    'Event::Refused(_) => members.discovery.hurry(LOOK_UP_EVERY_MS, now_ms),' 'Event::Refused(_) => {}' --test core_tests scenarios::roll_outs
 mutation "a leaf is told by both trees" src/core/gossip/scheduler.rs \
     'half.delegated() == 0 && has_news' 'half.delegated() == 0 && has_news && false' --test core_tests scheduler::pacing
 mutation "a write after the hello counts as told" src/core/gossip/scheduler.rs \
     'Some(flight.news)' 'Some(self.news)' --test core_tests scheduler::pacing
 mutation "truncated answers do not add up" src/core/gossip/discovery.rs \
-    'if coverage != Coverage::Complete {' 'if coverage == Coverage::Empty {' --test core_tests simulation::convergence::shuffled
+    'if coverage != Coverage::Complete {' 'if coverage == Coverage::Empty {' --test core_tests scenarios::convergence::shuffled
 mutation "rest: a node rests although nobody calls it" src/core/gossip/scheduler.rs \
-    'is_called && members' 'members' --test core_tests simulation::rest
+    'is_called && members' 'members' --test core_tests scenarios::rest
 mutation "rest: rounds form no ring" src/core/gossip/scheduler.rs \
-    'self.cycle.extend(self.trees[0].successor());' '' --test core_tests simulation::rest
+    'self.cycle.extend(self.trees[0].successor());' '' --test core_tests scenarios::rest
 mutation "rest: the interval outgrows the tombstones" src/core/gossip/scheduler.rs \
-    'tombstone_ttl_ms / 10' 'tombstone_ttl_ms' --test core_tests simulation::rest
+    'tombstone_ttl_ms / 10' 'tombstone_ttl_ms' --test core_tests scenarios::rest
 mutation "an address that a peer has told proves something" src/core/exchange/mod.rs \
     'self.role == Role::Initiator && self.me.trusts_responder' 'self.role == Role::Initiator' \
     --test core_tests exchange::addresses
@@ -419,7 +419,7 @@ feed() {
 }
 everywhere() {
     feed "$@"
-    mutation "$1, simulated" "${@:2}" --test core_tests simulation::feeds::
+    mutation "$1, simulated" "${@:2}" --test core_tests scenarios::feeds::
 }
 everywhere "a change is dropped at the edge of what is kept" src/core/store/changes.rs \
     'let known = self.latest.len().checked_sub(number)?;' \
@@ -456,7 +456,7 @@ mutation "only the first slice of a large shard is sent" src/core/exchange/reply
 mutation "a snapshot walks on through a rebuilt table" src/core/snapshot.rs \
     'shard.has_lost(&self.cursor)' 'shard.has_lost(&self.cursor) && false' --test core_tests snapshot::
 mutation "a node rests before it has seen every peer" src/core/gossip/members.rs \
-    'it.seen_at == self.revision' 'it.seen_at <= self.revision' --test core_tests simulation::rest
+    'it.seen_at == self.revision' 'it.seen_at <= self.revision' --test core_tests scenarios::rest
 
 require_rules mutations
 

@@ -1,13 +1,9 @@
 //! The line protocol: how messages are written and read.
 
 mod round_trip;
-
 mod attributes;
-
 mod fuzzing;
-
 mod grammar;
-
 mod limits;
 
 use gossip_sidecar::{Message, ReadError};

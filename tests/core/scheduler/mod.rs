@@ -3,25 +3,15 @@
 //! The limits appear here as plain numbers, so that changing one is a decision that a test notices.
 
 mod rounds;
-
 mod back_off;
-
 mod in_flight;
-
 mod relay_trees;
-
 mod rumor_mongering;
-
 mod pacing;
-
 mod own_address;
-
 mod members;
-
 mod discovery;
-
 mod transitions;
-
 mod confirmation;
 
 use fastrand::Rng;

@@ -1,17 +1,11 @@
 //! The map: what each operation does, and that all derived state follows it.
 
 mod writes;
-
 mod merging;
-
 mod quota;
-
 mod tombstones;
-
 mod recent_updates;
-
 mod buckets;
-
 mod model;
 
 use crate::support::{Contents, WALL_MS, contents, tombstone, value};

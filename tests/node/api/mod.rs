@@ -1,33 +1,19 @@
 //! The API beyond k8s-gossipcar's contract, on one node and over gossip.
 
 mod values;
-
 mod deletion;
-
 mod expiry;
-
 mod forms;
-
 mod listing;
-
 mod json;
-
 mod defaults;
-
 mod preconditions;
-
 mod blocking_queries;
-
 mod replicas;
-
 mod peers;
-
 mod page;
-
 mod prefixes;
-
 mod feeds;
-
 mod authorization;
 
 use crate::support::Response;

@@ -1,19 +1,12 @@
 //! Clusters of real nodes: what they agree on, and what they survive.
 
 mod convergence;
-
 mod conflicts;
-
 mod newcomers;
-
 mod load_balancer;
-
 mod drain;
-
 mod full;
-
 mod short_lived_keys;
-
 mod steady_state;
 
 use crate::support::{Node, request_bytes};

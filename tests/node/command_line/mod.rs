@@ -1,21 +1,13 @@
 //! The command line: settings, arguments, the built-in client and the demo.
 
 mod settings;
-
 mod arguments;
-
 mod client;
-
 mod values;
-
 mod habits;
-
 mod import;
-
 mod environment;
-
 mod addresses;
-
 mod demo;
 
 use crate::support::{Node, binary, run_with_input};

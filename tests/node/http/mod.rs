@@ -1,31 +1,18 @@
 //! The HTTP contract, to the byte, against a real node.
 
 mod map;
-
 mod limits;
-
 mod methods;
-
 mod connections;
-
 mod bodies;
-
 mod syntax;
-
 mod caching;
-
 mod prefix_deletion;
-
 mod departed_clients;
-
 mod unix_socket;
-
 mod binding;
-
 mod system_calls;
-
 mod pages;
-
 mod metrics_listener;
 
 use crate::support::Response;

@@ -1,15 +1,10 @@
 //! Sealed exchanges: what a stranger sees, and what he can do with it.
 
 mod capture;
-
 mod hostile;
-
 mod on_path;
-
 mod settings;
-
 mod strangers;
-
 mod switching;
 
 use crate::support::{Node, free_port, fresh_ips, read_limit};

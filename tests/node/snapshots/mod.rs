@@ -1,7 +1,6 @@
 //! `SNAPSHOT_FILE`.
 
 mod files;
-
 mod power_cuts;
 
 use crate::support::{Addresses, FORM, Node, eventually, same};

@@ -4,21 +4,13 @@
 //! ports, as pods do. Nothing here waits for a fixed time: conditions are polled under a deadline.
 
 mod node;
-
 mod cluster;
-
 mod client;
-
 mod feed;
-
 mod process;
-
 mod addresses;
-
 mod polling;
-
 mod proxy;
-
 mod checks;
 
 pub use node::*;
