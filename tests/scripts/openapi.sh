@@ -8,6 +8,8 @@ here=$(dirname "$(realpath "${BASH_SOURCE[0]}")")
 
 # The seed determines the requests, apart from versions and dates that are taken from earlier responses.
 seed=20
+# Generating them takes a minute and a half of CPU time, and several times as long on a busy machine.
+run_limit=30m
 
 # run TEXT SCHEMATHESIS-ARGUMENTS...: counts the requests and the failures of one run.
 run() {
@@ -15,9 +17,9 @@ run() {
     shift
     began=$(now_ms)
     # In the scratch folder, because schemathesis leaves files where it runs.
-    (cd "$scratch" && SCHEMATHESIS_HOOKS=openapi_hooks PYTHONPATH=$here/lib PYTHONDONTWRITEBYTECODE=1 timeout 240 \
+    (cd "$scratch" && SCHEMATHESIS_HOOKS=openapi_hooks PYTHONPATH=$here/lib PYTHONDONTWRITEBYTECODE=1 timeout $run_limit \
         schemathesis --config-file "$here/lib/openapi.toml" run "$here/../../docs/openapi.yaml" --url "${url[1]}" \
-        --checks all --mode all --seed $seed --continue-on-failure --request-timeout 5 --no-color "$@") >"$log" 2>&1
+        --checks all --mode all --seed $seed --continue-on-failure --request-timeout "$hang_limit" --no-color "$@") >"$log" 2>&1
     status=$?
     # "Test cases:", then "N generated, N passed" or "N generated, N found N unique failures".
     read -r made found < <(sed -nE '/^Test cases:/,$ s/^ *([0-9]+) generated(, ([0-9]+) found.*)?.*/\1 \3/p' "$log")

@@ -8,7 +8,7 @@ mkdir -p "$shots" || exit 1
 shots=$(realpath "$shots")
 
 # Without the sandbox, which root cannot have, and with a profile of its own.
-chromium=(timeout 60 chromium --headless --no-sandbox --disable-gpu --disable-dev-shm-usage --hide-scrollbars
+chromium=(timeout "$hang_limit" chromium --headless --no-sandbox --disable-gpu --disable-dev-shm-usage --hide-scrollbars
     --no-first-run --disable-background-networking --user-data-dir="$scratch/profile")
 browse() { "${chromium[@]}" "$@" 2>>"$scratch/browser"; }
 dom() { browse --dump-dom --virtual-time-budget=2000 "$1"; }

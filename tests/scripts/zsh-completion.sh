@@ -21,7 +21,7 @@ zpty -r -m shell shown "*$2*" && print -r -- "$shown"
 END
 completes() {
     PATH=$scratch/bin:$PATH COMPLETION=$completion CLIENT_BIND=$net.1 CLIENT_PORT=8081 \
-        timeout 20 zsh -f "$scratch/press.zsh" "$1" "$2" >"$scratch/shown" 2>&1
+        timeout "$hang_limit" zsh -f "$scratch/press.zsh" "$1" "$2" >"$scratch/shown" 2>&1
     check $? "$1: $2"
 }
 completes 'gossip-sidecar wat' 'gossip-sidecar watch'
