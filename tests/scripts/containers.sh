@@ -7,6 +7,8 @@
 # port and stays connected, so that an isolated node can still be written to.
 # shellcheck source=tests/scripts/lib/checks.sh
 source "$(dirname "${BASH_SOURCE[0]}")/lib/checks.sh"
+# shellcheck source=tests/scripts/lib/static-binary.sh
+source "$(dirname "${BASH_SOURCE[0]}")/lib/static-binary.sh"
 
 image=${1:?usage: tests/scripts/containers.sh IMAGE-TAG}
 run=gossip-test-$$
@@ -14,8 +16,7 @@ gossip=$run-gossip
 admin=$run-admin
 nodes=(1 2 3)
 
-limit_image_bytes=1000000
-limit_rss_kb=3072
+limit_idle_kib=1280
 
 clean_up() {
     docker rm --force --volumes "${nodes[@]/#/$run-}" >/dev/null 2>&1
@@ -80,14 +81,17 @@ command -v curl >/dev/null || die "curl is not installed"
 docker info >/dev/null 2>&1 || die "no docker engine answers; start one"
 size=$(docker image inspect --format '{{.Size}}' "$image" 2>/dev/null) ||
     die "there is no image $image; build it first: .ci/image $image"
-[ "$size" -le $limit_image_bytes ]
-check $? "the image has $size bytes, at most $limit_image_bytes"
+[ "$size" -le $limit_binary_bytes ]
+check $? "the image has $size bytes, at most $limit_binary_bytes"
 
 # --- three nodes find each other --------------------------------------------------------------------------------------
 
 docker network create "$admin" >/dev/null || die "cannot create network $admin"
 docker network create --internal "$gossip" >/dev/null || die "cannot create network $gossip"
 for node in "${nodes[@]}"; do create "$node" || die "cannot create container $run-$node"; done
+docker cp "$run-1:/gossip-sidecar" "$scratch/binary" >/dev/null || die "the image has no /gossip-sidecar"
+check_static_binary "$scratch/binary" "the binary in the image"
+
 for node in "${nodes[@]}"; do start "$node"; done
 for node in "${nodes[@]}"; do eventually "node $node turns ready" answers "$node" /readyz 200; done
 for node in "${nodes[@]}"; do eventually "the image's health check finds node $node healthy" is_healthy "$node"; done
@@ -98,8 +102,8 @@ done
 for node in "${nodes[@]}"; do
     pid=$(docker inspect --format '{{.State.Pid}}' "$run-$node")
     rss=$(awk '/^VmRSS:/ { print $2 }' "/proc/$pid/status" 2>/dev/null)
-    [ "${rss:-$limit_rss_kb}" -lt $limit_rss_kb ]
-    check $? "node $node holds ${rss:-an unknown number of} kB resident when idle, less than $limit_rss_kb"
+    [ -n "$rss" ] && [ "$rss" -le $limit_idle_kib ]
+    check $? "node $node holds ${rss:-an unknown number of} KiB resident when idle, at most $limit_idle_kib"
 done
 
 # --- a write reaches all nodes ----------------------------------------------------------------------------------------

@@ -5,13 +5,14 @@
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 # shellcheck source=tests/scripts/lib/checks.sh
 source tests/scripts/lib/checks.sh
+# shellcheck source=tests/scripts/lib/static-binary.sh
+source tests/scripts/lib/static-binary.sh
 clean_up() {
     [ -z "${version:-}" ] || docker image rm "gossip-sidecar:$version" >/dev/null 2>&1
     rm -rf "$scratch"
 }
 trap clean_up EXIT
 trap 'exit 130' INT TERM
-limit_image_bytes=1000000
 
 .ci/release >"$scratch/out" 2>"$scratch/log"
 check $? "a release is built for all architectures"
@@ -21,11 +22,7 @@ folder=target/release-$version
 name=gossip-sidecar-$version
 (cd "$folder" && sha256sum --check --quiet SHA256SUMS)
 check $? "its checksums are right"
-for arch in amd64 arm64 armv7; do
-    size=$(stat -c %s "$folder/$name-$arch")
-    [ "$size" -le $limit_image_bytes ]
-    check $? "the binary for $arch has $size bytes, at most $limit_image_bytes"
-done
+for arch in amd64 arm64 armv7; do check_static_binary "$folder/$name-$arch" "the binary for $arch"; done
 
 mkdir "$scratch/elsewhere"
 git ls-files -z | tar --create --null --files-from - | tar --extract --directory "$scratch/elsewhere"
