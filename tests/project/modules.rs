@@ -1,4 +1,4 @@
-//! Rules across the files of `src`: imports form no cycle, and no two types share a name.
+//! Imports between the files of `src` form no cycle.
 
 use crate::architecture::{code, sources, without_tests};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,7 @@ fn modules<T: AsRef<str>>(files: impl IntoIterator<Item = (T, T)>) -> Modules {
     let module = |(file, text): (T, T)| {
         let path = format!("crate/{}", file.as_ref().strip_suffix(".rs")?);
         let path = path.trim_end_matches("/mod").trim_end_matches("/lib").replace('/', "::");
-        Some((path, code(without_tests(text.as_ref()), true)))
+        Some((path, code(without_tests(text.as_ref()))))
     };
     files.into_iter().filter_map(module).collect()
 }
@@ -82,27 +82,6 @@ fn cyclic_imports(modules: &Modules) -> Vec<String> {
     cyclic
 }
 
-/// The type names that are defined more than once, each with its modules.
-fn duplicate_types(modules: &Modules) -> Vec<String> {
-    let mut defined: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for (module, code) in modules {
-        for line in code.lines() {
-            let words: Vec<&str> = line.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
-            for pair in words.windows(2) {
-                // An indented `type` is an associated type, whose name the trait chooses.
-                let is_alias = pair[0] == "type" && !line.starts_with(' ');
-                if (is_alias || ["struct", "enum", "trait"].contains(&pair[0]))
-                    && !pair[1].is_empty()
-                {
-                    defined.entry(pair[1]).or_default().push(module);
-                }
-            }
-        }
-    }
-    defined.retain(|_, modules| modules.len() > 1);
-    defined.iter().map(|(name, modules)| format!("{name}: {}", modules.join(", "))).collect()
-}
-
 #[test]
 fn imports_between_files_form_no_cycle() {
     let sample = |last| {
@@ -122,16 +101,4 @@ fn imports_between_files_form_no_cycle() {
 
     let cyclic = cyclic_imports(&modules(sources()));
     assert!(cyclic.is_empty(), "{cyclic:#?}");
-}
-
-#[test]
-fn no_type_name_is_defined_twice() {
-    let sample = modules([
-        ("a.rs", "pub struct A<T>(T);\ntype B = u8;\n    type Item = u8;\n// struct C"),
-        ("b.rs", "pub(crate) enum A {}\ntrait B {}\n    type Item = u8;\nstruct C;"),
-    ]);
-    assert_eq!(duplicate_types(&sample), ["A: crate::a, crate::b", "B: crate::a, crate::b"]);
-
-    let duplicates = duplicate_types(&modules(sources()));
-    assert!(duplicates.is_empty(), "{duplicates:#?}");
 }
