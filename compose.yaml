@@ -6,7 +6,7 @@
 # HTTP is on 8081, 8082 and 8083, on this machine only. Develop against one of them, or let your own container share a sidecar's
 # network as the containers of a pod do (network_mode: service:sidecar-1); then the map is at http://localhost/map.
 x-sidecar: &sidecar
-  image: ${IMAGE:-gossip-sidecar:0.2.0}
+  image: ${IMAGE:-gossip-sidecar:0.3.0}
   build:
     context: .
     dockerfile: Dockerfile.scratch
@@ -35,7 +35,7 @@ services:
     <<: *sidecar
     ports: ["127.0.0.1:8083:80"]
   client:
-    image: ${IMAGE:-gossip-sidecar:0.2.0}
+    image: ${IMAGE:-gossip-sidecar:0.3.0}
     command: [watch, greeting]
     # Like the containers of a pod: it finds the sidecar at localhost.
     network_mode: service:sidecar-2
