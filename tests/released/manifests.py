@@ -18,19 +18,37 @@ from sidecar import FILES, NET, Sidecar, check, compare, finish, run, until
 OLD, BINARY = (Path(path).resolve() for path in sys.argv[1:3])
 NEW = Path(__file__).resolve().parent.parent.parent
 KUSTOMIZE = ["kustomize", "build"] if shutil.which("kustomize") else ["kubectl", "kustomize"]
-KEY_FOLDER = FILES / "keys"
-KEY_FOLDER.mkdir()
-(KEY_FOLDER / "gossip.keys").write_bytes(run(BINARY, ["keygen"])[1])
+WORKLOADS = ["Deployment", "StatefulSet", "DaemonSet"]
+
+# Stands for every volume of a pod: the Secret with the key, and the folder of the socket.
+VOLUME = FILES / "volume"
+VOLUME.mkdir()
+(VOLUME / "gossip.keys").write_bytes(run(BINARY, ["keygen"])[1])
+
+# The components that add encryption, each with the example that it fits. Not every release has all of them.
+ENCRYPTED = {
+    "sealed": "example",
+    "encryption": "example",
+    "statefulset/encryption": "example/statefulset",
+    "daemonset/encryption": "example/daemonset",
+}
 
 
 def load(tree):
-    """What a source tree has for users, by kind and name: whole files, and its components merged into the released example."""
+    """What a source tree has for users, by kind and name: whole files, and its components merged into the released examples."""
     deploy = Path(tempfile.mkdtemp(dir=FILES))
     shutil.copytree(tree / "deploy", deploy, dirs_exist_ok=True)
     shutil.copytree(OLD / "deploy/example", deploy / "example", dirs_exist_ok=True)
-    (deploy / "with-key").mkdir()
-    (deploy / "with-key/kustomization.yaml").write_text("resources: [../example]\ncomponents: [../sealed]\n")
-    texts = {folder: subprocess.check_output([*KUSTOMIZE, str(deploy / folder)]) for folder in ["example", "with-key"]}
+    folders = [str(it.parent.relative_to(OLD / "deploy")) for it in sorted(OLD.glob("deploy/example/**/kustomization.yaml"))]
+
+    for component, example in ENCRYPTED.items():
+        if (OLD / "deploy" / component).exists():
+            folder = "with-" + component.replace("/", "-")
+            (deploy / folder).mkdir()
+            (deploy / folder / "kustomization.yaml").write_text(f"resources: [../{example}]\ncomponents: [../{component}]\n")
+            folders.append(folder)
+
+    texts = {folder: subprocess.check_output([*KUSTOMIZE, str(deploy / folder)]) for folder in folders}
     for path in ["plain.yaml", "injection/group.yaml", "injection/policy.yaml", "monitoring/podmonitor.yaml", "../k8s-deploy.yaml"]:
         texts[path] = (tree / "deploy" / path).read_text()
     return {
@@ -50,22 +68,56 @@ def identity(document):
         "labels of pods": pod.get("metadata", {}).get("labels", {}),
         "images": {it["name"]: it["image"].rsplit(":", 1)[0] for it in containers},
         "ports": [port.get("port") for port in spec.get("ports", [])],
+        "ports of containers": {(port.get("name"), port["containerPort"]) for it in containers for port in it.get("ports", [])},
     }
 
 
 def sidecar_of(document):
-    """The sidecar's container and its environment in a pod at this address."""
+    """The sidecar's container, and the environment and arguments that the kubelet gives it."""
     pod = document["spec"]["template"]
     [container] = [it for it in pod["spec"]["initContainers"] if it["name"] == "gossip-sidecar"]
     fields = {"status.podIP": "127.0.0.1", "metadata.name": "pod-1", "metadata.namespace": "shop"}
     fields |= {f"metadata.labels['{name}']": value for name, value in pod["metadata"]["labels"].items()}
     settings = {}
+
+    def expand(text):
+        return re.sub(r"\$\((\w+)\)", lambda found: settings[found[1]], text)
+
     for variable in container["env"]:
         value = variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
         for mount in container.get("volumeMounts", []):
-            value = value.replace(mount["mountPath"], str(KEY_FOLDER))
-        settings[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda found: settings[found[1]], value)
-    return container, settings
+            value = value.replace(mount["mountPath"], str(VOLUME))
+        settings[variable["name"]] = expand(value)
+    return container, settings, [expand(argument) for argument in container.get("args", [])]
+
+
+def confined(place, settings, arguments):
+    """The same on an address of the test's own, where no privilege is needed, and without DNS."""
+    ip = f"{NET}.{place}"
+
+    def on_own_address(text):
+        return text.replace("[::]:", f"{ip}:").replace("0.0.0.0:", f"{ip}:")
+
+    settings = {name: on_own_address(value) for name, value in settings.items()} | {"SERVICE_DNS_NAME": ip}
+    if settings["CLIENT_PORT"] != "off":
+        settings["CLIENT_PORT"] = "8081"
+    return settings, [on_own_address(argument) for argument in arguments]
+
+
+def passes(probe, sidecar):
+    if "httpGet" in probe:
+        return sidecar.status("GET", probe["httpGet"]["path"], port=probe["httpGet"]["port"]) == 200
+    return run(BINARY, probe["exec"]["command"][1:], sidecar.settings)[0] == 0
+
+
+def check_probe(name, probe, sidecar):
+    window = probe.get("periodSeconds", 10) * probe.get("failureThreshold", 3)
+    check(f"{name} passes", None if until(lambda: passes(probe, sidecar), window) else f"not within {window} s")
+
+    if "exec" in probe:
+        program = probe["exec"]["command"][0]
+        is_in_image = f'ENTRYPOINT ["{program}"]' in (NEW / "Dockerfile.scratch").read_text()
+        check(f"{name} calls what the image has", None if is_in_image else program)
 
 
 old, new = load(OLD), load(NEW)
@@ -76,23 +128,18 @@ for path, objects in old.items():
         {name: identity(it) for name, it in new[path].items()},
     )
 
-dockerfile = (NEW / "Dockerfile.scratch").read_text()
-deployments = [(path, it) for path, objects in old.items() for it in objects.values() if it["kind"] == "Deployment"]
-for place, (path, deployment) in enumerate(deployments, 1):
-    container, settings = sidecar_of(deployment)
-    code, out, err = run(BINARY, ["sizing", *container.get("args", [])], settings)
+workloads = [(path, it) for path, objects in old.items() for it in objects.values() if it["kind"] in WORKLOADS]
+for place, (path, workload) in enumerate(workloads, 1):
+    container, settings, arguments = sidecar_of(workload)
+    code, out, err = run(BINARY, ["sizing", *arguments], settings)
     check(f"{path}: all settings are accepted", err.decode() if code else None)
     if code:
         continue
+
     need, limit = out.decode().splitlines()[-1].split()[0], container["resources"]["limits"]["memory"]
     check(f"{path}: its memory limit is enough", None if int(need) <= int(limit.removesuffix("Mi")) else f"{need} of {limit}")
-    # On an address of the test's own, where no privilege is needed, and without DNS.
-    settings |= {"CLIENT_PORT": "8081", "SERVICE_DNS_NAME": f"{NET}.{place}"}
-    with Sidecar(BINARY, place, settings, container.get("args", [])) as sidecar:
+
+    with Sidecar(BINARY, place, *confined(place, settings, arguments)) as sidecar:
         for kind in ["startupProbe", "readinessProbe", "livenessProbe"]:
-            program, *words = container[kind]["exec"]["command"]
-            window = container[kind].get("periodSeconds", 10) * container[kind].get("failureThreshold", 3)
-            passes = until(lambda: run(BINARY, words, sidecar.settings)[0] == 0, window)
-            check(f"{path}: the {kind} passes", None if passes else f"not within {window} s")
-            check(f"{path}: and calls what the image has", None if f'ENTRYPOINT ["{program}"]' in dockerfile else program)
+            check_probe(f"{path}: the {kind}", container[kind], sidecar)
 finish("manifests")

@@ -1,11 +1,14 @@
-"""Runs the released binary and a new one with the same settings, commands and requests. What the released one accepts, does,
+"""Runs a released binary and a new one with the same settings, commands and requests. What the released one accepts, does,
 names and counts, the new one must too; what it refuses, the new one refuses with the same exit code on the same streams.
 
 Usage: tests/released/same.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "same: N passed, N failed".
 """
 
+import base64
+import json
 import random
 import re
+import select
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -14,20 +17,22 @@ from pathlib import Path
 from sidecar import FILES, HANG_LIMIT_SECS, NET, Sidecar, check, compare, finish, run, until
 
 OLD, NEW = (str(Path(path).resolve()) for path in sys.argv[1:3])
-# For addresses that are not the test's own.
-FIRST_PORT = random.randrange(10000, 30000, 500)
+RELEASE = tuple(int(number) for number in run(OLD, ["--version"])[1].split()[1].split(b"."))
+# For addresses that are not the test's own. The releases are compared at the same time, so each has ports of its own.
+FIRST_PORT = random.randrange(10000, 30000, 2500) + RELEASE[1] % 5 * 500
 TOKEN = "a-token-of-a-client"
 
 
-def file(name, text):
+def file(name, contents):
     path = FILES / name
     path.parent.mkdir(exist_ok=True)
-    path.write_text(text)
+    path.write_bytes(contents.encode() if isinstance(contents, str) else contents)
     return str(path)
 
 
 KEYS = [run(OLD, ["keygen"])[1].decode() for _ in range(2)]
 ONE_KEY = file("one-key", KEYS[0])
+DEFAULTS = str(Path(file("defaults/greeting", "hello")).parent)
 DURATIONS = ["250ms", "1s", "90s", "5m", "1h", "1h30m", "1h 30m", "2min", "1day", "0s", "0ms", "0", "1", "1.5s", "-1s", "soon", "367days"]
 SIZES = ["1", "4096", "64KiB", "1MiB", "16MiB", "17MiB", "1GiB", "0", "1kB", "1K", "1 MiB", "1.5MiB", "-1", "many"]
 TRUTHS = ["true", "false", "True", "1", "yes"]
@@ -64,7 +69,7 @@ FORMS = {
     "MAX_KEY_BYTES": [*SIZES, "512"],
     "MAX_VALUE_BYTES": SIZES,
     "MAX_STORE_BYTES": [*SIZES, "1024GiB", "1025GiB"],
-    "DEFAULTS_DIR": [str(Path(file("defaults/greeting", "hello")).parent), "/no/such/folder"],
+    "DEFAULTS_DIR": [DEFAULTS, "/no/such/folder"],
     "TOMBSTONE_TTL": DURATIONS,
     "READY_TIMEOUT": DURATIONS,
     "DRAIN_TIMEOUT": DURATIONS,
@@ -77,6 +82,21 @@ ONLY_PARSED = {
     "PEER_BIND": ["::", "0.0.0.0", "::,0.0.0.0"],
     "SERVICE_DNS_NAME": ["gossip-sidecar", "shop-gossip.shop.svc.cluster.local.", "a_b:1,c.d", "10.0.0.7:46747 , [fd00::7]:46747", "::1"],
 }
+if RELEASE >= (0, 2, 0):
+    FORMS["CLIENT_PORT"] += ["off"]
+    FORMS["GOSSIP_KEY_FILE"] += [
+        file("key-in-utf-16", KEYS[0].encode("utf-16")),
+        file("url-safe-key", base64.urlsafe_b64encode(b"\xfb\xff" * 16)),
+        file("raw-key", base64.b64decode(KEYS[0])),
+    ]
+    FORMS |= {
+        "CLIENT_SOCKET": [f"{FILES}/IP.sock", "/no/such/folder/http.sock"],
+        "CLIENT_SOCKET_MODE": ["660", "0600", "777", "888", "1777", "rw"],
+        "SNAPSHOT_FILE": [f"{FILES}/IP.snapshot", "/no/such/folder/map"],
+        "SNAPSHOT_INTERVAL": DURATIONS,
+    }
+    # What Kubernetes sets for a Service named "client" or "peer".
+    ONLY_PARSED |= {"CLIENT_PORT": ["tcp://10.0.0.7:80"], "PEER_PORT": ["tcp://10.0.0.7:80"]}
 
 
 def flag(name):
@@ -168,6 +188,9 @@ OF_THIS_RUN = re.compile(r"n[A-Z]\w*|up\w*|node|version|digest")
 
 def served(binary, place, settings):
     """What a sidecar with these settings answers, tells and counts."""
+    if "SNAPSHOT_FILE" in settings:
+        Path(settings["SNAPSHOT_FILE"]).unlink(missing_ok=True)  # The other binary has left it.
+
     with Sidecar(binary, place, settings) as sidecar:
         if sidecar.process.poll() is not None:
             code, out, err = sidecar.stop()
@@ -184,7 +207,11 @@ def served(binary, place, settings):
         seen["/stats"] = {name: "" if OF_THIS_RUN.fullmatch(name) else value for name, value in stats.items()}
         metrics = sidecar.request("GET", "/metrics", headers=token)[1].decode()
         metrics = re.sub(r'\b(version|commit)="[^"]*"', r"\1", metrics)
+        # Whether a probe came before the sidecar was ready is a matter of chance.
+        metrics = re.sub(r'.*endpoint="state",code="5xx".*\n', "", metrics)
         seen["/metrics"] = set(re.findall(r"^(# TYPE .*|\w+(?:\{.*\})?)(?: \S+)?$", metrics, re.MULTILINE))
+        if "CLIENT_SOCKET" in settings:
+            seen["mode of the socket"] = Path(settings["CLIENT_SOCKET"]).stat().st_mode
         code, out, log = sidecar.stop()
         seen["exit code"] = code
         seen["standard output"] = out
@@ -198,6 +225,10 @@ def serve(place, name, value):
     settings = ports | {"READY_TIMEOUT": "0s", name: value}
     if name == "GOSSIP_KEY_MODE":
         settings["GOSSIP_KEY_FILE"] = ONE_KEY
+    if name == "CLIENT_SOCKET_MODE" or (name, value) == ("CLIENT_PORT", "off"):
+        settings["CLIENT_SOCKET"] = f"{FILES}/{place}.sock"
+    if name == "SNAPSHOT_INTERVAL":
+        settings["SNAPSHOT_FILE"] = f"{FILES}/{place}.snapshot"
     if name == "READY_TIMEOUT":
         # Only where a peer is listed there is something to wait for.
         settings |= {"SERVICE_DNS_NAME": f"{NET}.{place},{NET}.255", "DRAIN_TIMEOUT": "0s"}
@@ -248,30 +279,66 @@ COMMANDS = [
     ["get", "a", "--no-such-option"],
     ["get", "a", "-x"],
 ]
+if RELEASE >= (0, 2, 0):
+    COMMANDS += [
+        ["put", "dir/a key", "-h"],
+        ["put", "dir/b", "1"],
+        ["ls", "dir/", "-0"],
+        ["list", "dir/", "--null"],
+        ["get", "--encoded", "dir%2Fa%20key"],
+        ["get", "dir/b", "--wait"],
+        ["get", "none", "--wait", "10ms"],
+        ["watch", "dir/b", "--until", "1"],
+        ["watch", "dir/b", "--until", "2", "--wait", "10ms"],
+        ["export", "dir/"],
+        ["import", b""],
+        ["import", "--expect-keys", b""],
+        ["import", "--expect-keys", b'{"key":"f","value":"6","ttl":"3600000ms"}\n{"key":"g","value":"7","default":true}\n'],
+        ["import", '{"key":"h","value":"é"}\r\n'.encode("utf-16")],
+        ["import", b'{"key":"i","value":"8"}\nmalformed\n'],
+        ["import", b'{"key":"%s","value":"too long a key"}\n{"key":"j","value":"9"}\n' % (b"k" * 2000)],
+        ["get", "g", "h", "i", "j"],
+        ["del", "--encoded", "dir%2Fa%20key"],
+        ["del", "--prefix", "dir/"],
+        ["del", "--prefix", "none"],
+        ["del", "b", "--all"],
+        ["ls", "dir/"],
+        ["del", "--all"],
+        ["ls"],
+        ["put", "b", "for watch to print"],
+    ]
 
 
-def command_line(binary, place):
+def command_line(binary, place, on_socket=False):
     """For each command its exit code, what it prints, and whether it says something on standard error."""
+    socket = f"{FILES}/commands.sock"
+    settings = {"CLIENT_PORT": "off", "CLIENT_SOCKET": socket} if on_socket else {"CLIENT_PORT": "8081"}
     seen = {}
-    with Sidecar(binary, place, {"CLIENT_PORT": "8081"}) as sidecar:
+    with Sidecar(binary, place, settings) as sidecar:
         until(lambda: sidecar.status("GET", "/readyz") == 200)
-        server = ["--server", f"{sidecar.ip}:8081"]
+        server = ["--server", f"unix:{socket}" if on_socket else f"{sidecar.ip}:8081"]
         for command in COMMANDS:
             stdin = command[-1] if isinstance(command[-1], bytes) else b""
             words = [word for word in command if isinstance(word, str)]
             code, out, err = run(binary, [*words, *server], stdin=stdin)
             out = re.sub(rb"[0-9a-f]{16}-[0-9a-f]{8}|(?<=\"origin\":\")[0-9a-f]{8}|(?<=Ms\":)\d+", b"X", out)
             err = re.sub(rb"gossip-sidecar: (imported|deleted) \d+ keys?\n", b"", err)  # a count is no complaint
-            seen[str(command)] = {"exit code": code, "prints": out, "complains": bool(err)}
+            out = re.sub(rb'(?<="ttl":")\d+', b"X", out)
+            seen[str(command)[:200]] = {"exit code": code, "prints": out, "complains": bool(err)}
         for words in [["watch", "b"], ["watch", "--prefix", "", "--changed"]]:
             watching = subprocess.Popen([binary, *words, *server], env={}, stdout=subprocess.PIPE)
-            seen[str(words)] = watching.stdout.readline()
+            has_printed = select.select([watching.stdout], [], [], HANG_LIMIT_SECS)[0]
+            seen[str(words)] = watching.stdout.readline() if has_printed else b"nothing"
             watching.kill()
             watching.communicate(timeout=HANG_LIMIT_SECS)
     return seen
 
 
 VALUES = {"text": "é ✓\n".encode(), "bytes": bytes(range(256)), "empty": b"", 'a "key"/ %2F\\': b"=", "large": b"v" * 100000}
+
+
+def export_of(binary, sidecar):
+    return run(binary, ["export", "--server", f"{sidecar.ip}:8081"])[1]
 
 
 def carry(name, giver, taker, place):
@@ -281,12 +348,43 @@ def carry(name, giver, taker, place):
         for key, value in VALUES.items():
             target_of_key = "/map/" + "".join(f"%{byte:02x}" for byte in key.encode())
             assert source.status("PUT", target_of_key, value) == 201
-        _, exported, _ = run(giver, ["export", "--server", f"{source.ip}:8081"])
+        exported = export_of(giver, source)
         code, _, err = run(taker, ["import", "--server", f"{target.ip}:8081"], stdin=exported)
         check(f"{name}: it is imported", err.decode() if code else None)
         pages = [it.request("GET", "/map?prefix=", headers={"Accept": "application/x-ndjson"})[1] for it in [source, target]]
         found, taken = (re.findall(rb'"key":.*"value":.*?(?=,"version")', page) for page in pages)
         check(f"{name}: all {len(VALUES)} keys are there", None if len(found) == len(VALUES) and found == taken else str(taken)[:300])
+
+
+def by_key(exported):
+    """The lines of an export by their keys. A ttl is in minutes, rounded to tens, since it runs down meanwhile."""
+    lines = [json.loads(line) for line in exported.splitlines()]
+    for line in lines:
+        if "ttl" in line:
+            line["ttl"] = round(int(line["ttl"].removesuffix("ms")) / 60_000, -1)
+    return {line.pop("key"): line for line in lines}
+
+
+def carry_ttl_and_default(name, giver, taker, place):
+    """Moves an expiring value and a default, to a sidecar that has the same default and to one that has none."""
+    plain = {"CLIENT_PORT": "8081"}
+    with_default = plain | {"DEFAULTS_DIR": DEFAULTS}
+    expiring = {"value": "v", "ttl": 60}
+    default = {"value": "hello", "default": True}
+
+    with Sidecar(giver, place, with_default) as source:
+        until(lambda: source.status("GET", "/readyz") == 200)
+        assert source.status("PUT", "/map/expiring?ttl=1h", b"v") == 201
+        exported = export_of(giver, source)
+    compare(f"{name} has ttl and default", {"expiring": expiring, "greeting": default}, by_key(exported))
+
+    for settings, greeting, outcome in [(with_default, default, "stays one"), (plain, {"value": "hello"}, "becomes a value")]:
+        with Sidecar(taker, place + 1, settings) as target:
+            until(lambda: target.status("GET", "/readyz") == 200)
+            code, _, err = run(taker, ["import", "--server", f"{target.ip}:8081"], stdin=exported)
+            taken = by_key(export_of(taker, target))
+        is_right = code == 0 and taken == {"expiring": expiring, "greeting": greeting}
+        check(f"{name}: the ttl is kept, and the default {outcome}", None if is_right else f"{taken} {err}")
 
 
 # --- all of it --------------------------------------------------------------------------------------------------------
@@ -313,4 +411,8 @@ with ThreadPoolExecutor(4) as pool:
 compare("the commands do the same", command_line(OLD, 250), command_line(NEW, 250))
 carry("an export of the released version", OLD, NEW, 251)
 carry("an export of the new version", NEW, OLD, 253)
+if RELEASE >= (0, 2, 0):
+    compare("the commands do the same on a socket", command_line(OLD, 250, on_socket=True), command_line(NEW, 250, on_socket=True))
+    carry_ttl_and_default("an export of the released version", OLD, NEW, 251)
+    carry_ttl_and_default("an export of the new version", NEW, OLD, 253)
 finish("same")

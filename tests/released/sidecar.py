@@ -2,6 +2,7 @@
 
 import http.client
 import random
+import socket
 import subprocess
 import sys
 import tempfile
@@ -63,6 +64,17 @@ def run(binary, arguments, settings={}, stdin=b""):
     return done.returncode, done.stdout, done.stderr
 
 
+class UnixConnection(http.client.HTTPConnection):
+    def __init__(self, path):
+        super().__init__("localhost")
+        self.path = path
+
+    def connect(self):
+        self.sock = socket.socket(socket.AF_UNIX)
+        self.sock.settimeout(HANG_LIMIT_SECS)
+        self.sock.connect(self.path)
+
+
 class Sidecar:
     """Runs while the `with` block does. `place` is the last byte of its address, unless the settings name another."""
 
@@ -74,7 +86,6 @@ class Sidecar:
     def __enter__(self):
         pipe = subprocess.PIPE
         self.process = subprocess.Popen(self.command, env=self.settings, stdout=pipe, stderr=pipe)
-        self.address = self.settings["CLIENT_BIND"].split(",")[0].strip(), int(self.settings.get("CLIENT_PORT") or 80)
         until(lambda: self.process.poll() is not None or self.status("GET", "/healthz"))
         return self
 
@@ -89,14 +100,19 @@ class Sidecar:
         return self.process.returncode, *self.said
 
     def request(self, method, target, body=None, headers={}, port=None):
-        """Status and body; nothing if nobody answers."""
-        host, own_port = self.address
-        connection = http.client.HTTPConnection(host, port or own_port, timeout=HANG_LIMIT_SECS)
+        """Status and body; nothing if nobody answers. Without a port it goes where the settings tell clients to."""
+        host = self.settings["CLIENT_BIND"].split(",")[0].strip()
+        if not port and self.settings.get("CLIENT_SOCKET"):
+            connection = UnixConnection(self.settings["CLIENT_SOCKET"])
+        else:
+            port = port or int(self.settings.get("CLIENT_PORT") or 80)
+            connection = http.client.HTTPConnection(host, port, timeout=HANG_LIMIT_SECS)
+
         try:
             connection.request(method, target, body, headers)
             response = connection.getresponse()
             return response.status, response.read()
-        except ConnectionError:
+        except (ConnectionError, FileNotFoundError):
             return None, b""
         finally:
             connection.close()

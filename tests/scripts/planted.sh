@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Proof that ./test.sh history and ./test.sh released can fail: breaks one promise of the sidecar at a time, in a copy of the
-# project, and demands that the history of real processes under random faults, or the comparison with the released version,
+# project, and demands that the history of real processes under random faults, or the comparison with the released versions,
 # shows just that.
 #
 #   tests/scripts/planted.sh [PATTERN]      all broken promises, or those whose name matches the regular expression
@@ -42,7 +42,7 @@ try() {
 # planted NAME FINDING FILE OLD NEW: a promise to break, and what the history must show then.
 planted() { rule "$1" "${@:3}" "$2" history; }
 
-# changed NAME PART FINDING FILE OLD NEW: what users of the released version rely on, the part of tests/released/run.sh that must
+# changed NAME PART FINDING FILE OLD NEW: what users of a released version rely on, the part of tests/released/run.sh that must
 # fail then, and what it must say.
 changed() { rule "$1" "${@:4}" "^not ok - .*$3" released "$2"; }
 
@@ -81,6 +81,12 @@ changed "a new key gets another status" smoke 'a new key: 201' src/api/map.rs \
     'Put::Created(version) => (201, version)' 'Put::Created(version) => (200, version)'
 changed "nodes begin with a line that the released version refuses" 'one cluster' 'has refused nobody' src/peer/initiator.rs \
     'version: *WIRE_VERSIONS.start()' 'version: *WIRE_VERSIONS.end()'
+changed "an export has no ttl" '0.2.0 settings' 'has ttl and default' src/cli/ndjson.rs \
+    'text += ",\"ttl\":";' 'text += ",\"expires\":";'
+changed "the health port has another path for readiness" '0.2.0 manifests' 'readinessProbe passes' src/http/metrics_listener.rs \
+    '("GET", "/readyz")' '("GET", "/ready")'
+changed "snapshots begin with another line" snapshots 'its file is accepted' src/core/snapshot.rs \
+    '= "gossip-sidecar snapshot 1"' '= "gossip-sidecar snapshot 2"'
 
 require_rules planted
 
