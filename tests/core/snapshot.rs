@@ -106,7 +106,9 @@ fn a_shard_that_shrinks_or_grows_while_it_is_copied_loses_nothing() {
         let grown = save_while(&mut store_with(1, stable), &recovery, steps, |store| {
             others.iter().for_each(|record| _ = store.merge(record.clone(), WALL_MS));
         });
-        for (file, has_repeats) in [(shrunk, false), (grown, true)] {
+        // Records repeat if the table is rebuilt. It shrinks below a quarter of its 1024 slots.
+        let has_shrunk = records.len() - others.len() < 256;
+        for (file, has_repeats) in [(shrunk, has_shrunk), (grown, true)] {
             let (restored, _) = restore(&file, 2);
             assert!(has_all(&restored, &contents(&store_with(1, stable))), "round {round}");
             let count = format!("\nend {} ", restored.live());

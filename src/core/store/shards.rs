@@ -15,6 +15,9 @@ pub const SHARD_DEPTH: u8 = 2;
 /// A larger shard has 16 slices, each of which can be scanned without reading the keys of the others.
 pub const MAX_UNSLICED_ENTRIES: usize = 256;
 
+/// An emptier table shrinks, since its slots would take more than its entries count against the quota.
+const MAX_SLOTS_PER_ENTRY: usize = 4;
+
 pub fn shard_of(hash: u64) -> usize {
     (hash >> (64 - 4 * SHARD_DEPTH)) as usize
 }
@@ -94,7 +97,18 @@ impl Shard {
         let found = self.entries.find_entry(self.hasher.of(hash), |entry| entry.key_bytes() == key);
         let (old, _) = found.ok()?.remove();
         self.digest.remove(Item { hash, version: old.version });
+
+        if self.entries.len() * MAX_SLOTS_PER_ENTRY < self.entries.num_buckets() {
+            let hasher = self.hasher;
+            self.entries.shrink_to_fit(|entry| hasher.of(entry.hash()));
+            self.layout += 1;
+        }
         Some(old)
+    }
+
+    /// Moves the keys and values to new allocations. Their slots in the table stay the same.
+    pub fn compact(&mut self) {
+        self.entries.iter_mut().for_each(Entry::reallocate);
     }
 
     /// All entries, in no order.
@@ -247,6 +261,26 @@ mod tests {
             // Of 1024 random numbers 650 would differ.
             let different: usize = (0..100).map(|seed| different((seed * seed) << 40)).sum();
             assert!(different > 100 * 400, "{shift}: {different}");
+        }
+    }
+
+    #[test]
+    fn a_table_shrinks_with_its_entries_and_a_walk_is_told() {
+        let keys: Vec<String> = (0..1000).map(|number| number.to_string()).collect();
+        let mut shard = Shard::new(1);
+        for key in &keys {
+            shard.replace(key_hash(key), Entry::lasting(key, Version::new(1, 2, 3), []));
+        }
+
+        for (removed, key) in (1..).zip(&keys) {
+            let mut cursor = Cursor::default();
+            shard.advance(&mut cursor);
+            let slots_before = shard.entries.num_buckets();
+
+            assert!(shard.remove(key_hash(key), key.as_bytes()).is_some());
+            let slots = shard.entries.num_buckets();
+            assert!(slots <= 4 * (keys.len() - removed).max(1), "{slots} after {removed}");
+            assert_eq!(shard.has_lost(&cursor), slots != slots_before);
         }
     }
 
