@@ -9,6 +9,7 @@ use gossip_sidecar::Resolution::{self, Complete, NotYet, Truncated, Unknown};
 use gossip_sidecar::{Platform, Resolver};
 use server::Answer::{self, Addresses, NoData, NoSuchName, Refused, ServerFailure, Silence};
 use server::Dns;
+use std::io::{Cursor, Read};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -32,12 +33,13 @@ impl Platform for Machine {
         peers(&self.system.lock().unwrap())
     }
 
-    fn read(&self, path: &str) -> String {
-        if path == "/etc/hosts" {
+    fn open(&self, path: &str) -> Box<dyn Read> {
+        let text = if path == "/etc/hosts" {
             self.hosts.lock().unwrap().to_string()
         } else {
             self.resolv_conf.clone()
-        }
+        };
+        Box::new(Cursor::new(text))
     }
 
     fn dns_port(&self) -> u16 {

@@ -13,8 +13,9 @@ use crate::node::{Counter, Node};
 use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
 use message::DnsReply;
-use nameservers::{ask, search_order, words_before_comment};
-use std::io;
+use nameservers::{ask, search_order, visit_lines};
+use std::fs::File;
+use std::io::{self, Read};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -115,9 +116,12 @@ pub trait Platform: Send + Sync {
         (name, port).to_socket_addrs().map(Iterator::collect).unwrap_or_default()
     }
 
-    /// Reads a file; empty if that fails.
-    fn read(&self, path: &str) -> String {
-        String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned()
+    /// Opens a file; an empty one if that fails.
+    fn open(&self, path: &str) -> Box<dyn Read> {
+        match File::open(path) {
+            Ok(file) => Box::new(file),
+            Err(_) => Box::new(io::empty()),
+        }
     }
 
     /// The port of the nameservers.
@@ -215,7 +219,7 @@ impl Resolver {
     /// resolver denies the names of a cluster.
     fn search(&mut self, own: Option<IpAddr>) -> LookUpResult {
         let (names, servers) =
-            search_order(&self.system.platform.read("/etc/resolv.conf"), &self.system.name);
+            search_order(self.system.platform.open("/etc/resolv.conf"), &self.system.name);
         let mut result = Ok((Vec::new(), false));
         for name in &names {
             for &server in &servers {
@@ -288,8 +292,11 @@ enum SystemLookUp {
 
 impl SystemResolver {
     fn is_in_hosts_file(&self) -> bool {
-        let hosts = self.platform.read("/etc/hosts");
-        hosts.lines().flat_map(words_before_comment).any(|it| it.eq_ignore_ascii_case(&self.name))
+        let mut is_listed = false;
+        visit_lines(self.platform.open("/etc/hosts"), &mut |mut words| {
+            is_listed |= words.any(|word| word.eq_ignore_ascii_case(&self.name));
+        });
+        is_listed
     }
 
     /// Starts a call unless an earlier one is still outstanding, and waits for it.
@@ -303,10 +310,16 @@ impl SystemResolver {
             this.done.notify_one();
         };
         let mut call = lock(&self.call);
-        if matches!(*call, SystemLookUp::Idle) && supervise("getaddrinfo", run).is_ok() {
+        let was_idle = matches!(*call, SystemLookUp::Idle);
+        if was_idle {
             *call = SystemLookUp::Running;
         }
         drop(call);
+
+        // A pod that is out of threads does without the deadline.
+        if was_idle && supervise("getaddrinfo", run.clone()).is_err() {
+            run();
+        }
         self.wait(timeout)
     }
 

@@ -3,12 +3,17 @@
 use crate::peer::dns::message::{A, AAAA, DnsQuestion, DnsReply, MAX_ALIASES, encode_name};
 use std::hash::{BuildHasher, RandomState};
 use std::io::ErrorKind::{Interrupted, WouldBlock};
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
+use std::str::SplitAsciiWhitespace;
 use std::time::{Duration, Instant};
 
 /// Further `nameserver` lines are ignored, as resolv.conf(5) says.
 const MAX_NAMESERVERS: usize = 3;
+
+/// The rest of a longer line of resolv.conf or the hosts file is ignored. Kubernetes allows a search
+/// list of 2 048 bytes.
+const MAX_LINE_BYTES: u64 = 8 * 1024;
 
 /// A query is sent up to three times; the last time without EDNS0, which some firewalls drop.
 const EDNS_BY_ATTEMPT: [bool; 3] = [true, true, false];
@@ -21,31 +26,44 @@ const TCP_TIMEOUT: Duration = Duration::from_secs(1);
 const BUFFER_BYTES: usize = 2 + u16::MAX as usize;
 
 /// Reads resolv.conf(5). Returns the full names to try for `name` and the nameservers, both in order.
-pub fn search_order(resolv_conf: &str, name: &str) -> (Vec<Vec<u8>>, Vec<IpAddr>) {
-    let (mut servers, mut domains, mut ndots) = (Vec::new(), Vec::new(), 1);
-    for line in resolv_conf.lines() {
-        let mut words = words_before_comment(line);
-        match words.next() {
-            Some("nameserver") => {
-                servers.extend(words.next().and_then(|ip| ip.parse::<IpAddr>().ok()))
-            }
-            Some("search" | "domain") if !name.ends_with('.') => domains = words.collect(),
-            Some("options") => {
-                let values = words.filter_map(|option| option.strip_prefix("ndots:")?.parse().ok());
-                ndots = values.last().unwrap_or(ndots);
-            }
-            _ => {}
+pub fn search_order(resolv_conf: impl Read, name: &str) -> (Vec<Vec<u8>>, Vec<IpAddr>) {
+    let mut servers = Vec::new();
+    let mut domains = Vec::new();
+    let mut ndots = 1;
+    visit_lines(resolv_conf, &mut |mut words| match words.next() {
+        Some("nameserver") if servers.len() < MAX_NAMESERVERS => {
+            servers.extend(words.next().and_then(|ip| ip.parse::<IpAddr>().ok()))
         }
-    }
-    servers.resize(servers.len().clamp(1, MAX_NAMESERVERS), Ipv4Addr::LOCALHOST.into());
+        Some("search" | "domain") if !name.ends_with('.') => {
+            domains = words.map(str::to_owned).collect()
+        }
+        Some("options") => {
+            let mut values = words.filter_map(|option| option.strip_prefix("ndots:")?.parse().ok());
+            ndots = values.next_back().unwrap_or(ndots);
+        }
+        _ => {}
+    });
+
+    servers.resize(servers.len().max(1), Ipv4Addr::LOCALHOST.into());
     let is_qualified = name.split('.').count() > ndots;
-    domains.insert(if is_qualified { 0 } else { domains.len() }, ".");
+    domains.insert(if is_qualified { 0 } else { domains.len() }, ".".to_owned());
     (domains.iter().filter_map(|domain| encode_name(name, domain)).collect(), servers)
 }
 
-/// Splits a line of resolv.conf or of the hosts file.
-pub fn words_before_comment(line: &str) -> impl Iterator<Item = &str> {
-    line.split(['#', ';']).next().unwrap_or_default().split_ascii_whitespace()
+/// Visits the words of each line of resolv.conf or the hosts file, without comments. Only one line is
+/// held at a time: a hosts file that blocks advertisements has many megabytes.
+pub fn visit_lines(file: impl Read, visit: &mut dyn FnMut(SplitAsciiWhitespace<'_>)) {
+    let mut file = BufReader::new(file);
+    let mut line = Vec::new();
+    while let Ok(1..) = (&mut file).take(MAX_LINE_BYTES).read_until(b'\n', &mut line) {
+        let text = String::from_utf8_lossy(&line);
+        visit(text.split(['#', ';']).next().unwrap_or_default().split_ascii_whitespace());
+
+        if !line.ends_with(b"\n") && file.skip_until(b'\n').is_err() {
+            return;
+        }
+        line.clear();
+    }
 }
 
 /// Asks one server for A and AAAA records, and returns the replies in that order. Only the question with
