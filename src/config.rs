@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub use crate::core::duration::parse_duration;
-pub use crate::core::wire::WIRE_VERSIONS;
+pub use crate::core::wire::{MAX_KEY_BYTES, MAX_VALUE_BYTES, WIRE_VERSIONS};
 
 /// The version of this program.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -102,11 +102,14 @@ settings! {
         /// Only the default interval grows while the map is idle.
         has_sync_interval: bool = text.is_set;
     "MAX_KEY_BYTES" = "1KiB", "longest key that clients can write, at most 64KiB";
-        max_key_bytes: usize = text.size(wire::MAX_KEY_BYTES as u64)? as usize;
+        max_key_bytes: usize = text.size(MAX_KEY_BYTES as u64)? as usize;
     "MAX_VALUE_BYTES" = "1MiB", "longest value or form that clients can write, at most 16MiB";
-        max_value_bytes: usize = text.size(wire::MAX_VALUE_BYTES as u64)? as usize;
+        max_value_bytes: usize = text.size(MAX_VALUE_BYTES as u64)? as usize;
     "MAX_STORE_BYTES" = "64MiB", "a client's write that would make the map larger gets 507";
         max_store_bytes: u64 = text.size(1 << 40)?;
+    "MAX_CONNECTIONS" = "",
+        "client connections that are served at a time, while others wait; if unset, what memory allows";
+        max_connections: Option<u64> = text.optional_count(1_000_000)?;
     "DEFAULTS_DIR" = "",
         "a mounted ConfigMap, a file for each key, whose values are read where the map has none";
         defaults_dir: Option<PathBuf> = text.path();
@@ -411,6 +414,14 @@ impl SettingText {
         let duration = parse_duration(&self.value).filter(|it| (min..=max).contains(it));
         let [min, max] = [min, max].map(humantime::format_duration);
         self.valid(duration, &format!("a duration from {min} to {max}, such as {}", self.default))
+    }
+
+    fn optional_count(&self, max: u64) -> Result<Option<u64>, String> {
+        if !self.is_set {
+            return Ok(None);
+        }
+        let count = self.value.parse().ok().filter(|count| (1..=max).contains(count));
+        self.valid(count, &format!("a number from 1 to {max}, such as 1000")).map(Some)
     }
 
     fn size(&self, max: u64) -> Result<u64, String> {

@@ -6,37 +6,60 @@ use crate::core::store::Pairs;
 use crate::core::wire::MAX_KEY_BYTES;
 use std::borrow::Cow;
 
-/// The decoded parameters of a query. Reading one removes it, so the unknown ones remain.
-pub struct Parameters<'a>(Vec<(Cow<'a, str>, Cow<'a, str>)>);
+/// The parameters of a query, each of which is read once.
+///
+/// They are looked up in the text: a list of them could take 24 times as much memory.
+pub struct Parameters<'a> {
+    query: &'a str,
+    unread: usize,
+}
 
 impl<'a> Parameters<'a> {
     pub fn parse(query: &'a str) -> Result<Self, Response> {
-        let pairs = pairs(query)
-            .map(|(name, value)| Ok((decode_text(name, true)?, decode_text(value, true)?)));
-        pairs.collect::<Result<_, Response>>().map(Self)
+        let mut unread = 0;
+        for (name, value) in pairs(query) {
+            decode_text(name, true)?;
+            decode_text(value, true)?;
+            unread += 1;
+        }
+        Ok(Self { query, unread })
     }
 
-    /// The values of all `k` parameters.
-    pub fn keys(&mut self, max_bytes: usize) -> Result<Vec<String>, Response> {
-        let keys = self.0.iter_mut().filter(|(name, _)| name == "k");
-        let keys = keys.map(|(_, key)| checked_key(std::mem::take(key), max_bytes)).collect();
-        self.0.retain(|(name, _)| name != "k");
-        keys
+    /// The values of a parameter, still encoded.
+    fn values(&self, wanted: &'static str) -> impl Iterator<Item = &'a str> + use<'a> {
+        let is_wanted = move |name| decode_text(name, true).is_ok_and(|name| name == wanted);
+        pairs(self.query).filter(move |(name, _)| is_wanted(*name)).map(|(_, value)| value)
     }
 
-    pub fn text(&mut self, name: &str) -> Result<Option<Cow<'a, str>>, Response> {
-        let Some(index) = self.0.iter().position(|(other, _)| other == name) else {
+    /// The values of the `k` parameters, but no more than `max_keys` of them.
+    pub fn keys(&mut self, max_bytes: usize, max_keys: usize) -> Result<Vec<String>, Response> {
+        let mut keys = Vec::new();
+        for value in self.values("k") {
+            let key = checked_key(decode_text(value, true)?, max_bytes)?;
+            self.unread -= 1;
+            if keys.len() < max_keys {
+                keys.push(key);
+            }
+        }
+        Ok(keys)
+    }
+
+    pub fn text(&mut self, name: &'static str) -> Result<Option<Cow<'a, str>>, Response> {
+        if self.unread == 0 {
             return Ok(None);
-        };
-        let (_, value) = self.0.remove(index);
-        if self.0.iter().any(|(other, _)| other == name) {
+        }
+
+        let mut values = self.values(name);
+        let Some(value) = values.next() else { return Ok(None) };
+        if values.next().is_some() {
             return Err(invalid(format_args!("{name} is given more than once")));
         }
-        Ok(Some(value))
+        self.unread -= 1;
+        decode_text(value, true).map(Some)
     }
 
     /// A boolean that defaults to `false`.
-    pub fn flag(&mut self, name: &str) -> Result<bool, Response> {
+    pub fn flag(&mut self, name: &'static str) -> Result<bool, Response> {
         match self.text(name)?.as_deref() {
             Some("true") => Ok(true),
             Some("false") | None => Ok(false),
@@ -46,7 +69,7 @@ impl<'a> Parameters<'a> {
 
     pub fn duration_ms(
         &mut self,
-        name: &str,
+        name: &'static str,
         range: std::ops::RangeInclusive<u64>,
     ) -> Result<Option<u64>, Response> {
         let Some(text) = self.text(name)? else { return Ok(None) };
@@ -62,7 +85,7 @@ impl<'a> Parameters<'a> {
     }
 
     /// A number from 1 to `max`.
-    pub fn number(&mut self, name: &str, max: usize) -> Result<Option<usize>, Response> {
+    pub fn number(&mut self, name: &'static str, max: usize) -> Result<Option<usize>, Response> {
         let Some(text) = self.text(name)? else { return Ok(None) };
         match text.parse().ok().filter(|number| (1..=max).contains(number)) {
             Some(number) => Ok(Some(number)),
@@ -72,7 +95,7 @@ impl<'a> Parameters<'a> {
 
     /// Refuses the request if it has an unknown parameter.
     pub fn finish(&self, usage: &str) -> Result<(), Response> {
-        if self.0.is_empty() { Ok(()) } else { Err(invalid(usage)) }
+        if self.unread == 0 { Ok(()) } else { Err(invalid(usage)) }
     }
 }
 

@@ -64,7 +64,8 @@ impl Display for Position {
 enum Tags {
     /// `*`: any value at all.
     Any,
-    OneOf(Vec<String>),
+    /// Each tag is followed by a quote, which none contains. A list would take many times the memory.
+    OneOf(String),
 }
 
 /// The conditions under which a request is carried out.
@@ -107,10 +108,10 @@ impl Preconditions {
     /// The ETags listed in `If-None-Match`.
     pub fn known_tags(&self) -> impl Iterator<Item = &str> {
         let tags = match &self.if_none_match {
-            Some(Tags::OneOf(tags)) => &tags[..],
-            Some(Tags::Any) | None => &[],
+            Some(Tags::OneOf(tags)) => tags.as_str(),
+            Some(Tags::Any) | None => "",
         };
-        tags.iter().map(String::as_str)
+        tags.split_terminator('"')
     }
 
     pub fn has_if_none_match(&self) -> bool {
@@ -126,13 +127,13 @@ impl Tags {
         }
         // An element of a list may be empty (RFC 9110, section 5.6.1.2).
         let is_separator = |char: char| char == ',' || char.is_whitespace();
-        let mut tags = Vec::new();
+        let mut tags = String::new();
         loop {
             text = text.trim_matches(is_separator);
             let weak = text.strip_prefix("W/");
             let (tag, rest) = weak.unwrap_or(text).strip_prefix('"')?.split_once('"')?;
             if keeps_weak || weak.is_none() {
-                tags.push(tag.to_owned());
+                tags.extend([tag, "\""]);
             }
             if rest.is_empty() {
                 return Some(Self::OneOf(tags));
@@ -142,10 +143,11 @@ impl Tags {
     }
 
     fn include(&self, tag: Option<impl Display>) -> bool {
-        match self {
-            Self::Any => tag.is_some(),
-            Self::OneOf(tags) => tag.is_some_and(|tag| tags.contains(&tag.to_string())),
-        }
+        let Some(tag) = tag else { return false };
+        let Self::OneOf(tags) = self else { return true };
+
+        let tag = tag.to_string();
+        tags.split_terminator('"').any(|listed| listed == tag)
     }
 }
 

@@ -130,6 +130,17 @@ impl<'a> Head<'a> {
     }
 }
 
+/// The most memory that the operation of this head takes, with the copies made to carry it out.
+pub fn operation_bytes(head: &Head<'_>) -> usize {
+    const COPIES: usize = 3;
+    const OVERHEAD_PER_KEY: usize = 80;
+
+    let length_of = |name| (head.header)(name).map_or(0, |value| value.len());
+    let text_bytes = head.target.len() + length_of("If-Match") + length_of("If-None-Match");
+    let further_keys = head.target.bytes().filter(|byte| *byte == b'&').count();
+    COPIES * text_bytes + OVERHEAD_PER_KEY * further_keys
+}
+
 /// Routes a request.
 ///
 /// `max_key_bytes` applies to writes only. A peer with a higher limit may have written longer keys,
@@ -186,8 +197,9 @@ fn too_long(max: usize) -> Response {
 
 /// The keys to read or delete.
 fn known_keys(head: &Head<'_>, query: &mut Parameters<'_>) -> Result<Vec<String>, Response> {
-    let keys = query.keys(MAX_KEY_BYTES)?;
-    if keys.len() > 1 && head.target.len() > MAX_KEYS_TARGET_BYTES {
+    let is_long = head.target.len() > MAX_KEYS_TARGET_BYTES;
+    let keys = query.keys(MAX_KEY_BYTES, if is_long { 2 } else { usize::MAX })?;
+    if keys.len() > 1 && is_long {
         return Err(too_long(MAX_KEYS_TARGET_BYTES));
     }
     Ok(keys)
@@ -265,7 +277,7 @@ fn listing(query: &mut Parameters<'_>, prefix: Cow<'_, str>) -> Result<Listing, 
 }
 
 fn route_put(head: &Head<'_>, mut query: Parameters<'_>, max_key_bytes: usize) -> Routed {
-    let mut keys = query.keys(max_key_bytes)?.into_iter();
+    let mut keys = query.keys(max_key_bytes, 2)?.into_iter();
     let ttl_ms = query.duration_ms("ttl", 1..=MAX_TTL_MS)?;
     let replicas = replicas(&mut query)?;
     query.finish(

@@ -3,12 +3,13 @@
 use super::arguments::{CommandLine, CommandResult, failed, usage};
 use crate::api::MAX_WAIT_MS;
 use crate::api::encoding::percent_encode;
-use crate::config::Config;
+use crate::config::{Config, MAX_VALUE_BYTES};
 use crate::daemon;
-use socket2::Socket;
+use crate::sys::health_socket;
+use socket2::{SockAddr, Socket};
 use std::cell::Cell;
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
@@ -31,7 +32,7 @@ pub struct ApiClient<'a> {
     pub started_at: Instant,
     server: ServerAddress,
     authorization: Option<String>,
-    timeout: Duration,
+    is_probe: bool,
     idle: Cell<Option<(Socket, Instant)>>,
 }
 
@@ -46,7 +47,7 @@ impl<'a> ApiClient<'a> {
             started_at: Instant::now(),
             authorization: token.map_err(usage)?.map(|token| format!("Bearer {token}")),
             server: ServerAddress::of(line)?,
-            timeout: if is_probe { PROBE_TIMEOUT } else { TIMEOUT },
+            is_probe,
             idle: Cell::new(None),
         })
     }
@@ -67,10 +68,12 @@ impl<'a> ApiClient<'a> {
         let no_response = |why| failed(format!("no response from the sidecar at {name}: {why}"));
         let stream = match self.idle.take() {
             Some((stream, since)) if since.elapsed() < MAX_IDLE => stream,
+            _ if self.is_probe => self.server.connect_for_probe().map_err(no_response)?,
             _ => self.server.connect().map_err(no_response)?,
         };
+        let timeout = if self.is_probe { PROBE_TIMEOUT } else { TIMEOUT };
         let response =
-            send(&stream, method, target, &headers, body, self.timeout).map_err(no_response)?;
+            send(&stream, method, target, &headers, body, timeout).map_err(no_response)?;
         self.idle.set((!response.closes).then(|| (stream, Instant::now())));
         Ok(response)
     }
@@ -78,6 +81,14 @@ impl<'a> ApiClient<'a> {
     /// A GET that must succeed.
     pub fn read(&self, target: &str, headers: &[(&str, &str)]) -> CommandResult<ClientResponse> {
         self.request("GET", target, headers, &[])?.success()
+    }
+
+    /// The sidecar's `MAX_VALUE_BYTES`. Before version 0.3 it does not tell, and may have the highest.
+    pub fn max_value_bytes(&self) -> CommandResult<usize> {
+        let stats = self.read("/stats", &[])?;
+        let stats = String::from_utf8_lossy(&stats.body);
+        let told = stats.lines().find_map(|line| line.strip_prefix("maxValueBytes=")?.parse().ok());
+        Ok(told.unwrap_or(MAX_VALUE_BYTES).min(MAX_VALUE_BYTES))
     }
 
     /// A write with the command's `--replicas`, `--wait` and `--if-match`. A POST sends a form.
@@ -122,12 +133,7 @@ impl ServerAddress {
             return Ok(Self::Unix(path));
         }
         let config = Config::new(|name| line.setting(name).filter(|_| is_tcp(name)));
-        let mut address = config.map_err(usage)?.client[0];
-        if address.ip().is_unspecified() {
-            // `[::]` takes IPv4 connections too, and `::1` is missing where IPv6 is disabled.
-            address.set_ip(Ipv4Addr::LOCALHOST.into());
-        }
-        Ok(Self::Tcp(address))
+        Ok(Self::Tcp(health_socket::reachable(config.map_err(usage)?.client[0])))
     }
 
     fn resolve(given: &str) -> CommandResult<Self> {
@@ -146,6 +152,15 @@ impl ServerAddress {
         let listening =
             found.iter().find(|at| found.len() > 1 && Self::Tcp(**at).connect().is_ok());
         listening.or(found.first()).copied().map(Self::Tcp).ok_or_else(invalid)
+    }
+
+    /// Passes the connections that wait to be accepted, if the sidecar is in this pod.
+    fn connect_for_probe(&self) -> io::Result<Socket> {
+        let address = match self {
+            Self::Tcp(address) => Ok(SockAddr::from(*address)),
+            Self::Unix(path) => SockAddr::unix(path),
+        };
+        address.and_then(|address| health_socket::connect(&address)).or_else(|_| self.connect())
     }
 
     fn connect(&self) -> io::Result<Socket> {
@@ -232,8 +247,10 @@ fn send(
     for (name, value) in headers {
         head += &format!("{name}: {value}\r\n");
     }
+    head += "\r\n";
+
     // The server may respond and close the connection without reading a body that it rejects.
-    let sent = stream.write_all(&[head.as_bytes(), b"\r\n", body].concat());
+    let sent = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body));
     read_response(&mut stream).map_err(|error| sent.err().unwrap_or(error))
 }
 

@@ -1,16 +1,16 @@
-//! One client connection: buffered reading of heads and bodies, and writing with deadlines.
+//! One client connection: where each head and body begins and ends, and how the connection closes.
 
 use crate::api::{Head, Response};
 use crate::http::head::{self, Transfer, bad_request};
+use crate::http::input::{Input, InputError, Pause};
+use crate::http::output::{CutShort, WRITE_CHECK_INTERVAL, send};
+use crate::http::request_memory::Reservation;
 use crate::http::response::encode_head;
 use socket2::Socket;
-use std::io::{self, ErrorKind, IoSlice, Read, Write};
+use std::io;
 use std::net::Shutdown;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-
-/// The input buffer holds a typical head and a short body. It grows only while a head is longer.
-const INPUT_BYTES: usize = 1536;
 
 const MAX_FIELDS: usize = 256;
 const MAX_CHUNK_HEADER_BYTES: usize = 256 + "\r\n".len();
@@ -19,34 +19,26 @@ const MAX_TRAILER_BYTES: usize = 8 * 1024;
 /// The most that is read and thrown away, of an unwanted body or before closing.
 pub const MAX_DISCARDED_BYTES: usize = 16 * 1024 * 1024;
 
+/// The size of a read where the length of the input is unknown or it is discarded.
+pub const READ_STEP_BYTES: usize = 8 * 1024;
+
 /// The time for a whole head, counted from the previous response, and for a whole body.
 const MAX_HEAD_TIME: Duration = Duration::from_secs(100);
-const MAX_BODY_TIME: Duration = Duration::from_secs(30);
+pub const MAX_BODY_TIME: Duration = Duration::from_secs(30);
 
 /// How long a client has to close its side after the last response.
 const MAX_LINGER: Duration = Duration::from_secs(2);
 
-/// A client that reads nothing for this long is disconnected.
-pub const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// How often a blocked write checks whether other requests need its memory, and from when on.
-const WRITE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
-const WRITE_GRACE: Duration = Duration::from_millis(250);
-
-/// A slower client loses its memory when other requests are waiting for it.
-const MIN_BYTES_PER_SECOND: u64 = 256 * 1024;
+/// How long a thread stays with a silent connection, since a hand-over costs more than a request.
+const STAY: Duration = Duration::from_millis(250);
 
 pub struct HttpConnection {
-    /// Shared with the threads that check whether the client has left, or interrupt its upload.
+    /// Shared with the thread that checks whether the client of a blocked request has left.
     pub socket: Arc<Socket>,
+    pub input: Input,
     /// Describes the current request.
     pub transfer: Transfer,
-    /// `input[start..end]` has been received but not consumed.
-    input: Vec<u8>,
-    start: usize,
-    end: usize,
     pending: PendingBody,
-    deadline: Instant,
     /// Reused for the head of each response.
     output: String,
 }
@@ -59,144 +51,177 @@ enum PendingBody {
     ChunkHeader,
     /// The CRLF after a chunk's data.
     ChunkEnd,
+    Trailers,
     Done,
     /// After an error, the start of the next request cannot be found.
     Lost,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum InputError {
-    Ended,
-    Late,
-    TooLong,
-    Malformed,
+/// Why a head or a body was not read to its end.
+#[derive(Debug)]
+pub enum Unfinished {
+    /// The same call goes on later.
+    Paused(Pause),
+    /// The client has left or timed out between two requests.
+    Gone,
+    Refused(Response),
 }
 
-/// Why a response was cut short. Nothing may be written after it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CutShort {
-    ClientLeft,
-    TooSlow,
-}
+/// Looks at a complete head. If it pauses, it is shown the head again later.
+type HeadVisitor<'a> = &'a mut dyn FnMut(&Head<'_>, &mut Reservation) -> Result<(), Pause>;
 
 impl HttpConnection {
     /// Sets the timeouts on the socket itself: under gVisor, and for Unix sockets, it does not inherit
     /// them from its listener.
-    pub fn new(socket: Arc<Socket>, idle_timeout: Duration) -> io::Result<Self> {
-        socket.set_read_timeout(Some(idle_timeout))?;
+    pub fn new(socket: Socket, reservation: Reservation) -> io::Result<Self> {
+        socket.set_read_timeout(Some(STAY))?;
         socket.set_write_timeout(Some(WRITE_CHECK_INTERVAL))?;
+
+        let socket = Arc::new(socket);
         Ok(Self {
+            input: Input::new(socket.clone(), reservation, Instant::now() + MAX_HEAD_TIME),
             socket,
-            transfer: Transfer::default(),
-            input: Vec::new(),
-            start: 0,
-            end: 0,
+            transfer: Transfer::UNKNOWN,
             pending: PendingBody::Done,
-            deadline: Instant::now(),
             output: String::new(),
         })
     }
 
-    /// Reads the next head and lends it to `visit`, which is not called if the client has left or timed
-    /// out. After an error the connection is good only for sending that response.
+    /// Lets the next reads wait a moment for the client before they pause.
+    pub fn stay(&mut self) {
+        self.input.blocks_until = Instant::now() + STAY;
+    }
+
+    /// Starts the time for the next head.
+    pub fn expect_head(&mut self) {
+        self.transfer = Transfer::UNKNOWN;
+        self.input.deadline = Instant::now() + MAX_HEAD_TIME;
+    }
+
+    /// Reads the next head and lends it to `visit`. After a refusal the connection is good only for
+    /// sending that.
     pub fn read_head(
         &mut self,
         max_bytes: usize,
-        visit: &mut dyn FnMut(&Head<'_>),
-    ) -> Result<(), Response> {
-        let refuse = |error| match error {
-            InputError::Ended | InputError::Late => Ok(()),
-            InputError::Malformed => Err(bad_request("lines must end with CRLF")),
-            InputError::TooLong => Err(Response::problem(
+        visit: HeadVisitor<'_>,
+    ) -> Result<(), Unfinished> {
+        let unfinished = |error| match error {
+            InputError::Paused(pause) => Unfinished::Paused(pause),
+            InputError::Ended | InputError::Late => Unfinished::Gone,
+            InputError::Malformed => Unfinished::Refused(bad_request("lines must end with CRLF")),
+            InputError::TooLong => Unfinished::Refused(Response::problem(
                 431,
                 format_args!("the head exceeds {max_bytes} bytes or {MAX_FIELDS} headers"),
             )),
         };
-        self.transfer = Transfer::default();
-        self.deadline = Instant::now() + MAX_HEAD_TIME;
-        let mut line = self.line_end(0, max_bytes);
+
+        let mut line_end = self.input.line_end(0, max_bytes).map_err(unfinished)?;
+        let mut start = 0;
         // One empty line may precede a request (RFC 9112, section 2.2).
-        if line == Ok(2) {
-            self.start += 2;
-            line = self.line_end(0, max_bytes);
+        if line_end == 2 {
+            start = 2;
+            line_end = self.input.line_end(start, start + max_bytes).map_err(unfinished)?;
         }
+
         // Checked at once, so that a client of another protocol is not left waiting.
-        if let Ok(end) = line {
-            head::normalize_version(&mut self.input[self.start..][..end])?;
-        }
-        let (end, fields) = match line.and_then(|end| self.fields_end(end, max_bytes)) {
-            Ok(found) => found,
-            Err(error) => return refuse(error),
-        };
-        self.transfer = head::parse(self.consume(end), fields, visit)?;
-        self.pending = match self.transfer.length {
+        let (bytes, _) = self.input.unconsumed();
+        head::normalize_version(&mut bytes[start..line_end]).map_err(Unfinished::Refused)?;
+
+        let (end, fields) = self.fields_end(line_end, start + max_bytes).map_err(unfinished)?;
+        let (bytes, reservation) = self.input.unconsumed();
+        let mut visited = Ok(());
+        let transfer =
+            head::parse(&bytes[start..end], fields, &mut |head| visited = visit(head, reservation));
+        let transfer = transfer.map_err(Unfinished::Refused)?;
+        visited.map_err(Unfinished::Paused)?;
+
+        self.input.consume(end);
+        self.begin_body(transfer);
+        Ok(())
+    }
+
+    fn begin_body(&mut self, transfer: Transfer) {
+        self.transfer = transfer;
+        self.pending = match transfer.length {
             Some(0) => PendingBody::Done,
             Some(length) => PendingBody::Data(length),
             None => PendingBody::ChunkHeader,
         };
         if self.has_unread_body() {
-            self.deadline = Instant::now() + MAX_BODY_TIME;
+            self.input.deadline = Instant::now() + MAX_BODY_TIME;
         }
-        if self.input.len() > INPUT_BYTES {
-            self.release_buffers();
-        }
-        Ok(())
     }
 
     pub fn has_unread_body(&self) -> bool {
         self.pending != PendingBody::Done
     }
 
-    /// Whether the body has no bytes left, which for a chunked one takes a read to find out.
-    pub fn is_body_empty(&mut self) -> Result<bool, Response> {
-        if self.transfer.length.is_none() {
-            self.read_body(&mut [])?;
-        }
-        Ok(!self.has_unread_body())
+    /// Gives up on the rest of the request, and so on all later ones.
+    pub fn abandon_request(&mut self) {
+        self.pending = PendingBody::Lost;
+        self.input.discard_buffered();
+        self.input.release_memory();
     }
 
-    /// Reads part of the body, like [`Read::read`].
-    pub fn read_body(&mut self, into: &mut [u8]) -> Result<usize, Response> {
-        self.decode_body(into).map_err(|error| {
-            self.pending = PendingBody::Lost;
-            match error {
-                InputError::Ended => bad_request("the body is truncated"),
-                InputError::Late => {
-                    let limit = MAX_BODY_TIME.as_secs();
-                    Response::problem(408, format_args!("the body took longer than {limit} s"))
-                }
-                _ => bad_request("the body is malformed: invalid chunked encoding"),
+    /// Waits until the first `bytes` of a body of known length have arrived.
+    pub fn await_body(&mut self, bytes: usize) -> Result<(), Unfinished> {
+        let buffered = self.allow_body().and_then(|()| {
+            while self.input.buffered() < bytes {
+                self.input.buffer_more()?;
             }
-        })
+            Ok(())
+        });
+        buffered.map_err(|error| self.body_error(error))
+    }
+
+    /// Reads part of the body, like [`io::Read::read`]. An empty buffer reveals whether there is more.
+    pub fn read_body(&mut self, into: &mut [u8]) -> Result<usize, Unfinished> {
+        let count = self.allow_body().and_then(|()| self.decode_body(into));
+        count.map_err(|error| self.body_error(error))
+    }
+
+    fn allow_body(&mut self) -> Result<(), InputError> {
+        if std::mem::take(&mut self.transfer.awaits_continue) {
+            let sent = send(&self.socket, [b"HTTP/1.1 100 Continue\r\n\r\n", b""], &|| true);
+            sent.map_err(|_| InputError::Ended)?;
+        }
+        Ok(())
+    }
+
+    fn body_error(&mut self, error: InputError) -> Unfinished {
+        let refusal = match error {
+            InputError::Paused(pause) => return Unfinished::Paused(pause),
+            InputError::Ended => bad_request("the body is truncated"),
+            InputError::Late => {
+                let limit = MAX_BODY_TIME.as_secs();
+                Response::problem(408, format_args!("the body took longer than {limit} s"))
+            }
+            InputError::TooLong | InputError::Malformed => {
+                bad_request("the body is malformed: invalid chunked encoding")
+            }
+        };
+        self.pending = PendingBody::Lost;
+        Unfinished::Refused(refusal)
     }
 
     fn decode_body(&mut self, into: &mut [u8]) -> Result<usize, InputError> {
-        if std::mem::take(&mut self.transfer.awaits_continue) {
-            let sent = self.send([b"HTTP/1.1 100 Continue\r\n\r\n", b""], &|| false);
-            sent.map_err(|_| InputError::Ended)?;
-        }
         let remaining = loop {
             self.pending = match self.pending {
                 PendingBody::Data(remaining) if !into.is_empty() => break remaining,
                 PendingBody::Data(_) | PendingBody::Done => return Ok(0),
                 PendingBody::ChunkHeader => self.read_chunk_header()?,
                 PendingBody::ChunkEnd => {
-                    let end = self.line_end(0, 2)?;
-                    self.consume(end);
+                    let end = self.input.line_end(0, 2)?;
+                    self.input.consume(end);
                     PendingBody::ChunkHeader
                 }
+                PendingBody::Trailers => self.read_trailers()?,
                 PendingBody::Lost => return Err(InputError::Malformed),
             };
         };
+
         let wanted = into.len().min(remaining);
-        let count = match wanted.min(self.end - self.start) {
-            // Straight to the caller's buffer, so that a large value is not copied.
-            0 => receive(&self.socket, &mut into[..wanted], self.deadline)?,
-            buffered => {
-                into[..buffered].copy_from_slice(self.consume(buffered));
-                buffered
-            }
-        };
+        let count = self.input.read(&mut into[..wanted])?;
         self.pending = match remaining - count {
             0 if self.transfer.length.is_some() => PendingBody::Done,
             0 => PendingBody::ChunkEnd,
@@ -206,20 +231,21 @@ impl HttpConnection {
     }
 
     fn read_chunk_header(&mut self) -> Result<PendingBody, InputError> {
-        let end = self.line_end(0, MAX_CHUNK_HEADER_BYTES)?;
-        let size = head::chunk_size(self.consume(end)).ok_or(InputError::Malformed)?;
-        if size > 0 {
-            return Ok(PendingBody::Data(size));
-        }
+        let end = self.input.line_end(0, MAX_CHUNK_HEADER_BYTES)?;
+        let size = head::chunk_size(self.input.consume(end)).ok_or(InputError::Malformed)?;
+        Ok(if size > 0 { PendingBody::Data(size) } else { PendingBody::Trailers })
+    }
+
+    fn read_trailers(&mut self) -> Result<PendingBody, InputError> {
         let (end, fields) = self.fields_end(0, MAX_TRAILER_BYTES)?;
-        let is_valid = head::are_trailers(self.consume(end), fields);
+        let is_valid = head::are_trailers(self.input.consume(end), fields);
         if is_valid { Ok(PendingBody::Done) } else { Err(InputError::Malformed) }
     }
 
     /// Buffers lines up to an empty one. Returns its end, and the number of lines before it.
     fn fields_end(&mut self, mut from: usize, limit: usize) -> Result<(usize, usize), InputError> {
         for fields in 0..=MAX_FIELDS {
-            match self.line_end(from, limit)? {
+            match self.input.line_end(from, limit)? {
                 end if end == from + 2 => return Ok((end, fields)),
                 end => from = end,
             }
@@ -227,44 +253,10 @@ impl HttpConnection {
         Err(InputError::TooLong)
     }
 
-    /// Buffers the line at `from`, and returns the offset after its CRLF, at most `limit`. Offsets count
-    /// from the first unconsumed byte.
-    fn line_end(&mut self, from: usize, limit: usize) -> Result<usize, InputError> {
-        let mut scanned = from;
-        loop {
-            let buffered = &self.input[self.start..self.end.min(self.start + limit)];
-            if let Some(index) = buffered[scanned..].iter().position(|byte| *byte == b'\n') {
-                let has_cr = buffered[from..scanned + index].last() == Some(&b'\r');
-                return if has_cr { Ok(scanned + index + 1) } else { Err(InputError::Malformed) };
-            }
-            scanned = buffered.len();
-            if scanned == limit {
-                return Err(InputError::TooLong);
-            }
-            self.compact();
-            if self.end == self.input.len() || self.input.len() < INPUT_BYTES {
-                self.input.resize(self.end + INPUT_BYTES, 0);
-            }
-            self.end += receive(&self.socket, &mut self.input[self.end..], self.deadline)?;
-        }
-    }
-
-    fn consume(&mut self, bytes: usize) -> &[u8] {
-        self.start += bytes;
-        &self.input[self.start - bytes..self.start]
-    }
-
-    fn compact(&mut self) {
-        if self.start > 0 {
-            self.input.copy_within(self.start..self.end, 0);
-            (self.start, self.end) = (0, self.end - self.start);
-        }
-    }
-
-    /// Frees everything but pipelined input, after a long head or before a long wait.
+    /// Frees the buffers that are not in use, before a long wait.
     pub fn release_buffers(&mut self) {
-        self.compact();
-        (self.input, self.output) = (self.input[..self.end].to_vec(), String::new());
+        self.input.shrink();
+        self.output = String::new();
     }
 
     /// Whether another request can follow the current one.
@@ -272,7 +264,7 @@ impl HttpConnection {
         self.transfer.is_persistent && !self.has_unread_body()
     }
 
-    /// Sends a response. For `is_urgent`, see [`HttpConnection::send`].
+    /// Sends a response. For `is_urgent`, see [`send`].
     pub fn respond(
         &mut self,
         response: &Response,
@@ -281,77 +273,45 @@ impl HttpConnection {
         let closes = !self.is_reusable();
         self.output.clear();
         encode_head(&mut self.output, response, closes);
+
         let body = if self.transfer.omits_body { &[][..] } else { &response.body };
-        self.send([self.output.as_bytes(), body], is_urgent)
+        send(&self.socket, [self.output.as_bytes(), body], is_urgent)
     }
 
-    /// Sends both parts, usually in one system call. While `is_urgent`, the client must keep up the
-    /// minimum rate.
-    pub fn send(&self, parts: [&[u8]; 2], is_urgent: &dyn Fn() -> bool) -> Result<(), CutShort> {
-        let mut unsent = &mut parts.map(IoSlice::new)[..];
-        let (mut sent, mut times) = (0, None);
-        loop {
-            let count = match (&*self.socket).write_vectored(unsent).map_err(|error| error.kind()) {
-                Ok(count @ 1..) => count,
-                Err(ErrorKind::Interrupted | ErrorKind::WouldBlock) => 0,
-                _ => return Err(CutShort::ClientLeft),
-            };
-            IoSlice::advance_slices(&mut unsent, count);
-            if unsent.is_empty() {
-                return Ok(());
-            }
-            let now = Instant::now();
-            let (began, progressed) = times.get_or_insert((now, now));
-            if count > 0 {
-                (sent, *progressed) = (sent + count, now);
-            }
-            let is_slow =
-                slow_rate(sent, now - *began + WRITE_CHECK_INTERVAL, WRITE_GRACE).is_some();
-            if is_slow && is_urgent() || now - *progressed >= WRITE_TIMEOUT {
-                return Err(CutShort::TooSlow);
-            }
-        }
+    /// Sends the only response of a connection, which fits into the socket's empty buffer.
+    pub fn respond_last(&mut self, response: &Response) {
+        self.transfer.is_persistent = false;
+        let _ = self.respond(response, &|| true);
     }
 
     /// Closes in stages (RFC 9112, section 9.6): closing with unread input resets the connection, and
-    /// the client could lose the last response.
-    #[inline(never)]
-    pub fn close(mut self) {
-        let (until, mut discarded) = (Instant::now() + MAX_LINGER, 0);
+    /// the client could lose the last response. Call [`HttpConnection::linger`] next.
+    pub fn stop_sending(&mut self) {
         let _ = self.socket.shutdown(Shutdown::Write);
-        self.input = vec![0; INPUT_BYTES];
-        while discarded < MAX_DISCARDED_BYTES {
-            // A timeout of zero would mean none.
-            let left = until.saturating_duration_since(Instant::now()) + Duration::from_millis(1);
-            let _ = self.socket.set_read_timeout(Some(left));
-            let Ok(count) = receive(&self.socket, &mut self.input, until) else { return };
-            discarded += count;
-        }
+        self.abandon_request();
+        self.input.deadline = Instant::now() + MAX_LINGER;
+        self.input.received = 0;
     }
-}
 
-/// Reads at least one byte.
-fn receive(mut socket: &Socket, into: &mut [u8], deadline: Instant) -> Result<usize, InputError> {
-    while Instant::now() <= deadline {
-        match socket.read(into).map_err(|error| error.kind()) {
-            Ok(count @ 1..) => return Ok(count),
-            Err(ErrorKind::Interrupted) => {}
-            Err(ErrorKind::WouldBlock) => break,
-            _ => return Err(InputError::Ended),
+    /// Discards input until the client closes its side; `None` once the connection may be dropped.
+    #[inline(never)]
+    pub fn linger(&mut self) -> Option<Pause> {
+        while self.input.received < MAX_DISCARDED_BYTES as u64 {
+            match self.input.buffer_more() {
+                Ok(()) => self.input.discard_buffered(),
+                Err(InputError::Paused(pause)) => return Some(pause),
+                Err(_) => break,
+            }
         }
+        None
     }
-    Err(InputError::Late)
-}
-
-/// The bytes per second of a transfer, if it is past its grace period and below the minimum rate.
-pub fn slow_rate(bytes: usize, age: Duration, grace: Duration) -> Option<u64> {
-    let rate = bytes as u64 * 1000 / (age.as_millis() as u64).max(1);
-    (age >= grace && rate < MIN_BYTES_PER_SECOND).then_some(rate)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::Write;
+    use std::os::fd::OwnedFd;
     use std::os::unix::net::UnixStream;
 
     const REQUESTS: &[u8] = b"PUT /a HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n\
@@ -359,23 +319,48 @@ mod tests {
         \r\nPUT /b HTTP/1.2\r\nContent-Length: 4\r\n\r\nbodyGET /c HTTP/1.0\r\n\r\n";
     const PARSED: [&str; 3] = ["/a hello\r\n0\r\n\r\n!", "/b body", "/c "];
 
-    /// The target and body of each complete request, when the first read returns `first`.
-    fn parse(first: &[u8], rest: &[u8], step: usize) -> Vec<String> {
-        let (mut client, server) = UnixStream::pair().unwrap();
-        client.write_all(rest).unwrap();
-        drop(client);
+    /// A client that sends its next piece only when the connection has paused, and leaves after the last.
+    struct Pieces<'a> {
+        client: UnixStream,
+        unsent: std::slice::Iter<'a, &'a [u8]>,
+    }
+
+    impl Pieces<'_> {
+        fn finish<T>(&mut self, mut read: impl FnMut() -> Result<T, Unfinished>) -> Option<T> {
+            loop {
+                match read() {
+                    Err(Unfinished::Paused(pause)) => assert_eq!(pause, Pause::Input),
+                    result => return result.ok(),
+                }
+                match self.unsent.next() {
+                    Some(piece) => self.client.write_all(piece).unwrap(),
+                    None => self.client.shutdown(Shutdown::Write).unwrap(),
+                }
+            }
+        }
+    }
+
+    /// The target and body of each complete request, whose body is read `step` bytes at a time.
+    fn parse(pieces: &[&[u8]], step: usize) -> Vec<String> {
+        let (client, server) = UnixStream::pair().unwrap();
+        let mut pieces = Pieces { client, unsent: pieces.iter() };
         let mut connection =
-            HttpConnection::new(Arc::new(std::os::fd::OwnedFd::from(server).into()), MAX_HEAD_TIME)
-                .unwrap();
-        (connection.input, connection.end) = (first.to_vec(), first.len());
+            HttpConnection::new(OwnedFd::from(server).into(), Reservation::new(None)).unwrap();
+
         let next = || {
-            let mut text = None;
-            connection
-                .read_head(100, &mut |head| text = Some(format!("{} ", head.target)))
-                .unwrap();
-            let (mut text, mut buffer) = (text?, vec![0; step]);
+            let mut text = String::new();
+            let mut visit = |head: &Head<'_>, _: &mut Reservation| {
+                text = format!("{} ", head.target);
+                Ok(())
+            };
+            pieces.finish(|| {
+                connection.release_buffers();
+                connection.read_head(100, &mut visit)
+            })?;
+
+            let mut buffer = vec![0; step];
             while connection.has_unread_body() {
-                let count = connection.read_body(&mut buffer).ok()?;
+                let count = pieces.finish(|| connection.read_body(&mut buffer))?;
                 text += std::str::from_utf8(&buffer[..count]).unwrap();
             }
             Some(text)
@@ -384,11 +369,12 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_the_same_wherever_the_input_is_split() {
-        for at in 0..=REQUESTS.len() {
-            for step in [1, 3, 100] {
-                assert_eq!(parse(&REQUESTS[..at], &REQUESTS[at..], step), PARSED, "{at} {step}");
+    fn requests_are_the_same_wherever_the_input_pauses() {
+        for step in [1, 3, 100] {
+            for at in 0..=REQUESTS.len() {
+                assert_eq!(parse(&[&REQUESTS[..at], &REQUESTS[at..]], step), PARSED, "{at} {step}");
             }
+            assert_eq!(parse(&Vec::from_iter(REQUESTS.chunks(1)), step), PARSED, "{step}");
         }
     }
 
@@ -399,7 +385,7 @@ mod tests {
         let ends = [start_of(b"\r\nPUT /b"), start_of(b"GET /c")];
         for at in 0..REQUESTS.len() {
             let complete = ends.iter().filter(|end| **end <= at).count();
-            assert_eq!(parse(b"", &REQUESTS[..at], 100), PARSED[..complete], "{at}");
+            assert_eq!(parse(&[&REQUESTS[..at]], 100), PARSED[..complete], "{at}");
         }
     }
 }

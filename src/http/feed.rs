@@ -3,7 +3,7 @@
 use crate::api::feed::{Feed, FeedStep};
 use crate::api::{Position, Response, TooLarge};
 use crate::core::store::Scope;
-use crate::http::connection::{CutShort, HttpConnection, WRITE_TIMEOUT};
+use crate::http::output::{self, CutShort, WRITE_TIMEOUT};
 use crate::http::response::feed_head;
 use crate::http::transaction::{MAX_WAIT_FOR_MEMORY, SMALL_RESPONSE_BYTES, Server, Transaction};
 use crate::node::{Counter, Node, Observed, WaitPermits, Watched, wall_ms};
@@ -31,16 +31,14 @@ pub fn serve(
     last: Option<Position>,
     heartbeat: Duration,
 ) -> Result<(), Response> {
-    let Server { node, watchers, .. } = request.server;
+    let node = &request.server.node;
     request.forbid_body("a feed")?;
     if node.store().is_draining() {
         return Err(Response::problem(503, "draining: try again once the next process is ready"));
     }
     let busy = || Response::problem(503, "too many feeds: try again later");
-    let limits = [&node.memory.feeds, &node.memory.blocked_requests];
-    let permits = watchers.admit(&limits).ok_or_else(busy)?;
+    let permits = request.admit_to_wait(Some(&node.memory.feeds)).ok_or_else(busy)?;
     node.metrics.count(Counter::GoodHttp);
-    request.connection.release_buffers();
     let end = stream(request, &permits, scope, last, heartbeat);
     // The client may reconnect and resume.
     node.keep_changes(&mut node.store());
@@ -57,10 +55,12 @@ fn stream(
     last: Option<Position>,
     heartbeat: Duration,
 ) -> Result<(), CutShort> {
-    let Server { node, watchers, .. } = request.server;
+    let Server { node, watchers } = request.server;
     let (connection, responses) = (&*request.connection, &node.memory.responses);
     let watched = Watched::Feed(scope.clone());
-    connection.send([feed_head(connection.transfer.is_http_1_1).as_bytes(), b""], &|| false)?;
+    let head = feed_head(connection.transfer.is_http_1_1);
+    output::send(&connection.socket, [head.as_bytes(), b""], &|| false)?;
+    drop(head);
     let mut feed = None;
     let (mut room, mut permit) = (SMALL_RESPONSE_BYTES, None);
     let began = Instant::now();
@@ -83,7 +83,7 @@ fn stream(
         }
         if !events.is_empty() {
             let is_awaited = || permit.is_some() && responses.is_awaited();
-            send(connection, events, &is_awaited)?;
+            send(request, events, &is_awaited)?;
             sent_at = Instant::now();
         }
         (room, permit) = (SMALL_RESPONSE_BYTES, None);
@@ -98,7 +98,7 @@ fn stream(
                 room = permit.as_ref().map_or(room, |_| LARGE_PIECE_BYTES);
             }
             Ok(FeedStep::UpToDate { .. }) if is_draining => {
-                return send(connection, String::new(), &|| false);
+                return send(request, String::new(), &|| false);
             }
             Ok(FeedStep::UpToDate { .. }) if sent_at.elapsed() >= heartbeat => {
                 let mut text = String::new();
@@ -106,7 +106,7 @@ fn stream(
                     Some(feed) => feed.write_heartbeat(&node.store(), &mut text),
                     None => text.push_str(":\n\n"),
                 }
-                send(connection, text, &|| false)?;
+                send(request, text, &|| false)?;
                 sent_at = Instant::now();
             }
             Ok(FeedStep::UpToDate { seen }) => {
@@ -140,15 +140,16 @@ fn pace(node: &Node, began: Instant, due: Duration, seen: u64) -> Duration {
 
 /// Sends events, as a chunk unless the client speaks HTTP/1.0. An empty chunk ends the response.
 fn send(
-    connection: &HttpConnection,
+    request: &Transaction<'_>,
     mut events: String,
     is_awaited: &dyn Fn() -> bool,
 ) -> Result<(), CutShort> {
     let (began, mut size) = (Instant::now(), String::new());
-    if connection.transfer.is_http_1_1 {
+    if request.connection.transfer.is_http_1_1 {
         size = format!("{:x}\r\n", events.len());
         events.push_str("\r\n");
     }
     let is_urgent = || began.elapsed() >= WRITE_TIMEOUT || is_awaited();
-    connection.send([size.as_bytes(), events.as_bytes()], &is_urgent)
+    request.check_kernel_memory(events.len());
+    output::send(&request.connection.socket, [size.as_bytes(), events.as_bytes()], &is_urgent)
 }

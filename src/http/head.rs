@@ -11,7 +11,7 @@ use std::borrow::Cow;
 const INLINE_FIELDS: usize = 16;
 
 /// What a head says about how the request and its response are transferred.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 pub struct Transfer {
     /// The length of the body; `None` if it is chunked.
     pub length: Option<usize>,
@@ -23,6 +23,17 @@ pub struct Transfer {
     pub is_http_1_1: bool,
     /// The method is `HEAD`.
     pub omits_body: bool,
+}
+
+impl Transfer {
+    /// How a head is answered that could not be read.
+    pub const UNKNOWN: Self = Self {
+        length: Some(0),
+        awaits_continue: false,
+        is_persistent: false,
+        is_http_1_1: false,
+        omits_body: false,
+    };
 }
 
 /// Checks the version at the end of a request line. A later minor version is to be served as 1.1

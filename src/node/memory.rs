@@ -4,13 +4,15 @@
 //! The costs of threads and connections were measured on the static binary, as a container's cgroup
 //! counts them. Two thirds of them are kernel memory, mostly stacks.
 
+use super::connections::{Connections, MAX_UNADMITTED};
+use super::response_memory::ResponseMemory;
 use crate::config::Config;
 use crate::core::snapshot::SNAPSHOT_BUFFER_BYTES;
 use crate::core::store::{MAX_DEFAULTS, MAX_DEFAULTS_BYTES, ceiling};
-use crate::sys::sync::{Permit, Semaphore, lock};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use crate::sys::container::Container;
+use crate::sys::sync::Semaphore;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
@@ -45,15 +47,26 @@ const SEALED_TURNS_BYTES: u64 = MIB + 128 * KIB;
 /// A blocked request with its thread and connection. Measured: 47 KiB.
 const BLOCKED_REQUEST_BYTES: u64 = 48 * KIB;
 
-/// A running or waiting upload, without its body. Measured: 60 KiB.
-const UPLOAD_BYTES: u64 = 60 * KIB;
+/// What a blocked request may hold within that cost. For more it takes further permits.
+const BLOCKED_OPERATION_BYTES: u64 = 10 * KIB;
 
-/// The number of concurrent uploads scales with that of blocked requests, within bounds.
-const BLOCKED_REQUESTS_PER_UPLOAD: u64 = 4;
-const UPLOADS: std::ops::RangeInclusive<u64> = 16..=64;
+/// The threads for requests that are not blocked.
+const THREADS: u64 = 64;
 
-/// An allowance, not a limit, for 64 other connections of 38 to 45 KiB each.
-const CONNECTIONS_BYTES: u64 = 64 * 45 * KIB;
+/// One of them, with its connection. Measured: 38 to 45 KiB.
+const THREAD_BYTES: u64 = 45 * KIB;
+
+/// A connection without a thread. Measured: 2 KiB, and as much again for an unfinished short request.
+const CONNECTION_BYTES: u64 = 4 * KIB;
+
+/// The number of those scales with the quota, in steps and within bounds.
+const QUOTA_PER_STEP: u64 = 256 * KIB;
+const CONNECTIONS_PER_STEP: u64 = 30;
+const STEPS: std::ops::RangeInclusive<u64> = 16..=64;
+
+/// What memory beyond the budget is used for at most, as in a container without a limit.
+const MAX_DEFAULT_CONNECTIONS: u64 = 16_384;
+const MAX_EXTRA_THREADS: u64 = 512;
 
 /// The number of blocked requests scales with the quota, within bounds.
 const QUOTA_PER_BLOCKED_REQUEST: u64 = 64 * KIB;
@@ -64,7 +77,7 @@ const BLOCKED_REQUESTS: std::ops::RangeInclusive<u64> = 64..=512;
 pub struct Totals {
     /// The store, filled to its ceiling.
     pub store: u64,
-    /// The bodies of requests, until they are stored.
+    /// The bodies and long heads of requests, until they are carried out.
     pub bodies: u64,
     /// The bodies of responses, until they are written.
     pub responses: u64,
@@ -72,8 +85,8 @@ pub struct Totals {
     pub defaults: u64,
     /// The part of a snapshot that is being written.
     pub snapshot: u64,
-    /// How many bodies are read at a time; as many others wait.
-    pub uploads: u64,
+    /// How many client connections there may be besides those that have a thread.
+    pub parked_connections: u64,
     /// The buffers of exchanges with peers.
     pub turns: u64,
     /// How many requests wait for a change or for replicas at a time, feeds included.
@@ -84,6 +97,12 @@ impl Totals {
     pub fn of(config: &Config) -> Self {
         let blocked_requests = (config.max_store_bytes / QUOTA_PER_BLOCKED_REQUEST)
             .clamp(*BLOCKED_REQUESTS.start(), *BLOCKED_REQUESTS.end());
+        let steps = (config.max_store_bytes / QUOTA_PER_STEP).clamp(*STEPS.start(), *STEPS.end());
+        let parked_connections = match config.max_connections {
+            Some(max) => (max + MAX_UNADMITTED as u64).saturating_sub(THREADS + blocked_requests),
+            None => steps * CONNECTIONS_PER_STEP,
+        };
+
         let large_records =
             2 * LARGE_RECORDS.iter().sum::<usize>() as u64 * config.max_value_bytes as u64;
         let turns = EXCHANGES * EXCHANGE_BYTES + large_records;
@@ -95,8 +114,7 @@ impl Totals {
             responses: 2 * config.max_value_bytes as u64 + MIN_BYTES,
             defaults: config.defaults_dir.as_ref().map_or(0, |_| 2 * defaults),
             snapshot: config.snapshot_file.as_ref().map_or(0, |_| snapshot as u64),
-            uploads: (blocked_requests / BLOCKED_REQUESTS_PER_UPLOAD)
-                .clamp(*UPLOADS.start(), *UPLOADS.end()),
+            parked_connections,
             turns: turns + config.key_file.as_ref().map_or(0, |_| SEALED_TURNS_BYTES),
             blocked_requests,
         }
@@ -107,18 +125,38 @@ impl Totals {
         self.blocked_requests / 2
     }
 
+    /// The threads that serve clients.
+    fn threads(&self) -> u64 {
+        THREADS + self.blocked_requests
+    }
+
+    /// The `MAX_CONNECTIONS` that this has room for.
+    fn connections(&self) -> u64 {
+        self.threads() + self.parked_connections - MAX_UNADMITTED as u64
+    }
+
+    fn bytes(&self) -> u64 {
+        self.parts().iter().map(|(_, bytes)| bytes).sum()
+    }
+
     fn parts(&self) -> [(&'static str, u64); 10] {
         [
             ("the process at rest", IDLE_BYTES),
             ("the map at 1.25 times MAX_STORE_BYTES, and the allocator's share", self.store),
-            ("bodies of requests, twice MAX_VALUE_BYTES and 128 KiB", self.bodies),
-            ("reading them, and those that wait", 2 * self.uploads * UPLOAD_BYTES),
+            ("bodies and long heads of requests, twice MAX_VALUE_BYTES and 128 KiB", self.bodies),
             ("bodies of responses, twice MAX_VALUE_BYTES and 128 KiB", self.responses),
             ("defaults from DEFAULTS_DIR, and those that replace them", self.defaults),
             ("writing SNAPSHOT_FILE", self.snapshot),
             ("exchanges with peers, and six times MAX_VALUE_BYTES", self.turns),
             ("blocked requests and feeds", self.blocked_requests * BLOCKED_REQUEST_BYTES),
-            ("64 other connections of the application", CONNECTIONS_BYTES),
+            (
+                "64 other connections of the application, while they are served",
+                THREADS * THREAD_BYTES,
+            ),
+            (
+                "connections that are idle or wait for their turn",
+                self.parked_connections * CONNECTION_BYTES,
+            ),
         ]
     }
 
@@ -128,15 +166,19 @@ impl Totals {
         for (name, bytes) in self.parts().into_iter().filter(|&(_, bytes)| bytes > 0) {
             text += &format!("{:>9} KiB  {name}\n", bytes.div_ceil(KIB));
         }
-        let limit: u64 = self.parts().iter().map(|(_, bytes)| bytes).sum();
-        text + &format!("{:>9} MiB  limits.memory\n", limit.div_ceil(MIB))
+        text + &format!("{:>9} MiB  limits.memory\n", self.bytes().div_ceil(MIB))
     }
 }
 
 /// The limits, and how much of each is in use.
 pub struct Memory {
     pub totals: Totals,
-    /// The bytes of request bodies.
+    /// `None` if it has no memory limit.
+    container: Option<Container>,
+    pub connections: Connections,
+    /// The most threads that serve clients, blocked ones included.
+    pub max_threads: usize,
+    /// The bytes of request bodies and long heads.
     pub bodies: Arc<AtomicUsize>,
     /// A permit for each large record that is being received: from members, and from all others.
     pub received_records: [Semaphore; 2],
@@ -157,8 +199,21 @@ pub struct Memory {
 impl Memory {
     pub fn new(config: &Config) -> Self {
         let totals = Totals::of(config);
+        let container = Container::find();
+
+        // What the container has beyond the budget goes half to connections, and half to threads.
+        let free_bytes = container.as_ref().map_or(u64::MAX, Container::free_bytes);
+        let share_bytes = free_bytes.saturating_sub(totals.bytes()) / 2;
+        let max_threads = totals.threads() + (share_bytes / THREAD_BYTES).min(MAX_EXTRA_THREADS);
+        let affordable = totals.connections() + share_bytes / CONNECTION_BYTES;
+        let max_connections =
+            config.max_connections.unwrap_or(affordable.min(MAX_DEFAULT_CONNECTIONS));
+
         Self {
             totals,
+            container,
+            connections: Connections::new(max_connections as usize),
+            max_threads: max_threads as usize,
             bodies: Arc::default(),
             received_records: LARGE_RECORDS.map(Semaphore::new),
             sent_records: LARGE_RECORDS.map(Semaphore::new),
@@ -169,153 +224,15 @@ impl Memory {
             abandoned_feeds: AtomicUsize::new(0),
         }
     }
-}
 
-/// How often a thread that waits for memory frees buffers that were put aside just as it began.
-const RECHECK_INTERVAL: Duration = Duration::from_millis(20);
-
-/// The allocator reuses smaller buffers by itself.
-const MIN_SPARE_BYTES: usize = 4 * 1024;
-
-/// A spare buffer is freed after being unused for this long.
-const SPARE_FOR: Duration = Duration::from_secs(1);
-
-/// The memory for response bodies, a permit per byte, and a cache of buffers within that budget.
-///
-/// musl unmaps a large buffer as soon as it is freed, and mapping a new one would take longer than
-/// the rest of the request.
-pub struct ResponseMemory {
-    permits: Semaphore,
-    spares: Mutex<Vec<Spare>>,
-    is_sweep_scheduled: AtomicBool,
-}
-
-/// An unused buffer, freed as soon as a request needs its memory.
-struct Spare {
-    buffer: Vec<u8>,
-    room: Permit,
-    since: Instant,
-}
-
-impl ResponseMemory {
-    pub fn new(bytes: usize) -> Self {
-        Self {
-            permits: Semaphore::new(bytes),
-            spares: Mutex::default(),
-            is_sweep_scheduled: false.into(),
-        }
+    /// How many permits of `blocked_requests` an operation of this size takes.
+    pub fn blocked_permits(operation_bytes: usize) -> usize {
+        let excess = (operation_bytes as u64).saturating_sub(BLOCKED_OPERATION_BYTES);
+        1 + excess.div_ceil(BLOCKED_REQUEST_BYTES) as usize
     }
 
-    pub fn try_acquire(&self, bytes: usize) -> Option<Permit> {
-        self.permits.acquire_many(bytes, Duration::ZERO)
-    }
-
-    /// Reserves memory, waiting up to `within`.
-    pub fn acquire(&self, bytes: usize, within: Duration) -> Option<Permit> {
-        let until = Instant::now() + within;
-        let mut permit = self.try_acquire(bytes);
-        while permit.is_none() {
-            self.free_spares(Duration::ZERO);
-            let left = until.saturating_duration_since(Instant::now());
-            permit = self.permits.acquire_many(bytes, left.min(RECHECK_INTERVAL));
-            if left.is_zero() {
-                break;
-            }
-        }
-        permit
-    }
-
-    /// Reserves memory only if as much again stays free.
-    pub fn acquire_spare(&self, bytes: usize) -> Option<Permit> {
-        self.permits.acquire_spare(bytes).or_else(|| {
-            self.free_spares(Duration::ZERO);
-            self.permits.acquire_spare(bytes)
-        })
-    }
-
-    /// The bytes in use, not counting spare buffers.
-    pub fn taken(&self) -> usize {
-        let spares = lock(&self.spares);
-        self.permits.taken() - spares.iter().map(|spare| spare.buffer.capacity()).sum::<usize>()
-    }
-
-    /// Whether a request is waiting for memory.
-    pub fn is_awaited(&self) -> bool {
-        self.permits.is_awaited()
-    }
-
-    /// A spare buffer that `bytes` would nearly fill, with its permit. It holds stale data.
-    pub fn take_buffer(&self, bytes: usize) -> Option<(Vec<u8>, Permit)> {
-        let capacity = bytes.max(MIN_SPARE_BYTES)..=bytes + bytes / 8;
-        let mut spares = lock(&self.spares);
-        let index = spares.iter().rposition(|spare| capacity.contains(&spare.buffer.capacity()))?;
-        let Spare { buffer, room, .. } = spares.swap_remove(index);
-        Some((buffer, room))
-    }
-
-    /// Keeps a large buffer for reuse, with its contents, so that reading into it needs no zeroing.
-    /// Returns whether [`ResponseMemory::free_idle`] has to be scheduled.
-    pub fn keep_buffer(&self, buffer: Vec<u8>) -> bool {
-        if buffer.capacity() < MIN_SPARE_BYTES || self.is_awaited() {
-            return false;
-        }
-        let Some(room) = self.permits.acquire_spare(buffer.capacity()) else { return false };
-        let mut spares = lock(&self.spares);
-        spares.push(Spare { buffer, room, since: Instant::now() });
-        !self.is_sweep_scheduled.swap(true, Relaxed)
-    }
-
-    /// Frees idle buffers. Returns when to call this again, if any buffers remain.
-    pub fn free_idle(&self) -> Option<Duration> {
-        self.free_spares(SPARE_FOR);
-        let spares = lock(&self.spares);
-        self.is_sweep_scheduled.store(!spares.is_empty(), Relaxed);
-        spares.first().map(|_| SPARE_FOR)
-    }
-
-    fn free_spares(&self, age: Duration) {
-        let take_idle = || {
-            let mut spares = lock(&self.spares);
-            let index = spares.iter().position(|spare| spare.since.elapsed() >= age)?;
-            Some(spares.swap_remove(index))
-        };
-        // Dropped outside the lock, since unmapping takes a while.
-        while take_idle().is_some() {}
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_buffer_is_used_again_for_what_nearly_fills_it() {
-        let memory = ResponseMemory::new(100_000);
-        memory.keep_buffer(vec![1; 10_000]);
-        memory.keep_buffer(vec![1; MIN_SPARE_BYTES - 1]);
-        assert_eq!((memory.permits.taken(), memory.taken()), (10_000, 0));
-        assert!(memory.take_buffer(10_001).is_none() && memory.take_buffer(8_888).is_none());
-        let (buffer, room) = memory.take_buffer(8_889).expect("there is one");
-        assert_eq!((buffer.capacity(), memory.taken()), (10_000, 10_000));
-        assert!(memory.take_buffer(8_889).is_none());
-        drop(room);
-        assert_eq!(memory.taken(), 0);
-    }
-
-    #[test]
-    fn spare_buffers_give_way_and_do_not_stay() {
-        let memory = ResponseMemory::new(100_000);
-        let keep_many = || (0..20).for_each(|_| _ = memory.keep_buffer(vec![1; 10_000]));
-        keep_many();
-        assert_eq!(memory.permits.free(), 10_000);
-        drop(memory.acquire(100_000, Duration::ZERO).expect("they give way"));
-        keep_many();
-        drop(memory.acquire_spare(50_000).expect("they give way"));
-        keep_many();
-        assert_eq!(memory.free_idle(), Some(SPARE_FOR));
-        assert_eq!(memory.permits.free(), 10_000, "they may be wanted yet");
-        lock(&memory.spares).iter_mut().for_each(|spare| spare.since -= SPARE_FOR);
-        assert_eq!((memory.free_idle(), memory.permits.taken()), (None, 0));
-        assert_eq!([(); 2].map(|()| memory.keep_buffer(vec![1; 10_000])), [true, false]);
+    /// Whether the container can afford that a socket's queue grows by this much.
+    pub fn has_room_in_kernel(&self, bytes: usize) -> bool {
+        self.container.as_ref().is_none_or(|container| container.has_room_for(bytes))
     }
 }

@@ -74,13 +74,15 @@ impl Watchers {
         Self { node, watching: Mutex::default(), next_reclaim_ms: 0.into() }
     }
 
-    /// Takes a permit of each of the `limits`. If none is free, those of clients that have left
+    /// Takes so many permits of each of the `limits`. If they are not free, those of clients that have left
     /// are reclaimed.
     ///
     /// They are not reclaimed earlier because TCP does not tell such a client from one that has only
     /// closed its sending side, as `nc` does, and still expects the response.
-    pub fn admit(&self, limits: &[&Semaphore]) -> Option<WaitPermits> {
-        let acquire = || limits.iter().map(|limit| limit.try_acquire()).collect::<Option<_>>();
+    pub fn admit(&self, limits: &[(&Semaphore, usize)]) -> Option<WaitPermits> {
+        let take =
+            |&(limit, count): &(&Semaphore, usize)| limit.acquire_many(count, Duration::ZERO);
+        let acquire = || limits.iter().map(take).collect::<Option<_>>();
         let permits = acquire().or_else(|| {
             if self.node.age_ms() < self.next_reclaim_ms.load(Relaxed) {
                 return None;

@@ -11,17 +11,18 @@ use std::path::Path;
 use std::time::Duration;
 
 /// Connections that may wait to be accepted. Beyond that a TCP client retransmits, but the non-blocking
-/// client of a Unix socket fails.
-const TCP_BACKLOG: i32 = 128;
-const UNIX_BACKLOG: i32 = 1024;
+/// client of a Unix socket fails. So clients get as many as `net.core.somaxconn` allows.
+pub const CLIENT_BACKLOG: i32 = u16::MAX as i32;
+pub const SHORT_BACKLOG: i32 = 128;
 
-/// The pause after accepting has failed, usually for lack of descriptors or threads.
+/// The pause after accepting has failed, usually for lack of descriptors.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Listens on all `addresses`, skipping IPv6 ones where there is no IPv6. Duplicates, and addresses that
 /// a wildcard covers, share a socket. Errors name the two settings.
 pub fn bind_all(
     addresses: &[SocketAddr],
+    backlog: i32,
     port_setting: &str,
     bind_setting: &str,
 ) -> io::Result<Vec<TcpListener>> {
@@ -34,7 +35,7 @@ pub fn bind_all(
     while let Some(&address) = pending.iter().min_by_key(narrowness) {
         pending.retain(|other| *other != address);
         let is_optional = address.is_ipv6() && !(listeners.is_empty() && pending.is_empty());
-        match bind_tcp(address) {
+        match bind_tcp(address, backlog) {
             Ok(listener) => {
                 listeners.push(listener);
                 pending.retain(|other| !covers(address, *other));
@@ -57,7 +58,7 @@ pub fn covers(wide: SocketAddr, other: SocketAddr) -> bool {
     wide.ip().is_unspecified() && wide.port() == other.port() && (wide.is_ipv6() || other.is_ipv4())
 }
 
-fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
+fn bind_tcp(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     socket.set_reuse_address(true)?;
     if address.is_ipv6() {
@@ -65,7 +66,7 @@ fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
         socket.set_only_v6(false)?;
     }
     socket.bind(&address.into())?;
-    socket.listen(TCP_BACKLOG)?;
+    socket.listen(backlog)?;
     Ok(socket.into())
 }
 
@@ -100,7 +101,7 @@ pub fn bind_unix(path: &Path, mode: u32, setting: &str) -> io::Result<Socket> {
         socket.bind(&address)?;
         // Before `listen`, so that no client connects under the permissions that the umask gave it.
         fs::set_permissions(path, Permissions::from_mode(mode))?;
-        socket.listen(UNIX_BACKLOG)?;
+        socket.listen(CLIENT_BACKLOG)?;
         Ok(socket)
     };
     bind().map_err(|error| {

@@ -70,10 +70,6 @@ impl Semaphore {
         Self(Arc::new(Permits { total, state, returned: Condvar::new() }))
     }
 
-    pub fn try_acquire(&self) -> Option<Permit> {
-        self.acquire_many(1, Duration::ZERO)
-    }
-
     /// Takes `count` permits, capped at the total, waiting up to `within` for them.
     pub fn acquire_many(&self, count: usize, within: Duration) -> Option<Permit> {
         let count = count.min(self.0.total);
@@ -128,15 +124,16 @@ mod tests {
     #[test]
     fn a_released_permit_goes_to_a_waiting_thread() {
         let semaphore = Semaphore::new(2);
-        let (first, second) = (semaphore.acquire_many(1, LONG), semaphore.try_acquire());
-        assert!(second.is_some() && semaphore.try_acquire().is_none());
+        let (first, second) =
+            (semaphore.acquire_many(1, LONG), semaphore.acquire_many(1, Duration::ZERO));
+        assert!(second.is_some() && semaphore.acquire_many(1, Duration::ZERO).is_none());
         let waiting = std::thread::spawn({
             let semaphore = semaphore.clone();
             move || semaphore.acquire_many(1, LONG).is_some()
         });
         drop(first);
         assert!(waiting.join().unwrap());
-        assert!(semaphore.try_acquire().is_some());
+        assert!(semaphore.acquire_many(1, Duration::ZERO).is_some());
     }
 
     #[test]

@@ -268,26 +268,26 @@ fn no_descriptors(run: &mut Run) -> Result<Proof, Unfinished> {
         let (pid, limit) = (pid.to_string(), format!("--nofile={soft}:"));
         network::run("prlimit", &["--pid", &pid, &limit]).map(drop)
     };
-    let said_before = run.cluster.nodes[victim].logged("Too many open files");
+    // Clients meet the limit that follows from it, unless peers have taken the rest already.
+    let complaint = "open files";
+    let said_before = run.cluster.nodes[victim].logged(complaint);
     set(&limit.to_string())?;
     run.cluster.nodes[victim].target.serves.store(false, Relaxed);
     let held = hold_connections(run, victim, 3 * SPARE_DESCRIPTORS);
     let mut most = 0;
-    // What the kernel tells the node is the proof. The last descriptors are mostly free when they are
-    // counted, since refused connections are retried.
     run.cluster.wait("the node is out of descriptors", FAULT_LIMIT, |cluster| {
         most = most.max(cluster.nodes[victim].descriptors());
-        let said = cluster.nodes[victim].logged("Too many open files");
+        let said = cluster.nodes[victim].logged(complaint);
         ensure(said > said_before, || format!("{most} of {limit} descriptors are open"))
     })?;
     run.endure()?;
-    let said = run.cluster.nodes[victim].logged("Too many open files");
+    let said = run.cluster.nodes[victim].logged(complaint);
     set(&usual)?;
     drop(held);
     let seconds = serves_again(run, victim)?.as_secs_f64();
     let panics = run.cluster.nodes[victim].count("panics");
     restart(run, victim, |_| {})?;
     Ok(format!(
-        "{most} of {limit} descriptors open, {said} log lines with EMFILE, {panics} panics; served {seconds:.1} s after"
+        "{most} of {limit} descriptors open, {said} log lines about it, {panics} panics; served {seconds:.1} s after"
     ))
 }

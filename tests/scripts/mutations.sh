@@ -367,8 +367,12 @@ mutation "connections to random peers displace those to heads" src/peer/initiato
     'self.idle.len() < self.capacity' 'self.idle.len() <= self.capacity' --lib initiator::
 mutation "a connection is kept for ever" src/peer/initiator.rs \
     'now < used_at + IDLE_TIMEOUT' 'now >= used_at' --lib initiator::
-mutation "a job waits for the one before" src/sys/threads.rs \
-    'queue.tasks.len() <= queue.waiting;' 'queue.waiting > 0 || Arc::strong_count(self) > 1;' --lib threads::
+mutation "a job waits for the one before" src/sys/pool.rs \
+    'queue.idle > queue.tasks.len()' 'queue.threads > 0' --lib pool::
+mutation "growing requests take all memory and wait for each other" src/http/request_memory.rs \
+    'need.now <= free_to_grow' 'need.now <= free.max(free_to_grow)' --lib request_memory::
+mutation "a table never shrinks" src/core/store/shards.rs \
+    'MAX_SLOTS_PER_ENTRY: usize = 4;' 'MAX_SLOTS_PER_ENTRY: usize = 4096;' --lib shards::
 mutation "a second exchange is opened with a peer" src/core/gossip/pacing.rs \
     'self.open.iter().any(|flight| flight.peer == *peer)' 'self.open.iter().all(|flight| flight.peer != *peer) && false' \
     --test core_tests scheduler::in_flight

@@ -83,8 +83,8 @@ changed "nodes begin with a line that the released version refuses" 'one cluster
     'version: *WIRE_VERSIONS.start()' 'version: *WIRE_VERSIONS.end()'
 changed "an export has no ttl" '0.2.0 settings' 'has ttl and default' src/cli/ndjson.rs \
     'text += ",\"ttl\":";' 'text += ",\"expires\":";'
-changed "the health port has another path for readiness" '0.2.0 manifests' 'readinessProbe passes' src/http/metrics_listener.rs \
-    '("GET", "/readyz")' '("GET", "/ready")'
+changed "the health port has another path for readiness" '0.2.0 manifests' 'readinessProbe passes' src/http/handler.rs \
+    '(_, "/readyz", _)' '(_, "/ready", _)'
 changed "snapshots begin with another line" snapshots 'its file is accepted' src/core/snapshot.rs \
     '= "gossip-sidecar snapshot 1"' '= "gossip-sidecar snapshot 2"'
 

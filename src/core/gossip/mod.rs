@@ -12,7 +12,7 @@ mod scheduler;
 pub use discovery::{Discovery, Resolution};
 pub use lifecycle::{Exit, Lifecycle, Outreach, Ready};
 pub use members::{Member, Members, Process};
-pub use pacing::TokenBucket;
+pub use pacing::{MAX_OPENED, TokenBucket};
 pub use peers::{Outcome, SETTLED_MS, Transition};
 pub use relay_trees::{RELAY_TREES, Subtree, connections_to_keep};
 pub use scheduler::{Action, Event, Scheduler};

@@ -6,6 +6,9 @@ const MAX_IN_FLIGHT: usize = 4;
 /// How many late exchanges may be in flight on top of that, so that a few dead peers delay nobody.
 const MAX_LATE: usize = 4;
 
+/// The most exchanges that a node has opened at a time.
+pub const MAX_OPENED: usize = MAX_IN_FLIGHT + MAX_LATE;
+
 /// No exchange is late before this time: its threads may be waiting for a processor.
 const MIN_TIMEOUT_MS: u64 = 50;
 

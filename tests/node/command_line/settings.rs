@@ -6,7 +6,7 @@ use gossip_sidecar::SETTINGS;
 use std::net::{IpAddr, TcpListener};
 
 /// For each setting: invalid values, and the valid example in the message.
-const BAD_SETTINGS: [(&str, &[&str], &str); 21] = [
+const BAD_SETTINGS: [(&str, &[&str], &str); 22] = [
     ("CLIENT_PORT", &["0", "65536", "-1", "http", "off", "80 ", "8080,8081"], "8080"),
     (
         "CLIENT_BIND",
@@ -39,6 +39,7 @@ const BAD_SETTINGS: [(&str, &[&str], &str); 21] = [
         &["0", "2048GiB", "99999999999999999999", "17179869185GiB", "1TB"],
         "such as 64MiB",
     ),
+    ("MAX_CONNECTIONS", &["0", "-1", "1k", "1000001", "many"], "such as 1000"),
     ("SNAPSHOT_INTERVAL", &["0s", "25h", "30"], "such as 30s"),
     ("TOMBSTONE_TTL", &["0s", "999ms", "367days", "1", "never"], "such as 24h"),
     ("READY_TIMEOUT", &["x", "2h", "10", "-1s"], "such as 10s"),

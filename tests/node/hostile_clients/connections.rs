@@ -1,4 +1,4 @@
-//! Many connections, idle ones, reset ones, and more than there are descriptors for.
+//! Many connections, idle ones and reset ones.
 
 use crate::support::{
     Client, Node, allow_thousands_of_connections, assert_healthy, eventually, request_bytes, reset,
@@ -37,7 +37,7 @@ fn a_thousand_idle_connections_block_nobody_and_are_cleaned_up() {
     });
     let grown_kib = most_kib.saturating_sub(before_kib);
     println!("1000 idle connections: {most_threads} threads, {grown_kib} KiB more");
-    // One thread for each connection, and some that come and go.
+    // A thread stays with each new connection for a moment, if there is memory for it.
     assert!(most_threads < threads + 1100, "{most_threads} threads");
     assert!(grown_kib < 50_000, "{grown_kib} KiB");
     // They are still served.
@@ -52,20 +52,6 @@ fn a_thousand_idle_connections_block_nobody_and_are_cleaned_up() {
             Err(format!("{now:?}"))
         }
     });
-    assert_healthy(&node);
-}
-
-#[test]
-fn without_descriptors_open_connections_are_served_and_others_once_there_are_some() {
-    let node = Node::alone_after(Some("ulimit -n 48"), &[]);
-    let mut client = node.client();
-    assert_eq!(client.get("/healthz").status, 200);
-    let crowd: Vec<Client> = (0..60).map(|_| node.client()).collect();
-    node.wait_for_log("cannot accept HTTP connections: ");
-    for _ in 0..20 {
-        assert_eq!(client.get("/healthz").status, 200);
-    }
-    drop(crowd);
     assert_healthy(&node);
 }
 

@@ -4,6 +4,7 @@ mod ambiguous_bodies;
 mod huge_bodies;
 mod slow_clients;
 mod connections;
+mod connection_limit;
 mod restarts;
 mod injection;
 mod browsers;

@@ -43,7 +43,6 @@ fn a_slow_upload_blocks_nobody() {
 fn many_slow_uploads_block_nobody_and_all_arrive() {
     let node = Node::alone(&[]);
     node.write("a", "1");
-    // More than are read at the same time.
     let mut clients: Vec<Client> = (0..24).map(|_| node.client()).collect();
     for (index, client) in clients.iter_mut().enumerate() {
         client.send(format!("PUT /map?k=slow{index} HTTP/1.1\r\nContent-Length: 10000\r\n\r\n"));
@@ -67,8 +66,7 @@ fn many_slow_uploads_block_nobody_and_all_arrive() {
 #[test]
 fn heads_and_bodies_sent_byte_by_byte_block_nobody() {
     let node = Node::alone(&[]);
-    // What is sent at once, and what is sent byte by byte. There are fewer bodies too long to be
-    // read ahead than are read at the same time, so that those of others are read too.
+    // How many clients, what each sends at once, and what it sends byte by byte.
     let kinds = [
         (
             20,
@@ -214,38 +212,60 @@ fn a_stalled_upload_is_evicted_for_a_new_one_and_told_so() {
     let node = Node::alone(&[]);
     let mut stalled = [1, 2].map(|_| node.client());
     for client in &mut stalled {
-        client.send(
-            "PUT /map/slow HTTP/1.1\r\nContent-Length: 1048576\r\nExpect: 100-continue\r\n\r\n",
-        );
-        assert_eq!(client.response().status, 100);
+        client
+            .send("PUT /map/slow HTTP/1.1\r\nContent-Length: 1048576\r\n\r\n")
+            .send([b'x'; 2 * KIB]);
     }
+    eventually("both hold memory", || same(node.count("bodyBytes") >= 2 * MIB as u64, true));
+
     assert_eq!(node.put("quick", vec![b'x'; MIB]).status, 201);
-    let evicted = stalled[0].response();
+    let mut responses = stalled.map(|mut client| {
+        // The evicted one may be closed already.
+        let _ = client.stream.write_all(&vec![b'x'; MIB - 2 * KIB]);
+        client.response()
+    });
+    responses.sort_by_key(|response| response.status);
+    let [stored, evicted] = responses;
+    assert_eq!(stored.status, 201);
     assert!(evicted.status == 408 && evicted.text().contains("others were waiting"), "{evicted:?}");
-    assert_eq!(stalled[1].send(vec![b'x'; MIB]).response().status, 201);
 }
 
 #[test]
-fn six_hundred_slow_uploads_do_not_keep_a_quick_one_waiting() {
+fn bodies_that_are_announced_or_short_reserve_nothing() {
+    let node = Node::alone(&[]);
+    let starts =
+        ["Content-Length: 1048576\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n2\r\non\r\n"];
+    let mut clients: Vec<Client> = (0..200).map(|_| node.client()).collect();
+    for (client, start) in clients.iter_mut().zip(starts.iter().cycle()) {
+        client.send(format!("PUT /map/a HTTP/1.1\r\nExpect: 100-continue\r\n{start}"));
+        assert_eq!(client.response().status, 100);
+    }
+
+    assert_eq!(node.count("bodyBytes"), 0);
+    for chunked in clients.iter_mut().skip(1).step_by(2) {
+        assert!(chunked.send("0\r\n\r\n").response().status < 300);
+    }
+}
+
+#[test]
+fn six_hundred_slow_requests_share_one_budget_and_a_quick_one_passes_them() {
     let node = Node::alone_after(Some("ulimit -n 4096"), &[]);
     allow_thousands_of_connections();
+    let starts = [
+        "Content-Length: 1048576\r\n\r\n",
+        "Transfer-Encoding: chunked\r\n\r\n40000\r\n",
+        "Cookie: ",
+    ];
     let mut slow: Vec<Client> = (0..600).map(|_| node.client()).collect();
-    for (index, client) in slow.iter_mut().enumerate() {
-        // Some announce their length, and some do not.
-        let length = ["Content-Length: 1048576", "Transfer-Encoding: chunked"][index % 2];
-        client.send(format!("PUT /map?k=slow HTTP/1.1\r\n{length}\r\n\r\n"));
-        client.send(["x", "400\r\nx"][index % 2]);
+    for (client, start) in slow.iter_mut().zip(starts.iter().cycle()) {
+        client.send(format!("PUT /map?k=slow HTTP/1.1\r\n{start}")).send([b'x'; 30 * KIB]);
     }
-    // Most are refused, since only 64 may wait.
-    eventually("the slow ones have arrived", || {
-        same(node.count("nBadHttpReqs") >= 600 - 2 * 64, true)
-    });
-    for _ in 0..10 {
-        eventually("it is admitted", || {
-            same(node.put("a", vec![b'1'; 5 * KIB]).status < 300, true)
-        });
+    eventually("they are evicted for one another", || same(node.count("nBadHttpReqs") > 0, true));
+
+    for _ in 0..3 {
+        assert!(node.put("a", vec![b'1'; 5 * KIB]).status < 300);
     }
-    assert!(node.count("bodyBytes") >= MIB as u64, "slow ones are still being read");
+    assert!(node.count("nBadHttpReqs") < 500, "most slow ones are still waiting");
     assert!(node.count("bodyBytes") <= node.count("maxBodyBytes"));
     assert_eq!(node.get("slow"), None);
     assert_serves(&node);

@@ -1,0 +1,243 @@
+//! A pool of threads that grows and shrinks with demand.
+//!
+//! Its last thread never exits. So a process that may start no more threads still gets through its
+//! tasks, one after the other.
+
+use crate::sys::sync::lock;
+use crate::sys::threads::spawn;
+use std::collections::VecDeque;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicIsize, Ordering::Relaxed};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// A thread exits after being idle for this long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+type Work<T> = Box<dyn Fn(T, &Load) + Send + Sync>;
+
+/// Does the same work for each task of the type `T`.
+pub struct Pool<T> {
+    name: &'static str,
+    max_threads: usize,
+    work: Work<T>,
+    queue: Mutex<Queue<T>>,
+    arrived: Condvar,
+    pub load: Load,
+}
+
+struct Queue<T> {
+    tasks: VecDeque<T>,
+    threads: usize,
+    /// Threads without a task, including those that are being started.
+    idle: usize,
+    /// When the pool last started a thread.
+    grown_at: Instant,
+    /// Whether the system refused the last thread that the pool asked for.
+    was_refused: bool,
+}
+
+/// How busy a pool is. Reading it takes no lock.
+pub struct Load {
+    /// Negative while tasks wait for a thread.
+    spare_threads: AtomicIsize,
+}
+
+impl Load {
+    /// How many more tasks would start at once.
+    pub fn spare_threads(&self) -> usize {
+        self.spare_threads.load(Relaxed).max(0) as usize
+    }
+
+    /// Whether a task waits for a thread.
+    pub fn is_awaited(&self) -> bool {
+        self.spare_threads.load(Relaxed) < 0
+    }
+}
+
+impl<T: Send + 'static> Pool<T> {
+    /// Starts a pool with its first thread.
+    pub fn start(
+        name: &'static str,
+        max_threads: usize,
+        work: impl Fn(T, &Load) + Send + Sync + 'static,
+    ) -> io::Result<Arc<Self>> {
+        let queue = Queue {
+            tasks: VecDeque::new(),
+            threads: 0,
+            idle: 0,
+            grown_at: Instant::now(),
+            was_refused: false,
+        };
+        let pool = Arc::new(Self {
+            name,
+            max_threads,
+            work: Box::new(work),
+            queue: Mutex::new(queue),
+            arrived: Condvar::new(),
+            load: Load { spare_threads: AtomicIsize::new(max_threads as isize) },
+        });
+        pool.add_thread(lock(&pool.queue))?;
+        Ok(pool)
+    }
+
+    /// Runs a task at once if there is a thread for it, and otherwise in its turn.
+    pub fn run(self: &Arc<Self>, task: T) {
+        self.prepare_thread();
+
+        let mut queue = lock(&self.queue);
+        queue.tasks.push_back(task);
+        self.publish_load(&queue);
+        drop(queue);
+        self.arrived.notify_one();
+    }
+
+    /// Starts threads until one is left over for the next task. Returns whether there is one.
+    pub fn prepare_thread(self: &Arc<Self>) -> bool {
+        loop {
+            let queue = lock(&self.queue);
+            if queue.idle > queue.tasks.len() {
+                return true;
+            }
+            if queue.threads == self.max_threads || self.add_thread(queue).is_err() {
+                return false;
+            }
+        }
+    }
+
+    fn add_thread(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue<T>>) -> io::Result<()> {
+        queue.threads += 1;
+        queue.idle += 1;
+        queue.grown_at = Instant::now();
+        drop(queue);
+
+        let pool = self.clone();
+        let started = spawn(self.name, Box::new(move || pool.keep_working()));
+
+        let mut queue = lock(&self.queue);
+        queue.was_refused = started.is_err();
+        if started.is_err() {
+            queue.threads -= 1;
+            queue.idle -= 1;
+        }
+        self.publish_load(&queue);
+        started
+    }
+
+    fn keep_working(&self) {
+        let mut queue = lock(&self.queue);
+        while let Some(task) = self.next_task(queue) {
+            // The panic has been logged, and has dropped the task.
+            let _ = catch_unwind(AssertUnwindSafe(|| (self.work)(task, &self.load)));
+
+            queue = lock(&self.queue);
+            queue.idle += 1;
+            self.publish_load(&queue);
+        }
+    }
+
+    /// Waits for a task; `None` if this thread is to exit.
+    fn next_task(&self, mut queue: MutexGuard<'_, Queue<T>>) -> Option<T> {
+        let has_none = |queue: &mut Queue<T>| queue.tasks.is_empty();
+
+        // Idle threads are woken round-robin, so an occasional task would keep all of them alive.
+        let is_surplus = queue.idle > 1 && queue.grown_at.elapsed() > IDLE_TIMEOUT;
+        if !is_surplus {
+            let waited = self.arrived.wait_timeout_while(queue, IDLE_TIMEOUT, has_none);
+            queue = waited.unwrap_or_else(PoisonError::into_inner).0;
+        }
+        if queue.threads == 1 {
+            queue =
+                self.arrived.wait_while(queue, has_none).unwrap_or_else(PoisonError::into_inner);
+        }
+
+        let task = queue.tasks.pop_front();
+        queue.idle -= 1;
+        if task.is_none() {
+            queue.threads -= 1;
+        }
+        task
+    }
+
+    fn publish_load(&self, queue: &Queue<T>) {
+        let unstarted = if queue.was_refused { 0 } else { self.max_threads - queue.threads };
+        let spare = (queue.idle + unstarted) as isize - queue.tasks.len() as isize;
+        self.load.spare_threads.store(spare, Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::HashSet;
+    use std::sync::mpsc::{Receiver, Sender, channel};
+    use std::thread::{ThreadId, current};
+
+    /// A pool whose tasks report their number and thread, and then wait to be ended.
+    struct Observed {
+        pool: Arc<Pool<u32>>,
+        begun: Receiver<(u32, ThreadId)>,
+        end: Sender<()>,
+    }
+
+    impl Observed {
+        fn new(max_threads: usize) -> Self {
+            let (begin, begun) = channel();
+            let (end, may_end) = channel();
+            let may_end = Mutex::new(may_end);
+            let work = move |number, _: &Load| {
+                begin.send((number, current().id())).unwrap();
+                lock(&may_end).recv().unwrap();
+                assert_ne!(number, 13, "on purpose");
+            };
+            Self { pool: Pool::start("test", max_threads, work).unwrap(), begun, end }
+        }
+
+        fn next_begun(&self) -> (u32, ThreadId) {
+            self.begun.recv_timeout(IDLE_TIMEOUT).expect("a task begins")
+        }
+
+        /// Runs two tasks, neither of which ends before both have begun. Returns their threads.
+        fn run_two(&self) -> [ThreadId; 2] {
+            self.pool.run(1);
+            self.pool.run(2);
+            let threads = [(); 2].map(|()| self.next_begun().1);
+
+            (0..2).for_each(|_| self.end.send(()).unwrap());
+            while self.pool.load.spare_threads() < self.pool.max_threads {
+                std::thread::sleep(Duration::from_millis(1));
+            }
+            threads
+        }
+    }
+
+    #[test]
+    fn tasks_run_side_by_side_and_threads_are_used_again() {
+        let observed = Observed::new(8);
+        let threads: HashSet<ThreadId> = (0..20).flat_map(|_| observed.run_two()).collect();
+        assert_eq!(threads.len(), 2);
+
+        // Once the pool has stopped growing, a thread that finds another one idle exits.
+        lock(&observed.pool.queue).grown_at -= 2 * IDLE_TIMEOUT;
+        observed.run_two();
+        assert_eq!(lock(&observed.pool.queue).threads, 1);
+    }
+
+    #[test]
+    fn beyond_the_limit_tasks_take_turns_even_after_a_panic() {
+        let observed = Observed::new(1);
+        (12..15).for_each(|number| observed.pool.run(number));
+        assert!(observed.pool.load.is_awaited() && !observed.pool.prepare_thread());
+
+        let mut threads = HashSet::new();
+        for number in 12..15 {
+            let (begun, thread) = observed.next_begun();
+            assert_eq!(begun, number);
+            assert_eq!(observed.pool.load.is_awaited(), number < 14);
+            threads.insert(thread);
+            observed.end.send(()).unwrap();
+        }
+        assert_eq!(threads.len(), 1);
+    }
+}

@@ -1,0 +1,134 @@
+//! More connections than `MAX_CONNECTIONS`, or than there are descriptors for.
+
+use crate::support::{
+    Client, Node, allow_thousands_of_connections, assert_healthy, eventually, free_port, fresh_ips,
+    run, same,
+};
+use std::net::IpAddr;
+use std::os::unix::net::UnixStream;
+
+const LIMIT_LINE: &str = "client connections are at their limit";
+const GET: &str = "GET /map/a HTTP/1.1\r\n\r\n";
+
+/// Connections that are neither silent nor done, so that nothing makes room.
+fn blocking_queries(node: &Node, count: usize) -> Vec<Client> {
+    let mut clients: Vec<Client> = (0..count).map(|_| node.client()).collect();
+    for client in &mut clients {
+        client.send("GET /map/awaited?wait=60s HTTP/1.1\r\n\r\n");
+    }
+    clients
+}
+
+/// A connection that is the only one: those that waited for the start have been closed.
+fn only_client(node: &Node) -> Client {
+    eventually("earlier connections are closed", || {
+        let mut client = node.client();
+        let stats = client.get("/stats").text();
+        if stats.contains("\nconnections=1\n") { Ok(client) } else { Err(stats) }
+    })
+}
+
+/// A probe gives up after two seconds, which a busy machine may need.
+fn assert_health_succeeds(server: &str) {
+    eventually("health succeeds", || {
+        same(run(&["health", "--ready", "--server", server], &[]).stdout, b"ready\n".to_vec())
+    });
+}
+
+#[test]
+fn near_the_limit_responses_close_their_connections() {
+    let node = Node::alone(&[("MAX_CONNECTIONS", "32")]);
+    let mut kept = vec![only_client(&node)];
+
+    for _ in 1..30 {
+        let mut client = node.client();
+        assert_eq!(client.get("/healthz").header("Connection"), None);
+        kept.push(client);
+    }
+    for _ in 0..100 {
+        let mut client = node.client();
+        assert_eq!(client.get("/healthz").header("Connection"), Some("close"));
+        assert_eq!(client.rest(), b"");
+    }
+
+    assert!(kept.iter_mut().all(|client| client.get("/healthz").status == 200));
+    node.wait_for_log(LIMIT_LINE);
+    assert_eq!(node.log().matches(LIMIT_LINE).count(), 1);
+    assert_eq!(node.count("nConnectionLimitReached"), 1);
+}
+
+#[test]
+fn at_the_limit_requests_wait_their_turn_and_probes_do_not() {
+    let path = std::env::temp_dir().join(format!("gossip-limit-{}.sock", std::process::id()));
+    let path = path.to_str().unwrap();
+    let node = Node::alone(&[("MAX_CONNECTIONS", "8"), ("CLIENT_SOCKET", path)]);
+    node.write("a", "1");
+    let mut writer = only_client(&node);
+    writer.send("PUT /map/awaited HTTP/1.1\r\nContent-Length: 1\r\n\r\n");
+    let mut queries = blocking_queries(&node, 7);
+
+    assert_eq!(node.client().get("/healthz").status, 200, "a probe on the port");
+    let mut waiting: Vec<Client> = (0..300).map(|_| node.client()).collect();
+    waiting.iter_mut().for_each(|client| _ = client.send(GET));
+    let on_socket: Vec<_> = (0..300).map(|_| UnixStream::connect(path).unwrap()).collect();
+    assert_health_succeeds(&node.http.to_string());
+    assert_health_succeeds(path);
+    assert!(node.descriptors() < 8 + 32 + 20, "the others are in the accept queue");
+
+    drop(on_socket);
+    assert_eq!(writer.send("x").response().status, 201);
+    assert!(queries.iter_mut().all(|client| client.response().body == b"x"));
+    assert!(waiting.iter_mut().all(|client| client.response().body == b"1"));
+    std::fs::remove_file(path).unwrap();
+}
+
+#[test]
+fn at_the_limit_only_a_long_silence_makes_room() {
+    let node = Node::alone(&[("MAX_CONNECTIONS", "4")]);
+    let began = std::time::Instant::now();
+    let silent = only_client(&node);
+    let mut queries = blocking_queries(&node, 3);
+
+    let mut newcomer = node.client();
+    assert_eq!(newcomer.put("/map/awaited", b"x").status, 201);
+    assert!(began.elapsed().as_secs() >= 10, "{:?}", began.elapsed());
+    assert_eq!(silent.rest(), b"");
+    assert!(queries.iter_mut().all(|client| client.response().body == b"x"));
+    assert!(node.count("nSilentClosed") > 0);
+}
+
+#[test]
+fn five_thousand_connections_are_kept_without_a_thread_each() {
+    allow_thousands_of_connections();
+    // The usual soft limit, which the sidecar has to raise.
+    let node = Node::alone_after(Some("ulimit -S -n 1024"), &[]);
+    let mut kept: Vec<Client> = (0..5000).map(|_| node.client()).collect();
+
+    for _ in 0..2 {
+        assert!(kept.iter_mut().all(|it| it.get("/healthz").header("Connection").is_none()));
+    }
+    assert!(node.threads() < 1200, "{} threads", node.threads());
+}
+
+#[test]
+fn clients_leave_descriptors_for_probes_and_gossip() {
+    let ips: Vec<IpAddr> = fresh_ips(2).into_iter().map(IpAddr::from).collect();
+    let [http, peer, metrics] = [(); 3].map(|()| free_port(&ips));
+    let service = format!("{},{}", ips[0], ips[1]);
+    let metrics_bind = format!("{}:{metrics}", ips[0]);
+    let settings = [("SERVICE_DNS_NAME", &*service), ("READY_TIMEOUT", "0s")];
+    let start = |before, ip, more: &[_]| {
+        Node::start_after(before, (ip, http).into(), (ip, peer).into(), &[&settings, more].concat())
+    };
+
+    let node = start(Some("ulimit -n 48"), ips[0], &[("METRICS_BIND", &metrics_bind)]);
+    let mut queries = blocking_queries(&node, 60);
+    node.wait_for_log("raise the limit on open files");
+    assert_health_succeeds(&node.http.to_string());
+    assert_eq!(Client::connect((ips[0], metrics).into()).get("/healthz").status, 200);
+
+    start(None, ips[1], &[]).request("PUT", "/map/awaited?replicas=1&wait=40s", b"x");
+    assert!(queries.iter_mut().all(|client| client.response().body == b"x"));
+    assert_healthy(&node);
+    assert!(!node.log().contains("Too many open files"), "{}", node.log());
+}
