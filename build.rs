@@ -20,7 +20,7 @@ SECTIONS {
 
         /* The commands that talk to a sidecar, and the demo. */
         *(.text.*3cli6client* .text.*3cli8commands* .text.*3cli6import* .text.*3cli6ndjson*)
-        *(.text.*3cli4demo* .text.*7process*Command*)
+        *(.text.*3cli5input* .text.*3cli4demo* .text.*7process*Command*)
 
         /* Backtraces. */
         *(.text.*backtrace_rs* .text.*gimli* .text.*addr2line* .text.*rustc_demangle* .text.*miniz_oxide*)

@@ -2,6 +2,7 @@
 
 use super::arguments::{CommandError, CommandResult, FAILED, count_keys, failed, note, usage};
 use super::client::{ApiClient, ClientResponse, map_target, with_parameter};
+use super::input::read_value;
 use super::ndjson::JsonLine;
 use crate::api::MAX_WAIT_MS;
 use crate::api::parameters::decode_text;
@@ -10,7 +11,7 @@ use crate::config::parse_duration;
 use crate::sys::threads::supervise;
 use rustix::event::{PollFd, PollFlags, poll};
 use std::collections::HashMap;
-use std::io::{self, ErrorKind, IsTerminal, Read, Write};
+use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::time::Duration;
 
 const NDJSON: (&str, &str) = ("Accept", "application/x-ndjson");
@@ -69,9 +70,7 @@ impl ApiClient<'_> {
     }
 
     pub fn put_from_stdin(&self, key: &str) -> CommandResult {
-        let mut value = Vec::new();
-        let read = io::stdin().read_to_end(&mut value);
-        read.map_err(|why| failed(format!("cannot read the value from standard input: {why}")))?;
+        let value = read_value(self)?;
         // Empty input usually comes from a command that failed earlier in the pipeline.
         if value.is_empty() && !self.line.has("empty") {
             let advice = "give the value as an argument, or --empty to write an empty one";

@@ -2,18 +2,18 @@
 
 use super::arguments::{CommandError, CommandResult, count_keys, failed, note, usage};
 use super::client::{ApiClient, map_target};
+use super::input::{SHORT_INPUT_BYTES, fail_after_input};
 use super::ndjson::JsonLine;
 use crate::api::MAX_TTL_MS;
 use crate::api::encoding::percent_encode;
 use crate::api::parameters::MAX_FORM_KEYS;
-use crate::config::{months_warning, parse_duration};
+use crate::config::{MAX_KEY_BYTES, months_warning, parse_duration};
 use crate::sys::text::TextLines;
-use crate::sys::threads::supervise;
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
-/// Fits the longest key and value, however they are escaped.
-const MAX_LINE_BYTES: u64 = 128 * 1024 * 1024;
+/// The longest escape in JSON, `\u0000`, which stands for one byte.
+const MAX_ESCAPE_BYTES: usize = 6;
 
 /// The input buffer, which also bounds a batch. Percent-encoded, it fits a default form.
 const BUFFER_BYTES: usize = 256 * 1024;
@@ -23,9 +23,6 @@ const RETRY_PARTS: usize = 32;
 
 /// The most lines that get a message of their own.
 const MAX_NOTES: usize = 20;
-
-/// How long a failed import keeps discarding its input.
-const DISCARD_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct ImportLine {
     number: usize,
@@ -61,9 +58,8 @@ pub fn run(client: &ApiClient<'_>) -> CommandResult {
         summary += &format!("; {} did not fit", count_keys(rejected));
     }
     if let Err(CommandError { code, message }) = result {
-        note(&format!("{}; {summary}", message.unwrap_or_default()));
-        discard_input(code);
-        return Err(CommandError::silent(code));
+        let message = Some(format!("{}; {summary}", message.unwrap_or_default()));
+        return Err(fail_after_input(CommandError { code, message }));
     }
     let is_empty = written + same_defaults + rejected == 0;
     if is_empty {
@@ -81,7 +77,6 @@ impl Importer<'_> {
         let invalid_ttl = || failed("--ttl is invalid: expected a duration, such as 30s");
         let max_ttl = self.client.line.option("ttl").map(parse_duration);
         let max_ttl = max_ttl.map(|ttl| ttl.ok_or_else(invalid_ttl)).transpose()?;
-        let unreadable = |error| usage(format!("cannot read standard input: {error}"));
         let mut stdin = io::stdin();
         let mut input = TextLines::new(&mut stdin, BUFFER_BYTES).map_err(unreadable)?;
         for number in 1.. {
@@ -89,16 +84,16 @@ impl Importer<'_> {
             if input.may_block() || self.batch.len() == MAX_FORM_KEYS {
                 self.flush()?;
             }
-            let Some(bytes) = input.next(MAX_LINE_BYTES).map_err(unreadable)? else { break };
-            let invalid = |why| usage(format!("line {number} of standard input {why}"));
-            let text = std::str::from_utf8(&bytes).map_err(|_| invalid("is not UTF-8"))?;
+            let Some(start) = input.next(SHORT_INPUT_BYTES).map_err(unreadable)? else { break };
+            let Some(bytes) = self.read_rest(&mut input, start, number)? else { continue };
+            let text = std::str::from_utf8(&bytes).map_err(|_| invalid(number, "is not UTF-8"))?;
             if text.trim().is_empty() {
                 continue;
             }
             let Some(JsonLine { key, value: Some(value), ttl, is_default, .. }) =
                 JsonLine::parse(text)
             else {
-                return Err(invalid(diagnose(text.trim())));
+                return Err(invalid(number, diagnose(text.trim())));
             };
             let ttl = ttl.and_then(|ttl| self.parse_ttl(number, &ttl));
             let ttl = ttl.into_iter().chain(max_ttl).min();
@@ -113,6 +108,35 @@ impl Importer<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Completes a line. One whose value cannot fit is skipped instead, as soon as that shows.
+    fn read_rest(
+        &mut self,
+        input: &mut TextLines<'_>,
+        mut line: Vec<u8>,
+        number: usize,
+    ) -> CommandResult<Option<Vec<u8>>> {
+        if !input.extend(&mut line, SHORT_INPUT_BYTES).map_err(unreadable)? {
+            return Ok(Some(line));
+        }
+
+        let max_value_bytes = self.client.max_value_bytes()?;
+        while may_fit(&line, max_value_bytes) {
+            if !input.extend(&mut line, SHORT_INPUT_BYTES).map_err(unreadable)? {
+                return Ok(Some(line));
+            }
+        }
+
+        let start = String::from_utf8_lossy(&line[..SHORT_INPUT_BYTES]);
+        if !start.trim_start().starts_with('{') || start.contains('\r') {
+            return Err(invalid(number, diagnose(start.trim())));
+        }
+        self.rejected += 1;
+        let reason = format!("its value is longer than {max_value_bytes} bytes (MAX_VALUE_BYTES)");
+        self.note(number, &format!("not imported: {reason}"));
+        input.skip_rest(line).map_err(unreadable)?;
+        Ok(None)
     }
 
     /// An invalid `ttl` is not an error, because version 0.1 accepted any such member.
@@ -186,6 +210,24 @@ impl Importer<'_> {
     }
 }
 
+/// Whether the start of a line is no longer than the longest key and value can make it.
+fn may_fit(line: &[u8], max_value_bytes: usize) -> bool {
+    let escapes = line.iter().filter(|byte| **byte == b'\\').count();
+    let least_decoded = line.len().saturating_sub(escapes * (MAX_ESCAPE_BYTES - 1));
+    let least_decoded = least_decoded.max(line.len() / MAX_ESCAPE_BYTES);
+
+    // A value may be base64, and a second key's length is ample for the other members.
+    least_decoded <= max_value_bytes.div_ceil(3) * 4 + 2 * MAX_KEY_BYTES
+}
+
+fn unreadable(error: io::Error) -> CommandError {
+    usage(format!("cannot read standard input: {error}"))
+}
+
+fn invalid(line_number: usize, why: &str) -> CommandError {
+    usage(format!("line {line_number} of standard input {why}"))
+}
+
 fn diagnose(line: &str) -> &'static str {
     match line.as_bytes() {
         [b'[', ..] => "starts a JSON array: convert it with jq -c '.[]'",
@@ -200,16 +242,5 @@ fn diagnose(line: &str) -> &'static str {
 fn progress(text: &str) {
     if io::stderr().is_terminal() {
         let _ = write!(io::stderr(), "\r\x1b[K{text}");
-    }
-}
-
-/// `kubectl exec -i` hangs if the command exits before it has read all of its input.
-fn discard_input(code: u8) {
-    let give_up = move || {
-        std::thread::sleep(DISCARD_TIMEOUT);
-        std::process::exit(code.into());
-    };
-    if !io::stdin().is_terminal() && supervise("timeout", give_up).is_ok() {
-        while let Ok(1..) = io::Read::read(&mut io::stdin(), &mut [0; 8192]) {}
     }
 }

@@ -4,6 +4,7 @@ mod arguments;
 #[warn(missing_docs)]
 pub mod client;
 mod ndjson;
+mod input;
 mod commands;
 mod import;
 #[cfg(feature = "processes")]

@@ -144,7 +144,7 @@ impl SecretFile {
         }
         let (mut rest, mut lines) = (&bytes[..], Vec::new());
         let mut input = TextLines::new(&mut rest, bytes.len()).map_err(reason)?;
-        while let Some(line) = input.next(MAX_FILE_BYTES).map_err(reason)? {
+        while let Some(line) = input.next(2 * bytes.len()).map_err(reason)? {
             let line = String::from_utf8_lossy(&line);
             lines.extend(line.trim().split('\r').map(|part| part.trim().to_owned()));
         }

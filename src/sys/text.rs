@@ -2,6 +2,11 @@
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
+/// How much of a line that is skipped is held at a time.
+const SKIPPED_AT_ONCE: usize = 8 * 1024;
+
 /// Reads lines of UTF-8 or UTF-16 (the encoding of PowerShell's `>`), and returns them as UTF-8.
 pub struct TextLines<'a> {
     input: BufReader<&'a mut dyn Read>,
@@ -21,26 +26,51 @@ impl<'a> TextLines<'a> {
         Ok(Self { input, utf16 })
     }
 
-    /// The next line, cut off after `max_bytes` of input. Bytes that are not UTF-8 are passed on.
-    pub fn next(&mut self, max_bytes: u64) -> io::Result<Option<Vec<u8>>> {
-        let mut input = (&mut self.input).take(max_bytes);
+    /// The next line, or about `max_bytes` of it. Bytes that are not UTF-8 are passed on.
+    pub fn next(&mut self, max_bytes: usize) -> io::Result<Option<Vec<u8>>> {
         let mut line = Vec::new();
-        if let Some(decode) = self.utf16 {
-            let invalid = || io::Error::new(ErrorKind::InvalidData, "invalid UTF-16");
-            let (mut units, mut unit) = (Vec::new(), [0; 2]);
-            while units.last() != Some(&b'\n'.into()) && !input.fill_buf()?.is_empty() {
-                input.read_exact(&mut unit).map_err(|_| invalid())?;
-                units.push(decode(unit));
-            }
-            line = String::from_utf16(&units).map_err(|_| invalid())?.into_bytes();
-        } else {
-            input.read_until(b'\n', &mut line)?;
-        }
+        self.extend(&mut line, max_bytes)?;
+
         // On any line, because `cat` leaves the mark of each file in place.
-        if line.starts_with(b"\xef\xbb\xbf") {
-            line.drain(..3);
+        if line.starts_with(BYTE_ORDER_MARK) {
+            line.drain(..BYTE_ORDER_MARK.len());
         }
         Ok(Some(line).filter(|line| !line.is_empty()))
+    }
+
+    /// Appends about `max_bytes` more of the current line. Returns whether there was any more.
+    pub fn extend(&mut self, line: &mut Vec<u8>, max_bytes: usize) -> io::Result<bool> {
+        let start = line.len();
+        let end = start + max_bytes;
+        while line.len() < end && !line.ends_with(b"\n") && !self.input.fill_buf()?.is_empty() {
+            if let Some(decode) = self.utf16 {
+                let character = self.next_utf16(decode)?;
+                line.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+            } else {
+                (&mut self.input).take((end - line.len()) as u64).read_until(b'\n', line)?;
+            }
+        }
+        Ok(line.len() > start)
+    }
+
+    /// Skips the rest of the line that begins with `line`.
+    pub fn skip_rest(&mut self, mut line: Vec<u8>) -> io::Result<()> {
+        while !line.ends_with(b"\n") {
+            line.clear();
+            if !self.extend(&mut line, SKIPPED_AT_ONCE)? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn next_utf16(&mut self, decode: fn([u8; 2]) -> u16) -> io::Result<char> {
+        let units = std::iter::from_fn(|| {
+            let mut unit = [0; 2];
+            self.input.read_exact(&mut unit).ok().map(|()| decode(unit))
+        });
+        let character = char::decode_utf16(units).next().and_then(Result::ok);
+        character.ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "invalid UTF-16"))
     }
 
     /// Whether reading the next line may have to wait for the writer.

@@ -63,6 +63,19 @@ fn lines_that_do_not_fit_are_named_and_the_rest_is_written() {
 }
 
 #[test]
+fn the_longest_value_fits_however_it_is_escaped_and_a_far_longer_line_is_skipped() {
+    let node = Node::alone(&[("MAX_VALUE_BYTES", "512KiB")]);
+    let escaped = line("escaped", &"\\u0000".repeat(512 * 1024), "");
+    let input = escaped + &line("long", &"v".repeat(4 << 20), "") + &line("last", "v", "");
+
+    let output = ask(&node, &["import"], input.as_bytes());
+    let error = error(&output);
+    assert!(error.contains("line 2: not imported") && error.contains("524288 bytes"), "{error}");
+    assert_eq!((output.status.code(), node.count("keys")), (Some(1), 2), "{error}");
+    assert_eq!(node.get("escaped"), Some(vec![0; 512 * 1024]));
+}
+
+#[test]
 fn lines_are_written_as_they_arrive_and_input_is_read_to_its_end_after_an_error() {
     let node = Node::alone(&[]);
     let mut import = spawn(&node, &["import"]);
