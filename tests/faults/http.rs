@@ -18,6 +18,8 @@ pub struct Response {
     pub status: u16,
     /// The version of the value, if the response has an `ETag`.
     pub version: Option<String>,
+    /// Whether the connection ends with this response.
+    pub closes: bool,
     /// The complete body.
     pub body: Vec<u8>,
 }
@@ -134,5 +136,6 @@ fn parse(bytes: &[u8]) -> Option<Response> {
     };
     let version = header("etag").map(|tag| tag.trim_matches('"').to_owned());
     let body = bytes.get(start..start + length)?.to_vec();
-    Some(Response { status: response.code?, version, body })
+    let closes = header("connection").is_some_and(|value| value == "close");
+    Some(Response { status: response.code?, version, closes, body })
 }

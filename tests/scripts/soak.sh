@@ -51,6 +51,7 @@ for node in "${nodes[@]}"; do
     states+=("$(state "$node")")
 done
 echo "# limit of memory: $(($(fact 1 '{{.HostConfig.Memory}}') / 1048576)) MiB, $seconds s"
+ulimit -n hard # the attackers open thousands of connections
 cargo run --quiet --profile long-tests --locked --example faults -- soak "$seconds" "${arguments[@]}"
 check $? "the soak, whose own verdict is above"
 for node in "${nodes[@]}"; do same "$(state "$node")" "${states[$((node - 1))]}" "container $node was neither killed nor restarted"; done

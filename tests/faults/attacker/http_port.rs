@@ -1,8 +1,5 @@
 //! Hostile clients of the HTTP port. Each attack is a round of a few seconds, which counts what shows
 //! that it has reached the node: refusals, mostly.
-//!
-//! Together they have some 150 connections to a node at a time. Their number is the one thing that the
-//! memory limit does not allow for.
 
 use super::{Attack, connect, dribble};
 use crate::http::Connection;
@@ -26,7 +23,7 @@ pub fn attacks() -> Vec<Attack> {
     let attack = |name, proof, round| Attack { name, proof, round };
     vec![
         attack("16 heads, a byte at a time", "bytes taken", slow_heads),
-        attack("24 uploads of 1 MiB, a byte at a time", "408 and 503", slow_uploads),
+        attack("24 uploads of 1 MiB, a byte at a time", "408", slow_uploads),
         attack("4 clients that do not read 8 MiB", "connections", unread_responses),
         attack("40 blocking queries", "503", blocking_queries),
         attack("36 feeds that nobody reads", "503", feeds),
@@ -38,6 +35,10 @@ pub fn attacks() -> Vec<Attack> {
         attack("8 values of 1 MiB at once, past the quota", "507", over_quota),
         attack("batches of 1000 keys, lists", "2xx", batches),
         attack("a body of a terabyte", "413", terabyte),
+        attack("1000 requests at once", "200", burst),
+        attack("250 connections that are leaked", "connections", leaks),
+        attack("8 heads of 300 kB that never end", "408", unfinished_heads),
+        attack("50 chunked writes of two bytes at once", "2xx", short_chunked_writes),
     ]
 }
 
@@ -83,12 +84,13 @@ fn slow_uploads(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     let streams = connect_many(node, 24);
     for (index, mut stream) in streams.iter().enumerate() {
         let length = ["Content-Length: 1048576", "Transfer-Encoding: chunked"][index % 2];
-        let start = ["x", "40000\r\nx"][index % 2];
+        // Enough to be given memory.
+        let start = ["", "40000\r\n"][index % 2].to_owned() + &"x".repeat(2000);
         let head = format!("PUT /map/hostile-slow HTTP/1.1\r\n{length}\r\n\r\n{start}");
         let _ = stream.write_all(head.as_bytes());
     }
     dribble(&streams, b"x", Duration::from_secs(3));
-    *applied += received(&streams, "HTTP/1.1 408 ") + received(&streams, "HTTP/1.1 503 ");
+    *applied += received(&streams, "HTTP/1.1 408 ");
     Ok(())
 }
 
@@ -217,5 +219,52 @@ fn terabyte(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     let mut connection = Connection::open(node)?;
     connection.send(b"PUT /map/a HTTP/1.1\r\nContent-Length: 1000000000000\r\n\r\nx")?;
     *applied += u64::from(connection.response()?.status == 413);
+    Ok(())
+}
+
+/// Sends a request on each of many new connections before it reads any response. Counts the successes.
+fn at_once(node: SocketAddr, count: usize, request: &[u8]) -> u64 {
+    let send = |_| {
+        let mut connection = Connection::open(node).ok()?;
+        connection.send(request).ok().map(|()| connection)
+    };
+    let connections: Vec<Connection> = (0..count).filter_map(send).collect();
+    let statuses = connections.into_iter().filter_map(|mut it| Some(it.response().ok()?.status));
+    statuses.filter(|status| *status < 300).count() as u64
+}
+
+fn burst(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
+    *applied += at_once(node, 1000, b"GET /map/hostile-batch-0 HTTP/1.1\r\n\r\n");
+    std::thread::sleep(Duration::from_secs(20));
+    Ok(())
+}
+
+fn leaks(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
+    let mut leaked = Vec::new();
+    for index in 0..250 {
+        let mut stream = connect(node)?;
+        stream.write_all([&b""[..], b"GET /healthz HTTP/1.1\r\n\r\n"][index % 2])?;
+        leaked.push(stream);
+        *applied += 1;
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    Ok(())
+}
+
+fn unfinished_heads(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
+    let head = format!("GET /map/a HTTP/1.1\r\nCookie: {}", "c".repeat(300_000));
+    let streams = connect_many(node, 8);
+    for mut stream in &streams {
+        stream.set_nonblocking(true)?;
+        let _ = stream.write(head.as_bytes());
+    }
+    std::thread::sleep(Duration::from_secs(8));
+    *applied += received(&streams, "HTTP/1.1 408 ");
+    Ok(())
+}
+
+fn short_chunked_writes(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
+    let request = "PUT /map/hostile-batch-1 HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n2\r\non\r\n0\r\n\r\n";
+    *applied += at_once(node, 50, request.as_bytes());
     Ok(())
 }

@@ -135,11 +135,11 @@ impl<'a> Client<'a> {
                 None => Connection::open(node)?,
             };
             let response = connection.request(method, target, body)?;
-            self.connections.insert(node, connection);
+            if !response.closes {
+                self.connections.insert(node, connection);
+            }
             if matches!(response.status, 408 | 503) && began.elapsed() < REPEAT_FOR {
                 *self.record.refused.entry(response.status).or_default() += 1;
-                // The body may not have been read to its end.
-                self.connections.remove(&node);
                 continue;
             }
             self.record.times[class].push(began.elapsed().as_micros() as u32);

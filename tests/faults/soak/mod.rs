@@ -48,10 +48,11 @@ const JUDGED_FROM: Duration = Duration::from_secs(600);
 const GROWTH_LIMIT_KIB: u64 = 2 * 1024;
 
 /// What each node must have counted.
-const COUNTERS: [&str; 7] = [
+const COUNTERS: [&str; 8] = [
     "nBadHttpReqs",
     "nHttpTruncated",
     "nHttpAbandoned",
+    "nConnectionLimitReached",
     "nRefusedBusy",
     "nRefusedGrammar",
     "nRefusedCluster",
