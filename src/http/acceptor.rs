@@ -17,6 +17,7 @@ pub struct Acceptor {
 
 struct Listener {
     socket: Socket,
+    is_tcp: bool,
     /// Since when connections have been waiting in its queue. Meanwhile it is not in the poller, which
     /// would report it all the time.
     backlog_since: Option<Instant>,
@@ -28,7 +29,8 @@ impl Acceptor {
         for (token, socket) in (0..).zip(sockets) {
             socket.set_nonblocking(true)?;
             poller.add(&socket, token)?;
-            listeners.push(Listener { socket, backlog_since: None });
+            let is_tcp = socket.local_addr()?.as_socket().is_some();
+            listeners.push(Listener { socket, is_tcp, backlog_since: None });
         }
         Ok(Self { poller, listeners, errors: Limiter::new(MAX_LINES_A_MINUTE) })
     }
@@ -45,11 +47,15 @@ impl Acceptor {
         (0..self.listeners.len()).filter(is_pending).collect()
     }
 
-    /// The next connection of a listener, and whether it is over TCP.
-    pub fn accept(&mut self, index: usize) -> Option<(Socket, bool)> {
+    pub fn is_tcp(&self, index: usize) -> bool {
+        self.listeners[index].is_tcp
+    }
+
+    /// The next connection of a listener.
+    pub fn accept(&mut self, index: usize) -> Option<Socket> {
         let listener = &mut self.listeners[index];
         match listener.socket.accept() {
-            Ok((socket, client)) => return Some((socket, client.as_socket().is_some())),
+            Ok((socket, _)) => return Some(socket),
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 let has_had_backlog = listener.backlog_since.is_some();
                 if has_had_backlog && self.poller.add(&listener.socket, index as u64).is_ok() {

@@ -185,17 +185,28 @@ impl Dispatcher {
         let node = self.node.clone();
         let connections = &node.memory.connections;
         let max_open = connections.follow_descriptors(self.poller.descriptors_before());
+        let is_tcp = self.acceptor.is_tcp(listener);
 
         // Counted beforehand, so that a stream of short connections cannot keep this thread here.
         for _ in connections.open()..max_open {
-            // A request that would only wait is better off where its bytes are not charged to us.
-            if self.has_work_waiting() && !node.memory.has_room_in_kernel(RECEIVE_QUEUE_BYTES) {
+            if !self.has_memory_to_accept(is_tcp) {
                 break;
             }
-            let Some((socket, is_tcp)) = self.acceptor.accept(listener) else { return };
+            let Some(socket) = self.acceptor.accept(listener) else { return };
             self.begin_session(socket, is_tcp);
         }
         self.acceptor.postpone(listener);
+    }
+
+    fn has_memory_to_accept(&self, is_tcp: bool) -> bool {
+        let memory = &self.node.memory;
+        if memory.has_room_in_kernel(RECEIVE_QUEUE_BYTES) {
+            return true;
+        }
+
+        // A request that would only wait is better off where its bytes are not charged to us. And what
+        // clients leave unread in Unix sockets stays charged even after we have closed them.
+        !self.has_work_waiting() && (is_tcp || !memory.is_exhausted_by_kernel())
     }
 
     fn begin_session(&mut self, socket: Socket, is_tcp: bool) {

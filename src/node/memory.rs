@@ -231,6 +231,10 @@ impl Memory {
         1 + excess.div_ceil(BLOCKED_REQUEST_BYTES) as usize
     }
 
+    pub fn is_exhausted_by_kernel(&self) -> bool {
+        self.container.as_ref().is_some_and(Container::is_exhausted)
+    }
+
     /// Whether the container can afford that a socket's queue grows by this much.
     pub fn has_room_in_kernel(&self, bytes: usize) -> bool {
         self.container.as_ref().is_none_or(|container| container.has_room_for(bytes))

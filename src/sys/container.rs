@@ -26,8 +26,9 @@ struct Names {
     controller: &'static str,
     limit: &'static str,
     usage: &'static str,
-    /// In `memory.stat`: the memory of processes, that of files, and the files that exist only there.
-    stat: [&'static str; 3],
+    /// In `memory.stat`: the memory of processes, that of files, the files that exist only there, and
+    /// the kernel's own caches. Version 1 does not report the last.
+    stat: [&'static str; 4],
 }
 
 const VERSIONS: [Names; 2] = [
@@ -35,13 +36,13 @@ const VERSIONS: [Names; 2] = [
         controller: "memory",
         limit: "memory.limit_in_bytes",
         usage: "memory.usage_in_bytes",
-        stat: ["total_rss", "total_cache", "total_shmem"],
+        stat: ["total_rss", "total_cache", "total_shmem", "slab_reclaimable"],
     },
     Names {
         controller: "",
         limit: "memory.max",
         usage: "memory.current",
-        stat: ["anon", "file", "shmem"],
+        stat: ["anon", "file", "shmem", "slab_reclaimable"],
     },
 ];
 
@@ -120,19 +121,26 @@ impl Container {
         self.measure().is_some_and(|usage| usage.free_bytes < MARGIN_BYTES.min(usage.kernel_bytes))
     }
 
+    /// Whether the kernel holds so much that little more would get the container killed.
+    pub fn is_exhausted(&self) -> bool {
+        let is_exhausted =
+            |usage: Usage| usage.free_bytes < MARGIN_BYTES / 2 && usage.kernel_bytes > MARGIN_BYTES;
+        self.measure().is_some_and(is_exhausted)
+    }
+
     fn measure(&self) -> Option<Usage> {
         let used_bytes = read_number(&self.usage)?;
         let mut buffer = vec![0; STAT_BYTES];
         let stat = read_start(&self.stat, &mut buffer)?;
-        let [process_bytes, file_bytes, shared_bytes] = self.names.stat.map(|name| {
+        let [process_bytes, file_bytes, shared_bytes, slab_bytes] = self.names.stat.map(|name| {
             let value = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok();
             stat.lines().find_map(value).unwrap_or(0_u64)
         });
 
-        let cached_bytes = file_bytes.saturating_sub(shared_bytes);
+        let cached_bytes = file_bytes.saturating_sub(shared_bytes) + slab_bytes;
         Some(Usage {
             free_bytes: (self.limit_bytes + cached_bytes).saturating_sub(used_bytes),
-            kernel_bytes: used_bytes.saturating_sub(process_bytes + file_bytes),
+            kernel_bytes: used_bytes.saturating_sub(process_bytes + file_bytes + slab_bytes),
         })
     }
 }
@@ -165,7 +173,7 @@ mod tests {
         fn write(&self, names: &Names, group: &str, limit: &str, used: [u64; 3]) {
             let folder = self.0.join(names.controller).join(group);
             let [process, file, kernel] = used.map(|mib| mib * MIB);
-            let [process_name, file_name, _] = names.stat;
+            let [process_name, file_name, ..] = names.stat;
             let stat =
                 format!("{file_name}_mapped 7\n{process_name} {process}\n{file_name} {file}\n");
 
@@ -215,6 +223,7 @@ mod tests {
             for (used, free_mib, has_room) in [
                 ([8, 0, 16], 8, true),
                 ([8, 0, 17], 7, false),
+                ([8, 0, 21], 3, false),
                 ([8, 20, 4], 20, true),
                 ([28, 0, 1], 3, true),
                 ([28, 0, 3], 1, false),
@@ -223,6 +232,7 @@ mod tests {
                 assert_eq!(container.free_bytes(), free_mib * MIB, "{used:?}");
                 assert_eq!(container.has_room_for(MEASURE_EVERY_BYTES + 1), has_room, "{used:?}");
                 assert_eq!(container.has_room_for(1), has_room, "{used:?}");
+                assert_eq!(container.is_exhausted(), used == [8, 0, 21], "{used:?}");
             }
         }
     }

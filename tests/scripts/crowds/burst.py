@@ -17,14 +17,12 @@ def ask():
     # An iterator is sent in chunks.
     request = urllib.request.Request(url, iter([value]) if method == "PUT" else None, method=method)
     start.wait()
-    try:
-        with direct.open(request) as response:
-            body = response.read()
-        if len(body) != (0 if method == "PUT" else length):
-            print(f"{response.status}, {len(body)} bytes")
-    except Exception as error:
-        print(repr(error))
+    with direct.open(request) as response:
+        body = response.read()
+    if len(body) != (0 if method == "PUT" else length):
+        print(f"{response.status}, {len(body)} bytes")
 
 
+threading.excepthook = lambda failure: print(repr(failure.exc_value))
 for _ in range(count):
     threading.Thread(target=ask).start()

@@ -70,14 +70,17 @@ class Pod:
     def log(self):
         return subprocess.check_output(["docker", "logs", self.name], text=True, stderr=subprocess.STDOUT)
 
-    def resident_mib(self):
+    def process_status(self, name):
         lines = Path(f"/proc/{self.pid}/status").read_text().splitlines()
-        return next(int(line.split()[1]) for line in lines if line.startswith("VmRSS:")) / 1024
+        return next(int(line.split()[1]) for line in lines if line.startswith(name + ":"))
+
+    def resident_mib(self):
+        return self.process_status("VmRSS") / 1024
 
     def execute(self, *arguments, stdin=b""):
         """Runs a command of the image in the container, as `kubectl exec` and exec probes do."""
         command = ["docker", "exec", "--interactive", self.name, "/gossip-sidecar", *arguments]
-        return subprocess.run(command, input=stdin, capture_output=True, timeout=HANG_LIMIT_SECS)
+        return subprocess.run(command, input=stdin, capture_output=True, check=False, timeout=HANG_LIMIT_SECS)
 
     def connect(self, over_tcp=True):
         connection = socket.socket(socket.AF_INET if over_tcp else socket.AF_UNIX)

@@ -8,6 +8,7 @@ import collections
 import contextlib
 import re
 import resource
+import select
 import subprocess
 import sys
 import tempfile
@@ -55,6 +56,12 @@ def check_limit_was_reported(pod, name, cause):
     lines = [line for line in pod.log().splitlines() if LIMIT_LINE in line]
     is_reported = len(lines) == 1 and cause in lines[0] and pod.stat("nConnectionLimitReached") == 1
     check(is_reported, f"{name}: the limit is logged and counted once", lines)
+
+
+def has_input_within(connection, seconds):
+    poller = select.poll()
+    poller.register(connection, select.POLLIN)
+    return bool(poller.poll(seconds * 1000))
 
 
 def bursts():
@@ -148,6 +155,26 @@ def unread_responses():
         check(b"HTTP/1.1 200" in starts and pod.stat("nHttpTruncated") > 0, "unread responses: some are cut off", starts)
 
 
+def leaks_on_the_socket():
+    """What is unread in a Unix socket stays the sender's, even after that has closed its end."""
+    leaked = []
+    with Pod(IMAGE) as pod:
+        assert pod.request("PUT", "/map/a", "v" * 4000)[0] == 201
+        for _ in range(2 * BURST):
+            leaked.append(pod.connect(over_tcp=False))
+            leaked[-1].sendall(b"GET /map/a HTTP/1.1\r\n\r\n")
+            # Paced by the responses, for as long as they come.
+            if len(leaked) % 100 == 0 and not has_input_within(leaked[-1], 10):
+                break
+        is_held_back = pod.has_survived() and len(leaked) < 2 * BURST
+        check(is_held_back, "leaks on the socket: further clients wait, and the container is not killed", len(leaked))
+        check(pod.execute("health").returncode == 0, "leaks on the socket: the probe passes")
+
+        last = leaked.pop()
+        leaked.clear()
+        check(last.recv(12) == b"HTTP/1.1 200", "leaks on the socket: they are served once the others have left")
+
+
 def commands():
     long = b"v" * (40 << 20)
     line = b'{"key":"tiny","value":"%s"}\n'
@@ -185,7 +212,7 @@ def no_threads():
     service = "127.0.0.1:46747,127.0.0.2:46000"
     with Pod(IMAGE, f"--env=SERVICE_DNS_NAME={service}", "--env=READY_TIMEOUT=0s") as pod:
         docker("update", "--pids-limit=1", pod.name)
-        check(pod.execute("health").returncode != 0, "no threads: nothing more can start in the container")
+        threads = pod.process_status("Threads")
         check(pod.request("PUT", "/map/from-pod", "1")[0] == 201, "no threads: requests are served")
 
         # They take whatever threads there are.
@@ -204,6 +231,7 @@ def no_threads():
             has_both = until(lambda: pod.stat("nInSyncs") > 0 and pod.stat("nOutSyncs") > 0)
             check(has_both, "no threads: both sides open exchanges")
             peer.kill()
+        check(pod.process_status("Threads") <= threads, "no threads: none was started for all that")
 
 
 def freed_memory():
@@ -230,6 +258,7 @@ for scenario in [
     unfinished_requests,
     costly_requests,
     unread_responses,
+    leaks_on_the_socket,
     commands,
     huge_files,
     no_threads,

@@ -39,7 +39,7 @@ class Witnesses:
     def record_errors(self, job):
         try:
             job()
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001, since any error fails the check
             self.failures.append(f"{job.__name__}: {error!r}")
 
     def expect(self, what, found, expected):
