@@ -3,6 +3,8 @@
 //! Requests that have some memory and wait for more could block each other for ever. So those that may
 //! still grow share only a small part of the budget. Once that is used up, a request reserves all that
 //! it can ever need in one step, and the rest of the budget is enough for any one request.
+//!
+//! Another small part is left to short bodies of known length, so that long ones never delay them.
 
 use crate::sys::poller::Poller;
 use crate::sys::sync::lock;
@@ -10,11 +12,15 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 /// What growing requests hold together at most.
-const MAX_GROWING_BYTES: usize = 128 * 1024;
+const MAX_GROWING_BYTES: usize = 64 * 1024;
+
+/// What is left to short requests, and the most that one of them needs.
+const SHORT_BYTES: usize = 48 * 1024;
 
 pub struct RequestMemory {
     max_bytes: usize,
     max_growing_bytes: usize,
+    short_bytes: usize,
     /// All that is reserved. Changed under the lock; shared with the metrics.
     bytes: Arc<AtomicUsize>,
     state: Mutex<Demand>,
@@ -57,15 +63,25 @@ const NOTHING: Held = Held::Growing { bytes: 0, unused: 0 };
 
 impl RequestMemory {
     pub fn new(max_bytes: usize, bytes: Arc<AtomicUsize>, poller: Arc<Poller>) -> Arc<Self> {
-        // Less than half, so that a request that is larger than the budget runs alone.
-        let max_growing_bytes = MAX_GROWING_BYTES.min(max_bytes / 3);
-        Arc::new(Self { max_bytes, max_growing_bytes, bytes, state: Mutex::default(), poller })
+        // Small enough that a request that is larger than the budget takes more than half of the rest.
+        let max_growing_bytes = MAX_GROWING_BYTES.min(max_bytes / 6);
+        let short_bytes = SHORT_BYTES.min(max_bytes / 6);
+        Arc::new(Self {
+            max_bytes,
+            max_growing_bytes,
+            short_bytes,
+            bytes,
+            state: Mutex::default(),
+            poller,
+        })
     }
 
     /// Adds to the `bytes` of a growing request.
     fn extend(&self, bytes: usize, need: Need) -> Option<Held> {
         let mut demand = lock(&self.state);
-        let free = self.max_bytes - self.bytes.load(Relaxed);
+        let is_short = need.in_all <= self.short_bytes;
+        let max_bytes = if is_short { self.max_bytes } else { self.max_bytes - self.short_bytes };
+        let free = max_bytes.saturating_sub(self.bytes.load(Relaxed));
         let free_to_grow = free.min(self.max_growing_bytes - demand.growing_bytes);
 
         if need.now < need.in_all && need.now <= free_to_grow {
@@ -74,7 +90,7 @@ impl RequestMemory {
             return Some(Held::Growing { bytes: bytes + need.now, unused: need.now });
         }
 
-        let rest = need.in_all.min(self.max_bytes - self.max_growing_bytes - bytes);
+        let rest = need.in_all.min(max_bytes - self.max_growing_bytes - bytes);
         if rest > free {
             demand.is_awaited = true;
             return None;
@@ -181,6 +197,20 @@ mod tests {
         assert_eq!(second.take(need), Err(need));
         drop(first);
         assert_eq!(second.take(need), Ok(()));
+    }
+
+    #[test]
+    fn a_short_request_passes_when_long_and_growing_ones_have_all_that_they_can_get() {
+        let memory = memory(3000);
+        let take = |now, in_all| {
+            let mut reservation = Reservation::new(Some(memory.clone()));
+            reservation.take(Need { now, in_all }).map(|()| reservation).ok()
+        };
+
+        let long: Vec<_> = std::iter::from_fn(|| take(1000, 1000)).collect();
+        let growing: Vec<_> = std::iter::from_fn(|| take(100, 2000)).collect();
+        assert_eq!((long.len(), growing.len()), (2, 5));
+        assert!(take(500, 500).is_some());
     }
 
     proptest! {

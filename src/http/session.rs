@@ -119,7 +119,9 @@ impl Session {
         let mut visit = |head: &Head<'_>, reservation: &mut Reservation| {
             let bytes = operation_bytes(head);
             if bytes > SMALL_OPERATION_BYTES {
-                reservation.take(Need { now: bytes, in_all: usize::MAX }).map_err(Pause::Memory)?;
+                let keeps_body = matches!(head.method, "PUT" | "POST");
+                let in_all = if keeps_body { usize::MAX } else { bytes };
+                reservation.take(Need { now: bytes, in_all }).map_err(Pause::Memory)?;
             }
             request = Some(Request::new(route(node, head, self.is_tcp), bytes));
             Ok(())

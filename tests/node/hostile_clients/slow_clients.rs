@@ -262,8 +262,8 @@ fn six_hundred_slow_requests_share_one_budget_and_a_quick_one_passes_them() {
     }
     eventually("they are evicted for one another", || same(node.count("nBadHttpReqs") > 0, true));
 
-    for _ in 0..3 {
-        assert!(node.put("a", vec![b'1'; 5 * KIB]).status < 300);
+    for length in [5 * KIB, 500 * KIB] {
+        assert!(node.put("a", vec![b'1'; length]).status < 300);
     }
     assert!(node.count("nBadHttpReqs") < 500, "most slow ones are still waiting");
     assert!(node.count("bodyBytes") <= node.count("maxBodyBytes"));
