@@ -281,18 +281,24 @@ impl Dispatcher {
         }
     }
 
-    /// What a slow client held goes to the newest request, since older ones are likely to be as slow.
+    /// What a slow client held goes to the smallest request, and of those to the newest: older ones are
+    /// likely to be as slow.
     fn evict_slow_clients(&mut self) {
-        let Some((mut newest, need)) = self.awaiting_memory.pop_back() else { return };
-        while !newest.reserve(need) {
-            let Some(mut slowest) = self.parked.remove_slowest() else {
-                return self.awaiting_memory.push_back((newest, need));
-            };
+        let newest_first = self.awaiting_memory.iter_mut().enumerate().rev();
+        let Some((index, (session, need))) = newest_first.min_by_key(|(_, (_, need))| need.in_all)
+        else {
+            return;
+        };
+
+        while !session.reserve(*need) {
+            let Some(mut slowest) = self.parked.remove_slowest() else { return };
             let reason = "the request came too slowly while others were waiting";
             slowest.refuse(Response::problem(408, reason));
             self.pool.run(slowest);
         }
-        self.pool.run(newest);
+        if let Some((session, _)) = self.awaiting_memory.remove(index) {
+            self.pool.run(session);
+        }
     }
 }
 
