@@ -18,6 +18,11 @@ SECTIONS {
         *(.text.*snow* .text.*curve25519* .text.*chacha20* .text.*poly1305* .text.*blake2*)
         *(.text.*8snapshot* .text.*9snapshots* .text.*11status_page*)
 
+        /* Defaults, feeds, and sorting more than 20 items. */
+        *(.text.*12defaults_dir* .text.*3api4feed* .text.*4http4feed*)
+        *(.text.*9quicksort* .text.*8heapsort* .text.*7ipnsort* .text.*driftsort* .text.*5drift4sort*)
+        *(.text.*median3_rec* .text.*sort4_stable* .text.*sort8_stable* .text.*small_sort_general*)
+
         /* The commands that talk to a sidecar, and the demo. */
         *(.text.*3cli6client* .text.*3cli8commands* .text.*3cli6import* .text.*3cli6ndjson*)
         *(.text.*3cli5input* .text.*3cli4demo* .text.*7process*Command*)
