@@ -9,6 +9,7 @@ use crate::http::handler;
 use crate::http::request_memory::Reservation;
 use crate::http::transaction::Server;
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
+use crate::sys::listeners::RETRY_PAUSE;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::Socket;
 use std::collections::VecDeque;
@@ -23,9 +24,6 @@ const MAX_AGE: Duration = Duration::from_secs(2);
 
 /// A younger connection is not displaced, so that requests can complete even during a flood.
 const MIN_AGE: Duration = Duration::from_millis(25);
-
-/// The pause after accepting has failed, usually for lack of descriptors.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// A listener that does not block.
 pub struct ProbeListener {

@@ -222,7 +222,7 @@ impl Session {
         }
     }
 
-    /// Whether a client that has run out of time is owed a response.
+    /// Whether a request is under way, so that running out of time needs a response.
     pub fn has_request(&self) -> bool {
         matches!(self.stage, Stage::Body(_))
     }

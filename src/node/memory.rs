@@ -56,7 +56,8 @@ const THREADS: u64 = 64;
 /// One of them, with its connection. Measured: 38 to 45 KiB.
 const THREAD_BYTES: u64 = 45 * KIB;
 
-/// A connection without a thread. Measured: 2 KiB, and as much again for an unfinished short request.
+/// A connection without a thread. Its socket was measured at 1.5 KiB; the rest is for an unfinished
+/// short request.
 const CONNECTION_BYTES: u64 = 4 * KIB;
 
 /// The number of those scales with the quota, in steps and within bounds.

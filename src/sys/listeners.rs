@@ -16,7 +16,7 @@ pub const CLIENT_BACKLOG: i32 = u16::MAX as i32;
 pub const SHORT_BACKLOG: i32 = 128;
 
 /// The pause after accepting has failed, usually for lack of descriptors.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Listens on all `addresses`, skipping IPv6 ones where there is no IPv6. Duplicates, and addresses that
 /// a wildcard covers, share a socket. Errors name the two settings.
