@@ -6,7 +6,7 @@
 mod support;
 
 use gossip_sidecar::{
-    Entry, Errand, Exchange, Known, Limits, Merged, Message, Next, Prefix, Put, Store,
+    Bucket, Entry, Errand, Exchange, Known, Limits, Merged, Message, Next, Put, Store,
 };
 use gossip_sidecar::{Version, write_record};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
@@ -174,7 +174,7 @@ fn stores_that_differ() -> (Store, Store) {
 
 /// A store whose entries are all in one shard, which takes many pieces to send.
 fn store_with_a_large_shard() -> Store {
-    let shard = Prefix::ROOT.child(1).and_then(|bucket| bucket.child(1)).expect("it has children");
+    let shard = Bucket::ROOT.child(1).and_then(|bucket| bucket.child(1)).expect("it has children");
     let value = |key: &String| support::value(key, Version::new(WALL_MS, 0, 9), &[b'x'; 100]);
     let values: Vec<Entry> = support::keys_in(shard, "key", 3_000).iter().map(value).collect();
     support::store_with(3, &values)

@@ -63,7 +63,7 @@ pub fn contents(store: &Store) -> BTreeMap<Box<str>, Entry> {
 pub fn assert_consistent(store: &Store) {
     let mut root = Digest::default();
     let (mut bytes, mut live, mut due) = (0, 0, Vec::new());
-    let now_ms = store.now_ms(WALL_MS);
+    let now_ms = store.cluster_time_ms(WALL_MS);
     for (key, entry) in contents(store) {
         root.add(Item { hash: key_hash(&key), version: entry.version });
         bytes += key.len() as u64 + ENTRY_OVERHEAD_BYTES;

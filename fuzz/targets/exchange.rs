@@ -45,7 +45,7 @@ impl Scene {
             age_ms: 0,
             is_isolated: self.is_isolated,
             tombstone_ttl_ms: TOMBSTONE_TTL_MS,
-            is_ready: !self.is_isolated,
+            has_map: !self.is_isolated,
             trusts_responder: true,
             news: NewsSupport::Offered,
             ..Identity::default()
@@ -176,7 +176,7 @@ fuzz_target!(|bytes: &[u8]| {
 
     // An exchange that a peer has opened does not move our time, and moves our versions only up to a
     // limit.
-    assert_eq!(ours.now_ms(WALL_MS), WALL_MS, "the peer has set our clock");
+    assert_eq!(ours.cluster_time_ms(WALL_MS), WALL_MS, "the peer has set our clock");
     let _ = ours.put("a new key of ours", Vec::new(), None, WALL_MS);
     let own = ours.entry("a new key of ours").expect("it was just written");
     assert!(own.version.ms() <= WALL_MS + MAX_CLOCK_LEAD_MS + 1, "{}", own.version);

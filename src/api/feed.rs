@@ -12,7 +12,7 @@
 use crate::api::encoding::Sink;
 use crate::api::preconditions::Position;
 use crate::api::representation::{KeyState, Representation::Lines};
-use crate::api::response::TooLarge;
+use crate::api::response::NeedsMemory;
 use crate::core::sort::sort_by;
 use crate::core::store::{Change, Scope, Store};
 
@@ -82,8 +82,8 @@ impl Feed {
         out: &mut String,
         room: usize,
         wall_ms: u64,
-    ) -> Result<FeedStep, TooLarge> {
-        let piece = &mut EventWriter { out, room, now_ms: store.now_ms(wall_ms) };
+    ) -> Result<FeedStep, NeedsMemory> {
+        let piece = &mut EventWriter { out, room, now_ms: store.cluster_time_ms(wall_ms) };
         if self.is_reset() || store.changes.since(self.seen).is_none() {
             // An empty id clears the client's. Otherwise it could resume elsewhere with half a copy.
             let id = if std::mem::take(&mut self.has_foreign_id) { "id: \n" } else { "" };
@@ -162,7 +162,7 @@ impl Feed {
         &mut self,
         store: &mut Store,
         piece: &mut EventWriter<'_>,
-    ) -> Result<(), TooLarge> {
+    ) -> Result<(), NeedsMemory> {
         let FeedStage::State { after, is_next } = &mut self.stage else { return Ok(()) };
         if !store.extend_order() {
             *is_next = false;
@@ -222,11 +222,11 @@ struct EventWriter<'a> {
 
 impl EventWriter<'_> {
     /// Returns whether the event fitted. One that would not even fit alone is an error.
-    fn write(&mut self, item: &KeyState<'_>, id: Option<Position>) -> Result<bool, TooLarge> {
+    fn write(&mut self, item: &KeyState<'_>, id: Option<Position>) -> Result<bool, NeedsMemory> {
         let out = &mut *self.out;
         let bytes = EVENT_OVERHEAD_BYTES + Lines.measure(item);
         if out.len() + bytes > self.room {
-            return if out.is_empty() { Err(TooLarge { bytes }) } else { Ok(false) };
+            return if out.is_empty() { Err(NeedsMemory { bytes }) } else { Ok(false) };
         }
         out.push_str(match item.value() {
             Some(_) => "event: put\n",

@@ -6,7 +6,7 @@ use crate::api::encoding::{Allocate, BodyWriter, Sink, fill, measure};
 use crate::api::json;
 use crate::api::json_input::Json;
 use crate::api::preconditions::{ETag, Preconditions};
-use crate::api::response::{JSON, Response, TooLarge};
+use crate::api::response::{JSON, NeedsMemory, Response};
 use crate::core::store::{Entry, InOrder, Store};
 
 /// The response to the evaluation of one flag.
@@ -17,7 +17,7 @@ pub fn evaluate(
     max_bytes: usize,
     allocate: Allocate<'_>,
     wall_ms: u64,
-) -> Result<Response, TooLarge> {
+) -> Result<Response, NeedsMemory> {
     let Some(entry) = store.find(key, wall_ms) else {
         let details = format!("the map has no key {key}");
         let write = |out: &mut BodyWriter| write_failure(out, name, "FLAG_NOT_FOUND", &details);
@@ -36,7 +36,7 @@ pub fn evaluate_all(
     max_bytes: usize,
     allocate: Allocate<'_>,
     wall_ms: u64,
-) -> Result<Response, TooLarge> {
+) -> Result<Response, NeedsMemory> {
     let etag = Some(ETag::of_prefix(store, prefix, wall_ms));
     if preconditions.client_has(etag) {
         return Ok(Response::not_modified(etag));
@@ -76,13 +76,13 @@ fn respond(
     write: &dyn Fn(&mut BodyWriter),
     max_bytes: usize,
     allocate: Allocate<'_>,
-) -> Result<Response, TooLarge> {
+) -> Result<Response, NeedsMemory> {
     let bytes = measure(write);
     if bytes > max_bytes {
         return Ok(unavailable("the response would be longer than twice MAX_VALUE_BYTES"));
     }
 
-    let body = fill(allocate(bytes).ok_or(TooLarge { bytes })?, write);
+    let body = fill(allocate(bytes).ok_or(NeedsMemory { bytes })?, write);
     Ok(Response { status, ..Response::ok(JSON, body) })
 }
 

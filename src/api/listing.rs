@@ -3,7 +3,7 @@
 use crate::api::encoding::{Allocate, BodyWriter, Sink, fill, measure, percent_encode};
 use crate::api::json;
 use crate::api::preconditions::{ETag, Preconditions};
-use crate::api::response::{Response, TooLarge};
+use crate::api::response::{NeedsMemory, Response};
 use crate::core::store::{Entry, InOrder};
 
 pub const DEFAULT_PAGE_KEYS: usize = 1_000;
@@ -65,7 +65,7 @@ pub fn list(
     preconditions: &Preconditions,
     allocate: Allocate<'_>,
     wall_ms: u64,
-) -> Result<Response, TooLarge> {
+) -> Result<Response, NeedsMemory> {
     let etag = Some(ETag::of_prefix(store, &listing.prefix, wall_ms));
     if let Some(response) = Response::to_conditional_read(preconditions, etag) {
         return Ok(response);
@@ -77,7 +77,7 @@ pub fn list(
     };
 
     let bytes = page.bytes + page.entries.len() + r#"{"keys":[],"more":false}\n"#.len();
-    let body = fill(allocate(bytes).ok_or(TooLarge { bytes })?, &write);
+    let body = fill(allocate(bytes).ok_or(NeedsMemory { bytes })?, &write);
     Ok(Response { etag, has_more: Some(page.has_more), ..Response::text(body, json) })
 }
 

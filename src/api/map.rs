@@ -4,7 +4,7 @@ use crate::api::encoding::{Allocate, BodyWriter, fill, measure};
 use crate::api::json_input::Json;
 use crate::api::preconditions::{ETag, Preconditions};
 use crate::api::representation::{KeyState, Representation};
-use crate::api::response::{JSON, OCTET_STREAM, Response, TooLarge};
+use crate::api::response::{JSON, NeedsMemory, OCTET_STREAM, Response};
 use crate::core::sort::sort_by;
 use crate::core::store::{Entry, Pairs, Put, Store, WallTime};
 
@@ -23,7 +23,7 @@ pub fn get(
     preconditions: &Preconditions,
     allocate: Allocate<'_>,
     wall_ms: u64,
-) -> Result<Response, TooLarge> {
+) -> Result<Response, NeedsMemory> {
     let find = |key| store.find(key, wall_ms).map(|entry| KeyState::present(key, entry));
     let (mut only, mut several) = (None, Vec::new());
     match keys {
@@ -44,10 +44,10 @@ pub fn get(
     if found.is_empty() {
         return Ok(Response::problem(404, "none of these keys is present"));
     }
-    let now_ms = store.now_ms(wall_ms);
+    let now_ms = store.cluster_time_ms(wall_ms);
     let write = |out: &mut BodyWriter| representation.write(out, found, now_ms);
     let bytes = measure(&write);
-    let body = fill(allocate(bytes).ok_or(TooLarge { bytes })?, &write);
+    let body = fill(allocate(bytes).ok_or(NeedsMemory { bytes })?, &write);
     let expires_ms = only.and_then(Entry::expires_ms);
     let is_default = only.is_some_and(Entry::is_default);
     let written = only.filter(|_| !is_default).map(|entry| entry.version);

@@ -5,7 +5,7 @@ use crate::api::feed::latest_of_each;
 use crate::api::listing::Listing;
 use crate::api::preconditions::{ETag, Position};
 use crate::api::representation::{KeyState, Representation};
-use crate::api::response::{Response, TooLarge};
+use crate::api::response::{NeedsMemory, Response};
 use crate::core::store::{Entry, InOrder, Scope, Store};
 
 /// A longer link is omitted, since clients limit the length of headers.
@@ -39,7 +39,7 @@ impl Query {
         room: Room,
         allocate: Allocate<'_>,
         wall_ms: u64,
-    ) -> Result<Response, TooLarge> {
+    ) -> Result<Response, NeedsMemory> {
         let at = Position::now(store.store());
         let bytes_of = |entry: &Entry| self.form.measure(&KeyState::present(entry.key(), entry));
         let page = self.listing.page(store, room.page.min(room.response), &bytes_of, wall_ms);
@@ -53,7 +53,7 @@ impl Query {
             etag: Some(ETag::Position(at)),
             has_more: Some(page.has_more),
             next: items.last().filter(|_| page.has_more).and_then(|last| self.next(last.key)),
-            ..self.response(&items, page.bytes, allocate, store.store().now_ms(wall_ms))?
+            ..self.response(&items, page.bytes, allocate, store.store().cluster_time_ms(wall_ms))?
         })
     }
 
@@ -63,9 +63,9 @@ impl Query {
         item_bytes: usize,
         allocate: Allocate<'_>,
         now_ms: u64,
-    ) -> Result<Response, TooLarge> {
+    ) -> Result<Response, NeedsMemory> {
         let bytes = item_bytes + "{}\n".len();
-        let buffer = allocate(bytes).ok_or(TooLarge { bytes })?;
+        let buffer = allocate(bytes).ok_or(NeedsMemory { bytes })?;
         let body = fill(buffer, &|out| self.form.write(out, items, now_ms));
         Ok(Response::ok(self.form.media_type(), body))
     }
@@ -102,7 +102,7 @@ impl Query {
         room: Room,
         allocate: Allocate<'_>,
         wall_ms: u64,
-    ) -> Result<Option<Response>, TooLarge> {
+    ) -> Result<Option<Response>, NeedsMemory> {
         let Some(base) = self.known.filter(|known| known.node == store.node()) else {
             return Ok(None);
         };
@@ -132,7 +132,7 @@ impl Query {
             etag: Some(ETag::Position(at)),
             has_more: Some(has_more),
             delta_base: Some(base),
-            ..self.response(&items, bytes, allocate, store.now_ms(wall_ms))?
+            ..self.response(&items, bytes, allocate, store.cluster_time_ms(wall_ms))?
         }))
     }
 }

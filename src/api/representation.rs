@@ -94,7 +94,7 @@ impl<'a> KeyState<'a> {
     /// The current state of a changed key.
     pub fn of(change: &'a Change, store: &'a Store) -> Self {
         let Change { key, kind } = change;
-        Self { key, entry: store.kept(key), has_expired: *kind == Kind::Expired }
+        Self { key, entry: store.find_including_expired(key), has_expired: *kind == Kind::Expired }
     }
 
     /// Includes a value that has expired but is not purged yet.

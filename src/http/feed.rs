@@ -1,11 +1,11 @@
 //! Streams a feed until the client leaves, reads too slowly, or the node drains.
 
 use crate::api::feed::{COMMENT, Feed, FeedStep};
-use crate::api::{Position, Response, TooLarge};
+use crate::api::{NeedsMemory, Position, Response};
 use crate::core::store::Scope;
+use crate::http::context::{MAX_WAIT_FOR_MEMORY, RequestContext, SMALL_RESPONSE_BYTES};
 use crate::http::output::{self, CutShort, WRITE_TIMEOUT};
 use crate::http::response::feed_head;
-use crate::http::transaction::{MAX_WAIT_FOR_MEMORY, SMALL_RESPONSE_BYTES, Transaction};
 use crate::node::{Counter, LockedStore, Node, Observed, WaitPermits, Watched, wall_ms};
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use crate::sys::sync::Permit;
@@ -37,7 +37,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(16);
 /// Streams a feed to its end, or returns the response that refuses it.
 #[inline(never)]
 pub fn serve(
-    request: &mut Transaction<'_>,
+    request: &mut RequestContext<'_>,
     scope: &Scope,
     last: Option<Position>,
     heartbeat: Duration,
@@ -81,7 +81,7 @@ pub fn serve(
 
 /// A feed on its connection.
 struct Stream<'a> {
-    request: &'a Transaction<'a>,
+    request: &'a RequestContext<'a>,
     node: &'a Node,
     permits: WaitPermits,
     scope: &'a Scope,
@@ -115,7 +115,7 @@ impl Stream<'_> {
 
             let step = self.take_step(store)?;
             match step {
-                Err(TooLarge { bytes }) => self.reserve(bytes)?,
+                Err(NeedsMemory { bytes }) => self.reserve(bytes)?,
                 Ok(FeedStep::GoOn | FeedStep::Reset) => self.reserve_large_piece(),
                 Ok(FeedStep::UpToDate { .. }) if is_draining => return self.send(String::new()),
                 Ok(FeedStep::UpToDate { .. }) if self.sent_at.elapsed() >= self.heartbeat => {
@@ -137,7 +137,7 @@ impl Stream<'_> {
     fn take_step(
         &mut self,
         mut store: LockedStore<'_>,
-    ) -> Result<Result<FeedStep, TooLarge>, CutShort> {
+    ) -> Result<Result<FeedStep, NeedsMemory>, CutShort> {
         let seen = store.changes.watch();
         let Some(feed) = &mut self.feed else { return Ok(Ok(FeedStep::UpToDate { seen })) };
 

@@ -5,9 +5,9 @@
 
 use crate::api::{self, Head, Operation, Response};
 use crate::http::connection::{HttpConnection, Unfinished};
+use crate::http::context::Server;
 use crate::http::handler;
 use crate::http::request_memory::Reservation;
-use crate::http::transaction::Server;
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use crate::sys::listeners::RETRY_PAUSE;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};

@@ -1,8 +1,8 @@
 //! Starts the threads that serve HTTP.
 
+pub use crate::http::context::Server;
 use crate::http::dispatcher::Dispatcher;
 use crate::http::probes::{self, ProbeListener};
-pub use crate::http::transaction::Server;
 use crate::sys::health_socket;
 use crate::sys::sync::lock;
 use crate::sys::threads::supervise;

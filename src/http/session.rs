@@ -4,10 +4,10 @@ use crate::api::request::{Routed, operation_bytes};
 use crate::api::{self, Head, Operation, Response, access};
 use crate::http::body::Body;
 use crate::http::connection::{HttpConnection, MAX_BODY_TIME, Unfinished};
+use crate::http::context::{RequestContext, Server};
 use crate::http::input::{INPUT_BYTES, Pause};
 use crate::http::output::slow_rate;
 use crate::http::request_memory::{Need, Reservation};
-use crate::http::transaction::{Server, Transaction};
 use crate::http::{feed, handler};
 use crate::node::{Counted, Node, RequestKind};
 use crate::sys::pool::Load;
@@ -158,7 +158,7 @@ impl Session {
         }
         self.holding_since = None;
 
-        let transaction = Transaction {
+        let transaction = RequestContext {
             server,
             threads,
             connection: &mut self.connection,
@@ -270,7 +270,7 @@ fn route(node: &Node, head: &Head<'_>, is_tcp: bool) -> Routed {
 }
 
 /// Carries out a request and responds. Returns whether the connection stays open.
-fn answer(mut transaction: Transaction<'_>, kind: RequestKind, routed: Routed) -> bool {
+fn answer(mut transaction: RequestContext<'_>, kind: RequestKind, routed: Routed) -> bool {
     let operation = match routed {
         Ok(operation) => operation,
         Err(refusal) => return transaction.finish(kind, refusal),

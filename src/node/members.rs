@@ -18,7 +18,7 @@ pub fn peers_text(members: &Members<SocketAddr>, is_json: bool, now_ms: u64) -> 
 const MAX_NAMED_PEERS: usize = 10;
 
 /// The first few peers, separated by commas, and the number of the rest.
-pub fn enumerate(mut peers: impl Iterator<Item = String>) -> String {
+pub fn join_abridged(mut peers: impl Iterator<Item = String>) -> String {
     let named = peers.by_ref().take(MAX_NAMED_PEERS).collect::<Vec<_>>().join(", ");
     let others = peers.count();
     if others == 0 { named } else { format!("{named} and {others} others") }

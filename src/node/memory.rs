@@ -75,7 +75,7 @@ const BLOCKED_REQUESTS: std::ops::RangeInclusive<u64> = 64..=512;
 
 /// The limits, in bytes unless they are counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Totals {
+pub struct MemoryBudget {
     /// The store, filled to its ceiling.
     pub store: u64,
     /// The bodies and long heads of requests, until they are carried out.
@@ -94,7 +94,7 @@ pub struct Totals {
     pub blocked_requests: u64,
 }
 
-impl Totals {
+impl MemoryBudget {
     pub fn of(config: &Config) -> Self {
         let blocked_requests = (config.max_store_bytes / QUOTA_PER_BLOCKED_REQUEST)
             .clamp(*BLOCKED_REQUESTS.start(), *BLOCKED_REQUESTS.end());
@@ -173,7 +173,7 @@ impl Totals {
 
 /// The limits, and how much of each is in use.
 pub struct Memory {
-    pub totals: Totals,
+    pub totals: MemoryBudget,
     /// `None` if it has no memory limit.
     container: Option<Container>,
     pub connections: Connections,
@@ -199,7 +199,7 @@ pub struct Memory {
 
 impl Memory {
     pub fn new(config: &Config) -> Self {
-        let totals = Totals::of(config);
+        let totals = MemoryBudget::of(config);
         let container = Container::find();
 
         // What the container has beyond the budget goes half to connections, and half to threads.

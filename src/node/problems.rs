@@ -1,6 +1,6 @@
 //! Finds what is wrong with the node. States are looked at when somebody asks, so they cannot go stale.
 
-use super::members::enumerate;
+use super::members::join_abridged;
 use super::state::{CLOCK_WARNING_MS, Node};
 use crate::api::problems::{Problem, ProblemKind, ProblemList};
 use crate::core::gossip::{Member, Members};
@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 pub fn problems(node: &Node) -> ProblemList {
     let is_full = node.store().is_full();
     let members = node.members();
-    let inspection = Inspection { node, members: &members, is_full, now_ms: node.age_ms() };
+    let inspection = Inspection { node, members: &members, is_full, now_ms: node.uptime_ms() };
 
     let mut list = ProblemList::default();
     for &kind in ProblemKind::ALL {
@@ -98,7 +98,7 @@ impl Inspection<'_> {
         let lists_nobody =
             discovery.is_answered() && !discovery.lists_us() && self.members.listed().count() == 0;
 
-        let names = enumerate(config.service.iter().map(|host| host.name.clone()));
+        let names = join_abridged(config.service.iter().map(|host| host.name.clone()));
         let seen = match config.pod_ip {
             Some(ip) if discovery.omits_us() => format!("DNS does not list {ip} under {names}"),
             None if config.has_service && lists_nobody => format!("DNS lists nobody under {names}"),
@@ -156,7 +156,7 @@ fn is_refusing(member: &Member<SocketAddr>) -> bool {
 /// The addresses of the peers, and the last error of the first.
 fn describe<'a>(peers: impl Iterator<Item = &'a Member<SocketAddr>>) -> String {
     let peers: Vec<_> = peers.collect();
-    let addresses = enumerate(peers.iter().map(|member| member.address.to_string()));
+    let addresses = join_abridged(peers.iter().map(|member| member.address.to_string()));
     match peers.iter().find(|member| member.failures > 0) {
         Some(member) => format!("{addresses} ({})", member.last_failure.reason),
         None => addresses,

@@ -105,7 +105,7 @@ impl<'a> Keeper<'a> {
         let mut keeper =
             Self { node, requests, folder, lock: None, saver, warnings: Limiter::new(1) };
         if let Err(error) = lock.and_then(|lock| keeper.begin_with(lock)) {
-            keeper.saver.failed(node.age_ms());
+            keeper.saver.failed(node.uptime_ms());
             keeper.report_failure(&error, false);
         }
 
@@ -114,7 +114,7 @@ impl<'a> Keeper<'a> {
         }
 
         if is_loading {
-            node.lifecycle().end_loading(is_restored, node.age_ms());
+            node.lifecycle().end_loading(is_restored, node.uptime_ms());
         }
         keeper
     }
@@ -160,7 +160,7 @@ impl<'a> Keeper<'a> {
     fn wait_until_due(&self) {
         while lock(self.requests).pending.is_none() && !self.node.lifecycle().awaits_save() {
             let due_ms = self.saver.due_ms(self.node.store().urgency());
-            match due_ms.map(|due_ms| due_ms.saturating_sub(self.node.age_ms())) {
+            match due_ms.map(|due_ms| due_ms.saturating_sub(self.node.uptime_ms())) {
                 Some(0) => return,
                 Some(ms) => std::thread::park_timeout(Duration::from_millis(ms)),
                 None => std::thread::park(),
@@ -193,7 +193,7 @@ impl<'a> Keeper<'a> {
         let prepared = locked.and_then(|()| self.clear_the_way());
         let occasion = request.unwrap_or(Occasion::Running);
         let saved = prepared
-            .inspect_err(|_| self.saver.failed(self.node.age_ms()))
+            .inspect_err(|_| self.saver.failed(self.node.uptime_ms()))
             .and_then(|()| self.saver.save(&mut self.folder, &mut Pacer::new(self.node), occasion));
 
         match saved {
@@ -247,7 +247,7 @@ fn load(node: &Node, folder: &mut Folder) -> Sources {
     let now_ms = wall_ms();
     let new_store = || {
         let mut store = empty_store(&node.config, node.store().node());
-        store.note_time(now_ms, node.age_ms());
+        store.note_time(now_ms, node.uptime_ms());
         store
     };
     let (restored, sources) = restore(folder, &node.config.cluster, &new_store, now_ms);
@@ -315,7 +315,7 @@ impl Host for Pacer<'_> {
     }
 
     fn age_ms(&self) -> u64 {
-        self.node.age_ms()
+        self.node.uptime_ms()
     }
 
     fn pause(&mut self, ms: u64) {

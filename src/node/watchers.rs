@@ -91,7 +91,7 @@ impl Watchers {
             |&(limit, count): &(&Semaphore, usize)| limit.acquire_many(count, Duration::ZERO);
         let acquire = || limits.iter().map(take).collect::<Option<_>>();
         let permits = acquire().or_else(|| {
-            if self.node.age_ms() < self.next_reclaim_ms.load(Relaxed) {
+            if self.node.uptime_ms() < self.next_reclaim_ms.load(Relaxed) {
                 return None;
             }
             self.find_abandoned();
@@ -104,7 +104,7 @@ impl Watchers {
             ended.iter().for_each(Thread::unpark);
             let permits = acquire();
             if permits.is_none() {
-                self.next_reclaim_ms.store(self.node.age_ms() + RECLAIM_PAUSE_MS, Relaxed);
+                self.next_reclaim_ms.store(self.node.uptime_ms() + RECLAIM_PAUSE_MS, Relaxed);
             }
             permits
         });

@@ -129,7 +129,7 @@ impl Links {
 
     fn send_unless_held(&self, state: &mut LinkState) {
         let updates = self.node.store().recent_updates().end();
-        let may_send = state.batching.may_send(updates, self.node.age_ms());
+        let may_send = state.batching.may_send(updates, self.node.uptime_ms());
         if state.batching.holds_until_ms().is_some() {
             self.is_left_to_gossip.store(true, Relaxed);
         }
@@ -140,7 +140,7 @@ impl Links {
 
     fn send(&self, state: &mut LinkState) {
         state.retry_at_ms = None;
-        let peers = state.outbox.peers_with_news(&self.node.store(), self.node.age_ms());
+        let peers = state.outbox.peers_with_news(&self.node.store(), self.node.uptime_ms());
         for peer in peers {
             match self.send_to(state, peer) {
                 Ok(true) => {}
@@ -164,7 +164,7 @@ impl Links {
             return Ok(false);
         }
 
-        let now_ms = node.age_ms();
+        let now_ms = node.uptime_ms();
         for _ in 0..MAX_BATCHES_AT_ONCE {
             let has_room = self.read_answers(state, peer)?;
             let Some(link) = state.kept.get(peer, Instant::now()) else { return Ok(false) };
@@ -195,7 +195,7 @@ impl Links {
         let link = state.kept.get(peer, Instant::now()).ok_or(ErrorKind::NotConnected)?;
         let (answer, has_room) = link.poll()?;
         if let Some(position) = answer {
-            state.outbox.acknowledged(peer, position, self.node.age_ms());
+            state.outbox.acknowledged(peer, position, self.node.uptime_ms());
         }
         Ok(has_room)
     }
@@ -210,7 +210,7 @@ impl Links {
 
     /// Wakes the gossip thread only if it would be too late by itself, since that costs as much as the news.
     fn wake_gossip_if_needed(&self, state: &mut LinkState) {
-        let now_ms = self.node.age_ms();
+        let now_ms = self.node.uptime_ms();
         let has_new_need = state.outbox.peers_to_call().count() > state.known_needs;
         let call_at_ms = has_new_need.then_some(now_ms);
         let check_at_ms = state.outbox.unanswered().next().map(|_| now_ms + MIN_TIMEOUT_MS);

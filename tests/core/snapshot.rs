@@ -6,7 +6,7 @@ use crate::support::{
 };
 use gossip_sidecar::disk::{SNAPSHOT_STEP_BYTES, SnapshotWriter, read_snapshot};
 use gossip_sidecar::{
-    Identity, Limits, MAX_CLOCK_LEAD_MS, MAX_PENDING, Members, Prefix, Recovery, SHARDS, Store,
+    Bucket, Identity, Limits, MAX_CLOCK_LEAD_MS, MAX_PENDING, Members, Recovery, SHARDS, Store,
     Summary, Version,
 };
 
@@ -83,7 +83,7 @@ fn every_kind_of_entry_comes_back_even_from_an_oversized_shard() {
     let _ = saved.put("", Vec::new(), None, WALL_MS);
     let _ = saved.put("two\nlines ✓", b"\n\nend 1 \xff".to_vec(), None, WALL_MS);
     let _ = saved.put("expiring", b"soon".to_vec(), Some(60_000), WALL_MS);
-    for key in keys_in(Prefix::of(u64::MAX, 2), "large", 10) {
+    for key in keys_in(Bucket::of(u64::MAX, 2), "large", 10) {
         let _ = saved.put(&key, vec![7; SNAPSHOT_STEP_BYTES / 3], None, WALL_MS);
     }
     let (restored, _) = restore(&save(&mut saved), 2);
@@ -94,7 +94,7 @@ fn every_kind_of_entry_comes_back_even_from_an_oversized_shard() {
 
 #[test]
 fn a_shard_that_shrinks_or_grows_while_it_is_copied_loses_nothing() {
-    let keys = keys_in(Prefix::of(0, 2), "key", 600);
+    let keys = keys_in(Bucket::of(0, 2), "key", 600);
     let records: Vec<_> =
         keys.iter().map(|key| value(key, Version::new(WALL_MS, 0, 9), b"")).collect();
     for round in 0..40 {
@@ -234,7 +234,7 @@ fn a_peer_that_saw_only_a_part_of_the_file_does_not_vouch_for_the_rest() {
 
 #[test]
 fn only_an_established_peer_with_the_same_entries_ends_the_withholding() {
-    let starting = Identity { is_ready: false, ..member() };
+    let starting = Identity { has_map: false, ..member() };
     for (peer, withholds) in [(member(), false), (isolated_member(), true), (starting, true)] {
         let mut twin = store_with(2, &values("old", 3));
         let mut restored = restore(&save(&mut twin), 3);
@@ -247,7 +247,7 @@ fn only_an_established_peer_with_the_same_entries_ends_the_withholding() {
 
 #[test]
 fn a_comparison_that_was_cut_short_is_no_verdict() {
-    let deleted = keys_in(Prefix::of(u64::MAX, 2), "deleted", 1).remove(0);
+    let deleted = keys_in(Bucket::of(u64::MAX, 2), "deleted", 1).remove(0);
     let mut node = store_with(1, &values("old", 3 * MAX_PENDING));
     let mut witness = store_with(2, &values("old", 3 * MAX_PENDING));
     let _ = node.put(&deleted, Vec::new(), None, WALL_MS);
@@ -311,7 +311,7 @@ fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minute
     let mut newcomer = store(4);
     for (age_ms, given) in [(60_000, 0), (64_000, 0), (65_000, 3)] {
         let me = recovery.identity(Identity { age_ms, ..member() });
-        let starting = Identity { is_ready: false, ..isolated_member() };
+        let starting = Identity { has_map: false, ..isolated_member() };
         let summary =
             exchange_as((&mut restored, me), (&mut newcomer, starting), WALL_MS).initiator;
         members.record_exchange(Some(4), &summary, age_ms);

@@ -5,7 +5,7 @@
 //! which then shows the whole table.
 
 use crate::support::*;
-use gossip_sidecar::{Identity, Prefix, RECENT_FOR_MS, Store, WIRE_VERSIONS, key_hash};
+use gossip_sidecar::{Bucket, Identity, RECENT_FOR_MS, Store, WIRE_VERSIONS, key_hash};
 use std::fmt::Write;
 
 /// The most payload of an exchange between equal stores, both ways.
@@ -103,7 +103,7 @@ impl Pair {
             (Change::New, Layout::Clustered) => {
                 // The smallest bucket that had room for as many.
                 let depth = (count / differences).ilog2() / 4;
-                let bucket = Prefix::of(self.random.u64(..), depth as u8);
+                let bucket = Bucket::of(self.random.u64(..), depth as u8);
                 keys_in(bucket, &format!("new-{}", self.trials), differences)
             }
         }

@@ -37,7 +37,7 @@ mutation "an expired value is still readable" src/core/store/map.rs \
     'self.entry(key).filter(|entry| entry.has_value(self.now_ms(wall_ms)))' \
     'self.entry(key).filter(|entry| entry.has_value(self.now_ms(wall_ms).min(0)))' --test core_tests store::
 mutation "a value that expired on its way is merged as a value" src/core/store/merge.rs \
-    'ms <= forget_up_to_ms' 'ms == 0' --test core_tests scenarios::swarm
+    'ms <= purge_horizon_ms' 'ms == 0' --test core_tests scenarios::swarm
 mutation "a value that expires gets a new version" src/core/store/entry.rs \
     'Self::new(self.key(), self.version, []' \
     'Self::new(self.key(), Version::new(ms, 0, 0), []' --test core_tests scenarios::swarm
@@ -312,7 +312,7 @@ mutation "a turn is held in memory whole" src/core/exchange/reply.rs \
 mutation "a large record is sent before there is room for it" src/core/exchange/reply.rs \
     'self.turn.sends_large_next = is_large && !self.turn.sends_large_next;' 'let _ = is_large;' --test core_tests exchange::turns
 mutation "a newcomer asks for everything a step after it has looked at its store" src/core/exchange/mod.rs \
-    'exchange.say(Message::List(Prefix::ROOT, Vec::new()));' 'exchange.ask(Prefix::ROOT);' --test core_tests exchange::turns
+    'exchange.say(Message::List(Bucket::ROOT, Vec::new()));' 'exchange.ask(Bucket::ROOT);' --test core_tests exchange::turns
 mutation "a shard whose records fill a piece is sent no further" src/core/exchange/reply.rs \
     'self.turn.bytes_sent += bytes.len();' 'self.turn.bytes_sent += bytes.len(); self.turn.rest_of_bucket.truncate(1);' --test core_tests exchange::turns
 mutation "a turn ends in the middle of a shard" src/core/exchange/reply.rs \

@@ -90,7 +90,7 @@ impl JournalEnd {
 
 /// The lines that begin the progress in a batch, as of the beginning of the save.
 pub(super) fn node_lines(store: &Store, wall_ms: u64) -> String {
-    let expired_ms = store.peer_clocks.forget_up_to_ms(wall_ms);
+    let expired_ms = store.peer_clocks.purge_horizon_ms(wall_ms);
     let lines = format!("\nnode {:08x} {expired_ms:012x}\n", store.node());
     if store.is_out_of_touch(wall_ms) { lines + OUT_OF_TOUCH + "\n" } else { lines }
 }

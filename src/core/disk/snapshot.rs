@@ -4,7 +4,7 @@ use super::contents::{
     Part, Progress, Rejection, Visitor, checkpoint_lines, progress_lines, read_line, read_messages,
 };
 use crate::core::gossip::Recovery;
-use crate::core::store::{Cursor, Prefix, SHARD_DEPTH, Store, parse_hex};
+use crate::core::store::{Bucket, Cursor, SHARD_DEPTH, Store, parse_hex};
 use crate::core::wire::{write_record, write_seen};
 use siphasher::sip::SipHasher13;
 use std::hash::Hasher;
@@ -27,7 +27,7 @@ pub const SNAPSHOT_BUFFER_BYTES: usize = 64 * 1024;
 pub struct SnapshotWriter {
     former_ids: Vec<(u32, u64)>,
     /// The shard that is being copied.
-    next: Option<Prefix>,
+    next: Option<Bucket>,
     cursor: Cursor,
     /// The hashes left of the previous shard, if its table was rebuilt while it was being copied.
     deferred: Vec<u64>,
@@ -43,7 +43,7 @@ impl SnapshotWriter {
         let mut out = format!("{FIRST_LINE}\ncluster {cluster}\nnode {node:08x}\n").into_bytes();
         write_seen(&mut out, &store.seen());
         let former_ids = recovery.ids_to_save();
-        Self { former_ids, out, next: Some(Prefix::of(0, SHARD_DEPTH)), ..Self::default() }
+        Self { former_ids, out, next: Some(Bucket::of(0, SHARD_DEPTH)), ..Self::default() }
     }
 
     /// Copies the next part of the store; returns whether there is more. Call [`Self::flush`] next.

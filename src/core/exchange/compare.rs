@@ -3,7 +3,7 @@
 use super::{Exchange, MAX_LISTED_ENTRIES, MAX_PENDING, Opening, ToSend, Turn};
 use crate::core::sort::sort;
 use crate::core::store::{
-    Digest, ENTRY_OVERHEAD_BYTES, FAN_OUT, Item, MAX_DEPTH, Prefix, SHARD_DEPTH, SHARDS, Store,
+    Bucket, Digest, ENTRY_OVERHEAD_BYTES, FAN_OUT, Item, MAX_DEPTH, SHARD_DEPTH, SHARDS, Store,
     Version, digit_at, key_hash, within_shards,
 };
 use crate::core::wire::{MAX_LINE_ITEMS, Message};
@@ -37,7 +37,7 @@ impl Exchange {
             *count = count.wrapping_sub(u64::from(ours.is_none()));
         }
         if ours > Some(theirs) {
-            self.send(Prefix::leaf(hash), false);
+            self.send(Bucket::leaf(hash), false);
         }
         ours
     }
@@ -51,8 +51,8 @@ impl Exchange {
         if unexplained != (0, 0) {
             let updates = store.recent_updates().explain(unexplained, &told);
             match updates.filter(|_| self.may_send_unasked()) {
-                Some(hashes) => hashes.iter().for_each(|&it| self.send(Prefix::leaf(it), false)),
-                None => return self.ask(Prefix::ROOT),
+                Some(hashes) => hashes.iter().for_each(|&it| self.send(Bucket::leaf(it), false)),
+                None => return self.ask(Bucket::ROOT),
             }
         }
         if let Some((shard, theirs)) = check {
@@ -66,14 +66,14 @@ impl Exchange {
     pub(super) fn say_check(&mut self, store: &Store) {
         if self.salt % EXCHANGES_PER_CHECK == 0 {
             let number = self.salt / EXCHANGES_PER_CHECK % SHARDS as u64;
-            let shard = Prefix::of(number << (64 - 4 * SHARD_DEPTH), SHARD_DEPTH);
+            let shard = Bucket::of(number << (64 - 4 * SHARD_DEPTH), SHARD_DEPTH);
             let digest = self.salted_digest(store, shard).salted(self.salt);
             self.say(Message::Check(shard, digest));
         }
     }
 
     /// Describes a differing bucket: by its items if they are few, else by its children's digests.
-    pub(super) fn question(&mut self, store: &Store, bucket: Prefix) -> Message {
+    pub(super) fn question(&mut self, store: &Store, bucket: Bucket) -> Message {
         if self.count(store, bucket) > MAX_LISTED_ENTRIES && bucket.depth() < MAX_DEPTH {
             return Message::Row(bucket, self.row(store, bucket));
         }
@@ -86,7 +86,7 @@ impl Exchange {
         Message::List(bucket, items)
     }
 
-    pub(super) fn compare_row(&mut self, store: &Store, of: Prefix, row: &[Option<u32>; FAN_OUT]) {
+    pub(super) fn compare_row(&mut self, store: &Store, of: Bucket, row: &[Option<u32>; FAN_OUT]) {
         let ours = self.row(store, of);
         for (index, &theirs) in row.iter().enumerate() {
             let Some(child) = of.child(index) else { return };
@@ -98,9 +98,9 @@ impl Exchange {
         }
     }
 
-    pub(super) fn compare_list(&mut self, store: &Store, bucket: Prefix, items: &[Item]) {
+    pub(super) fn compare_list(&mut self, store: &Store, bucket: Bucket, items: &[Item]) {
         // The list supersedes the root digest.
-        let is_first_turn = bucket == Prefix::ROOT && self.turn.opening.take().is_some();
+        let is_first_turn = bucket == Bucket::ROOT && self.turn.opening.take().is_some();
         // The peer cannot have said yet what it has seen, so it gets another turn.
         if is_first_turn && self.me.is_isolated && !store.seen_revisions.is_empty() {
             return self.ask(bucket);
@@ -124,7 +124,7 @@ impl Exchange {
         sort(&mut hashes);
         hashes.dedup();
         for hash in hashes {
-            let bucket = Prefix::leaf(hash);
+            let bucket = Bucket::leaf(hash);
             let (ours, theirs) = (in_bucket(ours, bucket), in_bucket(theirs, bucket));
             let our_best = ours.iter().rfind(|item| !theirs.contains(item));
             let their_best = theirs.iter().rfind(|item| !ours.contains(item));
@@ -150,7 +150,7 @@ impl Exchange {
         }
     }
 
-    pub(super) fn ask(&mut self, bucket: Prefix) {
+    pub(super) fn ask(&mut self, bucket: Bucket) {
         if self.can_queue() {
             self.turn.to_ask.push_back(bucket);
         } else {
@@ -159,7 +159,7 @@ impl Exchange {
         }
     }
 
-    pub(super) fn send(&mut self, bucket: Prefix, peer_lacks_key: bool) {
+    pub(super) fn send(&mut self, bucket: Bucket, peer_lacks_key: bool) {
         match self.can_queue() {
             true => self.turn.to_send.push(ToSend { bucket, peer_lacks_key }),
             false => self.cut_short(),
@@ -171,23 +171,23 @@ impl Exchange {
         to_ask.len() + wanted.len() + lacked.len() + to_send.len() < MAX_PENDING
     }
 
-    fn count(&mut self, store: &Store, bucket: Prefix) -> usize {
+    fn count(&mut self, store: &Store, bucket: Bucket) -> usize {
         let is_stored = bucket.depth() <= SHARD_DEPTH;
         if is_stored { store.digest(bucket).count } else { self.items(store, bucket).len() }
     }
 
-    fn row(&mut self, store: &Store, of: Prefix) -> [Option<u32>; FAN_OUT] {
+    fn row(&mut self, store: &Store, of: Bucket) -> [Option<u32>; FAN_OUT] {
         self.children(store, of).map(|digest| digest.salted(self.salt))
     }
 
-    fn salted_digest(&mut self, store: &Store, shard: Prefix) -> Digest {
+    fn salted_digest(&mut self, store: &Store, shard: Bucket) -> Digest {
         let mut digest = Digest::default();
         self.children(store, shard).into_iter().for_each(|child| digest.join(child));
         digest
     }
 
     /// The store keeps digests down to the shards. Deeper ones are computed, so they can be salted.
-    fn children(&mut self, store: &Store, of: Prefix) -> [Digest; FAN_OUT] {
+    fn children(&mut self, store: &Store, of: Bucket) -> [Digest; FAN_OUT] {
         let (mut digests, salt) = ([Digest::default(); FAN_OUT], self.salt);
         let mut add = |item: Item| {
             let digest = Digest { xor: item.salted_fingerprint(salt), count: 1 };
@@ -206,7 +206,7 @@ impl Exchange {
     }
 
     /// The sorted items of a bucket within one shard.
-    pub(super) fn items(&mut self, store: &Store, bucket: Prefix) -> &[Item] {
+    pub(super) fn items(&mut self, store: &Store, bucket: Bucket) -> &[Item] {
         // Of two nested buckets the outer one sorts first.
         let wanted = bucket.min(store.shard(bucket.first()).slice_at(bucket.first()));
         self.scanned.take_if(|(scanned, _)| *scanned != wanted);
@@ -215,7 +215,7 @@ impl Exchange {
     }
 }
 
-fn in_bucket(sorted: &[Item], bucket: Prefix) -> &[Item] {
+fn in_bucket(sorted: &[Item], bucket: Bucket) -> &[Item] {
     let start = sorted.partition_point(|item| item.hash < bucket.first());
     let end = sorted.partition_point(|item| item.hash <= bucket.last());
     &sorted[start..end]

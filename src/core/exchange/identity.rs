@@ -20,7 +20,7 @@ pub struct Identity {
     pub withholds_up_to: Option<Version>,
     pub tombstone_ttl_ms: u64,
     /// Whether it has caught up with its cluster since it started.
-    pub is_ready: bool,
+    pub has_map: bool,
     /// Whether the address that it contacts is a member's.
     pub trusts_responder: bool,
     /// Whether it asks that member for the addresses of other pods.

@@ -2,8 +2,8 @@
 
 use super::{Attribute, Exchange, MAX_TURNS, NewsSupport, Next, Opening, Role};
 use crate::core::store::{
-    END_OF_TIME_MS, Entry, MAX_CLOCK_AGE_MS, MAX_RECEIPTS, MAX_RECENT_UPDATES, MAX_SEEN, Merged,
-    Prefix, Store,
+    Bucket, END_OF_TIME_MS, Entry, MAX_CLOCK_AGE_MS, MAX_RECEIPTS, MAX_RECENT_UPDATES, MAX_SEEN,
+    Merged, Store,
 };
 use crate::core::wire::{Hello, Message, Refusal, write_seen};
 use std::net::IpAddr;
@@ -184,14 +184,14 @@ impl Exchange {
     }
 
     /// Questions must ascend without overlap, which bounds the work that one turn can cause.
-    fn check_order(&mut self, bucket: Prefix) -> Result<(), Refusal> {
+    fn check_order(&mut self, bucket: Bucket) -> Result<(), Refusal> {
         let before = self.turn.asked_up_to.replace(bucket.last());
         if before < Some(bucket.first()) { Ok(()) } else { Err(Refusal::Grammar) }
     }
 
     fn hear_request(&mut self, hashes: &[u64], peer_lacks_key: bool) -> Result<(), Refusal> {
         self.offered = self.offered.checked_sub(hashes.len()).ok_or(Refusal::Grammar)?;
-        hashes.iter().for_each(|&hash| self.send(Prefix::leaf(hash), peer_lacks_key));
+        hashes.iter().for_each(|&hash| self.send(Bucket::leaf(hash), peer_lacks_key));
         Ok(())
     }
 
@@ -245,7 +245,7 @@ impl Exchange {
             summary.complete || summary.purged == 0 && self.me.withholds_up_to.is_none();
         summary.confirmed = !summary.peer_is_draining && !self.peer_misses;
         if summary.caught_up {
-            store.has_caught_up(summary.peer_is_full);
+            store.clear_full_flag(summary.peer_is_full);
         }
         if !self.misses {
             // In a longer exchange, news may have brought the responder what it lacked at that revision.
@@ -268,7 +268,7 @@ impl Exchange {
     /// Assumes that the responder read its clock halfway through the exchange, and allows for ours
     /// having been set meanwhile. A slow exchange gives no usable reading.
     fn clock_offset_ms(&self, store: &Store, ahead_ms: i64) -> Option<i64> {
-        let took_ms = store.age_ms(self.heard_at_ms).saturating_sub(self.hello_at_age_ms);
+        let took_ms = store.uptime_ms(self.heard_at_ms).saturating_sub(self.hello_at_age_ms);
         let passed_ms = self.heard_at_ms.wrapping_sub(self.hello_clock_ms) as i64;
         let set_by_ms = passed_ms.saturating_sub_unsigned(took_ms);
         (took_ms < MAX_CLOCK_AGE_MS).then(|| ahead_ms - set_by_ms - took_ms as i64 / 2)

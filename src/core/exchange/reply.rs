@@ -6,7 +6,7 @@ use super::{
 };
 use crate::core::sort::{sort, sort_by};
 use crate::core::store::{
-    END_OF_TIME_MS, Entry, Known, MAX_DEPTH, MAX_RECENT_KEY_BYTES, Prefix, SHARD_DEPTH, Store,
+    Bucket, END_OF_TIME_MS, Entry, Known, MAX_DEPTH, MAX_RECENT_KEY_BYTES, SHARD_DEPTH, Store,
     Version, shard_of,
 };
 use crate::core::wire::{
@@ -98,7 +98,7 @@ impl Exchange {
             hashes.dedup();
         }
         // Several peers may fill a newcomer at once, so each starts with a different shard.
-        let first = Prefix::of(self.salt, SHARD_DEPTH).first();
+        let first = Bucket::of(self.salt, SHARD_DEPTH).first();
         let to_send = &mut self.turn.to_send;
         let rank = |next: &ToSend| (next.bucket.first() ^ first, *next);
         sort_by(to_send, |one, other| rank(one) < rank(other));

@@ -60,7 +60,7 @@ impl<P: Address> Scheduler<P> {
     }
 
     /// Brings our news to the peers that a node of an older release has delegated to us.
-    pub fn take_over(&mut self, Subtree { tree, size }: Subtree) {
+    pub fn relay_known_update(&mut self, Subtree { tree, size }: Subtree) {
         let is_small_group = self.peers.active.len() <= MAX_DIRECT_PEERS;
         // The second tree only repeats the first, in an order that this node does not keep.
         let size = match tree {

@@ -111,16 +111,16 @@ impl Digest {
 ///
 /// Its text form is its digits; that of the root is `-`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Prefix {
+pub struct Bucket {
     /// The digits, left-aligned; the remaining bits are zero.
     bits: u64,
     /// The number of digits, at most [`MAX_DEPTH`].
     depth: u8,
 }
 
-impl Prefix {
+impl Bucket {
     /// The bucket of all keys.
-    pub const ROOT: Prefix = Prefix { bits: 0, depth: 0 };
+    pub const ROOT: Bucket = Bucket { bits: 0, depth: 0 };
 
     /// The bucket at `depth` that holds `hash`.
     pub fn of(hash: u64, depth: u8) -> Self {
@@ -181,7 +181,7 @@ impl Prefix {
     }
 }
 
-impl fmt::Display for Prefix {
+impl fmt::Display for Bucket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.depth {
             0 => f.write_str("-"),
@@ -192,7 +192,7 @@ impl fmt::Display for Prefix {
     }
 }
 
-impl fmt::Debug for Prefix {
+impl fmt::Debug for Bucket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
@@ -221,13 +221,13 @@ mod tests {
 
         #[test]
         fn prefixes_round_trip_and_nest(hash: u64, depth in 0..=MAX_DEPTH) {
-            let prefix = Prefix::of(hash, depth);
+            let prefix = Bucket::of(hash, depth);
             prop_assert!(prefix.contains(hash));
-            prop_assert_eq!(Prefix::parse(&prefix.to_string()), Some(prefix));
+            prop_assert_eq!(Bucket::parse(&prefix.to_string()), Some(prefix));
             if depth < MAX_DEPTH {
                 let digit = (hash >> (60 - 4 * depth)) as usize % FAN_OUT;
                 let child = prefix.child(digit).unwrap();
-                prop_assert_eq!(child, Prefix::of(hash, depth + 1));
+                prop_assert_eq!(child, Bucket::of(hash, depth + 1));
                 prop_assert!(prefix.first() <= child.first() && child.last() <= prefix.last());
             } else {
                 prop_assert_eq!(prefix.child(0), None);
@@ -254,7 +254,7 @@ mod tests {
     #[test]
     fn a_prefix_too_long_or_not_canonical_is_refused() {
         for bad in ["", "--", "A", "g", "0123456789abcdef0"] {
-            assert_eq!(Prefix::parse(bad), None, "{bad:?}");
+            assert_eq!(Bucket::parse(bad), None, "{bad:?}");
         }
     }
 

@@ -23,7 +23,7 @@ impl Store {
         let mut entry = self.arrive(entry, wall_ms);
 
         // A deletion that a pod has kept while it was away must still reach all others, so its time begins anew.
-        let now_ms = self.now_ms(wall_ms);
+        let now_ms = self.cluster_time_ms(wall_ms);
         let is_late = self.expiry_queue.is_late(&entry, now_ms);
         if is_late && self.entry(entry.key()).is_some_and(|ours| ours.has_value(now_ms)) {
             entry = entry.expired_at(now_ms.min(END_OF_TIME_MS - 1));
@@ -36,21 +36,22 @@ impl Store {
         self.clock.observe(entry.version, wall_ms);
         self.peer_clocks.meet_others(wall_ms);
 
-        let forget_up_to_ms = self.peer_clocks.forget_up_to_ms(wall_ms);
-        match entry.expires_ms().filter(|&ms| ms <= forget_up_to_ms) {
+        let purge_horizon_ms = self.peer_clocks.purge_horizon_ms(wall_ms);
+        match entry.expires_ms().filter(|&ms| ms <= purge_horizon_ms) {
             Some(ms) => entry.expired_at(ms),
             None => entry,
         }
     }
 
     fn take(&mut self, mut entry: Entry, wall_ms: u64) -> Merged {
-        let now_ms = self.now_ms(wall_ms);
-        let forget_up_to_ms = self.peer_clocks.forget_up_to_ms(wall_ms);
+        let now_ms = self.cluster_time_ms(wall_ms);
+        let purge_horizon_ms = self.peer_clocks.purge_horizon_ms(wall_ms);
 
         let hash = entry.hash();
         let current = self.shard(hash).get(hash, entry.key_bytes());
-        let is_outdated =
-            || entry.is_tombstone() && self.expiry_queue.pending(&entry, forget_up_to_ms).is_none();
+        let is_outdated = || {
+            entry.is_tombstone() && self.expiry_queue.pending(&entry, purge_horizon_ms).is_none()
+        };
         match current {
             Some(ours) if ours.version >= entry.version => return Merged::Known,
             Some(ours) => entry = outlast(entry, ours, now_ms),
@@ -123,7 +124,7 @@ impl Store {
 
     /// Records that we have everything of a peer. A full peer may lack the same records as we do,
     /// so it proves nothing unless they would fit by now.
-    pub fn has_caught_up(&mut self, peer_is_full: bool) {
+    pub fn clear_full_flag(&mut self, peer_is_full: bool) {
         if !peer_is_full || self.missing <= Some(self.room()) {
             self.missing = None;
         }
@@ -135,27 +136,27 @@ impl Store {
     /// be purged at once; far ahead, our writes would win for years. The median itself is too
     /// imprecise to date writes by.
     pub fn begin_exchange(&mut self, wall_ms: u64) {
-        let now_ms = self.now_ms(wall_ms);
+        let now_ms = self.cluster_time_ms(wall_ms);
         let earliest_ms = now_ms.saturating_sub(MAX_CLOCK_AGE_MS);
         self.clock.advance_to(wall_ms.clamp(earliest_ms, now_ms.saturating_add(MAX_CLOCK_LEAD_MS)));
     }
 
     /// Adopts a peer's tombstone TTL if it is longer than ours.
     pub fn keep_tombstones_like_peer(&mut self, ttl_ms: u64, wall_ms: u64) {
-        self.expiry_queue.keep_tombstones_like_peer(ttl_ms, self.now_ms(wall_ms));
+        self.expiry_queue.keep_tombstones_like_peer(ttl_ms, self.cluster_time_ms(wall_ms));
     }
 
     /// Whether an older release, which counts a tombstone's age from its version and not from the
     /// expiry, would have purged this entry.
     pub fn outlives_legacy(&self, entry: &Entry, wall_ms: u64) -> bool {
-        let pending = self.expiry_queue.pending(entry, self.now_ms(wall_ms));
+        let pending = self.expiry_queue.pending(entry, self.cluster_time_ms(wall_ms));
         matches!(pending, Some((Countdown::FromExpiry, _)))
     }
 
     /// Ages tombstones as older releases do, until `until_ms` but for a minute at most. Otherwise we
     /// would send such a peer the same tombstones in every exchange.
     pub fn age_like_legacy(&mut self, until_ms: u64, wall_ms: u64) {
-        let limit_ms = self.now_ms(wall_ms).saturating_add(LEGACY_AGEING_MS);
+        let limit_ms = self.cluster_time_ms(wall_ms).saturating_add(LEGACY_AGEING_MS);
         self.expiry_queue.legacy_until_ms = until_ms.max(self.legacy_until_ms()).min(limit_ms);
     }
 
@@ -183,7 +184,11 @@ impl Store {
     /// Records that we have everything that a responder had at `revision`.
     pub fn record_seen(&mut self, node: u32, revision: u64, wall_ms: u64) {
         self.seen_revisions.record(node, revision);
-        self.seen_revisions.responded(node, self.age_ms(wall_ms), self.limits.tombstone_ttl_ms / 2);
+        self.seen_revisions.responded(
+            node,
+            self.uptime_ms(wall_ms),
+            self.limits.tombstone_ttl_ms / 2,
+        );
     }
 
     /// Records that a responder, at its `revision`, has had everything up to `our_revision`.
@@ -200,7 +205,7 @@ impl Store {
 
     /// The latest time that this node has reason to believe in.
     pub(crate) fn clock_ms(&self, wall_ms: u64) -> u64 {
-        self.clock.last_ms().max(self.now_ms(wall_ms))
+        self.clock.last_ms().max(self.cluster_time_ms(wall_ms))
     }
 
     /// Merges a record of a snapshot, with half as much room again. The shards of a file are copied at

@@ -10,7 +10,7 @@ impl Store {
     /// [`MAX_PURGED_AT_ONCE`] together; returns how many.
     pub fn purge_expired(&mut self, wall_ms: u64) -> usize {
         let kinds = Countdown::running(self.is_out_of_touch(wall_ms));
-        self.purge_due(kinds, self.peer_clocks.forget_up_to_ms(wall_ms))
+        self.purge_due(kinds, self.peer_clocks.purge_horizon_ms(wall_ms))
     }
 
     /// Follows the writer of a journal to a time that it knew to be right.
@@ -32,14 +32,16 @@ impl Store {
 
     /// The values that have expired, and are not tombstones yet.
     pub(super) fn unpurged_values(&self, wall_ms: u64) -> impl Iterator<Item = &Entry> {
-        self.expiry_queue.ended_values(self.now_ms(wall_ms)).flat_map(|(expires_ms, hash)| {
-            self.with_hash(hash).filter(move |entry| entry.expires_ms() == Some(expires_ms))
-        })
+        self.expiry_queue.ended_values(self.cluster_time_ms(wall_ms)).flat_map(
+            |(expires_ms, hash)| {
+                self.with_hash(hash).filter(move |entry| entry.expires_ms() == Some(expires_ms))
+            },
+        )
     }
 
     /// The time until [`Store::purge_expired`] next has work.
     pub fn next_expiry_in_ms(&self, wall_ms: u64) -> Option<u64> {
-        let now_ms = self.peer_clocks.forget_up_to_ms(wall_ms);
+        let now_ms = self.peer_clocks.purge_horizon_ms(wall_ms);
         let next =
             self.expiry_queue.next(Countdown::running(self.is_out_of_touch(wall_ms)), now_ms);
         next.map(|(end_ms, _)| end_ms.saturating_sub(now_ms))
@@ -47,7 +49,7 @@ impl Store {
 
     /// Whether the tombstones that are due are kept, since no peer may have had them. A full node needs the room.
     pub(crate) fn is_out_of_touch(&self, wall_ms: u64) -> bool {
-        matches!(self.touch, Touch::Until(age_ms) if age_ms < self.age_ms(wall_ms))
+        matches!(self.touch, Touch::Until(age_ms) if age_ms < self.uptime_ms(wall_ms))
             && !self.is_full()
     }
 

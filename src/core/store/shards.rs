@@ -1,6 +1,6 @@
 //! The shards of a store: hash tables, each with its digest.
 
-use super::digest::{Digest, FAN_OUT, Item, Prefix, digit_at};
+use super::digest::{Bucket, Digest, FAN_OUT, Item, digit_at};
 use super::entry::{Entry, PREFETCH_BATCH, prefetch_whole, visit_prefetched};
 use hashbrown::HashTable;
 
@@ -21,16 +21,16 @@ pub fn shard_of(hash: u64) -> usize {
 }
 
 /// The shards that overlap a bucket.
-pub fn shards_of(prefix: Prefix) -> std::ops::Range<usize> {
+pub fn shards_of(prefix: Bucket) -> std::ops::Range<usize> {
     shard_of(prefix.first())..shard_of(prefix.last()) + 1
 }
 
 /// Splits a bucket at the shard boundaries.
-pub fn within_shards(bucket: Prefix) -> impl Iterator<Item = Prefix> {
+pub fn within_shards(bucket: Bucket) -> impl Iterator<Item = Bucket> {
     let depth = bucket.depth().max(SHARD_DEPTH);
     shards_of(bucket).map(move |shard| {
         let first = (shard as u64) << (64 - 4 * SHARD_DEPTH);
-        Prefix::of(first.max(bucket.first()), depth)
+        Bucket::of(first.max(bucket.first()), depth)
     })
 }
 
@@ -140,12 +140,12 @@ impl Shard {
     }
 
     /// The bucket around `hash` that is scanned at once: the shard, or a sixteenth of a large one.
-    pub fn slice_at(&self, hash: u64) -> Prefix {
-        Prefix::of(hash, SHARD_DEPTH + u8::from(self.entries.len() > MAX_UNSLICED_ENTRIES))
+    pub fn slice_at(&self, hash: u64) -> Bucket {
+        Bucket::of(hash, SHARD_DEPTH + u8::from(self.entries.len() > MAX_UNSLICED_ENTRIES))
     }
 
     /// Visits the entries of the shard or of one slice, in no order. Other keys are not read.
-    pub fn scan<'a>(&'a self, bucket: Prefix, visit: &mut dyn FnMut(&'a Entry)) {
+    pub fn scan<'a>(&'a self, bucket: Bucket, visit: &mut dyn FnMut(&'a Entry)) {
         let (is_whole, slice) =
             (bucket.depth() == SHARD_DEPTH, digit_at(SHARD_DEPTH, bucket.first()));
         visit_prefetched(self.entries().filter(|entry| is_whole || entry.slice() == slice), visit);

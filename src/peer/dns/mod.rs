@@ -120,7 +120,7 @@ fn looked_up(node: &Node, name: usize, mut resolution: Resolution<SocketAddr>) {
         }
     }
 
-    let has_changed = node.members().looked_up(name, resolution, node.age_ms());
+    let has_changed = node.members().looked_up(name, resolution, node.uptime_ms());
     if has_changed {
         node.tell(Event::Changed);
     } else {
@@ -131,7 +131,7 @@ fn looked_up(node: &Node, name: usize, mut resolution: Resolution<SocketAddr>) {
 /// Blocks until the next look-up of `config.service[name]` is due.
 fn wait_for_look_up(node: &Node, name: usize) {
     let mut members = node.members();
-    while let wait_ms @ 1.. = members.discovery.due_ms(name).saturating_sub(node.age_ms()) {
+    while let wait_ms @ 1.. = members.discovery.due_ms(name).saturating_sub(node.uptime_ms()) {
         let woken = node.look_up_rescheduled.wait_timeout(members, Duration::from_millis(wait_ms));
         members = woken.unwrap_or_else(PoisonError::into_inner).0;
     }

@@ -4,7 +4,7 @@ use super::{hello, turn};
 use crate::support::{
     WALL_MS, call, contents, exchange_as, isolated_member, member, store, store_with, values,
 };
-use gossip_sidecar::{Exchange, Identity, Message, Next, Prefix, Refusal};
+use gossip_sidecar::{Bucket, Exchange, Identity, Message, Next, Refusal};
 
 #[test]
 fn a_request_for_addresses_is_accepted_in_the_first_turn_and_addresses_never() {
@@ -29,7 +29,7 @@ fn a_request_for_addresses_is_accepted_in_the_first_turn_and_addresses_never() {
 fn what_is_said_at_an_unlisted_address_is_merged_and_counts_for_nothing() {
     for trusts_responder in [true, false] {
         let (mut ours, mut theirs) = (store(1), store_with(2, &values("key", 30)));
-        let newcomer = Identity { trusts_responder, is_ready: false, ..member() };
+        let newcomer = Identity { trusts_responder, has_map: false, ..member() };
         let outcome = exchange_as((&mut ours, newcomer), (&mut theirs, member()), WALL_MS);
         let summary = outcome.initiator;
         assert!(summary.complete && ours.root() == theirs.root());
@@ -51,6 +51,6 @@ fn no_entry_is_purged_on_the_word_of_an_unlisted_address() {
         let outcome = exchange_as((&mut ours, isolated), (&mut theirs, member()), WALL_MS);
         assert_eq!(outcome.initiator.purged, u64::from(trusts_responder));
         assert_eq!(contents(&ours).len(), 30 - usize::from(trusts_responder));
-        assert_eq!(theirs.digest(Prefix::ROOT).count, 29, "it was deleted there");
+        assert_eq!(theirs.digest(Bucket::ROOT).count, 29, "it was deleted there");
     }
 }

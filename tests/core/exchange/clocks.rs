@@ -77,5 +77,5 @@ fn an_initiators_clock_is_not_believed() {
         turn(&mut responder, &mut ours);
         assert_eq!(responder.summary().clock_offset_ms, None);
     }
-    assert_eq!(ours.now_ms(late_ms), late_ms);
+    assert_eq!(ours.cluster_time_ms(late_ms), late_ms);
 }

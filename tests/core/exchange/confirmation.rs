@@ -43,12 +43,12 @@ fn what_is_ordinary_is_not_said() {
 
 #[test]
 fn both_sides_say_that_they_are_starting() {
-    let starting = || Identity { is_ready: false, ..member() };
+    let starting = || Identity { has_map: false, ..member() };
     for (initiator_is, responder_is) in
         [(starting(), member()), (member(), starting()), (starting(), starting())]
     {
         let (mut initiator, mut responder) = (store(1), store_with(2, &values("key", 30)));
-        let expected = (!initiator_is.is_ready, !responder_is.is_ready);
+        let expected = (!initiator_is.has_map, !responder_is.has_map);
         let outcome =
             exchange_as((&mut initiator, initiator_is), (&mut responder, responder_is), WALL_MS);
         let heard = (outcome.responder.peer_is_starting, outcome.initiator.peer_is_starting);

@@ -6,7 +6,7 @@ use crate::support::{
     member, store, store_with, values,
 };
 use gossip_sidecar::{
-    END_OF_TIME_MS, Exchange, Known, MAX_LISTED_ENTRIES, Message, Next, Prefix, Put, RECENT_FOR_MS,
+    Bucket, END_OF_TIME_MS, Exchange, Known, MAX_LISTED_ENTRIES, Message, Next, Put, RECENT_FOR_MS,
     key_hash,
 };
 use proptest::collection::vec;
@@ -197,7 +197,7 @@ fn a_recent_update_needs_no_walk_of_the_trie() {
 fn an_old_key_in_the_bucket_of_a_recent_one_is_sent_too() {
     // In one turn the responder asks for the new key by its hash, and its digests show that it
     // lacks the whole bucket around it.
-    let near = keys_in(Prefix::of(0x5a00 << 48, 2), "shard", 12);
+    let near = keys_in(Bucket::of(0x5a00 << 48, 2), "shard", 12);
     for recent in &near {
         let mut initiator = store(1);
         for key in &near {
@@ -205,7 +205,7 @@ fn an_old_key_in_the_bucket_of_a_recent_one_is_sent_too() {
             let _ = initiator.merge(written(key, 1, 9), learned_ms);
         }
         let mut responder = store(2);
-        for key in keys_in(Prefix::of(0xa000 << 48, 1), "other", 20) {
+        for key in keys_in(Bucket::of(0xa000 << 48, 1), "other", 20) {
             let _ = responder.merge(written(&key, 1, 9), WALL_MS - 3_600_000);
         }
         let best = freshest([contents(&initiator), contents(&responder)]);

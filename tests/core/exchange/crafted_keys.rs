@@ -6,7 +6,7 @@ use crate::support::{
     COLLIDING, WALL_MS, call, contents, exchange, freshest, keys_in, member, store_with, tombstone,
     value, values,
 };
-use gossip_sidecar::{Entry, Item, Prefix, Store, Version, key_hash};
+use gossip_sidecar::{Bucket, Entry, Item, Store, Version, key_hash};
 
 fn fingerprint(record: &Entry) -> u64 {
     Item { hash: key_hash(record.key()), version: record.version }.fingerprint()
@@ -35,7 +35,7 @@ fn cancelling(numbers: &[u64]) -> Vec<usize> {
 
 /// A hundred keys within one shard or anywhere.
 fn keys(is_one_shard: bool) -> Vec<String> {
-    let bucket = if is_one_shard { Prefix::of(0x5a << 56, 2) } else { Prefix::ROOT };
+    let bucket = if is_one_shard { Bucket::of(0x5a << 56, 2) } else { Bucket::ROOT };
     keys_in(bucket, "crafted", 100)
 }
 

@@ -6,7 +6,7 @@ use crate::support::{
     value,
 };
 use gossip_sidecar::{
-    END_OF_TIME_MS, Exchange, FULL_TURN_BYTES, Item, MAX_LINE_ITEMS, Message, Next, Prefix,
+    Bucket, END_OF_TIME_MS, Exchange, FULL_TURN_BYTES, Item, MAX_LINE_ITEMS, Message, Next,
     Refusal, SHARD_DEPTH, Store, Subtree, Version, key_hash,
 };
 use proptest::collection::{btree_set, vec};
@@ -28,8 +28,8 @@ fn any_message() -> impl Strategy<Value = Message> {
                 .prop_map(|(ms, counter, node)| Version::new(ms, counter, node)),
         ]
     };
-    let bucket = move || (hash(), 0..=16u8).prop_map(|(hash, depth)| Prefix::of(hash, depth));
-    let items = move |bucket: Prefix, most| {
+    let bucket = move || (hash(), 0..=16u8).prop_map(|(hash, depth)| Bucket::of(hash, depth));
+    let items = move |bucket: Bucket, most| {
         btree_set((hash(), version()), 0..most).prop_map(move |set| {
             set.into_iter()
                 .filter(|(hash, _)| bucket.contains(*hash))
@@ -57,7 +57,7 @@ fn any_message() -> impl Strategy<Value = Message> {
         1 => vec(any::<IpAddr>(), 0..3).prop_map(Message::Peers),
         1 => (0..2u8, any::<u32>()).prop_map(|(tree, size)| Message::Relay(Subtree { tree, size })),
         1 => (hash(), prop::option::of(any::<u32>()))
-            .prop_map(|(hash, digest)| Message::Check(Prefix::of(hash, SHARD_DEPTH), digest)),
+            .prop_map(|(hash, digest)| Message::Check(Bucket::of(hash, SHARD_DEPTH), digest)),
         2 => (key(), version()).prop_map(|(key, version)| Message::RecentUpdate {
             key: key.into(), version
         }),

@@ -6,8 +6,8 @@ use crate::support::{
     freshest, isolated_member, keys_in, member, store, store_with, tombstone, value, values,
 };
 use gossip_sidecar::{
-    Entry, Exchange, FULL_TURN_BYTES, Identity, Limits, MAX_CLOCK_LEAD_MS, Merged, Message, Next,
-    Prefix, Store, Version, key_hash,
+    Bucket, Entry, Exchange, FULL_TURN_BYTES, Identity, Limits, MAX_CLOCK_LEAD_MS, Merged, Message,
+    Next, Store, Version, key_hash,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -117,7 +117,7 @@ fn an_isolated_node_knows_what_it_had_hundreds_of_exchanges_ago() {
 
 #[test]
 fn an_isolated_node_drops_what_was_deleted_meanwhile() {
-    let crowd = keys_in(Prefix::of(0x5a00 << 48, 2), "shard", 12);
+    let crowd = keys_in(Bucket::of(0x5a00 << 48, 2), "shard", 12);
     let mut ours: Vec<Entry> = crowd.iter().map(|key| before(key)).collect();
     ours.extend([before("lone"), tombstone("dead", before("dead").version)]);
     let scene = Scene {
@@ -217,7 +217,7 @@ fn whoever_contacts_an_isolated_node_cannot_make_it_drop_anything() {
     let _ = ours.set_checkpoint();
     let mut responder = Exchange::respond(isolated_member());
     for message in
-        [hello(2), Message::Seen(vec![(1, u64::MAX)]), Message::List(Prefix::ROOT, vec![])]
+        [hello(2), Message::Seen(vec![(1, u64::MAX)]), Message::List(Bucket::ROOT, vec![])]
     {
         assert_eq!(responder.receive(&mut ours, message, WALL_MS), Ok(Next::Listen));
     }
@@ -280,7 +280,7 @@ fn a_peer_asks_for_what_an_isolated_node_may_have_to_drop() {
     let mut responder = Exchange::respond(member());
     let hash = key_hash("lone");
     let item = gossip_sidecar::Item { hash, version: before("lone").version };
-    for message in [hello(1), Message::Isolated(1), Message::List(Prefix::ROOT, vec![item])] {
+    for message in [hello(1), Message::Isolated(1), Message::List(Bucket::ROOT, vec![item])] {
         assert_eq!(responder.receive(&mut peer, message, WALL_MS), Ok(Next::Listen));
     }
     assert_eq!(responder.receive(&mut peer, Message::End, WALL_MS), Ok(Next::Speak));

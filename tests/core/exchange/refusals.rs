@@ -3,7 +3,7 @@
 use super::{hello, turn};
 use crate::support::{WALL_MS, call, contents, member, store, store_with, value, values};
 use gossip_sidecar::{
-    Exchange, FAN_OUT, Identity, Message, Next, Prefix, Refusal, Subtree, Version,
+    Bucket, Exchange, FAN_OUT, Identity, Message, Next, Refusal, Subtree, Version,
 };
 
 #[test]
@@ -18,9 +18,9 @@ fn every_message_before_the_hello_is_refused() {
         Message::Peers(vec![]),
         Message::Relay(Subtree { tree: 0, size: 1 }),
         Message::RecentUpdate { key: "k".into(), version: Version::new(1, 0, 1) },
-        Message::Check(Prefix::of(0, 2), None),
-        Message::Row(Prefix::ROOT, [None; FAN_OUT]),
-        Message::List(Prefix::ROOT, vec![]),
+        Message::Check(Bucket::of(0, 2), None),
+        Message::Row(Bucket::ROOT, [None; FAN_OUT]),
+        Message::List(Bucket::ROOT, vec![]),
         Message::Want(vec![]),
         Message::Lack(vec![]),
         Message::Record(value("k", Version::new(1, 0, 1), b"v")),
@@ -60,7 +60,7 @@ fn a_second_hello_and_messages_of_the_wrong_role_are_refused() {
     );
     let mut initiator = call(member(), &mut ours, WALL_MS);
     assert_eq!(initiator.receive(&mut ours, hello(2), WALL_MS), Err(Refusal::Grammar));
-    let check = Message::Check(Prefix::of(0, 2), None);
+    let check = Message::Check(Bucket::of(0, 2), None);
     assert_eq!(initiator.receive(&mut ours, check, WALL_MS), Err(Refusal::Grammar));
 }
 
@@ -90,8 +90,8 @@ fn a_refusal_ends_the_exchange_in_either_role() {
 
 #[test]
 fn buckets_must_ascend_within_a_turn() {
-    let row = |bits: u64, depth| Message::Row(Prefix::of(bits << 56, depth), [None; FAN_OUT]);
-    let list = |bits: u64, depth| Message::List(Prefix::of(bits << 56, depth), vec![]);
+    let row = |bits: u64, depth| Message::Row(Bucket::of(bits << 56, depth), [None; FAN_OUT]);
+    let list = |bits: u64, depth| Message::List(Bucket::of(bits << 56, depth), vec![]);
     let refused: [[Message; 2]; 6] = [
         [row(0x20, 1), row(0x10, 1)],
         [row(0x20, 1), row(0x20, 1)],

@@ -1,7 +1,7 @@
 //! Large records never hold up small ones.
 
 use crate::support::{WALL_MS, call, exchange, member, store, store_with, value, values};
-use gossip_sidecar::{Entry, FULL_TURN_BYTES, Message, Next, Prefix};
+use gossip_sidecar::{Bucket, Entry, FULL_TURN_BYTES, Message, Next};
 
 fn mixed(large_bytes: usize) -> Vec<Entry> {
     let enlarged = |it: Entry| value(it.key(), it.version, &vec![b'x'; large_bytes]);
@@ -13,7 +13,7 @@ fn small_records_leave_first_and_in_a_piece_of_their_own() {
     let mut ours = store_with(1, &mixed(3_000));
     let mut initiator = call(member(), &mut ours, WALL_MS);
     assert_eq!(initiator.reply(&mut ours).next, Next::Listen);
-    for message in [Message::List(Prefix::ROOT, Vec::new()), Message::End] {
+    for message in [Message::List(Bucket::ROOT, Vec::new()), Message::End] {
         assert!(initiator.receive(&mut ours, message, WALL_MS).is_ok());
     }
     let pieces = std::iter::repeat_with(|| initiator.reply(&mut ours).bytes);

@@ -61,7 +61,7 @@ fn one_key_each_way_matches_its_transcript() {
 #[test]
 fn the_exchange_of_a_newcomer_matches_its_transcript() {
     let (mut alice, mut bob) = alice_and_bob(&[], &values("key", 4));
-    let newcomer = Identity { is_ready: false, is_isolated: true, ..caller() };
+    let newcomer = Identity { has_map: false, is_isolated: true, ..caller() };
     let outcome = exchange_as((&mut alice, newcomer), (&mut bob, member()), WALL_MS);
     assert_golden("newcomer", &outcome);
 }

@@ -6,8 +6,8 @@ use crate::support::{
     member, store, store_with, value, values,
 };
 use gossip_sidecar::{
-    Entry, Exchange, FULL_PIECE_BYTES, FULL_TURN_BYTES, LARGE_VALUE_BYTES, MAX_LINE_ITEMS,
-    MAX_PENDING, MAX_REST_BYTES, MAX_TURNS, Message, Next, Prefix, Refusal, SHARDS, Step, Version,
+    Bucket, Entry, Exchange, FULL_PIECE_BYTES, FULL_TURN_BYTES, LARGE_VALUE_BYTES, MAX_LINE_ITEMS,
+    MAX_PENDING, MAX_REST_BYTES, MAX_TURNS, Message, Next, Refusal, SHARDS, Step, Version,
     key_hash,
 };
 
@@ -143,7 +143,7 @@ fn a_turn_takes_a_limited_number_of_tasks() {
         assert_eq!(responder.receive(&mut ours, hello(2), WALL_MS), Ok(Next::Listen));
         let mut listed = 0;
         for number in 0.. {
-            let bucket = Prefix::of(number << 44, 5);
+            let bucket = Bucket::of(number << 44, 5);
             let count = (MAX_PENDING + beyond - listed).min(MAX_LINE_ITEMS);
             let version = values("version", 1)[0].version;
             let item = |rest| gossip_sidecar::Item { hash: bucket.first() + rest + 1, version };
@@ -175,12 +175,12 @@ fn a_turn_takes_a_limited_number_of_tasks() {
 fn a_peer_that_wants_everything_is_sent_it_in_pieces() {
     // As many keys in one shard as fill many pieces, and two records longer than a piece.
     let mut ours = bulk("shard", 1, 4_000);
-    let in_shard = |record: &Entry| Prefix::of(0x5a << 56, 2).contains(key_hash(record.key()));
+    let in_shard = |record: &Entry| Bucket::of(0x5a << 56, 2).contains(key_hash(record.key()));
     ours.extend(bulk("more", 40, 4_000).into_iter().filter(in_shard));
     ours.extend(bulk("long", 1, FULL_TURN_BYTES / 8).into_iter().take(2));
     let mut store = store_with(1, &ours);
     let mut responder = Exchange::respond(member());
-    let empty = Message::List(Prefix::ROOT, vec![]);
+    let empty = Message::List(Bucket::ROOT, vec![]);
     assert_eq!(responder.receive(&mut store, hello(2), WALL_MS), Ok(Next::Listen));
     assert_eq!(responder.receive(&mut store, empty, WALL_MS), Ok(Next::Listen));
     assert_eq!(responder.receive(&mut store, Message::End, WALL_MS), Ok(Next::Speak));
@@ -241,14 +241,14 @@ fn a_large_record_is_a_piece_by_itself_and_is_announced() {
 fn records_that_arrive_together_share_steps() {
     let mut step = Step::default();
     let records = values("key", 100).into_iter().map(Message::Record);
-    assert_eq!(records.filter(|record| step.add(record)).count(), 4);
+    assert_eq!(records.filter(|record| step.begins_new_step_with(record)).count(), 4);
 }
 
 #[test]
 fn a_shard_that_is_sent_in_slices_arrives_whole_and_once() {
     let version = Version::new(WALL_MS, 0, 9);
     // The first and the last shard, and one with all its keys in one slice.
-    for bucket in [Prefix::of(0, 2), Prefix::of(u64::MAX, 2), Prefix::of(0x777 << 52, 3)] {
+    for bucket in [Bucket::of(0, 2), Bucket::of(u64::MAX, 2), Bucket::of(0x777 << 52, 3)] {
         let records: Vec<_> =
             keys_in(bucket, "key", 300).iter().map(|key| value(key, version, b"")).collect();
         let (mut newcomer, mut donor) = (store(1), store_with(2, &records));

@@ -3,7 +3,7 @@
 use super::{assert_refused, read, written};
 use crate::support::{tombstone, value};
 use gossip_sidecar::{
-    FAN_OUT, Hello, Item, Message, Prefix, ReadError, Refusal, Subtree, Version, WIRE_VERSIONS,
+    Bucket, FAN_OUT, Hello, Item, Message, ReadError, Refusal, Subtree, Version, WIRE_VERSIONS,
 };
 
 #[test]
@@ -22,7 +22,7 @@ fn the_text_of_each_message_is_pinned() {
     children[1] = Some(0xab);
     children[15] = Some(u32::MAX);
     let leaf = 0x00a1_c0ff_ee01_2345;
-    let bucket = Prefix::of(leaf, 3);
+    let bucket = Bucket::of(leaf, 3);
     let pins: [(Message, &[u8]); 43] = [
         (Message::Hello(hello), b"hello 1 default 1a2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n"),
         (Message::Starting, b"starting\n"),
@@ -48,11 +48,11 @@ fn the_text_of_each_message_is_pinned() {
             Message::RecentUpdate { key: "hello".into(), version },
             b"recent 019abcdef0110001-1a2b3c4d 5\nhello\n",
         ),
-        (Message::Row(Prefix::ROOT, children), b"row - -000000ab-------------ffffffff\n"),
+        (Message::Row(Bucket::ROOT, children), b"row - -000000ab-------------ffffffff\n"),
         (Message::Row(bucket, [None; FAN_OUT]), b"row 00a ----------------\n"),
-        (Message::List(Prefix::ROOT, vec![]), b"list -\n"),
+        (Message::List(Bucket::ROOT, vec![]), b"list -\n"),
         (
-            Message::List(Prefix::ROOT, vec![item(leaf)]),
+            Message::List(Bucket::ROOT, vec![item(leaf)]),
             b"list - 00a1c0ffee012345:019abcdef0110001-1a2b3c4d\n",
         ),
         (
@@ -60,7 +60,7 @@ fn the_text_of_each_message_is_pinned() {
             b"list 00a 1c0ffee012345:019abcdef0110001-1a2b3c4d\n",
         ),
         (
-            Message::List(Prefix::leaf(leaf), vec![item(leaf)]),
+            Message::List(Bucket::leaf(leaf), vec![item(leaf)]),
             b"list 00a1c0ffee012345 :019abcdef0110001-1a2b3c4d\n",
         ),
         (Message::Want(vec![]), b"want\n"),
@@ -76,8 +76,8 @@ fn the_text_of_each_message_is_pinned() {
             b"put 019abcdef0110001-1a2b3c4d 3 4\n\xc3\xbc\n\0\n=\xff\n",
         ),
         (Message::Record(tombstone("hello", version)), b"del 019abcdef0110001-1a2b3c4d 5\nhello\n"),
-        (Message::Check(Prefix::of(0x0a << 56, 2), Some(0xbc)), b"check 0a 000000bc\n"),
-        (Message::Check(Prefix::of(0xff << 56, 2), None), b"check ff -\n"),
+        (Message::Check(Bucket::of(0x0a << 56, 2), Some(0xbc)), b"check 0a 000000bc\n"),
+        (Message::Check(Bucket::of(0xff << 56, 2), None), b"check ff -\n"),
         (Message::Missing, b"missing\n"),
         (Message::Withheld, b"withheld\n"),
         (Message::End, b"\n"),

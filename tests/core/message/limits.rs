@@ -3,9 +3,9 @@
 use super::{assert_refused, read, written};
 use crate::support::{tombstone, value};
 use gossip_sidecar::{
-    END_OF_TIME_MS, FAN_OUT, Hello, Item, MAX_CLUSTER_BYTES, MAX_DEPTH, MAX_KEY_BYTES,
-    MAX_LINE_BYTES, MAX_LINE_ITEMS, MAX_TOLD, MAX_VALUE_BYTES, Message, Prefix, ReadError, Version,
-    is_cluster_name,
+    Bucket, END_OF_TIME_MS, FAN_OUT, Hello, Item, MAX_CLUSTER_BYTES, MAX_DEPTH, MAX_KEY_BYTES,
+    MAX_LINE_BYTES, MAX_LINE_ITEMS, MAX_PEER_ADDRESSES, MAX_VALUE_BYTES, Message, ReadError,
+    Version, is_cluster_name,
 };
 use std::io::{self, BufRead, Cursor, Read};
 
@@ -41,11 +41,11 @@ fn the_longest_messages_fit_into_a_line() {
     };
     for message in [
         Message::Hello(hello),
-        Message::List(Prefix::ROOT, items),
+        Message::List(Bucket::ROOT, items),
         Message::Want(hashes),
         Message::Seen((0..MAX_LINE_ITEMS as u32).map(|index| (!99 + index, u64::MAX)).collect()),
-        Message::Peers(vec![[0xffff_u16; 8].into(); MAX_TOLD]),
-        Message::Row(Prefix::of(u64::MAX, MAX_DEPTH - 1), [Some(u32::MAX); FAN_OUT]),
+        Message::Peers(vec![[0xffff_u16; 8].into(); MAX_PEER_ADDRESSES]),
+        Message::Row(Bucket::of(u64::MAX, MAX_DEPTH - 1), [Some(u32::MAX); FAN_OUT]),
     ] {
         let bytes = written(&message);
         assert!(bytes.len() <= MAX_LINE_BYTES + 1, "{} bytes", bytes.len());
@@ -60,7 +60,7 @@ fn a_line_with_more_items_than_the_limit_is_refused() {
     let hashes = |count| (0..count as u64).collect::<Vec<_>>();
     type Line = fn(Vec<Item>, Vec<u64>) -> Message;
     let lines: [Line; 4] = [
-        |items, _| Message::List(Prefix::ROOT, items),
+        |items, _| Message::List(Bucket::ROOT, items),
         |_, hashes| Message::Want(hashes),
         |_, hashes| Message::Lack(hashes),
         |_, hashes| Message::Seen(hashes.into_iter().map(|node| (node as u32, 1)).collect()),
@@ -75,10 +75,10 @@ fn a_line_with_more_items_than_the_limit_is_refused() {
 #[test]
 fn more_addresses_than_the_limit_are_refused() {
     let peers = |count| Message::Peers(vec![[10, 0, 0, 1].into(); count]);
-    for count in [0, MAX_TOLD] {
+    for count in [0, MAX_PEER_ADDRESSES] {
         assert_eq!(read(&written(&peers(count))).unwrap(), peers(count));
     }
-    assert_refused(written(&peers(MAX_TOLD + 1)));
+    assert_refused(written(&peers(MAX_PEER_ADDRESSES + 1)));
 }
 
 #[test]

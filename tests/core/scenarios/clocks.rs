@@ -7,7 +7,7 @@ use crate::support::seeds;
 /// How far the time by which a node's values expire is from its clock, which is right.
 fn error_ms(simulator: &Simulator, node: usize) -> u64 {
     let wall_ms = simulator.nodes[node].wall.ms(simulator.now_us());
-    simulator.nodes[node].store.now_ms(wall_ms).abs_diff(wall_ms)
+    simulator.nodes[node].store.cluster_time_ms(wall_ms).abs_diff(wall_ms)
 }
 
 #[test]

@@ -12,14 +12,14 @@ fn everyone(count: u32) -> Vec<u32> {
 #[test]
 fn everyone_is_called_every_200_ms() {
     let mut scheduler = scheduler_at_rest(10);
-    scheduler.contact(Outreach::Reachable, 50);
+    scheduler.set_outreach(Outreach::Reachable, 50);
     for now_ms in [50, 250, 450] {
         assert_eq!(sorted(peers(&calls_at(&mut scheduler, now_ms, |_| KNEW_IT))), everyone(10));
         // Saying so again changes nothing.
-        scheduler.contact(Outreach::Reachable, now_ms);
+        scheduler.set_outreach(Outreach::Reachable, now_ms);
         assert!(calls_until(&mut scheduler, now_ms, now_ms + 199, |_| KNEW_IT).is_empty());
     }
-    scheduler.contact(Outreach::Normal, 451);
+    scheduler.set_outreach(Outreach::Normal, 451);
     let calls = calls_until(&mut scheduler, 451, HOUR_MS / 2, |_| KNEW_IT);
     assert_eq!(calls.len(), 1, "then one ordinary round, and the timer's interval");
 }
@@ -27,7 +27,7 @@ fn everyone_is_called_every_200_ms() {
 #[test]
 fn while_replicas_are_awaited_failing_peers_are_left_alone() {
     let mut scheduler = scheduler_at_rest(10);
-    scheduler.contact(Outreach::Reachable, 50);
+    scheduler.set_outreach(Outreach::Reachable, 50);
     let fails = |peer| if peer == 4 { Outcome::Failed } else { KNEW_IT };
     assert_eq!(calls_at(&mut scheduler, 50, |call| fails(call.peer)).len(), 10);
     assert!(!peers(&calls_at(&mut scheduler, 250, |_| KNEW_IT)).contains(&4));
@@ -38,7 +38,7 @@ fn while_replicas_are_awaited_failing_peers_are_left_alone() {
 #[test]
 fn a_draining_node_calls_everyone_every_200_ms_also_those_that_fail() {
     let mut scheduler = scheduler_at_rest(10);
-    scheduler.contact(Outreach::LastChance, 50);
+    scheduler.set_outreach(Outreach::LastChance, 50);
     for now_ms in [50, 250, 450] {
         let calls = calls_at(&mut scheduler, now_ms, |_| Outcome::Failed);
         assert_eq!(sorted(peers(&calls)), everyone(10));
@@ -48,7 +48,7 @@ fn a_draining_node_calls_everyone_every_200_ms_also_those_that_fail() {
 #[test]
 fn a_draining_node_calls_those_that_fail_after_the_others() {
     let mut scheduler = scheduler_at_rest(10);
-    scheduler.contact(Outreach::LastChance, 50);
+    scheduler.set_outreach(Outreach::LastChance, 50);
     let fails = |peer| if peer % 2 == 0 { Outcome::Failed } else { KNEW_IT };
     calls_at(&mut scheduler, 50, |call| fails(call.peer));
     for now_ms in [250, 450] {
@@ -61,7 +61,7 @@ fn a_draining_node_calls_those_that_fail_after_the_others() {
 #[test]
 fn those_that_have_responded_are_called_before_new_ones() {
     let mut scheduler = scheduler_at_rest(3);
-    scheduler.contact(Outreach::Reachable, 50);
+    scheduler.set_outreach(Outreach::Reachable, 50);
     calls_at(&mut scheduler, 50, |_| KNEW_IT);
     scheduler.set_peers(everyone(6), 60);
     let calls = peers(&calls_at(&mut scheduler, 250, |_| KNEW_IT));
@@ -72,7 +72,7 @@ fn those_that_have_responded_are_called_before_new_ones() {
 fn everyone_is_called_before_anybody_is_called_again() {
     // Each call takes longer than the time after which all are called again.
     let mut scheduler = scheduler_at_rest(6);
-    scheduler.contact(Outreach::LastChance, 50);
+    scheduler.set_outreach(Outreach::LastChance, 50);
     let mut calls = Vec::new();
     for now_ms in (50..).step_by(300).take(12) {
         let Action::Exchange { peer, .. } = scheduler.next(&mut Outbox::default(), now_ms) else {
@@ -90,8 +90,8 @@ fn everyone_is_called_before_anybody_is_called_again() {
 #[test]
 fn a_drain_begins_at_once_while_replicas_are_awaited() {
     let mut scheduler = scheduler_at_rest(10);
-    scheduler.contact(Outreach::Reachable, 50);
+    scheduler.set_outreach(Outreach::Reachable, 50);
     calls_at(&mut scheduler, 50, |_| KNEW_IT);
-    scheduler.contact(Outreach::LastChance, 60);
+    scheduler.set_outreach(Outreach::LastChance, 60);
     assert_eq!(sorted(peers(&calls_at(&mut scheduler, 60, |_| KNEW_IT))), everyone(10));
 }

@@ -283,7 +283,7 @@ fn the_peers_that_an_older_release_delegates_are_called() {
 #[test]
 fn other_exchanges_leave_room_for_deliveries() {
     let mut pod = Pod::with_peers(127);
-    pod.scheduler.contact(Outreach::LastChance, 0);
+    pod.scheduler.set_outreach(Outreach::LastChance, 0);
     let open =
         |pod: &mut Pod| matches!(pod.scheduler.next(&mut pod.outbox, 0), Action::Exchange { .. });
     assert_eq!([(); 3].map(|()| open(&mut pod)), [true, true, false]);

@@ -43,8 +43,12 @@ fn only_an_answer_with_our_address_and_no_other_means_alone() {
         let mut store = Store::new(1, 1, Limits { max_store_bytes: 4096, tombstone_ttl_ms: 1_000 });
         let _ = store.put("key", [1].into(), None, 1_000);
         life.drain(&store, 0, 60_000);
-        assert_eq!(life.exit(&mut store, &members, 4_999), None, "a successor may be on its way");
-        let exit = life.exit(&mut store, &members, 5_000);
+        assert_eq!(
+            life.poll_drain(&mut store, &members, 4_999),
+            None,
+            "a successor may be on its way"
+        );
+        let exit = life.poll_drain(&mut store, &members, 5_000);
         let has_nobody = is_alone || answers == [NotYet];
         assert_eq!(exit, has_nobody.then_some(Exit::Alone), "{answers:?}");
     }

@@ -115,7 +115,7 @@ fn the_same_seed_leads_to_the_same_actions() {
         let mut calls = Vec::new();
         for step in 0..50 {
             if step % 5 == 0 {
-                scheduler.take_over(Subtree { tree: 0, size: 20 });
+                scheduler.relay_known_update(Subtree { tree: 0, size: 20 });
             }
             calls.extend(calls_until(&mut scheduler, step * 700, step * 700 + 699, |_| {
                 match outcomes.u32(..4) {

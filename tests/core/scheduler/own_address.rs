@@ -15,7 +15,7 @@ fn the_advertise_address_is_never_called() {
         scheduler.set_advertise_address(3);
         assert_eq!(scheduler.peers(), [1, 2, 4, 5]);
         for now_ms in [0, 20_000, 40_000] {
-            scheduler.take_over(Subtree { tree: 0, size: 5 });
+            scheduler.relay_known_update(Subtree { tree: 0, size: 5 });
             let calls = calls_until(&mut scheduler, now_ms, now_ms + 19_000, |_| LEARNED_IT);
             assert!(calls.len() > 20 && !peers(&calls).contains(&3), "{calls:?}");
         }
@@ -26,16 +26,16 @@ fn the_advertise_address_is_never_called() {
 fn an_address_that_turns_out_to_be_the_own_one_is_left_out_and_begins_the_ring() {
     let mut scheduler = scheduler(HOUR_MS, 1);
     scheduler.set_peers((1..=8).collect(), 0);
-    scheduler.contact(Outreach::Reachable, 0);
+    scheduler.set_outreach(Outreach::Reachable, 0);
     // Everyone is called, and so the node itself.
     let calls = calls_at(&mut scheduler, 0, |call| match call.peer {
         5 => Outcome::OwnAddress,
         _ => KNEW_IT,
     });
-    scheduler.contact(Outreach::Normal, 0);
+    scheduler.set_outreach(Outreach::Normal, 0);
     assert!(peers(&calls).contains(&5));
     assert_eq!(scheduler.peers(), [1, 2, 3, 4, 6, 7, 8]);
-    scheduler.take_over(Subtree { tree: 0, size: 4 });
+    scheduler.relay_known_update(Subtree { tree: 0, size: 4 });
     assert_eq!(peers(&calls_at(&mut scheduler, 1, |_| KNEW_IT)), [6, 7, 8, 1]);
     scheduler.set_peers((1..=9).collect(), 2);
     assert_eq!(scheduler.peers(), [1, 2, 3, 4, 6, 7, 8, 9], "it stays left out");

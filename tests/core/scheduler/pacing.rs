@@ -40,7 +40,7 @@ fn a_large_map_is_fetched_without_a_wait_for_rounds() {
 #[test]
 fn deliveries_come_before_a_peer_that_has_more() {
     let mut scheduler = scheduler_at_rest(7);
-    scheduler.take_over(Subtree { tree: 0, size: 7 });
+    scheduler.relay_known_update(Subtree { tree: 0, size: 7 });
     let calls = calls_at(&mut scheduler, 1, |call| match call.peer {
         4 => MOVED_NOTHING,
         _ => KNEW_IT,

@@ -36,7 +36,7 @@ impl Simulator {
     pub(super) fn exit_if_drained(&mut self, node: usize) -> bool {
         let it = &mut self.nodes[node];
         let age_ms = it.now_ms(self.now_us);
-        let Some(exit) = it.lifecycle.exit(&mut it.store, &it.members, age_ms) else {
+        let Some(exit) = it.lifecycle.poll_drain(&mut it.store, &it.members, age_ms) else {
             return false;
         };
         match exit {

@@ -3,7 +3,7 @@
 use super::{TTL_MS, bytes};
 use crate::support::WALL_MS;
 use crate::support::{contents, fixed_seed, store_with, value};
-use gossip_sidecar::{Digest, Entry, FAN_OUT, Prefix, SHARD_DEPTH, Version, shard_of, shards_of};
+use gossip_sidecar::{Bucket, Digest, Entry, FAN_OUT, SHARD_DEPTH, Version, shard_of, shards_of};
 use gossip_sidecar::{Limits, SHARDS, Store};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -21,7 +21,7 @@ fn the_seed_of_the_hash_maps_has_no_visible_effect() {
     assert_eq!(one.root(), other.root());
     assert_eq!(contents(&one), contents(&other));
     for shard in 0..SHARDS {
-        let shard = Prefix::of((shard as u64) << (64 - 4 * SHARD_DEPTH), SHARD_DEPTH);
+        let shard = Bucket::of((shard as u64) << (64 - 4 * SHARD_DEPTH), SHARD_DEPTH);
         assert_eq!(one.items(shard), other.items(shard));
     }
 }
@@ -38,7 +38,7 @@ proptest! {
         let store = store_with(1, &records);
         let mut listed = 0;
         for shard in 0..SHARDS {
-            let prefix = Prefix::of((shard as u64) << (64 - 4 * SHARD_DEPTH), SHARD_DEPTH);
+            let prefix = Bucket::of((shard as u64) << (64 - 4 * SHARD_DEPTH), SHARD_DEPTH);
             prop_assert_eq!(shards_of(prefix), shard..shard + 1);
             let items = store.items(prefix);
             let slices = (0..16).flat_map(|digit| store.items(prefix.child(digit).unwrap()));
@@ -58,7 +58,7 @@ proptest! {
         prop_assert_eq!(store.root().count, listed);
         let mut joined = Digest::default();
         for index in 0..FAN_OUT {
-            joined.join(store.digest(Prefix::ROOT.child(index).unwrap()));
+            joined.join(store.digest(Bucket::ROOT.child(index).unwrap()));
         }
         prop_assert_eq!(store.root(), joined);
     }

@@ -101,11 +101,11 @@ fn a_store_is_full_until_nothing_is_missing() {
     store.record_refused(1_251);
     store.record_refused(1_000);
     for (peer_is_full, is_full) in [(true, true), (false, false)] {
-        store.has_caught_up(peer_is_full);
+        store.clear_full_flag(peer_is_full);
         assert_eq!(store.is_full(), is_full);
     }
     store.record_refused(1_250);
-    store.has_caught_up(true);
+    store.clear_full_flag(true);
     assert!(!store.is_full(), "there is room, and the peer does not have it either");
 }
 

@@ -38,7 +38,7 @@ impl<'a> InOrder<'a> {
     /// What readers see of the keys with a prefix that sort after a key: values, and defaults where
     /// there is none.
     pub fn values(self, prefix: &'a str, after: Option<&'a str>, wall_ms: u64) -> Walk<'a> {
-        self.walk(prefix, after, self.0.now_ms(wall_ms))
+        self.walk(prefix, after, self.0.cluster_time_ms(wall_ms))
     }
 
     /// The same, including expired values that are not tombstones yet.

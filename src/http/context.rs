@@ -31,7 +31,7 @@ pub struct Server {
 }
 
 /// A request that has been read.
-pub struct Transaction<'a> {
+pub struct RequestContext<'a> {
     pub server: &'a Server,
     pub threads: &'a Load,
     pub connection: &'a mut HttpConnection,
@@ -45,7 +45,7 @@ pub struct Transaction<'a> {
     pub reserved: Option<(Permit, usize)>,
 }
 
-impl Transaction<'_> {
+impl RequestContext<'_> {
     /// The value or the form.
     pub fn take_body(&mut self) -> Vec<u8> {
         match std::mem::replace(&mut self.body, Body::Discarded { bytes: 0 }) {
