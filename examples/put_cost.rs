@@ -16,7 +16,8 @@ fn main() {
     let limits = Limits { max_store_bytes: u64::MAX, tombstone_ttl_ms: 86_400_000 };
     let mut store = Store::new(1, 2, limits);
     let mut bare: HashMap<Box<str>, Box<[u8]>> = HashMap::new();
-    let (mut store_ns, mut bare_ns) = (Vec::new(), Vec::new());
+    let mut store_ns = Vec::new();
+    let mut bare_ns = Vec::new();
     for round in 0..ROUNDS {
         let wall_ms = 1_700_000_000_000 + round as u64;
         let began = Instant::now();
@@ -35,7 +36,8 @@ fn main() {
         times.sort_by(f64::total_cmp);
         times[times.len() / 2]
     };
-    let (store_ns, bare_ns) = (median(store_ns), median(bare_ns));
+    let store_ns = median(store_ns);
+    let bare_ns = median(bare_ns);
     println!("store    {store_ns:6.1} ns a put");
     println!("HashMap  {bare_ns:6.1} ns an insert");
     println!("more     {:6.1} ns", store_ns - bare_ns);

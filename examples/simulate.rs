@@ -301,7 +301,9 @@ fn plot(plan: &Plan, runs: &[Run]) -> String {
     );
     for step in 0..=4 {
         let share = f64::from(step) / 4.0;
-        let (across, up, seconds) = (x(longest * share), y(share), longest * share);
+        let across = x(longest * share);
+        let up = y(share);
+        let seconds = longest * share;
         let _ = write!(
             svg,
             "<path d=\"M{LEFT} {up:.1}H{:.1}\" stroke=\"#ddd\"/>\n\

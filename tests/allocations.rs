@@ -81,7 +81,8 @@ fn no_step_allocates_a_tenth_more_than_it_did() {
     let (mut ours, mut theirs) = stores_that_differ();
     measure(&mut || exchange([&mut ours, &mut theirs]));
     assert!(ours.root() == theirs.root(), "the exchange has made them equal");
-    let (mut giver, mut newcomer) = (store_with_a_large_shard(), support::store(4));
+    let mut giver = store_with_a_large_shard();
+    let mut newcomer = support::store(4);
     measure(&mut || exchange([&mut newcomer, &mut giver]));
     assert!(newcomer.root() == giver.root(), "it has everything");
     println!("{measured:#?}");
@@ -119,7 +120,8 @@ fn check_requests() {
             "{method} {target} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}"
         );
         let mut costs = [(); REPEATS].map(|()| {
-            let (mut response, region) = ([0; 16 * 1024], Region::new(ALLOCATOR));
+            let mut response = [0; 16 * 1024];
+            let region = Region::new(ALLOCATOR);
             client.write_all(request.as_bytes()).unwrap();
             // A Unix socket delivers a write of this size in one piece.
             let count = client.read(&mut response).unwrap();
@@ -137,8 +139,8 @@ fn check_requests() {
 
 fn connect_to_server() -> UnixStream {
     let path = format!("/tmp/gossip-sidecar-{}-allocations.sock", std::process::id());
-    let (socket, port) =
-        (path.clone(), TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port());
+    let socket = path.clone();
+    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let server = std::thread::spawn(move || {
         gossip_sidecar::serve(|name| match name {
             "CLIENT_SOCKET" => Some(socket.clone()),
@@ -163,7 +165,8 @@ fn connect_to_server() -> UnixStream {
 /// news.
 fn stores_that_differ() -> (Store, Store) {
     let mut records = support::values("both", COUNT);
-    let (ours, theirs) = (support::values("ours", 5), support::values("theirs", 5));
+    let ours = support::values("ours", 5);
+    let theirs = support::values("theirs", 5);
     let of_one = |node, own: Vec<Entry>, records: &mut Vec<Entry>| {
         records.truncate(COUNT);
         records.extend(own);

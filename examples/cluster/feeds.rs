@@ -50,7 +50,8 @@ pub fn measure(binary: &str, feeds: usize, rate: u64, seconds: u64) {
 
 impl Way {
     fn print(self, readers: usize) {
-        let (mut ms, mut next) = (Vec::new(), vec![0; readers]);
+        let mut ms = Vec::new();
+        let mut next = vec![0; readers];
         while next.iter().any(|&next| next < self.sent.len()) {
             let limit = Duration::from_secs(10);
             let (reader, number, at) = self.seen.recv_timeout(limit).expect("nothing is left out");
@@ -82,7 +83,8 @@ fn records(http: SocketAddr, feeds: usize) -> Way {
     let send = move |number: usize| {
         let value = number.to_string();
         let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
-        let (ms, length) = (since.as_millis(), value.len());
+        let ms = since.as_millis();
+        let length = value.len();
         let turn = format!(
             "hello 1 measured 00000007 {ms:012x} 0 0000000000000000\n\
              put {ms:012x}{:04x}-00000007 1 {length}\nk{value}\n\n",

@@ -70,7 +70,8 @@ fn row(
     let mut next = 1;
     for &rate in rates {
         let seconds = seconds.max(MIN_WRITES / rate);
-        let (began, ticks) = (Instant::now(), target.ticks());
+        let began = Instant::now();
+        let ticks = target.ticks();
         let written = write_for(target, rate, seconds, &mut next);
         let elapsed = began.elapsed().as_secs_f64();
         let percent = (target.ticks() - ticks) as f64 / elapsed / target.processes() as f64;
@@ -142,7 +143,9 @@ fn http(
     request: &str,
 ) -> std::io::Result<(u16, String, String)> {
     connection.get_mut().write_all(request.as_bytes())?;
-    let (mut status, mut tag, mut length) = (0, String::new(), 0);
+    let mut status = 0;
+    let mut tag = String::new();
+    let mut length = 0;
     loop {
         let mut line = String::new();
         if connection.read_line(&mut line)? == 0 {
@@ -197,7 +200,8 @@ impl<'a> Sidecars<'a> {
     pub fn watched(nodes: &'a [Node]) -> (Self, Receiver<Seen>) {
         let (seen, reports) = channel();
         for (index, node) in nodes.iter().enumerate() {
-            let (http, seen) = (node.http, seen.clone());
+            let http = node.http;
+            let seen = seen.clone();
             std::thread::spawn(move || watch(http, index, &seen));
         }
         let connections = nodes.iter().map(|node| connect(node.http)).collect();

@@ -62,7 +62,9 @@ pub fn contents(store: &Store) -> BTreeMap<Box<str>, Entry> {
 /// Asserts that everything that a store derives from its entries agrees with them.
 pub fn assert_consistent(store: &Store) {
     let mut root = Digest::default();
-    let (mut bytes, mut live, mut due) = (0, 0, Vec::new());
+    let mut bytes = 0;
+    let mut live = 0;
+    let mut due = Vec::new();
     let now_ms = store.cluster_time_ms(WALL_MS);
     for (key, entry) in contents(store) {
         root.add(Item { hash: key_hash(&key), version: entry.version });

@@ -26,7 +26,8 @@ fn free_port() -> SocketAddr {
 fn node() -> SocketAddr {
     static NODE: OnceLock<SocketAddr> = OnceLock::new();
     *NODE.get_or_init(|| {
-        let (http, peer) = (free_port(), free_port());
+        let http = free_port();
+        let peer = free_port();
         std::thread::spawn(move || {
             let served = gossip_sidecar::serve(|name| match name {
                 "CLIENT_BIND" | "PEER_BIND" => Some("127.0.0.1".into()),
@@ -55,7 +56,8 @@ fn exchange(bytes: &[u8]) -> (Vec<u8>, bool) {
     // The node may have refused it before it is sent.
     let _ = stream.write_all(bytes);
     let _ = stream.shutdown(Shutdown::Write);
-    let (mut reply, mut buffer) = (Vec::new(), [0; 16 * 1024]);
+    let mut reply = Vec::new();
+    let mut buffer = [0; 16 * 1024];
     loop {
         match stream.read(&mut buffer) {
             Ok(0) => return (reply, true),

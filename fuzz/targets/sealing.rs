@@ -116,8 +116,8 @@ fuzz_target!(|input: &[u8]| {
     // Nothing that was not made with a key opens a session.
     assert!(Session::respond(&keys, "blue", input, &mut junk).is_err());
 
-    let (calling, cluster) =
-        (fate.next() % 3, ["blue", "green"][usize::from(fate.next() % 8 == 7)]);
+    let calling = fate.next() % 3;
+    let cluster = ["blue", "green"][usize::from(fate.next() % 8 == 7)];
     let session = Session::initiate(&key(calling), cluster).expect("a session");
     let mut initiator = Side { session, is_over: false };
     let payload = input.get(..MAX_PAYLOAD_BYTES).unwrap_or(input);

@@ -103,7 +103,8 @@ impl Feed {
                     self.give_state_its_turn();
                     return Ok(FeedStep::GoOn);
                 }
-                (self.seen, self.last_id) = (count, count);
+                self.seen = count;
+                self.last_id = count;
             }
             self.seen = store.changes.count();
             if self.is_synced() {

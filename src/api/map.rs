@@ -25,7 +25,8 @@ pub fn get(
     wall_ms: u64,
 ) -> Result<Response, NeedsMemory> {
     let find = |key| store.find(key, wall_ms).map(|entry| KeyState::present(key, entry));
-    let (mut only, mut several) = (None, Vec::new());
+    let mut only = None;
+    let mut several = Vec::new();
     match keys {
         [key] => only = find(&**key),
         _ => several.extend(keys.iter().filter_map(|key| find(&**key))),

@@ -109,7 +109,9 @@ impl Query {
         let seen = seen.unwrap_or(base.count);
         let Some(changes) = latest_of_each(store, seen, &self.scope()) else { return Ok(None) };
         let mut at = Position::now(store);
-        let (mut items, mut bytes, mut has_more) = (Vec::new(), 0, false);
+        let mut items = Vec::new();
+        let mut bytes = 0;
+        let mut has_more = false;
         let page_bytes = room.page.min(room.response);
         for (count, change) in changes {
             let item = KeyState::of(change, store);
@@ -122,7 +124,8 @@ impl Query {
                 || items.len() == self.listing.limit
             {
                 // The position before this change.
-                (at.count, has_more) = (count - 1, true);
+                at.count = count - 1;
+                has_more = true;
                 break;
             }
             bytes += item_bytes;

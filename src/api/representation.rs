@@ -148,7 +148,8 @@ pub fn preferred<'a>(accept: &str, media_types: &[&'a str]) -> Option<&'a str> {
 /// The most specific matching range decides. Malformed ranges are ignored, and a header without a
 /// valid one accepts everything.
 fn quality(accept: &str, media_type: &str) -> u32 {
-    let (mut best, mut is_known) = (None, false);
+    let mut best = None;
+    let mut is_known = false;
     let media_type = media_type.split(';').next().unwrap_or_default();
     let class = media_type.split('/').next().unwrap_or_default();
     for range in accept.split(',') {

@@ -361,7 +361,8 @@ fn route_form(head: &Head<'_>, mut query: Parameters<'_>) -> Routed {
 fn route_delete(head: &Head<'_>, mut query: Parameters<'_>) -> Routed {
     let keys = known_keys(head, &mut query)?;
     let replicas = replicas(&mut query)?;
-    let (prefix, all) = (query.text("prefix")?, query.flag("all")?);
+    let prefix = query.text("prefix")?;
+    let all = query.flag("all")?;
     query.finish("DELETE /map takes only the parameters k, prefix, all, replicas and wait")?;
     let by_prefix = prefix.is_some() || all;
     if keys.is_empty() != by_prefix {
@@ -445,7 +446,8 @@ fn replicas(query: &mut Parameters<'_>) -> Result<Option<Replicas>, Response> {
             Err(invalid(format_args!("replicas must be a number from 1 to {MAX_REPLICAS}, or all")))
         }
     });
-    let (wanted, wait_ms) = (wanted.transpose()?, query.duration_ms("wait", 0..=MAX_WAIT_MS)?);
+    let wanted = wanted.transpose()?;
+    let wait_ms = query.duration_ms("wait", 0..=MAX_WAIT_MS)?;
     if wanted.is_none() && wait_ms.is_some() {
         return Err(invalid("wait on a write needs replicas: replicas=1&wait=2s"));
     }
@@ -454,7 +456,8 @@ fn replicas(query: &mut Parameters<'_>) -> Result<Option<Replicas>, Response> {
 }
 
 fn preconditions(head: &Head<'_>) -> Result<Preconditions, Response> {
-    let (if_match, if_none_match) = ((head.header)("If-Match"), (head.header)("If-None-Match"));
+    let if_match = (head.header)("If-Match");
+    let if_none_match = (head.header)("If-None-Match");
     let reason = "If-Match and If-None-Match must be * or a comma-separated list of quoted versions, as in ETag";
     Preconditions::parse(if_match.as_deref(), if_none_match.as_deref())
         .ok_or_else(|| Response::problem(400, reason))

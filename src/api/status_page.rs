@@ -225,14 +225,17 @@ fn histogram(delays: &Histogram) -> String {
     let counts: [u64; BARS] =
         std::array::from_fn(|bar| cumulative[bar] - if bar > 0 { cumulative[bar - 1] } else { 0 });
     let most = counts.into_iter().max().unwrap_or(1).max(1);
-    let (width, height) = (PITCH * BARS, HEIGHT + 20);
-    let (mut path, mut labels) = (String::new(), String::new());
+    let width = PITCH * BARS;
+    let height = HEIGHT + 20;
+    let mut path = String::new();
+    let mut labels = String::new();
     for (bar, count) in counts.into_iter().enumerate() {
         let x = bar * PITCH;
         if count > 0 {
             // A non-empty bucket is always visible.
             let bar_height = (u128::from(count) * u128::from(HEIGHT) / u128::from(most)).max(1);
-            let (left, width) = (x + GAP / 2, PITCH - GAP);
+            let left = x + GAP / 2;
+            let width = PITCH - GAP;
             write!(path, "M{left} {HEIGHT}v-{bar_height}h{width}v{bar_height}z");
         }
         let label = match DELAY_BOUNDS_MS.get(bar) {
@@ -240,7 +243,8 @@ fn histogram(delays: &Histogram) -> String {
             Some(&bound_ms) => format!("{} s", seconds(Duration::from_millis(bound_ms))),
             None => "more".to_owned(),
         };
-        let (x, y) = (x + PITCH / 2, HEIGHT + 14);
+        let x = x + PITCH / 2;
+        let y = HEIGHT + 14;
         write!(labels, "<text x={x} y={y}>{label}</text>");
     }
     writeln!(

@@ -74,7 +74,8 @@ impl CommandLine {
 
     /// Rejects options that do not apply to the command, or that do not go together.
     fn check(&self) -> CommandResult {
-        let (command, has) = (self.command(), |name| self.has(name));
+        let command = self.command();
+        let has = |name| self.has(name);
         for CommandOption { name, commands, .. } in OPTIONS {
             if has(name) && !commands.contains(&command) {
                 let commands = commands.join(", ");
@@ -113,7 +114,8 @@ pub fn parse(parser: lexopt::Parser) -> CommandResult<CommandLine> {
 }
 
 fn read(mut parser: lexopt::Parser) -> Result<CommandLine, lexopt::Error> {
-    let (mut line, mut options_ended) = (CommandLine::default(), false);
+    let mut line = CommandLine::default();
+    let mut options_ended = false;
     let only = |command: &str| CommandLine { words: vec![command.into()], ..Default::default() };
     loop {
         options_ended |=
@@ -280,7 +282,8 @@ const CLIENTS: &[&str] = &[
 
 /// Scripts parse the start and the end of this line.
 pub fn version() -> String {
-    let ((first, last), arch) = (WIRE_VERSIONS.into_inner(), std::env::consts::ARCH);
+    let (first, last) = WIRE_VERSIONS.into_inner();
+    let arch = std::env::consts::ARCH;
     format!(
         "gossip-sidecar {VERSION} (commit {COMMIT}, wire protocol {first} and {last}, {arch})\n"
     )
@@ -288,9 +291,11 @@ pub fn version() -> String {
 
 pub fn help() -> String {
     let commands = COMMANDS.join("\n  ");
-    let (mut options, mut settings) = (String::new(), String::new());
+    let mut options = String::new();
+    let mut settings = String::new();
     for &CommandOption { name, value, commands, help } in OPTIONS {
-        let (usage, scope) = (format!("--{name} {value}"), format!(" ({})", commands.join(", ")));
+        let usage = format!("--{name} {value}");
+        let scope = format!(" ({})", commands.join(", "));
         let scope = if commands == CLIENTS { "" } else { &scope };
         options += &format!("  {usage:<21} {help}{scope}\n");
     }

@@ -342,7 +342,8 @@ mod tests {
             let (Some((&first, rest)), false) = (self.0.split_first(), buffer.is_empty()) else {
                 return Ok(0);
             };
-            (buffer[0], self.0) = (first, rest);
+            buffer[0] = first;
+            self.0 = rest;
             Ok(1)
         }
     }

@@ -178,7 +178,8 @@ impl ApiClient<'_> {
         let first_page = with_parameter("/map", "prefix", prefix);
         let mut target = first_page.clone();
         loop {
-            let (response, mut last) = (self.read(&target, &[NDJSON])?, String::new());
+            let response = self.read(&target, &[NDJSON])?;
+            let mut last = String::new();
             visit_lines(&response.body, &mut |text, line| {
                 last.clone_from(&line.key);
                 visit(text, line)
@@ -217,7 +218,8 @@ impl ApiClient<'_> {
                 .ok_or_else(|| usage("--wait is invalid: expected a duration, such as 30s"))?,
         };
         let retries = self.line.has("wait") || self.line.has("until");
-        let (target, mut etag) = (map_target([key]), None);
+        let target = map_target([key]);
+        let mut etag = None;
         let listen_wait = if retries { limit.min(LISTEN_WAIT) } else { Duration::ZERO };
         let mut response = loop {
             match self.request("GET", &target, &[], &[]) {
@@ -251,7 +253,8 @@ impl ApiClient<'_> {
         // The version last reported for each key, or with `--changed` its value.
         let mut reported = HashMap::new();
         // Take the position before reading the state, so that no change in between is missed.
-        let (mut response, mut etag) = (self.read(&format!("{target}&limit=1"), &[])?, None);
+        let mut response = self.read(&format!("{target}&limit=1"), &[])?;
+        let mut etag = None;
         loop {
             let is_reset = response.status == 200 && !response.is_delta;
             let mut stale = if is_reset { std::mem::take(&mut reported) } else { HashMap::new() };

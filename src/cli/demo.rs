@@ -159,7 +159,8 @@ fn watch(sidecars: &mut [Sidecar], signals: &Signals) -> io::Result<()> {
             let ms = agreed_at.elapsed().as_millis();
             say(&format!("a write has reached all three, in {ms} ms or less: {keys}"))?;
         }
-        (agreed, agreed_at) = (states.pop(), polled_at);
+        agreed = states.pop();
+        agreed_at = polled_at;
     }
     say("")
 }
@@ -170,7 +171,8 @@ impl Sidecar {
         let response = client::request(self.http, "GET", "/stats", &[]).ok()?;
         let text = String::from_utf8(response.body).ok()?;
         let stat = |name| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
-        let (digest, keys) = (stat("digest")?.to_owned(), stat("keys")?.parse().ok()?);
+        let digest = stat("digest")?.to_owned();
+        let keys = stat("keys")?.parse().ok()?;
         // Sidecars that have not found each other agree too, on an empty map.
         (stat("ready")? == "1").then_some(MapSummary { digest, keys })
     }

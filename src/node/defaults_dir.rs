@@ -113,7 +113,8 @@ impl<'a> DirScan<'a> {
     }
 
     fn folder(&mut self, dir: &Path, prefix: &str, depth: usize) -> io::Result<()> {
-        let (mut names, mut has_more) = (BinaryHeap::new(), false);
+        let mut names = BinaryHeap::new();
+        let mut has_more = false;
         for name in fs::read_dir(dir)? {
             names.push(name?.file_name());
             if self.names + names.len() > MAX_NAMES {
@@ -155,7 +156,8 @@ impl<'a> DirScan<'a> {
         if !metadata.is_file() {
             return Err("it is not a regular file".to_owned());
         }
-        let (bytes, limit) = (key.len(), self.config.max_key_bytes);
+        let bytes = key.len();
+        let limit = self.config.max_key_bytes;
         if bytes > limit {
             return Err(format!("its key has {bytes} bytes; the limit is {limit} (MAX_KEY_BYTES)"));
         }

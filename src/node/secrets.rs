@@ -70,7 +70,8 @@ pub struct SecretFile {
 
 impl SecretFile {
     pub fn load(kind: SecretKind, path: &Path) -> Result<Self, String> {
-        let (secrets, warnings) = (Mutex::default(), Limiter::new(1));
+        let secrets = Mutex::default();
+        let warnings = Limiter::new(1);
         let is_invalid = AtomicBool::new(false);
         let file = Self { kind, path: path.to_owned(), secrets, is_invalid, warnings };
         file.update().map_err(|reason| file.describe(&reason))?;
@@ -108,8 +109,10 @@ impl SecretFile {
 
     /// Reads the file, and returns whether the secrets have changed.
     fn update(&self) -> Result<bool, String> {
-        let (kind, expected) = (self.kind, self.kind.expected());
-        let (mut secrets, mut suspicious) = (Vec::new(), Vec::new());
+        let kind = self.kind;
+        let expected = self.kind.expected();
+        let mut secrets = Vec::new();
+        let mut suspicious = Vec::new();
         for (number, line) in (1..).zip(self.read_lines()?) {
             if line.is_empty() || line.starts_with('#') {
                 continue;
@@ -155,7 +158,8 @@ impl SecretFile {
                     .into()),
             };
         }
-        let (mut rest, mut lines) = (&bytes[..], Vec::new());
+        let mut rest = &bytes[..];
+        let mut lines = Vec::new();
         let mut input = TextLines::new(&mut rest, bytes.len()).map_err(reason)?;
         while let Some(line) = input.next(2 * bytes.len()).map_err(reason)? {
             let line = String::from_utf8_lossy(&line);
@@ -166,7 +170,8 @@ impl SecretFile {
 
     /// Shows the setting's value only if it is clearly a path: with `secretKeyRef`, it is the secret.
     fn describe(&self, reason: &str) -> String {
-        let (setting, path) = (self.kind.setting(), &self.path);
+        let setting = self.kind.setting();
+        let path = &self.path;
         let is_short = path.is_absolute() && path.as_os_str().len() < MIN_TOKEN_BYTES;
         if is_short || path.ancestors().any(|part| part.file_name().is_some() && part.exists()) {
             return format!("{setting}={path:?} is invalid: {reason}");
@@ -342,7 +347,8 @@ mod tests {
 
     #[test]
     fn generated_keys_differ_and_are_not_printed() {
-        let (one, other) = (Key::generate().unwrap(), Key::generate().unwrap());
+        let one = Key::generate().unwrap();
+        let other = Key::generate().unwrap();
         assert_ne!(one.fingerprint(), other.fingerprint());
         let shown = format!("{one:?}");
         assert!(shown.len() == "Key(0123456789abcdef)".len() && !shown.contains(&one.to_base64()));

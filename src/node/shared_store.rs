@@ -185,7 +185,8 @@ mod tests {
 
     #[test]
     fn no_waiter_is_left_asleep() {
-        let (shared, has_slept) = (&shared(), &AtomicBool::new(false));
+        let shared = &shared();
+        let has_slept = &AtomicBool::new(false);
         // Short rounds, since only the last release of one can leave a thread behind.
         for _ in 0..300 {
             std::thread::scope(|scope| {

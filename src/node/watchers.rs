@@ -133,7 +133,9 @@ impl Watchers {
         seen: Observed,
         until: Instant,
     ) -> Option<u64> {
-        let (thread, client, watched) = (std::thread::current(), client.clone(), watched.clone());
+        let thread = std::thread::current();
+        let client = client.clone();
+        let watched = watched.clone();
         let is_write = matches!(watched, Watched::Replicas { .. });
         let end = Arc::new(OnceLock::new());
         let watcher = Watcher {
@@ -270,7 +272,9 @@ impl Watchers {
     }
 
     fn publish_counts(&self, watching: &[Watcher]) {
-        let (mut writes, mut requests, mut feeds) = (0, 0, 0);
+        let mut writes = 0;
+        let mut requests = 0;
+        let mut feeds = 0;
         for Watcher { watched, is_abandoned, .. } in watching {
             writes += usize::from(matches!(watched, Watched::Replicas { .. }));
             requests += usize::from(!is_abandoned && !matches!(watched, Watched::Feed(_)));

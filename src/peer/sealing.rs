@@ -257,14 +257,17 @@ mod tests {
             builder.fixed_ephemeral_key_for_testing_only(&EPHEMERALS[1]).build_responder()
         });
         // `Session::respond` takes no fixed key, so the responder reads the call here.
-        let (mut responder, mut call) = (responder.unwrap(), [0; 16]);
+        let mut responder = responder.unwrap();
+        let mut call = [0; 16];
         responder.read_message(&hex(MESSAGES[0].1), &mut call).unwrap();
         assert_eq!(call[..], hex(MESSAGES[0].0));
         let states = [SessionState::New(initiator.unwrap()), SessionState::Answering(responder)];
         let mut sides = states.map(|state| Session::new(state, &key));
         for (index, (payload, ciphertext)) in MESSAGES.into_iter().enumerate() {
-            let (payload, ciphertext) = (hex(payload), hex(ciphertext));
-            let (mut frame, mut opened) = ([0; MAX_FRAME_BYTES], [0; MAX_FRAME_BYTES]);
+            let payload = hex(payload);
+            let ciphertext = hex(ciphertext);
+            let mut frame = [0; MAX_FRAME_BYTES];
+            let mut opened = [0; MAX_FRAME_BYTES];
             let length = sides[index % 2].seal(&payload, &mut frame).unwrap();
             assert_eq!(frame[LENGTH_BYTES..length], ciphertext, "message {index}");
             assert_eq!(
@@ -315,7 +318,8 @@ mod tests {
     #[test]
     fn a_session_expires_after_an_hour_a_gibibyte_or_with_its_key() {
         let (mut session, _) = pair();
-        let (began, later) = (session.began, session.began + MAX_SESSION_AGE);
+        let began = session.began;
+        let later = session.began + MAX_SESSION_AGE;
         let keys = [key(2), key(1)];
         assert!(session.is_reusable(&keys, later - Duration::from_nanos(1)));
         assert!(!session.is_reusable(&keys, later));
@@ -380,11 +384,10 @@ mod tests {
 
     #[test]
     fn an_answer_does_not_fit_another_call() {
-        let (mut one, mut other) = (
-            Session::initiate(&key(1), "blue").unwrap(),
-            Session::initiate(&key(1), "blue").unwrap(),
-        );
-        let (first, _) = (seal(&mut one, b""), seal(&mut other, b""));
+        let mut one = Session::initiate(&key(1), "blue").unwrap();
+        let mut other = Session::initiate(&key(1), "blue").unwrap();
+        let first = seal(&mut one, b"");
+        let _ = seal(&mut other, b"");
         let (mut responder, _) = respond(&vec![key(1)], "blue", &first).unwrap();
         let second = seal(&mut responder, b"");
         assert_eq!(open(&mut other, &second), Err(Broken));

@@ -97,7 +97,8 @@ mod tests {
 
     #[test]
     fn the_same_signal_counts_again_after_a_second_and_another_at_once() {
-        let (first, now) = (Cell::new(None), Instant::now());
+        let first = Cell::new(None);
+        let now = Instant::now();
         let is_second = |name, after| classify(&first, name, now + after).map(|it| it.is_second);
         assert_eq!(is_second("SIGTERM", Duration::ZERO), Some(false));
         assert_eq!(is_second("SIGTERM", REPEATED_FOR / 2), None);

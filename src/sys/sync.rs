@@ -124,8 +124,8 @@ mod tests {
     #[test]
     fn a_released_permit_goes_to_a_waiting_thread() {
         let semaphore = Semaphore::new(2);
-        let (first, second) =
-            (semaphore.acquire_many(1, LONG), semaphore.acquire_many(1, Duration::ZERO));
+        let first = semaphore.acquire_many(1, LONG);
+        let second = semaphore.acquire_many(1, Duration::ZERO);
         assert!(second.is_some() && semaphore.acquire_many(1, Duration::ZERO).is_none());
         let waiting = std::thread::spawn({
             let semaphore = semaphore.clone();

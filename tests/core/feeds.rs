@@ -276,7 +276,9 @@ fn a_state_is_told_to_its_end_while_more_changes_than_are_kept() {
     };
     (0..KEYS).for_each(|key| write(&mut store, key, "v".repeat(3_000)));
     let mut feed = Feed::new(Scope { prefix: "a/".into(), changed_only: false }, None, &store);
-    let (mut events, mut steps, mut room) = (String::new(), 0, ROOM);
+    let mut events = String::new();
+    let mut steps = 0;
+    let mut room = ROOM;
     while !events.contains("event: synced") {
         let mut out = String::new();
         let step = feed.write_next(&mut store, &mut out, room, START_MS);
@@ -323,7 +325,8 @@ fn a_client_that_is_cut_off_after_another_pods_reset_does_not_resume_at_the_firs
     for store in [&mut first, &mut second] {
         (0..20).for_each(|key| _ = store.put(&key.to_string(), b"v".to_vec(), None, START_MS));
     }
-    let (rng, seen) = (&mut Rng::with_seed(0), &mut Feeds::default());
+    let rng = &mut Rng::with_seed(0);
+    let seen = &mut Feeds::default();
     let mut client = Subscriber::new("", false, &first);
     for _ in 0..20 {
         while !client.step(&mut first, START_MS, false, rng, seen) {}

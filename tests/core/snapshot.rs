@@ -17,7 +17,8 @@ fn save_while(
     steps: usize,
     mut meanwhile: impl FnMut(&mut Store),
 ) -> Vec<u8> {
-    let (mut writer, mut file) = (SnapshotWriter::new(store, "default", recovery), Vec::new());
+    let mut writer = SnapshotWriter::new(store, "default", recovery);
+    let mut file = Vec::new();
     for step in 0.. {
         if step == steps {
             meanwhile(store);
@@ -100,7 +101,8 @@ fn a_shard_that_shrinks_or_grows_while_it_is_copied_loses_nothing() {
     for round in 0..40 {
         // A full table, in which many entries lie beyond their slot and move back when it grows.
         let (stable, others) = records[10 * round..].split_at(112);
-        let (steps, recovery) = (1 + round % 3, Recovery::default());
+        let steps = 1 + round % 3;
+        let recovery = Recovery::default();
         let shrunk = save_while(&mut store_with(1, &records), &recovery, steps, |store| {
             others.iter().for_each(|record| store.purge(record.key()));
         });
@@ -173,7 +175,8 @@ fn an_entry_that_arrives_during_a_snapshot_is_not_taken_for_deleted() {
 
 #[test]
 fn a_file_does_not_vouch_for_an_entry_that_arrived_after_its_shard_was_written() {
-    let (mut node, mut writer) = (store(1), store_with(2, &values("late", 1)));
+    let mut node = store(1);
+    let mut writer = store_with(2, &values("late", 1));
     let file = save_while(&mut node, &Recovery::default(), SHARDS, |node| {
         exchange(node, &mut writer, WALL_MS);
         assert_eq!(node.seen_revisions.of(2), Some(1));
@@ -186,7 +189,8 @@ fn a_file_does_not_vouch_for_an_entry_that_arrived_after_its_shard_was_written()
 
 #[test]
 fn what_a_peer_saw_after_the_snapshot_says_nothing_about_the_next_process() {
-    let (mut node, mut witness) = (store(1), store(2));
+    let mut node = store(1);
+    let mut witness = store(2);
     let file = save(&mut node);
     let _ = node.put("unsaved", Vec::new(), None, WALL_MS);
     exchange(&mut witness, &mut node, WALL_MS);
@@ -256,7 +260,8 @@ fn a_comparison_that_was_cut_short_is_no_verdict() {
     for key in contents(&witness).keys() {
         let _ = witness.put(key, Vec::new(), None, WALL_MS);
     }
-    let (mut restored, mut newcomer) = (restore(&save(&mut node), 3), store(4));
+    let mut restored = restore(&save(&mut node), 3);
+    let mut newcomer = store(4);
     let mut members = Members::default();
     let summary = consult(&mut restored, &mut members, &mut witness);
     assert!(summary.is_cut_short && summary.purged == 0 && summary.taken > 0, "{summary:?}");

@@ -151,7 +151,8 @@ fn assert_within_budget(count: usize) {
 
     pair.wall_ms += RECENT_FOR_MS + 1;
     let idle = exchange(&mut pair.initiator, &mut pair.responder, pair.wall_ms);
-    let (bytes, round_trips) = (idle.payload_bytes(), idle.round_trips());
+    let bytes = idle.payload_bytes();
+    let round_trips = idle.round_trips();
     let missed = bytes > IDLE_BYTES || round_trips != 1;
     misses += usize::from(missed);
     writeln!(
@@ -209,7 +210,9 @@ fn assert_newcomer_within_budget(count: usize) {
     for newcomer_initiates in [true, false] {
         let (mut old, mut wall_ms) = filled(0x1a2b_3c4d, &keys(count));
         let mut new = store(0x5e6f_7a8b);
-        let (mut overhead, mut records, mut exchanges) = (0, 0, 0);
+        let mut overhead = 0;
+        let mut records = 0;
+        let mut exchanges = 0;
         loop {
             wall_ms += RECENT_FOR_MS + 1;
             let outcome = match newcomer_initiates {

@@ -155,7 +155,8 @@ impl Cluster {
             return Ok(());
         }
         // Unless everything succeeds, the next scenario restarts them.
-        (self.setup, self.needs_restart) = (setup, true);
+        self.setup = setup;
+        self.needs_restart = true;
         let half = self.nodes.len() / 2;
         for (index, node) in self.nodes.iter_mut().enumerate() {
             if node.has_ended().is_none() && node.is_started() {
@@ -367,8 +368,8 @@ impl Cluster {
 
     /// Gives a stopped node an address that no node has had before.
     pub fn readdress(&mut self, index: usize) -> Result<(), String> {
-        let (old, new) =
-            (self.nodes[index].namespace.data, self.network.data_address(self.next_host));
+        let old = self.nodes[index].namespace.data;
+        let new = self.network.data_address(self.next_host);
         self.next_host += 1;
         self.network.readdress(index, new)?;
         self.wire.attach(old, None);

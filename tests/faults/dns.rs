@@ -69,7 +69,8 @@ pub struct Dns(Arc<Mutex<State>>);
 
 impl Dns {
     pub fn new(address: SocketAddr) -> io::Result<Self> {
-        let (udp, tcp) = (UdpSocket::bind(address)?, TcpListener::bind(address)?);
+        let udp = UdpSocket::bind(address)?;
+        let tcp = TcpListener::bind(address)?;
         let state = State {
             answer: Box::new(|_| Answer::NoSuchName),
             counts: HashMap::new(),
@@ -77,7 +78,8 @@ impl Dns {
             cached: HashMap::new(),
         };
         let state = Arc::new(Mutex::new(state));
-        let (over_udp, over_tcp) = (Self(state.clone()), state.clone());
+        let over_udp = Self(state.clone());
+        let over_tcp = state.clone();
         std::thread::spawn(move || {
             let mut buffer = [0; 1500];
             while let Ok((length, from)) = udp.recv_from(&mut buffer) {
@@ -133,7 +135,8 @@ impl Dns {
     }
 
     fn reply(&self, message: &[u8], from: IpAddr, over_tcp: bool) -> Option<Vec<u8>> {
-        let (mut end, mut labels) = (HEADER_BYTES, Vec::new());
+        let mut end = HEADER_BYTES;
+        let mut labels = Vec::new();
         while let length @ 1.. = usize::from(*message.get(end)?) {
             labels.push(String::from_utf8_lossy(message.get(end + 1..=end + length)?));
             end += 1 + length;
@@ -144,7 +147,8 @@ impl Dns {
             &[0, 0, 41, high, low, 0, 0, 0, 0, 0, 0] => u16::from_be_bytes([high, low]).into(),
             _ => PLAIN_UDP_BYTES,
         };
-        let (is_a, has_edns) = (head[end + 2] == 1, head[11] > 0);
+        let is_a = head[end + 2] == 1;
+        let has_edns = head[11] > 0;
         let query = Query { from, name: labels.join("."), is_a, has_edns, over_tcp };
         let mut state = self.0.lock().unwrap();
         let answer = state.answer(&query);
@@ -161,7 +165,9 @@ fn encode(head: &[u8], answer: Answer, is_a: bool, limit: usize) -> Option<Vec<u
     };
     let mut reply = head.to_vec();
     reply[2..HEADER_BYTES].copy_from_slice(&[0x85, 0x80, 0, 1, 0, 0, 0, 0, 0, 0]);
-    let (mut owner, mut addresses, mut count) = (vec![0xc0, HEADER_BYTES as u8], Vec::new(), 0u16);
+    let mut owner = vec![0xc0, HEADER_BYTES as u8];
+    let mut addresses = Vec::new();
+    let mut count = 0u16;
     match answer {
         Answer::Addresses(list) => addresses = list,
         Answer::Alias(target, list) => {
@@ -169,7 +175,9 @@ fn encode(head: &[u8], answer: Answer, is_a: bool, limit: usize) -> Option<Vec<u
             let target: Vec<u8> =
                 labels.flat_map(|it| [&[it.len() as u8], it.as_bytes()].concat()).collect();
             reply.extend(record(&owner, 5, &target));
-            (owner, addresses, count) = (target, list, 1);
+            owner = target;
+            addresses = list;
+            count = 1;
         }
         Answer::WrongId(list) => (reply[0], addresses) = (!reply[0], list),
         Answer::UseTcp => reply[2] |= TRUNCATED,

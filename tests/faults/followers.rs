@@ -55,7 +55,8 @@ impl Followers {
         };
         let followers: Vec<_> = targets.iter().map(follower).collect();
         let thread = |follower: &Arc<Follower>| {
-            let (follower, prefix) = (follower.clone(), prefix.to_owned());
+            let follower = follower.clone();
+            let prefix = prefix.to_owned();
             std::thread::spawn(move || follower.run(&prefix))
         };
         Self { threads: followers.iter().map(thread).collect(), followers }
@@ -101,7 +102,8 @@ impl Follower {
             return Ok(());
         }
         while lines.next().transpose()?.is_some_and(|line| !line.is_empty()) {}
-        let (mut event, mut is_first) = (Vec::new(), true);
+        let mut event = Vec::new();
+        let mut is_first = true;
         let mut left = fastrand::usize(1..MAX_EVENTS);
         // A heartbeat may be the only line that comes.
         for line in lines.take_while(|_| !self.ends.load(Relaxed)) {

@@ -82,7 +82,8 @@ impl std::fmt::Display for Operation {
         let Self { node, incarnation, kind, key, .. } = self;
         let value = self.value.as_deref().unwrap_or("nothing");
         let version = self.version.as_deref().unwrap_or("no version");
-        let (began, ended) = (self.began as f64 / 1e6, self.ended as f64 / 1e6);
+        let began = self.began as f64 / 1e6;
+        let ended = self.ended as f64 / 1e6;
         write!(
             f,
             "{began:.6}..{ended:.6} s: node {node} (process {incarnation}): {kind:?} {key}: {value} ({version}): {:?}",

@@ -106,7 +106,8 @@ impl Connection {
     }
 
     pub fn response(&mut self) -> io::Result<Response> {
-        let (mut received, mut buffer) = (Vec::new(), [0; 16 * 1024]);
+        let mut received = Vec::new();
+        let mut buffer = [0; 16 * 1024];
         loop {
             match self.0.read(&mut buffer) {
                 Ok(0) => return Err(io::Error::other("the response is truncated")),

@@ -60,10 +60,12 @@ fn one_way(run: &mut Run) -> Result<Proof, Unfinished> {
 }
 
 fn bridge(run: &mut Run) -> Result<Proof, Unfinished> {
-    let (last, half) = (run.cluster.nodes.len() - 1, run.cluster.nodes.len() / 2);
+    let last = run.cluster.nodes.len() - 1;
+    let half = run.cluster.nodes.len() / 2;
     let counts = block_links(run, |from, to| from == 0 || to == 0 || (from < half) == (to < half))?;
     let took = run.spreads(1, last, SPREAD_LIMIT)?;
-    let (dropped, seconds) = (counts.blocked, took.as_secs_f64());
+    let dropped = counts.blocked;
+    let seconds = took.as_secs_f64();
     Ok(format!("{dropped} packets dropped; across the bridge in {seconds:.1} s"))
 }
 
@@ -72,7 +74,8 @@ fn ring(run: &mut Run) -> Result<Proof, Unfinished> {
     let beside = |from: usize, to: usize| (from + 1) % nodes == to || (to + 1) % nodes == from;
     let counts = block_links(run, beside)?;
     let took = run.spreads(0, nodes / 2, SPREAD_LIMIT)?;
-    let (dropped, seconds) = (counts.blocked, took.as_secs_f64());
+    let dropped = counts.blocked;
+    let seconds = took.as_secs_f64();
     Ok(format!("{dropped} packets dropped; half around in {seconds:.1} s"))
 }
 
@@ -98,7 +101,8 @@ fn share(
     ensure(all > 100 && share > wanted / 2.0, || {
         format!("{met} of {all} packets {what}, instead of a share of about {wanted}")
     })?;
-    let (percent, seconds) = (share * 100.0, took.as_secs_f64());
+    let percent = share * 100.0;
+    let seconds = took.as_secs_f64();
     Ok(format!(
         "{met} of {all} packets {what} ({percent:.0} %); a write got through in {seconds:.1} s"
     ))
@@ -139,7 +143,8 @@ fn small_mtu(run: &mut Run) -> Result<Proof, Unfinished> {
 /// Returns how many were dropped. That may be none if an earlier fault has made the nodes use small ones.
 pub fn drop_large_packets(run: &mut Run) -> Result<(u64, Proof), String> {
     run.cluster.wait_until_ready()?;
-    let (mtu, before) = (run.random.usize(600..=1400), run.cluster.wire.counts().oversized);
+    let mtu = run.random.usize(600..=1400);
+    let before = run.cluster.wire.counts().oversized;
     let common = run.loads[0].common.clone();
     let key = format!("{}-large-{}", common.prefix, common.recorder.now());
     run.disturbed(|run| {
@@ -175,6 +180,7 @@ fn all_alone(run: &mut Run) -> Result<Proof, Unfinished> {
     }
 
     let purged: u64 = run.cluster.nodes.iter().map(|node| node.count("nEntriesPurged")).sum();
-    let (dropped, seconds) = (counts.blocked, run.time.as_secs());
+    let dropped = counts.blocked;
+    let seconds = run.time.as_secs();
     Ok(format!("{dropped} packets dropped in {seconds} s; {purged} entries purged by then"))
 }

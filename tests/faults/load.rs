@@ -104,7 +104,9 @@ impl Common {
         let body = value.as_deref().unwrap_or_default().as_bytes();
         let answer = http::request(target.http, method, &address, &header, body);
         let ended = self.recorder.now();
-        let (mut kind, mut value, mut version) = (kind, value, None);
+        let mut kind = kind;
+        let mut value = value;
+        let mut version = None;
         let outcome = match answer {
             Err(Broken::Unsent(why)) => Outcome::Refused(why),
             Err(Broken::Unknown(why)) => Outcome::Unknown(why),
@@ -139,7 +141,8 @@ impl Common {
             }
             outcome => outcome,
         };
-        let (node, key) = (target.index, key.to_owned());
+        let node = target.index;
+        let key = key.to_owned();
         let operation = Operation {
             node,
             incarnation,
@@ -200,16 +203,19 @@ impl Load {
             common.new_key(format!("{prefix}-shared-{index}"));
         });
         let client = |number: usize| {
-            let (common, random) = (common.clone(), Rng::with_seed(seed + number as u64));
+            let common = common.clone();
+            let random = Rng::with_seed(seed + number as u64);
             std::thread::spawn(move || Client::new(&common, number, random).run())
         };
         let watcher = |number: usize| {
-            let (common, random) = (common.clone(), Rng::with_seed(!seed - number as u64));
+            let common = common.clone();
+            let random = Rng::with_seed(!seed - number as u64);
             std::thread::spawn(move || watch(&common, random))
         };
         let mut threads: Vec<_> = (0..THREADS).map(client).collect();
         threads.extend((0..WATCHERS).map(watcher));
-        let (common_of_probe, random) = (common.clone(), Rng::with_seed(!seed));
+        let common_of_probe = common.clone();
+        let random = Rng::with_seed(!seed);
         threads.push(std::thread::spawn(move || probe(&common_of_probe, random)));
         Self { threads, common }
     }
@@ -310,7 +316,8 @@ impl Own<'_> {
     fn renew(&mut self, common: &Common) {
         self.incarnation = self.target.incarnation.load(Relaxed);
         self.generation += 1;
-        let (prefix, node) = (&common.prefix, self.target.index);
+        let prefix = &common.prefix;
+        let node = self.target.index;
         let kind = if self.ends { "ending" } else { "own" };
         self.key =
             common.new_key(format!("{prefix}-{kind}-{node}-{}-{}", self.slot, self.generation));

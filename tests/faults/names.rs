@@ -40,7 +40,8 @@ fn restart(run: &mut Run, index: usize) -> Result<(), String> {
 
 /// Each node gets another kind of answer, since a look-up happens only every 10 s.
 fn modes(run: &mut Run) -> Result<Proof, Unfinished> {
-    let (all, before) = (run.cluster.addresses("a"), failed_look_ups(run));
+    let all = run.cluster.addresses("a");
+    let before = failed_look_ups(run);
     let dead = run.cluster.network.dead_addresses(1000 - all.len());
     let lists = [all[..1].to_vec(), dead[..10].to_vec(), [&dead[..], &all].concat()];
     run.cluster.dns_says(move |index, _| {
@@ -48,15 +49,16 @@ fn modes(run: &mut Run) -> Result<Proof, Unfinished> {
         Some(lists.get(index).map_or(bad, |list| Answer::listing(list)))
     });
     run.cluster.wait_for_each("follows its answer, or keeps its peers", |_, node| {
-        let (index, peers) = (node.target.index, node.count("peers") as usize);
+        let index = node.target.index;
+        let peers = node.count("peers") as usize;
         match [0, 10, 999].get(index) {
             Some(&wanted) => peers == wanted,
             None => node.count("nFailedLookUps") > before[index] && peers == all.len() - 1,
         }
     })?;
     run.endure()?;
-    let (queries, over_tcp) =
-        (run.cluster.dns.count(|_| true), run.cluster.dns.count(|query| query.over_tcp));
+    let queries = run.cluster.dns.count(|_| true);
+    let over_tcp = run.cluster.dns.count(|query| query.over_tcp);
     Ok(format!("{queries} queries, {over_tcp} over TCP; nodes with 0, 10 and 999 peers"))
 }
 
@@ -138,7 +140,8 @@ fn at_rest(run: &mut Run) -> Result<Proof, Unfinished> {
 pub fn one_name(run: &mut Run) -> Result<Proof, String> {
     pin(run)?;
     let answer = [ServerFailure, Refused, Silence][run.random.usize(..3)].clone();
-    let (proof, before) = (format!("{OTHER_SERVICE} got {answer:?}"), failed_look_ups(run));
+    let proof = format!("{OTHER_SERVICE} got {answer:?}");
+    let before = failed_look_ups(run);
     run.disturbed(|run| {
         run.cluster.dns_says(move |_, query| (query.name == OTHER_SERVICE).then(|| answer.clone()));
         restart(run, 0)?;
@@ -155,7 +158,8 @@ pub fn one_name(run: &mut Run) -> Result<Proof, String> {
             ensure(has_failed && status >= 500, || format!("it answers {status}"))
         })?;
         run.cluster.wait_for_each("keeps its peers after a failed look-up", |cluster, node| {
-            let (index, peers) = (node.target.index, node.count("peers") as usize);
+            let index = node.target.index;
+            let peers = node.count("peers") as usize;
             index == 0
                 || node.count("nFailedLookUps") > before[index] && peers + 1 == cluster.nodes.len()
         })?;

@@ -22,7 +22,8 @@ pub struct Neighbours {
 impl Neighbours {
     /// Makes every processor busy.
     pub fn start() -> Self {
-        let (began, ends) = (Instant::now(), Arc::<AtomicBool>::default());
+        let began = Instant::now();
+        let ends = Arc::<AtomicBool>::default();
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let neighbour = |_| {
             let ends = ends.clone();

@@ -265,7 +265,8 @@ fn partition(run: &mut Run) -> Result<(), String> {
     let size = run.random.usize(1..=nodes / 2);
     let shape = run.random.usize(..RING + 1);
     let may_pass = |from: usize, to: usize| {
-        let (from, to) = (positions[from], positions[to]);
+        let from = positions[from];
+        let to = positions[to];
         match shape {
             // Two parts, one of them often a single node.
             0 | 1 => (from < size) == (to < size),

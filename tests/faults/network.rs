@@ -197,7 +197,8 @@ impl Network {
                     "netns add {name}\nlink add {cable} type veth peer name ctl netns {name}\nlink set {cable} master {bridge} up\n"
                 ),
             )?;
-            let (driver, [.., c, d]) = (self.driver(), data.octets());
+            let driver = self.driver();
+            let [.., c, d] = data.octets();
             // The wire finds a packet's receiver by its IP address, so that no ARP is needed.
             batch(
                 Some(&name),
@@ -233,7 +234,8 @@ address add {data}/{DATA_PREFIX_LENGTH} dev data
     /// Lets this machine reach a node from addresses that DNS lists nowhere, and returns where to connect:
     /// each of the destinations, all of them the node's, is reached from a source address of its own.
     pub fn open_to_strangers(&self, index: usize, count: u8) -> Result<Vec<Ipv4Addr>, String> {
-        let (bridge, subnet) = (bridge(std::process::id()), self.subnet);
+        let bridge = bridge(std::process::id());
+        let subnet = self.subnet;
         let Namespace { name, control, .. } = &self.namespaces[index];
         // Beside those that nodes have, dead ones included.
         let destinations = ((u16::from(subnet) + 125) % 250) as u8;

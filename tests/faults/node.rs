@@ -195,8 +195,9 @@ impl Node {
             .spawn()
             .map_err(|error| format!("{name}: {}: {error}", binary.display()))?;
         let stderr = child.stderr.take().expect("it is piped");
-        let (log, warnings, panics) =
-            (self.log.clone(), self.warnings.clone(), self.panics.clone());
+        let log = self.log.clone();
+        let warnings = self.warnings.clone();
+        let panics = self.panics.clone();
         self.reads_log = Some(std::thread::spawn(move || {
             for line in BufReader::new(stderr).lines().map_while(Result::ok) {
                 warnings.fetch_add(u32::from(line.contains("level=warn")), Relaxed);

@@ -60,7 +60,8 @@ fn twice(run: &mut Run) -> Result<Proof, Unfinished> {
 
 /// Node 0's file is recent, but has keys whose tombstones the others have purged.
 fn isolated(run: &mut Run) -> Result<Proof, Unfinished> {
-    let (common, writer) = (run.loads[0].common.clone(), run.cluster.nodes[1].target.clone());
+    let common = run.loads[0].common.clone();
+    let writer = run.cluster.nodes[1].target.clone();
     let prefix = format!("{}-gone-", common.prefix);
     let keys: Vec<String> = (0..10).map(|number| format!("{prefix}{number}")).collect();
     for key in &keys {

@@ -30,7 +30,8 @@ pub const SCENARIOS: &[Scenario] = &[
 
 fn sigkill(run: &mut Run) -> Result<Proof, Unfinished> {
     let nodes = run.cluster.nodes.len();
-    let (began, mut kills) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut kills = 0;
     while began.elapsed() < run.time || kills < 3 {
         let victim = run.random.usize(..nodes);
         let witness = (victim + 1 + run.random.usize(..nodes - 1)) % nodes;
@@ -114,7 +115,8 @@ fn sigstop_long(run: &mut Run) -> Result<Proof, Unfinished> {
             ensure(now > exchanges + 8, || format!("it has had {}", now - exchanges))
         })?;
     common.recorder.disturbed_since(isolated);
-    let (seconds, moment) = (SHORT_MEMORY.as_secs() + 3, exchange_took.as_secs_f64());
+    let seconds = SHORT_MEMORY.as_secs() + 3;
+    let moment = exchange_took.as_secs_f64();
     let purged = run.cluster.nodes[halted].count("nEntriesPurged") - purged_before;
     Ok(format!(
         "node {halted} in state T for {seconds} s; tombstones elsewhere {before} then {after}; it purged {purged} entries, and had an exchange within {moment:.1} s"
@@ -137,7 +139,8 @@ pub fn rolling_restart(run: &mut Run) -> Result<Proof, Unfinished> {
             ensure(cluster.nodes[index].is_ready(), || format!("node {index} is not"))
         })?;
     }
-    let (nodes, ms) = (run.cluster.nodes.len(), longest.as_millis());
+    let nodes = run.cluster.nodes.len();
+    let ms = longest.as_millis();
     Ok(format!("{nodes} processes ended with 0 after SIGTERM, the slowest in {ms} ms"))
 }
 

@@ -158,7 +158,8 @@ fn unread_log(run: &mut Run) -> Result<Proof, Unfinished> {
     run.spreads(victim, 0, Duration::from_secs(5))?;
     run.spreads(0, victim, Duration::from_secs(5))?;
     let common = &run.loads[0].common;
-    let (target, key) = (&run.cluster.nodes[victim].target, format!("{}-held", common.prefix));
+    let target = &run.cluster.nodes[victim].target;
+    let key = format!("{}-held", common.prefix);
     let held = common.ask(target, Kind::PutHeld(2), &key, Some("held".into()));
     ensure(held == Outcome::Acknowledged, || format!("node {victim}, replicas=2: {held:?}"))?;
     ensure(pipe.is_full(), || "somebody has read the log".into())?;
@@ -265,7 +266,8 @@ fn no_descriptors(run: &mut Run) -> Result<Proof, Unfinished> {
     let usual = line.and_then(|line| line.split_whitespace().next()).unwrap_or("1024").to_owned();
     let limit = run.cluster.nodes[victim].descriptors() + SPARE_DESCRIPTORS;
     let set = |soft: &str| {
-        let (pid, limit) = (pid.to_string(), format!("--nofile={soft}:"));
+        let pid = pid.to_string();
+        let limit = format!("--nofile={soft}:");
         network::run("prlimit", &["--pid", &pid, &limit]).map(drop)
     };
     // Clients meet the limit that follows from it, unless peers have taken the rest already.

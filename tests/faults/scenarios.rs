@@ -353,7 +353,8 @@ fn execute(
     let equal_after = healed.elapsed();
     check_feeds(run)?;
     for (index, (before, after)) in before.into_iter().zip(warnings(run)).enumerate() {
-        let (processes, logged) = (1 + after.0 - before.0, after.1 - before.1);
+        let processes = 1 + after.0 - before.0;
+        let logged = after.1 - before.1;
         ensure(logged <= MAX_WARNINGS * processes, || {
             format!("node {index} has logged {logged} warnings in {processes} processes")
         })?;

@@ -100,7 +100,9 @@ impl Service {
     fn measure(run: &Run, from: usize, to: usize) -> Result<Self, String> {
         let [source, node] = [from, to].map(|index| &run.cluster.nodes[index]);
         let common = &run.loads[0].common;
-        let (began, cpu_ms, mut trips) = (Instant::now(), node.cpu_ms(), Vec::new());
+        let began = Instant::now();
+        let cpu_ms = node.cpu_ms();
+        let mut trips = Vec::new();
         while began.elapsed() < run.time {
             trips.push(trip(common, &source.target, &node.target)?);
             run.cluster.endure(Duration::from_millis(2))?;
@@ -186,9 +188,11 @@ impl Account {
 
 fn strangers(run: &mut Run) -> Result<Proof, Unfinished> {
     let nodes = run.cluster.nodes.len();
-    let (member, victim) = (run.random.usize(..nodes - 1), nodes - 1);
+    let member = run.random.usize(..nodes - 1);
+    let victim = nodes - 1;
     let key = run.cluster.key().ok_or("the cluster is not sealed".to_owned())?.clone();
-    let (openings, call) = (openings(&key, "a"), recorded_call(&key, "a"));
+    let openings = openings(&key, "a");
+    let call = recorded_call(&key, "a");
     let ips = run.cluster.network.open_to_strangers(victim, ADDRESSES)?;
     let addresses: Vec<SocketAddr> = ips.into_iter().map(|ip| (ip, PEER_PORT).into()).collect();
 

@@ -131,8 +131,10 @@ fn rolling_writer(run: &mut Run) -> Result<Proof, Unfinished> {
     // To follow thousands of writes a second on each node would take the processors from the nodes.
     run.followers.clear();
     let common = run.loads[0].common.clone();
-    let (ends, written) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
-    let (thread_ends, thread_written) = (ends.clone(), written.clone());
+    let ends = Arc::<AtomicBool>::default();
+    let written = Arc::<AtomicU64>::default();
+    let thread_ends = ends.clone();
+    let thread_written = written.clone();
     let writer = std::thread::spawn(move || {
         while !thread_ends.load(Relaxed) {
             // To each node in turn, also to one that leaves: that is where it matters.

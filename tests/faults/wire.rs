@@ -98,11 +98,13 @@ impl Wire {
         let socket = UdpSocket::bind((ip, 0)).map_err(failed)?;
         socket.set_read_timeout(Some(READ_FOR)).map_err(failed)?;
         let port = socket.local_addr().map_err(failed)?.port();
-        let (state, ends) = (Arc::<Mutex<State>>::default(), Arc::<AtomicBool>::default());
+        let state = Arc::<Mutex<State>>::default();
+        let ends = Arc::<AtomicBool>::default();
         let (sender, receiver) = mpsc::channel();
         // A thread that only reads, since packets that do not fit into the socket's small buffer
         // would be lost uncounted.
-        let (reading, reader_ends) = (socket.try_clone().map_err(failed)?, ends.clone());
+        let reading = socket.try_clone().map_err(failed)?;
+        let reader_ends = ends.clone();
         let reader = std::thread::spawn(move || {
             let mut buffer = vec![0; 65536];
             while !reader_ends.load(Relaxed) {

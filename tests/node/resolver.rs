@@ -116,7 +116,8 @@ fn a_bad_reply_for_one_family_does_not_spoil_the_other() {
         for good in [v4(3), v6(3)] {
             let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
             pod.own = good[0];
-            let (is_a, answers) = (pod.own.is_ipv4(), [bad.clone(), Addresses(good.clone())]);
+            let is_a = pod.own.is_ipv4();
+            let answers = [bad.clone(), Addresses(good.clone())];
             dns.set(move |query| answers[usize::from(query.is_a == is_a)].clone());
             pod.finds(&good);
             eventually("the bad reply was given", || {

@@ -18,7 +18,8 @@ fn modules<T: AsRef<str>>(files: impl IntoIterator<Item = (T, T)>) -> Modules {
 /// The paths in a statement, with groups such as `a::{b, c}` spelled out.
 fn paths(statement: &str) -> Vec<String> {
     let is_separator = |c: char| !c.is_alphanumeric() && c != '_' && c != ':';
-    let (mut found, mut groups) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut groups = Vec::new();
     for piece in statement.split_inclusive(is_separator) {
         let word = piece.trim_end_matches(is_separator);
         if piece.ends_with("::{") {
@@ -70,7 +71,8 @@ fn cyclic_imports(modules: &Modules) -> Vec<String> {
     let mut cyclic = Vec::new();
     for (from, imported) in &imports {
         for to in imported {
-            let (mut reached, mut pending) = (BTreeSet::new(), vec![to]);
+            let mut reached = BTreeSet::new();
+            let mut pending = vec![to];
             while let Some(next) = pending.pop() {
                 pending.extend(imports[next].iter().filter(|&it| reached.insert(it)));
             }

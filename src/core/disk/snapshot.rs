@@ -72,7 +72,8 @@ impl SnapshotWriter {
                     }
                 }
             }
-            (self.next, self.cursor) = (next.next(), Cursor::default());
+            self.next = next.next();
+            self.cursor = Cursor::default();
         } else {
             self.write_trailer(store, wall_ms);
         }

@@ -28,7 +28,8 @@ impl Exchange {
         key: &str,
         theirs: Version,
     ) -> Option<Version> {
-        let (hash, ours) = (key_hash(key), store.entry(key).map(|entry| entry.version));
+        let hash = key_hash(key);
+        let ours = store.entry(key).map(|entry| entry.version);
         let Opening { root: (xor, count), told, .. } = self.turn.opening.as_mut()?;
         told.push(hash);
         if ours != Some(theirs) {
@@ -125,7 +126,8 @@ impl Exchange {
         hashes.dedup();
         for hash in hashes {
             let bucket = Bucket::leaf(hash);
-            let (ours, theirs) = (in_bucket(ours, bucket), in_bucket(theirs, bucket));
+            let ours = in_bucket(ours, bucket);
+            let theirs = in_bucket(theirs, bucket);
             let our_best = ours.iter().rfind(|item| !theirs.contains(item));
             let their_best = theirs.iter().rfind(|item| !ours.contains(item));
             if their_best > our_best {
@@ -188,7 +190,8 @@ impl Exchange {
 
     /// The store keeps digests down to the shards. Deeper ones are computed, so they can be salted.
     fn children(&mut self, store: &Store, of: Bucket) -> [Digest; FAN_OUT] {
-        let (mut digests, salt) = ([Digest::default(); FAN_OUT], self.salt);
+        let mut digests = [Digest::default(); FAN_OUT];
+        let salt = self.salt;
         let mut add = |item: Item| {
             let digest = Digest { xor: item.salted_fingerprint(salt), count: 1 };
             digests[digit_at(of.depth(), item.hash)].join(digest);

@@ -70,7 +70,8 @@ impl Exchange {
         let may_send = !self.me.is_isolated;
         let mut reserved: usize = news.iter().map(|entry| announcement_bytes(entry)).sum();
         for entry in news {
-            let (start, announcement) = (self.turn.out.len(), announcement_bytes(entry));
+            let start = self.turn.out.len();
+            let announcement = announcement_bytes(entry);
             reserved -= announcement;
             if may_send && entry.size() < MAX_NEWS_TURN_BYTES {
                 write_record_in(self.version, &mut self.turn.out, entry);

@@ -231,7 +231,8 @@ impl<P: Copy + Ord> Peers<P> {
     pub fn end_back_off(&mut self, address: P) {
         if self.get(&address).is_some() {
             let peer = self.entry(address);
-            (peer.failures, peer.back_off_until_ms) = (0, 0);
+            peer.failures = 0;
+            peer.back_off_until_ms = 0;
         }
     }
 

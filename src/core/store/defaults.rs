@@ -143,7 +143,8 @@ mod tests {
 
     #[test]
     fn defaults_are_no_part_of_the_map() {
-        let (mut with, without) = (store(), store());
+        let mut with = store();
+        let without = store();
         with.set_defaults(defaults(&[("a", "1"), ("b", "2")]), WALL_MS);
         assert_eq!(with.root(), without.root());
         assert_eq!((with.bytes(), with.live(), with.revision()), (0, 0, 0));

@@ -261,7 +261,8 @@ mod tests {
     #[test]
     fn salts_make_truncations_independent() {
         // Two digests that collide under one salt must not collide under all.
-        let (a, b) = (Digest { xor: 1 << 40, count: 1 }, Digest { xor: (1 << 40) + 1, count: 1 });
+        let a = Digest { xor: 1 << 40, count: 1 };
+        let b = Digest { xor: (1 << 40) + 1, count: 1 };
         let collisions = (0..1000u64)
             .map(|trial| trial.wrapping_mul(0x9e37_79b9_7f4a_7c15))
             .filter(|&salt| a.salted(salt) == b.salted(salt))

@@ -96,7 +96,8 @@ impl Checkpoints {
         let revision =
             |index: usize| self.0.get(index).map_or(now, |checkpoint| checkpoint.revision);
         let gap = |&index: &usize| {
-            let (before, after) = (revision(index - 1), revision(index + 1));
+            let before = revision(index - 1);
+            let after = revision(index + 1);
             (after - before).saturating_mul(1 << 16) / (now - before)
         };
         if let Some(index) = (1..self.0.len()).min_by_key(gap) {

@@ -74,7 +74,8 @@ impl Shard {
     /// Inserts an entry and returns the previous one for its key.
     pub fn replace(&mut self, hash: u64, mut entry: Entry) -> Option<Entry> {
         self.digest.add(Item { hash, version: entry.version });
-        let (hasher, slot) = (self.hasher, self.hasher.of(hash));
+        let hasher = self.hasher;
+        let slot = self.hasher.of(hash);
         entry.set_slice(digit_at(SHARD_DEPTH, hash));
         let Some(old) = self.entries.find_mut(slot, |old| old.key_bytes() == entry.key_bytes())
         else {
@@ -146,8 +147,8 @@ impl Shard {
 
     /// Visits the entries of the shard or of one slice, in no order. Other keys are not read.
     pub fn scan<'a>(&'a self, bucket: Bucket, visit: &mut dyn FnMut(&'a Entry)) {
-        let (is_whole, slice) =
-            (bucket.depth() == SHARD_DEPTH, digit_at(SHARD_DEPTH, bucket.first()));
+        let is_whole = bucket.depth() == SHARD_DEPTH;
+        let slice = digit_at(SHARD_DEPTH, bucket.first());
         visit_prefetched(self.entries().filter(|entry| is_whole || entry.slice() == slice), visit);
     }
 

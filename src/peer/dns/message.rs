@@ -95,8 +95,9 @@ impl DnsQuestion<'_> {
     fn read_answers(&self, message: &[u8], count: u16, mut is_truncated: bool) -> Option<DnsReply> {
         let mut name = self.name.to_vec();
         for _ in 0..=MAX_ALIASES {
-            let (mut at, mut found, mut alias) =
-                (HEADER_BYTES + self.name.len() + 4, Vec::new(), None);
+            let mut at = HEADER_BYTES + self.name.len() + 4;
+            let mut found = Vec::new();
+            let mut alias = None;
             for _ in 0..count {
                 let Some((owner, kind, data)) = read_record(message, &mut at) else {
                     // Some forwarders cut a message without setting the flag.
@@ -143,7 +144,8 @@ fn read_record<'a>(message: &'a [u8], at: &mut usize) -> Option<(Vec<u8>, u16, &
 
 /// Decompresses a name; also returns the offset after it.
 fn read_name(message: &[u8], mut at: usize) -> Option<(Vec<u8>, usize)> {
-    let (mut name, mut end) = (Vec::new(), None);
+    let mut name = Vec::new();
+    let mut end = None;
     // Bounded, because pointers can form a loop.
     for _ in 0..MAX_NAME_BYTES {
         let length = usize::from(*message.get(at)?);

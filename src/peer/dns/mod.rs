@@ -72,9 +72,11 @@ pub fn look_up_once(host: &Host) -> Result<Vec<SocketAddr>, &'static str> {
 }
 
 fn keep_resolving(node: &Node, index: usize) {
-    let (name, port) = (&node.config.service[index].name, node.config.service[index].port);
+    let name = &node.config.service[index].name;
+    let port = node.config.service[index].port;
     let mut resolver = Resolver::new(name, port, Arc::new(OperatingSystem));
-    let (mut warned_at, mut has_worked) = (None, false);
+    let mut warned_at = None;
+    let mut has_worked = false;
     loop {
         let own = node.advertise_address.get().map(SocketAddr::ip);
         let result = resolver.look_up(own, &mut |resolution| looked_up(node, index, resolution));
@@ -180,7 +182,8 @@ pub struct Resolver {
 impl Resolver {
     /// A resolver for `name`, whose addresses get `port`.
     pub fn new(name: &str, port: u16, platform: Arc<dyn Platform>) -> Self {
-        let (name, call) = (name.to_owned(), Mutex::new(SystemLookUp::Idle));
+        let name = name.to_owned();
+        let call = Mutex::new(SystemLookUp::Idle);
         let system = Arc::new(SystemResolver { name, port, platform, call, done: Condvar::new() });
         let families = [(); 2].map(|()| (Vec::new(), Instant::now()));
         let order = SearchOrder::default();
@@ -241,7 +244,8 @@ impl Resolver {
         if system.is_empty() {
             return direct;
         }
-        (self.source, self.is_system_only) = (None, true);
+        self.source = None;
+        self.is_system_only = true;
         let fills_packet = !is_local && USUAL_TRUNCATED_ADDRESSES.contains(&system.len());
         let is_truncated = IS_MUSL && (fills_packet || system.len() == MUSL_MAX_ADDRESSES);
         Ok((system, is_truncated))

@@ -72,7 +72,8 @@ pub fn visit_lines(file: impl Read, visit: &mut dyn FnMut(SplitAsciiWhitespace<'
 /// Asks one server for A and AAAA records, and returns the replies in that order. Only the question with
 /// the index `needed` is repeated if it goes unanswered: many networks drop the other one on purpose.
 pub fn ask(server: SocketAddr, name: &[u8], needed: usize) -> [DnsReply; 2] {
-    let (mut name, mut buffer) = (name.to_vec(), vec![0; BUFFER_BYTES]);
+    let mut name = name.to_vec();
+    let mut buffer = vec![0; BUFFER_BYTES];
     for _ in 0..=MAX_ALIASES {
         // Unlike `fastrand`, this is keyed by the system's random generator, so a forger cannot predict it.
         let id = RandomState::new().hash_one(()) as u16;
@@ -143,7 +144,8 @@ fn ask_over_tcp(
     buffer: &mut [u8],
 ) -> Option<DnsReply> {
     let mut stream = TcpStream::connect_timeout(&server, TCP_TIMEOUT).ok()?;
-    let (query, deadline) = (question.to_query(false), Instant::now() + TCP_TIMEOUT);
+    let query = question.to_query(false);
+    let deadline = Instant::now() + TCP_TIMEOUT;
     // This fits into the empty send buffer, so it does not block.
     stream.write_all(&[&(query.len() as u16).to_be_bytes()[..], &query].concat()).ok()?;
     let mut filled = 0;

@@ -8,7 +8,8 @@ use gossip_sidecar::{Bucket, Exchange, Identity, Message, Next, Refusal};
 
 #[test]
 fn a_request_for_addresses_is_accepted_in_the_first_turn_and_addresses_never() {
-    let (request, addresses) = (Message::Peers(vec![]), Message::Peers(vec![[10, 0, 0, 1].into()]));
+    let request = Message::Peers(vec![]);
+    let addresses = Message::Peers(vec![[10, 0, 0, 1].into()]);
     let mut ours = store_with(1, &values("key", 3));
     let mut initiator = call(member(), &mut ours, WALL_MS);
     turn(&mut initiator, &mut ours);
@@ -28,7 +29,8 @@ fn a_request_for_addresses_is_accepted_in_the_first_turn_and_addresses_never() {
 #[test]
 fn what_is_said_at_an_unlisted_address_is_merged_and_counts_for_nothing() {
     for trusts_responder in [true, false] {
-        let (mut ours, mut theirs) = (store(1), store_with(2, &values("key", 30)));
+        let mut ours = store(1);
+        let mut theirs = store_with(2, &values("key", 30));
         let newcomer = Identity { trusts_responder, has_map: false, ..member() };
         let outcome = exchange_as((&mut ours, newcomer), (&mut theirs, member()), WALL_MS);
         let summary = outcome.initiator;
@@ -44,7 +46,8 @@ fn what_is_said_at_an_unlisted_address_is_merged_and_counts_for_nothing() {
 fn no_entry_is_purged_on_the_word_of_an_unlisted_address() {
     for trusts_responder in [true, false] {
         let records = values("key", 30);
-        let (mut ours, mut theirs) = (store_with(1, &records), store_with(2, &records[1..]));
+        let mut ours = store_with(1, &records);
+        let mut theirs = store_with(2, &records[1..]);
         let revision = ours.set_checkpoint();
         theirs.seen_revisions.record(1, revision);
         let isolated = Identity { trusts_responder, ..isolated_member() };

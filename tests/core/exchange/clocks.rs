@@ -26,7 +26,8 @@ fn offset_after_jump_ms(ahead_ms: i64, took_ms: u64, set_by_ms: i64) -> Option<i
 #[test]
 fn a_responder_says_how_far_its_clock_is_ahead_of_the_hello() {
     for ahead_ms in [0, 7, -20_000] {
-        let (mut ours, mut theirs) = (store(1), store(2));
+        let mut ours = store(1);
+        let mut theirs = store(2);
         let mut initiator = call(member(), &mut ours, WALL_MS);
         let said = turn(&mut initiator, &mut ours);
         let mut responder = Exchange::respond(member());
@@ -61,7 +62,8 @@ fn a_clock_that_comes_late_is_not_believed() {
 fn an_initiators_own_clock_may_be_set_before_the_reply() {
     assert_eq!(offset_after_jump_ms(100, 200, 5_000), Some(-5_000));
     assert_eq!(offset_after_jump_ms(100, 200, -5_000), Some(5_000));
-    let (late_ms, set_by_ms) = (MAX_CLOCK_AGE_MS + 400, -700);
+    let late_ms = MAX_CLOCK_AGE_MS + 400;
+    let set_by_ms = -700;
     assert_eq!(offset_after_jump_ms(700, late_ms, set_by_ms), None, "it only seems to be fresh");
 }
 

@@ -23,7 +23,8 @@ fn only_the_initiator_takes_the_exchange_for_a_confirmation() {
 
 #[test]
 fn an_exchange_covers_what_there_was_before_it() {
-    let (mut initiator, mut responder) = (store(1), store_with(2, &values("key", 3)));
+    let mut initiator = store(1);
+    let mut responder = store_with(2, &values("key", 3));
     let _ = initiator.put("k", Vec::new(), None, WALL_MS);
     let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
     assert_eq!((outcome.initiator.revision, initiator.revision()), (1, 4));
@@ -32,7 +33,8 @@ fn an_exchange_covers_what_there_was_before_it() {
 #[test]
 fn what_is_ordinary_is_not_said() {
     let records = values("key", 3);
-    let (mut initiator, mut responder) = (store_with(1, &records), store_with(2, &records));
+    let mut initiator = store_with(1, &records);
+    let mut responder = store_with(2, &records);
     let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
     for summary in [outcome.initiator, outcome.responder] {
         assert!(!summary.peer_is_starting && !summary.peer_is_draining);
@@ -47,7 +49,8 @@ fn both_sides_say_that_they_are_starting() {
     for (initiator_is, responder_is) in
         [(starting(), member()), (member(), starting()), (starting(), starting())]
     {
-        let (mut initiator, mut responder) = (store(1), store_with(2, &values("key", 30)));
+        let mut initiator = store(1);
+        let mut responder = store_with(2, &values("key", 30));
         let expected = (!initiator_is.has_map, !responder_is.has_map);
         let outcome =
             exchange_as((&mut initiator, initiator_is), (&mut responder, responder_is), WALL_MS);
@@ -61,7 +64,8 @@ fn both_sides_say_that_they_are_starting() {
 #[test]
 fn a_node_that_drains_says_so_in_either_role_and_confirms_nothing() {
     for drains in [0, 1] {
-        let (mut initiator, mut responder) = (store(1), store(2));
+        let mut initiator = store(1);
+        let mut responder = store(2);
         let _ = initiator.put("k", Vec::new(), None, WALL_MS);
         [&mut initiator, &mut responder][drains].drain();
         let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
@@ -76,8 +80,8 @@ fn a_node_that_drains_says_so_in_either_role_and_confirms_nothing() {
 fn a_drain_that_begins_within_an_exchange_covers_what_was_taken_or_is_said() {
     // At each point at which another thread can begin it.
     for at in 0..20 {
-        let (mut initiator, mut responder) =
-            (store_with(1, &values("key", 30)), store_with(2, &values("other", 30)));
+        let mut initiator = store_with(1, &values("key", 30));
+        let mut responder = store_with(2, &values("other", 30));
         let _ = initiator.put("k", Vec::new(), None, WALL_MS);
         let mut steps = 0;
         let outcome = exchange_with(

@@ -133,7 +133,8 @@ proptest! {
 fn equal_stores_agree_in_one_round_trip() {
     for count in [0, 1, 3, 8, 9, 100, 10_000] {
         let records = values("key", count);
-        let (mut initiator, mut responder) = (store_with(1, &records), store_with(2, &records));
+        let mut initiator = store_with(1, &records);
+        let mut responder = store_with(2, &records);
         let idle = exchange(&mut initiator, &mut responder, WALL_MS);
         assert_eq!(idle.round_trips(), 1, "{count} entries");
         assert!(idle.payload_bytes() <= 128, "{count} entries: {} bytes", idle.payload_bytes());
@@ -180,7 +181,8 @@ fn a_recent_update_needs_no_walk_of_the_trie() {
     for news in [1, 16] {
         for by_initiator in [true, false] {
             let records = values("key", 1_000);
-            let (mut initiator, mut responder) = (store_with(1, &records), store_with(2, &records));
+            let mut initiator = store_with(1, &records);
+            let mut responder = store_with(2, &records);
             let writer = if by_initiator { &mut initiator } else { &mut responder };
             for record in &records[..news] {
                 let _ = writer.put(record.key(), [1].into(), None, WALL_MS);

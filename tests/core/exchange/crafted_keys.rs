@@ -18,10 +18,12 @@ fn cancelling(numbers: &[u64]) -> Vec<usize> {
     assert!(numbers.len() > 64 && numbers.len() < 128);
     let mut basis: Vec<(u64, u128)> = Vec::new();
     for (index, &number) in numbers.iter().enumerate() {
-        let (mut rest, mut chosen) = (number, 1u128 << index);
+        let mut rest = number;
+        let mut chosen = 1u128 << index;
         for &(element, of) in &basis {
             if rest ^ element < rest {
-                (rest, chosen) = (rest ^ element, chosen ^ of);
+                rest ^= element;
+                chosen ^= of;
             }
         }
         if rest == 0 {

@@ -44,7 +44,8 @@ struct Scene<'a> {
 
 impl Scene<'_> {
     fn stores(&self, common: &[Entry], learned_ms: u64) -> (Store, Store) {
-        let (mut we, mut they) = (store_with(1, common), store_with(2, common));
+        let mut we = store_with(1, common);
+        let mut they = store_with(2, common);
         let learn = |store: &mut Store, records: &[Entry]| {
             for record in records {
                 let _ = store.merge(record.clone(), learned_ms);
@@ -96,7 +97,8 @@ impl Scene<'_> {
 /// In a busy cluster hundreds of exchanges may follow the last one with the peer that comes first afterwards.
 #[test]
 fn an_isolated_node_knows_what_it_had_hundreds_of_exchanges_ago() {
-    let (mut we, mut they) = (store_with(1, &[]), store_with(2, &[]));
+    let mut we = store_with(1, &[]);
+    let mut they = store_with(2, &[]);
     for exchange in 0..1_000 {
         let entry =
             value(&format!("key {exchange}"), Version::new(ISOLATED_MS + exchange, 0, 9), b"");
@@ -265,7 +267,8 @@ fn an_isolated_node_drops_what_a_newcomer_lacks_only_if_its_predecessor_had_it()
     let mut we = store_with(1, &[before("deleted")]);
     let revision = we.set_checkpoint();
     let _ = we.merge(since("kept"), WALL_MS);
-    let (mut gone, mut newcomer) = (store(2), store(3));
+    let mut gone = store(2);
+    let mut newcomer = store(3);
     gone.seen_revisions.record(1, revision);
     exchange_as((&mut newcomer, isolated_member()), (&mut gone, member()), WALL_MS);
     let outcome = exchange_as((&mut we, isolated_member()), (&mut newcomer, member()), WALL_MS);
@@ -291,7 +294,8 @@ fn a_peer_asks_for_what_an_isolated_node_may_have_to_drop() {
 #[test]
 fn what_is_written_after_an_exchange_began_is_never_older_than_it() {
     let records = values("key", 3);
-    let (mut initiator, mut responder) = (store_with(1, &records), store_with(2, &records));
+    let mut initiator = store_with(1, &records);
+    let mut responder = store_with(2, &records);
     let mut has_written = false;
     let set_back_ms = WALL_MS - 5_000;
     exchange_with(
@@ -336,7 +340,8 @@ fn what_a_node_with_a_slow_clock_deletes_stays_deleted() {
 
 #[test]
 fn an_exchange_during_which_the_clock_is_mad_does_not_take_later_writes_along() {
-    let (mut ours, mut theirs) = (store(1), store(2));
+    let mut ours = store(1);
+    let mut theirs = store(2);
     let ten_years_ms = 10 * 365 * 86_400_000;
     let mad_ms = WALL_MS + ten_years_ms;
     for node in [2, 3] {
@@ -368,7 +373,8 @@ proptest! {
         for (record, _) in ours_since {
             let _ = we.merge(record, WALL_MS - 3_600_000);
         }
-        let (we_had, they_had) = (contents(&we), contents(&they));
+        let we_had = contents(&we);
+        let they_had = contents(&they);
         if they_open {
             exchange_as((&mut they, member()), (&mut we, isolated_member()), WALL_MS);
         }

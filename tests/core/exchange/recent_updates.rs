@@ -140,7 +140,9 @@ fn large_news_is_announced_and_asked_for() {
 
 #[test]
 fn the_first_turn_with_news_fits_into_one_packet() {
-    let (mut whole, mut announced, mut left_to_comparison) = (0, 0, 0);
+    let mut whole = 0;
+    let mut announced = 0;
+    let mut left_to_comparison = 0;
     for key_bytes in [1, 20, 60, 100, 400, 1_000] {
         for value_bytes in (0..=1_300).step_by(41) {
             for count in [1, 2, 5, MAX_RECENT_UPDATES] {

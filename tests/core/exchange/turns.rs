@@ -72,7 +72,8 @@ fn a_newcomer_gets_whole_shards() {
     let outcome = exchange(&mut newcomer, &mut giver, WALL_MS);
     assert!(!outcome.initiator.complete, "one turn was enough, so the test proves nothing");
     for shard in 0..SHARDS {
-        let (had, taken) = (giver.shard_len(shard), newcomer.shard_len(shard));
+        let had = giver.shard_len(shard);
+        let taken = newcomer.shard_len(shard);
         assert!(taken == 0 || taken == had, "{taken} of {had} records");
     }
 }
@@ -158,7 +159,8 @@ fn a_turn_takes_a_limited_number_of_tasks() {
         assert_eq!(responder.receive(&mut ours, Message::End, WALL_MS), Ok(Next::Speak));
         let said = turn(&mut responder, &mut ours);
         let mut input = &said[..];
-        let (mut wanted, mut rests) = (0, 0);
+        let mut wanted = 0;
+        let mut rests = 0;
         while let Ok(message) = Message::read(&mut input) {
             match message {
                 Message::Want(hashes) => wanted += hashes.len(),
@@ -184,7 +186,8 @@ fn a_peer_that_wants_everything_is_sent_it_in_pieces() {
     assert_eq!(responder.receive(&mut store, hello(2), WALL_MS), Ok(Next::Listen));
     assert_eq!(responder.receive(&mut store, empty, WALL_MS), Ok(Next::Listen));
     assert_eq!(responder.receive(&mut store, Message::End, WALL_MS), Ok(Next::Speak));
-    let (mut pieces, mut bytes) = (0, 0);
+    let mut pieces = 0;
+    let mut bytes = 0;
     loop {
         let piece = responder.reply(&mut store);
         let records = String::from_utf8_lossy(&piece.bytes).matches("\nput ").count();
@@ -251,7 +254,8 @@ fn a_shard_that_is_sent_in_slices_arrives_whole_and_once() {
     for bucket in [Bucket::of(0, 2), Bucket::of(u64::MAX, 2), Bucket::of(0x777 << 52, 3)] {
         let records: Vec<_> =
             keys_in(bucket, "key", 300).iter().map(|key| value(key, version, b"")).collect();
-        let (mut newcomer, mut donor) = (store(1), store_with(2, &records));
+        let mut newcomer = store(1);
+        let mut donor = store_with(2, &records);
         let outcome = exchange(&mut newcomer, &mut donor, WALL_MS);
         assert_eq!((newcomer.root(), outcome.responder.sent), (donor.root(), 300));
     }

@@ -8,7 +8,8 @@ use gossip_sidecar::{
 /// Exchanges on one connection with a responder that speaks up to this version, and keeps tombstones for so long.
 fn exchanges(responder_version: u64, tombstone_ttl_ms: u64) -> [Outcome; 4] {
     let records = values("key", 20);
-    let (mut ours, mut theirs) = (store_with(1, &records), store_with(2, &records));
+    let mut ours = store_with(1, &records);
+    let mut theirs = store_with(2, &records);
     let responder = Identity { version: responder_version, tombstone_ttl_ms, ..member() };
     let mut version = 1;
     std::array::from_fn(|index| {

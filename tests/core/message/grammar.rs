@@ -269,8 +269,10 @@ fn items_and_hashes_must_ascend() {
     let items = |a: &str, b: &str| {
         format!("list - 00000000000000{a}-00000001 00000000000000{b}-00000001\n")
     };
-    let (low, high) = ("01:0000000000000001", "01:0000000000000002");
-    let (before, after) = ("02:0000000000000001", "02:0000000000000000");
+    let low = "01:0000000000000001";
+    let high = "01:0000000000000002";
+    let before = "02:0000000000000001";
+    let after = "02:0000000000000000";
     for (a, b) in [(low, high), (low, before), (high, after)] {
         assert!(read(items(a, b).as_bytes()).is_ok(), "{a} {b}");
         assert_refused(items(b, a));

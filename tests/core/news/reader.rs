@@ -57,7 +57,8 @@ fn a_height_holds_up_to_the_ack() {
 fn a_record_that_an_exchange_has_brought_first_is_passed_on_and_an_outdated_one_is_not() {
     for (ours, expected) in [(record("a"), vec![5]), (tombstone("a", version(0)), vec![])] {
         let mut store = store_with(1, &[ours]);
-        let (root, revision) = (store.root(), store.revision());
+        let root = store.root();
+        let revision = store.revision();
         let (_, summary) = read(&mut store, &member(), to_pass_on(record("a")));
 
         assert_eq!((summary.taken, heights(&store)), (0, expected));

@@ -20,7 +20,8 @@ fn write(settings: Settings, warm_up_s: u64, before_write: impl FnOnce(&mut Simu
     assert!(simulator.run_until_equal(60 * SECOND_US) || simulator.settings.writes_a_second > 0.0);
     simulator.run_for(2 * SECOND_US);
     before_write(&mut simulator);
-    let (written_us, calls) = (simulator.now_us(), simulator.counters.calls);
+    let written_us = simulator.now_us();
+    let calls = simulator.counters.calls;
     simulator.put_and_watch(0, "news");
     let living = simulator.live().count();
     simulator.run_while(written_us + 60 * SECOND_US, |it| it.learned_at_us.len() < living);

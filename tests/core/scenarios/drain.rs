@@ -50,7 +50,8 @@ fn replace_all(seed: u64) -> (u64, u64) {
 
 #[test]
 fn nodes_that_are_all_replaced_at_once_hand_over_everything() {
-    let (mut drained, mut timed_out) = (0, 0);
+    let mut drained = 0;
+    let mut timed_out = 0;
     for seed in 0..50 {
         println!("seed {seed}");
         let outcome = replace_all(seed);

@@ -36,7 +36,8 @@ fn only_an_answer_with_our_address_and_no_other_means_alone() {
         (vec![Complete(vec![OWN]), Unknown], false, true),
         (vec![Complete(vec![OWN, 1])], false, true),
     ] {
-        let (members, mut life) = (after(&answers), Lifecycle::new(10_000, false));
+        let members = after(&answers);
+        let mut life = Lifecycle::new(10_000, false);
         assert_eq!(life.may_lack_keys(&members), may_have_peers, "{answers:?}");
         assert_eq!(life.become_ready(&members, false, 0).is_some(), is_alone, "{answers:?}");
         assert_eq!(members.all_hold(1, 0), is_alone, "{answers:?}");
@@ -65,7 +66,8 @@ fn a_truncated_answer_does_not_tell_who_all_are() {
 
 #[test]
 fn a_failure_or_a_new_unlisted_caller_brings_the_look_up_forward_within_the_rate_limit() {
-    let (mut members, mut scheduler) = (after(&[Complete(vec![OWN, 1])]), scheduler(1_000, 1));
+    let mut members = after(&[Complete(vec![OWN, 1])]);
+    let mut scheduler = scheduler(1_000, 1);
     for (looked_up_ms, event, event_ms, due_ms) in [
         (10_000, Event::Heard(1, 7), 13_000, 20_000),
         (20_000, Event::Ended(1, Err(Failure::default())), 23_000, 23_000),
@@ -117,8 +119,8 @@ fn look_ups_slow_down_at_rest_only_if_nothing_is_in_doubt() {
         (NotYet, Event::Changed, 10_000),
         (Unknown, Event::Changed, 10_000),
     ] {
-        let (mut members, mut scheduler) =
-            (after(std::slice::from_ref(&answer)), scheduler(1_000, 1));
+        let mut members = after(std::slice::from_ref(&answer));
+        let mut scheduler = scheduler(1_000, 1);
         scheduler.allow_rest(86_400_000);
         (0..300).for_each(|second| {
             _ = scheduler.step(

@@ -62,7 +62,8 @@ fn calls_until(
     end_ms: u64,
     mut outcome: impl FnMut(Call) -> Outcome,
 ) -> Vec<Call> {
-    let (mut now_ms, mut calls) = (from_ms, Vec::new());
+    let mut now_ms = from_ms;
+    let mut calls = Vec::new();
     loop {
         match scheduler.next(&mut Outbox::default(), now_ms) {
             Action::Exchange { peer, .. } => {

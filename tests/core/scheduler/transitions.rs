@@ -58,9 +58,11 @@ fn ten_seconds_of_failures_are_reported_once_and_so_is_their_end() {
 
 #[test]
 fn pods_that_refuse_connections_in_their_first_moments_are_retried_soon() {
-    let (mut scheduler, mut members) = (scheduler(1_000, 1), Members::default());
+    let mut scheduler = scheduler(1_000, 1);
+    let mut members = Members::default();
     scheduler.set_peers((1..40).collect(), 0);
-    let (mut now_ms, mut refused) = (0, 0);
+    let mut now_ms = 0;
+    let mut refused = 0;
     while now_ms < 4_000 {
         let is_early = now_ms < 100;
         let outreach = if is_early { Outreach::Reachable } else { Outreach::Normal };

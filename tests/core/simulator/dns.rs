@@ -115,7 +115,8 @@ impl Simulator {
         match fault {
             Some(DnsFault::Error) => return Some(Resolution::Unknown),
             Some(DnsFault::Silence) => {
-                (resolver.is_waiting, resolver.ends_us) = (true, self.now_us + SILENCE_US);
+                resolver.is_waiting = true;
+                resolver.ends_us = self.now_us + SILENCE_US;
                 return None;
             }
             Some(DnsFault::Denial) => answer.clear(),

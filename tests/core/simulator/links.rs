@@ -134,7 +134,8 @@ impl Simulator {
         kept.arrives_us = kept.arrives_us.max(arrives_us);
         let after_us = kept.arrives_us - now_us;
         let link = kept.id;
-        let (incarnation, opened_us) = (kept.incarnation, kept.opened_us);
+        let incarnation = kept.incarnation;
+        let opened_us = kept.opened_us;
         let parcel = Parcel { from, sender, link, to, incarnation, opened_us, bytes };
         self.schedule(after_us, Event::News(Box::new(parcel)));
         if fate != Fate::Open {

@@ -27,7 +27,8 @@ impl Simulator {
             self.send(id, Side::Responder, refuse(Refusal::Protocol));
         } else {
             let after_us = self.leg_us();
-            let (to, bytes) = (Side::Initiator, Vec::new());
+            let to = Side::Initiator;
+            let bytes = Vec::new();
             self.schedule(after_us, Event::Arrive { id, to, bytes, is_reset: true });
         }
         self.close(id, Side::Responder);

@@ -64,7 +64,8 @@ impl Subscriber {
         seen: &mut Feeds,
     ) -> bool {
         let most = if rng.bool() { 100_000 } else { 1_000_000 };
-        let (mut room, mut out) = (rng.usize(100..most), String::new());
+        let mut room = rng.usize(100..most);
+        let mut out = String::new();
         let step = loop {
             match self.feed.write_next(store, &mut out, room, wall_ms) {
                 Ok(step) => break step,
@@ -223,7 +224,8 @@ impl Simulator {
             self.check_purged(node, purged);
         }
         let is_sure = self.has_heard_clocks(node);
-        let (rng, seen) = (&mut self.subscribers_rng, &mut self.counters.feeds);
+        let rng = &mut self.subscribers_rng;
+        let seen = &mut self.counters.feeds;
         let subscriber = &mut self.subscribers[index].1;
         let is_up_to_date =
             subscriber.step(&mut self.nodes[node].store, wall_ms, cut, rng, seen) && !cut;

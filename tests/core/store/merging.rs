@@ -32,7 +32,8 @@ proptest! {
 
         // Two nodes learn a part each, and then one merges all that the other has.
         let (left, right) = shuffled.split_at(split.index(shuffled.len() + 1));
-        let (mut left, right) = (store_with(3, left), store_with(4, right));
+        let mut left = store_with(3, left);
+        let right = store_with(4, right);
         for entry in contents(&right).into_values() {
             let _ = left.merge(entry, WALL_MS);
         }

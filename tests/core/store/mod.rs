@@ -34,7 +34,8 @@ fn everything(store: &Store) -> (Contents, Digest, u64, usize, usize, Versions) 
         .iter()
         .map(|update| (update.hash, update.version))
         .collect();
-    let (live, tombstones) = (store.live(), store.tombstones());
+    let live = store.live();
+    let tombstones = store.tombstones();
     (contents(store), store.root(), store.bytes(), live, tombstones, recent)
 }
 

@@ -86,7 +86,8 @@ fn whatever_fits_can_be_deleted() {
         let refused = keys.find(|key| matches!(store.merge(value(key), WALL_MS), Merged::Full(_)));
         assert!(refused.is_some());
         for key in contents(&store).into_keys() {
-            let (before, deleted) = (store.bytes(), Version::new(WALL_MS + 1, 0, 9));
+            let before = store.bytes();
+            let deleted = Version::new(WALL_MS + 1, 0, 9);
             assert_eq!(store.merge(tombstone(&key, deleted), WALL_MS), Merged::Taken);
             assert!(store.bytes() <= before, "{key_bytes} {value_bytes}");
         }

@@ -25,7 +25,8 @@ fn connect(server: SocketAddr) -> io::Result<TcpStream> {
 /// Writes a byte to each of them at a time, for a while. Returns how many were taken.
 fn dribble(streams: &[TcpStream], text: &[u8], time: Duration) -> u64 {
     const EVERY: Duration = Duration::from_millis(100);
-    let (began, mut taken) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut taken = 0;
     for byte in text.iter().cycle() {
         taken += streams.iter().filter(|&(mut stream)| stream.write_all(&[*byte]).is_ok()).count();
         if began.elapsed() > time {

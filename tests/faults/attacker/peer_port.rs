@@ -47,7 +47,8 @@ pub fn recorded_call(key: &Key, cluster: &str) -> Vec<u8> {
 pub fn openings(key: &Key, cluster: &str) -> [Vec<u8>; 8] {
     let call = recorded_call(key, cluster);
     let foreign = recorded_call(&Key::generate().expect("the system has randomness"), cluster);
-    let (half, twice) = (call[..call.len() / 2].to_vec(), call.repeat(2));
+    let half = call[..call.len() / 2].to_vec();
+    let twice = call.repeat(2);
     [vec![], half, call, twice, foreign, vec![0; 100], vec![0xff; 5000], hello(cluster).into()]
 }
 
@@ -132,7 +133,8 @@ fn endless_turn(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     let mut stream = connect(node)?;
     // Whoever asks for everything may send any number of records.
     stream.write_all(format!("{}list -\n", hello(CLUSTER)).as_bytes())?;
-    let (began_ms, value) = (now_ms(), "x".repeat(RECORD_BYTES));
+    let began_ms = now_ms();
+    let value = "x".repeat(RECORD_BYTES);
     for index in 0..MAX_RECORDS {
         let version = format!("{began_ms:012x}{index:04x}-00000bad");
         let key = "hostile-turn";

@@ -121,7 +121,8 @@ fn soak(time: Duration, sidecars: &[Sidecar], arguments: &[String]) -> std::io::
     );
     println!("|---|---|---|---|---|---|---|---|");
     for (class, name) in honest::CLASSES.into_iter().enumerate() {
-        let (alone, attacked) = (&mut quiet.times[class], &mut record.times[class]);
+        let alone = &mut quiet.times[class];
+        let attacked = &mut record.times[class];
         alone.sort_unstable();
         attacked.sort_unstable();
         let of = |times: &[u32], percent| milliseconds(quantile(times, percent));
@@ -153,7 +154,8 @@ fn soak(time: Duration, sidecars: &[Sidecar], arguments: &[String]) -> std::io::
 
     for (class, name) in honest::CLASSES.into_iter().enumerate() {
         let p99 = quantile(&record.times[class], 99);
-        let (text, limit) = (milliseconds(p99), P99_LIMIT.as_millis());
+        let text = milliseconds(p99);
+        let limit = P99_LIMIT.as_millis();
         if time < JUDGED_FROM {
             println!("# p99 of {name} is {text}; judged in longer runs: less than {limit} ms");
             continue;

@@ -17,9 +17,12 @@ impl Sidecar {
     /// From `NAME=PID=IP`.
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('=');
-        let (name, pid, ip) = (parts.next()?, parts.next()?.parse().ok()?, parts.next()?);
+        let name = parts.next()?;
+        let pid = parts.next()?.parse().ok()?;
+        let ip = parts.next()?;
         let ip: IpAddr = ip.parse().ok()?;
-        let (http, peer) = ((ip, 80).into(), (ip, 46747).into());
+        let http = (ip, 80).into();
+        let peer = (ip, 46747).into();
         Some(Self { name: name.to_owned(), pid, http, peer, began: began(pid)? })
     }
 

@@ -68,7 +68,8 @@ fn without_the_right_token_only_probes_are_answered() {
 fn tokens_are_rotated_without_a_restart() {
     let file = TokenFile::new("tokens-rotated", TOKEN);
     let node = Node::alone(&[("API_TOKEN_FILE", file.path())]);
-    let (old, new) = (format!("Bearer {TOKEN}"), "Bearer the-next-token-of-it");
+    let old = format!("Bearer {TOKEN}");
+    let new = "Bearer the-next-token-of-it";
     assert_eq!((get(&node, "/stats", &old), get(&node, "/stats", new)), (200, 401));
     std::fs::write(&file.0, format!("the-next-token-of-it\n{TOKEN}")).unwrap();
     eventually("the new one is accepted", || {

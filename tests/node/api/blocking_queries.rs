@@ -62,7 +62,8 @@ fn a_blocking_query_returns_when_the_value_expires_and_when_its_wait_is_over() {
     let began = Instant::now();
     let known = etag(&put);
     let known = [("If-None-Match", known.as_str())];
-    let (mut unchanged, mut absent) = (node.client(), node.client());
+    let mut unchanged = node.client();
+    let mut absent = node.client();
     unchanged.send(request_bytes("GET", "/map/k?wait=300ms", &known, &[]));
     absent.send(request_bytes("GET", "/map/absent?wait=300ms", &NO_HEADERS, &[]));
     assert_eq!(etag(&unchanged.response()), etag(&put));
@@ -156,7 +157,8 @@ fn a_refusal_costs_no_more_than_another_request() {
     };
     // Busy neighbours inflate some measurements; an expensive refusal would inflate all.
     eventually("refusals cost about as much as plain requests", || {
-        let (plain_ms, refused_ms) = (cost_ms("/map/k", 304), cost_ms("/map/k?wait=60s", 503));
+        let plain_ms = cost_ms("/map/k", 304);
+        let refused_ms = cost_ms("/map/k?wait=60s", 503);
         same(refused_ms < 2 * plain_ms + 200, true)
             .map_err(|_| format!("{refused_ms} ms against {plain_ms} ms"))
     });

@@ -18,7 +18,8 @@ fn a_value_with_a_ttl_expires_on_all_nodes() {
     cluster.wait_for_agreement();
     for node in [second, third, first] {
         eventually("it has expired", || {
-            let (asked_after, value) = (written.elapsed(), node.get("short"));
+            let asked_after = written.elapsed();
+            let value = node.get("short");
             assert!(value.is_none() || asked_after.as_secs() < 4, "still there: {asked_after:?}");
             same(value, None)
         });

@@ -112,7 +112,8 @@ fn the_more_feeds_there_are_the_more_changes_come_together() {
     let node = Node::alone(&[]);
     let mut feeds: Vec<Feed> = (0..FEEDS).map(|_| Feed::open(&node, "a", None)).collect();
     feeds.iter_mut().for_each(|feed| feed.fold_until(&mut BTreeMap::new(), "synced"));
-    let (began, mut client) = (Instant::now(), node.client());
+    let began = Instant::now();
+    let mut client = node.client();
     (1..=WRITES).for_each(|number| _ = client.put("/map/a", number.to_string().as_bytes()));
     let last = format!("\"value\":\"{WRITES}\"");
     let mut events = 0;

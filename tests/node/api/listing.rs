@@ -78,7 +78,8 @@ fn write_p99_while_listing(node: &Node) -> Duration {
         (lists.join().unwrap(), latencies)
     });
     latencies.sort();
-    let (median, p99) = (latencies[1_500], latencies[2_970]);
+    let median = latencies[1_500];
+    let p99 = latencies[2_970];
     println!("during {lists} lists a PUT takes {median:?}, p99 {p99:?}");
     assert!(lists > 0, "no list was read meanwhile");
     p99

@@ -74,7 +74,8 @@ fn pages_of_values_are_linked_and_nothing_in_a_link_is_as_it_was_sent() {
     let keys: Vec<String> = (0..10).map(|number| format!("{prefix}{number}")).collect();
     keys.iter().for_each(|key| node.write(key, "v"));
     let target = map_target(&[prefix]).replace("?k=", "?prefix=");
-    let (mut found, mut target) = (String::new(), Some(format!("{target}&limit=4")));
+    let mut found = String::new();
+    let mut target = Some(format!("{target}&limit=4"));
     let mut pages = 0;
     while let Some(next_target) = target {
         let page = client.get(&next_target);

@@ -27,7 +27,8 @@ fn write_at_once(cluster: &Cluster, writers: usize) {
         let key = format!("key{round}");
         std::thread::scope(|scope| {
             for (index, node) in cluster.nodes[..writers].iter().enumerate() {
-                let (key, barrier) = (&key, &barrier);
+                let key = &key;
+                let barrier = &barrier;
                 scope.spawn(move || {
                     let mut client = node.client();
                     barrier.wait();
@@ -57,7 +58,8 @@ fn a_later_write_beats_five_earlier_ones_of_another_node() {
     let apart = |index: usize| {
         addresses.start(index, &[("SERVICE_DNS_NAME", addresses.list_of(&[index]).as_str())])
     };
-    let (first, second) = (apart(0), apart(1));
+    let first = apart(0);
+    let second = apart(1);
     for round in 0..10 {
         let key = format!("key{round}");
         for index in 0..5 {

@@ -26,13 +26,15 @@ fn a_full_node_keeps_serving_says_so_and_catches_up_once_there_is_room() {
     assert!(ready.text().starts_with("ready, but full"), "{ready:?}");
     assert_eq!(Client::connect(metrics).get("/readyz").text(), ready.text());
     small.wait_for_log("records from peers are refused");
-    let (stored, most) = (small.count("storeBytes"), small.count("storeBytesCeiling"));
+    let stored = small.count("storeBytes");
+    let most = small.count("storeBytesCeiling");
     assert!((100 * KIB as u64..=most).contains(&stored), "{stored} of {most}");
     assert!(small.count("nRecordsRefused") > 0);
 
     // It costs an exchange an interval, and next to no bytes.
     let counts = || (small.count("nOutSyncs"), small.count("nBytesReceived"));
-    let (before, began) = (counts(), Instant::now());
+    let before = counts();
+    let began = Instant::now();
     eventually("some intervals pass", || {
         if began.elapsed() > Duration::from_secs(3) { Ok(()) } else { Err(String::new()) }
     });

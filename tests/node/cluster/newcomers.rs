@@ -186,7 +186,8 @@ fn transfer(keys: usize, value_bytes: usize) -> Cluster {
     let knows_no_peer = |index: usize| {
         addresses.start(index, &[("SERVICE_DNS_NAME", addresses.list_of(&[index]).as_str())])
     };
-    let (full, empty) = (knows_no_peer(0), knows_no_peer(1));
+    let full = knows_no_peer(0);
+    let empty = knows_no_peer(1);
     fill(&full, 0, keys, value_bytes);
     assert_eq!(full.count("keys"), keys as u64);
 

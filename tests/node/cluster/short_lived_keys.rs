@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 fn write_and_wait(count: u32) -> Duration {
     let cluster = Cluster::start(3, &[("MAX_STORE_BYTES", "4MiB")]);
     let mut clients: Vec<_> = cluster.nodes.iter().map(|node| node.client()).collect();
-    let (batch, began) = (100, Instant::now());
+    let batch = 100;
+    let began = Instant::now();
     for first in (0..count).step_by(batch as usize) {
         let due = Instant::now() + Duration::from_millis(100);
         for number in first..first + batch {

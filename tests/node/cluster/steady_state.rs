@@ -62,11 +62,13 @@ fn every_exchange_completes_under_a_write_load() {
     let failures = ["nFailedOutSyncs", "nFailedInSyncs", "nRefusedGrammar", "nRefusedBusy"];
     let before = failures.map(|name| cluster.sum(name));
     let exchanges = cluster.sum("nOutSyncs");
-    let (written, stop) = (AtomicU64::new(0), AtomicBool::new(false));
+    let written = AtomicU64::new(0);
+    let stop = AtomicBool::new(false);
     let began = Instant::now();
     std::thread::scope(|scope| {
         for (index, node) in cluster.nodes.iter().enumerate() {
-            let (written, stop) = (&written, &stop);
+            let written = &written;
+            let stop = &stop;
             scope.spawn(move || {
                 let mut client = node.client();
                 let mut round: u64 = 0;

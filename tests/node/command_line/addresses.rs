@@ -41,7 +41,8 @@ fn an_ipv4_client_of_a_dual_stack_socket_is_served_like_any_other() {
     if TcpListener::bind((all, 0)).is_err() {
         return skip("no IPv6 on this machine");
     }
-    let (http, peer) = (free_port(&[v4, all]), free_port(&[v4]));
+    let http = free_port(&[v4, all]);
+    let peer = free_port(&[v4]);
     let own = v4.to_string();
     let settings =
         [("CLIENT_BIND", "::"), ("CLIENT_INSECURE", "true"), ("SERVICE_DNS_NAME", own.as_str())];
@@ -61,7 +62,8 @@ fn an_ipv4_client_of_a_dual_stack_socket_is_served_like_any_other() {
 
 #[test]
 fn all_addresses_are_served_in_whatever_order_they_come() {
-    let (v4, v6) = (IpAddr::from(fresh_ips(1)[0]), IpAddr::from(Ipv6Addr::LOCALHOST));
+    let v4 = IpAddr::from(fresh_ips(1)[0]);
+    let v6 = IpAddr::from(Ipv6Addr::LOCALHOST);
     let all = IpAddr::from(Ipv6Addr::UNSPECIFIED);
     if TcpListener::bind((all, 0)).is_err() {
         return skip("no IPv6 on this machine");
@@ -87,7 +89,8 @@ fn one_port_serves_both_address_families() {
     if TcpListener::bind((v6, 0)).is_err() {
         return skip("no IPv6 on this machine");
     }
-    let (http, peer) = (free_port(&[v4, v6]), free_port(&[v4, v6]));
+    let http = free_port(&[v4, v6]);
+    let peer = free_port(&[v4, v6]);
     let own = format!("{v4},{v6}");
     let all =
         [("CLIENT_BIND", own.as_str()), ("PEER_BIND", "::,0.0.0.0"), ("SERVICE_DNS_NAME", &own)];

@@ -47,7 +47,8 @@ fn help_lists_every_command_and_every_setting_with_its_default() {
 fn version_prints_the_versions_the_commit_and_the_architecture() {
     for argument in ["--version", "-V"] {
         let output = run(&[argument], &[]);
-        let (version, arch) = (env!("CARGO_PKG_VERSION"), std::env::consts::ARCH);
+        let version = env!("CARGO_PKG_VERSION");
+        let arch = std::env::consts::ARCH;
         let text = text(&output);
         assert!(text.starts_with(&format!("gossip-sidecar {version} (commit ")), "{text}");
         assert!(text.contains(", wire protocol 1 and 2, "), "{text}");

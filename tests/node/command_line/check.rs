@@ -103,7 +103,8 @@ fn a_peer_of_another_cluster_refuses() {
 
 #[test]
 fn a_refusal_that_stalls_a_roll_out_counts_at_once() {
-    let (addresses, scratch) = (Cluster::addresses(2), Scratch::new());
+    let addresses = Cluster::addresses(2);
+    let scratch = Scratch::new();
     let _old = addresses.start(0, &[("READY_TIMEOUT", "0s")]);
     let keys = scratch.file("keys", run(&["keygen"], &[]).stdout);
     let new = addresses.start(1, &[("GOSSIP_KEY_FILE", &keys), ("DNS_CACHE_TIME", "1h")]);
@@ -153,7 +154,8 @@ fn a_broken_token_file_is_reported_without_a_token() {
     assert_eq!(node.client().get("/problems").status, 401);
 
     scratch.file("tokens", "short");
-    let (ip, port) = (node.http.ip().to_string(), node.http.port().to_string());
+    let ip = node.http.ip().to_string();
+    let port = node.http.port().to_string();
     let pod = [("CLIENT_BIND", &*ip), ("CLIENT_PORT", &port), ("API_TOKEN_FILE", &file)];
     eventually("it is reported", || {
         let lines = text(&run(&["check"], &pod));

@@ -17,7 +17,8 @@ fn a_command_checks_only_the_settings_that_it_uses() {
     let node = Node::alone(&[("LOG_LEVEL", "warning"), ("CLIENT_PROT", "1")]);
     node.write("k", "v");
     node.wait_for_log("level=warn");
-    let (ip, port) = (node.http.ip().to_string(), node.http.port().to_string());
+    let ip = node.http.ip().to_string();
+    let port = node.http.port().to_string();
     let settings =
         [("LOG_LEVEL", "loud"), ("PEER_PORT", "x"), ("CLIENT_BIND", &ip), ("CLIENT_PORT", &port)];
     for command in [&["get", "k"][..], &["health"], &["keygen"]] {
@@ -94,7 +95,8 @@ fn a_suspicious_token_is_reported_and_stays_valid() {
 
 #[test]
 fn secrets_are_read_however_they_were_saved() {
-    let (dir, key) = (Scratch::new(), Key::from_base64(KEY).unwrap());
+    let dir = Scratch::new();
+    let key = Key::from_base64(KEY).unwrap();
     let url_safe = KEY.replace('+', "-").replace('/', "_");
     let mut forms = saved_forms(&format!("{KEY}\n\n  # März\n"));
     forms.extend([key.bytes().into(), url_safe.trim_end_matches('=').into(), url_safe.into()]);

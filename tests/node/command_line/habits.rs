@@ -161,7 +161,8 @@ fn commands_work_over_the_unix_socket() {
     }
     std::fs::remove_file(&path).unwrap();
     assert_fails(&run(&["get", "k"], &settings), 1, &[&path]);
-    let (ip, port) = (node.http.ip().to_string(), node.http.port().to_string());
+    let ip = node.http.ip().to_string();
+    let port = node.http.port().to_string();
     let flags_win = run(&["get", "k", "--client-bind", &ip, "--client-port", &port], &settings);
     assert_eq!(text(&flags_win), "v");
 }

@@ -52,7 +52,8 @@ fn lines_that_do_not_fit_are_named_and_the_rest_is_written() {
     let mut input = line("huge", &"v".repeat(5000), "") + &line(&"a".repeat(1025), "", "");
     input.extend((0..100).map(|number| line(&format!("k{number}"), &"v".repeat(1000), "")));
     let output = ask(&node, &["import"], (input + &line("last", "new", "")).as_bytes());
-    let (keys, error) = (node.count("keys"), error(&output));
+    let keys = node.count("keys");
+    let error = error(&output);
     assert_eq!((output.status.code(), node.read("last")), (Some(1), "new".into()), "{error}");
     let summary = format!("imported {keys} keys; {} keys did not fit\n", 103 - keys);
     assert!(keys > 50 && error.ends_with(&summary) && error.lines().count() == 21, "{error}");
@@ -116,7 +117,8 @@ fn the_last_line_for_a_key_wins() {
 
 #[test]
 fn a_terminal_shows_progress() {
-    let (node, dir) = (Node::alone(&[]), Scratch::new());
+    let node = Node::alone(&[]);
+    let dir = Scratch::new();
     let file = dir.file("export", line("k", "v", ""));
     let command = format!("'{}' import --server {} <'{file}'", binary_path(), node.http);
     let output = Command::new("script").args(["-qec", &command, "/dev/null"]).output();

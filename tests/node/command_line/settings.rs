@@ -123,7 +123,8 @@ fn the_smallest_and_largest_values_of_each_setting_are_accepted() {
 #[test]
 fn flags_override_the_environment_and_the_last_one_wins() {
     let node = Node::alone(&[]);
-    let (ip, port) = (node.http.ip().to_string(), node.http.port().to_string());
+    let ip = node.http.ip().to_string();
+    let port = node.http.port().to_string();
     let wrong = [("CLIENT_BIND", "not an address"), ("CLIENT_PORT", "1")];
     for arguments in [
         &["health", "--client-bind", &ip, "--client-port", &port][..],
@@ -234,7 +235,8 @@ fn one_port_for_clients_and_peers_is_refused_where_the_addresses_overlap() {
 fn a_port_in_use_is_reported_with_its_setting() {
     let node = Node::alone(&[]);
     let ip = node.http.ip();
-    let (http, peer) = (node.http.port().to_string(), node.peer.port().to_string());
+    let http = node.http.port().to_string();
+    let peer = node.peer.port().to_string();
     let (ip, free) = (ip.to_string(), free_port(&[ip]).to_string());
     let start = |client: (&str, &str), peer_port: &str| {
         let (bind, port) = client;

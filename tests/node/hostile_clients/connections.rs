@@ -25,7 +25,8 @@ fn a_thousand_idle_connections_block_nobody_and_are_cleaned_up() {
     allow_thousands_of_connections();
     let node = Node::alone(&[]);
     let before_kib = node.resident_kib();
-    let (threads, descriptors) = (node.threads(), node.descriptors());
+    let threads = node.threads();
+    let descriptors = node.descriptors();
     let mut idle: Vec<Client> = Vec::new();
     let (most_threads, most_kib) = node.peaks_while(|| {
         idle.extend((0..1000).map(|_| node.client()));
@@ -75,7 +76,8 @@ fn reset_connections_block_nobody() {
 fn three_thousand_connections_reset_on_arrival_block_nobody() {
     let node = Node::alone(&[]);
     let sent = [&b""[..], b"GET /stats HT", b"GET /stats HTTP/1.1\r\n\r\n"];
-    let (threads, descriptors) = (node.threads(), node.descriptors());
+    let threads = node.threads();
+    let descriptors = node.descriptors();
     for index in 0..3000 {
         let mut client = node.client();
         client.send(sent[index % 3]);

@@ -5,8 +5,9 @@ use crate::support::Node;
 #[test]
 fn a_value_is_served_as_json_or_text_if_that_is_what_it_is() {
     let node = Node::alone(&[]);
-    let (json, text, bytes) =
-        ("application/json", "text/plain; charset=UTF-8", "application/octet-stream");
+    let json = "application/json";
+    let text = "text/plain; charset=UTF-8";
+    let bytes = "application/octet-stream";
     let get = |accept| node.client().request("GET", "/map/a", &[("Accept", accept)], &[]);
     assert_eq!(get(json).status, 404);
     for (value, accept, media_type) in [

@@ -52,7 +52,8 @@ fn the_socket_serves_the_same_map_as_the_port() {
     assert!(path.request("PUT", "/map/a", large.as_bytes()).starts_with("HTTP/1.1 201 "));
     assert!(node.read("a") == large && path.request("GET", "/map/a", b"").ends_with(&large));
     let query = b"GET /map/b?wait=60s HTTP/1.0\r\nHost: %2Frun%2Fhttp.sock\r\n\r\n";
-    let (stays, leaves) = (path.send(query), path.send(query));
+    let stays = path.send(query);
+    let leaves = path.send(query);
     eventually("both wait", || same(node.count("blockedRequests"), 2));
     drop(leaves);
     eventually("one has left", || same(node.count("blockedRequests"), 1));
@@ -75,7 +76,8 @@ fn the_file_has_its_mode_is_replaced_after_a_crash_and_removed_at_exit() {
 
 #[test]
 fn an_unusable_path_is_refused_with_its_cause_and_left_alone() {
-    let (live, file) = (SocketPath::new("live"), SocketPath::new("file"));
+    let live = SocketPath::new("live");
+    let file = SocketPath::new("file");
     let _node = Node::alone(&[("CLIENT_SOCKET", &live.0)]);
     std::fs::write(&file.0, "data").unwrap();
     for (path, cause) in [
@@ -84,7 +86,8 @@ fn an_unusable_path_is_refused_with_its_cause_and_left_alone() {
         (&format!("{}.d/http.sock", file.0), "its directory must exist"),
     ] {
         let ip = fresh_ips(1)[0];
-        let (port, ip) = (free_port(&[ip.into()]).to_string(), ip.to_string());
+        let port = free_port(&[ip.into()]).to_string();
+        let ip = ip.to_string();
         let output = run(
             &[],
             &[

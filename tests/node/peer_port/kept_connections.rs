@@ -148,7 +148,8 @@ const FIRST_BYTE_LIMIT: Duration = Duration::from_secs(1);
 fn time_to_replace(end: impl FnOnce(&TcpStream)) -> Duration {
     let ips = fresh_ips(2);
     let all = ips.iter().copied().map(IpAddr::from).collect::<Vec<_>>();
-    let (http, peer) = (free_port(&all), free_port(&all));
+    let http = free_port(&all);
+    let peer = free_port(&all);
     let listener = TcpListener::bind((ips[1], peer)).expect("the port is free");
     let list = listener.local_addr().expect("it is bound").to_string();
     let settings = [("SERVICE_DNS_NAME", list.as_str()), ("SYNC_INTERVAL", "50ms")];
@@ -210,7 +211,8 @@ fn an_idle_connection_holds_a_thread_and_no_buffer() {
     eventually("all places are free", || same(node.count("acceptedConnections"), 0));
     let before = (node.resident_kib(), node.threads());
     let _idle: Vec<TcpStream> = (0..MAX_PLACES).map(|_| idle_connection(&node)).collect();
-    let (kib, threads) = (node.resident_kib().saturating_sub(before.0), node.threads());
+    let kib = node.resident_kib().saturating_sub(before.0);
+    let threads = node.threads();
     println!("{MAX_PLACES} idle connections: {kib} KiB, {} threads", threads - before.1);
     assert!(threads <= before.1 + MAX_PLACES, "{threads}");
     assert!(kib < 24 * MAX_PLACES as u64, "{kib} KiB");

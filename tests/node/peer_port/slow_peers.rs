@@ -88,7 +88,8 @@ impl Dribbler {
 fn a_responder_that_dribbles_delays_no_other_exchange() {
     let ips = fresh_ips(3);
     let all: Vec<IpAddr> = ips.iter().copied().map(IpAddr::from).collect();
-    let (http, peer) = (free_port(&all), free_port(&all));
+    let http = free_port(&all);
+    let peer = free_port(&all);
     let dribbler = Dribbler::at((ips[0], peer).into());
     let own = format!("{}:{peer}", ips[1]);
     let other = Node::start(
@@ -148,7 +149,8 @@ fn strangers_without_end_do_not_delay_a_member() {
     };
     let ips = fresh_ips(2);
     let all: Vec<IpAddr> = ips.iter().copied().map(IpAddr::from).collect();
-    let (http, peer) = (free_port(&all), free_port(&[IpAddr::from([0, 0, 0, 0])]));
+    let http = free_port(&all);
+    let peer = free_port(&[IpAddr::from([0, 0, 0, 0])]);
     let listening: SocketAddr = (ips[0], peer).into();
     let list = listening.to_string();
     let crowded = Node::start(

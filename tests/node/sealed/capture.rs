@@ -11,7 +11,8 @@ const CLUSTER: &str = "the-secret-cluster";
 fn pair(key_file: Option<&KeyFile>, mode: &str, keys: usize) -> (Node, Node, Proxy) {
     let ips = fresh_ips(3);
     let all: Vec<IpAddr> = ips.iter().copied().map(IpAddr::from).collect();
-    let (http, peer) = (free_port(&all), free_port(&all));
+    let http = free_port(&all);
+    let peer = free_port(&all);
     let mut settings = vec![("CLUSTER", CLUSTER), ("SYNC_INTERVAL", "100ms")];
     if let Some(file) = key_file {
         settings.extend([("GOSSIP_KEY_FILE", file.path()), ("GOSSIP_KEY_MODE", mode)]);

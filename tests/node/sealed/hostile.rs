@@ -199,8 +199,10 @@ fn an_initiator_believes_no_answer_that_is_reflected_replayed_or_plain() {
 
 #[test]
 fn nodes_with_different_keys_stay_apart_and_say_why() {
-    let (blue, green) = (KeyFile::new(&[&fresh_key()]), KeyFile::new(&[&fresh_key()]));
-    let (one, _) = (Node::alone(&[("GOSSIP_KEY_FILE", blue.path())]), ());
+    let blue = KeyFile::new(&[&fresh_key()]);
+    let green = KeyFile::new(&[&fresh_key()]);
+    let one = Node::alone(&[("GOSSIP_KEY_FILE", blue.path())]);
+    let _ = ();
     let here = one.peer.to_string();
     let other = Node::alone(&[
         ("SERVICE_DNS_NAME", here.as_str()),

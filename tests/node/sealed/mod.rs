@@ -82,7 +82,8 @@ fn node(key: &Key) -> (Node, KeyFile) {
 fn initiator(file: &KeyFile) -> (Node, TcpListener) {
     let ips = fresh_ips(2);
     let all: Vec<IpAddr> = ips.iter().copied().map(IpAddr::from).collect();
-    let (http, peer) = (free_port(&all), free_port(&all));
+    let http = free_port(&all);
+    let peer = free_port(&all);
     let listener = TcpListener::bind((ips[1], peer)).expect("the port is free");
     let list = listener.local_addr().expect("it is bound").to_string();
     let settings = [

@@ -6,7 +6,8 @@ use crate::support::{Cluster, eventually, same};
 
 #[test]
 fn news_is_sealed_and_acknowledged_and_outlives_a_change_of_key() {
-    let (old, new) = (fresh_key(), fresh_key());
+    let old = fresh_key();
+    let new = fresh_key();
     let file = KeyFile::new(&[&old]);
     let cluster = Cluster::start(3, &[("GOSSIP_KEY_FILE", file.path()), ("SYNC_INTERVAL", "1h")]);
     wait_for_links(&cluster);

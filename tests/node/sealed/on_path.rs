@@ -16,7 +16,8 @@ fn a_node_whose_calls_come_back_to_it_goes_on_calling() {
     for key_file in ["", file.path()] {
         let ips = fresh_ips(2);
         let all: Vec<IpAddr> = ips.iter().copied().map(IpAddr::from).collect();
-        let (http, peer) = (free_port(&all), free_port(&all));
+        let http = free_port(&all);
+        let peer = free_port(&all);
         let reflector = Proxy::to((ips[0], peer).into(), ips[1]).address.to_string();
         let settings = [
             ("SERVICE_DNS_NAME", reflector.as_str()),

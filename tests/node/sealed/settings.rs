@@ -40,7 +40,8 @@ fn a_node_does_not_start_without_the_keys_that_it_is_told_to_use() {
 
 #[test]
 fn a_broken_file_changes_nothing_and_is_reported() {
-    let (old, new) = (fresh_key(), fresh_key());
+    let old = fresh_key();
+    let new = fresh_key();
     let (node, file) = node(&old);
     file.write_text("half a k");
     eventually("it is counted", || same(node.count("nSecretFileFailures") > 1, true));

@@ -16,7 +16,8 @@ fn write(nodes: &[SocketAddr], stop: &AtomicBool) -> BTreeMap<String, String> {
         if stop.load(Relaxed) {
             break;
         }
-        let (key, value) = (format!("key-{}", count % 200), count.to_string());
+        let key = format!("key-{}", count % 200);
+        let value = count.to_string();
         let node = nodes[count as usize % nodes.len()];
         // A node that is just being replaced takes nothing.
         if put(node, &key, &value) {
@@ -105,7 +106,8 @@ fn replace(node: &mut Node, file: &str, mode: &str) {
 
 #[test]
 fn keys_are_rotated_without_a_restart_or_a_loss() {
-    let (old, new) = (fresh_key(), fresh_key());
+    let old = fresh_key();
+    let new = fresh_key();
     let files = [(); 3].map(|()| KeyFile::new(&[&old]));
     let addresses = Cluster::addresses(3);
     let start = |index: usize| {

@@ -29,7 +29,8 @@ fn a_drain_writes_a_private_durable_file_unless_nothing_has_changed() {
 
 #[test]
 fn defaults_stay_beside_a_restored_map_and_out_of_the_file() {
-    let (volume, defaults) = (Volume::new(), Volume::new());
+    let volume = Volume::new();
+    let defaults = Volume::new();
     fs::write(defaults.path("colour"), "turquoise").unwrap();
     prepare(&volume);
     let node = alone(&volume, &[("DEFAULTS_DIR", &defaults.path(""))]);
@@ -199,7 +200,8 @@ fn until_the_file_is_read_the_map_answers_503_and_a_signal_leaves_the_file_intac
 
 #[test]
 fn keys_from_the_file_are_hidden_until_the_node_is_ready() {
-    let (volume, addresses) = (Volume::new(), Cluster::addresses(2));
+    let volume = Volume::new();
+    let addresses = Cluster::addresses(2);
     prepare(&volume);
     let node = volume.start(&addresses, 0, &[]);
     eventually("writes are accepted", || same(node.put("own", "write").status, 201));

@@ -44,7 +44,8 @@ impl Volume {
 
     fn start(&self, addresses: &Addresses, index: usize, settings: &[(&str, &str)]) -> Node {
         let [file, library, faults] = ["map", "hardware.so", ""].map(|name| self.path(name));
-        let (list, ip) = (addresses.list(), addresses.ips[index]);
+        let list = addresses.list();
+        let ip = addresses.ips[index];
         let mut all = vec![
             ("SERVICE_DNS_NAME", list.as_str()),
             ("SNAPSHOT_FILE", &file),

@@ -141,7 +141,8 @@ fn survives_a_stale_file(keys: usize) {
 
 /// One key in a thousand changes while the node is down.
 fn fetches_only_the_difference(keys: usize) {
-    let (volume, addresses) = (Volume::new(), Cluster::addresses(2));
+    let volume = Volume::new();
+    let addresses = Cluster::addresses(2);
     let peer = addresses.start(0, &[ROOMY, ("READY_TIMEOUT", "0s")]);
     fill(&peer, keys);
     let mut node = volume.start(&addresses, 1, &[ROOMY, ("SNAPSHOT_INTERVAL", "1s")]);
@@ -218,9 +219,11 @@ fn writing_a_million_keys_takes_no_more_memory_than_a_shard() {
         times.sort();
         times[times.len() * 99 / 100]
     };
-    let (before_kib, mut p99) = (node.resident_kib(), [Duration::ZERO; 2]);
+    let before_kib = node.resident_kib();
+    let mut p99 = [Duration::ZERO; 2];
     let (_, peak_kib) = node.peaks_while(|| p99 = [false, true].map(&mut p99_while));
-    let (grown_kib, shard_kib) = (peak_kib.saturating_sub(before_kib), before_kib / 256);
+    let grown_kib = peak_kib.saturating_sub(before_kib);
+    let shard_kib = before_kib / 256;
     println!(
         "PUT p99 without and during a snapshot: {p99:?}; {grown_kib} KiB more, a shard has {shard_kib}"
     );

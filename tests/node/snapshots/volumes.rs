@@ -63,7 +63,8 @@ fn pods_whose_locks_do_not_exclude_each_other_tear_no_file() {
 
 #[test]
 fn a_link_stays_a_link_even_if_it_leads_to_no_file_yet() {
-    let (volume, links) = (Volume::new(), Volume::new());
+    let volume = Volume::new();
+    let links = Volume::new();
     symlink(volume.path("map"), links.path("absolute")).unwrap();
     symlink("absolute", links.path("map")).unwrap();
     prepare(&links);

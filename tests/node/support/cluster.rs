@@ -19,7 +19,8 @@ impl Cluster {
     /// The addresses for a cluster whose nodes are started one by one.
     pub fn addresses(count: u32) -> Addresses {
         let ips: Vec<IpAddr> = fresh_ips(count).into_iter().map(IpAddr::from).collect();
-        let (http_port, peer_port) = (free_port(&ips), free_port(&ips));
+        let http_port = free_port(&ips);
+        let peer_port = free_port(&ips);
         Addresses { ips, http_port, peer_port }
     }
 

@@ -65,7 +65,8 @@ impl Node {
     /// Starts a node that knows no peer from a shell that first runs `before`.
     pub fn alone_after(before: Option<&'static str>, settings: &[(&str, &str)]) -> Self {
         let ip = IpAddr::from(fresh_ips(1)[0]);
-        let (http, peer) = (free_port(&[ip]), free_port(&[ip]));
+        let http = free_port(&[ip]);
+        let peer = free_port(&[ip]);
         let name = ip.to_string();
         let is_alone = settings.iter().all(|(name, _)| *name != "SERVICE_DNS_NAME");
         let settings = [&[("SERVICE_DNS_NAME", name.as_str())], settings].concat();

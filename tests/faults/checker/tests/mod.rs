@@ -98,7 +98,8 @@ impl Story {
 
     fn start(mut self, node: usize) -> Self {
         self.time += 10_000;
-        let (id, started) = ((node, self.incarnation(node)), self.time);
+        let id = (node, self.incarnation(node));
+        let started = self.time;
         self.history.processes.push(Process { id, started, ready: None, end: None });
         self
     }
@@ -438,7 +439,8 @@ fn a_blocking_query_returns_when_there_is_news_or_its_time_is_over() {
     // Another client writes just after the query began, on the same node or another.
     let missed = |node, outcome: Outcome, version: Option<&str>| {
         let story = unchanged(known(), us).outcome(outcome);
-        let (value, began) = (version.map(|_| "b"), story.time - us);
+        let value = version.map(|_| "b");
+        let began = story.time - us;
         let mut story = story.put(node, "b").version("2-0");
         story.last().began = began + 1_000;
         story.last().ended = began + 2_000;
