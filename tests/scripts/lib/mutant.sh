@@ -53,7 +53,7 @@ require_rules() {
     rm -rf "$copy"
     mkdir -p "$copy"
     # Tests compare with transcripts in docs, the words and seeds in fuzz, and the manifest.
-    cp -r Cargo.toml Cargo.lock src tests examples docs fuzz k8s-deploy.yaml "$copy"
+    cp -r Cargo.toml Cargo.lock src tests bench examples docs fuzz k8s-deploy.yaml "$copy"
 }
 
 # break_rules COMMAND: breaks one rule after the other in the copy, and runs COMMAND NAME [ARGUMENT]... for each of them.
