@@ -1,12 +1,11 @@
 //! Who may make a request: bearer tokens, and protection from other sites in a browser.
 
 use crate::api::encoding::base64;
-use crate::api::request::Head;
+use crate::api::head::Head;
 use crate::api::response::Response;
-use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
 
-/// Requires one of the `tokens` (RFC 6750), except from probes.
+/// Requires one of the `tokens` as a bearer token (RFC 6750). Health probes need none.
 ///
 /// The status page also takes a token as a Basic password (RFC 7617). No other route does, because
 /// a browser attaches a remembered password even to requests made by other sites.
@@ -17,89 +16,142 @@ pub fn check_token<'a>(
     if matches!(head.target, "/healthz" | "/readyz") {
         return Ok(());
     }
-    let header = (head.header)("Authorization");
-    let is_page = head.target == "/";
-    let given = header.as_deref().and_then(|header| {
-        let (scheme, given) = header.split_once(' ')?;
-        let given = given.trim_start_matches(' ');
-        if scheme.eq_ignore_ascii_case("Bearer") {
-            return Some(given.as_bytes().to_vec());
-        }
-        // The user name is ignored.
-        let is_password = is_page && scheme.eq_ignore_ascii_case("Basic");
-        let pair = is_password.then(|| base64::decode(given))??;
-        let colon = pair.iter().position(|byte| *byte == b':')?;
-        Some(pair[colon + 1..].to_vec())
-    });
-    let challenge = Some(if is_page { "Basic realm=\"gossip-sidecar\"" } else { "Bearer" });
-    let refuse = |reason| Err(Response { challenge, ..Response::problem(401, reason) });
-    let Some(given) = given else {
-        return refuse("no token: Authorization: Bearer TOKEN, with a line of API_TOKEN_FILE");
+
+    let Some(presented) = presented_token(head) else {
+        let reason = "no token: Authorization: Bearer TOKEN, with a line of API_TOKEN_FILE";
+        return Err(unauthorized(head, reason));
     };
+
     // No early exit, so that timing does not reveal which token matched.
-    let is_accepted = tokens.into_iter().fold(false, |any, token| any | is_equal(&given, token));
-    if is_accepted { Ok(()) } else { refuse("wrong token: it must be a line of API_TOKEN_FILE") }
+    let mut is_accepted = false;
+    for token in tokens {
+        is_accepted |= constant_time_eq(&presented, token);
+    }
+    if !is_accepted {
+        return Err(unauthorized(head, "wrong token: it must be a line of API_TOKEN_FILE"));
+    }
+    Ok(())
+}
+
+fn presented_token(head: &Head<'_>) -> Option<Vec<u8>> {
+    let authorization = head.header("Authorization")?;
+    let (scheme, credentials) = authorization.split_once(' ')?;
+    let credentials = credentials.trim_start_matches(' ');
+
+    if scheme.eq_ignore_ascii_case("Bearer") {
+        Some(credentials.as_bytes().to_vec())
+    } else if scheme.eq_ignore_ascii_case("Basic") && is_for_status_page(head) {
+        basic_password(credentials)
+    } else {
+        None
+    }
+}
+
+/// The password in `USER:PASSWORD`, encoded as base64. The user name is ignored.
+fn basic_password(credentials: &str) -> Option<Vec<u8>> {
+    let decoded = base64::decode(credentials)?;
+    let colon = decoded.iter().position(|byte| *byte == b':')?;
+    Some(decoded[colon + 1..].to_vec())
 }
 
 /// Compares in a time that depends only on the lengths.
-fn is_equal(one: &[u8], other: &[u8]) -> bool {
-    let differing = one.iter().zip(other).fold(0, |bits, (one, other)| bits | (one ^ other));
-    std::hint::black_box(differing) == 0 && one.len() == other.len()
+fn constant_time_eq(left: &[u8], right: &[u8]) -> bool {
+    let mut differing_bits = 0;
+    for (left_byte, right_byte) in left.iter().zip(right) {
+        differing_bits |= left_byte ^ right_byte;
+    }
+    std::hint::black_box(differing_bits) == 0 && left.len() == right.len()
+}
+
+fn unauthorized(head: &Head<'_>, reason: &str) -> Response {
+    let challenge =
+        if is_for_status_page(head) { r#"Basic realm="gossip-sidecar""# } else { "Bearer" };
+    Response { challenge: Some(challenge), ..Response::problem(401, reason) }
+}
+
+fn is_for_status_page(head: &Head<'_>) -> bool {
+    head.target == "/"
 }
 
 /// Refuses requests that another site may have made through a browser and a forwarded port.
 ///
-/// `Origin` and `Sec-Fetch-Site` reveal most. After DNS rebinding only `Host` does, so it must be
-/// an address, `localhost` or one of the `allowed` names. `None` allows any name.
-pub fn check_origin(head: &Head<'_>, allowed: Option<&[String]>) -> Result<(), Response> {
-    let host = (head.header)("Host");
-    if host.as_ref().is_some_and(|host| host.contains(',')) {
+/// The headers `Origin` and `Sec-Fetch-Site` reveal most of these requests. After DNS rebinding
+/// only `Host` does, so the host must be an IP address, `localhost` or one of the `allowed_names`.
+/// `None` allows any name.
+pub fn check_origin(head: &Head<'_>, allowed_names: Option<&[String]>) -> Result<(), Response> {
+    let host = head.header("Host");
+    let host = host.as_deref();
+    if host.is_some_and(|host| host.contains(',')) {
         return Err(Response::problem(400, "more than one Host: send it once"));
     }
-    let (authority, ..) = head.split_target();
-    let mut hosts = host.as_deref().into_iter().chain(authority);
-    if allowed.is_some_and(|allowed| !hosts.all(|host| is_ours(host, allowed))) {
-        let reason =
-            "foreign Host: only addresses, localhost and the names in ALLOWED_HOSTS are served";
-        return Err(Response::problem(403, reason));
+
+    if let Some(allowed_names) = allowed_names {
+        let (host_in_target, ..) = head.split_target();
+        let is_allowed = |host| is_allowed_host(host, allowed_names);
+        if !host.is_none_or(is_allowed) || !host_in_target.is_none_or(is_allowed) {
+            let reason =
+                "foreign Host: only addresses, localhost and the names in ALLOWED_HOSTS are served";
+            return Err(Response::problem(403, reason));
+        }
     }
-    let is_foreign = |origin: Cow<'_, str>| {
-        let authority = origin.split_once("://").map(|(_, authority)| authority);
-        !authority.is_some_and(|it| host.as_ref().is_some_and(|host| it.eq_ignore_ascii_case(host)))
-    };
-    let has = |name, value: &str| (head.header)(name).is_some_and(|it| it == value);
-    // Any site may link to the status page, since it cannot read what the link opens.
-    let is_link = || has("Sec-Fetch-Mode", "navigate") && has("Sec-Fetch-Dest", "document");
-    let is_link_to_page = || head.method == "GET" && head.target == "/" && is_link();
-    let is_cross_site = has("Sec-Fetch-Site", "cross-site") && !is_link_to_page();
-    if (head.header)("Origin").is_some_and(is_foreign) || is_cross_site {
+
+    let is_cross_site = has_header(head, "Sec-Fetch-Site", "cross-site");
+    if has_foreign_origin(head, host) || (is_cross_site && !is_link_to_status_page(head)) {
         return Err(Response::problem(403, "a page of another origin must not use this server"));
     }
     Ok(())
 }
 
-/// Whether a host, with or without a port, is an address, `localhost`, or one of the allowed names.
-fn is_ours(host: &str, allowed: &[String]) -> bool {
+/// Whether a host, with or without a port, is an IP address, `localhost` or an allowed name.
+fn is_allowed_host(host: &str, allowed_names: &[String]) -> bool {
     let (name, port) = host.split_once(':').unwrap_or((host, ""));
-    let mut names = std::iter::once("localhost").chain(allowed.iter().map(|name| &**name));
-    let has_name = names.any(|ours| name.eq_ignore_ascii_case(ours));
+    let is_allowed_name = name.eq_ignore_ascii_case("localhost")
+        || allowed_names.iter().any(|allowed| name.eq_ignore_ascii_case(allowed));
+    let is_valid_port = port.bytes().all(|byte| byte.is_ascii_digit());
+
+    (is_allowed_name && is_valid_port) || is_ip_address(host)
+}
+
+fn is_ip_address(host: &str) -> bool {
     // An IPv6 address is bracketed even without a port.
-    let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-    (has_name && port.bytes().all(|byte| byte.is_ascii_digit()))
-        || host.parse::<SocketAddr>().is_ok()
-        || bracketed.unwrap_or(host).parse::<IpAddr>().is_ok()
+    let in_brackets = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+    host.parse::<SocketAddr>().is_ok() || in_brackets.unwrap_or(host).parse::<IpAddr>().is_ok()
+}
+
+/// Whether the request has an `Origin` that names anything but its own `Host`.
+fn has_foreign_origin(head: &Head<'_>, host: Option<&str>) -> bool {
+    let Some(origin) = head.header("Origin") else { return false };
+
+    match (origin.split_once("://"), host) {
+        (Some((_scheme, origin_host)), Some(host)) => !origin_host.eq_ignore_ascii_case(host),
+        _ => true,
+    }
+}
+
+/// Any site may link to the status page, since a site cannot read the page that its link opens.
+fn is_link_to_status_page(head: &Head<'_>) -> bool {
+    head.method == "GET"
+        && is_for_status_page(head)
+        && has_header(head, "Sec-Fetch-Mode", "navigate")
+        && has_header(head, "Sec-Fetch-Dest", "document")
+}
+
+fn has_header(head: &Head<'_>, name: &'static str, value: &str) -> bool {
+    head.header(name).as_deref() == Some(value)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::borrow::Cow;
 
-    fn status(target: &str, headers: &[(&str, &str)]) -> u16 {
+    fn origin_status(target: &str, headers: &[(&str, &str)]) -> u16 {
         let header = |name: &'static str| {
             let found = headers.iter().filter(|(found, _)| found.eq_ignore_ascii_case(name));
             let values: Vec<&str> = found.map(|(_, value)| *value).collect();
             (!values.is_empty()).then(|| values.join(",").into())
         };
+
         let head = Head { method: "GET", target, header: &header };
         check_origin(&head, Some(&["map.example".to_owned()]))
             .map_or_else(|refusal| refusal.status, |()| 200)
@@ -119,9 +171,14 @@ mod tests {
             "map.example",
             "MAP.example:80",
         ] {
-            assert_eq!(status("/map", &[("Host", host)]), 200, "{host}");
-            assert_eq!(status(&format!("http://{host}/map"), &[("Host", host)]), 200, "{host}");
+            assert_eq!(origin_status("/map", &[("Host", host)]), 200, "{host}");
+            assert_eq!(
+                origin_status(&format!("http://{host}/map"), &[("Host", host)]),
+                200,
+                "{host}"
+            );
         }
+
         for host in [
             "evil.example",
             "evil.example:80",
@@ -139,16 +196,17 @@ mod tests {
             "0x7f.1",
             "[evil.example]:80",
         ] {
-            assert_eq!(status("/map", &[("Host", host)]), 403, "{host}");
+            assert_eq!(origin_status("/map", &[("Host", host)]), 403, "{host}");
             assert_eq!(
-                status(&format!("http://{host}/map"), &[("Host", "localhost")]),
+                origin_status(&format!("http://{host}/map"), &[("Host", "localhost")]),
                 403,
                 "{host}"
             );
         }
-        // Programs without a Host are no browsers.
-        assert_eq!(status("/map", &[]), 200);
-        assert_eq!(status("/map", &[("Host", "localhost"), ("Host", "localhost")]), 400);
+
+        // Only programs send no Host; browsers always do.
+        assert_eq!(origin_status("/map", &[]), 200);
+        assert_eq!(origin_status("/map", &[("Host", "localhost"), ("Host", "localhost")]), 400);
     }
 
     #[test]
@@ -172,10 +230,10 @@ mod tests {
             let mut headers = vec![("Host", "localhost:8081")];
             headers.extend(origin.map(|origin| ("Origin", origin)));
             headers.extend(site.map(|site| ("Sec-Fetch-Site", site)));
-            assert_eq!(status("/map", &headers), wanted, "{origin:?} {site:?}");
+            assert_eq!(origin_status("/map", &headers), wanted, "{origin:?} {site:?}");
         }
         assert_eq!(
-            status("/map", &[("Origin", "http://localhost")]),
+            origin_status("/map", &[("Origin", "http://localhost")]),
             403,
             "no Host to compare it with"
         );
@@ -187,9 +245,11 @@ mod tests {
             let mut headers = vec![("Host", "localhost:8081"), ("Sec-Fetch-Site", "cross-site")];
             headers.extend([("Sec-Fetch-Mode", mode), ("Sec-Fetch-Dest", destination)]);
             headers.extend(origin.map(|origin| ("Origin", origin)));
-            status(target, &headers)
+            origin_status(target, &headers)
         };
+
         assert_eq!(status("/", "navigate", "document", None), 200);
+
         for (target, mode, destination, origin) in [
             ("/map?k=a", "navigate", "document", None),
             ("/?k=a", "navigate", "document", None),
@@ -197,7 +257,7 @@ mod tests {
             ("/", "no-cors", "image", None),
             ("/", "cors", "empty", None),
             ("/", "no-cors", "document", None),
-            // A form.
+            // A form that another site submits.
             ("/", "navigate", "document", Some("http://evil.example")),
         ] {
             assert_eq!(status(target, mode, destination, origin), 403, "{target} {destination}");
@@ -208,8 +268,9 @@ mod tests {
 
     fn token_status(target: &str, authorization: Option<&str>) -> u16 {
         let header = |name: &'static str| {
-            authorization.filter(|_| name == "Authorization").map(Cow::Borrowed)
+            if name == "Authorization" { authorization.map(Cow::Borrowed) } else { None }
         };
+
         let head = Head { method: "GET", target, header: &header };
         check_token(&head, TOKENS).map_or_else(|refusal| refusal.status, |()| 200)
     }
@@ -239,11 +300,11 @@ mod tests {
     #[test]
     fn the_page_takes_a_token_for_a_password() {
         for (header, wanted) in [
-            // :0123456789abcdef, user:0123456789abcdef, user:another token of it
+            // Decoded: ":0123456789abcdef", "user:0123456789abcdef", "user:another token of it".
             ("Basic OjAxMjM0NTY3ODlhYmNkZWY=", 200),
             ("basic  dXNlcjowMTIzNDU2Nzg5YWJjZGVm", 200),
             ("Basic dXNlcjphbm90aGVyIHRva2VuIG9mIGl0", 200),
-            // 0123456789abcdef, user:0123456789abcdeg
+            // Decoded: "0123456789abcdef", "user:0123456789abcdeg".
             ("Basic MDEyMzQ1Njc4OWFiY2RlZg==", 401),
             ("Basic dXNlcjowMTIzNDU2Nzg5YWJjZGVn", 401),
             ("Basic OjAxMjM0NTY3ODlhYmNkZWY", 401),
@@ -252,16 +313,18 @@ mod tests {
             ("Bearer 0123456789abcdef", 200),
         ] {
             assert_eq!(token_status("/", Some(header)), wanted, "{header}");
+
             let elsewhere = if header.starts_with("Bearer") { 200 } else { 401 };
             assert_eq!(token_status("/map/a", Some(header)), elsewhere, "{header}");
         }
     }
 
     #[test]
-    fn only_probes_need_none() {
+    fn only_probes_need_no_token() {
         for target in ["/healthz", "/readyz"] {
             assert_eq!(token_status(target, None), 200);
         }
+
         for target in
             ["/", "/stats", "/metrics", "/peers", "/healthz/", "/readyz?k=a", "/map/healthz", "*"]
         {

@@ -1,7 +1,4 @@
-//! Sinks for response bodies, percent-encoding and base64.
-//!
-//! Memory for a response is reserved before it is allocated, so its length has to be known first.
-//! Each body has one function that writes it, and [`measure`] runs that function to get the length.
+//! Writing text to a [`Sink`], and two encodings of bytes as text: percent-encoding and base64.
 
 use std::fmt;
 
@@ -11,8 +8,9 @@ pub trait Sink {
 
     fn write_fmt(&mut self, text: fmt::Arguments<'_>);
 
-    /// Offers the length of a text that is costly to produce. Only a counting sink accepts.
-    fn skip(&mut self, _bytes: usize) -> bool {
+    /// A shortcut for text that is costly to produce. A sink that only measures adds `bytes` to its
+    /// count and returns true. Any other sink returns false, and the caller writes the text.
+    fn count_if_measuring(&mut self, _bytes: usize) -> bool {
         false
     }
 }
@@ -27,81 +25,24 @@ impl Sink for String {
     }
 }
 
-/// A sink that also takes raw bytes, and either stores or counts what it gets.
-#[derive(Default)]
-pub struct BodyWriter {
-    buffer: Option<Vec<u8>>,
-    counted: usize,
-}
-
-/// Gives a buffer for a body of so many bytes, if there is memory for it now.
-pub type Allocate<'a> = &'a mut dyn FnMut(usize) -> Option<Vec<u8>>;
-
-/// The number of bytes that `write` produces.
-pub fn measure(write: &dyn Fn(&mut BodyWriter)) -> usize {
-    let mut out = BodyWriter::default();
-    write(&mut out);
-    out.counted
-}
-
-/// Replaces the contents of `buffer` with the bytes that `write` produces.
-pub fn fill(mut buffer: Vec<u8>, write: &dyn Fn(&mut BodyWriter)) -> Vec<u8> {
-    buffer.clear();
-    let mut out = BodyWriter { buffer: Some(buffer), counted: 0 };
-    write(&mut out);
-    out.buffer.unwrap_or_default()
-}
-
-impl BodyWriter {
-    /// The bytes so far, if it only counts.
-    pub fn counted(&self) -> usize {
-        self.counted
-    }
-
-    pub fn push_bytes(&mut self, bytes: &[u8]) {
-        match &mut self.buffer {
-            Some(buffer) => buffer.extend_from_slice(bytes),
-            None => self.counted += bytes.len(),
-        }
-    }
-}
-
-impl fmt::Write for BodyWriter {
-    fn write_str(&mut self, text: &str) -> fmt::Result {
-        self.push_str(text);
-        Ok(())
-    }
-}
-
-impl Sink for BodyWriter {
-    fn push_str(&mut self, text: &str) {
-        self.push_bytes(text.as_bytes());
-    }
-
-    fn write_fmt(&mut self, text: fmt::Arguments<'_>) {
-        let _ = fmt::write(self, text);
-    }
-
-    fn skip(&mut self, bytes: usize) -> bool {
-        self.counted += bytes;
-        self.buffer.is_none()
-    }
-}
-
 /// Percent-encodes all but the unreserved characters (RFC 3986, section 2.3).
 pub fn percent_encode(out: &mut dyn Sink, bytes: impl AsRef<[u8]>) {
-    let needs_escape =
-        |byte: &u8| !byte.is_ascii_alphanumeric() && !matches!(byte, b'-' | b'.' | b'_' | b'~');
     let mut rest = bytes.as_ref();
     loop {
-        let (plain, tail) = rest.split_at(rest.iter().position(needs_escape).unwrap_or(rest.len()));
+        let plain_len = rest.iter().take_while(|byte| is_unreserved(**byte)).count();
+        let (plain, after_plain) = rest.split_at(plain_len);
         out.push_str(std::str::from_utf8(plain).expect("unreserved characters are ASCII"));
-        let [byte, tail @ ..] = tail else { return };
-        if !out.skip("%00".len()) {
-            write!(out, "%{byte:02X}");
+
+        let Some((reserved, after_reserved)) = after_plain.split_first() else { return };
+        if !out.count_if_measuring("%00".len()) {
+            write!(out, "%{reserved:02X}");
         }
-        rest = tail;
+        rest = after_reserved;
     }
+}
+
+fn is_unreserved(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~')
 }
 
 /// Base64 with padding (RFC 4648, section 4).
@@ -112,7 +53,8 @@ pub mod base64 {
     use base64::engine::general_purpose::STANDARD;
 
     pub fn encode(out: &mut dyn Sink, bytes: &[u8]) {
-        if !out.skip(bytes.len().div_ceil(3) * 4) {
+        let encoded_len = bytes.len().div_ceil(3) * 4;
+        if !out.count_if_measuring(encoded_len) {
             write!(out, "{}", Base64Display::new(bytes, &STANDARD));
         }
     }
@@ -126,16 +68,19 @@ pub mod base64 {
 #[cfg(test)]
 mod tests {
     use super::base64::{decode, encode};
-    use super::*;
+    use crate::api::body::measure;
     use proptest::prelude::*;
 
     proptest! {
         #![proptest_config(crate::fixed_seed(256))]
 
         #[test]
-        fn base64_round_trips_and_is_measured_exactly(bytes in prop::collection::vec(any::<u8>(), 0..500)) {
+        fn base64_round_trips_and_is_measured_exactly(
+            bytes in prop::collection::vec(any::<u8>(), 0..500)
+        ) {
             let mut text = String::new();
             encode(&mut text, &bytes);
+
             prop_assert_eq!(text.len(), measure(&|out| encode(out, &bytes)));
             prop_assert_eq!(decode(&text), Some(bytes));
         }
@@ -153,10 +98,12 @@ mod tests {
             ("Zm9vYmFy", "foobar"),
         ] {
             assert_eq!(decode(text).as_deref(), Some(bytes.as_bytes()), "{text}");
+
             let mut encoded = String::new();
             encode(&mut encoded, bytes.as_bytes());
             assert_eq!(encoded, text);
         }
+
         for text in [
             "A", "AA", "AAA", "A===", "====", "=", "A*==", "Zm9vZ===", "Zh==", "Zm9=", "Zg==Zg==",
             " Zg=", "Zg-_",

@@ -1,52 +1,65 @@
-//! A feed: the state of a prefix, then its changes, as Server-Sent Events (WHATWG HTML, section
+//! A feed: the keys with a prefix, then their changes, as Server-Sent Events (WHATWG HTML, section
 //! 9.2).
 //!
-//! A client that applies the events has a copy of the prefix whenever the feed is up to date.
-//! Pending changes of one key are coalesced. An event's id is the [`Position`] from which the
-//! client can resume. If the store has forgotten the changes since then, the client gets a `reset`
-//! and the whole state: a feed may repeat itself, but never skips anything.
+//! A new client gets a `reset` event, then the *state* (a `put` for every key), then a `synced`
+//! event. From there on it gets a `put`, `delete` or `expire` for each change; pending changes of
+//! one key are coalesced. A client that applies the events has a copy of the prefix whenever the
+//! feed is up to date.
+//!
+//! An event's id is the [`Position`] from which the client can resume. If the store has forgotten
+//! the changes since then, the client gets a `reset` and the whole state again: a feed may repeat
+//! itself, but never skips anything.
 //!
 //! An expired value stays in the feed until it is purged, which counts as a change. Going by the
 //! clock instead would miss a value that reappears because the clock was set back.
 
+mod event_writer;
+mod coalescing;
+
+pub use self::coalescing::{NumberedChange, latest_change_per_key};
+
+use self::event_writer::{EventWriter, Fit};
+use crate::api::body::NeedsMemory;
 use crate::api::encoding::Sink;
-use crate::api::preconditions::Position;
-use crate::api::representation::{KeyState, Representation::Lines};
-use crate::api::response::NeedsMemory;
-use crate::core::sort::sort_by;
+use crate::api::key_state::KeyState;
+use crate::api::position::Position;
 use crate::core::store::{Change, Scope, Store};
 
-/// An upper bound on the name, id and framing of an event.
-const EVENT_OVERHEAD_BYTES: usize = 64;
-
-/// No blank line follows it, or some clients would see an empty event.
+/// An empty comment, which keeps the connection alive. No blank line follows it, because some
+/// clients would then report an empty event.
+// RENAME COMMENT KEEP_ALIVE_COMMENT
 pub const COMMENT: &str = ":\n";
 
 /// One client's progress through the changes of a store.
 pub struct Feed {
     scope: Scope,
-    stage: FeedStage,
-    /// The keys sent so far are current as of this number of changes.
+    stage: Stage,
+    /// The keys sent so far are current as of this many changes of the store.
     seen: u64,
-    /// The count in the last id that was sent.
-    last_id: u64,
-    /// Whether the client came with the id of another process.
+    /// The value of `seen` in the last id that was sent.
+    seen_in_last_id: u64,
+    /// Whether the client came with an id from another process, which has yet to be cleared.
     has_foreign_id: bool,
 }
 
-enum FeedStage {
-    /// The client must discard its copy.
+enum Stage {
+    /// The client has to be told to discard its copy.
     Reset,
-    /// The state is sent in the order of the keys. Changes of those that were sent go between the
-    /// pieces, so that the transfer may outlast the store's memory of them.
-    State {
-        /// The last key sent.
-        after: Option<String>,
-        /// Whether the next step skips the changes, since a piece may need the whole buffer.
-        is_next: bool,
-    },
+    /// The state is being sent, in the order of the keys and in several steps.
+    SendingState { last_key_sent: Option<String>, turn: Turn },
     /// Only changes are left to send.
     Synced,
+}
+
+/// What the next step begins with while the state is being sent.
+///
+/// Changes of the keys already sent cannot wait until the state is complete, because the store
+/// might forget them by then. Nor can they always go first: a large value may need a whole step,
+/// and the state has to end even if the changes never do. So the two take turns.
+#[derive(Clone, Copy)]
+enum Turn {
+    State,
+    Changes,
 }
 
 /// What the caller does after sending the events of a step.
@@ -57,25 +70,23 @@ pub enum FeedStep {
     GoOn,
     /// Take another step. This one began with a `reset`.
     Reset,
-    /// Wait for a change.
+    /// Wait until the store has more than `seen` changes.
     UpToDate { seen: u64 },
 }
 
 impl Feed {
-    /// A feed that resumes at `last` if possible, and otherwise starts with a `reset`.
-    pub fn new(scope: Scope, last: Option<Position>, store: &Store) -> Self {
-        let seen = last.and_then(|last| last.resume(store));
-        let stage = if seen.is_some() { FeedStage::Synced } else { FeedStage::Reset };
-        let seen = seen.unwrap_or(0);
-        let has_foreign_id = last.is_some_and(|last| last.node != store.node());
-        Self { scope, stage, seen, last_id: seen, has_foreign_id }
+    /// A feed that resumes at `last_id` if possible, and otherwise starts with a `reset`.
+    pub fn new(scope: Scope, last_id: Option<Position>, store: &Store) -> Self {
+        let (stage, seen) = match last_id {
+            Some(position) if position.is_resumable(store) => (Stage::Synced, position.count),
+            _ => (Stage::Reset, 0),
+        };
+        let has_foreign_id = last_id.is_some_and(|position| position.node != store.node());
+        Self { scope, stage, seen, seen_in_last_id: seen, has_foreign_id }
     }
 
-    pub fn is_reset(&self) -> bool {
-        matches!(self.stage, FeedStage::Reset)
-    }
-
-    /// Appends up to about `room` bytes of events. The store's changes must be watched.
+    /// Takes one step: appends up to about `room` bytes of events to `out`. The caller must have
+    /// made the store log its changes, with `store.changes.watch()`.
     pub fn write_next(
         &mut self,
         store: &mut Store,
@@ -83,163 +94,173 @@ impl Feed {
         room: usize,
         wall_ms: u64,
     ) -> Result<FeedStep, NeedsMemory> {
-        let piece = &mut EventWriter { out, room, now_ms: store.cluster_time_ms(wall_ms) };
-        if self.is_reset() || store.changes.since(self.seen).is_none() {
-            // An empty id clears the client's. Otherwise it could resume elsewhere with half a copy.
-            let id = if std::mem::take(&mut self.has_foreign_id) { "id: \n" } else { "" };
-            writeln!(piece.out, "event: reset\n{id}data: {{}}\n");
-            self.seen = store.changes.count();
-            self.stage = FeedStage::State { after: None, is_next: true };
-            return self.write_state(store, piece).map(|()| FeedStep::Reset);
+        let events = &mut EventWriter { out, room, now_ms: store.cluster_time_ms(wall_ms) };
+
+        let has_lost_changes = store.changes.since(self.seen).is_none();
+        if self.is_reset() || has_lost_changes {
+            self.write_reset(store, events.out);
+            self.write_state(store, events)?;
+            return Ok(FeedStep::Reset);
         }
-        if !matches!(self.stage, FeedStage::State { is_next: true, .. }) {
-            for (count, change) in latest_of_each(store, self.seen, &self.scope).unwrap_or_default()
-            {
-                if !self.has_to_send(change) {
-                    continue;
-                }
-                let id = self.is_synced().then_some(Position { node: store.node(), count });
-                if !piece.write(&KeyState::of(change, store), id)? {
-                    self.give_state_its_turn();
-                    return Ok(FeedStep::GoOn);
-                }
-                self.seen = count;
-                self.last_id = count;
+
+        if !self.is_turn_of_state() {
+            let fit = self.write_changes(store, events)?;
+            self.give_turn_to_state();
+
+            if fit == Fit::OutOfRoom {
+                return Ok(FeedStep::GoOn);
             }
-            self.seen = store.changes.count();
             if self.is_synced() {
                 return Ok(FeedStep::UpToDate { seen: self.seen });
             }
-            self.give_state_its_turn();
         }
-        self.write_state(store, piece).map(|()| FeedStep::GoOn)
-    }
 
-    /// State and changes take turns, so that the state ends even if the changes never do.
-    fn give_state_its_turn(&mut self) {
-        if let FeedStage::State { is_next, .. } = &mut self.stage {
-            *is_next = true;
-        }
-    }
-
-    fn is_synced(&self) -> bool {
-        matches!(self.stage, FeedStage::Synced)
-    }
-
-    /// A key that the state has yet to reach will be sent as it is then.
-    fn has_to_send(&self, change: &Change) -> bool {
-        let is_ahead = match &self.stage {
-            FeedStage::Reset => true,
-            FeedStage::State { after, .. } => Some(&*change.key) > after.as_deref(),
-            FeedStage::Synced => false,
-        };
-        !is_ahead && self.scope.has(change)
-    }
-
-    /// Moves past the changes up to the first that has to be sent, while the client is still reading.
-    /// Returns false if the store has forgotten some.
-    pub fn keep_position(&mut self, store: &Store) -> bool {
-        let Some(changes) = store.changes.since(self.seen) else { return false };
-        self.seen += changes.take_while(|change| !self.has_to_send(change)).count() as u64;
-        true
-    }
-
-    /// Skips changes that are known to be outside the feed's scope.
-    pub fn skip_to(&mut self, unchanged: u64) {
-        self.seen = self.seen.max(unchanged);
+        self.write_state(store, events)?;
+        Ok(FeedStep::GoOn)
     }
 
     /// Appends a keep-alive: the position if it has advanced, otherwise a comment.
     pub fn write_heartbeat(&mut self, store: &Store, out: &mut String) {
-        if self.is_synced() && self.seen != self.last_id {
-            self.write_id(out, store);
+        if self.is_synced() && self.seen != self.seen_in_last_id {
+            self.write_id(store, out);
             out.push('\n');
         } else {
             out.push_str(COMMENT);
         }
     }
 
+    /// Advances up to the first change that has to be sent. While a slow client is still reading,
+    /// this keeps changes of other keys from pushing the feed's position out of the store's log.
+    ///
+    /// Returns false if that has happened already.
+    // RENAME keep_position try_skip_irrelevant_changes
+    pub fn keep_position(&mut self, store: &Store) -> bool {
+        let Some(changes) = store.changes.since(self.seen) else { return false };
+
+        let irrelevant = changes.take_while(|change| !self.has_to_send(change)).count();
+        self.seen += irrelevant as u64;
+        true
+    }
+
+    /// Advances to `change_count`. The caller has found no change in the feed's scope up to there.
+    pub fn skip_to(&mut self, change_count: u64) {
+        self.seen = self.seen.max(change_count);
+    }
+
+    /// Whether the next step begins with a `reset`, because the feed could not resume.
+    pub fn is_reset(&self) -> bool {
+        matches!(self.stage, Stage::Reset)
+    }
+
+    fn is_synced(&self) -> bool {
+        matches!(self.stage, Stage::Synced)
+    }
+
+    fn is_turn_of_state(&self) -> bool {
+        matches!(self.stage, Stage::SendingState { turn: Turn::State, .. })
+    }
+
+    fn give_turn_to_state(&mut self) {
+        if let Stage::SendingState { turn, .. } = &mut self.stage {
+            *turn = Turn::State;
+        }
+    }
+
+    fn write_reset(&mut self, store: &Store, out: &mut String) {
+        out.push_str("event: reset\n");
+        if self.has_foreign_id {
+            // An empty id clears the client's. Otherwise the client could reconnect to the process
+            // that issued its id, and resume there with half a copy.
+            out.push_str("id: \n");
+            self.has_foreign_id = false;
+        }
+        out.push_str("data: {}\n\n");
+
+        self.seen = store.changes.count();
+        self.stage = Stage::SendingState { last_key_sent: None, turn: Turn::State };
+    }
+
+    /// Writes as many keys of the state as fit, and `synced` after the last.
     fn write_state(
         &mut self,
         store: &mut Store,
-        piece: &mut EventWriter<'_>,
+        events: &mut EventWriter<'_>,
     ) -> Result<(), NeedsMemory> {
-        let FeedStage::State { after, is_next } = &mut self.stage else { return Ok(()) };
-        if !store.extend_order() {
-            *is_next = false;
+        let Stage::SendingState { last_key_sent, turn } = &mut self.stage else { return Ok(()) };
+
+        // The store sorts its keys on demand, a part with each call.
+        let is_sorted = store.extend_order();
+        if !is_sorted {
+            *turn = Turn::Changes;
             return Ok(());
         }
 
-        let mut last_sent = None;
-        for entry in store.in_order().kept_values(&self.scope.prefix, after.clone().as_deref()) {
-            if piece.write(&KeyState::present(entry.key(), entry), None)? {
-                last_sent = Some(entry);
-                continue;
+        let resume_after = last_key_sent.clone();
+        let mut last_written = None;
+        for entry in store.in_order().kept_values(&self.scope.prefix, resume_after.as_deref()) {
+            let fit = events.write(&KeyState::present(entry.key(), entry), None)?;
+            if fit == Fit::OutOfRoom {
+                // The state keeps its turn until it has made progress.
+                if let Some(key) = last_written {
+                    *last_key_sent = Some(String::from(key));
+                    *turn = Turn::Changes;
+                }
+                return Ok(());
             }
-
-            if let Some(entry) = last_sent {
-                *after = Some(entry.key().to_owned());
-                *is_next = false;
-            }
-            return Ok(());
+            last_written = Some(entry.key());
         }
 
-        let out = &mut *piece.out;
-        out.push_str("event: synced\n");
-        self.write_id(out, store);
-        out.push_str("data: {}\n\n");
-        self.stage = FeedStage::Synced;
+        self.write_synced(store, events.out);
         Ok(())
     }
 
-    fn write_id(&mut self, out: &mut String, store: &Store) {
-        self.last_id = self.seen;
-        writeln!(out, "id: {}", Position { node: store.node(), count: self.seen });
+    fn write_synced(&mut self, store: &Store, out: &mut String) {
+        out.push_str("event: synced\n");
+        self.write_id(store, out);
+        out.push_str("data: {}\n\n");
+        self.stage = Stage::Synced;
     }
-}
 
-/// The last change of each key in `scope` after the first `seen` changes, oldest first and with its
-/// sequence number. `None` if the store has forgotten some.
-pub fn latest_of_each<'a>(
-    store: &'a Store,
-    seen: u64,
-    scope: &Scope,
-) -> Option<Vec<(u64, &'a Change)>> {
-    let changes = store.changes.since(seen)?;
-    let mut latest: Vec<_> = (seen + 1..).zip(changes).collect();
-    latest.retain(|(_, change)| scope.has(change));
-    sort_by(&mut latest, |(a, one), (b, other)| (&one.key, b) < (&other.key, a));
-    latest.dedup_by(|(_, one), (_, other)| one.key == other.key);
-    sort_by(&mut latest, |(one, _), (other, _)| one < other);
-    Some(latest)
-}
+    /// Writes as many of the pending changes as fit.
+    fn write_changes(
+        &mut self,
+        store: &Store,
+        events: &mut EventWriter<'_>,
+    ) -> Result<Fit, NeedsMemory> {
+        let pending = latest_change_per_key(store, self.seen, &self.scope).unwrap_or_default();
+        for NumberedChange { number, change } in pending {
+            if !self.has_to_send(change) {
+                continue;
+            }
 
-/// The output of one step, limited to about `room` bytes.
-struct EventWriter<'a> {
-    out: &'a mut String,
-    room: usize,
-    now_ms: u64,
-}
-
-impl EventWriter<'_> {
-    /// Returns whether the event fitted. One that would not even fit alone is an error.
-    fn write(&mut self, item: &KeyState<'_>, id: Option<Position>) -> Result<bool, NeedsMemory> {
-        let out = &mut *self.out;
-        let bytes = EVENT_OVERHEAD_BYTES + Lines.measure(item);
-        if out.len() + bytes > self.room {
-            return if out.is_empty() { Err(NeedsMemory { bytes }) } else { Ok(false) };
+            // A client with only a part of the state cannot resume, so it gets no id.
+            let position = Position { node: store.node(), count: number };
+            let id = self.is_synced().then_some(position);
+            if events.write(&KeyState::of_changed(change, store), id)? == Fit::OutOfRoom {
+                return Ok(Fit::OutOfRoom);
+            }
+            self.seen = number;
+            self.seen_in_last_id = number;
         }
-        out.push_str(match item.value() {
-            Some(_) => "event: put\n",
-            None if item.has_expired => "event: expire\n",
-            None => "event: delete\n",
-        });
-        if let Some(id) = id {
-            writeln!(out, "id: {id}");
-        }
-        out.push_str("data: ");
-        item.write_line(out, self.now_ms);
-        out.push('\n');
-        Ok(true)
+
+        self.seen = store.changes.count();
+        Ok(Fit::Written)
+    }
+
+    /// A change of a key that the state has not reached is left out: the state will include it.
+    fn has_to_send(&self, change: &Change) -> bool {
+        let has_state_reached_key = match &self.stage {
+            Stage::Reset => false,
+            Stage::SendingState { last_key_sent, .. } => {
+                last_key_sent.as_deref().is_some_and(|last_key| &*change.key <= last_key)
+            }
+            Stage::Synced => true,
+        };
+        has_state_reached_key && self.scope.has(change)
+    }
+
+    fn write_id(&mut self, store: &Store, out: &mut String) {
+        self.seen_in_last_id = self.seen;
+        writeln!(out, "id: {}", Position { node: store.node(), count: self.seen });
     }
 }

@@ -1,15 +1,19 @@
 //! Feature flags, by the OpenFeature Remote Evaluation Protocol (OFREP).
 //!
-//! A flag is a key under a prefix. There is no targeting, so the context in a request is not read.
+//! A flag is a key under a configured prefix, and has the same value for every user, so the
+//! evaluation context in a request is not read. A *provider* is the OpenFeature library in the
+//! application that sends these requests.
 
-use crate::api::encoding::{Allocate, BodyWriter, Sink, fill, measure};
+use crate::api::body::{self, Allocate, BodyWriter, NeedsMemory};
+use crate::api::encoding::Sink;
+use crate::api::etag::ETag;
 use crate::api::json;
 use crate::api::json_input::Json;
-use crate::api::preconditions::{ETag, Preconditions};
-use crate::api::response::{JSON, NeedsMemory, Response};
+use crate::api::preconditions::Preconditions;
+use crate::api::response::{JSON, Response};
 use crate::core::store::{Entry, InOrder, Store};
 
-/// The response to the evaluation of one flag.
+/// Evaluates one flag. Its `key` is the prefix followed by its `name`.
 pub fn evaluate(
     store: &Store,
     key: &str,
@@ -24,11 +28,11 @@ pub fn evaluate(
         return respond(404, &write, usize::MAX, allocate);
     };
 
-    let status = if text_of(entry).is_some() { 200 } else { 400 };
+    let status = if value_as_text(entry).is_some() { 200 } else { 400 };
     respond(status, &|out| write_flag(out, name, entry), max_bytes, allocate)
 }
 
-/// The response to the evaluation of all flags. Its ETag is the same on all pods that have the same.
+/// Evaluates all flags. Pods that hold the same flags send the same ETag.
 pub fn evaluate_all(
     store: InOrder<'_>,
     prefix: &str,
@@ -45,30 +49,37 @@ pub fn evaluate_all(
     let write = |out: &mut BodyWriter| {
         out.push_str("{\"flags\":[");
         for (index, entry) in store.values(prefix, None, wall_ms).enumerate() {
-            out.push_str(if index > 0 { "," } else { "" });
+            if index > 0 {
+                out.push_str(",");
+            }
             write_flag(out, &entry.key()[prefix.len()..], entry);
 
-            // It will be refused anyway, and the store is locked.
+            // The response will be refused, so measuring the rest would only keep the store locked.
             if out.counted() > max_bytes {
                 return;
             }
         }
         out.push_str("]}");
     };
-    let response = respond(200, &write, max_bytes, allocate)?;
-    Ok(Response { etag: etag.filter(|_| response.status == 200), ..response })
+
+    let mut response = respond(200, &write, max_bytes, allocate)?;
+    if response.status == 200 {
+        response.etag = etag;
+    }
+    Ok(response)
 }
 
-/// Makes a provider use the application's default, or the flags that it has. A default of ours might be
-/// one that the other pods have overridden.
+/// The response while this pod has not caught up. The error makes a provider fall back on the flags
+/// that it has cached, or on the application's defaults. Serving a value from `DEFAULTS_DIR`
+/// instead could be wrong: the other pods may hold a write that overrides it.
 pub fn starting() -> Response {
     unavailable("starting: this pod has not caught up with the others")
 }
 
-/// The protocol has no 503.
+/// A 500, because the protocol does not define a 503.
 fn unavailable(details: &str) -> Response {
     let body = json::object(&[("errorDetails", json::quoted(details))]);
-    Response { status: 500, ..Response::text(body, true) }
+    Response { status: 500, ..Response::ok(JSON, body.into_bytes()) }
 }
 
 fn respond(
@@ -77,50 +88,61 @@ fn respond(
     max_bytes: usize,
     allocate: Allocate<'_>,
 ) -> Result<Response, NeedsMemory> {
-    let bytes = measure(write);
+    let bytes = body::measure(write);
     if bytes > max_bytes {
         return Ok(unavailable("the response would be longer than twice MAX_VALUE_BYTES"));
     }
 
-    let body = fill(allocate(bytes).ok_or(NeedsMemory { bytes })?, write);
+    let body = body::build(bytes, allocate, write)?;
     Ok(Response { status, ..Response::ok(JSON, body) })
 }
 
-fn text_of(entry: &Entry) -> Option<&str> {
+fn value_as_text(entry: &Entry) -> Option<&str> {
     std::str::from_utf8(entry.value()?).ok()
 }
 
 fn write_flag(out: &mut BodyWriter, name: &str, entry: &Entry) {
-    let Some(text) = text_of(entry) else {
+    let Some(text) = value_as_text(entry) else {
         return write_failure(out, name, "PARSE_ERROR", "the value is not UTF-8");
     };
 
     out.push_str("{\"key\":");
     json::string(out, name);
 
-    // Some providers need a variant.
+    // The protocol makes the variant optional, but some providers require one.
     let variant = if entry.is_default() { "default" } else { "written" };
     write!(out, ",\"reason\":\"STATIC\",\"variant\":\"{variant}\"");
 
-    // Files and `echo` end with a newline, which JSON ignores as well.
-    match (text.trim_ascii(), Json::parse(text).ok().filter(is_readable)) {
-        ("on", _) => out.push_str(",\"value\":true"),
-        ("off", _) => out.push_str(",\"value\":false"),
+    write_value_member(out, text);
+    out.push_str("}");
+}
+
+/// `on` and `off` become booleans, JSON keeps its type, and any other text becomes a string.
+fn write_value_member(out: &mut BodyWriter, text: &str) {
+    // Values from files and from `echo` end with a newline.
+    match text.trim_ascii() {
+        "on" => return out.push_str(",\"value\":true"),
+        "off" => return out.push_str(",\"value\":false"),
+        _ => {}
+    }
+
+    match Json::parse(text) {
         // Without a value, the application's default applies.
-        (_, Some(json)) if json.is_null() => {}
-        (_, Some(json)) => write!(out, ",\"value\":{}", json.text()),
-        (_, None) => {
+        Ok(json) if json.is_null() => {}
+        Ok(json) if providers_can_parse(json) => write!(out, ",\"value\":{}", json.text()),
+        _ => {
             out.push_str(",\"value\":");
             json::string(out, text);
         }
     }
-    out.push_str("}");
 }
 
-/// A provider would refuse all flags for one such as the commit `12e4567`, which is too large a number.
-fn is_readable(json: &Json<'_>) -> bool {
+/// Some valid JSON would make a provider reject the whole response. The commit hash `12e4567`, for
+/// example, reads as a number that is too large.
+fn providers_can_parse(json: Json<'_>) -> bool {
     let is_too_large = json.text().parse().is_ok_and(f64::is_infinite);
-    !is_too_large && (!json.is_string() || json.string().is_some())
+    let is_invalid_string = json.is_string() && json.string().is_none();
+    !is_too_large && !is_invalid_string
 }
 
 fn write_failure(out: &mut BodyWriter, name: &str, code: &str, details: &str) {

@@ -1,71 +1,101 @@
-//! Writing JSON (RFC 8259), into a sink that may only count.
+//! Writing JSON (RFC 8259).
+//!
+//! [`string`] and [`value`] write to a [`Sink`], so that a body can be measured before it is built.
+//! [`quoted`] and [`object`] return a `String`, for small reports.
 
-use crate::api::encoding::{Sink, base64, measure};
+use crate::api::body::measure;
+use crate::api::encoding::{Sink, base64};
 
-/// Writes a quoted string.
-pub fn string(out: &mut dyn Sink, mut text: &str) {
-    out.push_str("\"");
-    loop {
-        let plain = plain_len(text.as_bytes());
-        out.push_str(&text[..plain]);
-        let mut rest = text[plain..].chars();
-        match rest.next() {
-            None => return out.push_str("\""),
-            Some('"') => out.push_str("\\\""),
-            Some('\\') => out.push_str("\\\\"),
-            Some('\n') => out.push_str("\\n"),
-            Some('\r') => out.push_str("\\r"),
-            Some('\t') => out.push_str("\\t"),
-            // Some clients take the last three for the end of a line.
-            Some(char @ ('\0'..='\x7f' | '\u{85}' | '\u{2028}' | '\u{2029}')) => {
-                if !out.skip(r"\u0000".len()) {
-                    write!(out, "\\u{:04x}", u32::from(char));
-                }
-            }
-            Some(char) => out.push_str(char.encode_utf8(&mut [0; 4])),
-        }
-        text = rest.as_str();
-    }
-}
-
-/// The number of bytes before the first character that may need an escape. Scanning bytes is ten times
-/// as fast as decoding characters, and scanning words faster still.
-fn plain_len(text: &[u8]) -> usize {
-    let mut len = 0;
-    while text[len..].first_chunk().is_some_and(|&word| is_plain_ascii(u64::from_le_bytes(word))) {
-        len += 8;
-    }
-
-    // U+0085 starts with 0xc2, and U+2028 and U+2029 with 0xe2.
-    let is_plain = |byte: &&u8| !matches!(byte, 0..=0x1f | b'"' | b'\\' | 0x7f | 0xc2 | 0xe2);
-    len + text[len..].iter().take_while(is_plain).count()
-}
-
-/// Whether all eight bytes are printable ASCII, other than a quote or a backslash.
-fn is_plain_ascii(word: u64) -> bool {
-    let each = |byte: u8| u64::from_le_bytes([byte; 8]);
-    // Each of these sets a high bit if an ASCII byte is of its kind.
-    let controls = word.wrapping_sub(each(b' '));
-    let equal_to = |byte: u8| (word ^ each(byte)).wrapping_sub(each(1));
-
-    (word | controls | equal_to(b'"') | equal_to(b'\\') | equal_to(0x7f)) & each(0x80) == 0
-}
+/// How much escaping may add to a value beyond doubling it. Short values thus stay readable.
+const ESCAPE_ALLOWANCE_BYTES: usize = 64;
 
 /// Writes a stored value as a string, or as `{"base64":"…"}` if it is not UTF-8 or escaping would
 /// more than double its length.
 pub fn value(out: &mut dyn Sink, bytes: &[u8]) {
-    match std::str::from_utf8(bytes).map(|text| (text, measure(&|out| string(out, text)))) {
-        Ok((text, length)) if length <= 2 * text.len() + 64 => {
-            if !out.skip(length) {
-                string(out, text);
+    let Ok(text) = std::str::from_utf8(bytes) else { return base64_object(out, bytes) };
+
+    let escaped_len = measure(&|out| string(out, text));
+    if escaped_len > 2 * text.len() + ESCAPE_ALLOWANCE_BYTES {
+        base64_object(out, bytes);
+    } else if !out.count_if_measuring(escaped_len) {
+        string(out, text);
+    }
+}
+
+fn base64_object(out: &mut dyn Sink, bytes: &[u8]) {
+    out.push_str("{\"base64\":\"");
+    base64::encode(out, bytes);
+    out.push_str("\"}");
+}
+
+/// Writes a quoted string.
+pub fn string(out: &mut dyn Sink, text: &str) {
+    out.push_str("\"");
+
+    let mut rest = text;
+    loop {
+        let (plain, after_plain) = rest.split_at(plain_len(rest.as_bytes()));
+        out.push_str(plain);
+
+        let mut chars = after_plain.chars();
+        let Some(char) = chars.next() else { break };
+        write_char(out, char);
+        rest = chars.as_str();
+    }
+
+    out.push_str("\"");
+}
+
+fn write_char(out: &mut dyn Sink, char: char) {
+    match char {
+        '"' => out.push_str("\\\""),
+        '\\' => out.push_str("\\\\"),
+        '\n' => out.push_str("\\n"),
+        '\r' => out.push_str("\\r"),
+        '\t' => out.push_str("\\t"),
+        // JSON allows U+0085, U+2028 and U+2029, but some clients take them for the end of a line.
+        '\0'..='\x1f' | '\x7f' | '\u{85}' | '\u{2028}' | '\u{2029}' => {
+            if !out.count_if_measuring(r"\u0000".len()) {
+                write!(out, "\\u{:04x}", u32::from(char));
             }
         }
-        _ => {
-            out.push_str("{\"base64\":\"");
-            base64::encode(out, bytes);
-            out.push_str("\"}");
-        }
+        _ => out.push_str(char.encode_utf8(&mut [0; 4])),
     }
+}
+
+/// The number of bytes before the first character that may need an escape.
+///
+/// Scanning bytes is ten times as fast as decoding characters, and scanning eight bytes at once is
+/// faster still.
+fn plain_len(text: &[u8]) -> usize {
+    let mut len = 0;
+    while text[len..].first_chunk().is_some_and(|&chunk| is_plain_ascii(chunk)) {
+        len += 8;
+    }
+    len + text[len..].iter().take_while(|byte| !may_need_escape(**byte)).count()
+}
+
+fn may_need_escape(byte: u8) -> bool {
+    // In UTF-8, U+0085 starts with 0xc2, and U+2028 and U+2029 start with 0xe2.
+    matches!(byte, 0..=0x1f | b'"' | b'\\' | 0x7f | 0xc2 | 0xe2)
+}
+
+/// Whether all eight bytes are printable ASCII, other than a quote or a backslash.
+///
+/// The bytes are tested together, as one `u64`. Each test sets the high bit of a byte that fails.
+fn is_plain_ascii(bytes: [u8; 8]) -> bool {
+    let word = u64::from_le_bytes(bytes);
+    let repeated = |byte: u8| u64::from_le_bytes([byte; 8]);
+
+    // A byte outside ASCII has its high bit set already.
+    let non_ascii = word;
+    // Subtracting from a smaller byte wraps around.
+    let below_space = word.wrapping_sub(repeated(b' '));
+    // XOR turns an equal byte into 0, and subtracting 1 then wraps around.
+    let equal_to = |byte: u8| (word ^ repeated(byte)).wrapping_sub(repeated(1));
+
+    let failed = non_ascii | below_space | equal_to(b'"') | equal_to(b'\\') | equal_to(0x7f);
+    failed & repeated(0x80) == 0
 }
 
 /// A string as a JSON value.
@@ -75,7 +105,7 @@ pub fn quoted(text: &str) -> String {
     out
 }
 
-/// An object of these names and values. The values are JSON already.
+/// An object of these names and values. The values must be JSON already.
 pub fn object(members: &[(&str, String)]) -> String {
     let members: Vec<_> = members.iter().map(|(name, value)| quoted(name) + ":" + value).collect();
     format!("{{{}}}", members.join(","))
@@ -113,6 +143,7 @@ mod tests {
     fn what_is_not_utf8_is_marked() {
         assert_eq!(written(|out| value(out, b"text")), "\"text\"");
         assert_eq!(written(|out| value(out, b"\xff\0")), "{\"base64\":\"/wA=\"}");
+
         for text in ["text\r\n\t\0", &"\"\t\r\n\\".repeat(100)] {
             let as_string = written(|out| string(out, text));
             assert_eq!(written(|out| value(out, text.as_bytes())), as_string);

@@ -1,9 +1,11 @@
-//! Pages of keys.
+//! Dividing the keys with a prefix into pages, and `GET /keys`, which returns one page.
 
-use crate::api::encoding::{Allocate, BodyWriter, Sink, fill, measure, percent_encode};
+use crate::api::body::{self, Allocate, BodyWriter, NeedsMemory};
+use crate::api::encoding::{Sink, percent_encode};
+use crate::api::etag::ETag;
 use crate::api::json;
-use crate::api::preconditions::{ETag, Preconditions};
-use crate::api::response::{NeedsMemory, Response};
+use crate::api::preconditions::Preconditions;
+use crate::api::response::Response;
 use crate::core::store::{Entry, InOrder};
 
 pub const DEFAULT_PAGE_KEYS: usize = 1_000;
@@ -14,24 +16,27 @@ pub const MAX_PAGE_KEYS: usize = 10_000;
 /// The longest encoded page, unless it holds a single key.
 pub const MAX_PAGE_BYTES: usize = 1024 * 1024;
 
+/// The page of keys that a request asks for.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Listing {
     pub prefix: String,
     /// Only keys that sort after this one.
     pub after: Option<String>,
+    /// The most keys on the page.
     pub limit: usize,
 }
 
 /// The entries of one page, in order.
 pub struct Page<'a> {
     pub entries: Vec<&'a Entry>,
-    /// What they take in a response, at most.
+    /// An upper bound on what the entries take in a response.
     pub bytes: usize,
     pub has_more: bool,
 }
 
 impl Listing {
-    /// The first entries that take no more than `max_bytes` together, or the very first.
+    /// As many entries as fit in `max_bytes`, by the measure of `bytes_of`. The first entry is
+    /// included even if it is larger, so that a client always makes progress.
     pub fn page<'a>(
         &'a self,
         store: InOrder<'a>,
@@ -57,7 +62,7 @@ impl Listing {
 
 /// The response to `GET /keys`: a JSON object, or one percent-encoded key per line.
 ///
-/// Its ETag changes whenever a key with the prefix does, on any page.
+/// Its ETag changes whenever a key with the prefix does, even a key on another page.
 pub fn list(
     store: InOrder<'_>,
     listing: &Listing,
@@ -67,7 +72,7 @@ pub fn list(
     wall_ms: u64,
 ) -> Result<Response, NeedsMemory> {
     let etag = Some(ETag::of_prefix(store, &listing.prefix, wall_ms));
-    if let Some(response) = Response::to_conditional_read(preconditions, etag) {
+    if let Some(response) = Response::instead_of_read(preconditions, etag) {
         return Ok(response);
     }
 
@@ -76,21 +81,26 @@ pub fn list(
         if json { write_json(out, &page) } else { write_lines(out, &page) }
     };
 
-    let bytes = page.bytes + page.entries.len() + r#"{"keys":[],"more":false}\n"#.len();
-    let body = fill(allocate(bytes).ok_or(NeedsMemory { bytes })?, &write);
+    let separator_bytes = page.entries.len();
+    let framing_bytes = r#"{"keys":[],"more":false}\n"#.len();
+    let body = body::build(page.bytes + separator_bytes + framing_bytes, allocate, &write)?;
     Ok(Response { etag, has_more: Some(page.has_more), ..Response::text(body, json) })
 }
 
-/// The longer format counts, so that pages are the same in both.
+/// The length of a key in the longer of the two formats, so that pages are the same in both.
 fn encoded_key_bytes(entry: &Entry) -> usize {
     let key = entry.key();
-    measure(&|out| percent_encode(out, key)).max(measure(&|out| json::string(out, key)))
+    let as_line = body::measure(&|out| percent_encode(out, key));
+    let as_json = body::measure(&|out| json::string(out, key));
+    as_line.max(as_json)
 }
 
 fn write_json(out: &mut BodyWriter, page: &Page<'_>) {
     out.push_str("{\"keys\":[");
     for (index, entry) in page.entries.iter().enumerate() {
-        out.push_str(if index > 0 { "," } else { "" });
+        if index > 0 {
+            out.push_str(",");
+        }
         json::string(out, entry.key());
     }
     writeln!(out, "],\"more\":{}}}", page.has_more);
@@ -128,11 +138,13 @@ mod tests {
         };
         let response =
             list(store.in_order(), listing, json, &Default::default(), allocate, WALL_MS);
+
         let response = response.expect("there is room");
         assert!(response.body.len() <= allocated);
         response
     }
 
+    /// The keys of a page, followed by "…" if there are more.
     fn page(store: &mut Store, prefix: &str, after: Option<&str>, limit: usize) -> Vec<String> {
         let listing = Listing { prefix: prefix.into(), after: after.map(str::to_owned), limit };
         let response = respond(store, &listing, false);
@@ -161,7 +173,7 @@ mod tests {
         keys[16] = "…".into();
         assert_eq!(listed, keys);
 
-        // What counts is the text, which may be six times as long.
+        // The limit applies to the encoded keys, which may be six times as long.
         let keys = ["a", "b", "c"].map(|key| key.to_owned() + &"\u{1}".repeat(MAX_PAGE_BYTES / 16));
         assert_eq!(page(&mut store(&keys), "", None, 10)[2], "…");
     }

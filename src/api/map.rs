@@ -1,21 +1,27 @@
-//! Reading, writing and deleting keys. Each operation runs under one lock of the store.
+//! Reading, writing and deleting keys. The caller holds the store's lock for the whole of a call.
+//!
+//! Two kinds of entries need care here. A *tombstone* is what a deletion leaves in the store. A
+//! *default* is a value from `DEFAULTS_DIR`, which a key has while nobody has written it.
 
-use crate::api::encoding::{Allocate, BodyWriter, fill, measure};
+use crate::api::body::{self, Allocate, BodyWriter, NeedsMemory};
+use crate::api::etag::ETag;
 use crate::api::json_input::Json;
-use crate::api::preconditions::{ETag, Preconditions};
-use crate::api::representation::{KeyState, Representation};
-use crate::api::response::{JSON, NeedsMemory, OCTET_STREAM, Response};
+use crate::api::key_state::KeyState;
+use crate::api::preconditions::Preconditions;
+use crate::api::representation::Representation;
+use crate::api::response::{JSON, OCTET_STREAM, Response};
 use crate::core::sort::sort_by;
 use crate::core::store::{Entry, Pairs, Put, Store, WallTime};
 
-/// From this share of a full store on, deleting more is the wrong advice.
-const TOMBSTONES_TO_BLAME_PERCENT: u64 = 10;
+/// If tombstones take this share of a full store, the error names them instead of advising the
+/// client to delete more.
+const NOTABLE_TOMBSTONE_PERCENT: u64 = 10;
 
-/// A deletion by prefix copies about this many bytes of keys at a time. All of them could be as large as
-/// the store.
+/// A deletion by prefix copies about this many bytes of keys at a time. A copy of all its keys
+/// could be as large as the store.
 const BATCH_KEY_BYTES: usize = 16 * 1024;
 
-/// Reads keys in the order requested, leaving out absent ones.
+/// Reads keys, leaving out absent ones.
 pub fn get(
     store: &Store,
     keys: &[String],
@@ -24,57 +30,96 @@ pub fn get(
     allocate: Allocate<'_>,
     wall_ms: u64,
 ) -> Result<Response, NeedsMemory> {
-    let find = |key| store.find(key, wall_ms).map(|entry| KeyState::present(key, entry));
-    let mut only = None;
-    let mut several = Vec::new();
-    match keys {
-        [key] => only = find(&**key),
-        _ => several.extend(keys.iter().filter_map(|key| find(&**key))),
-    }
-    if representation.is_object() {
-        // Names in an object are unique.
-        sort_by(&mut several, |one, other| one.key < other.key);
-        several.dedup_by_key(|item| item.key);
-    }
-    let found = if several.is_empty() { only.as_slice() } else { &several };
-    let only = only.and_then(|item| item.entry);
-    let etag = etag(only);
-    if let Some(response) = Response::to_conditional_read(preconditions, etag) {
+    // A single key is the common case, and needs no `Vec`.
+    let single;
+    let several;
+    let found = if let [key] = keys {
+        single = find(store, key, wall_ms);
+        single.as_slice()
+    } else {
+        several = find_several(store, keys, representation, wall_ms);
+        several.as_slice()
+    };
+
+    // Only the response to a request for a single key has an ETag and other metadata.
+    let single_entry = match found {
+        [item] if keys.len() == 1 => item.entry,
+        _ => None,
+    };
+    if let Some(response) = Response::instead_of_read(preconditions, etag_of(single_entry)) {
         return Ok(response);
     }
     if found.is_empty() {
-        return Ok(Response::problem(404, "none of these keys is present"));
+        return Ok(none_present());
     }
+
     let now_ms = store.cluster_time_ms(wall_ms);
     let write = |out: &mut BodyWriter| representation.write(out, found, now_ms);
-    let bytes = measure(&write);
-    let body = fill(allocate(bytes).ok_or(NeedsMemory { bytes })?, &write);
-    let expires_ms = only.and_then(Entry::expires_ms);
-    let is_default = only.is_some_and(Entry::is_default);
-    let written = only.filter(|_| !is_default).map(|entry| entry.version);
-    Ok(Response {
-        etag,
-        modified_ms: written.map(|version| version.ms()),
-        written_by: written.map(|version| version.node()),
-        is_default,
-        ttl_ms: expires_ms.map(|expires_ms| expires_ms.saturating_sub(now_ms)),
-        ..Response::ok(representation.media_type(), body)
-    })
+    let body = body::build(body::measure(&write), allocate, &write)?;
+
+    let mut response = Response::ok(representation.media_type(), body);
+    if let Some(entry) = single_entry {
+        add_metadata(&mut response, entry, now_ms);
+    }
+    Ok(response)
 }
 
-/// Labels a raw value as JSON or plain text, for a client that accepts no bytes. The map stores no
-/// media types, so the content decides; a value that is neither gets 406.
-pub fn label(response: Response, labels: &[&'static str]) -> Response {
-    let text = std::str::from_utf8(&response.body);
-    let fits = |label: &&str| text.is_ok_and(|text| *label != JSON || Json::parse(text).is_ok());
-    match labels.iter().copied().find(fits) {
-        _ if response.status != 200 => response,
-        None => Response::not_acceptable(OCTET_STREAM),
-        content_type => Response { content_type, ..response },
+fn find<'a>(store: &'a Store, key: &'a str, wall_ms: u64) -> Option<KeyState<'a>> {
+    store.find(key, wall_ms).map(|entry| KeyState::present(key, entry))
+}
+
+/// The keys that are present, in the order requested. For a JSON object, whose names have to be
+/// unique, they are sorted and repeats are dropped.
+fn find_several<'a>(
+    store: &'a Store,
+    keys: &'a [String],
+    representation: Representation,
+    wall_ms: u64,
+) -> Vec<KeyState<'a>> {
+    let mut found: Vec<_> = keys.iter().filter_map(|key| find(store, key, wall_ms)).collect();
+    if representation.is_object() {
+        sort_by(&mut found, |left, right| left.key < right.key);
+        found.dedup_by_key(|item| item.key);
+    }
+    found
+}
+
+fn add_metadata(response: &mut Response, entry: &Entry, now_ms: u64) {
+    response.etag = Some(ETag::Version(entry.version));
+    response.ttl_ms = entry.expires_ms().map(|expires_ms| expires_ms.saturating_sub(now_ms));
+
+    if entry.is_default() {
+        response.is_default = true;
+    } else {
+        response.modified_ms = Some(entry.version.ms());
+        response.written_by = Some(entry.version.node());
     }
 }
 
-/// Writes a value: 201 if the key had none, 204 if it had.
+/// Gives a raw value the first of `media_types` that its content fits, JSON or plain text. This is
+/// for clients that do not accept raw bytes, since the map stores no media types. A value that
+/// fits none gets a 406.
+// RENAME label with_fitting_media_type
+pub fn label(response: Response, media_types: &[&'static str]) -> Response {
+    if response.status != 200 {
+        return response;
+    }
+
+    match media_types.iter().find(|media_type| is_valid_as(media_type, &response.body)) {
+        Some(media_type) => Response { content_type: Some(media_type), ..response },
+        None => Response::not_acceptable(OCTET_STREAM),
+    }
+}
+
+fn is_valid_as(media_type: &str, value: &[u8]) -> bool {
+    match std::str::from_utf8(value) {
+        Ok(text) if media_type == JSON => Json::parse(text).is_ok(),
+        Ok(_) => true,
+        Err(_) => false,
+    }
+}
+
+/// Writes a value: 201 if the key was absent, 204 if its value was replaced.
 pub fn put(
     store: &mut Store,
     key: &str,
@@ -86,9 +131,10 @@ pub fn put(
     if store.is_closed() {
         return Response::draining();
     }
-    if !allows(store, key, preconditions, wall.ms) {
+    if !preconditions_hold(store, key, preconditions, wall.ms) {
         return Response::precondition_failed(preconditions);
     }
+
     let (status, version) = match store.put(key, value, ttl_ms, wall) {
         Put::Created(version) => (201, version),
         Put::Replaced(version) => (204, version),
@@ -102,26 +148,11 @@ pub fn put_form(store: &mut Store, form: Pairs, ttl_ms: Option<u64>, wall: WallT
     if store.is_closed() {
         return Response::draining();
     }
+
     match store.put_all(form, ttl_ms, wall) {
         Ok(()) => Response::empty(204),
         Err(refused) => refusal(store, refused),
     }
-}
-
-fn refusal(store: &Store, refused: Put) -> Response {
-    let tombstone_percent = 100 * store.tombstone_bytes() / store.bytes().max(1);
-    let reason = match refused {
-        Put::EndOfTime => {
-            "a key's version is the greatest possible, and nothing can replace or delete it: use another key"
-        }
-        _ if tombstone_percent >= TOMBSTONES_TO_BLAME_PERCENT => &format!(
-            "the store is full (MAX_STORE_BYTES), and {tombstone_percent} % of it are the tombstones of {} deleted \
-             keys: wait for TOMBSTONE_TTL, shorten it, or raise the limit",
-            store.tombstones()
-        ),
-        _ => "the store is full (MAX_STORE_BYTES): delete something, or raise the limit",
-    };
-    Response::problem(507, reason)
 }
 
 /// Deletes all the keys, or none: 204 if at least one of them was present.
@@ -134,20 +165,26 @@ pub fn delete(
     if store.is_closed() {
         return Response::draining();
     }
-    if keys.iter().any(|key| !allows(store, key, preconditions, wall.ms)) {
+    if !keys.iter().all(|key| preconditions_hold(store, key, preconditions, wall.ms)) {
         return Response::precondition_failed(preconditions);
     }
+
     match store.delete_all(keys, wall) {
-        Ok(0) if keys.iter().any(|key| store.find(key, wall.ms).is_some()) => Response::problem(
-            404,
-            "none of these keys is present but by a default (DEFAULTS_DIR), which cannot be deleted",
-        ),
-        Ok(0) => Response::problem(404, "none of these keys is present"),
-        Ok(count) => {
-            Response { deleted: (keys.len() > 1).then_some(count), ..Response::empty(204) }
-        }
+        Ok(0) => nothing_deleted(store, keys, wall.ms),
+        Ok(_) if keys.len() == 1 => Response::empty(204),
+        Ok(count) => Response { deleted: Some(count), ..Response::empty(204) },
         Err(refused) => refusal(store, refused),
     }
+}
+
+fn nothing_deleted(store: &Store, keys: &[String], wall_ms: u64) -> Response {
+    // A key that is still present after a deletion can only have a default.
+    if keys.iter().any(|key| store.find(key, wall_ms).is_some()) {
+        let reason = "none of these keys is present but by a default (DEFAULTS_DIR), which cannot \
+                      be deleted";
+        return Response::problem(404, reason);
+    }
+    none_present()
 }
 
 /// Deletes all keys with a prefix, or none. Defaults are not affected.
@@ -156,7 +193,7 @@ pub fn delete_prefix(store: &mut Store, prefix: &str, json: bool, wall: WallTime
         return Response::draining();
     }
 
-    let deleted = match delete_values(store, prefix, wall) {
+    let deleted = match delete_in_batches(store, prefix, wall) {
         Ok(deleted) => deleted,
         Err(refused) => return refusal(store, refused),
     };
@@ -164,47 +201,79 @@ pub fn delete_prefix(store: &mut Store, prefix: &str, json: bool, wall: WallTime
     Response { deleted: Some(deleted), ..Response::text(text, json) }
 }
 
-fn delete_values(store: &mut Store, prefix: &str, wall: WallTime) -> Result<usize, Put> {
-    let is_stored = |entry: &&Entry| !entry.is_default();
+/// Returns the number of keys deleted.
+fn delete_in_batches(store: &mut Store, prefix: &str, wall: WallTime) -> Result<usize, Put> {
+    let is_written = |entry: &&Entry| !entry.is_default();
 
-    // Only a version that cannot be exceeded makes a deletion fail. Starting with the greatest one
-    // therefore fails before anything has changed, or not at all.
-    let values = store.in_order().values(prefix, None, wall.ms).filter(is_stored);
+    // A deletion fails only if the key's version is the greatest possible. Deleting the newest key
+    // first therefore fails before anything has changed, or not at all.
+    let values = store.in_order().values(prefix, None, wall.ms).filter(is_written);
     let newest = values.max_by_key(|entry| entry.version);
-    let newest = Vec::from_iter(newest.map(|entry| entry.key().to_owned()));
-    let mut deleted = store.delete_all(&newest, wall)?;
+    let newest_key = newest.map(|entry| entry.key().to_owned());
+    let mut deleted = store.delete_all(newest_key.as_slice(), wall)?;
 
     let mut after = None;
     loop {
         let mut batch = Vec::new();
-        let mut bytes = 0;
-        for entry in store.in_order().values(prefix, after.as_deref(), wall.ms).filter(is_stored) {
+        let mut batch_bytes = 0;
+        for entry in store.in_order().values(prefix, after.as_deref(), wall.ms).filter(is_written) {
             batch.push(entry.key().to_owned());
-            bytes += entry.key_bytes().len();
-            if bytes >= BATCH_KEY_BYTES {
+            batch_bytes += entry.key_bytes().len();
+            if batch_bytes >= BATCH_KEY_BYTES {
                 break;
             }
         }
-
         deleted += store.delete_all(&batch, wall)?;
-        if bytes < BATCH_KEY_BYTES {
+
+        let was_last_batch = batch_bytes < BATCH_KEY_BYTES;
+        if was_last_batch {
             return Ok(deleted);
         }
         after = batch.pop();
     }
 }
 
-/// Whether the preconditions of a write hold.
-fn allows(store: &Store, key: &str, preconditions: &Preconditions, wall_ms: u64) -> bool {
+/// Whether the preconditions allow a write or deletion of the key.
+fn preconditions_hold(
+    store: &Store,
+    key: &str,
+    preconditions: &Preconditions,
+    wall_ms: u64,
+) -> bool {
+    // Most writes are unconditional, and are spared the lookup.
     if preconditions.is_empty() {
         return true;
     }
-    let etag = etag(store.find(key, wall_ms));
-    !preconditions.fail(etag) && !preconditions.client_has(etag)
+
+    let etag = etag_of(store.find(key, wall_ms));
+    !preconditions.client_is_outdated(etag) && !preconditions.client_has(etag)
 }
 
-fn etag(entry: Option<&Entry>) -> Option<ETag> {
+fn etag_of(entry: Option<&Entry>) -> Option<ETag> {
     entry.map(|entry| ETag::Version(entry.version))
+}
+
+fn none_present() -> Response {
+    Response::problem(404, "none of these keys is present")
+}
+
+/// The 507 for a write or deletion that the store has refused.
+fn refusal(store: &Store, refused: Put) -> Response {
+    let tombstone_percent = 100 * store.tombstone_bytes() / store.bytes().max(1);
+
+    let reason = if matches!(refused, Put::EndOfTime) {
+        "a key's version is the greatest possible, and nothing can replace or delete it: use \
+         another key"
+    } else if tombstone_percent >= NOTABLE_TOMBSTONE_PERCENT {
+        &format!(
+            "the store is full (MAX_STORE_BYTES), and {tombstone_percent} % of it are the \
+             tombstones of {} deleted keys: wait for TOMBSTONE_TTL, shorten it, or raise the limit",
+            store.tombstones()
+        )
+    } else {
+        "the store is full (MAX_STORE_BYTES): delete something, or raise the limit"
+    };
+    Response::problem(507, reason)
 }
 
 #[cfg(test)]
@@ -217,6 +286,7 @@ mod tests {
         let mut store =
             Store::new(1, 1, Limits { max_store_bytes: 1_000, tombstone_ttl_ms: 1_000 });
         let reason = |store: &Store| String::from_utf8(refusal(store, Put::Full).body).unwrap();
+
         let _ = store.put("deleted", Vec::new(), None, 1);
         let _ = store.put("kept", vec![0; 329], None, 1);
         assert!(reason(&store).contains("delete something"));
@@ -233,8 +303,10 @@ mod tests {
         for number in 0..500 {
             let _ = store.put(&format!("a/{number}"), Vec::new(), None, WALL_MS);
         }
+
         let last = Version::new(END_OF_TIME_MS - 1, u16::MAX, 2);
         assert_eq!(store.merge(Entry::lasting("a/last", last, []), WALL_MS), Merged::Taken);
+
         assert_eq!(delete_prefix(&mut store, "a/", false, WALL_MS.into()).status, 507);
         assert_eq!(store.live(), 501);
     }

@@ -1,65 +1,72 @@
-//! Decoding query strings.
+//! The parameters in the query of a request, such as `k=KEY&wait=30s`.
 
+use crate::api::decoding::{decode_field, split_fields};
 use crate::api::response::Response;
 use crate::core::duration::parse_duration;
 use crate::core::wire::MAX_KEY_BYTES;
 use std::borrow::Cow;
+use std::fmt::Display;
+use std::ops::RangeInclusive;
 
-/// The parameters of a query, each of which is read once.
+/// A query. A route reads each parameter that it knows exactly once, and then calls
+/// [`Parameters::refuse_unread`] to reject any others.
 ///
-/// They are looked up in the text: a list of them could take 24 times as much memory.
+/// Every lookup scans the text, because a parsed list could take 24 times as much memory.
 pub struct Parameters<'a> {
     query: &'a str,
+    /// How many parameters have not been read yet.
     unread: usize,
 }
 
 impl<'a> Parameters<'a> {
+    /// Checks that all names and values can be decoded.
     pub fn parse(query: &'a str) -> Result<Self, Response> {
         let mut unread = 0;
-        for (name, value) in pairs(query) {
-            decode_text(name, true)?;
-            decode_text(value, true)?;
+        for (name, value) in split_fields(query) {
+            decode_field(name)?;
+            decode_field(value)?;
             unread += 1;
         }
         Ok(Self { query, unread })
     }
 
-    /// The values of a parameter, still encoded.
-    fn values(&self, wanted: &'static str) -> impl Iterator<Item = &'a str> + use<'a> {
-        let is_wanted = move |name| decode_text(name, true).is_ok_and(|name| name == wanted);
-        pairs(self.query).filter(move |(name, _)| is_wanted(*name)).map(|(_, value)| value)
-    }
-
-    /// The values of the `k` parameters, but no more than `max_keys` of them.
-    pub fn keys(&mut self, max_bytes: usize, max_keys: usize) -> Result<Vec<String>, Response> {
+    /// Checks the values of all `k` parameters, and returns the first `max_collected` of them.
+    pub fn keys(
+        &mut self,
+        max_key_bytes: usize,
+        max_collected: usize,
+    ) -> Result<Vec<String>, Response> {
         let mut keys = Vec::new();
-        for value in self.values("k") {
-            let key = checked_key(decode_text(value, true)?, max_bytes)?;
+        for encoded in self.encoded_values("k") {
+            let key = checked_key(decode_field(encoded)?, max_key_bytes)?;
             self.unread -= 1;
-            if keys.len() < max_keys {
+            if keys.len() < max_collected {
                 keys.push(key);
             }
         }
         Ok(keys)
     }
 
+    /// The value of a parameter that may be given only once.
     pub fn text(&mut self, name: &'static str) -> Result<Option<Cow<'a, str>>, Response> {
         if self.unread == 0 {
             return Ok(None);
         }
 
-        let mut values = self.values(name);
+        let mut values = self.encoded_values(name);
         let Some(value) = values.next() else { return Ok(None) };
         if values.next().is_some() {
             return Err(invalid(format_args!("{name} is given more than once")));
         }
+
         self.unread -= 1;
-        decode_text(value, true).map(Some)
+        decode_field(value).map(Some)
     }
 
-    /// A boolean that defaults to `false`. Python and .NET write it with a capital.
+    /// A boolean that defaults to `false`. Case is ignored, since Python and .NET write `True`.
     pub fn flag(&mut self, name: &'static str) -> Result<bool, Response> {
         let Some(text) = self.text(name)? else { return Ok(false) };
+
         let flag = text.to_ascii_lowercase().parse();
         flag.map_err(|_| invalid(format_args!("{name} must be true or false")))
     }
@@ -67,16 +74,16 @@ impl<'a> Parameters<'a> {
     pub fn duration_ms(
         &mut self,
         name: &'static str,
-        range: std::ops::RangeInclusive<u64>,
+        allowed_ms: RangeInclusive<u64>,
     ) -> Result<Option<u64>, Response> {
         let Some(text) = self.text(name)? else { return Ok(None) };
-        let ms = parse_duration(&text).map(|duration| duration.as_millis());
-        match ms.and_then(|ms| u64::try_from(ms).ok()).filter(|ms| range.contains(ms)) {
-            Some(ms) => Ok(Some(ms)),
-            None => Err(invalid(format_args!(
+
+        match parse_duration(&text).map(|duration| u64::try_from(duration.as_millis())) {
+            Some(Ok(ms)) if allowed_ms.contains(&ms) => Ok(Some(ms)),
+            _ => Err(invalid(format_args!(
                 "{name} is a duration from {} ms to {} s, such as 250ms or 30s",
-                range.start(),
-                range.end() / 1000
+                allowed_ms.start(),
+                allowed_ms.end() / 1000
             ))),
         }
     }
@@ -84,68 +91,40 @@ impl<'a> Parameters<'a> {
     /// A number from 1 to `max`.
     pub fn number(&mut self, name: &'static str, max: usize) -> Result<Option<usize>, Response> {
         let Some(text) = self.text(name)? else { return Ok(None) };
-        match text.parse().ok().filter(|number| (1..=max).contains(number)) {
-            Some(number) => Ok(Some(number)),
-            None => Err(invalid(format_args!("{name} must be a number from 1 to {max}"))),
+
+        match text.parse() {
+            Ok(number) if (1..=max).contains(&number) => Ok(Some(number)),
+            _ => Err(invalid(format_args!("{name} must be a number from 1 to {max}"))),
         }
     }
 
-    /// Refuses the request if it has an unknown parameter.
-    pub fn finish(&self, usage: &str) -> Result<(), Response> {
+    /// Refuses the request with the text `usage` if it has a parameter that the route did not read.
+    pub fn refuse_unread(&self, usage: &str) -> Result<(), Response> {
         if self.unread == 0 { Ok(()) } else { Err(invalid(usage)) }
+    }
+
+    fn encoded_values(&self, wanted: &'static str) -> impl Iterator<Item = &'a str> + use<'a> {
+        split_fields(self.query)
+            .filter(move |(name, _)| decode_field(name).is_ok_and(|name| name == wanted))
+            .map(|(_, value)| value)
     }
 }
 
-/// The response to parameters that are well-formed but wrong.
-pub fn invalid(reason: impl std::fmt::Display) -> Response {
+/// The 422 for a request that is well-formed, but whose parameters or body make no sense.
+pub fn invalid(reason: impl Display) -> Response {
     Response::problem(422, reason)
 }
 
-/// The names and values of `NAME=VALUE&NAME=VALUE`, still encoded.
-pub fn pairs(text: &str) -> impl Iterator<Item = (&str, &str)> {
-    let pairs = text.split('&').filter(|pair| !pair.is_empty());
-    pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")))
-}
-
-/// Refuses a key longer than `max_bytes`: the setting for writes, the protocol's limit otherwise.
+/// Refuses a key longer than `max_bytes`, which is the configured limit for a write and the
+/// protocol's limit for anything else.
 pub fn checked_key(key: Cow<'_, str>, max_bytes: usize) -> Result<String, Response> {
-    if key.len() <= max_bytes {
+    let length = key.len();
+    if length <= max_bytes {
         return Ok(key.into_owned());
     }
-    let length = key.len();
-    let whose = if max_bytes < MAX_KEY_BYTES { " (MAX_KEY_BYTES)" } else { "" };
-    let reason = format!("the key has {length} bytes; the limit is {max_bytes}{whose}");
+
+    // The setting is named only if raising it would help.
+    let setting = if max_bytes < MAX_KEY_BYTES { " (MAX_KEY_BYTES)" } else { "" };
+    let reason = format!("the key has {length} bytes; the limit is {max_bytes}{setting}");
     Err(Response::problem(400, reason))
-}
-
-/// Decodes to UTF-8, without allocating if nothing is encoded.
-pub fn decode_text(text: &str, plus_is_space: bool) -> Result<Cow<'_, str>, Response> {
-    if !text.bytes().any(|byte| matches!(byte, b'%' | b'+')) {
-        return Ok(Cow::Borrowed(text));
-    }
-    String::from_utf8(decode(text, plus_is_space)?)
-        .map(Cow::Owned)
-        .map_err(|_| Response::problem(400, "a parameter is not UTF-8: encode its bytes as %XX"))
-}
-
-/// Decodes percent-encoding; in queries and forms also `+` as a space, as k8s-gossipcar does.
-pub fn decode(text: &str, plus_is_space: bool) -> Result<Vec<u8>, Response> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'+' if plus_is_space => b' ',
-            b'%' => {
-                let mut digit = || rest.next().and_then(|digit| char::from(digit).to_digit(16));
-                let (Some(high), Some(low)) = (digit(), digit()) else {
-                    let reason =
-                        "invalid percent-encoding: % must be followed by two hex digits; encode % itself as %25";
-                    return Err(Response::problem(400, reason));
-                };
-                (high * 16 + low) as u8
-            }
-            byte => byte,
-        });
-    }
-    Ok(bytes)
 }

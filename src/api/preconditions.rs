@@ -1,81 +1,11 @@
-//! ETags, and preconditions on them (RFC 9110, section 13).
+//! Conditional requests (RFC 9110, section 13): `If-Match`, `If-None-Match` and
+//! `If-Unmodified-Since`.
+//!
+//! They are checked against the current ETag of the resource, which is `None` for an absent key.
 
-use crate::core::store::{InOrder, Store, Version};
-use std::fmt::{self, Display};
+use crate::api::etag::ETag;
+use std::fmt::Display;
 use std::time::UNIX_EPOCH;
-
-/// An entity tag. It is formatted only when it is sent or compared.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ETag {
-    /// The version of a key's value.
-    Version(Version),
-    /// The digest of a list, and the number of its keys.
-    Digest(u64, u64),
-    /// The position from which a client can poll for further changes.
-    Position(Position),
-}
-
-impl ETag {
-    /// It changes whenever a key with the prefix does.
-    pub fn of_prefix(store: InOrder<'_>, prefix: &str, wall_ms: u64) -> Self {
-        let digest = store.digest(prefix, wall_ms);
-        Self::Digest(digest.xor, digest.count as u64)
-    }
-}
-
-impl Display for ETag {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Version(version) => version.fmt(f),
-            Self::Digest(digest, count) => write!(f, "{digest:016x}-{count:x}"),
-            Self::Position(position) => position.fmt(f),
-        }
-    }
-}
-
-/// A point in the sequence of changes of one process. It means nothing to another process.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Position {
-    pub node: u32,
-    /// How many changes the client has seen.
-    pub count: u64,
-}
-
-impl Position {
-    /// The position after the latest change.
-    pub fn now(store: &Store) -> Self {
-        Self { node: store.node(), count: store.changes.count() }
-    }
-
-    /// Parses what [`Display`](fmt::Display) writes, and nothing else.
-    pub fn parse(text: &str) -> Option<Self> {
-        let (node, count) = text.split_once('-')?;
-        let position =
-            Self { node: u32::from_str_radix(node, 16).ok()?, count: count.parse().ok()? };
-        (position.to_string() == text).then_some(position)
-    }
-
-    /// The count, if this position is ours and the store still remembers all later changes.
-    pub fn resume(self, store: &Store) -> Option<u64> {
-        let is_ours = self.node == store.node();
-        (is_ours && store.changes.since(self.count).is_some()).then_some(self.count)
-    }
-}
-
-impl Display for Position {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:08x}-{}", self.node, self.count)
-    }
-}
-
-/// The value of `If-Match` or `If-None-Match`.
-#[derive(Clone, PartialEq, Eq, Debug)]
-enum Tags {
-    /// `*`: any value at all.
-    Any,
-    /// Each tag is followed by a quote, which none contains. A list would take many times the memory.
-    OneOf(String),
-}
 
 /// The conditions under which a request is carried out.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -83,106 +13,145 @@ pub struct Preconditions {
     if_match: Option<Tags>,
     if_none_match: Option<Tags>,
     /// `If-Unmodified-Since`, in Unix seconds.
-    unmodified_since: Option<u64>,
+    unmodified_since_s: Option<u64>,
 }
 
 impl Preconditions {
     /// Parses `If-Match` and `If-None-Match`; `None` if one of them is malformed.
     pub fn parse(if_match: Option<&str>, if_none_match: Option<&str>) -> Option<Self> {
-        let parse = |header: Option<&str>, keeps_weak| match header {
-            Some(text) => Tags::parse(text, keeps_weak).map(Some),
-            None => Some(None),
-        };
-        // `If-Match` uses strong comparison, in which a weak ETag never matches.
-        let if_match = parse(if_match, false)?;
-        let if_none_match = parse(if_none_match, true)?;
-        Some(Self { if_match, if_none_match, unmodified_since: None })
+        let mut parsed = Self::default();
+        if let Some(text) = if_match {
+            parsed.if_match = Some(Tags::parse(text, Comparison::Strong)?);
+        }
+        if let Some(text) = if_none_match {
+            parsed.if_none_match = Some(Tags::parse(text, Comparison::Weak)?);
+        }
+        Some(parsed)
     }
 
-    /// Adds `If-Unmodified-Since`; `None` if it is no date. `If-Match` is more precise, and overrides it.
-    pub fn with_date(self, date: &str) -> Option<Self> {
+    /// Adds `If-Unmodified-Since`; `None` if the date is malformed. The date is ignored if there is
+    /// an `If-Match`, which is more precise.
+    pub fn with_unmodified_since(self, date: &str) -> Option<Self> {
         if self.has_if_match() {
             return Some(self);
         }
-        let since_1970 = httpdate::parse_http_date(date).ok()?.duration_since(UNIX_EPOCH).ok()?;
-        Some(Self { unmodified_since: Some(since_1970.as_secs()), ..self })
+
+        let time = httpdate::parse_http_date(date).ok()?;
+        let unix_seconds = time.duration_since(UNIX_EPOCH).ok()?.as_secs();
+        Some(Self { unmodified_since_s: Some(unix_seconds), ..self })
     }
 
-    pub fn has_date(&self) -> bool {
-        self.unmodified_since.is_some()
-    }
-
-    /// Whether `If-Match` or `If-Unmodified-Since` fails. The latter does not concern an absent key.
-    pub fn fail(&self, etag: Option<ETag>) -> bool {
-        let is_modified = match (etag, self.unmodified_since) {
-            (Some(ETag::Version(version)), Some(seconds)) => version.ms() / 1_000 > seconds,
-            _ => false,
-        };
-        is_modified || self.mismatches(etag)
-    }
-
-    /// Whether the request has none.
+    /// Whether the request is unconditional.
     pub fn is_empty(&self) -> bool {
-        self.if_match.is_none() && self.if_none_match.is_none() && !self.has_date()
-    }
-
-    /// Whether `If-Match` is given and does not match the current ETag, if there is one.
-    fn mismatches(&self, tag: Option<impl Display>) -> bool {
-        self.if_match.as_ref().is_some_and(|tags| !tags.include(tag))
-    }
-
-    /// Whether `If-None-Match` is given and matches the current ETag: the client has this version.
-    pub fn client_has(&self, tag: Option<impl Display>) -> bool {
-        self.if_none_match.as_ref().is_some_and(|tags| tags.include(tag))
+        !self.has_if_match() && !self.has_if_none_match() && !self.has_if_unmodified_since()
     }
 
     pub fn has_if_match(&self) -> bool {
         self.if_match.is_some()
     }
 
-    /// The ETags listed in `If-None-Match`.
-    pub fn known_tags(&self) -> impl Iterator<Item = &str> {
-        let tags = match &self.if_none_match {
-            Some(Tags::OneOf(tags)) => tags.as_str(),
-            Some(Tags::Any) | None => "",
-        };
-        tags.split_terminator('"')
-    }
-
     pub fn has_if_none_match(&self) -> bool {
         self.if_none_match.is_some()
     }
+
+    pub fn has_if_unmodified_since(&self) -> bool {
+        self.unmodified_since_s.is_some()
+    }
+
+    /// Whether `If-Match` or `If-Unmodified-Since` fails: the client expects another state.
+    pub fn client_is_outdated(&self, current: Option<ETag>) -> bool {
+        self.fails_if_unmodified_since(current) || self.fails_if_match(current)
+    }
+
+    /// Whether `If-None-Match` matches: the client has the current state already.
+    pub fn client_has(&self, current: Option<impl Display>) -> bool {
+        self.if_none_match.as_ref().is_some_and(|tags| tags.include(current))
+    }
+
+    /// The ETags listed in `If-None-Match`, without their quotes.
+    pub fn if_none_match_tags(&self) -> impl Iterator<Item = &str> {
+        let list = match &self.if_none_match {
+            Some(Tags::OneOf(list)) => list.as_str(),
+            Some(Tags::Any) | None => "",
+        };
+        list.split_terminator(TAG_TERMINATOR)
+    }
+
+    fn fails_if_match(&self, current: Option<impl Display>) -> bool {
+        self.if_match.as_ref().is_some_and(|tags| !tags.include(current))
+    }
+
+    /// An absent key has no time of modification, and so never fails.
+    fn fails_if_unmodified_since(&self, current: Option<ETag>) -> bool {
+        match (current, self.unmodified_since_s) {
+            (Some(ETag::Version(version)), Some(since_s)) => version.ms() / 1_000 > since_s,
+            _ => false,
+        }
+    }
+}
+
+/// The value of `If-Match` or `If-None-Match`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Tags {
+    /// `*`, which matches any key that is present.
+    Any,
+    /// The tags in one string, each followed by [`TAG_TERMINATOR`]. A `Vec` of many short tags
+    /// would take many times the memory of the header.
+    OneOf(String),
+}
+
+/// No tag can contain a quote.
+const TAG_TERMINATOR: char = '"';
+
+/// How ETags are compared (RFC 9110, section 8.8.3.2).
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Comparison {
+    /// A weak tag, `W/"ETAG"`, never matches.
+    Strong,
+    /// A weak tag matches like any other.
+    Weak,
 }
 
 impl Tags {
-    /// Parses `*`, or a comma-separated list of `"ETAG"` and `W/"ETAG"`.
-    fn parse(mut text: &str, keeps_weak: bool) -> Option<Self> {
+    /// Parses `*`, or a comma-separated list of `"ETAG"` and `W/"ETAG"`. Tags that can never match
+    /// are left out.
+    fn parse(text: &str, comparison: Comparison) -> Option<Self> {
         if text.trim() == "*" {
             return Some(Self::Any);
         }
-        // An element of a list may be empty (RFC 9110, section 5.6.1.2).
+
+        // Extra commas are skipped: a list may have empty elements (RFC 9110, section 5.6.1.2).
         let is_separator = |char: char| char == ',' || char.is_whitespace();
-        let mut tags = String::new();
+        let mut list = String::new();
+        let mut unparsed = text;
         loop {
-            text = text.trim_matches(is_separator);
-            let weak = text.strip_prefix("W/");
-            let (tag, rest) = weak.unwrap_or(text).strip_prefix('"')?.split_once('"')?;
-            if keeps_weak || weak.is_none() {
-                tags.extend([tag, "\""]);
+            unparsed = unparsed.trim_matches(is_separator);
+            let is_weak = unparsed.starts_with("W/");
+            let quoted = unparsed.strip_prefix("W/").unwrap_or(unparsed);
+            let (tag, after_tag) = quoted.strip_prefix('"')?.split_once('"')?;
+
+            if !is_weak || comparison == Comparison::Weak {
+                list.push_str(tag);
+                list.push(TAG_TERMINATOR);
             }
-            if rest.is_empty() {
-                return Some(Self::OneOf(tags));
+
+            if after_tag.is_empty() {
+                return Some(Self::OneOf(list));
             }
-            text = rest.trim_start().strip_prefix(',')?;
+            unparsed = after_tag.trim_start().strip_prefix(',')?;
         }
     }
 
-    fn include(&self, tag: Option<impl Display>) -> bool {
-        let Some(tag) = tag else { return false };
-        let Self::OneOf(tags) = self else { return true };
+    fn include(&self, current: Option<impl Display>) -> bool {
+        let Some(current) = current else { return false };
 
-        let tag = tag.to_string();
-        tags.split_terminator('"').any(|listed| listed == tag)
+        match self {
+            Self::Any => true,
+            Self::OneOf(list) => {
+                let current = current.to_string();
+                list.split_terminator(TAG_TERMINATOR).any(|tag| tag == current)
+            }
+        }
     }
 }
 
@@ -198,8 +167,9 @@ mod tests {
         };
         let matches = |header: &str, tag| {
             Preconditions::parse(Some(header), None)
-                .map(|preconditions| !preconditions.mismatches(tag))
+                .map(|preconditions| !preconditions.fails_if_match(tag))
         };
+
         for (header, tag, known, matched) in [
             ("*", Some("a"), true, true),
             ("*", None, false, false),
@@ -215,38 +185,13 @@ mod tests {
             assert_eq!(knows(header, tag), Some(known), "{header}");
             assert_eq!(matches(header, tag), Some(matched), "{header}");
         }
+
         for bad in ["", "a", "\"a", "a\"", "\"a\" \"b\"", ",", "w/\"a\"", "*, \"a\"", "'a'"] {
             assert_eq!(knows(bad, None), None, "{bad}");
             assert_eq!(matches(bad, None), None, "{bad}");
         }
-        let none = Preconditions::default();
-        assert!(none.is_empty() && !none.mismatches(Some("a")) && !none.client_has(Some("a")));
-    }
 
-    #[test]
-    fn a_position_is_read_as_it_is_written_and_in_no_other_way() {
-        for position in [
-            Position { node: 0, count: 0 },
-            Position { node: u32::MAX, count: u64::MAX },
-            Position { node: 0xabc, count: 10 },
-        ] {
-            assert_eq!(Position::parse(&position.to_string()), Some(position));
-        }
-        for bad in [
-            "",
-            "-",
-            "0-0",
-            "00000abc-",
-            "00000ABC-1",
-            "00000abc-01",
-            "00000abc-+1",
-            "+0000abc-1",
-            "00000abc-1 ",
-            "00000abc-18446744073709551616",
-            "100000abc-1",
-            "01a20387abca0000-60f0ba4c",
-        ] {
-            assert_eq!(Position::parse(bad), None, "{bad}");
-        }
+        let none = Preconditions::default();
+        assert!(none.is_empty() && !none.fails_if_match(Some("a")) && !none.client_has(Some("a")));
     }
 }

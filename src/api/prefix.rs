@@ -1,63 +1,157 @@
-//! Reading by prefix: a page of keys with their values, or the changes since a position.
+//! `GET /map?prefix=PREFIX`: a page of keys with their values, or only the keys that changed.
+//!
+//! Every response has a [`Position`] as its ETag. A client *polls* by sending that back in
+//! `If-None-Match`, together with `wait`, and then gets the changes since that position.
 
-use crate::api::encoding::{Allocate, Sink, fill, percent_encode};
-use crate::api::feed::latest_of_each;
+use crate::api::body::{self, Allocate, NeedsMemory};
+use crate::api::encoding::{Sink, percent_encode};
+use crate::api::etag::ETag;
+use crate::api::feed::{NumberedChange, latest_change_per_key};
+use crate::api::key_state::KeyState;
 use crate::api::listing::Listing;
-use crate::api::preconditions::{ETag, Position};
-use crate::api::representation::{KeyState, Representation};
-use crate::api::response::{NeedsMemory, Response};
+use crate::api::position::Position;
+use crate::api::representation::Representation;
+use crate::api::response::Response;
 use crate::core::store::{Entry, InOrder, Scope, Store};
 
-/// A longer link is omitted, since clients limit the length of headers.
+/// A longer link to the next page is omitted, since clients limit the length of headers.
 const MAX_LINK_BYTES: usize = 4 * 1024;
 
 /// A request for values by prefix.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Query {
     pub listing: Listing,
+    // RENAME form representation
     pub form: Representation,
     /// The position in `If-None-Match`.
+    // RENAME known client_position
     pub known: Option<Position>,
     /// Whether to skip writes that left a value unchanged.
     pub changed_only: bool,
 }
 
-/// Limits on the size of a response.
+/// Limits on the size of a response, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Room {
-    /// The longest page with more than one key.
+    /// The longest response with more than one key.
     pub page: usize,
-    /// The longest page with a single key.
+    /// The longest response of all, even with a single key.
     pub response: usize,
+}
+
+impl Room {
+    fn for_several_keys(self) -> usize {
+        self.page.min(self.response)
+    }
 }
 
 impl Query {
     /// A page of values, all read at one instant.
     pub fn page(
         &self,
-        store: InOrder<'_>,
+        in_order: InOrder<'_>,
         room: Room,
         allocate: Allocate<'_>,
         wall_ms: u64,
     ) -> Result<Response, NeedsMemory> {
-        let at = Position::now(store.store());
-        let bytes_of = |entry: &Entry| self.form.measure(&KeyState::present(entry.key(), entry));
-        let page = self.listing.page(store, room.page.min(room.response), &bytes_of, wall_ms);
+        let store = in_order.store();
+        let position = Position::now(store);
+
+        let bytes_of =
+            |entry: &Entry| self.form.max_item_bytes(&KeyState::present(entry.key(), entry));
+        let page = self.listing.page(in_order, room.for_several_keys(), &bytes_of, wall_ms);
         if page.bytes > room.response {
-            return Ok(too_large_alone(page.entries[0].key(), page.bytes, room.response, at));
+            // Only a page with a single entry can exceed its limit.
+            let key = page.entries[0].key();
+            return Ok(too_large_alone(key, page.bytes, room.response, position));
         }
 
         let items: Vec<_> =
             page.entries.iter().map(|entry| KeyState::present(entry.key(), entry)).collect();
+        let next = match items.last() {
+            Some(last) if page.has_more => self.link_to_page_after(last.key),
+            _ => None,
+        };
         Ok(Response {
-            etag: Some(ETag::Position(at)),
+            etag: Some(ETag::Position(position)),
             has_more: Some(page.has_more),
-            next: items.last().filter(|_| page.has_more).and_then(|last| self.next(last.key)),
-            ..self.response(&items, page.bytes, allocate, store.store().cluster_time_ms(wall_ms))?
+            next,
+            ..self.response_with(&items, page.bytes, allocate, store.cluster_time_ms(wall_ms))?
         })
     }
 
-    fn response(
+    /// Whether nothing under the prefix has changed since the client's position.
+    ///
+    /// While a request waits, changes of other keys are checked as they happen. `checked_up_to` is
+    /// the count of changes that this has reached, and replaces the client's.
+    pub fn client_has_all(&self, store: &Store, checked_up_to: Option<u64>) -> bool {
+        let Some(position) = self.position_in(store) else { return false };
+        let seen = checked_up_to.unwrap_or(position.count);
+        let Some(mut changes) = store.changes.since(seen) else { return false };
+
+        let scope = self.scope();
+        !changes.any(|change| scope.has(change))
+    }
+
+    /// The keys that changed since the client's position; `None` if the store cannot tell which.
+    /// `checked_up_to` is as in [`Query::client_has_all`].
+    pub fn changes(
+        &self,
+        store: &Store,
+        checked_up_to: Option<u64>,
+        room: Room,
+        allocate: Allocate<'_>,
+        wall_ms: u64,
+    ) -> Result<Option<Response>, NeedsMemory> {
+        let Some(base) = self.position_in(store) else { return Ok(None) };
+        let seen = checked_up_to.unwrap_or(base.count);
+        let Some(changes) = latest_change_per_key(store, seen, &self.scope()) else {
+            return Ok(None);
+        };
+
+        let mut position = Position::now(store);
+        let mut items = Vec::new();
+        let mut bytes = 0;
+        let mut has_more = false;
+        for NumberedChange { number, change } in changes {
+            let item = KeyState::of_changed(change, store);
+            let item_bytes = self.form.max_item_bytes(&item);
+            if items.is_empty() && item_bytes > room.response {
+                // With this position, the client's next poll skips the key.
+                position.count = number;
+                return Ok(Some(too_large_alone(item.key, item_bytes, room.response, position)));
+            }
+
+            let is_too_long = !items.is_empty() && bytes + item_bytes > room.for_several_keys();
+            if is_too_long || items.len() == self.listing.limit {
+                // With this position, the client's next poll begins with this change.
+                position.count = number - 1;
+                has_more = true;
+                break;
+            }
+
+            bytes += item_bytes;
+            items.push(item);
+        }
+
+        Ok(Some(Response {
+            etag: Some(ETag::Position(position)),
+            has_more: Some(has_more),
+            delta_base: Some(base),
+            ..self.response_with(&items, bytes, allocate, store.cluster_time_ms(wall_ms))?
+        }))
+    }
+
+    /// The client's position, unless it comes from another process.
+    fn position_in(&self, store: &Store) -> Option<Position> {
+        self.known.filter(|position| position.node == store.node())
+    }
+
+    fn scope(&self) -> Scope {
+        Scope { prefix: self.listing.prefix.clone(), changed_only: self.changed_only }
+    }
+
+    fn response_with(
         &self,
         items: &[KeyState<'_>],
         item_bytes: usize,
@@ -65,89 +159,31 @@ impl Query {
         now_ms: u64,
     ) -> Result<Response, NeedsMemory> {
         let bytes = item_bytes + "{}\n".len();
-        let buffer = allocate(bytes).ok_or(NeedsMemory { bytes })?;
-        let body = fill(buffer, &|out| self.form.write(out, items, now_ms));
+        let body = body::build(bytes, allocate, &|out| self.form.write(out, items, now_ms))?;
         Ok(Response::ok(self.form.media_type(), body))
     }
 
-    /// The target of the next page.
-    fn next(&self, last: &str) -> Option<String> {
-        let mut next = "/map?prefix=".to_owned();
-        percent_encode(&mut next, &*self.listing.prefix);
-        next.push_str("&after=");
-        percent_encode(&mut next, last);
-        write!(next, "&limit={}", self.listing.limit);
-        (next.len() <= MAX_LINK_BYTES).then_some(next)
-    }
+    fn link_to_page_after(&self, last_key: &str) -> Option<String> {
+        let mut link = "/map?prefix=".to_owned();
+        percent_encode(&mut link, self.listing.prefix.as_str());
+        link.push_str("&after=");
+        percent_encode(&mut link, last_key);
+        write!(link, "&limit={}", self.listing.limit);
 
-    /// Whether nothing under the prefix has changed since the client's position. After a wait,
-    /// `seen` advances that position past the changes that were found irrelevant.
-    pub fn client_has_all(&self, store: &Store, seen: Option<u64>) -> bool {
-        let known = self.known.filter(|known| known.node == store.node());
-        let changes = known.and_then(|known| store.changes.since(seen.unwrap_or(known.count)));
-        let scope = self.scope();
-        changes.is_some_and(|mut changes| !changes.any(|change| scope.has(change)))
-    }
-
-    fn scope(&self) -> Scope {
-        Scope { prefix: self.listing.prefix.clone(), changed_only: self.changed_only }
-    }
-
-    /// The keys that changed since the client's position; `None` if the store no longer knows them.
-    /// `seen` is as in [`Query::client_has_all`].
-    pub fn changes(
-        &self,
-        store: &Store,
-        seen: Option<u64>,
-        room: Room,
-        allocate: Allocate<'_>,
-        wall_ms: u64,
-    ) -> Result<Option<Response>, NeedsMemory> {
-        let Some(base) = self.known.filter(|known| known.node == store.node()) else {
-            return Ok(None);
-        };
-        let seen = seen.unwrap_or(base.count);
-        let Some(changes) = latest_of_each(store, seen, &self.scope()) else { return Ok(None) };
-        let mut at = Position::now(store);
-        let mut items = Vec::new();
-        let mut bytes = 0;
-        let mut has_more = false;
-        let page_bytes = room.page.min(room.response);
-        for (count, change) in changes {
-            let item = KeyState::of(change, store);
-            let item_bytes = self.form.measure(&item);
-            if items.is_empty() && item_bytes > room.response {
-                at.count = count;
-                return Ok(Some(too_large_alone(item.key, item_bytes, room.response, at)));
-            }
-            if !items.is_empty() && bytes + item_bytes > page_bytes
-                || items.len() == self.listing.limit
-            {
-                // The position before this change.
-                at.count = count - 1;
-                has_more = true;
-                break;
-            }
-            bytes += item_bytes;
-            items.push(item);
-        }
-        Ok(Some(Response {
-            etag: Some(ETag::Position(at)),
-            has_more: Some(has_more),
-            delta_base: Some(base),
-            ..self.response(&items, bytes, allocate, store.cluster_time_ms(wall_ms))?
-        }))
+        (link.len() <= MAX_LINK_BYTES).then_some(link)
     }
 }
 
 /// A 413 that says how to read the key and how to continue after it.
-fn too_large_alone(key: &str, bytes: usize, max_bytes: usize, at: Position) -> Response {
-    let mut name = String::new();
-    percent_encode(&mut name, key);
+fn too_large_alone(key: &str, bytes: usize, max_bytes: usize, position: Position) -> Response {
+    let mut encoded_key = String::new();
+    percent_encode(&mut encoded_key, key);
+
     let reason = format!(
-        "the next key alone would take {bytes} bytes; the limit is {max_bytes}: read it at /map/{name}, and go on with after={name}, or when polling with this ETag"
+        "the next key alone would take {bytes} bytes; the limit is {max_bytes}: read it at \
+         /map/{encoded_key}, and go on with after={encoded_key}, or when polling with this ETag"
     );
-    Response { etag: Some(ETag::Position(at)), ..Response::problem(413, reason) }
+    Response { etag: Some(ETag::Position(position)), ..Response::problem(413, reason) }
 }
 
 #[cfg(test)]
@@ -165,17 +201,20 @@ mod tests {
         for (key, length) in [("a", 100), ("b", 1)] {
             let _ = store.put(key, vec![b'x'; length], None, WALL_MS);
         }
+
         let listing = Listing { prefix: String::new(), after: None, limit: 10 };
         let query = Query { listing, form: Representation::Json, known, changed_only: false };
         let room = Room { page: 50, response: 50 };
         let poll = |query: &Query| {
             query.changes(&store, None, room, &mut |_| Some(Vec::new()), WALL_MS).ok().flatten()
         };
+
         let refused = poll(&query).expect("the changes are known");
         let body = String::from_utf8_lossy(&refused.body);
         assert!(refused.status == 413 && body.contains("read it at /map/a, "), "{body}");
-        let Some(ETag::Position(at)) = refused.etag else { panic!("{refused:?}") };
-        let rest = poll(&Query { known: Some(at), ..query }).expect("the changes are known");
+
+        let Some(ETag::Position(position)) = refused.etag else { panic!("{refused:?}") };
+        let rest = poll(&Query { known: Some(position), ..query }).expect("the changes are known");
         assert_eq!((&*rest.body, rest.has_more), (&b"{\"b\":\"x\"}\n"[..], Some(false)));
     }
 }

@@ -1,61 +1,106 @@
-//! The list of what is wrong with a sidecar: the kinds of problems, and the list as text and JSON.
+//! What can be wrong with a sidecar, and the response to `GET /problems` as text and as JSON.
 //!
-//! `METRICS_BIND` serves it to anybody, so it never holds a key, a value or a secret.
+//! The port at `METRICS_BIND` serves the list without a token, so it must never hold a key, a value
+//! or a secret.
 
 use crate::api::json;
 
-/// Begins a line of the text that is no problem yet.
+/// In the text, begins the line of a problem that is only pending.
 pub const PENDING_MARK: &str = "# ";
 
+/// Defines [`ProblemKind`] from one table, so that no kind can lack its name, its remedy or its
+/// place in `ALL`.
 macro_rules! problem_kinds {
-    ($($kind:ident $name:literal $remedy:literal;)*) => {
-        /// In the order of the list: what loses the map comes first.
+    ($($kind:ident { name: $name:literal, remedy: $remedy:literal, })*) => {
+        /// In the order in which problems are listed: those that can lose the map come first.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         pub enum ProblemKind { $($kind),* }
 
         impl ProblemKind {
             pub const ALL: &[Self] = &[$(Self::$kind),*];
 
-            /// Alerts and scripts rely on it, so it never changes.
+            /// Alerts and scripts rely on these names, so they never change.
             pub fn name(self) -> &'static str {
-                [$($name),*][self as usize]
+                match self { $(Self::$kind => $name),* }
             }
 
+            /// What an operator should do about the problem.
             pub fn remedy(self) -> &'static str {
-                [$($remedy),*][self as usize]
+                match self { $(Self::$kind => $remedy),* }
             }
         }
     };
 }
 
 problem_kinds! {
-    NotListed "not_listed"
-        "the Service must exist in this namespace, be headless, select this pod and set publishNotReadyAddresses";
-    NotHeadless "not_headless" "set clusterIP: None in the Service";
-    DnsFailing "dns_failing"
-        "check the cluster's DNS, and that the pod may reach it over UDP and TCP";
-    Refused "refused"
-        "give all pods the same CLUSTER and gossip key, or undo the roll-out that changed them";
-    PeersUnreachable "peers_unreachable"
-        "open PEER_PORT in network policies and meshes, and check that the Service selects only pods with a running sidecar";
-    SnapshotFailing "snapshot_failing" "until then, what is not saved is lost when all pods stop";
-    SnapshotSetAside "snapshot_set_aside"
-        "if this pod lacks keys, undo the change of CLUSTER, MAX_STORE_BYTES or the user, and restart it";
-    Full "full" "delete something, or raise MAX_STORE_BYTES and the memory limit";
-    MemoryLimit "memory_limit" "raise the limit, or lower MAX_STORE_BYTES or MAX_VALUE_BYTES";
-    ConnectionLimit "connection_limit"
-        "make the application reuse or close its connections, or raise the limit that the log names";
-    DefaultsUnreadable "defaults_unreadable" "check the volume, and that the sidecar's user may read it";
-    SecretFileInvalid "secret_file_invalid" "correct the file as the log says: a new pod would not start with it";
-    ClockOffset "clock_offset" "synchronise the clocks of the nodes";
-    SmallMtu "small_mtu" "check the MTU of the pod network";
+    NotListed {
+        name: "not_listed",
+        remedy: "the Service must exist in this namespace, be headless, select this pod and set \
+                 publishNotReadyAddresses",
+    }
+    NotHeadless {
+        name: "not_headless",
+        remedy: "set clusterIP: None in the Service",
+    }
+    DnsFailing {
+        name: "dns_failing",
+        remedy: "check the cluster's DNS, and that the pod may reach it over UDP and TCP",
+    }
+    Refused {
+        name: "refused",
+        remedy: "give all pods the same CLUSTER and gossip key, or undo the roll-out that changed \
+                 them",
+    }
+    PeersUnreachable {
+        name: "peers_unreachable",
+        remedy: "open PEER_PORT in network policies and meshes, and check that the Service \
+                 selects only pods with a running sidecar",
+    }
+    SnapshotFailing {
+        name: "snapshot_failing",
+        remedy: "until then, what is not saved is lost when all pods stop",
+    }
+    SnapshotSetAside {
+        name: "snapshot_set_aside",
+        remedy: "if this pod lacks keys, undo the change of CLUSTER, MAX_STORE_BYTES or the user, \
+                 and restart it",
+    }
+    Full {
+        name: "full",
+        remedy: "delete something, or raise MAX_STORE_BYTES and the memory limit",
+    }
+    MemoryLimit {
+        name: "memory_limit",
+        remedy: "raise the limit, or lower MAX_STORE_BYTES or MAX_VALUE_BYTES",
+    }
+    ConnectionLimit {
+        name: "connection_limit",
+        remedy: "make the application reuse or close its connections, or raise the limit that the \
+                 log names",
+    }
+    DefaultsUnreadable {
+        name: "defaults_unreadable",
+        remedy: "check the volume, and that the sidecar's user may read it",
+    }
+    SecretFileInvalid {
+        name: "secret_file_invalid",
+        remedy: "correct the file as the log says: a new pod would not start with it",
+    }
+    ClockOffset {
+        name: "clock_offset",
+        remedy: "synchronise the clocks of the nodes",
+    }
+    SmallMtu {
+        name: "small_mtu",
+        remedy: "check the MTU of the pod network",
+    }
 }
 
 /// Something that is wrong now.
 #[derive(Clone)]
 pub struct Problem {
     pub kind: ProblemKind,
-    /// What was seen, in one line.
+    /// What the node has observed, in one line.
     pub seen: String,
 }
 
@@ -63,7 +108,8 @@ pub struct Problem {
 pub struct ProblemList {
     /// At most one of each kind.
     pub current: Vec<Problem>,
-    /// What is normal for a moment in a roll-out, and has not outlasted a DNS cache yet.
+    /// Conditions that are normal for a moment during a roll-out. They count as problems only once
+    /// they have lasted longer than a DNS cache could explain.
     pub pending: Vec<Problem>,
 }
 
@@ -72,7 +118,7 @@ impl ProblemList {
         self.current.iter().any(|problem| problem.kind == kind)
     }
 
-    /// A line for each problem, and a marked one for each that is pending.
+    /// One line for each problem. Pending ones begin with [`PENDING_MARK`] and have no remedy.
     pub fn text(&self) -> String {
         let mut text = String::new();
         for Problem { kind, seen } in &self.current {
@@ -85,19 +131,21 @@ impl ProblemList {
     }
 
     pub fn json(&self) -> String {
-        let lists = [("problems", array(&self.current)), ("pending", array(&self.pending))];
-        json::object(&lists) + "\n"
+        let current = json_array(&self.current);
+        let pending = json_array(&self.pending);
+        json::object(&[("problems", current), ("pending", pending)]) + "\n"
     }
 }
 
-fn array(problems: &[Problem]) -> String {
-    let object = |Problem { kind, seen }: &Problem| {
-        json::object(&[
-            ("name", json::quoted(kind.name())),
-            ("seen", json::quoted(seen)),
-            ("remedy", json::quoted(kind.remedy())),
-        ])
-    };
-    let objects: Vec<String> = problems.iter().map(object).collect();
+fn json_array(problems: &[Problem]) -> String {
+    let objects: Vec<String> = problems.iter().map(json_object).collect();
     format!("[{}]", objects.join(","))
+}
+
+fn json_object(problem: &Problem) -> String {
+    json::object(&[
+        ("name", json::quoted(problem.kind.name())),
+        ("seen", json::quoted(&problem.seen)),
+        ("remedy", json::quoted(problem.kind.remedy())),
+    ])
 }

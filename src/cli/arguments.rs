@@ -1,6 +1,6 @@
 //! The interface of the command line: commands, options, help text and exit codes.
 
-use crate::api::parameters::decode_text;
+use crate::api::decoding::decode_path;
 use crate::config::{COMMIT, SETTINGS, VERSION, WIRE_VERSIONS, flag, parse_duration};
 use lexopt::prelude::*;
 use std::io::Write;
@@ -107,7 +107,7 @@ pub fn parse(parser: lexopt::Parser) -> CommandResult<CommandLine> {
     if line.has("encoded") {
         for key in &mut line.words[1..] {
             let invalid = |_| usage(format!("{key:?} is not a percent-encoded key"));
-            *key = decode_text(key, false).map_err(invalid)?.into_owned();
+            *key = decode_path(key).map_err(invalid)?.into_owned();
         }
     }
     Ok(line)

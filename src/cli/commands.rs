@@ -6,7 +6,7 @@ use super::input::read_value;
 use super::ndjson::JsonLine;
 use super::terminal::escape;
 use crate::api::MAX_WAIT_MS;
-use crate::api::parameters::decode_text;
+use crate::api::decoding::decode_path;
 use crate::api::request::MAX_KEYS_TARGET_BYTES;
 use crate::config::parse_duration;
 use crate::sys::threads::supervise;
@@ -75,7 +75,7 @@ impl ApiClient<'_> {
     /// Points out a key that was probably copied from `ls`, which prints keys percent-encoded.
     fn suggest_decoding(&self, keys: &[&str]) {
         for key in keys.iter().filter(|key| key.contains('%')) {
-            let Ok(decoded) = decode_text(key, false) else { continue };
+            let Ok(decoded) = decode_path(key) else { continue };
             if self.read(&map_target([&*decoded]), &[]).is_ok() {
                 let advice = "add --encoded for keys as ls prints them";
                 return note(&format!("there is no {key:?}, but there is {decoded:?}: {advice}"));
@@ -147,7 +147,7 @@ impl ApiClient<'_> {
                 return Err(failed("a key contains a NUL byte: use ls without -0, and --encoded"));
             } else {
                 let keys = keys.replace('\n', "\0");
-                let keys = decode_text(&keys, false).map_err(|_| failed("not a list of keys"))?;
+                let keys = decode_path(&keys).map_err(|_| failed("not a list of keys"))?;
                 print(keys.as_bytes())?;
             }
             let (true, Some(last)) = (response.has_more, keys.lines().last()) else {

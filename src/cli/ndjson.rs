@@ -17,8 +17,9 @@ pub struct JsonLine {
 impl JsonLine {
     /// Parses a line of a sidecar's response.
     pub fn parse(text: &str) -> Option<Self> {
-        let ([key, value, version, ttl_ms, default], _) =
-            Json::parse(text).ok()?.members(["key", "value", "version", "ttlMs", "default"]);
+        let ([key, value, version, ttl_ms, default], _) = Json::parse(text)
+            .ok()?
+            .members_and_other(["key", "value", "version", "ttlMs", "default"]);
         Some(Self {
             key: key?.string()?,
             value: value.map(Json::to_value).transpose().ok()?,

@@ -459,28 +459,27 @@ everywhere "a change is dropped at the edge of what is kept" src/core/store/chan
     'let known = self.latest.len().checked_sub(number)?;' \
     'let known = (self.latest.len() + 1).checked_sub(number)?.saturating_sub(1);'
 everywhere "a feed resumes one change too late" src/api/feed.rs \
-    'let seen = seen.unwrap_or(0);' \
-    'let seen = seen.map_or(0, |seen| (seen + 1).min(store.changes.count()));'
+    '(Stage::Synced, position.count)' \
+    '(Stage::Synced, (position.count + 1).min(store.changes.count()))'
 everywhere "a value expires without a change" src/core/store/map.rs \
     'if !(was_gone && is_tombstone) {' 'if !(was_gone && is_tombstone) && !has_merely_expired {'
-feed "a position of another process is taken for ours" src/api/preconditions.rs \
+feed "a position of another process is taken for ours" src/api/position.rs \
     'let is_ours = self.node == store.node();' 'let is_ours = self.node == store.node() || self.count > 0;'
 mutation "a reset leaves a client with the id of another process" src/api/feed.rs \
-    'last.node != store.node()' 'last.node == store.node()' --test core_tests feeds::a_client
+    'position.node != store.node()' 'position.node == store.node()' --test core_tests feeds::a_client
 mutation "the state counts from its end" src/api/feed.rs \
     'out.push_str("event: synced\n");' 'self.seen = store.changes.count();
         out.push_str("event: synced\n");' --test core_tests feeds::a_state
 mutation "what changes while the state is sent is told at its end only" src/api/feed.rs \
-    'if !matches!(self.stage, FeedStage::State { is_next: true, .. }) {' 'if self.is_synced() {' \
+    'if !self.is_turn_of_state() {' 'if !self.is_turn_of_state() && self.is_synced() {' \
     --test core_tests feeds::a_state
 mutation "changes that never end starve the state" src/api/feed.rs \
-    'self.give_state_its_turn();
-                    return' 'return' --test core_tests feeds::a_state
+    'self.give_turn_to_state();' 'if fit == Fit::Written { self.give_turn_to_state(); }' --test core_tests feeds::a_state
 feed "an event has the position behind the next change" src/api/feed.rs \
-    'Position { node: store.node(), count }' 'Position { node: store.node(), count: store.changes.count().min(count + 1) }'
+    'count: number }' 'count: store.changes.count().min(number + 1) }'
 feed "a poll that returns a part goes on behind the rest" src/api/prefix.rs \
-    '(at.count, has_more) = (count - 1, true);' \
-    '(at.count, has_more) = (count, true);'
+    'position.count = number - 1;' \
+    'position.count = number;'
 feed "a deletion from another node is no change" src/core/store/map.rs \
     'if !(was_gone && is_tombstone) {' 'if !is_tombstone || has_merely_expired {'
 news() {

@@ -82,7 +82,7 @@ planted "a blocking query sleeps through a change" '^   FAILED: Wait:' src/http/
 planted "a blocking query returns at once" '^   FAILED: Wait:' src/http/handler.rs \
     'if response.keeps_query_waiting(preconditions) && ' 'if response.keeps_query_waiting(preconditions) && false && '
 planted "a feed goes on behind what its client has" 'the feed of node [0-9]+ shows its map' src/api/feed.rs \
-    'let seen = seen.unwrap_or(0);' 'let seen = seen.map_or(0, |_| store.changes.count());'
+    '(Stage::Synced, position.count)' '(Stage::Synced, store.changes.count())'
 
 changed "an option is gone" settings 'no --changed' src/cli/arguments.rs \
     'option("changed", ' 'option("changes", '

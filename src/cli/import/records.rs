@@ -72,7 +72,8 @@ pub fn read<'a, E>(document: Json<'a>, origin: Origin, report: Report<'a, '_, E>
         return document.for_each(|_, element| read_record(element, origin, report));
     }
 
-    let ([key, header, kvs, more], _) = document.members(["key", "header", "kvs", "more"]);
+    let ([key, header, kvs, more], _) =
+        document.members_and_other(["key", "header", "kvs", "more"]);
     match origin {
         _ if key.is_some() || !document.is_object() => read_record(document, origin, report),
         Origin::Etcd if header.or(kvs).is_some() => {
@@ -98,12 +99,12 @@ pub fn read<'a, E>(document: Json<'a>, origin: Origin, report: Report<'a, '_, E>
 }
 
 fn is_config_map(document: Json<'_>) -> bool {
-    let ([api_version, kind], _) = document.members(["apiVersion", "kind"]);
+    let ([api_version, kind], _) = document.members_and_other(["apiVersion", "kind"]);
     api_version.is_some() && kind.and_then(Json::string).is_some_and(|kind| kind == "ConfigMap")
 }
 
 fn read_config_map<'a, E>(document: Json<'a>, report: Report<'a, '_, E>) -> Result<(), E> {
-    let ([texts, bytes], _) = document.members(["data", "binaryData"]);
+    let ([texts, bytes], _) = document.members_and_other(["data", "binaryData"]);
     texts.map_or(Ok(()), |texts| read(texts, Origin::Object, report))?;
 
     let decode = |value: Json<'_>| value.base64().ok_or_else(|| "is not base64".to_owned());
@@ -132,7 +133,7 @@ fn read_members<'a, E>(
 /// Why an object may be something else than keys and their values.
 fn doubt_about_object(object: Json<'_>) -> Option<String> {
     let ([api_version, kind, metadata, header], _) =
-        object.members(["apiVersion", "kind", "metadata", "header"]);
+        object.members_and_other(["apiVersion", "kind", "metadata", "header"]);
     if api_version.is_some() && kind.or(metadata).is_some() {
         let kind = kind.map_or("none", Json::text);
         let advice = "give one ConfigMap, from kubectl get configmap NAME -o json";
@@ -152,8 +153,7 @@ fn doubt_about_object(object: Json<'_>) -> Option<String> {
         if has_member(value, "value") && has_member(value, "version") {
             return Err("has values with their metadata: make it with export instead".into());
         }
-        if value.is_array() && value.for_each(|_, first| Err(has_member(first, "key"))) == Err(true)
-        {
+        if value.first_element().is_some_and(|first| has_member(first, "key")) {
             return Err(format!("has records in {name}: take them out with jq '.[{name}]'"));
         }
         Ok(())
@@ -166,7 +166,7 @@ fn is_named(quoted: &str, name: &str) -> bool {
 }
 
 fn has_member(object: Json<'_>, name: &str) -> bool {
-    matches!(object.members([name]), ([Some(_)], _))
+    matches!(object.members([name]), [Some(_)])
 }
 
 fn read_record<'a, E>(json: Json<'a>, origin: Origin, report: Report<'a, '_, E>) -> Result<(), E> {
@@ -190,7 +190,7 @@ type Read = Result<(Record, Option<String>), String>;
 
 fn own_record(json: Json<'_>) -> Read {
     // The last three are in pages of values, and need no warning.
-    let ([key, value, ttl, ttl_ms, default, ..], unknown) = json.members([
+    let ([key, value, ttl, ttl_ms, default, ..], unknown) = json.members_and_other([
         "key",
         "value",
         "ttl",
@@ -235,7 +235,8 @@ fn is_positive_number(text: &str) -> bool {
 
 /// Without `flags` it might be one of our own lines, whose value only happens to be valid base64.
 fn consul_record(json: Json<'_>) -> Read {
-    let ([Some(key), Some(flags), value], _) = json.members(["key", "flags", "value"]) else {
+    let ([Some(key), Some(flags), value], _) = json.members_and_other(["key", "flags", "value"])
+    else {
         return Err(
             r#"is not {"key":"…","flags":0,"value":"…"}, as consul kv export prints it"#.into()
         );
@@ -248,7 +249,7 @@ fn consul_record(json: Json<'_>) -> Read {
 
 fn etcd_record(json: Json<'_>) -> Read {
     let ([Some(key), Some(_), value, lease], _) =
-        json.members(["key", "create_revision", "value", "lease"])
+        json.members_and_other(["key", "create_revision", "value", "lease"])
     else {
         return Err(
             "is not what etcdctl get -w json prints: it lacks key or create_revision".into()

@@ -1,0 +1,129 @@
+//! Content negotiation: choosing a media type by the `Accept` header (RFC 9110, section 12.5.1).
+//!
+//! The header lists *media ranges*, such as `text/*;q=0.5`. The `q` is the range's *weight*, from
+//! 0 (not acceptable) to 1. Weights are counted in thousandths here.
+
+const FULL_WEIGHT: u32 = 1000;
+
+/// The acceptable media type with the greatest weight. Of equal ones, the first in `available`.
+pub fn preferred<'a>(accept: &str, available: &[&'a str]) -> Option<&'a str> {
+    if matches!(accept, "" | "*/*") {
+        return available.first().copied();
+    }
+
+    let mut best = None;
+    let mut best_weight = 0;
+    for &media_type in available {
+        let weight = weight_of(media_type, accept);
+        if weight > best_weight {
+            best = Some(media_type);
+            best_weight = weight;
+        }
+    }
+    best
+}
+
+/// The weight of the most specific range that matches the media type. Malformed ranges are
+/// ignored, and a header without any valid range accepts everything.
+fn weight_of(media_type: &str, accept: &str) -> u32 {
+    let without_parameters = media_type.split(';').next().unwrap_or_default();
+
+    let mut ranges = accept.split(',').filter_map(MediaRange::parse).peekable();
+    if ranges.peek().is_none() {
+        return FULL_WEIGHT;
+    }
+
+    let matches =
+        ranges.filter_map(|range| Some((range.specificity_for(without_parameters)?, range.weight)));
+    match matches.max() {
+        Some((_, weight)) => weight,
+        None => 0,
+    }
+}
+
+struct MediaRange<'a> {
+    main_type: &'a str,
+    subtype: &'a str,
+    weight: u32,
+}
+
+/// How closely a range matches a media type, in ascending order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Specificity {
+    /// `*/*`
+    AnyType,
+    /// `text/*`
+    AnySubtype,
+    /// `text/plain`
+    Exact,
+}
+
+impl<'a> MediaRange<'a> {
+    fn parse(text: &'a str) -> Option<Self> {
+        let mut parts = text.split(';').map(str::trim);
+        let (main_type, subtype) = parts.next()?.split_once('/')?;
+
+        let weight = match parts.find_map(|part| part.strip_prefix(['q', 'Q'])?.strip_prefix('=')) {
+            Some(text) => parse_weight(text)?,
+            None => FULL_WEIGHT,
+        };
+        Some(Self { main_type, subtype, weight })
+    }
+
+    /// `None` if the range does not include the media type.
+    fn specificity_for(&self, media_type: &str) -> Option<Specificity> {
+        let (main_type, subtype) = media_type.split_once('/')?;
+        let has_same_main_type = self.main_type.eq_ignore_ascii_case(main_type);
+
+        if has_same_main_type && self.subtype.eq_ignore_ascii_case(subtype) {
+            Some(Specificity::Exact)
+        } else if has_same_main_type && self.subtype == "*" {
+            Some(Specificity::AnySubtype)
+        } else if self.main_type == "*" && self.subtype == "*" {
+            Some(Specificity::AnyType)
+        } else {
+            None
+        }
+    }
+}
+
+/// Parses `0.5` as 500. The leading zero is optional, because Java's HTTP client sends `.5`.
+fn parse_weight(text: &str) -> Option<u32> {
+    let (whole, decimals) = text.split_once('.').unwrap_or((text, ""));
+    if decimals.len() > 3 || !decimals.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+
+    let weight = format!("0{whole}{decimals:0<3}").parse().ok()?;
+    (weight <= FULL_WEIGHT).then_some(weight)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::response::{JSON, PLAIN_TEXT};
+
+    #[test]
+    fn the_preferred_representation_is_found() {
+        for (accept, wanted) in [
+            ("", Some(PLAIN_TEXT)),
+            ("*/*", Some(PLAIN_TEXT)),
+            ("text/plain", Some(PLAIN_TEXT)),
+            ("application/json", Some(JSON)),
+            ("Application/JSON; charset=utf-8", Some(JSON)),
+            ("application/json, text/plain, */*", Some(PLAIN_TEXT)),
+            ("application/json, */*;q=0.5", Some(JSON)),
+            ("text/*;q=0.5, application/json;q=0.4", Some(PLAIN_TEXT)),
+            ("text/plain;q=0, */*", Some(JSON)),
+            ("application/*, text/plain;q=0.999", Some(JSON)),
+            ("application/xml", None),
+            ("text/plain;q=0", None),
+            ("text/plain;Q=0, */*", Some(JSON)),
+            ("text/html, image/gif, *; q=.2, */*; q=.2", Some(PLAIN_TEXT)),
+            ("nonsense", Some(PLAIN_TEXT)),
+            ("application/json;q=2", Some(PLAIN_TEXT)),
+        ] {
+            assert_eq!(preferred(accept, &[PLAIN_TEXT, JSON]), wanted, "{accept}");
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Decoding percent-encoded text (RFC 3986, section 2.1): paths, queries and forms.
+//!
+//! A query or a form consists of *fields*, `NAME=VALUE&NAME=VALUE`. In a field `+` stands for a
+//! space, as it does in k8s-gossipcar. In a path it stands for itself.
+
+use crate::api::response::Response;
+use std::borrow::Cow;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PlusSign {
+    Literal,
+    MeansSpace,
+}
+
+/// The name and value of each field, still encoded.
+pub fn split_fields(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    text.split('&')
+        .filter(|field| !field.is_empty())
+        .map(|field| field.split_once('=').unwrap_or((field, "")))
+}
+
+/// Decodes a part of a path.
+pub fn decode_path(text: &str) -> Result<Cow<'_, str>, Response> {
+    decode_text(text, PlusSign::Literal)
+}
+
+/// Decodes the name or value of a field.
+pub fn decode_field(text: &str) -> Result<Cow<'_, str>, Response> {
+    decode_text(text, PlusSign::MeansSpace)
+}
+
+/// Decodes the value of a field that need not be UTF-8.
+pub fn decode_binary_field(text: &str) -> Result<Vec<u8>, Response> {
+    decode_bytes(text, PlusSign::MeansSpace)
+}
+
+fn decode_text(text: &str, plus_sign: PlusSign) -> Result<Cow<'_, str>, Response> {
+    let may_be_encoded = text.bytes().any(|byte| matches!(byte, b'%' | b'+'));
+    if !may_be_encoded {
+        return Ok(Cow::Borrowed(text));
+    }
+
+    String::from_utf8(decode_bytes(text, plus_sign)?)
+        .map(Cow::Owned)
+        .map_err(|_| Response::problem(400, "a parameter is not UTF-8: encode its bytes as %XX"))
+}
+
+fn decode_bytes(text: &str, plus_sign: PlusSign) -> Result<Vec<u8>, Response> {
+    let mut decoded = Vec::with_capacity(text.len());
+    let mut input = text.bytes();
+    while let Some(byte) = input.next() {
+        decoded.push(match byte {
+            b'+' if plus_sign == PlusSign::MeansSpace => b' ',
+            b'%' => read_hex_byte(&mut input).ok_or_else(invalid_escape)?,
+            other => other,
+        });
+    }
+    Ok(decoded)
+}
+
+fn read_hex_byte(input: &mut std::str::Bytes<'_>) -> Option<u8> {
+    let high = char::from(input.next()?).to_digit(16)?;
+    let low = char::from(input.next()?).to_digit(16)?;
+    Some((high * 16 + low) as u8)
+}
+
+fn invalid_escape() -> Response {
+    let reason =
+        "invalid percent-encoding: % must be followed by two hex digits; encode % itself as %25";
+    Response::problem(400, reason)
+}

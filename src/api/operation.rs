@@ -1,0 +1,117 @@
+//! What a well-formed request asks for: the result of routing, and the input of the handler.
+
+use crate::api::listing::Listing;
+use crate::api::pairs::PairsFormat;
+use crate::api::position::Position;
+use crate::api::preconditions::Preconditions;
+use crate::api::prefix::Query;
+use crate::api::representation::Representation;
+use crate::api::response::Response;
+use crate::core::store::Scope;
+
+/// The longest wait of a blocking query or for replicas, in milliseconds.
+pub const MAX_WAIT_MS: u64 = 60_000;
+
+/// The longest time to live, in milliseconds: a leap year.
+pub const MAX_TTL_MS: u64 = 366 * 24 * 3_600_000;
+
+/// The most replicas that a write can wait for.
+pub const MAX_REPLICAS: usize = 1_000;
+
+/// An operation, or the response that refuses the request.
+pub type Routed = Result<Operation, Response>;
+
+/// A request whose parameters and headers have been checked.
+///
+/// A read with `wait_ms` is a *blocking query*: the response is held back for up to that long,
+/// until there is something that the client does not have yet. `json` is set if the client prefers
+/// JSON to plain text.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Operation {
+    /// Show the status page, for a browser.
+    StatusPage,
+    /// Read these keys, in this order.
+    Get {
+        keys: Vec<String>,
+        representation: Representation,
+        preconditions: Preconditions,
+        /// The media types that the value may be labelled with, best first. Empty unless `Accept`
+        /// excludes raw bytes.
+        labels: Vec<&'static str>,
+        wait_ms: Option<u64>,
+    },
+    /// Read the keys that have a prefix, with their values.
+    GetValues { query: Query, preconditions: Preconditions, wait_ms: Option<u64> },
+    /// Stream the keys that have a prefix, then their changes.
+    Feed {
+        scope: Scope,
+        /// The `Last-Event-ID` of a client that reconnects.
+        last: Option<Position>,
+        heartbeat_ms: u64,
+    },
+    /// Write the body as the value of this key.
+    Put {
+        key: String,
+        ttl_ms: Option<u64>,
+        preconditions: Preconditions,
+        /// False for `PUT /map?k=KEY`, which k8s-gossipcar answers without an `ETag`.
+        sends_etag: bool,
+        replicas: Option<Replicas>,
+    },
+    /// Write all keys and values of the body.
+    PutForm { format: PairsFormat, ttl_ms: Option<u64>, replicas: Option<Replicas> },
+    /// Delete these keys.
+    Delete { keys: Vec<String>, preconditions: Preconditions, replicas: Option<Replicas> },
+    /// Delete all keys that have a prefix.
+    DeletePrefix { prefix: String, json: bool, replicas: Option<Replicas> },
+    /// List keys without their values.
+    List { listing: Listing, json: bool, preconditions: Preconditions, wait_ms: Option<u64> },
+    /// Evaluate one feature flag.
+    Flag { name: String },
+    /// Evaluate all feature flags.
+    Flags { preconditions: Preconditions },
+    /// Report counters and gauges.
+    Stats { json: bool },
+    /// List the other sidecars.
+    Peers { json: bool },
+    /// List what is wrong with the node.
+    Problems { json: bool },
+    /// Report counters and gauges in the format of Prometheus.
+    Metrics,
+    /// Say whether the process is alive.
+    Healthz,
+    /// Say whether the node is ready.
+    Readyz,
+}
+
+impl Operation {
+    /// Whether this is a read whose body depends on `Accept`.
+    pub(crate) fn is_negotiated(&self) -> bool {
+        matches!(
+            self,
+            Self::Get { .. }
+                | Self::GetValues { .. }
+                | Self::List { .. }
+                | Self::Stats { .. }
+                | Self::Peers { .. }
+                | Self::Problems { .. }
+        )
+    }
+}
+
+/// How many other nodes must hold a write before the client gets its response.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Replicas {
+    pub wanted: Wanted,
+    /// How long to wait for their confirmations.
+    pub wait_ms: u64,
+}
+
+/// The value of the `replicas` parameter.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Wanted {
+    /// This many nodes, no matter which.
+    AtLeast(usize),
+    /// Every member that DNS lists.
+    All,
+}

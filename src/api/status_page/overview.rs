@@ -1,0 +1,116 @@
+//! The facts about this node, and the top of the status page, which shows them.
+
+use super::units::{readable_duration, readable_size};
+use crate::api::encoding::Sink;
+use crate::api::html::escape;
+use crate::api::problems::Problem;
+
+/// The longest name, reason for not being ready, and observation of a problem that are shown.
+const NAME_COLUMNS: usize = 64;
+const REASON_COLUMNS: usize = 100;
+const OBSERVATION_COLUMNS: usize = 200;
+
+/// Problems are explained until their section has this size. Any further ones are only named.
+const MAX_PROBLEM_DETAILS_BYTES: usize = 1_200;
+
+/// Looks up the name of a node's pod by the node's id.
+pub type PodNames<'a> = &'a dyn Fn(u32) -> Option<String>;
+
+pub struct Overview<'a> {
+    /// The name of this pod; empty if it is unknown.
+    pub pod: &'a str,
+    pub node: u32,
+    pub names: PodNames<'a>,
+    pub cluster: &'a str,
+    pub version: &'a str,
+    // RENAME age_ms uptime_ms
+    pub age_ms: u64,
+    /// Why the node is not ready; `None` if it is ready.
+    pub not_ready: Option<&'a str>,
+    pub is_full: bool,
+    pub problems: &'a [Problem],
+    /// The number of keys in the store.
+    pub keys: usize,
+    /// The size of the store, and its limit.
+    pub bytes: u64,
+    pub max_bytes: u64,
+    /// The current time in Unix milliseconds.
+    pub now_ms: u64,
+}
+
+impl Overview<'_> {
+    pub(super) fn write_title(&self, out: &mut String) {
+        let title = if self.pod.is_empty() { "gossip-sidecar" } else { self.pod };
+        escape(out, title, NAME_COLUMNS);
+    }
+
+    /// Appends the heading, the readiness, the facts and the problems.
+    pub(super) fn write(&self, out: &mut String) {
+        out.push_str("<h1>");
+        self.write_title(out);
+        out.push_str("</h1>\n");
+
+        self.write_readiness(out);
+        self.write_facts(out);
+        if !self.problems.is_empty() {
+            out.push_str(&problems_section(self.problems));
+        }
+    }
+
+    fn write_readiness(&self, out: &mut String) {
+        out.push_str("<p>");
+        if let Some(reason) = self.not_ready {
+            out.push_str("<b class=a>not ready</b> – ");
+            escape(out, reason, REASON_COLUMNS);
+        } else if self.is_full {
+            out.push_str("<b class=a>full</b> – this pod lacks what others have");
+        } else {
+            out.push_str("<b class=g>ready</b>");
+        }
+        out.push_str("</p>\n");
+    }
+
+    fn write_facts(&self, out: &mut String) {
+        let facts = [
+            ("Node", format!("{:08x}", self.node)),
+            ("Up for", readable_duration(self.age_ms)),
+            ("Keys", self.keys.to_string()),
+            ("Stored", readable_size(self.bytes)),
+            ("Limit", readable_size(self.max_bytes)),
+            ("Cluster", self.cluster.to_owned()),
+            ("Version", self.version.to_owned()),
+        ];
+
+        out.push_str("<dl>");
+        for (name, fact) in facts {
+            write!(out, "<div><dt>{name}</dt><dd>");
+            escape(out, &fact, NAME_COLUMNS);
+            out.push_str("</dd></div>");
+        }
+        out.push_str("</dl>\n");
+    }
+}
+
+fn problems_section(problems: &[Problem]) -> String {
+    let mut section = "<h2><a href=problems>Problems</a></h2>\n".to_owned();
+    for problem in problems {
+        let mut details = " – ".to_owned();
+        escape(&mut details, &problem.seen, OBSERVATION_COLUMNS);
+        write!(details, "; {}", problem.kind.remedy());
+
+        if section.len() + details.len() > MAX_PROBLEM_DETAILS_BYTES {
+            details.clear();
+        }
+        writeln!(section, "<p><b class=r>{}</b>{details}</p>", problem.kind.name());
+    }
+    section
+}
+
+/// A node as HTML: the name of its pod if that is known, and otherwise its id.
+pub fn pod_name_or_id(node: u32, names: PodNames<'_>) -> String {
+    let Some(name) = names(node) else { return format!("{node:08x}") };
+
+    let mut html = "<span>".to_owned();
+    escape(&mut html, &name, NAME_COLUMNS);
+    html + "</span>"
+}
