@@ -1,147 +1,189 @@
-//! How long a record takes from its arrival at a node until the clients of its feeds have the event.
+//! How long a record takes from its arrival at a node until the clients of the node's feeds have
+//! the event.
 //!
-//! This program is the peer that sends the record, and all the clients too, so there is one clock: the
-//! time runs from before the record is sent until the event was read. The machine has its part in that,
-//! and more if it is busy. So each second of records is followed by a second of the shortest way that
-//! there is: a thread that reads a number from one socket and writes it to as many others.
+//! This program is both the peer that sends the record and all the clients, so one clock measures
+//! the whole way. Part of that time is the machine's, the more so if it is busy. To show how much,
+//! each second of records is followed by a second on the shortest route there is: a thread that
+//! reads a number from one socket and writes it to as many sockets as there are feeds.
 
-use super::{Cluster, PEER_PORT};
+use crate::cluster::{Cluster, Node, PEER_PORT, endpoint, wait};
+use crate::harness::http::request_bytes;
+use crate::samples::{Samples, cpu_time, percent_of_a_core};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// A reader has seen this number, or a later one, at this time.
-type Seen = (usize, usize, Instant);
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What is measured in turn with the other.
-struct Way {
-    name: &'static str,
-    send: Box<dyn FnMut(usize)>,
-    seen: Receiver<Seen>,
-    sent: Vec<Instant>,
-}
-
-/// Sends at random times, as clients that know nothing of each other do, and prints both distributions.
 pub fn measure(binary: &str, feeds: usize, rate: u64, seconds: u64) {
     let cluster = Cluster::start(binary, 1, 0, None);
     let node = &cluster.nodes[0];
-    let mut ways = [records(node.http, feeds), shortest(feeds)];
-    super::wait("all feeds are open", || node.count("feeds") == feeds as u64);
-    let mut ticks = 0;
-    for second in 0..2 * seconds {
-        let ticks_before = node.cost().0;
-        let way = &mut ways[second as usize % 2];
+    let mut through_node = Route::through_node(node, feeds);
+    let mut shortest = Route::shortest(feeds);
+    wait("all feeds are open", || node.count("feeds") == feeds as u64);
+
+    let mut node_cpu_time = Duration::ZERO;
+    for _ in 0..seconds {
+        let cpu_before = cpu_time(&node.process);
+        through_node.send_for_a_second(rate);
+        node_cpu_time += cpu_time(&node.process) - cpu_before;
+
+        shortest.send_for_a_second(rate);
+    }
+
+    let percent = percent_of_a_core(node_cpu_time, Duration::from_secs(seconds));
+    println!("{feeds} feeds, {rate} records a second: {percent:.1} % of a core");
+    through_node.print("record to event");
+    shortest.print("the shortest way");
+}
+
+/// A way on which rising numbers travel from one sender to several readers.
+struct Route {
+    send: Box<dyn FnMut(usize)>,
+    /// When each number was sent.
+    sent_at: Vec<Instant>,
+    readers: usize,
+    arrivals: Receiver<Arrival>,
+}
+
+struct Arrival {
+    reader: usize,
+    number: usize,
+    arrived_at: Instant,
+}
+
+impl Route {
+    /// Each number reaches the node as the value of a record, and the readers as an event.
+    fn through_node(node: &Node, readers: usize) -> Self {
+        let (report, arrivals) = channel();
+        let request =
+            request_bytes("GET", "/map?prefix=k", &[("Accept", "text/event-stream")], &[]);
+        for reader in 0..readers {
+            let mut feed = node.http.connect().expect("the node listens");
+            feed.write_all(&request).expect("the node reads");
+            spawn_reader(reader, feed, report.clone(), number_in_event);
+        }
+
+        let peer_address = SocketAddr::new(node.http.address.ip(), PEER_PORT);
+        let mut peer = BufReader::new(endpoint(peer_address).connect().expect("the node listens"));
+        let send = Box::new(move |number| send_record(&mut peer, number));
+        Self { send, sent_at: Vec::new(), readers, arrivals }
+    }
+
+    /// Each number goes as a line over a socket to a thread, which copies it to each reader.
+    fn shortest(readers: usize) -> Self {
+        let (report, arrivals) = channel();
+        let mut outputs = Vec::new();
+        for reader in 0..readers {
+            let (output, input) = socket_pair();
+            outputs.push(output);
+            spawn_reader(reader, input, report.clone(), |line| line.trim_end().parse().ok());
+        }
+
+        let (mut to_relay, relay_input) = socket_pair();
+        std::thread::spawn(move || {
+            for line in BufReader::new(relay_input).lines().map_while(Result::ok) {
+                for output in &mut outputs {
+                    output.write_all(format!("{line}\n").as_bytes()).expect("the reader reads");
+                }
+            }
+        });
+
+        let send = Box::new(move |number| {
+            to_relay.write_all(format!("{number}\n").as_bytes()).expect("the relay reads");
+        });
+        Self { send, sent_at: Vec::new(), readers, arrivals }
+    }
+
+    /// Sends at random times, as clients that know nothing of each other do.
+    fn send_for_a_second(&mut self, rate: u64) {
         let mut due = Instant::now();
         let end = due + Duration::from_secs(1);
         while due < end {
             std::thread::sleep(due.saturating_duration_since(Instant::now()));
-            way.sent.push(Instant::now());
-            (way.send)(way.sent.len() - 1);
-            // Pauses are distributed exponentially, so now and then two are close to each other.
+            let number = self.sent_at.len();
+            self.sent_at.push(Instant::now());
+            (self.send)(number);
+
+            // Pauses are distributed exponentially, so now and then two sends are close together.
             due += Duration::from_secs_f64(-(1.0 - fastrand::f64()).ln() / rate as f64);
         }
-        ticks += if second % 2 == 0 { node.cost().0 - ticks_before } else { 0 };
     }
-    let percent = ticks as f64 / seconds as f64;
-    println!("{feeds} feeds, {rate} records a second: {percent:.1} % of a core");
-    ways.into_iter().for_each(|way| way.print(feeds));
-}
 
-impl Way {
-    fn print(self, readers: usize) {
-        let mut ms = Vec::new();
-        let mut next = vec![0; readers];
-        while next.iter().any(|&next| next < self.sent.len()) {
-            let limit = Duration::from_secs(10);
-            let (reader, number, at) = self.seen.recv_timeout(limit).expect("nothing is left out");
-            // An event may stand for several changes of its key.
-            let delay = |sent: &Instant| at.saturating_duration_since(*sent).as_secs_f64() * 1e3;
-            ms.extend(self.sent[next[reader]..=number].iter().map(delay));
-            next[reader] = number + 1;
-        }
-        ms.sort_by(f64::total_cmp);
-        let at = |part: f64| ms[((ms.len() - 1) as f64 * part) as usize];
-        let [p50, p90, p99, max] = [0.5, 0.9, 0.99, 1.0].map(at);
-        println!("{:<16} p50 {p50:.2}, p90 {p90:.2}, p99 {p99:.2}, max {max:.2} ms", self.name);
+    fn print(&self, name: &str) {
+        let delays = self.delays();
+        let shares = [0.5, 0.9, 0.99, 1.0];
+        let [p50, p90, p99, max] = shares.map(|share| delays.lower_percentile_ms(share));
+        println!("{name:<16} p50 {p50:.2}, p90 {p90:.2}, p99 {p99:.2}, max {max:.2} ms");
     }
-}
 
-/// Exchanges in which this program brings a node the same key with another value, and feeds of it.
-fn records(http: SocketAddr, feeds: usize) -> Way {
-    let (report, seen) = channel();
-    for reader in 0..feeds {
-        let mut feed = connect(http);
-        feed.get_mut()
-            .write_all(b"GET /map?prefix=k HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n")
-            .expect("the node reads");
-        read(reader, feed, report.clone(), |line| {
-            line.split_once("\"value\":\"")?.1.split_once('"')?.0.parse().ok()
-        });
-    }
-    let mut peer = connect(SocketAddr::new(http.ip(), PEER_PORT));
-    let send = move |number: usize| {
-        let value = number.to_string();
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
-        let ms = since.as_millis();
-        let length = value.len();
-        let turn = format!(
-            "hello 1 measured 00000007 {ms:012x} 0 0000000000000000\n\
-             put {ms:012x}{:04x}-00000007 1 {length}\nk{value}\n\n",
-            number % 0x1_0000
-        );
-        peer.get_mut().write_all(turn.as_bytes()).expect("the node reads");
-        let mut line = String::new();
-        while !line.starts_with("done ") {
-            assert!(!line.starts_with("refuse"), "{line}");
-            // It has a question, which stays without an answer.
-            if line == "\n" {
-                peer.get_mut().write_all(b"\n").expect("the node reads");
+    /// How long each number took to each reader.
+    fn delays(&self) -> Samples {
+        let mut delays = Samples::default();
+        let mut next_of_reader = vec![0; self.readers];
+
+        while next_of_reader.iter().any(|&next| next < self.sent_at.len()) {
+            let arrival = self.arrivals.recv_timeout(ARRIVAL_TIMEOUT).expect("nothing is lost");
+            let next = &mut next_of_reader[arrival.reader];
+
+            // One event may stand for several changes of its key.
+            for &sent_at in &self.sent_at[*next..=arrival.number] {
+                delays.push(arrival.arrived_at.saturating_duration_since(sent_at));
             }
-            line.clear();
-            assert!(peer.read_line(&mut line).expect("the node replies") > 0, "it has closed");
+            *next = arrival.number + 1;
         }
-    };
-    Way { name: "record to event", send: Box::new(send), seen, sent: Vec::new() }
-}
-
-/// A number on its way over a socket, through a thread, and over other sockets.
-fn shortest(readers: usize) -> Way {
-    let (report, seen) = channel();
-    let (to_hub, from_hub) = pair();
-    let mut outputs = Vec::new();
-    for reader in 0..readers {
-        let (near, far) = pair();
-        outputs.push(near);
-        read(reader, BufReader::new(far), report.clone(), |line| line.trim_end().parse().ok());
+        delays
     }
-    std::thread::spawn(move || {
-        for line in BufReader::new(from_hub).lines().map_while(Result::ok) {
-            outputs.iter_mut().for_each(|output| {
-                output.write_all(format!("{line}\n").as_bytes()).expect("the reader reads");
-            });
-        }
-    });
-    let mut to_hub = to_hub;
-    let send = move |number: usize| {
-        to_hub.write_all(format!("{number}\n").as_bytes()).expect("the hub reads");
-    };
-    Way { name: "the shortest way", send: Box::new(send), seen, sent: Vec::new() }
 }
 
-/// Reports each number that a thread of its own finds in a line.
-fn read(
+/// Runs one exchange in the peer protocol, which gives the key `k` this number as its value.
+fn send_record(peer: &mut BufReader<TcpStream>, number: usize) {
+    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis();
+    let counter = number % 0x1_0000;
+    let value = number.to_string();
+    let value_bytes = value.len();
+    let turn = format!(
+        "hello 1 measured 00000007 {now_ms:012x} 0 0000000000000000\n\
+         put {now_ms:012x}{counter:04x}-00000007 1 {value_bytes}\nk{value}\n\n"
+    );
+    peer.get_mut().write_all(turn.as_bytes()).expect("the node reads");
+
+    let mut line = String::new();
+    while !line.starts_with("done ") {
+        assert!(!line.starts_with("refuse"), "{line}");
+        // An empty line ends the node's turn. Whatever it has asked for, our turn is empty.
+        if line == "\n" {
+            peer.get_mut().write_all(b"\n").expect("the node reads");
+        }
+
+        line.clear();
+        let length = peer.read_line(&mut line).expect("the node replies");
+        assert!(length > 0, "the node has closed the connection");
+    }
+}
+
+/// The number in a line of a feed such as `data: {"key":"k","value":"7",…}`.
+fn number_in_event(line: &str) -> Option<usize> {
+    let (_, rest) = line.split_once("\"value\":\"")?;
+    let (value, _) = rest.split_once('"')?;
+    value.parse().ok()
+}
+
+/// Starts a thread that reports each number that `find_number` finds in a line of the input.
+fn spawn_reader(
     reader: usize,
-    mut input: BufReader<TcpStream>,
-    report: Sender<Seen>,
-    number: fn(&str) -> Option<usize>,
+    input: TcpStream,
+    report: Sender<Arrival>,
+    find_number: fn(&str) -> Option<usize>,
 ) {
     std::thread::spawn(move || {
+        let mut input = BufReader::new(input);
         let mut line = String::new();
         while input.read_line(&mut line).is_ok_and(|length| length > 0) {
-            let at = Instant::now();
-            if let Some(number) = number(&line) {
-                if report.send((reader, number, at)).is_err() {
+            let arrived_at = Instant::now();
+            if let Some(number) = find_number(&line) {
+                if report.send(Arrival { reader, number, arrived_at }).is_err() {
                     return;
                 }
             }
@@ -150,16 +192,13 @@ fn read(
     });
 }
 
-fn connect(address: SocketAddr) -> BufReader<TcpStream> {
-    let stream = TcpStream::connect(address).expect("it listens");
-    stream.set_nodelay(true).expect("the socket is open");
-    BufReader::new(stream)
-}
-
-fn pair() -> (TcpStream, TcpStream) {
+/// Both ends of a new TCP connection.
+fn socket_pair() -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-    let near = connect(listener.local_addr().expect("it is bound")).into_inner();
-    let (far, _) = listener.accept().expect("somebody has connected");
+    let address = listener.local_addr().expect("the listener is bound");
+
+    let near = endpoint(address).connect().expect("the listener listens");
+    let (far, _) = listener.accept().expect("the near end has connected");
     far.set_nodelay(true).expect("the socket is open");
     (near, far)
 }

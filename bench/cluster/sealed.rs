@@ -1,122 +1,99 @@
-//! What sealing adds, measured in rounds that take turns: how long a newcomer takes to get 10 000 records,
-//! and how long writes take to be on all of 3 nodes.
+//! What sealing (encryption) adds to the time in which a new node fetches 10 000 records, and to
+//! the time in which a write reaches all of 3 nodes.
+//!
+//! Plain and sealed nodes take turns, so that a busy machine slows both alike.
 
-use super::table::{Sidecars, Target, latencies, write_for};
-use super::{Cluster, Node, addresses, wait};
-use gossip_sidecar::sealing::Key;
+use crate::cluster::{Cluster, KeyFile, Node, unused_ips, wait};
+use crate::load::{Load, Sidecars};
+use crate::samples::Samples;
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 const RECORDS: usize = 10_000;
 const VALUE_BYTES: usize = 100;
-/// Newcomers of each kind in a round.
-const NEWCOMERS: usize = 10;
+const NEWCOMERS_A_ROUND: usize = 10;
+
 const WRITES_A_SECOND: u64 = 50;
 /// How long each of the two clusters is written to in a round.
 const WRITE_SECONDS: u64 = 5;
 
-/// A file with a new key, removed when dropped.
-pub struct KeyFile(pub PathBuf);
-
-impl KeyFile {
-    pub fn new() -> Self {
-        let path = std::env::temp_dir().join(format!("cluster-{}.keys", std::process::id()));
-        let key = Key::generate().expect("there is randomness");
-        std::fs::write(&path, key.to_base64() + "\n").expect("the folder can be written");
-        Self(path)
-    }
+pub fn measure(binary: &str, rounds: usize) {
+    let key_file = KeyFile::new();
+    measure_newcomers(binary, rounds * NEWCOMERS_A_ROUND, &key_file);
+    measure_writes(binary, rounds, &key_file);
 }
 
-impl Drop for KeyFile {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.0);
-    }
-}
-
-/// A node, and the address of its newcomers.
-struct Source<'a> {
-    node: Node,
-    newcomer: Ipv4Addr,
-    all: String,
-    key_file: Option<&'a Path>,
-    ms: Vec<f64>,
-}
-
-impl<'a> Source<'a> {
-    fn start(binary: &str, records: usize, key_file: Option<&'a Path>) -> Self {
-        let (ips, all) = addresses(2);
-        let node = Node::start(binary, ips[0], &all, key_file).expect("the program starts");
-        wait("it serves", || node.get("/healthz").is_some());
-        for name in 0..records {
-            assert!(node.put(&format!("key-{name}"), &[b'v'; VALUE_BYTES]), "a write is taken");
+fn measure_newcomers(binary: &str, count: usize, key_file: &KeyFile) {
+    let mut donors = [
+        Donor::start(binary, 0, None),
+        Donor::start(binary, RECORDS, None),
+        Donor::start(binary, RECORDS, Some(key_file)),
+    ];
+    for _ in 0..count {
+        for donor in &mut donors {
+            donor.time_a_newcomer(binary);
         }
-        wait("it is ready", || node.get("/readyz").is_some());
-        Self { node, newcomer: ips[1], all, key_file, ms: Vec::new() }
     }
 
-    /// Measures how long a newcomer takes from its start until it is ready, with everything.
-    fn measure(&mut self, binary: &str) {
-        let began = Instant::now();
-        let newcomer =
-            Node::start(binary, self.newcomer, &self.all, self.key_file).expect("it starts");
-        wait("it is ready", || newcomer.get("/readyz").is_some());
-        self.ms.push(began.elapsed().as_secs_f64() * 1e3);
-        assert_eq!(newcomer.count("keys"), self.node.count("keys"));
-        let sealed = newcomer.count("nSealedSyncs") + newcomer.count("nPlainSyncs") * 1000;
-        assert_eq!(
-            sealed < 1000,
-            self.key_file.is_some(),
-            "exchanges are sealed if they are to be"
-        );
-    }
-}
-
-fn at(sorted: &mut [f64], part: f64) -> f64 {
-    sorted.sort_by(f64::total_cmp);
-    sorted[((sorted.len() - 1) as f64 * part).round() as usize]
-}
-
-/// Prints the comparison.
-pub fn print(binary: &str, rounds: usize) {
-    let file = KeyFile::new();
-    newcomers(binary, rounds, &file.0);
-    writes(binary, rounds, &file.0);
-}
-
-fn newcomers(binary: &str, rounds: usize, key_file: &Path) {
-    let mut sources = [(0, None), (RECORDS, None), (RECORDS, Some(key_file))]
-        .map(|(records, key_file)| Source::start(binary, records, key_file));
-    for _ in 0..rounds * NEWCOMERS {
-        sources.iter_mut().for_each(|source| source.measure(binary));
-    }
-    let [start, plain, sealed] = sources.map(|mut source| at(&mut source.ms, 0.5));
-    println!(
-        "a newcomer, median of {}: ready without any records in {start:.1} ms,",
-        rounds * NEWCOMERS
-    );
+    let [empty, plain, sealed] = donors.map(|donor| donor.times_to_ready.percentile_ms(0.5));
+    println!("a newcomer, median of {count}: ready without any records in {empty:.1} ms,");
     println!(
         "with {RECORDS} records of {VALUE_BYTES} bytes in {plain:.1} ms, sealed {sealed:.1} ms"
     );
-    println!("sealed / plain, without the start: {:.2}", (sealed - start) / (plain - start));
+    println!("sealed / plain, without the start: {:.2}", (sealed - empty) / (plain - empty));
 }
 
-fn writes(binary: &str, rounds: usize, key_file: &Path) {
+fn measure_writes(binary: &str, rounds: usize, key_file: &KeyFile) {
     let clusters = [None, Some(key_file)].map(|key_file| Cluster::start(binary, 3, 0, key_file));
-    let mut sides = clusters.each_ref().map(|cluster| {
-        let (target, reports) = Sidecars::watched(&cluster.nodes);
-        (target, reports, 1, Vec::new())
-    });
+    let mut loads = clusters.each_ref().map(|cluster| Load::new(Sidecars::new(cluster)));
+
+    let mut latencies = [Samples::default(), Samples::default()];
     for _ in 0..rounds {
-        for (target, reports, next, ms) in &mut sides {
-            let written = write_for(target, WRITES_A_SECOND, WRITE_SECONDS, next);
-            ms.extend(latencies(&written, reports, target.reporters()));
+        for (load, latencies) in loads.iter_mut().zip(&mut latencies) {
+            let writes = load.write_for(WRITES_A_SECOND, WRITE_SECONDS);
+            latencies.append(load.latencies(&writes));
         }
     }
-    let [plain, sealed] = sides.map(|(.., mut ms)| [at(&mut ms, 0.5), at(&mut ms, 0.99)]);
+
+    let [plain, sealed] = latencies.map(|latencies| {
+        format!("{:.1}/{:.1} ms", latencies.percentile_ms(0.5), latencies.percentile_ms(0.99))
+    });
     println!("{WRITES_A_SECOND} writes a second, until they are on all of 3 nodes, p50/p99:");
-    println!(
-        "plain {:.1}/{:.1} ms, sealed {:.1}/{:.1} ms",
-        plain[0], plain[1], sealed[0], sealed[1]
-    );
+    println!("plain {plain}, sealed {sealed}");
+}
+
+/// A node from which one newcomer after another fetches the map.
+struct Donor<'a> {
+    node: Node,
+    /// The address of this node, then that of its newcomers.
+    ips: Vec<Ipv4Addr>,
+    key_file: Option<&'a KeyFile>,
+    times_to_ready: Samples,
+}
+
+impl<'a> Donor<'a> {
+    fn start(binary: &str, records: usize, key_file: Option<&'a KeyFile>) -> Self {
+        let ips = unused_ips(2);
+        let node = Node::start(binary, ips[0], &ips, key_file);
+        wait("the donor serves", || node.serves("/healthz"));
+
+        for number in 0..records {
+            node.write(&format!("key-{number}"), &[b'v'; VALUE_BYTES]);
+        }
+        wait("the donor is ready", || node.is_ready());
+
+        Self { node, ips, key_file, times_to_ready: Samples::default() }
+    }
+
+    /// Measures how long a newcomer takes from its start until it is ready, with all records.
+    fn time_a_newcomer(&mut self, binary: &str) {
+        let began = Instant::now();
+        let newcomer = Node::start(binary, self.ips[1], &self.ips, self.key_file);
+        wait("the newcomer is ready", || newcomer.is_ready());
+        self.times_to_ready.push(began.elapsed());
+
+        assert_eq!(newcomer.count("keys"), self.node.count("keys"));
+        let was_sealed = newcomer.count("nPlainSyncs") == 0;
+        assert_eq!(was_sealed, self.key_file.is_some(), "exchanges are sealed if there is a key");
+    }
 }

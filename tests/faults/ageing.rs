@@ -6,7 +6,7 @@
 
 use crate::history::{Kind, Outcome};
 use crate::load::Common;
-use crate::node::Target;
+use crate::target::Target;
 use fastrand::Rng;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, MutexGuard, PoisonError};

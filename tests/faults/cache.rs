@@ -79,7 +79,7 @@ fn stop_pod(run: &mut Run, index: usize) -> Result<(), String> {
     write_last(run, index);
     run.cluster.nodes[index].leave(LEAVE_LIMIT)?;
     list_running(run);
-    ensure(run.cluster.nodes[index].heirs() > 0, || {
+    ensure(run.cluster.nodes[index].handed_over_to() > 0, || {
         format!("node {index} has handed over to nobody")
     })
 }

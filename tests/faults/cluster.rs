@@ -1,11 +1,13 @@
 //! The nodes and their network: starting them, healing all faults, and checking whether they agree.
 
 use crate::dns::{Answer, Dns, Query};
+use crate::harness::wait::poll;
 use crate::history::{Contents, Recorder};
 use crate::http;
 use crate::network::{self, Network, OTHER_SERVICE, SERVICE};
-use crate::node::{Node, Surroundings, Target};
+use crate::node::{Node, Surroundings};
 use crate::tally::Tally;
+use crate::target::Target;
 use crate::wire::{Faults, Wire};
 use gossip_sidecar::client::map_target;
 use gossip_sidecar::sealing::Key;
@@ -159,7 +161,7 @@ impl Cluster {
         self.needs_restart = true;
         let half = self.nodes.len() / 2;
         for (index, node) in self.nodes.iter_mut().enumerate() {
-            if node.has_ended().is_none() && node.is_started() {
+            if node.try_wait().is_none() && node.is_started() {
                 node.kill()?;
             }
             let is_second = setup == Setup::Two && index >= half;
@@ -185,7 +187,9 @@ impl Cluster {
     }
 
     fn start_first_alone(&mut self) -> Result<(), String> {
-        self.nodes.iter().for_each(Node::clear_log);
+        for node in &self.nodes {
+            node.log.clear();
+        }
 
         let answer = Answer::listing(&[self.nodes[0].namespace.data]);
         self.dns_says(move |_, _| Some(answer.clone()));
@@ -293,14 +297,12 @@ impl Cluster {
         mut look: impl FnMut(&mut Self) -> Result<(), String>,
     ) -> Result<Duration, String> {
         let began = Instant::now();
-        loop {
-            let Err(state) = look(self) else { return Ok(began.elapsed()) };
-            self.check_interruption()?;
-            if began.elapsed() > limit {
-                return Err(format!("not within {limit:?}: {what}; at the end: {state}"));
-            }
-            std::thread::sleep(POLL_EVERY);
-        }
+        let outcome = poll(limit, POLL_EVERY, || match look(self) {
+            Ok(()) => Ok(Ok(began.elapsed())),
+            Err(_) if self.interrupted.load(Relaxed) => Ok(Err("interrupted".into())),
+            Err(state) => Err(state),
+        });
+        outcome.map_err(|state| format!("not within {limit:?}: {what}; at the end: {state}"))?
     }
 
     /// Lets a fault last.
@@ -388,7 +390,7 @@ impl Cluster {
             node.surroundings = Surroundings::default();
             if !node.is_started() {
                 self.start(index)?;
-            } else if node.state() == 'T' {
+            } else if node.is_stopped() {
                 node.signal("CONT")?;
             }
             self.nodes[index].target.serves.store(true, Relaxed);
@@ -428,7 +430,8 @@ impl Cluster {
         let mut values = BTreeMap::new();
         for keys in keys.chunks(KEYS_A_REQUEST) {
             let target = map_target(keys.iter().map(String::as_str));
-            let answer = http::request(node.target.http, "GET", &target, "", &[])
+            let answer = http::client(node.target.http)
+                .get(&target)
                 .map_err(|broken| format!("reading node {index}: {broken}"))?;
             if answer.status == 404 {
                 continue;
@@ -450,7 +453,8 @@ impl Cluster {
             let after = after.unwrap_or_default();
             let target = format!("/map?prefix={prefix}&limit=1000{after}");
             let server = self.nodes[index].target.http;
-            let answer = http::request(server, "GET", &target, "", &[])
+            let answer = http::client(server)
+                .get(&target)
                 .map_err(|broken| format!("reading node {index}: {broken}"))?;
             let text = String::from_utf8_lossy(&answer.body).into_owned();
             for line in text.lines() {

@@ -9,7 +9,7 @@ use std::path::Path;
 pub fn keep(folder: &Path, cluster: &Cluster, histories: &[History]) {
     let mut files = vec![("history".to_owned(), histories.iter().map(describe).collect())];
     for node in &cluster.nodes {
-        let log: String = node.log(usize::MAX).join("\n") + "\n";
+        let log: String = node.log.tail(usize::MAX).join("\n") + "\n";
         files.push((format!("node-{}.log", node.target.index), log));
     }
 

@@ -1,6 +1,6 @@
 //! Clients of feeds: each follows one node through whatever happens to it, and must have its map in the end.
 
-use crate::node::Target;
+use crate::target::Target;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;

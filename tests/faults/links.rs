@@ -133,7 +133,9 @@ fn small_mtu(run: &mut Run) -> Result<Proof, Unfinished> {
     let (dropped, proof) = drop_large_packets(run)?;
     ensure(dropped > 0, || "no packet was too long".into())?;
     run.cluster.wait("the log names the cause", SPREAD_LIMIT, |cluster| {
-        ensure(cluster.nodes.iter().any(|node| node.logged("MTU") > 0), || "it does not".into())
+        ensure(cluster.nodes.iter().any(|node| node.log.lines_with("MTU") > 0), || {
+            "it does not".into()
+        })
     })?;
     Ok(proof)
 }

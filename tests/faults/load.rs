@@ -4,9 +4,10 @@
 //! history has one order. A few are written through all nodes at once.
 
 use crate::ageing::{self, Pool};
+use crate::harness::http::RequestError;
 use crate::history::{Kind, Operation, Outcome, Recorder};
-use crate::http::{self, Broken};
-use crate::node::Target;
+use crate::http;
+use crate::target::Target;
 use fastrand::Rng;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -97,21 +98,21 @@ impl Common {
             Kind::PutFor(ms) => ("PUT", format!("?ttl={ms}ms")),
         };
         let header = if kind == Kind::PutIf { "If-Match" } else { "If-None-Match" };
-        let header: String =
-            known.iter().map(|known| format!("{header}: \"{known}\"\r\n")).collect();
+        let etag = known.as_ref().map(|known| format!("\"{known}\""));
+        let header = etag.as_deref().map(|etag| (header, etag));
         let address = format!("/map/{key}{parameters}");
         let began = self.recorder.now();
         let body = value.as_deref().unwrap_or_default().as_bytes();
-        let answer = http::request(target.http, method, &address, &header, body);
+        let answer = http::client(target.http).request(method, &address, header.as_slice(), body);
         let ended = self.recorder.now();
         let mut kind = kind;
         let mut value = value;
         let mut version = None;
         let outcome = match answer {
-            Err(Broken::Unsent(why)) => Outcome::Refused(why),
-            Err(Broken::Unknown(why)) => Outcome::Unknown(why),
+            Err(RequestError::Unsent(why)) => Outcome::Refused(why.to_string()),
+            Err(RequestError::Unanswered(why)) => Outcome::Unknown(why.to_string()),
             Ok(answer) => {
-                version = answer.version;
+                version = answer.header("ETag").map(|etag| etag.trim_matches('"').to_owned());
                 match (kind.is_read(), answer.status) {
                     (true, 200) => {
                         value = Some(String::from_utf8_lossy(&answer.body).into_owned());
@@ -280,7 +281,7 @@ fn probe(common: &Common, mut random: Rng) {
             if *seen_ready == incarnation || !target.serves.load(Relaxed) || known.is_empty() {
                 continue;
             }
-            let is_ready = target.is_ready();
+            let is_ready = target.probe_ready();
             let keys = if is_ready { KEYS_OF_NEWCOMERS } else { 1 };
             for key in random.choose_multiple(&known, keys) {
                 common.ask(target, Kind::Get, key, None);

@@ -24,6 +24,7 @@ mod history;
 mod http;
 mod links;
 mod load;
+mod log;
 mod names;
 mod neighbours;
 mod nemesis;
@@ -36,8 +37,12 @@ mod scenarios;
 mod soak;
 mod strangers;
 mod tally;
+mod target;
 mod trials;
 mod wire;
+
+#[path = "../harness/mod.rs"]
+mod harness;
 
 use cluster::Cluster;
 use episodes::Episodes;

@@ -146,11 +146,10 @@ pub fn one_name(run: &mut Run) -> Result<Proof, String> {
         run.cluster.dns_says(move |_, query| (query.name == OTHER_SERVICE).then(|| answer.clone()));
         restart(run, 0)?;
         run.cluster.wait("node 0 does not confirm replicas=all", START_LIMIT, |cluster| {
-            let put = http::request(
-                cluster.nodes[0].target.http,
+            let put = http::client(cluster.nodes[0].target.http).request(
                 "PUT",
                 "/map/all?replicas=all&wait=200ms",
-                "",
+                &[],
                 b"",
             );
             let status = put.map_err(|broken| broken.to_string())?.status;

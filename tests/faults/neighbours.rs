@@ -1,6 +1,6 @@
 //! Busy neighbours: a sidecar shares its processor with whatever runs beside it.
 
-use crate::node::cpu_ms;
+use crate::harness::procfs::ProcDir;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::JoinHandle;
@@ -31,7 +31,7 @@ impl Neighbours {
                 while !ends.load(Relaxed) && began.elapsed() < LIMIT {
                     std::hint::spin_loop();
                 }
-                cpu_ms("/proc/thread-self/stat")
+                ProcDir { path: "/proc/thread-self".into() }.cpu_ms().unwrap_or(0)
             })
         };
         let threads = (0..processors * FOR_EACH_PROCESSOR).map(neighbour).collect();

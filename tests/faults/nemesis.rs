@@ -124,7 +124,7 @@ pub fn pin(run: &mut Run) -> Result<(), String> {
 fn victims(run: &mut Run, most: usize) -> Vec<usize> {
     let is_ready = |index: &usize| {
         let node = &run.cluster.nodes[*index];
-        node.is_started() && node.target.was_ready() && node.state() != 'T'
+        node.is_started() && node.target.was_ready() && !node.is_stopped()
     };
     let mut ready: Vec<usize> = (0..run.cluster.nodes.len()).filter(is_ready).collect();
     run.random.shuffle(&mut ready);
@@ -178,7 +178,7 @@ fn halt(run: &mut Run) -> Result<(), String> {
             run.cluster.nodes[index].signal("STOP")?;
         }
         run.cluster.wait("the nodes are halted", Duration::from_secs(2), |cluster| {
-            let other = halted.iter().find(|index| cluster.nodes[**index].state() != 'T');
+            let other = halted.iter().find(|index| !cluster.nodes[**index].is_stopped());
             other.map_or(Ok(()), |index| Err(format!("node {index} is not")))
         })?;
         let left = Instant::now();
@@ -188,8 +188,8 @@ fn halt(run: &mut Run) -> Result<(), String> {
         }
         run.cluster.endure(Duration::from_millis(run.random.u64(200..4000)))?;
         for &index in &halted {
-            let state = run.cluster.nodes[index].state();
-            ensure(state == 'T', || format!("node {index} was to be halted, and is {state}"))?;
+            let is_stopped = run.cluster.nodes[index].is_stopped();
+            ensure(is_stopped, || format!("node {index} was to be halted, and is not"))?;
             run.cluster.nodes[index].signal("CONT")?;
             run.cluster.nodes[index].target.serves.store(true, Relaxed);
             run.were_absent(&[index], Departure::Halted, left);
@@ -209,7 +209,7 @@ pub fn write_last(run: &Run, index: usize) {
 fn leave_and_start(run: &mut Run, index: usize) -> Result<(), String> {
     write_last(run, index);
     run.cluster.nodes[index].leave(LEAVE_LIMIT)?;
-    let has_heirs = run.cluster.nodes[index].heirs() > 0;
+    let has_heirs = run.cluster.nodes[index].handed_over_to() > 0;
     run.cluster.tally.fault(if has_heirs { "SIGTERM" } else { "SIGTERM out of reach" });
     run.cluster.endure(Duration::from_millis(run.random.u64(..300)))?;
     start(run, index)
@@ -226,7 +226,7 @@ fn restart(run: &mut Run) -> Result<(), String> {
         let status = run.cluster.nodes[index].wait_for_end(LEAVE_LIMIT)?;
         ensure(status.success(), || format!("node {index} was asked to leave: {status}"))?;
         // Enough nodes that stay are within reach.
-        ensure(run.cluster.nodes[index].heirs() == 2, || {
+        ensure(run.cluster.nodes[index].handed_over_to() == 2, || {
             format!("node {index} left, and others do not have everything")
         })?;
         run.cluster.tally.fault("SIGTERM");

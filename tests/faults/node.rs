@@ -1,272 +1,163 @@
-//! A sidecar: a real process in its namespace.
+//! A sidecar in a network namespace of its own, which a scenario starts, halts and ends.
 
-use crate::history::{End, Process, Recorder};
+use crate::harness::listen_settings;
+use crate::harness::process::{self, Process};
+use crate::harness::procfs::ProcDir;
+use crate::harness::wait::poll;
+use crate::history::End;
 use crate::http;
+use crate::log::Log;
 use crate::network::{Namespace, SERVICE};
-use rustix::process::{Pid, Signal, kill_process};
-use std::collections::{HashMap, VecDeque};
+use crate::target::Target;
+use std::collections::HashMap;
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::process::{Command, ExitStatus};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 const CLIENT_PORT: u16 = 8080;
-/// The port on which the sidecars talk to each other.
 pub const PEER_PORT: u16 = 46747;
 
-/// How much of a node's log is kept.
-const LOG_LINES: usize = 400;
 /// A killed process ends within this time.
-const END_LIMIT: Duration = Duration::from_secs(10);
+const KILL_LIMIT: Duration = Duration::from_secs(10);
+const END_POLL_EVERY: Duration = Duration::from_millis(2);
 
-/// The last words of a process, and how many others have everything then, at least.
-const LAST_WORDS: [(&str, usize); 3] = [
-    ("exiting: peers have everything", 2),
-    ("exiting: nothing to hand over", 2),
-    ("exiting after DRAIN_TIMEOUT: only one peer has everything", 1),
+/// The last log lines of an orderly exit, and what each promises.
+const EXIT_LINES: [(&str, End); 3] = [
+    ("exiting: peers have everything", End::HandedOver(2)),
+    ("exiting: nothing to hand over", End::HandedOver(2)),
+    ("exiting after DRAIN_TIMEOUT: only one peer has everything", End::HandedOver(1)),
 ];
 
-/// What clients know of a node.
-pub struct Target {
-    /// Its index.
-    pub index: usize,
-    /// Its HTTP address, which never changes.
-    pub http: SocketAddr,
-    /// The number of its starts.
-    pub incarnation: AtomicU32,
-    /// Whether it is expected to serve.
-    pub serves: AtomicBool,
-    lives: Mutex<Vec<Life>>,
-}
-
-/// The life of one process.
-#[derive(Clone, Copy)]
-struct Life {
-    started: Instant,
-    ready: Option<Instant>,
-    asked_to_leave: Option<Instant>,
-    end: Option<(Instant, End)>,
-}
-
-impl Target {
-    fn lives(&self) -> MutexGuard<'_, Vec<Life>> {
-        self.lives.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Whether the process says that it is ready; when it first did is kept.
-    pub fn is_ready(&self) -> bool {
-        let incarnation = self.incarnation.load(Relaxed);
-        let answer = http::request(self.http, "GET", "/readyz", "", &[]);
-        let is_ready = answer.is_ok_and(|answer| answer.status == 200);
-        if is_ready && incarnation == self.incarnation.load(Relaxed) {
-            if let Some(life) = self.lives().last_mut() {
-                life.ready.get_or_insert_with(Instant::now);
-            }
-        }
-        is_ready
-    }
-
-    /// Whether the running process has said that it is ready.
-    pub fn was_ready(&self) -> bool {
-        self.lives().last().is_some_and(|life| life.ready.is_some() && life.end.is_none())
-    }
-
-    /// The lives of all its processes.
-    pub fn processes(&self, recorder: &Recorder) -> Vec<Process> {
-        let lives = self.lives();
-        let numbered = lives.iter().zip(1..);
-        let process = |(life, incarnation): (&Life, u32)| Process {
-            id: (self.index, incarnation),
-            started: recorder.at(life.started),
-            ready: life.ready.map(|at| recorder.at(at)),
-            end: life.end.map(|(at, end)| {
-                (recorder.at(life.asked_to_leave.unwrap_or(at)), recorder.at(at), end)
-            }),
-        };
-        numbered.map(process).collect()
-    }
+/// One sidecar, which runs one process after another.
+pub struct Node {
+    pub target: Arc<Target>,
+    pub namespace: Namespace,
+    /// The name of the cluster that it belongs to.
+    pub cluster: String,
+    /// For the next start.
+    pub surroundings: Surroundings,
+    pub log: Arc<Log>,
+    /// `None` before the first start, and once the process was seen to have ended.
+    process: Option<Process>,
 }
 
 /// Unusual surroundings of a process.
 #[derive(Clone, Default)]
 pub struct Surroundings {
-    /// The file of a control group to which the process writes its id.
+    /// The file `cgroup.procs` of a control group that the process joins.
     pub group: Option<String>,
     /// The working directory.
     pub directory: Option<String>,
-    /// Where its log goes instead of to the driver.
+    /// A file that gets the log in place of [`Node::log`].
     pub log_to: Option<String>,
 }
 
-/// One sidecar.
-pub struct Node {
-    /// What clients know.
-    pub target: Arc<Target>,
-    /// Its namespace.
-    pub namespace: Namespace,
-    /// The cluster that it belongs to.
-    pub cluster: String,
-    /// For the next start.
-    pub surroundings: Surroundings,
-    child: Option<Child>,
-    log: Arc<Mutex<VecDeque<String>>>,
-    /// How many warnings all its processes have logged.
-    warnings: Arc<AtomicU32>,
-    /// How many panics.
-    panics: Arc<AtomicU32>,
-    reads_log: Option<JoinHandle<()>>,
-}
-
+/// Starting and stopping.
 impl Node {
     /// A node that is not running yet.
     pub fn new(index: usize, namespace: Namespace) -> Self {
-        let target = Target {
-            index,
-            http: SocketAddr::from((namespace.control, CLIENT_PORT)),
-            incarnation: AtomicU32::new(0),
-            serves: AtomicBool::new(false),
-            lives: Mutex::default(),
-        };
+        let http = SocketAddr::from((namespace.control, CLIENT_PORT));
         Self {
-            target: Arc::new(target),
+            target: Arc::new(Target::new(index, http)),
             namespace,
             cluster: "default".into(),
             surroundings: Surroundings::default(),
-            child: None,
             log: Arc::default(),
-            warnings: Arc::default(),
-            panics: Arc::default(),
-            reads_log: None,
+            process: None,
         }
     }
 
-    /// Starts the process; does not wait until it serves.
+    /// Starts a process, and does not wait until it serves.
     pub fn start(&mut self, binary: &Path, settings: &[(&str, &str)]) -> Result<(), String> {
-        let Surroundings { group, directory, log_to } = self.surroundings.clone();
-        let namespace = &self.namespace;
-        // Each of the programs replaces the one before, so that the sidecar has the process id of
-        // the first.
-        let mut script = String::new();
-        if let Some(group) = group {
-            script += &format!("echo $$ >{group} && ");
-        }
-        script += &format!("exec ip netns exec {} setpriv --pdeathsig KILL -- ", namespace.name);
-        // After `ip`, which changes mounts and may lose the working directory.
-        match directory {
-            Some(directory) => script += &format!("sh -c 'cd {directory} && exec \"$0\"' \"$0\""),
-            None => script += "\"$0\"",
-        }
-        if let Some(log_to) = &log_to {
-            script += &format!(" 2>{log_to}");
-        }
         let name = format!("node-{}", self.target.index);
-        // Before it can respond: what it shows is not to be taken for its predecessor's.
-        let life = Life { started: Instant::now(), ready: None, asked_to_leave: None, end: None };
-        self.target.lives().push(life);
-        self.target.incarnation.fetch_add(1, Relaxed);
-        let mut child = Command::new("sh")
-            .args(["-c", &script])
+        let peer = SocketAddr::from((self.namespace.data, PEER_PORT));
+
+        let mut command = Command::new("sh");
+        command
+            .args(["-c", &self.start_script()])
             .arg(binary)
             .env_clear()
             .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
-            .env("CLIENT_BIND", namespace.control.to_string())
+            .envs(listen_settings(self.target.http, peer))
             .env("CLIENT_INSECURE", "true")
-            .env("CLIENT_PORT", CLIENT_PORT.to_string())
-            .env("PEER_BIND", namespace.data.to_string())
-            .env("PEER_PORT", PEER_PORT.to_string())
             .env("SERVICE_DNS_NAME", SERVICE)
-            .env("MY_POD_IP", namespace.data.to_string())
+            .env("MY_POD_IP", peer.ip().to_string())
             .env("MY_POD_NAME", &name)
             .env("CLUSTER", &self.cluster)
             .env("SYNC_INTERVAL", "1s")
             .env("DRAIN_TIMEOUT", "5s")
             .envs(settings.iter().copied())
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            // Ctrl-C must reach the driver only, which then ends the nodes.
-            .process_group(0)
-            .spawn()
-            .map_err(|error| format!("{name}: {}: {error}", binary.display()))?;
-        let stderr = child.stderr.take().expect("it is piped");
+            // Ctrl-C must reach only this program, which then ends the nodes.
+            .process_group(0);
+
+        // Recorded first, so that no response of the new process is attributed to the old one.
+        self.target.record_start();
         let log = self.log.clone();
-        let warnings = self.warnings.clone();
-        let panics = self.panics.clone();
-        self.reads_log = Some(std::thread::spawn(move || {
-            for line in BufReader::new(stderr).lines().map_while(Result::ok) {
-                warnings.fetch_add(u32::from(line.contains("level=warn")), Relaxed);
-                panics.fetch_add(u32::from(line.contains("panicked")), Relaxed);
-                let mut log = log.lock().unwrap_or_else(PoisonError::into_inner);
-                if log.len() == LOG_LINES {
-                    log.pop_front();
-                }
-                log.push_back(line);
-            }
-        }));
-        self.child = Some(child);
+        let process = Process::spawn(&mut command, move |line| log.push(line))
+            .map_err(|error| format!("{name}: {}: {error}", binary.display()))?;
+
+        self.process = Some(process);
         self.target.serves.store(true, Relaxed);
         Ok(())
     }
 
-    /// The process id; 0 if it is not running.
-    pub fn pid(&self) -> u32 {
-        self.child.as_ref().map_or(0, Child::id)
+    /// A shell script that runs the binary `$0` in the namespace and the surroundings. Each program
+    /// in it replaces the one before, so that the sidecar keeps the process id of the shell.
+    fn start_script(&self) -> String {
+        let Surroundings { group, directory, log_to } = &self.surroundings;
+        let namespace = &self.namespace.name;
+
+        let mut script = String::new();
+        if let Some(group) = group {
+            script += &format!("echo $$ >{group} && ");
+        }
+        script += &format!("exec ip netns exec {namespace} setpriv --pdeathsig KILL -- ");
+        match directory {
+            // The `cd` comes after `ip`, which changes mounts and may lose the working directory.
+            Some(directory) => script += &format!("sh -c 'cd {directory} && exec \"$0\"' \"$0\""),
+            None => script += "\"$0\"",
+        }
+        if let Some(log_to) = log_to {
+            script += &format!(" 2>{log_to}");
+        }
+        script
     }
 
     /// Whether a process was started and not seen to end.
     pub fn is_started(&self) -> bool {
-        self.child.is_some()
+        self.process.is_some()
     }
 
-    /// How the process ended, if it has.
-    pub fn has_ended(&mut self) -> Option<ExitStatus> {
-        let status = self.child.as_mut()?.try_wait().ok()??;
-        self.child = None;
+    /// If the process has ended since the last call, records that and returns its exit status.
+    pub fn try_wait(&mut self) -> Option<ExitStatus> {
+        let status = self.process.as_mut()?.try_wait()?;
+        self.process = None;
         self.target.serves.store(false, Relaxed);
-        // It ends with the process, since nobody else can write to the log.
-        self.reads_log.take().map(JoinHandle::join);
-        let said = self.log(1).pop().unwrap_or_default();
-        let heirs = LAST_WORDS.iter().find(|(words, _)| said.contains(words));
-        let end = match heirs.filter(|_| status.success()) {
-            Some(&(_, heirs)) => End::HandedOver(heirs),
-            None => End::Lost,
+
+        let last_line = self.log.tail(1).concat();
+        let end = match EXIT_LINES.into_iter().find(|(text, _)| last_line.contains(text)) {
+            Some((_, promise)) if status.success() => promise,
+            _ => End::Lost,
         };
-        if let Some(life) = self.target.lives().last_mut() {
-            life.end = Some((Instant::now(), end));
-        }
+        self.target.record_end(end);
         Some(status)
     }
 
-    /// Sends the process a signal.
-    pub fn signal(&self, name: &str) -> Result<(), String> {
-        crate::network::run("sh", &["-c", &format!("kill -{name} {}", self.pid())]).map(drop)
-    }
-
-    /// Waits for the end of the process.
     pub fn wait_for_end(&mut self, limit: Duration) -> Result<ExitStatus, String> {
-        let began = Instant::now();
-        loop {
-            if let Some(status) = self.has_ended() {
-                return Ok(status);
-            }
-            if began.elapsed() > limit {
-                return Err(format!("node {} has not ended in {limit:?}", self.target.index));
-            }
-            std::thread::sleep(Duration::from_millis(2));
-        }
+        poll(limit, END_POLL_EVERY, || self.try_wait().ok_or(()))
+            .map_err(|()| format!("node {} has not ended in {limit:?}", self.target.index))
     }
 
-    /// How many others have everything that the process had, which ended last.
-    pub fn heirs(&self) -> usize {
-        match self.target.lives().last().and_then(|life| life.end) {
-            Some((_, End::HandedOver(heirs))) => heirs,
-            _ => 0,
+    /// To how many other nodes, at least, the ended process has said that it handed over its map.
+    pub fn handed_over_to(&self) -> usize {
+        match self.target.end() {
+            Some(End::HandedOver(peers)) => peers,
+            Some(End::Lost) | None => 0,
         }
     }
 
@@ -274,95 +165,102 @@ impl Node {
     pub fn kill(&mut self) -> Result<(), String> {
         self.target.serves.store(false, Relaxed);
         self.signal("KILL")?;
-        let status = self.wait_for_end(END_LIMIT)?;
-        match status.signal() {
-            Some(9) => Ok(()),
-            _ => {
-                Err(format!("node {} was to be killed, and ended with {status}", self.target.index))
-            }
+
+        let status = self.wait_for_end(KILL_LIMIT)?;
+        if status.signal() != Some(libc::SIGKILL) {
+            let index = self.target.index;
+            return Err(format!("node {index} was to be killed, and ended with {status}"));
         }
+        Ok(())
+    }
+
+    /// Sends SIGTERM, and waits until the process has exited successfully.
+    pub fn leave(&mut self, limit: Duration) -> Result<(), String> {
+        self.ask_to_leave()?;
+
+        let status = self.wait_for_end(limit)?;
+        if !status.success() {
+            return Err(format!("node {} was asked to leave: {status}", self.target.index));
+        }
+        Ok(())
     }
 
     /// Sends SIGTERM.
     pub fn ask_to_leave(&self) -> Result<(), String> {
-        if let Some(life) = self.target.lives().last_mut() {
-            life.asked_to_leave = Some(Instant::now());
-        }
+        self.target.record_request_to_leave();
+        self.signal("TERM")
+    }
 
-        // Starting a shell takes long enough for the last write to be pushed in the usual way.
+    pub fn signal(&self, name: &str) -> Result<(), String> {
         let index = self.target.index;
-        let pid =
-            self.child.as_ref().map(Pid::from_child).ok_or(format!("node {index} has ended"))?;
-        kill_process(pid, Signal::TERM).map_err(|error| format!("node {index}: SIGTERM: {error}"))
+        process::signal(self.pid()?, name)
+            .map_err(|error| format!("node {index}: SIG{name}: {error}"))
     }
+}
 
-    /// Sends SIGTERM, and waits until the process has exited.
-    pub fn leave(&mut self, limit: Duration) -> Result<(), String> {
-        self.ask_to_leave()?;
-        let status = self.wait_for_end(limit)?;
-        match status.code() {
-            Some(0) => Ok(()),
-            _ => Err(format!("node {} was asked to leave: {status}", self.target.index)),
+/// What the kernel reports.
+impl Node {
+    pub fn pid(&self) -> Result<u32, String> {
+        match &self.process {
+            Some(process) => Ok(process.pid()),
+            None => Err(format!("node {} has ended", self.target.index)),
         }
     }
 
-    /// The state letter in `/proc/PID/stat`: `T` means stopped.
-    pub fn state(&self) -> char {
-        stat_field(&format!("/proc/{}/stat", self.pid()), 3).unwrap_or('-')
+    fn proc_dir(&self) -> Option<ProcDir> {
+        self.process.as_ref().map(Process::proc_dir)
     }
 
-    /// Regular files that the process has open for writing.
+    /// Whether SIGSTOP has taken effect.
+    pub fn is_stopped(&self) -> bool {
+        self.proc_dir().and_then(|dir| dir.is_stopped()).unwrap_or(false)
+    }
+
+    pub fn cpu_ms(&self) -> u64 {
+        self.proc_dir().and_then(|dir| dir.cpu_ms()).unwrap_or(0)
+    }
+
+    /// How many file descriptors the process has open.
+    pub fn descriptors(&self) -> usize {
+        self.proc_dir().and_then(|dir| dir.descriptors()).unwrap_or(0)
+    }
+
+    /// The regular files that the process has open for writing.
     pub fn files_written(&self) -> Result<Vec<String>, String> {
-        let folder = format!("/proc/{}/fd", self.pid());
-        let entries = fs::read_dir(&folder).map_err(|error| format!("{folder}: {error}"))?;
+        let proc_dir = ProcDir::of(self.pid()?).path;
+        let folder = proc_dir.join("fd");
+        let descriptors =
+            fs::read_dir(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+
         let mut written = Vec::new();
-        for entry in entries.flatten() {
-            let path = entry.path();
-            // A descriptor may be closed meanwhile.
-            let Ok(metadata) = fs::metadata(&path) else { continue };
-            let info = path.to_string_lossy().replace("/fd/", "/fdinfo/");
-            let info = fs::read_to_string(info).unwrap_or_default();
-            let flags = info.lines().find_map(|line| line.strip_prefix("flags:"));
-            // The last octal digit has the access mode: 1 and 2 write.
-            let writes = flags.is_some_and(|flags| flags.trim().ends_with(['1', '2']));
-            if metadata.is_file() && writes {
-                let name = fs::read_link(&path).unwrap_or_default();
-                written.push(name.to_string_lossy().into_owned());
+        for descriptor in descriptors.flatten() {
+            let link = descriptor.path();
+            let info = proc_dir.join("fdinfo").join(descriptor.file_name());
+            if link.is_file() && is_open_for_writing(&info) {
+                written.push(fs::read_link(&link).unwrap_or_default().display().to_string());
             }
         }
         Ok(written)
     }
+}
 
-    /// The CPU time that the process has taken so far, known to 10 ms.
-    pub fn cpu_ms(&self) -> u64 {
-        cpu_ms(&format!("/proc/{}/stat", self.pid()))
+/// Reads a file of `/proc/PID/fdinfo`. It is missing if the descriptor was closed meanwhile.
+fn is_open_for_writing(info: &Path) -> bool {
+    let info = fs::read_to_string(info).unwrap_or_default();
+    let flags = info.lines().find_map(|line| line.strip_prefix("flags:"));
+    // The last octal digit is the access mode: 1 is O_WRONLY, 2 is O_RDWR.
+    flags.is_some_and(|flags| flags.trim().ends_with(['1', '2']))
+}
+
+/// What the sidecar reports.
+impl Node {
+    pub fn is_ready(&self) -> bool {
+        self.target.probe_ready()
     }
 
-    /// How many descriptors the process has open.
-    pub fn descriptors(&self) -> usize {
-        fs::read_dir(format!("/proc/{}/fd", self.pid())).map_or(0, Iterator::count)
-    }
-
-    /// The values of `/stats`; none if the node does not respond.
+    /// The values of `/stats`; empty if the node does not respond.
     pub fn stats(&self) -> HashMap<String, String> {
         http::stats(self.target.http)
-    }
-
-    /// The text of `/problems`; empty if it does not answer.
-    pub fn problems(&self) -> String {
-        let answer = http::request(self.target.http, "GET", "/problems", "", &[]);
-        answer.map(|answer| String::from_utf8_lossy(&answer.body).into_owned()).unwrap_or_default()
-    }
-
-    /// How long ago its last exchange with a peer was, according to `/peers`.
-    pub fn last_exchange_with(&self, peer: &Self) -> Option<Duration> {
-        let answer = http::request(self.target.http, "GET", "/peers", "", &[]).ok()?;
-        let text = String::from_utf8_lossy(&answer.body);
-
-        let address = format!("{}:", peer.namespace.data);
-        let line = text.lines().find(|line| line.starts_with(&address))?;
-        let age = line.split(' ').find_map(|field| field.strip_prefix("lastExchangeMs="))?;
-        age.parse().ok().map(Duration::from_millis)
     }
 
     /// A number in `/stats`; 0 if the node does not respond.
@@ -370,54 +268,19 @@ impl Node {
         self.stats().get(name).and_then(|value| value.parse().ok()).unwrap_or(0)
     }
 
-    /// Whether it is ready to serve.
-    pub fn is_ready(&self) -> bool {
-        self.target.is_ready()
+    /// The text of `/problems`; empty if the node does not respond.
+    pub fn problems(&self) -> String {
+        let response = http::client(self.target.http).get("/problems");
+        response.map(|response| response.text()).unwrap_or_default()
     }
 
-    /// The latest lines of its log.
-    pub fn log(&self, lines: usize) -> Vec<String> {
-        let log = self.log.lock().unwrap_or_else(PoisonError::into_inner);
-        log.iter().skip(log.len().saturating_sub(lines)).cloned().collect()
-    }
+    /// How long ago its last exchange with a peer was, according to `/peers`.
+    pub fn last_exchange_with(&self, peer: &Self) -> Option<Duration> {
+        let peers = http::client(self.target.http).get("/peers").ok()?.text();
 
-    /// Forgets what its earlier processes have logged.
-    pub fn clear_log(&self) {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner).clear();
-    }
-
-    /// How many processes have run so far, and how many warnings they have logged.
-    pub fn warnings(&self) -> (u32, u32) {
-        (self.target.incarnation.load(Relaxed), self.warnings.load(Relaxed))
-    }
-
-    /// How many panics all its processes have logged.
-    pub fn panics(&self) -> u32 {
-        self.panics.load(Relaxed)
-    }
-
-    /// How many lines of its log contain this text.
-    pub fn logged(&self, text: &str) -> usize {
-        let log = self.log.lock().unwrap_or_else(PoisonError::into_inner);
-        log.iter().filter(|line| line.contains(text)).count()
-    }
-}
-
-/// A field of a `stat` file in `/proc`, numbered as in proc(5).
-pub fn stat_field<T: std::str::FromStr>(path: &str, number: usize) -> Option<T> {
-    fs::read_to_string(path).ok()?.rsplit_once(") ")?.1.split(' ').nth(number - 3)?.parse().ok()
-}
-
-/// User and system time from a `stat` file, which counts in ticks of 10 ms.
-pub fn cpu_ms(path: &str) -> u64 {
-    [14, 15].into_iter().filter_map(|number| stat_field::<u64>(path, number)).sum::<u64>() * 10
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        let address = format!("{}:", peer.namespace.data);
+        let line = peers.lines().find(|line| line.starts_with(&address))?;
+        let ms_ago = line.split(' ').find_map(|field| field.strip_prefix("lastExchangeMs="))?;
+        ms_ago.parse().ok().map(Duration::from_millis)
     }
 }

@@ -50,12 +50,11 @@ fn halt(run: &mut Run, index: usize, time: Duration) -> Result<(), String> {
     node.target.serves.store(false, std::sync::atomic::Ordering::Relaxed);
     node.signal("STOP")?;
     run.cluster.wait("the node is halted", Duration::from_secs(2), |cluster| {
-        let state = cluster.nodes[index].state();
-        ensure(state == 'T', || format!("its state is {state}"))
+        ensure(cluster.nodes[index].is_stopped(), || "it is not".into())
     })?;
     run.cluster.endure(time)?;
-    let state = run.cluster.nodes[index].state();
-    ensure(state == 'T', || format!("node {index} was to be halted, its state is {state}"))?;
+    let is_stopped = run.cluster.nodes[index].is_stopped();
+    ensure(is_stopped, || format!("node {index} was to be halted, and is not"))?;
     run.cluster.nodes[index].signal("CONT")
 }
 
@@ -81,7 +80,7 @@ fn sigstop_long(run: &mut Run) -> Result<Proof, Unfinished> {
     for key in &keys {
         common.ask(&first, Kind::Put, key, Some(format!("{key}-value")));
         run.cluster.wait("the value is everywhere", Duration::from_secs(5), |_| {
-            let answer = crate::http::request(last.http, "GET", &format!("/map/{key}"), "", &[]);
+            let answer = crate::http::client(last.http).get(&format!("/map/{key}"));
             ensure(answer.is_ok_and(|answer| answer.status == 200), || "it is not there".into())
         })?;
     }
@@ -99,7 +98,7 @@ fn sigstop_long(run: &mut Run) -> Result<Proof, Unfinished> {
     let isolated = Instant::now();
     node.signal("STOP")?;
     run.cluster.wait_for_each("is halted or not, as intended", |_, node| {
-        (node.state() == 'T') == (node.target.index == halted)
+        node.is_stopped() == (node.target.index == halted)
     })?;
     let stopped = Instant::now();
     for key in &keys {
@@ -131,7 +130,7 @@ pub fn rolling_restart(run: &mut Run) -> Result<Proof, Unfinished> {
         let began = Instant::now();
         run.cluster.nodes[index].leave(LEAVE_LIMIT)?;
         longest = longest.max(began.elapsed());
-        ensure(run.cluster.nodes[index].heirs() > 0, || {
+        ensure(run.cluster.nodes[index].handed_over_to() > 0, || {
             format!("node {index} exited without a peer's confirmation")
         })?;
         run.cluster.start(index)?;

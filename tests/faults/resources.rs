@@ -101,7 +101,7 @@ fn disk_full(run: &mut Run) -> Result<Proof, Unfinished> {
         surroundings.directory = Some(directory.clone());
         surroundings.log_to = Some("/dev/full".into());
     })?;
-    let pid = run.cluster.nodes[victim].pid();
+    let pid = run.cluster.nodes[victim].pid()?;
     let works_in = fs::read_link(format!("/proc/{pid}/cwd")).unwrap_or_default();
     ensure(works_in == disk.0, || format!("node {victim} works in {}", works_in.display()))?;
     run.cluster.endure(run.time / 2)?;
@@ -184,13 +184,18 @@ fn out_of_memory(run: &mut Run) -> Result<Proof, Unfinished> {
     let began = Instant::now();
     let mut written = 0;
     let status = loop {
-        if let Some(status) = run.cluster.nodes[victim].has_ended() {
+        if let Some(status) = run.cluster.nodes[victim].try_wait() {
             break status;
         }
         ensure(written < BULK_VALUES && began.elapsed() < FAULT_LIMIT, || {
             format!("node {victim} has taken {written} values and lives with {limit} bytes")
         })?;
-        let put = http::request(target.http, "PUT", &address(written), "", &vec![b'b'; BULK_BYTES]);
+        let put = http::client(target.http).request(
+            "PUT",
+            &address(written),
+            &[],
+            &vec![b'b'; BULK_BYTES],
+        );
         written += usize::from(put.is_ok());
         std::thread::sleep(Duration::from_millis(5));
     };
@@ -207,7 +212,12 @@ fn out_of_memory(run: &mut Run) -> Result<Proof, Unfinished> {
     let keys = run.cluster.nodes[victim].count("keys");
     // Later scenarios need not keep these large values.
     for index in 0..=written {
-        let _ = http::request(run.cluster.nodes[0].target.http, "PUT", &address(index), "", &[]);
+        let _ = http::client(run.cluster.nodes[0].target.http).request(
+            "PUT",
+            &address(index),
+            &[],
+            &[],
+        );
     }
     Ok(format!(
         "oom_kill {killed} at {limit} bytes, signal 9; node {victim} has all {keys} keys again"
@@ -260,7 +270,7 @@ fn no_threads(run: &mut Run) -> Result<Proof, Unfinished> {
 
 fn no_descriptors(run: &mut Run) -> Result<Proof, Unfinished> {
     let victim = run.cluster.nodes.len() - 1;
-    let pid = run.cluster.nodes[victim].pid();
+    let pid = run.cluster.nodes[victim].pid()?;
     let limits = fs::read_to_string(format!("/proc/{pid}/limits")).unwrap_or_default();
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"));
     let usual = line.and_then(|line| line.split_whitespace().next()).unwrap_or("1024").to_owned();
@@ -272,18 +282,18 @@ fn no_descriptors(run: &mut Run) -> Result<Proof, Unfinished> {
     };
     // Clients meet the limit that follows from it, unless peers have taken the rest already.
     let complaint = "open files";
-    let said_before = run.cluster.nodes[victim].logged(complaint);
+    let said_before = run.cluster.nodes[victim].log.lines_with(complaint);
     set(&limit.to_string())?;
     run.cluster.nodes[victim].target.serves.store(false, Relaxed);
     let held = hold_connections(run, victim, 3 * SPARE_DESCRIPTORS);
     let mut most = 0;
     run.cluster.wait("the node is out of descriptors", FAULT_LIMIT, |cluster| {
         most = most.max(cluster.nodes[victim].descriptors());
-        let said = cluster.nodes[victim].logged(complaint);
+        let said = cluster.nodes[victim].log.lines_with(complaint);
         ensure(said > said_before, || format!("{most} of {limit} descriptors are open"))
     })?;
     run.endure()?;
-    let said = run.cluster.nodes[victim].logged(complaint);
+    let said = run.cluster.nodes[victim].log.lines_with(complaint);
     set(&usual)?;
     drop(held);
     let seconds = serves_again(run, victim)?.as_secs_f64();

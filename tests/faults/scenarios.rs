@@ -190,7 +190,7 @@ impl Run<'_> {
         })?;
         let what = format!("a write at node {} reaches node {}", from.index, to.index);
         self.cluster.wait(&what, limit, |_| {
-            let answer = crate::http::request(to.http, "GET", &format!("/map/{key}"), "", &[]);
+            let answer = crate::http::client(to.http).get(&format!("/map/{key}"));
             ensure(answer.is_ok_and(|answer| answer.status == 200), || "it is not there".into())
         })
     }
@@ -336,7 +336,18 @@ fn execute(
         }
         run.cluster.endure(Duration::from_millis(50))?;
     }
-    let warnings = |run: &Run| -> Vec<_> { run.cluster.nodes.iter().map(Node::warnings).collect() };
+    let warnings = |run: &Run| -> Vec<_> {
+        run.cluster
+            .nodes
+            .iter()
+            .map(|node: &Node| {
+                (
+                    node.target.incarnation.load(std::sync::atomic::Ordering::Relaxed),
+                    node.log.warnings(),
+                )
+            })
+            .collect()
+    };
     let before = warnings(run);
     let proof = if is_busy {
         let (proof, share) = run.beside_neighbours(scenario.run)?;
@@ -363,10 +374,10 @@ fn execute(
     ensure(reused > 0, || "each exchange has taken a connection of its own".into())?;
     for node in &mut run.cluster.nodes {
         let index = node.target.index;
-        if let Some(status) = node.has_ended() {
+        if let Some(status) = node.try_wait() {
             return Err(Unfinished::Failed(format!("node {index} has ended: {status}")));
         }
-        let panics = node.panics();
+        let panics = node.log.panics();
         ensure(panics == 0, || format!("node {index} has logged {panics} panics"))?;
     }
     Ok((proof, equal_after))
@@ -448,5 +459,5 @@ fn is_named(index: usize, text: &str) -> bool {
 
 fn show_log(index: usize, cluster: &Cluster) {
     println!("   the end of the log of node {index}:");
-    cluster.nodes[index].log(LOG_LINES_SHOWN).iter().for_each(|line| println!("      {line}"));
+    cluster.nodes[index].log.tail(LOG_LINES_SHOWN).iter().for_each(|line| println!("      {line}"));
 }

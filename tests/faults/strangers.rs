@@ -7,8 +7,9 @@ use crate::cluster::Setup;
 use crate::history::{Kind, Outcome};
 use crate::http;
 use crate::load::Common;
-use crate::node::{PEER_PORT, Target};
+use crate::node::PEER_PORT;
 use crate::scenarios::{Proof, Run, Scenario, Unfinished, ensure, usual};
+use crate::target::Target;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -78,7 +79,7 @@ fn trip(common: &Common, from: &Target, to: &Target) -> Result<Duration, String>
     })?;
     let target = format!("/map/{key}?wait=1s");
     loop {
-        let status = match http::request(to.http, "GET", &target, "", &[]) {
+        let status = match http::client(to.http).get(&target) {
             Ok(answer) if answer.status == 200 => return Ok(began.elapsed()),
             Ok(answer) => answer.status.to_string(),
             Err(broken) => broken.to_string(),
@@ -147,7 +148,7 @@ impl Account {
             failures: FAILURES.iter().map(|name| number(name)).sum(),
             unproven: number("nRefusedUnproven"),
             busy: number("nRefusedBusy"),
-            lines: node.logged("exchange from") as u64,
+            lines: node.log.lines_with("exchange from") as u64,
         }
     }
 
@@ -221,7 +222,7 @@ fn strangers(run: &mut Run) -> Result<Proof, Unfinished> {
     let target = format!("/map/{REPLAYED}");
     for node in &run.cluster.nodes {
         let index = node.target.index;
-        let answer = http::request(node.target.http, "GET", &target, "", &[]);
+        let answer = http::client(node.target.http).get(&target);
         ensure(answer.is_ok_and(|answer| answer.status == 404), || {
             format!("node {index} has what was replayed")
         })?;

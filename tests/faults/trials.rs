@@ -42,8 +42,8 @@ fn wait_for_leaving(run: &mut Run, leaving: &[usize], heirs: usize) -> Result<()
     for &index in leaving {
         let node = &mut run.cluster.nodes[index];
         let status = node.wait_for_end(LEAVE_LIMIT)?;
-        let last = node.log(1).concat();
-        ensure(status.success() && node.heirs() >= heirs, || {
+        let last = node.log.tail(1).concat();
+        ensure(status.success() && node.handed_over_to() >= heirs, || {
             format!(
                 "node {index} left, and {heirs} others do not have everything: {status}: {last}"
             )

@@ -1,5 +1,7 @@
 //! The real binary, in processes that communicate over loopback.
 
+#[path = "../harness/mod.rs"]
+mod harness;
 mod support;
 mod http;
 mod api;

@@ -260,7 +260,7 @@ impl<'a, 'b> Deployment<'a, 'b> {
         for &pod in pods {
             let node = &mut self.run.cluster.nodes[pod];
             node.wait_for_end(LEAVE_LIMIT)?;
-            ensure(node.heirs() > 0, || format!("node {pod} has handed over to nobody"))?;
+            ensure(node.handed_over_to() > 0, || format!("node {pod} has handed over to nobody"))?;
         }
         Ok(())
     }
@@ -320,13 +320,15 @@ impl<'a, 'b> Deployment<'a, 'b> {
             Departure::Killed => node.kill(),
             Departure::Drained => {
                 node.leave(LEAVE_LIMIT)?;
-                ensure(node.heirs() == 2, || format!("node {pod} left, and peers lack something"))
+                ensure(node.handed_over_to() == 2, || {
+                    format!("node {pod} left, and peers lack something")
+                })
             }
             Departure::Halted => {
                 node.target.serves.store(false, Relaxed);
                 node.signal("STOP")?;
                 let halted = self.run.cluster.wait("a pod is halted", LOOK_UP_LIMIT, |cluster| {
-                    ensure(cluster.nodes[pod].state() == 'T', || format!("node {pod} is not"))
+                    ensure(cluster.nodes[pod].is_stopped(), || format!("node {pod} is not"))
                 });
                 halted.map(drop)
             }
@@ -396,7 +398,7 @@ impl<'a, 'b> Deployment<'a, 'b> {
             let node = &self.run.cluster.nodes[pod];
             if !node.is_started() {
                 self.run.cluster.start(pod)?;
-            } else if node.state() == 'T' {
+            } else if node.is_stopped() {
                 node.signal("CONT")?;
                 node.target.serves.store(true, Relaxed);
             }

@@ -2,7 +2,8 @@
 //! that it has reached the node: refusals, mostly.
 
 use super::{Attack, connect, dribble};
-use crate::http::Connection;
+use crate::harness::http::Connection;
+use crate::http;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::thread::ScopedJoinHandle;
@@ -44,7 +45,7 @@ pub fn attacks() -> Vec<Attack> {
 
 /// Writes what stays, so that it counts as what is there at the beginning.
 pub fn prepare(node: SocketAddr) -> io::Result<()> {
-    Connection::open(node)?.request("PUT", BIG.0, &vec![b'x'; BIG.1])?;
+    http::open(node)?.request("PUT", BIG.0, &[], &vec![b'x'; BIG.1])?;
     batches(node, &mut 0)
 }
 
@@ -137,9 +138,9 @@ fn malformed(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
         "PUT /map/a HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n-5\r\nvalue\r\n0\r\n\r\n",
         "PUT /map/a HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nvalueX\r\n0\r\n\r\n",
     ] {
-        let mut connection = Connection::open(node)?;
+        let mut connection = http::open(node)?;
         connection.send(request.as_bytes())?;
-        *applied += u64::from(connection.response()?.status == 400);
+        *applied += u64::from(connection.response_to("GET")?.status == 400);
     }
     Ok(())
 }
@@ -147,7 +148,7 @@ fn malformed(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
 fn huge_answers(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     let target = format!("/map?k=hostile-big{}", "&k=hostile-big".repeat(4000));
     for _ in 0..10 {
-        let response = Connection::open(node)?.request("GET", &target, b"")?;
+        let response = http::open(node)?.request("GET", &target, &[], b"")?;
         *applied += u64::from(response.status == 413);
     }
     Ok(())
@@ -157,11 +158,11 @@ fn foreign_pages(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     for header in
         ["Origin: http://evil.example", "Sec-Fetch-Site: cross-site", "Host: evil.example"]
     {
-        let mut connection = Connection::open(node)?;
+        let mut connection = http::open(node)?;
         let head =
             format!("PUT /map/hostile-page HTTP/1.1\r\n{header}\r\nContent-Length: 1\r\n\r\nx");
         connection.send(head.as_bytes())?;
-        *applied += u64::from(connection.response()?.status == 403);
+        *applied += u64::from(connection.response_to("GET")?.status == 403);
     }
     Ok(())
 }
@@ -178,7 +179,7 @@ fn resets(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
 }
 
 fn long_bodies(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
-    let response = Connection::open(node)?.request("PUT", "/map/a", &vec![b'x'; 2 * MIB])?;
+    let response = http::open(node)?.request("PUT", "/map/a", &[], &vec![b'x'; 2 * MIB])?;
     *applied += u64::from(response.status == 413);
     Ok(())
 }
@@ -187,7 +188,7 @@ fn over_quota(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     let value = vec![b'x'; MIB];
     let put = |index: usize| -> io::Result<u16> {
         let target = format!("/map/hostile-{}", index % OVER_QUOTA_KEYS);
-        Ok(Connection::open(node)?.request("PUT", &target, &value)?.status)
+        Ok(http::open(node)?.request("PUT", &target, &[], &value)?.status)
     };
     *applied += std::thread::scope(|scope| {
         let all: Vec<_> = (0..8).map(|index| scope.spawn(move || put(index))).collect();
@@ -205,31 +206,32 @@ fn batches(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
         "POST /map HTTP/1.1\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{form}",
         form.len()
     );
-    let mut connection = Connection::open(node)?;
+    let mut connection = http::open(node)?;
     connection.send(head.as_bytes())?;
-    *applied += u64::from(connection.response()?.status < 300);
+    *applied += u64::from(connection.response_to("GET")?.status < 300);
     for target in ["/keys?limit=1", "/keys", "/map?prefix=hostile-batch"] {
-        *applied += u64::from(connection.request("GET", target, b"")?.status < 300);
+        *applied += u64::from(connection.request("GET", target, &[], b"")?.status < 300);
     }
     std::thread::sleep(Duration::from_secs(1));
     Ok(())
 }
 
 fn terabyte(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
-    let mut connection = Connection::open(node)?;
+    let mut connection = http::open(node)?;
     connection.send(b"PUT /map/a HTTP/1.1\r\nContent-Length: 1000000000000\r\n\r\nx")?;
-    *applied += u64::from(connection.response()?.status == 413);
+    *applied += u64::from(connection.response_to("GET")?.status == 413);
     Ok(())
 }
 
 /// Sends a request on each of many new connections before it reads any response. Counts the successes.
 fn at_once(node: SocketAddr, count: usize, request: &[u8]) -> u64 {
     let send = |_| {
-        let mut connection = Connection::open(node).ok()?;
+        let mut connection = http::open(node).ok()?;
         connection.send(request).ok().map(|()| connection)
     };
     let connections: Vec<Connection> = (0..count).filter_map(send).collect();
-    let statuses = connections.into_iter().filter_map(|mut it| Some(it.response().ok()?.status));
+    let statuses =
+        connections.into_iter().filter_map(|mut it| Some(it.response_to("GET").ok()?.status));
     statuses.filter(|status| *status < 300).count() as u64
 }
 

@@ -3,6 +3,7 @@
 pub mod http_port;
 pub mod peer_port;
 
+use crate::harness::http::Endpoint;
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
@@ -19,7 +20,7 @@ pub struct Attack {
 }
 
 fn connect(server: SocketAddr) -> io::Result<TcpStream> {
-    crate::http::connect(server, SOCKET_LIMIT, SOCKET_LIMIT)
+    Endpoint { address: server, connect_timeout: SOCKET_LIMIT, io_timeout: SOCKET_LIMIT }.connect()
 }
 
 /// Writes a byte to each of them at a time, for a while. Returns how many were taken.

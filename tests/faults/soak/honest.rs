@@ -1,7 +1,8 @@
 //! Honest clients, as an application would be one: each has keys of its own, which it writes through one
 //! node, reads at once from there, and at times from another.
 
-use crate::http::{Connection, Response};
+use crate::harness::http::{Connection, Response};
+use crate::http;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -132,10 +133,10 @@ impl<'a> Client<'a> {
         loop {
             let mut connection = match self.connections.remove(&node) {
                 Some(connection) => connection,
-                None => Connection::open(node)?,
+                None => http::open(node)?,
             };
-            let response = connection.request(method, target, body)?;
-            if !response.closes {
+            let response = connection.request(method, target, &[], body)?;
+            if response.header("Connection") != Some("close") {
                 self.connections.insert(node, connection);
             }
             if matches!(response.status, 408 | 503) && began.elapsed() < REPEAT_FOR {

@@ -9,7 +9,8 @@ mod honest;
 mod process;
 
 use crate::attacker::{Attack, http_port, peer_port};
-use crate::http::Connection;
+use crate::harness::wait::poll;
+use crate::http;
 use process::Sidecar;
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
@@ -103,7 +104,7 @@ fn soak(time: Duration, sidecars: &[Sidecar], arguments: &[String]) -> std::io::
     http_port::prepare(sidecars[0].http)?;
     let mut quiet = honestly(sidecars, || sleep(ALONE_FOR));
     within(SETTLE_LIMIT, || are_equal(sidecars));
-    let before_kib: Vec<u64> = sidecars.iter().map(|one| one.kib("VmRSS")).collect();
+    let before_kib: Vec<u64> = sidecars.iter().map(|one| one.resident_kib()).collect();
     let before: Vec<_> = sidecars.iter().map(Sidecar::stats).collect();
     let cpu_ms: Vec<u64> = sidecars.iter().map(Sidecar::cpu_ms).collect();
     sidecars.iter().try_for_each(Sidecar::forget_peak)?;
@@ -113,7 +114,7 @@ fn soak(time: Duration, sidecars: &[Sidecar], arguments: &[String]) -> std::io::
     let mut record = honestly(sidecars, || applied = attack_meanwhile(arguments));
     let applied = applied?;
     let lasted = began.elapsed();
-    let peaks_kib: Vec<u64> = sidecars.iter().map(|one| one.kib("VmHWM")).collect();
+    let peaks_kib: Vec<u64> = sidecars.iter().map(|one| one.peak_resident_kib()).collect();
     let after: Vec<_> = sidecars.iter().map(Sidecar::stats).collect();
 
     println!(
@@ -195,7 +196,7 @@ fn soak(time: Duration, sidecars: &[Sidecar], arguments: &[String]) -> std::io::
     // What is still on its way would come after its deletion, and take memory.
     within(SETTLE_LIMIT, || are_equal(sidecars));
     for target in http_port::leftovers() {
-        Connection::open(sidecars[0].http)?.request("DELETE", &target, b"")?;
+        http::open(sidecars[0].http)?.request("DELETE", &target, &[], b"")?;
     }
     verdict
         .check(within(SETTLE_LIMIT, || are_equal(sidecars)), "all nodes hold the same in the end");
@@ -207,7 +208,7 @@ fn soak(time: Duration, sidecars: &[Sidecar], arguments: &[String]) -> std::io::
         &format!("{} of {all} values are lost, {} on each node", missing.len(), values.len()),
     );
     for (index, one) in sidecars.iter().enumerate() {
-        let is_small = || one.kib("VmRSS") <= before_kib[index] + GROWTH_LIMIT_KIB;
+        let is_small = || one.resident_kib() <= before_kib[index] + GROWTH_LIMIT_KIB;
         let is_small = within(SETTLE_LIMIT, is_small);
         let cpu_percent =
             one.cpu_ms().saturating_sub(cpu_ms[index]) as f64 / 10.0 / lasted.as_secs_f64();
@@ -215,7 +216,7 @@ fn soak(time: Duration, sidecars: &[Sidecar], arguments: &[String]) -> std::io::
             is_small,
             &format!(
                 "{} has {} KiB resident: {} at the beginning, {} at most; {cpu_percent:.0} % of a core",
-                one.name, one.kib("VmRSS"), before_kib[index], peaks_kib[index]
+                one.name, one.resident_kib(), before_kib[index], peaks_kib[index]
             ),
         );
         verdict.check(one.is_same_process(), &format!("{} is the same process", one.name));
@@ -304,9 +305,9 @@ fn missing(
 ) -> std::io::Result<Vec<String>> {
     let mut missing = Vec::new();
     for one in sidecars {
-        let mut connection = Connection::open(one.http)?;
+        let mut connection = http::open(one.http)?;
         for (key, value) in values {
-            let response = connection.request("GET", &format!("/map/{key}"), b"")?;
+            let response = connection.request("GET", &format!("/map/{key}"), &[], b"")?;
             if response.body != *value {
                 missing
                     .push(format!("{} has another value of {key}: {}", one.name, response.status));
@@ -318,16 +319,7 @@ fn missing(
 
 /// Waits until something holds; returns whether it did in time.
 fn within(limit: Duration, mut holds: impl FnMut() -> bool) -> bool {
-    let began = Instant::now();
-    loop {
-        if holds() {
-            return true;
-        }
-        if began.elapsed() > limit {
-            return false;
-        }
-        sleep(LOOK_EVERY);
-    }
+    poll(limit, LOOK_EVERY, || if holds() { Ok(()) } else { Err(()) }).is_ok()
 }
 
 /// A quantile of sorted times.

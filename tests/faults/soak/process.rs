@@ -1,58 +1,65 @@
-//! What the kernel and the node itself say of one sidecar.
+//! A sidecar that somebody else has started, and what the kernel and the sidecar report about it.
 
-use crate::node::{cpu_ms, stat_field};
+use crate::harness::procfs::ProcDir;
+use crate::http;
+use crate::node::PEER_PORT;
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 
+const HTTP_PORT: u16 = 80;
+
+/// The field of `/proc/PID/stat` that says when the process started, in ticks since boot.
+const START_TIME_FIELD: usize = 22;
+
 pub struct Sidecar {
     pub name: String,
-    pub pid: u32,
     pub http: SocketAddr,
     pub peer: SocketAddr,
-    /// When the process began, in the kernel's ticks since boot.
-    began: u64,
+    proc_dir: ProcDir,
+    /// Tells this process from a later one with the same id.
+    start_time: u64,
 }
 
 impl Sidecar {
-    /// From `NAME=PID=IP`.
+    /// From `NAME=PID=IP`; `None` if that is malformed or there is no such process.
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('=');
-        let name = parts.next()?;
-        let pid = parts.next()?.parse().ok()?;
-        let ip = parts.next()?;
-        let ip: IpAddr = ip.parse().ok()?;
-        let http = (ip, 80).into();
-        let peer = (ip, 46747).into();
-        Some(Self { name: name.to_owned(), pid, http, peer, began: began(pid)? })
+        let name = parts.next()?.to_owned();
+        let proc_dir = ProcDir::of(parts.next()?.parse().ok()?);
+        let ip: IpAddr = parts.next()?.parse().ok()?;
+
+        Some(Self {
+            name,
+            http: (ip, HTTP_PORT).into(),
+            peer: (ip, PEER_PORT).into(),
+            start_time: proc_dir.stat_field(START_TIME_FIELD)?,
+            proc_dir,
+        })
     }
 
     pub fn is_same_process(&self) -> bool {
-        began(self.pid) == Some(self.began)
+        self.proc_dir.stat_field(START_TIME_FIELD) == Some(self.start_time)
     }
 
-    /// A line of `/proc/PID/status` that is a number of KiB.
-    pub fn kib(&self, name: &str) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid));
-        let status = status.unwrap_or_default();
-        let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-        line.and_then(|line| line.split_whitespace().next()?.parse().ok()).unwrap_or(0)
+    pub fn resident_kib(&self) -> u64 {
+        self.proc_dir.resident_kib().unwrap_or(0)
     }
 
-    /// Resets the peak of its resident memory.
+    pub fn peak_resident_kib(&self) -> u64 {
+        self.proc_dir.status_kib("VmHWM").unwrap_or(0)
+    }
+
+    /// Resets [`Self::peak_resident_kib`], as proc(5) describes it.
     pub fn forget_peak(&self) -> std::io::Result<()> {
-        std::fs::write(format!("/proc/{}/clear_refs", self.pid), "5")
+        std::fs::write(self.proc_dir.path.join("clear_refs"), "5")
     }
 
     pub fn cpu_ms(&self) -> u64 {
-        cpu_ms(&format!("/proc/{}/stat", self.pid))
+        self.proc_dir.cpu_ms().unwrap_or(0)
     }
 
-    /// The values of `/stats`.
+    /// The values of `/stats`; empty if the sidecar does not respond.
     pub fn stats(&self) -> HashMap<String, String> {
-        crate::http::stats(self.http)
+        http::stats(self.http)
     }
-}
-
-fn began(pid: u32) -> Option<u64> {
-    stat_field(&format!("/proc/{pid}/stat"), 22)
 }

@@ -1,5 +1,6 @@
 //! Runs the real binary: nodes as child processes, and HTTP clients.
 //!
+//! This builds on `tests/harness`, and turns each of its errors into a panic that fails the test.
 //! Each node has an address of its own in 127.0.0.0/8, so that all nodes of a cluster use the same
 //! ports, as pods do. Nothing here waits for a fixed time: conditions are polled under a deadline.
 
@@ -13,20 +14,13 @@ mod polling;
 mod proxy;
 mod checks;
 
-pub use node::*;
-
-pub use cluster::*;
-
-pub use client::*;
-
-pub use feed::*;
-
-pub use process::*;
-
+pub use crate::harness::http::{Response, find, request_bytes};
 pub use addresses::*;
-
-pub use polling::*;
-
-pub use proxy::*;
-
 pub use checks::*;
+pub use client::*;
+pub use cluster::*;
+pub use feed::*;
+pub use node::*;
+pub use polling::*;
+pub use process::*;
+pub use proxy::*;

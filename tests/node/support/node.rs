@@ -1,132 +1,122 @@
-//! A sidecar, run as a child process.
+//! A sidecar that a test runs as a child process.
 
+use super::client::endpoint;
+use crate::harness::listen_settings;
+use crate::harness::process::Process;
+use crate::harness::procfs::ProcDir;
+use crate::harness::wait::poll;
 use crate::support::{
     Client, HANG_LIMIT, POLL_EVERY, Response, binary, binary_path, eventually, free_port,
     fresh_ips, map_target, same, signal,
 };
 use std::collections::HashMap;
-use std::io::{self, Read, Write};
-use std::net::{IpAddr, SocketAddr, TcpStream};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::net::{IpAddr, SocketAddr};
+use std::process::{Command, ExitStatus};
 use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex};
-use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How often a node is started again if its port is in use.
 const MAX_STARTS: u32 = 50;
+
+/// How often a starting node is asked whether it serves. Nearly every test waits for this.
+const START_POLL_EVERY: Duration = Duration::from_millis(1);
 
 /// A running sidecar. It is killed when dropped, and shows its log if its test is failing.
 pub struct Node {
     pub http: SocketAddr,
     pub peer: SocketAddr,
-    settings: Vec<(String, String)>,
-    /// A shell command that runs before the binary, such as `ulimit -n 64`.
-    before: Option<&'static str>,
-    child: Child,
-    log: Arc<Mutex<Vec<u8>>>,
-    log_reader: Option<JoinHandle<()>>,
+    launcher: Launcher,
+    process: Process,
 }
 
+/// Starting and stopping.
 impl Node {
     /// Starts a node, and waits until it serves HTTP.
     pub fn start(http: SocketAddr, peer: SocketAddr, settings: &[(&str, &str)]) -> Self {
         Self::start_after(None, http, peer, settings)
     }
 
-    /// Starts a node from a shell that first runs `before`.
+    /// Starts a node from a shell that first runs the command `before`.
     pub fn start_after(
         before: Option<&'static str>,
         http: SocketAddr,
         peer: SocketAddr,
         settings: &[(&str, &str)],
     ) -> Self {
-        let mut all: Vec<(String, String)> = [
-            ("CLIENT_BIND", http.ip().to_string()),
-            ("CLIENT_PORT", http.port().to_string()),
-            ("PEER_BIND", peer.ip().to_string()),
-            ("PEER_PORT", peer.port().to_string()),
-        ]
-        .map(|(name, value)| (name.to_owned(), value))
-        .to_vec();
-        all.extend(settings.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())));
-        let log = Arc::default();
-        let (child, log_reader) = spawn(before, &all, &log);
-        let mut node = Self { http, peer, settings: all, before, child, log, log_reader };
+        let addresses = listen_settings(http, peer).map(|(name, value)| (name.to_owned(), value));
+        let mut launcher = Launcher { before, settings: addresses.into(), log: Arc::default() };
+        launcher.set(settings);
+
+        let process = launcher.spawn();
+        let mut node = Self { http, peer, launcher, process };
         node.wait_for_http();
         node
     }
 
-    /// Starts a node that knows no peer.
+    /// Starts a node that knows no peer, unless the settings name one.
     pub fn alone(settings: &[(&str, &str)]) -> Self {
         Self::alone_after(None, settings)
     }
 
-    /// Starts a node that knows no peer from a shell that first runs `before`.
+    /// Like [`Self::alone`], from a shell that first runs the command `before`.
     pub fn alone_after(before: Option<&'static str>, settings: &[(&str, &str)]) -> Self {
         let ip = IpAddr::from(fresh_ips(1)[0]);
-        let http = free_port(&[ip]);
-        let peer = free_port(&[ip]);
-        let name = ip.to_string();
+        let http = SocketAddr::new(ip, free_port(&[ip]));
+        let peer = SocketAddr::new(ip, free_port(&[ip]));
+
+        let only_itself = ip.to_string();
+        let all_settings = [&[("SERVICE_DNS_NAME", only_itself.as_str())], settings].concat();
+        let node = Self::start_after(before, http, peer, &all_settings);
+
         let is_alone = settings.iter().all(|(name, _)| *name != "SERVICE_DNS_NAME");
-        let settings = [&[("SERVICE_DNS_NAME", name.as_str())], settings].concat();
-        let node = Self::start_after(before, (ip, http).into(), (ip, peer).into(), &settings);
         if is_alone {
-            // Until it knows that it is alone, it does not say that a key is absent.
+            // A node does not answer that a key is absent until it knows that it has no peers.
             node.wait_until_ready();
         }
         node
     }
 
+    /// Starts the node again after it has exited, with an empty log and these settings changed.
+    pub fn start_again(&mut self, settings: &[(&str, &str)]) {
+        self.launcher.set(settings);
+        self.launcher.log.lock().expect("nothing panics under the lock").clear();
+
+        self.process = self.launcher.spawn();
+        self.wait_for_http();
+    }
+
     fn wait_for_http(&mut self) {
         let mut starts = 1;
-        let began = Instant::now();
-        loop {
-            if responds(self.http) {
-                return;
+        let outcome = poll(*HANG_LIMIT, START_POLL_EVERY, || {
+            if self.is_healthy() {
+                return Ok(());
             }
-            if let Some(status) = self.child.try_wait().expect("it is our child") {
+
+            if let Some(status) = self.process.try_wait() {
+                // The port was free a moment ago, but a child process that another test was
+                // starting may have inherited the socket with which `free_port` tried it.
                 let log = self.log();
-                // The port was free a moment ago. But a child process that another test was
-                // starting may have inherited the socket that found that out.
-                assert!(
-                    log.contains("another process has it") && starts < MAX_STARTS,
-                    "the node ended: {status}: {log}"
-                );
+                let is_port_taken = log.contains("another process has it");
+                assert!(is_port_taken && starts < MAX_STARTS, "the node ended: {status}: {log}");
+
                 starts += 1;
-                (self.child, self.log_reader) = spawn(self.before, &self.settings, &self.log);
+                self.process = self.launcher.spawn();
             }
-            assert!(began.elapsed() < *HANG_LIMIT, "no response after the start: {}", self.log());
-            std::thread::sleep(Duration::from_millis(1));
-        }
-    }
-
-    pub fn pid(&self) -> u32 {
-        self.child.id()
-    }
-
-    pub fn log(&self) -> String {
-        String::from_utf8_lossy(&self.log.lock().expect("nobody panics under it")).into_owned()
-    }
-
-    /// Waits until it has logged this. What is counted is logged a little later.
-    pub fn wait_for_log(&self, text: &str) {
-        eventually(&format!("{text:?} is logged"), || {
-            let log = self.log();
-            if log.contains(text) { Ok(()) } else { Err(log) }
+            Err(())
         });
+        assert!(outcome.is_ok(), "no response after the start: {}", self.log());
     }
 
-    /// The number of lines that it has logged.
-    pub fn log_lines(&self) -> usize {
-        self.log().lines().count()
+    fn is_healthy(&self) -> bool {
+        let response = endpoint(self.http).get("/healthz");
+        response.is_ok_and(|response| response.status == 200 && response.body == b"ok\n")
     }
 
     /// Kills the process, so that its map is lost.
     pub fn kill(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        self.read_log_to_its_end();
+        self.process.kill();
+        self.assert_no_panic_is_logged();
     }
 
     /// Sends a signal such as `TERM`.
@@ -134,44 +124,58 @@ impl Node {
         signal(self.pid(), name);
     }
 
-    /// Stops the process until `CONT`. Its threads keep serving until one of them gets to the signal.
+    /// Stops the process until it gets the signal `CONT`.
     pub fn halt(&self) {
         self.signal("STOP");
+
+        // Each thread keeps serving until it has noticed the signal.
         eventually("all threads are stopped", || {
-            let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid())).unwrap();
-            let paths = threads.flatten().map(|thread| thread.path().join("stat"));
-            same(paths.flat_map(std::fs::read_to_string).all(|stat| stat.contains(") T ")), true)
+            let is_running = |thread: &ProcDir| thread.is_stopped() == Some(false);
+            same(self.thread_dirs().filter(is_running).count(), 0)
         });
     }
 
     /// Waits until the process has exited.
     pub fn wait_for_end(&mut self) -> ExitStatus {
-        let child = &mut self.child;
         let status = eventually("the end of the process", || {
-            child.try_wait().expect("it is our child").ok_or_else(|| "still running".to_owned())
+            self.process.try_wait().ok_or_else(|| "still running".to_owned())
         });
-        self.read_log_to_its_end();
+
+        self.assert_no_panic_is_logged();
         status
     }
+}
 
-    /// Starts it again after it has exited, with an empty store and with these settings changed.
-    pub fn start_again(&mut self, settings: &[(&str, &str)]) {
-        for &(name, value) in settings {
-            self.settings.retain(|(known, _)| known != name);
-            self.settings.push((name.to_owned(), value.to_owned()));
-        }
-        self.log.lock().expect("nobody panics under it").clear();
-        (self.child, self.log_reader) = spawn(self.before, &self.settings, &self.log);
-        self.wait_for_http();
+/// The log.
+impl Node {
+    pub fn log(&self) -> String {
+        self.launcher.log.lock().expect("nothing panics under the lock").clone()
     }
 
-    fn read_log_to_its_end(&mut self) {
-        if let Some(reader) = self.log_reader.take() {
-            let _ = reader.join();
-            assert!(std::thread::panicking() || !self.log().contains("panicked"), "{}", self.log());
-        }
+    /// Waits until the log contains this text. An event shows in `/stats` before it is logged.
+    pub fn wait_for_log(&self, text: &str) {
+        eventually(&format!("{text:?} is logged"), || {
+            let log = self.log();
+            if log.contains(text) { Ok(()) } else { Err(log) }
+        });
     }
 
+    /// The number of lines in the log.
+    pub fn log_lines(&self) -> usize {
+        self.log().lines().count()
+    }
+
+    fn assert_no_panic_is_logged(&self) {
+        // A second panic in a test that is failing already would abort all tests.
+        if !std::thread::panicking() {
+            let log = self.log();
+            assert!(!log.contains("panicked"), "{log}");
+        }
+    }
+}
+
+/// Requests.
+impl Node {
     pub fn client(&self) -> Client {
         Client::connect(self.http)
     }
@@ -191,17 +195,21 @@ impl Node {
         assert!([201, 204].contains(&response.status), "PUT of {key:?}: {response:?}");
     }
 
-    /// The value of a key, if it has one; a node that starts need not know.
+    /// The value of a key; `None` if it has none, or if the node is starting and cannot tell yet.
     pub fn get(&self, key: &str) -> Option<Vec<u8>> {
         let response = self.request("GET", &map_target(&[key]), &[]);
         match response.status {
+            200 => {
+                // The body is `KEY=VALUE\n`.
+                let value = key.len() + "=".len()..response.body.len() - "\n".len();
+                Some(response.body[value].to_vec())
+            }
             404 | 503 => None,
-            200 => Some(response.body[key.len() + 1..response.body.len() - 1].to_vec()),
             _ => panic!("GET of {key:?}: {response:?}"),
         }
     }
 
-    /// The value of a key as a text, for comparisons and messages.
+    /// The value of a key as text, for comparisons and messages.
     pub fn read(&self, key: &str) -> String {
         match self.get(key) {
             Some(value) => String::from_utf8_lossy(&value).into_owned(),
@@ -211,19 +219,12 @@ impl Node {
 
     /// The values of `/stats` by name.
     pub fn stats(&self) -> HashMap<String, String> {
-        let response = self.request("GET", "/stats", &[]);
-        assert_eq!(response.status, 200);
-        let text = String::from_utf8(response.body).expect("/stats is a text");
-        let fact = |line: &str| {
-            let (name, value) = line.split_once('=').expect("each line is name=value");
-            (name.to_owned(), value.to_owned())
-        };
-        text.lines().map(fact).collect()
+        endpoint(self.http).stats().expect("/stats responds with lines of name=value")
     }
 
     /// A number in `/stats`.
     pub fn count(&self, name: &str) -> u64 {
-        self.stats()[name].parse().expect("it is a number")
+        self.stats()[name].parse().expect("the value is a number")
     }
 
     pub fn is_ready(&self) -> bool {
@@ -233,60 +234,57 @@ impl Node {
     pub fn wait_until_ready(&self) {
         eventually("ready", || same(self.is_ready(), true));
     }
-
-    /// Its resident memory in KiB.
-    pub fn resident_kib(&self) -> u64 {
-        let path = format!("/proc/{}/status", self.pid());
-        let status = std::fs::read_to_string(path).expect("the process is running");
-        let line = status.lines().find(|line| line.starts_with("VmRSS:")).expect("there is VmRSS");
-        line.split_whitespace().nth(1).and_then(|kib| kib.parse().ok()).expect("it is a number")
-    }
 }
 
+/// What the process takes of the machine.
 impl Node {
-    /// The CPU time that it has used.
+    pub fn pid(&self) -> u32 {
+        self.process.pid()
+    }
+
+    pub fn resident_kib(&self) -> u64 {
+        self.process.proc_dir().resident_kib().expect("the process is running")
+    }
+
     pub fn cpu_ms(&self) -> u64 {
-        /// What Linux counts it in.
-        const TICKS_PER_SECOND: u64 = 100;
-        let path = format!("/proc/{}/stat", self.pid());
-        let stat = std::fs::read_to_string(path).expect("the process is running");
-        let after_name = stat.rsplit(')').next().expect("the name is in brackets");
-        let times = after_name.split_whitespace().skip(11).take(2);
-        let ticks: u64 = times.map(|time| time.parse::<u64>().expect("it is a number")).sum();
-        ticks * 1000 / TICKS_PER_SECOND
+        self.process.proc_dir().cpu_ms().expect("the process is running")
+    }
+
+    /// The number of its open file descriptors.
+    pub fn descriptors(&self) -> usize {
+        self.process.proc_dir().descriptors().expect("the process is running")
     }
 
     pub fn threads(&self) -> usize {
-        self.entries_of("task")
+        self.thread_dirs().count()
     }
 
-    /// The number of its open descriptors.
-    pub fn descriptors(&self) -> usize {
-        self.entries_of("fd")
+    fn thread_dirs(&self) -> impl Iterator<Item = ProcDir> {
+        let threads = std::fs::read_dir(self.process.proc_dir().path.join("task"));
+        threads.expect("the process is running").flatten().map(|dir| ProcDir { path: dir.path() })
     }
 
-    fn entries_of(&self, directory: &str) -> usize {
-        let path = format!("/proc/{}/{directory}", self.pid());
-        std::fs::read_dir(path).expect("the process is running").count()
-    }
-
-    /// The greatest number of threads and of resident KiB during `act`.
+    /// The greatest number of threads, and the most resident KiB, while `act` runs.
     pub fn peaks_while(&self, act: impl FnOnce()) -> (usize, u64) {
         std::thread::scope(|scope| {
-            let (stop, stopped) = std::sync::mpsc::channel::<()>();
-            let watching = scope.spawn(move || {
-                let mut peaks = (0, 0);
+            // Dropping the sender ends the sampling, even if `act` panics.
+            let (keep_sampling, stopped) = std::sync::mpsc::channel::<()>();
+            let sampler = scope.spawn(move || {
+                let mut most_threads = 0;
+                let mut most_kib = 0;
                 loop {
-                    peaks.0 = peaks.0.max(self.threads());
-                    peaks.1 = peaks.1.max(self.resident_kib());
+                    most_threads = most_threads.max(self.threads());
+                    most_kib = most_kib.max(self.resident_kib());
                     if stopped.recv_timeout(POLL_EVERY) != Err(RecvTimeoutError::Timeout) {
-                        return peaks;
+                        return (most_threads, most_kib);
                     }
                 }
             });
+
             act();
-            drop(stop);
-            watching.join().expect("the watch does not panic")
+
+            drop(keep_sampling);
+            sampler.join().expect("the sampler does not panic")
         })
     }
 }
@@ -300,47 +298,37 @@ impl Drop for Node {
     }
 }
 
-fn spawn(
-    before: Option<&str>,
-    settings: &[(String, String)],
-    log: &Arc<Mutex<Vec<u8>>>,
-) -> (Child, Option<JoinHandle<()>>) {
-    let mut command = match before {
-        None => binary(),
-        Some(before) => {
-            let mut shell = Command::new("/bin/sh");
-            shell.args(["-c", &format!("{before} && exec \"$0\""), binary_path()]).env_clear();
-            shell
-        }
-    };
-    let child = command.envs(settings.iter().map(|(name, value)| (name, value)));
-    let mut child = child
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the binary was built");
-    let mut stderr = child.stderr.take().expect("it is piped");
-    let log = log.clone();
-    let reader = std::thread::spawn(move || {
-        let mut buffer = [0; 4096];
-        while let Ok(read @ 1..) = stderr.read(&mut buffer) {
-            log.lock().expect("nobody panics under it").extend_from_slice(&buffer[..read]);
-        }
-    });
-    (child, Some(reader))
+/// How the processes of one node are started, and where their log goes.
+struct Launcher {
+    /// A shell command that runs before the binary, such as `ulimit -n 64`.
+    before: Option<&'static str>,
+    settings: HashMap<String, String>,
+    log: Arc<Mutex<String>>,
 }
 
-/// Whether a sidecar serves at this address.
-fn responds(http: SocketAddr) -> bool {
-    let ask = || -> io::Result<Vec<u8>> {
-        let mut stream = TcpStream::connect(http)?;
-        stream.set_read_timeout(Some(*HANG_LIMIT))?;
-        stream.write_all(b"GET /healthz HTTP/1.1\r\nConnection: close\r\n\r\n")?;
-        let mut response = Vec::new();
-        stream.read_to_end(&mut response)?;
-        Ok(response)
-    };
-    ask()
-        .is_ok_and(|response| response.starts_with(b"HTTP/1.1 200 ") && response.ends_with(b"ok\n"))
+impl Launcher {
+    /// Adds settings, or replaces them.
+    fn set(&mut self, settings: &[(&str, &str)]) {
+        for &(name, value) in settings {
+            self.settings.insert(name.to_owned(), value.to_owned());
+        }
+    }
+
+    fn spawn(&self) -> Process {
+        let mut command = match self.before {
+            None => binary(),
+            Some(before) => {
+                let mut shell = Command::new("/bin/sh");
+                shell.args(["-c", &format!("{before} && exec \"$0\""), binary_path()]).env_clear();
+                shell
+            }
+        };
+        command.envs(&self.settings);
+
+        let log = self.log.clone();
+        let append_to_log = move |line: &str| {
+            log.lock().expect("nothing panics under the lock").extend([line, "\n"]);
+        };
+        Process::spawn(&mut command, append_to_log).expect("the binary was built")
+    }
 }

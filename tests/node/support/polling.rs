@@ -1,8 +1,9 @@
 //! Conditions that are polled under a deadline.
 
+use crate::harness::wait::poll;
 use std::fmt::Debug;
 use std::sync::LazyLock;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How often a condition is checked.
 pub const POLL_EVERY: Duration = Duration::from_millis(5);
@@ -20,18 +21,12 @@ pub fn read_limit() -> Duration {
     HANG_LIMIT.min(Duration::from_secs(50))
 }
 
-/// Repeats `look` until it returns `Ok`; panics with its last state after [`HANG_LIMIT`].
+/// Repeats `check` until it returns `Ok`. After [`HANG_LIMIT`] it panics with the last error.
 #[track_caller]
-pub fn eventually<T>(what: &str, mut look: impl FnMut() -> Result<T, String>) -> T {
-    let began = Instant::now();
-    loop {
-        match look() {
-            Ok(found) => return found,
-            Err(state) if began.elapsed() > *HANG_LIMIT => {
-                panic!("not within {:?}: {what}; last state: {state}", *HANG_LIMIT)
-            }
-            Err(_) => std::thread::sleep(POLL_EVERY),
-        }
+pub fn eventually<T>(what: &str, check: impl FnMut() -> Result<T, String>) -> T {
+    match poll(*HANG_LIMIT, POLL_EVERY, check) {
+        Ok(found) => found,
+        Err(state) => panic!("not within {:?}: {what}; last state: {state}", *HANG_LIMIT),
     }
 }
 

@@ -1,5 +1,6 @@
 //! The binary under test, and processes in general.
 
+use crate::harness;
 use crate::support::HANG_LIMIT;
 use std::io::Write;
 use std::process::{Command, ExitStatus, Output, Stdio};
@@ -52,8 +53,8 @@ pub fn run_with_input(arguments: &[&str], environment: &[(&str, &str)], input: &
 
 /// Sends a signal such as `TERM` to a process.
 pub fn signal(pid: u32, name: &str) {
-    let status = Command::new("kill").arg(format!("-{name}")).arg(pid.to_string()).status();
-    assert!(status.expect("there is a kill command").success(), "kill -{name} {pid}");
+    let sent = harness::process::signal(pid, name);
+    assert!(sent.is_ok(), "kill -{name} {pid}: {sent:?}");
 }
 
 /// Allows this process, and the nodes that it starts from now on, thousands of connections.

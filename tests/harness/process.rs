@@ -1,0 +1,82 @@
+//! A child process whose log is captured, and which does not outlive its owner.
+
+use super::procfs::ProcDir;
+use rustix::process::{Pid, Signal, kill_process};
+use std::io::{self, BufRead, BufReader};
+use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
+use std::thread::JoinHandle;
+
+/// A child process. It is killed when dropped.
+pub struct Process {
+    child: Child,
+    /// `None` once the process has ended and all of its log has been delivered.
+    log_reader: Option<JoinHandle<()>>,
+}
+
+impl Process {
+    /// Starts the command. Another thread calls `on_log_line` with each line that the process
+    /// writes to stderr, without the line break.
+    pub fn spawn(
+        command: &mut Command,
+        on_log_line: impl FnMut(&str) + Send + 'static,
+    ) -> io::Result<Self> {
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
+        let mut child = command.spawn()?;
+
+        let stderr = child.stderr.take().expect("stderr is piped");
+        let log_reader = std::thread::spawn(move || read_log(stderr, on_log_line));
+        Ok(Self { child, log_reader: Some(log_reader) })
+    }
+
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    pub fn proc_dir(&self) -> ProcDir {
+        ProcDir::of(self.pid())
+    }
+
+    /// The exit status, if the process has ended. In that case its whole log has been delivered.
+    pub fn try_wait(&mut self) -> Option<ExitStatus> {
+        let status = self.child.try_wait().expect("the process is our child")?;
+
+        if let Some(log_reader) = self.log_reader.take() {
+            let _ = log_reader.join();
+        }
+        Some(status)
+    }
+
+    /// Ends the process with SIGKILL unless it has ended, and waits for the rest of its log.
+    pub fn kill(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+        self.try_wait();
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// Sends a signal, named as for kill(1), to any process.
+#[allow(dead_code, reason = "the benchmark sends no signals")]
+pub fn signal(pid: u32, name: &str) -> io::Result<()> {
+    let signal = match name {
+        "TERM" => Signal::TERM,
+        "INT" => Signal::INT,
+        "KILL" => Signal::KILL,
+        "STOP" => Signal::STOP,
+        "CONT" => Signal::CONT,
+        _ => panic!("the harness does not know the signal {name}"),
+    };
+    let pid = Pid::from_raw(pid as i32).ok_or(io::ErrorKind::InvalidInput)?;
+    Ok(kill_process(pid, signal)?)
+}
+
+fn read_log(stderr: ChildStderr, mut on_line: impl FnMut(&str)) {
+    for line in BufReader::new(stderr).split(b'\n').map_while(Result::ok) {
+        on_line(&String::from_utf8_lossy(&line));
+    }
+}
