@@ -155,7 +155,7 @@ journal "a later file decides what was deleted" disk/restore.rs 'if self.stage <
 mutation "a snapshot forgets what its node has seen" src/core/disk/restore.rs \
     'self.store.seen_revisions.restore(&seen)' 'drop(seen)' --test core_tests power_cuts::
 mutation "a snapshot forgets the processes before its writer" src/core/gossip/recovery.rs \
-    'if self.is_returning_from_file() { 0 }' 'if false { 0 }' --test core_tests snapshot::a_node_that
+    'if self.is_returning_from_file() { newest }' 'if false { newest }' --test core_tests snapshot::a_node_that
 mutation "a snapshot is sent before the peers were asked" src/core/gossip/recovery.rs \
     'store.root().count > 0' 'false' --test core_tests power_cuts::
 mutation "any peer vouches for a snapshot" src/core/gossip/recovery.rs \
@@ -167,7 +167,7 @@ mutation "half a comparison is a verdict on a snapshot" src/core/gossip/recovery
 mutation "a node is ready while it withholds its snapshot" src/core/exchange/receive.rs \
     ' && self.me.withholds_up_to.is_none()' '' --test core_tests snapshot::
 mutation "a restored node that is only ever called forgets its former ids" src/core/gossip/recovery.rs \
-    '!is_early && !me.is_isolated' '!is_early' --test core_tests snapshot::
+    'returning.is_overdue(uptime_ms) && !identity.is_isolated' 'returning.is_overdue(uptime_ms)' --test core_tests snapshot::
 mutation "what was seen after a snapshot counts for the next process" src/core/exchange/receive.rs \
     'revision.min(last)' 'revision.max(last)' --test core_tests snapshot::what
 mutation "a node is ready with deleted keys of its snapshot" src/core/exchange/receive.rs \
@@ -208,8 +208,8 @@ mutation "whoever calls a node can make it full" src/core/exchange/receive.rs \
                     store.record_refused(room);' 'if self.trusts_peer() || true {
                     store.record_refused(room);' --test core_tests exchange::full
 mutation "a full member keeps others from exiting" src/core/gossip/confirmations.rs \
-    'process.filled >= revision' 'process.filled > revision.max(1 << 60)' --test core_tests scheduler::members
-mutation "what found no room is sent again at once" src/core/gossip/peers.rs \
+    'process.filled_revision >= revision' 'process.filled_revision > revision.max(1 << 60)' --test core_tests scheduler::members
+mutation "what found no room is sent again at once" src/core/gossip/events.rs \
     'Some(_) if summary.is_full =>' 'Some(_) if summary.is_full && summary.sent > u64::MAX / 2 =>' --test core_tests exchange::full
 mutation "an exchange that left something out confirms" src/core/exchange/receive.rs \
     '!summary.peer_is_draining && !self.peer_misses;' '!summary.peer_is_draining;' --test core_tests exchange::turns
@@ -224,23 +224,23 @@ mutation "what was received before the drain is not handed over" src/core/store/
 mutation "a write while draining is not handed over" src/core/store/map.rs \
     'self.hand_over = self.hand_over.map(|_| self.revision);' '' --test core_tests store::writes
 mutation "a node is ready as soon as it starts" src/core/gossip/lifecycle.rs \
-    'age_ms >= self.ready_at_ms(members)' 'age_ms * 0 == 0' --lib lifecycle::
+    'uptime_ms >= self.ready_at_ms(members)' 'uptime_ms * 0 == 0' --lib lifecycle::
 mutation "a node waits for a ready peer for ever" src/core/gossip/lifecycle.rs \
-    'age_ms >= self.ready_at_ms(members)' 'age_ms == u64::MAX' --lib lifecycle::
+    'uptime_ms >= self.ready_at_ms(members)' 'uptime_ms == u64::MAX' --lib lifecycle::
 mutation "a node is ready after a while though its peers refuse it" src/core/gossip/lifecycle.rs \
-    'refused_at_ms + SILENT_TIMEOUTS' 'refused_at_ms * 0 + SILENT_TIMEOUTS' --test core_tests scenarios::roll_outs
+    'refused_at_ms + self.silence_ms()' 'refused_at_ms * 0 + self.silence_ms()' --test core_tests scenarios::roll_outs
 mutation "a newcomer that could not hear the others lets more of them become ready" src/core/gossip/lifecycle.rs \
-    'Ready::TimedOut if !self.is_timeout_set =>' 'Ready::TimedOut if false =>' --test core_tests scenarios::roll_outs
+    'if !self.timeout.is_extensible() {' 'if true {' --test core_tests scenarios::roll_outs
 mutation "two newcomers that let each other in are ready though the others refuse them" src/core/gossip/members.rs \
-    'self.is_admitted |= !summary.peer_is_starting;' 'self.is_admitted = true;' --test core_tests scenarios::roll_outs
+    'if !summary.peer_is_starting {' 'if true {' --test core_tests scenarios::roll_outs
 mutation "a look-up that finds nothing says that a node is alone" src/core/gossip/members.rs \
     'self.discovery.lists_us() && self.members.is_empty()' 'self.members.is_empty()' --test core_tests scheduler::discovery
-mutation "DNS: a failed look-up means that there is nobody" src/core/gossip/discovery.rs \
-    'Resolution::Unknown => None,' 'Resolution::Unknown => Some((Coverage::Empty, Vec::new())),' --test core_tests scenarios::promises
-mutation "DNS: one NXDOMAIN removes pods that respond" src/core/gossip/discovery.rs \
+mutation "DNS: a failed look-up means that there is nobody" src/core/gossip/service_name.rs \
+    'Self::Unknown => return None,' 'Self::Unknown => (Coverage::Empty, Vec::new()),' --test core_tests scenarios::promises
+mutation "DNS: one NXDOMAIN removes pods that respond" src/core/gossip/service_name.rs \
     'if coverage != Coverage::Complete {' 'if coverage == Coverage::Truncated {' --test core_tests scenarios::dns
-mutation "DNS: a cached NXDOMAIN is not waited for" src/core/gossip/discovery.rs \
-    'Resolution::Complete(_) | Resolution::NotYet' 'Resolution::Complete(_)' --test core_tests scenarios::dns
+mutation "DNS: a cached NXDOMAIN is not waited for" src/core/gossip/service_name.rs \
+    'Self::Complete(_) | Self::NotYet' 'Self::Complete(_)' --test core_tests scenarios::dns
 mutation "DNS: replicas=all goes by a stale list" src/core/gossip/confirmations.rs \
     'self.discovery.is_fresh(now_ms)' 'self.discovery.is_fresh(now_ms * 0)' --test core_tests scheduler::discovery
 mutation "DNS: an unlisted caller is looked up only once" src/core/gossip/members.rs \
@@ -253,55 +253,55 @@ cache() {
 cache "callers are not remembered" members.rs 'self.acquaintances.note(address, Source::Meeting, now_ms);' ''
 cache "what a peer names is ignored" members.rs 'self.acquaintances.note(address, Source::Hearsay, now_ms);' ''
 cache "an old answer removes the pods of a fresh one" members.rs 'if self.discovery.omits_us() {' 'if false {'
-cache "an omitted pod takes no introductions" members.rs '(self.discovery.omits_us() || self.listed()' '(self.listed()'
-cache "a pod whose peers are gone takes none" members.rs 'self.listed().all(|it| self.is_gone(it))' 'false'
-cache "every pod takes them" members.rs 'self.listed().all(|it| self.is_gone(it))' 'true'
-cache "contact prolongs an acquaintance" acquaintances.rs 'now_ms < it.expires_ms' 'now_ms < it.dropped_ms'
-cache "the next contact counts as the first" acquaintances.rs 'acquaintance.dropped_ms = now_ms + lifetime_ms;' ''
+cache "an omitted pod takes no introductions" members.rs 'self.discovery.omits_us() || self.listed()' 'self.listed()'
+cache "a pod whose peers are gone takes none" members.rs 'self.listed().all(|member| self.is_gone(member))' 'false'
+cache "every pod takes them" members.rs 'self.listed().all(|member| self.is_gone(member))' 'true'
+cache "contact prolongs an acquaintance" acquaintances.rs 'now_ms < acquaintance.expires_ms' 'now_ms < acquaintance.forgotten_ms'
+cache "the next contact counts as the first" acquaintances.rs 'acquaintance.forgotten_ms = now_ms + lifetime_ms;' ''
 cache "an unlisted pod counts like a listed one" confirmations.rs 'wanted.saturating_sub(listed_able)' 'wanted'
 cache "an unlisted pod never counts" confirmations.rs 'wanted.saturating_sub(listed_able)' '0'
-cache "an answer without the pod is believed" discovery.rs 'Resolution::Complete(_) | Resolution::NotYet' 'Resolution::NotYet'
+cache "an answer without the pod is believed" service_name.rs 'Self::Complete(_) | Self::NotYet' 'Self::NotYet'
 cache "the declared time is ignored" discovery.rs 'self.declared_cache_ms.is_some()' 'false'
 cache "the wait outlasts an older startup probe" discovery.rs 'self.declared_cache_ms.is_some()' 'true'
 cache "a pod that is ready by the clock denies keys" lifecycle.rs 'self.phase <= Phase::Doubting' 'self.phase < Phase::Doubting'
-cache "peers that DNS reveals late get no time" lifecycle.rs '|at_ms| at_ms + self.ready_timeout_ms' '|at_ms| at_ms + 1'
-cache "the only pod exits at once" lifecycle.rs '&& !awaits_successor' ''
+cache "peers that DNS reveals late get no time" lifecycle.rs 'hidden_at_ms + self.timeout.ms()' 'hidden_at_ms + 1'
+cache "the only pod exits at once" drain.rs '&& !awaits_successor' ''
 mutation "a node that starts says that a key is absent" src/core/gossip/lifecycle.rs \
     'self.is_searching() && !members.is_nobody_else()' 'false && !members.is_nobody_else()' --test core_tests scheduler::discovery
 mutation "a node that drains contacts only those that respond" src/core/gossip/lifecycle.rs \
     'Outreach::LastChance
         } else if' 'Outreach::Reachable
         } else if' --lib lifecycle::
-mutation "a node exits before others have everything" src/core/gossip/lifecycle.rs \
+mutation "a node exits before others have everything" src/core/gossip/drain.rs \
     'members.have_taken_over(revision)' '(members.have_taken_over(revision) || elapsed_ms > 0)' --lib lifecycle::
-mutation "writes are taken until the drain ends" src/core/gossip/lifecycle.rs \
-    'elapsed_ms >= drain.timeout_ms / 2' 'elapsed_ms >= drain.timeout_ms' --lib lifecycle::
-mutation "clients that go on writing keep a drain from ending" src/core/gossip/lifecycle.rs \
-    'is_late || has_heirs' 'is_late' --lib lifecycle::
-mutation "a write is taken after the last look at who has everything" src/core/gossip/lifecycle.rs \
-    'exit.is_some() || is_late' 'is_late' --lib lifecycle::
-mutation "a drain never ends" src/core/gossip/lifecycle.rs \
-    '(elapsed_ms >= drain.timeout_ms)' '(elapsed_ms == u64::MAX - drain.timeout_ms)' --lib lifecycle::
-mutation "a node that has met nobody waits for others" src/core/gossip/lifecycle.rs \
+mutation "writes are taken until the drain ends" src/core/gossip/drain.rs \
+    '>= self.timeout_ms / 2' '>= self.timeout_ms' --lib lifecycle::
+mutation "clients that go on writing keep a drain from ending" src/core/gossip/drain.rs \
+    'is_half_over || peers_hold_initial_writes' 'is_half_over' --lib lifecycle::
+mutation "a write is taken after the last look at who has everything" src/core/gossip/drain.rs \
+    'exit.is_some() || is_half_over' 'is_half_over' --lib lifecycle::
+mutation "a drain never ends" src/core/gossip/drain.rs \
+    'elapsed_ms >= self.timeout_ms' 'elapsed_ms == u64::MAX - self.timeout_ms' --lib lifecycle::
+mutation "a node that has met nobody waits for others" src/core/gossip/drain.rs \
     'is_list_current && members.has_always_been_alone()' 'is_list_current && !members.has_always_been_alone() && revision == 0' \
     --lib lifecycle::
 mutation "a signal that comes twice at once ends the drain" src/sys/signals.rs \
     'first == name && now' 'first != name && now' --lib signals::
 mutation "a node counts once for each of its addresses" src/core/gossip/confirmations.rs 'nodes.dedup();' '' --test core_tests scheduler::members
-mutation "a holder that no longer responds counts" src/core/gossip/members.rs \
-    'member.responded_in = None;' '' --test core_tests scheduler::members
+mutation "a holder that no longer responds counts" src/core/gossip/member.rs \
+    'self.responded_in_call = None;' '' --test core_tests scheduler::members
 mutation "a holder need not respond again after a newcomer" src/core/gossip/confirmations.rs \
-    'at >= self.newcomer_in' 'at >= self.newcomer_in.min(0)' --test core_tests scheduler::members
-mutation "nodes that all drain let each other go" src/core/gossip/confirmations.rs '0 => false,' '0 => self.all().iter().all(is_done),' --test core_tests scheduler::members
-mutation "the drain counts on what was confirmed before it" src/core/gossip/members.rs 'process.confirmed = 0;' '' --test core_tests scheduler::members
+    'call >= self.last_newcomer_call' 'call >= self.last_newcomer_call.min(0)' --test core_tests scheduler::members
+mutation "nodes that all drain let each other go" src/core/gossip/confirmations.rs '0 => false,' '0 => self.all().iter().all(needs_no_more),' --test core_tests scheduler::members
+mutation "the drain counts on what was confirmed before it" src/core/gossip/processes.rs 'process.confirmed_revision = 0;' '' --test core_tests scheduler::members
 mutation "replicas=all counts who has not confirmed" src/core/gossip/confirmations.rs \
-    '!self.holds(it, revision)' '!self.holds(it, revision * 0)' --test core_tests scheduler::members
-mutation "a pod that is gone is said to be out of reach at once" src/core/gossip/peers.rs \
+    '!self.holds(member, revision)' '!self.holds(member, revision * 0)' --test core_tests scheduler::members
+mutation "a pod that is gone is said to be out of reach at once" src/core/gossip/peer.rs \
     'last_ms >= first_ms + SETTLED_MS' 'last_ms >= first_ms' --test core_tests scheduler::transitions
 mutation "an address that is missing from one answer has left" src/core/gossip/peers.rs \
-    'get_or_insert(now_ms) + SETTLED_MS' 'get_or_insert(now_ms)' --test core_tests scheduler::transitions
-mutation "what never responded is said to be back" src/core/gossip/peers.rs \
-    'has_joined, true) {' 'has_joined, true) && !was_failing {' --test core_tests scheduler::transitions
+    'unlisted_for_ms >= SETTLED_MS' 'unlisted_for_ms + SETTLED_MS >= SETTLED_MS' --test core_tests scheduler::transitions
+mutation "what never responded is said to be back" src/core/gossip/peer.rs \
+    '(Reported::FailingFromTheStart, Transition::Failing)' '(Reported::FailingAfterJoining, Transition::Failing)' --test core_tests scheduler::transitions
 mutation "a peer that has failed once waits for its round" src/core/gossip/scheduler.rs \
     'self.peers.suspects()' 'self.peers.suspects().take(0)' --test core_tests scheduler::transitions
 mutation "the peer may want more than was offered" src/core/exchange/receive.rs \
@@ -338,11 +338,11 @@ slow "each record is a piece by itself" src/core/exchange/mod.rs \
 promise() {
     mutation "$@" --test core_tests scenarios::promises
 }
-promise "nodes that drain count on each other" src/core/gossip/confirmations.rs '0 => false,' '0 => self.all().iter().all(is_done),'
+promise "nodes that drain count on each other" src/core/gossip/confirmations.rs '0 => false,' '0 => self.all().iter().all(needs_no_more),'
 promise "a node is counted once for each of its addresses" src/core/gossip/confirmations.rs 'nodes.dedup();' ''
-promise "a holder that was replaced still counts" src/core/gossip/confirmations.rs 'at >= self.newcomer_in' 'at >= self.newcomer_in.min(0)'
-promise "a holder that is gone still counts" src/core/gossip/members.rs 'member.responded_in = None;' ''
-promise "a node exits before others have everything, as the swarm sees it" src/core/gossip/lifecycle.rs \
+promise "a holder that was replaced still counts" src/core/gossip/confirmations.rs 'call >= self.last_newcomer_call' 'call >= self.last_newcomer_call.min(0)'
+promise "a holder that is gone still counts" src/core/gossip/member.rs 'self.responded_in_call = None;' ''
+promise "a node exits before others have everything, as the swarm sees it" src/core/gossip/drain.rs \
     'members.have_taken_over(revision)' '(members.have_taken_over(revision) || elapsed_ms > 0)'
 promise "nodes take writes until their drain ends" src/core/store/map.rs '    pub fn close(&mut self) {
         self.intake = self.intake.max(Intake::NoWrites);' '    pub fn close(&mut self) {'
@@ -418,31 +418,31 @@ mutation "growing requests take all memory and wait for each other" src/http/req
     'need.now <= free_to_grow' 'need.now <= free.max(free_to_grow)' --lib request_memory::
 mutation "a table never shrinks" src/core/store/shards.rs \
     'MAX_SLOTS_PER_ENTRY: usize = 4;' 'MAX_SLOTS_PER_ENTRY: usize = 4096;' --lib shards::
-mutation "a second exchange is opened with a peer" src/core/gossip/pacing.rs \
+mutation "a second exchange is opened with a peer" src/core/gossip/flights.rs \
     'self.open.iter().any(|flight| flight.peer == *peer)' 'self.open.iter().all(|flight| flight.peer != *peer) && false' \
     --test core_tests scheduler::
-mutation "a head that does not respond is waited for" src/core/gossip/pacing.rs \
-    'now_ms + self.timeout_ms(took_ms)' 'now_ms + 100 * self.timeout_ms(took_ms)' --test core_tests scheduler::
-mutation "exchanges that take long leave no room" src/core/gossip/pacing.rs \
+mutation "a head that does not respond is waited for" src/core/gossip/flights.rs \
+    'now_ms + self.timeout_ms(last_duration_ms)' 'now_ms + 100 * self.timeout_ms(last_duration_ms)' --test core_tests scheduler::
+mutation "exchanges that take long leave no room" src/core/gossip/flights.rs \
     'late.min(MAX_LATE)' 'late.min(0)' --test core_tests scheduler::
-mutation "a busy peer has failed" src/core/gossip/peers.rs \
-    'now_ms + BUSY_BACK_OFF_MS;' 'now_ms + MIN_BACK_OFF_MS;' --test core_tests scheduler::back_off
-mutation "what a busy peer has left is forgotten until the next round" src/core/gossip/peers.rs \
-    'Outcome::Busy => {' 'Outcome::Busy => { peer.incomplete = 0;' --test core_tests scheduler::rounds
-mutation "a peer that always has more is asked for ever" src/core/gossip/peers.rs \
-    'peer.futile <= MAX_FUTILE' 'peer.incomplete > 0' --test core_tests scheduler::pacing
-mutation "a large map is fetched by rounds" src/core/gossip/peers.rs \
-    'peer.futile <= MAX_FUTILE' 'peer.incomplete <= MAX_FUTILE' --test core_tests scheduler::pacing
+mutation "a busy peer has failed" src/core/gossip/peer.rs \
+    'now_ms + BUSY_BACK_OFF_MS' 'now_ms + 1_000' --test core_tests scheduler::back_off
+mutation "what a busy peer has left is forgotten until the next round" src/core/gossip/peer.rs \
+    'self.back_off.retry_at(now_ms + BUSY_BACK_OFF_MS)' '{ self.incomplete_exchanges = 0; self.back_off.retry_at(now_ms + BUSY_BACK_OFF_MS) }' --test core_tests scheduler::rounds
+mutation "a peer that always has more is asked for ever" src/core/gossip/peer.rs \
+    'self.futile_exchanges <= MAX_FUTILE' 'self.incomplete_exchanges > 0' --test core_tests scheduler::pacing
+mutation "a large map is fetched by rounds" src/core/gossip/peer.rs \
+    'self.futile_exchanges <= MAX_FUTILE' 'self.incomplete_exchanges <= MAX_FUTILE' --test core_tests scheduler::pacing
 mutation "a refused caller is not looked up" src/core/gossip/scheduler.rs \
     'Event::Refused(_) => members.discovery.hurry(LOOK_UP_EVERY_MS, now_ms),' 'Event::Refused(_) => {}' --test core_tests scenarios::roll_outs
-mutation "truncated answers do not add up" src/core/gossip/discovery.rs \
+mutation "truncated answers do not add up" src/core/gossip/service_name.rs \
     'if coverage != Coverage::Complete {' 'if coverage == Coverage::Empty {' --test core_tests scenarios::convergence::shuffled
-mutation "rest: a node rests although nobody calls it" src/core/gossip/scheduler.rs \
-    'is_called && members' 'members' --test core_tests scenarios::rest
-mutation "rest: rounds form no ring" src/core/gossip/scheduler.rs \
-    'self.cycle.extend(self.peers.ring().next());' '' --test core_tests scenarios::rest
-mutation "rest: the interval outgrows the tombstones" src/core/gossip/scheduler.rs \
-    'tombstone_ttl_ms / 10' 'tombstone_ttl_ms' --test core_tests scenarios::rest
+mutation "rest: a node rests although nobody calls it" src/core/gossip/rounds.rs \
+    'self.rest.was_called_lately(now_ms) && members' 'members' --test core_tests scenarios::rest
+mutation "rest: rounds form no ring" src/core/gossip/rounds.rs \
+    'self.cycle.extend(peers.ring().next());' '' --test core_tests scenarios::rest
+mutation "rest: the interval outgrows the tombstones" src/core/gossip/rest.rs \
+    'tombstone_ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL' 'tombstone_ttl_ms' --test core_tests scenarios::rest
 mutation "an address that a peer has told proves something" src/core/exchange/mod.rs \
     'self.role == Role::Initiator && self.me.trusts_responder' 'self.role == Role::Initiator' \
     --test core_tests exchange::addresses
@@ -494,17 +494,17 @@ news "a peer that falls behind goes unnoticed" store/recent_updates.rs 'position
 news "what an exchange has brought is not passed on" news/reader.rs 'store.pass_on_again(item, self.height);' 'let _ = item;'
 news "a full head acknowledges" news/reader.rs '!is_stored && self.is_passing_on()' '!is_stored && false'
 news "a returning node takes old values" news/reader.rs 'if me.puts_off(' 'if false && me.puts_off('
-news "a late head stays" gossip/peers.rs ' && !self.is_late' ''
+news "a late head stays" gossip/peer.rs ' && !self.is_late' ''
 news "a flood is not batched" news/batching.rs '> limit' '> 1_000 * limit'
 news "a lag is compared key by key" store/recent_updates.rs 'undone == difference' 'undone == difference && false'
 news "version 1 is offered it" exchange/mod.rs 'has_reason && self.version > 1' 'has_reason'
-news "the rounds of a large group leave the ring" gossip/scheduler.rs 'is_flowing && was_in_order' 'is_flowing && was_in_order && false'
+news "the rounds of a large group leave the ring" gossip/rounds.rs 'self.has_news && self.is_in_order' 'self.has_news && self.is_in_order && false'
 mutation "only the first slice of a large shard is sent" src/core/exchange/reply.rs \
     'bucket.contains(next.first())' 'bucket.contains(next.first()) && false' --test core_tests exchange::turns
 mutation "a snapshot walks on through a rebuilt table" src/core/disk/snapshot.rs \
     'shard.has_lost(&self.cursor)' 'shard.has_lost(&self.cursor) && false' --test core_tests snapshot::
-mutation "a node rests before it has seen every peer" src/core/gossip/members.rs \
-    'it.seen_at == self.revision' 'it.seen_at <= self.revision' --test core_tests scenarios::rest
+mutation "a node rests before it has seen every peer" src/core/gossip/processes.rs \
+    'self.agreed_revision == revision' 'self.agreed_revision <= revision' --test core_tests scenarios::rest
 
 absence() {
     mutation "absence: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::absences
@@ -514,7 +514,7 @@ absence "a late deletion is purged at once" store/merge.rs 'if is_late &&' 'if f
 absence "receipts are not saved" disk/saver.rs '|receipt| !is_saved(receipt)' '|receipt| !is_saved(receipt) && false'
 absence "a node does not speak for its own past" store/merge.rs '[(self.node(), self.revision)]' '[(self.node(), 0)]'
 absence "a suspended machine is not isolated" store/isolation.rs '.max(wall_ms.saturating_sub(self.wall_ms))' '.max(wall_ms.min(self.wall_ms).min(0))'
-absence "a node that was cut off asks nobody first" gossip/recovery.rs 'withholds_up_to: Some(*newest)' 'withholds_up_to: Some(*newest).filter(|_| false)'
+absence "a node that was cut off asks nobody first" gossip/recovery.rs 'withholds_up_to: Some(newest)' 'withholds_up_to: Some(newest).filter(|_| false)'
 
 returning() {
     mutation "return: $1" "src/core/$2" "${@:3}" --test core_tests exchange::returning
@@ -526,7 +526,7 @@ returning "a hand-over leaves no receipt" exchange/reply.rs 'let is_last = self.
 returning "an empty peer gets everything" exchange/compare.rs 'if is_first_turn &&' 'if false && is_first_turn &&'
 returning "a tombstone that has run out is not missed" exchange/reply.rs 'if is_gone &&' 'if false && is_gone &&'
 returning "an old value is taken at once" exchange/receive.rs 'if self.me.puts_off(' 'if false && self.me.puts_off('
-mutation "return: news during a drain is saved unconfirmed" src/core/gossip/lifecycle.rs \
+mutation "return: news during a drain is saved unconfirmed" src/core/gossip/drain.rs \
     'store.close_to_peers();' '' --test core_tests scenarios::absences
 returning "an old tombstone voids the proof" store/map.rs 'if entry.is_tombstone() && !entry.is_early_end()' 'if false'
 returning "two isolated nodes are in touch" exchange/mod.rs '|| are_both_isolated {' '|| are_both_isolated && false {'

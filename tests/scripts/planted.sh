@@ -54,16 +54,16 @@ cached() { rule "$1" "${@:3}" "$2" dns_cache; }
 # fail then, and what it must say.
 changed() { rule "$1" "${@:4}" "^not ok - .*$3" released "$2"; }
 
-planted "a node exits before others have its writes" '^   FAILED: Lost:' src/core/gossip/lifecycle.rs \
+planted "a node exits before others have its writes" '^   FAILED: Lost:' src/core/gossip/drain.rs \
     'members.have_taken_over(revision)' '(members.have_taken_over(revision) || true)'
 planted "a write is acknowledged before others have it" '^   FAILED: Lost:' src/http/handler.rs \
     'if node.is_replicated(replicas.wanted, revision) {' 'if node.is_replicated(replicas.wanted, revision) || true {'
 planted "a node that has just started is ready" '^   FAILED: Early: it was ready' src/core/gossip/lifecycle.rs \
-    'age_ms >= self.ready_at_ms(members)' 'age_ms * 0 == 0'
+    'uptime_ms >= self.ready_at_ms(members)' 'uptime_ms * 0 == 0'
 planted "a node that starts says that a key is absent" '^   FAILED: Early: it did not say' src/core/gossip/lifecycle.rs \
     'self.is_searching() && !members.is_nobody_else()' 'false && !members.is_nobody_else()'
 cached "a DNS answer without the pod is believed" '^   FAILED: Early' src/core/gossip/lifecycle.rs \
-    'self.hidden_at_ms = Some(age_ms);' ''
+    'self.hidden_at_ms = Some(uptime_ms);' ''
 cached "pods that have met do not stay in touch" 'reaches node|handed over to nobody' src/core/gossip/members.rs \
     'self.acquaintances.contact_candidates();' ''
 planted "the version that came last wins" '^   FAILED: (Stale|Lost)|same map' src/core/store/merge.rs \

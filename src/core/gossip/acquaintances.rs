@@ -1,44 +1,49 @@
-//! Pods of the group that DNS does not list: those that have called us, and those that a peer named.
+//! Acquaintances: pods of the group that DNS does not list, but that have called us or that a peer
+//! has named.
 //!
-//! A DNS cache can be older than a whole roll-out, so pods that have met stay in touch for a while.
-//! Contact does not prolong that while. Staging and production often share a `CLUSTER` name, and one
-//! reused address must not join them for good.
+//! A DNS cache can be older than a whole roll-out, so pods that have met stay in touch for a
+//! limited time. Further contact does not prolong that time: staging and production often share a
+//! `CLUSTER` name, and one reused address must not join the two groups for good.
 
 /// The most addresses remembered. The oldest makes room.
 const MAX_ACQUAINTANCES: usize = 64;
 
-/// How an address came to our notice.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Source {
-    /// A peer has named it.
-    Hearsay,
-    /// It has called us, or responded to us.
-    Meeting,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Standing {
-    /// It is contacted once the node takes introductions.
-    Candidate,
-    Contacted,
-    /// Our calls have failed. Only a call of its own makes it a candidate again.
-    Silent,
+/// The unlisted addresses.
+pub(super) struct Acquaintances<P> {
+    /// Oldest first.
+    known: Vec<Acquaintance<P>>,
+    lifetime_ms: u64,
 }
 
 struct Acquaintance<P> {
     address: P,
     source: Source,
     standing: Standing,
-    /// From then on it is neither contacted nor named to others.
+    /// One lifetime after the first contact. From then on the address is neither called nor named
+    /// to others.
     expires_ms: u64,
-    /// An expired record stays until then, so that the next contact is not taken for the first.
-    dropped_ms: u64,
+    /// One lifetime after the latest contact. An expired record is kept until then, so that the
+    /// next contact is not mistaken for the first.
+    forgotten_ms: u64,
 }
 
-/// The unlisted addresses, oldest first; `P` is an address.
-pub(super) struct Acquaintances<P> {
-    known: Vec<Acquaintance<P>>,
-    lifetime_ms: u64,
+/// How an address came to our notice.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    /// A peer has named the address.
+    Hearsay,
+    /// The pod has called us, or has responded to us.
+    Meeting,
+}
+
+/// Whether we call an address.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    /// Not yet: only once DNS turns out not to be enough.
+    Candidate,
+    Contacted,
+    /// No longer, since our calls have failed. A call from the address makes it a candidate again.
+    Silent,
 }
 
 impl<P: Copy + Ord> Acquaintances<P> {
@@ -50,11 +55,11 @@ impl<P: Copy + Ord> Acquaintances<P> {
         self.known.is_empty()
     }
 
-    /// Notes that we have met this address, or were told of it.
+    /// Notes that we have met the pod at this address, or were told of it.
     pub fn note(&mut self, address: P, source: Source, now_ms: u64) {
         let lifetime_ms = self.lifetime_ms;
         let acquaintance = self.find_or_add(address, now_ms);
-        acquaintance.dropped_ms = now_ms + lifetime_ms;
+        acquaintance.forgotten_ms = now_ms + lifetime_ms;
 
         if source == Source::Meeting {
             acquaintance.source = source;
@@ -64,24 +69,24 @@ impl<P: Copy + Ord> Acquaintances<P> {
         }
     }
 
-    /// Contacts a caller whatever is known of it. A draining node does so, since any caller may be the
-    /// pod that replaces it, and what it takes up ends with it.
+    /// Contacts a caller even if its record has expired. This is for a draining node: any caller
+    /// may be the pod that replaces it, and the contact cannot outlast the drain.
     pub fn call_back(&mut self, address: P, now_ms: u64) {
         self.note(address, Source::Meeting, now_ms);
 
         let acquaintance = self.find_or_add(address, now_ms);
         acquaintance.standing = Standing::Contacted;
-        acquaintance.expires_ms = acquaintance.dropped_ms;
+        acquaintance.expires_ms = acquaintance.forgotten_ms;
     }
 
-    /// Our own call has reached this address, so we can vouch for it.
-    pub fn responded(&mut self, address: P) {
+    /// Our own call has reached this address, so we may name it to others.
+    pub fn record_response(&mut self, address: P) {
         if let Some(acquaintance) = self.find(address) {
             acquaintance.source = Source::Meeting;
         }
     }
 
-    pub fn fell_silent(&mut self, address: P) {
+    pub fn mark_silent(&mut self, address: P) {
         if let Some(acquaintance) = self.find(address) {
             acquaintance.standing = Standing::Silent;
         }
@@ -96,44 +101,53 @@ impl<P: Copy + Ord> Acquaintances<P> {
     }
 
     pub fn drop_forgotten(&mut self, now_ms: u64) {
-        self.known.retain(|it| now_ms < it.dropped_ms);
+        self.known.retain(|acquaintance| now_ms < acquaintance.forgotten_ms);
     }
 
     /// The addresses to treat as peers.
     pub fn contacted(&self, now_ms: u64) -> impl Iterator<Item = P> + '_ {
-        self.current(now_ms).filter(|it| it.standing == Standing::Contacted).map(|it| it.address)
+        self.unexpired(now_ms)
+            .filter(|acquaintance| acquaintance.standing == Standing::Contacted)
+            .map(|acquaintance| acquaintance.address)
     }
 
     /// The addresses to name to others, newest first. Hearsay is not passed on.
     pub fn met(&self, now_ms: u64) -> impl Iterator<Item = P> + '_ {
-        let is_met =
-            |it: &&Acquaintance<P>| it.source == Source::Meeting && it.standing != Standing::Silent;
-        self.current(now_ms).filter(is_met).map(|it| it.address)
+        self.unexpired(now_ms)
+            .filter(|acquaintance| acquaintance.source == Source::Meeting)
+            .filter(|acquaintance| acquaintance.standing != Standing::Silent)
+            .map(|acquaintance| acquaintance.address)
     }
 
-    fn current(&self, now_ms: u64) -> impl Iterator<Item = &Acquaintance<P>> {
-        self.known.iter().rev().filter(move |it| now_ms < it.expires_ms)
+    /// Newest first.
+    fn unexpired(&self, now_ms: u64) -> impl Iterator<Item = &Acquaintance<P>> {
+        self.known.iter().rev().filter(move |acquaintance| now_ms < acquaintance.expires_ms)
     }
 
     fn find(&mut self, address: P) -> Option<&mut Acquaintance<P>> {
-        self.known.iter_mut().find(|it| it.address == address)
+        self.known.iter_mut().find(|acquaintance| acquaintance.address == address)
     }
 
     fn find_or_add(&mut self, address: P, now_ms: u64) -> &mut Acquaintance<P> {
         self.drop_forgotten(now_ms);
         if self.find(address).is_none() {
-            if self.known.len() == MAX_ACQUAINTANCES {
-                self.known.remove(0);
-            }
-            let expires_ms = now_ms + self.lifetime_ms;
-            self.known.push(Acquaintance {
-                address,
-                source: Source::Hearsay,
-                standing: Standing::Candidate,
-                expires_ms,
-                dropped_ms: expires_ms,
-            });
+            self.add(address, now_ms);
         }
-        self.find(address).expect("it was just added")
+        self.find(address).expect("it was there, or has just been added")
+    }
+
+    fn add(&mut self, address: P, now_ms: u64) {
+        if self.known.len() == MAX_ACQUAINTANCES {
+            self.known.remove(0);
+        }
+
+        let expires_ms = now_ms + self.lifetime_ms;
+        self.known.push(Acquaintance {
+            address,
+            source: Source::Hearsay,
+            standing: Standing::Candidate,
+            expires_ms,
+            forgotten_ms: expires_ms,
+        });
     }
 }

@@ -1,9 +1,11 @@
-//! Which members hold our writes. Writes that wait for replicas and the drain rely on this.
+//! Which members hold our writes. The drain relies on this, and so do writes that await replicas.
 //!
-//! A confirmation comes from a complete exchange that we opened with a peer that is not draining. It
-//! counts once per process, and only while that process responds at a member's address.
+//! A *revision* counts the changes to our store. A peer *confirms* a revision, and so becomes a
+//! *holder* of it, in a complete exchange that we opened while the peer was not draining. A
+//! confirmation counts once per process, and only while the process responds at a member's address.
 
-use super::members::{Member, Members};
+use super::member::Member;
+use super::members::Members;
 use crate::core::sort::sort;
 use crate::core::store::Store;
 
@@ -11,51 +13,52 @@ use crate::core::store::Store;
 const DRAIN_CONFIRMATIONS: usize = 2;
 
 impl<P: Copy + Ord> Members<P> {
-    /// How many other nodes count as holding everything up to this revision, if `wanted` are needed.
+    /// How many other nodes count as holders of this revision, if `wanted` are needed.
     ///
-    /// An unlisted node may belong to another group of the same name. So it counts only in the place
-    /// of a listed one that is missing or cannot take the writes.
+    /// An unlisted node may belong to another group with the same `CLUSTER` name. So it counts only
+    /// in the place of a listed node that is missing or cannot take the writes.
     pub fn confirmations(&self, revision: u64, wanted: usize) -> usize {
         let holds = |member: &Member<P>| self.holds(member, revision);
-        let is_able = |member: &Member<P>| {
-            holds(member) || !self.is_gone(member) && !self.is_filled(member, revision)
-        };
         let all_holders = self.count_nodes(&holds);
         let listed_holders = self.count_nodes(&|member| member.is_listed && holds(member));
         if listed_holders == all_holders {
             return all_holders;
         }
 
-        let listed_able = self.count_nodes(&|member| member.is_listed && is_able(member));
-        all_holders.min(listed_holders + wanted.saturating_sub(listed_able))
+        let listed_able =
+            self.count_nodes(&|member| member.is_listed && self.can_hold(member, revision));
+        let places_for_unlisted = wanted.saturating_sub(listed_able);
+        all_holders.min(listed_holders + places_for_unlisted)
     }
 
-    /// The members that are not known to hold everything up to this revision. An unlisted one is waited
-    /// for only while it responds.
+    /// The members that are not known to hold this revision. An unlisted member is waited for only
+    /// while it responds.
     pub fn lacking(&self, revision: u64) -> impl Iterator<Item = P> + '_ {
-        let is_awaited = |it: &&Member<P>| it.is_listed || self.staying(it).is_some();
-        let lacks = move |it: &&Member<P>| !self.holds(it, revision) || self.needs_probe(it);
-        self.all().iter().filter(is_awaited).filter(lacks).map(|member| member.address)
+        self.all()
+            .iter()
+            .filter(|member| member.is_listed || self.staying_process(member).is_some())
+            .filter(move |member| !self.holds(member, revision) || self.needs_probe(member))
+            .map(|member| member.address)
     }
 
-    /// Whether every other pod holds everything up to this revision, going by a current list.
+    /// Whether every other pod holds this revision, going by a current list of pods.
     pub fn all_hold(&self, revision: u64, now_ms: u64) -> bool {
         let is_list_known = self.why_incomplete().is_none() && self.discovery.is_fresh(now_ms);
         let lists_anybody = self.discovery.lists_us() || self.listed().next().is_some();
         is_list_known && lists_anybody && self.lacking(revision).next().is_none()
     }
 
-    /// Whether enough nodes hold everything up to this revision for us to exit: two, or all that
-    /// stay and have room. At least one is needed, even if all members are draining too.
+    /// Whether enough nodes hold this revision for us to exit: two, or else all that stay and have
+    /// room. At least one holder is needed, even if all members are draining too.
     pub fn have_taken_over(&self, revision: u64) -> bool {
-        let is_done = |member: &Member<P>| {
+        let needs_no_more = |member: &Member<P>| {
             self.process(member).is_some_and(|process| process.is_draining)
-                || self.is_filled(member, revision)
+                || self.has_taken_what_fits(member, revision)
                 || self.holds(member, revision)
         };
         match self.confirmations(revision, DRAIN_CONFIRMATIONS) {
             0 => false,
-            holders => holders >= DRAIN_CONFIRMATIONS || self.all().iter().all(is_done),
+            holders => holders >= DRAIN_CONFIRMATIONS || self.all().iter().all(needs_no_more),
         }
     }
 
@@ -64,31 +67,44 @@ impl<P: Copy + Ord> Members<P> {
         if self.is_nobody_else() {
             store.note_alone();
         } else if store.awaits_confirmation() {
-            let confirmed = |member| self.process(member).map_or(0, |process| process.confirmed);
-            store.confirmed_by_all(self.listed().map(confirmed).min().unwrap_or(0));
+            let revisions = self.listed().map(|member| match self.process(member) {
+                Some(process) => process.confirmed_revision,
+                None => 0,
+            });
+            store.confirmed_by_all(revisions.min().unwrap_or(0));
         }
     }
 
     /// How many changes up to this revision no other node is known to hold.
     pub fn unconfirmed(&self, revision: u64) -> u64 {
-        let staying = self.all().iter().filter_map(|member| self.staying(member));
-        let confirmed = staying.map(|process| process.confirmed).max();
+        let staying = self.all().iter().filter_map(|member| self.staying_process(member));
+        let confirmed = staying.map(|process| process.confirmed_revision).max();
         revision.saturating_sub(confirmed.unwrap_or(0))
     }
 
-    /// Whether the process at this address holds everything up to this revision. A newcomer may
-    /// have replaced a holder that was killed, so earlier holders have to respond again.
     fn holds(&self, member: &Member<P>, revision: u64) -> bool {
-        let is_still_there = member.responded_in.is_some_and(|at| at >= self.newcomer_in);
-        is_still_there && self.staying(member).is_some_and(|process| process.confirmed >= revision)
+        let Some(process) = self.staying_process(member) else { return false };
+
+        // A newcomer may have replaced a holder that was killed. So whoever confirmed before the
+        // newcomer appeared has to respond once more.
+        let is_still_there =
+            member.responded_in_call.is_some_and(|call| call >= self.last_newcomer_call);
+        is_still_there && process.confirmed_revision >= revision
     }
 
-    /// Whether it is full, and has taken what fits.
-    fn is_filled(&self, member: &Member<P>, revision: u64) -> bool {
-        self.staying(member).is_some_and(|process| process.filled >= revision)
+    /// Whether the member holds this revision, or can be expected to confirm it.
+    fn can_hold(&self, member: &Member<P>, revision: u64) -> bool {
+        let is_unable = self.is_gone(member) || self.has_taken_what_fits(member, revision);
+        !is_unable || self.holds(member, revision)
     }
 
-    /// How many processes are at the matching addresses. One that has not responded counts as another.
+    /// Whether the member is full, and has taken all of this revision that it has room for.
+    fn has_taken_what_fits(&self, member: &Member<P>, revision: u64) -> bool {
+        self.staying_process(member).is_some_and(|process| process.filled_revision >= revision)
+    }
+
+    /// How many different processes the matching members are. A member that has never responded
+    /// counts as a process of its own.
     fn count_nodes(&self, matches: &dyn Fn(&Member<P>) -> bool) -> usize {
         let mut nodes: Vec<u64> = Vec::new();
         let mut unknown = 0;

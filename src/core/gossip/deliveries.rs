@@ -1,130 +1,167 @@
-//! The scheduler's part in spreading news: it chooses the heads of the tree, and opens the exchanges
-//! that stand in for a link.
+//! The scheduler's part in spreading [news](crate::core::news).
+//!
+//! News travels down a tree, on kept connections called *links*. The peers that pass our news on
+//! to a part of the tree are its *heads*; a peer that cannot do so is a *leaf*. The scheduler
+//! chooses the heads, and opens an exchange where a link is missing: a *delivery* if the outbox
+//! asks for it, or a *follow-up* for a reason of the scheduler's own.
 
-use super::members::{DEAD_AFTER_FAILURES, Members};
-use super::peers::Outcome;
-use super::scheduler::{Purpose, Scheduler};
+use super::events::Outcome;
+use super::flights::Purpose;
+use super::member::Member;
+use super::members::Members;
+use super::scheduler::Scheduler;
 use crate::core::news::{Address, Delivery, MAX_DIRECT_PEERS, Outbox, forks};
 use crate::core::wire::Subtree;
 
 impl<P: Address> Scheduler<P> {
-    /// Replaces heads that are late, and brings the outbox up to date with the peers.
+    /// Replaces heads that are late, and brings the outbox's tree up to date with the peers.
+    // RENAME tend_tree update_tree
     pub fn tend_tree(&mut self, members: &Members<P>, outbox: &mut Outbox<P>, now_ms: u64) {
         self.notice_late_exchanges(now_ms);
-        let overdue = self.answers_due(outbox).filter(|&(_, due_ms)| now_ms >= due_ms);
-        for (peer, _) in overdue.collect::<Vec<_>>() {
-            self.note_late(peer);
-            // Only an exchange tells a dead peer from a slow one, or from a small MTU.
-            self.follow_up(peer);
-        }
+        self.notice_late_acks(outbox, now_ms);
 
-        if std::mem::take(&mut self.is_tree_outdated) {
-            let twins = members.second_addresses();
-            let mut peers = self.peers.active.clone();
-            peers.retain(|peer| !twins.contains(peer));
-
-            // A node that does not know its address is nobody's head, so any place will do.
-            let own = self.peers.own_place().or(peers.first().copied());
-            let may_forward = |peer: &P| self.peers.may_forward(peer);
-            outbox.set_forks(own.map_or_else(Vec::new, |own| forks(own, &peers, &may_forward)));
+        if self.is_tree_outdated {
+            self.is_tree_outdated = false;
+            self.rebuild_tree(members, outbox);
         }
     }
 
-    /// When the answers to `ack` are due, from the peers that are not late yet.
-    pub(super) fn answers_due<'a>(
+    fn rebuild_tree(&self, members: &Members<P>, outbox: &mut Outbox<P>) {
+        let second_addresses = members.second_addresses();
+        let mut peers = self.peers.active.clone();
+        peers.retain(|peer| !second_addresses.contains(peer));
+
+        // A node that does not know its address is nobody's head, so any place will do.
+        let own_place = self.peers.own_place().or(peers.first().copied());
+        let tree = match own_place {
+            Some(own) => forks(own, &peers, &|peer: &P| self.peers.may_forward(peer)),
+            None => Vec::new(),
+        };
+        outbox.set_forks(tree);
+    }
+
+    pub(super) fn notice_late_exchanges(&mut self, now_ms: u64) {
+        while let Some(peer) = self.flights.mark_next_late(now_ms) {
+            self.mark_late(peer);
+        }
+    }
+
+    fn notice_late_acks(&mut self, outbox: &Outbox<P>, now_ms: u64) {
+        let overdue: Vec<_> =
+            self.acks_due(outbox).filter(|&(_, due_ms)| now_ms >= due_ms).collect();
+        for (peer, _) in overdue {
+            self.mark_late(peer);
+            // Only an exchange tells a dead peer from a slow one, or from a path with a small MTU.
+            self.queue_follow_up(peer);
+        }
+    }
+
+    /// The peers that have yet to acknowledge news and are not late, each with its deadline.
+    pub(super) fn acks_due<'a>(
         &'a self,
         outbox: &'a Outbox<P>,
     ) -> impl Iterator<Item = (P, u64)> + 'a {
         outbox.unanswered().filter_map(|(address, since_ms)| {
             let peer = self.peers.get(&address).filter(|peer| !peer.is_late)?;
-            Some((address, since_ms + self.flights.timeout_ms(peer.took_ms)))
+            Some((address, since_ms + self.flights.timeout_ms(peer.last_duration_ms)))
         })
     }
 
-    pub(super) fn notice_late_exchanges(&mut self, now_ms: u64) {
-        while let Some(peer) = self.flights.next_late(now_ms) {
-            self.note_late(peer);
-        }
-    }
-
-    fn note_late(&mut self, peer: P) {
-        self.peers.entry(peer).is_late = true;
+    fn mark_late(&mut self, peer: P) {
+        self.peers.get_or_add(peer).is_late = true;
         self.is_tree_outdated = true;
     }
 
-    /// Calls a peer as soon as it is free.
-    fn follow_up(&mut self, peer: P) {
+    fn queue_follow_up(&mut self, peer: P) {
         if !self.follow_ups.contains(&peer) {
             self.follow_ups.push(peer);
         }
     }
 
     /// Brings our news to the peers that a node of an older release has delegated to us.
-    pub fn relay_known_update(&mut self, Subtree { tree, size }: Subtree) {
+    pub fn relay_known_update(&mut self, subtree: Subtree) {
         let is_small_group = self.peers.active.len() <= MAX_DIRECT_PEERS;
-        // The second tree only repeats the first, in an order that this node does not keep.
-        let size = match tree {
-            0 => size as usize,
-            _ if size > 0 && is_small_group => MAX_DIRECT_PEERS,
-            _ => 0,
+
+        // Older releases relay along two trees. The second only repeats the first, in an order
+        // that this node does not know. So it is served only where all peers can be called.
+        let peer_count = if subtree.tree == 0 {
+            subtree.size as usize
+        } else if subtree.size > 0 && is_small_group {
+            MAX_DIRECT_PEERS
+        } else {
+            0
         };
 
-        for peer in self.peers.ring().take(size).collect::<Vec<_>>() {
-            self.follow_up(peer);
+        let delegated: Vec<P> = self.peers.ring().take(peer_count).collect();
+        for peer in delegated {
+            self.queue_follow_up(peer);
         }
     }
 
-    /// The next peer that needs an exchange at once.
-    pub(super) fn next_delivery(&self, outbox: &Outbox<P>, now_ms: u64) -> Option<(Purpose, P)> {
-        if !self.flights.has_room(0) {
+    /// The next free peer that waits for a delivery or a follow-up.
+    pub(super) fn next_delivery(&self, outbox: &Outbox<P>, now_ms: u64) -> Option<(P, Purpose)> {
+        if !self.flights.has_room_for_delivery() {
             return None;
         }
         if let Some(peer) = outbox.peers_to_call().find(|peer| self.is_free(peer, now_ms)) {
-            return Some((Purpose::Delivery, peer));
+            return Some((peer, Purpose::Delivery));
         }
+
         let peer = self.follow_ups.iter().find(|peer| self.is_free(peer, now_ms))?;
-        Some((Purpose::FollowUp, *peer))
+        Some((*peer, Purpose::FollowUp))
     }
 
-    /// When the first of those that are waiting for their back-off can be called.
+    /// When the first back-off ends among the peers that wait for a delivery or a follow-up.
     pub(super) fn next_delivery_at_ms(&self, outbox: &Outbox<P>) -> Option<u64> {
-        let waiting = outbox.peers_to_call().chain(self.follow_ups.iter().copied());
-        let idle = waiting.filter(|peer| !self.flights.is_occupied(peer));
-        idle.filter_map(|peer| Some(self.peers.get(&peer)?.back_off_until_ms)).min()
+        outbox
+            .peers_to_call()
+            .chain(self.follow_ups.iter().copied())
+            .filter(|address| !self.flights.is_occupied(address))
+            .filter_map(|address| self.peers.get(&address))
+            .map(|peer| peer.back_off.until_ms())
+            .min()
     }
 
-    /// Tells the outbox how an exchange has ended, and notes what the peer is good for.
+    /// Tells the outbox how an exchange has ended, and notes whether the peer can be a head.
     pub(super) fn record_delivery(
         &mut self,
+        address: P,
+        purpose: Option<Purpose>,
+        outcome: Outcome,
         members: &Members<P>,
         outbox: &mut Outbox<P>,
-        (address, purpose): (P, Option<Purpose>),
-        outcome: Outcome,
     ) {
-        let peer = self.peers.entry(address);
         let delivery = match outcome {
             Outcome::Complete { .. } => Delivery::Whole,
             Outcome::Incomplete { .. } => Delivery::Partial,
-            _ if peer.failures >= DEAD_AFTER_FAILURES => Delivery::GivenUp,
+            _ if self.peers.get_or_add(address).back_off.is_long() => Delivery::GivenUp,
             _ => Delivery::Failed,
         };
-        let member = members.get(address).filter(|_| outcome.is_success());
-        let takes_news = member.and_then(|member| member.takes_news);
-        let is_futile = outbox.exchange_ended(address, delivery, takes_news == Some(true));
-        let Some(member) = member else { return };
+        let responder = if outcome.is_success() { members.get(address) } else { None };
+        let has_link = responder.is_some_and(|member| member.takes_news == Some(true));
+        let is_futile = outbox.exchange_ended(address, delivery, has_link);
 
-        let was_leaf = peer.is_leaf;
-        peer.is_leaf = match takes_news {
-            Some(takes_news) => !takes_news || member.is_full,
-            None => was_leaf || is_futile,
-        };
-        self.is_tree_outdated |= peer.is_leaf != was_leaf;
+        let Some(member) = responder else { return };
+        self.update_leaf_status(member, is_futile);
 
-        // One more exchange turns the new connection into a link, before a write has to wait for it.
-        let may_become_link = takes_news.is_none() && members.may_reuse_connection(address);
-        let is_wanted = outbox.has_branch(address) && !self.is_resting();
-        if may_become_link && is_wanted && purpose != Some(Purpose::FollowUp) {
-            self.follow_up(address);
+        // One more exchange turns a new connection into a link, before a write has to wait for it.
+        let may_become_link = member.takes_news.is_none() && members.may_reuse_connection(address);
+        let is_link_wanted = outbox.has_branch(address) && !self.is_resting();
+        if may_become_link && is_link_wanted && purpose != Some(Purpose::FollowUp) {
+            self.queue_follow_up(address);
         }
+    }
+
+    /// `is_futile` says that the outbox has found the peer useless as a head. This matters only
+    /// while the peer has not said whether it takes news.
+    fn update_leaf_status(&mut self, member: &Member<P>, is_futile: bool) {
+        let peer = self.peers.get_or_add(member.address);
+        let is_leaf = match member.takes_news {
+            Some(takes_news) => !takes_news || member.is_full,
+            None => peer.is_leaf || is_futile,
+        };
+
+        self.is_tree_outdated |= is_leaf != peer.is_leaf;
+        peer.is_leaf = is_leaf;
     }
 }

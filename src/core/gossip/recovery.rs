@@ -1,9 +1,13 @@
-//! How a node that was away rejoins its cluster.
+//! How a node that was away rejoins its cluster without bringing deleted keys back.
 //!
-//! It was cut off or halted for long, or has started from a snapshot. Either way it is an isolated node
-//! (see `store/isolation.rs`) that comes back. A restored one continues the revisions and checkpoints of
-//! the process that wrote the file. The file's age is never used: clocks are often wrong after a power
-//! cut, and a fresh file may come from a node that was cut off for days.
+//! A node was away if it was cut off or halted for long, or if it has started from a snapshot. It
+//! then presents itself as *isolated* (see `store/isolation.rs`), and each peer that it calls gives
+//! a *verdict*: which of the node's old entries were deleted meanwhile. Until the verdicts are in,
+//! the node *withholds* its old entries from its peers.
+//!
+//! A node that starts from a snapshot continues the revisions and checkpoints of the process that
+//! wrote the file. The file's age is never used: clocks are often wrong after a power cut, and a
+//! fresh file may come from a node that was cut off for days.
 
 use super::lifecycle::Outreach;
 use super::members::Members;
@@ -13,115 +17,105 @@ use crate::core::store::{Store, Version};
 /// How many predecessors of its process a node remembers.
 pub const MAX_FORMER_IDS: usize = 16;
 
-/// How long a returning node keeps others waiting for its entries, for the sake of a listed
-/// peer that does not answer. Half the default `READY_TIMEOUT`, so that files are merged before that.
+/// How long a returning node keeps others waiting for its entries because a listed peer has given
+/// no verdict. This is half the default `READY_TIMEOUT`, so that snapshots are merged in time.
 const MAX_WITHHOLDING_MS: u64 = 5_000;
 
-/// How long it keeps acting as isolated for such a peer, which makes every exchange more expensive.
+/// How long a returning node presents itself as isolated because a listed peer has given no
+/// verdict. It makes every exchange more expensive.
 const MAX_RECOVERY_MS: u64 = 600_000;
 
-/// What a node knows of its past. The default is that of a node without one.
+/// What a node knows of its past. The default is for a node that has none.
 #[derive(Clone, Default)]
 pub struct Recovery {
-    /// The processes whose store this one continues, newest first, each with its last revision. After
-    /// two crashes in a row, peers may know only an earlier one.
+    /// The node id and the last revision of each process whose store this one continues, newest
+    /// first. After two crashes in a row, peers may know only an earlier process.
     former_ids: Vec<(u32, u64)>,
     state: State,
 }
 
 #[derive(Clone, Default)]
 enum State {
-    /// It has had no exchange and no file, so nobody can have deleted its keys.
+    /// The node has had no exchange and no snapshot, so nobody can have deleted its keys.
     #[default]
     New,
-    /// The newest version that it had at its latest exchange.
-    Present(Version),
+    /// The node is in touch with its peers.
+    Present {
+        /// The newest version that the node had at its latest exchange.
+        newest: Version,
+    },
     Returning(Return),
 }
 
-/// The first peer to answer may be an empty newcomer, or have an equally stale file, and would spread
-/// deleted keys. Even one that remembers us may have seen less of us than another. So the node waits
-/// for the verdicts of all listed peers, unless an established one has every entry that is left.
+/// A return in progress.
+///
+/// One verdict is not enough. The first peer to answer may be an empty newcomer, or have an equally
+/// stale snapshot, and would spread deleted keys. Even a peer that remembers us may have seen less
+/// of us than another. So the node waits for the verdicts of all listed peers, unless an
+/// established peer has every entry that the node has left.
 #[derive(Clone, Default)]
 struct Return {
-    /// The newest version from before the absence, until the peers have shown what to drop.
+    /// The newest version from before the absence; `None` once the verdicts are in.
     withholds_up_to: Option<Version>,
     is_from_file: bool,
     first_exchange_ms: Option<u64>,
+    /// When an exchange first stayed incomplete. From then on a peer waits for what we withhold.
     first_incomplete_ms: Option<u64>,
     last_exchange_ms: u64,
-    /// The peers that have shown what to drop, and whether the exchange was complete.
-    verdicts: Vec<(u32, bool)>,
+    verdicts: Vec<Verdict>,
+}
+
+/// A peer has shown which of our old entries to drop.
+#[derive(Clone)]
+struct Verdict {
+    node: u32,
+    was_exchange_complete: bool,
 }
 
 impl Recovery {
     pub fn after_restore(former_ids: Vec<(u32, u64)>, store: &Store) -> Self {
-        let withholds_up_to = (store.root().count > 0).then(|| store.newest_version());
-        let state =
-            State::Returning(Return { withholds_up_to, is_from_file: true, ..Return::default() });
-        Self { former_ids, state }
+        let has_entries = store.root().count > 0;
+        let withholds_up_to = has_entries.then(|| store.newest_version());
+        let from_file = Return { withholds_up_to, is_from_file: true, ..Return::default() };
+        Self { former_ids, state: State::Returning(from_file) }
     }
 
-    /// The predecessors that the node's own files name.
-    pub fn ids_to_save(&self) -> Vec<(u32, u64)> {
-        let mut former_ids = self.former_ids.clone();
-        if former_ids.len() > MAX_FORMER_IDS {
-            // A node that keeps restarting in isolation is known only by its older ids.
-            former_ids.remove(if self.is_returning_from_file() { 0 } else { MAX_FORMER_IDS });
+    /// Adds the node's past to the identity that it presents in an exchange. If that identity is
+    /// isolated, a return begins.
+    // RENAME identity amend_identity
+    pub fn identity(&mut self, mut identity: Identity) -> Identity {
+        if identity.is_isolated {
+            self.begin_return();
         }
-        former_ids
-    }
+        let State::Returning(returning) = &mut self.state else { return identity };
 
-    fn is_returning_from_file(&self) -> bool {
-        matches!(self.state, State::Returning(Return { is_from_file: true, .. }))
-    }
-
-    /// Adds the node's past to how it presents itself in an exchange. A return begins if `me` is isolated.
-    pub fn identity(&mut self, mut me: Identity) -> Identity {
-        if let (State::Present(newest), true) = (&self.state, me.is_isolated) {
-            self.state =
-                State::Returning(Return { withholds_up_to: Some(*newest), ..Return::default() });
-        }
-        let State::Returning(it) = &mut self.state else { return me };
-
-        // The link has failed again before the return was over.
-        if me.age_ms.saturating_sub(it.last_exchange_ms) > me.tombstone_ttl_ms / 2 {
-            it.first_exchange_ms = None;
-            it.first_incomplete_ms = None;
-            it.verdicts.clear();
+        let uptime_ms = identity.age_ms;
+        let silence_ms = uptime_ms.saturating_sub(returning.last_exchange_ms);
+        if silence_ms > identity.tombstone_ttl_ms / 2 {
+            // The node was cut off again before its return was over.
+            returning.start_over();
         }
 
-        let since = |at_ms: Option<u64>| at_ms.map_or(0, |at_ms| me.age_ms.saturating_sub(at_ms));
-        let is_early = since(it.first_exchange_ms) < MAX_RECOVERY_MS;
-        if !is_early && !me.is_isolated {
+        if returning.is_overdue(uptime_ms) && !identity.is_isolated {
             self.state = State::New;
-            return me;
+            return identity;
         }
 
-        let may_withhold = is_early && since(it.first_incomplete_ms) < MAX_WITHHOLDING_MS;
-        me.withholds_up_to = it.withholds_up_to.filter(|_| may_withhold);
-        me.is_isolated = true;
-        me.former_ids.clone_from(&self.former_ids);
-        me
+        identity.withholds_up_to = returning.withheld_at(uptime_ms);
+        identity.is_isolated = true;
+        identity.former_ids.clone_from(&self.former_ids);
+        identity
     }
 
-    /// DNS lists no other pod. A node that has run all along then has nobody to ask, and must not keep
-    /// its successor waiting.
-    pub fn note_alone(&mut self) {
-        if !self.is_returning_from_file() {
-            self.state = State::New;
+    fn begin_return(&mut self) {
+        if let State::Present { newest } = self.state {
+            let returning = Return { withholds_up_to: Some(newest), ..Return::default() };
+            self.state = State::Returning(returning);
         }
     }
 
-    /// While peers wait for entries that the node withholds, it calls everyone. All have failed during an
-    /// absence, and their back-off may outlast the wait.
-    pub fn outreach(&self, age_ms: u64) -> Option<Outreach> {
-        let State::Returning(it) = &self.state else { return None };
-        let is_awaited = it.first_incomplete_ms.is_some_and(|ms| age_ms < ms + MAX_WITHHOLDING_MS);
-        (is_awaited && it.withholds_up_to.is_some()).then_some(Outreach::LastChance)
-    }
-
-    /// Records a finished exchange after `members` has. `is_trusted`: we opened it, with a listed peer.
+    /// Records a successful exchange, which `members` must have recorded already. An exchange
+    /// `is_trusted` if we opened it with a listed peer.
     pub fn record_exchange<P: Copy + Ord>(
         &mut self,
         members: &Members<P>,
@@ -129,18 +123,78 @@ impl Recovery {
         summary: &Summary,
     ) {
         let is_present = match &mut self.state {
-            State::Returning(it) => it.record_exchange(members, is_trusted, summary),
-            State::Present(_) => true,
-            // Until a call of its own has succeeded, it counts as isolated.
+            State::Returning(returning) => returning.record_exchange(members, is_trusted, summary),
+            State::Present { .. } => true,
+            // A new node counts as isolated until a call of its own has succeeded.
             State::New => is_trusted && summary.complete,
         };
-        if let Some(newest) = summary.newest_version.filter(|_| is_present) {
-            self.state = State::Present(newest);
+        if !is_present {
+            return;
         }
+
+        if let Some(newest) = summary.newest_version {
+            self.state = State::Present { newest };
+        }
+    }
+
+    /// Notes that DNS lists no other pod. A node that has run all along then has nobody to ask for
+    /// a verdict, and must not keep the pod that replaces it waiting.
+    pub fn note_alone(&mut self) {
+        if !self.is_returning_from_file() {
+            self.state = State::New;
+        }
+    }
+
+    /// While peers wait for entries that the node withholds, the node calls even failing peers.
+    /// All peers have failed during the absence, and their back-off may outlast the wait.
+    pub fn outreach(&self, uptime_ms: u64) -> Option<Outreach> {
+        let State::Returning(returning) = &self.state else { return None };
+        let waiting_since_ms = returning.first_incomplete_ms?;
+
+        let is_withholding = returning.withholds_up_to.is_some()
+            && uptime_ms < waiting_since_ms + MAX_WITHHOLDING_MS;
+        is_withholding.then_some(Outreach::LastChance)
+    }
+
+    /// The predecessors that the node names in its own snapshots.
+    pub fn ids_to_save(&self) -> Vec<(u32, u64)> {
+        let mut former_ids = self.former_ids.clone();
+        if former_ids.len() > MAX_FORMER_IDS {
+            // Peers know a node that keeps restarting in isolation only by its older ids.
+            let newest = 0;
+            let oldest = MAX_FORMER_IDS;
+            former_ids.remove(if self.is_returning_from_file() { newest } else { oldest });
+        }
+        former_ids
+    }
+
+    fn is_returning_from_file(&self) -> bool {
+        matches!(self.state, State::Returning(Return { is_from_file: true, .. }))
     }
 }
 
 impl Return {
+    fn start_over(&mut self) {
+        self.first_exchange_ms = None;
+        self.first_incomplete_ms = None;
+        self.verdicts.clear();
+    }
+
+    fn is_overdue(&self, uptime_ms: u64) -> bool {
+        self.first_exchange_ms.is_some_and(|first_ms| uptime_ms >= first_ms + MAX_RECOVERY_MS)
+    }
+
+    /// The version up to which entries are withheld at this uptime.
+    fn withheld_at(&self, uptime_ms: u64) -> Option<Version> {
+        let have_peers_waited_enough = self
+            .first_incomplete_ms
+            .is_some_and(|first_ms| uptime_ms >= first_ms + MAX_WITHHOLDING_MS);
+        if have_peers_waited_enough || self.is_overdue(uptime_ms) {
+            return None;
+        }
+        self.withholds_up_to
+    }
+
     /// Returns whether the return is over.
     fn record_exchange<P: Copy + Ord>(
         &mut self,
@@ -149,29 +203,42 @@ impl Return {
         summary: &Summary,
     ) -> bool {
         let Some(peer) = summary.peer else { return false };
-        self.first_exchange_ms.get_or_insert(summary.began_at_age_ms);
-        self.last_exchange_ms = summary.began_at_age_ms;
-        // Without DNS the node has had no chance to ask anyone.
-        if !summary.complete && (is_trusted || members.why_incomplete().is_none()) {
-            self.first_incomplete_ms.get_or_insert(summary.began_at_age_ms);
+        let began_ms = summary.began_at_age_ms;
+        self.first_exchange_ms.get_or_insert(began_ms);
+        self.last_exchange_ms = began_ms;
+
+        // While DNS does not answer, the node has no chance to ask for verdicts.
+        let can_ask_peers = is_trusted || members.why_incomplete().is_none();
+        if !summary.complete && can_ask_peers {
+            self.first_incomplete_ms.get_or_insert(began_ms);
         }
+
         // After progress, the next exchange reaches entries that this one did not.
-        if !is_trusted || (summary.is_cut_short && summary.purged + summary.taken > 0) {
+        let has_more_to_compare = summary.is_cut_short && summary.purged + summary.taken > 0;
+        if !is_trusted || has_more_to_compare {
             return false;
         }
 
-        let listed = || members.listed().map(|member| member.node);
-        self.verdicts.retain(|&(id, _)| id != peer && listed().any(|other| other == Some(id)));
-        self.verdicts.push((peer, summary.complete));
-        let has_verdict = |node| self.verdicts.iter().any(|(id, _)| Some(*id) == node);
-        let have_all_answered = listed().all(has_verdict);
-        let is_settled =
-            summary.is_cleared && !summary.peer_is_starting && !summary.peer_is_isolated;
-
-        if is_settled || have_all_answered {
+        self.add_verdict(members, Verdict { node: peer, was_exchange_complete: summary.complete });
+        let has_all_verdicts = members.listed().all(|member| self.has_verdict_of(member.node));
+        let is_peer_established = !summary.peer_is_starting && !summary.peer_is_isolated;
+        let is_vouched_for = summary.is_cleared && is_peer_established;
+        if is_vouched_for || has_all_verdicts {
             self.withholds_up_to = None;
         }
-        let are_all_complete = self.verdicts.iter().all(|&(_, is_complete)| is_complete);
-        is_settled && summary.complete || have_all_answered && are_all_complete
+
+        let were_all_complete = self.verdicts.iter().all(|verdict| verdict.was_exchange_complete);
+        (is_vouched_for && summary.complete) || (has_all_verdicts && were_all_complete)
+    }
+
+    /// Keeps only the latest verdict of each process, and none of processes that are gone.
+    fn add_verdict<P: Copy + Ord>(&mut self, members: &Members<P>, verdict: Verdict) {
+        let is_listed = |node| members.listed().any(|member| member.node == Some(node));
+        self.verdicts.retain(|earlier| earlier.node != verdict.node && is_listed(earlier.node));
+        self.verdicts.push(verdict);
+    }
+
+    fn has_verdict_of(&self, node: Option<u32>) -> bool {
+        self.verdicts.iter().any(|verdict| Some(verdict.node) == node)
     }
 }

@@ -5,8 +5,8 @@ use crate::support::{WALL_MS, store};
 use gossip_sidecar::Resolution::Complete;
 use gossip_sidecar::news::{Batch, Outbox};
 use gossip_sidecar::{
-    Action, Discovery, Errand, Event, Failure, Members, Outcome, Outreach, Scheduler, Store,
-    Subtree, Summary,
+    Action, Discovery, Environment, Errand, Event, Failure, Members, NameKind, Outcome, Outreach,
+    Scheduler, Store, Subtree, Summary,
 };
 
 /// A node whose only links are those that a test says it has.
@@ -24,7 +24,7 @@ impl Pod {
     fn with_peers(count: u32) -> Self {
         let mut pod = Self {
             scheduler: scheduler(HOUR_MS, 1),
-            members: Members::new(Discovery::new(&[false], 1_000, true)),
+            members: Members::new(Discovery::new(&[NameKind::Dns], 1_000, Environment::Pod)),
             outbox: Outbox::default(),
             store: store(1),
             links: Vec::new(),

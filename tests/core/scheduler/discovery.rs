@@ -4,12 +4,14 @@ use super::{OWN, scheduler};
 use gossip_sidecar::Resolution::{self, Complete, Foreign, NotYet, Truncated, Unknown};
 use gossip_sidecar::news::Outbox;
 use gossip_sidecar::{
-    Discovery, Event, Exit, Failure, Lifecycle, Limits, Members, Outreach, Store, Summary,
+    Discovery, Environment, Event, Exit, Failure, Lifecycle, Limits, Members, NameKind, Outreach,
+    ReadyTimeout, Store, Summary,
 };
 
 /// The members after one look-up of each name.
 fn after(answers: &[Resolution<u32>]) -> Members<u32> {
-    let mut members = Members::new(Discovery::new(&vec![false; answers.len()], 1_000, true));
+    let mut members =
+        Members::new(Discovery::new(&vec![NameKind::Dns; answers.len()], 1_000, Environment::Pod));
     for (name, answer) in answers.iter().enumerate() {
         members.looked_up(name, answer.clone(), 0);
     }
@@ -37,13 +39,13 @@ fn only_an_answer_with_our_address_and_no_other_means_alone() {
         (vec![Complete(vec![OWN, 1])], false, true),
     ] {
         let members = after(&answers);
-        let mut life = Lifecycle::new(10_000, false);
+        let mut life = Lifecycle::new(ReadyTimeout::Extensible(10_000));
         assert_eq!(life.may_lack_keys(&members), may_have_peers, "{answers:?}");
-        assert_eq!(life.become_ready(&members, false, 0).is_some(), is_alone, "{answers:?}");
+        assert_eq!(life.poll_readiness(&members, 0).is_some(), is_alone, "{answers:?}");
         assert_eq!(members.all_hold(1, 0), is_alone, "{answers:?}");
         let mut store = Store::new(1, 1, Limits { max_store_bytes: 4096, tombstone_ttl_ms: 1_000 });
         let _ = store.put("key", [1].into(), None, 1_000);
-        life.drain(&store, 0, 60_000);
+        life.begin_drain(&store, 0, 60_000);
         assert_eq!(
             life.poll_drain(&mut store, &members, 4_999),
             None,
@@ -138,7 +140,7 @@ fn look_ups_slow_down_at_rest_only_if_nothing_is_in_doubt() {
 
 #[test]
 fn a_slow_snapshot_does_not_use_up_the_wait_for_a_denied_name() {
-    let mut life = Lifecycle::new(10_000, false);
+    let mut life = Lifecycle::new(ReadyTimeout::Extensible(10_000));
     life.end_loading(true, 40_000);
     assert_eq!(life.ready_in_ms(&after(&[NotYet]), 40_000), Some(10_000));
 }
@@ -154,20 +156,30 @@ fn only_an_answer_that_should_list_the_pod_prolongs_its_wait() {
         (Unknown, 10_000),
     ] {
         let members = after(std::slice::from_ref(&answer));
-        assert_eq!(time_to_ready_ms(&members, false), wait_ms, "{answer:?}");
-        assert_eq!(time_to_ready_ms(&members, true), 10_000, "READY_TIMEOUT is obeyed");
+        assert_eq!(
+            time_to_ready_ms(&members, ReadyTimeout::Extensible(10_000)),
+            wait_ms,
+            "{answer:?}"
+        );
+        assert_eq!(
+            time_to_ready_ms(&members, ReadyTimeout::Fixed(10_000)),
+            10_000,
+            "READY_TIMEOUT is obeyed"
+        );
     }
 
-    for (is_literal, is_pod) in [(true, true), (false, false)] {
-        let mut members = Members::new(Discovery::new(&[is_literal], 1_000, is_pod));
+    for (name, environment) in
+        [(NameKind::Literal, Environment::Pod), (NameKind::Dns, Environment::Standalone)]
+    {
+        let mut members = Members::new(Discovery::new(&[name], 1_000, environment));
         members.looked_up(0, Complete(vec![1]), 0);
         scheduler(1_000, 1).update_members(&mut members, 0);
-        assert_eq!(time_to_ready_ms(&members, false), 10_000);
+        assert_eq!(time_to_ready_ms(&members, ReadyTimeout::Extensible(10_000)), 10_000);
     }
 }
 
-fn time_to_ready_ms(members: &Members<u32>, is_timeout_set: bool) -> u64 {
-    let mut life = Lifecycle::new(10_000, is_timeout_set);
-    let is_ready_at = |&age_ms: &u64| life.become_ready(members, false, age_ms).is_some();
+fn time_to_ready_ms(members: &Members<u32>, timeout: ReadyTimeout) -> u64 {
+    let mut life = Lifecycle::new(timeout);
+    let is_ready_at = |&age_ms: &u64| life.poll_readiness(members, age_ms).is_some();
     (0..60_000).step_by(200).find(is_ready_at).expect("time always ends the wait")
 }

@@ -3,7 +3,9 @@
 use super::{HOUR_MS, KNEW_IT, OWN, scheduler};
 use gossip_sidecar::Resolution::Complete;
 use gossip_sidecar::news::Outbox;
-use gossip_sidecar::{Discovery, Event, Failure, Members, Scheduler, Summary};
+use gossip_sidecar::{
+    Discovery, Environment, Event, Failure, Members, NameKind, Scheduler, Summary,
+};
 
 struct Pod {
     scheduler: Scheduler<u32>,
@@ -13,7 +15,7 @@ struct Pod {
 
 impl Pod {
     fn listing(addresses: &[u32]) -> Self {
-        let members = Members::new(Discovery::new(&[false], 1_000, true));
+        let members = Members::new(Discovery::new(&[NameKind::Dns], 1_000, Environment::Pod));
         let mut pod = Self { scheduler: scheduler(HOUR_MS, 1), members, now_ms: 0 };
         pod.scheduler.set_advertise_address(OWN);
         pod.look_up(addresses);

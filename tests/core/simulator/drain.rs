@@ -11,7 +11,7 @@ impl Simulator {
         it.store.drain();
         it.members.drain();
         let age_ms = it.now_ms(self.now_us);
-        it.lifecycle.drain(&it.store, age_ms, timeout_us / 1000);
+        it.lifecycle.begin_drain(&it.store, age_ms, timeout_us / 1000);
         let held = it.held.iter().map(|(key, held)| (key.clone(), held.version));
         it.to_hand_over = held.collect();
         let incarnation = it.incarnation;

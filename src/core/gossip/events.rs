@@ -1,0 +1,95 @@
+//! What the other threads tell the scheduler.
+//!
+//! *News* are recent writes, which nodes pass on along a tree: see [`crate::core::news`].
+
+use super::member::Failure;
+use crate::core::exchange::Summary;
+use crate::core::wire::Subtree;
+
+#[derive(Debug)]
+pub enum Event<P> {
+    /// The map has changed, by a write or by news. Further changes need no event while
+    /// [`Scheduler::knows_of_news`](super::Scheduler::knows_of_news).
+    News,
+    /// Only wakes the scheduler, since one of its inputs has changed: a DNS answer, the outreach,
+    /// or the outbox.
+    Changed,
+    /// An exchange has brought records that news should have brought earlier.
+    MissedNews,
+    /// A peer has asked us to repair our levels of the tree up to this height.
+    Repair(u8),
+    /// A peer of an older release has delegated a part of its relay tree to us.
+    Relay(Subtree),
+    /// The exchange that we opened with this address has ended, or failed for this reason.
+    Ended(P, Result<Outcome, Failure>),
+    /// Our wall clock or a peer's has jumped.
+    ClockWasSet,
+    /// Others reach us at this address.
+    AdvertiseAddress(P),
+    /// A peer with this address and node id has called us.
+    Heard(P, u32),
+    /// We have refused a call from this address. The caller may be a new pod with another key.
+    Refused(P),
+}
+
+impl<P> Event<P> {
+    /// What a successful exchange means for the scheduler, whoever opened it.
+    pub fn of_exchange(summary: &Summary) -> impl Iterator<Item = Self> {
+        let news = if summary.taken == 0 {
+            None
+        } else if summary.has_missed_news {
+            Some(Self::MissedNews)
+        } else {
+            Some(Self::News)
+        };
+        let repair = match summary.height_to_repair {
+            0 => None,
+            height => Some(Self::Repair(height)),
+        };
+        let relay = summary.subtree.map(Self::Relay);
+
+        [news, repair, relay].into_iter().flatten()
+    }
+}
+
+/// How an exchange that we opened has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Outcome {
+    /// Each side has everything that the other had.
+    Complete {
+        /// Whether the peer lacked anything that we had.
+        was_news: bool,
+    },
+    /// The exchange succeeded, but there was more to move than fits into one.
+    Incomplete {
+        /// Whether any record moved, in either direction.
+        was_news: bool,
+    },
+    /// The peer is at its connection limit.
+    Busy,
+    /// The peer could not be reached, or the exchange broke off.
+    Failed,
+    /// The address is our own.
+    OwnAddress,
+}
+
+impl Outcome {
+    /// The outcome of an exchange that did not fail.
+    pub fn of(summary: &Summary) -> Self {
+        match summary.peer {
+            Some(_) if summary.complete => Self::Complete { was_news: summary.given > 0 },
+            // Retrying at once would not make room in a full store.
+            Some(_) if summary.is_full => Self::Complete { was_news: false },
+            _ => Self::Incomplete { was_news: summary.given + summary.taken > 0 },
+        }
+    }
+
+    pub fn is_success(self) -> bool {
+        matches!(self, Self::Complete { .. } | Self::Incomplete { .. })
+    }
+
+    /// Whether the exchange succeeded and found nothing that the peer lacked.
+    pub(super) fn is_uneventful(self) -> bool {
+        self == Self::Complete { was_news: false }
+    }
+}

@@ -1,0 +1,158 @@
+//! The exchanges that this node has opened and that have not ended yet, and the limits on them.
+//!
+//! An exchange is *late* once it has taken much longer than usual. It goes on, but gives up its
+//! slot, so that a few dead peers do not delay the exchanges with the others.
+
+/// The most exchanges in flight, not counting late ones.
+const MAX_IN_FLIGHT: usize = 4;
+
+/// How many late exchanges may be in flight on top of that.
+const MAX_LATE: usize = 4;
+
+/// The most exchanges that a node has open at a time.
+pub const MAX_OPENED: usize = MAX_IN_FLIGHT + MAX_LATE;
+
+/// How many of the slots only deliveries of news may use.
+const RESERVED_FOR_DELIVERIES: usize = 2;
+
+/// No exchange is late before this time, since its threads may be waiting for a processor.
+pub const MIN_TIMEOUT_MS: u64 = 50;
+
+/// A distant peer gets this multiple of the time that its last exchange took.
+const LAST_DURATION_FACTOR: u64 = 3;
+
+/// The most time that a peer gets in that way: its last exchange may have been a large transfer.
+const MAX_TIMEOUT_MS: u64 = 2_000;
+
+/// All exchanges in flight, at most one for each peer.
+pub(super) struct Flights<P> {
+    open: Vec<Flight<P>>,
+    /// `None` until an exchange has succeeded.
+    usual_duration: Option<SmoothedDuration>,
+}
+
+/// An exchange in flight.
+pub(super) struct Flight<P> {
+    peer: P,
+    pub purpose: Purpose,
+    pub began_ms: u64,
+    late_at_ms: u64,
+    pub is_late: bool,
+}
+
+/// Why an exchange was opened.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// The timer has fired.
+    Round,
+    /// The outbox has news for the peer, and no link to send it on.
+    Delivery,
+    /// The scheduler itself has queued the peer for a call: see [`super::deliveries`].
+    FollowUp,
+    /// The last exchange with the peer was incomplete.
+    Continuation,
+    /// The peer is new, has begun to fail, or may be a load balancer.
+    Check,
+}
+
+impl<P: Copy + PartialEq> Flights<P> {
+    pub fn new() -> Self {
+        Self { open: Vec::new(), usual_duration: None }
+    }
+
+    /// `last_duration_ms` is how long the previous exchange with this peer took.
+    pub fn begin(&mut self, peer: P, purpose: Purpose, last_duration_ms: u64, now_ms: u64) {
+        let late_at_ms = now_ms + self.timeout_ms(last_duration_ms);
+        self.open.push(Flight { peer, purpose, began_ms: now_ms, late_at_ms, is_late: false });
+    }
+
+    pub fn end(&mut self, peer: P) -> Option<Flight<P>> {
+        let index = self.open.iter().position(|flight| flight.peer == peer)?;
+        Some(self.open.swap_remove(index))
+    }
+
+    /// Records how long a successful exchange took.
+    pub fn record_duration(&mut self, duration_ms: u64) {
+        let sample_ms = duration_ms as f64;
+        match &mut self.usual_duration {
+            Some(usual) => usual.add(sample_ms),
+            None => self.usual_duration = Some(SmoothedDuration::new(sample_ms)),
+        }
+    }
+
+    /// After how long an answer is late, from a peer whose last exchange took this long. That peer
+    /// may be much further away than the others.
+    pub fn timeout_ms(&self, last_duration_ms: u64) -> u64 {
+        let for_any_peer_ms = self.usual_duration.unwrap_or_default().upper_bound_ms();
+        let for_this_peer_ms = MAX_TIMEOUT_MS.min(LAST_DURATION_FACTOR * last_duration_ms);
+        MIN_TIMEOUT_MS.max(for_any_peer_ms).max(for_this_peer_ms)
+    }
+
+    pub fn count(&self) -> usize {
+        self.open.len()
+    }
+
+    pub fn purpose(&self, peer: &P) -> Option<Purpose> {
+        self.open.iter().find(|flight| flight.peer == *peer).map(|flight| flight.purpose)
+    }
+
+    pub fn is_occupied(&self, peer: &P) -> bool {
+        self.open.iter().any(|flight| flight.peer == *peer)
+    }
+
+    pub fn has_room_for_delivery(&self) -> bool {
+        self.taken_slots() < MAX_IN_FLIGHT
+    }
+
+    /// Whether an exchange other than a delivery may begin.
+    pub fn has_unreserved_room(&self) -> bool {
+        self.taken_slots() + RESERVED_FOR_DELIVERIES < MAX_IN_FLIGHT
+    }
+
+    fn taken_slots(&self) -> usize {
+        let late = self.open.iter().filter(|flight| flight.is_late).count();
+        self.open.len() - late.min(MAX_LATE)
+    }
+
+    /// The exchanges that are not late.
+    pub fn on_time(&self) -> impl Iterator<Item = &Flight<P>> {
+        self.open.iter().filter(|flight| !flight.is_late)
+    }
+
+    /// Marks one exchange that has just become late, and returns its peer.
+    pub fn mark_next_late(&mut self, now_ms: u64) -> Option<P> {
+        let flight =
+            self.open.iter_mut().find(|flight| !flight.is_late && now_ms >= flight.late_at_ms)?;
+        flight.is_late = true;
+        Some(flight.peer)
+    }
+
+    /// When the next exchange becomes late.
+    pub fn next_late_at_ms(&self) -> Option<u64> {
+        self.on_time().map(|flight| flight.late_at_ms).min()
+    }
+}
+
+/// A moving average of durations. The formulas and their weights are those of TCP's round-trip
+/// time (RFC 6298).
+#[derive(Clone, Copy, Default)]
+struct SmoothedDuration {
+    mean_ms: f64,
+    deviation_ms: f64,
+}
+
+impl SmoothedDuration {
+    fn new(sample_ms: f64) -> Self {
+        Self { mean_ms: sample_ms, deviation_ms: sample_ms / 2.0 }
+    }
+
+    fn add(&mut self, sample_ms: f64) {
+        let error_ms = sample_ms - self.mean_ms;
+        self.mean_ms += error_ms / 8.0;
+        self.deviation_ms += (error_ms.abs() - self.deviation_ms) / 4.0;
+    }
+
+    fn upper_bound_ms(self) -> u64 {
+        (self.mean_ms + 4.0 * self.deviation_ms) as u64
+    }
+}

@@ -1,0 +1,123 @@
+//! How the node presents itself in an exchange with a peer, and what it records afterwards.
+
+use super::{CLOCK_WARNING_MS, Node, wall_ms};
+use crate::core::exchange::{Identity, Summary};
+use crate::core::gossip::{Condition, Event, FinishedExchange, Profile};
+use crate::core::store::key_hash;
+use crate::core::wire::WIRE_VERSIONS;
+use crate::node::metrics::Counter;
+use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
+use crate::sys::sync::lock;
+use std::net::SocketAddr;
+
+impl Node {
+    /// How this node presents itself in an exchange.
+    pub fn identity(&self) -> Identity {
+        let profile = Profile {
+            version: *WIRE_VERSIONS.end(),
+            cluster: &self.config.cluster,
+            pod_name: self.config.pod_name.as_deref(),
+            tombstone_ttl_ms: self.config.tombstone_ttl.as_millis() as u64,
+        };
+
+        let uptime_ms = self.uptime_ms();
+        let has_map = self.lifecycle().has_map();
+        let condition = Condition { uptime_ms, has_map, is_isolated: self.is_isolated() };
+
+        profile.to_identity(condition, || lock(&self.recovery))
+    }
+
+    /// See [`LastComplete::is_isolated`](crate::core::store::LastComplete::is_isolated).
+    pub fn is_isolated(&self) -> bool {
+        let tombstone_ttl_ms = self.config.tombstone_ttl.as_millis() as u64;
+        lock(&self.last_complete).is_isolated(self.uptime_ms(), wall_ms(), tombstone_ttl_ms)
+    }
+
+    /// Records a successful exchange. `contacted` is the member that we called, if we opened it.
+    pub fn record_exchange(&self, contacted: Option<SocketAddr>, summary: &Summary) {
+        let exchange = FinishedExchange { contacted, summary };
+        exchange.update_isolation(|| lock(&self.last_complete));
+        let clock_reading =
+            exchange.update_members(&mut self.members(), || lock(&self.recovery), self.uptime_ms());
+        if let Some(reading) = clock_reading {
+            let clock_jump = reading.update_store(&mut self.store(), address_hash);
+            if let Some(event) = clock_jump {
+                self.tell(event);
+            }
+        }
+
+        self.recheck_blocked_writes();
+        self.count_records(summary);
+        self.warn_of_clock(summary);
+
+        // The event for the end of the exchange follows, and one wake-up serves them all.
+        for event in Event::of_exchange(summary) {
+            self.events.push_quietly(event);
+        }
+
+        // This comes last, so that a ready node has already taken the peer's clock into account.
+        if summary.caught_up {
+            self.update_readiness(&self.members(), summary.caught_up);
+        }
+    }
+
+    /// Records a successful exchange that `initiator` opened to our address `own`.
+    // RENAME was_contacted record_incoming_exchange
+    pub fn was_contacted(&self, own: SocketAddr, initiator: SocketAddr, summary: &Summary) {
+        // A dual-stack socket reports IPv4 addresses in their IPv6 form.
+        let own = SocketAddr::new(own.ip().to_canonical(), own.port());
+        if self.advertise_address.set(own).is_ok() {
+            self.tell(Event::AdvertiseAddress(own));
+        }
+
+        self.record_exchange(None, summary);
+
+        // All pods of a Service listen on the same port.
+        let initiator = SocketAddr::new(initiator.ip().to_canonical(), own.port());
+        self.tell(Event::Heard(initiator, summary.peer.unwrap_or_default()));
+    }
+
+    /// Records news that a peer has sent between exchanges.
+    pub fn record_news(&self, summary: &Summary) {
+        self.count_records(summary);
+        self.note_news();
+    }
+
+    fn count_records(&self, summary: &Summary) {
+        self.metrics.add(Counter::RecordsSent, summary.sent);
+        self.metrics.add(Counter::RecordsTaken, summary.taken);
+        lock(&self.metrics.delays).add(&summary.delays);
+        self.metrics.add(Counter::EntriesPurged, summary.purged);
+        self.metrics.add(Counter::RecordsRefused, summary.refused);
+
+        if summary.refused > 0 {
+            warn_of_full_store();
+        }
+    }
+
+    fn warn_of_clock(&self, summary: &Summary) {
+        static LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
+        let (Some(peer), Some(offset_ms)) = (summary.peer, summary.clock_offset_ms) else { return };
+        if offset_ms.unsigned_abs() < CLOCK_WARNING_MS {
+            return;
+        }
+
+        self.metrics.count(Counter::ClocksOff);
+        let seconds = offset_ms.unsigned_abs() / 1000;
+        let side = if offset_ms > 0 { "ahead of" } else { "behind" };
+        LOG.warn(format_args!("the clock of node {peer:08x} is {seconds} s {side} this node's"));
+    }
+}
+
+fn warn_of_full_store() {
+    static LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
+    LOG.warn(format_args!(
+        "full: records from peers are refused, and this pod lacks what others have; \
+         delete something, or raise MAX_STORE_BYTES"
+    ));
+}
+
+/// The number by which the store knows an address.
+fn address_hash(address: &SocketAddr) -> u64 {
+    key_hash(&address.to_string())
+}

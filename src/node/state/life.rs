@@ -1,0 +1,100 @@
+//! The node's readiness and its drain. The rules are those of
+//! [`Lifecycle`](crate::core::gossip::Lifecycle); this file adds the locks and the log lines.
+
+use super::Node;
+use crate::core::gossip::{Event, Exit, Members, Ready};
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering::{Acquire, Release};
+
+impl Node {
+    /// Makes the node ready if it can be, and logs why. `has_caught_up` says that an exchange has
+    /// just brought everything that a ready peer had.
+    pub fn update_readiness(&self, members: &Members<SocketAddr>, has_caught_up: bool) {
+        let uptime_ms = self.uptime_ms();
+        let ready = if has_caught_up {
+            self.lifecycle().catch_up(uptime_ms)
+        } else {
+            self.lifecycle().poll_readiness(members, uptime_ms)
+        };
+        self.is_searching.store(self.lifecycle().is_searching(), Release);
+
+        if let Some(ready) = ready {
+            self.shared_store.wake_disk_thread();
+            log_readiness(ready, uptime_ms);
+        }
+    }
+
+    /// Whether other nodes may have a key that this one lacks, since it has not caught up yet.
+    pub fn may_lack_keys(&self) -> bool {
+        if !self.is_searching.load(Acquire) {
+            return false;
+        }
+
+        let members = self.members();
+        self.lifecycle().may_lack_keys(&members)
+    }
+
+    /// Why this node should not be sent work, if it should not.
+    pub fn not_ready_reason(&self) -> Option<&'static str> {
+        let members = self.members();
+        self.lifecycle().not_ready_reason(&members, self.uptime_ms())
+    }
+
+    /// Records that the matching peers are incompatible with this node. Warns at once if that
+    /// blocks readiness, since a startup probe may soon kill the process.
+    // RENAME refused record_incompatible_peers
+    pub fn refused(&self, matches: impl Fn(&SocketAddr) -> bool, reason: &dyn Display) {
+        let is_newly_blocked = {
+            let mut members = self.members();
+            let was_blocked = self.lifecycle().is_refused(&members);
+            members.refused(matches, self.uptime_ms());
+            !was_blocked && self.lifecycle().is_refused(&members)
+        };
+
+        if is_newly_blocked {
+            log::warn!(
+                "not ready as long as peers and this pod refuse each other: {reason}; they keep \
+                 the map, so undo the roll-out, or set READY_TIMEOUT to go on without their keys"
+            );
+        }
+    }
+
+    /// Begins to hand the map over to peers.
+    pub fn drain(&self) {
+        let timeout_ms = self.config.drain_timeout.as_millis() as u64;
+        {
+            let mut store = self.store();
+            store.drain();
+            self.lifecycle().begin_drain(&store, self.uptime_ms(), timeout_ms);
+        }
+        self.members().drain();
+
+        // The watch thread ends the clients' feeds.
+        self.shared_store.wake_watch_thread();
+        self.tell(Event::Changed);
+    }
+
+    /// Returns why the process exits now, if it does. Closes the store as the drain goes on.
+    pub fn poll_drain(&self) -> Option<Exit> {
+        let mut store = self.store();
+        let members = self.members();
+        self.lifecycle().poll_drain(&mut store, &members, self.uptime_ms())
+    }
+}
+
+fn log_readiness(ready: Ready, uptime_ms: u64) {
+    let reason = match ready {
+        Ready::CaughtUp => "an exchange with a ready peer is complete",
+        Ready::Alone => "DNS lists no other pod",
+        Ready::AllAreStarting => "all peers in DNS are starting too",
+        Ready::TimedOut => {
+            log::warn!(
+                "ready after {uptime_ms} ms since READY_TIMEOUT has passed: no exchange with a \
+                 ready peer has completed, so keys that other pods have may be missing here"
+            );
+            return;
+        }
+    };
+    log::info!("ready after {uptime_ms} ms: {reason}");
+}

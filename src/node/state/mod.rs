@@ -1,0 +1,288 @@
+//! The state that all threads share.
+//!
+//! Each part of a [`Node`] has a lock of its own. Locks nest in this order: the store, the members,
+//! then the lifecycle or the recovery. The files of this folder connect the parts with the core.
+
+mod exchanges;
+mod life;
+mod replicas;
+
+use super::incidents::{INCIDENT_LASTS_MS, Incidents};
+use super::memory::Memory;
+use super::metrics::Metrics;
+use super::pod_names::PodNames;
+use super::secrets::Secrets;
+use super::shared_store::{LockedStore, SharedStore};
+use crate::api::problems::ProblemKind;
+use crate::config::Config;
+use crate::core::gossip::{
+    Discovery, Environment, Event, Lifecycle, Members, NameKind, ReadyTimeout, Recovery,
+};
+use crate::core::store::{Halts, LastComplete, Limits, MAX_PURGED_AT_ONCE, Store, WallTime};
+use crate::sys::sync::{EventQueue, lock};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::{Condvar, Mutex, MutexGuard, OnceLock};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+/// A peer whose clock is off by this much is counted and logged.
+pub(super) const CLOCK_WARNING_MS: u64 = 60_000;
+
+/// How long a client may stay away and still resume from its position in the change log.
+const KEEP_CHANGES_FOR_MS: u64 = 60_000;
+
+/// One node: its settings, its store, and its view of the cluster.
+pub struct Node {
+    pub config: Config,
+    pub secrets: Secrets,
+
+    // The map.
+    pub shared_store: SharedStore,
+    pub memory: Memory,
+    /// The uptime at which a client was last given a position to resume from; 0 for never.
+    position_given_at_ms: AtomicU64,
+    /// How many writes wait for replicas.
+    pub blocked_writes: AtomicUsize,
+
+    // The life of the process.
+    started: Instant,
+    /// When the process started, by the wall clock.
+    pub started_at: SystemTime,
+    lifecycle: Mutex<Lifecycle>,
+    /// Mirrors [`Lifecycle::is_searching`], so that requests need not take the lock.
+    is_searching: AtomicBool,
+    pub recovery: Mutex<Recovery>,
+    last_complete: Mutex<LastComplete>,
+    halts: Mutex<Halts>,
+
+    // The peers.
+    members: Mutex<Members<SocketAddr>>,
+    /// Wakes the resolver threads, which wait on `members`.
+    pub look_up_rescheduled: Condvar,
+    /// The address at which others reach us, once it is known.
+    pub advertise_address: OnceLock<SocketAddr>,
+    pub pod_names: Mutex<PodNames>,
+
+    // The gossip thread.
+    pub events: EventQueue<Event<SocketAddr>>,
+    /// Whether an [`Event::News`] was sent since the last round. That event stands for all later
+    /// changes too, since waking a thread costs more than a write.
+    // RENAME has_told_of_news has_sent_news_event
+    pub has_told_of_news: AtomicBool,
+    /// Mirrors [`Scheduler::is_resting`](crate::core::gossip::Scheduler::is_resting).
+    pub is_resting: AtomicBool,
+
+    // What the node reports about itself.
+    pub metrics: Metrics,
+    pub incidents: Incidents,
+    /// Whether the last attempt to read `DEFAULTS_DIR` failed.
+    pub defaults_unreadable: AtomicBool,
+    /// Idle connections that we have opened, kept for news and the next exchange.
+    pub kept_connections: AtomicUsize,
+    /// Connections that peers have opened.
+    pub accepted_connections: AtomicUsize,
+}
+
+impl Node {
+    pub fn new(config: Config, secrets: Secrets) -> Self {
+        let store = empty_store(&config, fastrand::u32(..));
+        let advertise_address = match config.own_addresses().first() {
+            Some(&own) => OnceLock::from(own),
+            None => OnceLock::new(),
+        };
+
+        Self {
+            shared_store: SharedStore::new(store),
+            memory: Memory::new(&config),
+            position_given_at_ms: AtomicU64::new(0),
+            blocked_writes: AtomicUsize::new(0),
+
+            started: Instant::now(),
+            started_at: SystemTime::now(),
+            lifecycle: Mutex::new(Lifecycle::new(ready_timeout(&config))),
+            is_searching: AtomicBool::new(true),
+            recovery: Mutex::default(),
+            last_complete: Mutex::default(),
+            halts: Mutex::default(),
+
+            members: Mutex::new(Members::new(discovery(&config))),
+            look_up_rescheduled: Condvar::new(),
+            advertise_address,
+            pod_names: Mutex::default(),
+
+            events: EventQueue::new(),
+            has_told_of_news: AtomicBool::new(false),
+            is_resting: AtomicBool::new(false),
+
+            metrics: Metrics::default(),
+            incidents: Incidents::default(),
+            defaults_unreadable: AtomicBool::new(false),
+            kept_connections: AtomicUsize::new(0),
+            accepted_connections: AtomicUsize::new(0),
+
+            config,
+            secrets,
+        }
+    }
+
+    /// The store, locked: see [`SharedStore::lock`].
+    pub fn store(&self) -> LockedStore<'_> {
+        self.with_time(self.shared_store.lock())
+    }
+
+    /// The store, locked for one of many steps: see [`SharedStore::lock_after_others`].
+    pub fn store_after_others(&self) -> LockedStore<'_> {
+        self.with_time(self.shared_store.lock_after_others())
+    }
+
+    fn with_time<'a>(&self, mut store: LockedStore<'a>) -> LockedStore<'a> {
+        store.note_time(wall_ms(), self.uptime_ms());
+        store
+    }
+
+    /// Purges everything that is due, and releases the lock between batches. Returns the locked
+    /// store.
+    pub fn purge_expired(&self) -> LockedStore<'_> {
+        let mut store = self.store();
+        self.members().release_tombstones(&mut store);
+
+        while store.purge_expired(wall_ms()) >= MAX_PURGED_AT_ONCE {
+            drop(store);
+            store = self.store_after_others();
+        }
+        store
+    }
+
+    /// The store, locked, with its keys in order and every expiry recorded as a change. Getting
+    /// there may take many steps, and other threads have their turn between them.
+    pub fn store_in_order(&self) -> LockedStore<'_> {
+        loop {
+            let mut store = self.purge_expired();
+            let is_in_order = store.extend_order();
+            if is_in_order {
+                return store;
+            }
+
+            drop(store);
+            while !self.store_after_others().extend_order() {}
+        }
+    }
+
+    /// Keeps the change log for another [`KEEP_CHANGES_FOR_MS`], since a client may resume from it.
+    pub fn keep_changes(&self, store: &mut Store) {
+        let _ = store.changes.watch();
+        self.position_given_at_ms.store(self.uptime_ms(), Relaxed);
+    }
+
+    /// Drops the change log, unless a client may still need it.
+    pub fn drop_unwanted_changes(&self, store: &mut Store) {
+        let given_at_ms = self.position_given_at_ms.load(Relaxed);
+        let is_recent = self.uptime_ms() < given_at_ms.saturating_add(KEEP_CHANGES_FOR_MS);
+        let may_be_resumed = is_recent && given_at_ms > 0;
+
+        // A watcher that is registering right now notices that the log is gone, and reads again.
+        if !may_be_resumed && self.memory.feeds.taken() == 0 && !self.shared_store.has_watchers() {
+            store.changes.unwatch();
+        }
+    }
+
+    // RENAME age uptime
+    pub fn age(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    /// The node's monotonic clock.
+    pub fn uptime_ms(&self) -> u64 {
+        self.age().as_millis() as u64
+    }
+
+    /// Notes that the process is running. Returns the uptime at which its latest halt ended, or 0.
+    pub fn observe_halt(&self) -> u64 {
+        lock(&self.halts).observe(self.uptime_ms())
+    }
+
+    pub fn lifecycle(&self) -> MutexGuard<'_, Lifecycle> {
+        lock(&self.lifecycle)
+    }
+
+    pub fn members(&self) -> MutexGuard<'_, Members<SocketAddr>> {
+        lock(&self.members)
+    }
+
+    /// Whether a member has this IP address. Loopback counts too, since nodes on one machine all
+    /// connect from there.
+    pub fn is_member(&self, ip: IpAddr) -> bool {
+        ip.is_loopback()
+            || self.members().all().binary_search_by_key(&ip, |member| member.address.ip()).is_ok()
+    }
+
+    /// Puts something that has just happened on the list of problems for a while.
+    pub fn note_incident(&self, kind: ProblemKind, seen: &str) {
+        self.incidents.note(kind, seen.to_owned(), self.uptime_ms() + INCIDENT_LASTS_MS);
+    }
+
+    /// Sends an event to the gossip thread, and wakes the thread.
+    // RENAME tell send_event
+    pub fn tell(&self, event: Event<SocketAddr>) {
+        self.events.push(event);
+    }
+
+    /// Tells the gossip thread that the map is changing.
+    pub fn note_news(&self) {
+        // The plain load spares most writes the more expensive swap.
+        if self.has_told_of_news.load(Relaxed) || self.has_told_of_news.swap(true, Relaxed) {
+            return;
+        }
+
+        if self.is_resting.load(Relaxed) {
+            self.tell(Event::News);
+        } else {
+            // The next round is soon enough, so the thread need not be woken.
+            self.events.push_quietly(Event::News);
+        }
+    }
+}
+
+/// A store with the configured limits, for the process with this id.
+pub fn empty_store(config: &Config, id: u32) -> Store {
+    let limits = Limits {
+        max_store_bytes: config.max_store_bytes,
+        tombstone_ttl_ms: config.tombstone_ttl.as_millis() as u64,
+    };
+    Store::new(id, fastrand::u64(..), limits)
+}
+
+fn ready_timeout(config: &Config) -> ReadyTimeout {
+    let timeout_ms = config.ready_timeout.as_millis() as u64;
+    if config.has_ready_timeout {
+        ReadyTimeout::Fixed(timeout_ms)
+    } else {
+        ReadyTimeout::Extensible(timeout_ms)
+    }
+}
+
+fn discovery(config: &Config) -> Discovery<SocketAddr> {
+    let kind_of = |name: &str| match name.parse::<IpAddr>() {
+        Ok(_) => NameKind::Literal,
+        Err(_) => NameKind::Dns,
+    };
+    let names: Vec<NameKind> = config.service.iter().map(|host| kind_of(&host.name)).collect();
+
+    let environment = match config.pod_ip {
+        Some(_) => Environment::Pod,
+        None => Environment::Standalone,
+    };
+    let interval_ms = config.sync_interval.as_millis() as u64;
+    let cache_ms = config.dns_cache_time.map(|time| time.as_millis() as u64);
+    Discovery::new(&names, interval_ms, environment).with_cache_time(cache_ms)
+}
+
+/// The wall clock. A time before 1970 counts as 1970.
+pub fn wall_time() -> WallTime {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().into()
+}
+
+pub fn wall_ms() -> u64 {
+    wall_time().ms
+}

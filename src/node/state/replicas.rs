@@ -1,0 +1,57 @@
+//! Writes that wait until other pods hold them.
+//!
+//! A write is identified by the store's *revision* after it. A pod that confirms a revision holds
+//! all writes up to that one.
+
+use super::Node;
+use crate::api::Wanted;
+use crate::core::gossip::Members;
+use crate::node::members::join_abridged;
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering::Relaxed;
+
+impl Node {
+    /// Whether the wanted number of other pods have confirmed this revision.
+    pub fn is_replicated(&self, wanted: Wanted, revision: u64) -> bool {
+        let members = self.members();
+        match wanted {
+            Wanted::AtLeast(wanted) => members.confirmations(revision, wanted) >= wanted,
+            Wanted::All => members.all_hold(revision, self.uptime_ms()),
+        }
+    }
+
+    /// Call this when a waiting write may have got what it needs: a confirmation, or a current
+    /// list of pods.
+    pub fn recheck_blocked_writes(&self) {
+        if self.blocked_writes.load(Relaxed) > 0 {
+            self.shared_store.wake_watch_thread();
+        }
+    }
+
+    /// Explains which confirmations a write lacked when its wait timed out.
+    pub fn missing_replicas(&self, wanted: Wanted, revision: u64) -> String {
+        let members = self.members();
+        match wanted {
+            Wanted::AtLeast(wanted) => {
+                let confirmed = members.confirmations(revision, wanted);
+                format!("{confirmed} of {wanted} other pods have confirmed the write so far")
+            }
+            Wanted::All => why_not_all_hold(&members, revision),
+        }
+    }
+}
+
+fn why_not_all_hold(members: &Members<SocketAddr>, revision: u64) -> String {
+    if members.listed().next().is_none() {
+        return "no other pod is known so far".to_owned();
+    }
+    if let Some(reason) = members.why_incomplete() {
+        return format!("cannot know all pods: {reason}");
+    }
+
+    let lacking: Vec<SocketAddr> = members.lacking(revision).collect();
+    let pods = members.all().len();
+    let confirmed = pods - lacking.len();
+    let addresses = join_abridged(lacking.iter().map(SocketAddr::to_string));
+    format!("{confirmed} of {pods} other pods have confirmed the write so far, and not {addresses}")
+}
