@@ -1,59 +1,77 @@
 //! What a node brings to an exchange besides its store.
+//!
+//! A node is *isolated* if it has been out of touch for so long that its peers may have purged the
+//! tombstones of keys which it still holds. Several fields serve to keep such keys from returning.
 
 use crate::core::store::{Entry, Store, Version};
 
-/// How a node presents itself in an exchange.
+/// How this node presents itself in an exchange.
 #[derive(Clone, Debug, Default)]
 pub struct Identity {
-    /// The protocol version: a responder's latest, or the one in which an initiator opens.
+    /// For an initiator, the protocol version in which it opens. For a responder, its latest.
+    // RENAME version protocol_version
     pub version: u64,
     /// The name that both sides must share.
     pub cluster: Box<str>,
     /// The pod's name, for the peer's status page.
+    // RENAME name pod_name
     pub name: Option<Box<str>>,
+    // RENAME age_ms uptime_ms
     pub age_ms: u64,
-    /// See [`LastComplete`](crate::core::store::LastComplete).
+    /// Whether the node has had no complete exchange for half of the tombstone TTL, or is still
+    /// recovering from such a time.
     pub is_isolated: bool,
-    /// After a start from a snapshot: its earlier processes, newest first, and their last revisions.
+    /// After a start from a snapshot: the ids of the pod's earlier processes, newest first, each
+    /// with its last revision.
     pub former_ids: Vec<(u32, u64)>,
-    /// Values up to this version are neither sent nor taken: see [`Recovery`](crate::core::gossip::Recovery).
+    /// Values up to this version are neither sent nor taken, because they may have been deleted
+    /// while the node was isolated. See [`Recovery`](crate::core::gossip::Recovery).
     pub withholds_up_to: Option<Version>,
     pub tombstone_ttl_ms: u64,
-    /// Whether it has caught up with its cluster since it started.
+    /// Whether the node has caught up with its cluster. If not, it says `starting`.
     pub has_map: bool,
-    /// Whether the address that it contacts is a member's.
+    /// Whether the address that the node calls is a member's. Only then does the responder's answer
+    /// prove anything. A responder ignores this field.
     pub trusts_responder: bool,
-    /// Whether it asks that member for the addresses of other pods.
+    /// Whether to ask a trusted responder for the addresses of other pods.
     pub wants_addresses: bool,
     pub news: NewsSupport,
 }
 
 impl Identity {
-    /// A tombstone brings nothing back. A draining node withholds nothing, since it may hold the last copy.
+    /// Whether the entry is a value from before our isolation, which must not spread yet.
+    ///
+    /// A tombstone cannot bring a key back, so it is never withheld. A draining node withholds
+    /// nothing, since it may hold the last copy.
     pub(super) fn withholds(&self, store: &Store, entry: &Entry) -> bool {
-        let is_old = Some(entry.version) <= self.withholds_up_to;
+        let is_old = self.withholds_up_to.is_some_and(|limit| entry.version <= limit);
         is_old && !entry.is_tombstone() && !store.is_draining()
     }
 
-    /// Whether a record is not taken yet. An old value would make our values from its time on look new,
-    /// and void the proof for them all. But nobody keeps a draining sender waiting for that.
+    /// Whether a received record is newer than our entry, but must not be stored for now.
+    // RENAME puts_off postpones
     pub fn puts_off(&self, store: &Store, record: &Entry, is_sender_draining: bool) -> bool {
+        // To prove that a peer once had a value, we need the value to be older than all that we
+        // have stored since. Storing an old value now would spoil that proof for every later value.
+        // A draining sender cannot wait, though.
         let is_too_early = self.withholds(store, record) && !is_sender_draining;
         let is_too_late = store.is_closed_to_peers() && !record.is_tombstone();
-        let is_newer =
-            || store.entry(record.key()).is_none_or(|ours| ours.version < record.version);
-        (is_too_early || is_too_late) && is_newer()
+        if !is_too_early && !is_too_late {
+            return false;
+        }
+
+        store.entry(record.key()).is_none_or(|ours| ours.version < record.version)
     }
 }
 
-/// Whether a connection may carry news between its exchanges.
+/// Whether a connection may carry news, that is fresh writes, between its exchanges.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum NewsSupport {
-    /// This node acts like a release up to 0.2.0.
+    /// This node neither offers nor accepts news, like a release up to 0.2.0.
     #[default]
     None,
-    /// If the peer agrees.
+    /// This node offers news, and the peer has not agreed yet.
     Offered,
-    /// An earlier exchange has agreed on it.
+    /// Both sides have agreed in an earlier exchange on this connection.
     Agreed,
 }

@@ -1,8 +1,8 @@
 //! Falls back to small packets on a path that silently drops large ones.
 //!
-//! With a misconfigured MTU (a "black hole", RFC 2923) short turns arrive and the first long one
-//! hangs, blocking every write behind it. Holding large records back would not help: a burst of
-//! small ones or a newcomer's map fills packets too.
+//! With a misconfigured MTU (a "black hole", RFC 2923) short turns arrive, but the first long turn
+//! hangs and blocks every write behind it. Holding large records back would not help: a burst of
+//! small records, or the map that a new node fetches, fills packets too.
 
 /// After this much silence an exchange with full-size packets counts as stalled.
 pub const STALL_MS: u64 = 1_000;
@@ -10,46 +10,62 @@ pub const STALL_MS: u64 = 1_000;
 /// The segment size after a stall: TCP's default for an unknown IPv4 path.
 pub const SMALL_SEGMENT_BYTES: usize = 536;
 
-/// How long the first fallback lasts. Each further one lasts four times as long, since every failed
-/// attempt with full-size packets delays writes by [`STALL_MS`].
+/// How long the first fallback to small packets lasts.
 const MIN_FALLBACK_MS: u64 = 60_000;
 
 const MAX_FALLBACK_MS: u64 = 24 * 3_600_000;
 
+/// Each further fallback lasts this many times as long as the previous one, since every failed
+/// attempt with full-size packets delays writes by [`STALL_MS`].
+const BACKOFF_FACTOR: u64 = 4;
+
+/// The most peers that are remembered.
 const MAX_PATHS: usize = 1024;
 
-/// The peers whose exchanges have stalled, least recent first.
-pub struct PathMtu<P>(Vec<Fallback<P>>);
+/// Remembers the peers whose exchanges have stalled. `P` is the address of a peer.
+pub struct PathMtu<P> {
+    /// The latest fallback of each such peer, the least recent first.
+    fallbacks: Vec<Fallback<P>>,
+}
 
+/// A period in which a peer is sent only small packets.
 struct Fallback<P> {
     peer: P,
     since_ms: u64,
-    for_ms: u64,
+    duration_ms: u64,
 }
 
 impl<P> Default for PathMtu<P> {
     fn default() -> Self {
-        Self(Vec::new())
+        Self { fallbacks: Vec::new() }
     }
 }
 
 impl<P: Copy + PartialEq> PathMtu<P> {
-    /// Records a timeout on an established connection.
+    /// Records a timeout on an established connection, and begins a fallback.
+    // RENAME stalled record_stall
     pub fn stalled(&mut self, peer: P, now_ms: u64) {
         if self.is_limited(peer, now_ms) {
-            // Small packets failed too, so their size is not the cause.
+            // Small packets failed too, so the size of the packets is not the cause.
             return;
         }
-        let index = self.0.iter().position(|it| it.peer == peer);
-        // A stall long after the last fallback ended is a new incident, such as a peer that paused.
-        let is_recurring = |last: &Fallback<P>| now_ms < last.since_ms + 4 * last.for_ms;
-        let last = index.map(|index| self.0.remove(index)).filter(is_recurring);
-        let last_ms = last.map_or(0, |last| last.for_ms);
-        if self.0.len() == MAX_PATHS {
-            self.0.remove(0);
+
+        let mut duration_ms = MIN_FALLBACK_MS;
+        if let Some(index) = self.fallbacks.iter().position(|fallback| fallback.peer == peer) {
+            let previous = self.fallbacks.remove(index);
+            let longer_ms = BACKOFF_FACTOR * previous.duration_ms;
+
+            // A stall long after the previous one is a new incident, such as a peer that paused.
+            let is_recurring = now_ms < previous.since_ms + longer_ms;
+            if is_recurring {
+                duration_ms = longer_ms.min(MAX_FALLBACK_MS);
+            }
         }
-        let for_ms = (4 * last_ms).clamp(MIN_FALLBACK_MS, MAX_FALLBACK_MS);
-        self.0.push(Fallback { peer, since_ms: now_ms, for_ms });
+
+        if self.fallbacks.len() == MAX_PATHS {
+            self.fallbacks.remove(0);
+        }
+        self.fallbacks.push(Fallback { peer, since_ms: now_ms, duration_ms });
     }
 
     /// Whether connections to `peer` use segments of [`SMALL_SEGMENT_BYTES`].
@@ -59,6 +75,9 @@ impl<P: Copy + PartialEq> PathMtu<P> {
 
     /// When full-size packets are tried again; 0 if they have never stalled.
     pub fn limited_until_ms(&self, peer: P) -> u64 {
-        self.0.iter().find(|it| it.peer == peer).map_or(0, |it| it.since_ms + it.for_ms)
+        match self.fallbacks.iter().find(|fallback| fallback.peer == peer) {
+            Some(fallback) => fallback.since_ms + fallback.duration_ms,
+            None => 0,
+        }
     }
 }

@@ -1,17 +1,17 @@
-//! The peer's turn: what each message does.
+//! The peer's turn: which messages are allowed when, and what each of them does.
 
-use super::{Attribute, Exchange, MAX_TURNS, NewsSupport, Next, Opening, Role};
-use crate::core::store::{
-    Bucket, END_OF_TIME_MS, Entry, MAX_CLOCK_AGE_MS, MAX_RECEIPTS, MAX_RECENT_UPDATES, MAX_SEEN,
-    Merged, Store,
-};
-use crate::core::wire::{Hello, Message, Refusal, write_seen};
+use super::claims::{EphemeralMark, Introductions};
+use super::opening::{Opening, ShardCheck};
+use super::turn::KeyAtPeer;
+use super::{Exchange, MAX_TURNS, NewsSupport, Next, Phase, Role};
+use crate::core::store::{Bucket, END_OF_TIME_MS, Entry, Merged, Store};
+use crate::core::wire::{Hello, Message, Refusal};
 use std::net::IpAddr;
 
 impl Exchange {
     /// Handles one message of the peer's turn.
     ///
-    /// A refusal ends the exchange. The caller sends it to the peer, unless it came from there.
+    /// A refusal ends the exchange. The caller sends it to the peer, unless it came from the peer.
     pub fn receive(
         &mut self,
         store: &mut Store,
@@ -19,112 +19,174 @@ impl Exchange {
         wall_ms: u64,
     ) -> Result<Next, Refusal> {
         self.heard_at_ms = wall_ms;
-        let is_greeted = self.role == Role::Initiator || self.summary.peer.is_some();
-        let updates = self.turn.opening.as_ref().map(|opening| opening.told.len());
-        let may_update = updates != Some(MAX_RECENT_UPDATES);
-        let attribute = self.turn.attribute.take();
+        let awaits_hello = matches!(self.phase, Phase::AwaitingHello);
+
         match message {
-            Message::Refuse(refusal) => return Err(refusal),
-            Message::Hello(hello) if !is_greeted => self.hear_hello(store, &hello)?,
-            _ if !is_greeted => return Err(Refusal::Grammar),
+            Message::Refuse(refusal) => Err(refusal),
+            Message::Hello(hello) if awaits_hello => self.hear_hello(store, &hello),
+            _ if awaits_hello => Err(Refusal::Grammar),
+            Message::End if self.peer_turns < MAX_TURNS => {
+                self.hear_end_of_turn(store);
+                Ok(Next::Speak)
+            }
+            Message::Done { node, ahead_ms, taken } if self.role == Role::Initiator => {
+                self.hear_done(store, node, ahead_ms, taken);
+                Ok(Next::Over)
+            }
+            line => {
+                self.hear_line(store, line)?;
+                Ok(Next::Listen)
+            }
+        }
+    }
+
+    /// Handles a message in the middle of a turn. A message whose guard fails is refused.
+    fn hear_line(&mut self, store: &mut Store, message: Message) -> Result<(), Refusal> {
+        // A mark applies only to the message directly after it.
+        let mark = self.peer.ephemeral_mark.take();
+
+        match message {
+            // The peer's state.
             Message::Starting => self.summary.peer_is_starting = true,
             Message::Draining => self.summary.peer_is_draining = true,
-            Message::Full(room) => {
-                self.peer.room = Some(room);
-                self.summary.is_full = true;
-                self.summary.peer_is_full = true;
-            }
+            Message::Full(room) => self.hear_full(room),
             Message::Isolated(node) => self.hear_isolated(store, node),
             Message::Seen(seen) if seen.is_empty() => {
-                self.turn.attribute = Some(Attribute::Ephemeral)
-            }
-            Message::Keeps(ms) if attribute.is_some() && ms < END_OF_TIME_MS => {
-                self.turn.attribute = Some(Attribute::EphemeralUntil(ms));
+                self.peer.ephemeral_mark = Some(EphemeralMark::Plain);
             }
             Message::Seen(seen) => self.hear_seen(store, &seen),
-            Message::Peers(addresses) if self.turns == 0 => self.hear_peers(addresses)?,
-            Message::At(revision) => {
-                // Of two, the first is the one at the end.
-                self.peer.final_revision = self.peer.revision.replace(revision);
-            }
-            // A redundant `keeps` announces version 2: version 1 accepts it and never sends it.
-            Message::Keeps(ms) if ms == self.peer.tombstone_ttl_ms => self.summary.peer_version = 2,
-            Message::Keeps(ms) => self.peer.tombstone_ttl_ms = ms,
+            Message::At(revision) => self.hear_revision(revision),
+            Message::Keeps(ms) => self.hear_keeps(ms, mark),
+            Message::Legacy(ms) if self.allows_extensions() => self.peer.legacy_until_ms = Some(ms),
+            Message::Name(name) if self.allows_extensions() => self.peer.name = Some(name),
+
+            // Other pods, and news.
+            Message::Peers(addresses) if self.peer_turns == 0 => self.hear_peers(addresses)?,
             Message::Relay(subtree) => self.summary.subtree = Some(subtree),
-            Message::News(height) if self.version > 1 => self.hear_news(height),
-            Message::Name(name) if self.version > 1 => self.peer.name = Some(name),
-            // It answers news that was sent before the hello.
-            Message::Ack(_) if self.is_before_first_answer() => {}
-            Message::RecentUpdate { key, version } if updates.is_some() && may_update => {
+            Message::News(height) if self.allows_extensions() => self.hear_news(height),
+            Message::Ack(_) if self.may_get_late_ack() => {}
+
+            // The comparison.
+            Message::RecentUpdate { key, version } if self.accepts_announcement() => {
                 self.compare_announced(store, &key, version);
             }
             Message::Check(shard, digest) if self.role == Role::Responder => {
-                if let Some(opening) = &mut self.turn.opening {
-                    opening.check = Some((shard, digest));
-                }
+                self.hear_check(ShardCheck { shard, digest });
             }
             Message::Row(bucket, children) => {
-                self.check_order(bucket)?;
+                self.admit_question(bucket)?;
                 self.compare_row(store, bucket, &children);
             }
             Message::List(bucket, items) => {
-                self.check_order(bucket)?;
+                self.admit_question(bucket)?;
                 self.compare_list(store, bucket, &items);
             }
-            Message::Want(hashes) => self.hear_request(&hashes, false)?,
-            Message::Lack(hashes) => self.hear_request(&hashes, true)?,
-            Message::Record(record) if may_update => {
-                let record = match attribute {
-                    Some(attribute) => attribute.apply(record),
-                    None => record,
-                };
-                self.hear_record(store, record);
+            Message::Want(hashes) => self.hear_request(&hashes, KeyAtPeer::MayExist)?,
+            Message::Lack(hashes) => self.hear_request(&hashes, KeyAtPeer::Absent)?,
+            Message::Record(record) if self.accepts_record() => match mark {
+                Some(mark) => self.hear_record(store, mark.apply_to(record)),
+                None => self.hear_record(store, record),
+            },
+            Message::Missing => {
+                self.peer_will_lack = true;
+                self.summary.is_cut_short = true;
             }
-            Message::Legacy(ms) if self.version > 1 => self.peer.legacy_until_ms = Some(ms),
-            Message::Missing => (self.peer_misses, self.summary.is_cut_short) = (true, true),
-            Message::Withheld => self.misses = true,
-            Message::End if self.turns < MAX_TURNS => {
-                self.turns += 1;
-                self.compare_roots(store);
-                self.begin_turn();
-                return Ok(Next::Speak);
-            }
-            Message::Done { node, ahead_ms, taken } if self.role == Role::Initiator => {
-                self.summary.peer = Some(node);
-                self.summary.given = taken;
-                self.finish(store);
-                if self.trusts_peer() {
-                    self.conclude(store, node, ahead_ms);
-                }
-                return Ok(Next::Over);
-            }
+            Message::Withheld => self.we_will_lack = true,
+
             Message::Unknown(_) if self.summary.peer_version > 1 => {}
             _ => return Err(Refusal::Grammar),
         }
-        Ok(Next::Listen)
+        Ok(())
     }
 
-    fn hear_hello(&mut self, store: &mut Store, hello: &Hello) -> Result<(), Refusal> {
-        if hello.cluster != self.me.cluster {
+    /// Whether an `ack` can still be the answer to news that we sent before the hello.
+    fn may_get_late_ack(&self) -> bool {
+        let awaits_first_answer = self.role == Role::Initiator && self.peer_turns == 0;
+        awaits_first_answer && self.identity.news == NewsSupport::Agreed
+    }
+
+    fn accepts_announcement(&self) -> bool {
+        matches!(&self.phase, Phase::FirstTurn(opening) if opening.has_room_for_update())
+    }
+
+    /// In the initiator's first turn a record is a recent update, and their number is limited.
+    fn accepts_record(&self) -> bool {
+        match &self.phase {
+            Phase::AwaitingHello => false,
+            Phase::FirstTurn(opening) => opening.has_room_for_update(),
+            Phase::Comparing => true,
+        }
+    }
+
+    fn hear_hello(&mut self, store: &mut Store, hello: &Hello) -> Result<Next, Refusal> {
+        if hello.cluster != self.identity.cluster {
             return Err(Refusal::Cluster);
         }
         if hello.node == store.node() {
             return Err(Refusal::OwnAddress);
         }
+
         self.begin(store, hello, self.heard_at_ms);
         self.summary.peer = Some(hello.node);
         self.peer.node = Some(hello.node);
-        let root = (hello.root, hello.count);
-        self.turn.opening = Some(Opening { root, told: Vec::new(), check: None });
-        self.say_isolated(store);
+        self.phase = Phase::FirstTurn(Opening::new(hello));
+
+        self.say_if_isolated(store);
         if store.is_full() {
             self.say_full(store);
         }
+        Ok(Next::Listen)
+    }
+
+    fn hear_end_of_turn(&mut self, store: &Store) {
+        self.peer_turns += 1;
+        self.peer.ephemeral_mark = None;
+        self.offered_records = 0;
+
+        if let Phase::FirstTurn(opening) = std::mem::replace(&mut self.phase, Phase::Comparing) {
+            self.compare_roots(store, opening);
+        }
+        self.turn.sort_queues(self.trie.salt);
+    }
+
+    fn hear_full(&mut self, room: u64) {
+        self.peer.room = Some(room);
+        self.summary.is_full = true;
+        self.summary.peer_is_full = true;
+    }
+
+    /// The last `at` line has the peer's revision at the hello. If another `at` line came before,
+    /// that earlier line had the revision at the end of the exchange.
+    fn hear_revision(&mut self, revision: u64) {
+        self.peer.final_revision = self.peer.revision;
+        self.peer.revision = Some(revision);
+    }
+
+    /// A `keeps` line states a tombstone TTL. Version 1 refuses unknown words, so the line has been
+    /// given two more meanings, in forms that version 1 accepts but never sends.
+    fn hear_keeps(&mut self, ms: u64, mark: Option<EphemeralMark>) {
+        if mark.is_some() && ms < END_OF_TIME_MS {
+            self.peer.ephemeral_mark = Some(EphemeralMark::WithExpiry(ms));
+        } else if ms == self.peer.tombstone_ttl_ms() {
+            // A line that tells us nothing new announces protocol version 2.
+            self.summary.peer_version = 2;
+        } else {
+            self.peer.stated_tombstone_ttl_ms = Some(ms);
+        }
+    }
+
+    /// A responder is asked for addresses, or an initiator that has asked is sent some.
+    fn hear_peers(&mut self, addresses: Vec<IpAddr>) -> Result<(), Refusal> {
+        self.peer.introductions = match self.role {
+            Role::Responder if addresses.is_empty() => Introductions::Requested,
+            Role::Initiator if self.asks_for_addresses() => Introductions::Received(addresses),
+            _ => return Err(Refusal::Grammar),
+        };
         Ok(())
     }
 
     fn hear_news(&mut self, height: u8) {
-        if self.me.news == NewsSupport::None {
+        if self.identity.news == NewsSupport::None {
             return;
         }
 
@@ -135,77 +197,46 @@ impl Exchange {
         }
     }
 
-    fn is_before_first_answer(&self) -> bool {
-        self.role == Role::Initiator && self.turns == 0 && self.me.news == NewsSupport::Agreed
-    }
-
-    /// Tells an isolated peer how far we have seen it. An initiator also gets our revisions of all
-    /// other processes, to inherit; a responder only if it asks with a second line.
-    fn hear_isolated(&mut self, store: &Store, node: u32) {
-        if self.peer.has_all_seen {
-            return;
-        }
-
-        let is_second = std::mem::replace(&mut self.summary.peer_is_isolated, true);
-        self.peer.has_all_seen = self.role == Role::Responder || is_second;
-        let mut seen = store.seen();
-        seen.retain(|&(other, _)| self.peer.has_all_seen || other == node);
-        write_seen(&mut self.turn.out, &seen);
-    }
-
-    fn hear_seen(&mut self, store: &Store, seen: &[(u32, u64)]) {
-        for &(node, revision) in seen {
-            // Beyond its snapshot, a former process counted other changes than we do.
-            let former = self.me.former_ids.iter().find(|(former, _)| *former == node);
-            let saw_former_at = former.map(|&(_, last)| revision.min(last));
-            self.peer.saw_us_at = self.peer.saw_us_at.max(saw_former_at);
-
-            let is_witness = store.receipts.honoured_by((node, revision)).is_some();
-            if is_witness && self.peer.saw_witnesses_at.len() < MAX_RECEIPTS {
-                self.peer.saw_witnesses_at.push((node, revision));
-            }
-
-            if node == store.node() {
-                self.peer.saw_us_at = self.peer.saw_us_at.max(Some(revision));
-            } else if self.trusts_peer() && self.peer.saw_others_at.len() < MAX_SEEN {
-                self.peer.saw_others_at.push((node, revision));
-            }
+    fn hear_check(&mut self, check: ShardCheck) {
+        if let Phase::FirstTurn(opening) = &mut self.phase {
+            opening.check = Some(check);
         }
     }
 
-    /// A responder is asked for addresses, or an initiator that has asked is told some.
-    fn hear_peers(&mut self, addresses: Vec<IpAddr>) -> Result<(), Refusal> {
-        match self.role {
-            Role::Responder if addresses.is_empty() => self.peer.wants_addresses = true,
-            Role::Initiator if self.asks_for_addresses() => self.peer.addresses = addresses,
-            _ => return Err(Refusal::Grammar),
+    /// The questions of a turn must ascend without overlap, which bounds the work that they cause.
+    fn admit_question(&mut self, bucket: Bucket) -> Result<(), Refusal> {
+        if self.turn.answers_up_to.is_some_and(|last_hash| bucket.first() <= last_hash) {
+            return Err(Refusal::Grammar);
         }
+
+        self.turn.answers_up_to = Some(bucket.last());
         Ok(())
     }
 
-    /// Questions must ascend without overlap, which bounds the work that one turn can cause.
-    fn check_order(&mut self, bucket: Bucket) -> Result<(), Refusal> {
-        let before = self.turn.asked_up_to.replace(bucket.last());
-        if before < Some(bucket.first()) { Ok(()) } else { Err(Refusal::Grammar) }
-    }
+    fn hear_request(&mut self, hashes: &[u64], at_peer: KeyAtPeer) -> Result<(), Refusal> {
+        let still_offered = self.offered_records.checked_sub(hashes.len());
+        self.offered_records = still_offered.ok_or(Refusal::Grammar)?;
 
-    fn hear_request(&mut self, hashes: &[u64], peer_lacks_key: bool) -> Result<(), Refusal> {
-        self.offered = self.offered.checked_sub(hashes.len()).ok_or(Refusal::Grammar)?;
-        hashes.iter().for_each(|&hash| self.send(Bucket::leaf(hash), peer_lacks_key));
+        for &hash in hashes {
+            self.queue_records(Bucket::leaf(hash), at_peer);
+        }
         Ok(())
     }
 
     fn hear_record(&mut self, store: &mut Store, record: Entry) {
+        if record.expired_ms().is_some() && !record.is_ephemeral() {
+            self.has_heard_expired_tombstone = true;
+        }
+
+        // A recent update is compared after the merge, which consumes the record.
+        let is_recent_update = matches!(self.phase, Phase::FirstTurn(_));
+        let updated_key = is_recent_update.then(|| record.key().to_owned());
         let version = record.version;
-        self.heard_expired |= record.expired_ms().is_some() && !record.is_ephemeral();
-        let updated_key = self.turn.opening.is_some().then(|| record.key().to_owned());
-        if self.me.puts_off(store, &record, self.summary.peer_is_draining) {
-            self.summary.put_off += 1;
-            if self.summary.put_off == 1 {
-                self.say(Message::Missing);
-            }
+
+        if self.identity.puts_off(store, &record, self.summary.peer_is_draining) {
+            self.postpone_record();
         } else {
-            self.merge(store, record);
+            self.merge_record(store, record);
         }
 
         if let Some(key) = updated_key {
@@ -213,18 +244,27 @@ impl Exchange {
         }
     }
 
-    fn merge(&mut self, store: &mut Store, record: Entry) {
+    /// The peer is told at once that we will lack something. But `we_will_lack` is set only when
+    /// the exchange ends, so that the summary can tell whether anything else was left out.
+    fn postpone_record(&mut self) {
+        if self.summary.put_off == 0 {
+            self.say(Message::Missing);
+        }
+        self.summary.put_off += 1;
+    }
+
+    fn merge_record(&mut self, store: &mut Store, record: Entry) {
         let version = record.version;
         match store.merge(record, self.heard_at_ms) {
             Merged::Taken => {
-                self.summary.count_taken(&self.me, version, self.heard_at_ms);
+                self.summary.count_taken(&self.identity, version, self.heard_at_ms);
                 if let Some(peer) = self.peer.node {
                     store.learned_from(peer);
                 }
             }
             Merged::Full(room) => {
                 self.summary.refused += 1;
-                // A stranger may send what no member has.
+                // A stranger must not make the store count as full: no member may have its record.
                 if self.trusts_peer() {
                     store.record_refused(room);
                 }
@@ -233,44 +273,5 @@ impl Exchange {
             }
             Merged::Known | Merged::Outdated => {}
         }
-    }
-
-    /// Records what a finished exchange with a trusted responder proves.
-    fn conclude(&mut self, store: &mut Store, responder: u32, ahead_ms: i64) {
-        self.summary.clock_offset_ms = self.clock_offset_ms(store, ahead_ms);
-        let summary = &mut self.summary;
-        summary.caught_up = !summary.peer_is_starting && !self.misses;
-        // An incomplete exchange that dropped or withheld entries may have left deleted keys here.
-        summary.caught_up &=
-            summary.complete || summary.purged == 0 && self.me.withholds_up_to.is_none();
-        summary.confirmed = !summary.peer_is_draining && !self.peer_misses;
-        if summary.caught_up {
-            store.clear_full_flag(summary.peer_is_full);
-        }
-        if !self.misses {
-            // In a longer exchange, news may have brought the responder what it lacked at that revision.
-            summary.is_peer_seen = self.peer.revision.is_some() && self.turns == 0;
-            store.seen_revisions.inherit(&self.peer.saw_others_at);
-            if let Some(revision) = self.peer.revision {
-                store.record_seen(responder, revision, self.heard_at_ms);
-            }
-        }
-        if let Some(revision) = self.peer.final_revision.filter(|_| summary.confirmed) {
-            store.record_receipt(responder, revision, summary.revision);
-        }
-        store.keep_tombstones_like_peer(self.peer.tombstone_ttl_ms, self.heard_at_ms);
-        // No `?legacy` means an older release, unless the connection is only now being upgraded.
-        if self.sent_overdue && self.version == self.summary.peer_version {
-            store.age_like_legacy(self.peer.legacy_until_ms.unwrap_or(u64::MAX), self.heard_at_ms);
-        }
-    }
-
-    /// Assumes that the responder read its clock halfway through the exchange, and allows for ours
-    /// having been set meanwhile. A slow exchange gives no usable reading.
-    fn clock_offset_ms(&self, store: &Store, ahead_ms: i64) -> Option<i64> {
-        let took_ms = store.uptime_ms(self.heard_at_ms).saturating_sub(self.hello_at_age_ms);
-        let passed_ms = self.heard_at_ms.wrapping_sub(self.hello_clock_ms) as i64;
-        let set_by_ms = passed_ms.saturating_sub_unsigned(took_ms);
-        (took_ms < MAX_CLOCK_AGE_MS).then(|| ahead_ms - set_by_ms - took_ms as i64 / 2)
     }
 }

@@ -1,0 +1,114 @@
+//! The `cut` and `seen` lines, which keep an isolated node from bringing deleted keys back.
+//!
+//! A node is *isolated* if it has been out of touch for so long that its peers may have purged the
+//! tombstones of keys which it still holds. It says `cut`. The peer answers with `seen`: up to
+//! which revision it has had all changes of each process. If that proves that the peer once had a
+//! value which it now lacks, the value was deleted.
+//!
+//! The proof may also go through a *witness*: a third process that has given us a *receipt* for our
+//! entries, and that the peer has seen since.
+
+use super::claims::SeenRequested;
+use super::{Exchange, Role};
+use crate::core::store::{MAX_RECEIPTS, MAX_SEEN, Store, Version};
+use crate::core::wire::{Message, write_seen};
+
+impl Exchange {
+    pub(super) fn say_if_isolated(&mut self, store: &Store) {
+        if !self.identity.is_isolated {
+            return;
+        }
+
+        // An additional `cut` line asks for the revisions of all processes, not only for ours. We
+        // need them if a former process of this pod or a witness can complete the proof.
+        if let Some(&(former_id, _)) = self.identity.former_ids.first() {
+            self.say(Message::Isolated(former_id));
+        } else if !store.receipts.all().is_empty() {
+            self.say(Message::Isolated(store.node()));
+        }
+        self.say(Message::Isolated(store.node()));
+    }
+
+    /// Tells an isolated peer how far we have seen `node`. An initiator also gets the revisions of
+    /// all other processes, which it inherits. A responder gets them only with a second `cut` line.
+    pub(super) fn hear_isolated(&mut self, store: &Store, node: u32) {
+        self.summary.peer_is_isolated = true;
+        self.peer.seen_requested = match self.peer.seen_requested {
+            SeenRequested::All => return,
+            SeenRequested::Nothing if self.role == Role::Initiator => SeenRequested::OneProcess,
+            SeenRequested::Nothing | SeenRequested::OneProcess => SeenRequested::All,
+        };
+
+        let mut seen = store.seen();
+        if self.peer.seen_requested == SeenRequested::OneProcess {
+            seen.retain(|&(seen_node, _)| seen_node == node);
+        }
+        write_seen(&mut self.turn.out, &seen);
+    }
+
+    pub(super) fn hear_seen(&mut self, store: &Store, seen: &[(u32, u64)]) {
+        for &(node, revision) in seen {
+            // Our store continues that of a former process, but only up to the revision that was
+            // saved. Beyond that revision the two stores have counted different changes.
+            let former = self.identity.former_ids.iter().find(|(former_id, _)| *former_id == node);
+            if let Some(&(_, saved_revision)) = former {
+                self.note_peer_saw_us_at(revision.min(saved_revision));
+            }
+
+            let is_witness = store.receipts.honoured_by((node, revision)).is_some();
+            if is_witness && self.peer.saw_witnesses_at.len() < MAX_RECEIPTS {
+                self.peer.saw_witnesses_at.push((node, revision));
+            }
+
+            if node == store.node() {
+                self.note_peer_saw_us_at(revision);
+            } else if self.trusts_peer() && self.peer.saw_others_at.len() < MAX_SEEN {
+                self.peer.saw_others_at.push((node, revision));
+            }
+        }
+    }
+
+    fn note_peer_saw_us_at(&mut self, revision: u64) {
+        self.peer.saw_us_at = self.peer.saw_us_at.max(Some(revision));
+    }
+
+    /// Whether a value of ours that the peer lacks was deleted while we were isolated.
+    pub(super) fn was_deleted_at_peer(&self, store: &Store, version: Version) -> bool {
+        self.identity.is_isolated && self.peer_once_had(store, version)
+    }
+
+    /// Whether the peer provably had our entry with this version, from us or through a witness.
+    fn peer_once_had(&self, store: &Store, version: Version) -> bool {
+        let we_had_it_at = |revision| store.checkpoints.had(revision, version);
+        let witness_had_it = |&witness: &(u32, u64)| {
+            store.receipts.honoured_by(witness).is_some_and(|receipt| receipt.covers(version))
+        };
+
+        self.peer.saw_us_at.is_some_and(we_had_it_at)
+            || self.peer.saw_witnesses_at.iter().any(witness_had_it)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::exchange::Identity;
+    use crate::core::store::Limits;
+
+    #[test]
+    fn a_node_that_was_not_isolated_drops_nothing_whatever_a_peer_says() {
+        let limits = Limits { max_store_bytes: 1 << 20, tombstone_ttl_ms: 1_000 };
+        let mut store = Store::new(1, 1, limits);
+        let _ = store.put("key", vec![1], None, 1_000);
+        let revision = store.set_checkpoint();
+        let version = store.entry("key").expect("it was just written").version;
+
+        for is_isolated in [true, false] {
+            let mut exchange = Exchange::respond(Identity { is_isolated, ..Identity::default() });
+            assert!(!exchange.was_deleted_at_peer(&store, version), "it may never have had it");
+
+            exchange.peer.saw_us_at = Some(revision);
+            assert_eq!(exchange.was_deleted_at_peer(&store, version), is_isolated);
+        }
+    }
+}
