@@ -1,18 +1,19 @@
-//! What saving and restoring need of a file system.
+//! What saving and restoring need of a file system, and the names of the files.
 
 use std::io::{self, ErrorKind, Read, Write};
 
-/// The folder of `SNAPSHOT_FILE`. A file is named by what follows that path: `""` or `".journal"`.
+/// The folder of `SNAPSHOT_FILE`. The name of a file is the suffix that it adds to that setting:
+/// `""` for the snapshot, `".journal"` for the journal.
 ///
-/// A power cut may undo any write to a file that was not synced since, and any change of a name since
-/// the folder was.
+/// A power cut may undo any write to a file since that file was last synced. It may also undo any
+/// creation, renaming or removal since the folder was last synced.
 pub trait Volume {
     fn open(&mut self, name: &str) -> io::Result<(Box<dyn Read>, FileId)>;
 
-    /// Makes a new file in the place of any other.
+    /// Creates an empty file, which replaces any file of that name.
     fn create(&mut self, name: &str) -> io::Result<Box<dyn WrittenFile>>;
 
-    /// Opens a file to write after its first `length` bytes, and drops the others.
+    /// Cuts a file to its first `length` bytes, and opens it for appending.
     fn extend(&mut self, name: &str, length: u64) -> io::Result<Box<dyn WrittenFile>>;
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()>;
@@ -27,12 +28,13 @@ pub trait Volume {
     fn free_bytes(&mut self) -> u64;
 }
 
+/// A file that is open for writing.
 pub trait WrittenFile: Write {
     /// Returns once everything is on the disk.
     fn sync(&mut self) -> io::Result<FileId>;
 }
 
-/// Changes when a file is replaced or written to.
+/// Identifies one state of a file: the id changes when the file is replaced or written to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FileId {
     pub inode: u64,
@@ -43,7 +45,8 @@ pub struct FileId {
 /// The name of the snapshot that is in use.
 pub const CURRENT: &str = "";
 
-/// The journal of a new snapshot, from before that is in place until it has replaced the old journal.
+/// The journal of a new snapshot is begun under this name. It replaces the old journal once the new
+/// snapshot is in place.
 pub(super) const NEXT_JOURNAL: &str = ".journal-next";
 
 /// The name of the journal beside a snapshot.

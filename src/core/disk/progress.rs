@@ -1,0 +1,151 @@
+//! The lines that follow the records in a file, and say how far the file's writer had got.
+//!
+//! With them a restored node can tell which of its entries a peer once had, and so which of them
+//! were deleted while it was down. A *revision* counts the changes of a store. A *checkpoint* tells
+//! which entries existed at an earlier revision, and a *receipt* which entries a peer has
+//! confirmed.
+
+use crate::core::gossip::MAX_FORMER_IDS;
+use crate::core::store::{Checkpoint, MAX_CHECKPOINTS, Receipt, Store, Version, parse_hex};
+
+const NODE_DIGITS: usize = 8;
+const TIME_DIGITS: usize = 12;
+
+const OUT_OF_TOUCH: &str = "out-of-touch";
+
+/// The state of the process that wrote a snapshot, or one save in a journal.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The writer's process id.
+    pub node: u32,
+    pub revision: u64,
+    /// The latest time that the writer had reason to believe in.
+    pub clock_ms: u64,
+    /// The writer had purged whatever was due by this time. Only a journal has it.
+    pub purged_until_ms: u64,
+    /// Whether the writer had kept its tombstones beyond that time, since no peer was known to have
+    /// them. Only a journal has it.
+    pub was_out_of_touch: bool,
+    /// The writer's predecessors, newest first, each with its last revision.
+    pub former_ids: Vec<(u32, u64)>,
+    /// A snapshot has them. The first save of its journal replaces them, because that save may
+    /// bring old entries which arrived while the snapshot was being written.
+    pub checkpoints: Vec<Checkpoint>,
+    /// Only a journal has them, since release 0.2.0 would reject a snapshot with receipts.
+    pub receipts: Vec<Receipt>,
+}
+
+impl Progress {
+    /// Takes in a line that both kinds of files have. Returns `None` if the line is invalid.
+    pub fn apply_line(&mut self, verb: &str, arguments: &str) -> Option<()> {
+        let (first, second) = arguments.split_once(' ')?;
+        match verb {
+            "revision" => {
+                self.revision = parse_number(first)?;
+                self.clock_ms = parse_hex(second, TIME_DIGITS)?;
+            }
+            "former" if self.former_ids.len() < MAX_FORMER_IDS => {
+                self.former_ids.push((parse_node(first)?, parse_number(second)?));
+            }
+            "checkpoint" if self.checkpoints.len() < MAX_CHECKPOINTS => {
+                let revision = parse_number(first)?;
+                let oldest_since = parse_optional_version(second)?;
+                if self.checkpoints.last().is_some_and(|previous| previous.revision >= revision) {
+                    return None;
+                }
+                self.checkpoints.push(Checkpoint { revision, oldest_since });
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    /// Like [`Progress::apply_line`], but also accepts the lines that only a journal has.
+    pub fn apply_journal_line(&mut self, line: &str) -> Option<()> {
+        if line == OUT_OF_TOUCH {
+            self.was_out_of_touch = true;
+            return Some(());
+        }
+
+        let (verb, arguments) = line.split_once(' ')?;
+        match verb {
+            "node" => {
+                let (node, purged_until) = arguments.split_once(' ')?;
+                self.node = parse_node(node)?;
+                self.purged_until_ms = parse_hex(purged_until, TIME_DIGITS)?;
+            }
+            "receipt" => self.receipts.push(parse_receipt(arguments)?),
+            _ => self.apply_line(verb, arguments)?,
+        }
+        Some(())
+    }
+}
+
+/// The `node` and `out-of-touch` lines of a journal.
+pub(super) fn node_lines(store: &Store, wall_ms: u64) -> String {
+    let purged_until_ms = store.peer_clocks.purge_horizon_ms(wall_ms);
+    let mut text = format!("node {:08x} {purged_until_ms:012x}\n", store.node());
+    if store.is_out_of_touch(wall_ms) {
+        text += OUT_OF_TOUCH;
+        text += "\n";
+    }
+    text
+}
+
+/// Sets a checkpoint at the current revision, and returns the `revision` and `former` lines.
+pub(super) fn mark_revision(store: &mut Store, former_ids: &[(u32, u64)], wall_ms: u64) -> String {
+    let revision = store.set_checkpoint();
+    let mut text = format!("revision {revision} {:012x}\n", store.clock_ms(wall_ms));
+    for (node, last_revision) in former_ids {
+        text += &format!("former {node:08x} {last_revision}\n");
+    }
+    text
+}
+
+pub(super) fn checkpoint_lines(store: &Store) -> String {
+    let mut text = String::new();
+    for Checkpoint { revision, oldest_since } in &store.checkpoints.0 {
+        text += &format!("checkpoint {revision} {}\n", format_optional_version(*oldest_since));
+    }
+    text
+}
+
+pub(super) fn receipt_line(receipt: &Receipt) -> String {
+    let Receipt { node, revision, oldest_since } = *receipt;
+    format!("receipt {node:08x}:{revision} {}\n", format_optional_version(oldest_since))
+}
+
+/// Parses `NODE:REVISION VERSION`.
+fn parse_receipt(arguments: &str) -> Option<Receipt> {
+    let (node_and_revision, oldest_since) = arguments.split_once(' ')?;
+    let (node, revision) = node_and_revision.split_once(':')?;
+    Some(Receipt {
+        node: parse_node(node)?,
+        revision: parse_number(revision)?,
+        oldest_since: parse_optional_version(oldest_since)?,
+    })
+}
+
+pub(super) fn parse_node(word: &str) -> Option<u32> {
+    parse_hex(word, NODE_DIGITS).map(|node| node as u32)
+}
+
+/// Parses a revision or a length. The bound leaves room to count on without an overflow.
+pub(super) fn parse_number(word: &str) -> Option<u64> {
+    word.parse().ok().filter(|&number| number < u64::MAX / 2)
+}
+
+fn format_optional_version(version: Option<Version>) -> String {
+    match version {
+        Some(version) => version.to_string(),
+        None => "-".to_owned(),
+    }
+}
+
+/// Returns `Some(None)` for `-`, and `None` for an invalid word.
+fn parse_optional_version(word: &str) -> Option<Option<Version>> {
+    match word {
+        "-" => Some(None),
+        _ => Some(Some(word.parse().ok()?)),
+    }
+}

@@ -1,0 +1,44 @@
+//! Why a snapshot or its journal cannot be used.
+
+use std::{fmt, io};
+
+/// Why a file cannot be used. The text completes the sentence "cannot use the snapshot:".
+#[derive(Debug)]
+pub enum Rejection {
+    Damaged,
+    UnknownFormat,
+    OtherCluster,
+    TooLarge,
+    Unreadable(io::Error),
+    /// Another pod has written the file, and this pod has never received that pod's changes.
+    Unmerged,
+}
+
+impl Rejection {
+    /// Whether the file itself may be good, so that it is worth another try once the pod's settings
+    /// or surroundings have changed.
+    // RENAME may_pass is_worth_retrying
+    pub fn may_pass(&self) -> bool {
+        !matches!(self, Self::Damaged | Self::UnknownFormat)
+    }
+}
+
+impl fmt::Display for Rejection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Damaged => "it is damaged or truncated",
+            Self::UnknownFormat => "it is not a snapshot in a format that this version knows",
+            Self::OtherCluster => "it belongs to another CLUSTER",
+            Self::TooLarge => "it does not fit into MAX_STORE_BYTES",
+            Self::Unmerged => "a pod that this one never met has changed it",
+            Self::Unreadable(error) => return error.fmt(f),
+        })
+    }
+}
+
+impl From<io::Error> for Rejection {
+    fn from(error: io::Error) -> Self {
+        // An error that does not come from the operating system says that the file ended too early.
+        if error.raw_os_error().is_some() { Self::Unreadable(error) } else { Self::Damaged }
+    }
+}

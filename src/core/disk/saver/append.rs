@@ -1,0 +1,138 @@
+//! Appends the entries that are marked as unsaved to the journal.
+//!
+//! The store is locked only for short steps, and may change between them. The journal must not
+//! claim more than it holds. So the `seen` revisions, which say whose changes the store has had,
+//! are taken before the first record and written after the last. The store's own revision is taken
+//! only then.
+
+use super::{Base, Host, Saver};
+use crate::core::disk::journal::{FULL_BATCH_BYTES, JournalEnd};
+use crate::core::disk::progress::{checkpoint_lines, mark_revision, node_lines, receipt_line};
+use crate::core::disk::{SNAPSHOT_STEP_BYTES, SnapshotWriter, Volume};
+use crate::core::wire::{write_record, write_seen};
+use std::io::{self, Write};
+
+/// A new snapshot that is being written in the background. It needs the appended records too,
+/// because it will replace the journal, and may have copied their shards already.
+pub(super) struct OpenSnapshot<'a> {
+    pub writer: &'a mut SnapshotWriter,
+    pub file: &'a mut dyn Write,
+}
+
+/// A save between its first record and its progress lines.
+#[derive(Default)]
+struct OpenSave {
+    /// The store's `seen` revisions before the first record.
+    seen: Vec<(u32, u64)>,
+    /// The `node` and `out-of-touch` lines as of that same moment.
+    node_lines: String,
+    /// The batch that is being filled.
+    batch: Vec<u8>,
+}
+
+impl Saver {
+    /// Appends one save to the journal file with this name, and syncs the file.
+    pub(super) fn append(
+        &mut self,
+        name: &str,
+        volume: &mut dyn Volume,
+        host: &mut dyn Host,
+        snapshot: Option<OpenSnapshot<'_>>,
+    ) -> io::Result<()> {
+        let Some(base) = &mut self.base else { return Ok(()) };
+        let is_new_journal = base.files.journal_end.is_empty();
+        let mut file = if is_new_journal {
+            volume.create(name)?
+        } else {
+            volume.extend(name, base.files.journal_end.bytes)?
+        };
+        self.saved_at_ms = host.age_ms();
+
+        let mut save = write_records(host, &mut base.files.journal_end, &mut file, snapshot)?;
+        save.add_seen(base);
+        save.add_progress(host, base, is_new_journal);
+        base.files.journal_end.append(&mut file, &save.batch)?;
+        base.files.journal = Some(file.sync()?);
+
+        // Each process syncs the journal's name once: the process that created the file may have
+        // died before it could do so.
+        if !base.has_own_batch {
+            volume.sync_folder()?;
+        }
+        base.has_own_batch = true;
+        base.seen = save.seen;
+        Ok(())
+    }
+}
+
+/// Begins a save and takes all unsaved entries. Full batches are written; the last stays open.
+fn write_records(
+    host: &mut dyn Host,
+    journal_end: &mut JournalEnd,
+    journal: &mut dyn Write,
+    mut snapshot: Option<OpenSnapshot<'_>>,
+) -> io::Result<OpenSave> {
+    let mut save = OpenSave::default();
+    let mut cursor = Default::default();
+    host.with_store(&mut |store, wall_ms| {
+        save.seen = store.seen();
+        save.node_lines = node_lines(store, wall_ms);
+        cursor = store.begin_saving();
+    });
+
+    let batch = &mut save.batch;
+    let mut has_more = true;
+    while has_more {
+        let step_start = batch.len();
+        let mut step_records = 0;
+        host.with_store(&mut |store, _| {
+            has_more = store.take_unsaved(&mut cursor, &mut |entry| {
+                write_record(batch, entry);
+                step_records += 1;
+                // The step goes on while this holds.
+                batch.len() - step_start < SNAPSHOT_STEP_BYTES
+            });
+        });
+
+        if let Some(OpenSnapshot { writer, file }) = &mut snapshot {
+            writer.add_records(*file, &batch[step_start..], step_records)?;
+        }
+        if batch.len() >= FULL_BATCH_BYTES {
+            journal_end.append(journal, &std::mem::take(batch))?;
+        }
+    }
+    Ok(save)
+}
+
+impl OpenSave {
+    /// Adds the `seen` revisions that the files do not hold yet.
+    fn add_seen(&mut self, base: &Base) {
+        let is_unsaved = |item: &(u32, u64)| !base.seen.contains(item);
+        let unsaved: Vec<(u32, u64)> = self.seen.iter().copied().filter(is_unsaved).collect();
+        write_seen(&mut self.batch, &unsaved);
+    }
+
+    /// Adds the empty line that ends the records, and the progress lines.
+    fn add_progress(&mut self, host: &mut dyn Host, base: &mut Base, is_new_journal: bool) {
+        self.batch.push(b'\n');
+        self.batch.extend(self.node_lines.bytes());
+
+        // A process names its predecessors only in its first save.
+        let former_ids =
+            if base.has_own_batch { Vec::new() } else { host.recovery().ids_to_save() };
+
+        host.with_store(&mut |store, wall_ms| {
+            self.batch.extend(mark_revision(store, &former_ids, wall_ms).bytes());
+            if is_new_journal {
+                self.batch.extend(checkpoint_lines(store).bytes());
+            }
+
+            for receipt in store.receipts.all() {
+                if !base.receipts.contains(receipt) {
+                    self.batch.extend(receipt_line(receipt).bytes());
+                }
+            }
+            base.receipts = store.receipts.all().to_vec();
+        });
+    }
+}

@@ -1,0 +1,96 @@
+//! How much there is to save, and whether that calls for an append or for a new snapshot.
+//!
+//! Appending to the journal wears the disk least. But all files together should fit into twice the
+//! size of the map, even while a new snapshot is being written beside the old one.
+
+use super::Host;
+use crate::core::disk::sources::Source;
+use crate::core::store::Urgency;
+
+/// A journal may always grow to this length, and to the snapshot's length divided by
+/// [`MIN_JOURNAL_DIVISOR`]. That bounds how many bytes of new snapshots a changed byte can cost.
+const MIN_JOURNAL_BYTES: u64 = 64 * 1024;
+const MIN_JOURNAL_DIVISOR: u64 = 16;
+
+/// What the files take beyond their records: heads, trailers, and the rounding to whole blocks.
+const OVERHEAD_BYTES: u64 = 32 * 1024;
+
+/// A snapshot in the background pauses after each burst of this length. Bursts are few and long,
+/// because each wake-up of the saver may push a request off its core.
+pub(super) const BURST_BYTES: usize = 2 * 1024 * 1024;
+
+/// How the changes get onto the disk.
+#[derive(Clone, Copy)]
+pub(super) enum Method {
+    /// They are appended to the journal.
+    Append,
+    /// A new snapshot is written without pauses, and nothing else meanwhile.
+    Rewrite,
+    /// They are appended, and then a new snapshot is written with pauses. That takes a while, so
+    /// the journal is kept up meanwhile.
+    RewriteInBackground,
+}
+
+/// The state of the store at the beginning of a save.
+#[derive(Default)]
+pub(super) struct Backlog {
+    pub has_changes: bool,
+    /// Whether an entry is gone that the files would bring back. No journal record can say that.
+    has_lost_entry: bool,
+    /// About what the unsaved entries would add to the journal.
+    changed_bytes: u64,
+    /// About how long a new snapshot would be.
+    pub snapshot_bytes: u64,
+    /// The size of the map as the quota counts it.
+    store_bytes: u64,
+}
+
+impl Backlog {
+    /// Measures the store, and clears the store's note of a lost entry.
+    pub fn take(host: &mut dyn Host) -> Self {
+        let mut backlog = Self::default();
+        host.with_store(&mut |store, _| {
+            backlog = Self {
+                has_changes: store.urgency() > Urgency::Never,
+                has_lost_entry: store.unsaved.take_lost_entry(),
+                changed_bytes: store.unsaved.bytes,
+                snapshot_bytes: store.disk_bytes(),
+                store_bytes: store.bytes(),
+            };
+        });
+        backlog
+    }
+
+    /// How a running node best brings these files up to date.
+    pub fn method(&self, files: &Source, free_bytes: u64) -> Method {
+        // The journal must not take the room that the next snapshot will need.
+        let needed_bytes = self.changed_bytes + self.snapshot_bytes + OVERHEAD_BYTES;
+        let Some(spare_bytes) = free_bytes.checked_sub(needed_bytes) else {
+            return Method::Rewrite;
+        };
+
+        let journal_bytes = files.journal_end.bytes + self.changed_bytes;
+        if journal_bytes <= self.max_journal_bytes(files.snapshot.bytes) && !self.has_lost_entry {
+            return Method::Append;
+        }
+
+        let is_large = self.snapshot_bytes > BURST_BYTES as u64;
+        let is_mostly_saved = 2 * self.changed_bytes < self.snapshot_bytes;
+        let has_room_for_more_changes = spare_bytes > self.snapshot_bytes;
+        if is_large && is_mostly_saved && has_room_for_more_changes {
+            Method::RewriteInBackground
+        } else {
+            Method::Rewrite
+        }
+    }
+
+    /// The journal gets the room that the old and a new snapshot leave, but it never needs to be
+    /// longer than a snapshot.
+    fn max_journal_bytes(&self, old_snapshot_bytes: u64) -> u64 {
+        let budget_bytes = 2 * self.store_bytes;
+        let left_bytes = budget_bytes.saturating_sub(old_snapshot_bytes + self.snapshot_bytes);
+
+        let min_bytes = MIN_JOURNAL_BYTES.max(self.snapshot_bytes / MIN_JOURNAL_DIVISOR);
+        left_bytes.min(self.snapshot_bytes).max(min_bytes)
+    }
+}
