@@ -1,21 +1,28 @@
-//! Durations as text.
+//! Parses durations such as `30s`, and formats them as seconds.
 
 use std::time::Duration;
 
-/// Every duration that we accept fits in this many characters and consecutive digits.
-const MAX_LENGTH: usize = 64;
+/// The longest text that is parsed.
+const MAX_TEXT_BYTES: usize = 64;
+
+/// The most digits in one number of that text. A year in milliseconds has 11.
 const MAX_DIGITS: usize = 11;
 
-/// Parses `250ms`, `30s` or `1h30m`. Overlong input is rejected first, because it can make `humantime` panic
-/// (chronotope/humantime#66).
+/// Parses `250ms`, `30s` or `1h30m`.
 pub fn parse_duration(text: &str) -> Option<Duration> {
+    // Overlong input can make `humantime` panic (chronotope/humantime#66).
     let mut numbers = text.split(|c: char| !c.is_ascii_digit());
-    let is_short = text.len() <= MAX_LENGTH && numbers.all(|number| number.len() <= MAX_DIGITS);
-    if is_short { humantime::parse_duration(text).ok() } else { None }
+    if text.len() > MAX_TEXT_BYTES || numbers.any(|number| number.len() > MAX_DIGITS) {
+        return None;
+    }
+
+    humantime::parse_duration(text).ok()
 }
 
-/// Formats seconds without trailing zeros. Avoids floats, whose formatting code would bloat the binary.
+/// Formats a duration as seconds, without trailing zeros.
+// RENAME seconds format_seconds
 pub fn seconds(time: Duration) -> String {
+    // Formatting a float would add much code to the binary.
     let text = format!("{}.{:09}", time.as_secs(), time.subsec_nanos());
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
@@ -41,12 +48,14 @@ mod tests {
     fn overlong_durations_are_rejected() {
         assert_eq!(parse_duration("31622400000ms"), Some(Duration::from_secs(366 * 86_400)));
         assert_eq!(parse_duration("1h30m"), Some(Duration::from_secs(5400)));
+
         for text in ["18446744073709551615s1000ms", "584542046090y", "soon", ""] {
             assert_eq!(parse_duration(text), None, "{text}");
         }
-        let longest = "99999999999y".repeat(MAX_LENGTH / 12);
-        assert!(
-            parse_duration(&longest).is_some() && parse_duration(&(longest + "9999y")).is_none()
-        );
+
+        let largest_part = "99999999999y";
+        let longest = largest_part.repeat(MAX_TEXT_BYTES / largest_part.len());
+        assert!(parse_duration(&longest).is_some());
+        assert!(parse_duration(&(longest + "9999y")).is_none());
     }
 }

@@ -1,9 +1,9 @@
-//! A Prometheus-style histogram.
+//! A histogram as Prometheus has them: values are counted in buckets with fixed upper bounds.
 
-/// The upper bounds of the buckets for propagation delays.
+/// The upper bounds of the buckets for the time that a write takes to reach this node.
 pub const DELAY_BOUNDS_MS: [u64; 12] = [1, 2, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 10_000];
 
-/// Includes the overflow bucket.
+/// One bucket for each bound, and one for the values above the last bound.
 const MAX_BUCKETS: usize = DELAY_BOUNDS_MS.len() + 1;
 
 /// Counts by bucket, and the sum of all values. The caller chooses the bounds and the unit.
@@ -14,14 +14,17 @@ pub struct Histogram {
 }
 
 impl Histogram {
+    /// Counts a value. The `bounds` ascend, and are the same in every call.
     pub fn record(&mut self, value: u64, bounds: &[u64]) {
-        self.counts[bounds.partition_point(|&bound| bound < value)] += 1;
+        let bucket = bounds.partition_point(|&bound| bound < value);
+        self.counts[bucket] += 1;
         self.sum = self.sum.saturating_add(value);
     }
 
+    /// Adds the values of a histogram with the same bounds.
     pub fn add(&mut self, other: &Self) {
-        for (count, other) in self.counts.iter_mut().zip(other.counts) {
-            *count += other;
+        for (count, other_count) in self.counts.iter_mut().zip(other.counts) {
+            *count += other_count;
         }
         self.sum = self.sum.saturating_add(other.sum);
     }
@@ -48,10 +51,13 @@ mod tests {
         }
         assert_eq!(delays.cumulative(), [2, 3, 4, 4, 4, 4, 4, 4, 4, 4, 4, 5, 6]);
         assert_eq!(delays.sum, 20_007);
+
         let mut twice = delays;
         twice.add(&delays);
-        assert_eq!((twice.cumulative()[12], twice.sum), (12, 40_014));
+        assert_eq!(twice.cumulative().last(), Some(&12));
+        assert_eq!(twice.sum, 40_014);
+
         delays.record(u64::MAX, &DELAY_BOUNDS_MS);
-        assert_eq!(delays.sum, u64::MAX, "a version from before 1970 is no overflow");
+        assert_eq!(delays.sum, u64::MAX, "the sum saturates");
     }
 }

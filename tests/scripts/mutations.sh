@@ -55,13 +55,13 @@ mutation "expiry: a record stays ephemeral though it replaces a lasting value" s
     'record.ephemeral(false)' 'record' --test core_tests store::merging
 mutation "expiry: a version that is ahead of the clock is forgotten and issued again" src/core/store/version.rs \
     'version.time <= self.last' 'version.time > 0' --test core_tests store::merging
-expiry "a new connection loses the ephemeral mark" src/core/exchange/mod.rs \
+expiry "a new connection loses the ephemeral mark" src/core/exchange/claims.rs \
     '_ => record.ephemeral(true)' '_ => record'
 expiry "expired entries block writes" src/core/store/purging.rs 'while self.bytes + needed > limit' 'while false'
-expiry "older releases are sent the same tombstones again and again" src/core/exchange/receive.rs \
+expiry "older releases are sent the same tombstones again and again" src/core/exchange/finish.rs \
     'legacy_until_ms.unwrap_or(u64::MAX)' 'legacy_until_ms.unwrap_or(0)'
-expiry "a current peer is taken for an older release" src/core/exchange/reply.rs \
-    'if self.heard_expired &&' 'if false &&'
+expiry "a current peer is taken for an older release" src/core/exchange/finish.rs \
+    'if self.has_heard_expired_tombstone &&' 'if false &&'
 mutation "values expire by the local clock alone" src/core/store/expiry.rs \
     'wall_ms.saturating_add_signed(self.ahead_ms)' \
     'wall_ms.saturating_add_signed(self.ahead_ms * 0)' --test core_tests scenarios::hundred_nodes
@@ -85,38 +85,36 @@ mutation "an isolation of any length counts" src/core/store/isolation.rs \
     --lib isolation::
 mutation "a halted process reads what waited in its sockets" src/core/store/isolation.rs \
     'self.resumed_at_ms = age_ms;' '' --test core_tests scenarios::isolation::records_that_waited
-mutation "a clock that comes late is believed" src/core/exchange/receive.rs \
-    '(took_ms < MAX_CLOCK_AGE_MS).then' '(took_ms < u64::MAX).then' --test core_tests exchange::clocks
-mutation "a clock that is set back makes a late reply look fresh" src/core/exchange/receive.rs \
-    'store.age_ms(self.heard_at_ms).saturating_sub(self.hello_at_age_ms);' \
-    'store.age_ms(self.heard_at_ms).min(self.heard_at_ms.saturating_sub(self.hello_clock_ms));' --test core_tests exchange::clocks
+mutation "a clock that comes late is believed" src/core/exchange/finish.rs \
+    'if took_ms >= MAX_CLOCK_AGE_MS {' 'if took_ms >= MAX_CLOCK_AGE_MS.max(u64::MAX) {' --test core_tests exchange::clocks
+mutation "a clock that is set back makes a late reply look fresh" src/core/exchange/finish.rs \
+    '.saturating_sub(self.hello_uptime_ms);' \
+    '.min(self.heard_at_ms.saturating_sub(self.hello_clock_ms));' --test core_tests exchange::clocks
 mutation "another cluster is not refused" src/core/exchange/receive.rs \
-    'if hello.cluster != self.me.cluster {' 'if hello.cluster.is_empty() {' --test core_tests exchange::refusals
+    'if hello.cluster != self.identity.cluster {' 'if hello.cluster.is_empty() {' --test core_tests exchange::refusals
 mutation "a responder that speaks version 1 only is called in version 2" src/core/exchange/receive.rs \
-    'if ms == self.peer.tombstone_ttl_ms' 'if ms > 0' --test core_tests exchange::versions
+    'if ms == self.peer.tombstone_ttl_ms()' 'if ms > 0' --test core_tests exchange::versions
 mutation "what only later nodes understand is refused in version 2" src/core/exchange/receive.rs \
-    'self.summary.peer_version > 1' 'self.summary.peer_version > 2' --test core_tests exchange::versions
+    'Message::Unknown(_) if ' 'Message::Unknown(_) if false && ' --test core_tests exchange::versions
 mutation "digests are truncated without the salt" src/core/store/digest.rs \
     'let sum = self.xor.wrapping_mul(salt | 1)' 'let sum = self.xor.wrapping_mul(salt * 0 | 1)' --test core_tests digest::
 mutation "digests are truncated to their lower half" src/core/store/digest.rs \
     '((sum >> 32) as u32)' '((self.xor ^ salt ^ sum & 0) as u32)' --test core_tests digest::
-mutation "an isolated node brings deleted keys back" src/core/exchange/reply.rs \
-    'self.me.is_isolated && had_it()' 'false && had_it()' --test core_tests exchange::isolation
-mutation "a node that was not isolated drops what a peer lacks" src/core/exchange/reply.rs \
-    'self.me.is_isolated && had_it()' 'had_it()' --lib exchange::
-mutation "a peer that never had an entry makes an isolated node drop it" src/core/exchange/reply.rs \
-    'saw_us_at.is_some_and(has_seen_it)' 'saw_us_at.or(Some(u64::MAX)).is_some_and(has_seen_it)' \
+mutation "an isolated node brings deleted keys back" src/core/exchange/isolation.rs \
+    '&& self.peer_once_had(store, version)' '&& self.peer_once_had(store, version) && false' --test core_tests exchange::isolation
+mutation "a node that was not isolated drops what a peer lacks" src/core/exchange/isolation.rs \
+    'self.identity.is_isolated && self.peer_once_had' 'self.peer_once_had' --lib exchange::
+mutation "a peer that never had an entry makes an isolated node drop it" src/core/exchange/isolation.rs \
+    'saw_us_at.is_some_and(we_had_it_at)' 'saw_us_at.or(Some(u64::MAX)).is_some_and(we_had_it_at)' \
     --test core_tests isolation::
 mutation "an old entry that came late counts as seen" src/core/store/isolation.rs \
     'oldest <= version' 'oldest != version' --lib isolation::
 mutation "what was there hundreds of exchanges ago is forgotten" src/core/store/isolation.rs \
     'min_by_key(gap)' 'min()' --lib isolation::
-mutation "whoever contacts an isolated node can make it purge" src/core/exchange/reply.rs \
-    'if self.trusts_peer() {
-            self.summary.purged' 'if self.trusts_peer() || true {
-            self.summary.purged' --test core_tests exchange::isolation
-mutation "an exchange that left something out counts as seen" src/core/exchange/receive.rs \
-    'if !self.misses {' 'if true {' --test core_tests exchange::isolation
+mutation "whoever contacts an isolated node can make it purge" src/core/exchange/send_records.rs \
+    'if self.trusts_peer() {' 'if self.trusts_peer() || true {' --test core_tests exchange::isolation
+mutation "an exchange that left something out counts as seen" src/core/exchange/finish.rs \
+    'if self.we_will_lack {' 'if false {' --test core_tests exchange::isolation
 mutation "a write takes its time from the wall clock alone" src/core/store/version.rs \
     'let time = own.max(current.map_or(0, |version| version.time + 1));' \
     'let time = current.map_or(own, |_| wall.time);' --test core_tests store::
@@ -129,30 +127,29 @@ mutation "a clock that is set back makes writes older than the last exchange" sr
     'self.last = self.last.max(ms.min(END_OF_TIME_MS - 1) << FRACTION_BITS);' \
     'let _ = ms;' --test core_tests isolation::
 mutation "a snapshot is read in spite of its checksum" src/core/disk/snapshot.rs \
-    '16) != Some(checksum)' '16).is_none()' --test core_tests snapshot::every
+    'stated_checksum != Some(checksum)' 'stated_checksum.is_none()' --test core_tests snapshot::every
 journal() {
     mutation "journal: $1" "src/core/$2" "${@:3}" --test core_tests journal::
 }
-journal "a batch is not synced" disk/saver.rs 'Some(file.sync()?);' 'volume.identify(&name);'
-journal "its name is not synced" disk/saver.rs 'if !base.has_own_batch {' 'if false {'
-journal "its name is synced only by its maker" disk/saver.rs 'if !base.has_own_batch {' 'if is_new {'
-journal "a snapshot is renamed before it is synced" disk/saver.rs 'let snapshot = file.get_mut().sync()?;' \
-    'let snapshot = volume.identify(&format!(".tmp-{:08x}", 1)).map_or_else(|| file.get_mut().sync(), Ok)?;'
-journal "it is removed before the new snapshot is safe" disk/saver.rs 'volume.sync_folder()?;
+journal "a batch is not synced" disk/saver/append.rs 'Some(file.sync()?);' 'volume.identify(name);'
+journal "its name is not synced" disk/saver/append.rs 'if !base.has_own_batch {' 'if false {'
+journal "its name is synced only by its maker" disk/saver/append.rs 'if !base.has_own_batch {' 'if is_new_journal {'
+journal "a snapshot is renamed before it is synced" disk/saver/rewrite.rs 'let snapshot_id = file.get_mut().sync()?;' \
+    'let snapshot_id = volume.identify(name).map_or_else(|| file.get_mut().sync(), Ok)?;'
+journal "it is removed before the new snapshot is safe" disk/saver/rewrite.rs 'volume.sync_folder()?;
 
         // Only now' '// Only now'
-journal "a torn batch is believed" disk/journal.rs 'self.checksum_of(&batch) != checksum' 'false'
-journal "it waits for a large snapshot" disk/saver.rs 'due_ms <= host.age_ms()' 'due_ms == 0'
-journal "the new snapshot lacks its last batches" disk/saver.rs 'Some((&mut writer, &mut file))' 'None'
-journal "seen revisions are taken after the records" disk/saver.rs 'let is_news =' \
-    'host.with_store(&mut |store, _| seen = store.seen());
-        let is_news ='
-journal "a reboot purges kept deletions" disk/journal.rs 'was_out_of_touch = true' 'was_out_of_touch = false'
+journal "a torn batch is believed" disk/journal.rs 'self.checksum_of(&content) != checksum' 'false'
+journal "it waits for a large snapshot" disk/saver/rewrite.rs 'if is_journal_due {' 'if is_journal_due && false {'
+journal "the new snapshot lacks its last batches" disk/saver/rewrite.rs 'Some(snapshot))?;' 'Some(snapshot).filter(|_| false))?;'
+journal "seen revisions are taken after the records" disk/saver/append.rs 'save.add_seen(base);' \
+    'host.with_store(&mut |store, _| save.seen = store.seen()); save.add_seen(base);'
+journal "a reboot purges kept deletions" disk/progress.rs 'was_out_of_touch = true' 'was_out_of_touch = false'
 journal "a purged entry stays on disk" store/unsaved.rs 'self.is_tracked && !is_harmless' 'false && !is_harmless'
-journal "expired values are replayed" disk/restore.rs 'replay_purges(progress.expired_ms,' 'replay_purges(0,'
-journal "another's snapshot goes unnoticed" disk/saver.rs '|base| !base.files.is_unchanged(volume)' '|_| false'
-journal "a later file decides what was deleted" disk/restore.rs 'if self.stage < Stage::LaterFiles {' 'if true {'
-mutation "a snapshot forgets what its node has seen" src/core/disk/restore.rs \
+journal "expired values are replayed" disk/loader.rs '(progress.purged_until_ms,' '(progress.purged_until_ms.min(0),'
+journal "another's snapshot goes unnoticed" disk/saver/mod.rs '|base| !base.files.is_unchanged(volume)' '|_| false'
+journal "a later file decides what was deleted" disk/loader.rs 'if self.stage == Stage::LaterFiles {' 'if false {'
+mutation "a snapshot forgets what its node has seen" src/core/disk/loader.rs \
     'self.store.seen_revisions.restore(&seen)' 'drop(seen)' --test core_tests power_cuts::
 mutation "a snapshot forgets the processes before its writer" src/core/gossip/recovery.rs \
     'if self.is_returning_from_file() { newest }' 'if false { newest }' --test core_tests snapshot::a_node_that
@@ -164,14 +161,14 @@ mutation "a peer vouches for entries of a snapshot that it lacks" src/core/gossi
     'summary.is_cleared &&' '' --test core_tests snapshot::
 mutation "half a comparison is a verdict on a snapshot" src/core/gossip/recovery.rs \
     'summary.purged + summary.taken > 0' 'summary.purged > 0' --test core_tests snapshot::
-mutation "a node is ready while it withholds its snapshot" src/core/exchange/receive.rs \
-    ' && self.me.withholds_up_to.is_none()' '' --test core_tests snapshot::
+mutation "a node is ready while it withholds its snapshot" src/core/exchange/finish.rs \
+    ' || self.identity.withholds_up_to.is_some()' '' --test core_tests snapshot::
 mutation "a restored node that is only ever called forgets its former ids" src/core/gossip/recovery.rs \
     'returning.is_overdue(uptime_ms) && !identity.is_isolated' 'returning.is_overdue(uptime_ms)' --test core_tests snapshot::
-mutation "what was seen after a snapshot counts for the next process" src/core/exchange/receive.rs \
-    'revision.min(last)' 'revision.max(last)' --test core_tests snapshot::what
-mutation "a node is ready with deleted keys of its snapshot" src/core/exchange/receive.rs \
-    'summary.purged == 0 && ' '' --test core_tests snapshot::a_node_has
+mutation "what was seen after a snapshot counts for the next process" src/core/exchange/isolation.rs \
+    'revision.min(saved_revision)' 'revision.max(saved_revision)' --test core_tests snapshot::what
+mutation "a node is ready with deleted keys of its snapshot" src/core/exchange/finish.rs \
+    'self.summary.purged > 0 || ' '' --test core_tests snapshot::a_node_has
 mutation "the clock starts behind its snapshot" src/core/store/merge.rs \
     'observe(newest, clock_ms)' 'observe(newest, clock_ms.min(0))' --test core_tests snapshot::a_clock
 mutation "what a node with a slow clock deletes is forgotten at once" src/core/store/merge.rs \
@@ -182,23 +179,23 @@ mutation "writes are dated by what others' clocks seem to show" src/core/store/m
     'now_ms.max(MAX_CLOCK_AGE_MS)' --test core_tests scenarios::swarm
 mutation "an exchange under a mad clock takes later writes along" src/core/store/merge.rs \
     'now_ms.saturating_add(MAX_CLOCK_LEAD_MS)' 'now_ms.max(u64::MAX)' --test core_tests exchange::isolation
-mutation "the responder takes an exchange for a confirmation" src/core/exchange/reply.rs \
+mutation "the responder takes an exchange for a confirmation" src/core/exchange/finish.rs \
     'self.summary.given = self.summary.sent;' 'self.summary.given = self.summary.sent; self.summary.confirmed = true;' --test core_tests exchange::confirmation
-mutation "a peer that drains confirms" src/core/exchange/receive.rs \
-    '!summary.peer_is_draining && !self.peer_misses;' '!self.peer_misses;' --test core_tests exchange::confirmation
-mutation "a responder that has begun to drain does not say so" src/core/exchange/reply.rs \
+mutation "a peer that drains confirms" src/core/exchange/finish.rs \
+    '!self.summary.peer_is_draining && !self.peer_will_lack;' '!self.peer_will_lack;' --test core_tests exchange::confirmation
+mutation "a responder that has begun to drain does not say so" src/core/exchange/finish.rs \
     'self.say_state(store);' '' --test core_tests exchange::confirmation
 mutation "records are taken beyond the ceiling" src/core/store/merge.rs \
     'if bytes > ceiling(self.limits.max_store_bytes)' 'if bytes > u64::MAX - ceiling(self.limits.max_store_bytes)' --test core_tests store::quota
-mutation "a full node is sent what it lacks" src/core/exchange/reply.rs \
-    'peer_lacks_key && !self.reserve_at_peer(entry.cost())' 'peer_lacks_key && !self.reserve_at_peer(entry.cost().min(0))' --test core_tests exchange::full
+mutation "a full node is sent what it lacks" src/core/exchange/send_records.rs \
+    'try_reserve_at_peer(entry.cost())' 'try_reserve_at_peer(entry.cost().min(0))' --test core_tests exchange::full
 mutation "what a peer refuses for lack of room counts as held there" src/core/exchange/receive.rs \
-    'is_cut_short) = (true, true),' 'is_cut_short) = (false, true),' --test core_tests exchange::full
+    'self.peer_will_lack = true;' '' --test core_tests exchange::full
 mutation "a full node confirms what it lacks, and its peer does not see it" src/core/exchange/receive.rs \
     'self.say_full(store);
                 self.say_missing();' 'self.say_full(store);' --test core_tests scenarios::full
-mutation "once there is something else that fits, a node no longer says that it is full" src/core/exchange/receive.rs \
-    'if summary.caught_up {' 'if true {' --test core_tests exchange::full
+mutation "once there is something else that fits, a node no longer says that it is full" src/core/exchange/finish.rs \
+    'if has_caught_up {' 'if true {' --test core_tests exchange::full
 mutation "deletions of others take any amount of room" src/core/store/merge.rs \
     '&& bytes > self.bytes {' '&& bytes > self.bytes && !entry.is_tombstone() {' --test core_tests store::quota
 mutation "a deletion takes more room than the value did" src/core/store/entry.rs \
@@ -211,13 +208,13 @@ mutation "a full member keeps others from exiting" src/core/gossip/confirmations
     'process.filled_revision >= revision' 'process.filled_revision > revision.max(1 << 60)' --test core_tests scheduler::members
 mutation "what found no room is sent again at once" src/core/gossip/events.rs \
     'Some(_) if summary.is_full =>' 'Some(_) if summary.is_full && summary.sent > u64::MAX / 2 =>' --test core_tests exchange::full
-mutation "an exchange that left something out confirms" src/core/exchange/receive.rs \
-    '!summary.peer_is_draining && !self.peer_misses;' '!summary.peer_is_draining;' --test core_tests exchange::turns
-mutation "an exchange that left something out makes ready" src/core/exchange/receive.rs \
-    '!summary.peer_is_starting && !self.misses;' '!summary.peer_is_starting;' --test core_tests exchange::turns
-mutation "an exchange with a peer that starts makes ready" src/core/exchange/receive.rs \
-    '!summary.peer_is_starting &&' '' --test core_tests exchange::confirmation
-mutation "an exchange that somebody else opened makes ready" src/core/exchange/reply.rs \
+mutation "an exchange that left something out confirms" src/core/exchange/finish.rs \
+    '!self.summary.peer_is_draining && !self.peer_will_lack;' '!self.summary.peer_is_draining;' --test core_tests exchange::turns
+mutation "an exchange that left something out makes ready" src/core/exchange/finish.rs \
+    'peer_is_starting && !self.we_will_lack;' 'peer_is_starting;' --test core_tests exchange::turns
+mutation "an exchange with a peer that starts makes ready" src/core/exchange/finish.rs \
+    '!self.summary.peer_is_starting &&' '' --test core_tests exchange::confirmation
+mutation "an exchange that somebody else opened makes ready" src/core/exchange/finish.rs \
     'self.summary.given = self.summary.sent;' 'self.summary.given = self.summary.sent; self.summary.caught_up = true;' --test core_tests exchange::confirmation
 mutation "what was received before the drain is not handed over" src/core/store/map.rs \
     'self.hand_over.get_or_insert(self.revision);' 'self.hand_over.get_or_insert(0);' --test core_tests store::writes
@@ -305,35 +302,35 @@ mutation "what never responded is said to be back" src/core/gossip/peer.rs \
 mutation "a peer that has failed once waits for its round" src/core/gossip/scheduler.rs \
     'self.peers.suspects()' 'self.peers.suspects().take(0)' --test core_tests scheduler::transitions
 mutation "the peer may want more than was offered" src/core/exchange/receive.rs \
-    'self.offered.checked_sub(hashes.len()).ok_or(Refusal::Grammar)?' 'self.offered.saturating_sub(hashes.len())' \
+    'still_offered.ok_or(Refusal::Grammar)?' 'still_offered.unwrap_or(0)' \
     --test core_tests exchange::turns
 mutation "a turn is held in memory whole" src/core/exchange/reply.rs \
-    'let is_full = self.turn.out.len() >= FULL_PIECE_BYTES || self.turn.sends_large_next;' 'let is_full = false;' --test core_tests exchange::turns
-mutation "a large record is sent before there is room for it" src/core/exchange/reply.rs \
-    'self.turn.sends_large_next = is_large && !self.turn.sends_large_next;' 'let _ = is_large;' --test core_tests exchange::turns
-mutation "a newcomer asks for everything a step after it has looked at its store" src/core/exchange/mod.rs \
-    'exchange.say(Message::List(Bucket::ROOT, Vec::new()));' 'exchange.ask(Bucket::ROOT);' --test core_tests exchange::turns
-mutation "a shard whose records fill a piece is sent no further" src/core/exchange/reply.rs \
-    'self.turn.bytes_sent += bytes.len();' 'self.turn.bytes_sent += bytes.len(); self.turn.rest_of_bucket.truncate(1);' --test core_tests exchange::turns
-mutation "a turn ends in the middle of a shard" src/core/exchange/reply.rs \
-    'FULL_TURN_BYTES + room_for_rest' 'FULL_TURN_BYTES + room_for_rest.min(0)' --test core_tests exchange::turns
-mutation "large records travel among the small ones" src/core/exchange/reply.rs \
-    'value.len() > MAX_NEWS_TURN_BYTES' 'value.len() > LARGE_VALUE_BYTES' --test core_tests exchange::small_first
+    'if self.turn.is_piece_full() {' 'if self.turn.is_piece_full() && false {' --test core_tests exchange::turns
+mutation "a large record is sent before there is room for it" src/core/exchange/send_records.rs \
+    'if is_large && !self.turn.sends_large_next {' 'if false {' --test core_tests exchange::turns
+mutation "a newcomer asks for everything a step after it has looked at its store" src/core/exchange/first_turn.rs \
+    'self.say(Message::List(Bucket::ROOT, Vec::new()));' 'self.turn.to_ask.push_back(Bucket::ROOT);' --test core_tests exchange::turns
+mutation "a shard whose records fill a piece is sent no further" src/core/exchange/turn.rs \
+    'self.earlier_bytes += self.out.len();' 'self.earlier_bytes += self.out.len(); self.rest_of_bucket.truncate(1);' --test core_tests exchange::turns
+mutation "a turn ends in the middle of a shard" src/core/exchange/turn.rs \
+    'FULL_TURN_BYTES + overrun_bytes' 'FULL_TURN_BYTES + overrun_bytes.min(0)' --test core_tests exchange::turns
+mutation "large records travel among the small ones" src/core/exchange/send_records.rs \
+    'if entry.value().is_some_and(|value| ' 'if entry.value().is_some_and(|value| value.len() > LARGE_VALUE_BYTES && ' --test core_tests exchange::small_first
 mutation "a path that has stalled still gets large packets" src/core/exchange/path_mtu.rs \
-    '|it| it.since_ms + it.for_ms' '|it| it.since_ms' --test core_tests scenarios::small_mtu
+    'fallback.since_ms + fallback.duration_ms' 'fallback.since_ms' --test core_tests scenarios::small_mtu
 mutation "large packets are tried again every minute" src/core/exchange/path_mtu.rs \
-    '(4 * last_ms)' 'last_ms' --test core_tests scenarios::small_mtu
-mutation "all peers begin with the same shard" src/core/exchange/reply.rs \
-    'next.bucket.first() ^ first' 'next.bucket.first() | first & 0' --test core_tests exchange::turns
+    'longer_ms.min(MAX_FALLBACK_MS)' 'previous.duration_ms.min(MAX_FALLBACK_MS)' --test core_tests scenarios::small_mtu
+mutation "all peers begin with the same shard" src/core/exchange/turn.rs \
+    'bucket.first() ^ first_shard' 'bucket.first() | first_shard & 0' --test core_tests exchange::turns
 mutation "records that were left out count as sent" src/core/exchange/receive.rs \
-    'Message::Withheld => self.misses = true,' 'Message::Withheld => {}' --test core_tests exchange::turns
+    'Message::Withheld => self.we_will_lack = true,' 'Message::Withheld => {}' --test core_tests exchange::turns
 slow() {
     mutation "$@" --test core_tests scenarios::drain::nodes_on_busy
 }
-mutation "each message is received in a step of its own" src/core/exchange/mod.rs \
-    'self.messages % MAX_STEP_MESSAGES == 0 ||' 'self.messages < usize::MAX ||' --test core_tests exchange::turns::records
-slow "each record is a piece by itself" src/core/exchange/mod.rs \
-    'FULL_PIECE_BYTES: usize = 15 * 1024;' 'FULL_PIECE_BYTES: usize = 1;'
+mutation "each message is received in a step of its own" src/core/exchange/step.rs \
+    'self.messages < MAX_STEP_MESSAGES' 'self.messages < MAX_STEP_MESSAGES.min(1)' --test core_tests exchange::turns::records
+slow "each record is a piece by itself" src/core/exchange/turn.rs \
+    'self.out.len() >= FULL_PIECE_BYTES' 'self.out.len() >= FULL_PIECE_BYTES.min(1)'
 # Promises that broke once: the swarm of small clusters must find them by itself.
 promise() {
     mutation "$@" --test core_tests scenarios::promises
@@ -348,23 +345,23 @@ promise "nodes take writes until their drain ends" src/core/store/map.rs '    pu
         self.intake = self.intake.max(Intake::NoWrites);' '    pub fn close(&mut self) {'
 promise "a peer has everything, says a node of which none has" src/core/gossip/confirmations.rs \
     'confirmed.unwrap_or(0)' 'confirmed.unwrap_or(u64::MAX)'
-promise "an isolated node drops what its peer never had" src/core/exchange/reply.rs \
-    'saw_us_at.is_some_and(has_seen_it)' 'saw_us_at.or(Some(u64::MAX)).is_some_and(has_seen_it)'
+promise "an isolated node drops what its peer never had" src/core/exchange/isolation.rs \
+    'saw_us_at.is_some_and(we_had_it_at)' 'saw_us_at.or(Some(u64::MAX)).is_some_and(we_had_it_at)'
 promise "a clock that is set back makes a write look old" src/core/store/version.rs \
     'self.last = self.last.max(ms.min(END_OF_TIME_MS - 1) << FRACTION_BITS);' 'let _ = ms;'
 promise "a newcomer is ready through another newcomer" src/core/exchange/receive.rs \
     'Message::Starting => self.summary.peer_is_starting = true,' 'Message::Starting => {}'
 
-mutation "the numbers of entries are not compared" src/core/exchange/compare.rs \
-    'if unexplained != (0, 0) {' 'if unexplained.0 != 0 {' --test core_tests exchange::crafted_keys
-mutation "a first turn may have any number of updates" src/core/exchange/receive.rs \
-    'updates != Some(MAX_RECENT_UPDATES)' 'updates != Some(usize::MAX)' --test core_tests exchange::recent_updates
-mutation "an update of the initiator explains nothing" src/core/exchange/compare.rs \
-    '*xor ^= fingerprint(theirs) ^ ours.map_or(0, fingerprint);' '*xor ^= 0;' --test core_tests exchange::recent_updates
+mutation "the numbers of entries are not compared" src/core/exchange/opening.rs \
+    'xor == 0 && extra_entries == 0' 'xor == 0' --test core_tests exchange::crafted_keys
+mutation "a first turn may have any number of updates" src/core/exchange/opening.rs \
+    'len() < MAX_RECENT_UPDATES' 'len() < MAX_RECENT_UPDATES.max(usize::MAX)' --test core_tests exchange::recent_updates
+mutation "an update of the initiator explains nothing" src/core/exchange/opening.rs \
+    'Item { hash, version }.fingerprint();' 'Item { hash, version }.fingerprint() & 0;' --test core_tests exchange::recent_updates
 mutation "the responder sends what an isolated node has perhaps seen deleted" src/core/exchange/compare.rs \
-    'match updates.filter(|_| self.may_send_unasked()) {' 'match updates.filter(|_| self.may_send_unasked() || true) {' --test core_tests exchange::
-mutation "an isolated node tells its news whole" src/core/exchange/reply.rs \
-    'let may_send = !self.me.is_isolated;' 'let may_send = true;' --test core_tests exchange::
+    'if self.may_send_unasked() =>' 'if self.may_send_unasked() || true =>' --test core_tests exchange::
+mutation "an isolated node tells its news whole" src/core/exchange/first_turn.rs \
+    'let may_send_whole = !self.identity.is_isolated;' 'let may_send_whole = true;' --test core_tests exchange::
 mutation "news is told to whoever is known to have it" src/core/store/recent_updates.rs \
     'update.revision > known.revision' 'update.revision > known.revision.min(0)' --test core_tests exchange::recent_updates
 mutation "a peer is told what has come from it" src/core/store/merge.rs \
@@ -391,11 +388,11 @@ mutation "order: bounds pile up" src/core/store/order/mod.rs \
 mutation "digests below the shards can be crafted" src/core/store/digest.rs \
     'self.keyed_fingerprint(salt, 0x7361_6c74_6564_2d31)' \
     'self.keyed_fingerprint(salt * 0, 0x7361_6c74_6564_2d31)' --lib digest::
-mutation "a shard is checked by the digest that the store has" src/core/exchange/compare.rs \
+mutation "a shard is checked by the digest that the store has" src/core/exchange/trie_view.rs \
     'xor: item.salted_fingerprint(salt)' 'xor: (item.fingerprint() ^ salt & 0)' --test core_tests exchange::crafted_keys
-mutation "recent updates explain any difference" src/core/exchange/compare.rs \
-    'if unexplained != (0, 0) {' \
-    'if unexplained != (0, 0) && told.is_empty() {' --test core_tests exchange::
+mutation "recent updates explain any difference" src/core/exchange/opening.rs \
+    'if are_equal {' \
+    'if are_equal || !self.updated_hashes.is_empty() {' --test core_tests exchange::
 mutation "an exchange goes on after a halt" src/peer/connection.rs \
     'if self.is_stale() {' 'if self.is_stale() && false {' --test node_tests peer_port::halts
 mutation "calls that queued up during a halt are served" src/peer/responder.rs \
@@ -444,7 +441,7 @@ mutation "rest: rounds form no ring" src/core/gossip/rounds.rs \
 mutation "rest: the interval outgrows the tombstones" src/core/gossip/rest.rs \
     'tombstone_ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL' 'tombstone_ttl_ms' --test core_tests scenarios::rest
 mutation "an address that a peer has told proves something" src/core/exchange/mod.rs \
-    'self.role == Role::Initiator && self.me.trusts_responder' 'self.role == Role::Initiator' \
+    'self.role == Role::Initiator && self.identity.trusts_responder' 'self.role == Role::Initiator' \
     --test core_tests exchange::addresses
 
 # Holes in feeds: the model checker must find them by itself, some also the clients in simulated clusters.
@@ -497,12 +494,12 @@ news "a returning node takes old values" news/reader.rs 'if me.puts_off(' 'if fa
 news "a late head stays" gossip/peer.rs ' && !self.is_late' ''
 news "a flood is not batched" news/batching.rs '> limit' '> 1_000 * limit'
 news "a lag is compared key by key" store/recent_updates.rs 'undone == difference' 'undone == difference && false'
-news "version 1 is offered it" exchange/mod.rs 'has_reason && self.version > 1' 'has_reason'
+news "version 1 is offered it" exchange/first_turn.rs 'is_needed && self.allows_extensions()' 'is_needed'
 news "the rounds of a large group leave the ring" gossip/rounds.rs 'self.has_news && self.is_in_order' 'self.has_news && self.is_in_order && false'
-mutation "only the first slice of a large shard is sent" src/core/exchange/reply.rs \
+mutation "only the first slice of a large shard is sent" src/core/exchange/send_records.rs \
     'bucket.contains(next.first())' 'bucket.contains(next.first()) && false' --test core_tests exchange::turns
-mutation "a snapshot walks on through a rebuilt table" src/core/disk/snapshot.rs \
-    'shard.has_lost(&self.cursor)' 'shard.has_lost(&self.cursor) && false' --test core_tests snapshot::
+mutation "a snapshot walks on through a rebuilt table" src/core/disk/snapshot_writer.rs \
+    '(&self.cursor) {' '(&self.cursor) && false {' --test core_tests snapshot::
 mutation "a node rests before it has seen every peer" src/core/gossip/processes.rs \
     'self.agreed_revision == revision' 'self.agreed_revision <= revision' --test core_tests scenarios::rest
 
@@ -511,7 +508,7 @@ absence() {
 }
 absence "an offline node purges its deletions" store/purging.rs 'if age_ms < self.age_ms(wall_ms)' 'if false && age_ms < self.age_ms(wall_ms)'
 absence "a late deletion is purged at once" store/merge.rs 'if is_late &&' 'if false && is_late &&'
-absence "receipts are not saved" disk/saver.rs '|receipt| !is_saved(receipt)' '|receipt| !is_saved(receipt) && false'
+absence "receipts are not saved" disk/saver/append.rs 'if !base.receipts.contains(receipt) {' 'if !base.receipts.contains(receipt) && false {'
 absence "a node does not speak for its own past" store/merge.rs '[(self.node(), self.revision)]' '[(self.node(), 0)]'
 absence "a suspended machine is not isolated" store/isolation.rs '.max(wall_ms.saturating_sub(self.wall_ms))' '.max(wall_ms.min(self.wall_ms).min(0))'
 absence "a node that was cut off asks nobody first" gossip/recovery.rs 'withholds_up_to: Some(newest)' 'withholds_up_to: Some(newest).filter(|_| false)'
@@ -521,18 +518,18 @@ returning() {
 }
 returning "any revision honours a receipt" store/receipts.rs '&& receipt.revision <= revision' '&& revision < u64::MAX'
 returning "a receipt covers what came later" store/map.rs 'self.receipts.changed(entry.version);' ''
-returning "a full peer gives a receipt" exchange/receive.rs 'final_revision.filter(|_| summary.confirmed)' 'final_revision'
-returning "a hand-over leaves no receipt" exchange/reply.rs 'let is_last = self.summary.peer_is_draining;' 'let is_last = false;'
-returning "an empty peer gets everything" exchange/compare.rs 'if is_first_turn &&' 'if false && is_first_turn &&'
-returning "a tombstone that has run out is not missed" exchange/reply.rs 'if is_gone &&' 'if false && is_gone &&'
-returning "an old value is taken at once" exchange/receive.rs 'if self.me.puts_off(' 'if false && self.me.puts_off('
+returning "a full peer gives a receipt" exchange/finish.rs 'if !is_confirmed {' 'if false {'
+returning "a hand-over leaves no receipt" exchange/finish.rs 'let is_last_chance = self.summary.peer_is_draining;' 'let is_last_chance = false;'
+returning "an empty peer gets everything" exchange/compare.rs 'if self.identity.is_isolated && !store' 'if false && self.identity.is_isolated && !store'
+returning "a tombstone that has run out is not missed" exchange/send_records.rs 'if is_gone &&' 'if false && is_gone &&'
+returning "an old value is taken at once" exchange/receive.rs '&record, self.summary.peer_is_draining) {' '&record, self.summary.peer_is_draining) && false {'
 mutation "return: news during a drain is saved unconfirmed" src/core/gossip/drain.rs \
     'store.close_to_peers();' '' --test core_tests scenarios::absences
 returning "an old tombstone voids the proof" store/map.rs 'if entry.is_tombstone() && !entry.is_early_end()' 'if false'
-returning "two isolated nodes are in touch" exchange/mod.rs '|| are_both_isolated {' '|| are_both_isolated && false {'
+returning "two isolated nodes are in touch" exchange/finish.rs '|| are_both_isolated {' '|| are_both_isolated && false {'
 mutation "short-lived pods displace those known for long" src/core/store/seen.rs 'self.seen.remove(MIDDLE);' 'self.seen.pop();' --lib seen::
 expiry "a deleted short-lived key leaves a lasting tombstone" src/core/store/map.rs '.ephemeral(true).early_end(true)' '.early_end(true)'
-expiry "a newcomer forgets such a deletion" src/core/wire/write.rs 'version == 1 && entry.is_early_end()' 'false'
+expiry "a newcomer forgets such a deletion" src/core/wire/write.rs 'if entry.is_early_end() {' 'if false {'
 expiry "its tombstone waits for no peer" src/core/store/expiry.rs 'if ms < self.confirmed_before_ms => 0' 'if ms < u64::MAX => 0'
 
 require_rules mutations

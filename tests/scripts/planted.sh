@@ -73,8 +73,8 @@ planted "one version names the values of two nodes" '^   FAILED: (Ambiguous|Miso
 planted "a deletion is not told to others" '^   FAILED: (Resurrected|Stale)|same map' src/core/store/merge.rs \
     'Some(ours) => entry = outlast' '_ if entry.is_tombstone() => return Merged::Outdated,
             Some(ours) => entry = outlast'
-absent "a returning node drops nothing" '^   FAILED: Resurrected' src/core/exchange/reply.rs \
-    'self.me.is_isolated && had_it()' 'false && had_it()'
+absent "a returning node drops nothing" '^   FAILED: Resurrected' src/core/exchange/isolation.rs \
+    '&& self.peer_once_had(store, version)' '&& self.peer_once_had(store, version) && false'
 planted "If-Match is ignored" '^   FAILED: Condition:' src/api/preconditions.rs \
     'self.if_match.as_ref().is_some_and(|tags| !tags.include' 'self.if_match.as_ref().is_some_and(|tags| false && !tags.include'
 planted "a blocking query sleeps through a change" '^   FAILED: Wait:' src/http/handler.rs \
