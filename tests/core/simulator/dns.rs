@@ -30,11 +30,19 @@ pub(super) struct Resolver {
     pub answer: Option<Vec<u32>>,
     /// When the last look-up ended, or when the one under way times out.
     pub ends_us: u64,
+    /// Whether a look-up is under way that will time out.
     is_waiting: bool,
 }
 
-/// The answers that servers repeat, by server, Service and name.
-pub(super) type Caches = BTreeMap<(usize, u32, usize), Cached>;
+/// The answers that the servers repeat.
+pub(super) type Caches = BTreeMap<CacheKey, Cached>;
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct CacheKey {
+    server: usize,
+    service: u32,
+    name: usize,
+}
 
 #[derive(Default)]
 pub(super) struct Cached {
@@ -46,13 +54,19 @@ impl Simulator {
     /// Makes the only server repeat this answer for ever.
     pub fn poison_dns_cache(&mut self, addresses: &[u32]) {
         let cached = Cached { addresses: addresses.to_vec(), until_us: u64::MAX };
-        self.dns_caches.insert((0, 0, 0), cached);
+        self.dns_caches.insert(CacheKey { server: 0, service: 0, name: 0 }, cached);
     }
 
-    pub(super) fn change_listing(&mut self, node: usize, is_listed: bool) {
-        let others = self.listed.iter().copied().filter(|&other| process_at(other) != node);
-        let own = self.settings.addresses(node).filter(|_| is_listed);
-        self.listed = others.chain(own).collect();
+    /// Adds a node's addresses to DNS.
+    pub(super) fn list(&mut self, node: usize) {
+        self.unlist(node);
+        self.listed = self.listed.iter().copied().chain(self.settings.addresses(node)).collect();
+    }
+
+    /// Removes a node's addresses from DNS.
+    pub(super) fn unlist(&mut self, node: usize) {
+        let others = self.listed.iter().copied().filter(|&address| process_at(address) != node);
+        self.listed = others.collect();
     }
 
     /// Makes every look-up fail, or ends all faults of DNS.
@@ -68,9 +82,11 @@ impl Simulator {
 
     /// Runs the look-ups of a node that are due.
     pub(super) fn look_up(&mut self, node: usize, incarnation: u32) {
-        if !self.is_same(node, incarnation) || self.now_us < self.nodes[node].look_up_at_us {
+        if !self.is_running(node, incarnation) || self.now_us < self.nodes[node].look_up_at_us {
             return;
         }
+
+        let uptime_ms = self.uptime_ms(node);
         let mut has_changed = false;
         for name in 0..self.settings.names {
             if self.now_us < self.look_up_due_us(node, name) {
@@ -78,63 +94,80 @@ impl Simulator {
             }
             if let Some(resolution) = self.resolve(node, name) {
                 self.counters.look_ups += 1;
-                let it = &mut self.nodes[node];
-                has_changed |= it.members.looked_up(name, resolution, it.now_ms(self.now_us));
+                has_changed |= self.nodes[node].members.looked_up(name, resolution, uptime_ms);
             }
         }
         self.schedule_look_up(node);
+
         if has_changed {
             self.run_gossip(node);
-        } else if !self.exit_if_drained(node) {
+            return;
+        }
+
+        // A drain or a write may have been waiting only for a current answer.
+        let has_exited = self.exit_if_drained(node);
+        if !has_exited {
             self.confirm_replicas(node);
         }
     }
 
     fn look_up_due_us(&self, node: usize, name: usize) -> u64 {
-        let it = &self.nodes[node];
-        (it.started_us + it.members.discovery.due_ms(name) * 1000).max(it.resolvers[name].ends_us)
+        let process = &self.nodes[node];
+        let due_us = process.started_us + process.members.discovery.due_ms(name) * 1000;
+        due_us.max(process.resolvers[name].ends_us)
     }
 
     pub(super) fn schedule_look_up(&mut self, node: usize) {
-        let due = (0..self.settings.names).map(|name| self.look_up_due_us(node, name));
-        let at_us = due.min().expect("there is a name");
+        let due_times = (0..self.settings.names).map(|name| self.look_up_due_us(node, name));
+        let at_us = due_times.min().expect("there is a name");
         self.nodes[node].look_up_at_us = at_us;
+
         let incarnation = self.nodes[node].incarnation;
         self.schedule(at_us.saturating_sub(self.now_us), Event::LookUp { node, incarnation });
     }
 
-    /// `None` while the resolver waits for a silent server.
+    /// Looks up one name. Returns `None` while the resolver waits for a silent server.
     fn resolve(&mut self, node: usize, name: usize) -> Option<Resolution<u32>> {
-        let (mut answer, is_truncated) = self.answer(node, name);
-        let it = &mut self.nodes[node];
-        let resolver = &mut it.resolvers[name];
-        resolver.ends_us = self.now_us;
-        let fails = std::mem::take(&mut resolver.is_waiting) || it.look_ups_fail;
+        let all_addresses = self.ask_a_server(self.nodes[node].service, name);
+        let total = all_addresses.len();
+        let mut answer = self.apply_view(node, all_addresses);
+        let is_truncated = answer.len() < total;
+
+        let process = &mut self.nodes[node];
+        let resolver = &mut process.resolvers[name];
+        let has_timed_out = std::mem::take(&mut resolver.is_waiting);
+        let fails = has_timed_out || process.look_ups_fail;
         let fault = if fails { Some(DnsFault::Error) } else { self.dns_faults[name] };
         self.counters.failed_look_ups += u64::from(fault.is_some());
+
+        resolver.ends_us = self.now_us;
         match fault {
             Some(DnsFault::Error) => return Some(Resolution::Unknown),
             Some(DnsFault::Silence) => {
                 resolver.is_waiting = true;
-                resolver.ends_us = self.now_us + SILENCE_US;
+                resolver.ends_us += SILENCE_US;
                 return None;
             }
             Some(DnsFault::Denial) => answer.clear(),
             None => {}
         }
+
         resolver.answer = Some(answer.clone());
         self.counters.omitting_answers += u64::from(!answer.contains(&(node as u32)));
-        Some(match (answer.is_empty(), is_truncated) {
-            (true, _) => Resolution::NotYet,
-            (false, true) => Resolution::Truncated(answer),
-            (false, false) => Resolution::Complete(answer),
-        })
+        if answer.is_empty() {
+            Some(Resolution::NotYet)
+        } else if is_truncated {
+            Some(Resolution::Truncated(answer))
+        } else {
+            Some(Resolution::Complete(answer))
+        }
     }
 
+    /// The addresses that a random server has for a name, from its cache if that is still valid.
     fn ask_a_server(&mut self, service: u32, name: usize) -> Vec<u32> {
         let servers = self.settings.dns_servers;
         let server = if servers > 1 { self.rng.usize(..servers) } else { 0 };
-        let cached = self.dns_caches.entry((server, service, name)).or_default();
+        let cached = self.dns_caches.entry(CacheKey { server, service, name }).or_default();
 
         if self.now_us >= cached.until_us {
             let is_selected = |&address: &u32| {
@@ -147,32 +180,27 @@ impl Simulator {
         cached.addresses.clone()
     }
 
-    /// The addresses that a node is shown for a name, and whether there are more.
-    fn answer(&mut self, node: usize, name: usize) -> (Vec<u32>, bool) {
-        let mut answer = self.ask_a_server(self.nodes[node].service, name);
-        let all = answer.len();
+    /// The part of the addresses that a node gets to see.
+    fn apply_view(&mut self, node: usize, mut addresses: Vec<u32>) -> Vec<u32> {
         match self.settings.view {
             View::Full => {}
-            View::Drawn(most) => {
-                self.rng.shuffle(&mut answer);
-                answer.truncate(most);
+            View::Drawn(count) => {
+                self.rng.shuffle(&mut addresses);
+                addresses.truncate(count);
             }
-            View::Fixed(most) => {
-                let seed = self.settings.seed;
-                let rank = |peer: &u32| {
-                    let mut hasher = SipHasher13::new_with_keys(seed, node as u64);
-                    hasher.write_u32(*peer);
+            View::Fixed(count) => {
+                addresses.sort_by_cached_key(|&address| {
+                    let mut hasher = SipHasher13::new_with_keys(self.settings.seed, node as u64);
+                    hasher.write_u32(address);
                     hasher.finish()
-                };
-                answer.sort_by_cached_key(rank);
-                answer.truncate(most);
+                });
+                addresses.truncate(count);
             }
         }
-        let is_truncated = answer.len() < all;
-        (answer, is_truncated)
+        addresses
     }
 
-    /// Asserts that a node makes a claim about the whole cluster only once every name has answered.
+    /// Asserts that a node makes a claim about the whole cluster only once all names are answered.
     pub(super) fn check_all_names_answered(&self, node: usize, claim: &str) {
         let resolvers = &self.nodes[node].resolvers[..self.settings.names];
         let is_answered = resolvers.iter().all(|resolver| resolver.answer.is_some());

@@ -1,67 +1,55 @@
-//! Nodes that exit in order: what they promise when they do, checked at that moment.
+//! Nodes that are told to exit, and the checks on what they claim when they do.
 
 use super::node::Notice;
 use super::{Event, Simulator};
-use gossip_sidecar::Exit;
+use gossip_sidecar::{Exit, Version};
 
 impl Simulator {
     /// A node gets SIGTERM: it hands over what it has, and exits.
     pub fn drain(&mut self, node: usize, timeout_us: u64) {
-        let it = &mut self.nodes[node];
-        it.store.drain();
-        it.members.drain();
-        let age_ms = it.now_ms(self.now_us);
-        it.lifecycle.begin_drain(&it.store, age_ms, timeout_us / 1000);
-        let held = it.held.iter().map(|(key, held)| (key.clone(), held.version));
-        it.to_hand_over = held.collect();
-        let incarnation = it.incarnation;
-        it.life.closes_us = Some(self.now_us + timeout_us / 2);
-        self.schedule(timeout_us / 2, Event::Look { node, incarnation });
-        self.schedule(timeout_us, Event::Look { node, incarnation });
+        let uptime_ms = self.uptime_ms(node);
+        let process = &mut self.nodes[node];
+        process.store.drain();
+        process.members.drain();
+        process.lifecycle.begin_drain(&process.store, uptime_ms, timeout_us / 1000);
+
+        let held = process.held.iter().map(|(key, held)| (key.clone(), held.version));
+        process.to_hand_over = held.collect();
+        process.life.closes_us = Some(self.now_us + timeout_us / 2);
+
+        let incarnation = process.incarnation;
+        self.schedule(timeout_us / 2, Event::PollDrain { node, incarnation });
+        self.schedule(timeout_us, Event::PollDrain { node, incarnation });
         self.notify(node, Notice::Changed);
     }
 
-    pub(super) fn look(&mut self, node: usize, incarnation: u32) {
-        if self.is_same(node, incarnation) {
-            self.exit_if_drained(node);
-        }
-    }
-
-    /// Whether this process still runs.
-    pub(super) fn is_same(&self, node: usize, incarnation: u32) -> bool {
-        self.nodes[node].is_up && self.nodes[node].incarnation == incarnation
-    }
-
-    /// Lets a node exit if its drain is over, and asserts that what it says then is true.
+    /// Lets a node exit if its drain is over, and returns whether it has. Asserts that the reason
+    /// which the node gives is true.
     pub(super) fn exit_if_drained(&mut self, node: usize) -> bool {
-        let it = &mut self.nodes[node];
-        let age_ms = it.now_ms(self.now_us);
-        let Some(exit) = it.lifecycle.poll_drain(&mut it.store, &it.members, age_ms) else {
-            return false;
-        };
+        let uptime_ms = self.uptime_ms(node);
+        let process = &mut self.nodes[node];
+        let exit = process.lifecycle.poll_drain(&mut process.store, &process.members, uptime_ms);
+
         match exit {
-            Exit::NothingToHandOver | Exit::HandedOver => {
+            None => return false,
+            Some(Exit::NothingToHandOver | Exit::HandedOver) => {
                 self.counters.drained += 1;
                 self.check_handed_over(node);
             }
-            Exit::Alone => self.counters.left_alone += 1,
-            Exit::TimedOut => {
+            Some(Exit::Alone) => self.counters.left_alone += 1,
+            Some(Exit::TimedOut) => {
                 self.counters.drains_timed_out += 1;
                 self.check_unconfirmed(node);
             }
         }
-        self.exit(node);
+
+        self.kill(node);
+        self.schedule(self.settings.dns_lag_us, Event::Unlist { node });
         true
     }
 
-    /// The process is gone; DNS follows with its lag.
-    fn exit(&mut self, node: usize) {
-        self.kill(node);
-        self.schedule(self.settings.dns_lag_us, Event::Unlist { node });
-    }
-
-    /// Asserts that another node has each entry that this one must hand over, or a later one. If
-    /// that drains too, it must have had the entry before: only then it hands it over.
+    /// Asserts that another node will keep each entry that this node must hand over, or a later
+    /// version of it.
     fn check_handed_over(&mut self, node: usize) {
         for (key, version) in std::mem::take(&mut self.nodes[node].to_hand_over) {
             let holders = self.holders(node, &key, version);
@@ -73,5 +61,26 @@ impl Simulator {
             );
             self.promise(&key, version, &holders);
         }
+    }
+
+    /// After a drain has timed out, the node logs how many writes no peer has confirmed. If it says
+    /// that there are none, asserts that one peer has them all.
+    fn check_unconfirmed(&self, node: usize) {
+        let process = &self.nodes[node];
+        let revision = process.store.to_hand_over();
+        let claims_a_holder = revision > 0 && process.members.unconfirmed(revision) == 0;
+        let may_holder_have_died = self.recent_deaths(node).next().is_some();
+        if !claims_a_holder || may_holder_have_died {
+            return;
+        }
+
+        let has = |other: usize, key: &str, version: Version| {
+            self.nodes[other].version_of(key) >= Some(version)
+                || self.oracle.was_forgotten(key, version)
+        };
+        let has_all =
+            |other| process.to_hand_over.iter().all(|(key, version)| has(other, key, *version));
+        let mut others = self.live().filter(|&other| other != node);
+        assert!(others.any(has_all), "node {node} says that a peer has everything, and none has");
     }
 }

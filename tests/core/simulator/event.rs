@@ -3,11 +3,12 @@
 use super::links::Parcel;
 use super::session::Side;
 use std::cmp::Ordering;
+use std::hash::Hasher;
 
 /// Everything that can happen.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// The time has come for which a node's gossip thread waits.
+    /// The wait with this number of a node's gossip thread is over.
     Wake { node: usize, wait: u64 },
     /// A node looks up its peers.
     LookUp { node: usize, incarnation: u32 },
@@ -15,7 +16,7 @@ pub(super) enum Event {
     List { node: usize },
     /// DNS no longer lists an address.
     Unlist { node: usize },
-    /// A connection is established.
+    /// The connection of the session with this id is established.
     Connected { id: u64 },
     /// A turn arrives, or the part of it that was not lost.
     Arrive { id: u64, to: Side, bytes: Vec<u8>, is_reset: bool },
@@ -23,22 +24,59 @@ pub(super) enum Event {
     Broken { id: u64, side: Side },
     /// A batch of news arrives.
     News(Box<Parcel>),
-    /// The answer to an `ack` arrives on a node's link, or its end.
+    /// The answer to an `ack` arrives on a node's link. Without a position, the link has ended.
     Answer { node: usize, link: u64, position: Option<u64> },
     /// A node restarts with an empty store.
     Start { node: usize },
-    /// A node that drains looks whether it may exit, as the shell does all the time.
-    Look { node: usize, incarnation: u32 },
+    /// A draining node checks whether it may exit, which the daemon does all the time.
+    PollDrain { node: usize, incarnation: u32 },
     /// An application writes.
     Write,
     /// The client of a feed takes the next step.
-    Follow { subscriber: usize },
-    /// The next random fault.
+    Follow { follower: usize },
+    /// The next fault of the [chaos](super::chaos).
     Fault,
-    /// The next event in the life of a cluster.
+    /// The next event of the [trouble](super::trouble).
     Trouble,
     /// All partitions end, and look-ups succeed again.
     Heal,
+}
+
+impl Event {
+    /// Adds the event to the hash of a run: its bytes, a number for its kind, and two details.
+    pub fn trace(&self, trace: &mut impl Hasher) {
+        match self {
+            Self::Arrive { bytes, .. } => trace.write(bytes),
+            Self::News(parcel) => trace.write(&parcel.bytes),
+            _ => {}
+        }
+
+        let (kind, details) = match *self {
+            Self::Wake { node, wait } => (0, [node as u64, wait]),
+            Self::LookUp { node, incarnation } => (1, [node as u64, incarnation.into()]),
+            Self::List { node } => (2, [node as u64, 0]),
+            Self::Unlist { node } => (3, [node as u64, 0]),
+            Self::Connected { id } => (4, [id, 0]),
+            Self::Arrive { id, to, is_reset, .. } => {
+                let reset_bit = if is_reset { 0b10 } else { 0 };
+                (5, [id, to as u64 | reset_bit])
+            }
+            Self::Broken { id, side } => (6, [id, side as u64]),
+            Self::Start { node } => (7, [node as u64, 0]),
+            Self::Write => (8, [0, 0]),
+            Self::Fault => (9, [0, 0]),
+            Self::PollDrain { node, incarnation } => (10, [node as u64, incarnation.into()]),
+            Self::Trouble => (12, [0, 0]),
+            Self::Heal => (13, [0, 0]),
+            Self::Follow { follower } => (14, [follower as u64, 0]),
+            Self::News(ref parcel) => (15, [parcel.link, parcel.to as u64]),
+            Self::Answer { link, position, .. } => (16, [link, position.unwrap_or(0)]),
+        };
+        trace.write_u8(kind);
+        for detail in details {
+            trace.write_u64(detail);
+        }
+    }
 }
 
 /// An event and its place in the order: by time, then by when it was scheduled.

@@ -1,7 +1,8 @@
 //! A disk that forgets what was not synced, and whose power can be cut before any step.
 //!
-//! It is as unkind as POSIX allows: each change of a name survives or not by itself, and a file may keep
-//! any part of what was written since its last sync, with holes.
+//! It is as unkind as POSIX allows. Each unsynced change of a name may or may not survive, whatever
+//! becomes of the others. A file may keep any part of what was written since its last sync, with
+//! holes.
 
 use fastrand::Rng;
 use gossip_sidecar::disk::{FileId, Volume, WrittenFile};
@@ -12,15 +13,18 @@ use std::rc::Rc;
 
 /// Clones are the same disk.
 #[derive(Clone, Default)]
-pub struct ForgetfulDisk(Rc<RefCell<State>>);
+pub struct ForgetfulDisk {
+    state: Rc<RefCell<State>>,
+}
 
 #[derive(Default)]
 struct State {
     inodes: Vec<Inode>,
+    /// The index in `inodes` for each file name.
     names: BTreeMap<String, usize>,
     synced_names: BTreeMap<String, usize>,
     unsynced: Vec<NameChange>,
-    /// Once it is 0, every step fails.
+    /// How many steps succeed before the power is cut, if a cut is planned.
     steps_left: Option<u64>,
     capacity: Option<u64>,
     written_bytes: u64,
@@ -31,67 +35,82 @@ struct State {
 struct Inode {
     bytes: Vec<u8>,
     synced: Vec<u8>,
+    /// Counts the writes, and stands in for the time of the last modification.
     changes: u64,
 }
 
-/// Names that change together, and what each refers to afterwards.
+/// Names that change atomically, each with the inode that it refers to afterwards, if any.
 type NameChange = Vec<(String, Option<usize>)>;
 
+/// The capacity of a disk that was given none.
+const AMPLE_BYTES: u64 = 1 << 60;
+
 impl ForgetfulDisk {
+    /// Cuts the power after this many more operations that change the disk.
     pub fn cut_after(&self, steps: u64) {
-        self.0.borrow_mut().steps_left = Some(steps);
+        self.state.borrow_mut().steps_left = Some(steps);
     }
 
     pub fn is_cut(&self) -> bool {
-        self.0.borrow().steps_left == Some(0)
+        self.state.borrow().steps_left == Some(0)
     }
 
     /// Loses a random part of what was not synced, and works again.
     pub fn reboot(&self, rng: &mut Rng) {
-        let state = &mut *self.0.borrow_mut();
-        for change in std::mem::take(&mut state.unsynced).iter().filter(|_| rng.bool()) {
-            apply(&mut state.synced_names, change);
+        let state = &mut *self.state.borrow_mut();
+        for change in std::mem::take(&mut state.unsynced) {
+            if rng.bool() {
+                apply(&mut state.synced_names, &change);
+            }
         }
         state.names = state.synced_names.clone();
-        state.inodes.iter_mut().for_each(|inode| inode.forget(rng));
+
+        for inode in &mut state.inodes {
+            inode.lose_some_unsynced(rng);
+        }
         state.steps_left = None;
     }
 
     /// Works again with all that was written, as after the crash of a process.
     pub fn resume(&self) {
-        self.0.borrow_mut().steps_left = None;
+        self.state.borrow_mut().steps_left = None;
     }
 
     pub fn set_capacity(&self, bytes: u64) {
-        self.0.borrow_mut().capacity = Some(bytes);
+        self.state.borrow_mut().capacity = Some(bytes);
     }
 
     pub fn written_bytes(&self) -> u64 {
-        self.0.borrow().written_bytes
+        self.state.borrow().written_bytes
     }
 
-    /// The most that all files have taken together.
+    /// The most bytes that all files together have ever taken.
     pub fn peak_bytes(&self) -> u64 {
-        self.0.borrow().peak_bytes
+        self.state.borrow().peak_bytes
     }
 
     pub fn names(&self) -> Vec<String> {
-        self.0.borrow().names.keys().cloned().collect()
+        self.state.borrow().names.keys().cloned().collect()
     }
 
     pub fn read(&self, name: &str) -> Vec<u8> {
-        let state = self.0.borrow();
-        state.names.get(name).map_or(Vec::new(), |&inode| state.inodes[inode].bytes.clone())
+        let state = self.state.borrow();
+        match state.names.get(name) {
+            Some(&inode) => state.inodes[inode].bytes.clone(),
+            None => Vec::new(),
+        }
     }
 
+    /// Writes a whole file and makes it durable.
     pub fn replace(&mut self, name: &str, bytes: &[u8]) {
         let mut file = self.create(name).expect("the disk works");
         file.write_all(bytes).and_then(|()| file.sync()).expect("the disk works");
         self.sync_folder().expect("the disk works");
     }
 
-    fn step(&self) -> io::Result<std::cell::RefMut<'_, State>> {
-        let mut state = self.0.borrow_mut();
+    /// Begins an operation that changes the disk, unless the power is cut.
+    fn take_step(&self) -> io::Result<std::cell::RefMut<'_, State>> {
+        let mut state = self.state.borrow_mut();
         match &mut state.steps_left {
             Some(0) => return Err(io::Error::other("the power is cut")),
             Some(left) => *left -= 1,
@@ -121,7 +140,7 @@ impl State {
     }
 
     fn free_bytes(&self) -> u64 {
-        self.capacity.unwrap_or(1 << 60).saturating_sub(self.used_bytes())
+        self.capacity.unwrap_or(AMPLE_BYTES).saturating_sub(self.used_bytes())
     }
 }
 
@@ -135,19 +154,24 @@ fn apply(names: &mut BTreeMap<String, usize>, change: &NameChange) {
 }
 
 impl Inode {
-    fn forget(&mut self, rng: &mut Rng) {
-        if self.bytes != self.synced {
-            let agreed = self.bytes.iter().zip(&self.synced).take_while(|(a, b)| a == b).count();
-            self.bytes.truncate(rng.usize(agreed..=self.bytes.len()));
+    fn lose_some_unsynced(&mut self, rng: &mut Rng) {
+        if self.bytes == self.synced {
+            return;
+        }
 
-            let hole = rng.usize(agreed..=self.bytes.len());
-            let hole = hole..if rng.bool() { rng.usize(hole..=self.bytes.len()) } else { hole };
-            self.bytes[hole].fill(0);
+        let pairs = self.bytes.iter().zip(&self.synced);
+        let safe_length = pairs.take_while(|(written, synced)| written == synced).count();
+        self.bytes.truncate(rng.usize(safe_length..=self.bytes.len()));
 
-            // The file may not have been shortened either.
-            if rng.bool() {
-                self.bytes.extend(self.synced.iter().skip(self.bytes.len()));
-            }
+        let hole_start = rng.usize(safe_length..=self.bytes.len());
+        if rng.bool() {
+            let hole_end = rng.usize(hole_start..=self.bytes.len());
+            self.bytes[hole_start..hole_end].fill(0);
+        }
+
+        // An unsynced truncation may be lost too.
+        if rng.bool() {
+            self.bytes.extend(self.synced.iter().skip(self.bytes.len()));
         }
         self.synced.clone_from(&self.bytes);
     }
@@ -155,13 +179,13 @@ impl Inode {
 
 impl Volume for ForgetfulDisk {
     fn open(&mut self, name: &str) -> io::Result<(Box<dyn Read>, FileId)> {
-        let state = self.0.borrow();
+        let state = self.state.borrow();
         let inode = state.find(name)?;
         Ok((Box::new(Cursor::new(state.inodes[inode].bytes.clone())), state.id(inode)))
     }
 
     fn create(&mut self, name: &str) -> io::Result<Box<dyn WrittenFile>> {
-        let mut state = self.step()?;
+        let mut state = self.take_step()?;
         let inode = state.inodes.len();
         state.inodes.push(Inode::default());
         state.change(vec![(name.into(), Some(inode))]);
@@ -169,40 +193,40 @@ impl Volume for ForgetfulDisk {
     }
 
     fn extend(&mut self, name: &str, length: u64) -> io::Result<Box<dyn WrittenFile>> {
-        let mut state = self.step()?;
+        let mut state = self.take_step()?;
         let inode = state.find(name)?;
         state.inodes[inode].bytes.resize(length as usize, 0);
         Ok(Box::new(File { disk: self.clone(), inode }))
     }
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
-        let mut state = self.step()?;
+        let mut state = self.take_step()?;
         let inode = state.find(from)?;
         state.change(vec![(from.into(), None), (to.into(), Some(inode))]);
         Ok(())
     }
 
     fn remove(&mut self, name: &str) -> io::Result<()> {
-        let mut state = self.step()?;
+        let mut state = self.take_step()?;
         state.find(name)?;
         state.change(vec![(name.into(), None)]);
         Ok(())
     }
 
     fn sync_folder(&mut self) -> io::Result<()> {
-        let mut state = self.step()?;
+        let mut state = self.take_step()?;
         state.synced_names = state.names.clone();
         state.unsynced.clear();
         Ok(())
     }
 
     fn identify(&mut self, name: &str) -> Option<FileId> {
-        let state = self.0.borrow();
+        let state = self.state.borrow();
         state.find(name).ok().map(|inode| state.id(inode))
     }
 
     fn free_bytes(&mut self) -> u64 {
-        self.0.borrow().free_bytes()
+        self.state.borrow().free_bytes()
     }
 }
 
@@ -213,7 +237,7 @@ struct File {
 
 impl Write for File {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let mut state = self.disk.step()?;
+        let mut state = self.disk.take_step()?;
         if bytes.len() as u64 > state.free_bytes() {
             return Err(ErrorKind::StorageFull.into());
         }
@@ -232,7 +256,7 @@ impl Write for File {
 
 impl WrittenFile for File {
     fn sync(&mut self) -> io::Result<FileId> {
-        let mut state = self.disk.step()?;
+        let mut state = self.disk.take_step()?;
         let inode = &mut state.inodes[self.inode];
         inode.synced.clone_from(&inode.bytes);
         Ok(state.id(self.inode))

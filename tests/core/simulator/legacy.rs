@@ -1,26 +1,35 @@
-//! Nodes of an older release, played by today's core without what that release does not know.
+//! Nodes of an older release. Today's core plays them, and the simulator strips from their messages
+//! whatever that release does not know.
 
 use super::session::Side;
 use super::{BEGIN_MS, Simulator};
 use gossip_sidecar::{Entry, Message};
 
+/// The latest protocol version of today's release.
+const CURRENT_VERSION: u64 = 2;
+
 impl Simulator {
+    /// With mixed versions every other node is old, and each restart changes a node's release.
     pub(super) fn is_legacy(&self, node: usize) -> bool {
         self.settings.mixed_versions && (node + self.nodes[node].incarnation as usize) % 2 == 1
     }
 
     /// The latest protocol version that a node speaks.
     pub(super) fn latest_version(&self, node: usize) -> u64 {
-        if self.is_legacy(node) { self.settings.legacy_version } else { 2 }
+        if self.is_legacy(node) { self.settings.legacy_version } else { CURRENT_VERSION }
     }
 
-    /// What is left of a message on this connection: older nodes neither send nor read attributes.
+    /// What is left of a message in this session. Older nodes neither send nor read attributes.
     pub(super) fn downgrade(&self, id: u64, message: Message) -> Option<Message> {
         let nodes = [Side::Initiator, Side::Responder].map(|side| self.node_of(id, side));
+        let has_legacy_side = nodes.into_iter().flatten().any(|node| self.is_legacy(node));
+        if !has_legacy_side {
+            return Some(message);
+        }
+
         match message {
-            _ if !nodes.into_iter().flatten().any(|node| self.is_legacy(node)) => Some(message),
             Message::Seen(seen) if seen.is_empty() => None,
-            // A time, and no TTL: the attribute of a deletion.
+            // So large a number is not a TTL but a point in time: an attribute of a deletion.
             Message::Keeps(ms) if ms > BEGIN_MS / 2 => None,
             Message::Legacy(_) | Message::Peers(_) => None,
             Message::Record(entry) => Some(Message::Record(without_attributes(&entry))),

@@ -1,0 +1,170 @@
+//! Checks on whole stores: each has exactly what it should, and together they have lost nothing.
+
+use super::Simulator;
+use super::node::Held;
+use super::oracle::end_of_life_ms;
+use gossip_sidecar::{EPHEMERAL_GRACE_MS, Entry, Version};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A clock that is off by more than this is absurd: no value is meant to expire at such a time.
+const PLAUSIBLE_MS: u64 = 12 * 3_600_000;
+
+impl Simulator {
+    /// The greatest version of each key that any live node has and has not purged.
+    pub fn expected(&self) -> BTreeMap<String, Version> {
+        let mut expected = BTreeMap::new();
+        for node in self.live() {
+            for (key, held) in &self.nodes[node].held {
+                let greatest = expected.entry(key.clone()).or_insert(held.version);
+                *greatest = held.version.max(*greatest);
+            }
+        }
+        expected
+    }
+
+    /// Asserts that each live store has exactly what was written and merged there, with tombstones
+    /// for what has expired: nothing is invented, and no version goes back.
+    pub fn check_stores(&self) {
+        for node in self.live() {
+            let held = self.nodes[node].held.iter();
+            let expected = held.map(|(key, held)| (key.clone(), held.version)).collect();
+            self.check_store(node, &expected);
+        }
+    }
+
+    /// Asserts that each live store has exactly these versions.
+    pub fn check_all_hold(&self, expected: &BTreeMap<String, Version>) {
+        for node in self.live() {
+            self.check_store(node, expected);
+        }
+    }
+
+    /// Asserts that all nodes agree, and have lost nothing of what they had `before`.
+    pub fn check_kept(&self, before: &BTreeMap<String, Version>) {
+        self.check_all_hold(&self.expected());
+        self.check_none_lost(before);
+    }
+
+    /// A tombstone that a node has purged does not count as lost, even if an older version of its
+    /// key has come back.
+    fn check_none_lost(&self, before: &BTreeMap<String, Version>) {
+        let after = self.expected();
+        for (key, &version) in before {
+            let is_kept = after.get(key).is_some_and(|&kept| kept >= version);
+            assert!(is_kept || self.oracle.was_purged(key, version), "{key} {version} is lost");
+        }
+    }
+
+    /// Asserts that the nodes differ only because their times do: nodes that hear different clocks
+    /// purge an ephemeral entry at different moments.
+    pub fn check_differ_only_by_time(&self, before: &BTreeMap<String, Version>) {
+        let mut differences = 0;
+        for (key, version) in self.expected() {
+            let copy_at = |node: usize| {
+                self.nodes[node].store.entry(&key).filter(|entry| entry.version == version)
+            };
+
+            for node in self.live().filter(|&node| copy_at(node).is_none()) {
+                let is_due_here = |entry: &Entry| {
+                    let end_ms = end_of_life_ms(entry).unwrap_or(version.ms());
+                    entry.is_ephemeral() && end_ms + EPHEMERAL_GRACE_MS <= self.cluster_ms(node)
+                };
+                let is_excused = self.live().filter_map(copy_at).any(is_due_here);
+                assert!(is_excused, "the nodes do not converge: node {node} lacks {key} {version}");
+                differences += 1;
+            }
+        }
+
+        assert!(differences > 0, "equal maps have different digests");
+        self.check_none_lost(before);
+    }
+
+    fn check_store(&self, node: usize, expected: &BTreeMap<String, Version>) {
+        for (key, &version) in expected {
+            self.check_key(node, key, version);
+        }
+
+        let process = &self.nodes[node];
+        let values = expected.keys().filter(|&key| process.held[key].is_value).count();
+        assert_eq!(process.store.root().count, expected.len(), "node {node} has surplus entries");
+        assert_eq!(process.store.live(), values, "node {node} has surplus values");
+    }
+
+    fn check_key(&self, node: usize, key: &str, version: Version) {
+        let process = &self.nodes[node];
+        let Some(entry) = process.store.entry(key) else {
+            panic!("node {node}, {key}: there is no entry")
+        };
+        self.oracle.check_entry(entry, format_args!("node {node}"));
+        assert_eq!(entry.version, version, "node {node}, {key}");
+
+        let held = Held { version, is_value: entry.value().is_some() };
+        assert_eq!(process.held.get(key), Some(&held), "node {node}, {key}");
+
+        // An expired value is not returned, whether or not it is a tombstone already.
+        let has_expired = entry.expires_ms().is_some_and(|ms| ms <= self.cluster_ms(node));
+        let visible = if has_expired { None } else { entry.value() };
+        assert_eq!(process.store.get(key, self.wall_ms(node)), visible, "node {node}, {key}");
+    }
+
+    /// Asserts that the cluster time of each running node is at most this far from the true time.
+    pub fn check_times(&self, most_ms: u64) {
+        let true_ms = self.true_time_ms();
+        for node in self.live().filter(|&node| self.nodes[node].halted_until_us < self.now_us) {
+            let cluster_ms = self.cluster_ms(node);
+            assert!(
+                cluster_ms.abs_diff(true_ms) <= most_ms,
+                "node {node} is at {cluster_ms} ms, and the world at {true_ms} ms"
+            );
+        }
+    }
+
+    /// Sets all clocks so far ahead that every TTL is over.
+    pub fn expire_all(&mut self) {
+        let true_ms = self.true_time_ms();
+        let is_plausible = |ms: &u64| ms.abs_diff(true_ms) <= PLAUSIBLE_MS;
+
+        // See `Oracle::may_vanish` for why the version counts too.
+        let ends_ms = self
+            .oracle
+            .all_writes()
+            .filter_map(|entry| Some([entry.expires_ms()?, entry.version.ms()]))
+            .flatten();
+        let clocks_ms = self.live().map(|node| self.wall_ms(node));
+        let Some(last_end_ms) = ends_ms.filter(is_plausible).max() else { return };
+        let Some(slowest_clock_ms) = clocks_ms.filter(is_plausible).min() else { return };
+
+        let jump_ms = (last_end_ms + 1).saturating_sub(slowest_clock_ms) as i64;
+        for process in &mut self.nodes {
+            process.wall.ahead_ms += jump_ms;
+        }
+    }
+
+    /// The keys on which the live nodes differ, and those that still have a value with a TTL.
+    ///
+    /// Values that an absurd clock wrote to last for years are left out. Each node may have either
+    /// the value or, if its own clock was ever that absurd, the tombstone.
+    pub fn unsettled(&self) -> BTreeSet<&str> {
+        let mut unsettled = BTreeSet::new();
+        let Some(first) = self.live().next() else { return unsettled };
+
+        for node in self.live() {
+            let process = &self.nodes[node];
+            for (key, held) in &process.held {
+                let expires_ms = process.store.entry(key).and_then(Entry::expires_ms);
+                let has_yet_to_expire = held.is_value && expires_ms.is_some();
+                let differs = self.nodes[first].held.get(key) != Some(held);
+                if (has_yet_to_expire || differs) && !self.expires_absurdly_late(key, held.version)
+                {
+                    unsettled.insert(key.as_str());
+                }
+            }
+        }
+        unsettled
+    }
+
+    fn expires_absurdly_late(&self, key: &str, version: Version) -> bool {
+        let expires_ms = self.oracle.written(key, version).and_then(Entry::expires_ms);
+        expires_ms.is_some_and(|expires_ms| expires_ms > self.true_time_ms() + PLAUSIBLE_MS)
+    }
+}

@@ -1,0 +1,99 @@
+//! Checks on what a node makes of each record that reaches it, in an exchange or as news.
+
+use super::Simulator;
+use super::legacy::without_attributes;
+use gossip_sidecar::{Entry, Message, Summary, Version};
+
+/// A record that is about to be merged, and the state before the merge.
+pub(super) struct Arrival {
+    record: Entry,
+    version_before: Option<Version>,
+    summary_before: Summary,
+}
+
+impl Simulator {
+    /// If the message is a record, checks it against the oracle and returns what
+    /// [`Simulator::check_merge`] needs.
+    pub(super) fn before_merge(
+        &mut self,
+        node: usize,
+        message: &Message,
+        summary: &Summary,
+    ) -> Option<Arrival> {
+        let Message::Record(record) = message else { return None };
+        self.oracle.check_record(record);
+
+        let version_before = self.nodes[node].version_of(record.key());
+        Some(Arrival { record: record.clone(), version_before, summary_before: *summary })
+    }
+
+    /// Asserts that the node's store has done with a record what its `summary` now says.
+    pub(super) fn check_merge(&mut self, node: usize, arrival: Option<Arrival>, summary: &Summary) {
+        let Some(Arrival { record, version_before: before, summary_before }) = arrival else {
+            return;
+        };
+        let key = record.key();
+        let version = record.version;
+        let after = self.nodes[node].version_of(key);
+
+        self.check_reclaimed(node);
+        self.counters.records += 1;
+        self.counters.records_known += u64::from(before >= Some(version));
+
+        if summary.refused > summary_before.refused {
+            assert!(after.is_none() || after == before, "node {node} has taken what it refuses");
+            self.counters.refused += u64::from(before.is_none());
+        } else if summary.put_off > summary_before.put_off {
+            assert_eq!(after, before, "node {node} has taken what it puts off");
+            self.counters.records_put_off += 1;
+        } else if before.is_none() && after.is_none() {
+            self.check_outdated(node, &record);
+        } else {
+            let greater = before.max(Some(version));
+            assert_eq!(after, greater, "node {node} merged {key} {version} into {before:?}");
+            if after != before {
+                self.check_taken(node, &record);
+                self.note_held(node, key, version);
+            }
+        }
+    }
+
+    /// Asserts that the store has taken a newer record or, if the record has expired, its
+    /// tombstone. Only a node that has heard no other clock may keep the value a little longer.
+    fn check_taken(&mut self, node: usize, record: &Entry) {
+        let key = record.key();
+        let received = without_attributes(record);
+        let stored = self.nodes[node].store.entry(key).map(without_attributes);
+
+        let has_expired = received.expires_ms().is_some_and(|ms| ms <= self.cluster_ms(node));
+        let waits_for_clocks = !self.has_heard_clocks(node) && stored.as_ref() == Some(&received);
+        if !has_expired || waits_for_clocks {
+            assert_eq!(stored, Some(received), "node {node}");
+            return;
+        }
+
+        assert_eq!(stored, Some(Entry::tombstone(key, record.version)), "node {node}");
+        self.counters.expired_on_the_way += 1;
+        self.oracle.record_expiry(key, record.version);
+    }
+
+    /// A node has not taken a record although it has nothing under the key. Asserts that the record
+    /// is, or has become, a tombstone that the node would purge at once.
+    fn check_outdated(&mut self, node: usize, record: &Entry) {
+        let key = record.key();
+        let version = record.version;
+        let now_ms = self.cluster_ms(node);
+        let is_dead = match record.expires_ms() {
+            Some(expires_ms) => expires_ms <= now_ms,
+            None => record.is_tombstone(),
+        };
+
+        let is_ttl_over = version.ms() + self.settings.tombstone_ttl_ms(node) <= now_ms;
+        // A node that is short of room need not wait for the end of the grace period.
+        let grace_clock_ms = if self.settings.quota(node).is_some() { u64::MAX } else { now_ms };
+        let is_due = is_ttl_over || self.oracle.may_vanish(key, version, grace_clock_ms);
+
+        assert!(is_dead && is_due, "node {node} has not taken {key} {version}");
+        self.oracle.record_purge(key, version);
+    }
+}

@@ -1,0 +1,252 @@
+//! The turns of an exchange: one side of a [session](super::session) writes real bytes, and the
+//! other side reads them.
+
+use super::node::Notice;
+use super::session::Side;
+use super::{Simulator, process_at};
+use gossip_sidecar::{Exchange, Message, NewsSupport, Next, Outcome, Refusal, Step, Summary};
+use std::net::{IpAddr, Ipv4Addr};
+
+/// How the reading of a turn has ended.
+enum TurnEnd {
+    /// The turn is over, and this side answers.
+    Speak,
+    /// The exchange is over.
+    Over,
+    /// The bytes have ended in the middle of the turn.
+    Truncated,
+    RefusedByPeer(Refusal),
+    RefusedByUs(Refusal),
+}
+
+impl Simulator {
+    /// One side writes and sends its turn.
+    pub(super) fn speak(&mut self, id: u64, side: Side) {
+        let Some((node, mut exchange)) = self.take_exchange(id, side) else { return };
+        if exchange.is_asked_for_addresses() {
+            let addresses = self.nodes[node].members.introductions(self.uptime_ms(node));
+            exchange.name_addresses(&mut addresses.map(|address| Ipv4Addr::from(address).into()));
+        }
+
+        let mut bytes = Vec::new();
+        if self.write_turn(node, &mut exchange, &mut bytes) != Next::Over {
+            self.put_exchange(id, side, exchange);
+            self.send(id, side, bytes);
+            return;
+        }
+
+        // Only the responder's turn can end an exchange.
+        let session = &self.sessions[&id];
+        let caller = session.party(Side::Initiator).node as u32;
+        let own_address = session.address;
+        self.send(id, side, bytes);
+        self.close(id, side);
+        self.finish_as_responder(node, own_address, caller, &exchange.summary());
+    }
+
+    /// Appends a whole turn to `bytes`, piece by piece, and returns what follows the turn.
+    fn write_turn(&mut self, node: usize, exchange: &mut Exchange, bytes: &mut Vec<u8>) -> Next {
+        loop {
+            self.maybe_write(node);
+            self.take_step(node);
+
+            let purged_before = exchange.summary().purged;
+            let piece = exchange.reply(&mut self.nodes[node].store);
+            self.note_purged(node, exchange.summary().purged - purged_before);
+
+            bytes.extend(piece.bytes);
+            if piece.next != Next::Speak {
+                return piece.next;
+            }
+        }
+    }
+
+    fn finish_as_responder(&mut self, node: usize, own: u32, caller: u32, summary: &Summary) {
+        self.record_exchange(node, None, summary);
+
+        let process = &mut self.nodes[node];
+        if let Some(caller_id) = summary.peer {
+            process.inbox.push_back(Notice::Heard(caller, caller_id));
+        }
+        if !process.has_advertise_address {
+            process.has_advertise_address = true;
+            process.inbox.push_back(Notice::AdvertiseAddress(own));
+        }
+
+        if !process.inbox.is_empty() {
+            self.run_gossip(node);
+        }
+    }
+
+    /// A turn, or the part of it that was not lost, reaches one side. `is_reset` says that a reset
+    /// of the connection follows the bytes.
+    pub(super) fn arrive(&mut self, id: u64, side: Side, bytes: &[u8], is_reset: bool) {
+        let Some((node, mut exchange)) = self.take_exchange(id, side) else { return };
+        let session = self.session_mut(id);
+        session.party_mut(side).has_heard |= !bytes.is_empty();
+        let may_be_truncated = is_reset || session.is_breaking();
+
+        if side == Side::Responder && !self.is_understood(id) {
+            self.refuse_call(id);
+            return;
+        }
+
+        match self.read_turn(id, node, &mut exchange, bytes) {
+            TurnEnd::Speak => {
+                self.put_exchange(id, side, exchange);
+                self.speak(id, side);
+            }
+            TurnEnd::Over => self.finish_as_initiator(id, node, &exchange),
+            TurnEnd::Truncated => {
+                assert!(may_be_truncated, "a whole turn cannot be read:\n{bytes:?}");
+                self.put_exchange(id, side, exchange);
+                // Without a reset, the side times out later.
+                if is_reset {
+                    self.notice_reset(id, side, node);
+                }
+            }
+            TurnEnd::RefusedByPeer(refusal) => self.end_with_refusal(id, side, node, refusal),
+            TurnEnd::RefusedByUs(refusal) => {
+                self.send_refusal(id, side, refusal);
+                self.end_with_refusal(id, side, node, refusal);
+            }
+        }
+    }
+
+    fn read_turn(
+        &mut self,
+        id: u64,
+        node: usize,
+        exchange: &mut Exchange,
+        mut input: &[u8],
+    ) -> TurnEnd {
+        let mut step = Step::default();
+        while let Ok(message) = Message::read(&mut input) {
+            let Some(message) = self.downgrade(id, message) else { continue };
+            if step.begins_new_step_with(&message) {
+                self.take_step(node);
+            }
+            self.maybe_write(node);
+
+            let is_refusal = matches!(message, Message::Refuse(_));
+            match self.receive(node, exchange, message) {
+                Ok(Next::Listen) => {}
+                Ok(Next::Speak) => {
+                    assert!(input.is_empty(), "bytes follow the end of a turn");
+                    return TurnEnd::Speak;
+                }
+                Ok(Next::Over) => return TurnEnd::Over,
+                Err(refusal) if is_refusal => return TurnEnd::RefusedByPeer(refusal),
+                Err(refusal) => return TurnEnd::RefusedByUs(refusal),
+            }
+        }
+        TurnEnd::Truncated
+    }
+
+    /// Receives one message, as under the store's lock, and checks a record against the oracle.
+    fn receive(
+        &mut self,
+        node: usize,
+        exchange: &mut Exchange,
+        message: Message,
+    ) -> Result<Next, Refusal> {
+        let wall_ms = self.note_time(node).ms;
+        let is_hello = matches!(message, Message::Hello(_));
+        let arrival = self.before_merge(node, &message, &exchange.summary());
+
+        let purged_before = exchange.summary().purged;
+        let next = exchange.receive(&mut self.nodes[node].store, message, wall_ms);
+        self.note_purged(node, exchange.summary().purged - purged_before);
+
+        // A node refuses its own hello, and then no exchange begins.
+        if is_hello && next.is_ok() {
+            self.note_exchange_begins(node, wall_ms);
+        }
+        self.check_merge(node, arrival, &exchange.summary());
+        next
+    }
+
+    fn finish_as_initiator(&mut self, id: u64, node: usize, exchange: &Exchange) {
+        self.counters.exchanges += 1;
+        let summary = exchange.summary();
+        let peer = self.sessions[&id].address;
+
+        let mut connection = self.sessions[&id].connection;
+        connection.version = summary.peer_version.min(self.latest_version(node));
+        if summary.takes_news == Some(true) {
+            connection.news = NewsSupport::Agreed;
+        }
+        self.keep_connection(node, connection);
+        self.close(id, Side::Initiator);
+
+        self.take_introductions(node, exchange);
+        let member = self.nodes[node].has_member(peer).then_some(peer);
+        self.record_exchange(node, member, &summary);
+        self.notify_of_end(node, peer, Outcome::of(&summary));
+    }
+
+    fn take_introductions(&mut self, node: usize, exchange: &Exchange) {
+        let uptime_ms = self.uptime_ms(node);
+        for address in exchange.named_addresses() {
+            let IpAddr::V4(address) = address else { panic!("nobody has the address {address}") };
+            self.nodes[node].members.introduce(address.to_bits(), uptime_ms);
+            self.counters.addresses_named += 1;
+        }
+    }
+
+    fn notice_reset(&mut self, id: u64, side: Side, node: usize) {
+        if side == Side::Initiator {
+            let uptime_ms = self.uptime_ms(node);
+            self.nodes[node].members.closed(self.sessions[&id].address, uptime_ms);
+        }
+        self.notice_failure(id, side);
+    }
+
+    fn end_with_refusal(&mut self, id: u64, side: Side, node: usize, refusal: Refusal) {
+        let outcome = match refusal {
+            Refusal::OwnAddress => Outcome::OwnAddress,
+            Refusal::Busy => Outcome::Busy,
+            _ => {
+                assert!(!self.is_understood(id), "node {node} refused: {refusal}");
+                Outcome::Failed
+            }
+        };
+
+        let peer = self.sessions[&id].address;
+        self.close(id, side);
+        if side == Side::Responder {
+            return;
+        }
+
+        match outcome {
+            Outcome::OwnAddress => self.counters.exchanges_with_itself += 1,
+            Outcome::Failed => self.note_refusal(node, process_at(peer)),
+            _ => {}
+        }
+        self.notify_of_end(node, peer, outcome);
+    }
+
+    /// Accounts for one step under the store's lock. Steps queue for the node's one processor, and
+    /// what a step produces is sent once the step is done.
+    pub(super) fn take_step(&mut self, node: usize) {
+        self.counters.steps += 1;
+        let process = &mut self.nodes[node];
+        process.busy_until_us = process.busy_until_us.max(self.now_us) + self.settings.step_us;
+    }
+
+    /// Lets an application write between any two steps, by chance.
+    fn maybe_write(&mut self, node: usize) {
+        if self.is_writing && self.chance(self.settings.write_between_steps) {
+            self.counters.writes_between_steps += 1;
+            self.write_at(node);
+        }
+    }
+
+    /// Accounts for entries that a step has purged since they were deleted during an isolation.
+    fn note_purged(&mut self, node: usize, purged: u64) {
+        if purged > 0 {
+            self.counters.purged += purged;
+            self.check_dropped_after_isolation(node);
+        }
+    }
+}
