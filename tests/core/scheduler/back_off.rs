@@ -1,6 +1,6 @@
 //! Addresses that fail are left alone for a while.
 
-use super::{KNEW_IT, calls_until, gaps_ms, scheduler};
+use super::{Call, KNEW_IT, calls_until, gaps_ms, scheduler};
 use gossip_sidecar::{Outcome, Scheduler};
 
 /// So short that a peer is called as soon as its back-off is over, give or take one round.
@@ -15,6 +15,7 @@ fn scheduler_with_one_peer() -> Scheduler<u32> {
     scheduler
 }
 
+/// Asserts that each gap between calls is its expected pause, plus at most one round.
 #[track_caller]
 fn assert_pauses(gaps_ms: &[u64], pauses_ms: &[u64]) {
     assert_eq!(gaps_ms.len(), pauses_ms.len(), "{gaps_ms:?}");
@@ -34,12 +35,14 @@ fn the_pause_after_a_failure_doubles_from_one_second_up_to_five() {
 #[test]
 fn a_success_resets_the_pause() {
     let mut scheduler = scheduler_with_one_peer();
-    let mut count = 0;
+
     // Three failures, a success, and failures again.
+    let mut count = 0;
     let calls = calls_until(&mut scheduler, 0, 10_050, |_| {
         count += 1;
         if count == 4 { KNEW_IT } else { Outcome::Failed }
     });
+
     assert_pauses(&gaps_ms(&calls), &[1_000, 2_000, 4_000, 0, 1_000, 2_000]);
 }
 
@@ -48,6 +51,7 @@ fn hearing_from_a_peer_resets_its_pause() {
     let mut scheduler = scheduler_with_one_peer();
     let failed = calls_until(&mut scheduler, 0, 3_100, |_| Outcome::Failed);
     assert_eq!(failed.len(), 3, "the third failure is followed by a pause of four seconds");
+
     scheduler.heard_from(1, 0);
     let calls = calls_until(&mut scheduler, 3_100, 6_200, |_| Outcome::Failed);
     assert!(calls[0].at_ms <= 3_100 + ROUND_MS, "{calls:?}");
@@ -58,10 +62,11 @@ fn hearing_from_a_peer_resets_its_pause() {
 fn a_peer_that_was_unlisted_meanwhile_starts_without_a_pause() {
     let mut scheduler = scheduler_with_one_peer();
     assert_eq!(calls_until(&mut scheduler, 0, 3_100, |_| Outcome::Failed).len(), 3);
+
     scheduler.set_peers(vec![], 3_100);
     scheduler.set_peers(vec![1], 3_100);
     let calls = calls_until(&mut scheduler, 3_100, 3_200, |_| Outcome::Failed);
-    assert_eq!((calls.len(), calls[0].at_ms), (1, 3_100));
+    assert_eq!(calls, [Call { at_ms: 3_100, peer: 1 }]);
 }
 
 #[test]
@@ -72,8 +77,9 @@ fn a_pause_holds_up_no_other_peer() {
         1 => Outcome::Failed,
         _ => KNEW_IT,
     });
+
     assert_eq!(calls.iter().filter(|call| call.peer == 1).count(), 1);
-    assert!(calls.len() > 80, "the other one is called in each round: {}", calls.len());
+    assert!(calls.len() > 80, "peer 2 is called in each round: {}", calls.len());
 }
 
 #[test]
@@ -82,6 +88,7 @@ fn a_busy_peer_is_contacted_again_soon_and_has_not_failed() {
     let busy = calls_until(&mut scheduler, 0, 500, |_| Outcome::Busy);
     assert!(gaps_ms(&busy).iter().all(|gap| (20..20 + ROUND_MS).contains(gap)), "{busy:?}");
     assert!(busy.len() > 15);
+
     let failed = calls_until(&mut scheduler, 530, 2_000, |_| Outcome::Failed);
     assert_pauses(&gaps_ms(&failed), &[1_000]);
 }

@@ -8,8 +8,10 @@ use gossip_sidecar::{
     ReadyTimeout, Store, Summary,
 };
 
-/// The members after one look-up of each name.
-fn after(answers: &[Resolution<u32>]) -> Members<u32> {
+const DEFAULT_TIMEOUT: ReadyTimeout = ReadyTimeout::Extensible(10_000);
+
+/// The members of a pod after one look-up of each of its names.
+fn members_after(answers: &[Resolution<u32>]) -> Members<u32> {
     let mut members =
         Members::new(Discovery::new(&vec![NameKind::Dns; answers.len()], 1_000, Environment::Pod));
     for (name, answer) in answers.iter().enumerate() {
@@ -38,11 +40,12 @@ fn only_an_answer_with_our_address_and_no_other_means_alone() {
         (vec![Complete(vec![OWN]), Unknown], false, true),
         (vec![Complete(vec![OWN, 1])], false, true),
     ] {
-        let members = after(&answers);
-        let mut life = Lifecycle::new(ReadyTimeout::Extensible(10_000));
+        let members = members_after(&answers);
+        let mut life = Lifecycle::new(DEFAULT_TIMEOUT);
         assert_eq!(life.may_lack_keys(&members), may_have_peers, "{answers:?}");
         assert_eq!(life.poll_readiness(&members, 0).is_some(), is_alone, "{answers:?}");
         assert_eq!(members.all_hold(1, 0), is_alone, "{answers:?}");
+
         let mut store = Store::new(1, 1, Limits { max_store_bytes: 4096, tombstone_ttl_ms: 1_000 });
         let _ = store.put("key", [1].into(), None, 1_000);
         life.begin_drain(&store, 0, 60_000);
@@ -51,6 +54,7 @@ fn only_an_answer_with_our_address_and_no_other_means_alone() {
             None,
             "a successor may be on its way"
         );
+
         let exit = life.poll_drain(&mut store, &members, 5_000);
         let has_nobody = is_alone || answers == [NotYet];
         assert_eq!(exit, has_nobody.then_some(Exit::Alone), "{answers:?}");
@@ -60,16 +64,19 @@ fn only_an_answer_with_our_address_and_no_other_means_alone() {
 #[test]
 fn a_truncated_answer_does_not_tell_who_all_are() {
     for (answer, is_all) in [(Complete(vec![OWN, 1]), true), (Truncated(vec![OWN, 1]), false)] {
-        let mut members = after(&[answer]);
+        let mut members = members_after(&[answer]);
         confirm(&mut members, 7);
-        assert_eq!((members.confirmations(1, 2), members.all_hold(1, 0)), (1, is_all));
+        assert_eq!(members.confirmations(1, 2), 1);
+        assert_eq!(members.all_hold(1, 0), is_all);
     }
 }
 
 #[test]
 fn a_failure_or_a_new_unlisted_caller_brings_the_look_up_forward_within_the_rate_limit() {
-    let mut members = after(&[Complete(vec![OWN, 1])]);
+    let mut members = members_after(&[Complete(vec![OWN, 1])]);
     let mut scheduler = scheduler(1_000, 1);
+
+    // Each row: a look-up, a later event, and when the next look-up is then due.
     for (looked_up_ms, event, event_ms, due_ms) in [
         (10_000, Event::Heard(1, 7), 13_000, 20_000),
         (20_000, Event::Ended(1, Err(Failure::default())), 23_000, 23_000),
@@ -77,10 +84,11 @@ fn a_failure_or_a_new_unlisted_caller_brings_the_look_up_forward_within_the_rate
         (24_000, Event::Heard(2, 8), 26_000, 26_000),
         // The caller's record may take a while.
         (35_000, Event::Changed, 35_000, 36_000),
-        // It is behind a proxy, and will never be listed.
+        // This caller is behind a proxy, and will never be listed.
         (36_000, Event::Heard(2, 8), 38_000, 46_000),
     ] {
         assert!(!members.looked_up(0, Complete(vec![1, OWN]), looked_up_ms), "nothing has changed");
+
         scheduler.handle(event, &mut members, &mut Outbox::default(), event_ms);
         assert_eq!(members.discovery.due_ms(0), due_ms);
     }
@@ -88,14 +96,22 @@ fn a_failure_or_a_new_unlisted_caller_brings_the_look_up_forward_within_the_rate
 
 #[test]
 fn a_lone_foreign_address_counts_as_all_pods_only_if_one_process_keeps_answering() {
-    let mut members = after(&[Complete(vec![1])]);
+    let mut members = members_after(&[Complete(vec![1])]);
+
+    // A pod that restarts now and then is not a load balancer.
     for restart in 0..6 {
         assert!(members.load_balanced().is_none());
+
         confirm(&mut members, restart);
         assert!(!members.all_hold(1, 0) && !members.may_reuse_connection(1));
-        (0..8).for_each(|_| confirm(&mut members, restart));
+
+        for _ in 0..8 {
+            confirm(&mut members, restart);
+        }
         assert!(members.all_hold(1, 0) && members.may_reuse_connection(1));
     }
+
+    // Two pods that take turns are behind one.
     for turn in 0..20 {
         confirm(&mut members, 10 + turn % 2);
         assert!(!members.all_hold(1, 0) && !members.may_reuse_connection(1));
@@ -105,10 +121,11 @@ fn a_lone_foreign_address_counts_as_all_pods_only_if_one_process_keeps_answering
 
 #[test]
 fn an_old_answer_does_not_tell_who_all_are() {
-    let mut members = after(&[Complete(vec![OWN, 1])]);
+    let mut members = members_after(&[Complete(vec![OWN, 1])]);
     confirm(&mut members, 7);
     members.looked_up(0, Complete(vec![OWN, 1]), 200);
     assert!(!members.all_hold(1, 5_000));
+
     members.looked_up(0, Complete(vec![OWN, 1]), 5_000);
     assert!(members.all_hold(1, 5_000));
 }
@@ -121,17 +138,13 @@ fn look_ups_slow_down_at_rest_only_if_nothing_is_in_doubt() {
         (NotYet, Event::Changed, 10_000),
         (Unknown, Event::Changed, 10_000),
     ] {
-        let mut members = after(std::slice::from_ref(&answer));
+        let mut members = members_after(std::slice::from_ref(&answer));
         let mut scheduler = scheduler(1_000, 1);
         scheduler.allow_rest(86_400_000);
-        (0..300).for_each(|second| {
-            _ = scheduler.step(
-                &mut members,
-                &mut Outbox::default(),
-                Outreach::Normal,
-                second * 1_000,
-            )
-        });
+        for now_ms in (0..300_000).step_by(1_000) {
+            scheduler.step(&mut members, &mut Outbox::default(), Outreach::Normal, now_ms);
+        }
+
         scheduler.handle(event, &mut members, &mut Outbox::default(), 300_000);
         members.looked_up(0, answer, 320_000);
         assert_eq!(members.discovery.due_ms(0), 320_000 + pause_ms);
@@ -140,9 +153,10 @@ fn look_ups_slow_down_at_rest_only_if_nothing_is_in_doubt() {
 
 #[test]
 fn a_slow_snapshot_does_not_use_up_the_wait_for_a_denied_name() {
-    let mut life = Lifecycle::new(ReadyTimeout::Extensible(10_000));
-    life.end_loading(true, 40_000);
-    assert_eq!(life.ready_in_ms(&after(&[NotYet]), 40_000), Some(10_000));
+    let mut life = Lifecycle::new(DEFAULT_TIMEOUT);
+    let is_restored = true;
+    life.end_loading(is_restored, 40_000);
+    assert_eq!(life.ready_in_ms(&members_after(&[NotYet]), 40_000), Some(10_000));
 }
 
 #[test]
@@ -155,12 +169,8 @@ fn only_an_answer_that_should_list_the_pod_prolongs_its_wait() {
         (Foreign(vec![1]), 10_000),
         (Unknown, 10_000),
     ] {
-        let members = after(std::slice::from_ref(&answer));
-        assert_eq!(
-            time_to_ready_ms(&members, ReadyTimeout::Extensible(10_000)),
-            wait_ms,
-            "{answer:?}"
-        );
+        let members = members_after(std::slice::from_ref(&answer));
+        assert_eq!(time_to_ready_ms(&members, DEFAULT_TIMEOUT), wait_ms, "{answer:?}");
         assert_eq!(
             time_to_ready_ms(&members, ReadyTimeout::Fixed(10_000)),
             10_000,
@@ -174,12 +184,12 @@ fn only_an_answer_that_should_list_the_pod_prolongs_its_wait() {
         let mut members = Members::new(Discovery::new(&[name], 1_000, environment));
         members.looked_up(0, Complete(vec![1]), 0);
         scheduler(1_000, 1).update_members(&mut members, 0);
-        assert_eq!(time_to_ready_ms(&members, ReadyTimeout::Extensible(10_000)), 10_000);
+        assert_eq!(time_to_ready_ms(&members, DEFAULT_TIMEOUT), 10_000);
     }
 }
 
 fn time_to_ready_ms(members: &Members<u32>, timeout: ReadyTimeout) -> u64 {
     let mut life = Lifecycle::new(timeout);
-    let is_ready_at = |&age_ms: &u64| life.poll_readiness(members, age_ms).is_some();
+    let is_ready_at = |&uptime_ms: &u64| life.poll_readiness(members, uptime_ms).is_some();
     (0..60_000).step_by(200).find(is_ready_at).expect("time always ends the wait")
 }

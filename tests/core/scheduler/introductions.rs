@@ -1,64 +1,32 @@
 //! Which unlisted addresses are contacted, and which are named to others.
 
-use super::{HOUR_MS, KNEW_IT, OWN, scheduler};
-use gossip_sidecar::Resolution::Complete;
-use gossip_sidecar::news::Outbox;
-use gossip_sidecar::{
-    Discovery, Environment, Event, Failure, Members, NameKind, Scheduler, Summary,
-};
-
-struct Pod {
-    scheduler: Scheduler<u32>,
-    members: Members<u32>,
-    now_ms: u64,
-}
+use super::OWN;
+use super::pod::Pod;
+use gossip_sidecar::{Event, Summary};
 
 impl Pod {
-    fn listing(addresses: &[u32]) -> Self {
-        let members = Members::new(Discovery::new(&[NameKind::Dns], 1_000, Environment::Pod));
-        let mut pod = Self { scheduler: scheduler(HOUR_MS, 1), members, now_ms: 0 };
-        pod.scheduler.set_advertise_address(OWN);
-        pod.look_up(addresses);
-        pod
-    }
-
-    fn look_up(&mut self, addresses: &[u32]) {
-        self.members.looked_up(0, Complete(addresses.to_vec()), self.now_ms);
-        self.peers();
-    }
-
     fn is_called_by(&mut self, address: u32) {
-        self.scheduler.handle(
-            Event::Heard(address, address),
-            &mut self.members,
-            &mut Outbox::default(),
-            self.now_ms,
-        );
+        let node_id = address;
+        self.handle(Event::Heard(address, node_id));
     }
 
     fn reaches(&mut self, address: u32) {
-        self.peers();
-        let summary = Summary { peer: Some(address), complete: true, ..Summary::default() };
-        self.members.record_exchange(Some(address), &summary, self.now_ms);
-        self.scheduler.handle(
-            Event::Ended(address, Ok(KNEW_IT)),
-            &mut self.members,
-            &mut Outbox::default(),
-            self.now_ms,
-        );
+        self.update_members();
+        self.succeeds_with(address, Summary::default());
     }
 
     fn fails_to_reach(&mut self, address: u32) {
-        self.peers();
-        let ended = Event::Ended(address, Err(Failure::default()));
-        self.scheduler.handle(ended, &mut self.members, &mut Outbox::default(), self.now_ms);
+        self.update_members();
+        self.fails(address);
     }
 
+    /// The addresses that the pod contacts now.
     fn peers(&mut self) -> Vec<u32> {
-        self.scheduler.update_members(&mut self.members, self.now_ms);
+        self.update_members();
         self.scheduler.peers().to_vec()
     }
 
+    /// The addresses that the pod names to a peer that asks.
     fn names(&self) -> Vec<u32> {
         self.members.introductions(self.now_ms).collect()
     }
@@ -73,6 +41,7 @@ fn a_caller_is_named_to_others_but_contacted_only_once_the_listed_peers_are_gone
 
     pod.fails_to_reach(1);
     assert_eq!(pod.peers(), [1, 2]);
+
     pod.fails_to_reach(2);
     assert_eq!(pod.peers(), [1, 2, 7]);
     assert_eq!(pod.names(), [7]);
@@ -81,7 +50,9 @@ fn a_caller_is_named_to_others_but_contacted_only_once_the_listed_peers_are_gone
 #[test]
 fn hearsay_is_passed_on_only_after_a_call_of_our_own() {
     let mut pod = Pod::listing(&[1]);
-    [OWN, 1, 7].into_iter().for_each(|address| pod.members.introduce(address, 0));
+    for address in [OWN, 1, 7] {
+        pod.members.introduce(address, 0);
+    }
     assert_eq!(pod.peers(), [1, 7]);
     assert_eq!(pod.names(), [1]);
 
@@ -106,25 +77,29 @@ fn an_unlisted_peer_is_forgotten_after_a_minute_however_much_it_talks() {
 }
 
 #[test]
-fn one_that_is_listed_in_time_is_a_peer_like_the_others() {
+fn a_caller_that_is_listed_in_time_is_a_peer_like_the_others() {
     let mut pod = Pod::listing(&[1]);
     pod.is_called_by(7);
     pod.reaches(7);
     pod.look_up(&[OWN, 7]);
-    (0..5).for_each(|_| pod.fails_to_reach(7));
+    for _ in 0..5 {
+        pod.fails_to_reach(7);
+    }
 
     pod.now_ms = 100_000;
     assert_eq!(pod.peers(), [7]);
+
     pod.look_up(&[OWN]);
-    assert_eq!(pod.peers(), [0; 0]);
+    assert!(pod.peers().is_empty());
 }
 
 #[test]
-fn a_candidate_gets_one_call_and_a_peer_three() {
+fn an_unlisted_address_is_dropped_after_one_failure_or_after_three_if_it_has_responded() {
     let mut pod = Pod::listing(&[1]);
     pod.members.introduce(7, 0);
     pod.members.introduce(8, 0);
     pod.reaches(8);
+
     for peers in [&[1, 8][..], &[1, 8], &[1]] {
         pod.fails_to_reach(7);
         pod.fails_to_reach(8);
@@ -143,8 +118,10 @@ fn a_draining_node_calls_back_whoever_calls_it() {
     // Nothing listens there: the connection came through a proxy.
     pod.fails_to_reach(7);
     assert_eq!(pod.peers(), [1]);
+
     pod.is_called_by(7);
     assert_eq!(pod.peers(), [1], "it failed a moment ago");
+
     pod.now_ms = 1_000;
     assert_eq!(pod.peers(), [1, 7], "a peer may be there by now");
 }
@@ -152,6 +129,8 @@ fn a_draining_node_calls_back_whoever_calls_it() {
 #[test]
 fn strangers_are_called_back_only_up_to_a_limit() {
     let mut pod = Pod::listing(&[OWN]);
-    (1..=100).for_each(|stranger| pod.is_called_by(stranger));
+    for stranger in 1..=100 {
+        pod.is_called_by(stranger);
+    }
     assert_eq!(pod.peers().len(), 64);
 }

@@ -1,4 +1,6 @@
 //! Which confirmations count for replicas, readiness and the drain.
+//!
+//! In these tests, addresses are numbered from 1 and the node ids of processes from 7.
 
 use gossip_sidecar::{Failure, Members, Summary};
 
@@ -22,10 +24,30 @@ fn starting(node: u32) -> Summary {
     Summary { peer_is_starting: true, ..confirming(node, 0) }
 }
 
-/// Exchanges that we opened, in this order, twice: so all processes are known in the end.
-fn after(mut members: Members<u16>, exchanges: &[(u16, Summary)]) -> Members<u16> {
-    for (address, summary) in exchanges.iter().chain(exchanges) {
-        members.record_exchange(Some(*address), summary, 0);
+/// We call an address, and the exchange succeeds.
+fn call(members: &mut Members<u16>, address: u16, summary: Summary) {
+    members.record_exchange(Some(address), &summary, 0);
+}
+
+/// A peer calls us, and the exchange succeeds.
+fn be_called(members: &mut Members<u16>, summary: Summary) {
+    members.record_exchange(None, &summary, 0);
+}
+
+/// We call an address, and the call fails.
+fn fail(members: &mut Members<u16>, address: u16) {
+    members.failed(address, Failure::default(), 0);
+}
+
+/// How many nodes count as holders of a revision, for a write that wants two.
+fn holders(members: &Members<u16>, revision: u64) -> usize {
+    members.confirmations(revision, 2)
+}
+
+/// Makes these calls twice over, since a holder has to respond again after any newcomer.
+fn after_calls(mut members: Members<u16>, exchanges: &[(u16, Summary)]) -> Members<u16> {
+    for &(address, summary) in exchanges.iter().chain(exchanges) {
+        call(&mut members, address, summary);
     }
     members
 }
@@ -33,95 +55,118 @@ fn after(mut members: Members<u16>, exchanges: &[(u16, Summary)]) -> Members<u16
 #[test]
 fn a_process_confirms_what_there_was_before_its_last_complete_exchange() {
     let mut members = listing(&[1, 2]);
-    assert_eq!(members.confirmations(0, 2), 0, "nobody is known yet");
-    members.record_exchange(Some(1), &confirming(7, 5), 0);
-    assert_eq!((members.confirmations(5, 2), members.confirmations(6, 2)), (1, 0));
-    members = after(members, &[(1, confirming(7, 5)), (2, confirming(8, 6))]);
-    assert_eq!((members.confirmations(5, 2), members.confirmations(6, 2)), (2, 1));
+    assert_eq!(holders(&members, 0), 0, "nobody is known yet");
+
+    call(&mut members, 1, confirming(7, 5));
+    assert_eq!(holders(&members, 5), 1);
+    assert_eq!(holders(&members, 6), 0);
+
+    members = after_calls(members, &[(1, confirming(7, 5)), (2, confirming(8, 6))]);
+    assert_eq!(holders(&members, 5), 2);
+    assert_eq!(holders(&members, 6), 1);
+
     let incomplete = Summary { confirmed: false, ..confirming(7, 9) };
-    members.record_exchange(Some(1), &incomplete, 0);
-    assert_eq!(members.confirmations(5, 2), 2, "what it had it still has");
-    assert_eq!(members.confirmations(9, 2), 0);
+    call(&mut members, 1, incomplete);
+    assert_eq!(holders(&members, 5), 2, "7 still has what it confirmed earlier");
+    assert_eq!(holders(&members, 9), 0);
 }
 
 #[test]
 fn one_process_counts_once_at_several_addresses() {
-    let members = after(listing(&[1, 2]), &[(1, confirming(7, 5)), (2, confirming(7, 5))]);
-    assert_eq!(members.confirmations(5, 2), 1);
+    let members = after_calls(listing(&[1, 2]), &[(1, confirming(7, 5)), (2, confirming(7, 5))]);
+    assert_eq!(holders(&members, 5), 1);
 }
 
 #[test]
 fn who_lacks_a_write_is_named() {
-    let mut members = after(listing(&[1, 2, 3]), &[(1, confirming(7, 5)), (2, confirming(8, 4))]);
+    let mut members =
+        after_calls(listing(&[1, 2, 3]), &[(1, confirming(7, 5)), (2, confirming(8, 4))]);
     let lacking = |members: &Members<u16>, revision| members.lacking(revision).collect::<Vec<_>>();
     assert_eq!(lacking(&members, 5), [2, 3]);
     assert_eq!(lacking(&members, 4), [3]);
-    members.record_exchange(Some(1), &draining(7, 5), 0);
+
+    call(&mut members, 1, draining(7, 5));
     assert_eq!(lacking(&members, 4), [1, 3], "whoever leaves is not counted on");
+
     members.set_addresses(&[2]);
-    assert_eq!(lacking(&members, 4), [0; 0]);
+    assert!(lacking(&members, 4).is_empty());
 }
 
 #[test]
 fn a_restarted_process_does_not_count_twice() {
-    let members = after(listing(&[1]), &[(1, confirming(7, 5)), (1, confirming(8, 2))]);
-    assert_eq!((members.confirmations(2, 2), members.confirmations(5, 2)), (1, 0));
+    let members = after_calls(listing(&[1]), &[(1, confirming(7, 5)), (1, confirming(8, 2))]);
+    assert_eq!(holders(&members, 2), 1);
+    assert_eq!(holders(&members, 5), 0);
 }
 
 #[test]
 fn a_process_counts_only_while_it_responds_at_a_listed_address() {
-    let mut members = after(listing(&[1, 2]), &[(1, confirming(7, 5)), (2, confirming(8, 5))]);
-    assert_eq!(members.confirmations(5, 2), 2);
-    members.failed(1, Failure::default(), 0);
-    assert_eq!(members.confirmations(5, 2), 1, "it was killed");
-    members.record_exchange(None, &confirming(7, 0), 0);
-    assert_eq!(members.confirmations(5, 2), 1, "what contacts us from there may be another");
-    members.record_exchange(Some(1), &confirming(7, 0), 0);
-    assert_eq!(members.confirmations(5, 2), 2, "it was merely slow");
+    let mut members =
+        after_calls(listing(&[1, 2]), &[(1, confirming(7, 5)), (2, confirming(8, 5))]);
+    assert_eq!(holders(&members, 5), 2);
+
+    fail(&mut members, 1);
+    assert_eq!(holders(&members, 5), 1, "it was killed");
+
+    be_called(&mut members, confirming(7, 0));
+    assert_eq!(holders(&members, 5), 1, "an incoming call proves nothing");
+
+    call(&mut members, 1, confirming(7, 0));
+    assert_eq!(holders(&members, 5), 2, "it was merely slow");
+
     members.set_addresses(&[1, 3]);
-    assert_eq!(members.confirmations(0, 2), 1);
+    assert_eq!(holders(&members, 0), 1);
     assert_eq!(members.all().len(), 2);
 }
 
 #[test]
 fn an_exchange_that_a_peer_opens_confirms_nothing() {
-    let mut members = after(listing(&[1]), &[(1, confirming(7, 2))]);
-    members.record_exchange(None, &confirming(7, 5), 0);
-    members.record_exchange(None, &confirming(8, 5), 0);
-    assert_eq!((members.confirmations(5, 2), members.confirmations(2, 2)), (0, 1));
-    members.record_exchange(None, &draining(7, 5), 0);
-    assert_eq!(members.confirmations(2, 2), 0, "but it may say that it drains");
+    let mut members = after_calls(listing(&[1]), &[(1, confirming(7, 2))]);
+    be_called(&mut members, confirming(7, 5));
+    be_called(&mut members, confirming(8, 5));
+    assert_eq!(holders(&members, 5), 0);
+    assert_eq!(holders(&members, 2), 1);
+
+    be_called(&mut members, draining(7, 5));
+    assert_eq!(holders(&members, 2), 0, "a caller that says it drains is believed");
 }
 
 #[test]
 fn a_node_that_drains_does_not_count_any_more() {
-    let mut members = after(listing(&[1, 2]), &[(1, confirming(7, 5)), (2, confirming(8, 5))]);
-    members.record_exchange(Some(1), &draining(7, 5), 0);
-    assert_eq!(members.confirmations(5, 2), 1);
-    members = after(members, &[(1, confirming(9, 5)), (2, confirming(8, 5))]);
-    assert_eq!(members.confirmations(5, 2), 2, "another process has taken its address");
+    let mut members =
+        after_calls(listing(&[1, 2]), &[(1, confirming(7, 5)), (2, confirming(8, 5))]);
+    call(&mut members, 1, draining(7, 5));
+    assert_eq!(holders(&members, 5), 1);
+
+    members = after_calls(members, &[(1, confirming(9, 5)), (2, confirming(8, 5))]);
+    assert_eq!(holders(&members, 5), 2, "another process has taken its address");
 }
 
 #[test]
 fn whoever_confirmed_before_a_newcomer_has_to_respond_once_more() {
     let mut members = listing(&[1, 2]);
-    members.record_exchange(Some(1), &confirming(7, 5), 0);
-    assert_eq!(members.confirmations(5, 2), 1);
-    members.record_exchange(Some(2), &confirming(8, 5), 0);
-    assert_eq!(members.confirmations(5, 2), 1, "7 may be gone, and 8 may have replaced it");
+    call(&mut members, 1, confirming(7, 5));
+    assert_eq!(holders(&members, 5), 1);
+
+    call(&mut members, 2, confirming(8, 5));
+    assert_eq!(holders(&members, 5), 1, "7 may be gone, and 8 may have replaced it");
     assert_eq!(members.unconfirmed(5), 0);
-    members.failed(1, Failure::default(), 0);
-    assert_eq!(members.confirmations(5, 2), 1);
-    members.record_exchange(Some(1), &confirming(7, 0), 0);
-    assert_eq!(members.confirmations(5, 2), 2);
-    members.record_exchange(None, &confirming(9, 0), 0);
-    assert_eq!(members.confirmations(5, 2), 2, "9 has not responded to us");
+
+    fail(&mut members, 1);
+    assert_eq!(holders(&members, 5), 1);
+
+    call(&mut members, 1, confirming(7, 0));
+    assert_eq!(holders(&members, 5), 2);
+
+    be_called(&mut members, confirming(9, 0));
+    assert_eq!(holders(&members, 5), 2, "9 has not responded to us");
 }
 
 #[test]
-fn two_nodes_that_stay_must_take_over() {
+fn a_drain_needs_two_holders_that_stay() {
     let mut members = listing(&[1, 2, 3, 4]);
     assert!(!members.have_taken_over(0), "nobody is known yet");
+
     for (address, summary, is_enough) in [
         (1, draining(7, 5), false),
         (2, confirming(8, 5), false),
@@ -130,10 +175,11 @@ fn two_nodes_that_stay_must_take_over() {
         (4, confirming(9, 5), false),
         (3, confirming(8, 5), true),
     ] {
-        members.record_exchange(Some(address), &summary, 0);
+        call(&mut members, address, summary);
         assert_eq!(members.have_taken_over(5), is_enough, "{address} {summary:?}");
     }
-    members.failed(4, Failure::default(), 0);
+
+    fail(&mut members, 4);
     assert!(!members.have_taken_over(5), "it is gone again");
 }
 
@@ -145,58 +191,73 @@ fn a_full_member_needs_no_more_than_what_fits() {
         peer_is_full: true,
         ..confirming(7, revision)
     };
-    let mut members = after(listing(&[1, 2]), &[(1, full(5))]);
+    let mut members = after_calls(listing(&[1, 2]), &[(1, full(5))]);
     assert!(!members.have_taken_over(5), "one at least must hold everything");
-    members = after(members, &[(1, full(5)), (2, confirming(8, 6))]);
-    assert_eq!((members.have_taken_over(5), members.have_taken_over(6)), (true, false));
+
+    members = after_calls(members, &[(1, full(5)), (2, confirming(8, 6))]);
+    assert!(members.have_taken_over(5));
+    assert!(!members.have_taken_over(6));
+
     members.drain();
-    members.record_exchange(Some(2), &confirming(8, 6), 0);
+    call(&mut members, 2, confirming(8, 6));
     assert!(!members.have_taken_over(5), "it may have room by now");
 }
 
 #[test]
-fn where_fewer_than_two_stay_all_of_them_must_take_over() {
-    let one = after(listing(&[1]), &[(1, confirming(7, 5))]);
+fn where_fewer_than_two_nodes_stay_a_drain_needs_all_of_them() {
+    let one = after_calls(listing(&[1]), &[(1, confirming(7, 5))]);
     assert!(one.have_taken_over(5) && !one.have_taken_over(6));
-    let two_addresses = after(listing(&[1, 2]), &[(1, confirming(7, 5))]);
+
+    let two_addresses = after_calls(listing(&[1, 2]), &[(1, confirming(7, 5))]);
     assert!(!two_addresses.have_taken_over(5), "2 may be another node");
-    let one_node = after(two_addresses, &[(2, confirming(7, 5))]);
+
+    let one_node = after_calls(two_addresses, &[(2, confirming(7, 5))]);
     assert!(one_node.have_taken_over(5));
-    let mut one_leaves = after(listing(&[1, 2]), &[(1, confirming(7, 5)), (2, draining(8, 5))]);
+
+    let mut one_leaves =
+        after_calls(listing(&[1, 2]), &[(1, confirming(7, 5)), (2, draining(8, 5))]);
     assert!(one_leaves.have_taken_over(5));
-    one_leaves.failed(2, Failure::default(), 0);
+
+    fail(&mut one_leaves, 2);
     assert!(one_leaves.have_taken_over(5), "it has left, as it said");
 }
 
 #[test]
 fn nodes_that_all_drain_do_not_take_over_from_each_other() {
-    let mut members = after(listing(&[1, 2]), &[(1, draining(7, 5)), (2, draining(8, 5))]);
+    let mut members = after_calls(listing(&[1, 2]), &[(1, draining(7, 5)), (2, draining(8, 5))]);
     assert!(!members.have_taken_over(0) && !members.have_taken_over(5));
     assert_eq!(members.unconfirmed(5), 5);
+
     members.set_addresses(&[]);
     assert!(!members.have_taken_over(0), "nobody is left");
     assert!(!members.has_always_been_alone());
+
     members.set_addresses(&[3]);
-    members.record_exchange(Some(3), &confirming(9, 5), 0);
+    call(&mut members, 3, confirming(9, 5));
     assert!(members.have_taken_over(5), "a node that replaces them");
 }
 
 #[test]
 fn a_drain_must_be_confirmed_anew() {
-    let mut members = after(listing(&[1]), &[(1, confirming(7, 5))]);
+    let mut members = after_calls(listing(&[1]), &[(1, confirming(7, 5))]);
     members.drain();
-    assert_eq!((members.confirmations(5, 2), members.unconfirmed(5)), (0, 5));
-    members.record_exchange(Some(1), &confirming(7, 5), 0);
-    assert_eq!((members.confirmations(5, 2), members.unconfirmed(5)), (1, 0));
+    assert_eq!(holders(&members, 5), 0);
+    assert_eq!(members.unconfirmed(5), 5);
+
+    call(&mut members, 1, confirming(7, 5));
+    assert_eq!(holders(&members, 5), 1);
+    assert_eq!(members.unconfirmed(5), 0);
 }
 
 #[test]
 fn what_nobody_holds_is_counted() {
     let mut members = listing(&[1, 2]);
     assert_eq!(members.unconfirmed(9), 9);
-    members = after(members, &[(1, confirming(7, 5)), (2, confirming(8, 7))]);
+
+    members = after_calls(members, &[(1, confirming(7, 5)), (2, confirming(8, 7))]);
     assert_eq!(members.unconfirmed(9), 2);
-    members.failed(2, Failure::default(), 0);
+
+    fail(&mut members, 2);
     assert_eq!(members.unconfirmed(9), 4);
     assert_eq!(members.unconfirmed(3), 0);
 }
@@ -206,7 +267,8 @@ fn a_node_is_alone_until_another_is_listed_or_met() {
     let mut members = Members::<u16>::default();
     members.set_addresses(&[]);
     assert!(members.has_always_been_alone());
-    members.record_exchange(None, &confirming(7, 0), 0);
+
+    be_called(&mut members, confirming(7, 0));
     assert!(!members.has_always_been_alone() && !listing(&[1]).has_always_been_alone());
 }
 
@@ -214,47 +276,57 @@ fn a_node_is_alone_until_another_is_listed_or_met() {
 fn all_are_starting_once_each_listed_address_has_said_so() {
     let mut members = listing(&[1, 2]);
     assert!(!members.are_all_starting() && !Members::<u16>::default().are_all_starting());
-    members = after(members, &[(1, starting(7))]);
+
+    members = after_calls(members, &[(1, starting(7))]);
     assert!(!members.are_all_starting(), "2 is unknown");
-    members = after(members, &[(2, Summary { complete: false, ..starting(8) })]);
+
+    members = after_calls(members, &[(2, Summary { complete: false, ..starting(8) })]);
     assert!(!members.are_all_starting(), "2 has not given everything");
-    members = after(members, &[(2, starting(8))]);
+
+    members = after_calls(members, &[(2, starting(8))]);
     assert!(members.are_all_starting());
-    members.record_exchange(None, &confirming(8, 0), 0);
+
+    be_called(&mut members, confirming(8, 0));
     assert!(members.are_all_starting(), "what others tell us counts for nothing");
-    members.failed(2, Failure::default(), 0);
+
+    fail(&mut members, 2);
     assert!(!members.are_all_starting(), "another may be there by now");
-    members = after(members, &[(2, confirming(9, 0))]);
+
+    members = after_calls(members, &[(2, confirming(9, 0))]);
     assert!(!members.are_all_starting());
 }
 
 #[test]
 fn what_is_known_of_an_address_stays_while_it_is_listed() {
-    let mut members = after(listing(&[1, 2]), &[(2, confirming(7, 5))]);
+    let mut members = after_calls(listing(&[1, 2]), &[(2, confirming(7, 5))]);
     members.set_addresses(&[2, 3]);
-    assert_eq!(members.confirmations(5, 2), 1);
+    assert_eq!(holders(&members, 5), 1);
 }
 
 #[test]
 fn failures_in_a_row_are_counted_for_listed_addresses() {
     let mut members = listing(&[1]);
-    members.failed(1, Failure::default(), 0);
-    members.failed(1, Failure::default(), 0);
-    members.failed(9, Failure::default(), 0);
-    assert_eq!((members.all().len(), members.all()[0].failures), (1, 2));
-    members.record_exchange(None, &confirming(7, 0), 0);
-    assert_eq!(members.all()[0].failures, 2, "what comes in says nothing of the way out");
-    members.record_exchange(Some(1), &confirming(7, 0), 0);
+    fail(&mut members, 1);
+    fail(&mut members, 1);
+    fail(&mut members, 9);
+    assert_eq!(members.all().len(), 1);
+    assert_eq!(members.all()[0].failures, 2);
+
+    be_called(&mut members, confirming(7, 0));
+    assert_eq!(members.all()[0].failures, 2, "its call does not show that we can reach it");
+
+    call(&mut members, 1, confirming(7, 0));
     assert_eq!(members.all()[0].failures, 0);
 }
 
 #[test]
 fn the_oldest_process_is_dropped_for_lack_of_room() {
-    let mut members = after(listing(&[1]), &[(1, confirming(0, 5))]);
+    let mut members = after_calls(listing(&[1]), &[(1, confirming(0, 5))]);
     for node in 1..1024 {
         members.record_exchange(None, &confirming(node, 1), u64::from(node));
     }
-    assert_eq!(members.confirmations(5, 2), 1);
+    assert_eq!(holders(&members, 5), 1);
+
     members.record_exchange(None, &confirming(u32::MAX, 1), 2_000);
-    assert_eq!(members.confirmations(5, 2), 0);
+    assert_eq!(holders(&members, 5), 0);
 }

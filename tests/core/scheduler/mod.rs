@@ -1,7 +1,8 @@
-//! Whom a node calls and when, seen through the scheduler's public face.
+//! Whom a node calls and when, seen through the scheduler's public interface.
 //!
 //! The limits appear here as plain numbers, so that changing one is a decision that a test notices.
 
+mod pod;
 mod rounds;
 mod back_off;
 mod deliveries;
@@ -11,7 +12,7 @@ mod members;
 mod introductions;
 mod discovery;
 mod transitions;
-mod confirmation;
+mod outreach;
 
 use fastrand::Rng;
 use gossip_sidecar::news::Outbox;
@@ -23,13 +24,13 @@ const HOUR_MS: u64 = 3_600_000;
 /// The address of the node under test, where it is known.
 const OWN: u32 = 0;
 
-/// An exchange after which the peer had nothing new to learn.
+/// An exchange with a peer that had everything already.
 const KNEW_IT: Outcome = Outcome::Complete { was_news: false };
 
 /// An exchange from which the peer learned something.
 const LEARNED_IT: Outcome = Outcome::Complete { was_news: true };
 
-/// An exchange that moved what fits into one.
+/// An exchange that moved as much as fits, and left more to move.
 const MOVED_SOME: Outcome = Outcome::Incomplete { was_news: true };
 
 /// An exchange with a peer that merely said that it has more.
@@ -46,8 +47,8 @@ fn scheduler(interval_ms: u64, seed: u64) -> Scheduler<u32> {
     Scheduler::new(interval_ms, 0, Rng::with_seed(seed))
 }
 
-/// A scheduler that knows its own address and `count` peers, after the round that these started.
-fn scheduler_at_rest(count: u32) -> Scheduler<u32> {
+/// A scheduler that knows its own address and `count` peers, and has finished its first round.
+fn idle_scheduler(count: u32) -> Scheduler<u32> {
     let mut scheduler = scheduler(HOUR_MS, 1);
     scheduler.set_advertise_address(OWN);
     scheduler.set_peers((1..=count).collect(), 0);
@@ -55,7 +56,7 @@ fn scheduler_at_rest(count: u32) -> Scheduler<u32> {
     scheduler
 }
 
-/// Makes all calls that are due up to `end_ms`, each of which takes no time.
+/// Makes all calls that are due from `from_ms` to `end_ms`. Each ends at once, as `outcome` says.
 fn calls_until(
     scheduler: &mut Scheduler<u32>,
     from_ms: u64,
@@ -92,6 +93,24 @@ fn calls_at(
     calls_until(scheduler, now_ms, now_ms, outcome)
 }
 
+/// Opens the exchange that is due, and returns its peer.
+#[track_caller]
+fn open_next(scheduler: &mut Scheduler<u32>, now_ms: u64) -> u32 {
+    match scheduler.next(&mut Outbox::default(), now_ms) {
+        Action::Exchange { peer, .. } => peer,
+        Action::WaitUntil(ms) => panic!("nothing is due from {now_ms} until {ms} ms"),
+    }
+}
+
+/// When a scheduler that has nothing to do at time 0 wakes up.
+#[track_caller]
+fn wakes_at_ms(scheduler: &mut Scheduler<u32>) -> u64 {
+    match scheduler.next(&mut Outbox::default(), 0) {
+        Action::WaitUntil(ms) => ms,
+        Action::Exchange { peer, .. } => panic!("a call to {peer} is due"),
+    }
+}
+
 fn peers(calls: &[Call]) -> Vec<u32> {
     calls.iter().map(|call| call.peer).collect()
 }
@@ -112,22 +131,25 @@ fn the_same_seed_leads_to_the_same_actions() {
         let mut scheduler = scheduler(1_000, seed);
         scheduler.set_advertise_address(OWN);
         scheduler.set_peers((1..=20).collect(), 0);
-        let mut outcomes = Rng::with_seed(5);
+
+        let mut rng = Rng::with_seed(5);
+        let mut random_outcome = |_| match rng.u32(..4) {
+            0 => Outcome::Failed,
+            1 => LEARNED_IT,
+            _ => KNEW_IT,
+        };
+
         let mut calls = Vec::new();
         for step in 0..50 {
             if step % 5 == 0 {
                 scheduler.relay_known_update(Subtree { tree: 0, size: 20 });
             }
-            calls.extend(calls_until(&mut scheduler, step * 700, step * 700 + 699, |_| {
-                match outcomes.u32(..4) {
-                    0 => Outcome::Failed,
-                    1 => LEARNED_IT,
-                    _ => KNEW_IT,
-                }
-            }));
+            let from_ms = step * 700;
+            calls.extend(calls_until(&mut scheduler, from_ms, from_ms + 699, &mut random_outcome));
         }
         calls
     };
+
     assert!(run(1).len() > 100);
     assert_eq!(run(1), run(1));
     assert_ne!(run(1), run(2));

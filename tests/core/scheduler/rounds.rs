@@ -1,7 +1,8 @@
 //! Rounds of the timer: when one starts, and which peers it calls.
 
 use super::{
-    HOUR_MS, KNEW_IT, MOVED_SOME, calls_at, calls_until, gaps_ms, peers, scheduler, sorted,
+    HOUR_MS, KNEW_IT, MOVED_SOME, calls_at, calls_until, gaps_ms, open_next, peers, scheduler,
+    sorted, wakes_at_ms,
 };
 use gossip_sidecar::news::Outbox;
 use gossip_sidecar::{Action, Outcome, Scheduler};
@@ -13,6 +14,7 @@ fn the_timer_fires_after_the_interval_give_or_take_ten_percent() {
     let gaps = gaps_ms(&calls_until(&mut scheduler, 0, 2_000_000, |_| KNEW_IT));
     assert!(gaps.len() > 1_800);
     assert!(gaps.iter().all(|gap| (900..=1_100).contains(gap)), "{gaps:?}");
+
     // The whole range is used, evenly.
     let mean = gaps.iter().sum::<u64>() as f64 / gaps.len() as f64;
     assert!((990.0..1_010.0).contains(&mean), "{mean}");
@@ -21,16 +23,14 @@ fn the_timer_fires_after_the_interval_give_or_take_ten_percent() {
 
 #[test]
 fn the_first_round_comes_at_a_random_time_within_the_first_interval() {
-    let first_ms = |seed| match scheduler(1_000, seed).next(&mut Outbox::default(), 0) {
-        Action::WaitUntil(ms) => ms,
-        Action::Exchange { .. } => panic!("there is nobody to call"),
-    };
-    let phases: Vec<u64> = (0..500).map(first_ms).collect();
-    // One that begins at once without a peer waits for the next.
+    let phases: Vec<u64> = (0..500).map(|seed| wakes_at_ms(&mut scheduler(1_000, seed))).collect();
+
+    // A round that falls on time 0 finds no peer, so the wait is for the round after it.
     assert!(phases.iter().all(|ms| (1..=1_100).contains(ms)), "{phases:?}");
+
     for quarter in 0..4 {
-        let is_in_it = |ms: &&u64| (quarter * 250..(quarter + 1) * 250).contains(*ms);
-        let count = phases.iter().filter(is_in_it).count();
+        let range_ms = quarter * 250..(quarter + 1) * 250;
+        let count = phases.iter().filter(|&ms| range_ms.contains(ms)).count();
         assert!((80..170).contains(&count), "{count} of 500 in quarter {quarter}");
     }
 }
@@ -39,11 +39,14 @@ fn the_first_round_comes_at_a_random_time_within_the_first_interval() {
 fn the_first_peers_start_a_round_at_once_and_later_ones_do_not() {
     let mut scheduler = scheduler(HOUR_MS, 2);
     assert!(calls_at(&mut scheduler, 7, |_| KNEW_IT).is_empty());
+
     scheduler.set_peers(vec![4], 7);
     assert_eq!(peers(&calls_at(&mut scheduler, 7, |_| KNEW_IT)), [4]);
+
     scheduler.set_peers(vec![4, 5], 8);
     assert!(calls_at(&mut scheduler, 8, |_| KNEW_IT).is_empty());
-    // After all of them were gone, the next ones are the first again.
+
+    // Once all peers were gone, the next peer counts as the first again.
     scheduler.set_peers(vec![], 9);
     scheduler.set_peers(vec![6], 10);
     assert_eq!(peers(&calls_at(&mut scheduler, 10, |_| KNEW_IT)), [6]);
@@ -54,9 +57,11 @@ fn a_shuffled_cycle_reaches_every_peer_once() {
     let mut scheduler = scheduler(1_000, 4);
     let everyone: Vec<u32> = (1..=20).collect();
     scheduler.set_peers(everyone.clone(), 0);
+
     let called = peers(&calls_until(&mut scheduler, 0, 200_000, |_| KNEW_IT));
     let cycles: Vec<&[u32]> = called.chunks_exact(20).collect();
     assert!(cycles.len() > 8);
+
     for cycle in &cycles {
         assert_eq!(sorted(cycle.to_vec()), everyone);
     }
@@ -68,8 +73,10 @@ fn a_peer_that_is_no_longer_listed_is_not_called() {
     let mut scheduler = scheduler(1_000, 4);
     scheduler.set_peers((1..=20).collect(), 0);
     assert!(!calls_until(&mut scheduler, 0, 3_000, |_| KNEW_IT).is_empty());
+
     scheduler.set_peers(vec![9, 3, 9, 5], 3_000);
     assert_eq!(scheduler.peers(), [3, 5, 9]);
+
     let called = peers(&calls_until(&mut scheduler, 3_000, 30_000, |_| KNEW_IT));
     assert!(called.len() > 20 && called.iter().all(|peer| [3, 5, 9].contains(peer)), "{called:?}");
 }
@@ -78,23 +85,19 @@ fn a_peer_that_is_no_longer_listed_is_not_called() {
 fn a_round_tries_three_peers_until_one_answers() {
     let mut scheduler = scheduler(1_000, 5);
     scheduler.set_peers((1..=50).collect(), 0);
-    let mut rounds = 0..;
-    // The first call of a round succeeds, then the second, the third, and none.
-    for successful_try in (1..=4).cycle().take(12) {
-        let round_ms = match rounds.next() {
-            Some(0) => 0,
-            _ => match scheduler.next(&mut Outbox::default(), 0) {
-                Action::WaitUntil(ms) => ms,
-                Action::Exchange { .. } => panic!("the round before is not over"),
-            },
-        };
+
+    // In one round the first call succeeds, in the next the second, then the third, then none.
+    for (round, successful_try) in (1..=4).cycle().take(12).enumerate() {
+        let round_ms = if round == 0 { 0 } else { wakes_at_ms(&mut scheduler) };
         let mut tries = 0;
         let calls = calls_at(&mut scheduler, round_ms, |_| {
             tries += 1;
             if tries == successful_try { KNEW_IT } else { Outcome::Failed }
         });
+
         let mut called = peers(&calls);
         assert_eq!(called.len(), successful_try.min(3), "{called:?}");
+
         called.dedup();
         assert_eq!(called.len(), calls.len(), "no peer is tried twice in a row");
     }
@@ -104,6 +107,7 @@ fn a_round_tries_three_peers_until_one_answers() {
 fn an_incomplete_exchange_is_continued_with_the_same_peer_at_once() {
     let mut scheduler = scheduler(HOUR_MS, 6);
     scheduler.set_peers((1..=20).collect(), 0);
+
     let mut left = 4;
     let calls = calls_at(&mut scheduler, 0, |_| {
         left -= 1;
@@ -115,35 +119,36 @@ fn an_incomplete_exchange_is_continued_with_the_same_peer_at_once() {
 
 #[test]
 fn an_incomplete_exchange_is_not_continued_with_a_peer_that_failed_or_left() {
-    let start = || {
+    let after_incomplete_exchange = || {
         let mut scheduler = scheduler(HOUR_MS, 6);
         scheduler.set_peers((1..=2).collect(), 0);
-        let Action::Exchange { peer, .. } = scheduler.next(&mut Outbox::default(), 0) else {
-            panic!("the first round")
-        };
+        let peer = open_next(&mut scheduler, 0);
         scheduler.exchange_ended(peer, MOVED_SOME, 0);
         (scheduler, peer)
     };
-    let (mut scheduler, peer) = start();
+
+    let (mut scheduler, peer) = after_incomplete_exchange();
     assert_eq!(peers(&calls_at(&mut scheduler, 0, |_| Outcome::Failed)), [peer]);
 
-    let (mut scheduler, peer) = start();
-    scheduler.set_peers(vec![3 - peer], 0);
+    let (mut scheduler, peer) = after_incomplete_exchange();
+    let other_peer = if peer == 1 { 2 } else { 1 };
+    scheduler.set_peers(vec![other_peer], 0);
     assert!(calls_at(&mut scheduler, 0, |_| KNEW_IT).is_empty());
 }
 
 #[test]
-fn a_peer_without_a_place_for_the_rest_is_asked_again_soon() {
+fn a_peer_that_is_too_busy_to_continue_is_asked_again_soon() {
     let mut scheduler = scheduler(HOUR_MS, 6);
     scheduler.set_peers((1..=20).collect(), 0);
+
     let mut outcomes = [MOVED_SOME, Outcome::Busy, Outcome::Busy].into_iter();
     let calls = calls_until(&mut scheduler, 0, 1_000, |_| outcomes.next().unwrap_or(KNEW_IT));
     assert_eq!(peers(&calls), [calls[0].peer; 4]);
     assert!(gaps_ms(&calls)[1..].iter().all(|gap_ms| (20..=100).contains(gap_ms)), "{calls:?}");
 }
 
-/// Opens as many exchanges as it may now; none of them ends.
-fn open(scheduler: &mut Scheduler<u32>, now_ms: u64) -> Vec<u32> {
+/// Opens all exchanges that are due, and returns their peers. None of them ends.
+fn open_all(scheduler: &mut Scheduler<u32>, now_ms: u64) -> Vec<u32> {
     let mut peers = Vec::new();
     while let Action::Exchange { peer, .. } = scheduler.next(&mut Outbox::default(), now_ms) {
         peers.push(peer);
@@ -155,16 +160,22 @@ fn open(scheduler: &mut Scheduler<u32>, now_ms: u64) -> Vec<u32> {
 fn a_round_goes_on_with_the_next_peer_while_one_does_not_respond() {
     let mut scheduler = scheduler(HOUR_MS, 1);
     scheduler.set_peers((1..=9).collect(), 0);
-    let mut opened = open(&mut scheduler, 0);
+    let mut opened = open_all(&mut scheduler, 0);
     assert_eq!(opened.len(), 1);
+
     for (now_ms, count) in [(49, 0), (50, 1), (100, 1), (150, 0)] {
-        let more = open(&mut scheduler, now_ms);
+        let more = open_all(&mut scheduler, now_ms);
         assert_eq!(more.len(), count, "at {now_ms} ms");
+
         opened.extend(more);
     }
+
     opened = sorted(opened);
     opened.dedup();
     assert_eq!(opened.len(), 3, "three different ones are tried");
-    opened.into_iter().for_each(|peer| scheduler.exchange_ended(peer, Outcome::Failed, 500));
-    assert!(peers(&calls_at(&mut scheduler, 500, |_| KNEW_IT)).is_empty());
+
+    for peer in opened {
+        scheduler.exchange_ended(peer, Outcome::Failed, 500);
+    }
+    assert!(calls_at(&mut scheduler, 500, |_| KNEW_IT).is_empty());
 }
