@@ -1,63 +1,14 @@
-//! Connections that we have opened, while no exchange uses them.
+//! The connections that we have opened and keep for reuse, while no exchange is running on them.
 
-use crate::core::exchange::NewsSupport;
 use crate::core::news::connections_to_keep;
-use crate::core::wire::{Message, WIRE_VERSIONS};
-use crate::node::Key;
-use crate::peer::connection::Connection;
-use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-/// How long an unused connection is kept. Responders, NATs and firewalls keep theirs longer, so they do
-/// not drop one just as we reuse it.
+/// How long an unused connection is kept. Responders, NATs and firewalls keep theirs longer, so
+/// they do not drop one just as we reuse it.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A connection that we have opened.
-pub struct Outbound {
-    pub connection: Box<Connection>,
-    /// The wire version that was agreed on it.
-    pub version: u64,
-    pub news: NewsSupport,
-    pub has_small_packets: bool,
-    /// Since when it has had no room for the news that is waiting.
-    pub blocked_since_ms: Option<u64>,
-}
-
-impl Outbound {
-    pub fn new(connection: Box<Connection>, has_small_packets: bool) -> Self {
-        Self {
-            connection,
-            version: *WIRE_VERSIONS.start(),
-            news: NewsSupport::Offered,
-            has_small_packets,
-            blocked_since_ms: None,
-        }
-    }
-
-    /// Whether it may carry news, given the gossip keys that are valid now.
-    pub fn is_link(&self, keys: &[Key]) -> bool {
-        self.news == NewsSupport::Agreed && self.connection.is_reusable(keys)
-    }
-
-    /// Returns the latest answer to `ack` that has arrived, and whether there is room for a batch.
-    /// Fails if the peer has closed the connection, or has said anything else.
-    pub fn poll(&mut self) -> io::Result<(Option<u64>, bool)> {
-        let (arrived, has_room) = self.connection.receive_without_waiting()?;
-
-        let mut rest = &arrived[..];
-        let mut answer = None;
-        while !rest.is_empty() {
-            let Ok(Message::Ack(position)) = Message::read(&mut rest) else {
-                return Err(ErrorKind::InvalidData.into());
-            };
-            answer = Some(position);
-        }
-        Ok((answer, has_room))
-    }
-}
-
-/// Idle connections to the heads of our tree, or to all peers if there are few.
+/// Idle connections to the peers that we send news to. `C` is a connection, or a stand-in in tests.
 pub struct KeptConnections<C> {
     idle: Vec<Idle<C>>,
     capacity: usize,
@@ -78,44 +29,61 @@ impl<C> KeptConnections<C> {
         self.idle.len()
     }
 
+    /// Closes the connections to all but `peers`, which is sorted.
     pub fn set_peers(&mut self, peers: &[SocketAddr]) {
         self.capacity = connections_to_keep(peers.len());
-        self.idle.retain(|it| peers.binary_search(&it.peer).is_ok());
+        self.idle.retain(|idle| peers.binary_search(&idle.peer).is_ok());
         self.idle.truncate(self.capacity);
     }
 
-    /// The connection to a peer, for a use that keeps it from timing out.
-    pub fn get(&mut self, peer: SocketAddr, now: Instant) -> Option<&mut C> {
-        let index = self.find(peer, now)?;
+    pub fn get(&mut self, peer: SocketAddr) -> Option<&mut C> {
+        let index = self.index_of(peer)?;
+        Some(&mut self.idle[index].connection)
+    }
+
+    /// Returns the connection to a peer unless it has timed out, and restarts its timeout.
+    pub fn touch(&mut self, peer: SocketAddr, now: Instant) -> Option<&mut C> {
+        self.close_timed_out(now);
+
+        let index = self.index_of(peer)?;
         self.idle[index].used_at = now;
         Some(&mut self.idle[index].connection)
     }
 
     pub fn take(&mut self, peer: SocketAddr, now: Instant) -> Option<C> {
-        let index = self.find(peer, now)?;
+        self.close_timed_out(now);
+
+        let index = self.index_of(peer)?;
         Some(self.idle.remove(index).connection)
     }
 
-    fn find(&mut self, peer: SocketAddr, now: Instant) -> Option<usize> {
-        self.idle.retain(|it| now < it.used_at + IDLE_TIMEOUT);
-        self.idle.iter().position(|it| it.peer == peer)
-    }
-
-    /// If there is no room, the least recently used one is closed, and a head's last of all.
+    /// Adds a connection. If there is no room, the least recently used one is closed, but those to
+    /// the peers in our tree of news last of all.
     pub fn keep(
         &mut self,
         peer: SocketAddr,
         connection: C,
-        is_head: &dyn Fn(SocketAddr) -> bool,
+        is_in_tree: &dyn Fn(SocketAddr) -> bool,
         now: Instant,
     ) {
         self.idle.push(Idle { peer, used_at: now, connection });
-
-        if self.idle.len() > self.capacity {
-            let worth = |&index: &usize| (is_head(self.idle[index].peer), self.idle[index].used_at);
-            let least = (0..self.idle.len()).min_by_key(worth);
-            self.idle.remove(least.unwrap_or_default());
+        if self.idle.len() <= self.capacity {
+            return;
         }
+
+        let candidates = self.idle.iter().enumerate();
+        let least_useful = candidates.min_by_key(|(_, idle)| (is_in_tree(idle.peer), idle.used_at));
+        if let Some((index, _)) = least_useful {
+            self.idle.remove(index);
+        }
+    }
+
+    fn close_timed_out(&mut self, now: Instant) {
+        self.idle.retain(|idle| now < idle.used_at + IDLE_TIMEOUT);
+    }
+
+    fn index_of(&self, peer: SocketAddr) -> Option<usize> {
+        self.idle.iter().position(|idle| idle.peer == peer)
     }
 }
 
@@ -146,20 +114,20 @@ mod tests {
     }
 
     #[test]
-    fn the_least_recently_used_one_that_is_no_head_makes_room() {
+    fn the_least_recently_used_one_outside_the_tree_makes_room() {
         let began = Instant::now();
         let peers = peers(40);
-        let is_head = |peer| peer == peers[0];
+        let is_in_tree = |peer| peer == peers[0];
         let mut kept = KeptConnections::new();
         kept.set_peers(&peers);
         let capacity = connections_to_keep(peers.len());
         for (index, &peer) in peers[..capacity].iter().enumerate() {
-            kept.keep(peer, index, &is_head, after(began, index));
+            kept.keep(peer, index, &is_in_tree, after(began, index));
         }
 
         let now = after(began, 100);
-        assert!(kept.get(peers[1], now).is_some());
-        kept.keep(peers[20], 20, &is_head, now);
+        assert!(kept.touch(peers[1], now).is_some());
+        kept.keep(peers[20], 20, &is_in_tree, now);
 
         assert_eq!(kept.count(), capacity);
         let left = [0, 1, 2, 3, 20].map(|index| kept.take(peers[index], now));

@@ -1,39 +1,46 @@
-//! Lets a trickle of writes leave at once, and a flood together.
+//! Decides whether a write is sent at once, or held back to travel with others.
+//!
+//! In a *flood* of writes, sending each one costs more than storing it, so they leave together once
+//! per window.
 
-/// The longest time for which a write is held back.
+/// The length of a window, and so the longest time for which a write is held back.
 pub const BATCH_MS: u64 = 4;
 
-/// More updates than this within [`BATCH_MS`] are a flood, in which sending each costs more than writing it.
-const MAX_UNBATCHED: u64 = 12;
+/// A flood begins with more updates than this in one window.
+const FLOOD_BEGINS_ABOVE: u64 = 12;
 
-/// A flood ends only at this many, or a client that sending slows down would swing between the two.
-const FLOOD_ENDS_AT: u64 = MAX_UNBATCHED / 2;
+/// A flood ends with at most this many updates in one window. With a single threshold, a client
+/// that is slowed down by the sending would swing in and out of the flood.
+const FLOOD_ENDS_AT: u64 = FLOOD_BEGINS_ABOVE / 2;
 
 /// Counts updates in windows of [`BATCH_MS`].
 #[derive(Default)]
 pub struct Batching {
     window_ends_ms: u64,
     /// How many updates there had been when the window began.
-    updates_before: u64,
+    updates_before_window: u64,
     is_holding: bool,
 }
 
 impl Batching {
-    /// Whether news goes out now. `updates` is their number since the start.
-    pub fn may_send(&mut self, updates: u64, now_ms: u64) -> bool {
-        let limit = if self.is_holding { FLOOD_ENDS_AT } else { MAX_UNBATCHED };
-        let is_flood = updates.saturating_sub(self.updates_before) > limit;
+    /// Notes the number of updates since the start, and returns whether news is to be sent now.
+    // RENAME may_send poll_send
+    pub fn may_send(&mut self, total_updates: u64, now_ms: u64) -> bool {
+        let limit = if self.is_holding { FLOOD_ENDS_AT } else { FLOOD_BEGINS_ABOVE };
+        let is_flood = total_updates.saturating_sub(self.updates_before_window) > limit;
+
         if now_ms < self.window_ends_ms {
+            // The write that reveals a flood is still sent.
             let was_holding = self.is_holding;
             self.is_holding |= is_flood;
             return !was_holding;
         }
 
         // Updates that have piled up over a long time are no flood.
-        let is_recent = self.is_holding || now_ms < self.window_ends_ms + BATCH_MS;
-        self.is_holding = is_flood && is_recent;
+        let is_count_recent = self.is_holding || now_ms < self.window_ends_ms + BATCH_MS;
+        self.is_holding = is_flood && is_count_recent;
         self.window_ends_ms = now_ms + BATCH_MS;
-        self.updates_before = updates;
+        self.updates_before_window = total_updates;
         true
     }
 

@@ -1,4 +1,8 @@
-//! The receiving end of a link.
+//! The receiving end of a link: merges the records that a peer pushes between two exchanges.
+//!
+//! A batch is either bare records, or `pass HEIGHT`, records and `ack POSITION`. The second form
+//! asks this node to pass the records on to its own levels of the [tree](super::tree) up to that
+//! height. An `ack` is answered by repeating it.
 
 use crate::core::exchange::{Identity, Summary};
 use crate::core::store::{Entry, Merged, Store};
@@ -6,9 +10,9 @@ use crate::core::wire::{Message, Refusal};
 
 /// Merges the news that arrives on one connection.
 pub struct NewsReader {
-    /// The process at the other end.
+    /// The id of the node at the other end.
     sender: u32,
-    /// Up to which level the records of the current batch are passed on.
+    /// Up to which level the records of the current batch are passed on; 0 if they are not.
     height: u8,
 }
 
@@ -28,14 +32,15 @@ impl NewsReader {
     pub fn receive(
         &mut self,
         store: &mut Store,
-        me: &Identity,
+        identity: &Identity,
         message: Message,
         wall_ms: u64,
         summary: &mut Summary,
     ) -> Result<Option<Message>, Refusal> {
         match message {
             Message::Record(record) => {
-                let is_stored = self.take(store, me, record, wall_ms, summary);
+                let is_stored = self.merge(store, identity, record, wall_ms, summary);
+                // Only what is in the store can be passed on, so the sender has to find another way.
                 if !is_stored && self.is_passing_on() {
                     return Err(Refusal::Busy);
                 }
@@ -51,30 +56,31 @@ impl NewsReader {
         Ok(None)
     }
 
-    /// Returns false if the store is left without the record, and without anything newer.
-    fn take(
+    /// Merges a record, and returns whether the store now has it or a newer version.
+    fn merge(
         &self,
         store: &mut Store,
-        me: &Identity,
+        identity: &Identity,
         record: Entry,
         wall_ms: u64,
         summary: &mut Summary,
     ) -> bool {
-        if me.puts_off(store, &record, false) {
+        let is_sender_draining = false;
+        if identity.puts_off(store, &record, is_sender_draining) {
             summary.put_off += 1;
             return false;
         }
 
         let version = record.version;
-        let to_pass_on = self.is_passing_on().then(|| record.item());
+        let to_pass_on = if self.is_passing_on() { Some(record.item()) } else { None };
         match store.merge(record, wall_ms) {
             Merged::Taken => {
-                summary.count_taken(me, version, wall_ms);
+                summary.count_taken(identity, version, wall_ms);
                 store.learned_from(self.sender);
                 store.pass_on_latest(self.height);
             }
             Merged::Known => {
-                // An exchange has been faster, and the levels below still wait for the news.
+                // An exchange has brought the record first, but the levels below still lack it.
                 if let Some(item) = to_pass_on {
                     store.pass_on_again(item, self.height);
                 }

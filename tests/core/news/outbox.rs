@@ -1,4 +1,7 @@
 //! What is sent on a link, and when an exchange has to stand in.
+//!
+//! The sender has two peers: a *head*, which passes news on to its levels up to 3, and a *leaf*,
+//! which passes nothing on.
 
 use super::messages;
 use crate::support::{WALL_MS, store, value, values};
@@ -7,8 +10,16 @@ use gossip_sidecar::{FULL_PIECE_BYTES, Message, Store, Version};
 
 const HEAD: u32 = 8;
 const LEAF: u32 = 1;
+const NEW_HEAD: u32 = 9;
 const FORKS: [Fork<u32>; 2] =
     [Fork { peer: HEAD, level: 4, height: 3 }, Fork { peer: LEAF, level: 1, height: 0 }];
+
+/// The length of the store's list of recent updates.
+const KEPT_UPDATES: usize = 4_096;
+
+/// Whether the peer agrees on news in an exchange.
+const TAKES_NEWS: bool = true;
+const TAKES_NO_NEWS: bool = false;
 
 struct Sender {
     store: Store,
@@ -31,7 +42,7 @@ impl Sender {
         self.outbox.peers_with_news(&self.store, self.now_ms)
     }
 
-    /// The next batch, with a key for each record.
+    /// The messages of the next batch. A record is shown by its key.
     fn batch(&mut self, peer: u32) -> Vec<String> {
         self.peers_with_news();
         let mut batch = Batch::default();
@@ -50,7 +61,7 @@ impl Sender {
         self.outbox.peers_to_call().collect()
     }
 
-    /// Returns the height that the peer was asked to repair.
+    /// Runs an exchange that ends as given. Returns the height that the peer was asked to repair.
     fn exchange(&mut self, peer: u32, delivery: Delivery, takes_news: bool) -> u8 {
         self.peers_with_news();
         let height = self.outbox.exchange_begins(peer);
@@ -87,31 +98,39 @@ fn a_leaf_is_asked_about_the_last_batch_after_3_s_of_silence() {
 
     sender.now_ms = 5_999;
     assert_eq!(sender.batch(LEAF), ["Ack(2)"]);
+
     sender.outbox.acknowledged(LEAF, 2, 6_000);
     sender.outbox.lost_link(LEAF);
-    assert_eq!((sender.outbox.settles_at_ms(), sender.peers_with_news()), (None, vec![HEAD]));
+    assert_eq!(sender.outbox.settles_at_ms(), None);
+    assert_eq!(sender.peers_with_news(), [HEAD]);
 }
 
 #[test]
 fn writes_that_pile_up_travel_together_with_the_last_value_of_each_key() {
     let mut sender = Sender::new();
-    ["a", "b", "a", "c"].into_iter().for_each(|key| sender.put(key, 1));
+    for key in ["a", "b", "a", "c"] {
+        sender.put(key, 1);
+    }
     assert!(sender.store.delete("b", WALL_MS).is_some());
+
     assert_eq!(sender.batch(LEAF), ["a", "c", "b"]);
 }
 
 #[test]
 fn a_long_burst_is_cut_into_batches_that_even_a_leaf_answers() {
     let mut sender = Sender::new();
-    (0..4_000).for_each(|index| sender.put(&format!("key-{index}"), 100));
+    let keys: Vec<String> = (0..4_000).map(|index| format!("key-{index}")).collect();
+    for key in &keys {
+        sender.put(key, 100);
+    }
 
-    let mut keys = Vec::new();
+    let mut sent = Vec::new();
     while sender.peers_with_news().contains(&LEAF) {
         let mut batch = sender.batch(LEAF);
         assert!(batch.pop().is_some_and(|last| last.starts_with("Ack")));
-        keys.extend(batch);
+        sent.extend(batch);
     }
-    assert_eq!(keys, (0..4_000).map(|index| format!("key-{index}")).collect::<Vec<_>>());
+    assert_eq!(sent, keys);
 }
 
 #[test]
@@ -120,6 +139,7 @@ fn a_record_is_passed_on_to_the_levels_up_to_its_height_and_no_other() {
         let mut sender = Sender::new();
         let _ = sender.store.merge(value("a", Version::new(WALL_MS, 0, 7), b""), WALL_MS);
         sender.store.pass_on_latest(height);
+
         assert_eq!(sender.peers_with_news(), peers, "height {height}");
     }
 }
@@ -132,7 +152,7 @@ fn a_large_record_goes_by_exchange_and_delays_no_small_one() {
 
     assert_eq!(sender.batch(HEAD), ["Pass(3)", "b", "Ack(2)"]);
     assert_eq!(sender.peers_to_call(), [HEAD]);
-    assert_eq!(sender.exchange(HEAD, Delivery::Whole, true), 3);
+    assert_eq!(sender.exchange(HEAD, Delivery::Whole, TAKES_NEWS), 3);
     assert!(sender.peers_to_call().is_empty());
 
     sender.put("c", MAX_NEWS_RECORD_BYTES - 1);
@@ -142,21 +162,24 @@ fn a_large_record_goes_by_exchange_and_delays_no_small_one() {
 #[test]
 fn a_peer_that_falls_off_the_list_is_repaired_and_the_others_do_not_notice() {
     let mut sender = Sender::new();
-    for index in 0..=4_096 {
+    for index in 0..=KEPT_UPDATES {
         assert!(sender.peers_to_call().is_empty(), "after {index} writes");
         sender.put(&format!("key-{index}"), 1);
         assert_eq!(sender.batch(LEAF).len(), 1);
     }
 
     assert_eq!(sender.peers_to_call(), [HEAD]);
-    assert_eq!(sender.exchange(HEAD, Delivery::Whole, true), 3);
+    assert_eq!(sender.exchange(HEAD, Delivery::Whole, TAKES_NEWS), 3);
     assert!(sender.peers_with_news().is_empty());
 }
 
 #[test]
-fn records_that_are_nobodys_news_call_for_no_repair_however_many() {
+fn any_number_of_records_that_need_not_be_passed_on_causes_no_repair() {
     let mut sender = Sender::new();
-    values("key", 5_000).into_iter().for_each(|record| _ = sender.store.merge(record, WALL_MS));
+    for record in values("key", 5_000) {
+        let _ = sender.store.merge(record, WALL_MS);
+    }
+
     assert!(sender.peers_to_call().is_empty());
 }
 
@@ -169,8 +192,8 @@ fn an_exchange_serves_a_leaf_and_only_opens_the_link_to_a_head() {
     }
     assert_eq!(sender.peers_to_call(), [HEAD, LEAF]);
 
-    assert_eq!(sender.exchange(LEAF, Delivery::Whole, false), 0);
-    assert_eq!(sender.exchange(HEAD, Delivery::Whole, true), 0);
+    assert_eq!(sender.exchange(LEAF, Delivery::Whole, TAKES_NO_NEWS), 0);
+    assert_eq!(sender.exchange(HEAD, Delivery::Whole, TAKES_NEWS), 0);
     assert_eq!(sender.peers_with_news(), [HEAD]);
     assert_eq!(sender.batch(HEAD), ["Pass(3)", "a", "Ack(1)"]);
 }
@@ -180,9 +203,10 @@ fn what_was_not_acknowledged_is_sent_again_on_a_new_link_or_to_a_new_head() {
     let losses: [fn(&mut Outbox<u32>); 3] = [
         |outbox| outbox.lost_link(HEAD),
         |outbox| outbox.lend_link(HEAD),
-        |outbox| outbox.set_forks(vec![Fork { peer: 9, ..FORKS[0] }]),
+        |outbox| outbox.set_forks(vec![Fork { peer: NEW_HEAD, ..FORKS[0] }]),
     ];
-    for (lose, head) in losses.into_iter().zip([HEAD, HEAD, 9]) {
+
+    for (lose, head) in losses.into_iter().zip([HEAD, HEAD, NEW_HEAD]) {
         let mut sender = Sender::new();
         for key in ["a", "b"] {
             sender.put(key, 1);
@@ -201,9 +225,10 @@ fn a_failed_exchange_is_repeated_until_the_peer_counts_as_dead() {
     sender.put("a", 1);
     sender.batch(LEAF);
 
-    sender.exchange(LEAF, Delivery::Failed, false);
+    sender.exchange(LEAF, Delivery::Failed, TAKES_NO_NEWS);
     assert!(sender.peers_with_news().contains(&LEAF), "the link may have lost it");
-    sender.exchange(LEAF, Delivery::GivenUp, false);
+
+    sender.exchange(LEAF, Delivery::GivenUp, TAKES_NO_NEWS);
     assert!(!sender.peers_with_news().contains(&LEAF));
 }
 
@@ -212,14 +237,20 @@ fn a_repair_is_asked_for_until_a_head_has_had_all_of_it() {
     let mut sender = Sender::new();
     sender.outbox.repair(3);
     assert_eq!(sender.peers_to_call(), [LEAF], "the head's level is above that");
+
     sender.outbox.repair(4);
 
-    assert_eq!(sender.exchange(HEAD, Delivery::Failed, false), 3);
-    assert_eq!(sender.exchange(HEAD, Delivery::Whole, false), 3, "a new connection cannot ask");
-    assert_eq!(sender.exchange(HEAD, Delivery::Partial, true), 3);
+    assert_eq!(sender.exchange(HEAD, Delivery::Failed, TAKES_NO_NEWS), 3);
+    assert_eq!(
+        sender.exchange(HEAD, Delivery::Whole, TAKES_NO_NEWS),
+        3,
+        "the head has not accepted it"
+    );
+    assert_eq!(sender.exchange(HEAD, Delivery::Partial, TAKES_NEWS), 3);
     assert_eq!(sender.peers_to_call(), [LEAF], "the scheduler paces continuations");
-    assert_eq!(sender.exchange(HEAD, Delivery::Whole, true), 3);
-    assert_eq!(sender.exchange(HEAD, Delivery::Whole, true), 0);
+
+    assert_eq!(sender.exchange(HEAD, Delivery::Whole, TAKES_NEWS), 3);
+    assert_eq!(sender.exchange(HEAD, Delivery::Whole, TAKES_NEWS), 0);
 }
 
 #[test]
@@ -227,8 +258,9 @@ fn a_new_head_takes_over_a_repair_that_is_under_way() {
     let mut sender = Sender::new();
     sender.outbox.repair(4);
     sender.outbox.exchange_begins(HEAD);
-    sender.outbox.set_forks(vec![Fork { peer: 9, ..FORKS[0] }]);
-    assert_eq!(sender.exchange(9, Delivery::Whole, true), 3);
+    sender.outbox.set_forks(vec![Fork { peer: NEW_HEAD, ..FORKS[0] }]);
+
+    assert_eq!(sender.exchange(NEW_HEAD, Delivery::Whole, TAKES_NEWS), 3);
 }
 
 #[test]
@@ -236,11 +268,14 @@ fn a_head_that_never_gets_a_link_is_asked_to_repair_and_then_given_up() {
     let mut sender = Sender::new();
     sender.put("a", 1);
 
-    let attempts = [(); 4].map(|()| {
+    let mut attempts = Vec::new();
+    for _ in 0..4 {
         sender.peers_with_news();
         sender.outbox.lacks_link(HEAD);
         let height = sender.outbox.exchange_begins(HEAD);
-        (height, sender.outbox.exchange_ended(HEAD, Delivery::Whole, false))
-    });
+        let is_useless = sender.outbox.exchange_ended(HEAD, Delivery::Whole, TAKES_NO_NEWS);
+        attempts.push((height, is_useless));
+    }
+
     assert_eq!(attempts, [(0, false), (0, false), (3, false), (3, true)]);
 }

@@ -12,24 +12,27 @@ fn record(key: &str) -> Entry {
     value(key, version(3), b"value")
 }
 
+/// A batch that asks the receiver to pass the record on, up to level 5.
 fn to_pass_on(record: Entry) -> [Message; 3] {
     [Message::Pass(5), Message::Record(record), Message::Ack(9)]
 }
 
-/// Returns the answers, and what was counted.
+/// Reads the messages up to the first refusal. Returns the answers, and what was counted.
 fn read(
     store: &mut Store,
-    me: &Identity,
+    identity: &Identity,
     messages: impl IntoIterator<Item = Message>,
 ) -> (Result<Vec<Message>, Refusal>, Summary) {
     let mut reader = NewsReader::new(7);
     let mut summary = Summary::default();
-    let receive = |message| reader.receive(store, me, message, WALL_MS, &mut summary).transpose();
+
+    let receive =
+        |message| reader.receive(store, identity, message, WALL_MS, &mut summary).transpose();
     let answers = messages.into_iter().filter_map(receive).collect();
     (answers, summary)
 }
 
-/// The heights of the updates that are news for anybody.
+/// The heights of the updates that are to be passed on.
 fn heights(store: &Store) -> Vec<u8> {
     store.recent_updates().to_pass_on(0, 1).map(|(_, update)| update.height).collect()
 }
@@ -39,7 +42,8 @@ fn a_bare_record_is_merged_and_timed_and_neither_answered_nor_passed_on() {
     let mut store = store(1);
     let (answers, summary) = read(&mut store, &member(), [Message::Record(record("a"))]);
 
-    assert_eq!((answers, summary.taken), (Ok(Vec::new()), 1));
+    assert_eq!(answers, Ok(Vec::new()));
+    assert_eq!(summary.taken, 1);
     assert_ne!(summary.delays, Summary::default().delays);
     assert_eq!(store.get("a", WALL_MS), Some(&b"value"[..]));
     assert!(heights(&store).is_empty());
@@ -50,7 +54,9 @@ fn a_height_holds_up_to_the_ack() {
     let mut store = store(1);
     let messages = to_pass_on(record("a")).into_iter().chain([Message::Record(record("b"))]);
     let (answers, _) = read(&mut store, &member(), messages);
-    assert_eq!((answers, heights(&store)), (Ok(vec![Message::Ack(9)]), vec![5]));
+
+    assert_eq!(answers, Ok(vec![Message::Ack(9)]));
+    assert_eq!(heights(&store), [5]);
 }
 
 #[test]
@@ -61,18 +67,21 @@ fn a_record_that_an_exchange_has_brought_first_is_passed_on_and_an_outdated_one_
         let revision = store.revision();
         let (_, summary) = read(&mut store, &member(), to_pass_on(record("a")));
 
-        assert_eq!((summary.taken, heights(&store)), (0, expected));
-        assert_eq!((store.root(), store.revision()), (root, revision));
+        assert_eq!(summary.taken, 0);
+        assert_eq!(heights(&store), expected);
+        assert_eq!(store.root(), root);
+        assert_eq!(store.revision(), revision);
     }
 }
 
 #[test]
-fn a_full_node_counts_what_it_refuses_and_as_a_head_says_so() {
+fn a_full_node_counts_what_it_refuses_and_refuses_to_pass_it_on() {
     let mut store = Store::new(1, 1, Limits { max_store_bytes: 1, tombstone_ttl_ms: 1_000 });
 
     let (answers, summary) = read(&mut store, &member(), [Message::Record(record("a"))]);
-    assert_eq!((answers, summary.refused), (Ok(Vec::new()), 1));
-    assert!(!store.is_full(), "only its own exchanges prove that");
+    assert_eq!(answers, Ok(Vec::new()));
+    assert_eq!(summary.refused, 1);
+    assert!(!store.is_full(), "only an exchange marks a store as full");
 
     let (answers, _) = read(&mut store, &member(), to_pass_on(record("a")));
     assert_eq!(answers, Err(Refusal::Busy));
@@ -80,12 +89,13 @@ fn a_full_node_counts_what_it_refuses_and_as_a_head_says_so() {
 
 #[test]
 fn a_returning_node_takes_no_value_from_before_its_absence() {
-    let me = Identity { withholds_up_to: Some(version(2)), ..member() };
+    let returning = Identity { withholds_up_to: Some(version(2)), ..member() };
     let mut store = store(1);
     let records = [record("old"), value("new", version(1), b""), tombstone("gone", version(3))];
 
-    let (_, summary) = read(&mut store, &me, records.map(Message::Record));
-    assert_eq!((summary.put_off, summary.taken), (1, 2));
+    let (_, summary) = read(&mut store, &returning, records.map(Message::Record));
+    assert_eq!(summary.put_off, 1);
+    assert_eq!(summary.taken, 2);
     assert!(store.entry("old").is_none());
 }
 
@@ -94,6 +104,7 @@ fn lines_of_an_exchange_are_refused_and_unknown_extensions_skipped() {
     for message in [Message::End, Message::Draining, Message::Want(vec![1]), Message::News(1)] {
         assert_eq!(read(&mut store(1), &member(), [message]).0, Err(Refusal::Grammar));
     }
+
     let unknown = Message::Unknown("?later".into());
     assert_eq!(read(&mut store(1), &member(), [unknown]).0, Ok(Vec::new()));
 }

@@ -1,18 +1,21 @@
-//! Everybody is told once, whatever the addresses.
+//! The tree brings a write to every node exactly once, whatever the addresses.
 
 use gossip_sidecar::news::{Address, Fork, connections_to_keep, forks};
 use std::net::SocketAddr;
 
-/// One step of a write: who tells whom, and after how many steps.
+/// One step of a write: who sends it to whom, and after how many steps.
 struct Hop<P> {
     from: P,
     to: P,
     depth: u32,
 }
 
+/// Follows a write through the tree. Nodes that `may_forward` can be asked to pass it on.
 fn spread<P: Address>(writer: P, nodes: &[P], may_forward: &dyn Fn(&P) -> bool) -> Vec<Hop<P>> {
     let mut hops = Vec::new();
-    let mut pending = vec![(writer, u8::MAX, 0)];
+    let all_levels = u8::MAX;
+    let mut pending = vec![(writer, all_levels, 0)];
+
     while let Some((from, height, depth)) = pending.pop() {
         let peers: Vec<P> = nodes.iter().copied().filter(|node| *node != from).collect();
         for fork in forks(from, &peers, may_forward).iter().filter(|fork| fork.level <= height) {
@@ -24,10 +27,10 @@ fn spread<P: Address>(writer: P, nodes: &[P], may_forward: &dyn Fn(&P) -> bool) 
 }
 
 #[track_caller]
-fn assert_all_told_once<P: Address + std::fmt::Debug>(writer: P, nodes: &[P], hops: &[Hop<P>]) {
-    let mut told: Vec<P> = hops.iter().map(|hop| hop.to).chain([writer]).collect();
-    told.sort_unstable();
-    assert_eq!(told, nodes);
+fn assert_all_reached_once<P: Address + std::fmt::Debug>(writer: P, nodes: &[P], hops: &[Hop<P>]) {
+    let mut reached: Vec<P> = hops.iter().map(|hop| hop.to).chain([writer]).collect();
+    reached.sort_unstable();
+    assert_eq!(reached, nodes);
 }
 
 fn address(text: &str) -> SocketAddr {
@@ -35,28 +38,33 @@ fn address(text: &str) -> SocketAddr {
 }
 
 #[test]
-fn up_to_sixteen_peers_are_told_by_the_writer_itself() {
-    let depth = |count: u32| {
-        let nodes: Vec<u32> = (0..count).collect();
+fn up_to_sixteen_peers_are_reached_by_the_writer_itself() {
+    let depth = |node_count: u32| {
+        let nodes: Vec<u32> = (0..node_count).collect();
         spread(0, &nodes, &|_| true).iter().map(|hop| hop.depth).max()
     };
-    assert_eq!([1, 2, 17, 18].map(depth), [None, Some(1), Some(1), Some(4)]);
+
+    assert_eq!(depth(1), None);
+    assert_eq!(depth(2), Some(1));
+    assert_eq!(depth(17), Some(1));
+    assert_eq!(depth(18), Some(4));
 }
 
 #[test]
-fn everybody_is_told_once_in_log2_n_steps() {
+fn everybody_is_reached_once_in_log2_n_steps() {
     for count in 1..=130_u32 {
         let nodes: Vec<u32> = (0..count).collect();
         for writer in [0, count / 2, count - 1] {
             let hops = spread(writer, &nodes, &|_| true);
-            assert_all_told_once(writer, &nodes, &hops);
+
+            assert_all_reached_once(writer, &nodes, &hops);
             assert!(hops.iter().all(|hop| hop.depth <= count.next_power_of_two().ilog2()));
         }
     }
 }
 
 #[test]
-fn scattered_addresses_of_both_families_and_any_port_are_told_once() {
+fn scattered_addresses_of_both_families_and_any_port_are_reached_once() {
     let mut rng = fastrand::Rng::with_seed(1);
     for count in [20, 50, 200] {
         let mut draw = || match rng.u8(..3) {
@@ -69,14 +77,14 @@ fn scattered_addresses_of_both_families_and_any_port_are_told_once() {
         nodes.dedup();
 
         for &writer in nodes.iter().step_by(7) {
-            assert_all_told_once(writer, &nodes, &spread(writer, &nodes, &|_| true));
+            assert_all_reached_once(writer, &nodes, &spread(writer, &nodes, &|_| true));
         }
     }
 }
 
 #[test]
 fn a_write_enters_each_other_site_once() {
-    let site = |node: &SocketAddr| node.to_string()[..6].to_owned();
+    let site = |node: &SocketAddr| node.to_string()[.."10.0.1".len()].to_owned();
     let pods = |site: u8| (3..23).map(move |pod| address(&format!("10.0.{site}.{pod}:7")));
     let nodes: Vec<SocketAddr> = [1, 2, 7].into_iter().flat_map(pods).collect();
 
@@ -87,12 +95,14 @@ fn a_write_enters_each_other_site_once() {
 }
 
 #[test]
-fn a_peer_that_cannot_forward_is_told_and_tells_nobody() {
+fn a_peer_that_cannot_forward_is_reached_and_passes_nothing_on() {
     let nodes: Vec<u32> = (0..64).collect();
     let patterns: [fn(&u32) -> bool; 3] = [|node| node % 3 == 0, |node| *node < 32, |_| false];
+
     for may_forward in patterns {
         let hops = spread(0, &nodes, &may_forward);
-        assert_all_told_once(0, &nodes, &hops);
+
+        assert_all_reached_once(0, &nodes, &hops);
         assert!(hops.iter().all(|hop| hop.from == 0 || may_forward(&hop.from)));
     }
 }
@@ -104,11 +114,12 @@ fn the_nearest_peer_of_a_level_is_its_head_so_that_all_share_the_work() {
     assert_eq!(heads, [21, 13, 1, 7, 4]);
 
     let Fork { peer, level, height } = forks(5, &peers, &|&peer| peer != 21)[0];
-    assert_eq!((peer, height), (20, level - 1));
+    assert_eq!(peer, 20);
+    assert_eq!(height, level - 1);
 }
 
 #[test]
-fn connections_to_all_of_few_peers_and_to_the_heads_of_many_are_kept() {
+fn a_small_cluster_keeps_all_connections_and_a_large_one_enough_for_the_heads() {
     let kept = [0, 1, 2, 11, 16, 17, 255, 1_000, 10_000].map(connections_to_keep);
     assert_eq!(kept, [0, 1, 2, 11, 16, 16, 16, 18, 26]);
 }
