@@ -1,30 +1,36 @@
-//! News on the kept connections, as the shell sends and reads it, and what can happen to it.
+//! News on the simulated connections: sending it, losing it on the way, and reading it.
+//!
+//! A *link* is a kept connection that may carry news. The core's [`NewsSender`] and [`NewsReader`]
+//! run here as they do in the sidecar; this file stands in for the sockets and the threads.
 
 use super::connections::Fate;
 use super::node::Notice;
 use super::session::BYTE_TIMEOUT_US;
 use super::{Event, Simulator, process_at};
-use gossip_sidecar::news::{Batch, NewsReader};
-use gossip_sidecar::{Message, NewsSupport, SMALL_SEGMENT_BYTES, Summary};
+use gossip_sidecar::news::{Batch, LinkHost, LinkStatus, NewsReader, NewsSender, Outbox};
+use gossip_sidecar::{Message, NewsSupport, SMALL_SEGMENT_BYTES, Store, Summary};
 
 /// A batch on its way.
 #[derive(Debug)]
 pub(super) struct Parcel {
-    /// The sending node, its process id, and its number for the connection.
     pub(super) from: usize,
+    /// The id of the sending process.
     sender: u32,
+    /// The sender's number for the connection.
     pub(super) link: u64,
-    /// The receiving node, and the process that the link was opened to.
     pub(super) to: usize,
+    /// The process at the receiving address that the link was opened to.
     incarnation: u32,
     pub(super) opened_us: u64,
     pub(super) bytes: Vec<u8>,
 }
 
+/// What the threads of a node do to send news.
 impl Simulator {
-    /// A node's map has changed, by a write or by news.
+    /// Tells the gossip thread, once per round, that the map has changed.
     pub(super) fn note_news(&mut self, node: usize) {
-        if !std::mem::replace(&mut self.nodes[node].has_told_of_news, true) {
+        if !self.nodes[node].has_told_of_news {
+            self.nodes[node].has_told_of_news = true;
             self.notify(node, Notice::News);
         }
     }
@@ -39,89 +45,126 @@ impl Simulator {
     }
 
     fn run_gossip_if_needed(&mut self, node: usize) {
-        let it = &self.nodes[node];
-        let has_work = it.outbox.peers_to_call().next().is_some()
-            || it.outbox.unanswered().next().is_some()
-            || it.batching.holds_until_ms().is_some()
-            || it.outbox.settles_at_ms().is_some()
-            || it.sending_until_us > self.now_us;
+        let process = &self.nodes[node];
+        let has_work = process.outbox.peers_to_call().next().is_some()
+            || process.outbox.unanswered().next().is_some()
+            || process.batching.holds_until_ms().is_some()
+            || process.outbox.settles_at_ms().is_some()
+            || process.sending_until_us > self.now_us;
+
         if has_work {
             self.run_gossip(node);
         }
     }
 
     pub(super) fn send_unless_held(&mut self, node: usize) {
-        let it = &mut self.nodes[node];
-        let now_ms = it.now_ms(self.now_us);
-        let may_lock = self.settings.eager && it.sending_until_us <= self.now_us;
-        if may_lock && it.batching.may_send(it.store.recent_updates().end(), now_ms) {
-            self.send_news(node);
+        let process = &mut self.nodes[node];
+        let is_other_thread_sending = process.sending_until_us > self.now_us;
+        if !self.settings.eager || is_other_thread_sending {
+            return;
+        }
+
+        let total_updates = process.store.recent_updates().end();
+        let now_ms = process.now_ms(self.now_us);
+        if process.batching.may_send(total_updates, now_ms) {
+            self.sender(node, &mut Batch::default()).send_to_all();
         }
     }
 
-    fn send_news(&mut self, node: usize) {
-        let it = &mut self.nodes[node];
-        for peer in it.outbox.peers_with_news(&it.store, it.now_ms(self.now_us)) {
-            if !self.send_news_to(node, peer) {
-                self.nodes[node].outbox.lacks_link(peer);
+    /// Sends a peer its news, ahead of an exchange with it.
+    pub(super) fn send_news_to(&mut self, node: usize, peer: u32) {
+        self.sender(node, &mut Batch::default()).send_before_exchange(peer);
+    }
+
+    /// Reads what has arrived on a link, and drops the link if it is broken.
+    pub(super) fn read_answers(&mut self, node: usize, peer: u32) {
+        self.sender(node, &mut Batch::default()).collect_answers(peer);
+    }
+
+    fn sender<'a>(
+        &'a mut self,
+        node: usize,
+        batch: &'a mut Batch,
+    ) -> NewsSender<'a, NodeLinks<'a>> {
+        NewsSender::new(NodeLinks { simulator: self, node }, batch)
+    }
+}
+
+/// The links of one node.
+struct NodeLinks<'a> {
+    simulator: &'a mut Simulator,
+    node: usize,
+}
+
+/// A link has been reset, or is no longer kept.
+struct LinkClosed;
+
+impl LinkHost for NodeLinks<'_> {
+    type Peer = u32;
+    type Error = LinkClosed;
+
+    fn uptime_ms(&self) -> u64 {
+        self.simulator.nodes[self.node].now_ms(self.simulator.now_us)
+    }
+
+    fn outbox(&mut self) -> &mut Outbox<u32> {
+        &mut self.simulator.nodes[self.node].outbox
+    }
+
+    fn with_store<T>(&mut self, action: impl FnOnce(&mut Outbox<u32>, &Store) -> T) -> T {
+        let process = &mut self.simulator.nodes[self.node];
+        action(&mut process.outbox, &process.store)
+    }
+
+    fn is_isolated(&self) -> bool {
+        self.simulator.is_isolated(self.node)
+    }
+
+    fn has_link(&mut self, peer: u32) -> bool {
+        let process = &mut self.simulator.nodes[self.node];
+        let resumed_us = process.resumed_us;
+        let Some(kept) = process.kept_to(peer, self.simulator.now_us) else { return false };
+
+        kept.news == NewsSupport::Agreed && kept.opened_us >= resumed_us
+    }
+
+    fn poll(&mut self, peer: u32) -> Result<LinkStatus, LinkClosed> {
+        match self.simulator.nodes[self.node].kept_to(peer, self.simulator.now_us) {
+            Some(kept) if kept.fate != Fate::Reset => {
+                Ok(LinkStatus { answer: kept.answer.take(), has_room: true })
             }
+            _ => Err(LinkClosed),
         }
     }
 
-    /// Returns whether there is a link.
-    pub(super) fn send_news_to(&mut self, node: usize, peer: u32) -> bool {
-        self.read_answers(node, peer);
-        let is_isolated = self.is_isolated(node);
-        let now_us = self.now_us;
-        let it = &mut self.nodes[node];
-        let resumed_us = it.resumed_us;
-        let is_link = it
-            .kept_to(peer, now_us)
-            .is_some_and(|kept| kept.news == NewsSupport::Agreed && kept.opened_us >= resumed_us);
-        if !is_link || is_isolated {
-            return false;
-        }
-
-        loop {
-            let it = &mut self.nodes[node];
-            let mut batch = Batch::default();
-            let has_more = it.outbox.write_batch(peer, &it.store, it.now_ms(now_us), &mut batch);
-            if !batch.bytes.is_empty() {
-                self.counters.records_as_news += batch.records;
-                self.transmit(node, peer, batch.bytes);
-            }
-            if !has_more {
-                return true;
-            }
-        }
+    /// A simulated link always has room.
+    fn track_room(&mut self, _peer: u32, _has_room: bool, _now_ms: u64) -> Result<(), LinkClosed> {
+        Ok(())
     }
 
-    fn transmit(&mut self, from: usize, peer: u32, mut bytes: Vec<u8>) {
+    fn transmit(&mut self, peer: u32, batch: &Batch) -> Result<(), LinkClosed> {
+        self.simulator.transmit(self.node, peer, batch);
+        Ok(())
+    }
+
+    fn close_broken(&mut self, peer: u32) {
+        self.simulator.nodes[self.node].kept.retain(|kept| kept.peer != peer);
+    }
+}
+
+/// What the network does with news.
+impl Simulator {
+    fn transmit(&mut self, from: usize, peer: u32, batch: &Batch) {
+        let to = process_at(peer);
         self.take_step(from);
         self.nodes[from].sending_until_us = self.nodes[from].busy_until_us;
-        self.counters.bytes += bytes.len() as u64;
-        self.counters.messages += 1;
-        let to = process_at(peer);
-        self.counters.news_between_halves += u64::from(self.half_of(from) != self.half_of(to));
+        self.count_batch(from, to, batch);
 
-        let it = &self.nodes[from];
-        let is_limited = it.path_mtu.is_limited(peer, it.now_ms(self.now_us));
-        let segment_bytes = if is_limited { SMALL_SEGMENT_BYTES } else { usize::MAX };
-        let fate = if bytes.len().min(segment_bytes) > self.settings.max_segment_bytes {
-            bytes.clear();
-            Fate::Stalled
-        } else if self.is_blocked(from, to) {
-            bytes.clear();
-            Fate::Silent
-        } else if self.chance(self.settings.fail) {
-            bytes.truncate(self.rng.usize(..bytes.len()));
-            if self.chance(self.settings.silent) { Fate::Silent } else { Fate::Reset }
-        } else {
-            Fate::Open
-        };
-
+        let mut bytes = batch.bytes.clone();
+        let fate = self.damage_in_transit(from, peer, &mut bytes);
         let now_us = self.now_us;
         let arrives_us = self.nodes[from].busy_until_us.max(now_us) + self.leg_us();
+
         let sender = self.nodes[from].store.node();
         let kept = self.nodes[from].kept_to(peer, now_us).expect("there is a link");
         kept.used_us = now_us;
@@ -129,112 +172,142 @@ impl Simulator {
             self.counters.news_lost += 1;
             return;
         }
-
         kept.fate = fate;
         kept.arrives_us = kept.arrives_us.max(arrives_us);
+
         let after_us = kept.arrives_us - now_us;
         let link = kept.id;
         let incarnation = kept.incarnation;
         let opened_us = kept.opened_us;
         let parcel = Parcel { from, sender, link, to, incarnation, opened_us, bytes };
         self.schedule(after_us, Event::News(Box::new(parcel)));
+
         if fate != Fate::Open {
             self.counters.news_lost += 1;
-            // The sender's kernel gives up.
+            // The sender's kernel gives up on the connection after a while.
             self.schedule(BYTE_TIMEOUT_US, Event::Answer { node: from, link, position: None });
         }
     }
 
-    /// Which half of the addresses a node is in, if they are cut where their highest bit changes.
-    fn half_of(&self, node: usize) -> bool {
+    fn count_batch(&mut self, from: usize, to: usize, batch: &Batch) {
+        self.counters.records_as_news += batch.records;
+        self.counters.bytes += batch.bytes.len() as u64;
+        self.counters.messages += 1;
+        if self.is_in_upper_half(from) != self.is_in_upper_half(to) {
+            self.counters.news_between_halves += 1;
+        }
+    }
+
+    /// Whether the highest bit of a node's address is set.
+    fn is_in_upper_half(&self, node: usize) -> bool {
         node >= self.settings.nodes.next_power_of_two() / 2
     }
 
+    /// Cuts `bytes` down to the part that arrives, and returns what becomes of the link.
+    fn damage_in_transit(&mut self, from: usize, peer: u32, bytes: &mut Vec<u8>) -> Fate {
+        let process = &self.nodes[from];
+        let is_limited = process.path_mtu.is_limited(peer, process.now_ms(self.now_us));
+        let segment_bytes = if is_limited { SMALL_SEGMENT_BYTES } else { usize::MAX };
+
+        if bytes.len().min(segment_bytes) > self.settings.max_segment_bytes {
+            bytes.clear();
+            Fate::Stalled
+        } else if self.is_blocked(from, process_at(peer)) {
+            bytes.clear();
+            Fate::Silent
+        } else if self.chance(self.settings.fail) {
+            bytes.truncate(self.rng.usize(..bytes.len()));
+            if self.chance(self.settings.silent) { Fate::Silent } else { Fate::Reset }
+        } else {
+            Fate::Open
+        }
+    }
+
+    /// An answer reaches the sender's socket, or with `None` a reset does. Neither wakes a thread.
+    pub(super) fn answer_arrives(&mut self, node: usize, link: u64, position: Option<u64>) {
+        let Some(kept) = self.nodes[node].kept.iter_mut().find(|kept| kept.id == link) else {
+            return;
+        };
+
+        if position.is_none() {
+            kept.fate = Fate::Reset;
+        } else if kept.fate != Fate::Reset {
+            kept.answer = kept.answer.max(position);
+        }
+    }
+}
+
+/// What the receiver does with news.
+impl Simulator {
     /// A batch arrives, or the part of it that was not lost.
     pub(super) fn read_news(&mut self, parcel: &Parcel) {
         let node = parcel.to;
-        let it = &self.nodes[node];
-        if !it.is_up {
+        let process = &self.nodes[node];
+        if !process.is_up {
             self.counters.news_lost += 1;
             return;
         }
-        if it.incarnation != parcel.incarnation || parcel.opened_us < it.resumed_us {
+
+        let has_restarted = process.incarnation != parcel.incarnation;
+        let was_halted = parcel.opened_us < process.resumed_us;
+        if has_restarted || was_halted {
             self.counters.news_lost += 1;
-            return self.answer_news(parcel, None);
+            self.reset_link(parcel);
+            return;
         }
 
         self.take_step(node);
-        let me = self.identity(node);
+        let has_to_pass_on = self.merge_parcel(parcel);
+        if has_to_pass_on {
+            self.sender(node, &mut Batch::default()).send_to_all();
+            self.run_gossip_if_needed(node);
+        }
+        self.note_news(node);
+    }
+
+    /// Merges the records and answers the sender. Returns whether any are to be passed on.
+    fn merge_parcel(&mut self, parcel: &Parcel) -> bool {
+        let node = parcel.to;
+        let identity = self.identity(node);
         let mut reader = NewsReader::new(parcel.sender);
         let mut summary = Summary::default();
         let mut has_to_pass_on = false;
+
         let mut input = &parcel.bytes[..];
         while let Ok(message) = Message::read(&mut input) {
             has_to_pass_on |= reader.is_passing_on();
             let wall_ms = self.note_time(node).ms;
             let arrival = self.before_merge(node, &message, &summary);
             let store = &mut self.nodes[node].store;
-            let answer = reader.receive(store, &me, message, wall_ms, &mut summary);
+            let answer = reader.receive(store, &identity, message, wall_ms, &mut summary);
             self.check_merge(node, arrival, &summary);
 
             match answer {
                 Ok(None) => {}
-                Ok(Some(Message::Ack(position))) => self.answer_news(parcel, Some(position)),
+                Ok(Some(Message::Ack(position))) => self.answer_ack(parcel, position),
                 Ok(Some(other)) => panic!("node {node} answers news with {other:?}"),
                 Err(_) => {
                     self.counters.news_refused += 1;
-                    self.answer_news(parcel, None);
+                    self.reset_link(parcel);
                     break;
                 }
             }
         }
-
-        if has_to_pass_on {
-            self.send_news(node);
-            self.run_gossip_if_needed(node);
-        }
-        self.note_news(node);
+        has_to_pass_on
     }
 
-    /// Answers an `ack` with its position, or closes the connection.
-    fn answer_news(&mut self, parcel: &Parcel, position: Option<u64>) {
-        if let Some(position) = position {
-            self.counters.bytes += format!("ack {position}\n").len() as u64;
-            self.counters.messages += 1;
-        }
+    fn answer_ack(&mut self, parcel: &Parcel, position: u64) {
+        self.counters.bytes += format!("ack {position}\n").len() as u64;
+        self.counters.messages += 1;
+        self.send_back(parcel, Some(position));
+    }
+
+    fn reset_link(&mut self, parcel: &Parcel) {
+        self.send_back(parcel, None);
+    }
+
+    fn send_back(&mut self, parcel: &Parcel, position: Option<u64>) {
         let after_us = self.leg_us();
         self.schedule(after_us, Event::Answer { node: parcel.from, link: parcel.link, position });
-    }
-
-    /// An answer reaches the sender's socket, which wakes nobody.
-    pub(super) fn answer_arrives(&mut self, node: usize, link: u64, position: Option<u64>) {
-        let Some(kept) = self.nodes[node].kept.iter_mut().find(|kept| kept.id == link) else {
-            return;
-        };
-        match position {
-            Some(_) if kept.fate == Fate::Reset => {}
-            Some(_) => kept.answer = kept.answer.max(position),
-            None => kept.fate = Fate::Reset,
-        }
-    }
-
-    /// Reads what has arrived on a link, and drops the link if it is broken.
-    pub(super) fn read_answers(&mut self, node: usize, peer: u32) {
-        let it = &mut self.nodes[node];
-        let now_ms = it.now_ms(self.now_us);
-        let is_awaited = it.outbox.unanswered().any(|(other, _)| other == peer);
-        match it.kept_to(peer, self.now_us) {
-            Some(kept) if kept.fate != Fate::Reset => {
-                if let Some(position) = kept.answer.take() {
-                    it.outbox.acknowledged(peer, position, now_ms);
-                }
-            }
-            Some(_) => {
-                it.kept.retain(|kept| kept.peer != peer);
-                it.outbox.lost_link(peer);
-            }
-            None if is_awaited => it.outbox.lost_link(peer),
-            None => {}
-        }
     }
 }
