@@ -1,5 +1,7 @@
-//! The resolver against nameservers that misbehave. Its resolv.conf, hosts file and system resolver are the
-//! test's own; the `dns-` scenarios of tests/faults use the real ones.
+//! The resolver against nameservers that misbehave.
+//!
+//! Each test brings its own nameservers, resolv.conf, hosts file and system resolver. The `dns-`
+//! scenarios of tests/faults use the real ones.
 
 #[path = "../faults/dns.rs"]
 mod server;
@@ -14,13 +16,16 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
+/// The part of a pod's resolv.conf that follows the nameservers.
 const KUBERNETES: &str = "search ns.svc.test svc.test test\noptions ndots:5";
+/// The name `gossip` within the first search domain.
 const SERVICE: &str = "gossip.ns.svc.test";
+const PEER_PORT: u16 = 7;
 
 #[derive(Default)]
 struct Machine {
     resolv_conf: Mutex<String>,
-    port: u16,
+    dns_port: u16,
     hosts: Mutex<&'static str>,
     /// What the system's resolver finds. It hangs while a test holds the lock.
     system: Mutex<Vec<IpAddr>>,
@@ -43,35 +48,39 @@ impl Platform for Machine {
     }
 
     fn dns_port(&self) -> u16 {
-        self.port
+        self.dns_port
     }
 }
 
 struct Pod {
     resolver: Resolver,
     machine: Arc<Machine>,
-    own: IpAddr,
+    own_ip: IpAddr,
 }
 
 impl Pod {
+    /// A pod that looks up `name`, and its `N` nameservers. `options` is the rest of its
+    /// resolv.conf.
     fn new<const N: usize>(name: &str, options: &str) -> (Self, [Dns; N]) {
         let ips: Vec<IpAddr> = fresh_ips(N as u32).into_iter().map(IpAddr::from).collect();
-        let port = free_port(&ips);
-        let bind = |index: usize| Dns::new((ips[index], port).into()).map_err(|it| it.to_string());
+        let dns_port = free_port(&ips);
+        let bind = |index: usize| {
+            Dns::new((ips[index], dns_port).into()).map_err(|error| error.to_string())
+        };
         let servers = std::array::from_fn(|index| eventually("the port is free", || bind(index)));
+
         let lines: Vec<String> = ips.iter().map(|ip| format!("nameserver {ip}\n")).collect();
         let resolv_conf = Mutex::new(lines.concat() + options);
-        let machine = Arc::new(Machine { resolv_conf, port, ..Machine::default() });
-        (
-            Self { resolver: Resolver::new(name, 7, machine.clone()), machine, own: v4(1)[0] },
-            servers,
-        )
+        let machine = Arc::new(Machine { resolv_conf, dns_port, ..Machine::default() });
+
+        let resolver = Resolver::new(name, PEER_PORT, machine.clone());
+        (Self { resolver, machine, own_ip: v4(1)[0] }, servers)
     }
 
-    /// All that one look-up reports.
+    /// Makes one look-up, and returns its provisional result, if any, and its final one.
     fn reports(&mut self) -> Vec<Resolution<SocketAddr>> {
         let mut reports = Vec::new();
-        let _ = self.resolver.look_up(Some(self.own), &mut |mut resolution| {
+        let _ = self.resolver.look_up(Some(self.own_ip), &mut |mut resolution| {
             if let Complete(found) | Truncated(found) = &mut resolution {
                 found.sort();
             }
@@ -84,12 +93,14 @@ impl Pod {
         self.reports().pop().expect("every look-up has a result")
     }
 
-    /// Repeats the look-up, since the server may miss a deadline on a busy machine.
-    fn finds(&mut self, ips: &[IpAddr]) {
+    /// Asserts that a look-up finds these addresses. It is repeated, since the server may miss a
+    /// deadline on a busy machine.
+    fn assert_finds(&mut self, ips: &[IpAddr]) {
         eventually("the addresses are found", || same(self.look_up(), Complete(peers(ips))));
     }
 }
 
+/// The first `count` addresses of a subnet. The very first is the pod's own.
 fn v4(count: u16) -> Vec<IpAddr> {
     (1..=count).map(|index| [10, 0, (index >> 8) as u8, index as u8].into()).collect()
 }
@@ -99,14 +110,14 @@ fn v6(count: u16) -> Vec<IpAddr> {
 }
 
 fn peers(ips: &[IpAddr]) -> Vec<SocketAddr> {
-    ips.iter().map(|&ip| (ip, 7).into()).collect()
+    ips.iter().map(|&ip| (ip, PEER_PORT).into()).collect()
 }
 
-fn by_family(dns: &Dns, a: Answer, aaaa: Answer) {
+fn answer_by_family(dns: &Dns, a: Answer, aaaa: Answer) {
     dns.set(move |query| if query.is_a { a.clone() } else { aaaa.clone() });
 }
 
-fn by_name(dns: &Dns, service: Answer, others: Answer) {
+fn answer_by_name(dns: &Dns, service: Answer, others: Answer) {
     dns.set(move |query| if query.name == SERVICE { service.clone() } else { others.clone() });
 }
 
@@ -115,13 +126,17 @@ fn a_bad_reply_for_one_family_does_not_spoil_the_other() {
     for bad in [NoData, NoSuchName, ServerFailure, Refused, Silence] {
         for good in [v4(3), v6(3)] {
             let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
-            pod.own = good[0];
-            let is_a = pod.own.is_ipv4();
-            let answers = [bad.clone(), Addresses(good.clone())];
-            dns.set(move |query| answers[usize::from(query.is_a == is_a)].clone());
-            pod.finds(&good);
+            pod.own_ip = good[0];
+            let is_ipv4 = pod.own_ip.is_ipv4();
+            if is_ipv4 {
+                answer_by_family(&dns, Addresses(good.clone()), bad.clone());
+            } else {
+                answer_by_family(&dns, bad.clone(), Addresses(good.clone()));
+            }
+
+            pod.assert_finds(&good);
             eventually("the bad reply was given", || {
-                same(dns.count(|it| it.is_a != is_a) > 0, true)
+                same(dns.count(|query| query.is_a != is_ipv4) > 0, true)
             });
         }
     }
@@ -130,25 +145,32 @@ fn a_bad_reply_for_one_family_does_not_spoil_the_other() {
 #[test]
 fn a_family_keeps_its_addresses_while_it_fails() {
     let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
-    by_family(&dns, Addresses(v4(2)), Addresses(v6(2)));
-    pod.finds(&[v4(2), v6(2)].concat());
-    by_family(&dns, Addresses(v4(3)), ServerFailure);
-    pod.finds(&[v4(3), v6(2)].concat());
-    by_family(&dns, Addresses(v4(3)), NoData);
-    pod.finds(&v4(3));
+
+    answer_by_family(&dns, Addresses(v4(2)), Addresses(v6(2)));
+    pod.assert_finds(&[v4(2), v6(2)].concat());
+
+    answer_by_family(&dns, Addresses(v4(3)), ServerFailure);
+    pod.assert_finds(&[v4(3), v6(2)].concat());
+
+    answer_by_family(&dns, Addresses(v4(3)), NoData);
+    pod.assert_finds(&v4(3));
 }
 
 #[test]
 fn a_failure_is_not_taken_for_an_absent_name() {
     let (mut pod, [dns, public]) = Pod::new("gossip.test.", KUBERNETES);
-    let endless = Answer::Alias("other.test", vec![]);
-    for a in [ServerFailure, Refused, Silence, Answer::UseTcp, Answer::WrongId(v4(1)), endless] {
-        by_family(&dns, a.clone(), NoData);
+    let endless_alias = Answer::Alias("other.test", vec![]);
+
+    for a in
+        [ServerFailure, Refused, Silence, Answer::UseTcp, Answer::WrongId(v4(1)), endless_alias]
+    {
+        answer_by_family(&dns, a.clone(), NoData);
         assert_eq!(pod.reports(), [Unknown], "{a:?}");
     }
     assert!(public.count(|_| true) > 0, "the second server has denied the name");
+
     for (a, aaaa) in [(NoSuchName, NoSuchName), (NoData, NoData), (NoSuchName, ServerFailure)] {
-        by_family(&dns, a, aaaa);
+        answer_by_family(&dns, a, aaaa);
         eventually("the name is absent", || same(pod.look_up(), NotYet));
     }
 }
@@ -160,10 +182,12 @@ fn the_first_nameserver_that_has_addresses_is_believed() {
         first.set(move |_| bad.clone());
         second.set(|_| Addresses(v4(2)));
         third.set(|_| Addresses(v4(3)[1..].to_vec()));
-        pod.finds(&v4(2));
+
+        pod.assert_finds(&v4(2));
         assert!(first.count(|_| true) > 0);
+
         second.set(|_| ServerFailure);
-        pod.finds(&v4(3)[1..]);
+        pod.assert_finds(&v4(3)[1..]);
     }
 }
 
@@ -181,8 +205,13 @@ fn names_are_tried_in_the_order_of_resolv_conf() {
         eventually(options, || {
             let (mut pod, [dns]) = Pod::new(name, options);
             let (log, asked) = std::sync::mpsc::channel();
-            dns.set(move |query| log.send(query.name.clone()).map_or(Silence, |()| NoSuchName));
+            dns.set(move |query| match log.send(query.name.clone()) {
+                Ok(()) => NoSuchName,
+                Err(_) => Silence,
+            });
+
             pod.look_up();
+
             let mut asked: Vec<String> = asked.try_iter().collect();
             asked.dedup();
             same(asked.join(" "), wanted.join(" "))
@@ -195,11 +224,17 @@ fn a_repeated_look_up_takes_two_queries_for_the_name_that_worked() {
     for (system, others) in [(v4(3), NoSuchName), (vec![], ServerFailure)] {
         let (mut pod, [dns]) = Pod::new(SERVICE, KUBERNETES);
         *pod.machine.system.lock().unwrap() = system;
+
         eventually("six look-ups take twelve queries", || {
-            by_name(&dns, Addresses(v4(3)), others.clone());
-            let calls = pod.machine.system_calls.load(Relaxed);
-            (0..6).for_each(|_| pod.finds(&v4(3)));
-            same((dns.count(|_| true), pod.machine.system_calls.load(Relaxed)), (12, calls))
+            answer_by_name(&dns, Addresses(v4(3)), others.clone());
+            let system_calls_before = pod.machine.system_calls.load(Relaxed);
+
+            for _ in 0..6 {
+                pod.assert_finds(&v4(3));
+            }
+
+            same(dns.count(|_| true), 12)?;
+            same(pod.machine.system_calls.load(Relaxed), system_calls_before)
         });
     }
 }
@@ -208,11 +243,14 @@ fn a_repeated_look_up_takes_two_queries_for_the_name_that_worked() {
 fn a_namesake_in_a_later_domain_does_not_replace_the_service() {
     let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
     let namesake = vec![IpAddr::from([192, 0, 2, 1])];
-    by_name(&dns, NoSuchName, Addresses(namesake.clone()));
-    pod.finds(&namesake);
-    by_name(&dns, Addresses(v4(2)), Addresses(namesake.clone()));
-    pod.finds(&v4(2));
-    by_name(&dns, ServerFailure, Addresses(namesake));
+
+    answer_by_name(&dns, NoSuchName, Addresses(namesake.clone()));
+    pod.assert_finds(&namesake);
+
+    answer_by_name(&dns, Addresses(v4(2)), Addresses(namesake.clone()));
+    pod.assert_finds(&v4(2));
+
+    answer_by_name(&dns, ServerFailure, Addresses(namesake));
     assert_eq!(pod.look_up(), Unknown);
 }
 
@@ -222,9 +260,12 @@ fn a_list_that_the_system_cuts_short_is_completed() {
         let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
         *pod.machine.system.lock().unwrap() = v4(cut);
         dns.set(move |_| Addresses(v4(all)));
+
         assert_ne!(pod.reports()[0], Complete(peers(&v4(cut))));
-        pod.finds(&v4(all));
-        assert!(all < 100 || dns.count(|query| query.over_tcp) > 0);
+        pod.assert_finds(&v4(all));
+        if all >= 100 {
+            assert!(dns.count(|query| query.over_tcp) > 0, "the list is too long for UDP");
+        }
     }
 }
 
@@ -232,6 +273,7 @@ fn a_list_that_the_system_cuts_short_is_completed() {
 fn without_tcp_a_long_list_is_known_to_be_truncated() {
     let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
     dns.set(|query| if query.over_tcp { Silence } else { Addresses(v4(200)) });
+
     eventually("all that fits into 1232 bytes", || match pod.look_up() {
         Truncated(found) => same(found.len(), 74),
         Unknown => Err("no answer".into()),
@@ -248,12 +290,17 @@ fn servers_without_edns_or_without_udp_are_understood() {
         (Silence, Silence, Addresses(v4(2))),
     ] {
         let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
-        dns.set(move |query| match (query.over_tcp, query.has_edns) {
-            (true, _) => tcp.clone(),
-            (_, true) => with_edns.clone(),
-            _ => plain.clone(),
+        dns.set(move |query| {
+            if query.over_tcp {
+                tcp.clone()
+            } else if query.has_edns {
+                with_edns.clone()
+            } else {
+                plain.clone()
+            }
         });
-        pod.finds(&v4(2));
+
+        pod.assert_finds(&v4(2));
     }
 }
 
@@ -265,7 +312,8 @@ fn aliases_are_followed() {
         "second.test" => Answer::Alias("third.test", v4(2)),
         _ => NoSuchName,
     });
-    pod.finds(&v4(2));
+
+    pod.assert_finds(&v4(2));
 }
 
 #[test]
@@ -274,10 +322,12 @@ fn the_hosts_file_overrides_dns() {
     *pod.machine.system.lock().unwrap() = v4(1);
     *pod.machine.hosts.lock().unwrap() = "10.0.0.1\tother Gossip\n";
     dns.set(|_| Addresses(v4(3)));
-    pod.finds(&v4(1));
+
+    pod.assert_finds(&v4(1));
     assert_eq!(dns.count(|_| true), 0);
+
     *pod.machine.hosts.lock().unwrap() = "# 10.0.0.1 gossip\n";
-    pod.finds(&v4(3));
+    pod.assert_finds(&v4(3));
 }
 
 #[test]
@@ -285,11 +335,15 @@ fn a_hanging_system_resolver_is_called_once_and_its_late_answer_counts() {
     let (mut pod, [_dns]) = Pod::new("printer.local", "");
     let machine = pod.machine.clone();
     let mut hanging = machine.system.lock().unwrap();
-    (0..3).for_each(|_| eventually("DNS denies the name", || same(pod.look_up(), NotYet)));
+
+    for _ in 0..3 {
+        eventually("DNS denies the name", || same(pod.look_up(), NotYet));
+    }
     eventually("one call", || same(machine.system_calls.load(Relaxed), 1));
+
     *hanging = v4(2);
     drop(hanging);
-    pod.finds(&v4(2));
+    pod.assert_finds(&v4(2));
 }
 
 #[test]
@@ -297,17 +351,23 @@ fn a_late_answer_of_the_system_does_not_override_a_newer_one() {
     let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
     let machine = pod.machine.clone();
     dns.set(|_| Addresses(v4(2)));
-    pod.finds(&v4(2));
+    pod.assert_finds(&v4(2));
+
+    // While DNS fails, a call to the system begins, and hangs.
     let mut hanging = machine.system.lock().unwrap();
     dns.set(|_| ServerFailure);
     assert_eq!(pod.look_up(), Unknown);
+
+    // DNS recovers, with a newer list.
     dns.set(|_| Addresses(v4(3)));
-    pod.finds(&v4(3));
+    pod.assert_finds(&v4(3));
+
+    // The old call ends. When DNS fails again, the system has to be asked anew.
     let calls = machine.system_calls.load(Relaxed);
     *hanging = v4(2);
     drop(hanging);
     dns.set(|_| ServerFailure);
-    pod.finds(&v4(2));
+    pod.assert_finds(&v4(2));
     assert!(machine.system_calls.load(Relaxed) > calls, "the answer is that of the old call");
 }
 
@@ -320,6 +380,6 @@ fn a_changed_resolv_conf_is_followed_although_the_old_nameserver_still_answers()
 
     for (nameserver, listed) in both.lines().zip([v4(2), v4(3)]) {
         *pod.machine.resolv_conf.lock().unwrap() = nameserver.to_owned();
-        pod.finds(&listed);
+        pod.assert_finds(&listed);
     }
 }

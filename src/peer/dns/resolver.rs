@@ -1,0 +1,313 @@
+//! Looks up one name again and again, and decides between the two ways to do so: the system's
+//! resolver, and direct questions to the nameservers.
+//!
+//! A *full name* is the name within one search domain of resolv.conf. The *source* is the full name
+//! and the nameserver that last gave addresses; while it works, nothing else is asked.
+
+use crate::core::gossip::Resolution;
+use crate::peer::dns::etc_files::{SearchOrder, is_in_hosts_file};
+use crate::peer::dns::message::DnsReply;
+use crate::peer::dns::nameservers::{self, Family};
+use crate::peer::dns::platform::Platform;
+use crate::peer::dns::system::SystemResolver;
+use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long the system's resolver gets before the nameservers are asked.
+const SYSTEM_HEAD_START: Duration = Duration::from_millis(300);
+
+/// How long the system's resolver gets for a name that the nameservers do not know.
+const SYSTEM_TIMEOUT: Duration = Duration::from_secs(5);
+
+const IS_MUSL: bool = cfg!(target_env = "musl");
+
+/// musl cuts a longer list of addresses short.
+const MUSL_MAX_ADDRESSES: usize = 48;
+
+/// Before 1.2.4, musl returns only what fits into 512 bytes, which is usually this many addresses.
+const USUAL_TRUNCATED_ADDRESSES: RangeInclusive<usize> = 26..=30;
+
+/// As few as this may fill those 512 bytes, if names are long and not compressed.
+const MIN_TRUNCATED_ADDRESSES: usize = 5;
+
+/// How long one IP family's addresses are kept while only the other family resolves. There has to
+/// be a limit, since a family may have been switched off for good.
+const KEEP_FAMILY_FOR: Duration = Duration::from_secs(300);
+
+/// Looks up one name repeatedly, and remembers what worked.
+pub struct Resolver {
+    system: Arc<SystemResolver>,
+    /// What resolv.conf said at the last look-up.
+    order: SearchOrder,
+    source: Option<Source>,
+    /// The look-ups since the source became a fallback. It is 0 while the source is the first full
+    /// name at the first nameserver.
+    fallback_uses: u64,
+    /// The latest addresses from the nameservers, indexed by [`Family`].
+    families: [FamilyAddresses; 2],
+    /// Whether the latest addresses came from the system's resolver alone.
+    is_system_only: bool,
+}
+
+#[derive(Clone)]
+struct Source {
+    full_name: Vec<u8>,
+    server: IpAddr,
+}
+
+struct FamilyAddresses {
+    ips: Vec<IpAddr>,
+    updated_at: Instant,
+}
+
+/// The addresses of a name; none if the name does not exist.
+#[derive(Clone, Default)]
+struct Found {
+    addresses: Vec<SocketAddr>,
+    /// Whether addresses may be missing.
+    is_truncated: bool,
+}
+
+/// The error says why nothing is known about the name.
+type LookUpResult = Result<Found, &'static str>;
+
+impl Resolver {
+    /// A resolver for `name`, whose addresses get `port`.
+    pub fn new(name: &str, port: u16, platform: Arc<dyn Platform>) -> Self {
+        let no_addresses = || FamilyAddresses { ips: Vec::new(), updated_at: Instant::now() };
+        Self {
+            system: Arc::new(SystemResolver::new(name, port, platform)),
+            order: SearchOrder::default(),
+            source: None,
+            fallback_uses: 0,
+            families: [no_addresses(), no_addresses()],
+            is_system_only: false,
+        }
+    }
+
+    /// Calls `report` with the result, and possibly before that with a provisional one. Returns the
+    /// number of addresses, or why there are none. `own_ip` is this node's address.
+    pub fn look_up(
+        &mut self,
+        own_ip: Option<IpAddr>,
+        report: &mut dyn FnMut(Resolution<SocketAddr>),
+    ) -> Result<usize, &'static str> {
+        match self.find(own_ip, report) {
+            Ok(found) if found.addresses.is_empty() => {
+                report(Resolution::NotYet);
+                Err("no such name, or no address")
+            }
+            Ok(found) => {
+                let address_count = found.addresses.len();
+                report(found.into_resolution());
+                Ok(address_count)
+            }
+            Err(reason) => {
+                report(Resolution::Unknown);
+                Err(reason)
+            }
+        }
+    }
+
+    fn find(
+        &mut self,
+        own_ip: Option<IpAddr>,
+        report: &mut dyn FnMut(Resolution<SocketAddr>),
+    ) -> LookUpResult {
+        self.follow_resolv_conf();
+        if self.fallback_uses > 0 {
+            self.fallback_uses += 1;
+        }
+
+        if is_in_hosts_file(self.system.platform.open("/etc/hosts"), &self.system.name) {
+            return self.find_in_hosts_file();
+        }
+        if let Some(found) = self.ask_source(own_ip) {
+            self.system.abandon();
+            return Ok(found);
+        }
+
+        let from_system = self.ask_system(report);
+        let from_nameservers = self.search(own_ip);
+        if from_nameservers.as_ref().is_ok_and(|found| found.supersedes(&from_system)) {
+            self.system.abandon();
+            return from_nameservers;
+        }
+
+        match self.settle_for_system(from_system) {
+            Some(addresses) => Ok(Found::from_system_dns(addresses)),
+            None => from_nameservers,
+        }
+    }
+
+    /// Forgets the source if resolv.conf has changed: the old nameserver may go on answering,
+    /// wrongly.
+    fn follow_resolv_conf(&mut self) {
+        let resolv_conf = self.system.platform.open("/etc/resolv.conf");
+        let order = SearchOrder::read(resolv_conf, &self.system.name);
+        if order != self.order {
+            self.order = order;
+            self.source = None;
+        }
+    }
+
+    /// The hosts file overrides DNS, so only the system's resolver is asked.
+    fn find_in_hosts_file(&mut self) -> LookUpResult {
+        self.is_system_only = false;
+        let from_system = self.system.resolve(SYSTEM_TIMEOUT);
+        let addresses = self.settle_for_system(from_system).ok_or("/etc/hosts gives no address")?;
+
+        let is_truncated = IS_MUSL && addresses.len() == MUSL_MAX_ADDRESSES;
+        Ok(Found { addresses, is_truncated })
+    }
+
+    /// Repeats the question that worked last time; `None` if a full search is needed.
+    fn ask_source(&mut self, own_ip: Option<IpAddr>) -> Option<Found> {
+        let source = self.source.clone()?;
+        let found = self.ask(&source.full_name, source.server, own_ip).ok()?;
+
+        // A list without this node may belong to the same name in a later search domain, found
+        // before our own record existed. So the search is repeated, with exponential backoff.
+        let lists_us = found.addresses.iter().any(|address| Some(address.ip()) == own_ip);
+        let is_search_due = !lists_us && self.fallback_uses.is_power_of_two();
+        if found.addresses.is_empty() || is_search_due { None } else { Some(found) }
+    }
+
+    /// Asks the system's resolver. If the nameservers have not worked yet, its answer is reported
+    /// at once, so that a slow search does not delay the start.
+    fn ask_system(&mut self, report: &mut dyn FnMut(Resolution<SocketAddr>)) -> Vec<SocketAddr> {
+        if std::mem::take(&mut self.is_system_only) {
+            return self.system.resolve(SYSTEM_TIMEOUT);
+        }
+
+        let addresses = self.system.resolve(SYSTEM_HEAD_START);
+        if !addresses.is_empty() && self.source.is_none() {
+            let is_truncated = addresses.len() >= MIN_TRUNCATED_ADDRESSES;
+            report(Found { addresses: addresses.clone(), is_truncated }.into_resolution());
+        }
+        addresses
+    }
+
+    /// Relies on the system's resolver from now on, if it has given `addresses` or has found some
+    /// since. Returns them.
+    fn settle_for_system(&mut self, mut addresses: Vec<SocketAddr>) -> Option<Vec<SocketAddr>> {
+        addresses.extend(self.system.take_answer(Duration::ZERO));
+        if addresses.is_empty() {
+            return None;
+        }
+
+        self.source = None;
+        self.is_system_only = true;
+        Some(addresses)
+    }
+
+    /// Tries each full name at each nameserver. The name counts as absent only if all of them say
+    /// so, because a public resolver denies the names of a cluster.
+    fn search(&mut self, own_ip: Option<IpAddr>) -> LookUpResult {
+        let SearchOrder { full_names, servers } = self.order.clone();
+        let mut result = Ok(Found::default());
+
+        for full_name in &full_names {
+            for &server in &servers {
+                match self.ask(full_name, server, own_ip) {
+                    Ok(found) if found.addresses.is_empty() => {}
+                    Ok(found) => {
+                        self.set_source(Source { full_name: full_name.clone(), server });
+                        return Ok(found);
+                    }
+                    Err(reason) => result = Err(reason),
+                }
+            }
+
+            // A passing failure of the name that worked is no reason to try the next search domain.
+            let has_worked = self.source.as_ref().is_some_and(|old| old.full_name == *full_name);
+            if has_worked && result.is_err() {
+                break;
+            }
+        }
+        result
+    }
+
+    fn set_source(&mut self, source: Source) {
+        let is_first_choice =
+            source.full_name == self.order.full_names[0] && source.server == self.order.servers[0];
+        self.fallback_uses = if is_first_choice { 0 } else { self.fallback_uses.max(1) };
+        self.source = Some(source);
+    }
+
+    /// Asks one server for the addresses of both IP families.
+    fn ask(&mut self, full_name: &[u8], server: IpAddr, own_ip: Option<IpAddr>) -> LookUpResult {
+        let own_family = self.own_family(own_ip);
+        let server = SocketAddr::new(server, self.system.platform.dns_port());
+        let replies = nameservers::ask(server, full_name, own_family);
+
+        let has_addresses = |reply: &DnsReply| reply.addresses().is_some_and(|ips| !ips.is_empty());
+        if replies.iter().any(has_addresses) {
+            return Ok(self.combine_families(&replies));
+        }
+
+        // Only the reply for our own family tells an absent name from a failure.
+        match replies[own_family as usize] {
+            DnsReply::Complete(_) => Ok(Found::default()),
+            DnsReply::Truncated(_) => Err("the answer needs TCP, which fails"),
+            DnsReply::Failed(reason) => Err(reason),
+            _ => Err("no answer from a nameserver"),
+        }
+    }
+
+    /// The IP family of this node. If its address is unknown, that of its peers has to do.
+    fn own_family(&self, own_ip: Option<IpAddr>) -> Family {
+        let [ipv4, ipv6] = &self.families;
+        let is_ipv6 = match own_ip {
+            Some(ip) => ip.is_ipv6(),
+            None => ipv4.ips.is_empty() && !ipv6.ips.is_empty(),
+        };
+        if is_ipv6 { Family::Ipv6 } else { Family::Ipv4 }
+    }
+
+    /// The addresses of both families. One whose question has failed keeps its earlier addresses.
+    fn combine_families(&mut self, replies: &[DnsReply; 2]) -> Found {
+        let mut addresses = Vec::new();
+        for (reply, family) in replies.iter().zip(&mut self.families) {
+            let ips = reply.addresses();
+            if ips.is_some() || family.updated_at.elapsed() > KEEP_FAMILY_FOR {
+                family.ips = ips.unwrap_or_default().to_vec();
+                family.updated_at = Instant::now();
+            }
+            addresses.extend(family.ips.iter().map(|&ip| SocketAddr::new(ip, self.system.port)));
+        }
+
+        let is_truncated = replies.iter().any(|reply| matches!(reply, DnsReply::Truncated(_)));
+        Found { addresses, is_truncated }
+    }
+}
+
+impl Found {
+    /// What the system's resolver has found in DNS. Only their number hints at missing addresses.
+    fn from_system_dns(addresses: Vec<SocketAddr>) -> Self {
+        let count = addresses.len();
+        let is_at_limit = count == MUSL_MAX_ADDRESSES || USUAL_TRUNCATED_ADDRESSES.contains(&count);
+        Self { addresses, is_truncated: IS_MUSL && is_at_limit }
+    }
+
+    /// Whether this answer of the nameservers is to be used instead of the system's.
+    fn supersedes(&self, from_system: &[SocketAddr]) -> bool {
+        if IS_MUSL || from_system.is_empty() {
+            return !self.addresses.is_empty();
+        }
+
+        // Unlike musl, other systems have sources besides DNS, and those take precedence. An
+        // address in common shows that the system has used DNS too.
+        self.addresses.iter().any(|address| from_system.contains(address))
+    }
+
+    fn into_resolution(self) -> Resolution<SocketAddr> {
+        if self.is_truncated {
+            Resolution::Truncated(self.addresses)
+        } else {
+            Resolution::Complete(self.addresses)
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! The system's resolver, with a deadline. `getaddrinfo` has none and cannot be cancelled, so it
+//! runs in a second thread, one call at a time.
+
+use crate::peer::dns::platform::Platform;
+use crate::sys::sync::lock;
+use crate::sys::threads::supervise;
+use std::net::SocketAddr;
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::Duration;
+
+pub struct SystemResolver {
+    pub name: String,
+    pub port: u16,
+    pub platform: Arc<dyn Platform>,
+    call: Mutex<Call>,
+    call_ended: Condvar,
+}
+
+enum Call {
+    Idle,
+    Running,
+    /// Still running, but a newer answer has come from the nameservers.
+    Abandoned,
+    /// Has found addresses, which nobody has taken yet.
+    Done(Vec<SocketAddr>),
+}
+
+impl SystemResolver {
+    pub fn new(name: &str, port: u16, platform: Arc<dyn Platform>) -> Self {
+        let call = Mutex::new(Call::Idle);
+        Self { name: name.to_owned(), port, platform, call, call_ended: Condvar::new() }
+    }
+
+    /// Starts a call unless an earlier one is outstanding, and takes the answer if it comes in
+    /// time.
+    pub fn resolve(self: &Arc<Self>, timeout: Duration) -> Vec<SocketAddr> {
+        let mut call = lock(&self.call);
+        let was_idle = matches!(*call, Call::Idle);
+        if was_idle {
+            *call = Call::Running;
+        }
+        drop(call);
+
+        if was_idle {
+            let resolver = self.clone();
+            let spawned = supervise("getaddrinfo", move || resolver.run_call());
+            // A pod that is out of threads does without the deadline.
+            if spawned.is_err() {
+                self.run_call();
+            }
+        }
+        self.take_answer(timeout)
+    }
+
+    fn run_call(&self) {
+        let addresses = self.platform.resolve(&self.name, self.port);
+
+        let mut call = lock(&self.call);
+        let is_useful = matches!(*call, Call::Running) && !addresses.is_empty();
+        *call = if is_useful { Call::Done(addresses) } else { Call::Idle };
+        self.call_ended.notify_one();
+    }
+
+    /// Takes the answer of the outstanding call; empty if there is none in time.
+    pub fn take_answer(&self, timeout: Duration) -> Vec<SocketAddr> {
+        let is_running = |call: &mut _| matches!(call, Call::Running);
+        let waited = self.call_ended.wait_timeout_while(lock(&self.call), timeout, is_running);
+        let (mut call, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let Call::Done(addresses) = &mut *call else { return Vec::new() };
+
+        let addresses = std::mem::take(addresses);
+        *call = Call::Idle;
+        addresses
+    }
+
+    /// Discards the answer of the outstanding call, now or when it comes.
+    pub fn abandon(&self) {
+        let mut call = lock(&self.call);
+        *call = match *call {
+            Call::Running | Call::Abandoned => Call::Abandoned,
+            Call::Idle | Call::Done(_) => Call::Idle,
+        };
+    }
+}
