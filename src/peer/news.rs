@@ -1,11 +1,13 @@
-//! Reads the news that arrives between two exchanges: merges it, passes it on and wakes its waiters.
+//! Reads news: the records that a peer pushes between two exchanges. They are merged, passed on if
+//! the peer asks for that, and shown to the requests that wait for them.
 
 use crate::core::exchange::Summary;
 use crate::core::news::NewsReader;
-use crate::core::wire::Refusal;
+use crate::core::wire::{Message, Refusal};
 use crate::node::{Node, Watchers, wall_ms};
-use crate::peer::exchange::{ExchangeError, TurnReader, read_step};
+use crate::peer::error::ExchangeError;
 use crate::peer::links::Links;
+use crate::peer::turn_reader::TurnReader;
 use std::io;
 use std::sync::Arc;
 
@@ -19,47 +21,59 @@ pub struct NewsSink {
 }
 
 impl NewsSink {
-    /// Handles the next message, together with those of the same step that are already buffered.
+    /// Waits for the next messages of news, handles them, and answers if the peer has asked.
     pub fn read_step(
         &self,
         reader: &mut TurnReader<'_>,
         news: &mut NewsReader,
     ) -> Result<(), ExchangeError> {
-        let Self { node, links, watchers } = self;
-        let messages = read_step(reader)?;
+        let messages = reader.read_step()?;
 
-        let me = node.identity();
-        let mut summary = Summary::default();
-        let mut answer = None;
-        let mut has_to_pass_on = false;
-
-        let mut store = node.store_after_others();
-        let wall_ms = wall_ms();
-        let received = messages.drain(..).try_for_each(|message| {
-            has_to_pass_on |= news.is_passing_on();
-            // The latest answer stands for the earlier ones.
-            if let Some(ack) = news.receive(&mut store, &me, message, wall_ms, &mut summary)? {
-                answer = Some(ack);
-            }
-            Ok::<(), Refusal>(())
-        });
-        let is_watched = store.unlock_without_waking();
-
-        if has_to_pass_on {
-            links.pass_on();
-        }
-        if is_watched {
-            watchers.wake_concerned();
-        }
-        node.record_news(&summary);
-
-        match received {
-            Ok(()) => answer.map_or(Ok(()), |answer| Ok(reader.connection.say(&answer)?)),
+        match self.merge_and_pass_on(messages, news) {
+            Ok(None) => Ok(()),
+            Ok(Some(answer)) => Ok(reader.connection.send_message(&answer)?),
             Err(Refusal::Busy) => Err(io::Error::other(CANNOT_PASS_ON).into()),
             Err(refusal) => {
                 reader.connection.refuse(refusal)?;
                 Err(ExchangeError::Refused(refusal))
             }
         }
+    }
+
+    /// Returns the answer to the last `ack`, which stands for any earlier ones. What was merged
+    /// before a refusal is still passed on.
+    fn merge_and_pass_on(
+        &self,
+        messages: &mut Vec<Message>,
+        news: &mut NewsReader,
+    ) -> Result<Option<Message>, Refusal> {
+        let identity = self.node.identity();
+        let mut summary = Summary::default();
+        let mut reply = Ok(None);
+        let mut has_to_pass_on = false;
+
+        let mut store = self.node.store_after_others();
+        let wall_ms = wall_ms();
+        for message in messages.drain(..) {
+            has_to_pass_on |= news.is_passing_on();
+            match news.receive(&mut store, &identity, message, wall_ms, &mut summary) {
+                Ok(None) => {}
+                Ok(Some(answer)) => reply = Ok(Some(answer)),
+                Err(refusal) => {
+                    reply = Err(refusal);
+                    break;
+                }
+            }
+        }
+        let has_changed_for_watchers = store.unlock_without_waking();
+
+        if has_to_pass_on {
+            self.links.pass_on();
+        }
+        if has_changed_for_watchers {
+            self.watchers.wake_concerned();
+        }
+        self.node.record_news(&summary);
+        reply
     }
 }

@@ -5,6 +5,7 @@ use crate::core::news::LinkStatus;
 use crate::core::wire::{Message, WIRE_VERSIONS};
 use crate::node::Key;
 use crate::peer::connection::Connection;
+use crate::peer::socket::Polled;
 use std::io::{self, ErrorKind};
 
 pub struct Outbound {
@@ -36,7 +37,7 @@ impl Outbound {
     /// Reads the answers to `ack` that have arrived, without waiting. Fails if the peer has closed
     /// the connection, or has sent anything else.
     pub fn poll(&mut self) -> io::Result<LinkStatus> {
-        let (arrived, has_room) = self.connection.receive_without_waiting()?;
+        let Polled { arrived, has_room } = self.connection.receive_without_waiting()?;
 
         let mut unread = &arrived[..];
         let mut answer = None;

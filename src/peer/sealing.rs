@@ -1,12 +1,16 @@
 //! The Noise session that encrypts a connection: a state machine without I/O.
 //!
-//! Both sides hold the gossip key, and each session derives keys of its own from it. Anybody can replay
-//! the first message, so the responder trusts the initiator only after a third one, the proof.
+//! Both sides hold the gossip key, and each session derives keys of its own from it. The handshake
+//! is a *call* and its *answer*. Anybody can replay a call, so the responder trusts the initiator
+//! only after a third message, the *proof*.
 //!
 //! ```text
 //! initiator:  New ──call──► Called ──────────────────► Open ──proof──►
 //! responder:             Answering ──answer──► Unproven ─────────────► Open
 //! ```
+//!
+//! To *seal* a *payload* is to encrypt it into a *message*, and to *open* is the reverse. On the
+//! wire, a *frame* is a message behind its length.
 
 use crate::node::{Key, KeyRing, Primitives};
 use snow::params::{
@@ -22,7 +26,8 @@ const PROTOCOL: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 /// Followed by the cluster's name, so that a handshake between two clusters fails.
 const PROLOGUE: &str = "gossip-sidecar 1 ";
 
-/// The longest message. The high byte of a length is never a letter, which tells frames from lines.
+/// The longest message. It keeps the first byte of a frame below the letters, with which the lines
+/// of the plain protocol begin.
 pub const MAX_MESSAGE_BYTES: usize = 16 * 1024;
 /// The shortest message: an authentication tag without a payload.
 pub const MIN_MESSAGE_BYTES: usize = 16;
@@ -32,6 +37,8 @@ pub const LENGTH_BYTES: usize = 2;
 pub const MAX_FRAME_BYTES: usize = LENGTH_BYTES + MAX_MESSAGE_BYTES;
 /// The longest payload that fits into any message, including those of the handshake.
 pub const MAX_PAYLOAD_BYTES: usize = MAX_MESSAGE_BYTES - MIN_MESSAGE_BYTES - EPHEMERAL_KEY_BYTES;
+
+/// The public key that precedes the payload in a call and in an answer.
 const EPHEMERAL_KEY_BYTES: usize = 32;
 
 /// A session expires at this age, or after this much traffic in both directions.
@@ -47,6 +54,7 @@ pub struct Session {
     state: SessionState,
     key: Key,
     began: Instant,
+    /// The traffic in both directions.
     bytes: u64,
 }
 
@@ -59,6 +67,7 @@ pub(super) enum SessionState {
     Answering(Box<HandshakeState>),
     /// We have answered, and wait for the proof.
     Unproven(Box<TransportState>),
+    /// The handshake is complete.
     Open(Box<TransportState>),
     Broken,
 }
@@ -70,7 +79,8 @@ impl Session {
         Ok(Self::new(SessionState::New(noise), key))
     }
 
-    /// Starts a session from a call that one of `keys` opens. Also returns the length of its payload.
+    /// Starts a session from a call that one of `keys` opens. Also returns the length of the
+    /// call's payload.
     pub fn respond(
         keys: &KeyRing,
         cluster: &str,
@@ -100,7 +110,7 @@ impl Session {
         &self.state
     }
 
-    /// Whether another exchange may use it: it has not expired, and its key is still among `keys`.
+    /// Whether the session has not expired, and its key is still among `keys`.
     pub(super) fn is_reusable(&self, keys: &[Key], now: Instant) -> bool {
         keys.contains(&self.key)
             && now < self.began + MAX_SESSION_AGE
@@ -110,19 +120,23 @@ impl Session {
     /// Encrypts our next message into `frame`, and returns the length of the frame.
     pub fn seal(&mut self, payload: &[u8], frame: &mut [u8]) -> Result<usize, Broken> {
         use SessionState::{Answering, Called, New, Open, Unproven};
+
         let (prefix, message) = frame.split_first_chunk_mut().ok_or(Broken)?;
-        let (length, next) = match std::mem::replace(&mut self.state, SessionState::Broken) {
-            New(mut noise) => (noise.write_message(payload, message), Called(noise)),
-            Answering(mut noise) => {
-                (noise.write_message(payload, message), Unproven(finish(*noise)?))
-            }
-            Unproven(mut noise) => (noise.write_message(payload, message), Unproven(noise)),
-            Open(mut noise) => (noise.write_message(payload, message), Open(noise)),
+
+        let mut state = self.take_state();
+        let written = match &mut state {
+            New(noise) | Answering(noise) => noise.write_message(payload, message),
+            Unproven(noise) | Open(noise) => noise.write_message(payload, message),
             Called(_) | SessionState::Broken => return Err(Broken),
         };
-        let length = length.map_err(|_| Broken)?;
+        let length = written.map_err(|_| Broken)?;
         *prefix = (length as u16).to_be_bytes();
-        self.state = next;
+
+        self.state = match state {
+            New(noise) => Called(noise),
+            Answering(noise) => Unproven(finish_handshake(*noise)?),
+            unchanged => unchanged,
+        };
         self.bytes += length as u64;
         Ok(LENGTH_BYTES + length)
     }
@@ -130,15 +144,27 @@ impl Session {
     /// Decrypts the peer's next message into `payload`, and returns the length of the payload.
     pub fn open(&mut self, message: &[u8], payload: &mut [u8]) -> Result<usize, Broken> {
         use SessionState::{Answering, Called, New, Open, Unproven};
-        let (length, noise) = match std::mem::replace(&mut self.state, SessionState::Broken) {
-            Called(mut noise) => (noise.read_message(message, payload), finish(*noise)?),
-            Unproven(mut noise) | Open(mut noise) => (noise.read_message(message, payload), noise),
+
+        let mut state = self.take_state();
+        let read = match &mut state {
+            Called(noise) => noise.read_message(message, payload),
+            Unproven(noise) | Open(noise) => noise.read_message(message, payload),
             New(_) | Answering(_) | SessionState::Broken => return Err(Broken),
         };
-        let length = length.map_err(|_| Broken)?;
-        self.state = Open(noise);
+        let length = read.map_err(|_| Broken)?;
+
+        self.state = match state {
+            Called(noise) => Open(finish_handshake(*noise)?),
+            Unproven(noise) => Open(noise),
+            unchanged => unchanged,
+        };
         self.bytes += message.len() as u64;
         Ok(length)
+    }
+
+    /// Leaves the session broken, which it stays unless the caller succeeds and sets a new state.
+    fn take_state(&mut self) -> SessionState {
+        std::mem::replace(&mut self.state, SessionState::Broken)
     }
 }
 
@@ -148,27 +174,35 @@ pub fn message_length(bytes: [u8; LENGTH_BYTES]) -> Option<usize> {
     (MIN_MESSAGE_BYTES..=MAX_MESSAGE_BYTES).contains(&length).then_some(length)
 }
 
-/// Reads the next frame into `frame`, and returns its message. `first` is the frame's first byte, if the
-/// caller has consumed it. A length out of range is [`ErrorKind::InvalidData`].
+/// Reads the next frame into `frame`, and returns its message. `first_byte` is that of the frame,
+/// if the caller has consumed it. A length out of range is [`ErrorKind::InvalidData`].
 pub fn read_message<'a>(
     input: &mut impl Read,
-    first: Option<u8>,
+    first_byte: Option<u8>,
     frame: &'a mut Vec<u8>,
 ) -> io::Result<&'a [u8]> {
-    // Keeps "failed to fill whole buffer" out of the log.
-    let reword = |error: io::Error| match error.kind() {
-        end @ ErrorKind::UnexpectedEof => end.into(),
-        _ => error,
+    let mut prefix = [0; LENGTH_BYTES];
+    let unread_prefix = match first_byte {
+        Some(byte) => {
+            prefix[0] = byte;
+            &mut prefix[1..]
+        }
+        None => &mut prefix[..],
     };
-    let mut length = [first.unwrap_or_default(); LENGTH_BYTES];
-    input.read_exact(&mut length[usize::from(first.is_some())..]).map_err(reword)?;
-    let length = message_length(length).ok_or(ErrorKind::InvalidData)?;
+    input.read_exact(unread_prefix).map_err(reword_end_of_file)?;
+    let length = message_length(prefix).ok_or(ErrorKind::InvalidData)?;
+
     frame.resize(length.max(frame.len()), 0);
-    input.read_exact(&mut frame[..length]).map_err(reword)?;
+    input.read_exact(&mut frame[..length]).map_err(reword_end_of_file)?;
     Ok(&frame[..length])
 }
 
-/// Whether a connection that begins with this byte is sealed: each line begins with a letter.
+/// Keeps the standard library's "failed to fill whole buffer" out of the log.
+fn reword_end_of_file(error: io::Error) -> io::Error {
+    if error.kind() == ErrorKind::UnexpectedEof { ErrorKind::UnexpectedEof.into() } else { error }
+}
+
+/// Whether a connection that begins with this byte is sealed. A plain one begins with a letter.
 pub fn begins_frame(byte: u8) -> bool {
     usize::from(byte) <= MAX_MESSAGE_BYTES >> 8
 }
@@ -198,12 +232,15 @@ fn handshake(
     prologue: &[u8],
     build: impl FnOnce(Builder<'_>) -> Result<HandshakeState, snow::Error>,
 ) -> Result<Box<HandshakeState>, Broken> {
-    let builder = Builder::with_resolver(params(), Box::new(Primitives)).prologue(prologue);
-    let noise = builder.and_then(|builder| builder.psk(0, key.bytes())).and_then(build);
-    noise.map(Box::new).map_err(|_| Broken)
+    Builder::with_resolver(params(), Box::new(Primitives))
+        .prologue(prologue)
+        .and_then(|builder| builder.psk(0, key.bytes()))
+        .and_then(build)
+        .map(Box::new)
+        .map_err(|_| Broken)
 }
 
-fn finish(handshake: HandshakeState) -> Result<Box<TransportState>, Broken> {
+fn finish_handshake(handshake: HandshakeState) -> Result<Box<TransportState>, Broken> {
     handshake.into_transport_mode().map(Box::new).map_err(|_| Broken)
 }
 
@@ -213,11 +250,11 @@ mod tests {
 
     /// Bytes from hex digits.
     fn hex(text: &str) -> Vec<u8> {
-        let digits = |at: usize| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
+        let digits = |start: usize| u8::from_str_radix(&text[start..start + 2], 16).unwrap();
         (0..text.len()).step_by(2).map(digits).collect()
     }
 
-    /// From the test vectors of cacophony, an implementation in Haskell.
+    /// The ephemeral keys of both sides in a test vector of cacophony, a Noise library in Haskell.
     const EPHEMERALS: [[u8; 32]; 2] = [
         *b"\x89\x3e\x28\xb9\xdc\x6c\xa8\xd6\x11\xab\x66\x47\x54\xb8\xce\xb7\xba\xc5\x11\x73\x49\xa4\x43\x9a\x6b\x05\x69\xda\x97\x7c\x46\x4a",
         *b"\xbb\xdb\x4c\xdb\xd3\x09\xf1\xa1\xf2\xe1\x45\x69\x67\xfe\x28\x8c\xad\xd6\xf7\x12\xd6\x5d\xc7\xb7\x79\x3d\x5e\x63\xda\x6b\x37\x5b",
@@ -256,27 +293,34 @@ mod tests {
         let responder = handshake(&key, prologue, |builder| {
             builder.fixed_ephemeral_key_for_testing_only(&EPHEMERALS[1]).build_responder()
         });
+
         // `Session::respond` takes no fixed key, so the responder reads the call here.
         let mut responder = responder.unwrap();
         let mut call = [0; 16];
         responder.read_message(&hex(MESSAGES[0].1), &mut call).unwrap();
         assert_eq!(call[..], hex(MESSAGES[0].0));
+
         let states = [SessionState::New(initiator.unwrap()), SessionState::Answering(responder)];
         let mut sides = states.map(|state| Session::new(state, &key));
+
         for (index, (payload, ciphertext)) in MESSAGES.into_iter().enumerate() {
             let payload = hex(payload);
             let ciphertext = hex(ciphertext);
+            let sender = index % 2;
+            let receiver = 1 - sender;
+
             let mut frame = [0; MAX_FRAME_BYTES];
-            let mut opened = [0; MAX_FRAME_BYTES];
-            let length = sides[index % 2].seal(&payload, &mut frame).unwrap();
+            let length = sides[sender].seal(&payload, &mut frame).unwrap();
             assert_eq!(frame[LENGTH_BYTES..length], ciphertext, "message {index}");
             assert_eq!(
                 message_length([frame[0], frame[1]]),
                 Some(ciphertext.len()),
                 "message {index}"
             );
+
             if index > 0 {
-                let length = sides[(index + 1) % 2].open(&ciphertext, &mut opened).unwrap();
+                let mut opened = [0; MAX_FRAME_BYTES];
+                let length = sides[receiver].open(&ciphertext, &mut opened).unwrap();
                 assert_eq!(opened[..length], payload, "message {index}");
             }
         }
@@ -299,19 +343,20 @@ mod tests {
         Ok(payload[..length].to_vec())
     }
 
-    fn respond(keys: &KeyRing, cluster: &str, first: &[u8]) -> Result<(Session, Vec<u8>), Broken> {
+    fn respond(keys: &KeyRing, cluster: &str, call: &[u8]) -> Result<(Session, Vec<u8>), Broken> {
         let mut payload = vec![0; MAX_MESSAGE_BYTES];
-        let (session, length) = Session::respond(keys, cluster, first, &mut payload)?;
+        let (session, length) = Session::respond(keys, cluster, call, &mut payload)?;
         Ok((session, payload[..length].to_vec()))
     }
 
     /// Both sides of a session, after the handshake.
     fn pair() -> (Session, Session) {
         let mut initiator = Session::initiate(&key(1), "blue").unwrap();
-        let first = seal(&mut initiator, b"hello");
-        let (mut responder, _) = respond(&vec![key(1)], "blue", &first).unwrap();
-        let second = seal(&mut responder, b"");
-        assert_eq!(open(&mut initiator, &second).unwrap(), b"");
+        let call = seal(&mut initiator, b"hello");
+        let (mut responder, _) = respond(&vec![key(1)], "blue", &call).unwrap();
+
+        let answer = seal(&mut responder, b"");
+        assert_eq!(open(&mut initiator, &answer).unwrap(), b"");
         (initiator, responder)
     }
 
@@ -319,11 +364,13 @@ mod tests {
     fn a_session_expires_after_an_hour_a_gibibyte_or_with_its_key() {
         let (mut session, _) = pair();
         let began = session.began;
-        let later = session.began + MAX_SESSION_AGE;
+        let later = began + MAX_SESSION_AGE;
         let keys = [key(2), key(1)];
+
         assert!(session.is_reusable(&keys, later - Duration::from_nanos(1)));
         assert!(!session.is_reusable(&keys, later));
         assert!(!session.is_reusable(&keys[..1], began));
+
         session.bytes = MAX_SESSION_BYTES - 1;
         assert!(session.is_reusable(&keys, began));
         seal(&mut session, b"");
@@ -337,66 +384,87 @@ mod tests {
     }
 
     #[test]
-    fn a_first_message_opens_with_any_of_the_keys_and_for_its_own_cluster_alone() {
+    fn a_call_opens_with_any_of_the_keys_and_for_its_own_cluster_alone() {
         let mut initiator = Session::initiate(&key(1), "blue").unwrap();
-        let first = seal(&mut initiator, b"hello");
+        let call = seal(&mut initiator, b"hello");
+
         for keys in [vec![key(1)], vec![key(2), key(1)], vec![key(3), key(2), key(1)]] {
-            let (session, payload) = respond(&keys, "blue", &first).unwrap();
-            assert_eq!((session.key(), &payload[..]), (&key(1), &b"hello"[..]));
-            assert!(respond(&keys, "green", &first).is_err());
+            let (session, payload) = respond(&keys, "blue", &call).unwrap();
+            assert_eq!(session.key(), &key(1));
+            assert_eq!(payload, b"hello");
+            assert!(respond(&keys, "green", &call).is_err());
         }
-        assert!(respond(&vec![key(2), key(3)], "blue", &first).is_err());
-        assert!(respond(&vec![], "blue", &first).is_err());
-        // Its own first message is no answer to it.
-        assert_eq!(open(&mut initiator, &first), Err(Broken));
+
+        assert!(respond(&vec![key(2), key(3)], "blue", &call).is_err());
+        assert!(respond(&vec![], "blue", &call).is_err());
+
+        // A call that is reflected to its sender does not pass for the answer.
+        assert_eq!(open(&mut initiator, &call), Err(Broken));
     }
 
     #[test]
-    fn no_bit_of_a_message_can_be_changed_and_none_left_out_or_repeated() {
+    fn a_call_that_is_altered_or_cut_short_is_rejected() {
         let mut initiator = Session::initiate(&key(1), "blue").unwrap();
-        let first = seal(&mut initiator, b"hello");
-        for bit in 0..8 * first.len() {
-            let mut bad = first.clone();
+        let call = seal(&mut initiator, b"hello");
+
+        // This includes the highest bit of the public key: the curve ignores it, but it is hashed.
+        for bit in 0..8 * call.len() {
+            let mut bad = call.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
-            // The highest bit of a point is ignored by the curve, and not by the handshake's hash.
             assert!(respond(&vec![key(1)], "blue", &bad).is_err(), "bit {bit}");
         }
-        for length in 0..first.len() {
-            assert!(respond(&vec![key(1)], "blue", &first[..length]).is_err(), "{length} bytes");
+
+        for length in 0..call.len() {
+            assert!(respond(&vec![key(1)], "blue", &call[..length]).is_err(), "{length} bytes");
         }
-        let (mut initiator, mut responder) = pair();
-        let messages = [b"one", b"two"].map(|payload| seal(&mut initiator, payload));
-        for bit in (0..8 * messages[0].len()).step_by(5) {
+    }
+
+    #[test]
+    fn an_altered_message_breaks_the_session() {
+        let message_bytes = b"one".len() + MIN_MESSAGE_BYTES;
+        for bit in (0..8 * message_bytes).step_by(5) {
             let (mut initiator, mut responder) = pair();
-            let mut bad = seal(&mut initiator, b"one");
+            let good = seal(&mut initiator, b"one");
+            let mut bad = good.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
+
             assert_eq!(open(&mut responder, &bad), Err(Broken), "bit {bit}");
-            assert_eq!(open(&mut responder, &messages[0]), Err(Broken), "it is over");
+            assert_eq!(open(&mut responder, &good), Err(Broken), "the session stays broken");
         }
-        assert_eq!(open(&mut responder, &messages[0]).unwrap(), b"one");
-        assert_eq!(open(&mut responder, &messages[0]), Err(Broken), "repeated");
+    }
+
+    #[test]
+    fn a_message_cannot_be_repeated_left_out_or_reflected() {
+        let (mut initiator, mut responder) = pair();
+        let message = seal(&mut initiator, b"one");
+        assert_eq!(open(&mut responder, &message).unwrap(), b"one");
+        assert_eq!(open(&mut responder, &message), Err(Broken), "repeated");
+
         let (mut initiator, mut responder) = pair();
         let messages = [b"one", b"two"].map(|payload| seal(&mut initiator, payload));
         assert_eq!(open(&mut responder, &messages[1]), Err(Broken), "out of order");
+
         // Each direction has a key of its own.
         assert_eq!(open(&mut initiator, &messages[0]), Err(Broken), "reflected");
     }
 
     #[test]
     fn an_answer_does_not_fit_another_call() {
-        let mut one = Session::initiate(&key(1), "blue").unwrap();
+        let mut caller = Session::initiate(&key(1), "blue").unwrap();
         let mut other = Session::initiate(&key(1), "blue").unwrap();
-        let first = seal(&mut one, b"");
+        let call = seal(&mut caller, b"");
         let _ = seal(&mut other, b"");
-        let (mut responder, _) = respond(&vec![key(1)], "blue", &first).unwrap();
-        let second = seal(&mut responder, b"");
-        assert_eq!(open(&mut other, &second), Err(Broken));
-        assert!(open(&mut one, &second).is_ok());
+        let (mut responder, _) = respond(&vec![key(1)], "blue", &call).unwrap();
+        let answer = seal(&mut responder, b"");
+
+        assert_eq!(open(&mut other, &answer), Err(Broken));
+        assert!(open(&mut caller, &answer).is_ok());
+
         // A replayed call is answered, but the replayed proof does not fit that answer.
-        let proof = seal(&mut one, b"");
-        let (mut again, _) = respond(&vec![key(1)], "blue", &first).unwrap();
-        let _ = seal(&mut again, b"");
-        assert_eq!(open(&mut again, &proof), Err(Broken));
+        let proof = seal(&mut caller, b"");
+        let (mut replayed_to, _) = respond(&vec![key(1)], "blue", &call).unwrap();
+        let _ = seal(&mut replayed_to, b"");
+        assert_eq!(open(&mut replayed_to, &proof), Err(Broken));
         assert!(open(&mut responder, &proof).is_ok());
     }
 
@@ -406,15 +474,18 @@ mod tests {
         let payload = vec![7; MAX_PAYLOAD_BYTES];
         let message = seal(&mut initiator, &payload);
         assert_eq!(open(&mut responder, &message).unwrap(), payload);
+
         let mut frame = vec![0; MAX_FRAME_BYTES];
         let longest = MAX_MESSAGE_BYTES - MIN_MESSAGE_BYTES;
         assert_eq!(initiator.seal(&vec![7; longest], &mut frame), Ok(MAX_FRAME_BYTES));
         assert_eq!(initiator.seal(&vec![7; longest + 1], &mut frame), Err(Broken));
+
         let length = |length: usize| message_length((length as u16).to_be_bytes());
         assert_eq!(length(MIN_MESSAGE_BYTES - 1), None);
         assert_eq!(length(MIN_MESSAGE_BYTES), Some(MIN_MESSAGE_BYTES));
         assert_eq!(length(MAX_MESSAGE_BYTES), Some(MAX_MESSAGE_BYTES));
         assert_eq!(length(MAX_MESSAGE_BYTES + 1), None);
+
         assert!(begins_frame((MAX_MESSAGE_BYTES >> 8) as u8));
         assert!((b'A'..=u8::MAX).all(|byte| !begins_frame(byte)));
     }

@@ -393,22 +393,22 @@ mutation "a shard is checked by the digest that the store has" src/core/exchange
 mutation "recent updates explain any difference" src/core/exchange/opening.rs \
     'if are_equal {' \
     'if are_equal || !self.updated_hashes.is_empty() {' --test core_tests exchange::
-mutation "an exchange goes on after a halt" src/peer/connection.rs \
+mutation "an exchange goes on after a halt" src/peer/socket.rs \
     'if self.is_stale() {' 'if self.is_stale() && false {' --test node_tests peer_port::halts
 mutation "calls that queued up during a halt are served" src/peer/responder.rs \
     'MAX_BACKLOG: usize = 4096' 'MAX_BACKLOG: usize = 0' --test node_tests peer_port::halts
-mutation "strangers take all slots" src/peer/admission.rs \
+mutation "strangers take all slots" src/peer/slots.rs \
     '!is_member(other), MAX_STRANGERS' '!is_member(other), MAX_SLOTS' --lib admission::
-mutation "an idle member makes room before a stranger" src/peer/admission.rs \
-    '(is_member(it.ip), ' '(!is_member(it.ip), ' --lib admission::
-mutation "a connection with an exchange under way makes room" src/peer/admission.rs \
-    'it.idle_since.is_some() && contains' 'contains' --lib admission::
+mutation "an idle member makes room before a stranger" src/peer/slots.rs \
+    '(is_member(occupant.ip),' '(!is_member(occupant.ip),' --lib admission::
+mutation "a connection with an exchange under way makes room" src/peer/slots.rs \
+    'occupant.idle_since.is_some() && is_in_group' 'is_in_group' --lib admission::
 mutation "a DNS reply with another id is believed" src/peer/dns/message.rs \
     'id != self.id ||' 'id != id ||' --lib dns::
-mutation "one nameserver's denial outweighs another's failure" src/peer/dns/mod.rs \
-    'if found.is_empty() => {}' 'if found.is_empty() => result = Ok((found, false)),' --test node_tests resolver::a_failure
+mutation "one nameserver's denial outweighs another's failure" src/peer/dns/resolver.rs \
+    'if found.addresses.is_empty() => {}' 'if found.addresses.is_empty() => result = Ok(found),' --test node_tests resolver::a_failure
 mutation "a connection is kept for ever" src/peer/kept.rs \
-    'now < it.used_at + IDLE_TIMEOUT' 'now >= it.used_at' --lib kept::
+    'now < idle.used_at + IDLE_TIMEOUT' 'now >= idle.used_at' --lib kept::
 mutation "a job waits for the one before" src/sys/pool.rs \
     'queue.idle > queue.tasks.len()' 'queue.threads > 0' --lib pool::
 mutation "growing requests take all memory and wait for each other" src/http/request_memory.rs \
@@ -484,13 +484,13 @@ news() {
 }
 news "a head passes it on to its own level too" news/tree.rs 'height: level - 1' 'height: level'
 news "any peer may be a head" news/tree.rs 'needs_head && may_forward(peer)' 'needs_head && (may_forward(peer) || true)'
-news "a head is not asked to answer" news/outbox.rs '_ => !branch.is_leaf() || out' '_ => out'
-news "a lost link has lost nothing" news/outbox.rs 'self.sent = self.delivered;' ''
-news "a new head begins where the old one stopped" news/outbox.rs 'map(|it| it.delivered).min()' 'map(|it| it.sent).min()'
+news "a head is not asked to answer" news/branch.rs '!self.is_leaf() || batch' 'batch'
+news "a lost link has lost nothing" news/branch.rs 'self.sent = self.delivered;' ''
+news "a new head begins where the old one stopped" news/outbox.rs 'map(|old| old.delivered).min()' 'map(|old| old.sent).min()'
 news "a peer that falls behind goes unnoticed" store/recent_updates.rs 'position < self.dropped_news_before' 'position == u64::MAX'
 news "what an exchange has brought is not passed on" news/reader.rs 'store.pass_on_again(item, self.height);' 'let _ = item;'
 news "a full head acknowledges" news/reader.rs '!is_stored && self.is_passing_on()' '!is_stored && false'
-news "a returning node takes old values" news/reader.rs 'if me.puts_off(' 'if false && me.puts_off('
+news "a returning node takes old values" news/reader.rs 'if identity.puts_off(' 'if false && identity.puts_off('
 news "a late head stays" gossip/peer.rs ' && !self.is_late' ''
 news "a flood is not batched" news/batching.rs '> limit' '> 1_000 * limit'
 news "a lag is compared key by key" store/recent_updates.rs 'undone == difference' 'undone == difference && false'

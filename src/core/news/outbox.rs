@@ -39,7 +39,8 @@ impl<P: Copy + PartialEq> Outbox<P> {
         self.branches = branches;
     }
 
-    /// A new branch, which takes over whatever the present ones on its level may not have delivered.
+    /// A new branch, which takes over whatever the present ones on its level may not have
+    /// delivered.
     fn successor(&self, fork: Fork<P>) -> Branch<P> {
         let on_level = || self.branches.iter().filter(|old| old.fork.level == fork.level);
         let delivered = on_level().map(|old| old.delivered).min();
@@ -166,8 +167,8 @@ impl<P: Copy + PartialEq> Outbox<P> {
         height
     }
 
-    /// Notes that the exchange has ended; `takes_news` if the peer has agreed on news in it. Returns
-    /// whether the peer has turned out to be useless as a head.
+    /// Notes that the exchange has ended; `takes_news` if the peer has agreed on news in it.
+    /// Returns whether the peer has turned out to be useless as a head.
     // RENAME exchange_ended note_exchange_ended
     pub fn exchange_ended(&mut self, peer: P, delivery: Delivery, takes_news: bool) -> bool {
         let Some(branch) = self.branch(peer) else { return false };

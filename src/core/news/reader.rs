@@ -40,7 +40,8 @@ impl NewsReader {
         match message {
             Message::Record(record) => {
                 let is_stored = self.merge(store, identity, record, wall_ms, summary);
-                // Only what is in the store can be passed on, so the sender has to find another way.
+                // Only what is in the store can be passed on, so the sender has to find another
+                // way.
                 if !is_stored && self.is_passing_on() {
                     return Err(Refusal::Busy);
                 }

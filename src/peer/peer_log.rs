@@ -1,0 +1,117 @@
+//! Logs what changes about the peers: which have joined, left or keep failing, and what is wrong
+//! with the DNS name that lists them.
+
+use crate::core::gossip::{SETTLED_MS, Scheduler, Transition};
+use crate::node::{Node, ProblemKind, join_abridged};
+use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
+use std::net::SocketAddr;
+
+/// The most lines a minute about peers that join, leave or come back.
+const MAX_CHANGE_LINES_A_MINUTE: u32 = 20;
+
+/// The least time between two reports, so that a roll-out takes few lines.
+const REPORT_EVERY_MS: u64 = 1_000;
+
+/// Remembers what has been logged, so that nothing is logged twice.
+#[derive(Default)]
+pub struct PeerLog {
+    next_report_at_ms: u64,
+    /// The address at which several pods answered, as of the last report.
+    load_balanced: Option<SocketAddr>,
+    /// Whether DNS omitted this pod, as of the last report.
+    is_omitted: bool,
+}
+
+impl PeerLog {
+    /// Logs what has changed since the last report, unless that was only a moment ago.
+    pub fn report(&mut self, node: &Node, scheduler: &mut Scheduler<SocketAddr>) {
+        let now_ms = node.uptime_ms();
+        if now_ms < self.next_report_at_ms {
+            return;
+        }
+        self.next_report_at_ms = now_ms + REPORT_EVERY_MS;
+
+        let transitions = scheduler.transitions(now_ms);
+        report_changes(node, &transitions);
+        report_failing(node, &transitions);
+        self.report_load_balancer(node);
+        self.report_omission(node, now_ms);
+    }
+
+    fn report_load_balancer(&mut self, node: &Node) {
+        let load_balanced = node.members().load_balanced();
+        if load_balanced == self.load_balanced {
+            return;
+        }
+
+        self.load_balanced = load_balanced;
+        if let Some(address) = load_balanced {
+            log::warn!(
+                "several pods answer at {address}: SERVICE_DNS_NAME names a Service that is not \
+                 headless; set clusterIP: None, or writes spread slowly and replicas=all fails"
+            );
+        }
+    }
+
+    fn report_omission(&mut self, node: &Node, now_ms: u64) {
+        // DNS takes a while to list a new pod, so only a longer omission counts.
+        let is_omitted = {
+            let discovery = &node.members().discovery;
+            discovery.omits_us() && now_ms >= discovery.unlisted_since_ms() + discovery.lag_ms()
+        };
+
+        if is_omitted && !self.is_omitted {
+            log::warn!(
+                "DNS does not list this pod, so others may not find it: {}",
+                ProblemKind::NotListed.remedy()
+            );
+        }
+        self.is_omitted = is_omitted;
+    }
+}
+
+/// Logs one line each for the peers that have joined, left and come back.
+fn report_changes(node: &Node, transitions: &[(Transition, SocketAddr)]) {
+    use Transition::{Back, Joined, Left};
+    static LOG: Limiter = Limiter::new(MAX_CHANGE_LINES_A_MINUTE);
+
+    for (kind, verb) in [(Joined, "joined"), (Left, "left"), (Back, "back")] {
+        let peers = list_peers(transitions, kind, &|peer| peer.to_string());
+        if peers.is_empty() {
+            continue;
+        }
+
+        if let Some(suppressed) = LOG.pass() {
+            let listed = node.members().listed().count();
+            log::info!("peers {verb}: {peers}; DNS lists {listed}{suppressed}");
+        }
+    }
+}
+
+fn report_failing(node: &Node, transitions: &[(Transition, SocketAddr)]) {
+    static LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
+
+    let members = node.members();
+    let peers = list_peers(transitions, Transition::Failing, &|peer| match members.get(peer) {
+        Some(member) => format!("{peer} ({})", member.last_failure.reason),
+        None => peer.to_string(),
+    });
+    drop(members);
+    if peers.is_empty() {
+        return;
+    }
+
+    if let Some(suppressed) = LOG.pass() {
+        log::warn!("no exchange for {} s with peers {peers}{suppressed}", SETTLED_MS / 1000);
+    }
+}
+
+/// The peers that have made one kind of transition, separated by commas.
+fn list_peers(
+    transitions: &[(Transition, SocketAddr)],
+    wanted: Transition,
+    describe: &dyn Fn(SocketAddr) -> String,
+) -> String {
+    let matching = transitions.iter().filter(|(kind, _)| *kind == wanted);
+    join_abridged(matching.map(|&(_, peer)| describe(peer)))
+}

@@ -1,0 +1,248 @@
+//! Runs an encrypted [`Session`] over a socket, so that its user reads and writes plain bytes.
+//!
+//! The handshake has three messages: the initiator's *call*, the responder's *answer*, and the
+//! initiator's *proof* that the call was no replay. The first two also carry the first bytes of
+//! the exchange, so every read and write begins by completing the step of the handshake that is
+//! due.
+
+use crate::core::wire::Refusal;
+use crate::node::{Key, Node};
+use crate::peer::error::SealFailure;
+use crate::peer::first_turn::is_safe_to_replay;
+use crate::peer::sealing::SessionState::{Answering, Called, New, Open, Unproven};
+use crate::peer::sealing::{
+    Broken, MAX_FRAME_BYTES, MAX_PAYLOAD_BYTES, Session, begins_frame, read_message,
+};
+use crate::peer::socket::PeerSocket;
+use std::io::{self, ErrorKind, Read};
+use std::time::Instant;
+
+/// What an overloaded responder sends, in plain text even if the call is encrypted.
+pub const REFUSE_BUSY: &[u8] = b"refuse busy\n";
+
+/// The most by which a frame is longer than its payload.
+const FRAME_OVERHEAD_BYTES: usize = MAX_FRAME_BYTES - MAX_PAYLOAD_BYTES;
+
+pub struct SealedStream {
+    session: Session,
+    /// Scratch space for one frame; freed between exchanges.
+    frame: Vec<u8>,
+    /// What the peer's call carried, until it is read.
+    call_payload: Vec<u8>,
+}
+
+/// The handshake.
+impl SealedStream {
+    /// Starts a session as its initiator. The first write is sent as the call.
+    pub fn initiate(key: &Key, cluster: &str) -> io::Result<Self> {
+        let session = Session::initiate(key, cluster)?;
+        Ok(Self { session, frame: Vec::new(), call_payload: Vec::new() })
+    }
+
+    /// Reads the peer's call; `None` if none of our keys decrypts it.
+    pub fn accept(socket: &mut PeerSocket) -> io::Result<Option<Self>> {
+        let mut frame = Vec::new();
+        let call = match read_message(socket, None, &mut frame) {
+            Ok(call) => call,
+            Err(error) if error.kind() == ErrorKind::InvalidData => return Ok(None),
+            Err(error) => return Err(error),
+        };
+
+        let Node { config, secrets, .. } = &*socket.node;
+        let mut call_payload = vec![0; call.len()];
+        match Session::respond(&secrets.ring(), &config.cluster, call, &mut call_payload) {
+            Ok((session, length)) => {
+                call_payload.truncate(length);
+                Ok(Some(Self { session, frame, call_payload }))
+            }
+            Err(Broken) => Ok(None),
+        }
+    }
+
+    /// Whether the peer's call may be answered before the proof has arrived. Doing so keeps an
+    /// exchange without differences at one round trip.
+    pub fn is_call_harmless(&self) -> bool {
+        is_safe_to_replay(&self.call_payload)
+    }
+
+    /// Whether the handshake is complete, so that nothing the peer has sent is a replay.
+    pub fn is_proven(&self) -> bool {
+        matches!(self.session.state(), Open(_))
+    }
+
+    /// Makes the peer prove that its call was not a replay, unless it already has.
+    pub fn demand_proof(&mut self, socket: &mut PeerSocket) -> io::Result<()> {
+        if let Answering(_) = self.session.state() {
+            self.send_frame(socket, &[])?;
+        }
+        self.read_proof_if_due(socket)
+    }
+
+    fn read_proof_if_due(&mut self, socket: &mut PeerSocket) -> io::Result<()> {
+        if let Unproven(_) = self.session.state() {
+            self.receive_frame(socket, None, None).map_err(|_| SealFailure::Unproven)?;
+        }
+        Ok(())
+    }
+
+    /// Reads the answer to our call and sends the proof. Returns the length of the answer's
+    /// payload, or 0 if no answer is due.
+    fn read_answer_if_due(
+        &mut self,
+        socket: &mut PeerSocket,
+        payload: Option<&mut Vec<u8>>,
+    ) -> io::Result<usize> {
+        let Called(_) = self.session.state() else { return Ok(0) };
+
+        let first_byte = read_start_of_answer(socket)?;
+        let length = self.receive_frame(socket, Some(first_byte), payload)?;
+
+        self.send_frame(socket, &[])?;
+        socket.progress.restart_first_line_timeout();
+        Ok(length)
+    }
+}
+
+/// Reading and writing.
+impl SealedStream {
+    /// Decrypts the next message into `buffer`, which grows if necessary. Returns its length.
+    pub fn read(&mut self, socket: &mut PeerSocket, buffer: &mut Vec<u8>) -> io::Result<usize> {
+        if !self.call_payload.is_empty() {
+            *buffer = std::mem::take(&mut self.call_payload);
+            return Ok(buffer.len());
+        }
+
+        self.read_proof_if_due(socket)?;
+        let answer_length = self.read_answer_if_due(socket, Some(buffer))?;
+        if answer_length > 0 {
+            return Ok(answer_length);
+        }
+
+        match self.receive_frame(socket, None, Some(buffer))? {
+            // An empty payload would look like the end of the stream.
+            0 => Err(SealFailure::Message.into()),
+            length => Ok(length),
+        }
+    }
+
+    /// Sends as much as fits into one message, and returns how much that was.
+    pub fn write(&mut self, socket: &mut PeerSocket, bytes: &[u8]) -> io::Result<usize> {
+        // Each side sends only one message until the handshake is complete.
+        self.read_proof_if_due(socket)?;
+        self.read_answer_if_due(socket, None)?;
+
+        let length = bytes.len().min(MAX_PAYLOAD_BYTES);
+        self.send_frame(socket, &bytes[..length])?;
+        Ok(length)
+    }
+
+    /// Encrypts at most [`MAX_PAYLOAD_BYTES`] into `frame`, and returns the bytes to send.
+    pub fn encrypt<'f>(&mut self, payload: &[u8], frame: &'f mut Vec<u8>) -> io::Result<&'f [u8]> {
+        frame.resize(payload.len() + FRAME_OVERHEAD_BYTES, 0);
+        let length = self.session.seal(payload, frame)?;
+        Ok(&frame[..length])
+    }
+
+    /// Decrypts a sequence of whole frames.
+    pub fn decrypt(&mut self, mut frames: &[u8]) -> io::Result<Vec<u8>> {
+        let mut frame = Vec::new();
+        let mut plain = vec![0; frames.len()];
+        let mut length = 0;
+        while !frames.is_empty() {
+            let message = read_message(&mut frames, None, &mut frame)?;
+            length += self.session.open(message, &mut plain[length..])?;
+        }
+
+        plain.truncate(length);
+        Ok(plain)
+    }
+
+    /// `first_byte` is that of the frame, if it has been read. Without a `buffer`, the payload must
+    /// be empty.
+    fn receive_frame(
+        &mut self,
+        socket: &mut PeerSocket,
+        first_byte: Option<u8>,
+        buffer: Option<&mut Vec<u8>>,
+    ) -> io::Result<usize> {
+        let message = match read_message(socket, first_byte, &mut self.frame) {
+            Ok(message) => message,
+            Err(error) if error.kind() == ErrorKind::InvalidData => return Err(Broken.into()),
+            Err(error) => return Err(error),
+        };
+
+        let payload = match buffer {
+            Some(buffer) => {
+                buffer.resize(buffer.len().max(message.len()), 0);
+                &mut buffer[..]
+            }
+            None => &mut [],
+        };
+        Ok(self.session.open(message, payload)?)
+    }
+
+    fn send_frame(&mut self, socket: &mut PeerSocket, payload: &[u8]) -> io::Result<()> {
+        let frame_bytes = payload.len() + FRAME_OVERHEAD_BYTES;
+        self.frame.resize(self.frame.len().max(frame_bytes), 0);
+
+        if let Answering(_) = self.session.state() {
+            socket.progress.restart_first_line_timeout();
+        }
+
+        // A peer without a key reads our call as a line, and refuses it only at a line feed. A node
+        // that is not ready needs that refusal, so it starts over until the call contains one.
+        let is_call = matches!(self.session.state(), New(_));
+        let needs_line_feed = is_call && !socket.node.lifecycle().is_ready();
+        loop {
+            let length = self.session.seal(payload, &mut self.frame)?;
+            let frame = &self.frame[..length];
+            if !needs_line_feed || frame.contains(&b'\n') {
+                return socket.send(frame);
+            }
+            self.session = Session::initiate(self.session.key(), &socket.node.config.cluster)?;
+        }
+    }
+}
+
+/// Between exchanges.
+impl SealedStream {
+    /// Whether the session may carry another exchange, given the gossip keys that are valid now.
+    pub fn is_reusable(&self, keys: &[Key]) -> bool {
+        self.session.is_reusable(keys, Instant::now())
+    }
+
+    pub fn free_buffers(&mut self) {
+        self.frame = Vec::new();
+        self.call_payload = Vec::new();
+    }
+
+    pub fn free_frame_above(&mut self, max_bytes: usize) {
+        if self.frame.len() > max_bytes {
+            self.frame = Vec::new();
+        }
+    }
+}
+
+/// Returns the first byte of the answer to our call. Fails if a refusal in plain text comes
+/// instead.
+fn read_start_of_answer(socket: &mut PeerSocket) -> io::Result<u8> {
+    let mut line = [0; REFUSE_BUSY.len()];
+    if socket.read(&mut line[..1])? == 0 {
+        return Err(ErrorKind::UnexpectedEof.into());
+    }
+    if begins_frame(line[0]) {
+        return Ok(line[0]);
+    }
+
+    // Anybody on the path can forge a plain line, but believing "busy" does no harm.
+    match socket.read_exact(&mut line[1..]) {
+        Ok(()) if line == REFUSE_BUSY => Err(io::Error::other(Refusal::Busy)),
+        _ => Err(SealFailure::Refused.into()),
+    }
+}
+
+impl From<Broken> for io::Error {
+    fn from(_: Broken) -> Self {
+        SealFailure::Message.into()
+    }
+}

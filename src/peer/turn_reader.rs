@@ -1,0 +1,199 @@
+//! Reads a peer's messages from a connection, and bounds the memory that they take.
+//!
+//! A *turn* is all that the peer sends before it waits for us. A *step* is a run of messages that
+//! is handled under one lock of the store.
+
+use crate::core::exchange::{FULL_TURN_BYTES, LARGE_VALUE_BYTES, Step};
+use crate::core::wire::{
+    MAX_KEY_BYTES, MAX_LINE_BYTES, MAX_VALUE_BYTES, Message, ReadError, Refusal,
+};
+use crate::node::Node;
+use crate::peer::connection::{Connection, SMALL_BUFFER_BYTES};
+use crate::peer::error::ExchangeError;
+use crate::peer::sealing::MAX_MESSAGE_BYTES;
+use crate::sys::sync::{Permit, Semaphore};
+use std::io::{self, BufRead, ErrorKind, Read};
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+/// The longest turn that a peer may send. A full turn ends with the record that filled it.
+const MAX_TURN_BYTES: usize =
+    2 * FULL_TURN_BYTES + MAX_KEY_BYTES + MAX_VALUE_BYTES + MAX_LINE_BYTES;
+
+/// The input buffer grows by this factor whenever a read fills it. It starts small, because mapping
+/// a large buffer would cost as much as a short exchange.
+const INPUT_GROWTH: usize = 4;
+
+pub struct TurnReader<'a> {
+    pub node: &'a Node,
+    pub connection: &'a mut Connection,
+    input: Vec<u8>,
+    /// The part of `input` that has been received but not consumed.
+    unread: Range<usize>,
+    /// The messages of the current step.
+    messages: Vec<Message>,
+    /// How much has been received since the current turn began.
+    turn_bytes: usize,
+    /// How much has been received while waiting for the current message.
+    message_bytes: usize,
+    /// Held while a large record is being received.
+    large_record: Option<Permit>,
+}
+
+impl<'a> TurnReader<'a> {
+    pub fn new(node: &'a Node, connection: &'a mut Connection) -> Self {
+        Self {
+            node,
+            connection,
+            input: vec![0; SMALL_BUFFER_BYTES],
+            unread: 0..0,
+            messages: Vec::new(),
+            turn_bytes: 0,
+            message_bytes: 0,
+            large_record: None,
+        }
+    }
+
+    /// Waits for the next message, and returns it with those of the same step that have already
+    /// been received. The caller drains them.
+    pub fn read_step(&mut self) -> Result<&mut Vec<Message>, ExchangeError> {
+        let first = self.read_message()?;
+        let mut step = Step::default();
+        step.begins_new_step_with(&first);
+        self.messages.push(first);
+
+        while !self.buffer().is_empty() {
+            // A message that is incomplete or malformed is left to the next call.
+            let mut rest = self.buffer();
+            let Ok(message) = Message::read(&mut rest) else { break };
+            if step.begins_new_step_with(&message) {
+                break;
+            }
+
+            let length = self.buffer().len() - rest.len();
+            self.consume(length);
+            self.messages.push(message);
+        }
+        Ok(&mut self.messages)
+    }
+
+    /// Reads one message, and refuses a peer that does not speak the protocol.
+    fn read_message(&mut self) -> Result<Message, ExchangeError> {
+        let message = Message::read(self);
+        self.message_bytes = 0;
+        self.large_record = None;
+
+        match message {
+            Ok(message) => Ok(message),
+            Err(ReadError::Closed) if !self.connection.has_heard() => Err(ExchangeError::Closed),
+            Err(ReadError::Closed) => Err(ExchangeError::Io(ErrorKind::UnexpectedEof.into())),
+            Err(ReadError::Io(error)) => Err(error.into()),
+            Err(ReadError::Protocol) => {
+                self.connection.refuse(Refusal::Protocol)?;
+                Err(ExchangeError::Refused(Refusal::Protocol))
+            }
+            Err(ReadError::Grammar(expected)) => {
+                self.connection.refuse(Refusal::Grammar)?;
+                Err(ExchangeError::Grammar(expected))
+            }
+        }
+    }
+
+    /// What has been received but not consumed.
+    pub fn buffer(&self) -> &[u8] {
+        &self.input[self.unread.clone()]
+    }
+
+    /// Frees large buffers, and waits on the idle connection. Returns whether the peer sends more.
+    pub fn wait_for_more(&mut self, timeout: Duration) -> bool {
+        if self.input.len() > SMALL_BUFFER_BYTES {
+            self.input = vec![0; SMALL_BUFFER_BYTES];
+        } else {
+            self.input.resize(SMALL_BUFFER_BYTES, 0);
+        }
+        self.unread = 0..0;
+        self.connection.free_large_buffer();
+
+        let has_more = matches!(self.connection.socket.peek(timeout), Ok(Some(_)));
+        self.restart_limits();
+        has_more
+    }
+
+    /// Restarts the limits on time and length, for the next exchange or the next step of news.
+    pub fn restart_limits(&mut self) {
+        self.connection.begin_exchange();
+        self.begin_turn();
+    }
+
+    /// Restarts the limit on the length of the peer's turn.
+    pub fn begin_turn(&mut self) {
+        self.turn_bytes = 0;
+    }
+
+    /// Waits for a permit for one large record. Members and strangers have separate permits.
+    pub fn acquire_permit(&self, permits: &[Semaphore; 2]) -> io::Result<Permit> {
+        let [for_members, for_strangers] = permits;
+        let is_member = self.node.is_member(self.connection.peer.ip().to_canonical());
+        let semaphore = if is_member { for_members } else { for_strangers };
+
+        let timeout = self.connection.socket.deadline().saturating_duration_since(Instant::now());
+        let permit = semaphore.acquire_many(1, timeout);
+        permit.ok_or_else(|| io::Error::other("too many large records at a time"))
+    }
+
+    /// Replaces the input, all of which has been consumed, with the peer's next bytes.
+    fn receive(&mut self) -> io::Result<()> {
+        let was_full = self.unread.end == self.input.len();
+        if was_full {
+            self.input.resize(MAX_MESSAGE_BYTES.min(INPUT_GROWTH * self.input.len()), 0);
+        }
+        self.unread = 0..0;
+
+        if self.message_bytes >= LARGE_VALUE_BYTES && self.large_record.is_none() {
+            self.large_record = Some(self.acquire_permit(&self.node.memory.received_records)?);
+        }
+
+        let allowed_bytes = MAX_TURN_BYTES.saturating_sub(self.turn_bytes);
+        self.input.truncate(allowed_bytes);
+        if allowed_bytes == 0 {
+            return Err(turn_too_long());
+        }
+
+        let received = self.connection.receive(&mut self.input)?;
+        self.message_bytes += received;
+        self.turn_bytes += received;
+        // An encrypted message arrives as a whole, however short the buffer is.
+        if received > allowed_bytes {
+            return Err(turn_too_long());
+        }
+
+        self.unread = 0..received;
+        Ok(())
+    }
+}
+
+fn turn_too_long() -> io::Error {
+    let reason = format!("the peer's turn is longer than {MAX_TURN_BYTES} bytes");
+    io::Error::new(ErrorKind::InvalidData, reason)
+}
+
+impl Read for TurnReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.fill_buf()?.read(buffer)?;
+        self.consume(length);
+        Ok(length)
+    }
+}
+
+impl BufRead for TurnReader<'_> {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        if self.unread.is_empty() {
+            self.receive()?;
+        }
+        Ok(self.buffer())
+    }
+
+    fn consume(&mut self, bytes: usize) {
+        self.unread.start += bytes;
+    }
+}
