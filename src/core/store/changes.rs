@@ -1,4 +1,7 @@
-//! The log of recently changed keys, for blocking queries and feeds.
+//! The log of recently changed keys, for *watchers*: blocking queries and feeds.
+//!
+//! A watcher takes the number of changes so far, reads the map, and later asks for the changes
+//! since that number. So it misses nothing that happens between the two steps.
 
 use std::collections::VecDeque;
 
@@ -12,11 +15,11 @@ const MAX_CHANGED_BYTES: usize = 256 * 1024;
 /// What has happened to a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// It was written or deleted.
+    /// The key was written or deleted.
     Changed,
-    /// It was written again with the same value.
+    /// The key was written again with the same value.
     Rewritten,
-    /// Its value has expired.
+    /// The key's value has expired.
     Expired,
 }
 
@@ -27,43 +30,47 @@ pub struct Change {
     pub kind: Kind,
 }
 
-/// A filter for changes.
+/// The changes that a watcher is interested in.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Scope {
+    /// Only keys that start with this text.
     pub prefix: String,
     /// Whether to skip writes that leave the value unchanged.
     pub changed_only: bool,
 }
 
 impl Scope {
+    // RENAME has includes
     pub fn has(&self, change: &Change) -> bool {
-        let is_wanted = !self.changed_only || change.kind != Kind::Rewritten;
-        is_wanted && change.key.starts_with(&*self.prefix)
+        let is_skipped = self.changed_only && change.kind == Kind::Rewritten;
+        !is_skipped && change.key.starts_with(&*self.prefix)
     }
 }
 
 /// Counts changes, and keeps the keys of the latest ones while somebody watches.
-///
-/// A watcher takes the count, reads the map, and later asks for the changes since that count. So it
-/// misses nothing that happens between the two steps.
 #[derive(Default)]
 pub struct Changes {
     count: u64,
     is_watched: bool,
     /// Oldest first.
     latest: VecDeque<Change>,
-    bytes: usize,
+    /// The length of all keys in `latest`.
+    key_bytes: usize,
 }
 
 impl Changes {
     pub fn note(&mut self, key: &str, kind: Kind) {
         self.count += 1;
-        if self.is_watched {
-            self.bytes += key.len();
-            self.latest.push_back(Change { key: key.into(), kind });
-            while self.latest.len() > MAX_CHANGES || self.bytes > MAX_CHANGED_BYTES {
-                self.bytes -= self.latest.pop_front().map_or(0, |change| change.key.len());
-            }
+        if !self.is_watched {
+            return;
+        }
+
+        self.key_bytes += key.len();
+        self.latest.push_back(Change { key: key.into(), kind });
+
+        while self.latest.len() > MAX_CHANGES || self.key_bytes > MAX_CHANGED_BYTES {
+            let Some(dropped) = self.latest.pop_front() else { break };
+            self.key_bytes -= dropped.key.len();
         }
     }
 
@@ -73,7 +80,7 @@ impl Changes {
         self.count
     }
 
-    /// Stops keeping changed keys: while nobody watches, writes pay nothing for it.
+    /// Stops keeping changed keys, so that writes cost nothing extra while nobody watches.
     pub fn unwatch(&mut self) {
         *self = Self { count: self.count, ..Self::default() };
     }
@@ -86,18 +93,20 @@ impl Changes {
         self.count
     }
 
-    /// Whether the log can take half its capacity again before it drops a change after `count`.
-    pub fn has_headroom(&self, count: u64) -> bool {
+    /// Whether a watcher that has seen `seen` changes is far from losing any: the log can take half
+    /// its capacity again before it drops a change that the watcher has yet to see.
+    pub fn has_headroom(&self, seen: u64) -> bool {
         let is_half_empty =
-            self.latest.len() <= MAX_CHANGES / 2 && self.bytes <= MAX_CHANGED_BYTES / 2;
-        is_half_empty || self.count.saturating_sub(count) <= self.latest.len() as u64 / 2
+            self.latest.len() <= MAX_CHANGES / 2 && self.key_bytes <= MAX_CHANGED_BYTES / 2;
+        let unseen = self.count.saturating_sub(seen);
+        is_half_empty || unseen <= self.latest.len() as u64 / 2
     }
 
-    /// The changes after the first `count` of them; `None` if some are no longer kept.
-    pub fn since(&self, count: u64) -> Option<impl Iterator<Item = &Change>> {
-        let number = usize::try_from(self.count.checked_sub(count)?).ok()?;
-        let known = self.latest.len().checked_sub(number)?;
-        Some(self.latest.range(known..))
+    /// The changes after the first `seen` of them; `None` if some are no longer kept.
+    pub fn since(&self, seen: u64) -> Option<impl Iterator<Item = &Change>> {
+        let unseen = usize::try_from(self.count.checked_sub(seen)?).ok()?;
+        let first_unseen = self.latest.len().checked_sub(unseen)?;
+        Some(self.latest.range(first_unseen..))
     }
 }
 
@@ -110,11 +119,12 @@ mod tests {
     }
 
     #[test]
-    fn what_changed_since_is_told_while_it_is_watched() {
+    fn changed_keys_are_kept_only_while_somebody_watches() {
         let mut changes = Changes::default();
         changes.note("before", Kind::Changed);
         assert_eq!(since(&changes, 1), Some(vec![]));
         assert_eq!(since(&changes, 0), None, "nobody watched");
+
         assert_eq!(changes.watch(), 1);
         changes.note("a", Kind::Changed);
         changes.note("b", Kind::Changed);
@@ -122,6 +132,7 @@ mod tests {
         assert_eq!(since(&changes, 2), Some(vec!["b"]));
         assert_eq!(since(&changes, 3), Some(vec![]));
         assert_eq!(since(&changes, 4), None, "that is yet to come");
+
         changes.unwatch();
         changes.note("c", Kind::Changed);
         assert_eq!(since(&changes, 3), None);
@@ -129,34 +140,48 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_was_rewritten_is_told_to_those_who_want_it() {
+    fn a_scope_selects_by_prefix_and_may_skip_rewrites() {
         let change = |key: &str, kind| Change { key: key.into(), kind };
-        for (changed_only, wanted) in [(false, [true, true, true]), (true, [true, false, true])] {
+        for changed_only in [false, true] {
             let scope = Scope { prefix: "a/".into(), changed_only };
-            let told = [Kind::Changed, Kind::Rewritten, Kind::Expired]
-                .map(|kind| scope.has(&change("a/1", kind)));
-            assert_eq!(told, wanted);
+
+            assert!(scope.has(&change("a/1", Kind::Changed)));
+            assert!(scope.has(&change("a/1", Kind::Expired)));
+            assert_eq!(scope.has(&change("a/1", Kind::Rewritten)), !changed_only);
             assert!(!scope.has(&change("b/1", Kind::Changed)));
         }
     }
 
     #[test]
-    fn too_many_changes_are_said_to_be_too_many() {
+    fn the_number_of_kept_changes_is_limited() {
         let mut changes = Changes::default();
-        let _ = changes.watch();
+        changes.watch();
         for number in 0..=MAX_CHANGES {
             changes.note(&number.to_string(), Kind::Changed);
         }
+
         assert_eq!(since(&changes, 0), None);
-        let mut long = Changes::default();
-        let _ = long.watch();
-        (0..5).for_each(|_| long.note(&"k".repeat(MAX_CHANGED_BYTES / 4), Kind::Changed));
-        assert_eq!(since(&long, 1).map(|keys| keys.len()), Some(4), "in bytes too");
-        assert_eq!(since(&long, 0), None);
-        assert_eq!(since(&changes, 1).map(|keys| (keys.len(), keys[0])), Some((MAX_CHANGES, "1")));
-        let count = changes.count();
-        assert!(changes.has_headroom(count - MAX_CHANGES as u64 / 2));
-        assert!(!changes.has_headroom(count - MAX_CHANGES as u64 / 2 - 1));
-        assert!(long.has_headroom(3) && !long.has_headroom(1), "four of five are kept");
+        let kept = since(&changes, 1).unwrap();
+        assert_eq!(kept.len(), MAX_CHANGES);
+        assert_eq!(kept[0], "1");
+
+        let half_behind = changes.count() - MAX_CHANGES as u64 / 2;
+        assert!(changes.has_headroom(half_behind));
+        assert!(!changes.has_headroom(half_behind - 1));
+    }
+
+    #[test]
+    fn the_bytes_of_kept_changes_are_limited() {
+        let mut changes = Changes::default();
+        changes.watch();
+        for _ in 0..5 {
+            changes.note(&"k".repeat(MAX_CHANGED_BYTES / 4), Kind::Changed);
+        }
+
+        assert_eq!(since(&changes, 0), None);
+        assert_eq!(since(&changes, 1).unwrap().len(), 4);
+
+        assert!(changes.has_headroom(3));
+        assert!(!changes.has_headroom(1));
     }
 }

@@ -1,17 +1,20 @@
-//! When entries are moved, so that the memory of former ones can be given back.
+//! Decides when a shard is *compacted*: its entries are copied to new allocations, so that the
+//! allocator can give the memory of removed entries back.
 //!
-//! The allocator keeps entries of about one size together in blocks, and frees a block only when all
-//! of it is unused. If a few keys outlive their neighbours, they pin many times their size, and no
-//! value of another size can use it. Copying them fills the gaps in some blocks and empties the rest.
+//! The allocator keeps entries of about one size together in blocks, and frees a block only when
+//! all of it is unused. If a few keys outlive their neighbours, they pin many times their size, and
+//! no value of another size can use that memory. Copying them fills the gaps in some blocks and
+//! empties the rest.
 
 use super::shards::SHARDS;
 
-/// All shards have had their turn when this part of the quota has been freed. So gaps stay small
-/// beside the quota, and a freed byte costs at most this many copied ones.
+/// How often each shard is compacted while a whole quota's worth of memory is freed. So the gaps
+/// stay below an eighth of the quota, and a freed byte costs at most eight copied bytes.
 const ROUNDS_PER_QUOTA: u64 = 8;
 
 /// Takes the shards in turn, at the pace at which memory is freed.
 pub struct Compaction {
+    /// How many freed bytes make the next shard due.
     bytes_per_shard: u64,
     /// Freed bytes for which no shard has been compacted yet.
     freed_bytes: u64,
@@ -24,16 +27,21 @@ impl Compaction {
         Self { bytes_per_shard, freed_bytes: 0, last_shard: 0 }
     }
 
-    /// Records that an entry has changed its size, or is gone. One that keeps its size leaves a gap
-    /// that the next such write fills.
+    /// Records that an entry has changed its size, or is gone. A value that is replaced by one of
+    /// the same size does not count, since the next write of that size fills the gap.
     pub fn note_resized(&mut self, old_bytes: usize, new_bytes: usize) {
-        let round_bytes = self.bytes_per_shard * SHARDS as u64;
-        self.freed_bytes += (old_bytes.abs_diff(new_bytes) as u64).min(round_bytes);
+        let freed_bytes = old_bytes.abs_diff(new_bytes) as u64;
+        let one_round_bytes = self.bytes_per_shard * SHARDS as u64;
+        self.freed_bytes += freed_bytes.min(one_round_bytes);
     }
 
     /// The next shard to compact, if one is due.
-    pub fn next_due(&mut self) -> Option<usize> {
-        self.freed_bytes = self.freed_bytes.checked_sub(self.bytes_per_shard)?;
+    pub fn take_due_shard(&mut self) -> Option<usize> {
+        if self.freed_bytes < self.bytes_per_shard {
+            return None;
+        }
+
+        self.freed_bytes -= self.bytes_per_shard;
         self.last_shard = (self.last_shard + 1) % SHARDS;
         Some(self.last_shard)
     }
@@ -46,12 +54,13 @@ mod tests {
 
     const QUOTA: usize = 1 << 20;
 
+    /// The shards that are due after entries have changed from one size to another.
     fn due_after(changes: &[(usize, usize)]) -> Vec<usize> {
         let mut compaction = Compaction::new(QUOTA as u64);
         for &(old_bytes, new_bytes) in changes {
             compaction.note_resized(old_bytes, new_bytes);
         }
-        std::iter::from_fn(|| compaction.next_due()).collect()
+        std::iter::from_fn(|| compaction.take_due_shard()).collect()
     }
 
     #[test]

@@ -20,10 +20,11 @@ pub const MAX_DEFAULTS_BYTES: usize = 1024 * 1024;
 pub enum NoRoom {
     /// There are [`MAX_DEFAULTS`] already.
     TooMany,
-    /// It would exceed [`MAX_DEFAULTS_BYTES`].
+    /// The default would exceed [`MAX_DEFAULTS_BYTES`].
     TooLarge,
 }
 
+/// All defaults of one node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Defaults {
     /// Sorted by key.
@@ -34,20 +35,24 @@ pub struct Defaults {
 }
 
 impl Defaults {
-    /// Adds a default for a key that has none yet.
+    /// Adds a default. If the key has one already, the earlier one stays.
     pub fn insert(&mut self, key: &str, value: Vec<u8>) -> Result<(), NoRoom> {
         if self.entries.len() == MAX_DEFAULTS {
             return Err(NoRoom::TooMany);
         }
+
         let bytes = key.len() + value.len();
         if bytes > self.room() {
             return Err(NoRoom::TooLarge);
         }
-        let Err(index) = self.index(key) else { return Ok(()) };
+
+        let Err(index) = self.binary_search(key) else { return Ok(()) };
+
+        // The version is dated 1970, with 48 bits of the hash as its fraction and its writer.
         let hash = content_hash(key, &value);
         let version = Version::new(0, (hash >> 32) as u16, hash as u32);
-        let entry = Entry::default_value(key, version, value);
-        self.entries.insert(index, entry);
+
+        self.entries.insert(index, Entry::default_value(key, version, value));
         self.bytes += bytes;
         self.digest ^= hash;
         Ok(())
@@ -59,19 +64,20 @@ impl Defaults {
     }
 
     pub fn get(&self, key: &str) -> Option<&Entry> {
-        self.index(key).ok().map(|index| &self.entries[index])
+        self.binary_search(key).ok().map(|index| &self.entries[index])
     }
 
-    /// All of them, in the order of their keys.
+    /// All defaults, in the order of their keys.
     pub fn sorted(&self) -> &[Entry] {
         &self.entries
     }
 
-    /// The keys whose defaults differ between the two.
+    /// The keys that have a default in only one of the two sets, or different defaults.
     pub fn differences<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a str> {
-        let gone = self.entries.iter().filter(|entry| other.get(entry.key()).is_none());
-        let new = other.entries.iter().filter(|&entry| self.get(entry.key()) != Some(entry));
-        gone.chain(new).map(Entry::key)
+        let removed = self.entries.iter().filter(|entry| other.get(entry.key()).is_none());
+        let added_or_changed =
+            other.entries.iter().filter(|&entry| self.get(entry.key()) != Some(entry));
+        removed.chain(added_or_changed).map(Entry::key)
     }
 
     pub fn count(&self) -> usize {
@@ -88,21 +94,21 @@ impl Defaults {
         self.digest
     }
 
-    fn index(&self, key: &str) -> Result<usize, usize> {
+    fn binary_search(&self, key: &str) -> Result<usize, usize> {
         self.entries.binary_search_by_key(&key.as_bytes(), Entry::key_bytes)
     }
 }
 
 /// Must not change between releases, since digests are compared across them.
 fn content_hash(key: &str, value: &[u8]) -> u64 {
-    SipHasher13::new_with_keys(key_hash(key), 0x6465_6661_756c_7473).hash(value)
+    const SECOND_KEY: u64 = u64::from_be_bytes(*b"defaults");
+    SipHasher13::new_with_keys(key_hash(key), SECOND_KEY).hash(value)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::store::map::{Limits, Put, Store};
-    use crate::core::store::shards::SHARDS;
+    use crate::core::store::{Limits, Put, SHARDS, Store};
 
     const WALL_MS: u64 = 1_700_000_000_000;
 
@@ -118,9 +124,17 @@ mod tests {
         Store::new(7, 1, Limits { max_store_bytes: 10_000, tombstone_ttl_ms: 1_000_000 })
     }
 
-    fn listed(store: &mut Store) -> Vec<(String, bool)> {
-        let values = store.in_order().values("", None, WALL_MS);
-        values.map(|entry| (entry.key().to_owned(), entry.is_default())).collect()
+    /// The keys that a list shows, with a note on those that are defaults.
+    fn listed(store: &mut Store) -> Vec<String> {
+        let describe = |entry: &Entry| {
+            let note = if entry.is_default() { " (default)" } else { "" };
+            format!("{}{note}", entry.key())
+        };
+        store.in_order().values("", None, WALL_MS).map(describe).collect()
+    }
+
+    fn changed_keys(store: &Store, seen: u64) -> Vec<String> {
+        store.changes.since(seen).unwrap().map(|change| change.key.to_string()).collect()
     }
 
     #[test]
@@ -128,14 +142,18 @@ mod tests {
         let mut store = store();
         store.set_defaults(defaults(&[("a", "default"), ("b", "other")]), WALL_MS);
         assert_eq!(store.get("a", WALL_MS), Some(&b"default"[..]));
-        assert!(!store.holds("a", WALL_MS) && store.find("a", WALL_MS).unwrap().is_default());
-        assert_eq!(listed(&mut store), [("a".into(), true), ("b".into(), true)]);
+        assert!(!store.holds("a", WALL_MS));
+        assert!(store.find("a", WALL_MS).unwrap().is_default());
+        assert_eq!(listed(&mut store), ["a (default)", "b (default)"]);
+
         assert!(matches!(store.put("a", b"v"[..].into(), None, WALL_MS), Put::Created(_)));
         assert_eq!(store.get("a", WALL_MS), Some(&b"v"[..]));
-        assert_eq!(listed(&mut store), [("a".into(), false), ("b".into(), true)]);
+        assert_eq!(listed(&mut store), ["a", "b (default)"]);
+
         assert!(store.delete("a", WALL_MS).is_some());
         assert_eq!(store.get("a", WALL_MS), Some(&b"default"[..]));
         assert!(store.delete("a", WALL_MS).is_none(), "there is nothing left to delete");
+
         let _ = store.put("a", b"v"[..].into(), Some(10), WALL_MS);
         assert_eq!(store.get("a", WALL_MS + 9), Some(&b"v"[..]));
         assert_eq!(store.get("a", WALL_MS + 10), Some(&b"default"[..]), "expired");
@@ -143,12 +161,13 @@ mod tests {
 
     #[test]
     fn defaults_are_no_part_of_the_map() {
-        let mut with = store();
-        let without = store();
-        with.set_defaults(defaults(&[("a", "1"), ("b", "2")]), WALL_MS);
-        assert_eq!(with.root(), without.root());
-        assert_eq!((with.bytes(), with.live(), with.revision()), (0, 0, 0));
-        assert!((0..SHARDS).all(|shard| with.entries(shard).next().is_none()));
+        let mut store = store();
+        let empty_root = store.root();
+        store.set_defaults(defaults(&[("a", "1"), ("b", "2")]), WALL_MS);
+
+        assert_eq!(store.root(), empty_root);
+        assert_eq!((store.bytes(), store.live(), store.revision()), (0, 0, 0));
+        assert!((0..SHARDS).all(|shard| store.entries(shard).next().is_none()));
     }
 
     #[test]
@@ -157,18 +176,12 @@ mod tests {
         store.set_defaults(defaults(&[("same", "1"), ("new", "1"), ("covered", "1")]), WALL_MS);
         let _ = store.put("covered", b"v"[..].into(), None, WALL_MS);
         let seen = store.changes.watch();
+
         store.set_defaults(defaults(&[("same", "1"), ("new", "2"), ("covered", "2")]), WALL_MS);
-        let noted = |store: &Store, seen| {
-            store
-                .changes
-                .since(seen)
-                .unwrap()
-                .map(|change| change.key.to_string())
-                .collect::<Vec<_>>()
-        };
-        assert_eq!(noted(&store, seen), ["new"]);
+        assert_eq!(changed_keys(&store, seen), ["new"]);
+
         store.set_defaults(Defaults::default(), WALL_MS);
-        let mut gone = noted(&store, seen + 1);
+        let mut gone = changed_keys(&store, seen + 1);
         gone.sort();
         assert_eq!(gone, ["new", "same"]);
     }
@@ -178,13 +191,16 @@ mod tests {
         let one = defaults(&[("a", "1"), ("b", "1"), ("c", "1")]);
         let other = defaults(&[("c", "2"), ("b", "1"), ("a", "1")]);
         let version = |defaults: &Defaults, key| defaults.get(key).unwrap().version;
+
         assert_eq!(version(&one, "a"), version(&other, "a"));
         assert_ne!(version(&one, "c"), version(&other, "c"));
         assert_ne!(version(&one, "a"), version(&one, "b"));
         assert!(version(&one, "a") < Version::new(1, 0, 0));
+
         assert_ne!(one.digest(), other.digest());
         assert_eq!(one.digest(), defaults(&[("c", "1"), ("a", "1"), ("b", "1")]).digest());
-        // Pinned: pods of two releases are compared by it.
+
+        // The digest must stay the same in all releases, since pods of two releases compare it.
         assert_eq!(format!("{:016x}", defaults(&[("a", "1")]).digest()), "bf2806c1c2ed3bbe");
     }
 
@@ -196,11 +212,13 @@ mod tests {
         }
         assert_eq!(many.insert("more", Vec::new()), Err(NoRoom::TooMany));
         assert_eq!(many.count(), MAX_DEFAULTS);
+
         let mut large = Defaults::default();
         let value = |bytes: usize| vec![0; bytes];
         assert_eq!(large.insert("key", value(MAX_DEFAULTS_BYTES - 2)), Err(NoRoom::TooLarge));
         assert_eq!(large.insert("key", value(MAX_DEFAULTS_BYTES - 3)), Ok(()));
-        assert_eq!((large.room(), large.bytes()), (0, MAX_DEFAULTS_BYTES));
+        assert_eq!(large.room(), 0);
+        assert_eq!(large.bytes(), MAX_DEFAULTS_BYTES);
         assert_eq!(large.insert("k", Vec::new()), Err(NoRoom::TooLarge));
     }
 }

@@ -1,24 +1,33 @@
-//! The values with the greatest versions, which the status page shows without reading the map.
+//! An index of the values with the greatest versions, so that the status page can show the latest
+//! writes without reading the whole map.
 
 use super::digest::Item;
 use super::entry::Entry;
 use super::shards::{Shard, shard_of};
 use super::version::Version;
 
-/// When there are this many, the older half is dropped. It is several times what the page shows, so that
-/// deletions seldom leave too few.
+/// When the index has this many values, its older half is dropped. The rest is still several times
+/// what the page shows, so that deletions seldom leave too few.
 const MAX_NEWEST: usize = 128;
 
+/// All values that are newer than `dropped_up_to`.
 #[derive(Default)]
 pub struct Newest {
     /// The oldest first.
     items: Vec<Item>,
-    /// Values up to this version may be missing.
-    dropped: Option<Version>,
+    dropped_up_to: Option<Version>,
+    /// How many entries all searches have read.
     visited: u64,
 }
 
 impl Newest {
+    /// The values, from the greatest version down.
+    pub fn values<'a>(&'a self, shards: &'a [Shard]) -> impl Iterator<Item = &'a Entry> {
+        self.items.iter().rev().filter_map(|&Item { hash, version }| {
+            shards[shard_of(hash)].with_hash(hash).find(|entry| entry.version == version)
+        })
+    }
+
     /// Follows the change of one key.
     pub fn note_change(&mut self, hash: u64, old: Option<&Entry>, new: Option<&Entry>) {
         if let Some(old) = old.filter(|old| self.belongs(old)) {
@@ -29,22 +38,17 @@ impl Newest {
         }
     }
 
-    /// The values, from the greatest version down.
-    pub fn values<'a>(&'a self, shards: &'a [Shard]) -> impl Iterator<Item = &'a Entry> {
-        self.items.iter().rev().filter_map(|&Item { hash, version }| {
-            shards[shard_of(hash)].with_hash(hash).find(|entry| entry.version == version)
-        })
-    }
-
-    /// Whether deletions have left fewer than `wanted`. If so, each shard has to be searched.
+    /// Begins a search if deletions have left fewer values than `wanted`, and returns whether it
+    /// did. Each shard must then be passed to [`Newest::search`].
     pub fn begin_search(&mut self, wanted: usize) -> bool {
         let has_too_few = self.items.len() < wanted;
         if has_too_few {
-            self.dropped = None;
+            self.dropped_up_to = None;
         }
         has_too_few
     }
 
+    /// Refills the index from one shard.
     pub fn search(&mut self, shard: &Shard) {
         for entry in shard.entries() {
             self.visited += 1;
@@ -59,27 +63,29 @@ impl Newest {
     }
 
     fn belongs(&self, entry: &Entry) -> bool {
-        !entry.is_tombstone() && Some(entry.version) > self.dropped
+        let is_new_enough = self.dropped_up_to.is_none_or(|dropped| entry.version > dropped);
+        is_new_enough && !entry.is_tombstone()
     }
 
     fn remove(&mut self, item: Item) {
-        if let Ok(index) = self.index(item) {
+        if let Ok(index) = self.binary_search(item) {
             self.items.remove(index);
         }
     }
 
     fn insert(&mut self, item: Item) {
-        let Err(index) = self.index(item) else { return };
+        let Err(index) = self.binary_search(item) else { return };
         self.items.insert(index, item);
 
         if self.items.len() == MAX_NEWEST {
-            let dropped = self.items[MAX_NEWEST / 2].version;
-            self.items.retain(|item| item.version > dropped);
-            self.dropped = Some(dropped);
+            let middle = self.items[MAX_NEWEST / 2].version;
+            self.items.retain(|item| item.version > middle);
+            self.dropped_up_to = Some(middle);
         }
     }
 
-    fn index(&self, item: Item) -> Result<usize, usize> {
-        self.items.binary_search_by_key(&(item.version, item.hash), |it| (it.version, it.hash))
+    fn binary_search(&self, item: Item) -> Result<usize, usize> {
+        let sort_key = |item: &Item| (item.version, item.hash);
+        self.items.binary_search_by_key(&sort_key(&item), sort_key)
     }
 }

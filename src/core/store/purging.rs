@@ -1,139 +1,189 @@
-//! Which entries leave the store, and when: on time, later if peers may lack a deletion, or early for room.
+//! Turns expired values into tombstones, and *purges* tombstones: removes them for good.
+//!
+//! A tombstone is normally purged when its [countdowns](super::countdown) have ended. It stays
+//! longer while the node is [out of touch](super::touch) with its peers. If it is kept only as a
+//! precaution, it leaves earlier when a write needs the room.
 
-use super::entry::Entry;
-use super::expiry::{Countdown, Touch, countdowns};
-use super::map::{MAX_PURGED_AT_ONCE, Store};
-use super::version::Version;
+use super::countdown::{Countdown, Wait, countdowns};
+use super::entry::{Entry, EntryState};
+use super::expiry::Queued;
+use super::isolation::Checkpoint;
+use super::map::Store;
 
+/// The most entries that one call expires or purges: it bounds how long the lock is held.
+pub const MAX_PURGED_AT_ONCE: usize = 1_000;
+
+/// How long one encounter with an older release makes a cluster age tombstones in the old way.
+const LEGACY_AGEING_MS: u64 = 60_000;
+
+/// Purging on time.
 impl Store {
-    /// Turns expired values into tombstones and purges old tombstones, at most
+    /// Turns expired values into tombstones and purges the tombstones that are due, at most
     /// [`MAX_PURGED_AT_ONCE`] together; returns how many.
     pub fn purge_expired(&mut self, wall_ms: u64) -> usize {
-        let kinds = Countdown::running(self.is_out_of_touch(wall_ms));
-        self.purge_due(kinds, self.peer_clocks.purge_horizon_ms(wall_ms))
-    }
-
-    /// Follows the writer of a journal to a time that it knew to be right.
-    pub(crate) fn replay_purges(&mut self, now_ms: u64, was_out_of_touch: bool) {
-        while self.purge_due(Countdown::running(was_out_of_touch), now_ms) > 0 {}
-        self.reclaim(0, self.limits.max_store_bytes);
-    }
-
-    fn purge_due(&mut self, kinds: &[Countdown], now_ms: u64) -> usize {
-        self.purged_at_ms = now_ms;
-        (0..MAX_PURGED_AT_ONCE).map_while(|_| self.end_next_due(kinds, now_ms)).sum()
-    }
-
-    /// Ends the next countdown of these kinds, if it is due; returns how many entries changed.
-    fn end_next_due(&mut self, kinds: &[Countdown], now_ms: u64) -> Option<usize> {
-        let (end_ms, kind) = self.expiry_queue.next(kinds, now_ms)?;
-        if end_ms <= now_ms { self.end_countdown(kind, now_ms) } else { None }
-    }
-
-    /// The values that have expired, and are not tombstones yet.
-    pub(super) fn unpurged_values(&self, wall_ms: u64) -> impl Iterator<Item = &Entry> {
-        self.expiry_queue.ended_values(self.cluster_time_ms(wall_ms)).flat_map(
-            |(expires_ms, hash)| {
-                self.with_hash(hash).filter(move |entry| entry.expires_ms() == Some(expires_ms))
-            },
-        )
+        let waits = Wait::that_may_end(self.is_out_of_touch(wall_ms));
+        self.purge_due(waits, self.peer_clocks.purge_horizon_ms(wall_ms))
     }
 
     /// The time until [`Store::purge_expired`] next has work.
     pub fn next_expiry_in_ms(&self, wall_ms: u64) -> Option<u64> {
-        let now_ms = self.peer_clocks.purge_horizon_ms(wall_ms);
-        let next =
-            self.expiry_queue.next(Countdown::running(self.is_out_of_touch(wall_ms)), now_ms);
-        next.map(|(end_ms, _)| end_ms.saturating_sub(now_ms))
+        let waits = Wait::that_may_end(self.is_out_of_touch(wall_ms));
+        let horizon_ms = self.peer_clocks.purge_horizon_ms(wall_ms);
+
+        let next = self.expiry_queue.next_to_end(waits, horizon_ms)?;
+        let end_ms = self.expiry_queue.end_ms(next.countdown, horizon_ms);
+        Some(end_ms.saturating_sub(horizon_ms))
     }
 
-    /// Whether the tombstones that are due are kept, since no peer may have had them. A full node needs the room.
-    pub(crate) fn is_out_of_touch(&self, wall_ms: u64) -> bool {
-        matches!(self.touch, Touch::Until(age_ms) if age_ms < self.uptime_ms(wall_ms))
-            && !self.is_full()
+    /// The values that have expired, but have not been turned into tombstones yet.
+    pub(super) fn unpurged_values(&self, wall_ms: u64) -> impl Iterator<Item = &Entry> {
+        let expired = self.expiry_queue.expired_values(self.cluster_time_ms(wall_ms));
+        expired.flat_map(|(expires_ms, hash)| {
+            let state = EntryState::Expiring { expires_ms };
+            self.with_hash(hash).filter(move |entry| entry.state() == state)
+        })
     }
 
-    /// Records an exchange, whoever opened it, after which a peer has all our tombstones to pass on.
-    pub fn was_in_touch(&mut self, began_at_age_ms: u64) {
-        let until_ms = began_at_age_ms.saturating_add(self.limits.tombstone_ttl_ms / 2);
-        self.touch = match self.touch {
-            Touch::Until(before_ms) => Touch::Until(before_ms.max(until_ms)),
-            Touch::Alone => Touch::Until(until_ms),
-        };
-    }
+    /// Ends a batch of the countdowns that are over by `horizon_ms`; returns how many entries
+    /// changed.
+    pub(super) fn purge_due(&mut self, waits: &[Wait], horizon_ms: u64) -> usize {
+        self.last_purge_horizon_ms = horizon_ms;
 
-    /// Records an exchange that would count as well, if its last records were known to have arrived. It does
-    /// once another one has ended.
-    pub fn has_offered_all(&mut self, began_at_age_ms: u64) {
-        if let Some(previous_ms) = self.offered_at_age_ms.replace(began_at_age_ms) {
-            self.was_in_touch(previous_ms);
+        let mut changed = 0;
+        for _ in 0..MAX_PURGED_AT_ONCE {
+            let Some(due) = self.expiry_queue.next_due(waits, horizon_ms) else { break };
+            changed += self.end_countdown(due, horizon_ms);
         }
+        changed
     }
 
-    /// There is no other pod, so tombstones wait for nobody.
-    pub fn note_alone(&mut self) {
-        self.touch = Touch::Alone;
-        self.expiry_queue.confirmed_before_ms = u64::MAX;
-    }
+    /// Takes a countdown off the queue. Each entry that waited for it starts its next countdown or,
+    /// if it has none left, expires or is purged. Returns how many expired or were purged.
+    fn end_countdown(&mut self, Queued { countdown, hash }: Queued, now_ms: u64) -> usize {
+        self.expiry_queue.remove(countdown, hash);
 
-    /// Whether tombstones wait for [`Store::confirmed_by_all`], or are about to.
-    pub fn awaits_confirmation(&self) -> bool {
-        self.first_precaution().is_some()
-    }
-
-    /// The first kind of countdown that keeps an ephemeral tombstone beyond its value's time.
-    fn first_precaution(&self) -> Option<Countdown> {
-        [Countdown::Grace, Countdown::Confirmation]
-            .into_iter()
-            .find(|&kind| self.expiry_queue.first(kind).is_some())
-    }
-
-    /// Records that every listed peer has had everything up to this revision.
-    pub fn confirmed_by_all(&mut self, revision: u64) {
-        let oldest_ms = |oldest: Option<Version>| oldest.map_or(u64::MAX, Version::ms);
-        let checkpoint = self.checkpoints.at(revision);
-        self.expiry_queue.confirmed_before_ms =
-            checkpoint.map_or(0, |it| oldest_ms(it.oldest_since));
-    }
-
-    /// Purges the tombstones that are kept only as a precaution, until `needed` more bytes fit below
-    /// `limit`: they never block a write. Returns whether it freed anything.
-    pub(super) fn reclaim(&mut self, needed: u64, limit: u64) -> bool {
-        let before = self.bytes;
-        while self.bytes + needed > limit && self.reclaim_one().is_some() {}
-        self.bytes < before
-    }
-
-    fn reclaim_one(&mut self) -> Option<usize> {
-        match self.first_precaution() {
-            Some(kind) => self.end_countdown(kind, u64::MAX),
-            None => {
-                self.end_next_due(&[Countdown::FromWrite, Countdown::FromExpiry], self.purged_at_ms)
-            }
-        }
-    }
-
-    /// Ends the oldest countdown of one kind, if there is one; returns how many entries changed.
-    fn end_countdown(&mut self, kind: Countdown, now_ms: u64) -> Option<usize> {
-        let (due, hash) = self.expiry_queue.first(kind)?;
-        self.expiry_queue.remove(due, hash);
-        let is_due = |entry: &&Entry| countdowns(entry).any(|it| it == due);
-        let keys: Vec<Box<str>> =
-            self.with_hash(hash).filter(is_due).map(|it| it.key().into()).collect();
+        // There are several keys only if their hashes collide.
+        let keys: Vec<Box<str>> = self
+            .with_hash(hash)
+            .filter(|entry| countdowns(entry).any(|own| own == countdown))
+            .map(|entry| entry.key().into())
+            .collect();
 
         let mut changed = 0;
         for key in keys {
-            let entry = self.entry(&key)?;
+            let Some(entry) = self.entry(&key) else { continue };
             if let Some(next) = self.expiry_queue.pending(entry, now_ms) {
                 self.expiry_queue.insert(next, hash);
                 continue;
             }
-            match entry.expires_ms() {
-                Some(ms) => drop(self.replace(hash, entry.expired_at(ms), now_ms)),
-                None => self.purge(&key),
+
+            if let EntryState::Expiring { expires_ms } = entry.state() {
+                self.replace(hash, entry.expired_at(expires_ms), now_ms);
+            } else {
+                self.purge(&key);
             }
             changed += 1;
         }
-        Some(changed)
+        changed
+    }
+}
+
+/// Purging early, to make room.
+impl Store {
+    /// Purges tombstones that are kept only as a precaution until `needed` more bytes fit below
+    /// `limit`, so that they never block a write. Returns whether it freed anything.
+    pub(super) fn reclaim(&mut self, needed: u64, limit: u64) -> bool {
+        let bytes_before = self.bytes;
+        let horizon_ms = self.last_purge_horizon_ms;
+        let ttl_waits = [Wait::TtlFromWrite, Wait::TtlFromExpiry];
+
+        while self.bytes + needed > limit {
+            if let Some(ephemeral) = self.oldest_ephemeral_precaution() {
+                // At the greatest possible time, all its further countdowns are over as well.
+                self.end_countdown(ephemeral, u64::MAX);
+            } else if let Some(overdue) = self.expiry_queue.next_due(&ttl_waits, horizon_ms) {
+                self.end_countdown(overdue, horizon_ms);
+            } else {
+                break;
+            }
+        }
+        self.bytes < bytes_before
+    }
+
+    /// The oldest countdown that keeps an ephemeral tombstone beyond the expiry of its value.
+    fn oldest_ephemeral_precaution(&self) -> Option<Queued> {
+        let queue = &self.expiry_queue;
+        queue.oldest(Wait::Grace).or_else(|| queue.oldest(Wait::Confirmation))
+    }
+}
+
+/// Purging late, while peers may lack a deletion.
+impl Store {
+    /// Whether tombstones that are due are kept, because no peer may have received them. A full
+    /// node purges them anyway, since it needs the room.
+    pub(crate) fn is_out_of_touch(&self, wall_ms: u64) -> bool {
+        self.touch.is_lost(self.uptime_ms(wall_ms)) && !self.is_full()
+    }
+
+    /// Records an exchange, whoever opened it, after which the peer has all our tombstones.
+    // RENAME was_in_touch record_all_delivered
+    pub fn was_in_touch(&mut self, began_at_uptime_ms: u64) {
+        self.touch.record_delivery(began_at_uptime_ms);
+    }
+
+    /// Records an exchange in which we sent all our tombstones, but cannot know that they arrived.
+    // RENAME has_offered_all record_all_offered
+    pub fn has_offered_all(&mut self, began_at_uptime_ms: u64) {
+        self.touch.record_offer(began_at_uptime_ms);
+    }
+
+    /// Records that there is no other pod, so tombstones wait for nobody.
+    pub fn note_alone(&mut self) {
+        self.touch.set_alone();
+        self.expiry_queue.confirmed_before_ms = u64::MAX;
+    }
+
+    /// Whether any ephemeral tombstone waits for the peers' confirmation, or may be about to.
+    pub fn awaits_confirmation(&self) -> bool {
+        self.oldest_ephemeral_precaution().is_some()
+    }
+
+    /// Records that every listed peer has had everything up to this revision.
+    // RENAME confirmed_by_all record_confirmed_by_all
+    pub fn confirmed_by_all(&mut self, revision: u64) {
+        self.expiry_queue.confirmed_before_ms = match self.checkpoints.at(revision) {
+            // Only the entries that are older than everything stored since are certainly confirmed.
+            Some(Checkpoint { oldest_since: Some(oldest), .. }) => oldest.ms(),
+            // Nothing was stored since, so all entries are confirmed.
+            Some(Checkpoint { oldest_since: None, .. }) => u64::MAX,
+            None => 0,
+        };
+    }
+}
+
+/// Purging in step with peers that have another setting or an older release. If we purged at other
+/// times than a peer, the same tombstones would be sent again in every exchange.
+impl Store {
+    /// Adopts a peer's tombstone TTL if it is longer than ours.
+    pub fn keep_tombstones_like_peer(&mut self, ttl_ms: u64, wall_ms: u64) {
+        self.expiry_queue.keep_tombstones_like_peer(ttl_ms, self.cluster_time_ms(wall_ms));
+    }
+
+    /// Whether an older release would have purged this entry by now. Those releases count a
+    /// tombstone's age from its version, and not from the expiry of its value.
+    pub fn outlives_legacy(&self, entry: &Entry, wall_ms: u64) -> bool {
+        let pending = self.expiry_queue.pending(entry, self.cluster_time_ms(wall_ms));
+        matches!(pending, Some(Countdown { wait: Wait::TtlFromExpiry, .. }))
+    }
+
+    /// Ages tombstones as older releases do, until `until_ms` but for a minute at most.
+    pub fn age_like_legacy(&mut self, until_ms: u64, wall_ms: u64) {
+        let limit_ms = self.cluster_time_ms(wall_ms).saturating_add(LEGACY_AGEING_MS);
+        self.expiry_queue.legacy_until_ms = until_ms.max(self.legacy_until_ms()).min(limit_ms);
+    }
+
+    /// When [`Store::age_like_legacy`] ends.
+    pub fn legacy_until_ms(&self) -> u64 {
+        self.expiry_queue.legacy_until_ms
     }
 }

@@ -1,64 +1,84 @@
-//! The store's side of saving: the walk over the entries that are marked as unsaved.
+//! The store's side of saving: a walk over the entries that are marked as
+//! [unsaved](super::unsaved), in short steps between which the store can be unlocked.
 
 use super::entry::Entry;
 use super::map::Store;
 use super::shards::{Cursor, SHARDS};
-use super::unsaved::{NOT_ON_DISK_BYTES, Urgency, marked_bytes};
+use super::unsaved::{NOT_ON_DISK_BYTES, Urgency, unsaved_bytes};
 
-/// A position in the walk over all marked entries.
+/// A position in the walk over all unsaved entries.
 #[derive(Default)]
 pub struct UnsavedCursor {
     shard: usize,
-    /// Set once the shard's own mark has been taken.
+    /// The position within that shard; `None` until the walk has entered it.
     within: Option<Cursor>,
 }
 
 impl Store {
     /// About how long a snapshot would be.
     pub fn disk_bytes(&self) -> u64 {
-        self.bytes - NOT_ON_DISK_BYTES * self.root().count as u64
+        self.bytes - NOT_ON_DISK_BYTES * self.root.count as u64
     }
 
+    /// How soon the store should be saved.
     pub fn urgency(&self) -> Urgency {
-        let has_more_proof = self.seen_revisions.has_changed || self.receipts.has_changed;
-        let is_unsaved = self.unsaved.is_tracked && has_more_proof;
-        self.unsaved.urgency.max(if is_unsaved { Urgency::Eventually } else { Urgency::Never })
+        if self.unsaved.is_tracked && self.has_unsaved_proof() {
+            self.unsaved.urgency.max(Urgency::Eventually)
+        } else {
+            self.unsaved.urgency
+        }
     }
 
-    /// Begins a walk that meets every entry which is marked now, unless it is purged before.
+    /// Begins a walk that meets every entry which is unsaved now, unless the entry is purged first.
     pub fn begin_saving(&mut self) -> UnsavedCursor {
-        // A lost entry stays urgent until it has been taken.
+        // The walk cannot save the loss of an entry, so that stays urgent.
         self.unsaved.urgency =
             if self.unsaved.has_lost_entry { Urgency::Soon } else { Urgency::Never };
-        self.seen_revisions.has_changed = false;
-        self.receipts.has_changed = false;
+        self.mark_proof_saved();
         UnsavedCursor::default()
     }
 
-    /// Unmarks and visits entries of one shard, for as long as `visit` returns true. Returns whether the
-    /// walk goes on.
+    /// Takes one step of the walk: visits unsaved entries of one shard and marks them as saved,
+    /// until `visit` returns false. Returns whether another step is needed.
     pub fn take_unsaved(
         &mut self,
         cursor: &mut UnsavedCursor,
         visit: &mut dyn FnMut(&Entry) -> bool,
     ) -> bool {
         if cursor.within.is_none() {
-            let marked = (cursor.shard..SHARDS).find(|&shard| self.unsaved.shards[shard]);
-            let Some(shard) = marked else { return false };
-            self.unsaved.shards[shard] = false;
+            let marked_shards = &mut self.unsaved.marked_shards;
+            let Some(shard) = (cursor.shard..SHARDS).find(|&shard| marked_shards[shard]) else {
+                return false;
+            };
+
+            // Unmarked on entering, so that a change behind the cursor marks the shard again.
+            marked_shards[shard] = false;
             cursor.shard = shard;
         }
 
         let within = cursor.within.get_or_insert_default();
         while let Some(entry) = self.shards[cursor.shard].next_unsaved(within) {
-            self.unsaved.bytes -= marked_bytes(entry);
+            self.unsaved.bytes -= unsaved_bytes(entry);
             entry.set_unsaved(false);
-            if !visit(entry) {
+
+            let wants_more = visit(entry);
+            if !wants_more {
                 return true;
             }
         }
 
         *cursor = UnsavedCursor { shard: cursor.shard + 1, within: None };
         true
+    }
+
+    /// Whether we have learned more about who has had which entries; see
+    /// [`isolation`](super::isolation).
+    fn has_unsaved_proof(&self) -> bool {
+        self.seen_revisions.is_unsaved || self.receipts.is_unsaved
+    }
+
+    pub(super) fn mark_proof_saved(&mut self) {
+        self.seen_revisions.is_unsaved = false;
+        self.receipts.is_unsaved = false;
     }
 }

@@ -1,7 +1,13 @@
-//! The shards of a store: hash tables, each with its digest.
+//! The hash tables that hold a store's entries.
+//!
+//! The first two hex digits of a key's hash select one of 256 *shards*, each a table with its own
+//! digest. The third digit selects one of the shard's 16 *slices*. Entries remember that digit, so
+//! a slice can be scanned without reading the keys of the other slices.
 
-use super::digest::{Bucket, Digest, FAN_OUT, Item, digit_at};
-use super::entry::{Entry, PREFETCH_BATCH, prefetch_whole, visit_prefetched};
+use super::bucket::{Bucket, FAN_OUT, bits_below, digit_at};
+use super::digest::{Digest, Item};
+use super::entry::Entry;
+use super::prefetch::{PREFETCH_BATCH, prefetch_whole, visit_prefetched};
 use hashbrown::HashTable;
 
 /// The number of hash tables. Each is small enough to grow or scan under the lock.
@@ -10,27 +16,29 @@ pub const SHARDS: usize = FAN_OUT * FAN_OUT;
 /// The depth in the trie at which a bucket is a shard.
 pub const SHARD_DEPTH: u8 = 2;
 
-/// A larger shard has 16 slices, each of which can be scanned without reading the keys of the others.
+/// A shard with more entries is scanned one slice at a time.
 pub const MAX_UNSLICED_ENTRIES: usize = 256;
 
-/// An emptier table shrinks, since its slots would take more than its entries count against the quota.
+/// A table with more slots per entry is shrunk. Its empty slots would take more memory than its
+/// entries count against the quota.
 const MAX_SLOTS_PER_ENTRY: usize = 4;
 
+/// The index of the shard that holds the keys with this hash.
 pub fn shard_of(hash: u64) -> usize {
-    (hash >> (64 - 4 * SHARD_DEPTH)) as usize
+    (hash >> bits_below(SHARD_DEPTH)) as usize
 }
 
 /// The shards that overlap a bucket.
-pub fn shards_of(prefix: Bucket) -> std::ops::Range<usize> {
-    shard_of(prefix.first())..shard_of(prefix.last()) + 1
+pub fn shards_of(bucket: Bucket) -> std::ops::Range<usize> {
+    shard_of(bucket.first())..shard_of(bucket.last()) + 1
 }
 
 /// Splits a bucket at the shard boundaries.
 pub fn within_shards(bucket: Bucket) -> impl Iterator<Item = Bucket> {
     let depth = bucket.depth().max(SHARD_DEPTH);
     shards_of(bucket).map(move |shard| {
-        let first = (shard as u64) << (64 - 4 * SHARD_DEPTH);
-        Bucket::of(first.max(bucket.first()), depth)
+        let first_hash = (shard as u64) << bits_below(SHARD_DEPTH);
+        Bucket::of(first_hash.max(bucket.first()), depth)
     })
 }
 
@@ -39,15 +47,17 @@ pub struct Shard {
     entries: HashTable<Entry>,
     hasher: TableHasher,
     digest: Digest,
-    /// Changes whenever entries may have moved to other slots.
-    layout: u64,
+    /// How often the table was rebuilt, which moves entries to other slots.
+    rebuilds: u64,
 }
 
 /// A position in a shard's table, from which a walk can resume after the store was unlocked.
 #[derive(Default)]
 pub struct Cursor {
+    /// The next slot to look at.
     slot: usize,
-    layout: u64,
+    /// The shard's count of rebuilds when the cursor last advanced.
+    rebuilds: u64,
 }
 
 impl Shard {
@@ -57,7 +67,7 @@ impl Shard {
             entries: HashTable::new(),
             hasher: TableHasher::new(seed),
             digest: Digest::default(),
-            layout: 0,
+            rebuilds: 0,
         }
     }
 
@@ -67,24 +77,28 @@ impl Shard {
 
     /// The entries whose keys have this hash.
     pub fn with_hash(&self, hash: u64) -> impl Iterator<Item = &Entry> {
-        let near = self.entries.iter_hash(self.hasher.of(hash));
-        near.filter(move |entry| entry.hash() == hash)
+        let candidates = self.entries.iter_hash(self.hasher.of(hash));
+        candidates.filter(move |entry| entry.hash() == hash)
     }
 
     /// Inserts an entry and returns the previous one for its key.
     pub fn replace(&mut self, hash: u64, mut entry: Entry) -> Option<Entry> {
         self.digest.add(Item { hash, version: entry.version });
-        let hasher = self.hasher;
-        let slot = self.hasher.of(hash);
         entry.set_slice(digit_at(SHARD_DEPTH, hash));
-        let Some(old) = self.entries.find_mut(slot, |old| old.key_bytes() == entry.key_bytes())
-        else {
-            self.layout += u64::from(self.entries.len() == self.entries.capacity());
-            self.entries.insert_unique(slot, entry, |entry| hasher.of(entry.hash()));
-            return None;
-        };
-        self.digest.remove(Item { hash, version: old.version });
-        Some(std::mem::replace(old, entry))
+
+        let hasher = self.hasher;
+        let has_same_key = |old: &Entry| old.key_bytes() == entry.key_bytes();
+        if let Some(old) = self.entries.find_mut(hasher.of(hash), has_same_key) {
+            self.digest.remove(Item { hash, version: old.version });
+            return Some(std::mem::replace(old, entry));
+        }
+
+        let has_to_grow = self.entries.len() == self.entries.capacity();
+        if has_to_grow {
+            self.rebuilds += 1;
+        }
+        self.entries.insert_unique(hasher.of(hash), entry, |entry| hasher.of(entry.hash()));
+        None
     }
 
     pub fn remove(&mut self, hash: u64, key: &[u8]) -> Option<Entry> {
@@ -95,14 +109,16 @@ impl Shard {
         if self.entries.len() * MAX_SLOTS_PER_ENTRY < self.entries.num_buckets() {
             let hasher = self.hasher;
             self.entries.shrink_to_fit(|entry| hasher.of(entry.hash()));
-            self.layout += 1;
+            self.rebuilds += 1;
         }
         Some(old)
     }
 
     /// Moves the keys and values to new allocations. Their slots in the table stay the same.
     pub fn compact(&mut self) {
-        self.entries.iter_mut().for_each(Entry::reallocate);
+        for entry in &mut self.entries {
+            entry.reallocate();
+        }
     }
 
     /// All entries, in no order.
@@ -110,51 +126,61 @@ impl Shard {
         self.entries.iter()
     }
 
-    /// The next entry in the table. A walk meets each lasting entry once, unless it loses its position.
+    /// The next entry in the table. A walk meets each entry that stays in the table exactly once,
+    /// unless the table is rebuilt during the walk.
     pub fn advance(&self, cursor: &mut Cursor) -> Option<&Entry> {
-        let mut slots = cursor.slot..self.entries.num_buckets();
-        let entry = slots.find_map(|slot| {
+        cursor.rebuilds = self.rebuilds;
+
+        while cursor.slot < self.entries.num_buckets() {
+            let slot = cursor.slot;
+            cursor.slot += 1;
+
             if slot % PREFETCH_BATCH == 0 {
-                let ahead =
-                    (slot..slot + PREFETCH_BATCH).filter_map(|it| self.entries.get_bucket(it));
-                prefetch_whole(ahead);
+                let slots_ahead = slot..slot + PREFETCH_BATCH;
+                prefetch_whole(slots_ahead.filter_map(|slot| self.entries.get_bucket(slot)));
             }
-            self.entries.get_bucket(slot)
-        });
-        *cursor = Cursor { slot: slots.start, layout: self.layout };
-        entry
+            if let Some(entry) = self.entries.get_bucket(slot) {
+                return Some(entry);
+            }
+        }
+        None
     }
 
     /// The next entry that is marked as unsaved. If the table was rebuilt, the walk starts over.
     pub fn next_unsaved(&mut self, cursor: &mut Cursor) -> Option<&mut Entry> {
-        let first = if self.has_lost(cursor) { 0 } else { cursor.slot };
+        let first_slot = if self.has_lost(cursor) { 0 } else { cursor.slot };
         let is_unsaved =
             |&slot: &usize| self.entries.get_bucket(slot).is_some_and(Entry::is_unsaved);
-        let slot = (first..self.entries.num_buckets()).find(is_unsaved)?;
-        *cursor = Cursor { slot: slot + 1, layout: self.layout };
+        let slot = (first_slot..self.entries.num_buckets()).find(is_unsaved)?;
+
+        *cursor = Cursor { slot: slot + 1, rebuilds: self.rebuilds };
         self.entries.get_bucket_mut(slot)
     }
 
     /// Whether the table was rebuilt since the cursor last advanced.
+    // RENAME has_lost was_rebuilt_since
     pub fn has_lost(&self, cursor: &Cursor) -> bool {
-        cursor.slot > 0 && cursor.layout != self.layout
+        let has_started = cursor.slot > 0;
+        has_started && cursor.rebuilds != self.rebuilds
     }
 
-    /// The bucket around `hash` that is scanned at once: the shard, or a sixteenth of a large one.
+    /// The bucket around `hash` to scan in one step: the whole shard, or a slice of a large shard.
     pub fn slice_at(&self, hash: u64) -> Bucket {
-        Bucket::of(hash, SHARD_DEPTH + u8::from(self.entries.len() > MAX_UNSLICED_ENTRIES))
+        let is_large = self.entries.len() > MAX_UNSLICED_ENTRIES;
+        Bucket::of(hash, if is_large { SHARD_DEPTH + 1 } else { SHARD_DEPTH })
     }
 
-    /// Visits the entries of the shard or of one slice, in no order. Other keys are not read.
+    /// Visits the entries of a bucket, which is this shard or one of its slices, in no order.
     pub fn scan<'a>(&'a self, bucket: Bucket, visit: &mut dyn FnMut(&'a Entry)) {
-        let is_whole = bucket.depth() == SHARD_DEPTH;
+        let is_whole_shard = bucket.depth() == SHARD_DEPTH;
         let slice = digit_at(SHARD_DEPTH, bucket.first());
-        visit_prefetched(self.entries().filter(|entry| is_whole || entry.slice() == slice), visit);
+        let entries = self.entries().filter(|entry| is_whole_shard || entry.slice() == slice);
+        visit_prefetched(entries, visit);
     }
 
     /// The handle of the key with this hash.
     pub fn handle(&self, hash: u64) -> Handle {
-        Handle((shard_of(hash) as u32) << TABLE_BITS | self.hasher.bits(hash))
+        Handle(((shard_of(hash) as u32) << TABLE_BITS) | self.hasher.table_bits(hash))
     }
 
     pub fn digest(&self) -> Digest {
@@ -162,46 +188,60 @@ impl Shard {
     }
 }
 
-/// How many bits decide where an entry is in its table.
+/// How many bits of a hash decide where an entry is in its table.
 const TABLE_BITS: u32 = 24;
+const TABLE_BITS_MASK: u32 = (1 << TABLE_BITS) - 1;
 
-/// Leads to an entry without its key, wherever the table has moved it: its shard, and its bits for the table.
+/// 2^64 divided by the golden ratio: an odd number with well-mixed bits.
+const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// A four-byte reference to an entry, which stays valid when the table is rebuilt. It consists of
+/// the shard's index and the [`TABLE_BITS`] of the entry's key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Handle(u32);
 
 impl Handle {
-    /// The entries with this handle, and a few that the table cannot tell from them.
+    /// The entries with this handle, and a few others that the table cannot tell from them.
     pub fn candidates(self, shards: &[Shard]) -> impl Iterator<Item = &Entry> {
-        let shard = &shards[(self.0 >> TABLE_BITS) as usize];
-        shard.entries.iter_hash(widen(self.0 % (1 << TABLE_BITS)))
+        let Self(bits) = self;
+        let shard = &shards[(bits >> TABLE_BITS) as usize];
+        shard.entries.iter_hash(widen(bits & TABLE_BITS_MASK))
     }
 }
 
-/// Multiply-shift hashing with a secret odd factor (Dietzfelbinger et al., 1997): any two key
-/// hashes collide at most twice as often as random ones. The best bits of the product are the high
-/// ones and the table uses the low ones, hence the reversal.
+/// Turns a key's hash, which anybody can compute, into a secret one for the table.
+///
+/// This is multiply-shift hashing (Dietzfelbinger et al., 1997): any two key hashes collide at most
+/// twice as often as random ones.
 #[derive(Clone, Copy)]
-struct TableHasher(u64);
+struct TableHasher {
+    /// Secret and odd.
+    factor: u64,
+}
 
 impl TableHasher {
     fn new(seed: u64) -> Self {
         // The constant spreads small seeds, as tests use them, over all bits.
-        Self(seed ^ 0x9e37_79b9_7f4a_7c15 | 1)
+        Self { factor: (seed ^ GOLDEN_RATIO) | 1 }
     }
 
-    fn bits(self, hash: u64) -> u32 {
-        hash.wrapping_mul(self.0).reverse_bits() as u32 % (1 << TABLE_BITS)
+    /// The hash by which the table places the key with this `key_hash`.
+    fn of(self, key_hash: u64) -> u64 {
+        widen(self.table_bits(key_hash))
     }
 
-    fn of(self, hash: u64) -> u64 {
-        widen(self.bits(hash))
+    fn table_bits(self, key_hash: u64) -> u32 {
+        // The best bits of the product are the high ones, but the table uses the low ones.
+        let product = key_hash.wrapping_mul(self.factor);
+        product.reverse_bits() as u32 & TABLE_BITS_MASK
     }
 }
 
-/// The table takes a position from the low bits of a hash and a tag from the high ones. An odd factor
-/// keeps the former distinct, and makes the latter depend on all.
-fn widen(bits: u32) -> u64 {
-    u64::from(bits).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+/// Spreads table bits over a 64-bit hash. The table takes a position from the low bits of a hash
+/// and a tag from the high ones. An odd factor keeps positions distinct, and makes the tag depend
+/// on all table bits.
+fn widen(table_bits: u32) -> u64 {
+    u64::from(table_bits).wrapping_mul(GOLDEN_RATIO)
 }
 
 #[cfg(test)]
@@ -214,19 +254,20 @@ mod tests {
     #[test]
     fn hashes_that_are_equal_but_for_a_few_bits_do_not_collide() {
         for shift in [0, 5, 30, 54] {
-            let different = |seed| {
+            let distinct_positions = |seed| {
                 let hasher = TableHasher::new(seed);
-                let lowest_bits = (0..1024).map(|number| hasher.of(number << shift) % 1024);
-                lowest_bits.collect::<BTreeSet<_>>().len()
+                let positions = (0..1024).map(|number| hasher.of(number << shift) % 1024);
+                positions.collect::<BTreeSet<_>>().len()
             };
-            // Of 1024 random numbers 650 would differ.
-            let different: usize = (0..100).map(|seed| different((seed * seed) << 40)).sum();
-            assert!(different > 100 * 400, "{shift}: {different}");
+
+            // 1024 random hashes would take about 650 distinct positions.
+            let total: usize = (0..100).map(|seed| distinct_positions((seed * seed) << 40)).sum();
+            assert!(total > 100 * 400, "{shift}: {total}");
         }
     }
 
     #[test]
-    fn a_table_shrinks_with_its_entries_and_a_walk_is_told() {
+    fn a_table_shrinks_with_its_entries_and_a_cursor_notices() {
         let keys: Vec<String> = (0..1000).map(|number| number.to_string()).collect();
         let mut shard = Shard::new(1);
         for key in &keys {

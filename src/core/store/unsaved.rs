@@ -1,41 +1,44 @@
-//! Which entries have changed since they were last written to disk.
+//! Which entries have changed since they were last written to disk, and how urgent that is.
 //!
-//! Each such entry carries a mark, and so does its shard. That costs no memory however many changes
-//! pile up, and a key that changes a thousand times is written once.
+//! Each unsaved entry carries a mark in a spare bit, and its shard is marked too. That costs no
+//! memory however many changes pile up, and a key that changes a thousand times is written once.
 
-use super::entry::Entry;
+use super::entry::{Entry, EntryState};
 use super::shards::SHARDS;
 
-/// A value with no more time to live than this would hardly outlast a reboot.
+/// A new value with no more time to live than this would hardly outlast a reboot.
 const FLEETING_MS: u64 = 30_000;
 
-/// Up to this time to live, a value that is written again counts as a heartbeat.
-const SHORT_LIVED_MS: u64 = 300_000;
+/// Up to this time to live, a value that is written again counts as the renewal of a heartbeat.
+const MAX_HEARTBEAT_TTL_MS: u64 = 300_000;
 
-/// At least this much of what an entry counts against the quota is not in its record on disk.
+/// An entry's record on disk is smaller than its cost against the quota by at least this much.
 pub(super) const NOT_ON_DISK_BYTES: u64 = 56;
 
 /// How soon the changes so far should be on disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub enum Urgency {
-    /// There are none.
+    /// There are no changes.
     #[default]
     Never,
-    /// Losing them would cost little: renewals, expiries, and what was seen of peers.
+    /// Losing the changes would cost little: they are renewals, expiries, or knowledge about peers.
     Eventually,
-    /// A write or a deletion that lasts.
+    /// A lasting write or a deletion is among the changes.
     Soon,
 }
 
+/// The summary of all unsaved changes.
 pub struct Unsaved {
-    /// Without a disk, nothing is marked.
+    /// False for a store without a disk, in which nothing is marked.
     pub(super) is_tracked: bool,
     pub(super) urgency: Urgency,
-    /// Whether an entry is gone that the disk would bring back. No record can say that.
+    /// Whether an entry was purged that a restore would bring back. The journal has no record for
+    /// that, so only a new snapshot can save it.
     pub(super) has_lost_entry: bool,
-    /// About what the marked entries take on disk.
+    /// About what the unsaved entries will take on disk.
     pub bytes: u64,
-    pub(super) shards: [bool; SHARDS],
+    /// For each shard, whether it may hold unsaved entries.
+    pub(super) marked_shards: [bool; SHARDS],
 }
 
 impl Default for Unsaved {
@@ -45,7 +48,7 @@ impl Default for Unsaved {
             urgency: Urgency::Never,
             has_lost_entry: false,
             bytes: 0,
-            shards: [false; SHARDS],
+            marked_shards: [false; SHARDS],
         }
     }
 }
@@ -56,7 +59,7 @@ impl Unsaved {
         self.is_tracked = true;
     }
 
-    /// Whether only a new snapshot can record what has happened since the last call.
+    /// Whether an entry was lost since the last call, so that a new snapshot is needed.
     pub fn take_lost_entry(&mut self) -> bool {
         std::mem::take(&mut self.has_lost_entry)
     }
@@ -70,26 +73,38 @@ impl Unsaved {
         now_ms: u64,
     ) {
         if !self.is_tracked {
-            return entry.set_unsaved(false);
+            entry.set_unsaved(false);
+            return;
         }
 
-        // A value that has merely expired is on disk already, with the time at which it did.
         let has_merely_expired = old.is_some_and(|old| old.version == entry.version);
         let can_wait = has_merely_expired || is_short_lived(entry, old, now_ms);
-        self.urgency = self.urgency.max(if can_wait { Urgency::Eventually } else { Urgency::Soon });
+        let urgency = if can_wait { Urgency::Eventually } else { Urgency::Soon };
+        self.urgency = self.urgency.max(urgency);
 
-        entry.set_unsaved(!has_merely_expired || old.is_some_and(Entry::is_unsaved));
-        self.shards[shard] |= entry.is_unsaved();
-        self.bytes += marked_bytes(entry);
-        self.bytes -= old.map_or(0, marked_bytes);
+        // A saved value includes its expiry, so the tombstone follows from what is on disk.
+        let follows_from_disk = has_merely_expired && !old.is_some_and(Entry::is_unsaved);
+        entry.set_unsaved(!follows_from_disk);
+        if entry.is_unsaved() {
+            self.marked_shards[shard] = true;
+        }
+
+        self.bytes += unsaved_bytes(entry);
+        self.bytes -= old.map_or(0, unsaved_bytes);
     }
 
     /// Notes that an entry was removed without a tombstone.
     pub(super) fn note_purged(&mut self, entry: &Entry) {
-        self.bytes -= marked_bytes(entry);
+        self.bytes -= unsaved_bytes(entry);
 
-        // Whatever the disk has of an ephemeral key expires by itself, and so does a saved tombstone.
-        let is_harmless = entry.is_tombstone() && (entry.is_ephemeral() || !entry.is_unsaved());
+        let is_harmless = match entry.state() {
+            EntryState::Lasting | EntryState::Expiring { .. } => false,
+            // A saved tombstone is purged again after a restore. In place of an unsaved one, the
+            // disk may still hold the value.
+            EntryState::Deleted | EntryState::Expired { .. } => !entry.is_unsaved(),
+            // Whatever the disk holds of an ephemeral key expires by itself.
+            EntryState::EphemeralTombstone { .. } | EntryState::EarlyTombstone { .. } => true,
+        };
         if self.is_tracked && !is_harmless {
             self.has_lost_entry = true;
             self.urgency = Urgency::Soon;
@@ -97,18 +112,21 @@ impl Unsaved {
     }
 }
 
-/// Whether a value expires soon, and either replaces none or prolongs another of its kind.
+/// Whether the entry is a value that expires soon, and either is new or renews an expiring value.
 fn is_short_lived(entry: &Entry, old: Option<&Entry>, now_ms: u64) -> bool {
-    let Some(expires_ms) = entry.expires_ms() else { return false };
+    let EntryState::Expiring { expires_ms } = entry.state() else { return false };
     let ttl_ms = expires_ms.saturating_sub(now_ms);
-    match old.filter(|old| old.has_value(now_ms)) {
-        Some(old) => {
-            ttl_ms <= SHORT_LIVED_MS && old.expires_ms().is_some_and(|ms| ms <= expires_ms)
+
+    match old {
+        Some(old) if old.has_value(now_ms) => {
+            let is_renewal = old.expires_ms().is_some_and(|old_ms| old_ms <= expires_ms);
+            is_renewal && ttl_ms <= MAX_HEARTBEAT_TTL_MS
         }
-        None => ttl_ms <= FLEETING_MS,
+        _ => ttl_ms <= FLEETING_MS,
     }
 }
 
-pub(super) fn marked_bytes(entry: &Entry) -> u64 {
+/// The entry's share of [`Unsaved::bytes`].
+pub(super) fn unsaved_bytes(entry: &Entry) -> u64 {
     if entry.is_unsaved() { entry.cost() - NOT_ON_DISK_BYTES } else { 0 }
 }

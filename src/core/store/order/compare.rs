@@ -1,27 +1,36 @@
-//! Comparing keys eight bytes at a time. musl's `memcmp` takes them one by one, and neighbouring keys
-//! share long prefixes.
+//! Comparing keys eight bytes at a time. musl's `memcmp` takes them one by one, and neighbouring
+//! keys share long prefixes.
 
 use std::cmp::Ordering;
 
-pub fn common_prefix_len(one: &[u8], other: &[u8]) -> usize {
-    let word_at = |key: &[u8], at: usize| Some(u64::from_le_bytes(*key.get(at..)?.first_chunk()?));
+const WORD_BYTES: usize = size_of::<u64>();
 
+/// How many bytes the two keys have in common at their start.
+pub fn common_prefix_len(left: &[u8], right: &[u8]) -> usize {
     let mut len = 0;
-    while let (Some(one), Some(other)) = (word_at(one, len), word_at(other, len)) {
-        if one != other {
-            return len + (one ^ other).trailing_zeros() as usize / 8;
+    while let (Some(left_word), Some(right_word)) = (word_at(left, len), word_at(right, len)) {
+        if left_word != right_word {
+            // In a little-endian word, the first bytes are the lowest.
+            let equal_bits = (left_word ^ right_word).trailing_zeros();
+            return len + (equal_bits / u8::BITS) as usize;
         }
-        len += 8;
+        len += WORD_BYTES;
     }
 
-    let bytes = one[len..].iter().zip(&other[len..]);
-    len + bytes.take_while(|(one, other)| one == other).count()
+    let remaining_pairs = left[len..].iter().zip(&right[len..]);
+    len + remaining_pairs.take_while(|(left, right)| left == right).count()
 }
 
-/// The same as `one.cmp(other)`.
-pub fn compare(one: &[u8], other: &[u8]) -> Ordering {
-    let len = common_prefix_len(one, other);
-    one.get(len).cmp(&other.get(len))
+/// The word that starts at `offset`, unless the key ends before the word does.
+fn word_at(key: &[u8], offset: usize) -> Option<u64> {
+    let bytes = key.get(offset..)?.first_chunk()?;
+    Some(u64::from_le_bytes(*bytes))
+}
+
+/// The same as `left.cmp(right)`.
+pub fn compare(left: &[u8], right: &[u8]) -> Ordering {
+    let len = common_prefix_len(left, right);
+    left.get(len).cmp(&right.get(len))
 }
 
 pub fn starts_with(key: &[u8], prefix: &[u8]) -> bool {
@@ -41,9 +50,9 @@ mod tests {
             shared in prop::collection::vec(any::<u8>(), 0..20),
             ends in prop::array::uniform2(prop::collection::vec(254..=255u8, 0..12)),
         ) {
-            let [one, other] = ends.map(|end| [&shared[..], &end].concat());
-            prop_assert_eq!(compare(&one, &other), one.cmp(&other));
-            prop_assert_eq!(starts_with(&one, &other), one.starts_with(&other));
+            let [left, right] = ends.map(|end| [&shared[..], &end].concat());
+            prop_assert_eq!(compare(&left, &right), left.cmp(&right));
+            prop_assert_eq!(starts_with(&left, &right), left.starts_with(&right));
         }
     }
 }

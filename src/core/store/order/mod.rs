@@ -1,60 +1,69 @@
-//! The one order of the keys, which lists, prefixes, feeds and deletions walk.
+//! The sorted index of the keys, which serves everything that reads or deletes by key prefix.
 //!
-//! The keys that have a value are divided into ranges of a few dozen. A range holds a [`Handle`] for each
-//! of its keys and no copy, so the order takes about 8 bytes a key. Within a range the handles are
-//! unsorted: a write need not read any other key, and a reader sorts just what it returns.
+//! The keys that have a value are divided into *ranges* of a few dozen neighbours. A range holds a
+//! [`Handle`] for each of its keys instead of a copy, so the index takes about 8 bytes a key.
+//! Within a range the handles are unsorted: a write need not read any other key, and a reader sorts
+//! just what it returns.
 //!
-//! The order is built when it is first needed, in steps, and from then on follows every change.
+//! The order is built when it is first needed, in short steps that go through the hash tables by
+//! ascending hash. From then on it follows every change.
 
 mod compare;
+mod list_digest;
 mod ranges;
 mod walk;
 
 pub use walk::InOrder;
 
-use super::digest::Digest;
-use super::entry::{Entry, visit_prefetched};
+use super::entry::Entry;
+use super::prefetch::visit_prefetched;
 use super::shards::{Handle, Shard, shard_of};
-use super::version::Version;
 use crate::core::sort::insert;
 use compare::{common_prefix_len, compare};
+use list_digest::list_digest;
 use ranges::{Place, Range, Ranges};
 use std::cell::Cell;
 
-/// A range of this many keys is split. A reader visits at most so many that it does not return, at each end.
+/// A range of this many keys is split. It is also the most keys that a reader visits in vain, at
+/// each end of what it reads.
 pub const MAX_RANGE_KEYS: usize = 64;
 
-/// Neighbours that have no more keys than this together are joined.
+/// Two neighbouring ranges are joined if they have no more keys than this together.
 const MAX_JOINED_KEYS: usize = MAX_RANGE_KEYS * 3 / 4;
 
 /// A step of the build ends once it has visited this many entries.
 const ENTRIES_PER_STEP: usize = 256;
 
-/// The bounds of ranges are parts of keys, and may outlast them. They may take this part of the quota,
-/// which is more than those of a new order can.
+/// The bounds between ranges are copied from keys, and may outlast those keys. When they take more
+/// than the quota divided by this number, the order is discarded, and built anew when it is next
+/// needed. The bounds of a new order always take less.
 const QUOTA_PER_BOUND_BYTE: u64 = 8;
-
-/// The keys that are in the order.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Extent {
-    /// Those whose hash is below this one.
-    Below(u64),
-    All,
-}
 
 pub struct Order {
     extent: Extent,
     ranges: Ranges,
     max_bound_bytes: u64,
-    /// How many entries were read for it, or through it.
+    /// How many entries were read to build the order, to keep it up, or by its readers.
     visited: Cell<u64>,
 }
 
+/// How far the build has come: which keys are in the order.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Extent {
+    /// The keys whose hash is less than this one.
+    Below(u64),
+    All,
+}
+
+impl Extent {
+    const NOTHING: Self = Self::Below(0);
+}
+
 impl Order {
-    /// An order that has no key yet, and ignores all changes.
+    /// An order whose build has not begun. Until it does, changes cost nothing.
     pub fn new(max_store_bytes: u64) -> Self {
         Self {
-            extent: Extent::Below(0),
+            extent: Extent::NOTHING,
             ranges: Ranges::new(),
             max_bound_bytes: max_store_bytes / QUOTA_PER_BOUND_BYTE,
             visited: Cell::new(0),
@@ -77,12 +86,12 @@ impl Order {
         true
     }
 
-    /// Adds the keys from this hash to the end of its slice.
+    /// Adds the keys from `first_hash` to the end of the part of its shard that one scan covers.
     fn add_slice(&mut self, shards: &[Shard], first_hash: u64) {
         let shard = &shards[shard_of(first_hash)];
         let slice = shard.slice_at(first_hash);
 
-        let mut in_full_ranges = Vec::new();
+        let mut in_overfull_ranges = Vec::new();
         shard.scan(slice, &mut |entry| {
             *self.visited.get_mut() += 1;
             let hash = entry.hash();
@@ -93,13 +102,18 @@ impl Order {
             let place = self.ranges.find(entry.key_bytes());
             self.ranges.add(place, shard.handle(hash), list_digest(entry));
             if self.ranges.handles(place).len() > MAX_RANGE_KEYS {
-                in_full_ranges.push(entry);
+                in_overfull_ranges.push(entry);
             }
         });
-        self.extent = slice.next().map_or(Extent::All, |next| Extent::Below(next.first()));
 
-        // Only now, since a split must find the order and the tables in agreement.
-        for entry in in_full_ranges {
+        self.extent = match slice.next() {
+            Some(next) => Extent::Below(next.first()),
+            None => Extent::All,
+        };
+
+        // A split reads a range's keys from the tables, so it has to wait until the whole slice is
+        // in the order.
+        for entry in in_overfull_ranges {
             self.make_room(shards, entry.key_bytes());
         }
     }
@@ -143,12 +157,12 @@ impl Order {
         }
 
         if self.ranges.bound_bytes() as u64 > self.max_bound_bytes {
-            self.extent = Extent::Below(0);
+            self.extent = Extent::NOTHING;
             self.ranges = Ranges::new();
         }
     }
 
-    /// Splits the range of a key until it has room, and returns it.
+    /// Splits the range of a key until it has room, and returns the place of the key's range.
     fn make_room(&mut self, shards: &[Shard], key: &[u8]) -> Place {
         loop {
             let place = self.ranges.find(key);
@@ -159,38 +173,45 @@ impl Order {
         }
     }
 
+    /// Splits a range in two, near its middle.
     fn split(&mut self, shards: &[Shard], place: Place) {
         let mut entries = Vec::with_capacity(MAX_RANGE_KEYS);
         self.read_sorted(shards, place, &|entry| self.covers(entry.hash()), &mut entries);
 
-        // The shortest bound near the middle. Of equals the last, since keys often come in order.
+        // The length of the shortest bound that separates an entry from the one before it.
         let bound_len = |index: usize| {
             1 + common_prefix_len(entries[index - 1].key_bytes(), entries[index].key_bytes())
         };
-        let middle = entries.len() / 4..=entries.len() * 3 / 4;
-        let index = middle.rev().min_by_key(|&index| bound_len(index)).expect("it has keys");
-        let bound = &entries[index].key_bytes()[..bound_len(index)];
+
+        // The shortest bound wins. Among equally short ones the last wins, since keys are often
+        // written in ascending order, and then the lower range gets no more of them.
+        let middle_half = entries.len() / 4..=entries.len() * 3 / 4;
+        let first_upper =
+            middle_half.rev().min_by_key(|&index| bound_len(index)).expect("a full range has keys");
+        let bound = &entries[first_upper].key_bytes()[..bound_len(first_upper)];
 
         let mut upper = Range::new(bound);
-        for entry in &entries[index..] {
+        for entry in &entries[first_upper..] {
             let hash = entry.hash();
             upper.add(shards[shard_of(hash)].handle(hash), list_digest(entry));
         }
         self.ranges.split(place, upper);
     }
 
+    /// Joins a range with one of its neighbours, if the two are small enough together.
     fn join_if_small(&mut self, place: Place) {
         let keys = self.ranges.handles(place).len();
-        let is_small = |other: &Place| keys + self.ranges.handles(*other).len() <= MAX_JOINED_KEYS;
+        let can_join = |other: Place| keys + self.ranges.handles(other).len() <= MAX_JOINED_KEYS;
 
-        if let Some(previous) = self.ranges.previous(place).filter(is_small) {
+        if let Some(previous) = self.ranges.previous(place).filter(|&other| can_join(other)) {
             self.ranges.join_with_next(previous);
-        } else if self.ranges.next(place).is_some_and(|next| is_small(&next)) {
+        } else if self.ranges.next(place).is_some_and(can_join) {
             self.ranges.join_with_next(place);
         }
     }
 
-    /// Puts the wanted values of one range into `sorted`, each once.
+    /// Replaces the contents of `sorted` with the wanted values of one range, in the order of their
+    /// keys.
     fn read_sorted<'a>(
         &self,
         shards: &'a [Shard],
@@ -201,9 +222,11 @@ impl Order {
         let handles = self.ranges.handles(place);
         self.visited.set(self.visited() + handles.len() as u64);
 
-        // A handle leads to its own entry, and now and then to others, which may even be in this range too.
+        // A handle leads to its own entry, and now and then to others as well. Those are skipped if
+        // they are outside the range. If they are inside, they are met twice but inserted once.
         let candidates = handles.iter().flat_map(|&handle| Handle::candidates(handle, shards));
         let (start, end) = self.ranges.bounds(place);
+
         sorted.clear();
         visit_prefetched(candidates, &mut |entry| {
             let key = entry.key_bytes();
@@ -220,20 +243,6 @@ impl Order {
     }
 }
 
-/// What an entry adds to the digest of a list. Versions are unique, so its key need not be hashed.
-fn list_digest(entry: &Entry) -> Digest {
-    Digest { xor: mixed(entry.version), count: 1 }
-}
-
-/// Hashes a version with the finalizer of SplitMix64. Clients compare the result between releases.
-fn mixed(version: Version) -> u64 {
-    let (time, node) = version.numbers();
-    let mut mixed = time ^ u64::from(node).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    mixed = (mixed ^ mixed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ mixed >> 31
-}
-
 #[cfg(test)]
 mod tests {
     use crate::core::store::{Limits, Store};
@@ -242,26 +251,29 @@ mod tests {
     fn the_bounds_of_keys_that_are_gone_do_not_pile_up() {
         const QUOTA: u64 = 1 << 20;
         let mut store = Store::new(1, 1, Limits { max_store_bytes: QUOTA, tombstone_ttl_ms: 1 });
-        let mut was_dropped = false;
+        let mut was_discarded = false;
 
-        // Short keys keep the ranges apart that long ones have caused.
+        // In each round, long keys cause a split with a long bound. They are then removed, but
+        // short keys on both sides keep the two ranges from being joined.
         for round in 0..60 {
             let _ = store.in_order();
-            let long = |number| format!("{round:02}/m{}{number:02}", "-".repeat(5_000));
+            let long_key = |number| format!("{round:02}/m{}{number:02}", "-".repeat(5_000));
             for number in 0..65 {
-                let _ = store.put(&long(number), Vec::new(), None, 1);
+                let _ = store.put(&long_key(number), Vec::new(), None, 1);
             }
             for number in 0..25 {
                 let _ = store.put(&format!("{round:02}/a{number}"), Vec::new(), None, 1);
                 let _ = store.put(&format!("{round:02}/z{number}"), Vec::new(), None, 1);
             }
-            (0..65).for_each(|number| store.purge(&long(number)));
+            for number in 0..65 {
+                store.purge(&long_key(number));
+            }
 
             assert!(store.order.ranges.bound_bytes() as u64 <= QUOTA / 8);
-            was_dropped |= store.order.extent != super::Extent::All;
+            was_discarded |= store.order.extent != super::Extent::All;
         }
 
-        assert!(was_dropped);
+        assert!(was_discarded);
         assert_eq!(store.in_order().values("", None, 1).count(), 60 * 50);
     }
 }

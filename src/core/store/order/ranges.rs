@@ -1,8 +1,11 @@
-//! The ranges of the order: a sorted list, in groups so that an insertion moves only a few.
+//! The sorted list of the order's *ranges*, each of which refers to a few dozen neighbouring keys.
 //!
-//! Each range and each group has the digest of its values. That of any prefix is then a short sum.
+//! The list is divided into *groups*, so that inserting a range moves only a few others. Each range
+//! and each group keeps the digest of its values. The digest of all keys with some prefix is then a
+//! short sum.
 
 use super::compare::compare;
+use super::list_digest::sum;
 use crate::core::sort::insert;
 use crate::core::store::digest::Digest;
 use crate::core::store::shards::Handle;
@@ -13,11 +16,11 @@ const MAX_GROUP_RANGES: usize = 128;
 /// Lists grow by this many items. If they doubled, half of the order's memory might be unused.
 const GROWTH: usize = 8;
 
-/// The keys from a bound up to that of the next range.
+/// The keys from `start` up to, but not including, the start of the next range.
 pub struct Range {
     start: Box<[u8]>,
     handles: Vec<Handle>,
-    /// The digest's count is that of the handles.
+    /// The XOR of the range's digest. The digest's count is the number of handles.
     xor: u64,
 }
 
@@ -27,7 +30,7 @@ impl Range {
     }
 
     pub fn add(&mut self, handle: Handle, digest: Digest) {
-        make_room(&mut self.handles);
+        reserve_one(&mut self.handles);
         self.handles.push(handle);
         self.xor ^= digest.xor;
     }
@@ -54,7 +57,7 @@ impl Group {
     }
 }
 
-/// Where a range is, until ranges are split or joined.
+/// The indices of a range in the list. They are valid until ranges are split or joined.
 #[derive(Clone, Copy)]
 pub struct Place {
     group: usize,
@@ -64,6 +67,7 @@ pub struct Place {
 /// Ranges that cover all possible keys: the first one starts at the empty key.
 pub struct Ranges {
     groups: Vec<Group>,
+    /// The length of all ranges' starts together.
     bound_bytes: usize,
 }
 
@@ -86,26 +90,32 @@ impl Ranges {
 
     pub fn next(&self, Place { group, range }: Place) -> Option<Place> {
         if range + 1 < self.groups[group].ranges.len() {
-            return Some(Place { group, range: range + 1 });
+            Some(Place { group, range: range + 1 })
+        } else if group + 1 < self.groups.len() {
+            Some(Place { group: group + 1, range: 0 })
+        } else {
+            None
         }
-        (group + 1 < self.groups.len()).then_some(Place { group: group + 1, range: 0 })
     }
 
     pub fn previous(&self, Place { group, range }: Place) -> Option<Place> {
         if range > 0 {
-            return Some(Place { group, range: range - 1 });
+            Some(Place { group, range: range - 1 })
+        } else if group > 0 {
+            Some(Place { group: group - 1, range: self.groups[group - 1].ranges.len() - 1 })
+        } else {
+            None
         }
-        let group = group.checked_sub(1)?;
-        Some(Place { group, range: self.groups[group].ranges.len() - 1 })
     }
 
     pub fn handles(&self, place: Place) -> &[Handle] {
-        &self.at(place).handles
+        &self.range(place).handles
     }
 
     /// The start of a range and, unless it is the last, its exclusive end.
     pub fn bounds(&self, place: Place) -> (&[u8], Option<&[u8]>) {
-        (&self.at(place).start, self.next(place).map(|next| &*self.at(next).start))
+        let end = self.next(place).map(|next| &*self.range(next).start);
+        (&self.range(place).start, end)
     }
 
     /// The digest of all ranges before this one.
@@ -122,34 +132,36 @@ impl Ranges {
     }
 
     pub fn remove(&mut self, place: Place, handle: Handle, digest: Digest) {
-        let range = self.at_mut(place);
+        let range = self.range_mut(place);
         range.remove_handle(handle);
-        trim(&mut range.handles);
+        shrink_if_sparse(&mut range.handles);
 
         self.update_digest(place, digest, Digest::default());
     }
 
     pub fn update_digest(&mut self, place: Place, before: Digest, after: Digest) {
-        self.at_mut(place).xor ^= before.xor ^ after.xor;
+        self.range_mut(place).xor ^= before.xor ^ after.xor;
         self.groups[place.group].digest.update(before, after);
     }
 
-    /// Takes the keys of `upper` out of a range, and puts it behind that.
+    /// Takes the keys of `upper` out of the range at `place`, and inserts `upper` after that range.
     pub fn split(&mut self, place: Place, upper: Range) {
-        let lower = self.at_mut(place);
-        upper.handles.iter().for_each(|&handle| lower.remove_handle(handle));
+        let lower = self.range_mut(place);
+        for &handle in &upper.handles {
+            lower.remove_handle(handle);
+        }
         lower.xor ^= upper.xor;
-        trim(&mut lower.handles);
+        shrink_if_sparse(&mut lower.handles);
 
         self.bound_bytes += upper.start.len();
         let group = &mut self.groups[place.group];
-        make_room(&mut group.ranges);
+        reserve_one(&mut group.ranges);
         insert(&mut group.ranges, place.range + 1, upper);
 
         if group.ranges.len() > MAX_GROUP_RANGES {
             let upper_group = Group::new(group.ranges.split_off(MAX_GROUP_RANGES / 2));
             group.digest.subtract(upper_group.digest);
-            trim(&mut group.ranges);
+            shrink_if_sparse(&mut group.ranges);
             self.groups.insert(place.group + 1, upper_group);
         }
     }
@@ -157,43 +169,38 @@ impl Ranges {
     /// Gives a range the keys of the next one, which is removed.
     pub fn join_with_next(&mut self, place: Place) {
         let Some(next) = self.next(place) else { return };
+
         let group = &mut self.groups[next.group];
         let upper = group.ranges.remove(next.range);
         group.digest.subtract(upper.digest());
-        trim(&mut group.ranges);
+        shrink_if_sparse(&mut group.ranges);
         if group.ranges.is_empty() {
             self.groups.remove(next.group);
         }
         self.bound_bytes -= upper.start.len();
 
         self.update_digest(place, Digest::default(), upper.digest());
-        let handles = &mut self.at_mut(place).handles;
+        let handles = &mut self.range_mut(place).handles;
         handles.reserve_exact(upper.handles.len());
         handles.extend_from_slice(&upper.handles);
     }
 
-    fn at(&self, place: Place) -> &Range {
+    fn range(&self, place: Place) -> &Range {
         &self.groups[place.group].ranges[place.range]
     }
 
-    fn at_mut(&mut self, place: Place) -> &mut Range {
+    fn range_mut(&mut self, place: Place) -> &mut Range {
         &mut self.groups[place.group].ranges[place.range]
     }
 }
 
-pub fn sum(digests: impl Iterator<Item = Digest>) -> Digest {
-    let mut sum = Digest::default();
-    digests.for_each(|digest| sum.join(digest));
-    sum
-}
-
-fn make_room<T>(list: &mut Vec<T>) {
+fn reserve_one<T>(list: &mut Vec<T>) {
     if list.len() == list.capacity() {
         list.reserve_exact(GROWTH);
     }
 }
 
-fn trim<T>(list: &mut Vec<T>) {
+fn shrink_if_sparse<T>(list: &mut Vec<T>) {
     if list.capacity() >= list.len() + 2 * GROWTH {
         list.shrink_to(list.len() + GROWTH);
     }

@@ -1,30 +1,42 @@
-//! Reading through the order: the values with a prefix, and their digest.
+//! Reading by key prefix: the values with a prefix in the order of their keys, and their digest.
+//!
+//! The [order](super) divides the stored values into ranges of neighbouring keys. A walk reads one
+//! range at a time, and mixes in the defaults, which are kept apart from the map.
 
+use super::MAX_RANGE_KEYS;
 use super::compare::{compare, starts_with};
-use super::ranges::{Place, sum};
-use super::{MAX_RANGE_KEYS, list_digest};
+use super::list_digest::{list_digest, sum};
+use super::ranges::Place;
 use crate::core::store::digest::Digest;
 use crate::core::store::entry::Entry;
 use crate::core::store::map::Store;
 use std::cmp::Ordering;
 
-/// A store whose order has all keys.
+/// Sorts after every character, since UTF-8 never uses this byte.
+const AFTER_ALL_TEXT: u8 = 0xff;
+
+/// A store whose order is completely built, and which can therefore be read by prefix.
 #[derive(Clone, Copy)]
-pub struct InOrder<'a>(&'a Store);
+pub struct InOrder<'a> {
+    store: &'a Store,
+}
 
 impl Store {
-    /// Takes one short step towards the order of the keys. Returns whether that is complete.
+    /// Takes one short step in building the order of the keys. Returns whether the order is
+    /// complete.
     pub fn extend_order(&mut self) -> bool {
         self.order.extend(&self.shards)
     }
 
-    /// Takes all remaining steps at once. A caller that holds a lock takes them one by one beforehand.
+    /// Completes the order at once. To keep the store's lock short, call [`Store::extend_order`]
+    /// until it is complete beforehand.
     pub fn in_order(&mut self) -> InOrder<'_> {
         while !self.extend_order() {}
-        InOrder(self)
+        InOrder { store: self }
     }
 
-    /// How many entries were visited to read by prefix, to keep the order, and to find the newest values.
+    /// How many entries were visited to read by prefix, to keep the order, and to find the newest
+    /// values.
     pub fn entries_visited(&self) -> u64 {
         self.order.visited() + self.newest.visited()
     }
@@ -32,44 +44,47 @@ impl Store {
 
 impl<'a> InOrder<'a> {
     pub fn store(self) -> &'a Store {
-        self.0
+        self.store
     }
 
-    /// What readers see of the keys with a prefix that sort after a key: values, and defaults where
-    /// there is none.
+    /// What readers see of the keys that start with `prefix` and sort after `after`: values, and
+    /// defaults where there is no value.
     pub fn values(self, prefix: &'a str, after: Option<&'a str>, wall_ms: u64) -> Walk<'a> {
-        self.walk(prefix, after, self.0.cluster_time_ms(wall_ms))
+        self.walk(prefix, after, self.store.cluster_time_ms(wall_ms))
     }
 
-    /// The same, including expired values that are not tombstones yet.
+    /// Like [`InOrder::values`], but includes expired values that are not tombstones yet.
+    // RENAME kept_values values_including_expired
     pub fn kept_values(self, prefix: &'a str, after: Option<&'a str>) -> Walk<'a> {
-        self.walk(prefix, after, 0)
+        const BEFORE_ANY_EXPIRY_MS: u64 = 0;
+        self.walk(prefix, after, BEFORE_ANY_EXPIRY_MS)
     }
 
     fn walk(self, prefix: &'a str, after: Option<&'a str>, now_ms: u64) -> Walk<'a> {
         let span = Span { prefix: prefix.as_bytes(), after: after.map(str::as_bytes) };
         let start = span.prefix.max(span.after.unwrap_or_default());
         Walk {
-            store: self.0,
+            store: self.store,
             span,
             now_ms,
-            next_range: Some(self.0.order.ranges.find(start)),
+            next_range: Some(self.store.order.ranges.find(start)),
             values: Vec::with_capacity(MAX_RANGE_KEYS),
-            defaults: span.within(self.0.defaults().sorted()),
+            defaults: span.within(self.store.defaults().sorted()),
         }
     }
 
-    /// The digest of the versions that [`InOrder::values`] yields for a whole prefix. It does not
-    /// visit them.
+    /// The digest of the versions that [`InOrder::values`] yields for a whole prefix. Only the
+    /// ranges at its two ends are read.
     pub fn digest(self, prefix: &str, wall_ms: u64) -> Digest {
-        let store = self.0;
+        let store = self.store;
         let span = Span { prefix: prefix.as_bytes(), after: None };
 
-        // UTF-8 has no such byte, so this sorts right after the keys with the prefix.
-        let mut digest = self.digest_below(&[span.prefix, &[0xff]].concat());
+        let end_of_prefix = [span.prefix, &[AFTER_ALL_TEXT]].concat();
+        let mut digest = self.digest_below(&end_of_prefix);
         digest.subtract(self.digest_below(span.prefix));
 
-        for expired in store.unpurged_values(wall_ms).filter(|entry| span.has(entry)) {
+        // The order includes expired values and lacks defaults. Readers see it the other way round.
+        for expired in store.unpurged_values(wall_ms).filter(|entry| span.contains(entry)) {
             digest.subtract(list_digest(expired));
         }
         for default in span.within(store.defaults().sorted()) {
@@ -80,18 +95,22 @@ impl<'a> InOrder<'a> {
         digest
     }
 
+    /// The digest of all values whose keys sort before `end`.
     fn digest_below(self, end: &[u8]) -> Digest {
-        let Store { order, shards, .. } = self.0;
+        let Store { order, shards, .. } = self.store;
         let place = order.ranges.find(end);
 
         let mut below = Vec::with_capacity(MAX_RANGE_KEYS);
         let is_below = |entry: &Entry| compare(entry.key_bytes(), end).is_lt();
         order.read_sorted(shards, place, &is_below, &mut below);
-        sum(below.into_iter().map(list_digest).chain([order.ranges.digest_before(place)]))
+
+        let mut digest = sum(below.into_iter().map(list_digest));
+        digest.join(order.ranges.digest_before(place));
+        digest
     }
 }
 
-/// The keys that a walk is for.
+/// The keys that start with `prefix` and sort after `after`.
 #[derive(Clone, Copy)]
 struct Span<'a> {
     prefix: &'a [u8],
@@ -99,47 +118,51 @@ struct Span<'a> {
 }
 
 impl Span<'_> {
-    fn has(self, entry: &Entry) -> bool {
+    fn contains(self, entry: &Entry) -> bool {
         let key = entry.key_bytes();
         starts_with(key, self.prefix) && self.after.is_none_or(|after| compare(after, key).is_lt())
     }
 
-    /// Its part of a sorted list.
+    /// The part of a sorted list that lies in the span.
     fn within(self, sorted: &[Entry]) -> &[Entry] {
         let is_before = |entry: &Entry| {
             let key = entry.key_bytes();
-            key < self.prefix || Some(key) <= self.after
+            key < self.prefix || self.after.is_some_and(|after| key <= after)
         };
         let rest = &sorted[sorted.partition_point(is_before)..];
-        &rest[..rest.partition_point(|entry| self.has(entry))]
+        &rest[..rest.partition_point(|entry| self.contains(entry))]
     }
 }
 
-/// Entries in the order of their keys. It reads one range at a time.
+/// An iterator over values and defaults, in the order of their keys.
 pub struct Walk<'a> {
     store: &'a Store,
     span: Span<'a>,
-    /// Values that have expired by then are left out.
+    /// Values that have expired by this time are left out.
     now_ms: u64,
     next_range: Option<Place>,
-    /// What is left of the current range; the next value is the last.
+    /// What is left of the current range, in reverse, so that the next value can be popped.
     values: Vec<&'a Entry>,
+    /// The defaults that are still to come.
     defaults: &'a [Entry],
 }
 
 impl<'a> Walk<'a> {
+    /// The next stored value. Reads further ranges until it finds one.
     fn peek_value(&mut self) -> Option<&'a Entry> {
         let Store { order, shards, .. } = self.store;
         while self.values.is_empty() {
             let place = self.next_range?;
-            let is_wanted = |entry: &Entry| self.span.has(entry) && entry.has_value(self.now_ms);
+            let is_wanted =
+                |entry: &Entry| self.span.contains(entry) && entry.has_value(self.now_ms);
             order.read_sorted(shards, place, &is_wanted, &mut self.values);
             self.values.reverse();
 
-            // The next range starts after the prefix itself, so it has such keys only if its start is one.
+            // The next range starts after the prefix. So it can hold keys with the prefix only if
+            // its start, which is the end of this range, has the prefix too.
             let (_, end) = order.ranges.bounds(place);
             let goes_on = end.is_some_and(|end| starts_with(end, self.span.prefix));
-            self.next_range = order.ranges.next(place).filter(|_| goes_on);
+            self.next_range = if goes_on { order.ranges.next(place) } else { None };
         }
         self.values.last().copied()
     }
@@ -154,12 +177,16 @@ impl<'a> Iterator for Walk<'a> {
             return self.values.pop();
         };
 
-        let to_value = |value: &Entry| compare(default.key_bytes(), value.key_bytes());
-        match value.map_or(Ordering::Less, to_value) {
+        let default_to_value = match value {
+            Some(value) => compare(default.key_bytes(), value.key_bytes()),
+            None => Ordering::Less,
+        };
+        match default_to_value {
             Ordering::Less => {
                 self.defaults = later_defaults;
                 Some(default)
             }
+            // A value hides the default of its key.
             Ordering::Equal => {
                 self.defaults = later_defaults;
                 self.values.pop()

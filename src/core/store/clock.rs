@@ -1,0 +1,198 @@
+//! The clock that issues the versions of a node's writes.
+//!
+//! It is a hybrid logical clock (Kulkarni et al., "Logical Physical Clocks", 2014): it follows the
+//! wall clock, but never goes back, and moves ahead of the versions that it sees from other nodes.
+
+use super::version::{END_OF_TIME_MS, FRACTION_BITS, Version};
+use std::time::Duration;
+
+/// How far received versions may advance our clock beyond the wall clock. A node that is years
+/// ahead must not drag the others along.
+pub const MAX_CLOCK_LEAD_MS: u64 = 10 * 60 * 1000;
+
+const NANOS_PER_MS: u64 = 1_000_000;
+
+/// A node's hybrid logical clock.
+#[derive(Clone, Debug)]
+pub struct Clock {
+    /// The greatest time issued here, or observed within [`MAX_CLOCK_LEAD_MS`] of the wall clock.
+    /// It counts in steps of 2^-16 ms, as versions do.
+    last: u64,
+    node: u32,
+}
+
+impl Clock {
+    pub fn new(node: u32) -> Self {
+        Self { last: 0, node }
+    }
+
+    /// Issues the version for a write that replaces `current`; `None` at the end of time.
+    ///
+    /// The version exceeds both our last reading and `current`, so a write beats the value that it
+    /// replaces. A `current` from the future is exceeded by one step, but does not advance the
+    /// clock.
+    pub fn next(&mut self, wall: impl Into<WallTime>, current: Option<Version>) -> Option<Version> {
+        let wall = wall.into();
+        let wall_time = time_at(wall.ms) | u64::from(wall.fraction);
+        let own_time = wall_time.max(self.last + 1);
+        let time = match current {
+            Some(current) => own_time.max(current.time + 1),
+            None => own_time,
+        };
+
+        let version = Version { time, node: self.node };
+        if version.ms() >= END_OF_TIME_MS {
+            return None;
+        }
+
+        self.last = own_time;
+        Some(version)
+    }
+
+    /// Moves the clock forward to a version from another node.
+    pub fn observe(&mut self, seen: Version, wall_ms: u64) {
+        let bound = time_at(wall_ms.saturating_add(MAX_CLOCK_LEAD_MS));
+        self.last = self.last.max(seen.time.min(bound));
+    }
+
+    /// From now on no version is older than `ms`, even if the wall clock is set back.
+    pub fn advance_to(&mut self, ms: u64) {
+        self.last = self.last.max(time_at(ms));
+    }
+
+    /// Whether all versions issued from now on exceed `version`, even if the store forgets it.
+    pub fn has_reached(&self, version: Version) -> bool {
+        version.time <= self.last
+    }
+
+    /// The greatest time issued or observed, in Unix milliseconds.
+    pub fn last_ms(&self) -> u64 {
+        self.last >> FRACTION_BITS
+    }
+
+    /// The greatest version that any node can have issued at the clock's last reading.
+    pub fn last_version(&self) -> Version {
+        Version { time: self.last, node: u32::MAX }
+    }
+
+    pub fn node(&self) -> u32 {
+        self.node
+    }
+}
+
+/// Converts Unix milliseconds to the clock's steps, stopping short of the end of time.
+fn time_at(ms: u64) -> u64 {
+    ms.min(END_OF_TIME_MS - 1) << FRACTION_BITS
+}
+
+/// A wall clock reading finer than a millisecond. Pods on one machine share a clock, so with this
+/// precision a write beats one that another pod acknowledged microseconds earlier.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WallTime {
+    /// Unix milliseconds.
+    pub ms: u64,
+    /// The remainder, in steps of 2^-16 ms.
+    fraction: u16,
+}
+
+impl From<u64> for WallTime {
+    /// The beginning of a Unix millisecond.
+    fn from(ms: u64) -> Self {
+        Self { ms, fraction: 0 }
+    }
+}
+
+impl From<Duration> for WallTime {
+    fn from(since_epoch: Duration) -> Self {
+        let nanos = u64::from(since_epoch.subsec_nanos()) % NANOS_PER_MS;
+        let fraction = (nanos << FRACTION_BITS) / NANOS_PER_MS;
+        Self { ms: since_epoch.as_millis() as u64, fraction: fraction as u16 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #![proptest_config(crate::fixed_seed(512))]
+
+        #[test]
+        fn a_write_beats_what_its_writer_knew(
+            walls in prop::collection::vec(0..END_OF_TIME_MS - 1, 1..20),
+            current in prop::option::of((0..END_OF_TIME_MS - 1, any::<u16>(), any::<u32>())),
+        ) {
+            let current = current.map(|(ms, fraction, node)| Version::new(ms, fraction, node));
+            let mut clock = Clock::new(7);
+            let mut previous = None;
+
+            for wall in walls {
+                let version = clock.next(wall, current).unwrap();
+                prop_assert!(Some(version) > current);
+                prop_assert!(Some(version) > previous);
+
+                // Writes over the same version from the future all get the step after it.
+                if current.is_none() {
+                    previous = Some(version);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn no_version_is_issued_past_the_end_of_time() {
+        let last = Version::new(END_OF_TIME_MS - 1, u16::MAX, 0);
+        assert_eq!(Clock::new(1).next(0, Some(last)), None);
+        assert!(Clock::new(1).next(u64::MAX, None).is_some(), "an absurd wall clock is bounded");
+    }
+
+    #[test]
+    fn of_two_nodes_on_one_machine_the_later_write_wins() {
+        let write = |node, ns: u64| {
+            let since_epoch = Duration::from_nanos(1_800_000_000_000_000_000 + ns);
+            Clock::new(node).next(since_epoch, None).unwrap()
+        };
+
+        for (earlier_ns, later_ns) in [(0, 16), (500_000, 500_016), (999_984, 1_000_000)] {
+            assert!(write(2, earlier_ns) < write(1, later_ns), "{earlier_ns} and {later_ns} ns");
+        }
+        assert_eq!(write(1, 999_999).ms() % 1000, 0);
+        assert_eq!(write(1, 1_000_000).ms() % 1000, 1);
+    }
+
+    #[test]
+    fn a_full_fraction_carries_into_the_milliseconds() {
+        let mut clock = Clock::new(1);
+        let full = Version::new(1000, u16::MAX, 9);
+        assert_eq!(clock.next(500, Some(full)), Some(Version::new(1001, 0, 1)));
+    }
+
+    #[test]
+    fn a_future_version_moves_the_clock_only_so_far() {
+        let mut clock = Clock::new(1);
+        let wall_ms = 1_000_000;
+
+        clock.observe(Version::new(wall_ms + 10 * MAX_CLOCK_LEAD_MS, 0, 2), wall_ms);
+        let own = clock.clone().next(wall_ms, None).unwrap();
+        assert_eq!(own.ms(), wall_ms + MAX_CLOCK_LEAD_MS);
+
+        // Overwriting one value from the future does not date later writes in the future.
+        let future = Version::new(wall_ms + 100 * MAX_CLOCK_LEAD_MS, 0, 2);
+        assert!(clock.next(wall_ms, Some(future)).unwrap() > future);
+        assert!(clock.next(wall_ms, None).unwrap() < future);
+    }
+
+    #[test]
+    fn a_wall_clock_that_is_set_back_does_not_take_the_clock_back() {
+        let mut clock = Clock::new(1);
+        clock.advance_to(1_000_000);
+        assert!(clock.next(995_000, None).unwrap().ms() >= 1_000_000);
+
+        clock.advance_to(900_000);
+        assert!(clock.next(995_000, None).unwrap().ms() >= 1_000_000);
+
+        clock.advance_to(u64::MAX);
+        assert_eq!(clock.next(0, None).unwrap().ms(), END_OF_TIME_MS - 1);
+    }
+}

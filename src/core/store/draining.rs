@@ -1,0 +1,54 @@
+//! The store's side of a *drain*: before its process exits, a node hands its entries over to peers.
+//!
+//! The store knows which revision the peers must hold, and what it may still accept. It does not
+//! refuse anything itself: its callers ask before they write or merge.
+
+use super::map::{Intake, Store};
+
+impl Store {
+    /// Begins the drain. Exchanges announce it, so that no peer counts on this node any more.
+    // RENAME drain begin_drain
+    pub fn drain(&mut self) {
+        self.hand_over.get_or_insert(self.revision);
+    }
+
+    pub fn is_draining(&self) -> bool {
+        self.hand_over.is_some()
+    }
+
+    /// The revision that peers must hold before the process exits.
+    ///
+    /// It covers all local writes, and also the records received before the drain, since their
+    /// senders were told that those records are safe here.
+    // RENAME to_hand_over hand_over_revision
+    pub fn to_hand_over(&self) -> u64 {
+        self.hand_over.unwrap_or(self.revision)
+    }
+
+    /// Has local writes refused from now on.
+    // RENAME close close_to_writes
+    pub fn close(&mut self) {
+        self.intake = self.intake.max(Intake::ClosedToWrites);
+    }
+
+    // RENAME is_closed is_closed_to_writes
+    pub fn is_closed(&self) -> bool {
+        self.intake >= Intake::ClosedToWrites
+    }
+
+    /// If the store is saved to disk: has values from peers refused as well, and adds those that
+    /// arrived during the drain to the hand-over.
+    ///
+    /// Otherwise the last snapshot would hold values that no peer has confirmed. After a restore,
+    /// they could come back although they were deleted in the meantime.
+    pub fn close_to_peers(&mut self) {
+        if self.unsaved.is_tracked && !self.is_closed_to_peers() {
+            self.intake = Intake::ClosedToPeers;
+            self.hand_over = Some(self.revision);
+        }
+    }
+
+    pub fn is_closed_to_peers(&self) -> bool {
+        self.intake == Intake::ClosedToPeers
+    }
+}

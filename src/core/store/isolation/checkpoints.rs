@@ -1,0 +1,172 @@
+//! Tells whether an entry already existed at an earlier revision of this store.
+//!
+//! Entries do not record the revision at which they were stored, since that would cost memory for
+//! each of them. Instead, a *checkpoint* records the oldest version that was stored after its
+//! revision. Any entry with an even older version must have been there before.
+
+use crate::core::store::version::Version;
+
+/// The most checkpoints kept. Older ones lie further apart: even among a million revisions, the gap
+/// before any of them is at most half its age.
+pub const MAX_CHECKPOINTS: usize = 64;
+
+/// Ratios are compared as integers, in parts of this number.
+const RATIO_SCALE: u64 = 1 << 16;
+
+pub struct Checkpoint {
+    pub revision: u64,
+    /// The oldest version that was stored after that revision, if any was.
+    pub oldest_since: Option<Version>,
+}
+
+/// A store's checkpoints, sorted by revision.
+#[derive(Default)]
+pub struct Checkpoints(pub(crate) Vec<Checkpoint>);
+
+impl Checkpoints {
+    /// Whether a current entry with this version existed at `revision`. False if in doubt.
+    // RENAME had existed_at
+    pub fn had(&self, revision: u64, version: Version) -> bool {
+        let Some(checkpoint) = self.at(revision) else { return false };
+        checkpoint.oldest_since.is_none_or(|oldest| version < oldest)
+    }
+
+    /// The latest checkpoint that is no later than `revision`.
+    pub fn at(&self, revision: u64) -> Option<&Checkpoint> {
+        self.all().iter().rfind(|checkpoint| checkpoint.revision <= revision)
+    }
+
+    pub fn all(&self) -> &[Checkpoint] {
+        &self.0
+    }
+
+    pub fn last_revision(&self) -> Option<u64> {
+        self.all().last().map(|checkpoint| checkpoint.revision)
+    }
+
+    /// Replaces the checkpoints with those read from disk.
+    pub fn restore(&mut self, saved: Vec<Checkpoint>) {
+        self.0 = saved;
+    }
+
+    /// Records that an entry with this version was written or merged.
+    pub fn note_stored(&mut self, version: Version) {
+        for checkpoint in self.0.iter_mut().rev() {
+            // All earlier checkpoints have seen the older version too.
+            if checkpoint.oldest_since.is_some_and(|oldest| oldest <= version) {
+                break;
+            }
+            checkpoint.oldest_since = Some(version);
+        }
+    }
+
+    /// Sets a checkpoint at the store's current revision.
+    pub fn set(&mut self, revision: u64) {
+        if self.last_revision() == Some(revision) {
+            return;
+        }
+
+        if self.0.len() == MAX_CHECKPOINTS {
+            self.drop_one(revision);
+        }
+        self.0.push(Checkpoint { revision, oldest_since: None });
+    }
+
+    /// Drops the checkpoint that leaves the smallest gap relative to its age. The first one stays.
+    fn drop_one(&mut self, current_revision: u64) {
+        let checkpoints = &mut self.0;
+        let relative_gap = |&index: &usize| {
+            let before = checkpoints[index - 1].revision;
+            let after = checkpoints.get(index + 1).map_or(current_revision, |next| next.revision);
+            let age = current_revision - before;
+            (after - before).saturating_mul(RATIO_SCALE) / age
+        };
+
+        if let Some(index) = (1..checkpoints.len()).min_by_key(relative_gap) {
+            checkpoints.remove(index);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn version(ms: u64) -> Version {
+        Version::new(ms, 0, 1)
+    }
+
+    #[test]
+    fn an_entry_older_than_all_changes_since_a_checkpoint_was_there() {
+        let mut checkpoints = Checkpoints::default();
+        assert!(!checkpoints.had(9, version(1)), "nothing is known");
+
+        checkpoints.set(5);
+        assert!(checkpoints.had(5, version(99)));
+        assert!(!checkpoints.had(4, version(1)));
+
+        checkpoints.note_stored(version(50));
+        assert!(checkpoints.had(5, version(49)));
+        assert!(!checkpoints.had(5, version(50)));
+
+        checkpoints.set(6);
+        assert!(checkpoints.had(6, version(50)));
+        assert!(!checkpoints.had(5, version(50)));
+
+        checkpoints.note_stored(version(30));
+        assert!(!checkpoints.had(6, version(30)), "an old entry came late");
+
+        checkpoints.note_stored(version(70));
+        assert!(checkpoints.had(7, version(29)));
+        assert!(!checkpoints.had(7, version(31)));
+    }
+
+    proptest! {
+        #![proptest_config(crate::fixed_seed(64))]
+
+        #[test]
+        fn no_entry_is_said_to_have_existed_before_it_was_stored(
+            changes in prop::collection::vec((1..1_000u64, any::<bool>()), 1..400),
+            questions in prop::collection::vec((0..400u64, 0..400usize), 50),
+        ) {
+            let mut checkpoints = Checkpoints::default();
+            for (revision, &(written_ms, sets_checkpoint)) in (0..).zip(&changes) {
+                if sets_checkpoint {
+                    checkpoints.set(revision);
+                }
+                checkpoints.note_stored(version(written_ms));
+                prop_assert!(checkpoints.all().len() <= MAX_CHECKPOINTS);
+            }
+
+            for (revision, index) in questions {
+                let stored_at = index % changes.len();
+                let (written_ms, _) = changes[stored_at];
+                if checkpoints.had(revision, version(written_ms)) {
+                    prop_assert!((stored_at as u64) < revision);
+                }
+            }
+        }
+
+        #[test]
+        fn what_was_there_is_known_however_many_checkpoints_follow(
+            count in 1..20_000u64,
+            ages in prop::collection::vec(0..20_000u64, 50),
+        ) {
+            // Each entry is dated by the revision at which it is stored.
+            let mut checkpoints = Checkpoints::default();
+            for revision in 0..count {
+                checkpoints.set(revision);
+                checkpoints.note_stored(version(revision));
+            }
+
+            for age in ages {
+                let age = age % count;
+                let revision = count - age;
+                if let Some(long_before) = revision.checked_sub(age / 2 + 2) {
+                    prop_assert!(checkpoints.had(revision, version(long_before)), "{age}");
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Whether this node is *isolated*: cut off for so long that its peers may have purged tombstones
+//! which it has never seen.
+
+/// When the latest complete exchange that we opened began. Its start counts and not its end,
+/// because a halted process may read the last message much later.
+#[derive(Clone, Copy, Default)]
+pub struct LastComplete {
+    /// By our uptime, which cannot be set. `None` if there was no such exchange yet.
+    uptime_ms: Option<u64>,
+    /// By the wall clock, which also runs while the machine is suspended.
+    wall_ms: u64,
+}
+
+impl LastComplete {
+    /// Records a complete exchange. Concurrent exchanges may end in any order.
+    pub fn record(&mut self, began_at_uptime_ms: u64, began_at_wall_ms: u64) {
+        let is_latest = self.uptime_ms.is_none_or(|last_ms| last_ms <= began_at_uptime_ms);
+        if is_latest {
+            *self = Self { uptime_ms: Some(began_at_uptime_ms), wall_ms: began_at_wall_ms };
+        }
+    }
+
+    /// Whether no exchange was completed within half of the tombstone TTL. It is enough that one of
+    /// the two clocks says so, since a false alarm does no harm.
+    pub fn is_isolated(self, uptime_ms: u64, wall_ms: u64, tombstone_ttl_ms: u64) -> bool {
+        let Some(began_at_uptime_ms) = self.uptime_ms else { return true };
+
+        let by_uptime_ms = uptime_ms.saturating_sub(began_at_uptime_ms);
+        let by_wall_clock_ms = wall_ms.saturating_sub(self.wall_ms);
+        let passed_ms = by_uptime_ms.max(by_wall_clock_ms);
+        passed_ms > tombstone_ttl_ms / 2
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TTL_MS: u64 = 100;
+
+    #[test]
+    fn half_of_the_tombstone_ttl_without_a_peer_isolates_a_node() {
+        let mut last = LastComplete::default();
+        assert!(last.is_isolated(5, 0, TTL_MS), "it never had a peer");
+
+        last.record(1_000, 0);
+        assert!(!last.is_isolated(1_050, 0, TTL_MS));
+        assert!(last.is_isolated(1_051, 0, TTL_MS));
+        assert!(!last.is_isolated(999, 0, TTL_MS), "another thread read the clock later");
+    }
+
+    #[test]
+    fn an_exchange_that_began_before_an_isolation_does_not_end_it() {
+        let mut last = LastComplete::default();
+        last.record(1_000, 0);
+        last.record(1_010, 0);
+        last.record(1_005, 0);
+        assert!(!last.is_isolated(1_060, 0, TTL_MS), "the latest counts, whichever ends last");
+        assert!(last.is_isolated(9_000, 0, TTL_MS));
+
+        last.record(1_011, 0);
+        assert!(last.is_isolated(9_000, 0, TTL_MS), "its last message was only read now");
+
+        last.record(8_999, 0);
+        assert!(!last.is_isolated(9_000, 0, TTL_MS));
+    }
+
+    #[test]
+    fn a_machine_that_was_suspended_is_isolated() {
+        let mut last = LastComplete::default();
+        last.record(1_000, 70_000);
+
+        assert!(!last.is_isolated(1_001, 70_050, TTL_MS));
+        assert!(last.is_isolated(1_001, 70_051, TTL_MS));
+        assert!(!last.is_isolated(1_001, 5, TTL_MS), "its clock was set back");
+    }
+}

@@ -1,0 +1,189 @@
+//! Up to which revision this node has had everything of other processes.
+//!
+//! A *revision* counts the changes of one store. We show this list to a peer that returns from an
+//! isolation. It proves that we have had the peer's older entries, so any of them that we lack now
+//! was deleted.
+
+/// The most processes remembered.
+pub const MAX_SEEN: usize = 1024;
+
+/// The place in a full list whose process is forgotten when a new one needs the room.
+pub(super) const EVICTION_INDEX: usize = MAX_SEEN / 2;
+
+/// For each process id, a revision of its store up to which this node has had everything.
+///
+/// The list is filled from both ends and evicts in the middle. Processes met lately are at the
+/// front. Those known for long are at the back, so that no number of short-lived pods displaces
+/// them. Peers and files get the list in this order.
+#[derive(Default)]
+pub struct SeenRevisions {
+    seen: Vec<Seen>,
+    /// Whether the list has changed since it was last written to disk.
+    pub(crate) is_unsaved: bool,
+}
+
+struct Seen {
+    node: u32,
+    revision: u64,
+    /// When the process first responded to us, if it ever did.
+    met_at_uptime_ms: Option<u64>,
+}
+
+impl SeenRevisions {
+    /// Records that we have everything that `node` had at `revision`.
+    pub fn record(&mut self, node: u32, revision: u64) {
+        if self.of(node) != Some(revision) {
+            self.is_unsaved = true;
+        }
+
+        match self.position(node) {
+            Some(index) => {
+                self.seen[index].revision = revision;
+                // A process in the back half is safer where it is.
+                if index < EVICTION_INDEX {
+                    self.move_to_front(index);
+                }
+            }
+            None => {
+                if self.seen.len() == MAX_SEEN {
+                    self.seen.remove(EVICTION_INDEX);
+                }
+                self.seen.insert(0, Seen { node, revision, met_at_uptime_ms: None });
+            }
+        }
+    }
+
+    /// Notes that a recorded process has responded to us. It counts as long known if its first
+    /// response was at least `long_known_after_ms` ago.
+    pub(super) fn note_response(&mut self, node: u32, uptime_ms: u64, long_known_after_ms: u64) {
+        let Some(index) = self.position(node) else { return };
+
+        let met_at_ms = *self.seen[index].met_at_uptime_ms.get_or_insert(uptime_ms);
+        if uptime_ms.saturating_sub(met_at_ms) >= long_known_after_ms {
+            self.move_to_back(index);
+        }
+    }
+
+    /// Adopts the list of a peer whose entries we now hold in full. Evicts none of our own.
+    pub fn inherit(&mut self, inherited: &[(u32, u64)]) {
+        for &(node, revision) in inherited {
+            match self.position(node) {
+                Some(index) if self.seen[index].revision < revision => {
+                    self.seen[index].revision = revision;
+                    self.is_unsaved = true;
+                }
+                None if self.seen.len() < MAX_SEEN => {
+                    self.seen.push(Seen { node, revision, met_at_uptime_ms: None });
+                    self.is_unsaved = true;
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Adopts revisions from disk.
+    pub fn restore(&mut self, saved: &[(u32, u64)]) {
+        self.inherit(saved);
+
+        // A snapshot's list always fits. What is left over comes from the journal, and so is recent
+        // enough to evict others.
+        for &(node, revision) in saved {
+            if self.position(node).is_none() {
+                self.record(node, revision);
+            }
+        }
+    }
+
+    /// Each process id with its revision.
+    pub fn all(&self) -> impl Iterator<Item = (u32, u64)> {
+        self.seen.iter().map(|seen| (seen.node, seen.revision))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.seen.is_empty()
+    }
+
+    // RENAME of revision_of
+    pub fn of(&self, node: u32) -> Option<u64> {
+        self.position(node).map(|index| self.seen[index].revision)
+    }
+
+    fn position(&self, node: u32) -> Option<usize> {
+        self.seen.iter().position(|seen| seen.node == node)
+    }
+
+    fn move_to_front(&mut self, index: usize) {
+        self.seen[..=index].rotate_right(1);
+    }
+
+    fn move_to_back(&mut self, index: usize) {
+        self.seen[index..].rotate_left(1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FLOOD_SIZE: u32 = 2 * MAX_SEEN as u32;
+
+    /// Records more processes than the list can hold.
+    fn flood(seen: &mut SeenRevisions, first_node: u32) {
+        for node in first_node..first_node + FLOOD_SIZE {
+            seen.record(node, 1);
+        }
+    }
+
+    #[test]
+    fn the_latest_exchange_with_a_process_counts() {
+        let mut seen = SeenRevisions::default();
+        seen.record(1, 5);
+        seen.record(2, 7);
+        seen.record(1, 6);
+
+        assert_eq!(seen.of(1), Some(6));
+        assert_eq!(seen.of(2), Some(7));
+        assert_eq!(seen.of(3), None);
+    }
+
+    #[test]
+    fn an_inherited_list_lowers_no_revision_and_evicts_no_process() {
+        let mut seen = SeenRevisions::default();
+        seen.record(1, 5);
+        seen.inherit(&[(1, 4), (2, 9)]);
+        seen.inherit(&[(1, 8)]);
+        assert_eq!(seen.of(1), Some(8));
+        assert_eq!(seen.of(2), Some(9));
+
+        flood(&mut seen, 10_000);
+        seen.inherit(&[(3, 1)]);
+        assert_eq!(seen.all().count(), MAX_SEEN);
+        assert_eq!(seen.of(3), None);
+    }
+
+    #[test]
+    fn short_lived_processes_displace_only_one_another() {
+        const LONG_MS: u64 = 100;
+        const SHORT_LIVED: u32 = 1;
+        const LONG_KNOWN: u32 = 2;
+
+        let mut seen = SeenRevisions::default();
+        flood(&mut seen, 10_000);
+        for (node, known_for_ms) in [(SHORT_LIVED, LONG_MS - 1), (LONG_KNOWN, LONG_MS)] {
+            seen.record(node, 1);
+            seen.note_response(node, 5_000, LONG_MS);
+            seen.note_response(node, 5_000 + known_for_ms, LONG_MS);
+        }
+
+        // The protection also holds on a node that has inherited the list.
+        let mut inherited = SeenRevisions::default();
+        inherited.inherit(&Vec::from_iter(seen.all()));
+        inherited.record(LONG_KNOWN, 2);
+        flood(&mut inherited, 20_000);
+
+        assert_eq!(inherited.of(SHORT_LIVED), None);
+        assert_eq!(inherited.of(LONG_KNOWN), Some(2));
+        let oldest_in_front_half = 20_000 + FLOOD_SIZE - EVICTION_INDEX as u32;
+        assert_eq!(inherited.of(oldest_in_front_half), Some(1));
+    }
+}

@@ -1,0 +1,30 @@
+//! The digest of a list of values, from which the API makes the list's `ETag`.
+//!
+//! It is the XOR of a hash of each value's version. Versions are unique, so the keys need not be
+//! hashed. Clients compare `ETag`s between releases, so the hash must never change.
+
+use crate::core::store::digest::Digest;
+use crate::core::store::entry::Entry;
+use crate::core::store::version::Version;
+
+/// What one value adds to the digest of a list.
+pub fn list_digest(entry: &Entry) -> Digest {
+    Digest { xor: hash_version(entry.version), count: 1 }
+}
+
+/// The digest of several disjoint lists together.
+pub fn sum(digests: impl Iterator<Item = Digest>) -> Digest {
+    let mut sum = Digest::default();
+    for digest in digests {
+        sum.join(digest);
+    }
+    sum
+}
+
+/// The finalizer of SplitMix64.
+fn hash_version(version: Version) -> u64 {
+    let mut mixed = version.time ^ u64::from(version.node).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    mixed ^ (mixed >> 31)
+}

@@ -1,0 +1,65 @@
+//! The store's side of restoring: filling a new store from the snapshot and the journal that an
+//! earlier process wrote.
+
+use super::countdown::Wait;
+use super::entry::Entry;
+use super::isolation::Checkpoint;
+use super::map::Store;
+use super::merge::Merged;
+use super::recent_updates::RecentUpdates;
+use super::version::Version;
+
+impl Store {
+    /// Merges a record from disk, under a quota that is raised by half. The shards of a snapshot
+    /// are copied at different moments, so together they may exceed what the store ever held.
+    pub(crate) fn restore(&mut self, record: Entry, wall_ms: u64) -> Merged {
+        let quota = self.limits.max_store_bytes;
+        self.limits.max_store_bytes = quota.saturating_add(quota / 2);
+
+        let record = self.note_arrival(record, wall_ms);
+        let merged = self.store_if_newer(record, wall_ms);
+
+        self.limits.max_store_bytes = quota;
+        merged
+    }
+
+    /// Repeats the purges that the journal's writer had made by `horizon_ms`, a time that it knew
+    /// to be right.
+    pub(crate) fn replay_purges(&mut self, horizon_ms: u64, was_out_of_touch: bool) {
+        let waits = Wait::that_may_end(was_out_of_touch);
+        while self.purge_due(waits, horizon_ms) > 0 {}
+
+        // The writer has also purged early wherever it was above its quota.
+        self.reclaim(0, self.limits.max_store_bytes);
+    }
+
+    /// Continues the revisions and checkpoints of the process whose records have just been
+    /// restored.
+    ///
+    /// Most batches of a journal come without checkpoints. The earlier ones then stay, since
+    /// restoring the batch's records has kept them up to date.
+    pub(crate) fn resume_history(&mut self, revision: u64, checkpoints: Vec<Checkpoint>) {
+        if !checkpoints.is_empty() {
+            self.checkpoints.restore(checkpoints);
+        }
+
+        self.revision = revision.max(self.checkpoints.last_revision().unwrap_or(0));
+        self.set_checkpoint();
+    }
+
+    /// Ends a restore, and moves the clock past the `newest` restored version. The writer's clock
+    /// stands in for our wall clock, which may still show 1970 after a reboot.
+    // RENAME resume_clock finish_restore
+    pub(crate) fn resume_clock(&mut self, writer_clock_ms: u64, newest: Option<Version>) {
+        // What came from disk is neither news for peers nor a change to save.
+        self.recent_updates = RecentUpdates::default();
+        self.mark_proof_saved();
+
+        // The earlier process may have ended before any peer had its deletions.
+        self.touch.set_lost();
+
+        if let Some(newest) = newest {
+            self.clock.observe(newest, writer_clock_ms);
+        }
+    }
+}
