@@ -19,41 +19,44 @@ export ALL_SEEDS=1
 mutation() { rule "$@"; }
 
 mutation "neither of two writes with the same time wins" src/core/store/merge.rs \
-    'Some(ours) if ours.version >= entry.version =>' \
-    'Some(ours) if ours.version.to_bytes()[..8] >= entry.version.to_bytes()[..8] =>' --test core_tests store::
+    'Some(ours) if ours.version >= record.version =>' \
+    'Some(ours) if ours.version.to_bytes()[..8] >= record.version.to_bytes()[..8] =>' --test core_tests store::
 mutation "of two writes with the same time the one with the smaller node id wins" src/core/store/merge.rs \
-    'Some(ours) if ours.version >= entry.version =>' \
+    'Some(ours) if ours.version >= record.version =>' \
     'Some(ours) if {
-                let (a, b) = (ours.version.to_bytes(), entry.version.to_bytes());
+                let (a, b) = (ours.version.to_bytes(), record.version.to_bytes());
                 (&a[..8], &b[8..]) >= (&b[..8], &a[8..])
             } =>' --test core_tests store::
 mutation "an expired tombstone is merged like any other" src/core/store/merge.rs \
-    'None if is_outdated() =>' 'None if is_outdated() && false =>' --test core_tests store::
+    'None if self.is_due_tombstone(' 'None if false && self.is_due_tombstone(' --test core_tests store::
 mutation "a tombstone is purged too early" src/core/store/expiry.rs \
-    '(ms + 1).saturating_add(self.ttl_ms(now_ms))' '(ms + 1).saturating_add(self.ttl_ms(now_ms) / 2)' --test core_tests store::
+    '.saturating_add(self.ttl_ms(now_ms))' '.saturating_add(self.ttl_ms(now_ms) / 2)' --test core_tests store::
 mutation "two settings of TOMBSTONE_TTL never agree" src/core/store/expiry.rs \
     'if ttl_ms >= self.ttl_ms(now_ms) {' 'if ttl_ms == u64::MAX {' --test core_tests scenarios::tombstone_ttls
 mutation "an expired value is still readable" src/core/store/map.rs \
-    'self.entry(key).filter(|entry| entry.has_value(self.now_ms(wall_ms)))' \
-    'self.entry(key).filter(|entry| entry.has_value(self.now_ms(wall_ms).min(0)))' --test core_tests store::
+    'entry.has_value(self.cluster_time_ms(wall_ms))' \
+    'entry.has_value(self.cluster_time_ms(wall_ms).min(0))' --test core_tests store::
 mutation "a value that expired on its way is merged as a value" src/core/store/merge.rs \
-    'ms <= purge_horizon_ms' 'ms == 0' --test core_tests scenarios::swarm
+    'expires_ms <= purge_horizon_ms' 'expires_ms == 0' --test core_tests scenarios::swarm
 mutation "a value that expires gets a new version" src/core/store/entry.rs \
     'Self::new(self.key(), self.version, []' \
-    'Self::new(self.key(), Version::new(ms, 0, 0), []' --test core_tests scenarios::swarm
+    'Self::new(self.key(), Version::new(start_ms, 0, 0), []' --test core_tests scenarios::swarm
 expiry() {
     mutation "expiry: $1" "${@:2}" --test core_tests scenarios::expiry
 }
 expiry "a tombstone's age counts from the write" src/core/store/expiry.rs \
     'if now_ms < self.legacy_until_ms' 'if true'
-expiry "no value is ephemeral" src/core/store/map.rs '.ephemeral(is_ephemeral)' '.ephemeral(false)'
+expiry "no value is ephemeral" src/core/store/writes.rs 'outlasts_current && self' 'false && outlasts_current && self'
 expiry "a value that replaces a tombstone is ephemeral" src/core/store/entry.rs \
-    'self.is_ephemeral() && self.expiry_ms()' 'self.expiry_ms()'
+    'EntryState::Expired { .. } => false' 'EntryState::Expired { .. } => true'
 expiry "a value that replaces a longer-lived one is ephemeral" src/core/store/entry.rs \
-    '|expiry_ms| expiry_ms <= ms' '|_| ms > 0'
+    'match self.state() {
+            EntryState::Lasting | EntryState::Deleted' 'match self.state() {
+            _ if self.is_ephemeral() => true,
+            EntryState::Lasting | EntryState::Deleted'
 mutation "expiry: a record stays ephemeral though it replaces a lasting value" src/core/store/merge.rs \
-    'record.ephemeral(false)' 'record' --test core_tests store::merging
-mutation "expiry: a version that is ahead of the clock is forgotten and issued again" src/core/store/version.rs \
+    'if lasts_long_enough {' 'if lasts_long_enough || true {' --test core_tests store::merging
+mutation "expiry: a version that is ahead of the clock is forgotten and issued again" src/core/store/clock.rs \
     'version.time <= self.last' 'version.time > 0' --test core_tests store::merging
 expiry "a new connection loses the ephemeral mark" src/core/exchange/claims.rs \
     '_ => record.ephemeral(true)' '_ => record'
@@ -62,29 +65,29 @@ expiry "older releases are sent the same tombstones again and again" src/core/ex
     'legacy_until_ms.unwrap_or(u64::MAX)' 'legacy_until_ms.unwrap_or(0)'
 expiry "a current peer is taken for an older release" src/core/exchange/finish.rs \
     'if self.has_heard_expired_tombstone &&' 'if false &&'
-mutation "values expire by the local clock alone" src/core/store/expiry.rs \
+mutation "values expire by the local clock alone" src/core/store/peer_clocks.rs \
     'wall_ms.saturating_add_signed(self.ahead_ms)' \
     'wall_ms.saturating_add_signed(self.ahead_ms * 0)' --test core_tests scenarios::hundred_nodes
-mutation "a clock that was set is believed alone" src/core/store/expiry.rs \
+mutation "a clock that was set is believed alone" src/core/store/peer_clocks.rs \
     'if jump_ms != 0 {' 'if jump_ms != 0 && false {' --test core_tests scenarios::clocks
-mutation "a resting node goes by old readings of clocks that were set" src/core/store/expiry.rs \
-    'std::mem::take(&mut self.was_set) || self.clocks.iter().any(has_moved)' 'false && self.clocks.iter().any(has_moved)' \
+mutation "a resting node goes by old readings of clocks that were set" src/core/store/peer_clocks.rs \
+    'ours_was_set || theirs_was_set' 'false && (ours_was_set || theirs_was_set)' \
     --test core_tests scenarios::clocks
-mutation "a newcomer forgets by its own clock" src/core/store/expiry.rs \
-    'if is_early {' 'if is_early && wall_ms == 0 {' --lib expiry::
-mutation "the others' clocks are forgotten between rare rounds" src/core/store/expiry.rs \
-    'if jump_ms != 0 {' 'if age_ms > 60_000 {
+mutation "a newcomer forgets by its own clock" src/core/store/peer_clocks.rs \
+    'if self.awaits_clocks(wall_ms) {' 'if self.awaits_clocks(wall_ms) && wall_ms == 0 {' --lib expiry::
+mutation "the others' clocks are forgotten between rare rounds" src/core/store/peer_clocks.rs \
+    'if jump_ms != 0 {' 'if uptime_ms > 60_000 {
             self.clocks.clear();
-            self.take_median();
+            self.update_median();
         }
         if jump_ms != 0 {' --test core_tests scenarios::clocks
-mutation "a node that comes back elsewhere has two votes" src/core/store/expiry.rs \
+mutation "a node that comes back elsewhere has two votes" src/core/store/peer_clocks.rs \
     'peers.clamp(1, MAX_CLOCKS)' 'peers.max(MAX_CLOCKS)' --lib expiry::
-mutation "an isolation of any length counts" src/core/store/isolation.rs \
+mutation "an isolation of any length counts" src/core/store/isolation/last_complete.rs \
     'passed_ms > tombstone_ttl_ms / 2' 'passed_ms > 0' \
     --lib isolation::
-mutation "a halted process reads what waited in its sockets" src/core/store/isolation.rs \
-    'self.resumed_at_ms = age_ms;' '' --test core_tests scenarios::isolation::records_that_waited
+mutation "a halted process reads what waited in its sockets" src/core/store/isolation/halts.rs \
+    'self.resumed_at_ms = uptime_ms;' '' --test core_tests scenarios::isolation::records_that_waited
 mutation "a clock that comes late is believed" src/core/exchange/finish.rs \
     'if took_ms >= MAX_CLOCK_AGE_MS {' 'if took_ms >= MAX_CLOCK_AGE_MS.max(u64::MAX) {' --test core_tests exchange::clocks
 mutation "a clock that is set back makes a late reply look fresh" src/core/exchange/finish.rs \
@@ -97,7 +100,7 @@ mutation "a responder that speaks version 1 only is called in version 2" src/cor
 mutation "what only later nodes understand is refused in version 2" src/core/exchange/receive.rs \
     'Message::Unknown(_) if ' 'Message::Unknown(_) if false && ' --test core_tests exchange::versions
 mutation "digests are truncated without the salt" src/core/store/digest.rs \
-    'let sum = self.xor.wrapping_mul(salt | 1)' 'let sum = self.xor.wrapping_mul(salt * 0 | 1)' --test core_tests digest::
+    'self.xor.wrapping_mul(salt | 1)' 'self.xor.wrapping_mul(salt * 0 | 1)' --test core_tests digest::
 mutation "digests are truncated to their lower half" src/core/store/digest.rs \
     '((sum >> 32) as u32)' '((self.xor ^ salt ^ sum & 0) as u32)' --test core_tests digest::
 mutation "an isolated node brings deleted keys back" src/core/exchange/isolation.rs \
@@ -107,24 +110,24 @@ mutation "a node that was not isolated drops what a peer lacks" src/core/exchang
 mutation "a peer that never had an entry makes an isolated node drop it" src/core/exchange/isolation.rs \
     'saw_us_at.is_some_and(we_had_it_at)' 'saw_us_at.or(Some(u64::MAX)).is_some_and(we_had_it_at)' \
     --test core_tests isolation::
-mutation "an old entry that came late counts as seen" src/core/store/isolation.rs \
+mutation "an old entry that came late counts as seen" src/core/store/isolation/checkpoints.rs \
     'oldest <= version' 'oldest != version' --lib isolation::
-mutation "what was there hundreds of exchanges ago is forgotten" src/core/store/isolation.rs \
-    'min_by_key(gap)' 'min()' --lib isolation::
+mutation "what was there hundreds of exchanges ago is forgotten" src/core/store/isolation/checkpoints.rs \
+    'min_by_key(relative_gap)' 'min()' --lib isolation::
 mutation "whoever contacts an isolated node can make it purge" src/core/exchange/send_records.rs \
     'if self.trusts_peer() {' 'if self.trusts_peer() || true {' --test core_tests exchange::isolation
 mutation "an exchange that left something out counts as seen" src/core/exchange/finish.rs \
     'if self.we_will_lack {' 'if false {' --test core_tests exchange::isolation
-mutation "a write takes its time from the wall clock alone" src/core/store/version.rs \
-    'let time = own.max(current.map_or(0, |version| version.time + 1));' \
-    'let time = current.map_or(own, |_| wall.time);' --test core_tests store::
-mutation "versions count whole milliseconds" src/core/store/version.rs \
-    'END_OF_TIME_MS - 1), fraction, self' 'END_OF_TIME_MS - 1), fraction & 0, self' \
+mutation "a write takes its time from the wall clock alone" src/core/store/clock.rs \
+    'own_time.max(current.time + 1)' \
+    'wall_time' --test core_tests store::
+mutation "versions count whole milliseconds" src/core/store/clock.rs \
+    'u64::from(wall.fraction)' 'u64::from(wall.fraction & 0)' \
     --test core_tests scenarios::swarm
-mutation "a version from the far future advances the clock" src/core/store/version.rs \
+mutation "a version from the far future advances the clock" src/core/store/clock.rs \
     'seen.time.min(bound)' 'seen.time.max(bound.min(0))' --lib version::
-mutation "a clock that is set back makes writes older than the last exchange" src/core/store/version.rs \
-    'self.last = self.last.max(ms.min(END_OF_TIME_MS - 1) << FRACTION_BITS);' \
+mutation "a clock that is set back makes writes older than the last exchange" src/core/store/clock.rs \
+    'self.last = self.last.max(time_at(ms));' \
     'let _ = ms;' --test core_tests isolation::
 mutation "a snapshot is read in spite of its checksum" src/core/disk/snapshot.rs \
     'stated_checksum != Some(checksum)' 'stated_checksum.is_none()' --test core_tests snapshot::every
@@ -169,15 +172,15 @@ mutation "what was seen after a snapshot counts for the next process" src/core/e
     'revision.min(saved_revision)' 'revision.max(saved_revision)' --test core_tests snapshot::what
 mutation "a node is ready with deleted keys of its snapshot" src/core/exchange/finish.rs \
     'self.summary.purged > 0 || ' '' --test core_tests snapshot::a_node_has
-mutation "the clock starts behind its snapshot" src/core/store/merge.rs \
-    'observe(newest, clock_ms)' 'observe(newest, clock_ms.min(0))' --test core_tests snapshot::a_clock
-mutation "what a node with a slow clock deletes is forgotten at once" src/core/store/merge.rs \
-    'wall_ms.clamp(earliest_ms, now_ms' \
-    'wall_ms.clamp(earliest_ms.min(0), now_ms' --test core_tests exchange::isolation
-mutation "writes are dated by what others' clocks seem to show" src/core/store/merge.rs \
+mutation "the clock starts behind its snapshot" src/core/store/restoring.rs \
+    'observe(newest, writer_clock_ms)' 'observe(newest, writer_clock_ms.min(0))' --test core_tests snapshot::a_clock
+mutation "what a node with a slow clock deletes is forgotten at once" src/core/store/time.rs \
+    'wall_ms.clamp(earliest_ms,' \
+    'wall_ms.clamp(earliest_ms.min(0),' --test core_tests exchange::isolation
+mutation "writes are dated by what others' clocks seem to show" src/core/store/time.rs \
     'now_ms.saturating_sub(MAX_CLOCK_AGE_MS)' \
     'now_ms.max(MAX_CLOCK_AGE_MS)' --test core_tests scenarios::swarm
-mutation "an exchange under a mad clock takes later writes along" src/core/store/merge.rs \
+mutation "an exchange under a mad clock takes later writes along" src/core/store/time.rs \
     'now_ms.saturating_add(MAX_CLOCK_LEAD_MS)' 'now_ms.max(u64::MAX)' --test core_tests exchange::isolation
 mutation "the responder takes an exchange for a confirmation" src/core/exchange/finish.rs \
     'self.summary.given = self.summary.sent;' 'self.summary.given = self.summary.sent; self.summary.confirmed = true;' --test core_tests exchange::confirmation
@@ -186,7 +189,7 @@ mutation "a peer that drains confirms" src/core/exchange/finish.rs \
 mutation "a responder that has begun to drain does not say so" src/core/exchange/finish.rs \
     'self.say_state(store);' '' --test core_tests exchange::confirmation
 mutation "records are taken beyond the ceiling" src/core/store/merge.rs \
-    'if bytes > ceiling(self.limits.max_store_bytes)' 'if bytes > u64::MAX - ceiling(self.limits.max_store_bytes)' --test core_tests store::quota
+    '(bytes_after, ceiling(quota))' '(bytes_after, u64::MAX - ceiling(quota))' --test core_tests store::quota
 mutation "a full node is sent what it lacks" src/core/exchange/send_records.rs \
     'try_reserve_at_peer(entry.cost())' 'try_reserve_at_peer(entry.cost().min(0))' --test core_tests exchange::full
 mutation "what a peer refuses for lack of room counts as held there" src/core/exchange/receive.rs \
@@ -197,9 +200,9 @@ mutation "a full node confirms what it lacks, and its peer does not see it" src/
 mutation "once there is something else that fits, a node no longer says that it is full" src/core/exchange/finish.rs \
     'if has_caught_up {' 'if true {' --test core_tests exchange::full
 mutation "deletions of others take any amount of room" src/core/store/merge.rs \
-    '&& bytes > self.bytes {' '&& bytes > self.bytes && !entry.is_tombstone() {' --test core_tests store::quota
-mutation "a deletion takes more room than the value did" src/core/store/entry.rs \
-    'value_bytes.max(EXPIRY_OVERHEAD_BYTES)' 'value_bytes' --test core_tests store::quota
+    '(bytes_after, ceiling(quota))' '(bytes_after, ceiling(quota)).filter(|_| !record.is_tombstone())' --test core_tests store::quota
+mutation "a deletion takes more room than the value did" src/core/store/quota.rs \
+    'value_cost.max(EXPIRY_OVERHEAD_BYTES)' 'value_cost' --test core_tests store::quota
 mutation "whoever calls a node can make it full" src/core/exchange/receive.rs \
     'if self.trusts_peer() {
                     store.record_refused(room);' 'if self.trusts_peer() || true {
@@ -216,10 +219,10 @@ mutation "an exchange with a peer that starts makes ready" src/core/exchange/fin
     '!self.summary.peer_is_starting &&' '' --test core_tests exchange::confirmation
 mutation "an exchange that somebody else opened makes ready" src/core/exchange/finish.rs \
     'self.summary.given = self.summary.sent;' 'self.summary.given = self.summary.sent; self.summary.caught_up = true;' --test core_tests exchange::confirmation
-mutation "what was received before the drain is not handed over" src/core/store/map.rs \
+mutation "what was received before the drain is not handed over" src/core/store/draining.rs \
     'self.hand_over.get_or_insert(self.revision);' 'self.hand_over.get_or_insert(0);' --test core_tests store::writes
-mutation "a write while draining is not handed over" src/core/store/map.rs \
-    'self.hand_over = self.hand_over.map(|_| self.revision);' '' --test core_tests store::writes
+mutation "a write while draining is not handed over" src/core/store/writes.rs \
+    'self.hand_over = Some(self.revision);' '' --test core_tests store::writes
 mutation "a node is ready as soon as it starts" src/core/gossip/lifecycle.rs \
     'uptime_ms >= self.ready_at_ms(members)' 'uptime_ms * 0 == 0' --lib lifecycle::
 mutation "a node waits for a ready peer for ever" src/core/gossip/lifecycle.rs \
@@ -341,14 +344,13 @@ promise "a holder that was replaced still counts" src/core/gossip/confirmations.
 promise "a holder that is gone still counts" src/core/gossip/member.rs 'self.responded_in_call = None;' ''
 promise "a node exits before others have everything, as the swarm sees it" src/core/gossip/drain.rs \
     'members.have_taken_over(revision)' '(members.have_taken_over(revision) || elapsed_ms > 0)'
-promise "nodes take writes until their drain ends" src/core/store/map.rs '    pub fn close(&mut self) {
-        self.intake = self.intake.max(Intake::NoWrites);' '    pub fn close(&mut self) {'
+promise "nodes take writes until their drain ends" src/core/store/draining.rs 'self.intake = self.intake.max(Intake::ClosedToWrites);' ''
 promise "a peer has everything, says a node of which none has" src/core/gossip/confirmations.rs \
     'confirmed.unwrap_or(0)' 'confirmed.unwrap_or(u64::MAX)'
 promise "an isolated node drops what its peer never had" src/core/exchange/isolation.rs \
     'saw_us_at.is_some_and(we_had_it_at)' 'saw_us_at.or(Some(u64::MAX)).is_some_and(we_had_it_at)'
-promise "a clock that is set back makes a write look old" src/core/store/version.rs \
-    'self.last = self.last.max(ms.min(END_OF_TIME_MS - 1) << FRACTION_BITS);' 'let _ = ms;'
+promise "a clock that is set back makes a write look old" src/core/store/clock.rs \
+    'self.last = self.last.max(time_at(ms));' 'let _ = ms;'
 promise "a newcomer is ready through another newcomer" src/core/exchange/receive.rs \
     'Message::Starting => self.summary.peer_is_starting = true,' 'Message::Starting => {}'
 
@@ -364,13 +366,13 @@ mutation "an isolated node tells its news whole" src/core/exchange/first_turn.rs
     'let may_send_whole = !self.identity.is_isolated;' 'let may_send_whole = true;' --test core_tests exchange::
 mutation "news is told to whoever is known to have it" src/core/store/recent_updates.rs \
     'update.revision > known.revision' 'update.revision > known.revision.min(0)' --test core_tests exchange::recent_updates
-mutation "a peer is told what has come from it" src/core/store/merge.rs \
+mutation "a peer is told what has come from it" src/core/store/relaying.rs \
     'update.from = Some(node);' 'update.from = Some(node).filter(|_| false);' --test core_tests store::recent_updates
 mutation "rows do not count entries" src/core/store/digest.rs \
-    'self.xor.wrapping_mul(salt | 1).wrapping_add(count)' \
-    'self.xor.wrapping_mul(salt | 1).wrapping_add(count * 0)' --test core_tests exchange::crafted_keys
+    'wrapping_add(count_term)' \
+    'wrapping_add(count_term * 0)' --test core_tests exchange::crafted_keys
 mutation "keys can be chosen that collide in a table" src/core/store/shards.rs \
-    'hash.wrapping_mul(self.0).reverse_bits()' '(hash ^ self.0).reverse_bits()' --lib shards::
+    'key_hash.wrapping_mul(self.factor)' 'key_hash ^ self.factor' --lib shards::
 mutation "a deletion by prefix fails halfway" src/api/map.rs \
     'values.max_by_key(|entry| entry.version)' 'values.min_by_key(|entry| entry.version)' --lib api::map::
 order() {
@@ -381,13 +383,13 @@ order "a neighbour in the table counts for the wrong range" src/core/store/order
 order "the ETag misses a value that is replaced" src/core/store/order/mod.rs \
     'list_digest(old), list_digest(new)' 'list_digest(old), list_digest(old)'
 order "the ETag counts expired values" src/core/store/order/walk.rs 'store.unpurged_values(wall_ms)' 'store.unpurged_values(0)'
-order "a walk goes on beyond its prefix" src/core/store/order/walk.rs '.filter(|_| goes_on)' '.filter(|_| goes_on || true)'
-order "a late arrival counts among the newest" src/core/store/newest.rs 'Some(entry.version) > self.dropped' 'true'
+order "a walk goes on beyond its prefix" src/core/store/order/walk.rs 'if goes_on {' 'if goes_on || true {'
+order "a late arrival counts among the newest" src/core/store/newest.rs 'entry.version > dropped' 'true'
 mutation "order: bounds pile up" src/core/store/order/mod.rs \
     'as u64 > self.max_bound_bytes' 'as u64 > self.max_bound_bytes * 100' --lib order::
 mutation "digests below the shards can be crafted" src/core/store/digest.rs \
-    'self.keyed_fingerprint(salt, 0x7361_6c74_6564_2d31)' \
-    'self.keyed_fingerprint(salt * 0, 0x7361_6c74_6564_2d31)' --lib digest::
+    '[salt, SALTED_FINGERPRINT_KEY]' \
+    '[salt * 0, SALTED_FINGERPRINT_KEY]' --lib digest::
 mutation "a shard is checked by the digest that the store has" src/core/exchange/trie_view.rs \
     'xor: item.salted_fingerprint(salt)' 'xor: (item.fingerprint() ^ salt & 0)' --test core_tests exchange::crafted_keys
 mutation "recent updates explain any difference" src/core/exchange/opening.rs \
@@ -453,13 +455,13 @@ everywhere() {
     mutation "$1, simulated" "${@:2}" --test core_tests scenarios::feeds::
 }
 everywhere "a change is dropped at the edge of what is kept" src/core/store/changes.rs \
-    'let known = self.latest.len().checked_sub(number)?;' \
-    'let known = (self.latest.len() + 1).checked_sub(number)?.saturating_sub(1);'
+    'self.latest.len().checked_sub(unseen)?' \
+    '(self.latest.len() + 1).checked_sub(unseen)?.saturating_sub(1)'
 everywhere "a feed resumes one change too late" src/api/feed.rs \
     '(Stage::Synced, position.count)' \
     '(Stage::Synced, (position.count + 1).min(store.changes.count()))'
-everywhere "a value expires without a change" src/core/store/map.rs \
-    'if !(was_gone && is_tombstone) {' 'if !(was_gone && is_tombstone) && !has_merely_expired {'
+everywhere "a value expires without a change" src/core/store/bookkeeping.rs \
+    'return Some(Kind::Expired);' 'return None;'
 feed "a position of another process is taken for ours" src/api/position.rs \
     'let is_ours = self.node == store.node();' 'let is_ours = self.node == store.node() || self.count > 0;'
 mutation "a reset leaves a client with the id of another process" src/api/feed.rs \
@@ -477,8 +479,8 @@ feed "an event has the position behind the next change" src/api/feed.rs \
 feed "a poll that returns a part goes on behind the rest" src/api/prefix.rs \
     'position.count = number - 1;' \
     'position.count = number;'
-feed "a deletion from another node is no change" src/core/store/map.rs \
-    'if !(was_gone && is_tombstone) {' 'if !is_tombstone || has_merely_expired {'
+feed "a deletion from another node is no change" src/core/store/bookkeeping.rs \
+    'if was_gone && new.is_tombstone() {' 'if new.is_tombstone() && old.is_none_or(|old| old.version != new.version) {'
 news() {
     mutation "news: $1" "src/core/$2" "${@:3}" --test core_tests -- news:: scheduler::deliveries exchange::links
 }
@@ -493,7 +495,7 @@ news "a full head acknowledges" news/reader.rs '!is_stored && self.is_passing_on
 news "a returning node takes old values" news/reader.rs 'if identity.puts_off(' 'if false && identity.puts_off('
 news "a late head stays" gossip/peer.rs ' && !self.is_late' ''
 news "a flood is not batched" news/batching.rs '> limit' '> 1_000 * limit'
-news "a lag is compared key by key" store/recent_updates.rs 'undone == difference' 'undone == difference && false'
+news "a lag is compared key by key" store/explain.rs 'undone == difference' 'undone == difference && false'
 news "version 1 is offered it" exchange/first_turn.rs 'is_needed && self.allows_extensions()' 'is_needed'
 news "the rounds of a large group leave the ring" gossip/rounds.rs 'self.has_news && self.is_in_order' 'self.has_news && self.is_in_order && false'
 mutation "only the first slice of a large shard is sent" src/core/exchange/send_records.rs \
@@ -506,18 +508,18 @@ mutation "a node rests before it has seen every peer" src/core/gossip/processes.
 absence() {
     mutation "absence: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::absences
 }
-absence "an offline node purges its deletions" store/purging.rs 'if age_ms < self.age_ms(wall_ms)' 'if false && age_ms < self.age_ms(wall_ms)'
+absence "an offline node purges its deletions" store/touch.rs 'until_ms < uptime_ms' 'false && until_ms < uptime_ms'
 absence "a late deletion is purged at once" store/merge.rs 'if is_late &&' 'if false && is_late &&'
 absence "receipts are not saved" disk/saver/append.rs 'if !base.receipts.contains(receipt) {' 'if !base.receipts.contains(receipt) && false {'
-absence "a node does not speak for its own past" store/merge.rs '[(self.node(), self.revision)]' '[(self.node(), 0)]'
-absence "a suspended machine is not isolated" store/isolation.rs '.max(wall_ms.saturating_sub(self.wall_ms))' '.max(wall_ms.min(self.wall_ms).min(0))'
+absence "a node does not speak for its own past" store/isolation/proof.rs '(self.node(), self.revision)' '(self.node(), 0)'
+absence "a suspended machine is not isolated" store/isolation/last_complete.rs '.max(by_wall_clock_ms)' '.max(by_wall_clock_ms.min(0))'
 absence "a node that was cut off asks nobody first" gossip/recovery.rs 'withholds_up_to: Some(newest)' 'withholds_up_to: Some(newest).filter(|_| false)'
 
 returning() {
     mutation "return: $1" "src/core/$2" "${@:3}" --test core_tests exchange::returning
 }
-returning "any revision honours a receipt" store/receipts.rs '&& receipt.revision <= revision' '&& revision < u64::MAX'
-returning "a receipt covers what came later" store/map.rs 'self.receipts.changed(entry.version);' ''
+returning "any revision honours a receipt" store/isolation/receipts.rs '&& receipt.revision <= revision' '&& revision < u64::MAX'
+returning "a receipt covers what came later" store/bookkeeping.rs 'self.receipts.note_stored(version);' ''
 returning "a full peer gives a receipt" exchange/finish.rs 'if !is_confirmed {' 'if false {'
 returning "a hand-over leaves no receipt" exchange/finish.rs 'let is_last_chance = self.summary.peer_is_draining;' 'let is_last_chance = false;'
 returning "an empty peer gets everything" exchange/compare.rs 'if self.identity.is_isolated && !store' 'if false && self.identity.is_isolated && !store'
@@ -525,12 +527,12 @@ returning "a tombstone that has run out is not missed" exchange/send_records.rs 
 returning "an old value is taken at once" exchange/receive.rs '&record, self.summary.peer_is_draining) {' '&record, self.summary.peer_is_draining) && false {'
 mutation "return: news during a drain is saved unconfirmed" src/core/gossip/drain.rs \
     'store.close_to_peers();' '' --test core_tests scenarios::absences
-returning "an old tombstone voids the proof" store/map.rs 'if entry.is_tombstone() && !entry.is_early_end()' 'if false'
+returning "an old tombstone voids the proof" store/bookkeeping.rs 'if needs_confirmation {' 'if needs_confirmation || true {'
 returning "two isolated nodes are in touch" exchange/finish.rs '|| are_both_isolated {' '|| are_both_isolated && false {'
-mutation "short-lived pods displace those known for long" src/core/store/seen.rs 'self.seen.remove(MIDDLE);' 'self.seen.pop();' --lib seen::
-expiry "a deleted short-lived key leaves a lasting tombstone" src/core/store/map.rs '.ephemeral(true).early_end(true)' '.early_end(true)'
+mutation "short-lived pods displace those known for long" src/core/store/isolation/seen.rs 'self.seen.remove(EVICTION_INDEX);' 'self.seen.pop();' --lib seen::
+expiry "a deleted short-lived key leaves a lasting tombstone" src/core/store/writes.rs 'ephemeral(true);' 'ephemeral(false);'
 expiry "a newcomer forgets such a deletion" src/core/wire/write.rs 'if entry.is_early_end() {' 'if false {'
-expiry "its tombstone waits for no peer" src/core/store/expiry.rs 'if ms < self.confirmed_before_ms => 0' 'if ms < u64::MAX => 0'
+expiry "its tombstone waits for no peer" src/core/store/expiry.rs 'if start_ms < self.confirmed_before_ms' 'if start_ms < u64::MAX'
 
 require_rules mutations
 

@@ -67,12 +67,12 @@ cached "a DNS answer without the pod is believed" '^   FAILED: Early' src/core/g
 cached "pods that have met do not stay in touch" 'reaches node|handed over to nobody' src/core/gossip/members.rs \
     'self.acquaintances.contact_candidates();' ''
 planted "the version that came last wins" '^   FAILED: (Stale|Lost)|same map' src/core/store/merge.rs \
-    'Some(ours) if ours.version >= entry.version =>' 'Some(ours) if ours.version == entry.version =>'
-planted "one version names the values of two nodes" '^   FAILED: (Ambiguous|Misordered)|same map' src/core/store/version.rs \
+    'Some(ours) if ours.version >= record.version =>' 'Some(ours) if ours.version == record.version =>'
+planted "one version names the values of two nodes" '^   FAILED: (Ambiguous|Misordered)|same map' src/core/store/clock.rs \
     'let version = Version { time, node: self.node };' 'let version = Version { time: time | 0x3ff_ffff, node: 0 };'
 planted "a deletion is not told to others" '^   FAILED: (Resurrected|Stale)|same map' src/core/store/merge.rs \
-    'Some(ours) => entry = outlast' '_ if entry.is_tombstone() => return Merged::Outdated,
-            Some(ours) => entry = outlast'
+    'Some(ours) => record = make_outlast' '_ if record.is_tombstone() => return Merged::Outdated,
+            Some(ours) => record = make_outlast'
 absent "a returning node drops nothing" '^   FAILED: Resurrected' src/core/exchange/isolation.rs \
     '&& self.peer_once_had(store, version)' '&& self.peer_once_had(store, version) && false'
 planted "If-Match is ignored" '^   FAILED: Condition:' src/api/preconditions.rs \

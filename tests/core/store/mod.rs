@@ -1,4 +1,4 @@
-//! The map: what each operation does, and that all derived state follows it.
+//! The store: what each operation does, and that its digests, totals and indexes follow.
 
 mod writes;
 mod merging;
@@ -10,10 +10,16 @@ mod model;
 mod order;
 
 use crate::support::{Contents, WALL_MS, contents, tombstone, value};
-use gossip_sidecar::{Digest, Entry, Known, Limits, RECENT_FOR_MS, Store, Version};
+use gossip_sidecar::{Digest, Entry, Item, Known, Limits, RECENT_FOR_MS, Store, Version};
 use proptest::prelude::*;
 
+/// The tombstone TTL of the stores in these tests.
 const TTL_MS: u64 = 60_000;
+
+/// A store with more room than the test needs.
+fn roomy_store() -> Store {
+    store_with_quota(1 << 20)
+}
 
 fn store_with_quota(max_store_bytes: u64) -> Store {
     Store::new(1, 2, Limits { max_store_bytes, tombstone_ttl_ms: TTL_MS })
@@ -23,32 +29,41 @@ fn bytes(text: &str) -> Vec<u8> {
     text.as_bytes().into()
 }
 
-/// Key hashes and their versions.
-type Versions = Vec<(u64, Version)>;
-
-/// All visible state of a store.
-fn everything(store: &Store) -> (Contents, Digest, u64, usize, usize, Versions) {
-    let recent = store
-        .recent_updates()
-        .for_hello(Known::default(), WALL_MS, RECENT_FOR_MS)
-        .iter()
-        .map(|update| (update.hash, update.version))
-        .collect();
-    let live = store.live();
-    let tombstones = store.tombstones();
-    (contents(store), store.root(), store.bytes(), live, tombstones, recent)
+/// All visible state of a store, to check that an operation has changed nothing.
+#[derive(PartialEq, Debug)]
+struct VisibleState {
+    contents: Contents,
+    root: Digest,
+    bytes: u64,
+    live: usize,
+    tombstones: usize,
+    recent_updates: Vec<Item>,
 }
 
-/// A record whose value follows from its key and version, as it does between honest nodes.
+fn visible_state(store: &Store, wall_ms: u64) -> VisibleState {
+    let updates = store.recent_updates().for_hello(Known::default(), wall_ms, RECENT_FOR_MS);
+    let items = updates.iter().map(|update| Item { hash: update.hash, version: update.version });
+    VisibleState {
+        contents: contents(store),
+        root: store.root(),
+        bytes: store.bytes(),
+        live: store.live(),
+        tombstones: store.tombstones(),
+        recent_updates: items.collect(),
+    }
+}
+
+/// A tombstone, an expiring value or a lasting value for one of a few keys. As between real nodes,
+/// two records with the same key and version are equal.
 fn any_record() -> impl Strategy<Value = Entry> {
-    (0..6u8, 0..8u64, 0..3u16, 1..4u32).prop_map(|(key, ms, counter, node)| {
+    (0..6u8, 0..8u64, 0..3u16, 1..4u32).prop_map(|(key, ms, fraction, node)| {
         let key = format!("key-{key}");
-        let version = Version::new(WALL_MS + ms, counter, node);
-        match (ms + u64::from(counter)) % 3 {
+        let version = Version::new(WALL_MS + ms, fraction, node);
+        let expires_ms = WALL_MS + 1_000 * (1 + ms);
+
+        match (ms + u64::from(fraction)) % 3 {
             0 => tombstone(&key, version),
-            1 if node == 2 => {
-                Entry::new(&key, version, *b"short", Some(WALL_MS + 1_000 * (1 + ms)))
-            }
+            1 if node == 2 => Entry::new(&key, version, *b"short", Some(expires_ms)),
             _ => value(&key, version, format!("{version:?}{key}").as_bytes()),
         }
     })

@@ -1,4 +1,5 @@
-//! The order of the keys: that it agrees with a sorted map, and how many entries a read visits.
+//! The store's sorted index of keys, its *order*: that it agrees with a sorted map, and that a read
+//! visits few entries beyond those that it returns.
 
 use crate::support::{COLLIDING, WALL_MS, contents};
 use fastrand::Rng;
@@ -6,12 +7,14 @@ use gossip_sidecar::api::{self, Feed, Listing, Response, Step};
 use gossip_sidecar::{Defaults, Entry, Limits, MAX_RANGE_KEYS, SHARDS, Scope, Store, Version};
 use std::collections::BTreeMap;
 
+/// The most entries that reading one range of the order visits.
 const RANGE: u64 = MAX_RANGE_KEYS as u64;
 
 fn empty_store(seed: u64) -> Store {
     Store::new(1, seed, Limits { max_store_bytes: 1 << 30, tombstone_ttl_ms: 500 })
 }
 
+/// Mostly a letter and one of `numbers` numbers; now and then a key that is an edge case.
 fn any_key(rng: &mut Rng, numbers: u32) -> String {
     match rng.u8(..100) {
         0 => COLLIDING[rng.usize(..2)].to_owned(),
@@ -20,7 +23,7 @@ fn any_key(rng: &mut Rng, numbers: u32) -> String {
     }
 }
 
-/// The versions that readers see, by looking at every entry.
+/// The versions that readers see, found by looking at every entry.
 fn visible(store: &Store, wall_ms: u64) -> BTreeMap<String, Version> {
     let stored = contents(store).into_keys().map(String::from);
     let defaults = store.defaults().sorted().iter().map(|entry| entry.key().to_owned());
@@ -28,19 +31,19 @@ fn visible(store: &Store, wall_ms: u64) -> BTreeMap<String, Version> {
     stored.chain(defaults).filter_map(with_version).collect()
 }
 
-/// What a version adds to the ETag of a list, as releases compute it.
+/// What a version adds to the ETag of a list, as all releases must compute it.
 fn released_hash(version: Version) -> u64 {
     let text = version.to_string();
     let (time, node) = text.split_once('-').unwrap();
     let [time, node] = [time, node].map(|digits| u64::from_str_radix(digits, 16).unwrap());
 
     let mut mixed = time ^ node.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    for (shift, factor) in [(30, 0xbf58_476d_1ce4_e5b9_u64), (27, 0x94d0_49bb_1331_11eb), (31, 1)] {
-        mixed = (mixed ^ mixed >> shift).wrapping_mul(factor);
-    }
-    mixed
+    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    mixed ^ (mixed >> 31)
 }
 
+/// Asserts that walks and digests for some random prefixes agree with a sorted map.
 fn assert_agrees(store: &mut Store, rng: &mut Rng, numbers: u32, wall_ms: u64) {
     let all = visible(store, wall_ms);
     for _ in 0..10 {
@@ -60,6 +63,23 @@ fn assert_agrees(store: &mut Store, rng: &mut Rng, numbers: u32, wall_ms: u64) {
     }
 }
 
+/// Deletes or writes a random key. One write in five expires.
+fn change_any_key(
+    store: &mut Store,
+    rng: &mut Rng,
+    numbers: u32,
+    deleting_percent: u8,
+    wall_ms: u64,
+) {
+    let key = any_key(rng, numbers);
+    if rng.u8(..100) < deleting_percent {
+        let _ = store.delete(&key, wall_ms);
+    } else {
+        let ttl_ms = (rng.u8(..5) == 0).then(|| rng.u64(1..2_000));
+        let _ = store.put(&key, Vec::new(), ttl_ms, wall_ms);
+    }
+}
+
 #[test]
 fn walks_and_digests_agree_with_a_sorted_map_whatever_changes_between_the_steps() {
     for seed in 0..24 {
@@ -72,23 +92,22 @@ fn walks_and_digests_agree_with_a_sorted_map_whatever_changes_between_the_steps(
         for round in 0..8 {
             let deleting_percent = [0, 30, 95][round % 3];
             for _ in 0..4 * numbers {
-                let key = any_key(rng, numbers);
-                if rng.u8(..100) < deleting_percent {
-                    let _ = store.delete(&key, wall_ms);
-                } else {
-                    let ttl_ms = (rng.u8(..5) == 0).then(|| rng.u64(1..2_000));
-                    let _ = store.put(&key, Vec::new(), ttl_ms, wall_ms);
-                }
+                change_any_key(&mut store, rng, numbers, deleting_percent, wall_ms);
+
+                // Round 0 has no order, round 1 builds it between the changes, and later rounds
+                // keep it.
                 if round == 1 && rng.u32(..300) == 0 {
                     store.extend_order();
                 }
             }
 
             let mut defaults = Defaults::default();
-            (0..20).for_each(|_| defaults.insert(&any_key(rng, numbers), Vec::new()).unwrap());
+            for _ in 0..20 {
+                defaults.insert(&any_key(rng, numbers), Vec::new()).unwrap();
+            }
             store.set_defaults(defaults, wall_ms);
 
-            // Some values have expired without being purged.
+            // The purge lags behind, so some expired values are not tombstones yet.
             wall_ms += 700;
             while store.purge_expired(wall_ms - 300) > 0 {}
             if round > 0 {
@@ -98,6 +117,7 @@ fn walks_and_digests_agree_with_a_sorted_map_whatever_changes_between_the_steps(
     }
 }
 
+/// A store with the keys `key/0000000`, `key/0000001`, and so on.
 fn filled(count: u64) -> Store {
     let mut store = empty_store(1);
     for number in 0..count {
@@ -106,6 +126,7 @@ fn filled(count: u64) -> Store {
     store
 }
 
+/// How many entries the store visits during `act`.
 fn visited_by(store: &mut Store, act: impl FnOnce(&mut Store)) -> u64 {
     let before = store.entries_visited();
     act(store);
@@ -118,10 +139,11 @@ fn list(store: &mut Store, prefix: &str, after: Option<String>, limit: usize) ->
     api::list(store.in_order(), &listing, false, &Default::default(), allocate, WALL_MS).unwrap()
 }
 
-/// Returns the number of `put` events.
+/// Follows a feed until it is up to date, and returns the number of its `put` events.
 fn follow_until_synced(store: &mut Store, prefix: &str) -> usize {
     let _ = store.changes.watch();
     let mut feed = Feed::new(Scope { prefix: prefix.to_owned(), changed_only: false }, None, store);
+
     let mut puts = 0;
     loop {
         let mut out = String::new();
@@ -144,11 +166,13 @@ fn without_a_read_by_prefix_nothing_is_put_in_order() {
 fn the_order_is_built_in_short_steps_that_visit_each_entry_a_few_times() {
     const KEYS: u64 = 200_000;
     let mut store = filled(KEYS);
+
     let mut is_complete = false;
     while !is_complete {
         let visited = visited_by(&mut store, |store| is_complete = store.extend_order());
         assert!(visited <= 1_000, "{visited} entries in one step");
     }
+
     assert!((KEYS..3 * KEYS).contains(&store.entries_visited()), "{}", store.entries_visited());
 }
 
@@ -157,6 +181,7 @@ fn a_handful_of_keys_costs_the_same_in_any_map() {
     for count in [1_000, 30_000, 400_000] {
         let mut store = filled(count);
         let _ = store.in_order();
+
         for number in (0..count).step_by(count as usize / 50) {
             let prefix = format!("key/{number:07}/");
             for key in ["a", "b", "c"] {
@@ -164,7 +189,8 @@ fn a_handful_of_keys_costs_the_same_in_any_map() {
             }
 
             let listed = visited_by(&mut store, |store| {
-                assert_eq!(list(store, &prefix, None, 10).body.split(|&it| it == b'\n').count(), 4);
+                let body = list(store, &prefix, None, 10).body;
+                assert_eq!(body.iter().filter(|&&byte| byte == b'\n').count(), 3);
             });
             let followed =
                 visited_by(&mut store, |store| assert_eq!(follow_until_synced(store, &prefix), 3));
@@ -172,8 +198,12 @@ fn a_handful_of_keys_costs_the_same_in_any_map() {
                 let response = api::delete_prefix(store, &prefix, false, WALL_MS.into());
                 assert_eq!(response.deleted, Some(3));
             });
-            // The keys may lie in two ranges. A list reads those for its ETag too, and a deletion to check.
-            assert!(listed <= 4 * RANGE && followed <= 2 * RANGE && deleted <= 4 * RANGE);
+
+            // The keys may lie in two ranges. A list reads both a second time for its ETag, and a
+            // deletion reads them a second time to check that all keys can be deleted.
+            assert!(listed <= 4 * RANGE, "{listed}");
+            assert!(followed <= 2 * RANGE, "{followed}");
+            assert!(deleted <= 4 * RANGE, "{deleted}");
         }
     }
 }
@@ -182,13 +212,15 @@ fn a_handful_of_keys_costs_the_same_in_any_map() {
 fn deleted_keys_cost_a_reader_nothing() {
     let mut store = filled(50_000);
     let _ = store.in_order();
+
     let deleting = visited_by(&mut store, |store| {
         assert_eq!(api::delete_prefix(store, "key/", false, WALL_MS.into()).deleted, Some(50_000));
     });
     assert!(deleting < 50_000 * 5 / 2, "{deleting}");
 
     assert_eq!(store.tombstones(), 50_000);
-    assert_eq!(visited_by(&mut store, |store| assert_eq!(list(store, "", None, 1).body, b"")), 0);
+    let listing = visited_by(&mut store, |store| assert_eq!(list(store, "", None, 1).body, b""));
+    assert_eq!(listing, 0);
 }
 
 #[test]
@@ -200,42 +232,47 @@ fn all_pages_and_a_whole_feed_visit_each_entry_about_once() {
         let listed = visited_by(&mut store, |store| {
             for page in 0..count / 1_000 {
                 let after = (page * 1_000).checked_sub(1).map(|last| format!("key/{last:07}"));
-                assert_eq!(
-                    list(store, "", after, 1_000).body.len(),
-                    1_000 * "key%2F0000000\n".len()
-                );
+                let body = list(store, "", after, 1_000).body;
+                assert_eq!(body.len(), 1_000 * "key%2F0000000\n".len());
             }
         });
         let followed = visited_by(&mut store, |store| {
             assert_eq!(follow_until_synced(store, ""), count as usize);
         });
+
         assert!(listed.max(followed) < count * 5 / 4, "{listed} and {followed} of {count}");
     }
 }
 
 #[test]
 fn the_newest_values_are_known_without_a_search_until_most_of_them_are_deleted() {
+    const SHOWN: usize = 24;
     let newest = |store: &Store| -> Vec<String> {
-        store.newest_values(WALL_MS).take(24).map(|entry| entry.key().to_owned()).collect()
+        store.newest_values(WALL_MS).take(SHOWN).map(|entry| entry.key().to_owned()).collect()
     };
     let names = |numbers: std::ops::Range<u64>| -> Vec<String> {
         numbers.rev().map(|number| format!("key/{number:07}")).collect()
     };
     let mut store = filled(10_000);
 
-    // One busy key does not displace them.
-    (0..10_000).for_each(|_| _ = store.put("key/0009999", Vec::new(), None, WALL_MS));
-    assert!(!store.has_to_search_newest(24));
+    // One busy key does not displace the other new values.
+    for _ in 0..10_000 {
+        let _ = store.put("key/0009999", Vec::new(), None, WALL_MS);
+    }
+    assert!(!store.has_to_search_newest(SHOWN));
     assert_eq!(newest(&store), names(9_976..10_000));
 
+    // Old values that arrive late do not take the place of the deleted ones.
     assert_eq!(store.delete_all(&names(9_000..10_000), WALL_MS), Ok(1_000));
-    // Nor do old values that arrive late take their place.
     for number in 0..30 {
-        let _ = store
-            .merge(Entry::lasting(&number.to_string(), Version::new(1, number, 2), []), WALL_MS);
+        let old = Entry::lasting(&number.to_string(), Version::new(1, number, 2), []);
+        let _ = store.merge(old, WALL_MS);
     }
-    assert!(store.has_to_search_newest(24));
-    (0..SHARDS).for_each(|shard| store.search_newest(shard));
+
+    assert!(store.has_to_search_newest(SHOWN));
+    for shard in 0..SHARDS {
+        store.search_newest(shard);
+    }
     assert_eq!(newest(&store), names(8_976..9_000));
-    assert!(!store.has_to_search_newest(24));
+    assert!(!store.has_to_search_newest(SHOWN));
 }

@@ -1,12 +1,12 @@
 //! Local writes and deletions.
 
-use super::{TTL_MS, bytes, everything, store_with_quota};
+use super::{TTL_MS, bytes, roomy_store, visible_state};
 use crate::support::{WALL_MS, assert_consistent, value};
 use gossip_sidecar::{END_OF_TIME_MS, Entry, Merged, Put, Store, Version};
 
 #[test]
 fn a_key_is_created_replaced_deleted_and_created_again() {
-    let mut store = store_with_quota(1 << 20);
+    let mut store = roomy_store();
     assert_eq!(store.get("k", WALL_MS), None);
     assert_eq!(store.delete("k", WALL_MS), None, "the key is absent");
     assert!(store.entry("k").is_none(), "an absent key gets no tombstone");
@@ -26,18 +26,17 @@ fn a_key_is_created_replaced_deleted_and_created_again() {
     let Put::Created(fourth) = store.put("k", bytes("c"), None, WALL_MS) else { panic!() };
     assert_eq!(store.get("k", WALL_MS), Some(&b"c"[..]));
     assert_eq!((store.live(), store.tombstones()), (1, 0));
-    assert!(
-        first < second && second < third && third < fourth,
-        "each version beats the one before"
-    );
+
+    assert!(first < second && second < third && third < fourth);
     assert_consistent(&store);
 }
 
 #[test]
 fn a_write_beats_what_it_replaces_even_if_the_clock_is_behind() {
-    let mut store = store_with_quota(1 << 20);
+    let mut store = roomy_store();
     let future = Version::new(WALL_MS + 100 * TTL_MS, 7, 9);
     assert_eq!(store.merge(value("k", future, b"future"), WALL_MS), Merged::Taken);
+
     let Put::Replaced(version) = store.put("k", bytes("now"), None, 0) else { panic!() };
     assert!(version > future);
     assert!(store.delete("k", 0).unwrap() > version);
@@ -45,43 +44,51 @@ fn a_write_beats_what_it_replaces_even_if_the_clock_is_behind() {
 
 #[test]
 fn nothing_beats_the_last_possible_version() {
-    let mut store = store_with_quota(1 << 20);
+    let mut store = roomy_store();
     let last = Version::new(END_OF_TIME_MS - 1, u16::MAX, 9);
     assert_eq!(store.merge(value("k", last, b"last"), WALL_MS), Merged::Taken);
-    let before = everything(&store);
+
+    let before = visible_state(&store, WALL_MS);
     assert_eq!(store.put("k", bytes("later"), None, WALL_MS), Put::EndOfTime);
     assert_eq!(store.delete("k", WALL_MS), None);
-    assert_eq!(everything(&store), before);
+    assert_eq!(visible_state(&store, WALL_MS), before);
     assert!(matches!(store.put("other", bytes("v"), None, WALL_MS), Put::Created(_)));
-    // Together with others: all of them or none.
-    let before = everything(&store);
-    let form = ["new", "k", "other"].map(|key| (key.to_owned(), bytes("later")));
-    assert_eq!(store.put_all(form.into(), None, WALL_MS.into()), Err(Put::EndOfTime));
+
+    // A batch that includes the key is refused as a whole.
+    let before = visible_state(&store, WALL_MS);
+    let pairs = ["new", "k", "other"].map(|key| (key.to_owned(), bytes("later")));
+    assert_eq!(store.put_all(pairs.into(), None, WALL_MS.into()), Err(Put::EndOfTime));
     let keys = ["other", "k"].map(str::to_owned);
     assert_eq!(store.delete_all(&keys, WALL_MS), Err(Put::EndOfTime));
-    assert_eq!(everything(&store), before);
-    assert_eq!(store.delete_all(&["absent".to_owned(), "other".to_owned()], WALL_MS), Ok(1));
-    assert_eq!(store.delete_all(&["absent".to_owned(), "other".to_owned()], WALL_MS), Ok(0));
+    assert_eq!(visible_state(&store, WALL_MS), before);
+
+    let other_keys = ["absent", "other"].map(str::to_owned);
+    assert_eq!(store.delete_all(&other_keys, WALL_MS), Ok(1));
+    assert_eq!(store.delete_all(&other_keys, WALL_MS), Ok(0));
 }
 
 #[test]
 fn several_keys_need_as_many_versions_before_the_end_of_time() {
-    let mut store = store_with_quota(1 << 20);
-    let form = || ["a", "b"].map(|key| (key.to_owned(), bytes("v"))).to_vec();
-    // All but the last version of the last millisecond are used up.
+    let mut store = roomy_store();
+    let pairs = || ["a", "b"].map(|key| (key.to_owned(), bytes("v"))).to_vec();
+
+    // These writes use up all versions of the last millisecond but one.
     for _ in 0..u16::MAX {
         let _ = store.put("k", bytes("v"), None, END_OF_TIME_MS);
     }
-    let before = everything(&store);
-    assert_eq!(store.put_all(form(), None, END_OF_TIME_MS.into()), Err(Put::EndOfTime));
-    assert_eq!(everything(&store), before);
-    assert_eq!(store.put_all(form()[..1].to_vec(), None, END_OF_TIME_MS.into()), Ok(()));
+
+    let before = visible_state(&store, WALL_MS);
+    assert_eq!(store.put_all(pairs(), None, END_OF_TIME_MS.into()), Err(Put::EndOfTime));
+    assert_eq!(visible_state(&store, WALL_MS), before);
+
+    assert_eq!(store.put_all(pairs()[..1].to_vec(), None, END_OF_TIME_MS.into()), Ok(()));
     assert_eq!(store.delete_all(&["k".to_owned()], END_OF_TIME_MS), Err(Put::EndOfTime));
 }
 
+/// `Aa` and `BB` have the same Java hash code, and so have `id-1P` and `id-21`.
 #[test]
 fn keys_that_collide_in_k8s_gossipcar_are_independent() {
-    let mut store = store_with_quota(1 << 20);
+    let mut store = roomy_store();
     let keys = ["Aa", "BB", "id-1P", "id-21", ""];
     for key in keys {
         assert!(matches!(store.put(key, bytes(key), None, WALL_MS), Put::Created(_)));
@@ -89,14 +96,16 @@ fn keys_that_collide_in_k8s_gossipcar_are_independent() {
     for key in keys {
         assert_eq!(store.get(key, WALL_MS), Some(key.as_bytes()));
     }
+
     assert!(store.delete("Aa", WALL_MS).is_some());
     assert!(store.delete("id-21", WALL_MS).is_some());
-    assert_eq!(keys.map(|key| store.get(key, WALL_MS).is_some()), [false, true, true, false, true]);
+    let left: Vec<_> = keys.into_iter().filter(|key| store.get(key, WALL_MS).is_some()).collect();
+    assert_eq!(left, ["BB", "id-1P", ""]);
 }
 
 #[test]
 fn a_value_is_any_bytes_and_a_key_any_text() {
-    let mut store = store_with_quota(1 << 20);
+    let mut store = roomy_store();
     for value in [&b""[..], b"\0", b"\n", b"a=b\n", b"\xff\xfe", b"\xed\xa0\x80", &[0; 10_000]] {
         for key in ["", "\0", "\n", "=", "\u{10ffff}", &"k".repeat(10_000)] {
             let put = store.put(key, value.into(), None, WALL_MS);
@@ -109,14 +118,16 @@ fn a_value_is_any_bytes_and_a_key_any_text() {
 
 #[test]
 fn a_revision_counts_what_was_written_here_and_what_was_taken() {
-    let mut store = store_with_quota(1 << 20);
+    let mut store = roomy_store();
     assert_eq!((store.revision(), store.to_hand_over()), (0, 0));
+
     let _ = store.put("k", bytes("v"), None, WALL_MS);
     let two = vec![("a".into(), bytes("1")), ("b".into(), bytes("2"))];
     let _ = store.put_all(two, None, WALL_MS.into());
     let _ = store.delete("k", WALL_MS);
     assert_eq!(store.revision(), 4);
     assert_eq!(store.delete("k", WALL_MS), None);
+
     let record = value("other", Version::new(WALL_MS, 0, 9), b"v");
     for _ in 0..2 {
         let _ = store.merge(record.clone(), WALL_MS);
@@ -126,21 +137,22 @@ fn a_revision_counts_what_was_written_here_and_what_was_taken() {
 
 #[test]
 fn a_drain_covers_what_there_was_before_it_and_local_writes_since() {
-    let mut store = store_with_quota(1 << 20);
-    let mut merge = {
-        let mut ms = WALL_MS;
-        move |store: &mut Store| {
-            ms += 1;
-            let _ = store.merge(value("k", Version::new(ms, 0, 9), b"v"), WALL_MS);
-        }
+    let mut store = roomy_store();
+    let merge_record = |store: &mut Store, written_ms| {
+        let _ = store.merge(value("k", Version::new(written_ms, 0, 9), b"v"), WALL_MS);
     };
-    merge(&mut store);
+
+    merge_record(&mut store, WALL_MS + 1);
     assert!(!store.is_draining());
     store.drain();
     assert!(store.is_draining());
-    merge(&mut store);
+
+    // The sender of a later record knows of the drain, and does not count on this node.
+    merge_record(&mut store, WALL_MS + 2);
     store.drain();
-    assert_eq!((store.revision(), store.to_hand_over()), (2, 1), "whoever sends it knows");
+    assert_eq!(store.revision(), 2);
+    assert_eq!(store.to_hand_over(), 1);
+
     let _ = store.put("own", bytes("v"), None, WALL_MS);
     assert_eq!(store.to_hand_over(), 3);
 }
