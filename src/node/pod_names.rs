@@ -1,23 +1,33 @@
-//! The names of other pods, as they have told them. They serve the status page and nothing else.
+//! The names of other pods, as learned in exchanges. Only the status page uses them.
 
 use std::collections::VecDeque;
 
-/// The oldest are forgotten. The names of pods that are gone stay until then, since their writes do.
+/// Beyond this number the oldest name is forgotten. Until then even the name of a pod that is gone
+/// is kept, since the status page still shows that pod's writes.
 const MAX_NAMES: usize = 128;
 
 #[derive(Default)]
-pub struct PodNames(VecDeque<(u32, Box<str>)>);
+pub struct PodNames {
+    oldest_first: VecDeque<Pod>,
+}
+
+struct Pod {
+    node: u32,
+    name: Box<str>,
+}
 
 impl PodNames {
     pub fn insert(&mut self, node: u32, name: Box<str>) {
-        self.0.retain(|(known, _)| *known != node);
-        if self.0.len() == MAX_NAMES {
-            self.0.pop_front();
+        self.oldest_first.retain(|pod| pod.node != node);
+        if self.oldest_first.len() == MAX_NAMES {
+            self.oldest_first.pop_front();
         }
-        self.0.push_back((node, name));
+
+        self.oldest_first.push_back(Pod { node, name });
     }
 
     pub fn get(&self, node: u32) -> Option<String> {
-        self.0.iter().find(|(known, _)| *known == node).map(|(_, name)| name.to_string())
+        let pod = self.oldest_first.iter().find(|pod| pod.node == node)?;
+        Some(pod.name.to_string())
     }
 }

@@ -1,6 +1,10 @@
-//! Finds what is wrong with the node. States are looked at when somebody asks, so they cannot go stale.
+//! Finds what is wrong with the node, for `/problems`, the metrics and the status page.
+//!
+//! The node's state is inspected anew each time somebody asks, so the list cannot go stale. Events
+//! that leave no state behind are looked up among the node's incidents instead.
 
 use super::members::join_abridged;
+use super::memory::Shortage;
 use super::state::{CLOCK_WARNING_MS, Node};
 use crate::api::problems::{Problem, ProblemKind, ProblemList};
 use crate::core::gossip::{Member, Members};
@@ -11,12 +15,11 @@ use std::sync::atomic::Ordering::Relaxed;
 pub fn problems(node: &Node) -> ProblemList {
     let is_full = node.store().is_full();
     let members = node.members();
-    let inspection = Inspection { node, members: &members, is_full, now_ms: node.uptime_ms() };
+    let inspection = Inspection { node, members: &members, is_full, uptime_ms: node.uptime_ms() };
 
     let mut list = ProblemList::default();
     for &kind in ProblemKind::ALL {
-        let incident = || node.incidents.current(kind, inspection.now_ms).map(Finding::Problem);
-        match inspection.find(kind).or_else(incident) {
+        match inspection.find_in_state(kind).or_else(|| inspection.find_incident(kind)) {
             Some(Finding::Problem(seen)) => list.current.push(Problem { kind, seen }),
             Some(Finding::Pending(seen)) => list.pending.push(Problem { kind, seen }),
             None => {}
@@ -25,71 +28,42 @@ pub fn problems(node: &Node) -> ProblemList {
     list
 }
 
-/// Each says what was seen.
+/// Something that is wrong, with a description of what was seen.
 enum Finding {
     Problem(String),
+    /// Normal during a roll-out, and a problem only if it lasts.
     Pending(String),
 }
 
+/// One look at a node.
 struct Inspection<'a> {
     node: &'a Node,
     members: &'a Members<SocketAddr>,
     is_full: bool,
-    now_ms: u64,
+    uptime_ms: u64,
 }
 
 impl Inspection<'_> {
-    fn find(&self, kind: ProblemKind) -> Option<Finding> {
-        let node = self.node;
-        let seen = match kind {
-            ProblemKind::NotListed => return self.not_listed(),
-            ProblemKind::DnsFailing => return self.dns_failing(),
-            ProblemKind::Refused => return self.refused(),
-            ProblemKind::PeersUnreachable => {
-                return self.failing_peers("no exchange with", |it| !is_refusing(it));
-            }
-            ProblemKind::NotHeadless => {
-                format!("several pods answer at {}", self.members.load_balanced()?)
-            }
-            ProblemKind::Full if self.is_full => {
-                "records from peers are refused, so this pod lacks what others have".to_owned()
-            }
-            ProblemKind::MemoryLimit => {
-                let (limit_kib, needed_mib) = node.memory.shortage()?;
-                format!(
-                    "the container has {limit_kib} KiB, and these settings need {needed_mib} MiB"
-                )
-            }
-            ProblemKind::ConnectionLimit if node.memory.connections.is_near_limit() => {
-                format!(
-                    "client connections are at their limit of {}",
-                    node.memory.connections.limit()
-                )
-            }
-            ProblemKind::DefaultsUnreadable if node.defaults_unreadable.load(Relaxed) => {
-                "DEFAULTS_DIR is missing or cannot be read".to_owned()
-            }
-            ProblemKind::SecretFileInvalid => {
-                let file = node.secrets.files().find(|file| file.is_invalid())?;
-                format!("{} is invalid, and what it said before is still used", file.setting())
-            }
-            ProblemKind::ClockOffset => {
-                let offset_ms = self.members.listed_clock_offset_ms();
-                let offset_s = (offset_ms >= CLOCK_WARNING_MS).then_some(offset_ms / 1000)?;
-                format!("the clock of a peer is {offset_s} s from this pod's")
-            }
-            _ => return None,
-        };
-        Some(Finding::Problem(seen))
+    fn find_in_state(&self, kind: ProblemKind) -> Option<Finding> {
+        match kind {
+            ProblemKind::NotListed => self.not_listed(),
+            ProblemKind::DnsFailing => self.dns_failing(),
+            ProblemKind::NotHeadless => self.not_headless(),
+            ProblemKind::Refused => self.refused(),
+            ProblemKind::PeersUnreachable => self.peers_unreachable(),
+            ProblemKind::ClockOffset => self.clock_offset(),
+            ProblemKind::Full => self.full(),
+            ProblemKind::MemoryLimit => self.memory_limit(),
+            ProblemKind::ConnectionLimit => self.connection_limit(),
+            ProblemKind::DefaultsUnreadable => self.defaults_unreadable(),
+            ProblemKind::SecretFileInvalid => self.secret_file_invalid(),
+            // The other kinds occur only as incidents.
+            _ => None,
+        }
     }
 
-    /// Every roll-out makes DNS wrong for a while, so some things count only once they outlast that.
-    fn once_lasting(&self, since_ms: u64, seen: String) -> Finding {
-        let counts_at_ms = since_ms + self.members.discovery.lag_ms();
-        match counts_at_ms.saturating_sub(self.now_ms).div_ceil(1000) {
-            0 => Finding::Problem(seen),
-            left_s => Finding::Pending(format!("{seen}; a problem if it lasts {left_s} s more")),
-        }
+    fn find_incident(&self, kind: ProblemKind) -> Option<Finding> {
+        self.node.incidents.current(kind, self.uptime_ms).map(Finding::Problem)
     }
 
     fn not_listed(&self) -> Option<Finding> {
@@ -104,61 +78,137 @@ impl Inspection<'_> {
             None if config.has_service && lists_nobody => format!("DNS lists nobody under {names}"),
             _ => return None,
         };
-        Some(self.once_lasting(discovery.unlisted_since_ms(), seen))
+        Some(self.problem_once_lasting(discovery.unlisted_since_ms(), seen))
     }
 
     fn dns_failing(&self) -> Option<Finding> {
         let discovery = &self.members.discovery;
         for (index, host) in self.node.config.service.iter().enumerate() {
             if let Some(since_ms) = discovery.failing_since_ms(index) {
-                return Some(
-                    self.once_lasting(since_ms, format!("look-ups of {} fail", host.name)),
-                );
+                let seen = format!("look-ups of {} fail", host.name);
+                return Some(self.problem_once_lasting(since_ms, seen));
             }
         }
+        if !discovery.is_truncated() {
+            return None;
+        }
 
-        // The system's first answer counts as truncated for a moment, until it has been checked.
-        let seen = || "the answer is truncated, and DNS over TCP fails".to_owned();
-        discovery.is_truncated().then(|| self.once_lasting(0, seen()))
+        // Right after the start this is no problem yet: the first answer, from the system's
+        // resolver, counts as truncated until it has been checked.
+        let seen = "the answer is truncated, and DNS over TCP fails".to_owned();
+        let process_start_ms = 0;
+        Some(self.problem_once_lasting(process_start_ms, seen))
+    }
+
+    fn not_headless(&self) -> Option<Finding> {
+        let address = self.members.load_balanced()?;
+        Some(Finding::Problem(format!("several pods answer at {address}")))
     }
 
     fn refused(&self) -> Option<Finding> {
-        let finding = self.failing_peers("refused by", is_refusing);
-        if !self.node.lifecycle().is_refused(self.members) {
-            return finding;
+        let blocks_readiness = self.node.lifecycle().is_refused(self.members);
+        if !blocks_readiness {
+            return self.failing_peers("refused by", is_refusing);
         }
 
-        // No roll-out gets past this, and the startup probe ends the process before it would count.
+        // This is a problem at once. The roll-out is stuck, and the startup probe would end the
+        // process before the refusal had lasted long enough.
         let refusing = self.members.all().iter().filter(|member| is_refusing(member));
         Some(Finding::Problem(format!("not ready, since refused by {}", describe(refusing))))
     }
 
-    /// Of the matching peers, names those that have been failing for too long, or else all that fail.
+    fn peers_unreachable(&self) -> Option<Finding> {
+        self.failing_peers("no exchange with", |member| !is_refusing(member))
+    }
+
+    fn clock_offset(&self) -> Option<Finding> {
+        let offset_ms = self.members.listed_clock_offset_ms();
+        if offset_ms < CLOCK_WARNING_MS {
+            return None;
+        }
+
+        let offset_s = offset_ms / 1000;
+        Some(Finding::Problem(format!("the clock of a peer is {offset_s} s from this pod's")))
+    }
+
+    fn full(&self) -> Option<Finding> {
+        let seen = "records from peers are refused, so this pod lacks what others have";
+        self.is_full.then(|| Finding::Problem(seen.to_owned()))
+    }
+
+    fn memory_limit(&self) -> Option<Finding> {
+        let Shortage { limit_kib, needed_mib } = self.node.memory.shortage()?;
+        Some(Finding::Problem(format!(
+            "the container has {limit_kib} KiB, and these settings need {needed_mib} MiB"
+        )))
+    }
+
+    fn connection_limit(&self) -> Option<Finding> {
+        let connections = &self.node.memory.connections;
+        if !connections.is_near_limit() {
+            return None;
+        }
+
+        let limit = connections.limit();
+        Some(Finding::Problem(format!("client connections are at their limit of {limit}")))
+    }
+
+    fn defaults_unreadable(&self) -> Option<Finding> {
+        let seen = "DEFAULTS_DIR is missing or cannot be read";
+        self.node.defaults_unreadable.load(Relaxed).then(|| Finding::Problem(seen.to_owned()))
+    }
+
+    fn secret_file_invalid(&self) -> Option<Finding> {
+        let file = self.node.secrets.files().find(|file| file.is_invalid())?;
+        let seen = format!("{} is invalid, and what it said before is still used", file.setting());
+        Some(Finding::Problem(seen))
+    }
+
+    /// Reports the listed peers with which exchanges fail, as far as `is_selected` picks them. Once
+    /// some have been failing for long enough to be a problem, only those are named.
     fn failing_peers(
         &self,
-        what: &str,
-        matches: fn(&Member<SocketAddr>) -> bool,
+        lead_in: &str,
+        is_selected: fn(&Member<SocketAddr>) -> bool,
     ) -> Option<Finding> {
-        let failing = self.members.listed().filter(|it| it.failures > 0 && matches(it));
-        let since_ms = failing.clone().map(|member| member.failing_since_ms).min()?;
+        let failing = self.members.listed().filter(|peer| peer.failures > 0 && is_selected(peer));
+        let earliest_ms = failing.clone().map(|peer| peer.failing_since_ms).min()?;
 
-        let lag_ms = self.members.discovery.lag_ms();
-        let has_lasted = |since_ms: u64| self.now_ms >= since_ms + lag_ms;
-        let named = failing.filter(|it| has_lasted(it.failing_since_ms) == has_lasted(since_ms));
-        Some(self.once_lasting(since_ms, format!("{what} {}", describe(named))))
+        let is_pending = self.grace_left_ms(earliest_ms) > 0;
+        let named =
+            failing.filter(|peer| is_pending || self.grace_left_ms(peer.failing_since_ms) == 0);
+        Some(self.problem_once_lasting(earliest_ms, format!("{lead_in} {}", describe(named))))
+    }
+
+    /// A finding that is pending during its grace period, and a problem afterwards.
+    fn problem_once_lasting(&self, since_ms: u64, seen: String) -> Finding {
+        match self.grace_left_ms(since_ms).div_ceil(1000) {
+            0 => Finding::Problem(seen),
+            left_s => Finding::Pending(format!("{seen}; a problem if it lasts {left_s} s more")),
+        }
+    }
+
+    /// Every roll-out makes DNS wrong for a while. So a symptom of that, first seen at `since_ms`,
+    /// has a grace period as long as DNS may lag behind.
+    fn grace_left_ms(&self, since_ms: u64) -> u64 {
+        let ends_at_ms = since_ms + self.members.discovery.lag_ms();
+        ends_at_ms.saturating_sub(self.uptime_ms)
     }
 }
 
 fn is_refusing(member: &Member<SocketAddr>) -> bool {
-    member.refused_at_ms.is_some() || member.failures > 0 && member.last_failure.is_refusal
+    let is_incompatible = member.refused_at_ms.is_some();
+    let has_refused_last_exchange = member.failures > 0 && member.last_failure.is_refusal;
+    is_incompatible || has_refused_last_exchange
 }
 
-/// The addresses of the peers, and the last error of the first.
+/// The addresses of the peers, followed by the latest error of the first peer that has one.
 fn describe<'a>(peers: impl Iterator<Item = &'a Member<SocketAddr>>) -> String {
     let peers: Vec<_> = peers.collect();
-    let addresses = join_abridged(peers.iter().map(|member| member.address.to_string()));
-    match peers.iter().find(|member| member.failures > 0) {
-        Some(member) => format!("{addresses} ({})", member.last_failure.reason),
+    let addresses = join_abridged(peers.iter().map(|peer| peer.address.to_string()));
+
+    match peers.iter().find(|peer| peer.failures > 0) {
+        Some(peer) => format!("{addresses} ({})", peer.last_failure.reason),
         None => addresses,
     }
 }

@@ -1,8 +1,10 @@
-//! The store behind its lock.
+//! The store behind its lock. Unlocking it wakes the threads that wait for changes.
 //!
-//! A plain mutex wakes one waiter, which wakes the next once it has been scheduled. When its holder is
-//! preempted on a busy processor, all connections queue up, and that convoy takes tens of milliseconds
-//! to clear. So only one thread waits on the mutex itself, and it wakes all the others at once.
+//! A plain mutex wakes one waiter, which wakes the next only after it has been scheduled. When the
+//! holder is preempted on a busy processor, all connections queue up, and that convoy takes tens of
+//! milliseconds to clear. So here only one thread, the *front waiter*, waits on the mutex itself.
+//! The others, the *sleepers*, wait on a condition variable, and the front waiter wakes them all at
+//! once when it has had its turn.
 
 use crate::core::store::{Store, Urgency};
 use crate::sys::sync::lock;
@@ -11,25 +13,23 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::Thread;
 
-/// A mutex around the store that can be taken fairly, and that reports changes to the threads
-/// that wait for them.
 pub struct SharedStore {
     store: Mutex<Store>,
     waiters: Mutex<Waiters>,
-    released: Condvar,
-    /// Wakes the watchers of whatever has changed.
+    /// Signals to the sleepers that the front waiter has had its turn.
+    front_waiter_done: Condvar,
+    /// The thread that wakes blocked requests and feeds after a change.
     watch_thread: OnceLock<Thread>,
-    /// Without them a change does not wake that thread. It is woken for the first one anyway.
+    /// Whether any request or feed is blocked. If none is, changes do not wake the watch thread.
+    /// No change is missed by that, since the first request to block wakes the thread itself.
     has_watchers: AtomicBool,
-    /// Saves what has changed.
+    /// The thread that saves changes to `SNAPSHOT_FILE`.
     disk_thread: OnceLock<Thread>,
 }
 
 #[derive(Default)]
 struct Waiters {
-    /// Whether a thread waits on the mutex itself.
-    has_heir: bool,
-    /// Whether others wait for the heir to release it.
+    has_front_waiter: bool,
     has_sleepers: bool,
 }
 
@@ -38,7 +38,7 @@ impl SharedStore {
         Self {
             store: Mutex::new(store),
             waiters: Mutex::default(),
-            released: Condvar::new(),
+            front_waiter_done: Condvar::new(),
             watch_thread: OnceLock::new(),
             has_watchers: AtomicBool::new(false),
             disk_thread: OnceLock::new(),
@@ -47,42 +47,47 @@ impl SharedStore {
 
     /// Locks the store. Hold it for one call, and never while waiting for anything.
     pub fn lock(&self) -> LockedStore<'_> {
+        // Not a `match`: the error for a poisoned mutex holds the lock, and must be dropped first.
         if let Ok(store) = self.store.try_lock() {
-            return self.locked(store, false);
+            return LockedStore::new(self, store);
         }
+
         self.lock_after_others()
     }
 
-    /// Locks the store for one of many steps in a row. A thread that is already waiting goes first:
-    /// otherwise the caller would relock it before that one has woken up.
+    /// Locks the store, but lets a thread that is already waiting go first.
+    ///
+    /// Use this for many steps in a row. With [`Self::lock`], each step would take the store again
+    /// before the waiting thread has woken up.
     pub fn lock_after_others(&self) -> LockedStore<'_> {
         let mut waiters = lock(&self.waiters);
-        while std::mem::replace(&mut waiters.has_heir, true) {
+        while waiters.has_front_waiter {
             waiters.has_sleepers = true;
-            waiters = self.released.wait(waiters).unwrap_or_else(PoisonError::into_inner);
+            waiters = self.front_waiter_done.wait(waiters).unwrap_or_else(PoisonError::into_inner);
             if let Ok(store) = self.store.try_lock() {
-                return self.locked(store, false);
+                return LockedStore::new(self, store);
             }
         }
+        waiters.has_front_waiter = true;
         drop(waiters);
-        let store = lock(&self.store);
-        self.locked(store, std::mem::take(&mut *lock(&self.waiters)).has_sleepers)
+
+        let mut store = LockedStore::new(self, lock(&self.store));
+
+        // The place at the front is free again, and this thread owes the sleepers their wake-up.
+        let waiters = std::mem::take(&mut *lock(&self.waiters));
+        store.wake_ups.wakes_sleepers = waiters.has_sleepers;
+        store
     }
 
-    fn locked<'a>(&'a self, store: MutexGuard<'a, Store>, has_sleepers: bool) -> LockedStore<'a> {
-        let wake_ups =
-            WakeUps { shared: self, has_sleepers, has_changed: false, is_more_urgent: false };
-        LockedStore {
-            changes_before: store.changes.count(),
-            urgency_before: store.urgency(),
-            store,
-            wake_ups,
-        }
-    }
-
-    /// From now on changes unpark the calling thread.
+    /// Makes the calling thread the watch thread: from now on, changes unpark it.
     pub fn register_watch_thread(&self) {
         let _ = self.watch_thread.set(std::thread::current());
+    }
+
+    pub fn wake_watch_thread(&self) {
+        if let Some(thread) = self.watch_thread.get() {
+            thread.unpark();
+        }
     }
 
     pub fn set_has_watchers(&self, has_watchers: bool) {
@@ -93,34 +98,49 @@ impl SharedStore {
         self.has_watchers.load(Relaxed)
     }
 
-    /// Makes the watch thread look for what has changed.
-    pub fn wake_watch_thread(&self) {
-        self.watch_thread.get().into_iter().for_each(Thread::unpark);
-    }
-
-    /// From now on the calling thread is unparked when saving becomes more urgent.
+    /// Makes the calling thread the disk thread: from now on, it is unparked whenever saving
+    /// becomes more urgent.
     pub fn register_disk_thread(&self) {
         let _ = self.disk_thread.set(std::thread::current());
     }
 
     pub fn wake_disk_thread(&self) {
-        self.disk_thread.get().into_iter().for_each(Thread::unpark);
+        if let Some(thread) = self.disk_thread.get() {
+            thread.unpark();
+        }
     }
 }
 
-/// The store, locked. Dropping it wakes the threads for which it has changed.
+/// The locked store. Dropping this guard unlocks it, and then wakes the threads that have work.
 pub struct LockedStore<'a> {
     store: MutexGuard<'a, Store>,
     changes_before: u64,
     urgency_before: Urgency,
-    /// Dropped after `store`, so that the woken threads find it unlocked.
+    /// Declared after `store`, and so dropped after it: the woken threads find the store unlocked.
     wake_ups: WakeUps<'a>,
 }
 
-impl LockedStore<'_> {
-    /// Unlocks the store. Returns whether it has changed for watchers, whom the caller then has to wake.
+impl<'a> LockedStore<'a> {
+    fn new(shared: &'a SharedStore, store: MutexGuard<'a, Store>) -> Self {
+        Self {
+            changes_before: store.changes.count(),
+            urgency_before: store.urgency(),
+            store,
+            wake_ups: WakeUps {
+                shared,
+                wakes_sleepers: false,
+                wakes_watch_thread: false,
+                wakes_disk_thread: false,
+            },
+        }
+    }
+
+    /// Unlocks the store without waking the watch thread. Returns whether there are changes for
+    /// watchers, in which case the caller has to wake those.
     pub fn unlock_without_waking(mut self) -> bool {
         let has_changed = self.has_changed_for_watchers();
+
+        // Hides the changes from `drop`.
         self.changes_before = self.store.changes.count();
         has_changed
     }
@@ -146,27 +166,28 @@ impl DerefMut for LockedStore<'_> {
 
 impl Drop for LockedStore<'_> {
     fn drop(&mut self) {
-        self.wake_ups.has_changed = self.has_changed_for_watchers();
-        self.wake_ups.is_more_urgent = self.store.urgency() > self.urgency_before;
+        self.wake_ups.wakes_watch_thread = self.has_changed_for_watchers();
+        self.wake_ups.wakes_disk_thread = self.store.urgency() > self.urgency_before;
     }
 }
 
+/// Wakes the chosen threads when it is dropped.
 struct WakeUps<'a> {
     shared: &'a SharedStore,
-    has_sleepers: bool,
-    has_changed: bool,
-    is_more_urgent: bool,
+    wakes_sleepers: bool,
+    wakes_watch_thread: bool,
+    wakes_disk_thread: bool,
 }
 
 impl Drop for WakeUps<'_> {
     fn drop(&mut self) {
-        if self.has_sleepers {
-            self.shared.released.notify_all();
+        if self.wakes_sleepers {
+            self.shared.front_waiter_done.notify_all();
         }
-        if self.has_changed {
+        if self.wakes_watch_thread {
             self.shared.wake_watch_thread();
         }
-        if self.is_more_urgent {
+        if self.wakes_disk_thread {
             self.shared.wake_disk_thread();
         }
     }
@@ -177,6 +198,7 @@ mod tests {
     use super::*;
     use crate::core::store::Limits;
     use std::sync::atomic::Ordering::SeqCst;
+    use std::time::Duration;
 
     fn shared() -> SharedStore {
         let limits = Limits { max_store_bytes: 1 << 20, tombstone_ttl_ms: 1_000 };
@@ -187,21 +209,24 @@ mod tests {
     fn no_waiter_is_left_asleep() {
         let shared = &shared();
         let has_slept = &AtomicBool::new(false);
-        // Short rounds, since only the last release of one can leave a thread behind.
+        let write_three_times = |lock: fn(&SharedStore) -> LockedStore<'_>| {
+            for held_micros in [0, 1, 0] {
+                let mut store = lock(shared);
+                has_slept.fetch_or(store.wake_ups.wakes_sleepers, SeqCst);
+                let _ = store.put("key", Vec::new(), None, 1);
+                std::thread::sleep(Duration::from_micros(held_micros));
+            }
+        };
+
+        // Many short rounds, since only the last unlock of a round can leave a thread behind.
         for _ in 0..300 {
             std::thread::scope(|scope| {
                 for lock in [SharedStore::lock, SharedStore::lock_after_others].repeat(4) {
-                    scope.spawn(move || {
-                        for micros in [0, 1, 0] {
-                            let mut store = lock(shared);
-                            has_slept.fetch_or(store.wake_ups.has_sleepers, SeqCst);
-                            let _ = store.put("key", Vec::new(), None, 1);
-                            std::thread::sleep(std::time::Duration::from_micros(micros));
-                        }
-                    });
+                    scope.spawn(move || write_three_times(lock));
                 }
             });
         }
+
         assert_eq!(shared.lock().revision(), 300 * 8 * 3);
         assert!(has_slept.load(SeqCst));
     }
@@ -214,26 +239,29 @@ mod tests {
             panic!("on purpose");
         };
         assert!(std::thread::scope(|scope| scope.spawn(holder).join()).is_err());
-        assert!(shared.store.is_poisoned() && shared.lock().live() == 0);
+
+        assert!(shared.store.is_poisoned());
+        assert_eq!(shared.lock().live(), 0);
     }
 
     #[test]
     fn whoever_waits_goes_before_the_next_of_many_steps() {
         let shared = shared();
         for _ in 0..1_000 {
-            let has_had_it = AtomicBool::new(false);
+            let waiter_had_its_turn = AtomicBool::new(false);
             std::thread::scope(|scope| {
                 let step = shared.lock_after_others();
                 scope.spawn(|| {
                     let _store = shared.lock();
-                    has_had_it.store(true, SeqCst);
+                    waiter_had_its_turn.store(true, SeqCst);
                 });
-                while !lock(&shared.waiters).has_heir {
-                    std::thread::sleep(std::time::Duration::from_micros(10));
+                while !lock(&shared.waiters).has_front_waiter {
+                    std::thread::sleep(Duration::from_micros(10));
                 }
+
                 drop(step);
                 let _next_step = shared.lock_after_others();
-                assert!(has_had_it.load(SeqCst));
+                assert!(waiter_had_its_turn.load(SeqCst));
             });
         }
     }

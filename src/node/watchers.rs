@@ -1,292 +1,298 @@
-//! Blocking queries, feeds, and writes that wait for replicas. Each parks its own thread, and the
-//! watch thread wakes those that a change concerns.
+//! Lets requests wait: blocking queries, feeds, and writes that wait for replicas.
+//!
+//! Each of them registers as a *watcher* and parks its own thread. After a change, the *watch
+//! thread* checks all watchers and unparks those that the change concerns. A watcher is *abandoned*
+//! if its client has closed the connection.
 
 use super::state::{Node, wall_ms};
-use crate::api::Replicas;
+use super::watcher::{Observed, WaitEnd, WaitPermits, Watched, Watcher};
 use crate::core::gossip::Event;
-use crate::core::store::Scope;
-use crate::sys::listeners::peek;
+use crate::core::store::Store;
 use crate::sys::sync::{Permit, Semaphore, lock};
 use socket2::Socket;
-use std::io::ErrorKind;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 
-/// How often to check for what wakes no thread: a clock that jumps past an expiry, or a change of
-/// the members that a write waits for.
+/// How often to check for events that wake no thread: the clock may jump past an expiry, or the
+/// members that a write waits for may change.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often to check whether a starting node has caught up.
 const CHECK_INTERVAL_WHILE_STARTING: Duration = Duration::from_millis(50);
 
-/// The pause after a fruitless search for abandoned watchers, which costs a system call for each.
+/// The pause after a fruitless search for abandoned watchers. A search costs a system call for
+/// each watcher.
 const RECLAIM_PAUSE_MS: u64 = 1_000;
-
-/// What a request waits for.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Watched {
-    /// A change of this key.
-    Key(String),
-    /// A change of any key that starts with this.
-    Prefix(String),
-    /// A change in the scope of a feed, or the start of the drain.
-    Feed(Scope),
-    /// Enough peers confirming this revision.
-    Replicas { replicas: Replicas, revision: u64 },
-}
-
-/// The state that a request saw before waiting. Only later events end the wait.
-#[derive(Clone, Copy, Default)]
-pub struct Observed {
-    /// The number of changes.
-    pub changes: u64,
-    /// Whether this node might lack keys that others have.
-    pub was_starting: bool,
-}
-
-/// The permits of a blocked request or a feed, shared so that they can be reclaimed while it is parked.
-pub type WaitPermits = Arc<Mutex<Vec<Permit>>>;
-
-/// A blocked request.
-struct Watcher {
-    thread: Thread,
-    client: Arc<Socket>,
-    watched: Watched,
-    /// Advanced past changes that do not concern this watcher.
-    seen: Observed,
-    /// Set when the wait ends: what [`Watchers::wait`] returns.
-    end: Arc<OnceLock<Option<u64>>>,
-    is_abandoned: bool,
-    permits: WaitPermits,
-}
 
 pub struct Watchers {
     node: Arc<Node>,
-    watching: Mutex<Vec<Watcher>>,
-    /// The age of the node before which [`Watchers::admit`] does not try to reclaim permits.
+    watchers: Mutex<Vec<Watcher>>,
+    /// The uptime before which [`Self::admit`] does not try to reclaim permits.
     next_reclaim_ms: AtomicU64,
-    /// Whether the watch thread will check again within [`CHECK_INTERVAL`] by itself.
+    /// Whether the watch thread will check again within [`CHECK_INTERVAL`] without being woken.
     has_timer: AtomicBool,
+}
+
+/// The result of checking all watchers.
+#[derive(Default)]
+struct Check {
+    /// The threads whose waits have ended.
+    to_unpark: Vec<Thread>,
+    /// The time until the next check is due even if nothing changes.
+    next_in: Option<Duration>,
 }
 
 impl Watchers {
     pub fn new(node: Arc<Node>) -> Self {
         Self {
             node,
-            watching: Mutex::default(),
-            next_reclaim_ms: 0.into(),
-            has_timer: false.into(),
+            watchers: Mutex::default(),
+            next_reclaim_ms: AtomicU64::new(0),
+            has_timer: AtomicBool::new(false),
         }
     }
 
-    /// Takes so many permits of each of the `limits`. If they are not free, those of clients that have left
-    /// are reclaimed.
+    /// Parks the calling thread until what it watches may have changed since `seen`, or until the
+    /// deadline.
     ///
-    /// They are not reclaimed earlier because TCP does not tell such a client from one that has only
-    /// closed its sending side, as `nc` does, and still expects the response.
-    pub fn admit(&self, limits: &[(&Semaphore, usize)]) -> Option<WaitPermits> {
-        let take =
-            |&(limit, count): &(&Semaphore, usize)| limit.acquire_many(count, Duration::ZERO);
-        let acquire = || limits.iter().map(take).collect::<Option<_>>();
-        let permits = acquire().or_else(|| {
-            if self.node.uptime_ms() < self.next_reclaim_ms.load(Relaxed) {
-                return None;
-            }
-            self.find_abandoned();
-            let ended = self.end(&mut lock(&self.watching), false, &mut |watcher| {
-                if watcher.is_abandoned {
-                    lock(&watcher.permits).clear();
-                }
-                watcher.is_abandoned
-            });
-            ended.iter().for_each(Thread::unpark);
-            let permits = acquire();
-            if permits.is_none() {
-                self.next_reclaim_ms.store(self.node.uptime_ms() + RECLAIM_PAUSE_MS, Relaxed);
-            }
-            permits
-        });
-        Some(Arc::new(Mutex::new(permits?)))
-    }
-
-    /// Finds the watchers whose clients have left, which a parked thread cannot notice. This runs when
-    /// the answer is needed, so that idle watchers cost no wake-ups.
-    pub fn find_abandoned(&self) {
-        let mut watching = lock(&self.watching);
-        for watcher in watching.iter_mut().filter(|watcher| has_closed(&watcher.client)) {
-            watcher.is_abandoned = true;
-            self.next_reclaim_ms.store(0, Relaxed);
-        }
-        self.publish_counts(&watching);
-    }
-
-    /// Blocks until `watched` may have changed since `seen`, or until the deadline. Returns the
-    /// number of changes up to which it certainly has not, or `None` if the wait was ended as
-    /// abandoned.
+    /// Returns the count of changes up to which none concerned the caller, or `None` if the wait
+    /// was ended because the client has left.
     pub fn wait(
         &self,
         permits: WaitPermits,
         client: &Arc<Socket>,
         watched: &Watched,
         seen: Observed,
-        until: Instant,
+        deadline: Instant,
     ) -> Option<u64> {
-        let thread = std::thread::current();
-        let client = client.clone();
-        let watched = watched.clone();
-        let is_write = matches!(watched, Watched::Replicas { .. });
         let end = Arc::new(OnceLock::new());
-        let watcher = Watcher {
-            thread,
-            client,
-            watched,
+        self.register(Watcher {
+            thread: std::thread::current(),
+            client: client.clone(),
+            watched: watched.clone(),
             seen,
             end: end.clone(),
             is_abandoned: false,
             permits,
-        };
-        let mut watching = lock(&self.watching);
-        watching.push(watcher);
-        let is_first = is_write && self.node.blocked_writes.load(Relaxed) == 0;
-        self.publish_counts(&watching);
-        // Hundreds of feeds return together after a change, and a check for each would delay them
-        // all.
-        let needs_check = is_write || watching.len() == 1 || self.may_have_missed(seen);
-        drop(watching);
-        if is_first {
-            // The gossip thread contacts everyone at once.
+        });
+
+        while end.get().is_none() && Instant::now() < deadline {
+            std::thread::park_timeout(deadline.saturating_duration_since(Instant::now()));
+        }
+
+        let has_timed_out = end.get().is_none();
+        if has_timed_out {
+            let _own_thread = self.end_waits(&mut lock(&self.watchers), &mut |watcher| {
+                let is_own = Arc::ptr_eq(&watcher.end, &end);
+                is_own.then(|| watcher.resumed())
+            });
+        }
+
+        match *end.get()? {
+            WaitEnd::Resumed { changes } => Some(changes),
+            WaitEnd::Abandoned => None,
+        }
+    }
+
+    fn register(&self, watcher: Watcher) {
+        let is_write = watcher.is_write();
+        let seen = watcher.seen;
+
+        let mut watchers = lock(&self.watchers);
+        watchers.push(watcher);
+        let is_first_write = is_write && self.node.blocked_writes.load(Relaxed) == 0;
+        self.publish_counts(&watchers);
+        // The check is skipped where that is safe. After a change, hundreds of feeds register again
+        // at the same time, and a check for each would delay them all.
+        let needs_check = is_write || watchers.len() == 1 || self.may_have_missed_event(seen);
+        drop(watchers);
+
+        if is_first_write {
+            // Makes the gossip thread contact all peers at once.
             self.node.tell(Event::Changed);
         }
         if needs_check {
             self.node.shared_store.wake_watch_thread();
         }
-        while end.get().is_none() && Instant::now() < until {
-            std::thread::park_timeout(until.saturating_duration_since(Instant::now()));
-        }
-        if end.get().is_none() {
-            let is_own = &mut |watcher: &mut Watcher| Arc::ptr_eq(&watcher.end, &end);
-            let _ = self.end(&mut lock(&self.watching), true, is_own);
-        }
-        *end.get()?
     }
 
-    /// Whether the watch thread may have handled an event between `seen` and the watcher's
-    /// registration.
-    fn may_have_missed(&self, seen: Observed) -> bool {
+    /// Whether the watch thread may have handled an event after a request saw `seen`, but before
+    /// the request was registered.
+    fn may_have_missed_event(&self, seen: Observed) -> bool {
         let store = self.node.store();
-        let changes = &store.changes;
-        let has_changed = changes.count() != seen.changes || !changes.is_watched();
-        has_changed || seen.was_starting || store.is_draining()
+        let may_have_changed = store.changes.count() != seen.changes || !store.changes.is_watched();
+        may_have_changed || seen.was_starting || store.is_draining()
     }
 
-    /// The watch thread. It also frees idle buffers, which saves a thread for that.
+    /// Runs the watch thread. It also frees idle response buffers, which saves a thread for that.
     pub fn keep_waking(&self) {
         self.node.shared_store.register_watch_thread();
         loop {
             self.has_timer.store(false, Relaxed);
-            let (concerned, next_check) = self.check();
-            self.has_timer.store(next_check.is_some(), Relaxed);
-            // Outside the locks, which these threads need at once.
-            concerned.iter().for_each(Thread::unpark);
-            let next_sweep = self.node.memory.responses.free_idle();
-            match next_check.into_iter().chain(next_sweep).min() {
+            let check = self.end_concerned_waits();
+            self.has_timer.store(check.next_in.is_some(), Relaxed);
+            unpark_all(&check.to_unpark);
+
+            let next_sweep_in = self.node.memory.responses.free_idle();
+            match [check.next_in, next_sweep_in].into_iter().flatten().min() {
                 Some(pause) => std::thread::park_timeout(pause),
                 None => std::thread::park(),
             }
         }
     }
 
-    /// Does the watch thread's work in the calling thread, which saves the waiters a wake-up.
+    /// Does the watch thread's work in the calling thread, so that the watchers need not wait for
+    /// the watch thread to wake up first.
     pub fn wake_concerned(&self) {
-        let (concerned, next_check) = self.check();
-        concerned.iter().for_each(Thread::unpark);
+        let check = self.end_concerned_waits();
+        unpark_all(&check.to_unpark);
 
         // The change may have brought an earlier expiry, and only the watch thread has a timer.
-        if next_check.is_some_and(|pause| pause < CHECK_INTERVAL || !self.has_timer.load(Relaxed)) {
+        let Some(next_in) = check.next_in else { return };
+        if next_in < CHECK_INTERVAL || !self.has_timer.load(Relaxed) {
             self.node.shared_store.wake_watch_thread();
         }
     }
 
-    /// Ends the waits whose condition may hold. Returns their threads, and the time to the next
-    /// check.
-    fn check(&self) -> (Vec<Thread>, Option<Duration>) {
-        let mut watching = lock(&self.watching);
-        if watching.is_empty() {
-            return (Vec::new(), None);
+    /// Ends the waits of the watchers whose event may have happened.
+    fn end_concerned_waits(&self) -> Check {
+        let mut watchers = lock(&self.watchers);
+        if watchers.is_empty() {
+            return Check::default();
         }
 
         let is_starting = self.node.may_lack_keys();
         let mut store = self.node.store();
         store.purge_expired(wall_ms());
-        // The changes may have been unwatched when the first of these watchers came.
+        // The store may not have been logging its changes when the first of these watchers came.
         let _ = store.changes.watch();
-        let changes = &store.changes;
-        let concerned = self.end(&mut watching, true, &mut |watcher| {
-            let is_concerned = match (&watcher.watched, changes.since(watcher.seen.changes)) {
-                _ if watcher.seen.was_starting && !is_starting => true,
-                (Watched::Replicas { replicas, revision }, _) => {
-                    self.node.is_replicated(replicas.wanted, *revision)
-                }
-                (Watched::Feed(_), _) if store.is_draining() => true,
-                (Watched::Key(key), Some(mut changed)) => changed.any(|other| *other.key == **key),
-                (Watched::Prefix(prefix), Some(mut changed)) => {
-                    changed.any(|change| change.key.starts_with(&**prefix))
-                }
-                (Watched::Feed(scope), Some(mut changed)) => {
-                    changed.any(|change| scope.has(change))
-                }
-                (_, None) => true,
-            };
-            if !is_concerned {
-                watcher.seen.changes = changes.count();
+
+        let to_unpark = self.end_waits(&mut watchers, &mut |watcher| {
+            if watcher.is_concerned(&self.node, &store, is_starting) {
+                return Some(watcher.resumed());
             }
-            is_concerned
+            watcher.seen.changes = store.changes.count();
+            None
         });
+        Check { to_unpark, next_in: self.time_until_next_check(&store, is_starting) }
+    }
+
+    fn time_until_next_check(&self, store: &Store, is_starting: bool) -> Option<Duration> {
         let interval = if is_starting { CHECK_INTERVAL_WHILE_STARTING } else { CHECK_INTERVAL };
-        let polls = is_starting || self.node.blocked_writes.load(Relaxed) > 0;
-        let expiry = store.next_expiry_in_ms(wall_ms()).map(Duration::from_millis);
-        (concerned, expiry.map(|due_in| due_in.min(interval)).or(polls.then_some(interval)))
-    }
+        let needs_polling = is_starting || self.node.blocked_writes.load(Relaxed) > 0;
 
-    /// Ends the selected waits, and returns their threads for the caller to unpark.
-    #[must_use]
-    fn end(
-        &self,
-        watching: &mut Vec<Watcher>,
-        is_client_there: bool,
-        is_concerned: &mut dyn FnMut(&mut Watcher) -> bool,
-    ) -> Vec<Thread> {
-        let mut threads = Vec::new();
-        watching.retain_mut(|watcher| {
-            let ends = is_concerned(watcher);
-            if ends {
-                let _ = watcher.end.set(is_client_there.then_some(watcher.seen.changes));
-                threads.push(watcher.thread.clone());
-            }
-            !ends
-        });
-        self.publish_counts(watching);
-        threads
-    }
-
-    fn publish_counts(&self, watching: &[Watcher]) {
-        let mut writes = 0;
-        let mut requests = 0;
-        let mut feeds = 0;
-        for Watcher { watched, is_abandoned, .. } in watching {
-            writes += usize::from(matches!(watched, Watched::Replicas { .. }));
-            requests += usize::from(!is_abandoned && !matches!(watched, Watched::Feed(_)));
-            feeds += usize::from(*is_abandoned && matches!(watched, Watched::Feed(_)));
+        match store.next_expiry_in_ms(wall_ms()) {
+            Some(expiry_in_ms) => Some(interval.min(Duration::from_millis(expiry_in_ms))),
+            None if needs_polling => Some(interval),
+            None => None,
         }
-        self.node.shared_store.set_has_watchers(!watching.is_empty());
-        self.node.blocked_writes.store(writes, Relaxed);
-        self.node.memory.waiting_clients.store(requests, Relaxed);
-        self.node.memory.abandoned_feeds.store(feeds, Relaxed);
+    }
+
+    /// Takes the given number of permits from each semaphore, for a request that is about to wait.
+    /// If too few are free, it reclaims the permits of abandoned watchers and tries again.
+    ///
+    /// Permits are reclaimed no earlier, because TCP cannot tell a client that has left from one
+    /// that has only closed its sending side, as `nc` does, and still expects the response.
+    pub fn admit(&self, wanted: &[(&Semaphore, usize)]) -> Option<WaitPermits> {
+        let permits = try_acquire_all(wanted).or_else(|| self.reclaim_and_acquire(wanted))?;
+        Some(Arc::new(Mutex::new(permits)))
+    }
+
+    fn reclaim_and_acquire(&self, wanted: &[(&Semaphore, usize)]) -> Option<Vec<Permit>> {
+        if self.node.uptime_ms() < self.next_reclaim_ms.load(Relaxed) {
+            return None;
+        }
+
+        self.find_abandoned();
+        let to_unpark = self.end_waits(&mut lock(&self.watchers), &mut |watcher| {
+            if !watcher.is_abandoned {
+                return None;
+            }
+            lock(&watcher.permits).clear();
+            Some(WaitEnd::Abandoned)
+        });
+        unpark_all(&to_unpark);
+
+        let permits = try_acquire_all(wanted);
+        if permits.is_none() {
+            self.next_reclaim_ms.store(self.node.uptime_ms() + RECLAIM_PAUSE_MS, Relaxed);
+        }
+        permits
+    }
+
+    /// Marks the watchers whose clients have left, which their parked threads cannot notice.
+    ///
+    /// This runs on demand and not on a timer, so that idle watchers cause no wake-ups.
+    // RENAME find_abandoned mark_abandoned
+    pub fn find_abandoned(&self) {
+        let mut watchers = lock(&self.watchers);
+        for watcher in watchers.iter_mut() {
+            if watcher.has_client_closed() {
+                watcher.is_abandoned = true;
+                self.next_reclaim_ms.store(0, Relaxed);
+            }
+        }
+
+        self.publish_counts(&watchers);
+    }
+
+    /// Removes each watcher for which `decide` returns an end.
+    ///
+    /// Returns their threads. The caller unparks them after it has released its locks, because the
+    /// threads need those locks at once.
+    #[must_use]
+    fn end_waits(
+        &self,
+        watchers: &mut Vec<Watcher>,
+        decide: &mut dyn FnMut(&mut Watcher) -> Option<WaitEnd>,
+    ) -> Vec<Thread> {
+        let mut to_unpark = Vec::new();
+        watchers.retain_mut(|watcher| {
+            let end = decide(watcher);
+            if let Some(end) = end {
+                let _ = watcher.end.set(end);
+                to_unpark.push(watcher.thread.clone());
+            }
+            end.is_none()
+        });
+
+        self.publish_counts(watchers);
+        to_unpark
+    }
+
+    /// Updates the counts that other threads read without locking the watchers.
+    fn publish_counts(&self, watchers: &[Watcher]) {
+        let mut blocked_writes = 0;
+        let mut waiting_clients = 0;
+        let mut abandoned_feeds = 0;
+        for watcher in watchers {
+            if watcher.is_write() {
+                blocked_writes += 1;
+            }
+            if !watcher.is_feed() && !watcher.is_abandoned {
+                waiting_clients += 1;
+            }
+            if watcher.is_feed() && watcher.is_abandoned {
+                abandoned_feeds += 1;
+            }
+        }
+
+        self.node.shared_store.set_has_watchers(!watchers.is_empty());
+        self.node.blocked_writes.store(blocked_writes, Relaxed);
+        self.node.memory.waiting_clients.store(waiting_clients, Relaxed);
+        self.node.memory.abandoned_feeds.store(abandoned_feeds, Relaxed);
     }
 }
 
-fn has_closed(client: &Socket) -> bool {
-    peek(client).map_or_else(|error| error.kind() != ErrorKind::WouldBlock, |count| count == 0)
+/// Takes all the wanted permits without waiting, or none of them.
+fn try_acquire_all(wanted: &[(&Semaphore, usize)]) -> Option<Vec<Permit>> {
+    wanted.iter().map(|&(semaphore, count)| semaphore.acquire_many(count, Duration::ZERO)).collect()
+}
+
+fn unpark_all(threads: &[Thread]) {
+    for thread in threads {
+        thread.unpark();
+    }
 }

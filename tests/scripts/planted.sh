@@ -88,7 +88,7 @@ changed "an option is gone" settings 'no --changed' src/cli/arguments.rs \
     'option("changed", ' 'option("changes", '
 changed "the flag of a setting is gone" settings 'drain-timeout 1s .*exit code: 2 instead of 0' src/cli/arguments.rs \
     'flag(setting) == name' 'flag(setting) == name && name != "drain-timeout"'
-changed "a metric has another name" settings 'no gossip_sidecar_dns_failures_total' src/node/metrics.rs \
+changed "a metric has another name" settings 'no gossip_sidecar_dns_failures_total' src/node/metrics/counters.rs \
     '"dns_failures_total"' '"look_up_failures_total"'
 changed "a command has another exit code" settings "exit code: 3 instead of 1" src/cli/arguments.rs \
     'const FAILED: u8 = 1;' 'const FAILED: u8 = 3;'

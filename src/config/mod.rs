@@ -1,0 +1,26 @@
+//! The settings: their names and defaults, how they are parsed, and which mistakes are reported.
+
+mod settings;
+mod parsed;
+mod values;
+mod text;
+mod conflicts;
+mod warnings;
+mod error;
+
+pub use crate::core::duration::parse_duration;
+pub use crate::core::wire::{MAX_KEY_BYTES, MAX_VALUE_BYTES, WIRE_VERSIONS};
+pub use error::ConfigError;
+pub use parsed::Config;
+pub use settings::{SETTINGS, flag};
+pub use values::{Host, KeyMode};
+pub use warnings::{months_warning, warnings};
+
+/// The version of this program.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The commit that this program was built from, if the build recorded one.
+pub const COMMIT: &str = match option_env!("GOSSIP_SIDECAR_COMMIT") {
+    Some(commit) if !commit.is_empty() => commit,
+    _ => "unknown",
+};

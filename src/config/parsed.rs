@@ -1,0 +1,158 @@
+//! [`Config`]: all settings, parsed into their types.
+
+use super::error::ConfigError;
+use super::settings::{Lookup, is_service_link};
+use super::text::SettingText;
+use super::values::{Host, KeyMode};
+use crate::core::wire::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+const SHORTEST_INTERVAL: Duration = Duration::from_millis(10);
+const SECOND: Duration = Duration::from_secs(1);
+const HOUR: Duration = Duration::from_secs(3600);
+pub const DAY: Duration = Duration::from_secs(24 * 3600);
+
+const TIB: u64 = 1 << 40;
+
+/// Responses of this size are allowed even if `MAX_VALUE_BYTES` is tiny.
+const MIN_RESPONSE_BYTES: usize = 64 * 1024;
+
+/// The parsed settings. [`SETTINGS`](super::SETTINGS) explains each of them.
+///
+/// A few settings act differently when the user sets them, even to their default. A flag beside
+/// such a setting records whether the user did.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// `CLIENT_BIND` with `CLIENT_PORT`. Empty only if there is a `client_socket`.
+    // RENAME client client_addresses
+    pub client: Vec<SocketAddr>,
+    pub client_socket: Option<PathBuf>,
+    pub client_socket_mode: u32,
+    pub token_file: Option<PathBuf>,
+    pub client_insecure: bool,
+    pub allowed_hosts: Vec<String>,
+    /// `METRICS_BIND`.
+    // RENAME metrics metrics_addresses
+    pub metrics: Vec<SocketAddr>,
+
+    /// `PEER_BIND` with `PEER_PORT`. Never empty.
+    // RENAME peer peer_bind_addresses
+    pub peer: Vec<SocketAddr>,
+    /// `SERVICE_DNS_NAME`.
+    pub service: Vec<Host>,
+    // RENAME has_service is_service_set
+    pub has_service: bool,
+    /// `None` unless the user has set it. A pod then waits a little less for its DNS record than
+    /// the default would imply, because the startup probes of older manifests allow only 30 s.
+    pub dns_cache_time: Option<Duration>,
+    pub pod_ip: Option<IpAddr>,
+    pub pod_name: Option<String>,
+    pub cluster: Box<str>,
+    pub key_file: Option<PathBuf>,
+    pub key_mode: KeyMode,
+    pub is_key_mode_set: bool,
+    pub sync_interval: Duration,
+    /// If not, the interval grows while the map is idle.
+    // RENAME has_sync_interval is_sync_interval_set
+    pub has_sync_interval: bool,
+
+    pub max_key_bytes: usize,
+    pub max_value_bytes: usize,
+    pub max_store_bytes: u64,
+    pub max_connections: Option<u64>,
+
+    pub defaults_dir: Option<PathBuf>,
+    pub flags_prefix: String,
+    pub snapshot_file: Option<PathBuf>,
+    pub snapshot_interval: Duration,
+    /// If not, only short-lived keys wait for the interval, and other changes are saved sooner.
+    pub is_snapshot_interval_set: bool,
+
+    pub tombstone_ttl: Duration,
+    pub ready_timeout: Duration,
+    /// If not, a pod waits longer while its peers refuse it or DNS omits it.
+    // RENAME has_ready_timeout is_ready_timeout_set
+    pub has_ready_timeout: bool,
+    pub drain_timeout: Duration,
+    pub log_level: log::LevelFilter,
+}
+
+impl Config {
+    /// Parses the texts that `lookup` returns by setting name. An empty text counts as unset.
+    pub fn new(lookup: impl Fn(&str) -> Option<String>) -> Result<Self, ConfigError> {
+        Self::parse(&|name| {
+            lookup(name).filter(|text| !text.is_empty() && !is_service_link(name, text))
+        })
+    }
+
+    fn parse(lookup: Lookup<'_>) -> Result<Self, ConfigError> {
+        let setting = |name| SettingText::new(name, lookup);
+        let peer_port = setting("PEER_PORT").port()?;
+
+        Ok(Self {
+            client: client_addresses(lookup)?,
+            client_socket: setting("CLIENT_SOCKET").optional_path(),
+            client_socket_mode: setting("CLIENT_SOCKET_MODE").permissions()?,
+            token_file: setting("API_TOKEN_FILE").optional_path(),
+            client_insecure: setting("CLIENT_INSECURE").boolean()?,
+            allowed_hosts: setting("ALLOWED_HOSTS").dns_names()?,
+            metrics: setting("METRICS_BIND").socket_addresses()?,
+
+            peer: setting("PEER_BIND").ips_with_port(peer_port)?,
+            service: setting("SERVICE_DNS_NAME").hosts(peer_port)?,
+            has_service: setting("SERVICE_DNS_NAME").is_set,
+            dns_cache_time: setting("DNS_CACHE_TIME").optional_duration(Duration::ZERO, HOUR)?,
+            pod_ip: setting("MY_POD_IP").optional_ip()?,
+            pod_name: setting("MY_POD_NAME").optional_text(),
+            cluster: setting("CLUSTER").cluster_name()?,
+            key_file: setting("GOSSIP_KEY_FILE").optional_path(),
+            key_mode: setting("GOSSIP_KEY_MODE").key_mode()?,
+            is_key_mode_set: setting("GOSSIP_KEY_MODE").is_set,
+            sync_interval: setting("SYNC_INTERVAL").duration(SHORTEST_INTERVAL, HOUR)?,
+            has_sync_interval: setting("SYNC_INTERVAL").is_set,
+
+            max_key_bytes: setting("MAX_KEY_BYTES").size(MAX_KEY_BYTES as u64)? as usize,
+            max_value_bytes: setting("MAX_VALUE_BYTES").size(MAX_VALUE_BYTES as u64)? as usize,
+            max_store_bytes: setting("MAX_STORE_BYTES").size(TIB)?,
+            max_connections: setting("MAX_CONNECTIONS").optional_count(1_000_000)?,
+
+            defaults_dir: setting("DEFAULTS_DIR").optional_path(),
+            flags_prefix: setting("FLAGS_PREFIX").value,
+            snapshot_file: setting("SNAPSHOT_FILE").optional_path(),
+            snapshot_interval: setting("SNAPSHOT_INTERVAL").duration(SHORTEST_INTERVAL, DAY)?,
+            is_snapshot_interval_set: setting("SNAPSHOT_INTERVAL").is_set,
+
+            tombstone_ttl: setting("TOMBSTONE_TTL").duration(SECOND, 366 * DAY)?,
+            ready_timeout: setting("READY_TIMEOUT").duration(Duration::ZERO, HOUR)?,
+            has_ready_timeout: setting("READY_TIMEOUT").is_set,
+            drain_timeout: setting("DRAIN_TIMEOUT").duration(Duration::ZERO, HOUR)?,
+            log_level: setting("LOG_LEVEL").log_level()?,
+        })
+    }
+
+    /// The size limit for responses in JSON or with several keys. A single raw value has no limit.
+    pub fn max_response_bytes(&self) -> usize {
+        (2 * self.max_value_bytes).max(MIN_RESPONSE_BYTES)
+    }
+
+    /// The addresses at which peers can reach this node, as far as the settings tell. The first is
+    /// the one to advertise.
+    pub fn own_addresses(&self) -> Vec<SocketAddr> {
+        let port = self.peer[0].port();
+        let pod = self.pod_ip.map(|ip| SocketAddr::new(ip, port));
+        let bound = self.peer.iter().copied().filter(|address| !address.ip().is_unspecified());
+        pod.into_iter().chain(bound).collect()
+    }
+}
+
+/// The TCP addresses of the HTTP API. `CLIENT_PORT=off` is valid only beside a Unix socket.
+fn client_addresses(lookup: Lookup<'_>) -> Result<Vec<SocketAddr>, ConfigError> {
+    let port = SettingText::new("CLIENT_PORT", lookup);
+    if port.value == "off" && lookup("CLIENT_SOCKET").is_some() {
+        return Ok(Vec::new());
+    }
+
+    SettingText::new("CLIENT_BIND", lookup).ips_with_port(port.port()?)
+}

@@ -1,0 +1,198 @@
+//! The table of all settings, with their defaults and their lines in `--help`.
+//!
+//! `docs/SETTINGS.md` repeats this table, and a test compares the two.
+
+/// An environment variable that configures the sidecar. Each is also a command-line [`flag`].
+pub struct Setting {
+    pub name: &'static str,
+    /// The default, as a user would write it. Empty if there is none.
+    pub default: &'static str,
+    pub help: &'static str,
+}
+
+/// All settings, in the order in which `--help` lists them.
+pub const SETTINGS: [Setting; 30] = [
+    // The application's side: the HTTP API.
+    Setting {
+        name: "CLIENT_PORT",
+        default: "80",
+        help: "port on which your application reaches the HTTP API; off to serve only \
+               CLIENT_SOCKET",
+    },
+    Setting {
+        name: "CLIENT_BIND",
+        default: "127.0.0.1,::1",
+        help: "IP addresses of the HTTP API, comma-separated; any but loopback exposes the map",
+    },
+    Setting {
+        name: "CLIENT_SOCKET",
+        default: "",
+        help: "path of a Unix socket that serves the HTTP API too",
+    },
+    Setting {
+        name: "CLIENT_SOCKET_MODE",
+        default: "660",
+        help: "file permissions of CLIENT_SOCKET, in octal",
+    },
+    Setting {
+        name: "API_TOKEN_FILE",
+        default: "",
+        help: "file of tokens, one per line, at least 16 characters each; clients must send one of \
+               them",
+    },
+    Setting {
+        name: "CLIENT_INSECURE",
+        default: "false",
+        help: "set to true to serve the HTTP API beyond loopback without API_TOKEN_FILE",
+    },
+    Setting {
+        name: "ALLOWED_HOSTS",
+        default: "",
+        help: "names allowed in the Host header, comma-separated; localhost and IP addresses \
+               always are",
+    },
+    Setting {
+        name: "METRICS_BIND",
+        default: "",
+        help: "extra IP:PORT for metrics, probes and /problems only, such as 0.0.0.0:9464; \
+               comma-separated",
+    },
+    // The other sidecars.
+    Setting {
+        name: "PEER_PORT",
+        default: "46747",
+        help: "port on which the sidecars talk to each other; must be the same on all of them",
+    },
+    Setting {
+        name: "PEER_BIND",
+        default: "::,0.0.0.0",
+        help: "IP addresses on which to listen for other sidecars, comma-separated",
+    },
+    Setting {
+        name: "SERVICE_DNS_NAME",
+        default: "gossip-sidecar",
+        help: "where to find peers: a headless Service, IP address or HOST:PORT; comma-separated",
+    },
+    Setting {
+        name: "DNS_CACHE_TIME",
+        default: "30s",
+        help: "how long your DNS caches answers; a new pod waits this plus 5 s to be listed (28 s \
+               if unset)",
+    },
+    Setting {
+        name: "MY_POD_IP",
+        default: "",
+        help: "IP address at which the other sidecars reach this pod",
+    },
+    Setting {
+        name: "MY_POD_NAME",
+        default: "",
+        help: "name of this pod, shown in /stats and on the status page",
+    },
+    Setting {
+        name: "CLUSTER",
+        default: "default",
+        help: "name of this group of sidecars; sidecars with different names refuse each other",
+    },
+    Setting {
+        name: "GOSSIP_KEY_FILE",
+        default: "",
+        help: "file of base64 keys that encrypt gossip, one per line; the first is used, all are \
+               accepted",
+    },
+    Setting {
+        name: "GOSSIP_KEY_MODE",
+        default: "require",
+        help: "require: encrypt all gossip; send: encrypt outgoing calls; accept: only if the \
+               caller does",
+    },
+    Setting {
+        name: "SYNC_INTERVAL",
+        default: "1s",
+        help: "average time between comparisons of the map with a peer; if unset, grows to 30 s \
+               while idle",
+    },
+    // Limits.
+    Setting {
+        name: "MAX_KEY_BYTES",
+        default: "1KiB",
+        help: "longest key that clients can write, at most 64KiB",
+    },
+    Setting {
+        name: "MAX_VALUE_BYTES",
+        default: "1MiB",
+        help: "longest value or form that clients can write, at most 16MiB; a longer one gets 413",
+    },
+    Setting {
+        name: "MAX_STORE_BYTES",
+        default: "64MiB",
+        help: "size limit of the map; a client's write that would exceed it gets 507",
+    },
+    Setting {
+        name: "MAX_CONNECTIONS",
+        default: "",
+        help: "most client connections served at once, while others wait; if unset, what memory \
+               allows",
+    },
+    // Defaults, flags and snapshots.
+    Setting {
+        name: "DEFAULTS_DIR",
+        default: "",
+        help: "directory of default values, one file per key; a default is served while the map \
+               has no value",
+    },
+    Setting {
+        name: "FLAGS_PREFIX",
+        default: "flags/",
+        help: "key prefix of feature flags: with flags/, OpenFeature reads the flag beta from \
+               flags/beta",
+    },
+    Setting {
+        name: "SNAPSHOT_FILE",
+        default: "",
+        help: "file to save the map to, and to restore it from at startup",
+    },
+    Setting {
+        name: "SNAPSHOT_INTERVAL",
+        default: "30s",
+        help: "shortest time between two saves to SNAPSHOT_FILE; if unset, most writes are saved \
+               within 1 s",
+    },
+    // Timeouts and logging.
+    Setting {
+        name: "TOMBSTONE_TTL",
+        default: "24h",
+        help: "how long deletions are remembered; a pod cut off for half as long asks peers what \
+               was deleted",
+    },
+    Setting {
+        name: "READY_TIMEOUT",
+        default: "10s",
+        help: "how long a new pod waits for a peer's map before it is ready anyway; can be longer \
+               if unset",
+    },
+    Setting {
+        name: "DRAIN_TIMEOUT",
+        default: "5s",
+        help: "how long a stopping pod may take after SIGTERM to hand its last writes to its peers",
+    },
+    Setting {
+        name: "LOG_LEVEL",
+        default: "info",
+        help: "how much to log: off, error, warn, info, debug or trace",
+    },
+];
+
+/// Returns the text that the user has given for a setting, by the setting's name.
+pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// A setting's command-line flag, without the dashes: `client-port` for `CLIENT_PORT`.
+pub fn flag(setting: &Setting) -> String {
+    setting.name.to_ascii_lowercase().replace('_', "-")
+}
+
+/// Whether Kubernetes has set this variable, and not the user. For each Service, it sets
+/// `NAME_PORT=tcp://IP:PORT` in every pod of the namespace, and calls that a service link.
+pub fn is_service_link(name: &str, value: &str) -> bool {
+    name.ends_with("_PORT") && matches!(value.split_once(':'), Some(("tcp" | "udp" | "sctp", _)))
+}

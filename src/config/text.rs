@@ -1,0 +1,213 @@
+//! Parses the text of one setting into a value, or into an error that shows a valid example.
+
+use super::error::ConfigError;
+use super::settings::{Lookup, SETTINGS};
+use super::values::{Host, KeyMode};
+use crate::core::duration::parse_duration;
+use crate::core::wire::{MAX_CLUSTER_BYTES, is_cluster_name};
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The suffixes of sizes, each with its number of bytes.
+const SIZE_UNITS: [(&str, u64); 4] =
+    [("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("", 1)];
+
+/// The longest DNS name, including a final dot.
+const MAX_DNS_NAME_BYTES: usize = 254;
+
+/// A `GOSSIP_KEY_MODE` of this length may be a key that was pasted into the wrong variable, so the
+/// error does not quote it.
+const MIN_HIDDEN_MODE_BYTES: usize = 16;
+
+/// The text of one setting. Each method parses it as one type of value.
+pub struct SettingText {
+    name: &'static str,
+    default: &'static str,
+    /// What the user has set, or else the default.
+    pub value: String,
+    pub is_set: bool,
+}
+
+impl SettingText {
+    pub fn new(name: &'static str, lookup: Lookup<'_>) -> Self {
+        let setting = SETTINGS.iter().find(|setting| setting.name == name);
+        let default = setting.expect("every setting is in the table").default;
+
+        let given = lookup(name);
+        Self { name, default, is_set: given.is_some(), value: given.unwrap_or(default.into()) }
+    }
+
+    pub fn optional_text(self) -> Option<String> {
+        self.is_set.then_some(self.value)
+    }
+
+    pub fn optional_path(self) -> Option<PathBuf> {
+        self.optional_text().map(PathBuf::from)
+    }
+
+    pub fn boolean(&self) -> Result<bool, ConfigError> {
+        self.or_invalid(self.value.parse().ok(), "true or false")
+    }
+
+    pub fn port(&self) -> Result<u16, ConfigError> {
+        let or_off = if self.name == "CLIENT_PORT" { ", or off with CLIENT_SOCKET" } else { "" };
+        let expected = format!("a port from 1 to 65535, such as 8080{or_off}");
+        self.or_invalid(parse_port(&self.value), &expected)
+    }
+
+    pub fn permissions(&self) -> Result<u32, ConfigError> {
+        let mode = u32::from_str_radix(&self.value, 8).ok().filter(|&mode| mode <= 0o777);
+        self.or_invalid(mode, "permissions in octal, such as 660")
+    }
+
+    pub fn ips_with_port(&self, port: u16) -> Result<Vec<SocketAddr>, ConfigError> {
+        let addresses = self.parse_list(|ip| Some(SocketAddr::new(ip.parse().ok()?, port)));
+        self.or_invalid(addresses, "comma-separated IP addresses, such as 127.0.0.1,::1")
+    }
+
+    pub fn socket_addresses(&self) -> Result<Vec<SocketAddr>, ConfigError> {
+        // Empty items are skipped, because the kustomize component appends a comma and its own
+        // addresses to a variable that may be empty.
+        let items = self.value.split(',').map(str::trim).filter(|item| !item.is_empty());
+        let addresses = items.map(parse_socket_address).collect();
+        self.or_invalid(addresses, "comma-separated IP:PORT, such as 0.0.0.0:9464,[::]:9464")
+    }
+
+    pub fn optional_ip(&self) -> Result<Option<IpAddr>, ConfigError> {
+        if !self.is_set {
+            return Ok(None);
+        }
+
+        self.or_invalid(self.value.parse().ok(), "an IP address, such as 10.0.0.7").map(Some)
+    }
+
+    pub fn hosts(&self, default_port: u16) -> Result<Vec<Host>, ConfigError> {
+        let hosts = self.parse_list(|item| parse_host(item, default_port));
+        let expected = "comma-separated DNS names, IP addresses or HOST:PORT, \
+                        such as gossip-sidecar or 10.0.0.7:46747,[fd00::7]:46747";
+        self.or_invalid(hosts, expected)
+    }
+
+    pub fn dns_names(&self) -> Result<Vec<String>, ConfigError> {
+        let names = self.parse_list(parse_dns_name);
+        self.or_invalid(names, "comma-separated DNS names without a port, such as map.example")
+    }
+
+    pub fn cluster_name(&self) -> Result<Box<str>, ConfigError> {
+        let name = is_cluster_name(&self.value).then(|| self.value.as_str().into());
+        let expected =
+            format!("1 to {MAX_CLUSTER_BYTES} letters, digits, '.', '_' or '-', such as shop-eu.1");
+        self.or_invalid(name, &expected)
+    }
+
+    pub fn duration(&self, min: Duration, max: Duration) -> Result<Duration, ConfigError> {
+        let duration = parse_duration(&self.value).filter(|time| (min..=max).contains(time));
+
+        let min = humantime::format_duration(min);
+        let max = humantime::format_duration(max);
+        let expected = format!("a duration from {min} to {max}, such as {}", self.default);
+        self.or_invalid(duration, &expected)
+    }
+
+    pub fn optional_duration(
+        &self,
+        min: Duration,
+        max: Duration,
+    ) -> Result<Option<Duration>, ConfigError> {
+        if !self.is_set {
+            return Ok(None);
+        }
+
+        self.duration(min, max).map(Some)
+    }
+
+    pub fn optional_count(&self, max: u64) -> Result<Option<u64>, ConfigError> {
+        if !self.is_set {
+            return Ok(None);
+        }
+
+        let count = self.value.parse().ok().filter(|count| (1..=max).contains(count));
+        self.or_invalid(count, &format!("a number from 1 to {max}, such as 1000")).map(Some)
+    }
+
+    pub fn size(&self, max_bytes: u64) -> Result<u64, ConfigError> {
+        let bytes = parse_size(&self.value).filter(|bytes| (1..=max_bytes).contains(bytes));
+        let range = format!("from 1 to {max_bytes} bytes (or KiB, MiB, GiB)");
+        self.or_invalid(bytes, &format!("a size {range}, such as {}", self.default))
+    }
+
+    pub fn key_mode(mut self) -> Result<KeyMode, ConfigError> {
+        if self.value.len() >= MIN_HIDDEN_MODE_BYTES {
+            self.value = "…".into();
+        }
+
+        let modes = [KeyMode::Accept, KeyMode::Send, KeyMode::Require];
+        let mode = modes.into_iter().find(|mode| mode.name() == self.value);
+        self.or_invalid(mode, "accept, send or require")
+    }
+
+    pub fn log_level(&self) -> Result<log::LevelFilter, ConfigError> {
+        let name = if self.value.eq_ignore_ascii_case("warning") { "warn" } else { &self.value };
+        self.or_invalid(name.parse().ok(), "off, error, warn, info, debug or trace")
+    }
+
+    /// The comma-separated items, or `None` if any of them is invalid.
+    fn parse_list<T>(&self, parse_item: impl Fn(&str) -> Option<T>) -> Option<Vec<T>> {
+        if self.value.is_empty() {
+            return Some(Vec::new());
+        }
+
+        self.value.split(',').map(|item| parse_item(item.trim())).collect()
+    }
+
+    /// The parsed value, or else an error that says what was `expected`.
+    fn or_invalid<T>(&self, parsed: Option<T>, expected: &str) -> Result<T, ConfigError> {
+        let Self { name, value, .. } = self;
+        parsed.ok_or_else(|| {
+            ConfigError::new(format!("{name}={value:?} is invalid: expected {expected}"))
+        })
+    }
+}
+
+fn parse_port(text: &str) -> Option<u16> {
+    text.parse().ok().filter(|&port| port > 0)
+}
+
+fn parse_socket_address(text: &str) -> Option<SocketAddr> {
+    text.parse().ok().filter(|address: &SocketAddr| address.port() > 0)
+}
+
+/// Parses `IP:PORT`, `IP`, `NAME:PORT` or `NAME`.
+fn parse_host(text: &str, default_port: u16) -> Option<Host> {
+    if let Ok(address) = text.parse::<SocketAddr>() {
+        return Some(Host { name: address.ip().to_string(), port: address.port() });
+    }
+    if let Ok(ip) = text.parse::<IpAddr>() {
+        return Some(Host { name: ip.to_string(), port: default_port });
+    }
+
+    match text.split_once(':') {
+        Some((name, port)) => Some(Host { name: parse_dns_name(name)?, port: parse_port(port)? }),
+        None => Some(Host { name: parse_dns_name(text)?, port: default_port }),
+    }
+}
+
+fn parse_dns_name(text: &str) -> Option<String> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
+    let is_name = (1..=MAX_DNS_NAME_BYTES).contains(&text.len()) && text.bytes().all(is_allowed);
+    is_name.then(|| text.to_owned())
+}
+
+/// Parses a size such as `4096` or `64KiB` into bytes.
+fn parse_size(text: &str) -> Option<u64> {
+    // Rust's parser of numbers would accept the sign.
+    if text.starts_with('+') {
+        return None;
+    }
+
+    SIZE_UNITS.iter().find_map(|&(unit, unit_bytes)| {
+        let number: u64 = text.strip_suffix(unit)?.parse().ok()?;
+        number.checked_mul(unit_bytes)
+    })
+}

@@ -1,0 +1,160 @@
+//! Loads `DEFAULTS_DIR`: each file's relative path is a key, and its content is the default value.
+//!
+//! The directory is usually a mounted ConfigMap, which the kubelet updates by swapping the symbolic
+//! link `..data`. A scan may straddle the swap, so a change is applied only once two scans agree.
+
+mod scan;
+
+use super::state::{Node, wall_ms};
+use scan::{Scan, ScanMode};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+/// The pause between the two scans that confirm a change.
+const CONFIRMATION_PAUSE: Duration = Duration::from_millis(100);
+
+/// The most warnings that are logged for one scan.
+const MAX_WARNINGS: usize = 20;
+
+/// An unreadable directory is reported again after this many reloads: once a minute when idle.
+const RELOADS_PER_REMINDER: u64 = 6;
+
+#[derive(Clone, Default)]
+pub struct DefaultsDir {
+    path: PathBuf,
+    /// What the scan found whose defaults are in the store. `None` until a scan has succeeded.
+    applied: Option<Findings>,
+    /// The files' metadata when a scan last found nothing new. `None` if that scan had warnings,
+    /// since a file that was left out deserves another try.
+    metadata_hash: Option<u64>,
+    failures_in_a_row: u64,
+}
+
+/// Enough of a scan to tell whether another scan has found the same.
+#[derive(Clone, PartialEq)]
+struct Findings {
+    digest: u64,
+    warnings: Vec<String>,
+}
+
+impl DefaultsDir {
+    /// Reads the defaults into the node's store for the first time.
+    pub fn load(node: &Node, path: &Path) -> Self {
+        let mut dir = Self { path: path.to_owned(), ..Self::default() };
+        let is_idle = false;
+        dir.reload(node, is_idle);
+        dir
+    }
+
+    /// Brings the node's defaults up to date. Returns whether the files have changed.
+    ///
+    /// `is_idle` means that nothing has changed for a while. Only then does unchanged metadata
+    /// spare reading the files, because timestamps are too coarse to tell quick edits apart.
+    pub fn reload(&mut self, node: &Node, is_idle: bool) -> bool {
+        let result = self.try_reload(node, is_idle);
+        node.defaults_unreadable.store(result.is_err(), Relaxed);
+
+        match result {
+            Ok(has_changed) => {
+                self.failures_in_a_row = 0;
+                has_changed
+            }
+            Err(error) => {
+                if self.failures_in_a_row % RELOADS_PER_REMINDER == 0 {
+                    log::warn!("DEFAULTS_DIR: {} cannot be read: {error}", self.path.display());
+                }
+                self.failures_in_a_row += 1;
+                false
+            }
+        }
+    }
+
+    /// Returns whether the files have changed.
+    fn try_reload(&mut self, node: &Node, is_idle: bool) -> io::Result<bool> {
+        if is_idle && self.has_same_metadata(node)? {
+            return Ok(false);
+        }
+
+        let mut scan = Scan::run(&self.path, &node.config, ScanMode::Contents)?;
+        let findings = Findings::take_from(&mut scan);
+        if self.applied.as_ref() == Some(&findings) {
+            self.metadata_hash = findings.warnings.is_empty().then(|| scan.metadata_hash());
+            return Ok(false);
+        }
+
+        let is_first_load = self.applied.is_none();
+        if !is_first_load {
+            // The memory budget has room for the defaults in use and for one scan, not two.
+            drop(scan);
+            std::thread::sleep(CONFIRMATION_PAUSE);
+
+            scan = Scan::run(&self.path, &node.config, ScanMode::Contents)?;
+            let is_still_changing = Findings::take_from(&mut scan) != findings;
+            if is_still_changing {
+                return Ok(true);
+            }
+        }
+
+        self.apply(node, scan, findings);
+        Ok(true)
+    }
+
+    fn has_same_metadata(&self, node: &Node) -> io::Result<bool> {
+        let scan = Scan::run(&self.path, &node.config, ScanMode::MetadataOnly)?;
+        Ok(self.metadata_hash == Some(scan.metadata_hash()))
+    }
+
+    fn apply(&mut self, node: &Node, scan: Scan<'_>, findings: Findings) {
+        let Findings { digest, warnings } = &findings;
+        for warning in warnings.iter().take(MAX_WARNINGS) {
+            log::warn!("DEFAULTS_DIR: {warning}");
+        }
+        if warnings.len() > MAX_WARNINGS {
+            log::warn!("DEFAULTS_DIR: {} more warnings", warnings.len() - MAX_WARNINGS);
+        }
+
+        let count = scan.defaults.count();
+        log::info!("{count} defaults from {}, digest {digest:016x}", self.path.display());
+
+        // The binding delays freeing the old defaults until the store is unlocked.
+        let _old_defaults = node.store().set_defaults(scan.defaults, wall_ms());
+        self.applied = Some(findings);
+    }
+}
+
+impl Findings {
+    fn take_from(scan: &mut Scan<'_>) -> Self {
+        Self { digest: scan.defaults.digest(), warnings: std::mem::take(&mut scan.warnings) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+    use crate::node::secrets::Secrets;
+    use std::fs;
+
+    #[test]
+    fn an_idle_node_notices_a_change_by_metadata() {
+        let path = std::env::temp_dir().join(format!("gossip-defaults-{}", std::process::id()));
+        fs::create_dir_all(&path).unwrap();
+
+        let config = Config::new(|_| None).unwrap();
+        let node = Node::new(config.clone(), Secrets::load(&config).unwrap());
+        let mut dir = DefaultsDir::load(&node, &path);
+
+        let is_idle = true;
+        for value in ["on", "off"] {
+            assert!(!dir.reload(&node, is_idle));
+            assert!(dir.metadata_hash.is_some());
+
+            fs::write(path.join("flag"), value).unwrap();
+            assert!(dir.reload(&node, is_idle));
+        }
+
+        fs::remove_dir_all(path).unwrap();
+    }
+}

@@ -1,0 +1,128 @@
+//! Counts client connections, and limits them by `MAX_CONNECTIONS`, memory and file descriptors.
+//!
+//! A connection is *open* once it has been accepted, and *admitted* once it may be served. The
+//! limit applies to admitted connections. A few more may be open, and wait for admission.
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// How many connections are accepted beyond the limit, so that a health probe among them can still
+/// be answered.
+pub const MAX_UNADMITTED: usize = 32;
+
+/// Descriptors that clients never get. They are for peers, probes, DNS look-ups and files.
+const RESERVED_DESCRIPTORS: usize = 160;
+
+/// The last sixteenth of the limit counts as near it: see [`Connections::is_near_limit`].
+const NEAR_LIMIT_DIVISOR: usize = 16;
+
+/// The counts and their limit. Only the thread that accepts connections adds to the counts.
+pub struct Connections {
+    /// `MAX_CONNECTIONS`, or else what memory allows.
+    wanted_limit: usize,
+    /// `wanted_limit`, or less if descriptors are short.
+    limit: AtomicUsize,
+    open: Arc<AtomicUsize>,
+    admitted: Arc<AtomicUsize>,
+}
+
+impl Connections {
+    pub fn new(limit: usize) -> Self {
+        Self {
+            wanted_limit: limit,
+            limit: limit.into(),
+            open: Arc::default(),
+            admitted: Arc::default(),
+        }
+    }
+
+    /// Counts a new connection as open.
+    // RENAME count_open register_open
+    pub fn count_open(&self) -> Counted {
+        Counted::add_to(&self.open)
+    }
+
+    /// Counts a connection as admitted, unless the limit is reached.
+    pub fn admit(&self) -> Option<Counted> {
+        if self.admitted() >= self.limit() {
+            return None;
+        }
+
+        Some(Counted::add_to(&self.admitted))
+    }
+
+    // RENAME open open_count
+    pub fn open(&self) -> usize {
+        self.open.load(Relaxed)
+    }
+
+    // RENAME admitted admitted_count
+    pub fn admitted(&self) -> usize {
+        self.admitted.load(Relaxed)
+    }
+
+    /// How many connections may be admitted at a time.
+    pub fn limit(&self) -> usize {
+        self.limit.load(Relaxed)
+    }
+
+    /// Whether so many connections are open that each has to close after its response, to give new
+    /// ones their turn.
+    pub fn is_near_limit(&self) -> bool {
+        let limit = self.limit();
+        self.open() > limit - limit.div_ceil(NEAR_LIMIT_DIVISOR)
+    }
+
+    pub fn is_limited_by_descriptors(&self) -> bool {
+        self.limit() < self.wanted_limit
+    }
+
+    /// Raises the process's soft limit on descriptors, often 1024, as far as is needed and allowed.
+    // RENAME claim_descriptors raise_descriptor_limit
+    pub fn claim_descriptors(&self, in_use: usize) {
+        let needed = (in_use + RESERVED_DESCRIPTORS + self.wanted_limit + MAX_UNADMITTED) as u64;
+
+        let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+        if current.is_some_and(|current| current < needed) {
+            let raised = needed.min(maximum.unwrap_or(u64::MAX));
+            let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(raised), maximum });
+        }
+
+        self.follow_descriptors(in_use);
+    }
+
+    /// Fits the limit on connections to the limit on descriptors, which may change while the
+    /// process runs. Returns how many connections may be open, whether admitted or not.
+    // RENAME follow_descriptors fit_limit_to_descriptors
+    pub fn follow_descriptors(&self, in_use: usize) -> usize {
+        let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        let unused = usize::try_from(allowed).unwrap_or(usize::MAX).saturating_sub(in_use);
+
+        // With very few descriptors both reserves shrink, so that some are left for serving.
+        let for_clients = unused - RESERVED_DESCRIPTORS.min(unused / 2);
+        let unadmitted = MAX_UNADMITTED.min(for_clients / 4);
+
+        let limit = self.wanted_limit.min(for_clients - unadmitted).max(1);
+        self.limit.store(limit, Relaxed);
+        limit + unadmitted
+    }
+}
+
+/// Keeps one connection counted, as open or as admitted, until it is dropped.
+pub struct Counted {
+    count: Arc<AtomicUsize>,
+}
+
+impl Counted {
+    fn add_to(count: &Arc<AtomicUsize>) -> Self {
+        count.fetch_add(1, Relaxed);
+        Self { count: count.clone() }
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.count.fetch_sub(1, Relaxed);
+    }
+}

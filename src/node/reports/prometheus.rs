@@ -1,0 +1,129 @@
+//! Renders `/metrics` for Prometheus.
+//!
+//! `docs/METRICS.md` repeats every help text, and `tests/scripts/metrics.sh` compares the two.
+
+use super::exposition::Exposition;
+use super::gauges::gauges;
+use crate::api::problems::ProblemKind;
+use crate::config::{COMMIT, VERSION};
+use crate::core::duration::seconds;
+use crate::core::histogram::DELAY_BOUNDS_MS;
+use crate::node::metrics::{COUNTERS, LATENCY_BOUNDS_NS, Latencies, Metrics};
+use crate::node::problems::problems;
+use crate::node::state::Node;
+use crate::sys::sync::lock;
+use std::time::Duration;
+
+/// The body of `/metrics`.
+pub fn prometheus(node: &Node) -> String {
+    let mut out = Exposition::default();
+    write_counters(&mut out, &node.metrics);
+    write_gauges(&mut out, node);
+    write_build_info(&mut out);
+    write_key_info(&mut out, node);
+    write_problems(&mut out, node);
+    write_defaults_info(&mut out, node);
+    write_clock_offset(&mut out, node);
+    write_propagation_delays(&mut out, &node.metrics);
+    write_request_durations(&mut out, &node.metrics);
+    out.finish()
+}
+
+fn write_counters(out: &mut Exposition, metrics: &Metrics) {
+    for first in COUNTERS.iter().filter(|row| row.begins_family()) {
+        out.begin_family(first.family(), "counter", first.help);
+
+        // The rows of a family are not always adjacent in the table.
+        for row in COUNTERS.iter().filter(|row| row.family() == first.family()) {
+            out.sample(row.series, metrics.get(row.counter));
+        }
+    }
+}
+
+fn write_gauges(out: &mut Exposition, node: &Node) {
+    for gauge in gauges(node) {
+        let metric_type = if gauge.series.ends_with("_total") { "counter" } else { "gauge" };
+        out.begin_family(gauge.series, metric_type, gauge.help);
+        out.sample(gauge.series, gauge.value);
+    }
+}
+
+fn write_build_info(out: &mut Exposition) {
+    let help = "the version, commit and architecture of this sidecar, as labels; always 1";
+    out.begin_family("build_info", "gauge", help);
+
+    let arch = std::env::consts::ARCH;
+    let labels = format!(r#"version="{VERSION}",commit="{COMMIT}",arch="{arch}""#);
+    out.sample(&format!("build_info{{{labels}}}"), 1);
+}
+
+/// One series per key, so that a single query shows whether a rotation has reached every pod.
+fn write_key_info(out: &mut Exposition, node: &Node) {
+    let fingerprints = node.secrets.fingerprints();
+    if fingerprints.is_empty() {
+        return;
+    }
+
+    let help = "one series for each key in GOSSIP_KEY_FILE, with use=call for the first; always 1";
+    out.begin_family("gossip_key_info", "gauge", help);
+
+    let mode = node.config.key_mode.name();
+    for (index, fingerprint) in fingerprints.iter().enumerate() {
+        let role = if index == 0 { "call" } else { "accept" };
+        let labels = format!(r#"fingerprint="{fingerprint}",use="{role}",mode="{mode}""#);
+        out.sample(&format!("gossip_key_info{{{labels}}}"), 1);
+    }
+}
+
+fn write_problems(out: &mut Exposition, node: &Node) {
+    out.begin_family("problem", "gauge", "1 while /problems lists the problem of this name");
+
+    let list = problems(node);
+    for &kind in ProblemKind::ALL {
+        out.sample(&format!(r#"problem{{name="{}"}}"#, kind.name()), u8::from(list.has(kind)));
+    }
+}
+
+fn write_defaults_info(out: &mut Exposition, node: &Node) {
+    let help = "a hash of the defaults from DEFAULTS_DIR, as a label to compare pods by; always 1";
+    out.begin_family("defaults_info", "gauge", help);
+
+    let digest = node.store().defaults().digest();
+    out.sample(&format!(r#"defaults_info{{digest="{digest:016x}"}}"#), 1);
+}
+
+fn write_clock_offset(out: &mut Exposition, node: &Node) {
+    let name = "clock_offset_max_seconds";
+    let help = "seconds between this pod's clock and the furthest clock of a peer in DNS; \
+                0 if none is known";
+    out.begin_family(name, "gauge", help);
+
+    let offset_ms = node.members().listed_clock_offset_ms();
+    out.sample(name, seconds(Duration::from_millis(offset_ms)));
+}
+
+fn write_propagation_delays(out: &mut Exposition, metrics: &Metrics) {
+    let name = "propagation_delay_seconds";
+    let help = "seconds from a write on another pod to its arrival here, by the two pods' clocks";
+    out.begin_family(name, "histogram", help);
+
+    let delays = *lock(&metrics.delays);
+    out.histogram(name, "", &delays, &DELAY_BOUNDS_MS, Duration::from_millis);
+}
+
+fn write_request_durations(out: &mut Exposition, metrics: &Metrics) {
+    let mut latencies = metrics.latencies().peekable();
+    if latencies.peek().is_none() {
+        return;
+    }
+
+    let name = "http_request_duration_seconds";
+    let help = "seconds from an HTTP request until its response was ready; \
+                blocked requests are left out";
+    out.begin_family(name, "histogram", help);
+
+    for Latencies { endpoint, status_class, histogram } in latencies {
+        let labels = format!(r#"endpoint="{endpoint}",code="{status_class}""#);
+        out.histogram(name, &labels, &histogram, &LATENCY_BOUNDS_NS, Duration::from_nanos);
+    }
+}

@@ -1,0 +1,58 @@
+//! Gathers what the status page at `/` shows. `api::status_page` turns that into HTML.
+
+use crate::api::status_page::{Latest, MAX_LATEST, Overview, members, render};
+use crate::config::VERSION;
+use crate::core::store::SHARDS;
+use crate::node::problems::problems;
+use crate::node::state::{Node, wall_ms};
+use crate::sys::sync::lock;
+
+pub fn status_page(node: &Node) -> String {
+    let latest_writes = latest_writes(node);
+    let uptime_ms = node.uptime_ms();
+    let problems = problems(node).current;
+
+    let own_id = node.store().node();
+    let pod_name_of = |id| {
+        if id == own_id { node.config.pod_name.clone() } else { lock(&node.pod_names).get(id) }
+    };
+    let member_rows = members(&node.members(), &pod_name_of, uptime_ms);
+
+    let store = node.store();
+    let overview = Overview {
+        pod: node.config.pod_name.as_deref().unwrap_or_default(),
+        node: own_id,
+        names: &pod_name_of,
+        cluster: &node.config.cluster,
+        version: VERSION,
+        age_ms: uptime_ms,
+        not_ready: node.not_ready_reason(),
+        is_full: store.is_full(),
+        problems: &problems,
+        keys: store.live(),
+        bytes: store.bytes(),
+        max_bytes: node.config.max_store_bytes,
+        now_ms: store.cluster_time_ms(wall_ms()),
+    };
+    drop(store);
+
+    let delays = *lock(&node.metrics.delays);
+    render(&overview, &member_rows, &delays, &latest_writes)
+}
+
+fn latest_writes(node: &Node) -> Latest {
+    if node.lifecycle().hides_restored_keys() {
+        return Latest::default();
+    }
+
+    // The store tracks only a few of its newest entries. If too many of those are gone, it searches
+    // for others one shard at a time, so that requests get their turn in between.
+    let has_to_search = node.purge_expired().has_to_search_newest(MAX_LATEST);
+    if has_to_search {
+        for shard in 0..SHARDS {
+            node.store_after_others().search_newest(shard);
+        }
+    }
+
+    Latest::of(&node.store(), wall_ms())
+}

@@ -1,0 +1,107 @@
+//! A gossip key: the secret that the nodes of a cluster share to encrypt their connections.
+
+use super::primitives::Primitives;
+use crate::api::encoding::base64;
+use snow::params::HashChoice;
+use snow::resolvers::CryptoResolver;
+use std::fmt;
+
+const KEY_BYTES: usize = 32;
+
+const HASH_BYTES: usize = 32;
+const FINGERPRINT_BYTES: usize = 8;
+
+#[derive(Clone, PartialEq, Eq)]
+pub struct Key([u8; KEY_BYTES]);
+
+/// The keys of a file. The first encrypts outgoing connections, and all are accepted.
+pub type KeyRing = Vec<Key>;
+
+impl Key {
+    /// A key from the operating system's random generator.
+    pub fn generate() -> Option<Self> {
+        let mut bytes = [0; KEY_BYTES];
+        Primitives.resolve_rng()?.try_fill_bytes(&mut bytes).ok()?;
+        Some(Self(bytes))
+    }
+
+    pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        bytes.try_into().ok().map(Self)
+    }
+
+    /// Parses canonical, padded base64.
+    pub fn from_base64(text: &str) -> Option<Self> {
+        Self::from_bytes(&base64::decode(text)?)
+    }
+
+    /// The key as it is written in a key file.
+    pub fn to_base64(&self) -> String {
+        let mut text = String::new();
+        base64::encode(&mut text, self.bytes());
+        text
+    }
+
+    /// The secret itself.
+    pub fn bytes(&self) -> &[u8; KEY_BYTES] {
+        &self.0
+    }
+
+    /// A truncated hash in hex, which identifies the key without revealing it.
+    pub fn fingerprint(&self) -> String {
+        let mut hash = [0; HASH_BYTES];
+        if let Some(mut hasher) = Primitives.resolve_hash(&HashChoice::Blake2s) {
+            hasher.input(b"gossip-sidecar fingerprint of a key");
+            hasher.input(self.bytes());
+            hasher.result(&mut hash);
+        }
+
+        hash[..FINGERPRINT_BYTES].iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+}
+
+/// Shows only the fingerprint, so that no key ends up in a log.
+impl fmt::Debug for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Key({})", self.fingerprint())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_use_standard_base64() {
+        // printf '%s' 0123456789abcdef0123456789abcdef | base64
+        let text = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
+        let key = Key::from_base64(text).unwrap();
+        assert_eq!(key.bytes(), b"0123456789abcdef0123456789abcdef");
+        assert_eq!(key.to_base64(), text);
+
+        for bad in [
+            "",
+            &text[..43],
+            &text[1..],
+            &format!("{text}="),
+            &format!("A{text}"),
+            &text.replace('M', "-"),
+            // 31 bytes, 33 bytes, and stray bits after the last byte.
+            "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZQ==",
+            "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWYw",
+            "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWZ=",
+        ] {
+            assert_eq!(Key::from_base64(bad), None, "{bad:?}");
+        }
+    }
+
+    #[test]
+    fn generated_keys_differ_and_are_not_printed() {
+        let key = Key::generate().unwrap();
+        let other = Key::generate().unwrap();
+        assert_ne!(key.fingerprint(), other.fingerprint());
+
+        let shown = format!("{key:?}");
+        assert_eq!(shown.len(), "Key(0123456789abcdef)".len());
+        assert!(!shown.contains(&key.to_base64()));
+    }
+}

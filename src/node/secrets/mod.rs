@@ -1,0 +1,67 @@
+//! A node's secrets: the keys that encrypt gossip, and the tokens that clients have to send.
+//!
+//! Both come from files that are reloaded, so they can be rotated without a restart.
+
+mod file;
+mod parse;
+mod key;
+mod primitives;
+
+pub use file::SecretFile;
+pub use key::{Key, KeyRing};
+pub use parse::SecretKind;
+pub use primitives::Primitives;
+
+use crate::config::{Config, ConfigError, KeyMode};
+use std::path::Path;
+
+pub struct Secrets {
+    /// `GOSSIP_KEY_FILE`, if it is set.
+    pub keys: Option<SecretFile>,
+    /// `API_TOKEN_FILE`, if it is set.
+    pub tokens: Option<SecretFile>,
+    key_mode: KeyMode,
+}
+
+impl Secrets {
+    /// Reads the files that the settings name.
+    pub fn load(config: &Config) -> Result<Self, ConfigError> {
+        let keys = load_if_set(SecretKind::Key, config.key_file.as_deref());
+        let tokens = load_if_set(SecretKind::Token, config.token_file.as_deref());
+        Ok(Self { keys: keys?, tokens: tokens?, key_mode: config.key_mode })
+    }
+
+    pub fn files(&self) -> impl Iterator<Item = &SecretFile> {
+        self.keys.iter().chain(&self.tokens)
+    }
+
+    /// The current keys, in the order of the file.
+    // RENAME ring key_ring
+    pub fn ring(&self) -> KeyRing {
+        let Some(file) = &self.keys else { return Vec::new() };
+        file.secrets().iter().filter_map(|line| Key::from_base64(line)).collect()
+    }
+
+    /// The key for outgoing connections, or `None` if they are plain.
+    pub fn outgoing_key(&self) -> Option<Key> {
+        match self.key_mode {
+            KeyMode::Accept => None,
+            KeyMode::Send | KeyMode::Require => self.ring().into_iter().next(),
+        }
+    }
+
+    /// Whether plain connections from peers are refused.
+    // RENAME requires_seals requires_encryption
+    pub fn requires_seals(&self) -> bool {
+        self.keys.is_some() && self.key_mode == KeyMode::Require
+    }
+
+    /// The fingerprints of the current keys, in the order of the file.
+    pub fn fingerprints(&self) -> Vec<String> {
+        self.ring().iter().map(Key::fingerprint).collect()
+    }
+}
+
+fn load_if_set(kind: SecretKind, path: Option<&Path>) -> Result<Option<SecretFile>, ConfigError> {
+    path.map(|path| SecretFile::load(kind, path)).transpose()
+}
