@@ -1,5 +1,8 @@
-//! Accepts clients while there is room for them. The others wait in the kernel's accept queue, where
-//! they cost the container nothing.
+//! The listeners for clients.
+//!
+//! The dispatcher accepts connections only while it has room for them. Otherwise it *postpones* a
+//! listener: its clients then wait in the kernel's accept queue, where they cost the container no
+//! memory.
 
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use crate::sys::poller::Poller;
@@ -8,19 +11,26 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Its listeners have the tokens from 0 on in the poller.
+/// A listener is known by its index, which is also its token in the poller.
 pub struct Acceptor {
     poller: Arc<Poller>,
     listeners: Vec<Listener>,
-    errors: Limiter,
+    error_log: Limiter,
+}
+
+/// How a client is connected.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Transport {
+    Tcp,
+    Unix,
 }
 
 struct Listener {
     socket: Socket,
-    is_tcp: bool,
-    /// Since when connections have been waiting in its queue. Meanwhile it is not in the poller, which
-    /// would report it all the time.
-    backlog_since: Option<Instant>,
+    transport: Transport,
+    /// Set until the accept queue is empty again. Meanwhile the listener is not in the poller,
+    /// which would report it all the time.
+    postponed_since: Option<Instant>,
 }
 
 impl Acceptor {
@@ -29,58 +39,69 @@ impl Acceptor {
         for (token, socket) in (0..).zip(sockets) {
             socket.set_nonblocking(true)?;
             poller.add(&socket, token)?;
-            let is_tcp = socket.local_addr()?.as_socket().is_some();
-            listeners.push(Listener { socket, is_tcp, backlog_since: None });
+
+            let has_ip_address = socket.local_addr()?.as_socket().is_some();
+            let transport = if has_ip_address { Transport::Tcp } else { Transport::Unix };
+            listeners.push(Listener { socket, transport, postponed_since: None });
         }
-        Ok(Self { poller, listeners, errors: Limiter::new(MAX_LINES_A_MINUTE) })
+        Ok(Self { poller, listeners, error_log: Limiter::new(MAX_LINES_A_MINUTE) })
     }
 
-    pub fn listeners(&self) -> usize {
-        self.listeners.len()
+    /// The lowest token in the poller that no listener uses.
+    pub fn first_free_token(&self) -> u64 {
+        self.listeners.len() as u64
     }
 
-    /// The listeners that may have a connection, given the tokens that the poller has reported.
-    pub fn pending(&self, tokens: &[u64]) -> Vec<usize> {
-        let is_pending = |index: &usize| {
-            self.listeners[*index].backlog_since.is_some() || tokens.contains(&(*index as u64))
+    /// The listeners that may have a connection: postponed ones, and those the poller has reported.
+    pub fn pending(&self, ready_tokens: &[u64]) -> Vec<usize> {
+        let is_pending = |&index: &usize| {
+            let is_postponed = self.listeners[index].postponed_since.is_some();
+            is_postponed || ready_tokens.contains(&(index as u64))
         };
         (0..self.listeners.len()).filter(is_pending).collect()
     }
 
-    pub fn is_tcp(&self, index: usize) -> bool {
-        self.listeners[index].is_tcp
+    pub fn transport(&self, index: usize) -> Transport {
+        self.listeners[index].transport
     }
 
-    /// The next connection of a listener.
+    /// Takes the next connection from a listener's queue, without blocking.
     pub fn accept(&mut self, index: usize) -> Option<Socket> {
-        let listener = &mut self.listeners[index];
-        match listener.socket.accept() {
+        match self.listeners[index].socket.accept() {
             Ok((socket, _)) => return Some(socket),
-            Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                let has_had_backlog = listener.backlog_since.is_some();
-                if has_had_backlog && self.poller.add(&listener.socket, index as u64).is_ok() {
-                    listener.backlog_since = None;
-                }
-            }
+            Err(error) if error.kind() == ErrorKind::WouldBlock => self.end_postponement(index),
             Err(error) => {
-                self.errors.warn(format_args!("cannot accept HTTP connections: {error}"));
+                self.error_log.warn(format_args!("cannot accept HTTP connections: {error}"));
                 self.postpone(index);
             }
         }
         None
     }
 
-    /// Leaves a listener's connections in its queue. It stays [`Acceptor::pending`].
+    /// Leaves a listener's connections in its queue for now.
     pub fn postpone(&mut self, index: usize) {
         let listener = &mut self.listeners[index];
-        if listener.backlog_since.is_none() {
+        if listener.postponed_since.is_none() {
             self.poller.remove(&listener.socket);
-            listener.backlog_since = Some(Instant::now());
+            listener.postponed_since = Some(Instant::now());
         }
     }
 
-    /// For how long a queue has not been empty, if one is not.
-    pub fn backlog_age(&self) -> Option<Duration> {
-        self.listeners.iter().filter_map(|it| it.backlog_since).min().map(|since| since.elapsed())
+    fn end_postponement(&mut self, index: usize) {
+        let listener = &mut self.listeners[index];
+        if listener.postponed_since.is_none() {
+            return;
+        }
+
+        if self.poller.add(&listener.socket, index as u64).is_ok() {
+            listener.postponed_since = None;
+        }
+    }
+
+    /// The longest time for which a listener has been postponed; `None` if no listener is.
+    pub fn postponed_for(&self) -> Option<Duration> {
+        let earliest =
+            self.listeners.iter().filter_map(|listener| listener.postponed_since).min()?;
+        Some(earliest.elapsed())
     }
 }

@@ -1,54 +1,61 @@
-//! The body of a request, kept or discarded. Reading it can pause at any byte.
+//! The body of a request: kept in memory if the operation needs it, and otherwise discarded.
+//!
+//! Reading can pause at any byte, to wait for the client or for memory, and continues later.
 
 use crate::api::request::Routed;
 use crate::api::{Operation, Response};
 use crate::core::store::room_behind_value;
-use crate::http::connection::{HttpConnection, MAX_DISCARDED_BYTES, READ_STEP_BYTES, Unfinished};
-use crate::http::input::Pause;
-use crate::http::request_memory::Need;
+use crate::http::connection::{HttpConnection, MAX_DISCARDED_BYTES, Unfinished};
+use crate::http::head::Framing;
+use crate::http::pause::Pause;
+use crate::http::request_memory::{Need, Reservation};
 use crate::node::Node;
 
 /// This much of a body needs no reservation: it is part of what a connection costs.
 pub const SMALL_BODY_BYTES: usize = 1024;
 
+/// The size of a read, for a body that is chunked or discarded.
+const READ_STEP_BYTES: usize = 8 * 1024;
+
 /// The buffer for a chunked body grows by this factor.
-const GROWTH: usize = 4;
+const GROWTH_FACTOR: usize = 4;
 
 pub enum Body {
-    /// A value or a form.
+    /// A value, or a form with several keys and values.
     Kept(Upload),
-    /// Read only to keep the connection.
+    /// Read only so that the connection can carry another request.
     Discarded { bytes: usize },
 }
 
+/// A body that is being read into memory.
 #[derive(Default)]
 pub struct Upload {
-    /// Beyond `filled` it may hold the data of an earlier request.
+    /// May be recycled, and then holds the data of an earlier request beyond `filled`.
     buffer: Vec<u8>,
     filled: usize,
     /// How long the body may get before it needs more memory.
     room: usize,
-    /// What the store appends to a value.
+    /// Spare capacity for what the store appends to a value, which saves a reallocation.
     extra_bytes: usize,
-    /// How often the body is in memory at once: a form is decoded beside itself.
+    /// How many copies of the body are in memory at once.
     copies: usize,
 }
 
 impl Body {
     pub fn of(routed: &Routed) -> Self {
-        let upload = Upload::default();
         match routed {
             Ok(Operation::Put { key, ttl_ms, .. }) => {
                 let extra_bytes = room_behind_value(key, ttl_ms.is_some());
-                Self::Kept(Upload { extra_bytes, copies: 1, ..upload })
+                Self::Kept(Upload { extra_bytes, copies: 1, ..Upload::default() })
             }
-            Ok(Operation::PutForm { .. }) => Self::Kept(Upload { copies: 2, ..upload }),
+            // A form is decoded into a second copy.
+            Ok(Operation::PutForm { .. }) => Self::Kept(Upload { copies: 2, ..Upload::default() }),
             _ => Self::Discarded { bytes: 0 },
         }
     }
 
-    /// Reads to the end, or as far as that is worth while. A body that cannot be kept replaces `routed`
-    /// with its refusal.
+    /// Reads the body to its end, unless it is unwanted and not worth discarding. If the body is
+    /// too long or malformed, the refusal replaces the operation in `routed`.
     #[inline(never)]
     pub fn read(
         &mut self,
@@ -58,12 +65,14 @@ impl Body {
     ) -> Result<(), Pause> {
         if let Self::Kept(upload) = self {
             match upload.read(node, connection) {
+                Ok(()) | Err(Unfinished::Gone) => return Ok(()),
                 Err(Unfinished::Paused(pause)) => return Err(pause),
-                Err(Unfinished::Refused(refusal)) => *routed = Err(refusal),
-                _ => return Ok(()),
+                Err(Unfinished::Refused(refusal)) => {
+                    *routed = Err(refusal);
+                    *self = Self::Discarded { bytes: 0 };
+                    connection.input.release_memory();
+                }
             }
-            *self = Self::Discarded { bytes: 0 };
-            connection.input.release_memory();
         }
 
         match self {
@@ -76,14 +85,23 @@ impl Body {
 }
 
 impl Upload {
+    pub fn into_bytes(mut self) -> Vec<u8> {
+        self.buffer.truncate(self.filled);
+        self.buffer
+    }
+
     fn read(&mut self, node: &Node, connection: &mut HttpConnection) -> Result<(), Unfinished> {
         while connection.has_unread_body() {
             if self.filled == self.room {
                 self.make_room(node, connection)?;
             }
 
-            // Memory costs nothing until it is touched, and a chunked body may end at any byte.
-            let step = connection.transfer.length.unwrap_or(READ_STEP_BYTES);
+            // Memory costs nothing until it is touched. A chunked body may end at any byte, so its
+            // room is zeroed only a step at a time.
+            let step = match connection.transfer.framing {
+                Framing::Length(length) => length,
+                Framing::Chunked => READ_STEP_BYTES,
+            };
             self.buffer.resize(self.room.min(self.filled + step), 0);
             self.filled += connection.read_body(&mut self.buffer[self.filled..])?;
         }
@@ -95,76 +113,97 @@ impl Upload {
         node: &Node,
         connection: &mut HttpConnection,
     ) -> Result<(), Unfinished> {
-        let max = node.config.max_value_bytes;
-        let (room, final_room) = match connection.transfer.length {
-            // Before the first read, which would send `100 Continue`.
-            Some(length) if length > max => return Err(too_large(max)),
-            // A body that is merely announced holds no memory.
-            Some(length) => {
-                connection.await_body(length.min(SMALL_BODY_BYTES))?;
-                (length, length)
+        let max_bytes = node.config.max_value_bytes;
+        match connection.transfer.framing {
+            Framing::Length(length) => {
+                // Refused before the first read, which would send `100 Continue`.
+                if length > max_bytes {
+                    return Err(too_large(max_bytes));
+                }
+
+                // A client that only announces a body must not hold memory for it.
+                connection.buffer_body(length.min(SMALL_BODY_BYTES))?;
+                self.reserve(&mut connection.input.reservation, length, length)?;
+                self.allocate(node, length);
             }
-            None => {
-                connection.read_body(&mut [])?;
+            Framing::Chunked => {
+                connection.skip_chunk_framing()?;
                 if !connection.has_unread_body() {
                     return Ok(());
                 }
-                if self.room == max {
-                    return Err(too_large(max));
+                if self.room == max_bytes {
+                    return Err(too_large(max_bytes));
                 }
-                ((self.room * GROWTH).max(SMALL_BODY_BYTES).min(max), max)
+
+                let room = (self.room * GROWTH_FACTOR).max(SMALL_BODY_BYTES).min(max_bytes);
+                self.reserve(&mut connection.input.reservation, room, max_bytes)?;
+                self.allocate(node, room);
             }
-        };
-
-        if room > SMALL_BODY_BYTES {
-            let reserved = self.bytes_for(self.room);
-            let now = self.bytes_for(room) - reserved;
-            let need = Need { now, in_all: self.bytes_for(final_room) - reserved };
-            let taken = connection.input.reservation.take(need);
-            taken.map_err(|need| Unfinished::Paused(Pause::Memory(need)))?;
         }
-
-        let capacity = room + self.extra_bytes;
-        if self.filled == 0 && room > SMALL_BODY_BYTES {
-            let spare = node.memory.responses.take_buffer(capacity);
-            self.buffer = spare.map(|(buffer, _)| buffer).unwrap_or_default();
-        }
-        self.buffer.reserve_exact(capacity.saturating_sub(self.buffer.len()));
-        self.room = room;
         Ok(())
     }
 
-    /// What has to be reserved for this much room.
-    fn bytes_for(&self, room: usize) -> usize {
+    /// Reserves the memory to grow to `room` now. Later the body may grow up to `final_room`.
+    fn reserve(
+        &self,
+        reservation: &mut Reservation,
+        room: usize,
+        final_room: usize,
+    ) -> Result<(), Unfinished> {
+        if room <= SMALL_BODY_BYTES {
+            return Ok(());
+        }
+
+        let paid = self.cost_of(self.room);
+        let need = Need { now: self.cost_of(room) - paid, in_all: self.cost_of(final_room) - paid };
+        reservation.take(need).map_err(|need| Unfinished::Paused(Pause::Memory(need)))
+    }
+
+    /// The bytes that have to be reserved for this much room.
+    fn cost_of(&self, room: usize) -> usize {
         if room > SMALL_BODY_BYTES { (room + self.extra_bytes) * self.copies } else { 0 }
     }
 
-    pub fn into_bytes(mut self) -> Vec<u8> {
-        self.buffer.truncate(self.filled);
-        self.buffer
+    fn allocate(&mut self, node: &Node, room: usize) {
+        let capacity = room + self.extra_bytes;
+        if self.filled == 0 && room > SMALL_BODY_BYTES {
+            self.buffer = match node.memory.responses.take_buffer(capacity) {
+                // From here on the request's own reservation pays for the buffer.
+                Some((recycled, _permit)) => recycled,
+                None => Vec::new(),
+            };
+        }
+
+        self.buffer.reserve_exact(capacity.saturating_sub(self.buffer.len()));
+        self.room = room;
     }
 }
 
-fn too_large(max: usize) -> Unfinished {
-    let reason = format!("the body is longer than {max} bytes (MAX_VALUE_BYTES)");
+fn too_large(max_bytes: usize) -> Unfinished {
+    let reason = format!("the body is longer than {max_bytes} bytes (MAX_VALUE_BYTES)");
     Unfinished::Refused(Response::problem(413, reason))
 }
 
-/// A huge body is not, nor one that the client sends only if it is asked to.
+/// Closing the connection is cheaper than reading a huge body, or asking for one that the client
+/// still holds back.
 fn is_worth_discarding(connection: &HttpConnection, routed: &Routed) -> bool {
     let transfer = connection.transfer;
-    // Some Java clients send an empty chunked body with any method.
-    let may_be_empty = transfer.length.is_none() && routed.is_ok();
-    transfer.length <= Some(MAX_DISCARDED_BYTES) && (may_be_empty || !transfer.awaits_continue)
+    match transfer.framing {
+        Framing::Length(length) => length <= MAX_DISCARDED_BYTES && !transfer.awaits_continue,
+        // Some Java clients send an empty chunked body with any method. Only reading it shows
+        // whether a valid request really has a body.
+        Framing::Chunked => routed.is_ok() || !transfer.awaits_continue,
+    }
 }
 
 #[inline(never)]
-fn discard(connection: &mut HttpConnection, bytes: &mut usize) -> Result<(), Pause> {
+fn discard(connection: &mut HttpConnection, discarded_bytes: &mut usize) -> Result<(), Pause> {
+    // Allocated in the loop, since most requests have no body.
     let mut buffer = Vec::new();
-    while connection.has_unread_body() && *bytes <= MAX_DISCARDED_BYTES {
+    while connection.has_unread_body() && *discarded_bytes <= MAX_DISCARDED_BYTES {
         buffer.resize(READ_STEP_BYTES, 0);
         match connection.read_body(&mut buffer) {
-            Ok(count) => *bytes += count,
+            Ok(count) => *discarded_bytes += count,
             Err(Unfinished::Paused(pause)) => return Err(pause),
             Err(_) => break,
         }

@@ -1,9 +1,14 @@
-//! One client connection: where each head and body begins and ends, and how the connection closes.
+//! One client connection: reading heads and bodies, sending responses, and closing in stages.
+//!
+//! A *head* is the request line with its header fields. No read waits long for the client: it
+//! returns a [`Pause`] instead, and the same call is made again later.
 
 use crate::api::{Head, Response};
-use crate::http::head::{self, Transfer, bad_request};
-use crate::http::input::{Input, InputError, Pause};
-use crate::http::output::{CutShort, WRITE_CHECK_INTERVAL, send};
+use crate::http::framing::PendingBody;
+use crate::http::head::{self, Persistence, Transfer, bad_request};
+use crate::http::input::{CRLF, Input, InputError, MAX_FIELDS};
+use crate::http::output::{ALWAYS_URGENT, CutShort, WRITE_CHECK_INTERVAL, send};
+use crate::http::pause::Pause;
 use crate::http::request_memory::Reservation;
 use crate::http::response::encode_head;
 use socket2::Socket;
@@ -12,25 +17,21 @@ use std::net::Shutdown;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-const MAX_FIELDS: usize = 256;
-const MAX_CHUNK_HEADER_BYTES: usize = 256 + "\r\n".len();
-const MAX_TRAILER_BYTES: usize = 8 * 1024;
-
 /// The most that is read and thrown away, of an unwanted body or before closing.
 pub const MAX_DISCARDED_BYTES: usize = 16 * 1024 * 1024;
 
-/// The size of a read where the length of the input is unknown or it is discarded.
-pub const READ_STEP_BYTES: usize = 8 * 1024;
-
-/// The time for a whole head, counted from the previous response, and for a whole body.
+/// The time for a whole head, counted from the previous response.
 const MAX_HEAD_TIME: Duration = Duration::from_secs(100);
+
+/// The time for a whole body.
 pub const MAX_BODY_TIME: Duration = Duration::from_secs(30);
 
 /// How long a client has to close its side after the last response.
 const MAX_LINGER: Duration = Duration::from_secs(2);
 
-/// How long a thread stays with a silent connection, since a hand-over costs more than a request.
-const STAY: Duration = Duration::from_millis(250);
+/// How long a thread may block on a silent client. Parking the connection at once would be slower,
+/// since handing it to the dispatcher and back costs more than a request.
+const BLOCKING_TIME: Duration = Duration::from_millis(250);
 
 pub struct HttpConnection {
     /// Shared with the thread that checks whether the client of a blocked request has left.
@@ -38,43 +39,36 @@ pub struct HttpConnection {
     pub input: Input,
     /// Describes the current request.
     pub transfer: Transfer,
-    pending: PendingBody,
-    /// Reused for the head of each response.
-    output: String,
-}
-
-/// The next part of the current request's body.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum PendingBody {
-    /// This many bytes, at least one, of the body or of a chunk.
-    Data(usize),
-    ChunkHeader,
-    /// The CRLF after a chunk's data.
-    ChunkEnd,
-    Trailers,
-    Done,
-    /// After an error, the start of the next request cannot be found.
-    Lost,
+    pending_body: PendingBody,
+    /// A buffer that each response reuses.
+    response_head: String,
 }
 
 /// Why a head or a body was not read to its end.
 #[derive(Debug)]
 pub enum Unfinished {
-    /// The same call goes on later.
+    /// The call is to be repeated after the pause.
     Paused(Pause),
-    /// The client has left or timed out between two requests.
+    /// The client has left or timed out before a head was complete.
     Gone,
+    /// The request is malformed, too long or too late, and gets this response.
     Refused(Response),
 }
 
-/// Looks at a complete head. If it pauses, it is shown the head again later.
+/// Looks at a complete head. If the visitor pauses, the head stays in the input for the next call.
 type HeadVisitor<'a> = &'a mut dyn FnMut(&Head<'_>, &mut Reservation) -> Result<(), Pause>;
 
+/// Where a complete head is in the input.
+struct BufferedHead {
+    start: usize,
+    end: usize,
+    field_count: usize,
+}
+
 impl HttpConnection {
-    /// Sets the timeouts on the socket itself: under gVisor, and for Unix sockets, it does not inherit
-    /// them from its listener.
     pub fn new(socket: Socket, reservation: Reservation) -> io::Result<Self> {
-        socket.set_read_timeout(Some(STAY))?;
+        // Unix sockets, and all sockets under gVisor, do not inherit timeouts from their listener.
+        socket.set_read_timeout(Some(BLOCKING_TIME))?;
         socket.set_write_timeout(Some(WRITE_CHECK_INTERVAL))?;
 
         let socket = Arc::new(socket);
@@ -82,57 +76,43 @@ impl HttpConnection {
             input: Input::new(socket.clone(), reservation, Instant::now() + MAX_HEAD_TIME),
             socket,
             transfer: Transfer::UNKNOWN,
-            pending: PendingBody::Done,
-            output: String::new(),
+            pending_body: PendingBody::Done,
+            response_head: String::new(),
         })
     }
 
     /// Lets the next reads wait a moment for the client before they pause.
-    pub fn stay(&mut self) {
-        self.input.blocks_until = Instant::now() + STAY;
+    pub fn allow_blocking(&mut self) {
+        self.input.blocks_until = Instant::now() + BLOCKING_TIME;
     }
 
-    /// Starts the time for the next head.
+    /// Frees the buffers that are not in use, before a long wait.
+    pub fn release_buffers(&mut self) {
+        self.input.shrink();
+        self.response_head = String::new();
+    }
+
+    /// Forgets the previous request, and starts the time limit for the next head.
     pub fn expect_head(&mut self) {
         self.transfer = Transfer::UNKNOWN;
         self.input.deadline = Instant::now() + MAX_HEAD_TIME;
     }
 
-    /// Reads the next head and lends it to `visit`. After a refusal the connection is good only for
-    /// sending that.
+    /// Reads the next head and lends it to `visit`. After a refusal, the connection is good only
+    /// for sending that refusal.
     pub fn read_head(
         &mut self,
         max_bytes: usize,
         visit: HeadVisitor<'_>,
     ) -> Result<(), Unfinished> {
-        let unfinished = |error| match error {
-            InputError::Paused(pause) => Unfinished::Paused(pause),
-            InputError::Ended | InputError::Late => Unfinished::Gone,
-            InputError::Malformed => Unfinished::Refused(bad_request("lines must end with CRLF")),
-            InputError::TooLong => Unfinished::Refused(Response::problem(
-                431,
-                format_args!("the head exceeds {max_bytes} bytes or {MAX_FIELDS} headers"),
-            )),
-        };
+        let BufferedHead { start, end, field_count } = self.buffer_head(max_bytes)?;
 
-        let mut line_end = self.input.line_end(0, max_bytes).map_err(unfinished)?;
-        let mut start = 0;
-        // One empty line may precede a request (RFC 9112, section 2.2).
-        if line_end == 2 {
-            start = 2;
-            line_end = self.input.line_end(start, start + max_bytes).map_err(unfinished)?;
-        }
-
-        // Checked at once, so that a client of another protocol is not left waiting.
-        let (bytes, _) = self.input.unconsumed();
-        head::normalize_version(&mut bytes[start..line_end]).map_err(Unfinished::Refused)?;
-
-        let (end, fields) = self.fields_end(line_end, start + max_bytes).map_err(unfinished)?;
         let (bytes, reservation) = self.input.unconsumed();
         let mut visited = Ok(());
-        let transfer =
-            head::parse(&bytes[start..end], fields, &mut |head| visited = visit(head, reservation));
-        let transfer = transfer.map_err(Unfinished::Refused)?;
+        let parsed = head::parse(&bytes[start..end], field_count, &mut |head| {
+            visited = visit(head, reservation);
+        });
+        let transfer = parsed.map_err(Unfinished::Refused)?;
         visited.map_err(Unfinished::Paused)?;
 
         self.input.consume(end);
@@ -140,55 +120,72 @@ impl HttpConnection {
         Ok(())
     }
 
+    fn buffer_head(&mut self, max_bytes: usize) -> Result<BufferedHead, Unfinished> {
+        let unfinished = |error| unfinished_head(error, max_bytes);
+
+        let mut start = 0;
+        let mut line_end = self.input.buffer_line(start, max_bytes).map_err(unfinished)?;
+        // One empty line may precede a request (RFC 9112, section 2.2).
+        if line_end == CRLF.len() {
+            start = line_end;
+            line_end = self.input.buffer_line(start, start + max_bytes).map_err(unfinished)?;
+        }
+
+        // The first line is checked at once, so that a client of another protocol does not wait.
+        let (bytes, _) = self.input.unconsumed();
+        head::normalize_version(&mut bytes[start..line_end]).map_err(Unfinished::Refused)?;
+
+        let fields = self.input.buffer_fields(line_end, start + max_bytes).map_err(unfinished)?;
+        Ok(BufferedHead { start, end: fields.end, field_count: fields.count })
+    }
+
     fn begin_body(&mut self, transfer: Transfer) {
         self.transfer = transfer;
-        self.pending = match transfer.length {
-            Some(0) => PendingBody::Done,
-            Some(length) => PendingBody::Data(length),
-            None => PendingBody::ChunkHeader,
-        };
+        self.pending_body = PendingBody::new(transfer.framing);
         if self.has_unread_body() {
             self.input.deadline = Instant::now() + MAX_BODY_TIME;
         }
     }
 
+    /// Also true once the request has been abandoned, since its end is then unknown.
     pub fn has_unread_body(&self) -> bool {
-        self.pending != PendingBody::Done
+        self.pending_body != PendingBody::Done
     }
 
-    /// Gives up on the rest of the request, and so on all later ones.
-    pub fn abandon_request(&mut self) {
-        self.pending = PendingBody::Lost;
-        self.input.discard_buffered();
-        self.input.release_memory();
-    }
-
-    /// Waits until the first `bytes` of a body of known length have arrived.
-    pub fn await_body(&mut self, bytes: usize) -> Result<(), Unfinished> {
-        let buffered = self.allow_body().and_then(|()| {
-            while self.input.buffered() < bytes {
-                self.input.buffer_more()?;
-            }
-            Ok(())
-        });
-        buffered.map_err(|error| self.body_error(error))
-    }
-
-    /// Reads part of the body, like [`io::Read::read`]. An empty buffer reveals whether there is more.
-    pub fn read_body(&mut self, into: &mut [u8]) -> Result<usize, Unfinished> {
-        let count = self.allow_body().and_then(|()| self.decode_body(into));
-        count.map_err(|error| self.body_error(error))
-    }
-
-    fn allow_body(&mut self) -> Result<(), InputError> {
-        if std::mem::take(&mut self.transfer.awaits_continue) {
-            let sent = send(&self.socket, [b"HTTP/1.1 100 Continue\r\n\r\n", b""], &|| true);
-            sent.map_err(|_| InputError::Ended)?;
+    /// Buffers the first `bytes` of a body of known length.
+    pub fn buffer_body(&mut self, bytes: usize) -> Result<(), Unfinished> {
+        self.send_continue_if_awaited()?;
+        while self.input.buffered() < bytes {
+            self.input.buffer_more().map_err(|error| self.interrupt_body(error))?;
         }
         Ok(())
     }
 
-    fn body_error(&mut self, error: InputError) -> Unfinished {
+    /// Reads part of the body, like [`io::Read::read`].
+    pub fn read_body(&mut self, into: &mut [u8]) -> Result<usize, Unfinished> {
+        self.send_continue_if_awaited()?;
+        let count = self.pending_body.read(&mut self.input, into);
+        count.map_err(|error| self.interrupt_body(error))
+    }
+
+    /// Advances to the next data of a chunked body, or to its end if there is no more.
+    pub fn skip_chunk_framing(&mut self) -> Result<(), Unfinished> {
+        self.read_body(&mut [])?;
+        Ok(())
+    }
+
+    fn send_continue_if_awaited(&mut self) -> Result<(), Unfinished> {
+        if !self.transfer.awaits_continue {
+            return Ok(());
+        }
+
+        self.transfer.awaits_continue = false;
+        let sent = send(&self.socket, [b"HTTP/1.1 100 Continue\r\n\r\n", b""], ALWAYS_URGENT);
+        sent.map_err(|_| self.interrupt_body(InputError::Ended))
+    }
+
+    /// Passes a pause on. Any other error gives up on the body, and refuses the request.
+    fn interrupt_body(&mut self, error: InputError) -> Unfinished {
         let refusal = match error {
             InputError::Paused(pause) => return Unfinished::Paused(pause),
             InputError::Ended => bad_request("the body is truncated"),
@@ -200,68 +197,21 @@ impl HttpConnection {
                 bad_request("the body is malformed: invalid chunked encoding")
             }
         };
-        self.pending = PendingBody::Lost;
+
+        self.pending_body = PendingBody::Lost;
         Unfinished::Refused(refusal)
     }
 
-    fn decode_body(&mut self, into: &mut [u8]) -> Result<usize, InputError> {
-        let remaining = loop {
-            self.pending = match self.pending {
-                PendingBody::Data(remaining) if !into.is_empty() => break remaining,
-                PendingBody::Data(_) | PendingBody::Done => return Ok(0),
-                PendingBody::ChunkHeader => self.read_chunk_header()?,
-                PendingBody::ChunkEnd => {
-                    let end = self.input.line_end(0, 2)?;
-                    self.input.consume(end);
-                    PendingBody::ChunkHeader
-                }
-                PendingBody::Trailers => self.read_trailers()?,
-                PendingBody::Lost => return Err(InputError::Malformed),
-            };
-        };
-
-        let wanted = into.len().min(remaining);
-        let count = self.input.read(&mut into[..wanted])?;
-        self.pending = match remaining - count {
-            0 if self.transfer.length.is_some() => PendingBody::Done,
-            0 => PendingBody::ChunkEnd,
-            remaining => PendingBody::Data(remaining),
-        };
-        Ok(count)
+    /// Gives up on the rest of the request, and so on all later ones.
+    pub fn abandon_request(&mut self) {
+        self.pending_body = PendingBody::Lost;
+        self.input.discard_buffered();
+        self.input.release_memory();
     }
 
-    fn read_chunk_header(&mut self) -> Result<PendingBody, InputError> {
-        let end = self.input.line_end(0, MAX_CHUNK_HEADER_BYTES)?;
-        let size = head::chunk_size(self.input.consume(end)).ok_or(InputError::Malformed)?;
-        Ok(if size > 0 { PendingBody::Data(size) } else { PendingBody::Trailers })
-    }
-
-    fn read_trailers(&mut self) -> Result<PendingBody, InputError> {
-        let (end, fields) = self.fields_end(0, MAX_TRAILER_BYTES)?;
-        let is_valid = head::are_trailers(self.input.consume(end), fields);
-        if is_valid { Ok(PendingBody::Done) } else { Err(InputError::Malformed) }
-    }
-
-    /// Buffers lines up to an empty one. Returns its end, and the number of lines before it.
-    fn fields_end(&mut self, mut from: usize, limit: usize) -> Result<(usize, usize), InputError> {
-        for fields in 0..=MAX_FIELDS {
-            match self.input.line_end(from, limit)? {
-                end if end == from + 2 => return Ok((end, fields)),
-                end => from = end,
-            }
-        }
-        Err(InputError::TooLong)
-    }
-
-    /// Frees the buffers that are not in use, before a long wait.
-    pub fn release_buffers(&mut self) {
-        self.input.shrink();
-        self.output = String::new();
-    }
-
-    /// Whether another request can follow the current one.
-    pub fn is_reusable(&self) -> bool {
-        self.transfer.is_persistent && !self.has_unread_body()
+    /// Whether another request can follow the current one. It cannot follow an unread body.
+    pub fn persistence(&self) -> Persistence {
+        if self.has_unread_body() { Persistence::Close } else { self.transfer.persistence }
     }
 
     /// Sends a response. For `is_urgent`, see [`send`].
@@ -270,33 +220,35 @@ impl HttpConnection {
         response: &Response,
         is_urgent: &dyn Fn() -> bool,
     ) -> Result<(), CutShort> {
-        let closes = !self.is_reusable();
-        self.output.clear();
-        encode_head(&mut self.output, response, closes);
+        let persistence = self.persistence();
+        self.response_head.clear();
+        encode_head(&mut self.response_head, response, persistence);
 
-        let body = if self.transfer.omits_body { &[][..] } else { &response.body };
-        send(&self.socket, [self.output.as_bytes(), body], is_urgent)
+        let body: &[u8] = if self.transfer.omits_body { &[] } else { &response.body };
+        send(&self.socket, [self.response_head.as_bytes(), body], is_urgent)
     }
 
-    /// Sends the only response of a connection, which fits into the socket's empty buffer.
-    pub fn respond_last(&mut self, response: &Response) {
-        self.transfer.is_persistent = false;
-        let _ = self.respond(response, &|| true);
+    /// Sends the first and only response of a connection. It fits into the socket's empty buffer,
+    /// so this does not block.
+    pub fn respond_once(&mut self, response: &Response) {
+        self.transfer.persistence = Persistence::Close;
+        let _ = self.respond(response, ALWAYS_URGENT);
     }
 
-    /// Closes in stages (RFC 9112, section 9.6): closing with unread input resets the connection, and
-    /// the client could lose the last response. Call [`HttpConnection::linger`] next.
+    /// Begins to close in stages (RFC 9112, section 9.6); [`HttpConnection::linger`] comes next.
+    /// Closing with unread input would reset the connection, and could lose the last response.
     pub fn stop_sending(&mut self) {
         let _ = self.socket.shutdown(Shutdown::Write);
         self.abandon_request();
+
         self.input.deadline = Instant::now() + MAX_LINGER;
-        self.input.received = 0;
+        self.input.received_bytes = 0;
     }
 
     /// Discards input until the client closes its side; `None` once the connection may be dropped.
     #[inline(never)]
     pub fn linger(&mut self) -> Option<Pause> {
-        while self.input.received < MAX_DISCARDED_BYTES as u64 {
+        while self.input.received_bytes < MAX_DISCARDED_BYTES as u64 {
             match self.input.buffer_more() {
                 Ok(()) => self.input.discard_buffered(),
                 Err(InputError::Paused(pause)) => return Some(pause),
@@ -304,6 +256,18 @@ impl HttpConnection {
             }
         }
         None
+    }
+}
+
+fn unfinished_head(error: InputError, max_bytes: usize) -> Unfinished {
+    match error {
+        InputError::Paused(pause) => Unfinished::Paused(pause),
+        InputError::Ended | InputError::Late => Unfinished::Gone,
+        InputError::Malformed => Unfinished::Refused(bad_request("lines must end with CRLF")),
+        InputError::TooLong => Unfinished::Refused(Response::problem(
+            431,
+            format_args!("the head exceeds {max_bytes} bytes or {MAX_FIELDS} headers"),
+        )),
     }
 }
 
@@ -319,13 +283,15 @@ mod tests {
         \r\nPUT /b HTTP/1.2\r\nContent-Length: 4\r\n\r\nbodyGET /c HTTP/1.0\r\n\r\n";
     const PARSED: [&str; 3] = ["/a hello\r\n0\r\n\r\n!", "/b body", "/c "];
 
-    /// A client that sends its next piece only when the connection has paused, and leaves after the last.
+    /// A client that sends its next piece only when the connection has paused, and leaves after
+    /// the last piece.
     struct Pieces<'a> {
         client: UnixStream,
         unsent: std::slice::Iter<'a, &'a [u8]>,
     }
 
     impl Pieces<'_> {
+        /// Repeats `read` until it no longer pauses. `None` if it fails.
         fn finish<T>(&mut self, mut read: impl FnMut() -> Result<T, Unfinished>) -> Option<T> {
             loop {
                 match read() {
@@ -345,9 +311,9 @@ mod tests {
         let (client, server) = UnixStream::pair().unwrap();
         let mut pieces = Pieces { client, unsent: pieces.iter() };
         let mut connection =
-            HttpConnection::new(OwnedFd::from(server).into(), Reservation::new(None)).unwrap();
+            HttpConnection::new(OwnedFd::from(server).into(), Reservation::unmetered()).unwrap();
 
-        let next = || {
+        let next_request = || {
             let mut text = String::new();
             let mut visit = |head: &Head<'_>, _: &mut Reservation| {
                 text = format!("{} ", head.target);
@@ -365,27 +331,31 @@ mod tests {
             }
             Some(text)
         };
-        std::iter::from_fn(next).collect()
+        std::iter::from_fn(next_request).collect()
     }
 
     #[test]
     fn requests_are_the_same_wherever_the_input_pauses() {
         for step in [1, 3, 100] {
-            for at in 0..=REQUESTS.len() {
-                assert_eq!(parse(&[&REQUESTS[..at], &REQUESTS[at..]], step), PARSED, "{at} {step}");
+            for split in 0..=REQUESTS.len() {
+                let (first, second) = REQUESTS.split_at(split);
+                assert_eq!(parse(&[first, second], step), PARSED, "{split} {step}");
             }
-            assert_eq!(parse(&Vec::from_iter(REQUESTS.chunks(1)), step), PARSED, "{step}");
+
+            let single_bytes = Vec::from_iter(REQUESTS.chunks(1));
+            assert_eq!(parse(&single_bytes, step), PARSED, "{step}");
         }
     }
 
     #[test]
     fn a_truncated_request_is_never_complete() {
         let start_of =
-            |text: &[u8]| REQUESTS.windows(text.len()).position(|it| it == text).unwrap();
+            |text: &[u8]| REQUESTS.windows(text.len()).position(|window| window == text).unwrap();
         let ends = [start_of(b"\r\nPUT /b"), start_of(b"GET /c")];
-        for at in 0..REQUESTS.len() {
-            let complete = ends.iter().filter(|end| **end <= at).count();
-            assert_eq!(parse(&[&REQUESTS[..at]], 100), PARSED[..complete], "{at}");
+
+        for length in 0..REQUESTS.len() {
+            let complete = ends.iter().filter(|end| **end <= length).count();
+            assert_eq!(parse(&[&REQUESTS[..length]], 100), PARSED[..complete], "{length}");
         }
     }
 }

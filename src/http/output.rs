@@ -1,4 +1,7 @@
-//! Writing to a client, who may be slow.
+//! Writing to a client that may be slow.
+//!
+//! A write is *urgent* while other requests wait for the memory or the thread that it holds. The
+//! client then has to keep up a minimum rate. Otherwise it only has to make some progress.
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::Socket;
@@ -8,40 +11,51 @@ use std::time::{Duration, Instant};
 /// A client that reads nothing for this long is disconnected.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How often a blocked write checks whether others need what it holds.
+/// How often a blocked write checks whether it has become urgent.
 pub const WRITE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A slower client, in either direction, loses its memory when other requests are waiting for it.
+/// A client that reads or sends more slowly loses its memory when other requests wait for it.
 const MIN_BYTES_PER_SECOND: u64 = 256 * 1024;
 
-/// No transfer counts as slow before this: a client in the middle of a burst has much else to do.
-const GRACE: Duration = Duration::from_secs(2);
+/// No transfer counts as slow before this time: a client in a burst has much else to do.
+const GRACE_PERIOD: Duration = Duration::from_secs(2);
 
-/// What the kernel still queues for a client while memory is short.
+/// How much the kernel still queues for a client while memory is short.
 const SHORT_QUEUE_BYTES: u32 = 4096;
 
-/// Why a response was cut short. Nothing may be written after it.
+pub const ALWAYS_URGENT: &dyn Fn() -> bool = &|| true;
+pub const NEVER_URGENT: &dyn Fn() -> bool = &|| false;
+
+/// Why a response was cut short. Nothing more may be written to the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CutShort {
     ClientLeft,
     TooSlow,
 }
 
-/// Sends both parts, usually in one system call. While `is_urgent`, the client must keep up the
-/// minimum rate.
+/// The kernel's queue of data that the client has yet to read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum SendQueue {
+    Normal,
+    /// See [`shorten_send_queue`].
+    Shortened,
+}
+
+/// Sends both parts, usually in one system call.
 pub fn send(
     mut socket: &Socket,
     parts: [&[u8]; 2],
     is_urgent: &dyn Fn() -> bool,
 ) -> Result<(), CutShort> {
     let mut unsent = &mut parts.map(IoSlice::new)[..];
-    let mut sent = 0;
-    let mut times = None;
+    // Set only after an incomplete write, so that the usual response reads no clock here.
+    let mut progress = None;
     loop {
         let count = match socket.write_vectored(unsent).map_err(|error| error.kind()) {
-            Ok(count @ 1..) => count,
+            Ok(0) => return Err(CutShort::ClientLeft),
+            Ok(count) => count,
             Err(ErrorKind::Interrupted | ErrorKind::WouldBlock) => 0,
-            _ => return Err(CutShort::ClientLeft),
+            Err(_) => return Err(CutShort::ClientLeft),
         };
         IoSlice::advance_slices(&mut unsent, count);
         if unsent.is_empty() {
@@ -49,35 +63,51 @@ pub fn send(
         }
 
         let now = Instant::now();
-        let (began, progressed) = times.get_or_insert((now, now));
+        let progress = progress.get_or_insert(Progress { began: now, advanced_at: now, bytes: 0 });
         if count > 0 {
-            sent += count as u64;
-            *progressed = now;
+            progress.bytes += count as u64;
+            progress.advanced_at = now;
         }
-        let is_slow = slow_rate(sent, now - *began).is_some();
-        if is_slow && is_urgent() || now - *progressed >= WRITE_TIMEOUT {
+
+        let is_slow = rate_if_too_slow(progress.bytes, now - progress.began).is_some();
+        let is_stalled = now - progress.advanced_at >= WRITE_TIMEOUT;
+        if (is_slow && is_urgent()) || is_stalled {
             return Err(CutShort::TooSlow);
         }
     }
 }
 
-/// Returns whether the socket's queue has room within this time, or a write would fail.
-pub fn wait_for_room(socket: &Socket, within: Duration) -> bool {
-    let within = Timespec::try_from(within).ok();
-    poll(&mut [PollFd::new(socket, PollFlags::OUT)], within.as_ref()).is_ok_and(|ready| ready > 0)
-}
-
-/// Makes writes wait for the client. Otherwise the kernel queues up to megabytes for each one that does
-/// not read, and charges them to the container.
-pub fn shorten_send_queue(socket: &Socket) {
-    // On TCP a small buffer would hold what is sent too, and wait for each delayed acknowledgement.
-    if socket.set_tcp_notsent_lowat(SHORT_QUEUE_BYTES).is_err() {
-        let _ = socket.set_send_buffer_size(SHORT_QUEUE_BYTES as usize);
-    }
+/// How far a response has got that takes several writes.
+struct Progress {
+    began: Instant,
+    advanced_at: Instant,
+    bytes: u64,
 }
 
 /// The bytes per second of a transfer, if it is past its grace period and below the minimum rate.
-pub fn slow_rate(bytes: u64, age: Duration) -> Option<u64> {
-    let rate = bytes * 1000 / (age.as_millis() as u64).max(1);
-    (age >= GRACE && rate < MIN_BYTES_PER_SECOND).then_some(rate)
+pub fn rate_if_too_slow(bytes: u64, elapsed: Duration) -> Option<u64> {
+    if elapsed < GRACE_PERIOD {
+        return None;
+    }
+
+    let rate = bytes * 1000 / elapsed.as_millis() as u64;
+    (rate < MIN_BYTES_PER_SECOND).then_some(rate)
+}
+
+/// Waits until a write would not block, because the socket's queue has room or the connection has
+/// broken. Returns false if `timeout` passes first.
+pub fn wait_for_room(socket: &Socket, timeout: Duration) -> bool {
+    let timeout = Timespec::try_from(timeout).ok();
+    let ready_count = poll(&mut [PollFd::new(socket, PollFlags::OUT)], timeout.as_ref());
+    ready_count.is_ok_and(|count| count > 0)
+}
+
+/// Makes writes wait for the client. Otherwise the kernel queues up to megabytes for each client
+/// that does not read, and charges them to the container.
+pub fn shorten_send_queue(socket: &Socket) {
+    // TCP's send buffer also holds what is sent but not acknowledged, so a small one would wait for
+    // each delayed acknowledgement. Only a Unix socket, which lacks this option, gets one.
+    if socket.set_tcp_notsent_lowat(SHORT_QUEUE_BYTES).is_err() {
+        let _ = socket.set_send_buffer_size(SHORT_QUEUE_BYTES as usize);
+    }
 }

@@ -1,4 +1,7 @@
-//! The connections that wait for their clients, in the order in which they fell silent.
+//! The *parked* connections: those that wait, without a thread, for their clients to send more.
+//!
+//! The poller watches each of them under a token. Tokens only ascend, so their order is also the
+//! order in which the connections fell silent.
 
 use crate::http::session::Session;
 use crate::sys::poller::Poller;
@@ -6,74 +9,88 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A connection that is silent for this long is closed, also in the middle of a head.
+/// A connection that is silent for this long is closed, even in the middle of a head.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 
-/// The least time between two searches for connections whose time is up.
+/// At the limit on connections, one that has been silent for this long is closed to make room. Its
+/// client may be just about to use it, but the longer the silence, the less likely that is.
+pub const LONG_SILENCE: Duration = Duration::from_secs(10);
+
+/// Replaces [`LONG_SILENCE`] while new connections arrive faster than that makes room for them.
+pub const SHORT_SILENCE: Duration = Duration::from_secs(1);
+
+/// The least time between two sweeps, the searches for connections whose time is up.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 
 pub struct Parked {
     poller: Arc<Poller>,
-    /// By their tokens in the poller, which ascend.
-    sessions: BTreeMap<u64, Silent>,
+    by_token: BTreeMap<u64, ParkedSession>,
     next_token: u64,
     next_sweep: Option<Instant>,
 }
 
-struct Silent {
+struct ParkedSession {
     session: Box<Session>,
-    since: Instant,
+    silent_since: Instant,
 }
 
-impl Silent {
+impl ParkedSession {
     fn expiry(&self) -> Instant {
-        self.session.connection.input.deadline.min(self.since + IDLE_TIMEOUT)
+        self.session.connection.input.deadline.min(self.silent_since + IDLE_TIMEOUT)
     }
 }
 
 impl Parked {
-    /// Tokens below `first_token` are left to others who use the poller.
+    /// Tokens below `first_token` are left to other users of the poller.
     pub fn new(poller: Arc<Poller>, first_token: u64) -> Self {
-        Self { poller, sessions: BTreeMap::new(), next_token: first_token, next_sweep: None }
+        Self { poller, by_token: BTreeMap::new(), next_token: first_token, next_sweep: None }
     }
 
-    /// Closes the connection instead if the kernel has no memory for watching it.
+    /// Parks a session, or closes it if the kernel has no memory for watching its socket.
     pub fn insert(&mut self, session: Box<Session>) {
         if self.poller.add(&*session.connection.socket, self.next_token).is_err() {
             return;
         }
-        let silent = Silent { session, since: Instant::now() };
-        self.next_sweep = self.next_sweep.into_iter().chain([silent.expiry()]).min();
-        self.sessions.insert(self.next_token, silent);
+
+        let parked = ParkedSession { session, silent_since: Instant::now() };
+        let expiry = parked.expiry();
+        if self.next_sweep.is_none_or(|due| expiry < due) {
+            self.next_sweep = Some(expiry);
+        }
+
+        self.by_token.insert(self.next_token, parked);
         self.next_token += 1;
     }
 
     pub fn remove(&mut self, token: u64) -> Option<Box<Session>> {
-        let Silent { session, .. } = self.sessions.remove(&token)?;
+        let session = self.by_token.remove(&token)?.session;
         self.poller.remove(&*session.connection.socket);
         Some(session)
     }
 
-    /// How many have been silent for at least this long.
+    /// How many sessions have been silent for at least `time`.
     pub fn count_silent_for(&self, time: Duration) -> usize {
-        self.sessions.values().take_while(|silent| silent.since.elapsed() >= time).count()
+        self.by_token.values().take_while(|parked| parked.silent_since.elapsed() >= time).count()
     }
 
-    /// Removes the one that has been silent longest, if that is at least `time`.
+    /// Removes the session that has been silent longest, if its silence has lasted at least `time`.
     pub fn remove_silent_for(&mut self, time: Duration) -> Option<Box<Session>> {
-        let (&token, silent) = self.sessions.first_key_value()?;
-        if silent.since.elapsed() < time {
+        let (&token, oldest) = self.by_token.first_key_value()?;
+        if oldest.silent_since.elapsed() < time {
             return None;
         }
         self.remove(token)
     }
 
-    /// Removes the slowest of those that are too slow for the memory that they hold.
+    /// Removes the slowest session among those that hold request memory and send too slowly.
     pub fn remove_slowest(&mut self) -> Option<Box<Session>> {
         let now = Instant::now();
-        let sessions = self.sessions.iter_mut();
-        let rates = sessions.filter_map(|(&token, it)| Some((it.session.slow_rate(now)?, token)));
-        let (_, token) = rates.min()?;
+        let too_slow = self.by_token.iter_mut().filter_map(|(&token, parked)| {
+            let rate = parked.session.measure_slow_rate(now)?;
+            Some((rate, token))
+        });
+
+        let (_, token) = too_slow.min()?;
         self.remove(token)
     }
 
@@ -82,19 +99,19 @@ impl Parked {
         self.next_sweep
     }
 
-    /// Removes those whose time is up.
+    /// Removes the sessions whose time is up, if a sweep is due.
     pub fn remove_expired(&mut self) -> impl Iterator<Item = Box<Session>> + use<> {
         let now = Instant::now();
-        let mut expired = Vec::new();
-        if self.next_sweep.is_some_and(|due| due <= now) {
-            let is_expired =
-                |(&token, silent): (&u64, &Silent)| (silent.expiry() < now).then_some(token);
-            let tokens: Vec<u64> = self.sessions.iter().filter_map(is_expired).collect();
-            expired.extend(tokens.into_iter().filter_map(|token| self.remove(token)));
-
-            let earliest = self.sessions.values().map(Silent::expiry).min();
-            self.next_sweep = earliest.map(|expiry| expiry.max(now + SWEEP_INTERVAL));
+        if self.next_sweep.is_none_or(|due| now < due) {
+            return Vec::new().into_iter();
         }
-        expired.into_iter()
+
+        let expired = self.by_token.iter().filter(|(_, parked)| parked.expiry() < now);
+        let tokens: Vec<u64> = expired.map(|(&token, _)| token).collect();
+        let sessions: Vec<_> = tokens.into_iter().filter_map(|token| self.remove(token)).collect();
+
+        let next_expiry = self.by_token.values().map(ParkedSession::expiry).min();
+        self.next_sweep = next_expiry.map(|expiry| expiry.max(now + SWEEP_INTERVAL));
+        sessions.into_iter()
     }
 }

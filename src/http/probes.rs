@@ -1,13 +1,17 @@
-//! Serves `/healthz`, `/readyz`, `/problems` and `/metrics` apart from the application's connections.
+//! Serves `/healthz`, `/readyz`, `/problems` and `/metrics` on `METRICS_BIND` and the health
+//! sockets, apart from the application's connections.
 //!
-//! The kubelet restarts a sidecar whose probe goes unanswered. So one thread that always runs does all
-//! of this, and a new connection displaces the oldest: `METRICS_BIND` is open to the network.
+//! Kubernetes restarts a sidecar whose probe goes unanswered. So this has a thread of its own,
+//! which never blocks on one client. `METRICS_BIND` is open to the network, so connections are few
+//! and short: each carries one request, and a new one displaces the oldest.
 
 use crate::api::{self, Head, Operation, Response};
 use crate::http::connection::{HttpConnection, Unfinished};
 use crate::http::context::Server;
-use crate::http::handler;
+use crate::http::health::{self, ProbeOutcome};
+use crate::http::reports;
 use crate::http::request_memory::Reservation;
+use crate::node::Node;
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use crate::sys::listeners::RETRY_PAUSE;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -16,123 +20,148 @@ use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-const HEAD_LIMIT_BYTES: usize = 4096;
-const MAX_CONNECTIONS: usize = 8;
+const MAX_HEAD_BYTES: usize = 4096;
+const MAX_CLIENTS: usize = 8;
 
-/// The time for a connection's only request.
+/// The time that a client has for its request.
 const MAX_AGE: Duration = Duration::from_secs(2);
 
 /// A younger connection is not displaced, so that requests can complete even during a flood.
 const MIN_AGE: Duration = Duration::from_millis(25);
 
-/// A listener that does not block.
+static ACCEPT_ERROR_LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
+
 pub struct ProbeListener {
+    /// In non-blocking mode.
     pub socket: Socket,
     pub serves_metrics: bool,
 }
 
-struct Caller {
+struct Client {
     connection: HttpConnection,
     serves_metrics: bool,
     accepted_at: Instant,
 }
 
+/// Serves the listeners until the process ends.
 pub fn serve(server: &Server, listeners: &[ProbeListener]) {
     // Oldest first.
-    let mut callers = VecDeque::new();
+    let mut clients = VecDeque::new();
     loop {
-        wait(listeners, &callers);
+        wait_for_work(listeners, &clients);
         for listener in listeners {
-            accept(listener, &mut callers);
+            accept(listener, &mut clients);
         }
-        callers
-            .retain_mut(|caller| !caller.answer(server) && caller.accepted_at.elapsed() < MAX_AGE);
+        clients.retain_mut(|client| match client.answer(server) {
+            ProbeOutcome::Finished => false,
+            ProbeOutcome::Unanswered => client.age() < MAX_AGE,
+        });
     }
 }
 
-/// How long it takes until another connection can be accepted.
-fn time_until_room(callers: &VecDeque<Caller>) -> Duration {
-    let oldest = callers.front().filter(|_| callers.len() == MAX_CONNECTIONS);
-    oldest.map_or(Duration::ZERO, |oldest| MIN_AGE.saturating_sub(oldest.accepted_at.elapsed()))
-}
+/// Waits until a client sends something or runs out of time, or a new one can be accepted.
+fn wait_for_work(listeners: &[ProbeListener], clients: &VecDeque<Client>) {
+    let mut sockets: Vec<&Socket> =
+        clients.iter().map(|client| &*client.connection.socket).collect();
 
-fn wait(listeners: &[ProbeListener], callers: &VecDeque<Caller>) {
-    let mut sockets: Vec<&Socket> = callers.iter().map(|it| &*it.connection.socket).collect();
-    let timeout = match time_until_room(callers) {
-        Duration::ZERO => {
-            sockets.extend(listeners.iter().map(|listener| &listener.socket));
-            callers.front().map(|oldest| MAX_AGE.saturating_sub(oldest.accepted_at.elapsed()))
-        }
-        time => Some(time),
+    let until_room = time_until_room(clients);
+    let timeout = if until_room.is_zero() {
+        sockets.extend(listeners.iter().map(|listener| &listener.socket));
+        clients.front().map(|oldest| MAX_AGE.saturating_sub(oldest.age()))
+    } else {
+        Some(until_room)
     };
 
-    let mut polled: Vec<_> = sockets.into_iter().map(|it| PollFd::new(it, PollFlags::IN)).collect();
+    let mut polled: Vec<_> =
+        sockets.into_iter().map(|socket| PollFd::new(socket, PollFlags::IN)).collect();
     let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
     let _ = poll(&mut polled, timeout.as_ref());
 }
 
-fn accept(listener: &ProbeListener, callers: &mut VecDeque<Caller>) {
-    static LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
-    if !time_until_room(callers).is_zero() {
+/// How long it takes until another connection can be accepted.
+fn time_until_room(clients: &VecDeque<Client>) -> Duration {
+    match clients.front() {
+        Some(oldest) if clients.len() == MAX_CLIENTS => MIN_AGE.saturating_sub(oldest.age()),
+        _ => Duration::ZERO,
+    }
+}
+
+fn accept(listener: &ProbeListener, clients: &mut VecDeque<Client>) {
+    if !time_until_room(clients).is_zero() {
         return;
     }
 
     let accepted = listener.socket.accept();
-    match accepted.and_then(|(socket, _)| HttpConnection::new(socket, Reservation::new(None))) {
+    match accepted.and_then(|(socket, _)| HttpConnection::new(socket, Reservation::unmetered())) {
         Ok(connection) => {
-            if callers.len() == MAX_CONNECTIONS {
-                callers.pop_front();
+            if clients.len() == MAX_CLIENTS {
+                clients.pop_front();
             }
             let serves_metrics = listener.serves_metrics;
-            callers.push_back(Caller { connection, serves_metrics, accepted_at: Instant::now() });
+            clients.push_back(Client { connection, serves_metrics, accepted_at: Instant::now() });
         }
         Err(error) if error.kind() == ErrorKind::WouldBlock => {}
         Err(error) => {
-            LOG.warn(format_args!("cannot accept connections for probes: {error}"));
+            ACCEPT_ERROR_LOG.warn(format_args!("cannot accept connections for probes: {error}"));
             std::thread::sleep(RETRY_PAUSE);
         }
     }
 }
 
-impl Caller {
-    /// Responds if the head is complete. Returns whether the connection is done with.
-    fn answer(&mut self, server: &Server) -> bool {
+impl Client {
+    fn age(&self) -> Duration {
+        self.accepted_at.elapsed()
+    }
+
+    /// Responds if the head of the request has arrived.
+    fn answer(&mut self, server: &Server) -> ProbeOutcome {
         let mut response = None;
-        let read = self.connection.read_head(HEAD_LIMIT_BYTES, &mut |head, _| {
+        let read = self.connection.read_head(MAX_HEAD_BYTES, &mut |head, _| {
             response = Some(route(server, head, self.serves_metrics));
             Ok(())
         });
         match read {
-            Err(Unfinished::Paused(_)) => return false,
+            Err(Unfinished::Paused(_)) => return ProbeOutcome::Unanswered,
             Err(Unfinished::Refused(refusal)) => response = Some(refusal),
-            _ => {}
+            Ok(()) | Err(Unfinished::Gone) => {}
         }
 
         if let Some(response) = response {
-            self.connection.respond_last(&response);
+            self.connection.respond_once(&response);
         }
-        true
+        ProbeOutcome::Finished
     }
 }
 
 fn route(server: &Server, head: &Head<'_>, serves_metrics: bool) -> Response {
+    if !matches!(head.method, "GET" | "HEAD") {
+        let refusal = Response::problem(405, "only GET and HEAD are served here");
+        return Response { allow: Some("GET, HEAD"), ..refusal };
+    }
+    if let Some(response) = health::probe_response(&server.node, head) {
+        return response;
+    }
+
     let (_, path, _) = head.split_target();
-    handler::probe(&server.node, head).unwrap_or_else(|| match (head.method, path) {
-        ("GET" | "HEAD", "/metrics") if serves_metrics => handler::metrics(server),
-        ("GET" | "HEAD", "/problems") => match api::parse(head, 0) {
-            Ok(operation) => handler::list_problems(
-                &server.node,
-                operation == Operation::Problems { json: true },
-            ),
-            Err(refusal) => refusal,
-        },
-        ("GET" | "HEAD", _) => Response::problem(
-            404,
-            "only /metrics, /healthz and /readyz are served here, and /problems",
-        ),
-        _ => Response {
-            allow: Some("GET, HEAD"),
-            ..Response::problem(405, "only GET and HEAD are served here")
-        },
-    })
+    match path {
+        "/metrics" if serves_metrics => reports::metrics(server),
+        "/problems" => list_problems(&server.node, head),
+        _ => {
+            let reason = "only /metrics, /healthz and /readyz are served here, and /problems";
+            Response::problem(404, reason)
+        }
+    }
+}
+
+/// Goes through the API's router, which chooses between text and JSON.
+fn list_problems(node: &Node, head: &Head<'_>) -> Response {
+    // The limit applies only to keys that are written.
+    let max_key_bytes = 0;
+    match api::parse(head, max_key_bytes) {
+        Ok(operation) => {
+            let json = operation == Operation::Problems { json: true };
+            reports::list_problems(node, json)
+        }
+        Err(refusal) => refusal,
+    }
 }

@@ -1,8 +1,9 @@
-//! The memory for long heads and bodies, reserved as they grow.
+//! The memory budget for long heads and bodies, which requests reserve as their bytes arrive.
 //!
-//! Requests that have some memory and wait for more could block each other for ever. So those that may
-//! still grow share only a small part of the budget. Once that is used up, a request reserves all that
-//! it can ever need in one step, and the rest of the budget is enough for any one request.
+//! Requests that hold some memory and wait for more could block each other for ever. So *growing*
+//! requests, which may ask again, share only a small part of the budget. Once that part is used up,
+//! a request has to make a *final* reservation of all that it can ever need. The rest of the budget
+//! is enough for any one request, so some request can always finish.
 //!
 //! Another small part is left to short bodies of known length, so that long ones never delay them.
 
@@ -11,97 +12,113 @@ use crate::sys::sync::lock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
-/// What growing requests hold together at most.
+/// The most that growing requests hold together.
 const MAX_GROWING_BYTES: usize = 64 * 1024;
 
-/// What is left to short requests, and the most that one of them needs.
+/// The part that is left to short requests. A request is short if it needs no more than this.
 const SHORT_BYTES: usize = 48 * 1024;
+
+/// The value of [`Need::in_all`] while the size of a request is not known.
+pub const UNKNOWN_BYTES: usize = usize::MAX;
 
 pub struct RequestMemory {
     max_bytes: usize,
     max_growing_bytes: usize,
     short_bytes: usize,
-    /// All that is reserved. Changed under the lock; shared with the metrics.
-    bytes: Arc<AtomicUsize>,
-    state: Mutex<Demand>,
-    /// Woken when memory that a request waits for is released.
+    /// The sum of all reservations. Changed only while `demand` is locked; the metrics read it.
+    reserved_bytes: Arc<AtomicUsize>,
+    demand: Mutex<Demand>,
+    /// Wakes the dispatcher when memory is released that a request waits for.
     poller: Arc<Poller>,
 }
 
 #[derive(Default)]
 struct Demand {
+    /// The part of all reservations that growing requests hold.
     growing_bytes: usize,
     /// Whether a reservation has failed since memory was last released.
     is_awaited: bool,
 }
 
-/// What a request needs beyond what it has.
+/// The bytes that a request needs beyond those it has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Need {
-    /// To go on.
+    /// What it needs for its next step.
     pub now: usize,
-    /// To finish, at most. If this is more, the request may grow again.
+    /// The most that it needs to finish. If this is more than `now`, it may ask again.
     pub in_all: usize,
 }
 
 /// The memory of a connection's current request, released on drop.
 pub struct Reservation {
-    /// `None` for a connection whose requests are short.
+    /// `None` if the connection does not count against the budget.
     memory: Option<Arc<RequestMemory>>,
     held: Held,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Held {
-    /// Part of the share for growing requests.
-    Growing { bytes: usize, unused: usize },
+    /// Part of the share for growing requests. Of its `bytes`, `prepared` are not in use yet.
+    Growing { bytes: usize, prepared: usize },
     /// Enough to finish.
     Final { bytes: usize },
 }
 
-const NOTHING: Held = Held::Growing { bytes: 0, unused: 0 };
+impl Held {
+    const NOTHING: Self = Self::Growing { bytes: 0, prepared: 0 };
+}
 
 impl RequestMemory {
-    pub fn new(max_bytes: usize, bytes: Arc<AtomicUsize>, poller: Arc<Poller>) -> Arc<Self> {
-        // Small enough that a request that is larger than the budget takes more than half of the rest.
-        let max_growing_bytes = MAX_GROWING_BYTES.min(max_bytes / 6);
-        let short_bytes = SHORT_BYTES.min(max_bytes / 6);
+    pub fn new(
+        max_bytes: usize,
+        reserved_bytes: Arc<AtomicUsize>,
+        poller: Arc<Poller>,
+    ) -> Arc<Self> {
+        // The two small parts leave at least two thirds of the budget. A request that is larger
+        // than the budget takes all of that, so two such requests never run at once.
+        let max_part_bytes = max_bytes / 6;
         Arc::new(Self {
             max_bytes,
-            max_growing_bytes,
-            short_bytes,
-            bytes,
-            state: Mutex::default(),
+            max_growing_bytes: MAX_GROWING_BYTES.min(max_part_bytes),
+            short_bytes: SHORT_BYTES.min(max_part_bytes),
+            reserved_bytes,
+            demand: Mutex::default(),
             poller,
         })
     }
 
-    /// Adds to the `bytes` of a growing request.
-    fn extend(&self, bytes: usize, need: Need) -> Option<Held> {
-        let mut demand = lock(&self.state);
+    /// Adds to the `held_bytes` of a growing request. Returns what the request holds then, or
+    /// `None` if it has to wait.
+    fn extend(&self, held_bytes: usize, need: Need) -> Option<Held> {
+        let mut demand = lock(&self.demand);
         let is_short = need.in_all <= self.short_bytes;
-        let max_bytes = if is_short { self.max_bytes } else { self.max_bytes - self.short_bytes };
-        let free = max_bytes.saturating_sub(self.bytes.load(Relaxed));
-        let free_to_grow = free.min(self.max_growing_bytes - demand.growing_bytes);
+        let usable = if is_short { self.max_bytes } else { self.max_bytes - self.short_bytes };
+        let free = usable.saturating_sub(self.reserved_bytes.load(Relaxed));
 
-        if need.now < need.in_all && need.now <= free_to_grow {
+        let may_ask_again = need.now < need.in_all;
+        let free_to_grow = free.min(self.max_growing_bytes - demand.growing_bytes);
+        if may_ask_again && need.now <= free_to_grow {
             demand.growing_bytes += need.now;
-            self.bytes.fetch_add(need.now, Relaxed);
-            return Some(Held::Growing { bytes: bytes + need.now, unused: need.now });
+            self.reserved_bytes.fetch_add(need.now, Relaxed);
+            return Some(Held::Growing { bytes: held_bytes + need.now, prepared: need.now });
         }
 
-        let rest = need.in_all.min(max_bytes - self.max_growing_bytes - bytes);
-        if rest > free {
+        // A final reservation is capped, so that it fits even while growing requests hold their
+        // whole share.
+        let max_final_bytes = usable - self.max_growing_bytes;
+        let added_bytes = need.in_all.min(max_final_bytes - held_bytes);
+        if added_bytes > free {
             demand.is_awaited = true;
             return None;
         }
-        demand.growing_bytes -= bytes;
-        self.bytes.fetch_add(rest, Relaxed);
-        Some(Held::Final { bytes: bytes + rest })
+
+        demand.growing_bytes -= held_bytes;
+        self.reserved_bytes.fetch_add(added_bytes, Relaxed);
+        Some(Held::Final { bytes: held_bytes + added_bytes })
     }
 
     fn release(&self, held: Held) {
-        let mut demand = lock(&self.state);
+        let mut demand = lock(&self.demand);
         let bytes = match held {
             Held::Final { bytes } => bytes,
             Held::Growing { bytes, .. } => {
@@ -109,52 +126,60 @@ impl RequestMemory {
                 bytes
             }
         };
-        self.bytes.fetch_sub(bytes, Relaxed);
+        self.reserved_bytes.fetch_sub(bytes, Relaxed);
 
-        let is_awaited = std::mem::take(&mut demand.is_awaited);
+        let was_awaited = std::mem::take(&mut demand.is_awaited);
         drop(demand);
-        if is_awaited {
+        if was_awaited {
             self.poller.wake();
         }
     }
 }
 
 impl Reservation {
-    pub fn new(memory: Option<Arc<RequestMemory>>) -> Self {
-        Self { memory, held: NOTHING }
+    pub fn new(memory: Arc<RequestMemory>) -> Self {
+        Self { memory: Some(memory), held: Held::NOTHING }
+    }
+
+    /// A reservation that always succeeds, for a connection that allows only short requests.
+    pub fn unmetered() -> Self {
+        Self { memory: None, held: Held::NOTHING }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.held == NOTHING
+        self.held == Held::NOTHING
     }
 
-    /// Reserves memory for use now. Returns the need if it has to wait.
+    /// Reserves memory for use now. If it is not free, returns the need to wait for.
     pub fn take(&mut self, need: Need) -> Result<(), Need> {
-        if !self.prepare(need) {
-            return Err(need);
-        }
-        if let Held::Growing { unused, .. } = &mut self.held {
-            *unused = 0;
+        self.prepare(need)?;
+        if let Held::Growing { prepared, .. } = &mut self.held {
+            *prepared = 0;
         }
         Ok(())
     }
 
-    /// Reserves memory so that the next [`Reservation::take`] of it succeeds, if that is possible.
-    pub fn prepare(&mut self, need: Need) -> bool {
-        let (Some(memory), Held::Growing { bytes, unused }) = (&self.memory, self.held) else {
-            return true;
-        };
-        if unused >= need.now {
-            return true;
+    /// Reserves memory ahead, so that the next [`Reservation::take`] of the same need succeeds.
+    pub fn prepare(&mut self, need: Need) -> Result<(), Need> {
+        let Some(memory) = &self.memory else { return Ok(()) };
+        match self.held {
+            Held::Growing { bytes, prepared } if prepared < need.now => {
+                self.held = memory.extend(bytes, need).ok_or(need)?;
+            }
+            Held::Growing { .. } | Held::Final { .. } => {}
         }
-        memory.extend(bytes, need).map(|held| self.held = held).is_some()
+        Ok(())
     }
 
     pub fn release(&mut self) {
-        if let Some(memory) = self.memory.as_ref().filter(|_| !self.is_empty()) {
-            memory.release(self.held);
-            self.held = NOTHING;
+        if self.is_empty() {
+            return;
         }
+
+        if let Some(memory) = &self.memory {
+            memory.release(self.held);
+        }
+        self.held = Held::NOTHING;
     }
 }
 
@@ -169,78 +194,110 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn memory(max_bytes: usize) -> Arc<RequestMemory> {
-        RequestMemory::new(max_bytes, Arc::default(), Arc::new(Poller::new().unwrap()))
+    const BUDGET_BYTES: usize = 3000;
+
+    fn memory() -> Arc<RequestMemory> {
+        RequestMemory::new(BUDGET_BYTES, Arc::default(), Arc::new(Poller::new().unwrap()))
     }
 
     #[test]
     fn a_request_holds_only_what_it_has_needed_so_far() {
-        let memory = memory(3000);
-        let mut reservation = Reservation::new(Some(memory.clone()));
+        let memory = memory();
+        let mut reservation = Reservation::new(memory.clone());
         let need = Need { now: 10, in_all: 2000 };
 
-        assert!(reservation.prepare(need));
+        assert_eq!(reservation.prepare(need), Ok(()));
         assert_eq!(reservation.take(need), Ok(()));
-        assert_eq!(memory.bytes.load(Relaxed), 10, "what was prepared is not taken twice");
+        assert_eq!(memory.reserved_bytes.load(Relaxed), 10, "what was prepared is not taken twice");
 
         assert_eq!(reservation.take(need), Ok(()));
-        assert_eq!(memory.bytes.load(Relaxed), 20);
+        assert_eq!(memory.reserved_bytes.load(Relaxed), 20);
     }
 
     #[test]
     fn a_request_that_is_larger_than_the_budget_runs_alone() {
-        let memory = memory(3000);
-        let [mut first, mut second] = [(); 2].map(|()| Reservation::new(Some(memory.clone())));
-        let need = Need { now: 9000, in_all: 9000 };
+        let memory = memory();
+        let mut first = Reservation::new(memory.clone());
+        let mut second = Reservation::new(memory);
+        let need = Need { now: 3 * BUDGET_BYTES, in_all: 3 * BUDGET_BYTES };
 
         assert_eq!(first.take(need), Ok(()));
         assert_eq!(second.take(need), Err(need));
+
         drop(first);
         assert_eq!(second.take(need), Ok(()));
     }
 
     #[test]
     fn a_short_request_passes_when_long_and_growing_ones_have_all_that_they_can_get() {
-        let memory = memory(3000);
+        let memory = memory();
         let take = |now, in_all| {
-            let mut reservation = Reservation::new(Some(memory.clone()));
-            reservation.take(Need { now, in_all }).map(|()| reservation).ok()
+            let mut reservation = Reservation::new(memory.clone());
+            reservation.take(Need { now, in_all }).ok()?;
+            Some(reservation)
         };
 
         let long: Vec<_> = std::iter::from_fn(|| take(1000, 1000)).collect();
         let growing: Vec<_> = std::iter::from_fn(|| take(100, 2000)).collect();
-        assert_eq!((long.len(), growing.len()), (2, 5));
+        assert_eq!(long.len(), 2);
+        assert_eq!(growing.len(), 5);
+
         assert!(take(500, 500).is_some());
+    }
+
+    /// A request that grows in steps, and ends at some percentage of the size that it may reach.
+    struct GrowingRequest {
+        max_bytes: usize,
+        final_percent: usize,
+        step_bytes: usize,
+        bytes: usize,
+        reservation: Reservation,
+    }
+
+    impl GrowingRequest {
+        fn try_grow(&mut self) -> Result<(), Need> {
+            let in_all = self.max_bytes - self.bytes;
+            let now = in_all.min(self.step_bytes);
+            self.reservation.take(Need { now, in_all })?;
+            self.bytes += now;
+            Ok(())
+        }
+
+        fn is_finished(&self) -> bool {
+            self.bytes * 100 >= self.max_bytes * self.final_percent
+        }
     }
 
     proptest! {
         #![proptest_config(crate::fixed_seed(500))]
 
-        /// Each request is its greatest size, its real one in percent of that, and its step.
         #[test]
         fn requests_that_grow_in_any_order_all_finish_within_the_budget(
             requests in prop::collection::vec((1..=2000_usize, 1..=100_usize, 1..700_usize), 1..30),
             seed: u64,
         ) {
-            let memory = memory(3000);
+            let memory = memory();
             let mut random = fastrand::Rng::with_seed(seed);
-            let begin = |request| (request, 0, Reservation::new(Some(memory.clone())));
+            let begin = |(max_bytes, final_percent, step_bytes)| {
+                let reservation = Reservation::new(memory.clone());
+                GrowingRequest { max_bytes, final_percent, step_bytes, bytes: 0, reservation }
+            };
             let mut running: Vec<_> = requests.into_iter().map(begin).collect();
 
             while !running.is_empty() {
                 random.shuffle(&mut running);
-                let has_grown = running.iter_mut().any(|((max, _, step), size, reservation)| {
-                    let need = Need { now: (*max - *size).min(*step), in_all: *max - *size };
-                    reservation.take(need).map(|()| *size += need.now).is_ok()
-                });
+                let has_grown = running.iter_mut().any(|request| request.try_grow().is_ok());
                 prop_assert!(has_grown, "all wait for each other");
 
-                let used: usize = running.iter().map(|(_, size, _)| size).sum();
-                prop_assert!((used..=3000).contains(&memory.bytes.load(Relaxed)));
-                running.retain(|((max, percent, _), size, _)| size * 100 < max * percent);
+                let used_bytes: usize = running.iter().map(|request| request.bytes).sum();
+                let reserved_bytes = memory.reserved_bytes.load(Relaxed);
+                prop_assert!((used_bytes..=BUDGET_BYTES).contains(&reserved_bytes));
+
+                running.retain(|request| !request.is_finished());
             }
-            prop_assert_eq!(memory.bytes.load(Relaxed), 0);
-            prop_assert_eq!(lock(&memory.state).growing_bytes, 0);
+
+            prop_assert_eq!(memory.reserved_bytes.load(Relaxed), 0);
+            prop_assert_eq!(lock(&memory.demand).growing_bytes, 0);
         }
     }
 }

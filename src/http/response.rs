@@ -1,8 +1,9 @@
-//! The head of a response on the wire.
+//! Formats the head of a response: its status line and header fields.
 
 use crate::api::ETag;
 use crate::api::encoding::Sink;
 use crate::api::response::{EVENT_STREAM, HTML, Response};
+use crate::http::head::{Persistence, Version};
 use httpdate::HttpDate;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -38,13 +39,15 @@ const STATUSES: [(u16, &str); 23] = [
     (507, "507 Insufficient Storage"),
 ];
 
-pub fn encode_head(head: &mut String, response: &Response, closes: bool) {
-    encode_fields(head, response);
-    if closes {
+/// Appends the head of a response whose body is complete.
+pub fn encode_head(head: &mut String, response: &Response, persistence: Persistence) {
+    encode_status_and_fields(head, response);
+    if persistence == Persistence::Close {
         head.push_str("Connection: close\r\n");
     }
-    // In a 304 it would have to be the length of the client's copy. A 204 should have none either (RFC
-    // 9110, section 8.6), but clients of k8s-gossipcar may rely on it.
+
+    // A 304 has no length, which would have to be that of the client's copy. A 204 should have none
+    // either (RFC 9110, section 8.6), but clients written for k8s-gossipcar may rely on it.
     if response.status != 304 {
         write!(head, "Content-Length: {}\r\n", response.body.len());
     }
@@ -52,50 +55,78 @@ pub fn encode_head(head: &mut String, response: &Response, closes: bool) {
 }
 
 /// The head of a feed, which ends with its connection and must not be buffered by proxies.
-pub fn feed_head(is_chunked: bool) -> String {
+pub fn feed_head(version: Version) -> String {
     let mut head = String::new();
-    encode_fields(&mut head, &Response::ok(EVENT_STREAM, Vec::new()));
-    head += "Cache-Control: no-store\r\nX-Accel-Buffering: no\r\n";
-    head += if is_chunked { "Transfer-Encoding: chunked\r\n" } else { "" };
-    head + "Connection: close\r\n\r\n"
+    encode_status_and_fields(&mut head, &Response::ok(EVENT_STREAM, Vec::new()));
+
+    head.push_str("Cache-Control: no-store\r\nX-Accel-Buffering: no\r\n");
+    if version == Version::Http11 {
+        head.push_str("Transfer-Encoding: chunked\r\n");
+    }
+    head.push_str("Connection: close\r\n\r\n");
+    head
 }
 
-fn encode_fields(head: &mut String, response: &Response) {
+/// Everything but the fields that say where the response ends.
+fn encode_status_and_fields(head: &mut String, response: &Response) {
     let now = SystemTime::now();
+    encode_status_line(head, response.status);
+    encode_general_fields(head, response, now);
+    encode_caching_fields(head, response, now);
+    encode_map_fields(head, response);
+}
+
+fn encode_status_line(head: &mut String, status: u16) {
     head.push_str("HTTP/1.1 ");
-    match STATUSES.iter().find(|(status, _)| *status == response.status) {
+    match STATUSES.iter().find(|(code, _)| *code == status) {
         Some((_, text)) => head.push_str(text),
-        None => write!(head, "{} ", response.status),
+        None => write!(head, "{status} "),
     }
+    head.push_str("\r\n");
+}
+
+fn encode_general_fields(head: &mut String, response: &Response, now: SystemTime) {
     // Without `nosniff` another site could load a value such as `visitors=42` as a script.
-    write!(head, "\r\nDate: {}\r\nX-Content-Type-Options: nosniff\r\n", HttpDate::from(now));
+    write!(head, "Date: {}\r\nX-Content-Type-Options: nosniff\r\n", HttpDate::from(now));
+
     if let Some(content_type) = response.content_type {
         head.extend(["Content-Type: ", content_type, "\r\n"]);
     }
     if response.content_type == Some(HTML) {
         head.push_str(PAGE_HEADERS);
     }
+
     if let Some(challenge) = response.challenge {
         head.extend(["WWW-Authenticate: ", challenge, "\r\n"]);
     }
     if let Some(allow) = response.allow {
         head.extend(["Allow: ", allow, "\r\n"]);
     }
+}
+
+fn encode_caching_fields(head: &mut String, response: &Response, now: SystemTime) {
     if let Some(etag) = response.etag {
         write!(head, "ETag: \"{etag}\"\r\n");
     }
+
     if let Some(modified_ms) = response.modified_ms {
         // A version may be ahead of the clock, but this date must not be (RFC 9110, section 8.8.2).
         let modified = (UNIX_EPOCH + Duration::from_millis(modified_ms)).min(now);
         write!(head, "Last-Modified: {}\r\n", HttpDate::from(modified));
     }
+
     if response.is_negotiated && response.status < 400 {
-        // Otherwise a cache may infer from `Last-Modified` that a value is fresh (RFC 9111, section 4.2.2).
+        // Without `no-cache`, a cache may infer from `Last-Modified` that a value is still fresh
+        // (RFC 9111, section 4.2.2).
         if matches!(response.etag, Some(ETag::Version(_))) {
             head.push_str("Cache-Control: no-cache\r\n");
         }
         head.push_str("Vary: Accept\r\n");
     }
+}
+
+/// The fields that describe a value, a page of keys, or a deletion.
+fn encode_map_fields(head: &mut String, response: &Response) {
     if let Some(node) = response.written_by {
         write!(head, "Written-By: {node:08x}\r\n");
     }
@@ -105,6 +136,7 @@ fn encode_fields(head: &mut String, response: &Response) {
     if response.is_default {
         head.push_str("Default: true\r\n");
     }
+
     if let Some(has_more) = response.has_more {
         write!(head, "Has-More: {has_more}\r\n");
     }
@@ -114,6 +146,7 @@ fn encode_fields(head: &mut String, response: &Response) {
     if let Some(base) = response.delta_base {
         write!(head, "Delta-Base: \"{base}\"\r\n");
     }
+
     if let Some(count) = response.deleted {
         write!(head, "Deleted: {count}\r\n");
     }

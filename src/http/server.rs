@@ -11,12 +11,12 @@ use std::io;
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 
-/// Serves the API on `clients`, and metrics and health on `metrics`.
+/// Serves the API on the listeners in `clients`, and metrics and health on those in `metrics`.
 pub fn start(server: Server, clients: Vec<Socket>, metrics: Vec<TcpListener>) -> io::Result<()> {
     let server = Arc::new(server);
     let probe_listeners = probe_listeners(&clients, metrics)?;
 
-    // Outside its thread, so that the connections outlive a panic.
+    // The dispatcher is created outside its loop, so that its connections survive a panic there.
     let dispatcher = Mutex::new(Dispatcher::new(server.clone(), clients)?);
     supervise("dispatcher", move || {
         let mut dispatcher = lock(&dispatcher);
@@ -25,11 +25,12 @@ pub fn start(server: Server, clients: Vec<Socket>, metrics: Vec<TcpListener>) ->
         }
     })?;
 
-    let probed = server.clone();
-    supervise("probes", move || probes::serve(&probed, &probe_listeners))?;
+    let probed_server = server.clone();
+    supervise("probes", move || probes::serve(&probed_server, &probe_listeners))?;
     supervise("watchers", move || server.watchers.keep_waking())
 }
 
+/// A health socket beside each client listener, and the metrics listeners.
 fn probe_listeners(
     clients: &[Socket],
     metrics: Vec<TcpListener>,
@@ -41,6 +42,7 @@ fn probe_listeners(
             Err(error) => log::debug!("`health` has to queue with other clients: {error}"),
         }
     }
+
     for listener in metrics {
         listener.set_nonblocking(true)?;
         listeners.push(ProbeListener { socket: listener.into(), serves_metrics: true });

@@ -1,109 +1,92 @@
-//! The requests of one connection, in order. A session runs on any thread of the pool until it pauses.
+//! A session: one connection, and the stage that its current request has reached.
+//!
+//! A session runs on any thread of the pool and serves its requests in order. When it has to wait
+//! for its client or for memory it *pauses*: it frees the thread and returns to the dispatcher.
 
-use crate::api::request::{Routed, operation_bytes};
-use crate::api::{self, Head, Operation, Response, access};
-use crate::http::body::Body;
+use crate::api::{Head, Response};
+use crate::http::acceptor::Transport;
 use crate::http::connection::{HttpConnection, MAX_BODY_TIME, Unfinished};
 use crate::http::context::{RequestContext, Server};
-use crate::http::input::{INPUT_BYTES, Pause};
-use crate::http::output::slow_rate;
+use crate::http::handler;
+use crate::http::head::Persistence;
+use crate::http::health::{self, ProbeOutcome};
+use crate::http::input::INPUT_BYTES;
+use crate::http::output::rate_if_too_slow;
+use crate::http::pause::Pause;
+use crate::http::request::Request;
 use crate::http::request_memory::{Need, Reservation};
-use crate::http::{feed, handler};
-use crate::node::{Counted, Node, RequestKind};
-use crate::sys::pool::Load;
-use std::time::{Duration, Instant};
+use crate::node::{Counted, Node};
+use crate::sys::pool::{Load, Pool};
+use std::sync::Arc;
+use std::time::Instant;
 
 /// Leaves 64 KiB for headers beside the longest target.
-const HEAD_LIMIT_BYTES: usize = 320 * 1024;
+const MAX_HEAD_BYTES: usize = 320 * 1024;
 
-/// An operation up to this size needs no reservation.
-const SMALL_OPERATION_BYTES: usize = 4 * 1024;
-
-/// With fewer spare threads, none stays with a silent connection.
+/// With fewer spare threads than this, no thread blocks on a silent client.
 const MIN_SPARE_THREADS: usize = 16;
 
-/// Whether a thread may wait for a client, instead of parking its connection.
-pub fn may_stay(threads: &Load) -> bool {
-    threads.spare_threads() >= MIN_SPARE_THREADS
-}
+/// The threads that run sessions.
+pub type SessionPool = Arc<Pool<Box<Session>>>;
 
 pub struct Session {
     pub connection: HttpConnection,
-    is_tcp: bool,
+    transport: Transport,
     stage: Stage,
-    /// When the current request was first seen to hold memory, and the bytes received before.
-    holding_since: Option<(Instant, u64)>,
-    /// Its place within `MAX_CONNECTIONS`. Without one, only a probe is answered.
+    /// Set when the current request is first found parked while it holds memory.
+    rate_baseline: Option<RateBaseline>,
+    /// The session's place within `MAX_CONNECTIONS`. Without one, only a health probe is answered.
     pub admission: Option<Counted>,
+    /// Counts the connection as open until the session is dropped.
     _open: Counted,
 }
 
 enum Stage {
     /// The next head has not arrived completely.
     Head,
+    /// The session has paused after the head of this request.
     Body(Box<Request>),
-    /// The last response has been sent.
+    /// The last response has been sent, and the client has yet to close its side.
     Closing,
 }
 
-/// A request whose head has been read.
-struct Request {
-    routed: Routed,
-    kind: RequestKind,
-    body: Body,
-    operation_bytes: usize,
-    began: Instant,
+/// The point from which a client's sending rate is measured.
+#[derive(Clone, Copy)]
+struct RateBaseline {
+    time: Instant,
+    received_bytes: u64,
 }
 
-impl Request {
-    fn new(routed: Routed, operation_bytes: usize) -> Self {
-        Self {
-            kind: routed.as_ref().map_or(RequestKind::Unknown, RequestKind::of),
-            body: Body::of(&routed),
-            routed,
-            operation_bytes,
-            began: Instant::now(),
-        }
-    }
-}
-
-/// What follows a step of a session.
+/// What the session does after a step.
 enum Next {
-    Step,
+    Continue,
     Pause(Pause),
     End,
 }
 
-impl Session {
-    pub fn new(connection: HttpConnection, is_tcp: bool, open: Counted) -> Self {
-        Self {
-            connection,
-            is_tcp,
-            stage: Stage::Head,
-            holding_since: None,
-            admission: None,
-            _open: open,
-        }
-    }
+/// Whether a thread can afford to block on a silent client for a moment, instead of parking it.
+pub fn has_threads_to_spare(load: &Load) -> bool {
+    load.spare_threads() >= MIN_SPARE_THREADS
+}
 
-    /// Serves requests until the session has to wait, or has ended.
-    pub fn serve(&mut self, server: &Server, threads: &Load) -> Option<Pause> {
+// What a thread of the pool does with a session.
+impl Session {
+    /// Serves requests until the session has to pause. Returns `None` once it has ended.
+    pub fn serve(&mut self, server: &Server, load: &Load) -> Option<Pause> {
         let mut scratch = Vec::new();
         loop {
+            // A step that leads to any stage other than `Head` sets that stage itself.
             let next = match std::mem::replace(&mut self.stage, Stage::Head) {
-                Stage::Head => match self.read_head(&server.node, threads) {
-                    Ok(request) => self.complete(request, server, threads, &mut scratch),
+                Stage::Head => match self.read_head(&server.node, load) {
+                    Ok(request) => self.complete(request, server, load, &mut scratch),
                     Err(next) => next,
                 },
-                Stage::Body(request) => self.complete(*request, server, threads, &mut scratch),
-                Stage::Closing => {
-                    self.stage = Stage::Closing;
-                    self.connection.linger().map_or(Next::End, Next::Pause)
-                }
+                Stage::Body(request) => self.complete(*request, server, load, &mut scratch),
+                Stage::Closing => self.linger(),
             };
 
             match next {
-                Next::Step => {}
+                Next::Continue => {}
                 Next::Pause(pause) => {
                     self.connection.release_buffers();
                     return Some(pause);
@@ -114,31 +97,26 @@ impl Session {
     }
 
     #[inline(never)]
-    fn read_head(&mut self, node: &Node, threads: &Load) -> Result<Request, Next> {
+    fn read_head(&mut self, node: &Node, load: &Load) -> Result<Request, Next> {
         let mut request = None;
         let mut visit = |head: &Head<'_>, reservation: &mut Reservation| {
-            let bytes = operation_bytes(head);
-            if bytes > SMALL_OPERATION_BYTES {
-                let keeps_body = matches!(head.method, "PUT" | "POST");
-                let in_all = if keeps_body { usize::MAX } else { bytes };
-                reservation.take(Need { now: bytes, in_all }).map_err(Pause::Memory)?;
-            }
-            request = Some(Request::new(route(node, head, self.is_tcp), bytes));
+            request = Some(Request::from_head(node, head, self.transport, reservation)?);
             Ok(())
         };
 
-        match self.connection.read_head(HEAD_LIMIT_BYTES, &mut visit) {
+        match self.connection.read_head(MAX_HEAD_BYTES, &mut visit) {
             Ok(()) => {}
             Err(Unfinished::Refused(refusal)) => {
                 self.connection.abandon_request();
-                return Ok(Request::new(Err(refusal), 0));
+                return Ok(Request::refused(refusal));
             }
             Err(Unfinished::Paused(pause)) => return Err(Next::Pause(pause)),
-            // Without a request there is no response to linger for.
+            // No response is under way, so the connection can close without lingering.
             Err(Unfinished::Gone) => return Err(Next::End),
         }
-        if self.connection.has_unread_body() && may_stay(threads) {
-            self.connection.stay();
+
+        if self.connection.has_unread_body() {
+            self.allow_blocking_if_affordable(load);
         }
         request.ok_or(Next::End)
     }
@@ -148,7 +126,7 @@ impl Session {
         &mut self,
         mut request: Request,
         server: &Server,
-        threads: &Load,
+        load: &Load,
         scratch: &mut Vec<u8>,
     ) -> Next {
         let read = request.body.read(&server.node, &mut self.connection, &mut request.routed);
@@ -156,11 +134,11 @@ impl Session {
             self.stage = Stage::Body(Box::new(request));
             return Next::Pause(pause);
         }
-        self.holding_since = None;
+        self.rate_baseline = None;
 
-        let transaction = RequestContext {
+        let context = RequestContext {
             server,
-            threads,
+            load,
             connection: &mut self.connection,
             body: request.body,
             operation_bytes: request.operation_bytes,
@@ -168,58 +146,92 @@ impl Session {
             began: Some(request.began),
             reserved: None,
         };
-        let stays_open = answer(transaction, request.kind, request.routed);
-        if stays_open { self.await_request(threads) } else { self.close(&server.node, threads) }
+        match handler::answer(context, request.kind, request.routed) {
+            Persistence::KeepAlive => self.expect_next_request(load),
+            Persistence::Close => self.begin_closing(&server.node, load),
+        }
     }
 
-    fn await_request(&mut self, threads: &Load) -> Next {
+    fn expect_next_request(&mut self, load: &Load) -> Next {
         self.connection.expect_head();
-        if threads.is_awaited() {
-            let has_pipelined = self.connection.input.buffered() > 0;
-            return Next::Pause(if has_pipelined { Pause::Turn } else { Pause::Input });
+
+        // Another session waits for a thread, so this one gives way.
+        if load.is_awaited() {
+            let has_next_request = self.connection.input.buffered() > 0;
+            return Next::Pause(if has_next_request { Pause::Turn } else { Pause::Input });
         }
-        if may_stay(threads) {
-            self.connection.stay();
-        }
-        Next::Step
+
+        self.allow_blocking_if_affordable(load);
+        Next::Continue
     }
 
-    fn close(&mut self, node: &Node, threads: &Load) -> Next {
+    fn begin_closing(&mut self, node: &Node, load: &Load) -> Next {
         let may_be_sending =
             self.connection.has_unread_body() || self.connection.input.buffered() > 0;
         self.connection.stop_sending();
         self.stage = Stage::Closing;
 
-        // A client that leaks connections never closes its side, and others wait for its place. While
-        // memory is short they should: the kernel holds each response until it is read.
+        // A client that leaks connections never closes its side, so near the limit the session
+        // frees its place at once. The exception is a shortage of memory: the kernel holds each
+        // response until it is read, and admitting more clients would add to that.
         let memory = &node.memory;
         if memory.connections.is_near_limit() && !may_be_sending && memory.has_room_in_kernel(1) {
             return Next::End;
         }
-        if may_stay(threads) {
-            self.connection.stay();
-        }
-        Next::Step
+
+        self.allow_blocking_if_affordable(load);
+        Next::Continue
     }
 
-    /// Answers the first request if it is a probe, without waiting for anything. Returns whether that,
-    /// or the client's departure, has ended the session.
-    pub fn answer_probe(&mut self, node: &Node) -> bool {
-        // Only then is the response sure to fit into the socket's buffer.
-        let is_first_request = self.connection.input.received == 0;
+    fn linger(&mut self) -> Next {
+        self.stage = Stage::Closing;
+        match self.connection.linger() {
+            Some(pause) => Next::Pause(pause),
+            None => Next::End,
+        }
+    }
+
+    fn allow_blocking_if_affordable(&mut self, load: &Load) {
+        if has_threads_to_spare(load) {
+            self.connection.allow_blocking();
+        }
+    }
+}
+
+// What the dispatcher does with a session that has no thread.
+impl Session {
+    pub fn new(connection: HttpConnection, transport: Transport, open: Counted) -> Self {
+        Self {
+            connection,
+            transport,
+            stage: Stage::Head,
+            rate_baseline: None,
+            admission: None,
+            _open: open,
+        }
+    }
+
+    /// Answers the connection's first request if it is a health probe, without blocking. Any other
+    /// request stays in the input buffer.
+    pub fn answer_probe(&mut self, node: &Node) -> ProbeOutcome {
+        // Only a first response is sure to fit into the socket's buffer.
+        let is_first_request = self.connection.input.received_bytes == 0;
         if !is_first_request {
-            return false;
+            return ProbeOutcome::Unanswered;
         }
 
         let mut response = None;
         let mut visit = |head: &Head<'_>, _: &mut Reservation| {
-            response = Some(handler::probe(node, head).ok_or(Pause::Turn)?);
-            Ok(())
+            response = health::probe_response(node, head);
+            if response.is_some() { Ok(()) } else { Err(Pause::Turn) }
         };
-        match self.connection.read_head(INPUT_BYTES, &mut visit) {
-            Err(Unfinished::Gone) => true,
-            _ => response.map(|response| self.connection.respond_last(&response)).is_some(),
+        if let Err(Unfinished::Gone) = self.connection.read_head(INPUT_BYTES, &mut visit) {
+            return ProbeOutcome::Finished;
         }
+
+        let Some(response) = response else { return ProbeOutcome::Unanswered };
+        self.connection.respond_once(&response);
+        ProbeOutcome::Finished
     }
 
     /// Whether a request is under way, so that running out of time needs a response.
@@ -227,69 +239,38 @@ impl Session {
         matches!(self.stage, Stage::Body(_))
     }
 
-    /// The client's bytes per second, if it holds memory and is too slow for that.
-    pub fn slow_rate(&mut self, now: Instant) -> Option<u64> {
+    /// The client's bytes per second, if its request holds memory and arrives too slowly. The first
+    /// call for a request starts the measurement.
+    pub fn measure_slow_rate(&mut self, now: Instant) -> Option<u64> {
         let input = &self.connection.input;
         if input.reservation.is_empty() {
             return None;
         }
-        let (since, received_before) = *self.holding_since.get_or_insert((now, input.received));
-        slow_rate(input.received - received_before, now - since)
+
+        let received_bytes = input.received_bytes;
+        let baseline = self.rate_baseline.get_or_insert(RateBaseline { time: now, received_bytes });
+        rate_if_too_slow(received_bytes - baseline.received_bytes, now - baseline.time)
     }
 
-    /// Reserves what the session has paused for, if it is free now.
-    pub fn reserve(&mut self, need: Need) -> bool {
+    /// Reserves the memory that the session has paused for. Fails if that is not free yet.
+    pub fn reserve(&mut self, need: Need) -> Result<(), Need> {
         let input = &mut self.connection.input;
-        let is_reserved = input.reservation.prepare(need);
-        if is_reserved {
-            // The time that it has waited is not the client's fault.
-            self.holding_since = None;
-            input.deadline = input.deadline.max(Instant::now() + MAX_BODY_TIME);
-        }
-        is_reserved
+        input.reservation.prepare(need)?;
+
+        // The wait for memory must not count against the client.
+        self.rate_baseline = None;
+        input.deadline = input.deadline.max(Instant::now() + MAX_BODY_TIME);
+        Ok(())
     }
 
     /// Frees the memory of the unfinished request. The refusal is sent when the session next runs.
     pub fn refuse(&mut self, refusal: Response) {
-        let mut request = Request::new(Err(refusal), 0);
+        let mut request = Request::refused(refusal);
         if let Stage::Body(unfinished) = &self.stage {
             request.kind = unfinished.kind;
         }
+
         self.stage = Stage::Body(Box::new(request));
         self.connection.abandon_request();
     }
-}
-
-fn route(node: &Node, head: &Head<'_>, is_tcp: bool) -> Routed {
-    // Browsers cannot reach a Unix socket, and its clients put all sorts of things in `Host`.
-    access::check_origin(head, is_tcp.then_some(&node.config.allowed_hosts))?;
-    if let Some(tokens) = &node.secrets.tokens {
-        access::check_token(head, tokens.secrets().iter().map(String::as_bytes))?;
-    }
-    api::parse(head, node.config.max_key_bytes)
-}
-
-/// Carries out a request and responds. Returns whether the connection stays open.
-fn answer(mut transaction: RequestContext<'_>, kind: RequestKind, routed: Routed) -> bool {
-    let operation = match routed {
-        Ok(operation) => operation,
-        Err(refusal) => return transaction.finish(kind, refusal),
-    };
-    let mut response = match &operation {
-        Operation::Feed { scope, last, heartbeat_ms }
-            if !transaction.connection.transfer.omits_body =>
-        {
-            let heartbeat = Duration::from_millis(*heartbeat_ms);
-            let Err(refusal) = feed::serve(&mut transaction, scope, *last, heartbeat) else {
-                return false;
-            };
-            refusal
-        }
-        _ => handler::handle(&mut transaction, &operation).unwrap_or_else(|refusal| refusal),
-    };
-    response.is_negotiated = operation.is_negotiated();
-
-    // Its memory is released before the response is sent.
-    drop(operation);
-    transaction.finish(kind, response)
 }

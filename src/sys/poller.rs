@@ -1,4 +1,4 @@
-//! Waiting for many sockets in one thread.
+//! Waiting for input on many sockets in one thread, with epoll.
 
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 use rustix::event::{EventfdFlags, Timespec, eventfd};
@@ -13,7 +13,7 @@ const MAX_EVENTS: usize = 64;
 /// The token of the descriptor that [`Poller::wake`] writes to.
 const WAKE_UP: u64 = u64::MAX;
 
-/// A set of sockets, each known by a token.
+/// A set of sockets, each known by a *token*: a number that the caller chooses.
 pub struct Poller {
     epoll: OwnedFd,
     wake_up: OwnedFd,
@@ -23,6 +23,7 @@ impl Poller {
     pub fn new() -> io::Result<Self> {
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
         let wake_up = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
+
         let poller = Self { epoll, wake_up };
         poller.add(&poller.wake_up, WAKE_UP)?;
         Ok(poller)
@@ -37,17 +38,19 @@ impl Poller {
         let _ = epoll::delete(&self.epoll, socket);
     }
 
-    /// Waits until sockets have input or have ended, and returns their tokens. Returns none after the
-    /// timeout, a signal or [`Poller::wake`].
+    /// Waits until sockets have input or have ended, and returns their tokens. The timeout, a
+    /// signal or [`Poller::wake`] may end the wait with no tokens.
     pub fn wait(&self, timeout: Option<Duration>) -> Vec<u64> {
         let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
-        let mut room = [MaybeUninit::uninit(); MAX_EVENTS];
-        let events = epoll::wait(&self.epoll, &mut room, timeout.as_ref());
-        let events = events.map(|(events, _)| events).unwrap_or_default();
+        let mut buffer = [MaybeUninit::uninit(); MAX_EVENTS];
+        let Ok((events, _)) = epoll::wait(&self.epoll, &mut buffer, timeout.as_ref()) else {
+            return Vec::new();
+        };
 
         let mut tokens: Vec<u64> = events.iter().map(|event| event.data.u64()).collect();
         if tokens.contains(&WAKE_UP) {
-            let _ = rustix::io::read(&self.wake_up, &mut [0; 8]);
+            // Reading the eventfd's counter resets it.
+            let _ = rustix::io::read(&self.wake_up, &mut [0; size_of::<u64>()]);
             tokens.retain(|token| *token != WAKE_UP);
         }
         tokens
@@ -58,8 +61,9 @@ impl Poller {
         let _ = rustix::io::write(&self.wake_up, &1_u64.to_ne_bytes());
     }
 
-    /// How many descriptors were open when this was made: each new one gets the lowest free number.
-    pub fn descriptors_before(&self) -> usize {
+    /// How many file descriptors the process had open once this poller was created. The number of
+    /// the poller's last one tells, since each new descriptor gets the lowest free number.
+    pub fn descriptors_at_creation(&self) -> usize {
         self.wake_up.as_raw_fd() as usize + 1
     }
 }

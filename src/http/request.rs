@@ -1,0 +1,74 @@
+//! A request between its head and its execution: authorised, routed to an operation, and perhaps
+//! still receiving its body.
+
+use crate::api::request::{Routed, operation_bytes};
+use crate::api::{self, Head, Response, access};
+use crate::http::acceptor::Transport;
+use crate::http::body::Body;
+use crate::http::pause::Pause;
+use crate::http::request_memory::{Need, Reservation, UNKNOWN_BYTES};
+use crate::node::{Node, RequestKind};
+use std::time::Instant;
+
+/// An operation up to this size needs no reservation.
+const SMALL_OPERATION_BYTES: usize = 4 * 1024;
+
+pub struct Request {
+    /// The operation, or the response that refuses the request.
+    pub routed: Routed,
+    /// The label of the request in the metrics.
+    pub kind: RequestKind,
+    pub body: Body,
+    /// The memory that the operation takes with its keys and preconditions.
+    pub operation_bytes: usize,
+    pub began: Instant,
+}
+
+impl Request {
+    /// Routes a head. Pauses if the operation is large and the memory for it is not free.
+    pub fn from_head(
+        node: &Node,
+        head: &Head<'_>,
+        transport: Transport,
+        reservation: &mut Reservation,
+    ) -> Result<Self, Pause> {
+        let bytes = operation_bytes(head);
+        if bytes > SMALL_OPERATION_BYTES {
+            let may_keep_body = matches!(head.method, "PUT" | "POST");
+            let in_all = if may_keep_body { UNKNOWN_BYTES } else { bytes };
+            reservation.take(Need { now: bytes, in_all }).map_err(Pause::Memory)?;
+        }
+
+        Ok(Self::new(route(node, head, transport), bytes))
+    }
+
+    /// A request for which only the refusal remains to be sent.
+    pub fn refused(refusal: Response) -> Self {
+        Self::new(Err(refusal), 0)
+    }
+
+    fn new(routed: Routed, operation_bytes: usize) -> Self {
+        Self {
+            kind: routed.as_ref().map_or(RequestKind::Unknown, RequestKind::of),
+            body: Body::of(&routed),
+            routed,
+            operation_bytes,
+            began: Instant::now(),
+        }
+    }
+}
+
+fn route(node: &Node, head: &Head<'_>, transport: Transport) -> Routed {
+    let allowed_hosts = match transport {
+        Transport::Tcp => Some(&node.config.allowed_hosts),
+        // Browsers cannot reach a Unix socket, and its clients put all sorts of things in `Host`.
+        Transport::Unix => None,
+    };
+    access::check_origin(head, allowed_hosts.map(Vec::as_slice))?;
+
+    if let Some(tokens) = &node.secrets.tokens {
+        access::check_token(head, tokens.secrets().iter().map(String::as_bytes))?;
+    }
+
+    api::parse(head, node.config.max_key_bytes)
+}
