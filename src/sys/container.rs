@@ -1,7 +1,8 @@
-//! The memory of the container, as its control group reports it (version 1 or 2).
+//! The memory of the container, as its control group (version 1 or 2) reports it.
 //!
-//! It includes what no budget of ours sees: the kernel's buffers for data that clients have not read,
-//! and other processes such as those of `kubectl exec`.
+//! This includes what no budget of ours sees: the kernel's buffers for data that clients have not
+//! read, and other processes such as those of `kubectl exec`. The server asks here before it gives
+//! the kernel more to hold, since a container that exceeds its limit is killed.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -12,55 +13,68 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 const NO_LIMIT_BYTES: u64 = 1 << 60;
 
 /// With this much free, memory is never short. It covers what the process itself may need next.
-const MARGIN_BYTES: u64 = 8 << 20;
+const MARGIN_BYTES: u64 = 8 * 1024 * 1024;
 
 /// How much may be handed to the kernel between two measurements.
-const MEASURE_EVERY_BYTES: usize = 1 << 20;
+const MEASURE_EVERY_BYTES: usize = 1024 * 1024;
 
-/// The lines that we read are at the start of `memory.stat`, or in version 1 in its middle.
+/// How much of `memory.stat` is read. Our lines are at its start, or in version 1 in its middle.
 const STAT_BYTES: usize = 4096;
 
-/// What a version of control groups calls things.
+/// A control group with a memory limit. Its files stay open, so that they can still be read when
+/// the process is out of file descriptors.
+pub struct Container {
+    names: &'static Names,
+    pub limit_bytes: u64,
+    usage_file: File,
+    stat_file: File,
+    /// How much may still be handed to the kernel before the next measurement.
+    allowance_bytes: AtomicUsize,
+}
+
+struct Usage {
+    /// Includes caches, which the kernel can drop.
+    free_bytes: u64,
+    /// What is neither a process's memory, a file nor a cache: mostly the buffers of sockets.
+    kernel_bytes: u64,
+}
+
+/// What one version of control groups calls its files, and the lines in `memory.stat`.
 struct Names {
     /// The controller in `/proc/self/cgroup`, and its folder in `/sys/fs/cgroup`.
     controller: &'static str,
-    limit: &'static str,
-    usage: &'static str,
-    /// In `memory.stat`: the memory of processes, that of files, the files that exist only there, and
-    /// the kernel's own caches. Version 1 does not report the last.
-    stat: [&'static str; 4],
+    limit_file: &'static str,
+    usage_file: &'static str,
+    /// The memory of processes.
+    process_line: &'static str,
+    /// The files that are in memory.
+    files_line: &'static str,
+    /// Those among the files that exist only in memory, and so cannot be dropped.
+    shared_line: &'static str,
+    /// The kernel's own caches. Version 1 lacks this line.
+    slab_line: &'static str,
 }
 
 const VERSIONS: [Names; 2] = [
     Names {
         controller: "memory",
-        limit: "memory.limit_in_bytes",
-        usage: "memory.usage_in_bytes",
-        stat: ["total_rss", "total_cache", "total_shmem", "slab_reclaimable"],
+        limit_file: "memory.limit_in_bytes",
+        usage_file: "memory.usage_in_bytes",
+        process_line: "total_rss",
+        files_line: "total_cache",
+        shared_line: "total_shmem",
+        slab_line: "slab_reclaimable",
     },
     Names {
         controller: "",
-        limit: "memory.max",
-        usage: "memory.current",
-        stat: ["anon", "file", "shmem", "slab_reclaimable"],
+        limit_file: "memory.max",
+        usage_file: "memory.current",
+        process_line: "anon",
+        files_line: "file",
+        shared_line: "shmem",
+        slab_line: "slab_reclaimable",
     },
 ];
-
-/// A control group with a memory limit. Its files stay open, for when descriptors are short too.
-pub struct Container {
-    names: &'static Names,
-    pub limit_bytes: u64,
-    usage: File,
-    stat: File,
-    /// What may still be handed to the kernel before the next measurement.
-    unmeasured_bytes: AtomicUsize,
-}
-
-struct Usage {
-    /// Includes cached files, which the kernel can drop.
-    free_bytes: u64,
-    kernel_bytes: u64,
-}
 
 impl Container {
     /// The group with the lowest limit among those that this process is in, if any has one.
@@ -71,27 +85,31 @@ impl Container {
 
     fn find_below(root: &Path, memberships: &str) -> Option<Self> {
         VERSIONS.iter().find_map(|names| {
-            let own_group = memberships.lines().find_map(|line| {
-                let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
-                controllers.split(',').any(|it| it == names.controller).then_some(group)
-            })?;
+            let own_group = own_group(memberships, names.controller)?;
 
-            // In a container the group's path may not exist, since the group itself is at the root.
-            let groups = Path::new(own_group).ancestors();
-            let folders = groups.map(|group| root.join(names.controller).join(group));
-            folders.filter_map(|folder| Self::open(&folder, names)).min_by_key(|it| it.limit_bytes)
+            // Inside a container the group itself is mounted at the root, and its path may not
+            // exist. The root is one of the ancestors, so the group is found all the same.
+            Path::new(own_group)
+                .ancestors()
+                .filter_map(|group| Self::open(&root.join(names.controller).join(group), names))
+                .min_by_key(|container| container.limit_bytes)
         })
     }
 
+    /// `None` if the folder is not that of a group with a limit.
     fn open(folder: &Path, names: &'static Names) -> Option<Self> {
         let open = |name| File::open(folder.join(name)).ok();
-        let limit_bytes = read_number(&open(names.limit)?).filter(|it| *it < NO_LIMIT_BYTES)?;
+        let limit_bytes = read_number(&open(names.limit_file)?)?;
+        if limit_bytes >= NO_LIMIT_BYTES {
+            return None;
+        }
+
         Some(Self {
             names,
             limit_bytes,
-            usage: open(names.usage)?,
-            stat: open("memory.stat")?,
-            unmeasured_bytes: AtomicUsize::new(0),
+            usage_file: open(names.usage_file)?,
+            stat_file: open("memory.stat")?,
+            allowance_bytes: AtomicUsize::new(0),
         })
     }
 
@@ -99,54 +117,76 @@ impl Container {
         self.measure().map_or(self.limit_bytes, |usage| usage.free_bytes)
     }
 
-    /// Whether the kernel may be given `bytes` more to hold for us. Measures only now and then.
+    /// Whether the kernel may be given `bytes` more to hold for us. The bytes are deducted from an
+    /// allowance, and only when that runs out is the memory measured again.
     pub fn has_room_for(&self, bytes: usize) -> bool {
-        let deduct = |left: usize| left.checked_sub(bytes);
-        if self.unmeasured_bytes.fetch_update(Relaxed, Relaxed, deduct).is_ok() {
+        let deduct = |allowance: usize| allowance.checked_sub(bytes);
+        if self.allowance_bytes.fetch_update(Relaxed, Relaxed, deduct).is_ok() {
             return true;
         }
 
         let has_room = !self.is_short();
-        self.unmeasured_bytes.store(if has_room { MEASURE_EVERY_BYTES } else { 0 }, Relaxed);
+        let allowance = if has_room { MEASURE_EVERY_BYTES } else { 0 };
+        self.allowance_bytes.store(allowance, Relaxed);
         has_room
     }
 
-    /// Whether little is free, and the kernel holds more than that. A container that is nearly filled
-    /// by the map is not short: holding clients back would free nothing.
+    /// Whether little is free, and the kernel holds more than is free. A container that is nearly
+    /// filled by the map does not count as short: holding clients back would free nothing.
     fn is_short(&self) -> bool {
-        let used_bytes = read_number(&self.usage).unwrap_or(0);
+        // The total alone usually settles the question, and is cheaper to read.
+        let used_bytes = read_number(&self.usage_file).unwrap_or(0);
         if used_bytes + MARGIN_BYTES <= self.limit_bytes {
             return false;
         }
-        self.measure().is_some_and(|usage| usage.free_bytes < MARGIN_BYTES.min(usage.kernel_bytes))
+
+        let Some(usage) = self.measure() else { return false };
+        usage.free_bytes < MARGIN_BYTES && usage.free_bytes < usage.kernel_bytes
     }
 
-    /// Whether the kernel holds so much that little more would get the container killed.
+    /// Whether the kernel holds so much that a little more would get the container killed.
     pub fn is_exhausted(&self) -> bool {
-        let is_exhausted =
-            |usage: Usage| usage.free_bytes < MARGIN_BYTES / 2 && usage.kernel_bytes > MARGIN_BYTES;
-        self.measure().is_some_and(is_exhausted)
+        let Some(usage) = self.measure() else { return false };
+        usage.free_bytes < MARGIN_BYTES / 2 && usage.kernel_bytes > MARGIN_BYTES
     }
 
     fn measure(&self) -> Option<Usage> {
-        let used_bytes = read_number(&self.usage)?;
+        let used_bytes = read_number(&self.usage_file)?;
         let mut buffer = vec![0; STAT_BYTES];
-        let stat = read_start(&self.stat, &mut buffer)?;
-        let [process_bytes, file_bytes, shared_bytes, slab_bytes] = self.names.stat.map(|name| {
-            let value = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok();
-            stat.lines().find_map(value).unwrap_or(0_u64)
-        });
+        let stat = read_start(&self.stat_file, &mut buffer)?;
 
-        let cached_bytes = file_bytes.saturating_sub(shared_bytes) + slab_bytes;
+        let process_bytes = stat_value(stat, self.names.process_line);
+        let file_bytes = stat_value(stat, self.names.files_line);
+        let shared_bytes = stat_value(stat, self.names.shared_line);
+        let slab_bytes = stat_value(stat, self.names.slab_line);
+
+        let droppable_bytes = file_bytes.saturating_sub(shared_bytes) + slab_bytes;
         Some(Usage {
-            free_bytes: (self.limit_bytes + cached_bytes).saturating_sub(used_bytes),
+            free_bytes: (self.limit_bytes + droppable_bytes).saturating_sub(used_bytes),
             kernel_bytes: used_bytes.saturating_sub(process_bytes + file_bytes + slab_bytes),
         })
     }
 }
 
+/// The path of this process's group for a controller. Each line of `memberships` has the form
+/// `ID:CONTROLLER,CONTROLLER:/PATH`.
+fn own_group<'a>(memberships: &'a str, controller: &str) -> Option<&'a str> {
+    memberships.lines().find_map(|line| {
+        let (_id, rest) = line.split_once(':')?;
+        let (controllers, path) = rest.split_once(":/")?;
+        controllers.split(',').any(|name| name == controller).then_some(path)
+    })
+}
+
+/// The number in the line `NAME NUMBER` of `memory.stat`, or 0 if there is no such line.
+fn stat_value(stat: &str, name: &str) -> u64 {
+    let value_in = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok();
+    stat.lines().find_map(value_in).unwrap_or(0)
+}
+
 fn read_number(file: &File) -> Option<u64> {
-    read_start(file, &mut [0; 32])?.trim_end().parse().ok()
+    let mut buffer = [0; 32];
+    read_start(file, &mut buffer)?.trim_end().parse().ok()
 }
 
 fn read_start<'a>(file: &File, buffer: &'a mut [u8]) -> Option<&'a str> {
@@ -162,35 +202,39 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     /// A folder in place of `/sys/fs/cgroup`.
-    struct Groups(PathBuf);
+    struct Groups {
+        root: PathBuf,
+    }
 
     impl Groups {
         fn new(test: &str) -> Self {
-            Self(std::env::temp_dir().join(format!("gossip-{test}-{}", std::process::id())))
+            let name = format!("gossip-{test}-{}", std::process::id());
+            Self { root: std::env::temp_dir().join(name) }
         }
 
-        /// Writes a group's files. `used` is the MiB of processes, of cached files and of the kernel.
+        /// Writes a group's files. `used` has the MiB of processes, cached files and the kernel.
         fn write(&self, names: &Names, group: &str, limit: &str, used: [u64; 3]) {
-            let folder = self.0.join(names.controller).join(group);
+            let folder = self.root.join(names.controller).join(group);
             let [process, file, kernel] = used.map(|mib| mib * MIB);
-            let [process_name, file_name, ..] = names.stat;
+            let Names { process_line, files_line, .. } = names;
             let stat =
-                format!("{file_name}_mapped 7\n{process_name} {process}\n{file_name} {file}\n");
+                format!("{files_line}_mapped 7\n{process_line} {process}\n{files_line} {file}\n");
 
             fs::create_dir_all(&folder).unwrap();
-            fs::write(folder.join(names.limit), format!("{limit}\n")).unwrap();
-            fs::write(folder.join(names.usage), format!("{}\n", process + file + kernel)).unwrap();
+            fs::write(folder.join(names.limit_file), format!("{limit}\n")).unwrap();
+            fs::write(folder.join(names.usage_file), format!("{}\n", process + file + kernel))
+                .unwrap();
             fs::write(folder.join("memory.stat"), stat).unwrap();
         }
 
         fn limit_for(&self, memberships: &str) -> Option<u64> {
-            Container::find_below(&self.0, memberships).map(|container| container.limit_bytes)
+            Container::find_below(&self.root, memberships).map(|container| container.limit_bytes)
         }
     }
 
     impl Drop for Groups {
         fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
+            let _ = fs::remove_dir_all(&self.root);
         }
     }
 
@@ -201,6 +245,7 @@ mod tests {
             let groups = Groups::new("limits");
             let limit_in =
                 |group| groups.limit_for(&format!("8:pids:/other\n{membership}{group}\n"));
+
             groups.write(names, "pod/sidecar", no_limit, [0; 3]);
             assert_eq!(limit_in("pod/sidecar"), None);
 
@@ -218,7 +263,7 @@ mod tests {
             let groups = Groups::new("usage");
             let limit = (32 * MIB).to_string();
             groups.write(names, "", &limit, [0; 3]);
-            let container = Container::find_below(&groups.0, "4:memory:/\n0::/\n").unwrap();
+            let container = Container::find_below(&groups.root, "4:memory:/\n0::/\n").unwrap();
 
             for (used, free_mib, has_room) in [
                 ([8, 0, 16], 8, true),

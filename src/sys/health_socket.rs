@@ -1,8 +1,9 @@
-//! A second way to a listener, for the `health` command alone.
+//! The socket on which the `health` command reaches a sidecar, past the application's connections.
 //!
-//! A probe that connected to the listener itself would wait in its accept queue, behind however many
-//! connections the application has opened. So each listener has an abstract Unix socket that is named
-//! after it. That needs no file and no setting, and exists in the pod's network namespace only.
+//! A probe that connected to the HTTP listener would wait in its accept queue, behind however many
+//! connections the application has opened. So beside each listener there is an abstract Unix socket
+//! that is named after it. An abstract socket needs no file and no setting, and exists only in the
+//! pod's network namespace.
 
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::io::{self, ErrorKind};
@@ -11,15 +12,17 @@ use std::os::unix::fs::MetadataExt;
 
 const BACKLOG: i32 = 16;
 
-/// Returns a listener that does not block.
+/// Opens the health socket for an HTTP listener, in non-blocking mode.
 pub fn listen_beside(listener: &Socket) -> io::Result<Socket> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None)?;
-    socket.bind(&address_for(&listener.local_addr()?)?)?;
+    let listener_address = listener.local_addr()?;
+    socket.bind(&address_for(&listener_address)?)?;
     socket.listen(BACKLOG)?;
     Ok(socket)
 }
 
-/// Fails at once if the server is elsewhere, is of a version before 0.3, or accepts nothing.
+/// Connects to the health socket of the HTTP listener at `server`. Fails at once if that sidecar is
+/// in another network namespace, is older than version 0.3, or has stopped accepting.
 pub fn connect(server: &SockAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None)?;
     socket.connect(&address_for(server)?)?;
@@ -40,10 +43,13 @@ fn address_for(server: &SockAddr) -> io::Result<SockAddr> {
     let name = match server.as_socket() {
         Some(address) => reachable(address).to_string(),
         None => {
-            // Not the path: containers may know one file by several, and several files by one.
+            // A socket file is identified by device and inode. Its path would not do, since each
+            // container of a pod has its own mounts.
             let file = server.as_pathname().ok_or(ErrorKind::InvalidInput)?.metadata()?;
             format!("{}:{}", file.dev(), file.ino())
         }
     };
+
+    // The leading zero byte makes the address abstract.
     SockAddr::unix(format!("\0gossip-sidecar/health/{name}"))
 }

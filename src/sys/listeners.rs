@@ -5,46 +5,52 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind};
 use std::mem::MaybeUninit;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::Path;
 use std::time::Duration;
 
-/// Connections that may wait to be accepted. Beyond that a TCP client retransmits, but the non-blocking
-/// client of a Unix socket fails. So clients get as many as `net.core.somaxconn` allows.
+/// How many clients may wait to be accepted: as many as `net.core.somaxconn` allows. When the queue
+/// is full a TCP client retransmits, but the non-blocking client of a Unix socket fails.
 pub const CLIENT_BACKLOG: i32 = u16::MAX as i32;
+
+/// How many connections may wait to be accepted on the ports for peers and metrics.
 pub const SHORT_BACKLOG: i32 = 128;
 
 /// The pause after accepting has failed, usually for lack of descriptors.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Listens on all `addresses`, skipping IPv6 ones where there is no IPv6. Duplicates, and addresses that
-/// a wildcard covers, share a socket. Errors name the two settings.
+/// Listens on all `addresses`. Duplicates, and addresses that a wildcard covers, share a socket. On
+/// a host without IPv6, an IPv6 address is skipped unless nothing else would be left.
+///
+/// An error advises the operator to change `port_setting` or `bind_setting`.
 pub fn bind_all(
     addresses: &[SocketAddr],
     backlog: i32,
     port_setting: &str,
     bind_setting: &str,
 ) -> io::Result<Vec<TcpListener>> {
-    let mut pending = addresses.to_vec();
-    pending.iter_mut().for_each(|address| address.set_ip(address.ip().to_canonical()));
+    let mut unbound = addresses.to_vec();
+    for address in &mut unbound {
+        address.set_ip(address.ip().to_canonical());
+    }
+
     let mut listeners = Vec::new();
-    // `[::]` first, then `0.0.0.0`, then the rest in the order given.
-    let narrowness =
-        |at: &&SocketAddr| if at.ip().is_unspecified() { at.is_ipv4().into() } else { 2_u8 };
-    while let Some(&address) = pending.iter().min_by_key(narrowness) {
-        pending.retain(|other| *other != address);
-        let is_optional = address.is_ipv6() && !(listeners.is_empty() && pending.is_empty());
+    while let Some(address) = unbound.iter().copied().min_by_key(binding_order) {
+        unbound.retain(|other| *other != address);
+        let is_only_address = listeners.is_empty() && unbound.is_empty();
+        let is_optional = address.is_ipv6() && !is_only_address;
+
         match bind_tcp(address, backlog) {
             Ok(listener) => {
                 listeners.push(listener);
-                pending.retain(|other| !covers(address, *other));
+                unbound.retain(|other| !covers(address, *other));
             }
             Err(error) if is_optional && is_family_missing(&error) => {
                 log::debug!("no IPv6 here: not listening on {address}");
             }
             Err(error) => {
-                let advice = advice(&error, port_setting, bind_setting);
+                let advice = tcp_advice(&error, port_setting, bind_setting);
                 let message = format!("cannot listen on {address}: {error}: {advice}");
                 return Err(io::Error::other(message));
             }
@@ -53,9 +59,19 @@ pub fn bind_all(
     Ok(listeners)
 }
 
+/// Wildcards are bound first, the wider before the narrower, since they may cover other addresses.
+fn binding_order(address: &SocketAddr) -> u8 {
+    match address.ip() {
+        IpAddr::V6(ip) if ip.is_unspecified() => 0,
+        IpAddr::V4(ip) if ip.is_unspecified() => 1,
+        _ => 2,
+    }
+}
+
 /// Whether a listener on `wide` takes the connections to `other` too. `[::]` includes IPv4.
 pub fn covers(wide: SocketAddr, other: SocketAddr) -> bool {
-    wide.ip().is_unspecified() && wide.port() == other.port() && (wide.is_ipv6() || other.is_ipv4())
+    let covers_family = wide.is_ipv6() || other.is_ipv4();
+    wide.ip().is_unspecified() && covers_family && wide.port() == other.port()
 }
 
 fn bind_tcp(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
@@ -65,6 +81,7 @@ fn bind_tcp(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
         // `[::]` serves both families, whatever `net.ipv6.bindv6only` says.
         socket.set_only_v6(false)?;
     }
+
     socket.bind(&address.into())?;
     socket.listen(backlog)?;
     Ok(socket.into())
@@ -75,38 +92,41 @@ fn is_family_missing(error: &io::Error) -> bool {
         || error.raw_os_error() == Some(libc::EAFNOSUPPORT)
 }
 
-fn advice(error: &io::Error, port_setting: &str, bind_setting: &str) -> String {
+fn tcp_advice(error: &io::Error, port_setting: &str, bind_setting: &str) -> String {
     match error.kind() {
         ErrorKind::AddrInUse => {
             format!("another process has it; choose another with {port_setting}")
         }
         ErrorKind::PermissionDenied => format!(
             "ports below 1024 need a privilege (in Kubernetes the pod sysctl \
-             net.ipv4.ip_unprivileged_port_start=0); or choose another with {port_setting}, such as 8080"
+             net.ipv4.ip_unprivileged_port_start=0); \
+             or choose another with {port_setting}, such as 8080"
         ),
         _ => format!("check {bind_setting} and {port_setting}"),
     }
 }
 
 /// Listens on a Unix socket with the permissions `mode`. A socket left behind by a dead process is
-/// replaced; a live one, or any other kind of file, is an error.
+/// replaced; a live one, or any other kind of file, is an error that names `setting`.
 pub fn bind_unix(path: &Path, mode: u32, setting: &str) -> io::Result<Socket> {
-    let is_socket = fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
+    let has_socket = fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
     let bind = || -> io::Result<Socket> {
         let address = SockAddr::unix(path)?;
-        if is_socket && is_stale(&address)? {
+        if has_socket && is_stale(&address)? {
             fs::remove_file(path)?;
         }
+
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
         socket.bind(&address)?;
-        // Before `listen`, so that no client connects under the permissions that the umask gave it.
+        // Set before `listen`, so that no client connects under the permissions from the umask.
         fs::set_permissions(path, Permissions::from_mode(mode))?;
         socket.listen(CLIENT_BACKLOG)?;
         Ok(socket)
     };
+
     bind().map_err(|error| {
         let advice = match error.kind() {
-            ErrorKind::AddrInUse if is_socket => "another process has it",
+            ErrorKind::AddrInUse if has_socket => "another process has it",
             ErrorKind::AddrInUse => "the file exists and is not a socket",
             ErrorKind::InvalidInput => "the path may have at most 107 bytes",
             _ => "its directory must exist and be writable, such as an emptyDir",
@@ -116,30 +136,35 @@ pub fn bind_unix(path: &Path, mode: u32, setting: &str) -> io::Result<Socket> {
     })
 }
 
+/// Whether no process listens on a socket file any more.
 fn is_stale(address: &SockAddr) -> io::Result<bool> {
     let probe = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     // A live listener with a full backlog would block the probe.
     probe.set_nonblocking(true)?;
+
     match probe.connect(address) {
+        Ok(()) => Ok(false),
         Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(error),
-        result => Ok(result.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)),
+        Err(error) => Ok(error.kind() == ErrorKind::ConnectionRefused),
     }
 }
 
-/// Looks at an accepted socket without blocking or consuming: 1 if input is pending, 0 at its end.
+/// Looks at an accepted socket without blocking or consuming. Returns 1 if input is pending, 0 if
+/// the other side has closed, and `WouldBlock` if it is merely silent.
 pub fn peek(socket: &Socket) -> io::Result<usize> {
     socket.recv_with_flags(&mut [MaybeUninit::uninit()], libc::MSG_PEEK | libc::MSG_DONTWAIT)
 }
 
 /// Calls `accept` forever, pausing after errors. `what` names the connections in the log.
 pub fn keep_accepting(what: &str, accept: &mut dyn FnMut() -> io::Result<()>) {
-    let lines = Limiter::new(MAX_LINES_A_MINUTE);
+    let error_log = Limiter::new(MAX_LINES_A_MINUTE);
     loop {
         let Err(error) = accept() else { continue };
         if error.kind() == ErrorKind::Interrupted {
             continue;
         }
-        lines.warn(format_args!("cannot accept {what}: {error}"));
+
+        error_log.warn(format_args!("cannot accept {what}: {error}"));
         std::thread::sleep(RETRY_PAUSE);
     }
 }

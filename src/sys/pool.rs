@@ -2,6 +2,9 @@
 //!
 //! Its last thread never exits. So a process that may start no more threads still gets through its
 //! tasks, one after the other.
+//!
+//! The pool limits its threads, but not the tasks that wait for one. Its users do that: HTTP has at
+//! most one task for each admitted connection, and gossip one for each exchange in flight.
 
 use crate::sys::sync::lock;
 use crate::sys::threads::spawn;
@@ -17,13 +20,13 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Work<T> = Box<dyn Fn(T, &Load) + Send + Sync>;
 
-/// Does the same work for each task of the type `T`.
+/// Calls the same function, `work`, for each task of the type `T`.
 pub struct Pool<T> {
     name: &'static str,
     max_threads: usize,
     work: Work<T>,
     queue: Mutex<Queue<T>>,
-    arrived: Condvar,
+    task_arrived: Condvar,
     pub load: Load,
 }
 
@@ -40,7 +43,8 @@ struct Queue<T> {
 
 /// How busy a pool is. Reading it takes no lock.
 pub struct Load {
-    /// Negative while tasks wait for a thread.
+    /// Idle threads and those that may still be started, less the queued tasks. Negative while
+    /// tasks wait for a thread.
     spare_threads: AtomicIsize,
 }
 
@@ -75,9 +79,10 @@ impl<T: Send + 'static> Pool<T> {
             max_threads,
             work: Box::new(work),
             queue: Mutex::new(queue),
-            arrived: Condvar::new(),
+            task_arrived: Condvar::new(),
             load: Load { spare_threads: AtomicIsize::new(max_threads as isize) },
         });
+
         pool.add_thread(lock(&pool.queue))?;
         Ok(pool)
     }
@@ -90,22 +95,28 @@ impl<T: Send + 'static> Pool<T> {
         queue.tasks.push_back(task);
         self.publish_load(&queue);
         drop(queue);
-        self.arrived.notify_one();
+
+        self.task_arrived.notify_one();
     }
 
-    /// Starts threads until one is left over for the next task. Returns whether there is one.
+    /// Starts threads until one is idle beyond those that the queued tasks will take. Returns false
+    /// if the pool's limit or the system does not allow that.
     pub fn prepare_thread(self: &Arc<Self>) -> bool {
         loop {
             let queue = lock(&self.queue);
             if queue.idle > queue.tasks.len() {
                 return true;
             }
-            if queue.threads == self.max_threads || self.add_thread(queue).is_err() {
+            if queue.threads == self.max_threads {
+                return false;
+            }
+            if self.add_thread(queue).is_err() {
                 return false;
             }
         }
     }
 
+    /// Counts the thread in advance, so that the queue need not stay locked while it is started.
     fn add_thread(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue<T>>) -> io::Result<()> {
         queue.threads += 1;
         queue.idle += 1;
@@ -128,7 +139,7 @@ impl<T: Send + 'static> Pool<T> {
     fn keep_working(&self) {
         let mut queue = lock(&self.queue);
         while let Some(task) = self.next_task(queue) {
-            // The panic has been logged, and has dropped the task.
+            // A panic costs only its task, and the panic hook has logged it.
             let _ = catch_unwind(AssertUnwindSafe(|| (self.work)(task, &self.load)));
 
             queue = lock(&self.queue);
@@ -139,17 +150,20 @@ impl<T: Send + 'static> Pool<T> {
 
     /// Waits for a task; `None` if this thread is to exit.
     fn next_task(&self, mut queue: MutexGuard<'_, Queue<T>>) -> Option<T> {
-        let has_none = |queue: &mut Queue<T>| queue.tasks.is_empty();
+        let has_no_task = |queue: &mut Queue<T>| queue.tasks.is_empty();
 
-        // Idle threads are woken round-robin, so an occasional task would keep all of them alive.
+        // Idle threads are woken in turn, so occasional tasks would keep all of them from timing
+        // out. Once the pool has stopped growing, a thread therefore waits only if no other does.
         let is_surplus = queue.idle > 1 && queue.grown_at.elapsed() > IDLE_TIMEOUT;
         if !is_surplus {
-            let waited = self.arrived.wait_timeout_while(queue, IDLE_TIMEOUT, has_none);
-            queue = waited.unwrap_or_else(PoisonError::into_inner).0;
+            let waited = self.task_arrived.wait_timeout_while(queue, IDLE_TIMEOUT, has_no_task);
+            (queue, _) = waited.unwrap_or_else(PoisonError::into_inner);
         }
-        if queue.threads == 1 {
-            queue =
-                self.arrived.wait_while(queue, has_none).unwrap_or_else(PoisonError::into_inner);
+
+        let is_last_thread = queue.threads == 1;
+        if is_last_thread {
+            let waited = self.task_arrived.wait_while(queue, has_no_task);
+            queue = waited.unwrap_or_else(PoisonError::into_inner);
         }
 
         let task = queue.tasks.pop_front();
@@ -161,8 +175,8 @@ impl<T: Send + 'static> Pool<T> {
     }
 
     fn publish_load(&self, queue: &Queue<T>) {
-        let unstarted = if queue.was_refused { 0 } else { self.max_threads - queue.threads };
-        let spare = (queue.idle + unstarted) as isize - queue.tasks.len() as isize;
+        let startable = if queue.was_refused { 0 } else { self.max_threads - queue.threads };
+        let spare = (queue.idle + startable) as isize - queue.tasks.len() as isize;
         self.load.spare_threads.store(spare, Relaxed);
     }
 }
@@ -174,14 +188,17 @@ mod tests {
     use std::sync::mpsc::{Receiver, Sender, channel};
     use std::thread::{ThreadId, current};
 
+    /// The task with this number panics when it is ended.
+    const PANICKING_TASK: u32 = 13;
+
     /// A pool whose tasks report their number and thread, and then wait to be ended.
-    struct Observed {
+    struct TestPool {
         pool: Arc<Pool<u32>>,
         begun: Receiver<(u32, ThreadId)>,
         end: Sender<()>,
     }
 
-    impl Observed {
+    impl TestPool {
         fn new(max_threads: usize) -> Self {
             let (begin, begun) = channel();
             let (end, may_end) = channel();
@@ -189,8 +206,9 @@ mod tests {
             let work = move |number, _: &Load| {
                 begin.send((number, current().id())).unwrap();
                 lock(&may_end).recv().unwrap();
-                assert_ne!(number, 13, "on purpose");
+                assert_ne!(number, PANICKING_TASK, "on purpose");
             };
+
             Self { pool: Pool::start("test", max_threads, work).unwrap(), begun, end }
         }
 
@@ -202,41 +220,48 @@ mod tests {
         fn run_two(&self) -> [ThreadId; 2] {
             self.pool.run(1);
             self.pool.run(2);
-            let threads = [(); 2].map(|()| self.next_begun().1);
+            let (_, first_thread) = self.next_begun();
+            let (_, second_thread) = self.next_begun();
 
-            (0..2).for_each(|_| self.end.send(()).unwrap());
+            self.end.send(()).unwrap();
+            self.end.send(()).unwrap();
             while self.pool.load.spare_threads() < self.pool.max_threads {
                 std::thread::sleep(Duration::from_millis(1));
             }
-            threads
+            [first_thread, second_thread]
         }
     }
 
     #[test]
     fn tasks_run_side_by_side_and_threads_are_used_again() {
-        let observed = Observed::new(8);
-        let threads: HashSet<ThreadId> = (0..20).flat_map(|_| observed.run_two()).collect();
+        let test = TestPool::new(8);
+        let threads: HashSet<ThreadId> = (0..20).flat_map(|_| test.run_two()).collect();
         assert_eq!(threads.len(), 2);
 
         // Once the pool has stopped growing, a thread that finds another one idle exits.
-        lock(&observed.pool.queue).grown_at -= 2 * IDLE_TIMEOUT;
-        observed.run_two();
-        assert_eq!(lock(&observed.pool.queue).threads, 1);
+        lock(&test.pool.queue).grown_at -= 2 * IDLE_TIMEOUT;
+        test.run_two();
+        assert_eq!(lock(&test.pool.queue).threads, 1);
     }
 
     #[test]
     fn beyond_the_limit_tasks_take_turns_even_after_a_panic() {
-        let observed = Observed::new(1);
-        (12..15).for_each(|number| observed.pool.run(number));
-        assert!(observed.pool.load.is_awaited() && !observed.pool.prepare_thread());
+        let test = TestPool::new(1);
+        let last_task = PANICKING_TASK + 1;
+        let tasks = [PANICKING_TASK - 1, PANICKING_TASK, last_task];
+        for number in tasks {
+            test.pool.run(number);
+        }
+        assert!(test.pool.load.is_awaited());
+        assert!(!test.pool.prepare_thread());
 
         let mut threads = HashSet::new();
-        for number in 12..15 {
-            let (begun, thread) = observed.next_begun();
+        for number in tasks {
+            let (begun, thread) = test.next_begun();
             assert_eq!(begun, number);
-            assert_eq!(observed.pool.load.is_awaited(), number < 14);
+            assert_eq!(test.pool.load.is_awaited(), number != last_task);
             threads.insert(thread);
-            observed.end.send(()).unwrap();
+            test.end.send(()).unwrap();
         }
         assert_eq!(threads.len(), 1);
     }

@@ -1,4 +1,7 @@
 //! The signals that ask the process to exit: SIGTERM and SIGINT.
+//!
+//! A signal handler may do very little. Ours sets a flag for its signal and writes a byte to a
+//! pipe, on which the main thread waits.
 
 use signal_hook::consts::{SIGINT, SIGPIPE, SIGTERM};
 use std::cell::Cell;
@@ -8,9 +11,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
-/// A repeat of the same signal within this time is ignored: `timeout` signals both the process and its
-/// group, and a shell or supervisor may forward a signal that the terminal has already delivered.
-const REPEATED_FOR: Duration = Duration::from_secs(1);
+/// A repeat of the same signal within this time is ignored. The `timeout` command signals both the
+/// process and its group, and a shell may forward a signal that the terminal has already delivered.
+const DUPLICATE_WINDOW: Duration = Duration::from_secs(1);
+
+/// Receives signals.
+pub struct Signals {
+    /// Yields a byte for each signal.
+    pipe: UnixStream,
+    /// The read timeout of `pipe`, remembered to save the system call that sets it.
+    pipe_timeout: Cell<Duration>,
+    flags: [Flag; 2],
+    first: Cell<Option<FirstSignal>>,
+}
 
 /// A signal that has arrived.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,74 +34,94 @@ pub struct Signal {
     pub is_second: bool,
 }
 
-/// Receives signals.
-pub struct Signals {
-    /// A byte for each signal.
-    pipe: UnixStream,
-    /// The read timeout that is set on `pipe`.
-    timeout: Cell<Duration>,
-    /// Each signal's name, and whether it has arrived since it was last checked.
-    arrived: [(&'static str, Arc<AtomicBool>); 2],
-    first: Cell<Option<(&'static str, Instant)>>,
+/// Whether one kind of signal has arrived since it was last checked.
+struct Flag {
+    name: &'static str,
+    is_raised: Arc<AtomicBool>,
+}
+
+#[derive(Clone, Copy)]
+struct FirstSignal {
+    name: &'static str,
+    arrived_at: Instant,
 }
 
 impl Signals {
     /// Installs the handlers. A process with PID 1 has no default ones.
     pub fn new() -> io::Result<Self> {
         let (pipe, writer) = UnixStream::pair()?;
-        let arrived = [("SIGTERM", Arc::default()), ("SIGINT", Arc::default())];
-        for ((_, arrived), signal) in arrived.iter().zip([SIGTERM, SIGINT]) {
+        let install = |signal, name| -> io::Result<Flag> {
+            let is_raised = Arc::default();
             // Handlers run in order: the flag must be set before the byte wakes the reader.
-            signal_hook::flag::register(signal, Arc::clone(arrived))?;
+            signal_hook::flag::register(signal, Arc::clone(&is_raised))?;
             signal_hook::low_level::pipe::register(signal, writer.try_clone()?)?;
-        }
-        // Writing to a closed connection must fail, not kill the process. Rust's runtime ignores SIGPIPE, but a
-        // program that embeds the sidecar may not.
+            Ok(Flag { name, is_raised })
+        };
+        let flags = [install(SIGTERM, "SIGTERM")?, install(SIGINT, "SIGINT")?];
+
+        // Writing to a closed connection must fail, not kill the process. Rust's runtime ignores
+        // SIGPIPE, but a program that embeds the sidecar may not.
         signal_hook::flag::register(SIGPIPE, Arc::default())?;
-        Ok(Self { pipe, timeout: Cell::default(), arrived, first: Cell::new(None) })
+
+        Ok(Self { pipe, pipe_timeout: Cell::default(), flags, first: Cell::new(None) })
     }
 
-    /// The next signal, if it arrives within `limit`.
-    pub fn wait(&self, limit: Duration) -> Option<Signal> {
-        let until = Instant::now() + limit;
+    /// The next signal, if it arrives within `timeout`.
+    pub fn wait(&self, timeout: Duration) -> Option<Signal> {
+        let deadline = Instant::now() + timeout;
         loop {
-            // A timeout of zero is an error.
-            let left = until.saturating_duration_since(Instant::now());
-            let left = Duration::from_millis(left.as_millis() as u64 + 1);
-            if self.timeout.replace(left) != left {
-                self.pipe.set_read_timeout(Some(left)).ok()?;
-            }
+            self.set_pipe_timeout(deadline).ok()?;
             match (&self.pipe).read(&mut [0]) {
-                // Two signals of one kind share a flag, so the second byte may find it cleared.
-                Ok(_) => {
-                    let mut arrived = self.arrived.iter().filter(|(_, it)| it.swap(false, SeqCst));
-                    let name = arrived.next().map(|&(name, _)| name);
-                    let signal = name.and_then(|name| classify(&self.first, name, Instant::now()));
-                    if signal.is_some() {
-                        return signal;
-                    }
-                }
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Ok(_) => {}
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(_) => return None,
             }
+
+            // Two signals of one kind share a flag, so the second byte may find none raised.
+            let Some(name) = self.take_raised_flag() else { continue };
+            if let Some(signal) = classify(&self.first, name, Instant::now()) {
+                return Some(signal);
+            }
         }
+    }
+
+    fn set_pipe_timeout(&self, deadline: Instant) -> io::Result<()> {
+        // Rounded up, since a timeout of zero is an error.
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let timeout = Duration::from_millis(remaining.as_millis() as u64 + 1);
+
+        let previous = self.pipe_timeout.replace(timeout);
+        if timeout != previous {
+            self.pipe.set_read_timeout(Some(timeout))?;
+        }
+        Ok(())
+    }
+
+    /// Clears one raised flag, and returns the name of its signal.
+    fn take_raised_flag(&self) -> Option<&'static str> {
+        for flag in &self.flags {
+            if flag.is_raised.swap(false, SeqCst) {
+                return Some(flag.name);
+            }
+        }
+        None
     }
 }
 
-/// Tells a first signal from a second one; `None` for a mere repeat.
+/// Tells a second signal from the first, which it records in `first_signal`. Returns `None` for a
+/// duplicate of the first.
 fn classify(
-    first: &Cell<Option<(&'static str, Instant)>>,
+    first_signal: &Cell<Option<FirstSignal>>,
     name: &'static str,
     now: Instant,
 ) -> Option<Signal> {
-    match first.get() {
-        None => {
-            first.set(Some((name, now)));
-            Some(Signal { name, is_second: false })
-        }
-        Some((first, at)) if first == name && now.duration_since(at) < REPEATED_FOR => None,
-        Some(_) => Some(Signal { name, is_second: true }),
-    }
+    let Some(first) = first_signal.get() else {
+        first_signal.set(Some(FirstSignal { name, arrived_at: now }));
+        return Some(Signal { name, is_second: false });
+    };
+
+    let is_duplicate = first.name == name && now - first.arrived_at < DUPLICATE_WINDOW;
+    if is_duplicate { None } else { Some(Signal { name, is_second: true }) }
 }
 
 #[cfg(test)]
@@ -99,10 +132,12 @@ mod tests {
     fn the_same_signal_counts_again_after_a_second_and_another_at_once() {
         let first = Cell::new(None);
         let now = Instant::now();
-        let is_second = |name, after| classify(&first, name, now + after).map(|it| it.is_second);
+        let is_second =
+            |name, delay| classify(&first, name, now + delay).map(|signal| signal.is_second);
+
         assert_eq!(is_second("SIGTERM", Duration::ZERO), Some(false));
-        assert_eq!(is_second("SIGTERM", REPEATED_FOR / 2), None);
-        assert_eq!(is_second("SIGINT", REPEATED_FOR / 2), Some(true));
-        assert_eq!(is_second("SIGTERM", REPEATED_FOR), Some(true));
+        assert_eq!(is_second("SIGTERM", DUPLICATE_WINDOW / 2), None);
+        assert_eq!(is_second("SIGINT", DUPLICATE_WINDOW / 2), Some(true));
+        assert_eq!(is_second("SIGTERM", DUPLICATE_WINDOW), Some(true));
     }
 }

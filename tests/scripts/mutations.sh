@@ -286,7 +286,7 @@ mutation "a node that has met nobody waits for others" src/core/gossip/drain.rs 
     'is_list_current && members.has_always_been_alone()' 'is_list_current && !members.has_always_been_alone() && revision == 0' \
     --lib lifecycle::
 mutation "a signal that comes twice at once ends the drain" src/sys/signals.rs \
-    'first == name && now' 'first != name && now' --lib signals::
+    'first.name == name && now' 'first.name != name && now' --lib signals::
 mutation "a node counts once for each of its addresses" src/core/gossip/confirmations.rs 'nodes.dedup();' '' --test core_tests scheduler::members
 mutation "a holder that no longer responds counts" src/core/gossip/member.rs \
     'self.responded_in_call = None;' '' --test core_tests scheduler::members

@@ -56,7 +56,7 @@ changed() { rule "$1" "${@:4}" "^not ok - .*$3" released "$2"; }
 
 planted "a node exits before others have its writes" '^   FAILED: Lost:' src/core/gossip/drain.rs \
     'members.have_taken_over(revision)' '(members.have_taken_over(revision) || true)'
-planted "a write is acknowledged before others have it" '^   FAILED: Lost:' src/http/handler.rs \
+planted "a write is acknowledged before others have it" '^   FAILED: Lost:' src/http/writes.rs \
     'if node.is_replicated(replicas.wanted, revision) {' 'if node.is_replicated(replicas.wanted, revision) || true {'
 planted "a node that has just started is ready" '^   FAILED: Early: it was ready' src/core/gossip/lifecycle.rs \
     'uptime_ms >= self.ready_at_ms(members)' 'uptime_ms * 0 == 0'
@@ -77,10 +77,10 @@ absent "a returning node drops nothing" '^   FAILED: Resurrected' src/core/excha
     '&& self.peer_once_had(store, version)' '&& self.peer_once_had(store, version) && false'
 planted "If-Match is ignored" '^   FAILED: Condition:' src/api/preconditions.rs \
     'self.if_match.as_ref().is_some_and(|tags| !tags.include' 'self.if_match.as_ref().is_some_and(|tags| false && !tags.include'
-planted "a blocking query sleeps through a change" '^   FAILED: Wait:' src/http/handler.rs \
-    '(Watched::Key(keys.concat()), wait_ms)' '(Watched::Key(keys.concat() + "x"), wait_ms)'
-planted "a blocking query returns at once" '^   FAILED: Wait:' src/http/handler.rs \
-    'if response.keeps_query_waiting(preconditions) && ' 'if response.keeps_query_waiting(preconditions) && false && '
+planted "a blocking query sleeps through a change" '^   FAILED: Wait:' src/http/reads.rs \
+    'Watched::Key(keys.concat())' 'Watched::Key(keys.concat() + "x")'
+planted "a blocking query returns at once" '^   FAILED: Wait:' src/http/reads.rs \
+    'response.keeps_query_waiting(preconditions) && ' 'response.keeps_query_waiting(preconditions) && false && '
 planted "a feed goes on behind what its client has" 'the feed of node [0-9]+ shows its map' src/api/feed.rs \
     '(Stage::Synced, position.count)' '(Stage::Synced, store.changes.count())'
 
@@ -98,8 +98,8 @@ changed "nodes begin with a line that the released version refuses" 'one cluster
     'version: *WIRE_VERSIONS.start()' 'version: *WIRE_VERSIONS.end()'
 changed "an export has no ttl" '0.2.0 settings' 'has ttl and default' src/cli/ndjson.rs \
     'text += ",\"ttl\":";' 'text += ",\"expires\":";'
-changed "the health port has another path for readiness" '0.2.0 manifests' 'readinessProbe passes' src/http/handler.rs \
-    '(_, "/readyz", _)' '(_, "/ready", _)'
+changed "the health port has another path for readiness" '0.2.0 manifests' 'readinessProbe passes' src/http/health.rs \
+    '"HEAD", "/readyz")' '"HEAD", "/ready")'
 changed "snapshots begin with another line" snapshots 'its file is accepted' src/core/disk/snapshot.rs \
     '= "gossip-sidecar snapshot 1"' '= "gossip-sidecar snapshot 2"'
 

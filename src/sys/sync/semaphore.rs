@@ -1,116 +1,87 @@
-//! Locking that ignores poisoning, a queue of events and a counting semaphore.
+//! A counting semaphore. It bounds how many threads do something at a time or, with a permit for
+//! each byte, how much memory they hold.
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::thread::Thread;
+use super::mutex::lock;
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-/// Locks a mutex even if it is poisoned: the panic has been logged, and it is better to keep serving.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Carries events from any thread to one consumer. `std::sync::mpsc` would add 20 kB to the binary,
-/// and it spins and yields under contention.
-pub struct EventQueue<T> {
-    events: Mutex<Vec<T>>,
-    consumer: OnceLock<Thread>,
-}
-
-impl<T> EventQueue<T> {
-    pub const fn new() -> Self {
-        Self { events: Mutex::new(Vec::new()), consumer: OnceLock::new() }
-    }
-
-    pub fn push(&self, event: T) {
-        self.push_quietly(event);
-        // Unlike a condition variable, this needs no system call while the consumer is awake.
-        self.consumer.get().into_iter().for_each(Thread::unpark);
-    }
-
-    /// Adds an event without waking the consumer.
-    pub fn push_quietly(&self, event: T) {
-        lock(&self.events).push(event);
-    }
-
-    /// Moves all events to `batch`, waiting up to `within` for the first. May return early with none.
-    pub fn take(&self, batch: &mut Vec<T>, within: Duration) {
-        self.consumer.get_or_init(std::thread::current);
-        if lock(&self.events).is_empty() {
-            std::thread::park_timeout(within);
-        }
-        batch.append(&mut lock(&self.events));
-    }
-}
-
-/// Bounds how many threads do something at a time, or how many bytes they hold.
+/// Clones share the same permits.
 #[derive(Clone)]
-pub struct Semaphore(Arc<Permits>);
-
-struct Permits {
-    total: usize,
-    state: Mutex<PermitCounts>,
-    returned: Condvar,
+pub struct Semaphore {
+    shared: Arc<Shared>,
 }
 
-struct PermitCounts {
-    free: usize,
-    /// Threads that wait for permits.
-    waiting: usize,
+struct Shared {
+    total: usize,
+    counts: Mutex<Counts>,
+    permits_released: Condvar,
+}
+
+struct Counts {
+    free_permits: usize,
+    waiting_threads: usize,
 }
 
 /// One or more permits, released on drop.
 pub struct Permit {
-    permits: Arc<Permits>,
+    shared: Arc<Shared>,
     count: usize,
 }
 
 impl Semaphore {
     pub fn new(total: usize) -> Self {
-        let state = Mutex::new(PermitCounts { free: total, waiting: 0 });
-        Self(Arc::new(Permits { total, state, returned: Condvar::new() }))
+        let counts = Mutex::new(Counts { free_permits: total, waiting_threads: 0 });
+        Self { shared: Arc::new(Shared { total, counts, permits_released: Condvar::new() }) }
     }
 
-    /// Takes `count` permits, capped at the total, waiting up to `within` for them.
-    pub fn acquire_many(&self, count: usize, within: Duration) -> Option<Permit> {
-        let count = count.min(self.0.total);
-        let mut state = lock(&self.0.state);
-        if state.free < count && !within.is_zero() {
-            state.waiting += 1;
-            let too_few = |state: &mut PermitCounts| state.free < count;
-            let waited = self.0.returned.wait_timeout_while(state, within, too_few);
-            (state, _) = waited.unwrap_or_else(PoisonError::into_inner);
-            state.waiting -= 1;
+    /// Takes `count` permits, waiting up to `timeout` for them. A count above the total takes all.
+    pub fn acquire_many(&self, count: usize, timeout: Duration) -> Option<Permit> {
+        let count = count.min(self.shared.total);
+        let mut counts = lock(&self.shared.counts);
+
+        if counts.free_permits < count && !timeout.is_zero() {
+            counts.waiting_threads += 1;
+            let has_too_few = |counts: &mut Counts| counts.free_permits < count;
+            let waited =
+                self.shared.permits_released.wait_timeout_while(counts, timeout, has_too_few);
+            (counts, _) = waited.unwrap_or_else(PoisonError::into_inner);
+            counts.waiting_threads -= 1;
         }
-        state.free = state.free.checked_sub(count)?;
-        Some(Permit { permits: self.0.clone(), count })
+
+        counts.free_permits = counts.free_permits.checked_sub(count)?;
+        Some(Permit { shared: self.shared.clone(), count })
     }
 
-    /// Takes `count` permits if at least as many remain free.
+    /// Takes `count` permits without waiting, but only if at least as many remain free.
     pub fn acquire_spare(&self, count: usize) -> Option<Permit> {
-        (self.free() >= 2 * count).then(|| self.acquire_many(count, Duration::ZERO)).flatten()
+        if self.free() < 2 * count {
+            return None;
+        }
+        self.acquire_many(count, Duration::ZERO)
     }
 
     pub fn taken(&self) -> usize {
-        self.0.total - self.free()
+        self.shared.total - self.free()
     }
 
     pub fn free(&self) -> usize {
-        lock(&self.0.state).free
+        lock(&self.shared.counts).free_permits
     }
 
     /// Whether a thread waits for permits.
     pub fn is_awaited(&self) -> bool {
-        lock(&self.0.state).waiting > 0
+        lock(&self.shared.counts).waiting_threads > 0
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let mut state = lock(&self.permits.state);
-        state.free += self.count;
+        let mut counts = lock(&self.shared.counts);
+        counts.free_permits += self.count;
+
         // Notifying costs a system call even if nobody is waiting.
-        if state.waiting > 0 {
-            self.permits.returned.notify_all();
+        if counts.waiting_threads > 0 {
+            self.shared.permits_released.notify_all();
         }
     }
 }
@@ -126,7 +97,9 @@ mod tests {
         let semaphore = Semaphore::new(2);
         let first = semaphore.acquire_many(1, LONG);
         let second = semaphore.acquire_many(1, Duration::ZERO);
-        assert!(second.is_some() && semaphore.acquire_many(1, Duration::ZERO).is_none());
+        assert!(second.is_some());
+        assert!(semaphore.acquire_many(1, Duration::ZERO).is_none());
+
         let waiting = std::thread::spawn({
             let semaphore = semaphore.clone();
             move || semaphore.acquire_many(1, LONG).is_some()
@@ -140,13 +113,19 @@ mod tests {
     fn permits_are_taken_all_or_nothing_and_capped_at_the_total() {
         let semaphore = Semaphore::new(10);
         let most = semaphore.acquire_many(8, Duration::ZERO);
-        assert!(most.is_some() && semaphore.free() == 2);
+        assert!(most.is_some());
+        assert_eq!(semaphore.free(), 2);
+
         assert!(semaphore.acquire_many(3, Duration::from_millis(1)).is_none());
-        assert!(semaphore.free() == 2 && !semaphore.is_awaited());
+        assert_eq!(semaphore.free(), 2);
+        assert!(!semaphore.is_awaited());
+
         drop(most);
         let all = semaphore.acquire_many(11, Duration::ZERO);
-        assert!(all.is_some() && semaphore.free() == 0);
+        assert!(all.is_some());
+        assert_eq!(semaphore.free(), 0);
+
         drop(all);
-        assert_eq!(semaphore.free(), semaphore.0.total);
+        assert_eq!(semaphore.free(), 10);
     }
 }

@@ -1,0 +1,106 @@
+//! The *drain* before the process exits: the node hands its last writes over to the remaining
+//! peers, and saves its last snapshot. A second signal cuts both short.
+
+use crate::core::disk::Occasion;
+use crate::core::gossip::Exit;
+use crate::node::{Node, Saving, Snapshots};
+use crate::sys::logger;
+use crate::sys::signals::Signals;
+use std::time::{Duration, Instant};
+
+/// How often to check on the hand-over and on the snapshot.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How long the exit waits for the last snapshot. With the default `DRAIN_TIMEOUT`, this stays well
+/// within the 30 s that Kubernetes allows.
+const MAX_WAIT_FOR_SNAPSHOT: Duration = Duration::from_secs(10);
+
+/// Drains the node. The last line of the log reports the outcome.
+pub fn drain(node: &Node, snapshots: Option<&Snapshots>, signals: &Signals) {
+    node.drain();
+
+    // A snapshot is saved at once too. When all pods stop together, the hand-over takes its full
+    // time, and a SIGKILL may come before the last snapshot.
+    if let Some(snapshots) = snapshots {
+        snapshots.save_now(Occasion::Running);
+    }
+    let exit = wait_for_hand_over(node, signals);
+
+    // The store refuses writes from here on, since one after the last snapshot would be lost.
+    node.store().close();
+    let saving = snapshots.map(|snapshots| save_last_snapshot(snapshots, exit, signals));
+
+    logger::silence_other_threads();
+    log_exit(node, exit, saving);
+}
+
+/// Returns how the hand-over has ended, or `None` if a second signal has interrupted it.
+fn wait_for_hand_over(node: &Node, signals: &Signals) -> Option<Exit> {
+    loop {
+        if let Some(exit) = node.poll_drain() {
+            return Some(exit);
+        }
+        if wait_for_second_signal(signals) {
+            return None;
+        }
+        node.observe_halt();
+    }
+}
+
+fn save_last_snapshot(snapshots: &Snapshots, exit: Option<Exit>, signals: &Signals) -> Saving {
+    snapshots.save_now(Occasion::Exit);
+
+    let was_interrupted = exit.is_none();
+    let began = Instant::now();
+    while snapshots.saving() == Saving::Unfinished {
+        let is_out_of_time = was_interrupted || began.elapsed() > MAX_WAIT_FOR_SNAPSHOT;
+        if is_out_of_time || wait_for_second_signal(signals) {
+            log::warn!("the last snapshot is unfinished; SNAPSHOT_FILE keeps the previous one");
+            break;
+        }
+    }
+    snapshots.saving()
+}
+
+/// Waits for one [`POLL_INTERVAL`]. Returns whether a second signal has arrived.
+fn wait_for_second_signal(signals: &Signals) -> bool {
+    signals.wait(POLL_INTERVAL).is_some_and(|signal| signal.is_second)
+}
+
+fn log_exit(node: &Node, exit: Option<Exit>, saving: Option<Saving>) {
+    let is_alone = node.members().all().is_empty();
+    let warn_of_loss = |reason: &str| log::warn!("exiting {reason}: {}", describe_loss(node));
+
+    match exit {
+        Some(Exit::NothingToHandOver) => log::info!("exiting: nothing to hand over"),
+        Some(Exit::HandedOver) => log::info!("exiting: peers have everything"),
+        _ if is_alone && saving == Some(Saving::Done) => {
+            log::info!("exiting without a peer: the snapshot has everything");
+        }
+        Some(Exit::Alone) => warn_of_loss("without a peer"),
+        Some(Exit::TimedOut) => warn_of_loss("after DRAIN_TIMEOUT"),
+        None => warn_of_loss("at once after a second signal"),
+    }
+}
+
+/// Says what may be lost with this process.
+fn describe_loss(node: &Node) -> String {
+    let store = node.store();
+    let all_writes = store.to_hand_over();
+    let keys = store.live();
+    drop(store);
+
+    let unconfirmed = node.members().unconfirmed(all_writes);
+    let writes_are = match unconfirmed {
+        0 => return "only one peer has everything".to_owned(),
+        1 => "1 write is".to_owned(),
+        _ => format!("{unconfirmed} writes are"),
+    };
+
+    if unconfirmed == all_writes {
+        // No peer has confirmed anything, so this may be the last copy of the map.
+        format!("{writes_are} not confirmed by any peer (keys in this pod: {keys})")
+    } else {
+        format!("{writes_are} not confirmed by any peer")
+    }
+}

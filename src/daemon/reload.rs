@@ -1,0 +1,46 @@
+//! The thread that reloads the files with keys, tokens and defaults.
+//!
+//! Changes come in bursts, so it looks often after the start and after a change. Otherwise it looks
+//! rarely, so that an idle node stays asleep.
+
+use crate::node::{DefaultsDir, Node};
+use crate::sys::threads::supervise;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+const ACTIVE_PAUSE: Duration = Duration::from_millis(500);
+
+/// The pause once nothing has changed for this long.
+const IDLE_PAUSE: Duration = Duration::from_secs(10);
+
+/// Starts the thread, unless there are no files to reload.
+pub fn start(node: &Arc<Node>, defaults: Option<DefaultsDir>) -> io::Result<()> {
+    let has_secret_files = node.secrets.files().next().is_some();
+    if !has_secret_files && defaults.is_none() {
+        return Ok(());
+    }
+
+    let node = node.clone();
+    supervise("reload", move || keep_reloading(&node, defaults.clone()))
+}
+
+fn keep_reloading(node: &Node, mut defaults: Option<DefaultsDir>) {
+    let mut changed_at = Instant::now();
+    loop {
+        let is_idle = changed_at.elapsed() > IDLE_PAUSE;
+        std::thread::sleep(if is_idle { IDLE_PAUSE } else { ACTIVE_PAUSE });
+
+        let mut has_changed = false;
+        if let Some(defaults) = &mut defaults {
+            has_changed |= defaults.reload(node, is_idle);
+        }
+        for file in node.secrets.files() {
+            has_changed |= file.reload(&node.metrics);
+        }
+
+        if has_changed {
+            changed_at = Instant::now();
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! Starts a node: binds its ports, and starts its threads in the order that they depend on.
+
+use crate::config::{Config, VERSION};
+use crate::daemon::reload;
+use crate::http::server::{self, Server};
+use crate::node::{DefaultsDir, Node, Secrets, Snapshots, Watchers};
+use crate::peer::admission::Admission;
+use crate::peer::links::Links;
+use crate::peer::news::NewsSink;
+use crate::peer::{dns, gossip, responder};
+use crate::sys::listeners::{CLIENT_BACKLOG, SHORT_BACKLOG, bind_all, bind_unix};
+use crate::sys::signals::{Signal, Signals};
+use crate::sys::threads::supervise;
+use socket2::Socket;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often to check whether the snapshot has been read.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+pub struct Running {
+    pub node: Arc<Node>,
+    pub snapshots: Option<Arc<Snapshots>>,
+}
+
+/// Binds the ports and starts all threads. `None` if a signal arrives while the snapshot is read.
+pub fn start(config: Config, secrets: Secrets, signals: &Signals) -> io::Result<Option<Running>> {
+    let listeners = Listeners::bind(&config)?;
+    let node = Arc::new(Node::new(config, secrets));
+    log_start(&node, &listeners);
+
+    // Even the first request has to find the defaults and, with READY_TIMEOUT=0s, a ready node.
+    let defaults = node.config.defaults_dir.as_ref().map(|dir| DefaultsDir::load(&node, dir));
+    warn_if_exposed(&node.config);
+    let snapshots = Snapshots::start(&node)?;
+    let has_caught_up = false;
+    node.update_readiness(&node.members(), has_caught_up);
+
+    let watchers = Arc::new(Watchers::new(node.clone()));
+    let links = Arc::new(Links::new(node.clone()));
+    let mut clients: Vec<Socket> = listeners.clients.into_iter().map(Socket::from).collect();
+    clients.extend(listeners.unix_clients);
+    server::start(http_server(&node, &watchers, &links), clients, listeners.metrics)?;
+
+    reload::start(&node, defaults)?;
+    log_encryption(&node);
+
+    // Peers stay in the accept queue until the snapshot is read, or they would find an empty node.
+    if let Err(signal) = wait_until_loaded(&node, signals) {
+        log::info!("{}: exiting while the snapshot is being read", signal.name);
+        return Ok(None);
+    }
+
+    accept_peers(listeners.peers, NewsSink { node: node.clone(), links: links.clone(), watchers })?;
+    gossip::start(&node, &links)?;
+    dns::start(&node)?;
+    Ok(Some(Running { node, snapshots }))
+}
+
+struct Listeners {
+    peers: Vec<TcpListener>,
+    clients: Vec<TcpListener>,
+    metrics: Vec<TcpListener>,
+    unix_clients: Option<Socket>,
+}
+
+impl Listeners {
+    fn bind(config: &Config) -> io::Result<Self> {
+        let peers = bind_all(&config.peer, SHORT_BACKLOG, "PEER_PORT", "PEER_BIND")?;
+        let clients = bind_all(&config.client, CLIENT_BACKLOG, "CLIENT_PORT", "CLIENT_BIND")?;
+        let metrics = bind_all(&config.metrics, SHORT_BACKLOG, "METRICS_BIND", "METRICS_BIND")?;
+        let unix_clients = match &config.client_socket {
+            Some(path) => Some(bind_unix(path, config.client_socket_mode, "CLIENT_SOCKET")?),
+            None => None,
+        };
+        Ok(Self { peers, clients, metrics, unix_clients })
+    }
+}
+
+fn http_server(node: &Arc<Node>, watchers: &Arc<Watchers>, links: &Arc<Links>) -> Server {
+    let links = links.clone();
+    Server {
+        node: node.clone(),
+        watchers: watchers.clone(),
+        send_writes: Box::new(move || links.send_writes()),
+    }
+}
+
+/// Waits until the snapshot has been read, or fails with the signal that came first.
+fn wait_until_loaded(node: &Node, signals: &Signals) -> Result<(), Signal> {
+    while node.lifecycle().is_loading() {
+        node.observe_halt();
+        if let Some(signal) = signals.wait(POLL_INTERVAL) {
+            return Err(signal);
+        }
+    }
+    Ok(())
+}
+
+fn accept_peers(listeners: Vec<TcpListener>, sink: NewsSink) -> io::Result<()> {
+    let admission = Arc::new(Admission::new(sink.node.clone()));
+    let sink = Arc::new(sink);
+
+    for listener in listeners {
+        let admission = admission.clone();
+        let sink = sink.clone();
+        supervise("accept", move || responder::listen(&sink, &listener, &admission))?;
+    }
+    Ok(())
+}
+
+fn log_start(node: &Node, listeners: &Listeners) {
+    let id = node.store().node();
+    log::info!(
+        "gossip-sidecar {} started: node {id:08x}, cluster {}, HTTP on {:?}, peers on {:?}",
+        VERSION,
+        node.config.cluster,
+        addresses(&listeners.clients),
+        addresses(&listeners.peers),
+    );
+
+    if let Some(path) = &node.config.client_socket {
+        log::info!("HTTP on the Unix socket {}", path.display());
+    }
+}
+
+fn addresses(listeners: &[TcpListener]) -> Vec<SocketAddr> {
+    listeners.iter().filter_map(|listener| listener.local_addr().ok()).collect()
+}
+
+fn warn_if_exposed(config: &Config) {
+    if let Some(address) = config.exposed() {
+        log::warn!(
+            "CLIENT_INSECURE: whoever reaches {address} can read and write the map without a token"
+        );
+    }
+}
+
+fn log_encryption(node: &Node) {
+    if node.secrets.keys.is_some() {
+        let fingerprints = node.secrets.fingerprints().join(", ");
+        log::info!("gossip keys {fingerprints}, mode {}", node.config.key_mode.name());
+    }
+
+    if !node.secrets.requires_seals() {
+        let port = node.config.peer[0].port();
+        log::info!(
+            "unencrypted: anyone who reaches port {port} can read and write the map; \
+             use GOSSIP_KEY_FILE, in mode require"
+        );
+    }
+}

@@ -1,0 +1,48 @@
+//! A queue that carries events from any thread to one consumer.
+//!
+//! `std::sync::mpsc` would add 20 kB to the binary, and it spins and yields under contention.
+
+use super::mutex::lock;
+use std::sync::{Mutex, OnceLock};
+use std::thread::Thread;
+use std::time::Duration;
+
+pub struct EventQueue<T> {
+    events: Mutex<Vec<T>>,
+    /// The first thread that has asked for events.
+    consumer: OnceLock<Thread>,
+}
+
+impl<T> EventQueue<T> {
+    pub const fn new() -> Self {
+        Self { events: Mutex::new(Vec::new()), consumer: OnceLock::new() }
+    }
+
+    /// Adds an event, and wakes the consumer.
+    pub fn push(&self, event: T) {
+        self.push_quietly(event);
+
+        // Unlike a condition variable, unparking needs no system call while the consumer is awake.
+        if let Some(consumer) = self.consumer.get() {
+            consumer.unpark();
+        }
+    }
+
+    /// Adds an event that can wait until the consumer wakes for another reason.
+    // RENAME push_quietly push_without_waking
+    pub fn push_quietly(&self, event: T) {
+        lock(&self.events).push(event);
+    }
+
+    /// Moves all events to `batch`, waiting up to `timeout` for the first. May return early with
+    /// none.
+    // RENAME take receive_into
+    pub fn take(&self, batch: &mut Vec<T>, timeout: Duration) {
+        self.consumer.get_or_init(std::thread::current);
+        if lock(&self.events).is_empty() {
+            std::thread::park_timeout(timeout);
+        }
+
+        batch.append(&mut lock(&self.events));
+    }
+}
