@@ -1,4 +1,4 @@
-//! The entry of the program: see the `cli` folder.
+//! The entry point. Everything else is in the library, starting with `cli/mod.rs`.
 
 #![forbid(unsafe_code)]
 

@@ -133,6 +133,11 @@ impl<'a> Json<'a> {
         values
     }
 
+    pub fn has_member(self, name: &str) -> bool {
+        let [value] = self.members([name]);
+        value.is_some()
+    }
+
     /// Like [`Json::members`], but also returns the name of the first member not among `names`.
     pub fn members_and_other<const N: usize>(
         self,

@@ -75,11 +75,8 @@ fn write_metadata(out: &mut dyn Sink, entry: &Entry, now_ms: u64) {
         write!(out, ",\"modifiedMs\":{},\"origin\":\"{:08x}\"", version.ms(), version.node());
     }
 
-    let is_tombstone = entry.value().is_none();
-    match entry.expires_ms() {
-        Some(expires_ms) if !is_tombstone => {
-            write!(out, ",\"ttlMs\":{}", expires_ms.saturating_sub(now_ms));
-        }
-        _ => {}
+    // A tombstone has no time to live to report.
+    if let (Some(_value), Some(expires_ms)) = (entry.value(), entry.expires_ms()) {
+        write!(out, ",\"ttlMs\":{}", expires_ms.saturating_sub(now_ms));
     }
 }

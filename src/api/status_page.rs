@@ -183,8 +183,8 @@ mod tests {
         assert!(page.contains("<td class=k>&#34;&#39;&gt;&lt;script&gt;alert(1)"), "{page}");
         assert!(page.contains("not UTF-8:</i> ff 3c 73"), "{page}");
 
-        let is_hidden = |char: char| (char != '\n' && char.is_control()) || char == '\u{202e}';
-        assert!(!page.contains(is_hidden));
+        let is_unsafe = |char: char| (char != '\n' && char.is_control()) || char == '\u{202e}';
+        assert!(!page.contains(is_unsafe));
     }
 
     #[test]

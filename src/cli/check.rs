@@ -1,66 +1,74 @@
 //! The `check` command: prints the problems of one sidecar, or of every pod behind a Service.
 
-use super::arguments::{CommandError, CommandLine, CommandResult, FAILED, failed, note, usage};
 use super::client::{self, ApiClient, ClientResponse};
-use super::commands::print;
+use super::command_line::CommandLine;
+use super::error::{Cause, CommandError, CommandResult, failed, usage};
+use super::output::{note, print};
 use crate::api::problems::PENDING_MARK;
 use crate::config::{Config, Host};
 use crate::daemon::look_up_once;
 
-/// The port of `METRICS_BIND` in the manifests.
-const USUAL_PORT: &str = "46748";
+/// The port of `METRICS_BIND` in the project's Kubernetes manifests.
+const USUAL_METRICS_PORT: u16 = 46748;
 
 pub fn run(line: &CommandLine) -> CommandResult {
     let mut report = Report::default();
-    let verdict = match line.option("service") {
+    let all_clear = match line.option("service") {
         Some(service) => {
-            let pods = ask_every_pod(line, service, &mut report)?;
-            format!("no problems in {pods} {}\n", if pods == 1 { "pod" } else { "pods" })
+            ask_every_pod(line, service, &mut report)?;
+            let noun = if report.pods == 1 { "pod" } else { "pods" };
+            format!("no problems in {} {noun}\n", report.pods)
         }
         None => {
-            report.add("", &ApiClient::new(line)?.request("GET", "/problems", &[], &[])?);
+            let response = ApiClient::new(line)?.get("/problems")?;
+            report.add_response("", &response);
             "no problems\n".to_owned()
         }
     };
 
-    if report.problems.is_empty() {
-        return print(verdict.as_bytes());
+    if report.problem_lines.is_empty() {
+        return print(all_clear.as_bytes());
     }
-    // A closed pipe must not make the check succeed.
-    let _ = print(report.problems.as_bytes());
-    Err(CommandError::silent(FAILED))
+
+    // The result of printing is ignored, because a closed pipe would make the check succeed.
+    let _ = print(report.problem_lines.as_bytes());
+    Err(CommandError::silent(Cause::Failed))
 }
 
-/// Returns the number of pods.
-fn ask_every_pod(line: &CommandLine, service: &str, report: &mut Report) -> CommandResult<usize> {
-    let mut pods = 0;
-    for host in parse_hosts(line, service)? {
-        let cannot_find =
-            |reason| failed(format!("cannot find the pods of {}: {reason}", host.name));
-        for address in look_up_once(&host).map_err(cannot_find)? {
-            let pod = format!("{} ", address.ip());
+fn ask_every_pod(line: &CommandLine, service: &str, report: &mut Report) -> CommandResult {
+    for host in parse_hosts(service, metrics_port(line)?)? {
+        let addresses = look_up_once(&host)
+            .map_err(|why| failed(format!("cannot find the pods of {}: {why}", host.name)))?;
+
+        for address in addresses {
+            let label = format!("{} ", address.ip());
             match client::request(address, "GET", "/problems", &[]) {
-                Ok(response) => report.add(&pod, &response),
+                Ok(response) => report.add_response(&label, &response),
                 Err(error) => {
-                    report.add_unknown(&pod, &format!("no response on port {}: {error}", host.port))
+                    let reason = format!("no response on port {}: {error}", host.port);
+                    report.add_unknown(&label, &reason);
                 }
             }
-            pods += 1;
+            report.pods += 1;
         }
     }
-    Ok(pods)
+    Ok(())
 }
 
-/// `--service` is written like `SERVICE_DNS_NAME`, but its usual port is that of `METRICS_BIND`.
-fn parse_hosts(line: &CommandLine, service: &str) -> CommandResult<Vec<Host>> {
-    let metrics = Config::new(|name| line.setting(name).filter(|_| name == "METRICS_BIND"));
-    let port = metrics.map_err(usage)?.metrics.first().map(|address| address.port().to_string());
+fn metrics_port(line: &CommandLine) -> CommandResult<u16> {
+    let config = Config::new(|name| line.setting_among(&["METRICS_BIND"], name)).map_err(usage)?;
+    Ok(config.metrics.first().map_or(USUAL_METRICS_PORT, |address| address.port()))
+}
 
+/// `--service` has the syntax of `SERVICE_DNS_NAME`, and is parsed as that setting. There,
+/// `PEER_PORT` is the port of a name that has none.
+fn parse_hosts(service: &str, default_port: u16) -> CommandResult<Vec<Host>> {
     let config = Config::new(|name| match name {
         "SERVICE_DNS_NAME" => Some(service.to_owned()),
-        "PEER_PORT" => Some(port.as_deref().unwrap_or(USUAL_PORT).to_owned()),
+        "PEER_PORT" => Some(default_port.to_string()),
         _ => None,
     });
+
     match config {
         Ok(config) if config.has_service => Ok(config.service),
         _ => Err(usage(format!(
@@ -71,29 +79,31 @@ fn parse_hosts(line: &CommandLine, service: &str) -> CommandResult<Vec<Host>> {
 
 #[derive(Default)]
 struct Report {
-    /// A line for each.
-    problems: String,
+    /// How many pods behind the Service were asked.
+    pods: usize,
+    problem_lines: String,
 }
 
 impl Report {
-    /// Adds the list of a sidecar, with `pod` before each line.
-    fn add(&mut self, pod: &str, response: &ClientResponse) {
+    /// Adds the problems that a sidecar has listed, with `label` before each. Those that are only
+    /// pending go to stderr, and do not fail the check.
+    fn add_response(&mut self, label: &str, response: &ClientResponse) {
         match response.status {
             200 => {}
-            404 => return self.add_unknown(pod, "a sidecar before version 0.3 keeps no list"),
-            _ => return self.add_unknown(pod, &response.reason()),
+            404 => return self.add_unknown(label, "a sidecar before version 0.3 keeps no list"),
+            _ => return self.add_unknown(label, &response.reason()),
         }
 
         for line in String::from_utf8_lossy(&response.body).lines() {
             match line.strip_prefix(PENDING_MARK) {
-                Some(pending) => note(&format!("for now: {pod}{pending}")),
-                None => self.problems += &format!("{pod}{line}\n"),
+                Some(pending) => note(&format!("for now: {label}{pending}")),
+                None => self.problem_lines += &format!("{label}{line}\n"),
             }
         }
     }
 
-    /// A pod that cannot tell is not known to be well.
-    fn add_unknown(&mut self, pod: &str, reason: &str) {
-        self.problems += &format!("{pod}unknown: {reason}\n");
+    /// A pod that does not list its problems fails the check, since it may have some.
+    fn add_unknown(&mut self, label: &str, reason: &str) {
+        self.problem_lines += &format!("{label}unknown: {reason}\n");
     }
 }

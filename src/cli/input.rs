@@ -1,8 +1,11 @@
-//! Standard input. Under `kubectl exec` a command shares the sidecar's memory limit, so it holds no more
-//! of its input than the sidecar could accept.
+//! Reading standard input.
+//!
+//! Under `kubectl exec` a command shares the sidecar's memory limit, so it holds no more of its
+//! input than the sidecar could accept.
 
-use super::arguments::{CommandError, CommandResult, failed, note, usage};
 use super::client::ApiClient;
+use super::error::{CommandError, CommandResult, failed, usage};
+use super::output::note;
 use crate::sys::threads::supervise;
 use std::io::{self, IsTerminal, Read};
 use std::time::Duration;
@@ -10,8 +13,9 @@ use std::time::Duration;
 /// Up to this much is read without asking the sidecar for its limit.
 pub const SHORT_INPUT_BYTES: usize = 256 * 1024;
 
-/// The most that is held of input that has to be checked as a whole. More might not fit beside the sidecar.
-pub const MAX_HELD_BYTES: usize = 8 << 20;
+/// The limit for input that has to be held in memory to be checked as a whole.
+pub const MAX_HELD_MIB: usize = 8;
+pub const MAX_HELD_BYTES: usize = MAX_HELD_MIB * 1024 * 1024;
 
 /// How long a failed command keeps discarding its input.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,37 +28,54 @@ pub fn read_value(client: &ApiClient<'_>) -> CommandResult<Vec<u8>> {
         return Ok(value);
     }
 
-    let max_bytes = client.max_value_bytes().map_err(fail_after_input)?;
+    let max_bytes = client.max_value_bytes().map_err(report_and_discard_input)?;
     read_up_to(&mut value, max_bytes + 1)?;
     if value.len() > max_bytes {
-        let reason = format!("the value is longer than {max_bytes} bytes (MAX_VALUE_BYTES)");
-        return Err(fail_after_input(failed(format!("{reason}: the sidecar refuses that (413)"))));
+        return Err(report_and_discard_input(failed(format!(
+            "the value is longer than {max_bytes} bytes (MAX_VALUE_BYTES): the sidecar refuses \
+             that (413)"
+        ))));
     }
     Ok(value)
 }
 
+/// Appends to `value` until it has `length` bytes, or the input ends.
 fn read_up_to(value: &mut Vec<u8>, length: usize) -> CommandResult {
     let missing = length.saturating_sub(value.len());
-    let read = io::stdin().take(missing as u64).read_to_end(value);
-    read.map(drop)
-        .map_err(|why| failed(format!("cannot read the value from standard input: {why}")))
+    match io::stdin().take(missing as u64).read_to_end(value) {
+        Ok(_) => Ok(()),
+        Err(error) => Err(failed(format!("cannot read the value from standard input: {error}"))),
+    }
 }
 
 pub fn unreadable(error: io::Error) -> CommandError {
     usage(format!("cannot read standard input: {error}"))
 }
 
-/// Prints an error at once, and returns it after the rest of the input: `kubectl exec -i` hangs if the
-/// command exits before it has read all of it.
-pub fn fail_after_input(CommandError { code, message }: CommandError) -> CommandError {
-    message.inspect(|message| note(message));
-
-    let give_up = move || {
-        std::thread::sleep(DISCARD_TIMEOUT);
-        std::process::exit(code.into());
-    };
-    if !io::stdin().is_terminal() && supervise("timeout", give_up).is_ok() {
-        while let Ok(1..) = io::stdin().read(&mut [0; 8192]) {}
+/// Prints the error's message, reads the input to its end, and returns the error without the
+/// message. `kubectl exec -i` hangs if a command exits before it has read all of its input.
+pub fn report_and_discard_input(error: CommandError) -> CommandError {
+    if let Some(message) = &error.message {
+        note(message);
     }
-    CommandError::silent(code)
+
+    if !io::stdin().is_terminal() {
+        discard_input(error.cause.exit_code());
+    }
+    CommandError::silent(error.cause)
+}
+
+/// If the input does not end in time, the process exits with `exit_code`.
+fn discard_input(exit_code: u8) {
+    let exit_after_timeout = move || {
+        std::thread::sleep(DISCARD_TIMEOUT);
+        std::process::exit(exit_code.into());
+    };
+    if supervise("timeout", exit_after_timeout).is_err() {
+        // Without a timeout, endless input would keep the command from ever ending.
+        return;
+    }
+
+    let mut buffer = [0; 8192];
+    while io::stdin().read(&mut buffer).is_ok_and(|bytes| bytes > 0) {}
 }

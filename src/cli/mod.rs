@@ -1,22 +1,33 @@
-//! The command line: runs the sidecar, or talks to one.
+//! The command line: runs the sidecar, or talks to one that is running.
 
+// Reading the command line.
+mod options;
+mod command_line;
 mod arguments;
+mod help;
+
+// Input, output and errors.
+mod error;
+mod output;
+mod terminal;
+mod input;
+
+// Talking to a sidecar.
 #[warn(missing_docs)]
 pub mod client;
 mod ndjson;
-mod input;
-mod terminal;
+
+// The commands.
 mod commands;
 mod import;
 mod check;
 #[cfg(feature = "processes")]
 mod demo;
 
-use self::arguments::{
-    COMMANDS, CommandError, CommandLine, CommandResult, FAILED, failed, note, usage,
-};
 use self::client::ApiClient;
-use self::commands::print;
+use self::command_line::CommandLine;
+use self::error::{Cause, CommandError, CommandResult, failed, usage};
+use self::output::{note, print};
 use crate::config::{self, Config};
 use crate::daemon::{self, Secrets};
 use crate::sys::logger;
@@ -24,82 +35,123 @@ use std::process::ExitCode;
 
 /// Runs the command given in the process's arguments.
 pub fn run() -> ExitCode {
-    match arguments::parse(lexopt::Parser::from_env()).and_then(|line| dispatch(&line)) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(CommandError { code, message }) => {
-            message.inspect(|message| note(message));
-            ExitCode::from(code)
-        }
+    let result = arguments::parse(lexopt::Parser::from_env()).and_then(|line| dispatch(&line));
+    let Err(error) = result else { return ExitCode::SUCCESS };
+
+    if let Some(message) = &error.message {
+        note(message);
     }
+    ExitCode::from(error.cause.exit_code())
 }
 
 fn dispatch(line: &CommandLine) -> CommandResult {
-    let words: Vec<&str> = line.words.iter().skip(1).map(String::as_str).collect();
-    let config = || Config::new(|name| line.setting(name)).map_err(usage);
-    let client = || ApiClient::new(line);
-    let first = words.first().copied().unwrap_or_default();
     if let Some(warning) = line.option("ttl").and_then(|ttl| config::months_warning("--ttl", ttl)) {
         note(&warning);
     }
-    match (line.command(), &words[..], line.option("prefix")) {
-        ("help", ..) => print(arguments::help().as_bytes()),
-        ("version", [], _) => print(arguments::version().as_bytes()),
-        ("serve", [], _) => serve(line, config()?),
+
+    let arguments = line.arguments();
+    match (line.command(), arguments.as_slice()) {
+        ("help", _) => print(help::help().as_bytes()),
+        ("version", []) => print(help::version().as_bytes()),
+        ("serve", []) => serve(line),
         #[cfg(feature = "processes")]
-        ("demo", [], _) => {
-            logger::start(config()?.log_level).map_err(failed)?;
-            match demo::run(&line.settings) {
-                Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
-                result => result.map_err(failed),
-            }
-        }
-        ("sizing", [], _) => {
-            let sizing = daemon::sizing(&config()?);
-            config::warnings(&|name| line.setting(name)).iter().for_each(|text| note(text));
-            print(sizing.as_bytes())
-        }
-        ("keygen", [], _) => print(daemon::fresh_key().map_err(failed)?.as_bytes()),
-        ("health", [], _) => client()?.show(if line.has("ready") { "/readyz" } else { "/healthz" }),
-        ("stats", [], _) => client()?.show("/stats"),
-        ("check", [], _) => check::run(line),
-        ("peers", [], _) => client()?.show("/peers"),
-        ("get", [], Some(prefix)) => client()?.values(prefix),
-        ("get", keys @ [_, ..], None) => client()?.get(keys),
-        ("put", [key] | [key, "-"], _) => client()?.put_from_stdin(key),
-        ("put", [key, value], _) => client()?.put(key, value.as_bytes()),
-        ("del", [], Some(prefix)) => client()?.delete_prefix(prefix),
-        ("del", [], None) if line.has("all") => client()?.delete_prefix(""),
-        ("del", keys @ [_, ..], None) if !line.has("all") => client()?.delete(keys),
-        ("ls" | "list", [] | [_], _) if line.has("values") => client()?.values(first),
-        ("ls" | "list", [] | [_], _) => client()?.list(first),
-        ("watch", [], Some(prefix)) => client()?.watch_prefix(prefix),
-        ("watch", [key], None) => client()?.watch_key(key),
-        ("export", [] | [_], _) => client()?.export(first),
-        ("import", [], _) => import::run(&client()?),
-        (command, ..) => {
-            let names: Vec<&str> = COMMANDS.iter().filter_map(|it| it.split(' ').next()).collect();
-            Err(usage(if names.contains(&command) || matches!(command, "ls" | "version") {
-                format!("wrong number of arguments for {command}; see `gossip-sidecar --help`")
-            } else {
-                format!("unknown command {command:?}; the commands are {}", names.join(", "))
-            }))
-        }
+        ("demo", []) => run_demo(line),
+        ("sizing", []) => print_sizing(line),
+        ("keygen", []) => print(daemon::fresh_key().map_err(failed)?.as_bytes()),
+        _ => dispatch_to_sidecar(line, &arguments),
     }
 }
 
-fn serve(line: &CommandLine, config: Config) -> CommandResult {
+/// The commands that talk to a running sidecar.
+fn dispatch_to_sidecar(line: &CommandLine, arguments: &[&str]) -> CommandResult {
+    // Created on demand, so that wrong arguments are reported before a wrong address or token.
+    let client = || ApiClient::new(line);
+    let prefix_argument = arguments.first().copied().unwrap_or_default();
+
+    match (line.command(), arguments, line.option("prefix")) {
+        ("health", [], _) if line.has("ready") => commands::show(&client()?, "/readyz"),
+        ("health", [], _) => commands::show(&client()?, "/healthz"),
+        ("stats", [], _) => commands::show(&client()?, "/stats"),
+        ("peers", [], _) => commands::show(&client()?, "/peers"),
+        ("check", [], _) => check::run(line),
+
+        ("get", [], Some(prefix)) => commands::list_values(&client()?, prefix),
+        ("get", keys @ [_, ..], None) => commands::get(&client()?, keys),
+
+        ("put", [key] | [key, "-"], _) => commands::put_from_stdin(&client()?, key),
+        ("put", [key, value], _) => commands::put(&client()?, key, value.as_bytes()),
+
+        ("del", [], Some(prefix)) => commands::delete_prefix(&client()?, prefix),
+        ("del", [], None) if line.has("all") => commands::delete_prefix(&client()?, ""),
+        ("del", keys @ [_, ..], None) if !line.has("all") => commands::delete(&client()?, keys),
+
+        ("ls" | "list", [] | [_], _) if line.has("values") => {
+            commands::list_values(&client()?, prefix_argument)
+        }
+        ("ls" | "list", [] | [_], _) => commands::list_keys(&client()?, prefix_argument),
+
+        ("watch", [], Some(prefix)) => commands::watch_prefix(&client()?, prefix),
+        ("watch", [key], None) => commands::watch_key(&client()?, key),
+
+        ("export", [] | [_], _) => commands::export(&client()?, prefix_argument),
+        ("import", [], _) => import::run(&client()?),
+
+        (command, ..) => Err(no_matching_command(command)),
+    }
+}
+
+fn no_matching_command(command: &str) -> CommandError {
+    let listed = help::command_names();
+    let exists = listed.contains(&command) || matches!(command, "ls" | "version");
+
+    if exists {
+        usage(format!("wrong number of arguments for {command}; see `gossip-sidecar --help`"))
+    } else {
+        usage(format!("unknown command {command:?}; the commands are {}", listed.join(", ")))
+    }
+}
+
+fn serve(line: &CommandLine) -> CommandResult {
+    let config = read_config(line)?;
     logger::start(config.log_level).map_err(failed)?;
     for warning in config::warnings(&|name| line.setting(name)) {
         log::warn!("{warning}");
     }
-    let secrets = config.check().and_then(|()| Secrets::load(&config)).map_err(usage);
-    let result = secrets.and_then(|secrets| {
-        daemon::serve(config, secrets).map_err(|error| {
-            // Through the logger, so that a blocked stderr cannot prevent the exit.
-            logger::print(format!("gossip-sidecar: {error}"));
-            CommandError::silent(FAILED)
-        })
-    });
+
+    let result = run_daemon(config);
     log::logger().flush();
     result
+}
+
+fn run_daemon(config: Config) -> CommandResult {
+    config.check().map_err(usage)?;
+    let secrets = Secrets::load(&config).map_err(usage)?;
+
+    daemon::serve(config, secrets).map_err(|error| {
+        // Through the logger, so that a blocked stderr cannot prevent the exit.
+        logger::print(format!("gossip-sidecar: {error}"));
+        CommandError::silent(Cause::Failed)
+    })
+}
+
+#[cfg(feature = "processes")]
+fn run_demo(line: &CommandLine) -> CommandResult {
+    logger::start(read_config(line)?.log_level).map_err(failed)?;
+
+    match demo::run(&line.settings) {
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
+        result => result.map_err(failed),
+    }
+}
+
+fn print_sizing(line: &CommandLine) -> CommandResult {
+    let sizing = daemon::sizing(&read_config(line)?);
+    for warning in config::warnings(&|name| line.setting(name)) {
+        note(&warning);
+    }
+    print(sizing.as_bytes())
+}
+
+fn read_config(line: &CommandLine) -> CommandResult<Config> {
+    Config::new(|name| line.setting(name)).map_err(usage)
 }

@@ -84,14 +84,14 @@ planted "a blocking query returns at once" '^   FAILED: Wait:' src/http/reads.rs
 planted "a feed goes on behind what its client has" 'the feed of node [0-9]+ shows its map' src/api/feed.rs \
     '(Stage::Synced, position.count)' '(Stage::Synced, store.changes.count())'
 
-changed "an option is gone" settings 'no --changed' src/cli/arguments.rs \
-    'option("changed", ' 'option("changes", '
+changed "an option is gone" settings 'no --changed' src/cli/options.rs \
+    'switch("changed", ' 'switch("changes", '
 changed "the flag of a setting is gone" settings 'drain-timeout 1s .*exit code: 2 instead of 0' src/cli/arguments.rs \
     'flag(setting) == name' 'flag(setting) == name && name != "drain-timeout"'
 changed "a metric has another name" settings 'no gossip_sidecar_dns_failures_total' src/node/metrics/counters.rs \
     '"dns_failures_total"' '"look_up_failures_total"'
-changed "a command has another exit code" settings "exit code: 3 instead of 1" src/cli/arguments.rs \
-    'const FAILED: u8 = 1;' 'const FAILED: u8 = 3;'
+changed "a command has another exit code" settings "exit code: 3 instead of 1" src/cli/error.rs \
+    'Self::Failed => 1,' 'Self::Failed => 3,'
 changed "a new key gets another status" smoke 'a new key: 201' src/api/map.rs \
     'Put::Created(version) => (201, version)' 'Put::Created(version) => (200, version)'
 changed "nodes begin with a line that the released version refuses" 'one cluster' 'has refused nobody' src/peer/outbound.rs \

@@ -1,6 +1,6 @@
 //! How long the writes of other pods took to arrive here: a sentence and a bar chart in SVG.
 //!
-//! The histogram has a bucket for each bound in `DELAY_BOUNDS_MS`, and a last one for longer delays.
+//! The histogram has a bucket for each bound in `DELAY_BOUNDS_MS`, and one more for longer delays.
 
 use super::units::readable_duration;
 use crate::api::encoding::Sink;

@@ -1,44 +1,101 @@
-//! A snapshot file as the input of `import`.
+//! Importing a snapshot file, as a sidecar with `SNAPSHOT_FILE` writes it.
+//!
+//! The file is a sequence of records. A key may have several, of which the last counts.
 
-use crate::cli::arguments::{CommandResult, usage};
+use super::writer::{BatchWriter, Item};
+use crate::cli::error::{CommandError, CommandResult, usage};
 use crate::cli::input::MAX_HELD_BYTES;
 use crate::daemon::{Rejection, read_records};
+use std::collections::HashSet;
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Read};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// What the file says of a key, as of now.
-pub enum Saved<'a> {
-    Value(&'a [u8], Option<Duration>),
-    /// Deleted or expired. An earlier record may have given it a value.
+/// What a record says about its key, as of now.
+enum Saved<'a> {
+    Value {
+        value: &'a [u8],
+        ttl: Option<Duration>,
+    },
+    /// The key was deleted, or its value has expired.
     Gone,
 }
 
-/// Visits the records in the order in which they were saved. A file that can be held is verified first.
-pub fn visit_saved(
+pub fn import(input: &mut dyn Read, writer: &mut BatchWriter<'_>) -> CommandResult {
+    // The hashes of the keys are enough to recognise them, and take less memory.
+    let hasher = RandomState::new();
+    let mut imported = HashSet::new();
+    let mut record_number = 0;
+
+    visit_records(input, &mut |key, saved| {
+        record_number += 1;
+        let hash = hasher.hash_one(key);
+        let was_imported = imported.remove(&hash);
+        if was_imported {
+            writer.withdraw(key);
+        }
+
+        match saved {
+            Saved::Value { value, ttl } => {
+                imported.insert(hash);
+                writer.add(Item {
+                    line_number: record_number,
+                    key: key.into(),
+                    value: value.into(),
+                    ttl,
+                })
+            }
+            // Withdrawing is not enough: any of the key's earlier records may have been sent.
+            Saved::Gone if was_imported => writer.delete(key),
+            Saved::Gone => Ok(()),
+        }
+    })
+}
+
+/// Visits the records in the order in which they were saved.
+fn visit_records(
     input: &mut dyn Read,
     visit: &mut dyn FnMut(&str, Saved<'_>) -> CommandResult,
 ) -> CommandResult {
-    let invalid =
-        |why: Rejection| usage(format!("cannot use the snapshot on standard input: {why}"));
-    let mut start = Vec::new();
-    input
-        .take(MAX_HELD_BYTES as u64)
-        .read_to_end(&mut start)
-        .map_err(|error| invalid(error.into()))?;
-    if start.len() < MAX_HELD_BYTES {
-        read_records(&mut &start[..], &mut |_| Ok(())).map_err(invalid)?;
+    let mut beginning = Vec::new();
+    let read = input.take(MAX_HELD_BYTES as u64).read_to_end(&mut beginning);
+    read.map_err(|error| unusable(error.into()))?;
+
+    // A file that fits in memory is verified first, so that nothing is imported from a damaged one.
+    let is_whole_file = beginning.len() < MAX_HELD_BYTES;
+    if is_whole_file {
+        read_records(&mut beginning.as_slice(), &mut |_| Ok(())).map_err(unusable)?;
     }
 
-    let mut visited = Ok(());
-    let read = read_records(&mut start.chain(input), &mut |entry| {
-        let expiry = entry.expires_ms().map(|ms| UNIX_EPOCH + Duration::from_millis(ms));
-        let ttl = expiry.map(|expiry| expiry.duration_since(SystemTime::now()).unwrap_or_default());
-        let saved = match entry.value() {
-            Some(value) if ttl.is_none_or(|ttl| ttl.as_millis() > 0) => Saved::Value(value, ttl),
-            _ => Saved::Gone,
-        };
-        visited = visit(entry.key(), saved);
-        visited.as_ref().map(drop).map_err(|_| io::ErrorKind::Other.into())
+    // `read_records` can be stopped only by an I/O error, so the real error is kept here.
+    let mut visit_error = None;
+    let read = read_records(&mut beginning.chain(input), &mut |entry| {
+        let saved = Saved::as_of_now(entry.value(), entry.expires_ms());
+        visit(entry.key(), saved).map_err(|error| {
+            visit_error = Some(error);
+            io::ErrorKind::Other.into()
+        })
     });
-    visited.and(read.map_err(invalid))
+
+    match visit_error {
+        Some(error) => Err(error),
+        None => read.map_err(unusable),
+    }
+}
+
+impl<'a> Saved<'a> {
+    fn as_of_now(value: Option<&'a [u8]>, expires_ms: Option<u64>) -> Self {
+        let Some(value) = value else { return Self::Gone };
+        let Some(expires_ms) = expires_ms else { return Self::Value { value, ttl: None } };
+
+        let expires_at = UNIX_EPOCH + Duration::from_millis(expires_ms);
+        match expires_at.duration_since(SystemTime::now()) {
+            Ok(ttl) if ttl.as_millis() > 0 => Self::Value { value, ttl: Some(ttl) },
+            _ => Self::Gone,
+        }
+    }
+}
+
+fn unusable(why: Rejection) -> CommandError {
+    usage(format!("cannot use the snapshot on standard input: {why}"))
 }

@@ -1,0 +1,170 @@
+//! The client that a command uses: it knows the sidecar's address, the token, and the options that
+//! apply to every write.
+
+use super::http::{Header, Request, SHORT_TIMEOUT};
+use super::response::ClientResponse;
+use super::server_address::ServerAddress;
+use super::target::with_parameter;
+use crate::api::response::FORM;
+use crate::cli::command_line::CommandLine;
+use crate::cli::error::{CommandResult, failed, usage};
+use crate::config::MAX_VALUE_BYTES;
+use crate::daemon;
+use socket2::Socket;
+use std::cell::Cell;
+use std::io;
+use std::time::{Duration, Instant};
+
+/// The timeout for all but probes: a sidecar may wait 5 s for memory, then 2 s for replicas.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A connection that has been idle for longer is not reused, since the server may have closed it.
+const MAX_IDLE: Duration = Duration::from_secs(1);
+
+/// Sends the requests of one command, over one connection where possible.
+pub struct ApiClient<'a> {
+    pub line: &'a CommandLine,
+    /// When the command began; `--wait` counts from here.
+    pub started_at: Instant,
+    server: ServerAddress,
+    /// The value of the `Authorization` header.
+    authorization: Option<String>,
+    idle: Cell<Option<IdleConnection>>,
+}
+
+struct IdleConnection {
+    socket: Socket,
+    since: Instant,
+}
+
+impl<'a> ApiClient<'a> {
+    pub fn new(line: &'a CommandLine) -> CommandResult<Self> {
+        let authorization = authorization(line)?;
+        let started_at = Instant::now();
+        let server = ServerAddress::of(line)?;
+        Ok(Self { line, started_at, server, authorization, idle: Cell::new(None) })
+    }
+
+    /// A GET. The response may have any status.
+    pub fn get(&self, target: &str) -> CommandResult<ClientResponse> {
+        self.get_with_headers(target, &[])
+    }
+
+    pub fn get_with_headers(
+        &self,
+        target: &str,
+        headers: &[Header<'_>],
+    ) -> CommandResult<ClientResponse> {
+        self.send(Request { method: "GET", target, headers, body: &[] })
+    }
+
+    pub fn put(
+        &self,
+        target: String,
+        ttl: Option<&str>,
+        value: &[u8],
+    ) -> CommandResult<ClientResponse> {
+        self.write("PUT", target, ttl, value)
+    }
+
+    /// Writes several keys: `KEY=VALUE&KEY=VALUE`, percent-encoded.
+    pub fn post_form(&self, ttl: Option<&str>, form: &str) -> CommandResult<ClientResponse> {
+        self.write("POST", "/map".to_owned(), ttl, form.as_bytes())
+    }
+
+    pub fn delete(&self, target: String) -> CommandResult<ClientResponse> {
+        self.write("DELETE", target, None, &[])
+    }
+
+    /// Asks the sidecar for its `MAX_VALUE_BYTES`. A sidecar before version 0.3 does not report it,
+    /// and is assumed to have the highest limit possible.
+    pub fn max_value_bytes(&self) -> CommandResult<usize> {
+        let stats = self.get("/stats")?.require_success()?;
+        let reported = stats.stat("maxValueBytes").and_then(|bytes| bytes.parse().ok());
+        Ok(reported.unwrap_or(MAX_VALUE_BYTES).min(MAX_VALUE_BYTES))
+    }
+
+    /// Sends a write with the command's `--replicas`, `--wait` and `--if-match`.
+    fn write(
+        &self,
+        method: &str,
+        mut target: String,
+        ttl: Option<&str>,
+        body: &[u8],
+    ) -> CommandResult<ClientResponse> {
+        let replicas = self.line.option("replicas");
+        let wait = self.line.option("wait");
+        for (name, value) in [("ttl", ttl), ("replicas", replicas), ("wait", wait)] {
+            if let Some(value) = value {
+                target = with_parameter(&target, name, value);
+            }
+        }
+
+        let mut headers = Vec::new();
+        let if_match = self.line.option("if-match").map(to_etag);
+        if let Some(etag) = &if_match {
+            headers.push(("If-Match", etag.as_str()));
+        }
+        if method == "POST" {
+            headers.push(("Content-Type", FORM));
+        }
+
+        self.send(Request { method, target: &target, headers: &headers, body })
+    }
+
+    /// Sends a request with `Host` and `Authorization` added.
+    fn send(&self, request: Request<'_>) -> CommandResult<ClientResponse> {
+        let host = self.server.host();
+        let mut headers = vec![("Host", host.as_str())];
+        headers.extend(request.headers);
+        if let Some(authorization) = &self.authorization {
+            headers.push(("Authorization", authorization));
+        }
+        let request = Request { headers: &headers, ..request };
+
+        let no_response =
+            |why| failed(format!("no response from the sidecar at {}: {why}", self.server));
+        let timeout = if is_probe(self.line) { SHORT_TIMEOUT } else { TIMEOUT };
+        let socket = self.reuse_or_connect().map_err(no_response)?;
+        let response = request.send(&socket, timeout).map_err(no_response)?;
+
+        if !response.closes {
+            self.idle.set(Some(IdleConnection { socket, since: Instant::now() }));
+        }
+        Ok(response)
+    }
+
+    fn reuse_or_connect(&self) -> io::Result<Socket> {
+        match self.idle.take() {
+            Some(idle) if idle.since.elapsed() < MAX_IDLE => Ok(idle.socket),
+            _ if is_probe(self.line) => self.server.connect_for_probe(),
+            _ => self.server.connect(),
+        }
+    }
+}
+
+/// Whether the command only asks how the sidecar is doing.
+fn is_probe(line: &CommandLine) -> bool {
+    matches!(line.command(), "health" | "check")
+}
+
+fn authorization(line: &CommandLine) -> CommandResult<Option<String>> {
+    // Where no token is needed the file is not read, so that a broken one cannot fail a probe.
+    let needs_token = match line.command() {
+        "health" => false,
+        "check" => line.has("server"),
+        _ => true,
+    };
+    let file = line.setting("API_TOKEN_FILE").unwrap_or_default();
+    if !needs_token || file.is_empty() {
+        return Ok(None);
+    }
+
+    let token = daemon::client_token(file.as_ref()).map_err(usage)?;
+    Ok(Some(format!("Bearer {token}")))
+}
+
+/// The user may give a version with or without quotes, or `*`.
+fn to_etag(version: &str) -> String {
+    if version == "*" { version.to_owned() } else { format!("\"{}\"", version.trim_matches('"')) }
+}

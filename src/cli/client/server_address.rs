@@ -1,0 +1,114 @@
+//! Where the sidecar listens, according to `--server` or the settings, and connecting to it.
+
+use super::http::SHORT_TIMEOUT;
+use crate::cli::command_line::CommandLine;
+use crate::cli::error::{CommandError, CommandResult, failed, usage};
+use crate::config::Config;
+use crate::sys::health_socket;
+use socket2::{SockAddr, Socket};
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+
+const TCP_SETTINGS: &[&str] = &["CLIENT_PORT", "CLIENT_BIND"];
+
+pub enum ServerAddress {
+    Tcp(SocketAddr),
+    /// The path of a Unix socket.
+    Unix(String),
+}
+
+impl ServerAddress {
+    /// `--server` comes first, then a flag for the TCP address, then `CLIENT_SOCKET`, and last the
+    /// TCP address from the environment.
+    pub fn of(line: &CommandLine) -> CommandResult<Self> {
+        if let Some(server) = line.option("server") {
+            return Self::resolve(server);
+        }
+
+        let has_tcp_flag =
+            line.settings.iter().any(|(name, value)| TCP_SETTINGS.contains(name) && value != "off");
+        let socket_path = line.setting("CLIENT_SOCKET").unwrap_or_default();
+        if !has_tcp_flag && !socket_path.is_empty() {
+            return Ok(Self::Unix(socket_path));
+        }
+
+        let config = Config::new(|name| line.setting_among(TCP_SETTINGS, name)).map_err(usage)?;
+        Ok(Self::Tcp(health_socket::reachable(config.client[0])))
+    }
+
+    /// Resolves the value of `--server`.
+    fn resolve(server: &str) -> CommandResult<Self> {
+        if let Some(path) = server.strip_prefix("unix:") {
+            return Ok(Self::Unix(path.to_owned()));
+        }
+        if server.starts_with('/') {
+            return Ok(Self::Unix(server.to_owned()));
+        }
+
+        let authority = server.strip_prefix("http://").unwrap_or(server).trim_end_matches('/');
+        let addresses = authority.to_socket_addrs().map_err(|error| match error.kind() {
+            ErrorKind::InvalidInput => invalid_server(server),
+            _ => failed(format!("--server {server:?}: {error}")),
+        })?;
+
+        match addresses.as_slice() {
+            [] => Err(invalid_server(server)),
+            [only] => Ok(Self::Tcp(*only)),
+            // A name may resolve to both IP families, while the sidecar listens on only one.
+            all @ [first, ..] => {
+                let listening = all.iter().find(|address| Self::Tcp(**address).connect().is_ok());
+                Ok(Self::Tcp(*listening.unwrap_or(first)))
+            }
+        }
+    }
+
+    pub fn connect(&self) -> io::Result<Socket> {
+        match self {
+            Self::Tcp(address) => {
+                let stream = TcpStream::connect_timeout(address, SHORT_TIMEOUT)?;
+                stream.set_nodelay(true)?;
+                Ok(stream.into())
+            }
+            Self::Unix(path) => Ok(OwnedFd::from(UnixStream::connect(path)?).into()),
+        }
+    }
+
+    /// Tries the sidecar's separate socket for probes first, so that a probe does not queue behind
+    /// the application's connections. That socket is reachable only within the pod.
+    pub fn connect_for_probe(&self) -> io::Result<Socket> {
+        self.connect_to_health_socket().or_else(|_| self.connect())
+    }
+
+    fn connect_to_health_socket(&self) -> io::Result<Socket> {
+        let address = match self {
+            Self::Tcp(address) => SockAddr::from(*address),
+            Self::Unix(path) => SockAddr::unix(path)?,
+        };
+        health_socket::connect(&address)
+    }
+
+    /// The value of the `Host` header.
+    pub fn host(&self) -> String {
+        match self {
+            Self::Tcp(address) => address.to_string(),
+            Self::Unix(_) => "localhost".to_owned(),
+        }
+    }
+}
+
+impl fmt::Display for ServerAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Tcp(address) => address.fmt(f),
+            Self::Unix(path) => path.fmt(f),
+        }
+    }
+}
+
+fn invalid_server(server: &str) -> CommandError {
+    let expected = "expected HOST:PORT, such as 127.0.0.1:80, or unix:PATH";
+    usage(format!("--server {server:?} is invalid: {expected}"))
+}

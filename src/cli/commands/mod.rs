@@ -1,0 +1,17 @@
+//! The commands that read, write and watch the map of a running sidecar.
+
+mod read;
+mod write;
+mod list;
+mod watch;
+
+// What several of them share.
+mod long_poll;
+mod report;
+#[cfg(feature = "processes")]
+mod exec;
+
+pub use self::list::{export, list_keys, list_values};
+pub use self::read::{get, show};
+pub use self::watch::{watch_key, watch_prefix};
+pub use self::write::{delete, delete_prefix, put, put_from_stdin};

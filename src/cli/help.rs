@@ -1,0 +1,153 @@
+//! The texts of `--help` and `--version`.
+
+use super::options::{CLIENT_COMMANDS, OPTIONS};
+use crate::api::encoding::Sink;
+use crate::config::{COMMIT, SETTINGS, VERSION, WIRE_VERSIONS};
+
+pub fn help() -> String {
+    let commands = describe_commands();
+    let options = describe_options();
+    let settings = describe_settings();
+
+    format!(
+        "gossip-sidecar replicates one in-memory key-value map to every pod.
+
+Usage: gossip-sidecar [COMMAND] [--SETTING VALUE]…
+       gossip-sidecar help | version
+
+Commands:
+{commands}
+Options of commands:
+{options}
+All commands but serve, demo, sizing and keygen talk to the sidecar at CLIENT_BIND:CLIENT_PORT,
+or at --server HOST:PORT. Exit codes: 0, success; 1, nothing found, request
+refused, sidecar unreachable, or output not written; 2, invalid command line
+or setting, or no value on standard input.
+
+With CLIENT_SOCKET or --server unix:PATH they use that socket instead. get KEY --wait needs no
+DURATION. After -- nothing is an option: gossip-sidecar put -- \"$KEY\" \"$VALUE\".
+
+Settings, from the environment or as a flag (CLIENT_PORT=8080 or --client-port 8080):
+{settings}"
+    )
+}
+
+/// Scripts parse the start and the end of this line.
+pub fn version() -> String {
+    let (first, last) = WIRE_VERSIONS.into_inner();
+    let arch = std::env::consts::ARCH;
+    format!(
+        "gossip-sidecar {VERSION} (commit {COMMIT}, wire protocol {first} and {last}, {arch})\n"
+    )
+}
+
+/// The commands that the help lists.
+pub fn command_names() -> Vec<&'static str> {
+    COMMANDS.iter().filter_map(|command| command.synopsis.split(' ').next()).collect()
+}
+
+fn describe_commands() -> String {
+    let mut text = String::new();
+    for Command { synopsis, summary, example } in COMMANDS {
+        writeln!(text, "  {synopsis:<18} {summary}");
+        writeln!(text, "  {:<18}   gossip-sidecar {example}", "");
+    }
+    text
+}
+
+fn describe_options() -> String {
+    let mut text = String::new();
+    for option in OPTIONS {
+        let synopsis = format!("--{} {}", option.name, option.placeholder.unwrap_or_default());
+        write!(text, "  {synopsis:<21} {}", option.help);
+
+        // The client commands are too many for a line. The paragraph below the options names them.
+        if option.commands != CLIENT_COMMANDS {
+            write!(text, " ({})", option.commands.join(", "));
+        }
+        text.push('\n');
+    }
+    text
+}
+
+fn describe_settings() -> String {
+    let mut text = String::new();
+    for setting in &SETTINGS {
+        let default = if setting.default.is_empty() { "none" } else { setting.default };
+        writeln!(text, "  {:<17} {} [{default}]", setting.name, setting.help);
+    }
+    text
+}
+
+struct Command {
+    /// The name of the command, followed by its arguments.
+    synopsis: &'static str,
+    summary: &'static str,
+    /// The arguments of an example call.
+    example: &'static str,
+}
+
+const COMMANDS: &[Command] = &[
+    Command {
+        synopsis: "serve",
+        summary: "run the sidecar (the default)",
+        example: "--client-port 8080",
+    },
+    #[cfg(feature = "processes")]
+    Command { synopsis: "demo", summary: "run three sidecars on this machine", example: "demo" },
+    Command {
+        synopsis: "get KEY…",
+        summary: "print the value of a key, or KEY=VALUE for each of several or with --keys",
+        example: "get flags/new-shop",
+    },
+    Command {
+        synopsis: "put KEY [VALUE|-]",
+        summary: "write a value; - or none reads it from standard input, which may be empty only \
+                  with --empty",
+        example: "put alive/pod-7 yes --ttl 30s",
+    },
+    Command { synopsis: "del KEY…", summary: "delete keys", example: "del a b" },
+    Command {
+        synopsis: "list [PREFIX]",
+        summary: "list keys, percent-encoded, or with --values KEY=VALUE; ls is short for it",
+        example: "list flags/ --values",
+    },
+    Command {
+        synopsis: "watch KEY",
+        summary: "print KEY=VALUE now and after each change, KEY alone once it is gone; or of all \
+                  keys with --prefix",
+        example: "watch --prefix flags/",
+    },
+    Command {
+        synopsis: "export [PREFIX]",
+        summary: "print keys and values, a JSON object a line",
+        example: "export flags/ >flags.ndjson",
+    },
+    Command {
+        synopsis: "import",
+        summary: "write what export printed, or the contents of a snapshot file, or other JSON",
+        example: "import <flags.ndjson",
+    },
+    Command { synopsis: "stats", summary: "print counters and gauges", example: "stats" },
+    Command { synopsis: "peers", summary: "list the other sidecars", example: "peers" },
+    Command {
+        synopsis: "check",
+        summary: "print what is wrong with the sidecar, and fail if anything is",
+        example: "check --service my-shop-gossip",
+    },
+    Command {
+        synopsis: "health [--ready]",
+        summary: "check that the sidecar is alive (or ready)",
+        example: "health --ready",
+    },
+    Command {
+        synopsis: "sizing",
+        summary: "print the memory limit for a container with these settings",
+        example: "sizing --max-store-bytes 4MiB",
+    },
+    Command {
+        synopsis: "keygen",
+        summary: "print a new gossip key, a line for GOSSIP_KEY_FILE",
+        example: "keygen > gossip.keys",
+    },
+];

@@ -1,0 +1,176 @@
+//! Splits the input of `import` into pieces of valid JSON, holding as little of it as possible.
+//!
+//! A line that is complete JSON is a piece by itself, so NDJSON of any length can be streamed. A
+//! line that leaves a value open, as in an indented file, forms one piece with all that follows.
+
+use super::mistakes::invalid_line;
+use super::piece::{Piece, is_unfinished_record};
+use crate::cli::client::ApiClient;
+use crate::cli::error::CommandResult;
+use crate::cli::input::{MAX_HELD_BYTES, SHORT_INPUT_BYTES, unreadable};
+use crate::config::MAX_KEY_BYTES;
+use crate::sys::text::TextLines;
+
+/// The longest escape in JSON, `\u0000`, which stands for one byte.
+const MAX_ESCAPE_BYTES: usize = 6;
+
+pub struct Splitter<'a> {
+    lines: TextLines<'a>,
+    /// Asked for the sidecar's limit on values when a line is long.
+    client: &'a ApiClient<'a>,
+    /// The number of the line that was read last.
+    line_number: usize,
+    /// How often [`Splitter::next`] has been called.
+    calls: usize,
+}
+
+pub enum Next {
+    Piece(Piece),
+    /// A line was skipped, because its value is longer than the sidecar allows.
+    TooLong {
+        line_number: usize,
+        max_value_bytes: usize,
+    },
+    End,
+}
+
+/// The result of reading a line to its end.
+enum LineEnd {
+    Reached,
+    /// Reading stopped early, in a record whose value is longer than the sidecar allows.
+    ValueTooLong {
+        max_value_bytes: usize,
+    },
+}
+
+impl<'a> Splitter<'a> {
+    pub fn new(lines: TextLines<'a>, client: &'a ApiClient<'a>) -> Self {
+        Self { lines, client, line_number: 0, calls: 0 }
+    }
+
+    /// Whether [`Splitter::next`] may have to wait for more input.
+    pub fn may_block(&self) -> bool {
+        self.lines.may_block()
+    }
+
+    /// Reads the next piece, skipping blank lines.
+    pub fn next(&mut self) -> CommandResult<Next> {
+        self.calls += 1;
+        while let Some(mut line) = self.begin_line()? {
+            let line_number = self.line_number;
+            if let LineEnd::ValueTooLong { max_value_bytes } = self.finish_line(&mut line)? {
+                self.lines.skip_rest(line).map_err(unreadable)?;
+                return Ok(Next::TooLong { line_number, max_value_bytes });
+            }
+
+            let text = into_text(line, line_number)?;
+            if text.trim().is_empty() {
+                continue;
+            }
+
+            let mut piece = Piece { text, first_line_number: line_number };
+            if piece.ends_within_value() {
+                self.append_remaining_lines(&mut piece)?;
+            }
+            piece.check_syntax()?;
+            return Ok(Next::Piece(piece));
+        }
+        Ok(Next::End)
+    }
+
+    /// Whether the whole input is a single document, in the `piece` that was just returned. This
+    /// reads ahead and discards what it finds, so the import has to end if the answer is no.
+    pub fn confirm_only_document(&mut self, piece: &Piece) -> CommandResult<bool> {
+        let is_first_piece = self.calls == 1;
+        if !is_first_piece || piece.documents().count() != 1 {
+            return Ok(false);
+        }
+        Ok(matches!(self.next()?, Next::End))
+    }
+
+    /// Reads the next line, or the beginning of it if it is long.
+    fn begin_line(&mut self) -> CommandResult<Option<Vec<u8>>> {
+        self.line_number += 1;
+        self.lines.next(SHORT_INPUT_BYTES).map_err(unreadable)
+    }
+
+    /// Reads more of the current line. Returns whether there was more.
+    fn extend_line(&mut self, line: &mut Vec<u8>) -> CommandResult<bool> {
+        self.lines.extend(line, SHORT_INPUT_BYTES).map_err(unreadable)
+    }
+
+    /// Reads the rest of a line. If the line outgrows any record that the sidecar would accept,
+    /// it is either one record that is too long, or an array or object with many keys.
+    fn finish_line(&mut self, line: &mut Vec<u8>) -> CommandResult<LineEnd> {
+        if !self.extend_line(line)? {
+            return Ok(LineEnd::Reached);
+        }
+
+        let max_value_bytes = self.client.max_value_bytes()?;
+        while may_be_acceptable_record(line, max_value_bytes) {
+            if !self.extend_line(line)? {
+                return Ok(LineEnd::Reached);
+            }
+        }
+
+        if is_unfinished_record(&String::from_utf8_lossy(line)) {
+            return Ok(LineEnd::ValueTooLong { max_value_bytes });
+        }
+        self.finish_line_of_many_keys(line, max_value_bytes)?;
+        Ok(LineEnd::Reached)
+    }
+
+    fn finish_line_of_many_keys(
+        &mut self,
+        line: &mut Vec<u8>,
+        max_value_bytes: usize,
+    ) -> CommandResult {
+        let is_array_or_object = matches!(line.trim_ascii_start(), [b'{' | b'[', ..]);
+        let may_be_held = |line: &[u8]| {
+            line.len() <= MAX_HELD_BYTES || may_be_acceptable_record(line, max_value_bytes)
+        };
+        while is_array_or_object && may_be_held(line) {
+            if !self.extend_line(line)? {
+                return Ok(());
+            }
+        }
+
+        // The beginning of the line is enough to explain what is wrong.
+        let text = String::from_utf8_lossy(&line[..SHORT_INPUT_BYTES]).into_owned();
+        Err(Piece { text, first_line_number: self.line_number }.too_long())
+    }
+
+    fn append_remaining_lines(&mut self, piece: &mut Piece) -> CommandResult {
+        while let Some(mut line) = self.begin_line()? {
+            loop {
+                if piece.text.len() + line.len() > MAX_HELD_BYTES {
+                    return Err(piece.too_long());
+                }
+                if !self.extend_line(&mut line)? {
+                    break;
+                }
+            }
+            piece.text += &into_text(line, self.line_number)?;
+        }
+        Ok(())
+    }
+}
+
+/// Whether a line is still short enough to be one record with the longest key and value.
+fn may_be_acceptable_record(line: &[u8], max_value_bytes: usize) -> bool {
+    // The line decodes to the fewest bytes if each backslash begins an escape of the longest kind.
+    let backslashes = line.iter().filter(|byte| **byte == b'\\').count();
+    let escape_overhead = backslashes * (MAX_ESCAPE_BYTES - 1);
+    let min_decoded_bytes =
+        line.len().saturating_sub(escape_overhead).max(line.len() / MAX_ESCAPE_BYTES);
+
+    let max_base64_bytes = max_value_bytes.div_ceil(3) * 4;
+    // The length of a second key is ample for the other members.
+    let max_other_bytes = 2 * MAX_KEY_BYTES;
+    min_decoded_bytes <= max_base64_bytes + max_other_bytes
+}
+
+fn into_text(line: Vec<u8>, line_number: usize) -> CommandResult<String> {
+    String::from_utf8(line)
+        .map_err(|_| invalid_line(line_number, &"is not UTF-8: convert it with iconv"))
+}

@@ -1,0 +1,206 @@
+//! Writes the keys of an import to the sidecar in batches, and counts what becomes of them.
+
+use super::notes::{Notes, show_progress};
+use crate::api::encoding::percent_encode;
+use crate::api::pairs::MAX_FORM_KEYS;
+use crate::cli::client::{ApiClient, ClientResponse, map_target};
+use crate::cli::error::CommandResult;
+use crate::cli::output::format_key_count;
+use std::time::Duration;
+
+/// The most bytes of keys and values in a batch. Even percent-encoded, that is a request that a
+/// sidecar with default settings accepts.
+pub const BATCH_BYTES: usize = 256 * 1024;
+
+/// A batch that does not fit is retried in this many parts, so two splits reach single keys.
+const RETRY_PARTS: usize = 32;
+
+/// A key to write.
+pub struct Item {
+    /// Its line in the input, for messages. In a snapshot, the number of its record.
+    pub line_number: usize,
+    pub key: String,
+    pub value: Vec<u8>,
+    pub ttl: Option<Duration>,
+}
+
+/// What has become of the keys so far.
+#[derive(Clone, Copy, Default)]
+pub struct Tally {
+    pub written: usize,
+    /// Exported defaults that were skipped, because the sidecar has the same default.
+    pub same_defaults: usize,
+    /// Keys that were too large, or for which the map had no room.
+    pub rejected: usize,
+}
+
+impl Tally {
+    pub fn is_empty(self) -> bool {
+        self.written + self.same_defaults + self.rejected == 0
+    }
+}
+
+pub struct BatchWriter<'a> {
+    /// The `--ttl`: no key lives longer.
+    pub max_ttl: Option<Duration>,
+    pub tally: Tally,
+    pub notes: Notes,
+    client: &'a ApiClient<'a>,
+    /// The items not yet sent. No key occurs twice, so they can be kept sorted by key.
+    batch: Vec<Item>,
+    batch_bytes: usize,
+}
+
+impl<'a> BatchWriter<'a> {
+    pub fn new(client: &'a ApiClient<'a>) -> Self {
+        Self {
+            max_ttl: None,
+            tally: Tally::default(),
+            notes: Notes::default(),
+            client,
+            batch: Vec::new(),
+            batch_bytes: 0,
+        }
+    }
+
+    /// Adds an item to the batch. The batch is sent first if it is full, or has the key already.
+    pub fn add(&mut self, mut item: Item) -> CommandResult {
+        item.ttl = match (item.ttl, self.max_ttl) {
+            (Some(own), Some(max)) => Some(own.min(max)),
+            (own, max) => own.or(max),
+        };
+
+        // A value above the limit thus gets a batch of its own, which is sent without encoding.
+        let bytes = item.key.len() + item.value.len();
+        let is_full = self.batch_bytes + bytes > BATCH_BYTES || self.batch.len() == MAX_FORM_KEYS;
+        match self.search(&item.key) {
+            Err(index) if !is_full => self.batch.insert(index, item),
+            _ => {
+                self.flush()?;
+                self.batch.push(item);
+            }
+        }
+        self.batch_bytes += bytes;
+        Ok(())
+    }
+
+    /// Adds an item that was a default (from `DEFAULTS_DIR`) where it was exported, unless the
+    /// sidecar has the same default.
+    pub fn add_default(&mut self, item: Item) -> CommandResult {
+        // An earlier item for the key overrides the default, so the sidecar must have it first.
+        if self.search(&item.key).is_ok() {
+            self.flush()?;
+        }
+
+        let current = self.client.get(&map_target([item.key.as_str()]))?;
+        if current.is_default && current.value_of(&item.key) == item.value {
+            self.tally.same_defaults += 1;
+            return Ok(());
+        }
+        self.add(item)
+    }
+
+    /// Drops the item that was added for this key. If it is sent already, it no longer counts.
+    pub fn withdraw(&mut self, key: &str) {
+        if let Ok(index) = self.search(key) {
+            self.batch.remove(index);
+        } else {
+            self.tally.written = self.tally.written.saturating_sub(1);
+        }
+    }
+
+    /// Deletes the key in the sidecar, if it is there.
+    pub fn delete(&self, key: &str) -> CommandResult {
+        let response = self.client.delete(map_target([key]))?;
+        if response.status != 404 {
+            response.require_success()?;
+        }
+        Ok(())
+    }
+
+    /// Counts a key that cannot be imported, and tells the user why.
+    pub fn reject(&mut self, line_number: usize, message: &str) {
+        self.tally.rejected += 1;
+        self.notes.note(line_number, message);
+    }
+
+    /// Sends the batch. A request has a single TTL, so each group of similar TTLs takes a request.
+    pub fn flush(&mut self) -> CommandResult {
+        let batch = std::mem::take(&mut self.batch);
+        self.batch_bytes = 0;
+
+        // `None` is less than any `Some`, so the items without a TTL form the last group.
+        let mut unsent: Vec<&Item> = batch.iter().collect();
+        while let Some(longest_ttl) = unsent.iter().map(|item| item.ttl).max() {
+            let shortest_ttl = longest_ttl.map(shortest_ttl_extensible_to);
+            let (group, others): (Vec<_>, Vec<_>) =
+                unsent.into_iter().partition(|item| item.ttl >= shortest_ttl);
+
+            let ttl = longest_ttl.map(|ttl| format!("{}ms", ttl.as_millis() as u64));
+            self.write_group(&group, ttl.as_deref())?;
+            unsent = others;
+        }
+
+        show_progress(&format!("imported {}…", format_key_count(self.tally.written)));
+        Ok(())
+    }
+
+    fn write_group(&mut self, items: &[&Item], ttl: Option<&str>) -> CommandResult {
+        let response = self.send(items, ttl)?;
+        match response.status {
+            // A key or a value is too long, or the map is full. Other items may still fit.
+            400 | 413 | 414 | 507 => return self.write_in_parts(items, ttl, &response),
+            // After a 504 the keys are written, but too few replicas have confirmed them.
+            201 | 204 | 504 => self.tally.written += items.len(),
+            _ => {}
+        }
+
+        response.require_success()?;
+        Ok(())
+    }
+
+    /// Narrows a refusal down to the items that cause it.
+    fn write_in_parts(
+        &mut self,
+        items: &[&Item],
+        ttl: Option<&str>,
+        refusal: &ClientResponse,
+    ) -> CommandResult {
+        if let [Item { line_number, key, .. }] = items {
+            self.reject(*line_number, &format!("{key:?} was not imported: {}", refusal.reason()));
+            return Ok(());
+        }
+
+        for part in items.chunks(items.len().div_ceil(RETRY_PARTS)) {
+            self.write_group(part, ttl)?;
+        }
+        Ok(())
+    }
+
+    fn send(&self, items: &[&Item], ttl: Option<&str>) -> CommandResult<ClientResponse> {
+        if let [item] = items {
+            return self.client.put(map_target([item.key.as_str()]), ttl, &item.value);
+        }
+
+        let mut form = String::new();
+        for item in items {
+            percent_encode(&mut form, &item.key);
+            form.push('=');
+            percent_encode(&mut form, &item.value);
+            form.push('&');
+        }
+        self.client.post_form(ttl, &form)
+    }
+
+    /// The index of the key in the batch, or else the index at which it belongs.
+    fn search(&self, key: &str) -> Result<usize, usize> {
+        self.batch.binary_search_by(|item| item.key.as_str().cmp(key))
+    }
+}
+
+/// To share a request with others, a key's TTL may be extended by at most 1 % and at most 1 s.
+fn shortest_ttl_extensible_to(ttl: Duration) -> Duration {
+    // `ttl` is 101 % of the shortest.
+    let one_percent_of_shortest = ttl / 101;
+    ttl - one_percent_of_shortest.min(Duration::from_secs(1))
+}

@@ -1,0 +1,86 @@
+//! The options of the commands, such as `--ttl`. Both the parser and `--help` read this table.
+
+/// In the order of `--help`.
+pub const OPTIONS: &[CommandOption] = &[
+    with_value("server", "HOST:PORT", CLIENT_COMMANDS, "the sidecar to talk to"),
+    switch("keys", &["get"], "print KEY=VALUE for a single key too"),
+    with_value("prefix", "PREFIX", &["get", "watch", "del"], "all keys that start with it"),
+    switch("all", &["del"], "delete every key"),
+    switch("encoded", &["get", "del"], "the keys are percent-encoded, as list prints them"),
+    switch("null", &["list", "ls"], "or -0: print keys unencoded and NUL-terminated, for xargs -0"),
+    switch("json", &["get", "list", "ls"], "JSON, with version, time and origin of each value"),
+    switch("values", &["list", "ls"], "print the values too"),
+    switch("changed", &["watch"], "leave out a write of the value that the key already had"),
+    with_value("until", "VALUE", &["watch"], "exit once the key has this value"),
+    with_value("ttl", "DURATION", &["put", "import"], "the value expires after that time"),
+    with_value("replicas", "N|all", WRITING_COMMANDS, "wait until so many other pods have it"),
+    with_value("wait", "DURATION", WAITING_COMMANDS, "how long to wait for them, or for a value"),
+    switch("expect-keys", &["import"], "fail if the input is empty"),
+    with_value(
+        "from",
+        "FORMAT",
+        &["import"],
+        "consul (kv export), etcd (get -w json), or one object",
+    ),
+    with_value(
+        "if-match",
+        "VERSION|*",
+        &["put", "del"],
+        "only if the key has this version, or any",
+    ),
+    switch("empty", &["put"], "confirm that an empty value from standard input is meant"),
+    #[cfg(feature = "processes")]
+    with_value(
+        "exec",
+        "COMMAND",
+        &["watch"],
+        "run it by sh for each change, with KEY and VALUE set",
+    ),
+    with_value(
+        "service",
+        "NAME[:PORT]",
+        &["check"],
+        "ask every pod behind it, at METRICS_BIND's port",
+    ),
+    switch("ready", &["health"], "check whether the sidecar is ready"),
+];
+
+/// The commands that talk to a sidecar.
+pub const CLIENT_COMMANDS: &[&str] = &[
+    "get", "put", "del", "list", "ls", "watch", "export", "import", "stats", "peers", "check",
+    "health",
+];
+
+const WRITING_COMMANDS: &[&str] = &["put", "del", "import"];
+const WAITING_COMMANDS: &[&str] = &["put", "del", "import", "get", "watch"];
+
+pub struct CommandOption {
+    /// Without the leading dashes.
+    pub name: &'static str,
+    /// How `--help` calls the option's value; `None` for a switch.
+    pub placeholder: Option<&'static str>,
+    /// The commands that accept the option.
+    pub commands: &'static [&'static str],
+    pub help: &'static str,
+}
+
+pub fn find_option(name: &str) -> Option<&'static CommandOption> {
+    OPTIONS.iter().find(|option| option.name == name)
+}
+
+const fn switch(
+    name: &'static str,
+    commands: &'static [&'static str],
+    help: &'static str,
+) -> CommandOption {
+    CommandOption { name, placeholder: None, commands, help }
+}
+
+const fn with_value(
+    name: &'static str,
+    placeholder: &'static str,
+    commands: &'static [&'static str],
+    help: &'static str,
+) -> CommandOption {
+    CommandOption { name, placeholder: Some(placeholder), commands, help }
+}
