@@ -14,28 +14,34 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 const HTTP_PORT: u16 = 8080;
 const PEER_PORT: u16 = 46747;
 
-/// The version and the value of each key.
 #[derive(Default)]
-struct Map(Mutex<HashMap<String, (u64, Vec<u8>)>>);
+struct Map {
+    entries: Mutex<HashMap<String, Entry>>,
+}
+
+struct Entry {
+    version: u64,
+    value: Vec<u8>,
+}
 
 impl Map {
     fn get(&self, key: &str) -> Vec<u8> {
-        let map = self.0.lock().expect("nothing panics");
-        map.get(key).map(|(_, value)| value.clone()).unwrap_or_default()
+        let map = self.entries.lock().expect("nothing panics");
+        map.get(key).map(|entry| entry.value.clone()).unwrap_or_default()
     }
 
     fn merge(&self, key: &str, version: u64, value: Vec<u8>) {
-        let mut map = self.0.lock().expect("nothing panics");
-        if map.get(key).is_none_or(|(ours, _)| *ours < version) {
-            map.insert(key.to_owned(), (version, value));
+        let mut map = self.entries.lock().expect("nothing panics");
+        if map.get(key).is_none_or(|entry| entry.version < version) {
+            map.insert(key.to_owned(), Entry { version, value });
         }
     }
 }
 
 fn main() -> io::Result<()> {
-    let mut ips: Vec<String> = std::env::args().skip(1).collect();
-    let own = ips.remove(0);
-    ips.retain(|ip| *ip != own);
+    let mut arguments = std::env::args().skip(1);
+    let own = arguments.next().expect("an argument: the own address");
+    let peer_ips: Vec<String> = arguments.filter(|ip| *ip != own).collect();
 
     let clients = TcpListener::bind((own.as_str(), HTTP_PORT))?;
     let peers = TcpListener::bind((own.as_str(), PEER_PORT))?;
@@ -43,7 +49,7 @@ fn main() -> io::Result<()> {
     let (outbox, records) = channel();
 
     thread::scope(|scope| {
-        scope.spawn(move || send(&ips, &records));
+        scope.spawn(move || send(&peer_ips, &records));
         scope.spawn(move || {
             for stream in peers.incoming().flatten() {
                 scope.spawn(move || receive(map, &stream));
@@ -57,6 +63,7 @@ fn main() -> io::Result<()> {
     Ok(())
 }
 
+/// Answers one client's requests, and puts a record of each write into the outbox.
 fn serve(map: &Map, outbox: &Sender<Vec<u8>>, mut stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let mut input = BufReader::new(stream);
@@ -89,6 +96,7 @@ fn serve(map: &Map, outbox: &Sender<Vec<u8>>, mut stream: &TcpStream) -> io::Res
     }
 }
 
+/// Connects to all peers, and then sends each of them every record.
 fn send(ips: &[String], records: &Receiver<Vec<u8>>) -> io::Result<()> {
     let mut streams = Vec::new();
     for ip in ips {
@@ -111,6 +119,7 @@ fn send(ips: &[String], records: &Receiver<Vec<u8>>) -> io::Result<()> {
     Ok(())
 }
 
+/// Stores one peer's records. Each is `put VERSION-ORIGIN KEY_BYTES VALUE_BYTES\nKEYVALUE\n`.
 fn receive(map: &Map, stream: &TcpStream) -> io::Result<()> {
     let mut input = BufReader::new(stream);
     loop {
@@ -118,10 +127,11 @@ fn receive(map: &Map, stream: &TcpStream) -> io::Result<()> {
         input.read_line(&mut line)?;
         let mut words = line.trim_end().split([' ', '-']).skip(1);
         let version = number(words.next(), 16)?;
-        let key_bytes = number(words.nth(1), 10)? as usize;
+        let _origin = words.next();
+        let key_bytes = number(words.next(), 10)? as usize;
         let value_bytes = number(words.next(), 10)? as usize;
 
-        let mut body = vec![0; key_bytes + value_bytes + 1];
+        let mut body = vec![0; key_bytes + value_bytes + "\n".len()];
         input.read_exact(&mut body)?;
         let key = String::from_utf8_lossy(&body[..key_bytes]);
         map.merge(&key, version, body[key_bytes..][..value_bytes].to_vec());
