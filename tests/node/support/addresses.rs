@@ -3,15 +3,27 @@
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
+/// The tests of one process take some hundreds.
+const IPS_A_PROCESS: u32 = 1024;
+
+/// Addresses go from 127.1.0.0 to 127.254.255.255. In this network the last byte may be 0 or 255.
+const FIRST_IP: Ipv4Addr = Ipv4Addr::new(127, 1, 0, 0);
+const IP_COUNT: u32 = 254 << 16;
+
+/// These ports are below the system's ephemeral ones.
+const FIRST_PORT: u16 = 12_000;
+const PORT_COUNT: u32 = 20_000;
+
 /// Loopback addresses that no other test uses, in this process or another.
 pub fn fresh_ips(count: u32) -> Vec<Ipv4Addr> {
     static USED: AtomicU32 = AtomicU32::new(0);
-    // 1024 for each process; the tests take some hundreds.
-    let first = std::process::id().wrapping_mul(1024).wrapping_add(USED.fetch_add(count, Relaxed));
+
+    let first_of_process = std::process::id().wrapping_mul(IPS_A_PROCESS);
+    let first = first_of_process.wrapping_add(USED.fetch_add(count, Relaxed));
+
     let address = |index: u32| {
-        // The second byte is from 1 to 254; in this network the last one may be 0 or 255.
-        let index = first.wrapping_add(index) % (254 << 16);
-        Ipv4Addr::from(0x7f01_0000 + index)
+        let offset = first.wrapping_add(index) % IP_COUNT;
+        Ipv4Addr::from_bits(FIRST_IP.to_bits() + offset)
     };
     (0..count).map(address).collect()
 }
@@ -19,10 +31,11 @@ pub fn fresh_ips(count: u32) -> Vec<Ipv4Addr> {
 /// A port that is free on all these addresses.
 pub fn free_port(addresses: &[IpAddr]) -> u16 {
     static TRIED: AtomicU32 = AtomicU32::new(0);
+
     loop {
-        // Below the system's ephemeral ports.
-        let port = std::process::id().wrapping_add(TRIED.fetch_add(1, Relaxed)) % 20_000;
-        let port = 12_000 + port as u16;
+        let offset = std::process::id().wrapping_add(TRIED.fetch_add(1, Relaxed)) % PORT_COUNT;
+        let port = FIRST_PORT + offset as u16;
+
         let is_free = |&ip: &IpAddr| TcpListener::bind((ip, port)).is_ok();
         if addresses.iter().all(is_free) {
             return port;

@@ -5,18 +5,24 @@ use crate::support::{Node, Response, eventually, same};
 pub const KIB: usize = 1024;
 pub const MIB: usize = 1024 * 1024;
 
-/// Leaves a test out, since this machine lacks something. In continuous integration that is a failure.
+/// A shorter text cannot explain a refusal.
+const MIN_REASON_BYTES: usize = 13;
+
+/// Reports that a test is left out because this machine lacks something. In CI that is a failure.
 pub fn skip(reason: &str) {
     assert!(std::env::var_os("CI").is_none(), "{reason}");
     println!("skipped: {reason}");
 }
 
-/// Asserts that a response is a refusal with this status, and with one line of text as its reason.
+/// Asserts that a response has this status, and one line of text that gives the reason.
 #[track_caller]
 pub fn assert_refused(response: &Response, status: u16) {
     assert_eq!(response.status, status, "{response:?}");
+
     let text = response.text();
-    assert!(text.ends_with('\n') && text.lines().count() == 1 && text.len() > 12, "{text:?}");
+    let is_one_line = text.ends_with('\n') && text.lines().count() == 1;
+    assert!(is_one_line && text.len() >= MIN_REASON_BYTES, "{text:?}");
+
     assert_eq!(response.header("Content-Type"), Some("text/plain; charset=UTF-8"));
     assert_eq!(response.header("Content-Length"), Some(text.len().to_string().as_str()));
 }
@@ -32,12 +38,15 @@ pub fn assert_serves(node: &Node) {
 #[track_caller]
 pub fn assert_healthy(node: &Node) {
     assert_serves(node);
-    let here = node.peer.to_string();
-    let settings = [("SERVICE_DNS_NAME", here.as_str()), ("SYNC_INTERVAL", "50ms")];
+
+    let peer_address = node.peer.to_string();
+    let settings = [("SERVICE_DNS_NAME", peer_address.as_str()), ("SYNC_INTERVAL", "50ms")];
     let newcomer = Node::alone(&settings);
     newcomer.wait_until_ready();
+
     node.write("from here", "news");
     newcomer.write("from the newcomer", "more news");
+
     eventually("both have the same map", || {
         same(newcomer.read("from here"), "news".to_owned())?;
         same(node.read("from the newcomer"), "more news".to_owned())?;

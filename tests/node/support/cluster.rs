@@ -11,9 +11,14 @@ pub struct Cluster {
 impl Cluster {
     /// Starts a cluster, and waits until all nodes are ready.
     pub fn start(count: u32, settings: &[(&str, &str)]) -> Self {
-        let cluster = Self::addresses(count).start_first(count as usize, settings);
-        cluster.nodes.iter().for_each(Node::wait_until_ready);
-        cluster
+        let addresses = Self::addresses(count);
+        let nodes: Vec<Node> =
+            (0..count as usize).map(|index| addresses.start(index, settings)).collect();
+
+        for node in &nodes {
+            node.wait_until_ready();
+        }
+        Self { nodes }
     }
 
     /// The addresses for a cluster whose nodes are started one by one.
@@ -37,9 +42,10 @@ impl Cluster {
         eventually("all nodes have the same map", || {
             let state = |node: &Node| {
                 let stats = node.stats();
-                (stats["digest"].clone(), stats["keys"].parse().expect("it is a number"))
+                (stats["digest"].clone(), stats["keys"].parse().expect("keys is a number"))
             };
             let states: Vec<(String, u64)> = self.nodes.iter().map(state).collect();
+
             let all_agree = states.iter().all(|state| *state == states[0]);
             if all_agree { Ok(states[0].clone()) } else { Err(format!("{states:?}")) }
         })
@@ -75,11 +81,8 @@ impl Addresses {
         let list = self.list();
         let http = SocketAddr::new(self.ips[index], self.http_port);
         let peer = SocketAddr::new(self.ips[index], self.peer_port);
-        // The later of two values wins.
-        Node::start(http, peer, &[&[("SERVICE_DNS_NAME", list.as_str())], settings].concat())
-    }
 
-    fn start_first(&self, count: usize, settings: &[(&str, &str)]) -> Cluster {
-        Cluster { nodes: (0..count).map(|index| self.start(index, settings)).collect() }
+        // Of two values for one setting, the later wins.
+        Node::start(http, peer, &[&[("SERVICE_DNS_NAME", list.as_str())], settings].concat())
     }
 }

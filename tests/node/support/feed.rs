@@ -1,11 +1,15 @@
-//! A client of a feed.
+//! A client of a feed: the server-sent events that report changes of the keys with a prefix.
 
 use crate::support::{HANG_LIMIT, Node, request_bytes};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read};
 use std::net::TcpStream;
+use std::time::Instant;
 
-/// An event as it came.
+/// An empty comment.
+const HEARTBEAT: &str = ":\n";
+
+/// An event as it was received. A heartbeat is an event whose fields are all empty.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Event {
     pub name: String,
@@ -17,89 +21,95 @@ pub struct Event {
 pub struct Feed {
     reader: BufReader<TcpStream>,
     pub head: String,
-    /// What has come of the next event.
-    text: String,
-    /// The id that came last, in whatever event.
+    /// Received text that has not yet been returned as an event.
+    unparsed: String,
+    /// The id of the latest event that had one.
     pub last_id: Option<String>,
     /// Whether the node has said that nothing more comes.
     pub has_ended: bool,
 }
 
 impl Feed {
-    /// Asks for the feed of a prefix; `query` may add parameters.
+    /// Requests the feed of a prefix. `query` is the prefix, and then any further parameters.
     pub fn open(node: &Node, query: &str, last_id: Option<&str>) -> Self {
-        let mut client = node.client();
-        let mut headers = vec![("Accept", "text/event-stream")];
-        headers.extend(last_id.map(|id| ("Last-Event-ID", id)));
-        // A heartbeat would wake a feed that has missed a change, and so hide the bug.
+        // Heartbeats are rare by default: one would wake a feed that has missed a change, and so
+        // hide that bug.
         let heartbeat = if query.contains("heartbeat=") { "" } else { "&heartbeat=60s" };
-        client.send(request_bytes(
-            "GET",
-            &format!("/map?prefix={query}{heartbeat}"),
-            &headers,
-            &[],
-        ));
+        let target = format!("/map?prefix={query}{heartbeat}");
+        let mut headers = vec![("Accept", "text/event-stream")];
+        if let Some(id) = last_id {
+            headers.push(("Last-Event-ID", id));
+        }
+
+        let mut client = node.client();
+        client.send(request_bytes("GET", &target, &headers, &[]));
         let mut reader = BufReader::new(client.stream);
-        let mut head = String::new();
-        while !head.ends_with("\r\n\r\n") {
-            assert!(reader.read_line(&mut head).expect("the node responds") > 0, "{head}");
-        }
-        if !head.starts_with("HTTP/1.1 200 OK\r\n") {
-            let mut reason = String::new();
-            let _ = reader.read_line(&mut reason);
-            panic!("{head}{reason}");
-        }
-        Self {
-            reader,
-            head,
-            text: String::new(),
-            last_id: last_id.map(str::to_owned),
-            has_ended: false,
-        }
+        let head = read_successful_head(&mut reader);
+
+        let last_id = last_id.map(str::to_owned);
+        Self { reader, head, unparsed: String::new(), last_id, has_ended: false }
     }
 
-    /// The next event; `None` at the end of the stream, or if it is cut off.
+    /// The next event or heartbeat; `None` at the end of the stream, or if it is cut off.
     pub fn try_next(&mut self) -> Option<Event> {
         loop {
-            if let Some(rest) = self.text.strip_prefix(":\n") {
-                assert!(!rest.starts_with('\n'), "some clients would see an event");
-                self.text = rest.to_owned();
-                return Some(Event::default());
-            }
-            if let Some((event, rest)) = self.text.split_once("\n\n") {
-                let field = |name: &str| {
-                    event.lines().find_map(|line| line.strip_prefix(name)).map(str::to_owned)
-                };
-                let event = Event {
-                    name: field("event: ").unwrap_or_default(),
-                    id: field("id: "),
-                    data: field("data: ").unwrap_or_default(),
-                };
-                self.text = rest.to_owned();
-                self.last_id = event.id.clone().or(self.last_id.take());
+            if let Some(event) = self.take_event() {
                 return Some(event);
             }
-            let mut length = String::new();
-            if self.reader.read_line(&mut length).ok()? == 0 {
-                return None;
-            }
-            let length = usize::from_str_radix(length.trim_end(), 16).expect("a chunk's length");
-            let mut chunk = vec![0; length + 2];
-            self.reader.read_exact(&mut chunk).ok()?;
-            assert!(chunk.ends_with(b"\r\n"));
-            chunk.truncate(length);
+
+            let chunk = self.read_chunk()?;
             if chunk.is_empty() {
                 self.has_ended = true;
                 return None;
             }
-            self.text += std::str::from_utf8(&chunk).expect("it is a text");
+            self.unparsed += &chunk;
         }
+    }
+
+    /// Removes the first event from the received text, if that event is complete.
+    fn take_event(&mut self) -> Option<Event> {
+        if let Some(rest) = self.unparsed.strip_prefix(HEARTBEAT) {
+            assert!(!rest.starts_with('\n'), "some clients would take this heartbeat for an event");
+            self.unparsed = rest.to_owned();
+            return Some(Event::default());
+        }
+
+        let (lines, rest) = self.unparsed.split_once("\n\n")?;
+        let field =
+            |name: &str| lines.lines().find_map(|line| line.strip_prefix(name)).map(str::to_owned);
+        let event = Event {
+            name: field("event: ").unwrap_or_default(),
+            id: field("id: "),
+            data: field("data: ").unwrap_or_default(),
+        };
+
+        self.unparsed = rest.to_owned();
+        if event.id.is_some() {
+            self.last_id.clone_from(&event.id);
+        }
+        Some(event)
+    }
+
+    /// The next chunk of the body; `None` if the connection is cut off. The last chunk is empty.
+    fn read_chunk(&mut self) -> Option<String> {
+        let mut length = String::new();
+        if self.reader.read_line(&mut length).ok()? == 0 {
+            return None;
+        }
+        let length = usize::from_str_radix(length.trim_end(), 16).expect("a chunk's length");
+
+        let mut chunk = vec![0; length + "\r\n".len()];
+        self.reader.read_exact(&mut chunk).ok()?;
+        assert!(chunk.ends_with(b"\r\n"));
+
+        chunk.truncate(length);
+        Some(String::from_utf8(chunk).expect("a chunk is text"))
     }
 
     /// The next event that is no heartbeat.
     #[track_caller]
     pub fn next(&mut self) -> Event {
-        let began = std::time::Instant::now();
+        let began = Instant::now();
         loop {
             let event = self.try_next().expect("the feed goes on");
             if !event.name.is_empty() {
@@ -109,7 +119,7 @@ impl Feed {
         }
     }
 
-    /// Folds events into a map until it has got one with this name.
+    /// Applies events to a map, up to and including the first with this name.
     pub fn fold_until(&mut self, map: &mut BTreeMap<String, String>, name: &str) {
         loop {
             let event = self.next();
@@ -121,16 +131,36 @@ impl Feed {
     }
 }
 
-/// What an event does to a map. Keys and values need no escapes.
+/// Applies an event to a client's copy of the map. The keys and values must need no JSON escapes.
 pub fn fold(map: &mut BTreeMap<String, String>, event: &Event) {
     let member = |name: &str| {
         let (_, rest) = event.data.split_once(&format!("\"{name}\":\""))?;
         rest.split_once('"').map(|(value, _)| value.to_owned())
     };
-    match (&*event.name, member("key")) {
+
+    match (event.name.as_str(), member("key")) {
         ("reset", _) => map.clear(),
-        ("put", Some(key)) => _ = map.insert(key, member("value").expect("it has a value")),
-        ("delete" | "expire", Some(key)) => _ = map.remove(&key),
+        ("put", Some(key)) => {
+            map.insert(key, member("value").expect("a put has a value"));
+        }
+        ("delete" | "expire", Some(key)) => {
+            map.remove(&key);
+        }
         _ => {}
     }
+}
+
+/// Reads the head of a response, and panics with the node's reason unless the status is 200.
+fn read_successful_head(reader: &mut BufReader<TcpStream>) -> String {
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        assert!(reader.read_line(&mut head).expect("the node responds") > 0, "{head}");
+    }
+
+    if !head.starts_with("HTTP/1.1 200 OK\r\n") {
+        let mut reason = String::new();
+        let _ = reader.read_line(&mut reason);
+        panic!("{head}{reason}");
+    }
+    head
 }

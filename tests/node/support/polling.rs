@@ -30,8 +30,8 @@ pub fn eventually<T>(what: &str, check: impl FnMut() -> Result<T, String>) -> T 
     }
 }
 
-/// Asserts that something does not wait for a timeout that no setting can change. `attempt` returns
-/// its duration, and is repeated: a busy machine delays some attempts, but a timeout delays all.
+/// Asserts that an action does not wait for a built-in timeout. `attempt` performs the action and
+/// returns its duration. It is repeated: a busy machine delays some attempts, but a timeout all.
 #[track_caller]
 pub fn assert_beats_timeout(timeout: Duration, mut attempt: impl FnMut() -> Duration) {
     eventually(&format!("an attempt takes less than {timeout:?}"), || {
@@ -45,8 +45,7 @@ pub fn same<T: PartialEq + Debug>(found: T, wanted: T) -> Result<(), String> {
     if found == wanted { Ok(()) } else { Err(format!("{found:?} instead of {wanted:?}")) }
 }
 
-/// Waits for the next millisecond of the wall clock, so that what is written then is the later
-/// write.
+/// Lets the wall clock advance, so that the next write gets a later version than the last one.
 pub fn next_millisecond() {
     std::thread::sleep(Duration::from_millis(2));
 }

@@ -7,7 +7,7 @@ use std::process::{Command, ExitStatus, Output, Stdio};
 use std::sync::OnceLock;
 use std::sync::mpsc::RecvTimeoutError;
 
-/// Names another program to test than the one that cargo has built, such as one for another processor.
+/// A variable that names a program to test in place of cargo's, such as one for another processor.
 const OTHER_BINARY: &str = "GOSSIP_SIDECAR_BINARY";
 
 /// Where the binary under test is.
@@ -35,19 +35,23 @@ pub fn run_with_input(arguments: &[&str], environment: &[(&str, &str)], input: &
     command.args(arguments).envs(environment.iter().copied());
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the binary was built");
+
+    // A program that should have failed may serve forever instead. Dropping `running` ends the
+    // watch.
     let pid = child.id();
-    let (ended, ends) = std::sync::mpsc::channel::<()>();
-    // A program that should have failed may serve instead.
-    let watch = std::thread::spawn(move || {
-        if ends.recv_timeout(*HANG_LIMIT) == Err(RecvTimeoutError::Timeout) {
+    let (running, ended) = std::sync::mpsc::channel::<()>();
+    let watchdog = std::thread::spawn(move || {
+        if ended.recv_timeout(*HANG_LIMIT) == Err(RecvTimeoutError::Timeout) {
             signal(pid, "KILL");
         }
     });
+
     // The program need not read its input.
-    let _ = child.stdin.take().expect("it is piped").write_all(input);
-    let output = child.wait_with_output().expect("it is our child");
-    drop(ended);
-    watch.join().expect("the watch does not panic");
+    let _ = child.stdin.take().expect("stdin is piped").write_all(input);
+    let output = child.wait_with_output().expect("the process is our child");
+
+    drop(running);
+    watchdog.join().expect("the watchdog does not panic");
     output
 }
 
@@ -61,6 +65,7 @@ pub fn signal(pid: u32, name: &str) {
 pub fn allow_thousands_of_connections() {
     let pid = std::process::id().to_string();
     let prlimit = Command::new("prlimit").args(["--pid", &pid, "--nofile=8192:"]).status();
+
     // Without that command the limit may be high enough as it is; if not, connecting fails.
     if !prlimit.as_ref().is_ok_and(ExitStatus::success) {
         println!("the limit of open files is unchanged: {prlimit:?}");
