@@ -1,142 +1,88 @@
-//! The nodes and their network: starting them, healing all faults, and checking whether they agree.
+//! The nodes and everything between them: starting them, breaking and healing their network and
+//! their DNS, waiting for them, and reading their maps.
 
 use crate::dns::{Answer, Dns, Query};
+use crate::harness::http::Response;
 use crate::harness::wait::poll;
-use crate::history::{Contents, Recorder};
-use crate::http;
-use crate::network::{self, Network, OTHER_SERVICE, SERVICE};
+use crate::history::Contents;
+use crate::network::{Network, OTHER_SERVICE, SERVICE};
 use crate::node::{Node, Surroundings};
+use crate::recorder::Recorder;
+use crate::setup::{DNS_CACHE_TIME, Setup};
 use crate::tally::Tally;
 use crate::target::Target;
-use crate::wire::{Faults, Wire};
+use crate::wire::{Faults, Link, Wire};
+use crate::{http, machine};
 use gossip_sidecar::client::map_target;
 use gossip_sidecar::sealing::Key;
 use std::collections::BTreeMap;
+use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// How often a condition is checked.
-const POLL_EVERY: Duration = Duration::from_millis(20);
 /// A node must be ready within this time after its start.
 pub const START_LIMIT: Duration = Duration::from_secs(15);
+
 /// A node at rest looks its peers up every 10 s, and a look-up without an answer takes a few more.
 pub const LOOK_UP_LIMIT: Duration = Duration::from_secs(25);
-/// Keys read in one request.
+
+const POLL_EVERY: Duration = Duration::from_millis(20);
+
+/// How many keys one request names, and how many a page of a listing has.
 const KEYS_A_REQUEST: usize = 50;
+const KEYS_A_PAGE: usize = 1000;
 
-/// The settings with which a scenario's nodes are started.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Setup {
-    /// One cluster with the usual settings.
-    Usual,
-    /// The same, but started anew, so that no earlier stall has made its nodes use small packets.
-    FreshPaths,
-    /// One cluster that keeps tombstones for [`SHORT_MEMORY`] only.
-    ShortTombstones,
-    /// Two clusters of the same size.
-    Two,
-    /// One cluster whose clocks will differ. Its versions are ahead of time for as long as any of
-    /// its processes lives, so that times no longer tell which write wins.
-    Clocks,
-    /// One cluster that takes sealed calls only, at all of its nodes' addresses.
-    Sealed,
-    /// One cluster whose first node is listed under [`SERVICE`], and the rest under [`OTHER_SERVICE`].
-    TwoNames,
-    /// One cluster that is told that DNS caches answers for [`DNS_CACHE_TIME`].
-    CachedDns,
-    /// One cluster that writes a snapshot every second.
-    Snapshots,
-    SnapshotsAndShortTombstones,
-    SnapshotsAndClocks,
-    /// One new pod, to which a scenario adds others. They have volumes, and keep tombstones for
-    /// [`FLEETING_MEMORY`].
-    Absences,
-}
+const DNS_PORT: u16 = 53;
 
-impl Setup {
-    /// `TOMBSTONE_TTL`, if tombstones are purged while a fault lasts.
-    pub fn tombstone_ttl(self) -> Option<Duration> {
-        match self {
-            Self::ShortTombstones | Self::SnapshotsAndShortTombstones => Some(SHORT_MEMORY),
-            Self::Absences => Some(FLEETING_MEMORY),
-            _ => None,
-        }
-    }
+/// The last byte of the first address that [`Cluster::readdress`] gives out.
+const FIRST_SPARE_HOST: u8 = 100;
 
-    pub fn has_snapshots(self) -> bool {
-        matches!(
-            self,
-            Self::Snapshots
-                | Self::SnapshotsAndShortTombstones
-                | Self::SnapshotsAndClocks
-                | Self::Absences
-        )
-    }
-
-    pub fn has_wrong_clocks(self) -> bool {
-        matches!(self, Self::Clocks | Self::SnapshotsAndClocks)
-    }
-}
-
-/// `TOMBSTONE_TTL` of a forgetful cluster.
-pub const SHORT_MEMORY: Duration = Duration::from_secs(6);
-
-/// `TOMBSTONE_TTL` where every scenario outlasts it. Half of it still is two rounds.
-pub const FLEETING_MEMORY: Duration = Duration::from_secs(4);
-
-/// Longer than a roll-out here and `READY_TIMEOUT` together.
-pub const DNS_CACHE_TIME: Duration = Duration::from_secs(18);
-
-/// The nodes and everything between them.
+/// All nodes of a run. In [`Setup::TwoClusters`] they gossip under two different cluster names.
 pub struct Cluster {
     // Declared in the order in which they must be dropped: the nodes first, their network last.
-    /// The sidecars.
     pub nodes: Vec<Node>,
-    /// The network that carries their gossip.
     pub wire: Wire,
-    /// Where they look each other up.
     pub dns: Dns,
-    /// The namespaces in which they run.
     pub network: Network,
-    /// What has happened so far.
     pub tally: Tally,
     pub binary: PathBuf,
     /// Where the logs and histories of failed scenarios are kept, if anywhere.
     pub evidence: Option<PathBuf>,
     pub setup: Setup,
-    needs_restart: bool,
     /// The key of a sealed cluster.
-    key: Option<Key>,
-    next_host: u8,
+    pub key: Option<Key>,
+    /// Whether the next scenario gets new processes even if it has the same setup.
+    needs_restart: bool,
+    next_spare_host: u8,
     interrupted: Arc<AtomicBool>,
 }
 
+/// Starting nodes.
 impl Cluster {
-    /// The network, with no node running yet.
+    /// Creates the network. No node runs yet.
     pub fn new(
-        nodes: usize,
+        size: usize,
         binary: PathBuf,
         seed: u64,
         interrupted: Arc<AtomicBool>,
     ) -> Result<Self, String> {
         let mut network = Network::new()?;
         let wire = Wire::new(network.driver(), seed)?;
-        let dns = Dns::new((network.driver(), 53).into())
+        let dns = Dns::new((network.driver(), DNS_PORT).into())
             .map_err(|error| format!("the DNS server: {error}"))?;
-        network.make(nodes, wire.port())?;
+        network.add_namespaces(size, wire.port())?;
+
+        let mut nodes = Vec::new();
         for (index, namespace) in network.namespaces.iter().enumerate() {
-            wire.attach(namespace.data, Some(network.tunnel(index)));
+            wire.attach(namespace.data, network.tunnel(index));
+            nodes.push(Node::new(index, namespace.clone()));
         }
-        let nodes = network
-            .namespaces
-            .iter()
-            .enumerate()
-            .map(|(at, namespace)| Node::new(at, namespace.clone()));
+
         Ok(Self {
-            nodes: nodes.collect(),
+            nodes,
             wire,
             dns,
             network,
@@ -144,84 +90,36 @@ impl Cluster {
             binary,
             evidence: None,
             setup: Setup::Usual,
-            needs_restart: true,
             key: None,
-            next_host: 100,
+            needs_restart: true,
+            next_spare_host: FIRST_SPARE_HOST,
             interrupted,
         })
     }
 
-    /// Makes the nodes run with these settings, and restarts them if they run with others.
+    /// Makes the nodes run with this setup, and restarts them if they run with another.
     pub fn set_up(&mut self, setup: Setup) -> Result<(), String> {
         if self.setup == setup && !self.needs_restart {
             return Ok(());
         }
-        // Unless everything succeeds, the next scenario restarts them.
         self.setup = setup;
+        // This stays set unless everything succeeds.
         self.needs_restart = true;
-        let half = self.nodes.len() / 2;
-        for (index, node) in self.nodes.iter_mut().enumerate() {
-            if node.try_wait().is_none() && node.is_started() {
-                node.kill()?;
-            }
-            let is_second = setup == Setup::Two && index >= half;
-            node.cluster = if is_second { "b" } else { "a" }.into();
-        }
-        self.dns_is_good();
-        let snapshots = network::snapshot_dir(std::process::id());
-        let _ = std::fs::remove_dir_all(&snapshots);
-        std::fs::create_dir(&snapshots).map_err(|error| format!("{snapshots}: {error}"))?;
-        self.key = if setup == Setup::Sealed { Some(network::write_key()?) } else { None };
 
-        // It leaves `needs_restart` set, so that each of these scenarios begins with an empty map.
+        self.kill_all()?;
+        self.assign_cluster_names();
+        self.heal_dns();
+        empty_all_volumes()?;
+        self.key = if setup == Setup::Sealed { Some(write_new_key()?) } else { None };
+
         if setup == Setup::Absences {
-            return self.start_first_alone();
+            self.start_first_alone()?;
+        } else {
+            self.start_all()?;
         }
-
-        (0..self.nodes.len()).try_for_each(|index| self.start(index))?;
-        self.wait_until_ready()?;
-        // A node to which others connect is ready before its first look-up.
-        self.wait_until_all_are_known()?;
-        self.needs_restart = setup == Setup::FreshPaths;
+        // Each scenario of these setups needs processes without a past.
+        self.needs_restart = matches!(setup, Setup::FreshPaths | Setup::Absences);
         Ok(())
-    }
-
-    fn start_first_alone(&mut self) -> Result<(), String> {
-        for node in &self.nodes {
-            node.log.clear();
-        }
-
-        let answer = Answer::listing(&[self.nodes[0].namespace.data]);
-        self.dns_says(move |_, _| Some(answer.clone()));
-
-        self.start(0)?;
-        self.wait_until_ready().map(drop)
-    }
-
-    /// Deletes what a node that has ended had saved.
-    pub fn delete_volume(&self, index: usize) -> Result<(), String> {
-        let volume = volume(index);
-        std::fs::remove_dir_all(&volume).map_err(|error| format!("{volume}: {error}"))
-    }
-
-    /// Waits until every running node lists all others of its cluster.
-    pub fn wait_until_all_are_known(&mut self) -> Result<Duration, String> {
-        self.wait_for_each("lists all others", |cluster, node| {
-            node.count("peers") as usize + 1 == cluster.size(&node.cluster)
-        })
-    }
-
-    /// Waits until something holds for every running node, which may take a look-up.
-    pub fn wait_for_each(
-        &mut self,
-        what: &str,
-        holds: impl Fn(&Self, &Node) -> bool,
-    ) -> Result<Duration, String> {
-        self.wait(&format!("each node {what}"), LOOK_UP_LIMIT, |cluster| {
-            let other =
-                cluster.nodes.iter().find(|node| node.is_started() && !holds(cluster, node));
-            other.map_or(Ok(()), |node| Err(format!("node {} does not", node.target.index)))
-        })
     }
 
     /// Makes the next scenario restart all nodes, since this one may have left them broken.
@@ -229,35 +127,44 @@ impl Cluster {
         self.needs_restart = true;
     }
 
-    /// The key of a sealed cluster.
-    pub fn key(&self) -> Option<&Key> {
-        self.key.as_ref()
+    fn kill_all(&mut self) -> Result<(), String> {
+        for node in &mut self.nodes {
+            // A process may have ended without anybody noticing.
+            node.try_wait();
+            if node.is_started() {
+                node.kill()?;
+            }
+        }
+        Ok(())
     }
 
-    /// The settings of the processes other than their addresses.
-    fn settings(&self, index: usize) -> Vec<(&'static str, String)> {
-        let mut settings = vec![("LOG_LEVEL", "info".to_owned())];
-        if self.setup == Setup::TwoNames {
-            settings.push(("SERVICE_DNS_NAME", format!("{SERVICE},{OTHER_SERVICE}")));
+    fn assign_cluster_names(&mut self) {
+        let half = self.nodes.len() / 2;
+        for (index, node) in self.nodes.iter_mut().enumerate() {
+            let is_in_second = self.setup == Setup::TwoClusters && index >= half;
+            node.cluster = if is_in_second { "b" } else { "a" }.into();
         }
-        if self.setup == Setup::CachedDns {
-            settings.push(("DNS_CACHE_TIME", format!("{}s", DNS_CACHE_TIME.as_secs())));
+    }
+
+    fn start_all(&mut self) -> Result<(), String> {
+        for index in 0..self.nodes.len() {
+            self.start(index)?;
         }
-        if self.setup.has_snapshots() {
-            settings.push(("SNAPSHOT_FILE", format!("{}/map", volume(index))));
+
+        self.wait_until_ready()?;
+        // A node to which others connect is ready before its first look-up.
+        self.wait_until_all_are_known()
+    }
+
+    fn start_first_alone(&mut self) -> Result<(), String> {
+        for node in &self.nodes {
+            node.log.clear();
         }
-        // Pods that are away write their journal as they do by default.
-        if self.setup.has_snapshots() && self.setup != Setup::Absences {
-            settings.push(("SNAPSHOT_INTERVAL", "1s".into()));
-        }
-        if let Some(ttl) = self.setup.tombstone_ttl() {
-            settings.push(("TOMBSTONE_TTL", format!("{}s", ttl.as_secs())));
-        }
-        if self.key.is_some() {
-            settings.push(("GOSSIP_KEY_FILE", network::key_file(std::process::id())));
-            settings.push(("PEER_BIND", "0.0.0.0".into()));
-        }
-        settings
+
+        self.list_only(|index| index == 0);
+        self.start(0)?;
+        self.wait_until_ready()?;
+        Ok(())
     }
 
     /// Starts a node that is not running.
@@ -269,40 +176,135 @@ impl Cluster {
     pub fn start_with(&mut self, index: usize, more: &[(&str, &str)]) -> Result<(), String> {
         if self.setup.has_snapshots() {
             let volume = volume(index);
-            std::fs::create_dir_all(&volume).map_err(|error| format!("{volume}: {error}"))?;
+            fs::create_dir_all(&volume).map_err(|error| format!("{volume}: {error}"))?;
         }
 
-        let usual = self.settings(index);
+        let of_setup = self.settings_of_setup(index);
         let mut settings: Vec<(&str, &str)> =
-            usual.iter().map(|(name, value)| (*name, value.as_str())).collect();
+            of_setup.iter().map(|(name, value)| (*name, value.as_str())).collect();
         settings.extend_from_slice(more);
         self.nodes[index].start(&self.binary, &settings)
     }
 
-    /// Waits until all nodes that should run are ready.
-    pub fn wait_until_ready(&mut self) -> Result<Duration, String> {
-        self.wait("all nodes are ready", START_LIMIT, |cluster| {
-            match cluster.nodes.iter().find(|node| node.is_started() && !node.is_ready()) {
-                Some(node) => Err(format!("node {} is not", node.target.index)),
+    fn settings_of_setup(&self, index: usize) -> Vec<(&'static str, String)> {
+        let mut settings = vec![("LOG_LEVEL", "info".to_owned())];
+        if self.setup == Setup::TwoNames {
+            settings.push(("SERVICE_DNS_NAME", format!("{SERVICE},{OTHER_SERVICE}")));
+        }
+        if self.setup == Setup::CachedDns {
+            settings.push(("DNS_CACHE_TIME", format!("{}s", DNS_CACHE_TIME.as_secs())));
+        }
+        if self.setup == Setup::Sealed {
+            settings.push(("GOSSIP_KEY_FILE", machine::key_file()));
+            settings.push(("PEER_BIND", "0.0.0.0".into()));
+        }
+
+        if self.setup.has_snapshots() {
+            settings.push(("SNAPSHOT_FILE", format!("{}/map", volume(index))));
+            // Absences test the journal, and so keep the default interval.
+            if self.setup != Setup::Absences {
+                settings.push(("SNAPSHOT_INTERVAL", "1s".into()));
+            }
+        }
+        if let Some(ttl) = self.setup.tombstone_ttl() {
+            settings.push(("TOMBSTONE_TTL", format!("{}s", ttl.as_secs())));
+        }
+        settings
+    }
+
+    /// Deletes what a node that has ended had saved.
+    pub fn delete_volume(&self, index: usize) -> Result<(), String> {
+        let volume = volume(index);
+        fs::remove_dir_all(&volume).map_err(|error| format!("{volume}: {error}"))
+    }
+
+    /// Gives a node that has ended a data address that no node has had before.
+    pub fn readdress(&mut self, index: usize) -> Result<(), String> {
+        let old = self.nodes[index].namespace.data;
+        let new = self.network.data_address(self.next_spare_host);
+        self.next_spare_host += 1;
+
+        self.network.readdress(index, new)?;
+        self.wire.detach(old);
+        self.wire.attach(new, self.network.tunnel(index));
+        self.nodes[index].namespace.data = new;
+        Ok(())
+    }
+}
+
+/// Which nodes there are.
+impl Cluster {
+    pub fn running(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| node.is_started())
+    }
+
+    /// The nodes with this cluster name, as clients know them.
+    pub fn targets(&self, name: &str) -> Vec<Arc<Target>> {
+        self.members(name).map(|node| node.target.clone()).collect()
+    }
+
+    /// The data addresses of the nodes with this cluster name.
+    pub fn addresses(&self, name: &str) -> Vec<Ipv4Addr> {
+        self.members(name).map(|node| node.namespace.data).collect()
+    }
+
+    fn members(&self, name: &str) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(move |node| node.cluster == name)
+    }
+}
+
+/// Waiting. Each wait ends with an error if the run is interrupted.
+impl Cluster {
+    /// Repeats `check` until it returns `Ok`, and returns how long that took.
+    pub fn wait(
+        &self,
+        what: &str,
+        limit: Duration,
+        mut check: impl FnMut(&Self) -> Result<(), String>,
+    ) -> Result<Duration, String> {
+        let began = Instant::now();
+        poll(limit, POLL_EVERY, || if self.is_interrupted() { Ok(()) } else { check(self) })
+            .map_err(|state| format!("not within {limit:?}: {what}; at the end: {state}"))?;
+
+        self.check_interruption()?;
+        Ok(began.elapsed())
+    }
+
+    /// Waits until something holds for every running node, which may take a look-up.
+    pub fn wait_for_each(
+        &self,
+        what: &str,
+        holds: impl Fn(&Node) -> bool,
+    ) -> Result<Duration, String> {
+        self.wait(&format!("each node {what}"), LOOK_UP_LIMIT, |cluster| {
+            match cluster.running().find(|node| !holds(node)) {
+                Some(node) => Err(format!("node {} does not", node.target.index)),
                 None => Ok(()),
             }
         })
     }
 
-    /// Repeats `look` until it returns `Ok`, and returns how long that took.
-    pub fn wait(
-        &mut self,
-        what: &str,
-        limit: Duration,
-        mut look: impl FnMut(&mut Self) -> Result<(), String>,
-    ) -> Result<Duration, String> {
-        let began = Instant::now();
-        let outcome = poll(limit, POLL_EVERY, || match look(self) {
-            Ok(()) => Ok(Ok(began.elapsed())),
-            Err(_) if self.interrupted.load(Relaxed) => Ok(Err("interrupted".into())),
-            Err(state) => Err(state),
-        });
-        outcome.map_err(|state| format!("not within {limit:?}: {what}; at the end: {state}"))?
+    /// Waits until all running nodes are ready.
+    pub fn wait_until_ready(&self) -> Result<Duration, String> {
+        self.wait("all nodes are ready", START_LIMIT, |cluster| {
+            cluster.running().try_for_each(Node::check_ready)
+        })
+    }
+
+    /// Waits until every running node lists all others with its cluster name.
+    pub fn wait_until_all_are_known(&self) -> Result<(), String> {
+        self.wait_for_each("lists all others", |node| {
+            node.known_nodes() == self.members(&node.cluster).count()
+        })?;
+        Ok(())
+    }
+
+    /// Waits until a blocked link has dropped more than `before` packets in all.
+    pub fn wait_for_blocked_packets(&self, before: u64, limit: Duration) -> Result<(), String> {
+        self.wait("packets are dropped", limit, |cluster| {
+            if cluster.wire.counts().blocked > before { Ok(()) } else { Err("none was".into()) }
+        })?;
+        Ok(())
     }
 
     /// Lets a fault last.
@@ -315,105 +317,117 @@ impl Cluster {
         Ok(())
     }
 
+    pub fn is_interrupted(&self) -> bool {
+        self.interrupted.load(Relaxed)
+    }
+
     fn check_interruption(&self) -> Result<(), String> {
-        if self.interrupted.load(Relaxed) { Err("interrupted".into()) } else { Ok(()) }
+        if self.is_interrupted() { Err("interrupted".into()) } else { Ok(()) }
     }
+}
 
-    /// The data addresses of a cluster.
-    pub fn addresses(&self, cluster: &str) -> Vec<Ipv4Addr> {
-        let members = self.nodes.iter().filter(|node| node.cluster == cluster);
-        members.map(|node| node.namespace.data).collect()
-    }
+/// Faults of DNS and of the network.
+impl Cluster {
+    /// Replaces the answers for the services' names. `fault` gets the index of the node that asks,
+    /// and returns `None` for the right answer.
+    pub fn override_dns(&self, fault: impl Fn(usize, &Query) -> Option<Answer> + Send + 'static) {
+        let askers: Vec<IpAddr> =
+            self.nodes.iter().map(|node| node.namespace.control.into()).collect();
+        let members_by_asker: Vec<_> =
+            self.nodes.iter().map(|node| self.addresses(&node.cluster)).collect();
+        let has_two_names = self.setup == Setup::TwoNames;
 
-    /// How many nodes a cluster has.
-    pub fn size(&self, cluster: &str) -> usize {
-        self.addresses(cluster).len()
-    }
-
-    /// Replaces the answers for the services' names. `fault` gets the index of the node that asks, and
-    /// returns `None` for the right answer.
-    pub fn dns_says(&self, fault: impl Fn(usize, &Query) -> Option<Answer> + Send + 'static) {
-        let peers_of = |node: &Node| (node.namespace.control.into(), self.addresses(&node.cluster));
-        let askers: Vec<(IpAddr, Vec<Ipv4Addr>)> = self.nodes.iter().map(peers_of).collect();
-        let is_split = self.setup == Setup::TwoNames;
         self.dns.set(move |query| {
-            let Some(index) = askers.iter().position(|(ip, _)| *ip == query.from) else {
+            let Some(asker) = askers.iter().position(|ip| *ip == query.from) else {
                 return Answer::Refused;
             };
-            let all = &askers[index].1;
+            let members = &members_by_asker[asker];
             let right = match query.name.as_str() {
-                SERVICE if is_split => &all[..1],
-                SERVICE => all,
-                OTHER_SERVICE => &all[1..],
+                SERVICE if has_two_names => &members[..1],
+                SERVICE => members,
+                OTHER_SERVICE => &members[1..],
                 _ => return Answer::NoSuchName,
             };
-            fault(index, query).unwrap_or_else(|| Answer::listing(right))
+            fault(asker, query).unwrap_or_else(|| Answer::listing(right))
         });
     }
 
-    /// Makes DNS return the addresses of its own cluster to each node.
-    pub fn dns_is_good(&self) {
-        self.dns_says(|_, _| None);
+    /// Makes DNS list, to everybody, only the nodes for whose index this returns true.
+    pub fn list_only(&self, is_listed: impl Fn(usize) -> bool) {
+        let listed = self.nodes.iter().filter(|node| is_listed(node.target.index));
+        let answer = Answer::Addresses(listed.map(|node| node.namespace.data.into()).collect());
+        self.override_dns(move |_, _| Some(answer.clone()));
     }
 
-    /// Drops all packets between two nodes for which this returns false.
+    /// Makes DNS list to each node all nodes with its cluster name.
+    pub fn heal_dns(&self) {
+        self.override_dns(|_, _| None);
+    }
+
+    /// Drops all packets from one node to another, by index, for which this returns false.
     pub fn connect_only(&self, may_pass: impl Fn(usize, usize) -> bool) {
-        let address = |index: usize| self.nodes[index].namespace.data;
         let mut faults = Faults::default();
-        for from in 0..self.nodes.len() {
-            for to in (0..self.nodes.len()).filter(|&to| !may_pass(from, to)) {
-                faults.blocked.insert((address(from), address(to)));
+        for from in &self.nodes {
+            for to in &self.nodes {
+                if !may_pass(from.target.index, to.target.index) {
+                    faults
+                        .blocked
+                        .insert(Link { from: from.namespace.data, to: to.namespace.data });
+                }
             }
         }
         self.wire.set(faults);
     }
 
-    /// Gives a stopped node an address that no node has had before.
-    pub fn readdress(&mut self, index: usize) -> Result<(), String> {
-        let old = self.nodes[index].namespace.data;
-        let new = self.network.data_address(self.next_host);
-        self.next_host += 1;
-        self.network.readdress(index, new)?;
-        self.wire.attach(old, None);
-        self.wire.attach(new, Some(self.network.tunnel(index)));
-        self.nodes[index].namespace = self.network.namespaces[index].clone();
-        Ok(())
-    }
-
-    /// Ends all faults: the network and DNS work, and every node runs in its usual surroundings.
+    /// Ends all faults: the network and DNS work, and every node runs.
     pub fn heal(&mut self) -> Result<(), String> {
-        self.wire.set(Faults::default());
+        self.wire.heal();
         self.dns.cache_for(Duration::ZERO);
-        self.dns_is_good();
+        self.heal_dns();
+
         for index in 0..self.nodes.len() {
-            let node = &mut self.nodes[index];
-            node.surroundings = Surroundings::default();
-            if !node.is_started() {
-                self.start(index)?;
-            } else if node.is_stopped() {
-                node.signal("CONT")?;
-            }
-            self.nodes[index].target.serves.store(true, Relaxed);
+            self.nodes[index].surroundings = Surroundings::default();
+            self.start_or_resume(index)?;
+            self.nodes[index].target.set_serves(true);
         }
         Ok(())
     }
 
-    /// Checks that every node has the same map as the others of its cluster.
-    pub fn agree(&self) -> Result<(), String> {
-        let mut first: BTreeMap<&str, (usize, (String, String))> = BTreeMap::new();
-        for node in &self.nodes {
-            let index = node.target.index;
-            let mut stats = node.stats();
-            let (Some(digest), Some(keys)) = (stats.remove("digest"), stats.remove("keys")) else {
-                return Err(format!("node {index} does not answer"));
-            };
-            let state = (digest, keys);
-            let (other, expected) =
-                first.entry(&node.cluster).or_insert_with(|| (index, state.clone()));
-            if *expected != state {
-                return Err(format!(
-                    "node {other} has digest and keys {expected:?}, node {index} {state:?}"
-                ));
+    /// Gets a node running, whether it has ended, is halted or runs already.
+    pub fn start_or_resume(&mut self, index: usize) -> Result<(), String> {
+        let node = &self.nodes[index];
+        if !node.is_started() {
+            self.start(index)
+        } else if node.is_halted() {
+            node.resume()
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// What the nodes have.
+impl Cluster {
+    /// The sum of a counter of `/stats` over all nodes.
+    pub fn sum(&self, name: &str) -> u64 {
+        self.nodes.iter().map(|node| node.count(name)).sum()
+    }
+
+    /// Checks that all nodes with the same cluster name have the same map.
+    pub fn check_agreement(&self) -> Result<(), String> {
+        for name in self.setup.cluster_names() {
+            let mut members = self.members(name);
+            let first = members.next().expect("each cluster has nodes");
+            let expected = digest_and_keys(first)?;
+
+            for node in members {
+                let found = digest_and_keys(node)?;
+                if found != expected {
+                    return Err(format!(
+                        "node {} has digest and keys {expected:?}, node {} {found:?}",
+                        first.target.index, node.target.index
+                    ));
+                }
             }
         }
         Ok(())
@@ -426,55 +440,74 @@ impl Cluster {
         keys: &[String],
         recorder: &Recorder,
     ) -> Result<Contents, String> {
-        let node = &self.nodes[index];
         let mut values = BTreeMap::new();
         for keys in keys.chunks(KEYS_A_REQUEST) {
-            let target = map_target(keys.iter().map(String::as_str));
-            let answer = http::client(node.target.http)
-                .get(&target)
-                .map_err(|broken| format!("reading node {index}: {broken}"))?;
-            if answer.status == 404 {
-                continue;
-            }
-            let text = String::from_utf8_lossy(&answer.body).into_owned();
-            for line in text.lines() {
-                let pair = line.split_once('=').ok_or(format!("node {index} says {line:?}"))?;
-                values.insert(pair.0.to_owned(), pair.1.to_owned());
+            let response = self.read(index, &map_target(keys.iter().map(String::as_str)))?;
+            if response.status != 404 {
+                values.extend(parse_pairs(index, &response)?);
             }
         }
-        Ok(Contents { node: index, at: recorder.now(), values })
+        Ok(Contents { node: index, read_at: recorder.now(), values })
     }
 
-    /// What a node returns for a prefix.
+    /// Reads all of a node's keys with this prefix, and their values.
     pub fn map(&self, index: usize, prefix: &str) -> Result<BTreeMap<String, String>, String> {
         let mut values = BTreeMap::new();
         loop {
-            let after = values.keys().next_back().map(|key: &String| format!("&after={key}"));
-            let after = after.unwrap_or_default();
-            let target = format!("/map?prefix={prefix}&limit=1000{after}");
-            let server = self.nodes[index].target.http;
-            let answer = http::client(server)
-                .get(&target)
-                .map_err(|broken| format!("reading node {index}: {broken}"))?;
-            let text = String::from_utf8_lossy(&answer.body).into_owned();
-            for line in text.lines() {
-                let pair = line.split_once('=').ok_or(format!("node {index} says {line:?}"))?;
-                values.insert(pair.0.to_owned(), pair.1.to_owned());
+            let mut target = format!("/map?prefix={prefix}&limit={KEYS_A_PAGE}");
+            if let Some((last_key, _)) = values.last_key_value() {
+                target += &format!("&after={last_key}");
             }
-            if answer.status != 200 || text.lines().count() < 1000 {
-                return if answer.status == 200 { Ok(values) } else { Err(text) };
+
+            let response = self.read(index, &target)?;
+            if response.status != 200 {
+                return Err(format!("node {index} says {response:?}"));
+            }
+
+            let page = parse_pairs(index, &response)?;
+            let is_last_page = page.len() < KEYS_A_PAGE;
+            values.extend(page);
+            if is_last_page {
+                return Ok(values);
             }
         }
     }
 
-    /// The nodes of a cluster as clients know them.
-    pub fn targets(&self, cluster: &str) -> Vec<Arc<Target>> {
-        let members = self.nodes.iter().filter(|node| node.cluster == cluster);
-        members.map(|node| node.target.clone()).collect()
+    fn read(&self, index: usize, target: &str) -> Result<Response, String> {
+        let client = http::client(self.nodes[index].target.http);
+        client.get(target).map_err(|error| format!("reading node {index}: {error}"))
     }
+}
+
+fn digest_and_keys(node: &Node) -> Result<(String, String), String> {
+    let mut stats = node.stats();
+    let both = stats.remove("digest").zip(stats.remove("keys"));
+    both.ok_or_else(|| format!("node {} does not answer", node.target.index))
+}
+
+/// The lines `KEY=VALUE` in a response of the node with this index.
+fn parse_pairs(index: usize, response: &Response) -> Result<Vec<(String, String)>, String> {
+    let parse = |line: &str| match line.split_once('=') {
+        Some((key, value)) => Ok((key.to_owned(), value.to_owned())),
+        None => Err(format!("node {index} says {line:?}")),
+    };
+    String::from_utf8_lossy(&response.body).lines().map(parse).collect()
 }
 
 /// The folder in which a node saves its map.
 fn volume(index: usize) -> String {
-    format!("{}/{index}", network::snapshot_dir(std::process::id()))
+    format!("{}/{index}", machine::snapshot_dir())
+}
+
+fn empty_all_volumes() -> Result<(), String> {
+    let folder = machine::snapshot_dir();
+    let _ = fs::remove_dir_all(&folder);
+    fs::create_dir(&folder).map_err(|error| format!("{folder}: {error}"))
+}
+
+fn write_new_key() -> Result<Key, String> {
+    let path = machine::key_file();
+    let key = Key::generate().ok_or("the system gives no randomness")?;
+    fs::write(&path, key.to_base64() + "\n").map_err(|error| format!("{path}: {error}"))?;
+    Ok(key)
 }

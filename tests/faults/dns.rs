@@ -9,8 +9,21 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 const HEADER_BYTES: usize = 12;
-/// The limit of a UDP reply without EDNS0.
+/// The longest UDP reply without EDNS0.
 const PLAIN_UDP_BYTES: usize = 512;
+
+/// Types of records (RFC 1035, 3596 and 6891).
+const A: u8 = 1;
+const CNAME: u8 = 5;
+const AAAA: u8 = 28;
+const OPT: u8 = 41;
+
+/// The flags of a reply: authoritative, and recursion is desired and available.
+const REPLY_FLAGS: u16 = 0x8580;
+const TRUNCATED: u16 = 0x0200;
+
+/// A compressed name that points to the name in the question, right behind the header.
+const NAME_OF_QUESTION: [u8; 2] = [0xc0, HEADER_BYTES as u8];
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Query {
@@ -25,7 +38,8 @@ pub struct Query {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Answer {
-    /// Those of the family that was asked for, shuffled, and truncated to what the transport takes.
+    /// The addresses of the family that was asked for, shuffled, and as many as the transport
+    /// takes.
     Addresses(Vec<IpAddr>),
     /// A CNAME, and these addresses of its target.
     Alias(&'static str, Vec<IpAddr>),
@@ -45,6 +59,16 @@ impl Answer {
     pub fn listing<T: Copy + Into<IpAddr>>(addresses: &[T]) -> Self {
         Self::Addresses(addresses.iter().map(|&ip| ip.into()).collect())
     }
+
+    fn response_code(&self) -> u16 {
+        match self {
+            Self::FormatError => 1,
+            Self::ServerFailure => 2,
+            Self::NoSuchName => 3,
+            Self::Refused => 5,
+            _ => 0,
+        }
+    }
 }
 
 struct State {
@@ -52,155 +76,236 @@ struct State {
     /// The queries since `answer` was set.
     counts: HashMap<Query, usize>,
     cache_time: Duration,
-    /// By name, with the time at which each expires.
-    cached: HashMap<String, (Answer, Instant)>,
+    /// By name.
+    cached: HashMap<String, Cached>,
+}
+
+struct Cached {
+    answer: Answer,
+    expires: Instant,
 }
 
 impl State {
-    fn answer(&mut self, query: &Query) -> Answer {
-        self.cached.retain(|_, (_, expires)| Instant::now() < *expires);
-        let look_up = || ((self.answer)(query), Instant::now() + self.cache_time);
-        self.cached.entry(query.name.clone()).or_insert_with(look_up).0.clone()
+    /// Counts a query, and answers it from the cache if possible.
+    fn take_query(&mut self, query: &Query) -> Answer {
+        *self.counts.entry(query.clone()).or_default() += 1;
+        self.cached.retain(|_, cached| Instant::now() < cached.expires);
+
+        let look_up =
+            || Cached { answer: (self.answer)(query), expires: Instant::now() + self.cache_time };
+        self.cached.entry(query.name.clone()).or_insert_with(look_up).answer.clone()
     }
 }
 
 /// The server. Its threads sleep in their sockets until the process ends.
-pub struct Dns(Arc<Mutex<State>>);
+#[derive(Clone)]
+pub struct Dns {
+    state: Arc<Mutex<State>>,
+}
 
 impl Dns {
     pub fn new(address: SocketAddr) -> io::Result<Self> {
         let udp = UdpSocket::bind(address)?;
         let tcp = TcpListener::bind(address)?;
+
         let state = State {
             answer: Box::new(|_| Answer::NoSuchName),
             counts: HashMap::new(),
             cache_time: Duration::ZERO,
             cached: HashMap::new(),
         };
-        let state = Arc::new(Mutex::new(state));
-        let over_udp = Self(state.clone());
-        let over_tcp = state.clone();
-        std::thread::spawn(move || {
-            let mut buffer = [0; 1500];
-            while let Ok((length, from)) = udp.recv_from(&mut buffer) {
-                if let Some(reply) = over_udp.reply(&buffer[..length], from.ip(), false) {
-                    let _ = udp.send_to(&reply, from);
-                }
-            }
-        });
-        std::thread::spawn(move || {
-            for stream in tcp.incoming().flatten() {
-                let server = Self(over_tcp.clone());
-                std::thread::spawn(move || server.serve(stream));
-            }
-        });
-        Ok(Self(state))
+        let dns = Self { state: Arc::new(Mutex::new(state)) };
+
+        let udp_server = dns.clone();
+        let tcp_server = dns.clone();
+        std::thread::spawn(move || udp_server.serve_udp(&udp));
+        std::thread::spawn(move || tcp_server.serve_tcp(&tcp));
+        Ok(dns)
     }
 
     /// Sets how queries are answered, and starts counting them afresh.
     pub fn set(&self, answer: impl Fn(&Query) -> Answer + Send + 'static) {
-        let mut state = self.0.lock().unwrap();
+        let mut state = self.state.lock().unwrap();
         state.answer = Box::new(answer);
         state.counts.clear();
     }
 
-    /// Empties the cache, and from now on repeats the answer for each name to everybody for this long.
+    /// Empties the cache. From now on, the answer for a name is repeated to everybody for this
+    /// long.
     pub fn cache_for(&self, time: Duration) {
-        let mut state = self.0.lock().unwrap();
+        let mut state = self.state.lock().unwrap();
         state.cache_time = time;
         state.cached.clear();
     }
 
     pub fn has_cached(&self) -> bool {
-        !self.0.lock().unwrap().cached.is_empty()
+        !self.state.lock().unwrap().cached.is_empty()
     }
 
-    pub fn count(&self, which: impl Fn(&Query) -> bool) -> usize {
-        let state = self.0.lock().unwrap();
-        state.counts.iter().filter(|(query, _)| which(query)).map(|(_, count)| count).sum()
+    /// How many of the queries since the last [`Self::set`] match.
+    pub fn count(&self, matches: impl Fn(&Query) -> bool) -> usize {
+        let state = self.state.lock().unwrap();
+        state.counts.iter().filter(|(query, _)| matches(query)).map(|(_, count)| count).sum()
     }
 
-    fn serve(&self, mut stream: TcpStream) -> io::Result<()> {
+    fn serve_udp(&self, socket: &UdpSocket) {
+        let mut buffer = [0; 1500];
+        while let Ok((length, from)) = socket.recv_from(&mut buffer) {
+            if let Some(reply) = self.reply(&buffer[..length], from.ip(), Transport::Udp) {
+                let _ = socket.send_to(&reply, from);
+            }
+        }
+    }
+
+    fn serve_tcp(&self, listener: &TcpListener) {
+        for stream in listener.incoming().flatten() {
+            let server = self.clone();
+            std::thread::spawn(move || server.serve_connection(stream));
+        }
+    }
+
+    /// Over TCP, each message follows its length in two bytes.
+    fn serve_connection(&self, mut stream: TcpStream) -> io::Result<()> {
         stream.set_nodelay(true)?;
         loop {
             let mut length = [0; 2];
             stream.read_exact(&mut length)?;
             let mut query = vec![0; usize::from(u16::from_be_bytes(length))];
             stream.read_exact(&mut query)?;
-            if let Some(reply) = self.reply(&query, stream.peer_addr()?.ip(), true) {
+
+            if let Some(reply) = self.reply(&query, stream.peer_addr()?.ip(), Transport::Tcp) {
                 stream.write_all(&(reply.len() as u16).to_be_bytes())?;
                 stream.write_all(&reply)?;
             }
         }
     }
 
-    fn reply(&self, message: &[u8], from: IpAddr, over_tcp: bool) -> Option<Vec<u8>> {
-        let mut end = HEADER_BYTES;
-        let mut labels = Vec::new();
-        while let length @ 1.. = usize::from(*message.get(end)?) {
-            labels.push(String::from_utf8_lossy(message.get(end + 1..=end + length)?));
-            end += 1 + length;
-        }
-        let (head, additional) = message.split_at_checked(end + 5)?;
-        let limit = match additional {
-            _ if over_tcp => u16::MAX.into(),
-            &[0, 0, 41, high, low, 0, 0, 0, 0, 0, 0] => u16::from_be_bytes([high, low]).into(),
-            _ => PLAIN_UDP_BYTES,
-        };
-        let is_a = head[end + 2] == 1;
-        let has_edns = head[11] > 0;
-        let query = Query { from, name: labels.join("."), is_a, has_edns, over_tcp };
-        let mut state = self.0.lock().unwrap();
-        let answer = state.answer(&query);
-        *state.counts.entry(query).or_default() += 1;
-        encode(head, answer, is_a, limit)
+    /// `None` if the message is malformed, or the answer is silence.
+    fn reply(&self, message: &[u8], from: IpAddr, transport: Transport) -> Option<Vec<u8>> {
+        let request = Request::parse(message, from, transport)?;
+        let answer = self.state.lock().unwrap().take_query(&request.query);
+        request.encode_reply(answer)
     }
 }
 
-/// Turns the header and question of a query into its reply.
-fn encode(head: &[u8], answer: Answer, is_a: bool, limit: usize) -> Option<Vec<u8>> {
-    const TRUNCATED: u8 = 2;
-    let record = |owner: &[u8], kind: u8, data: &[u8]| {
-        [owner, &[0, kind, 0, 1, 0, 0, 0, 0, 0, data.len() as u8], data].concat()
-    };
-    let mut reply = head.to_vec();
-    reply[2..HEADER_BYTES].copy_from_slice(&[0x85, 0x80, 0, 1, 0, 0, 0, 0, 0, 0]);
-    let mut owner = vec![0xc0, HEADER_BYTES as u8];
-    let mut addresses = Vec::new();
-    let mut count = 0u16;
-    match answer {
-        Answer::Addresses(list) => addresses = list,
-        Answer::Alias(target, list) => {
-            let labels = target.split('.').chain([""]);
-            let target: Vec<u8> =
-                labels.flat_map(|it| [&[it.len() as u8], it.as_bytes()].concat()).collect();
-            reply.extend(record(&owner, 5, &target));
-            owner = target;
-            addresses = list;
-            count = 1;
-        }
-        Answer::WrongId(list) => (reply[0], addresses) = (!reply[0], list),
-        Answer::UseTcp => reply[2] |= TRUNCATED,
-        Answer::NoData => {}
-        Answer::FormatError => reply[3] |= 1,
-        Answer::ServerFailure => reply[3] |= 2,
-        Answer::NoSuchName => reply[3] |= 3,
-        Answer::Refused => reply[3] |= 5,
-        Answer::Silence => return None,
-    }
-    fastrand::shuffle(&mut addresses);
-    for ip in addresses.iter().filter(|ip| ip.is_ipv4() == is_a) {
-        let record = match ip {
-            IpAddr::V4(ip) => record(&owner, 1, &ip.octets()),
-            IpAddr::V6(ip) => record(&owner, 28, &ip.octets()),
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Transport {
+    Udp,
+    Tcp,
+}
+
+/// A query, and the parts of its message that the reply depends on.
+struct Request<'a> {
+    query: Query,
+    id: u16,
+    /// The name, the type and the class, which the reply repeats.
+    question: &'a [u8],
+    max_reply_bytes: usize,
+}
+
+impl<'a> Request<'a> {
+    fn parse(message: &'a [u8], from: IpAddr, transport: Transport) -> Option<Self> {
+        let (header, body) = message.split_first_chunk::<HEADER_BYTES>()?;
+        let [id_high, id_low, .., additional_records] = *header;
+
+        let (name, after_name) = decode_name(body)?;
+        let [_, record_type, _, _, ref additional @ ..] = *after_name else { return None };
+        let question = &body[..body.len() - additional.len()];
+
+        let over_tcp = transport == Transport::Tcp;
+        let max_reply_bytes = match *additional {
+            _ if over_tcp => u16::MAX.into(),
+            // EDNS0 states the size in an otherwise empty record.
+            [0, 0, OPT, high, low, 0, 0, 0, 0, 0, 0] => u16::from_be_bytes([high, low]).into(),
+            _ => PLAIN_UDP_BYTES,
         };
-        if reply.len() + record.len() > limit {
-            reply[2] |= TRUNCATED;
-            break;
-        }
-        reply.extend(record);
-        count += 1;
+
+        let query = Query {
+            from,
+            name,
+            is_a: record_type == A,
+            has_edns: additional_records > 0,
+            over_tcp,
+        };
+        Some(Self { query, id: u16::from_be_bytes([id_high, id_low]), question, max_reply_bytes })
     }
-    reply[6..8].copy_from_slice(&count.to_be_bytes());
-    Some(reply)
+
+    fn encode_reply(&self, answer: Answer) -> Option<Vec<u8>> {
+        let mut flags = REPLY_FLAGS | answer.response_code();
+        let mut id = self.id;
+        let mut records = Vec::new();
+        match answer {
+            Answer::Silence => return None,
+            Answer::UseTcp => flags |= TRUNCATED,
+            Answer::Addresses(ips) => records = self.address_records(&NAME_OF_QUESTION, ips),
+            Answer::WrongId(ips) => {
+                id = !id;
+                records = self.address_records(&NAME_OF_QUESTION, ips);
+            }
+            Answer::Alias(target, ips) => {
+                let target = encode_name(target);
+                records.push(encode_record(&NAME_OF_QUESTION, CNAME, &target));
+                records.extend(self.address_records(&target, ips));
+            }
+            _ => {}
+        }
+
+        let mut body = self.question.to_vec();
+        let mut answers = 0;
+        for record in records {
+            if HEADER_BYTES + body.len() + record.len() > self.max_reply_bytes {
+                flags |= TRUNCATED;
+                break;
+            }
+            body.extend(record);
+            answers += 1;
+        }
+
+        // The header ends with the numbers of questions, answers, authorities and additions.
+        let header = [id, flags, 1, answers, 0, 0].map(u16::to_be_bytes).concat();
+        Some([header, body].concat())
+    }
+
+    /// The records for the addresses of the family that was asked for, in a random order.
+    fn address_records(&self, name: &[u8], mut ips: Vec<IpAddr>) -> Vec<Vec<u8>> {
+        fastrand::shuffle(&mut ips);
+        ips.retain(|ip| ip.is_ipv4() == self.query.is_a);
+
+        let record = |ip: IpAddr| match ip {
+            IpAddr::V4(ip) => encode_record(name, A, &ip.octets()),
+            IpAddr::V6(ip) => encode_record(name, AAAA, &ip.octets()),
+        };
+        ips.into_iter().map(record).collect()
+    }
+}
+
+fn encode_record(name: &[u8], record_type: u8, data: &[u8]) -> Vec<u8> {
+    let class_internet = [0, 1];
+    let ttl = [0; 4];
+    [name, &[0, record_type], &class_internet, &ttl, &[0, data.len() as u8], data].concat()
+}
+
+/// Each label of a name follows its length, and an empty label ends the name.
+fn encode_name(name: &str) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for label in name.split('.').chain([""]) {
+        bytes.push(label.len() as u8);
+        bytes.extend(label.as_bytes());
+    }
+    bytes
+}
+
+/// Returns the name at the beginning of the bytes, and what follows it.
+fn decode_name(mut bytes: &[u8]) -> Option<(String, &[u8])> {
+    let mut labels = Vec::new();
+    loop {
+        let (&length, rest) = bytes.split_first()?;
+        if length == 0 {
+            return Some((labels.join("."), rest));
+        }
+
+        let (label, rest) = rest.split_at_checked(length.into())?;
+        labels.push(String::from_utf8_lossy(label));
+        bytes = rest;
+    }
 }

@@ -31,8 +31,11 @@ fn describe(history: &History) -> String {
     for absence in &history.absences {
         let _ = writeln!(text, "{absence}");
     }
-    for process in history.processes.iter().filter(|one| one.end.is_none_or(|end| end.1 > 0)) {
-        let _ = writeln!(text, "{process:?}");
+    for process in &history.processes {
+        let ended_before_the_history = process.exit.is_some_and(|exit| exit.ended == 0);
+        if !ended_before_the_history {
+            let _ = writeln!(text, "{process:?}");
+        }
     }
 
     let mut operations: Vec<_> = history.operations.iter().collect();

@@ -1,24 +1,97 @@
-//! What clients requested, and what became of it, as it happened.
+//! Everything that happened in a scenario, as data for the checker: what clients requested and got,
+//! when processes started and ended, and when the network was out of order.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
+use std::fmt;
+use std::time::SystemTime;
+
+/// Microseconds: a duration, or a moment counted from the beginning of the history.
+pub type Micros = u64;
+
+#[derive(Clone, Default)]
+pub struct History {
+    /// The time of day at its beginning, to compare it with logs.
+    pub began: Option<SystemTime>,
+    /// In no particular order.
+    pub operations: Vec<Operation>,
+    /// A process that is not listed lived from before the beginning until after the end.
+    pub processes: Vec<Process>,
+    pub pinned_keys: Vec<PinnedKey>,
+    /// When the network or a process was out of order, so that writes spread slowly or not at all.
+    pub disturbances: Vec<Span>,
+    /// When nodes may have missed deletions.
+    pub absences: Vec<Absence>,
+    /// How long a tombstone is kept, if that is less than the scenario takes.
+    pub tombstone_ttl: Option<Micros>,
+    /// Whether clocks jump. What a node writes right after a jump, before it has learned of other
+    /// clocks, expires too early or too late.
+    pub clocks_jump: bool,
+    /// Whether a process restores what its predecessor had saved.
+    pub has_snapshots: bool,
+    /// How long DNS may take to list a new process, if that is longer than `READY_TIMEOUT`.
+    pub dns_wait: Micros,
+}
+
+/// One request.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Operation {
+    /// The index of the node.
+    pub node: usize,
+    /// The number of the node's process, counted from 1.
+    pub incarnation: u32,
+    pub kind: Kind,
+    pub key: String,
+    /// The version that the client sent as a condition.
+    pub known_version: Option<String>,
+    /// The value that was written or read.
+    pub value: Option<String>,
+    /// The version that the node reported. Versions compare as strings.
+    pub version: Option<String>,
+    pub began: Micros,
+    pub ended: Micros,
+    pub outcome: Outcome,
+}
+
+impl Operation {
+    /// The process that answered it.
+    pub fn process(&self) -> ProcessId {
+        ProcessId { node: self.node, incarnation: self.incarnation }
+    }
+
+    pub fn is_acknowledged(&self) -> bool {
+        self.outcome == Outcome::Acknowledged
+    }
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { node, incarnation, kind, key, outcome, .. } = self;
+        let value = self.value.as_deref().unwrap_or("nothing");
+        let version = self.version.as_deref().unwrap_or("no version");
+
+        write!(f, "{:.6}..{:.6} s: ", seconds(self.began), seconds(self.ended))?;
+        write!(f, "node {node} (process {incarnation}): ")?;
+        write!(f, "{kind:?} {key}: {value} ({version}): {outcome:?}")?;
+        if let Some(known_version) = &self.known_version {
+            write!(f, ", known was {known_version}")?;
+        }
+        Ok(())
+    }
+}
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// Write a value.
     Put,
-    /// Write a value, and acknowledge it once this many other pods have it.
+    /// A write that is acknowledged once this many other pods have it.
     PutHeld(usize),
-    /// Write a value with a TTL in milliseconds.
+    /// A write with a TTL in milliseconds.
     PutFor(u64),
-    /// Write a value if the key still has the known version.
+    /// A write on condition that the key still has the known version.
     PutIf,
-    /// Delete a value.
     Delete,
-    /// Read a value; also a deletion that found none.
+    /// A read; also a deletion that found no value.
     Get,
-    /// A blocking query: read a value once it has another version than the known one.
+    /// A blocking query: a read that waits for another version than the known one.
     Watch,
 }
 
@@ -30,91 +103,94 @@ impl Kind {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// It was executed.
+    /// The request was executed.
     Acknowledged,
-    /// It was not executed, and never will be.
+    /// The request was not executed, and never will be.
     Refused(String),
-    /// It may have been executed, or may still be.
+    /// The request may have been executed, or may still be.
     Unknown(String),
-    /// A precondition did not hold: the key had another version than the known one.
+    /// A conditional write found another version than the known one.
     Changed,
-    /// A blocking query was over before the key had another version than the known one.
+    /// A blocking query timed out with the key still at the known version.
     Unchanged,
 }
 
-/// One request.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Operation {
-    /// The index of the node.
-    pub node: usize,
-    /// The number of its process, counted from 1.
-    pub incarnation: u32,
-    pub kind: Kind,
-    /// The key.
-    pub key: String,
-    /// The version that the client knew and sent with the request.
-    pub known: Option<String>,
-    /// The value that was written or read.
-    pub value: Option<String>,
-    /// The version that the node reported.
-    pub version: Option<String>,
-    /// Microseconds since the history began.
-    pub began: u64,
-    /// The same.
-    pub ended: u64,
-    /// What became of it.
-    pub outcome: Outcome,
-}
-
-impl Operation {
-    /// The process that answered it.
-    pub fn process(&self) -> ProcessId {
-        (self.node, self.incarnation)
-    }
-
-    pub fn is_acknowledged(&self) -> bool {
-        self.outcome == Outcome::Acknowledged
-    }
-}
-
-impl std::fmt::Display for Operation {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { node, incarnation, kind, key, .. } = self;
-        let value = self.value.as_deref().unwrap_or("nothing");
-        let version = self.version.as_deref().unwrap_or("no version");
-        let began = self.began as f64 / 1e6;
-        let ended = self.ended as f64 / 1e6;
-        write!(
-            f,
-            "{began:.6}..{ended:.6} s: node {node} (process {incarnation}): {kind:?} {key}: {value} ({version}): {:?}",
-            self.outcome
-        )?;
-        self.known.iter().try_for_each(|known| write!(f, ", known was {known}"))
-    }
-}
-
-/// A node, and the number of its process.
-pub type ProcessId = (usize, u32);
-
-/// How a process ended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum End {
-    /// It was killed, or left with a warning that something is not handed over.
-    Lost,
-    /// It left and said that this many others have everything, or more.
-    HandedOver(usize),
-}
-
-/// The life of a process, in microseconds since the history began.
+/// The life of a process.
 #[derive(Clone, Copy, Debug)]
 pub struct Process {
     pub id: ProcessId,
     /// 0 if it is older than the history.
-    pub started: u64,
+    pub started: Micros,
     /// When it was first seen to be ready.
-    pub ready: Option<u64>,
-    /// When its end began, when it was over, and how it ended.
-    pub end: Option<(u64, u64, End)>,
+    pub ready: Option<Micros>,
+    pub exit: Option<Exit>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct ProcessId {
+    pub node: usize,
+    pub incarnation: u32,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Exit {
+    /// When the process was asked to leave; the same as `ended` if it was not.
+    pub began: Micros,
+    pub ended: Micros,
+    pub fate: Fate,
+}
+
+/// What became of the map of a process that has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Fate {
+    /// The process was killed, or left with a warning that something is not handed over.
+    Lost,
+    /// The process left and said that at least this many others have everything.
+    HandedOver(usize),
+}
+
+/// A key that is written once and never deleted.
+#[derive(Clone)]
+pub struct PinnedKey {
+    pub key: String,
+    /// When every running node had it.
+    pub everywhere_since: Micros,
+}
+
+#[derive(Clone, Copy)]
+pub struct Span {
+    pub from: Micros,
+    pub until: Micros,
+}
+
+/// A time in which nodes kept their maps but could not reach the others.
+#[derive(Clone, Debug)]
+pub struct Absence {
+    /// One node, or several that stayed in touch with one another.
+    pub nodes: Vec<usize>,
+    pub departure: Departure,
+    /// From then on nothing reached them.
+    pub left: Micros,
+    /// From then on they could reach the others again.
+    pub returned: Micros,
+    /// By then they had reached the others.
+    pub rejoined: Micros,
+}
+
+impl Absence {
+    /// Whether one of the nodes answered this request while it was absent.
+    pub fn has_served(&self, operation: &Operation) -> bool {
+        self.nodes.contains(&operation.node)
+            && (self.left..=self.rejoined).contains(&operation.began)
+    }
+}
+
+impl fmt::Display for Absence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { nodes, departure, .. } = self;
+        write!(f, "{:.3}..{:.3} s: ", seconds(self.left), seconds(self.returned))?;
+        write!(f, "{nodes:?} {departure:?}, rejoined by {:.3} s", seconds(self.rejoined))
+    }
 }
 
 /// How nodes lost touch with the others.
@@ -130,152 +206,16 @@ pub enum Departure {
     Drained,
 }
 
-/// A time in which nodes kept their maps but could not reach the others, in microseconds since the
-/// history began.
-#[derive(Clone, Debug)]
-pub struct Absence {
-    /// One node, or several that stayed in touch with one another.
-    pub nodes: Vec<usize>,
-    pub departure: Departure,
-    /// From then on nothing reached them.
-    pub left: u64,
-    /// From then on they could reach the others again.
-    pub returned: u64,
-    /// By then they had done so.
-    pub rejoined: u64,
-}
-
-impl Absence {
-    /// Whether one of the nodes answered this request while it was absent.
-    pub fn has_served(&self, operation: &Operation) -> bool {
-        self.nodes.contains(&operation.node)
-            && (self.left..=self.rejoined).contains(&operation.began)
-    }
-}
-
-impl std::fmt::Display for Absence {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { nodes, departure, .. } = self;
-        let [left, returned, rejoined] =
-            [self.left, self.returned, self.rejoined].map(|time| time as f64 / 1e6);
-        write!(
-            f,
-            "{left:.3}..{returned:.3} s: {nodes:?} {departure:?}, rejoined by {rejoined:.3} s"
-        )
-    }
-}
-
-/// Everything that happened in a scenario.
-#[derive(Clone, Default)]
-pub struct History {
-    /// The time of day at its beginning, to compare it with logs.
-    pub began: Option<SystemTime>,
-    /// In no particular order.
-    pub operations: Vec<Operation>,
-    /// The processes that did not live from before the beginning until after the end.
-    pub processes: Vec<Process>,
-    /// Keys that are written once and never deleted, and when every node had them.
-    pub known: Vec<(String, u64)>,
-    /// When the network or a process was halted or disturbed, so that writes spread more slowly.
-    pub disturbed: Vec<(u64, u64)>,
-    /// For how many microseconds a tombstone is kept, if that is less than a scenario takes.
-    pub tombstone_ttl: Option<u64>,
-    /// When nodes may have missed deletions.
-    pub absences: Vec<Absence>,
-    /// Whether clocks jump: what a node writes right after such a jump, before it has learned of
-    /// other clocks, expires too early or too late.
-    pub clocks_jump: bool,
-    /// Whether a process restores what its predecessor had saved.
-    pub has_snapshots: bool,
-    /// For how long a new process has to wait for DNS to list it, if that is longer than `READY_TIMEOUT`.
-    pub dns_wait: u64,
-}
-
 /// What a node has at the end.
 #[derive(Clone, Default)]
 pub struct Contents {
     /// The index of the node.
     pub node: usize,
-    /// When this was read.
-    pub at: u64,
+    pub read_at: Micros,
     /// The keys that have a value.
     pub values: BTreeMap<String, String>,
 }
 
-/// A history that several threads append to.
-pub struct Recorder {
-    began: Instant,
-    history: Mutex<History>,
-}
-
-impl Recorder {
-    /// An empty history that begins now.
-    pub fn new() -> Self {
-        let history = History { began: Some(SystemTime::now()), ..History::default() };
-        Self { began: Instant::now(), history: Mutex::new(history) }
-    }
-
-    /// Microseconds since it began.
-    pub fn now(&self) -> u64 {
-        self.at(Instant::now())
-    }
-
-    /// Microseconds from its beginning to this moment; 0 if it is earlier.
-    pub fn at(&self, moment: Instant) -> u64 {
-        moment.saturating_duration_since(self.began).as_micros() as u64
-    }
-
-    fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Adds a finished request.
-    pub fn add(&self, operation: Operation) {
-        self.history().operations.push(operation);
-    }
-
-    /// Records that every node has a key.
-    pub fn known_by_all(&self, key: &str) {
-        let at = self.now();
-        self.history().known.push((key.to_owned(), at));
-    }
-
-    /// Records that something was out of order from then until now.
-    pub fn disturbed_since(&self, from: Instant) {
-        let span = (self.at(from), self.now());
-        self.history().disturbed.push(span);
-    }
-
-    /// Records an absence that is over.
-    pub fn absent(&self, absence: Absence) {
-        self.history().absences.push(absence);
-    }
-
-    /// Records that new processes must outwait a DNS cache.
-    pub fn waits_for_dns(&self, time: Duration) {
-        self.history().dns_wait = time.as_micros() as u64;
-    }
-
-    /// Records that clocks jump.
-    pub fn clocks_jump(&self) {
-        self.history().clocks_jump = true;
-    }
-
-    /// The keys that every node has.
-    pub fn known(&self) -> Vec<String> {
-        self.history().known.iter().map(|(key, _)| key.clone()).collect()
-    }
-
-    /// The history so far, without the lives of the processes.
-    pub fn snapshot(&self) -> History {
-        self.history().clone()
-    }
-
-    /// How many operations there are, and how many of them are acknowledged writes.
-    pub fn counts(&self) -> (usize, usize) {
-        let history = self.history();
-        let writes = history.operations.iter();
-        let writes = writes.filter(|one| !one.kind.is_read() && one.is_acknowledged()).count();
-        (history.operations.len(), writes)
-    }
+fn seconds(time: Micros) -> f64 {
+    time as f64 / 1e6
 }

@@ -1,4 +1,4 @@
-//! How long the clients of this suite wait for a node.
+//! The suite's HTTP clients: those of the harness, with timeouts that suit broken nodes.
 
 use crate::harness::http::{Connection, Endpoint};
 use std::collections::HashMap;
@@ -26,4 +26,9 @@ pub fn open(address: SocketAddr) -> io::Result<Connection> {
 /// The values of `/stats`; empty if the node does not respond.
 pub fn stats(address: SocketAddr) -> HashMap<String, String> {
     client(address).stats().unwrap_or_default()
+}
+
+/// Whether the node has a value for this key. The request does not enter any history.
+pub fn has_key(address: SocketAddr, key: &str) -> bool {
+    client(address).get(&format!("/map/{key}")).is_ok_and(|response| response.status == 200)
 }

@@ -4,7 +4,7 @@ use crate::harness::listen_settings;
 use crate::harness::process::{self, Process};
 use crate::harness::procfs::ProcDir;
 use crate::harness::wait::poll;
-use crate::history::End;
+use crate::history::Fate;
 use crate::http;
 use crate::log::Log;
 use crate::network::{Namespace, SERVICE};
@@ -16,21 +16,23 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+
 use std::time::Duration;
 
 const CLIENT_PORT: u16 = 8080;
 pub const PEER_PORT: u16 = 46747;
 
+/// A process ends within this time after SIGTERM, since it drains for 5 s at most.
+pub const LEAVE_LIMIT: Duration = Duration::from_secs(8);
 /// A killed process ends within this time.
 const KILL_LIMIT: Duration = Duration::from_secs(10);
 const END_POLL_EVERY: Duration = Duration::from_millis(2);
 
 /// The last log lines of an orderly exit, and what each promises.
-const EXIT_LINES: [(&str, End); 3] = [
-    ("exiting: peers have everything", End::HandedOver(2)),
-    ("exiting: nothing to hand over", End::HandedOver(2)),
-    ("exiting after DRAIN_TIMEOUT: only one peer has everything", End::HandedOver(1)),
+const EXIT_LINES: [(&str, Fate); 3] = [
+    ("exiting: peers have everything", Fate::HandedOver(2)),
+    ("exiting: nothing to hand over", Fate::HandedOver(2)),
+    ("exiting after DRAIN_TIMEOUT: only one peer has everything", Fate::HandedOver(1)),
 ];
 
 /// One sidecar, which runs one process after another.
@@ -102,7 +104,7 @@ impl Node {
             .map_err(|error| format!("{name}: {}: {error}", binary.display()))?;
 
         self.process = Some(process);
-        self.target.serves.store(true, Relaxed);
+        self.target.set_serves(true);
         Ok(())
     }
 
@@ -137,14 +139,14 @@ impl Node {
     pub fn try_wait(&mut self) -> Option<ExitStatus> {
         let status = self.process.as_mut()?.try_wait()?;
         self.process = None;
-        self.target.serves.store(false, Relaxed);
+        self.target.set_serves(false);
 
         let last_line = self.log.tail(1).concat();
-        let end = match EXIT_LINES.into_iter().find(|(text, _)| last_line.contains(text)) {
+        let fate = match EXIT_LINES.into_iter().find(|(text, _)| last_line.contains(text)) {
             Some((_, promise)) if status.success() => promise,
-            _ => End::Lost,
+            _ => Fate::Lost,
         };
-        self.target.record_end(end);
+        self.target.record_end(fate);
         Some(status)
     }
 
@@ -155,15 +157,15 @@ impl Node {
 
     /// To how many other nodes, at least, the ended process has said that it handed over its map.
     pub fn handed_over_to(&self) -> usize {
-        match self.target.end() {
-            Some(End::HandedOver(peers)) => peers,
-            Some(End::Lost) | None => 0,
+        match self.target.fate() {
+            Some(Fate::HandedOver(peers)) => peers,
+            Some(Fate::Lost) | None => 0,
         }
     }
 
     /// Kills the process, and checks that the signal ended it.
     pub fn kill(&mut self) -> Result<(), String> {
-        self.target.serves.store(false, Relaxed);
+        self.target.set_serves(false);
         self.signal("KILL")?;
 
         let status = self.wait_for_end(KILL_LIMIT)?;
@@ -175,10 +177,10 @@ impl Node {
     }
 
     /// Sends SIGTERM, and waits until the process has exited successfully.
-    pub fn leave(&mut self, limit: Duration) -> Result<(), String> {
+    pub fn leave(&mut self) -> Result<(), String> {
         self.ask_to_leave()?;
 
-        let status = self.wait_for_end(limit)?;
+        let status = self.wait_for_end(LEAVE_LIMIT)?;
         if !status.success() {
             return Err(format!("node {} was asked to leave: {status}", self.target.index));
         }
@@ -191,7 +193,19 @@ impl Node {
         self.signal("TERM")
     }
 
-    pub fn signal(&self, name: &str) -> Result<(), String> {
+    /// Sends SIGSTOP, which takes a moment to have its effect.
+    pub fn halt(&self) -> Result<(), String> {
+        self.target.set_serves(false);
+        self.signal("STOP")
+    }
+
+    pub fn resume(&self) -> Result<(), String> {
+        self.signal("CONT")?;
+        self.target.set_serves(true);
+        Ok(())
+    }
+
+    fn signal(&self, name: &str) -> Result<(), String> {
         let index = self.target.index;
         process::signal(self.pid()?, name)
             .map_err(|error| format!("node {index}: SIG{name}: {error}"))
@@ -212,8 +226,16 @@ impl Node {
     }
 
     /// Whether SIGSTOP has taken effect.
-    pub fn is_stopped(&self) -> bool {
+    pub fn is_halted(&self) -> bool {
         self.proc_dir().and_then(|dir| dir.is_stopped()).unwrap_or(false)
+    }
+
+    pub fn check_halted(&self) -> Result<(), String> {
+        if self.is_halted() {
+            Ok(())
+        } else {
+            Err(format!("node {} is not halted", self.target.index))
+        }
     }
 
     pub fn cpu_ms(&self) -> u64 {
@@ -256,6 +278,19 @@ fn is_open_for_writing(info: &Path) -> bool {
 impl Node {
     pub fn is_ready(&self) -> bool {
         self.target.probe_ready()
+    }
+
+    pub fn check_ready(&self) -> Result<(), String> {
+        if self.is_ready() {
+            Ok(())
+        } else {
+            Err(format!("node {} is not ready", self.target.index))
+        }
+    }
+
+    /// How many nodes it knows of, itself included.
+    pub fn known_nodes(&self) -> usize {
+        self.count("peers") as usize + 1
     }
 
     /// The values of `/stats`; empty if the node does not respond.

@@ -1,8 +1,8 @@
 //! How often each fault was caused, and what clients did meanwhile.
 
 use crate::checker::{Excuse, Verdict};
-use crate::followers::Followed;
 use crate::history::{History, Kind};
+use crate::load::Followed;
 use std::collections::BTreeMap;
 
 /// Counts over all scenarios or episodes of a run.
@@ -23,7 +23,11 @@ pub struct Tally {
 impl Tally {
     /// Counts a fault that was seen to happen.
     pub fn fault(&mut self, name: &'static str) {
-        *self.faults.entry(name).or_default() += 1;
+        self.faults(name, 1);
+    }
+
+    pub fn faults(&mut self, name: &'static str, count: usize) {
+        *self.faults.entry(name).or_default() += count as u64;
     }
 
     /// Counts what a client of a feed has gone through.
@@ -35,7 +39,7 @@ impl Tally {
 
     /// Counts what was checked.
     pub fn checked(&mut self, history: &History, verdict: &Verdict) {
-        for operation in history.operations.iter().filter(|one| one.is_acknowledged()) {
+        for operation in history.operations.iter().filter(|operation| operation.is_acknowledged()) {
             let name = match operation.kind {
                 Kind::Put => "PUT",
                 Kind::PutHeld(_) => "PUT replicas",
@@ -47,6 +51,7 @@ impl Tally {
             };
             *self.operations.entry(name).or_default() += 1;
         }
+
         self.reads_checked += verdict.reads;
         self.newcomers += verdict.newcomers;
         self.violations += verdict.violations.len();
@@ -63,10 +68,12 @@ impl std::fmt::Display for Tally {
             let counts = counts.iter().map(|(name, count)| format!("{count} {name}"));
             counts.collect::<Vec<_>>().join(", ")
         };
+
         if !self.faults.is_empty() {
             writeln!(f, "faults: {}", list(&self.faults))?;
         }
         writeln!(f, "acknowledged: {}", list(&self.operations))?;
+
         let Self { changes_followed, resumes, resets, .. } = self;
         writeln!(f, "feeds: {changes_followed} changes, {resumes} resumes, {resets} resets")?;
 
@@ -81,7 +88,8 @@ impl std::fmt::Display for Tally {
         let Self { reads_checked, newcomers, within_promise, violations, .. } = self;
         write!(
             f,
-            "checked: {reads_checked} reads, {newcomers} newcomers that were ready; {within_promise} lost within the promise, {violations} violations"
+            "checked: {reads_checked} reads, {newcomers} newcomers that were ready; \
+             {within_promise} lost within the promise, {violations} violations"
         )
     }
 }

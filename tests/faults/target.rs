@@ -3,8 +3,9 @@
 //! A node runs one process after another. The number of a process, counted from 1, is the node's
 //! *incarnation*.
 
-use crate::history::{End, Process, Recorder};
+use crate::history::{Exit, Fate, Process, ProcessId};
 use crate::http;
+use crate::recorder::Recorder;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -16,9 +17,8 @@ pub struct Target {
     pub index: usize,
     /// This address stays the same even if the node's address for peers changes.
     pub http: SocketAddr,
-    pub incarnation: AtomicU32,
-    /// Whether the node is expected to serve. Clients seldom ask one that is not.
-    pub serves: AtomicBool,
+    incarnation: AtomicU32,
+    serves: AtomicBool,
     /// One for each incarnation.
     lives: Mutex<Vec<Life>>,
 }
@@ -29,7 +29,7 @@ struct Life {
     started: Instant,
     first_seen_ready: Option<Instant>,
     asked_to_leave: Option<Instant>,
-    end: Option<(Instant, End)>,
+    end: Option<(Instant, Fate)>,
 }
 
 impl Target {
@@ -43,13 +43,26 @@ impl Target {
         }
     }
 
+    pub fn incarnation(&self) -> u32 {
+        self.incarnation.load(Relaxed)
+    }
+
+    /// Whether the node is expected to serve. Clients seldom ask one that is not.
+    pub fn serves(&self) -> bool {
+        self.serves.load(Relaxed)
+    }
+
+    pub fn set_serves(&self, serves: bool) {
+        self.serves.store(serves, Relaxed);
+    }
+
     /// Asks `/readyz`, and records when a process first says yes.
     pub fn probe_ready(&self) -> bool {
-        let incarnation = self.incarnation.load(Relaxed);
+        let incarnation = self.incarnation();
         let response = http::client(self.http).get("/readyz");
         let is_ready = response.is_ok_and(|response| response.status == 200);
 
-        let is_same_process = incarnation == self.incarnation.load(Relaxed);
+        let is_same_process = incarnation == self.incarnation();
         if is_ready && is_same_process {
             if let Some(life) = self.lives().last_mut() {
                 life.first_seen_ready.get_or_insert_with(Instant::now);
@@ -64,10 +77,10 @@ impl Target {
         lives.last().is_some_and(|life| life.first_seen_ready.is_some() && life.end.is_none())
     }
 
-    /// How the latest process ended; `None` while it runs.
-    pub fn end(&self) -> Option<End> {
-        let (_, end) = self.lives().last()?.end?;
-        Some(end)
+    /// What became of the map of the latest process; `None` while it runs.
+    pub fn fate(&self) -> Option<Fate> {
+        let (_, fate) = self.lives().last()?.end?;
+        Some(fate)
     }
 
     pub fn record_start(&self) {
@@ -87,20 +100,22 @@ impl Target {
         }
     }
 
-    pub fn record_end(&self, end: End) {
+    pub fn record_end(&self, fate: Fate) {
         if let Some(life) = self.lives().last_mut() {
-            life.end = Some((Instant::now(), end));
+            life.end = Some((Instant::now(), fate));
         }
     }
 
     /// The lives of all its processes, in the time of this history.
     pub fn processes(&self, recorder: &Recorder) -> Vec<Process> {
         let process = |(life, incarnation): (&Life, u32)| Process {
-            id: (self.index, incarnation),
+            id: ProcessId { node: self.index, incarnation },
             started: recorder.at(life.started),
             ready: life.first_seen_ready.map(|ready| recorder.at(ready)),
-            end: life.end.map(|(ended, end)| {
-                (recorder.at(life.asked_to_leave.unwrap_or(ended)), recorder.at(ended), end)
+            exit: life.end.map(|(ended, fate)| Exit {
+                began: recorder.at(life.asked_to_leave.unwrap_or(ended)),
+                ended: recorder.at(ended),
+                fate,
             }),
         };
         self.lives().iter().zip(1..).map(process).collect()

@@ -4,30 +4,45 @@
 //! receiver, or it is lost, late, duplicated or reordered. Unlike netem, this works in every kernel
 //! with VXLAN, and the same seed leads to the same decisions.
 
-use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap, HashSet};
+use fastrand::Rng;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// The VXLAN header in front of an Ethernet frame.
-const VXLAN_BYTES: usize = 8;
-/// Where the IPv4 header starts.
-const IP_AT: usize = VXLAN_BYTES + 14;
-/// How often the reader checks whether it should end.
-const READ_FOR: Duration = Duration::from_millis(100);
+/// A tunnel's packet has a VXLAN header of 8 bytes, an Ethernet header of 14, and then IP.
+const RECEIVER_MAC: Range<usize> = 8..14;
+const ETHER_TYPE: Range<usize> = 20..22;
+const IP_START: usize = 22;
+const SENDER_IP: Range<usize> = IP_START + 12..IP_START + 16;
+const RECEIVER_IP: Range<usize> = IP_START + 16..IP_START + 20;
+const ETHER_TYPE_IPV4: [u8; 2] = [8, 0];
 
-/// What happens to packets.
+/// How often the threads check whether they should end.
+const STOP_POLL_EVERY: Duration = Duration::from_millis(100);
+
+/// How long a packet is held back so that later ones overtake it.
+const REORDER_DELAY: Duration = Duration::from_millis(15);
+
+pub struct Wire {
+    state: Arc<Mutex<State>>,
+    should_stop: Arc<AtomicBool>,
+    port: u16,
+    threads: Vec<JoinHandle<()>>,
+}
+
+/// What is done to packets.
 #[derive(Clone, Debug, Default)]
 pub struct Faults {
     /// The share of packets that are lost.
     pub loss: f64,
-    /// The mean delay of a packet …
+    /// The mean delay of a packet.
     pub delay: Duration,
-    /// … and how far it may deviate.
+    /// How far a delay may deviate from the mean.
     pub jitter: Duration,
     /// The share of packets that are duplicated.
     pub duplicate: f64,
@@ -35,14 +50,11 @@ pub struct Faults {
     pub reorder: f64,
     /// Longer IP packets are dropped without an ICMP message, as by an overlay with a wrong MTU.
     pub mtu: Option<usize>,
-    /// Links, from sender to receiver, on which all packets are dropped.
-    pub blocked: HashSet<(Ipv4Addr, Ipv4Addr)>,
+    /// Links on which all packets are dropped.
+    pub blocked: HashSet<Link>,
 }
 
-/// How long a packet is held back.
-const HELD_BACK: Duration = Duration::from_millis(15);
-
-/// What happened to packets.
+/// What has happened to packets.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counts {
     /// Sent to the receiver's tunnel.
@@ -59,36 +71,29 @@ pub struct Counts {
     pub duplicated: u64,
     /// Delivered after one that was sent later on the same link.
     pub reordered: u64,
-    /// Sent to an unused address.
-    pub undeliverable: u64,
+}
+
+/// One direction between two data addresses.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Link {
+    pub from: Ipv4Addr,
+    pub to: Ipv4Addr,
+}
+
+/// The way to a node.
+#[derive(Clone, Copy)]
+pub struct Tunnel {
+    /// The end of the tunnel in the node's namespace.
+    pub end: SocketAddr,
+    pub mac_address: [u8; 6],
 }
 
 #[derive(Default)]
 struct State {
     faults: Faults,
     counts: Counts,
-    tunnels: HashMap<Ipv4Addr, (SocketAddr, [u8; 6])>,
-    /// The numbers of the packet sent last and of the latest one delivered, on each link.
-    links: HashMap<(Ipv4Addr, Ipv4Addr), (u64, u64)>,
-}
-
-/// A packet in flight, ordered by the time at which it is due.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Due {
-    at: Instant,
-    order: u64,
-    link: (Ipv4Addr, Ipv4Addr),
-    number: u64,
-    sent: Instant,
-    packet: Vec<u8>,
-}
-
-/// The network between the nodes.
-pub struct Wire {
-    state: Arc<Mutex<State>>,
-    ends: Arc<AtomicBool>,
-    port: u16,
-    threads: Vec<JoinHandle<()>>,
+    /// By data address.
+    tunnels: HashMap<Ipv4Addr, Tunnel>,
 }
 
 impl Wire {
@@ -96,28 +101,27 @@ impl Wire {
     pub fn new(ip: Ipv4Addr, seed: u64) -> Result<Self, String> {
         let failed = |error: std::io::Error| format!("the wire's socket at {ip}: {error}");
         let socket = UdpSocket::bind((ip, 0)).map_err(failed)?;
-        socket.set_read_timeout(Some(READ_FOR)).map_err(failed)?;
+        socket.set_read_timeout(Some(STOP_POLL_EVERY)).map_err(failed)?;
         let port = socket.local_addr().map_err(failed)?.port();
+
         let state = Arc::<Mutex<State>>::default();
-        let ends = Arc::<AtomicBool>::default();
-        let (sender, receiver) = mpsc::channel();
-        // A thread that only reads, since packets that do not fit into the socket's small buffer
-        // would be lost uncounted.
-        let reading = socket.try_clone().map_err(failed)?;
-        let reader_ends = ends.clone();
-        let reader = std::thread::spawn(move || {
-            let mut buffer = vec![0; 65536];
-            while !reader_ends.load(Relaxed) {
-                if let Ok(length) = reading.recv(&mut buffer) {
-                    let _ = sender.send((Instant::now(), buffer[..length].to_vec()));
-                }
-            }
-        });
-        let forwarding = state.clone();
-        let random = fastrand::Rng::with_seed(seed);
-        let forwarder =
-            std::thread::spawn(move || forward(&socket, &receiver, &forwarding, random));
-        Ok(Self { state, ends, port, threads: vec![reader, forwarder] })
+        let should_stop = Arc::<AtomicBool>::default();
+        let (sender, packets) = mpsc::channel();
+
+        let forwarder = Forwarder {
+            socket: socket.try_clone().map_err(failed)?,
+            state: state.clone(),
+            random: Rng::with_seed(seed),
+            in_flight: BTreeMap::new(),
+            packets_seen: 0,
+            latest_delivered: HashMap::new(),
+        };
+        let stops_reader = should_stop.clone();
+        let threads = vec![
+            std::thread::spawn(move || read_packets(&socket, &sender, &stops_reader)),
+            std::thread::spawn(move || forwarder.run(&packets)),
+        ];
+        Ok(Self { state, should_stop, port, threads })
     }
 
     /// The port to which the tunnels must send.
@@ -125,127 +129,183 @@ impl Wire {
         self.port
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Delivers packets for this data address through this tunnel.
+    pub fn attach(&self, data: Ipv4Addr, tunnel: Tunnel) {
+        lock(&self.state).tunnels.insert(data, tunnel);
     }
 
-    /// Sets the tunnel for this address, or removes it.
-    pub fn attach(&self, data: Ipv4Addr, tunnel: Option<(SocketAddr, [u8; 6])>) {
-        let mut state = self.state();
-        match tunnel {
-            Some(tunnel) => state.tunnels.insert(data, tunnel),
-            None => state.tunnels.remove(&data),
-        };
+    pub fn detach(&self, data: Ipv4Addr) {
+        lock(&self.state).tunnels.remove(&data);
     }
 
     /// Replaces the current faults.
     pub fn set(&self, faults: Faults) {
-        self.state().faults = faults;
+        lock(&self.state).faults = faults;
     }
 
-    /// What has happened so far.
+    /// Ends all faults.
+    pub fn heal(&self) {
+        self.set(Faults::default());
+    }
+
     pub fn counts(&self) -> Counts {
-        self.state().counts
+        lock(&self.state).counts
     }
 }
 
 impl Drop for Wire {
     fn drop(&mut self) {
-        self.ends.store(true, Relaxed);
-        self.threads.drain(..).for_each(|thread| drop(thread.join()));
+        self.should_stop.store(true, Relaxed);
+        for thread in self.threads.drain(..) {
+            let _ = thread.join();
+        }
     }
 }
 
-/// Forwards packets until the reader has ended.
-fn forward(
-    socket: &UdpSocket,
-    packets: &Receiver<(Instant, Vec<u8>)>,
-    state: &Mutex<State>,
-    mut random: fastrand::Rng,
-) {
-    let mut waiting: BinaryHeap<Reverse<Due>> = BinaryHeap::new();
-    let mut order = 0;
-    loop {
-        let now = Instant::now();
-        while waiting.peek().is_some_and(|Reverse(due)| due.at <= now) {
-            let Reverse(due) = waiting.pop().expect("it was just seen");
-            deliver(socket, state, due);
+fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[derive(Clone)]
+struct Packet {
+    bytes: Vec<u8>,
+    link: Link,
+    sent_at: Instant,
+}
+
+/// This thread does nothing else, since packets that overflow the socket's small buffer would be
+/// lost without being counted.
+fn read_packets(socket: &UdpSocket, packets: &Sender<Packet>, should_stop: &AtomicBool) {
+    let mut buffer = vec![0; 65536];
+    while !should_stop.load(Relaxed) {
+        let Ok(length) = socket.recv(&mut buffer) else { continue };
+        let bytes = &buffer[..length];
+        if let Some(link) = link_of(bytes) {
+            let _ = packets.send(Packet { bytes: bytes.to_vec(), link, sent_at: Instant::now() });
         }
-        let timeout = waiting
-            .peek()
-            .map_or(READ_FOR, |Reverse(due)| due.at.saturating_duration_since(Instant::now()));
-        let (sent, packet) = match packets.recv_timeout(timeout) {
-            Ok(packet) => packet,
-            Err(RecvTimeoutError::Timeout) => continue,
-            Err(RecvTimeoutError::Disconnected) => return,
-        };
-        let Some(link) = link_of(&packet) else { continue };
-        let mut guard = state.lock().unwrap_or_else(PoisonError::into_inner);
-        let state = &mut *guard;
-        let faults = &state.faults;
-        if faults.blocked.contains(&link) {
-            state.counts.blocked += 1;
-            continue;
-        }
-        if faults.mtu.is_some_and(|mtu| packet.len() - IP_AT > mtu) {
-            state.counts.oversized += 1;
-            continue;
-        }
-        if faults.loss > 0.0 && random.f64() < faults.loss {
-            state.counts.lost += 1;
-            continue;
-        }
-        let times = if faults.duplicate > 0.0 && random.f64() < faults.duplicate { 2 } else { 1 };
-        state.counts.duplicated += times - 1;
-        let number = &mut state.links.entry(link).or_default().0;
-        *number += 1;
-        for _ in 0..times {
-            let jitter = faults.jitter.mul_f64(2.0 * random.f64());
-            let mut delay = (faults.delay + jitter).saturating_sub(faults.jitter);
-            if faults.reorder > 0.0 && random.f64() < faults.reorder {
-                delay += HELD_BACK;
+    }
+}
+
+/// The link of a tunnel's packet; `None` unless it carries IPv4.
+fn link_of(bytes: &[u8]) -> Option<Link> {
+    if bytes.get(ETHER_TYPE)? != ETHER_TYPE_IPV4 {
+        return None;
+    }
+
+    let ip_at = |range| <[u8; 4]>::try_from(bytes.get(range)?).ok().map(Ipv4Addr::from);
+    Some(Link { from: ip_at(SENDER_IP)?, to: ip_at(RECEIVER_IP)? })
+}
+
+/// The thread that applies the faults.
+struct Forwarder {
+    socket: UdpSocket,
+    state: Arc<Mutex<State>>,
+    random: Rng,
+    in_flight: BTreeMap<Slot, Packet>,
+    packets_seen: u64,
+    /// The highest [`Slot::number`] that was delivered on each link.
+    latest_delivered: HashMap<Link, u64>,
+}
+
+/// The place of a packet in the order of delivery.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Slot {
+    due: Instant,
+    /// Packets are numbered in the order in which they were sent.
+    number: u64,
+    /// Tells a duplicate from its original.
+    copy: u8,
+}
+
+impl Forwarder {
+    /// Forwards packets until the reader has ended.
+    fn run(mut self, packets: &Receiver<Packet>) {
+        loop {
+            self.deliver_due_packets();
+
+            let timeout = match self.in_flight.first_key_value() {
+                Some((slot, _)) => slot.due.saturating_duration_since(Instant::now()),
+                None => STOP_POLL_EVERY,
+            };
+            match packets.recv_timeout(timeout) {
+                Ok(packet) => self.drop_or_schedule(&packet),
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return,
             }
-            order += 1;
-            let packet = packet.clone();
-            waiting.push(Reverse(Due {
-                at: sent + delay,
-                order,
-                link,
-                number: *number,
-                sent,
-                packet,
-            }));
         }
+    }
+
+    fn drop_or_schedule(&mut self, packet: &Packet) {
+        let mut state = lock(&self.state);
+        let State { faults, counts, .. } = &mut *state;
+        let random = &mut self.random;
+
+        if faults.blocked.contains(&packet.link) {
+            counts.blocked += 1;
+            return;
+        }
+        if faults.mtu.is_some_and(|mtu| packet.bytes.len() - IP_START > mtu) {
+            counts.oversized += 1;
+            return;
+        }
+        if happens(random, faults.loss) {
+            counts.lost += 1;
+            return;
+        }
+
+        let mut copies = 1;
+        if happens(random, faults.duplicate) {
+            counts.duplicated += 1;
+            copies = 2;
+        }
+
+        self.packets_seen += 1;
+        for copy in 0..copies {
+            let due = packet.sent_at + draw_delay(random, faults);
+            self.in_flight.insert(Slot { due, number: self.packets_seen, copy }, packet.clone());
+        }
+    }
+
+    fn deliver_due_packets(&mut self) {
+        let now = Instant::now();
+        while let Some(first) = self.in_flight.first_entry().filter(|first| first.key().due <= now)
+        {
+            let (slot, packet) = first.remove_entry();
+            self.deliver(slot.number, packet);
+        }
+    }
+
+    fn deliver(&mut self, number: u64, mut packet: Packet) {
+        let mut state = lock(&self.state);
+        let Some(&tunnel) = state.tunnels.get(&packet.link.to) else { return };
+
+        state.counts.delivered += 1;
+        let wanted_delay = state.faults.delay;
+        if !wanted_delay.is_zero() && packet.sent_at.elapsed() >= wanted_delay / 2 {
+            state.counts.late += 1;
+        }
+
+        let latest = self.latest_delivered.entry(packet.link).or_default();
+        if number < *latest {
+            state.counts.reordered += 1;
+        } else {
+            *latest = number;
+        }
+        drop(state);
+
+        packet.bytes[RECEIVER_MAC].copy_from_slice(&tunnel.mac_address);
+        // A packet that cannot be sent is lost, as in any network.
+        let _ = self.socket.send_to(&packet.bytes, tunnel.end);
     }
 }
 
-fn deliver(socket: &UdpSocket, state: &Mutex<State>, mut due: Due) {
-    let tunnel = {
-        let mut guard = state.lock().unwrap_or_else(PoisonError::into_inner);
-        let state = &mut *guard;
-        let Some(&(tunnel, mac)) = state.tunnels.get(&due.link.1) else {
-            state.counts.undeliverable += 1;
-            return;
-        };
-        due.packet[VXLAN_BYTES..VXLAN_BYTES + 6].copy_from_slice(&mac);
-        state.counts.delivered += 1;
-        let wanted = state.faults.delay;
-        state.counts.late += u64::from(!wanted.is_zero() && due.sent.elapsed() * 2 >= wanted);
-        let latest = &mut state.links.entry(due.link).or_default().1;
-        state.counts.reordered += u64::from(due.number < *latest);
-        *latest = due.number.max(*latest);
-        tunnel
-    };
-    // A packet that cannot be sent is lost, as in any network.
-    let _ = socket.send_to(&due.packet, tunnel);
+fn draw_delay(random: &mut Rng, faults: &Faults) -> Duration {
+    let above_shortest = faults.jitter.mul_f64(2.0 * random.f64());
+    let delay = (faults.delay + above_shortest).saturating_sub(faults.jitter);
+    if happens(random, faults.reorder) { delay + REORDER_DELAY } else { delay }
 }
 
-/// The sender and the receiver of an IPv4 packet in a tunnel.
-fn link_of(packet: &[u8]) -> Option<(Ipv4Addr, Ipv4Addr)> {
-    let address = |at: usize| {
-        let octets: [u8; 4] = packet.get(at..at + 4)?.try_into().ok()?;
-        Some(Ipv4Addr::from(octets))
-    };
-    let is_ipv4 = packet.get(IP_AT - 2..IP_AT)? == [8, 0];
-    if is_ipv4 { Some((address(IP_AT + 12)?, address(IP_AT + 16)?)) } else { None }
+/// Draws whether a fault that hits this share of all packets hits the next one.
+fn happens(random: &mut Rng, share: f64) -> bool {
+    share > 0.0 && random.f64() < share
 }

@@ -1,12 +1,12 @@
-//! Hostile clients of the HTTP port. Each attack is a round of a few seconds, which counts what shows
-//! that it has reached the node: refusals, mostly.
+//! Hostile clients of the HTTP port. A round of an attack takes a few seconds, and counts evidence
+//! that it has reached the node: mostly refusals.
 
-use super::{Attack, connect, dribble};
+use super::{Attack, connect, dribble, write_to_all};
 use crate::harness::http::Connection;
 use crate::http;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::thread::ScopedJoinHandle;
+
 use std::time::Duration;
 
 /// The pause between two rounds of an attack.
@@ -14,10 +14,11 @@ pub const PAUSE: Duration = Duration::from_millis(200);
 
 const MIB: usize = 1 << 20;
 
-/// A value that exists all the time, of half a response's limit.
-const BIG: (&str, usize) = ("/map/hostile-big", 512 * 1024);
+/// A value that exists all the time. It is half as long as a response may be.
+const BIG_VALUE_PATH: &str = "/map/hostile-big";
+const BIG_VALUE_BYTES: usize = 512 * 1024;
 
-/// Values that come and go, beyond the quota.
+/// So many values of 1 MiB exceed the quota of the map.
 const OVER_QUOTA_KEYS: usize = 6;
 
 pub fn attacks() -> Vec<Attack> {
@@ -43,13 +44,13 @@ pub fn attacks() -> Vec<Attack> {
     ]
 }
 
-/// Writes what stays, so that it counts as what is there at the beginning.
+/// Writes the values that stay, so that their memory is part of the baseline.
 pub fn prepare(node: SocketAddr) -> io::Result<()> {
-    http::open(node)?.request("PUT", BIG.0, &[], &vec![b'x'; BIG.1])?;
+    http::open(node)?.request("PUT", BIG_VALUE_PATH, &[], &vec![b'x'; BIG_VALUE_BYTES])?;
     batches(node, &mut 0)
 }
 
-/// The keys that attacks leave behind, for the end.
+/// The paths of the values that attacks leave behind, and that are to be deleted at the end.
 pub fn leftovers() -> Vec<String> {
     let over_quota = (0..OVER_QUOTA_KEYS).map(|index| format!("/map/hostile-{index}"));
     over_quota.chain(["/map/hostile-slow".into(), "/map/hostile-turn".into()]).collect()
@@ -59,7 +60,7 @@ fn connect_many(server: SocketAddr, count: usize) -> Vec<TcpStream> {
     (0..count).filter_map(|_| connect(server).ok()).collect()
 }
 
-/// How often a text has come on these connections by now.
+/// How often a text occurs in what these connections have received so far.
 fn received(streams: &[TcpStream], text: &str) -> u64 {
     let mut found = 0;
     for mut stream in streams {
@@ -82,14 +83,20 @@ fn slow_heads(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
 }
 
 fn slow_uploads(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
+    // So much makes the node reserve memory for the whole body.
+    let start_of_body = "x".repeat(2000);
+
     let streams = connect_many(node, 24);
     for (index, mut stream) in streams.iter().enumerate() {
-        let length = ["Content-Length: 1048576", "Transfer-Encoding: chunked"][index % 2];
-        // Enough to be given memory.
-        let start = ["", "40000\r\n"][index % 2].to_owned() + &"x".repeat(2000);
-        let head = format!("PUT /map/hostile-slow HTTP/1.1\r\n{length}\r\n\r\n{start}");
-        let _ = stream.write_all(head.as_bytes());
+        let framing = if index % 2 == 0 {
+            "Content-Length: 1048576\r\n\r\n"
+        } else {
+            "Transfer-Encoding: chunked\r\n\r\n40000\r\n"
+        };
+        let request = format!("PUT /map/hostile-slow HTTP/1.1\r\n{framing}{start_of_body}");
+        let _ = stream.write_all(request.as_bytes());
     }
+
     dribble(&streams, b"x", Duration::from_secs(3));
     *applied += received(&streams, "HTTP/1.1 408 ");
     Ok(())
@@ -97,18 +104,15 @@ fn slow_uploads(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
 
 fn unread_responses(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     let streams = connect_many(node, 4);
-    let request = format!("GET {} HTTP/1.1\r\n\r\n", BIG.0).repeat(16);
-    let sent = streams.iter().filter(|&(mut stream)| stream.write_all(request.as_bytes()).is_ok());
-    *applied += sent.count() as u64;
+    let request = format!("GET {} HTTP/1.1\r\n\r\n", BIG_VALUE_PATH).repeat(16);
+    *applied += write_to_all(&streams, request.as_bytes());
     std::thread::sleep(Duration::from_secs(3));
     Ok(())
 }
 
 fn blocking_queries(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     let streams = connect_many(node, 40);
-    for mut stream in &streams {
-        let _ = stream.write_all(b"GET /map/hostile-absent?wait=60s HTTP/1.1\r\n\r\n");
-    }
+    write_to_all(&streams, b"GET /map/hostile-absent?wait=60s HTTP/1.1\r\n\r\n");
     std::thread::sleep(Duration::from_secs(2));
     *applied += received(&streams, "HTTP/1.1 503 ");
     Ok(())
@@ -116,10 +120,7 @@ fn blocking_queries(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
 
 fn feeds(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     let streams = connect_many(node, 36);
-    for mut stream in &streams {
-        let _ = stream
-            .write_all(b"GET /map?prefix=honest HTTP/1.1\r\nAccept: text/event-stream\r\n\r\n");
-    }
+    write_to_all(&streams, b"GET /map?prefix=honest HTTP/1.1\r\nAccept: text/event-stream\r\n\r\n");
     std::thread::sleep(Duration::from_secs(2));
     *applied += received(&streams, "HTTP/1.1 503 ");
     Ok(())
@@ -140,7 +141,9 @@ fn malformed(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     ] {
         let mut connection = http::open(node)?;
         connection.send(request.as_bytes())?;
-        *applied += u64::from(connection.response_to("GET")?.status == 400);
+        if connection.response_to("GET")?.status == 400 {
+            *applied += 1;
+        }
     }
     Ok(())
 }
@@ -149,7 +152,9 @@ fn huge_answers(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     let target = format!("/map?k=hostile-big{}", "&k=hostile-big".repeat(4000));
     for _ in 0..10 {
         let response = http::open(node)?.request("GET", &target, &[], b"")?;
-        *applied += u64::from(response.status == 413);
+        if response.status == 413 {
+            *applied += 1;
+        }
     }
     Ok(())
 }
@@ -162,7 +167,9 @@ fn foreign_pages(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
         let head =
             format!("PUT /map/hostile-page HTTP/1.1\r\n{header}\r\nContent-Length: 1\r\n\r\nx");
         connection.send(head.as_bytes())?;
-        *applied += u64::from(connection.response_to("GET")?.status == 403);
+        if connection.response_to("GET")?.status == 403 {
+            *applied += 1;
+        }
     }
     Ok(())
 }
@@ -171,7 +178,7 @@ fn resets(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     let streams = connect_many(node, 20);
     for mut stream in &streams {
         stream.write_all(b"GET /healthz HTTP/1.1\r\n\r\n")?;
-        // Closed with something unread, a connection is reset.
+        // This waits for the response, since closing with unread bytes causes a reset.
         stream.peek(&mut [0])?;
         *applied += 1;
     }
@@ -180,7 +187,9 @@ fn resets(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
 
 fn long_bodies(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     let response = http::open(node)?.request("PUT", "/map/a", &[], &vec![b'x'; 2 * MIB])?;
-    *applied += u64::from(response.status == 413);
+    if response.status == 413 {
+        *applied += 1;
+    }
     Ok(())
 }
 
@@ -190,28 +199,38 @@ fn over_quota(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
         let target = format!("/map/hostile-{}", index % OVER_QUOTA_KEYS);
         Ok(http::open(node)?.request("PUT", &target, &[], &value)?.status)
     };
+
     *applied += std::thread::scope(|scope| {
-        let all: Vec<_> = (0..8).map(|index| scope.spawn(move || put(index))).collect();
-        let is_refused = |thread: ScopedJoinHandle<'_, _>| matches!(thread.join(), Ok(Ok(507)));
-        all.into_iter().map(is_refused).filter(|&is_refused| is_refused).count() as u64
+        let threads: Vec<_> = (0..8).map(|index| scope.spawn(move || put(index))).collect();
+        let statuses = threads.into_iter().filter_map(|thread| thread.join().ok()?.ok());
+        statuses.filter(|&status| status == 507).count() as u64
     });
-    // The others get all of it.
+
+    // Gives the other nodes the time to fetch these values.
     std::thread::sleep(Duration::from_secs(2));
     Ok(())
 }
 
 fn batches(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     let form: String = (0..1000).map(|index| format!("hostile-batch-{index}=x&")).collect();
-    let head = format!(
-        "POST /map HTTP/1.1\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{form}",
+    let request = format!(
+        "POST /map HTTP/1.1\r\nContent-Type: application/x-www-form-urlencoded\r\n\
+         Content-Length: {}\r\n\r\n{form}",
         form.len()
     );
+
     let mut connection = http::open(node)?;
-    connection.send(head.as_bytes())?;
-    *applied += u64::from(connection.response_to("GET")?.status < 300);
-    for target in ["/keys?limit=1", "/keys", "/map?prefix=hostile-batch"] {
-        *applied += u64::from(connection.request("GET", target, &[], b"")?.status < 300);
+    connection.send(request.as_bytes())?;
+    if connection.response_to("GET")?.status < 300 {
+        *applied += 1;
     }
+
+    for target in ["/keys?limit=1", "/keys", "/map?prefix=hostile-batch"] {
+        if connection.request("GET", target, &[], b"")?.status < 300 {
+            *applied += 1;
+        }
+    }
+
     std::thread::sleep(Duration::from_secs(1));
     Ok(())
 }
@@ -219,20 +238,25 @@ fn batches(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
 fn terabyte(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     let mut connection = http::open(node)?;
     connection.send(b"PUT /map/a HTTP/1.1\r\nContent-Length: 1000000000000\r\n\r\nx")?;
-    *applied += u64::from(connection.response_to("GET")?.status == 413);
+    if connection.response_to("GET")?.status == 413 {
+        *applied += 1;
+    }
     Ok(())
 }
 
-/// Sends a request on each of many new connections before it reads any response. Counts the successes.
+/// Sends a request on each of many new connections before it reads any response. Returns the number
+/// of successful responses.
 fn at_once(node: SocketAddr, count: usize, request: &[u8]) -> u64 {
-    let send = |_| {
-        let mut connection = http::open(node).ok()?;
-        connection.send(request).ok().map(|()| connection)
+    let send = |_| -> io::Result<Connection> {
+        let mut connection = http::open(node)?;
+        connection.send(request)?;
+        Ok(connection)
     };
-    let connections: Vec<Connection> = (0..count).filter_map(send).collect();
-    let statuses =
-        connections.into_iter().filter_map(|mut it| Some(it.response_to("GET").ok()?.status));
-    statuses.filter(|status| *status < 300).count() as u64
+    let connections: Vec<Connection> = (0..count).flat_map(send).collect();
+
+    let responses =
+        connections.into_iter().flat_map(|mut connection| connection.response_to("GET"));
+    responses.filter(|response| response.status < 300).count() as u64
 }
 
 fn burst(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
@@ -245,7 +269,10 @@ fn leaks(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     let mut leaked = Vec::new();
     for index in 0..250 {
         let mut stream = connect(node)?;
-        stream.write_all([&b""[..], b"GET /healthz HTTP/1.1\r\n\r\n"][index % 2])?;
+        // Every other connection makes one request before it falls silent.
+        if index % 2 == 1 {
+            stream.write_all(b"GET /healthz HTTP/1.1\r\n\r\n")?;
+        }
         leaked.push(stream);
         *applied += 1;
         std::thread::sleep(Duration::from_millis(20));
@@ -260,13 +287,15 @@ fn unfinished_heads(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
         stream.set_nonblocking(true)?;
         let _ = stream.write(head.as_bytes());
     }
+
     std::thread::sleep(Duration::from_secs(8));
     *applied += received(&streams, "HTTP/1.1 408 ");
     Ok(())
 }
 
 fn short_chunked_writes(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
-    let request = "PUT /map/hostile-batch-1 HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n2\r\non\r\n0\r\n\r\n";
+    let request = "PUT /map/hostile-batch-1 HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n\
+                   2\r\non\r\n0\r\n\r\n";
     *applied += at_once(node, 50, request.as_bytes());
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Strangers at the peer port. One address has only two slots, so its attacks run one after another.
+//! Strangers at the peer port. A node takes only two calls at a time from one address, so these
+//! attacks run one after another.
 
 use super::{Attack, connect, dribble};
 use gossip_sidecar::sealing::{Key, MAX_FRAME_BYTES, Session};
@@ -21,7 +22,7 @@ pub fn attacks() -> Vec<Attack> {
         attack("a hello of another cluster", "refuse cluster", other_cluster),
         attack("one that asks for everything and does not read", "bytes read", unread_turn),
         attack("a turn without end", "MiB taken", endless_turn),
-        attack("a value of 16 MiB that never comes", "connections", promise),
+        attack("a value of 16 MiB that never comes", "connections", withheld_value),
     ]
 }
 
@@ -37,22 +38,29 @@ fn hello(cluster: &str) -> String {
 pub fn recorded_call(key: &Key, cluster: &str) -> Vec<u8> {
     let record =
         format!("put {:012x}0000-00000bad {} 1\n{REPLAYED}v\n\n", now_ms(), REPLAYED.len());
+
     let mut frame = vec![0; MAX_FRAME_BYTES];
     let mut session = Session::initiate(key, cluster).expect("the key is valid");
     let length = session.seal((hello(cluster) + &record).as_bytes(), &mut frame);
     frame[..length.expect("the call is short")].to_vec()
 }
 
-/// What strangers send to a sealed node: nothing, half a call, replays, another key, junk, a plain call.
+/// The first bytes that different strangers send to a sealed node.
 pub fn openings(key: &Key, cluster: &str) -> [Vec<u8>; 8] {
-    let call = recorded_call(key, cluster);
-    let foreign = recorded_call(&Key::generate().expect("the system has randomness"), cluster);
-    let half = call[..call.len() / 2].to_vec();
-    let twice = call.repeat(2);
-    [vec![], half, call, twice, foreign, vec![0; 100], vec![0xff; 5000], hello(cluster).into()]
+    let nothing = Vec::new();
+    let replay = recorded_call(key, cluster);
+    let half_a_replay = replay[..replay.len() / 2].to_vec();
+    let two_replays = replay.repeat(2);
+    let other_key = recorded_call(&Key::generate().expect("the system has randomness"), cluster);
+    let zeros = vec![0; 100];
+    let junk = vec![0xff; 5000];
+    let plain_call = hello(cluster).into_bytes();
+
+    [nothing, half_a_replay, replay, two_replays, other_key, zeros, junk, plain_call]
 }
 
-/// Opens `size` connections at once, cycling through addresses and openings. Returns the node's replies.
+/// Opens `size` connections at once, cycling through addresses and openings. Returns the node's
+/// replies.
 pub fn crowd(
     addresses: &[SocketAddr],
     openings: &[Vec<u8>],
@@ -107,13 +115,17 @@ fn junk(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
         hello(CLUSTER) + "want want want\n",
         "x".repeat(40_000),
     ] {
-        *applied += u64::from(say(node, text.as_bytes())?.contains("refuse grammar"));
+        if say(node, text.as_bytes())?.contains("refuse grammar") {
+            *applied += 1;
+        }
     }
     Ok(())
 }
 
 fn other_cluster(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
-    *applied += u64::from(say(node, hello("another").as_bytes())?.contains("refuse cluster"));
+    if say(node, hello("another").as_bytes())?.contains("refuse cluster") {
+        *applied += 1;
+    }
     Ok(())
 }
 
@@ -126,28 +138,33 @@ fn unread_turn(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Records of one key, so that the map does not grow.
+/// All records have the same key, so that the map does not grow.
 fn endless_turn(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     const RECORD_BYTES: usize = 60_000;
     const MAX_RECORDS: u32 = 1000;
+    const MIB: u64 = 1 << 20;
+
     let mut stream = connect(node)?;
-    // Whoever asks for everything may send any number of records.
+    // A caller that asks for the whole map may send any number of records.
     stream.write_all(format!("{}list -\n", hello(CLUSTER)).as_bytes())?;
+
     let began_ms = now_ms();
     let value = "x".repeat(RECORD_BYTES);
     for index in 0..MAX_RECORDS {
         let version = format!("{began_ms:012x}{index:04x}-00000bad");
         let key = "hostile-turn";
         let record = format!("put {version} {} {RECORD_BYTES}\n{key}{value}\n", key.len());
+
         if stream.write_all(record.as_bytes()).is_err() {
-            *applied += u64::from(index) * RECORD_BYTES as u64 / (1 << 20);
+            let bytes_taken = u64::from(index) * RECORD_BYTES as u64;
+            *applied += bytes_taken / MIB;
             break;
         }
     }
     Ok(())
 }
 
-fn promise(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
+fn withheld_value(node: SocketAddr, applied: &mut u64) -> io::Result<()> {
     let mut stream = connect(node)?;
     let record = format!("put {:012x}0000-00000bad 3 16777216\nkey", now_ms());
     stream.write_all((hello(CLUSTER) + &record).as_bytes())?;

@@ -1,107 +1,125 @@
-//! The order of what one process shows, and of versions.
+//! A process never goes back to an older value, and later writes have greater versions.
 
-use super::isolation::{Excuse, excuse};
-use super::{Broken, Key, Verdict, loses};
-use crate::history::{History, Kind, Operation};
+use super::excuses::{Excuse, excuse};
+use super::key::{Key, loses};
+use super::verdict::{Broken, Verdict};
+use crate::history::{History, Kind, Micros, Operation};
 
-/// The writes shown with a violation.
-const SHOWN: usize = 8;
+/// How many other writes the text of a violation shows.
+const WRITES_SHOWN: usize = 8;
 
 pub fn check(history: &History, key: &Key, verdict: &mut Verdict) {
-    for list in key.by_process().values() {
-        for (index, &later) in list.iter().enumerate().filter(|(_, one)| one.kind.is_read()) {
-            let before = |read: &&&Operation| read.ended < later.began;
-            let earlier = || list[..index].iter().filter(before).copied();
-
-            // The same value again, after it had been seen to be absent.
-            let comes_back = |absent: &Operation| {
-                let had_it =
-                    |read: &Operation| read.value == later.value && read.ended < absent.began;
-                absent.kind.is_read()
-                    && absent.value.is_none()
-                    && later.value.is_some()
-                    && earlier().any(had_it)
-            };
-            let contradicts = |seen: &&Operation| goes_back(key, seen, later) || comes_back(seen);
-
-            for seen in earlier().filter(contradicts) {
-                if let Some(excuse) = excuse_of_return(history, key, seen, later) {
-                    verdict.excuse(&later.key, excuse);
-                    continue;
-                }
-
-                let text = format!("{seen}\n      then {later}{}", meanwhile(key, seen, later));
-                verdict.found(Broken::Stale, text);
-                break;
+    for operations in key.by_process().values() {
+        for (index, operation) in operations.iter().enumerate() {
+            if operation.kind.is_read() {
+                let mut earlier = operations[..index].to_vec();
+                earlier.retain(|earlier| earlier.ended < operation.began);
+                check_read(history, key, &earlier, operation, verdict);
             }
         }
     }
+
     if !history.clocks_jump {
-        check_versions(key, verdict);
+        check_versions_rise(key, verdict);
     }
 }
 
-/// Why a process may show an old value after `seen`: what replaced it is gone, and forgotten.
-fn excuse_of_return(
+/// Compares a read with what the same process had shown or accepted before the read began.
+fn check_read(
+    history: &History,
+    key: &Key,
+    earlier: &[&Operation],
+    read: &Operation,
+    verdict: &mut Verdict,
+) {
+    for seen in earlier {
+        if !goes_back(key, seen, read) && !reappears(earlier, seen, read) {
+            continue;
+        }
+
+        match excuse_for_return(history, key, seen, read) {
+            Some(excuse) => verdict.excuse(&read.key, excuse),
+            None => {
+                let writes = describe_writes_between(key, seen, read);
+                verdict.found(Broken::Stale, format!("{seen}\n      then {read}{writes}"));
+                return;
+            }
+        }
+    }
+}
+
+/// Whether a read returns something that is certainly older than what was `seen` before it.
+fn goes_back(key: &Key, seen: &Operation, read: &Operation) -> bool {
+    if let (Some(seen_version), Some(read_version)) = (&seen.version, &read.version) {
+        return read_version < seen_version;
+    }
+
+    let seen_write = if seen.kind.is_read() { key.write_seen_by(seen) } else { Some(seen) };
+    let Some(seen_write) = seen_write else { return false };
+
+    if read.value.is_some() {
+        return key.write_seen_by(read).is_some_and(|write| loses(write, seen_write));
+    }
+    let explains_absence =
+        |removal: &Operation| removal.began <= read.ended && !loses(removal, seen_write);
+    seen_write.kind != Kind::Delete && !key.removals().any(explains_absence)
+}
+
+/// Whether a read returns a value that the process had shown before it was `seen` to be absent.
+fn reappears(earlier: &[&Operation], seen: &Operation, read: &Operation) -> bool {
+    let was_absent = seen.kind.is_read() && seen.value.is_none();
+    let showed_the_value =
+        |shown: &&Operation| shown.value == read.value && shown.ended < seen.began;
+
+    was_absent && read.value.is_some() && earlier.iter().any(showed_the_value)
+}
+
+/// Why a read may return an old value after something newer was `seen`: the newer one was removed,
+/// and its tombstone has been purged.
+fn excuse_for_return(
     history: &History,
     key: &Key,
     seen: &Operation,
     read: &Operation,
 ) -> Option<Excuse> {
-    let write = key.writer_of(read.value.as_deref()?)?;
+    let write = key.write_seen_by(read)?;
     let successor = match seen.value.as_deref() {
-        Some(value) if is_over(key, seen, read.began) => key.writer_of(value)?,
+        Some(value) if was_removed_by(key, seen, read.began) => key.write_of(value)?,
         Some(_) => return None,
         None if seen.kind == Kind::Delete => seen,
-        // An absence does not tell which deletion caused it.
+        // A read that finds nothing does not tell which deletion caused that, so any may have.
         None => write,
     };
     excuse(history, key, write, successor)
 }
 
-/// Whether a value, or a later one, was deleted or has expired at this time.
-fn is_over(key: &Key, seen: &Operation, at: u64) -> bool {
-    let ended_at = |end: &Operation| match end.kind {
-        Kind::PutFor(ms) => end.began + ms * 1000,
-        _ => end.began,
+/// Whether the value that was `seen`, or a later one, was deleted or had expired by this time.
+fn was_removed_by(key: &Key, seen: &Operation, time: Micros) -> bool {
+    let takes_effect_at = |removal: &Operation| match removal.kind {
+        Kind::PutFor(ttl_ms) => removal.began + ttl_ms * 1000,
+        _ => removal.began,
     };
-    key.ends().any(|end| ended_at(end) < at && !loses(end, seen))
+    key.removals().any(|removal| takes_effect_at(removal) < time && !loses(removal, seen))
 }
 
-/// What was written to a key from one operation to another, for people who look for the reason.
-fn meanwhile(key: &Key, earlier: &Operation, later: &Operation) -> String {
-    let is_between = |write: &&&Operation| write.ended > earlier.ended && write.began < later.ended;
-    let mut between: Vec<&&Operation> = key.writes.iter().filter(is_between).collect();
-    between.sort_unstable_by_key(|write| write.began);
-    between.iter().rev().take(SHOWN).map(|write| format!("\n      after {write}")).collect()
+/// The latest writes between two operations, for people who look for the cause of a violation.
+fn describe_writes_between(key: &Key, earlier: &Operation, later: &Operation) -> String {
+    let mut writes = key.writes.clone();
+    writes.retain(|write| write.ended > earlier.ended && write.began < later.ended);
+    writes.sort_unstable_by_key(|write| write.began);
+
+    writes.iter().rev().take(WRITES_SHOWN).map(|write| format!("\n      after {write}")).collect()
 }
 
 /// All nodes have the same clock, so the later of two writes has the greater version.
-fn check_versions(key: &Key, verdict: &mut Verdict) {
-    let mut writes: Vec<&Operation> = key.writes.clone();
+fn check_versions_rise(key: &Key, verdict: &mut Verdict) {
+    let mut writes = key.writes.clone();
     writes.retain(|write| write.is_acknowledged() && write.version.is_some());
     writes.sort_unstable_by(|a, b| a.version.cmp(&b.version));
-    for pair in writes.windows(2) {
-        let [smaller, greater] = [pair[0], pair[1]];
+
+    for (smaller, greater) in writes.iter().zip(writes.iter().skip(1)) {
         if greater.ended < smaller.began {
             verdict.found(Broken::Misordered, format!("{greater}\n      then {smaller}"));
         }
-    }
-}
-
-fn goes_back(key: &Key, earlier: &Operation, later: &Operation) -> bool {
-    if let (Some(first), Some(second)) = (&earlier.version, &later.version) {
-        return second < first;
-    }
-    let seen = if earlier.kind.is_read() {
-        earlier.value.as_deref().and_then(|value| key.writer_of(value))
-    } else {
-        Some(earlier)
-    };
-    let Some(seen) = seen else { return false };
-    match later.value.as_deref() {
-        Some(value) => key.writer_of(value).is_some_and(|write| loses(write, seen)),
-        None if seen.kind == Kind::Delete => false,
-        None => !key.ends().any(|end| end.began <= later.ended && !loses(end, seen)),
     }
 }

@@ -1,71 +1,84 @@
-//! Which acknowledged writes may be missing, because all processes that had them are gone.
+//! Which acknowledged writes must survive. One may be lost only together with all processes that
+//! had it.
 
-use super::Key;
-use crate::history::{End, History, Kind, Operation, ProcessId};
+use super::key::Key;
+use crate::history::{Fate, History, Kind, Micros, Operation, ProcessId, Span};
+use std::ops::RangeInclusive;
 
-/// A write that a process has reaches all others that it can reach within this many microseconds.
-pub const SPREAD: u64 = 5_000_000;
+/// A write gets from one process to all others that it can reach within this time.
+pub const SPREAD: Micros = 5_000_000;
 
-/// A write is in a snapshot after this many microseconds: the interval of 1 s, and time for the disk.
-pub const SAVED_AFTER: u64 = 3_000_000;
+/// A write is in a snapshot after this time: the interval of 1 s, and some more for the disk.
+pub const SAVED_AFTER: Micros = 3_000_000;
 
-/// Whether an acknowledged write must not be missing, because some process that had it lived for
-/// long enough to spread it.
+/// Whether some process that had this acknowledged write lived long enough to pass it on.
 pub fn must_survive(history: &History, key: &Key, write: &Operation) -> bool {
-    if lives_on(history, write.process(), write.ended) {
+    if passes_on(history, write.process(), write.ended) {
         return true;
     }
-    if let Kind::PutHeld(others) = write.kind {
-        let until = spread_by(history, write.ended);
-        if ends(history, write.process(), write.began, until) < others {
+
+    if let Kind::PutHeld(holders) = write.kind {
+        let at_risk = write.began..=spread_by(history, write.ended);
+        if others_lost(history, write.process(), at_risk) < holders {
             return true;
         }
     }
-    let shows = |read: &&&Operation| match write.kind {
-        Kind::Delete => {
-            let had_it = |earlier: &&Operation| {
-                earlier.process() == read.process()
-                    && earlier.ended < read.began
-                    && earlier.value.is_some()
-            };
-            read.value.is_none() && read.began > write.began && key.reads.iter().any(had_it)
-        }
-        _ => read.value == write.value,
-    };
-    let mut reads = key.reads.iter().filter(shows);
-    reads.any(|read| lives_on(history, read.process(), read.ended))
+
+    let mut witnesses = key.reads.iter().filter(|read| shows(key, read, write));
+    witnesses.any(|read| passes_on(history, read.process(), read.ended))
 }
 
-/// Whether what a process had at this time outlives it.
-fn lives_on(history: &History, process: ProcessId, since: u64) -> bool {
-    let of_process = history.processes.iter().find(|one| one.id == process);
-    match of_process.and_then(|one| one.end) {
-        Some((_, over, _)) if over > spread_by(history, since) => true,
-        Some((_, over, _)) if history.has_snapshots && over > since + SAVED_AFTER => true,
-        Some((_, _, End::Lost)) => false,
-        Some((began, over, End::HandedOver(heirs))) => {
-            ends(history, process, began, spread_by(history, over)) < heirs
+/// Whether a read proves that its process had received this write or deletion.
+fn shows(key: &Key, read: &Operation, write: &Operation) -> bool {
+    if write.kind != Kind::Delete {
+        return read.value == write.value;
+    }
+
+    // A missing value proves a deletion only if the same process had a value before.
+    let had_a_value = |earlier: &&Operation| {
+        earlier.process() == read.process() && earlier.ended < read.began && earlier.value.is_some()
+    };
+    read.value.is_none() && read.began > write.began && key.reads.iter().any(had_a_value)
+}
+
+/// Whether what a process had at the time `since` outlives that process.
+fn passes_on(history: &History, id: ProcessId, since: Micros) -> bool {
+    let process = history.processes.iter().find(|process| process.id == id);
+    let Some(exit) = process.and_then(|process| process.exit) else { return true };
+
+    let had_time_to_spread = exit.ended > spread_by(history, since);
+    let had_time_to_save = history.has_snapshots && exit.ended > since + SAVED_AFTER;
+    if had_time_to_spread || had_time_to_save {
+        return true;
+    }
+
+    match exit.fate {
+        Fate::Lost => false,
+        Fate::HandedOver(peers) => {
+            others_lost(history, id, exit.began..=spread_by(history, exit.ended)) < peers
         }
-        None => true,
     }
 }
 
-/// How many processes but this one were lost in this time.
-fn ends(history: &History, but: ProcessId, from: u64, until: u64) -> usize {
-    let lost = |end: (u64, u64, End)| end.2 == End::Lost && (from..=until).contains(&end.1);
-    let processes = history.processes.iter();
-    processes.filter(|one| one.id != but && one.end.is_some_and(lost)).count()
+/// How many processes other than this one ended in this time without handing over their maps.
+fn others_lost(history: &History, id: ProcessId, time: RangeInclusive<Micros>) -> usize {
+    let others = history.processes.iter().filter(|process| process.id != id);
+    let exits = others.filter_map(|process| process.exit);
+    exits.filter(|exit| exit.fate == Fate::Lost && time.contains(&exit.ended)).count()
 }
 
-/// When all processes have what one had at this time, whatever was out of order.
-pub fn spread_by(history: &History, since: u64) -> u64 {
-    let mut by = since + SPREAD;
+/// When all processes have what one had at the time `since`. After each disturbance on the way, the
+/// spreading gets its full time again.
+pub fn spread_by(history: &History, since: Micros) -> Micros {
+    let mut deadline = since + SPREAD;
     loop {
-        let hinders =
-            |&&(from, until): &&(u64, u64)| until >= since && from <= by && until + SPREAD > by;
-        match history.disturbed.iter().find(hinders) {
-            Some((_, until)) => by = until + SPREAD,
-            None => return by,
+        let postpones = |span: &&Span| {
+            let overlaps = span.until >= since && span.from <= deadline;
+            overlaps && span.until + SPREAD > deadline
+        };
+        match history.disturbances.iter().find(postpones) {
+            Some(span) => deadline = span.until + SPREAD,
+            None => return deadline,
         }
     }
 }

@@ -1,15 +1,17 @@
 //! Which deleted values may come back after an absence, and which may not.
 
-use super::*;
-use crate::checker::Excuse::{TwoParts, Unconfirmed};
-use crate::history::Absence;
+use super::story::{STEP, Story, broken, story};
+use crate::checker::Excuse::{self, TwoParts, Unconfirmed};
+use crate::checker::survival::SPREAD;
+use crate::checker::{Broken, JOURNAL_DELAY, SEEN_AFTER, check};
 use crate::history::Departure::{self, CutOff, Drained, Halted, Killed};
+use crate::history::{Absence, Micros};
 
-const TTL: u64 = 4_000_000;
+const TTL: Micros = 4_000_000;
 /// More than the steps of a story take together.
-const MARGIN: u64 = 100_000;
+const MARGIN: Micros = 100_000;
 /// Older values are confirmed, however a node departs.
-const OLD: u64 = SEEN_AFTER + JOURNAL_DELAY + MARGIN;
+const OLD: Micros = SEEN_AFTER + JOURNAL_DELAY + MARGIN;
 
 #[derive(PartialEq, Debug)]
 enum Judged {
@@ -24,22 +26,22 @@ const RESURRECTED: Judged = Violation(Broken::Resurrected);
 
 impl Story {
     fn depart(mut self, nodes: &[usize], departure: Departure) -> Self {
-        self.time += 10_000;
+        self.time += STEP;
         self.history.absences.push(Absence {
             nodes: nodes.to_vec(),
             departure,
             left: self.time,
-            returned: u64::MAX,
-            rejoined: u64::MAX,
+            returned: Micros::MAX,
+            rejoined: Micros::MAX,
         });
         self
     }
 
     /// Ends the absences of these nodes at the same moment.
     fn rejoin(mut self, nodes: &[usize]) -> Self {
-        self.time += 10_000;
+        self.time += STEP;
         for absence in &mut self.history.absences {
-            if absence.returned == u64::MAX && nodes.contains(&absence.nodes[0]) {
+            if absence.returned == Micros::MAX && nodes.contains(&absence.nodes[0]) {
                 absence.returned = self.time;
                 absence.rejoined = self.time;
             }
@@ -49,7 +51,7 @@ impl Story {
 
     /// Node 1 returns once all tombstones are purged, and node 0 has "a" in the end.
     fn comes_back(self) -> Judged {
-        self.later(TTL).rejoin(&[1]).end(0, Some("a")).judged()
+        self.later(TTL).rejoin(&[1]).has_at_end(0, Some("a")).judged()
     }
 
     fn judged(mut self) -> Judged {
@@ -57,7 +59,7 @@ impl Story {
         let verdict = check(&self.history, &self.contents);
 
         match (verdict.violations.first(), verdict.excused.get("key")) {
-            (Some(&(kind, _)), _) => Violation(kind),
+            (Some(violation), _) => Violation(violation.kind),
             (None, Some(&excuse)) => Excused(excuse),
             (None, None) => Good,
         }
@@ -102,11 +104,11 @@ fn an_absent_node_may_not_forget_its_own_deletion() {
 #[test]
 fn nothing_may_come_back_while_its_tombstone_lasts() {
     let deleted = || story().put(0, "a").depart(&[1], CutOff).later(TTL).delete(0);
-    let back_after = |time| deleted().later(time).rejoin(&[1]).end(0, Some("a"));
+    let back_after = |time| deleted().later(time).rejoin(&[1]).has_at_end(0, Some("a"));
 
     assert_eq!(back_after(TTL - MARGIN).judged(), RESURRECTED);
     assert_eq!(back_after(TTL).judged(), Excused(Unconfirmed));
-    assert_eq!(back_after(TTL).counts(), broken(Broken::Resurrected), "it lasts a day");
+    assert_eq!(back_after(TTL).findings(), broken(Broken::Resurrected), "it lasts a day");
 }
 
 #[test]
@@ -125,11 +127,11 @@ fn a_node_that_returns_with_another_may_lose_its_proof_for_what_is_younger() {
         first.depart(&[1], CutOff).delete(0).later(TTL)
     };
 
-    assert_eq!(both_away().rejoin(&[1, 2]).end(0, Some("a")).judged(), Excused(Unconfirmed));
+    assert_eq!(both_away().rejoin(&[1, 2]).has_at_end(0, Some("a")).judged(), Excused(Unconfirmed));
     assert_eq!(both_away().rejoin(&[2]).comes_back(), RESURRECTED);
 
     let older = old_value().depart(&[2], CutOff).depart(&[1], CutOff).delete(0).later(TTL);
-    assert_eq!(older.rejoin(&[1, 2]).end(0, Some("a")).judged(), RESURRECTED);
+    assert_eq!(older.rejoin(&[1, 2]).has_at_end(0, Some("a")).judged(), RESURRECTED);
 }
 
 #[test]
@@ -163,14 +165,14 @@ fn each_of_two_parts_may_bring_back_what_the_other_has_deleted() {
 fn no_absence_excuses_a_live_key_that_is_dropped() {
     for nodes in [&[1][..], &[1, 2]] {
         let away = story().depart(nodes, CutOff).put(1, "a").later(TTL);
-        assert_eq!(away.rejoin(&[1]).end(1, None).judged(), Violation(Broken::Lost));
+        assert_eq!(away.rejoin(&[1]).has_at_end(1, None).judged(), Violation(Broken::Lost));
     }
 }
 
 #[test]
 fn a_value_that_is_back_only_for_a_while_is_found() {
     let deleted = || old_value().depart(&[1], CutOff).delete(0).later(SPREAD);
-    let read_at = |story: Story, node| story.get(node, Some("a")).end(0, None).judged();
+    let read_at = |story: Story, node| story.get(node, Some("a")).has_at_end(0, None).judged();
 
     assert_eq!(read_at(deleted().rejoin(&[1]), 2), RESURRECTED);
     assert_eq!(read_at(deleted().rejoin(&[1]), 1), Good, "it is still catching up");

@@ -1,34 +1,28 @@
-//! Control groups that limit a node's memory and processes, in version 2 or 1, whichever the
-//! machine has.
+//! Control groups that limit a node's memory or threads, in whichever version the machine has.
 
+use crate::machine::PREFIX;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 const ROOT: &str = "/sys/fs/cgroup";
 
 /// A control group of one controller; removed when dropped.
-pub struct Group {
+pub struct Cgroup {
     path: PathBuf,
     is_version_2: bool,
 }
 
-impl Group {
-    /// A group for `memory` or `pids`; the error says why this machine cannot have one.
+impl Cgroup {
+    /// A group for the controller `memory` or `pids`. The error says why this machine has none.
     pub fn new(controller: &str) -> Result<Self, String> {
-        let name = format!("gsf-{}", std::process::id());
-        let words = |file: &str| fs::read_to_string(format!("{ROOT}/{file}")).unwrap_or_default();
-        let has_it = |file: &str| words(file).split_whitespace().any(|word| word == controller);
-        let is_version_2 = has_it("cgroup.controllers");
-        let path = if is_version_2 {
-            if !has_it("cgroup.subtree_control") {
-                let file = format!("{ROOT}/cgroup.subtree_control");
-                fs::write(&file, format!("+{controller}"))
-                    .map_err(|error| format!("{file}: +{controller}: {error}"))?;
-            }
-            Path::new(ROOT).join(name)
-        } else {
-            Path::new(ROOT).join(controller).join(name)
-        };
+        let is_version_2 = root_file_lists("cgroup.controllers", controller);
+        if is_version_2 && !root_file_lists("cgroup.subtree_control", controller) {
+            write(&Path::new(ROOT).join("cgroup.subtree_control"), &format!("+{controller}"))?;
+        }
+
+        // Version 1 has a hierarchy for each controller.
+        let hierarchy = if is_version_2 { "" } else { controller };
+        let path = group_path(hierarchy, std::process::id());
         fs::create_dir(&path).map_err(|error| format!("{}: {error}", path.display()))?;
         Ok(Self { path, is_version_2 })
     }
@@ -38,48 +32,46 @@ impl Group {
         self.path.join("cgroup.procs").to_string_lossy().into_owned()
     }
 
+    /// A file whose name differs between the versions.
     fn file(&self, version_2: &str, version_1: &str) -> PathBuf {
         self.path.join(if self.is_version_2 { version_2 } else { version_1 })
     }
 
-    fn write(&self, path: &Path, value: &str) -> Result<(), String> {
-        fs::write(path, value).map_err(|error| format!("{} = {value}: {error}", path.display()))
-    }
-
     /// Bytes in use.
     pub fn memory(&self) -> Result<u64, String> {
-        number(&self.file("memory.current", "memory.usage_in_bytes"))
+        read_number(&self.file("memory.current", "memory.usage_in_bytes"))
     }
 
     /// Limits the group to this many bytes.
     pub fn limit_memory(&self, bytes: u64) -> Result<(), String> {
-        // Swap would defer the limit; some machines have none to forbid.
+        // Swap would defer the limit. A machine without swap lacks this file.
         let _ = fs::write(self.path.join("memory.swap.max"), "0");
         let file = self.file("memory.max", "memory.limit_in_bytes");
-        self.write(&file, &bytes.to_string())
+        write(&file, &bytes.to_string())
     }
 
     /// The number of processes that the kernel has killed for lack of memory.
-    pub fn killed(&self) -> u64 {
+    pub fn oom_kills(&self) -> u64 {
         self.event("memory.events", "memory.oom_control", "oom_kill")
     }
 
     /// The number of processes and threads in the group.
-    pub fn processes(&self) -> Result<u64, String> {
-        number(&self.path.join("pids.current"))
+    pub fn threads(&self) -> Result<u64, String> {
+        read_number(&self.path.join("pids.current"))
     }
 
     /// Limits the number of processes and threads, or lifts the limit.
-    pub fn limit_processes(&self, most: Option<u64>) -> Result<(), String> {
+    pub fn limit_threads(&self, most: Option<u64>) -> Result<(), String> {
         let most = most.map_or("max".into(), |most| most.to_string());
-        self.write(&self.path.join("pids.max"), &most)
+        write(&self.path.join("pids.max"), &most)
     }
 
     /// How often the kernel has refused a new thread.
-    pub fn refused(&self) -> u64 {
+    pub fn refused_threads(&self) -> u64 {
         self.event("pids.events", "pids.events", "max")
     }
 
+    /// The count in a line `NAME COUNT` of a file.
     fn event(&self, version_2: &str, version_1: &str, name: &str) -> u64 {
         let text = fs::read_to_string(self.file(version_2, version_1)).unwrap_or_default();
         let count = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok();
@@ -87,7 +79,7 @@ impl Group {
     }
 }
 
-impl Drop for Group {
+impl Drop for Cgroup {
     fn drop(&mut self) {
         // A group cannot be removed while a process is in it; `--clean` removes those of earlier
         // runs.
@@ -95,16 +87,29 @@ impl Drop for Group {
     }
 }
 
-fn number(path: &Path) -> Result<u64, String> {
+fn group_path(hierarchy: &str, pid: u32) -> PathBuf {
+    Path::new(ROOT).join(hierarchy).join(format!("{PREFIX}-{pid}"))
+}
+
+fn root_file_lists(file: &str, controller: &str) -> bool {
+    let text = fs::read_to_string(Path::new(ROOT).join(file)).unwrap_or_default();
+    text.split_whitespace().any(|word| word == controller)
+}
+
+fn write(path: &Path, value: &str) -> Result<(), String> {
+    fs::write(path, value).map_err(|error| format!("{} = {value}: {error}", path.display()))
+}
+
+fn read_number(path: &Path) -> Result<u64, String> {
     let text = fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
     text.trim().parse().map_err(|error| format!("{}: {text:?}: {error}", path.display()))
 }
 
 /// Removes the empty groups of runs that were killed.
 pub fn clean_leftovers(pids: &[u32]) {
-    for pid in pids {
-        for folder in ["", "memory", "pids"] {
-            let _ = fs::remove_dir(Path::new(ROOT).join(folder).join(format!("gsf-{pid}")));
+    for &pid in pids {
+        for hierarchy in ["", "memory", "pids"] {
+            let _ = fs::remove_dir(group_path(hierarchy, pid));
         }
     }
 }

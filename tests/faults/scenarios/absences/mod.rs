@@ -5,16 +5,16 @@
 
 mod deployment;
 
-use crate::ageing::Pace;
-use crate::cluster::{FLEETING_MEMORY, LOOK_UP_LIMIT, Setup};
+use crate::cluster::LOOK_UP_LIMIT;
 use crate::history::Departure::{self, CutOff, Drained, Halted, Killed};
-use crate::processes::LEAVE_LIMIT;
-use crate::scenarios::{Proof, Run, Scenario, Unfinished, ensure, usual};
+use crate::load::Pace;
+use crate::node::Node;
+use crate::scenario::{CauseFault, Proof, Run, Scenario, Unfinished, ensure, scenario};
+use crate::setup::{ABSENCES_TOMBSTONE_TTL, Setup};
 use crate::wire::Faults;
 use deployment::{Deployment, Listing};
 use std::time::{Duration, Instant};
 
-/// The situations.
 pub const SCENARIOS: &[Scenario] = &[
     situation("away-offline", "a pod is cut off, and writes and deletes meanwhile", offline),
     situation("away-drained", "a pod writes, drains, and returns on its volume", drained),
@@ -27,21 +27,18 @@ pub const SCENARIOS: &[Scenario] = &[
     situation("away-anew", "a pod returns to a group that has begun anew", anew),
 ];
 
-/// It takes several times as long as the others.
+/// This situation takes several times as long as the others.
 pub const CROWD: Scenario = situation("away-crowd", "over a thousand pods come and go", crowd);
 
-const fn situation(
-    name: &'static str,
-    about: &'static str,
-    run: fn(&mut Run) -> Result<Proof, Unfinished>,
-) -> Scenario {
-    usual(name, about, run).with(Setup::Absences)
+const fn situation(name: &'static str, about: &'static str, cause_fault: CauseFault) -> Scenario {
+    scenario(name, about, cause_fault).with(Setup::Absences)
 }
 
 const DEPARTURES: [Departure; 4] = [CutOff, Halted, Killed, Drained];
 /// Keys that a situation writes or deletes in one go, beside what the clients do.
 const BATCH: usize = 30;
-/// So many pods stay at least: a draining pod needs two heirs, and a lone pod purges no tombstones.
+/// The fewest pods that stay. A draining pod hands over to two, and a lone pod purges no
+/// tombstones.
 const STAYING: usize = 2;
 /// The largest group. The other nodes are for pods that come later.
 const MAX_SIZE: usize = 5;
@@ -55,14 +52,14 @@ const BURST_PAUSE: Duration = Duration::from_millis(15);
 fn offline(run: &mut Run) -> Result<Proof, Unfinished> {
     let mut pods = Deployment::new(run);
     let old = grow(&mut pods, 2, 2 * BATCH)?;
-    let (its_share, their_share) = old.split_at(BATCH);
+    let (deleted_offline, deleted_by_others) = old.split_at(BATCH);
 
     let offline = depart_any(&mut pods, &[CutOff])?;
     sometimes_another_departs(&mut pods)?;
 
     pods.write(offline, BATCH)?;
-    pods.delete(offline, its_share)?;
-    delete_anywhere(&mut pods, their_share)?;
+    pods.delete(offline, deleted_offline)?;
+    delete_anywhere(&mut pods, deleted_by_others)?;
     pods.happened("writes and deletions offline");
 
     end_absences(pods)
@@ -72,12 +69,12 @@ fn drained(run: &mut Run) -> Result<Proof, Unfinished> {
     let mut pods = Deployment::new(run);
     let old = grow(&mut pods, STAYING + 1, BATCH)?;
 
-    let leaving = if pods.run.random.u8(..4) == 0 { pods.add(1)?[0] } else { pods.any_present() };
+    let is_newcomer = pods.run.random.u8(..4) == 0;
+    let leaving = if is_newcomer { pods.add(1)?[0] } else { pods.any_present() };
 
-    // Peers that push writes to the pod would see for themselves what it has.
+    // Writing stops, since peers that push writes to the pod would learn from that what it has.
     pods.set_pace(Pace::OnlyReading);
-    let pause = Duration::from_millis(pods.run.random.u64(300..1300));
-    pods.run.cluster.endure(pause)?;
+    pods.run.pause_ms(300..1300)?;
 
     let last = pods.write(leaving, 1)?;
     let listing = any_listing(&mut pods);
@@ -109,7 +106,7 @@ fn pair(run: &mut Run) -> Result<Proof, Unfinished> {
     pods.depart(&[second], Drained, Listing::Unlisted)?;
 
     if pods.run.random.bool() {
-        pods.run.cluster.nodes[first].leave(LEAVE_LIMIT)?;
+        pods.run.cluster.nodes[first].leave()?;
     } else {
         pods.settle_departures()?;
         pods.switch_off(&[first])?;
@@ -134,30 +131,32 @@ fn empty(run: &mut Run) -> Result<Proof, Unfinished> {
     pods.set_pace(Pace::OnlyReading);
     pods.settle()?;
 
-    // Only a pod that keeps running may be called before it calls.
+    // Cuts are favoured: only a pod that keeps running may be called by a peer before it calls one.
     let ways: &[Departure] = if pods.run.random.bool() { &[CutOff] } else { &DEPARTURES };
     let departure = ways[pods.run.random.usize(..ways.len())];
 
-    // The tombstone of a key with a TTL waits for all pods that DNS lists.
+    // DNS must drop the pod, since the tombstone of a key with a TTL waits for all listed pods.
     let absent = pods.any_present();
     pods.depart(&[absent], departure, Listing::Unlisted)?;
 
     let present = pods.present();
     pods.delete_all(present[0])?;
     pods.run.cluster.wait("the maps are empty", LOOK_UP_LIMIT, |cluster| {
-        present.iter().try_for_each(|&pod| {
-            let stats = cluster.nodes[pod].stats();
-            let counts = ["keys", "tombstones"].map(|name| stats.get(name).map(String::as_str));
-            ensure(counts == [Some("0"); 2], || {
-                format!("node {pod} has keys and tombstones {counts:?}")
-            })
-        })
+        present.iter().try_for_each(|&pod| check_empty(&cluster.nodes[pod]))
     })?;
 
     pods.bring_back(&[absent])?;
     pods.happened("return to an empty map");
 
     Ok(pods.finish()?)
+}
+
+fn check_empty(node: &Node) -> Result<(), String> {
+    let stats = node.stats();
+    let counts = ["keys", "tombstones"].map(|name| stats.get(name).map(String::as_str));
+    ensure(counts == [Some("0"), Some("0")], || {
+        format!("node {} has keys and tombstones {counts:?}", node.target.index)
+    })
 }
 
 fn running_out(run: &mut Run) -> Result<Proof, Unfinished> {
@@ -175,7 +174,7 @@ fn running_out(run: &mut Run) -> Result<Proof, Unfinished> {
 
     let most = pods.run.cluster.nodes[deleter].count("tombstones");
     let at_return = most.saturating_sub(pods.run.random.u64(1..BURST as u64 / 3));
-    pods.run.cluster.endure(FLEETING_MEMORY / 4)?;
+    pods.run.cluster.endure(ABSENCES_TOMBSTONE_TTL / 4)?;
     pods.run.cluster.wait("tombstones run out", LOOK_UP_LIMIT, |cluster| {
         let now = cluster.nodes[deleter].count("tombstones");
         ensure(now < at_return, || format!("node {deleter} has {now}, and had {most}"))
@@ -203,7 +202,7 @@ fn visitors(run: &mut Run) -> Result<Proof, Unfinished> {
     depart_any(&mut pods, &DEPARTURES)?;
     sometimes_another_departs(&mut pods)?;
     delete_anywhere(&mut pods, &old)?;
-    visit(&mut pods, FLEETING_MEMORY)?;
+    visit(&mut pods, ABSENCES_TOMBSTONE_TTL)?;
 
     end_absences(pods)
 }
@@ -222,9 +221,11 @@ fn crowd(run: &mut Run) -> Result<Proof, Unfinished> {
     let stayed = pods.present();
     let visitors = pods.add(pods.run.cluster.nodes.len() - STAYING - 1)?;
     for _ in 0..CROWD_SIZE / visitors.len() {
-        stayed.iter().try_for_each(|&pod| pods.call_all(pod))?;
+        for &pod in &stayed {
+            pods.call_all(pod)?;
+        }
         pods.renew(&visitors)?;
-        visitors.iter().for_each(|_| pods.run.cluster.tally.fault("short-lived pods"));
+        pods.run.cluster.tally.faults("short-lived pods", visitors.len());
     }
     pods.remove(&visitors)?;
     pods.happened("crowd during an absence");
@@ -245,7 +246,8 @@ fn power(run: &mut Run) -> Result<Proof, Unfinished> {
         return end_absences(pods);
     }
 
-    // Nobody is ready then, and the pod with the oldest map may well be the first to start.
+    // The absent pods return with the power. No pod is ready then, and the one
+    // with the oldest map may well be the first to start.
     pods.outlast_tombstones()?;
     let away = pods.away();
     let mut all = [pods.present(), away.clone()].concat();
@@ -255,7 +257,7 @@ fn power(run: &mut Run) -> Result<Proof, Unfinished> {
     pods.switch_off(&all)?;
     pods.bring_back_while(&away, |pods| pods.switch_on(&all))?;
     pods.wait_until_ready(&all)?;
-    pods.run.loads[0].common.recorder.disturbed_since(began);
+    pods.run.record_disturbance_since(began);
     pods.happened("power cut that ends an absence");
 
     Ok(pods.finish()?)
@@ -284,7 +286,7 @@ fn anew(run: &mut Run) -> Result<Proof, Unfinished> {
     let size = pods.run.random.usize(STAYING + 1..=MAX_SIZE);
     pods.scale_up(size)?;
 
-    // What only the others had would be lost with their volumes.
+    // Writing stops, since what the absent pod has missed would be lost with the other volumes.
     pods.set_pace(Pace::OnlyReading);
     pods.settle()?;
     let absent = pods.any_present();
@@ -297,7 +299,7 @@ fn anew(run: &mut Run) -> Result<Proof, Unfinished> {
     pods.add(lost.len())?;
 
     // Nobody is left who could confirm an old key, so deleting one would prove nothing.
-    pods.run.loads[0].common.pool.retire_keys();
+    pods.run.clients().pool.retire_keys();
     pods.set_pace(Pace::Writing);
     let writer = pods.any_present();
     let new = pods.write(writer, BATCH)?;
@@ -309,7 +311,7 @@ fn anew(run: &mut Run) -> Result<Proof, Unfinished> {
     Ok(pods.finish()?)
 }
 
-// --- steps that situations share ------------------------------------------------------------------
+// --- steps that situations share -----------------------------------------------------------------
 
 /// Scales to at least `min_size` pods, and returns keys that are too old for any excuse.
 fn grow(pods: &mut Deployment, min_size: usize, keys: usize) -> Result<Vec<String>, String> {
@@ -341,8 +343,7 @@ fn sometimes_another_departs(pods: &mut Deployment) -> Result<(), String> {
         return Ok(());
     }
 
-    let pause = Duration::from_millis(pods.run.random.u64(..1000));
-    pods.run.cluster.endure(pause)?;
+    pods.run.pause_ms(..1000)?;
     depart_any(pods, &DEPARTURES).map(drop)
 }
 
@@ -355,7 +356,7 @@ fn delete_anywhere(pods: &mut Deployment, keys: &[String]) -> Result<(), String>
 fn end_absences(mut pods: Deployment) -> Result<Proof, Unfinished> {
     if pods.present().len() >= STAYING {
         match pods.run.random.u8(..6) {
-            0 => visit(&mut pods, FLEETING_MEMORY / 2)?,
+            0 => visit(&mut pods, ABSENCES_TOMBSTONE_TTL / 2)?,
             1 => roll_out(&mut pods)?,
             2 => cut_power(&mut pods)?,
             _ => {}
@@ -381,11 +382,10 @@ fn visit(pods: &mut Deployment, time: Duration) -> Result<(), String> {
         let count = pods.run.random.usize(1..=3);
         let visitors = pods.add(count)?;
 
-        let stay = Duration::from_millis(pods.run.random.u64(..300));
-        pods.run.cluster.endure(stay)?;
+        pods.run.pause_ms(..300)?;
 
         pods.remove(&visitors)?;
-        visitors.iter().for_each(|_| pods.run.cluster.tally.fault("short-lived pods"));
+        pods.run.cluster.tally.faults("short-lived pods", visitors.len());
     }
 
     pods.happened("visits during an absence");
@@ -409,14 +409,15 @@ fn roll_out(pods: &mut Deployment) -> Result<(), String> {
 fn cut_power(pods: &mut Deployment) -> Result<(), String> {
     pods.settle_departures()?;
     let present = pods.present();
-    let downtime = if pods.run.random.u8(..4) == 0 { FLEETING_MEMORY } else { Duration::ZERO };
+    let downtime =
+        if pods.run.random.u8(..4) == 0 { ABSENCES_TOMBSTONE_TTL } else { Duration::ZERO };
 
     let began = Instant::now();
     pods.switch_off(&present)?;
     pods.run.cluster.endure(downtime)?;
     pods.switch_on(&present)?;
     pods.wait_until_ready(&present)?;
-    pods.run.loads[0].common.recorder.disturbed_since(began);
+    pods.run.record_disturbance_since(began);
 
     pods.happened("power cut during an absence");
     Ok(())

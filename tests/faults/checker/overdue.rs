@@ -1,12 +1,13 @@
 //! No node shows a value once its deletion or replacement has had the time to get there.
 //!
-//! The contents at the end would miss a value that comes back and goes again, and the order of a
-//! process would miss one that comes back to a new process.
+//! This finds what the other checks miss: a value that comes back and is gone again by the end, or
+//! one that comes back to a new process.
 
-use super::isolation::excuse;
+use super::excuses::excuse;
+use super::key::{Key, loses};
 use super::survival::{must_survive, spread_by};
-use super::{Broken, Key, Verdict, loses};
-use crate::history::{Absence, History, Operation};
+use super::verdict::{Broken, Verdict};
+use crate::history::{Absence, History, Micros, Operation};
 
 pub fn check(history: &History, key: &Key, verdict: &mut Verdict) {
     // Only scenarios that purge tombstones record every fault that delays a write.
@@ -15,7 +16,7 @@ pub fn check(history: &History, key: &Key, verdict: &mut Verdict) {
     }
 
     for &read in &key.reads {
-        let Some(write) = read.value.as_deref().and_then(|value| key.writer_of(value)) else {
+        let Some(write) = key.write_seen_by(read) else {
             continue;
         };
         let Some(successor) = overdue_successor(history, key, write, read) else { continue };
@@ -25,7 +26,7 @@ pub fn check(history: &History, key: &Key, verdict: &mut Verdict) {
             None => {
                 let text = format!("{read}\n      from {write}\n      although {successor}");
                 verdict.found(Broken::Resurrected, text);
-                // All further reads of the key would tell the same.
+                // All further reads of the key would repeat this violation.
                 return;
             }
         }
@@ -49,7 +50,7 @@ fn overdue_successor<'a>(
 }
 
 /// When a write has reached a node, even if that node or the writer was absent.
-fn arrives_by(history: &History, write: &Operation, reader: usize) -> u64 {
+fn arrives_by(history: &History, write: &Operation, reader: usize) -> Micros {
     let separates = |absence: &&Absence| {
         absence.nodes.contains(&reader) != absence.nodes.contains(&write.node)
             && absence.rejoined >= write.ended
@@ -57,11 +58,11 @@ fn arrives_by(history: &History, write: &Operation, reader: usize) -> u64 {
     let mut absences: Vec<&Absence> = history.absences.iter().filter(separates).collect();
     absences.sort_unstable_by_key(|absence| absence.left);
 
-    let mut by = spread_by(history, write.ended);
+    let mut deadline = spread_by(history, write.ended);
     for absence in absences {
-        if absence.left <= by {
-            by = by.max(spread_by(history, absence.rejoined));
+        if absence.left <= deadline {
+            deadline = deadline.max(spread_by(history, absence.rejoined));
         }
     }
-    by
+    deadline
 }

@@ -1,18 +1,18 @@
-//! The pods of an episode with absences: who runs, who is away, and what DNS and the wire make of it.
+//! The pods of an episode with absences: which run, which are away, and what DNS and the wire make
+//! of that.
 
-use crate::ageing::Pace;
 use crate::checker::{JOURNAL_DELAY, SEEN_AFTER};
-use crate::cluster::{FLEETING_MEMORY, LOOK_UP_LIMIT};
+use crate::cluster::LOOK_UP_LIMIT;
 use crate::dns::Answer;
-use crate::history::{Absence, Departure, Kind, Outcome};
-use crate::load::Common;
-use crate::processes::LEAVE_LIMIT;
-use crate::scenarios::{Proof, Run, ensure};
+use crate::history::{Absence, Departure, Kind, Micros, Outcome};
+use crate::load::{Clients, Pace};
+use crate::node::LEAVE_LIMIT;
+use crate::scenario::{Proof, Run, ensure};
+use crate::setup::ABSENCES_TOMBSTONE_TTL;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-/// After this time, what a pod has stored is confirmed and on its disk, so that no excuse applies.
+/// After this time, what a pod has stored is confirmed by a peer and is on its disk.
 const SETTLED_AFTER: Duration = Duration::from_micros(SEEN_AFTER + JOURNAL_DELAY + 200_000);
 /// A tombstone that has run out is purged within this time.
 const PURGE_DELAY: Duration = Duration::from_millis(1500);
@@ -22,15 +22,15 @@ const MAX_STAGGER_MS: u64 = 200;
 /// The nodes of a cluster, of which only some are pods at a time.
 pub struct Deployment<'a, 'b> {
     pub run: &'a mut Run<'b>,
-    common: Arc<Common>,
+    clients: Arc<Clients>,
     /// By the index of the node.
     roles: Vec<Role>,
     /// What has happened, for the report.
     events: Vec<String>,
-    /// When the latest pod departed.
-    departed: Instant,
+
+    last_departure: Instant,
     /// When [`Self::delete`] was last done.
-    deleted: Instant,
+    last_deletion: Instant,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,11 +43,11 @@ enum Role {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Away {
-    /// The first of the pods that are in touch with one another.
+    /// Pods that left together stay in touch and form a *part*, named after its first pod.
     part: usize,
     departure: Departure,
     listing: Listing,
-    left: u64,
+    left: Micros,
 }
 
 /// Whether DNS goes on listing a pod that is away.
@@ -63,10 +63,10 @@ impl<'a, 'b> Deployment<'a, 'b> {
         let role = |is_started| if is_started { Role::Present } else { Role::Spare };
         Self {
             roles: run.cluster.nodes.iter().map(|node| role(node.is_started())).collect(),
-            common: run.loads[0].common.clone(),
+            clients: run.clients(),
             events: Vec::new(),
-            departed: Instant::now(),
-            deleted: Instant::now(),
+            last_departure: Instant::now(),
+            last_deletion: Instant::now(),
             run,
         }
     }
@@ -111,14 +111,21 @@ impl<'a, 'b> Deployment<'a, 'b> {
         })
     }
 
+    fn assign(&mut self, pods: &[usize], role: Role) {
+        for &pod in pods {
+            self.roles[pod] = role;
+        }
+    }
+
     /// Makes DNS and the wire follow the roles.
     fn publish(&self) {
         let cluster = &self.run.cluster;
 
         let listed = self.listed();
-        let addresses: Vec<_> = listed.iter().map(|&at| cluster.nodes[at].namespace.data).collect();
+        let addresses: Vec<_> =
+            listed.iter().map(|&pod| cluster.nodes[pod].namespace.data).collect();
         let answer = Answer::listing(&addresses);
-        cluster.dns_says(move |asker, _| {
+        cluster.override_dns(move |asker, _| {
             // A pod that the cluster has given up on does not reach the cluster's DNS either.
             Some(if listed.contains(&asker) { answer.clone() } else { Answer::ServerFailure })
         });
@@ -133,17 +140,21 @@ impl<'a, 'b> Deployment<'a, 'b> {
     // --- keys -----------------------------------------------------------------------------------
 
     pub fn set_pace(&self, pace: Pace) {
-        self.common.pool.set_pace(pace);
+        self.clients.pool.set_pace(pace);
     }
 
     /// Writes keys that the clients read but never change.
     pub fn write(&mut self, pod: usize, count: usize) -> Result<Vec<String>, String> {
-        let prefix = format!("{}-marked-{}", self.common.prefix, self.common.recorder.now());
+        let writer = &self.run.cluster.nodes[pod].target;
+        let prefix = self.clients.unique_key("marked");
         let keys: Vec<String> = (0..count).map(|number| format!("{prefix}-{number}")).collect();
 
         for key in &keys {
-            self.ask(pod, Kind::Put, key)?;
-            self.common.new_key(key.clone());
+            let outcome = self.clients.put(writer, key, &self.clients.unique_value());
+            ensure(outcome == Outcome::Acknowledged, || {
+                format!("node {pod}: Put {key}: {outcome:?}")
+            })?;
+            self.clients.register_key(key);
         }
         Ok(keys)
     }
@@ -154,61 +165,58 @@ impl<'a, 'b> Deployment<'a, 'b> {
 
         for key in keys {
             self.run.cluster.wait(&format!("node {pod} deletes {key}"), LOOK_UP_LIMIT, |_| {
-                let answer = self.common.ask_knowing(&target, Kind::Delete, key, None, None);
-                let has_deleted = answer.kind == Kind::Delete && answer.is_acknowledged();
-                ensure(has_deleted, || answer.to_string())
+                // A deletion that finds no value is recorded as a read.
+                let operation = self.clients.delete(&target, key);
+                let has_deleted = operation.kind == Kind::Delete && operation.is_acknowledged();
+                ensure(has_deleted, || operation.to_string())
             })?;
         }
 
-        self.deleted = Instant::now();
+        self.last_deletion = Instant::now();
         Ok(())
     }
 
     /// Deletes whatever a pod has.
     pub fn delete_all(&mut self, pod: usize) -> Result<(), String> {
-        let map = self.run.cluster.map(pod, &self.common.prefix)?;
-        map.keys().try_for_each(|key| self.ask(pod, Kind::Delete, key))
+        for key in self.run.cluster.map(pod, &self.clients.prefix)?.keys() {
+            let deletion = self.clients.delete(&self.run.cluster.nodes[pod].target, key);
+            ensure(deletion.is_acknowledged(), || deletion.to_string())?;
+        }
+        Ok(())
     }
 
     /// Makes a pod call all others that are present, by a write that waits for them.
     pub fn call_all(&mut self, pod: usize) -> Result<(), String> {
-        let key = format!("{}-calls-{pod}", self.common.prefix);
+        let key = format!("{}-calls-{pod}", self.clients.prefix);
         let kind = Kind::PutHeld(self.present().len() - 1);
         let target = self.run.cluster.nodes[pod].target.clone();
 
-        let called = self.run.cluster.wait("a write reaches all pods", LOOK_UP_LIMIT, |_| {
-            let outcome = self.common.ask(&target, kind, &key, Some(self.common.value()));
+        self.run.cluster.wait("a write reaches all pods", LOOK_UP_LIMIT, |_| {
+            let outcome = self.clients.write(&target, kind, &key, &self.clients.unique_value());
             ensure(outcome == Outcome::Acknowledged, || format!("node {pod}: {outcome:?}"))
-        });
-        called.map(drop)
-    }
-
-    fn ask(&self, pod: usize, kind: Kind, key: &str) -> Result<(), String> {
-        let value = (kind == Kind::Put).then(|| self.common.value());
-        let outcome = self.common.ask(&self.run.cluster.nodes[pod].target, kind, key, value);
-        ensure(outcome == Outcome::Acknowledged, || {
-            format!("node {pod}: {kind:?} {key}: {outcome:?}")
-        })
+        })?;
+        Ok(())
     }
 
     // --- time -----------------------------------------------------------------------------------
 
-    /// Lets what was written so far grow too old for any excuse.
+    /// Waits until what was written so far is so old that the checker excuses no return of it.
     pub fn settle(&mut self) -> Result<(), String> {
         self.run.cluster.endure(SETTLED_AFTER)
     }
 
     /// Lets the pods that stay pass on, and save, what they know of those that have departed.
     pub fn settle_departures(&mut self) -> Result<(), String> {
-        self.run.cluster.endure(SETTLED_AFTER.saturating_sub(self.departed.elapsed()))
+        self.run.cluster.endure(SETTLED_AFTER.saturating_sub(self.last_departure.elapsed()))
     }
 
     /// Waits until the tombstones of [`Self::delete`] have run out. No metric shows that: clients
     /// go on deleting, and an isolated pod keeps its tombstones.
     pub fn outlast_tombstones(&mut self) -> Result<(), String> {
-        let time =
-            FLEETING_MEMORY + PURGE_DELAY + Duration::from_millis(self.run.random.u64(..500));
-        self.run.cluster.endure(time.saturating_sub(self.deleted.elapsed()))
+        let time = ABSENCES_TOMBSTONE_TTL
+            + PURGE_DELAY
+            + Duration::from_millis(self.run.random.u64(..500));
+        self.run.cluster.endure(time.saturating_sub(self.last_deletion.elapsed()))
     }
 
     // --- pods that come and go for good ---------------------------------------------------------
@@ -219,10 +227,12 @@ impl<'a, 'b> Deployment<'a, 'b> {
         self.run.random.shuffle(&mut pods);
         pods.truncate(count);
 
-        pods.iter().for_each(|&pod| self.roles[pod] = Role::Present);
+        self.assign(&pods, Role::Present);
         self.publish();
 
-        pods.iter().try_for_each(|&pod| self.run.cluster.start(pod))?;
+        for &pod in &pods {
+            self.run.cluster.start(pod)?;
+        }
         self.wait_until_ready(&pods)?;
         Ok(pods)
     }
@@ -231,8 +241,7 @@ impl<'a, 'b> Deployment<'a, 'b> {
     pub fn scale_up(&mut self, size: usize) -> Result<(), String> {
         self.add(size - self.present().len())?;
 
-        let knows_all = |_: &_, node: &crate::node::Node| node.count("peers") as usize + 1 == size;
-        self.run.cluster.wait_for_each("lists all others", knows_all)?;
+        self.run.cluster.wait_for_each("lists all others", |node| node.known_nodes() == size)?;
         self.events.push(format!("{size} pods"));
         Ok(())
     }
@@ -255,7 +264,9 @@ impl<'a, 'b> Deployment<'a, 'b> {
     }
 
     fn drain(&mut self, pods: &[usize]) -> Result<(), String> {
-        pods.iter().try_for_each(|&pod| self.run.cluster.nodes[pod].ask_to_leave())?;
+        for &pod in pods {
+            self.run.cluster.nodes[pod].ask_to_leave()?;
+        }
 
         for &pod in pods {
             let node = &mut self.run.cluster.nodes[pod];
@@ -276,11 +287,10 @@ impl<'a, 'b> Deployment<'a, 'b> {
     }
 
     pub fn wait_until_ready(&mut self, pods: &[usize]) -> Result<(), String> {
-        let waited = self.run.cluster.wait("pods are ready", LOOK_UP_LIMIT, |cluster| {
-            let unready = pods.iter().find(|&&pod| !cluster.nodes[pod].is_ready());
-            unready.map_or(Ok(()), |pod| Err(format!("node {pod} is not")))
-        });
-        waited.map(drop)
+        self.run.cluster.wait("pods are ready", LOOK_UP_LIMIT, |cluster| {
+            pods.iter().try_for_each(|&pod| cluster.nodes[pod].check_ready())
+        })?;
+        Ok(())
     }
 
     // --- pods that are away ---------------------------------------------------------------------
@@ -292,21 +302,21 @@ impl<'a, 'b> Deployment<'a, 'b> {
         departure: Departure,
         listing: Listing,
     ) -> Result<(), String> {
-        pods.iter().try_for_each(|&pod| self.stop(pod, departure))?;
+        for &pod in pods {
+            self.stop(pod, departure)?;
+        }
 
         // Nothing may get through after the time that is recorded, so the links are cut first.
         let mut away = Away { part: pods[0], departure, listing, left: 0 };
-        pods.iter().for_each(|&pod| self.roles[pod] = Role::Away(away));
+        self.assign(pods, Role::Away(away));
         self.publish();
-        away.left = self.common.recorder.now();
-        pods.iter().for_each(|&pod| self.roles[pod] = Role::Away(away));
-        self.departed = Instant::now();
+        away.left = self.clients.recorder.now();
+        self.assign(pods, Role::Away(away));
+        self.last_departure = Instant::now();
 
         if departure == Departure::CutOff {
             let before = self.run.cluster.wire.counts().blocked;
-            self.run.cluster.wait("packets are dropped", LOOK_UP_LIMIT, |cluster| {
-                ensure(cluster.wire.counts().blocked > before, || "none was".into())
-            })?;
+            self.run.cluster.wait_for_blocked_packets(before, LOOK_UP_LIMIT)?;
         }
 
         self.events.push(format!("{pods:?} {departure:?} and {listing:?}"));
@@ -319,18 +329,17 @@ impl<'a, 'b> Deployment<'a, 'b> {
             Departure::CutOff => Ok(()),
             Departure::Killed => node.kill(),
             Departure::Drained => {
-                node.leave(LEAVE_LIMIT)?;
+                node.leave()?;
                 ensure(node.handed_over_to() == 2, || {
                     format!("node {pod} left, and peers lack something")
                 })
             }
             Departure::Halted => {
-                node.target.serves.store(false, Relaxed);
-                node.signal("STOP")?;
-                let halted = self.run.cluster.wait("a pod is halted", LOOK_UP_LIMIT, |cluster| {
-                    ensure(cluster.nodes[pod].is_stopped(), || format!("node {pod} is not"))
-                });
-                halted.map(drop)
+                node.halt()?;
+                self.run.cluster.wait("a pod is halted", LOOK_UP_LIMIT, |cluster| {
+                    cluster.nodes[pod].check_halted()
+                })?;
+                Ok(())
             }
         }
     }
@@ -340,7 +349,8 @@ impl<'a, 'b> Deployment<'a, 'b> {
         self.bring_back_while(pods, |deployment| deployment.switch_on(pods))
     }
 
-    /// The same, where `resume` gets them running once they can reach the others.
+    /// Like [`Self::bring_back`], but `resume` gets the pods running once they can reach the
+    /// others.
     pub fn bring_back_while(
         &mut self,
         pods: &[usize],
@@ -350,7 +360,7 @@ impl<'a, 'b> Deployment<'a, 'b> {
         let before = self.roles.clone();
 
         let returned = Instant::now();
-        pods.iter().for_each(|&pod| self.roles[pod] = Role::Present);
+        self.assign(pods, Role::Present);
         self.publish();
         resume(self)?;
 
@@ -359,6 +369,7 @@ impl<'a, 'b> Deployment<'a, 'b> {
             self.wait_for_exchange(pod, &stayed, returned)?;
         }
 
+        // One absence is recorded for each part.
         for &pod in pods {
             let Role::Away(away) = before[pod] else { continue };
             if away.part == pod {
@@ -370,8 +381,8 @@ impl<'a, 'b> Deployment<'a, 'b> {
     }
 
     fn record(&mut self, nodes: Vec<usize>, away: Away, returned: Instant) {
-        let recorder = &self.common.recorder;
-        recorder.absent(Absence {
+        let recorder = &self.clients.recorder;
+        recorder.record_absence(Absence {
             nodes,
             departure: away.departure,
             left: away.left,
@@ -391,17 +402,9 @@ impl<'a, 'b> Deployment<'a, 'b> {
     pub fn switch_on(&mut self, pods: &[usize]) -> Result<(), String> {
         for (number, &pod) in pods.iter().enumerate() {
             if number > 0 {
-                let stagger = Duration::from_millis(self.run.random.u64(..MAX_STAGGER_MS));
-                self.run.cluster.endure(stagger)?;
+                self.run.pause_ms(..MAX_STAGGER_MS)?;
             }
-
-            let node = &self.run.cluster.nodes[pod];
-            if !node.is_started() {
-                self.run.cluster.start(pod)?;
-            } else if node.is_stopped() {
-                node.signal("CONT")?;
-                node.target.serves.store(true, Relaxed);
-            }
+            self.run.cluster.start_or_resume(pod)?;
         }
         Ok(())
     }
@@ -425,12 +428,13 @@ impl<'a, 'b> Deployment<'a, 'b> {
         since: Instant,
     ) -> Result<(), String> {
         let what = format!("node {pod} meets a pod that stayed");
-        let waited = self.run.cluster.wait(&what, LOOK_UP_LIMIT, |cluster| {
+        self.run.cluster.wait(&what, LOOK_UP_LIMIT, |cluster| {
             let elapsed = since.elapsed();
             let nodes = &cluster.nodes;
-            let ages = peers.iter().filter_map(|&peer| nodes[pod].last_exchange_with(&nodes[peer]));
-            ensure(ages.min().is_some_and(|age| age < elapsed), || "it has not".into())
-        });
-        waited.map(drop)
+            let times_ago =
+                peers.iter().filter_map(|&peer| nodes[pod].last_exchange_with(&nodes[peer]));
+            ensure(times_ago.min().is_some_and(|ago| ago < elapsed), || "it has not".into())
+        })?;
+        Ok(())
     }
 }

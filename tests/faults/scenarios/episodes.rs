@@ -1,13 +1,10 @@
-//! The order of the episodes of a history.
+//! Which scenarios `--history` runs, and in which order. Each of them is an *episode*.
 
-use crate::scenarios::Scenario;
-use crate::{absences, nemesis};
+use super::{absences, nemesis};
+use crate::scenario::Scenario;
 use std::str::FromStr;
 
-/// Indices into [`nemesis::EPISODES`]. A short history gets only the first ones.
-const ORDER_OF_FAULTS: [usize; 8] = [0, 3, 4, 1, 1, 2, 5, 0];
-
-/// Every so many absences, the last is [`absences::CROWD`], for which a short history has no time.
+/// One in so many absences is [`absences::CROWD`]. A short history never gets that far.
 const CROWD_EVERY: usize = 40;
 
 /// Which episodes a history has.
@@ -25,16 +22,15 @@ impl Episodes {
     /// The episode with this number, and how many of its kind came before it.
     pub fn nth(self, number: usize, seed: u64) -> (&'static Scenario, usize) {
         match self {
-            Self::Faults => {
-                (&nemesis::EPISODES[ORDER_OF_FAULTS[number % ORDER_OF_FAULTS.len()]], number)
-            }
+            Self::Faults => (&nemesis::EPISODES[number % nemesis::EPISODES.len()], number),
             Self::Absences if (number + 1) % CROWD_EVERY == 0 => (&absences::CROWD, number),
-            // The seed chooses where they begin, so that short histories differ and long ones have all.
+            // The seed chooses the first, so that short histories differ and long ones have all.
             Self::Absences => {
                 let index = (seed + number as u64) % absences::SCENARIOS.len() as u64;
                 (&absences::SCENARIOS[index as usize], number)
             }
-            Self::Both => [Self::Absences, Self::Faults][number % 2].nth(number / 2, seed),
+            Self::Both if number % 2 == 0 => Self::Absences.nth(number / 2, seed),
+            Self::Both => Self::Faults.nth(number / 2, seed),
         }
     }
 }

@@ -1,0 +1,200 @@
+//! Scenarios: faults of the network between the nodes.
+
+use crate::history::Departure;
+use crate::scenario::{Proof, Run, Scenario, Unfinished, ensure, scenario};
+use crate::setup::{SHORT_TOMBSTONE_TTL, Setup};
+use crate::wire::{Counts, Faults};
+use std::time::{Duration, Instant};
+
+/// A write must cross a bad network within this time.
+const SPREAD_LIMIT: Duration = Duration::from_secs(20);
+
+/// Fewer packets would say nothing about the share that a fault affects.
+const MIN_PACKETS: u64 = 100;
+
+pub const SCENARIOS: &[Scenario] = &[
+    scenario("halves", "two halves that cannot reach each other", halves),
+    scenario("isolated", "one node that reaches no other", isolated),
+    scenario("one-way", "packets from one half to the other are lost, not those back", one_way),
+    scenario("bridge", "two halves that only one node connects", bridge),
+    scenario("ring", "each node reaches only the two beside it", ring),
+    scenario("loss", "20 % of all packets are lost", loss),
+    scenario("latency", "each packet takes 100 ± 50 ms", latency),
+    scenario("small-mtu", "packets above 600 to 1400 bytes vanish", small_mtu)
+        .with(Setup::FreshPaths),
+    scenario("duplicated", "30 % of all packets are duplicated", duplicated),
+    scenario("reordered", "25 % of all packets are overtaken", reordered),
+    scenario(
+        "all-alone",
+        "no node reaches any other for longer than half of TOMBSTONE_TTL",
+        all_alone,
+    )
+    .with(Setup::ShortTombstones),
+];
+
+fn halves(run: &mut Run) -> Result<Proof, Unfinished> {
+    let half = run.cluster.nodes.len() / 2;
+    let dropped = block_links(run, |from, to| (from < half) == (to < half))?;
+    Ok(format!("{dropped} packets dropped between the halves"))
+}
+
+fn isolated(run: &mut Run) -> Result<Proof, Unfinished> {
+    let alone = run.random.usize(..run.cluster.nodes.len());
+    let dropped = block_links(run, |from, to| from != alone && to != alone)?;
+    Ok(format!("{dropped} packets from and to node {alone} dropped"))
+}
+
+fn one_way(run: &mut Run) -> Result<Proof, Unfinished> {
+    let half = run.cluster.nodes.len() / 2;
+    let dropped = block_links(run, |from, to| from >= half || to < half)?;
+    Ok(format!("{dropped} packets from the first half to the second dropped, none back"))
+}
+
+fn bridge(run: &mut Run) -> Result<Proof, Unfinished> {
+    let last = run.cluster.nodes.len() - 1;
+    let half = run.cluster.nodes.len() / 2;
+    let dropped =
+        block_links(run, |from, to| from == 0 || to == 0 || (from < half) == (to < half))?;
+
+    let took = run.time_to_spread(1, last, SPREAD_LIMIT)?;
+    Ok(format!("{dropped} packets dropped; across the bridge in {:.1} s", took.as_secs_f64()))
+}
+
+fn ring(run: &mut Run) -> Result<Proof, Unfinished> {
+    let nodes = run.cluster.nodes.len();
+    let beside = |from: usize, to: usize| (from + 1) % nodes == to || (to + 1) % nodes == from;
+    let dropped = block_links(run, beside)?;
+
+    let took = run.time_to_spread(0, nodes / 2, SPREAD_LIMIT)?;
+    Ok(format!("{dropped} packets dropped; half around in {:.1} s", took.as_secs_f64()))
+}
+
+/// Drops, for a while, all packets on the links for which `may_pass` is false. Returns their
+/// number.
+fn block_links(run: &mut Run, may_pass: impl Fn(usize, usize) -> bool) -> Result<u64, String> {
+    let before = run.cluster.wire.counts().blocked;
+    run.cluster.connect_only(may_pass);
+    run.endure()?;
+
+    let dropped = run.cluster.wire.counts().blocked - before;
+    ensure(dropped > 0, || "no packet was sent over a blocked link".into())?;
+    Ok(dropped)
+}
+
+fn loss(run: &mut Run) -> Result<Proof, Unfinished> {
+    let effect = Effect { name: "lost", count: |counts| counts.lost, share: 0.2 };
+    bad_network(run, Faults { loss: 0.2, ..Faults::default() }, &effect)
+}
+
+fn latency(run: &mut Run) -> Result<Proof, Unfinished> {
+    let delay = Duration::from_millis(100);
+    let effect = Effect { name: "late", count: |counts| counts.late, share: 0.8 };
+    bad_network(run, Faults { delay, jitter: delay / 2, ..Faults::default() }, &effect)
+}
+
+fn duplicated(run: &mut Run) -> Result<Proof, Unfinished> {
+    let effect = Effect { name: "were duplicated", count: |counts| counts.duplicated, share: 0.2 };
+    bad_network(run, Faults { duplicate: 0.3, ..Faults::default() }, &effect)
+}
+
+fn reordered(run: &mut Run) -> Result<Proof, Unfinished> {
+    let effect = Effect { name: "were overtaken", count: |counts| counts.reordered, share: 0.02 };
+    bad_network(run, Faults { reorder: 0.25, ..Faults::default() }, &effect)
+}
+
+/// What proves that a bad network has affected packets.
+struct Effect {
+    name: &'static str,
+    count: fn(&Counts) -> u64,
+    /// The expected share of all packets. More than half of it is required.
+    share: f64,
+}
+
+/// Makes the network bad for a while, and requires that a write still crosses it.
+fn bad_network(run: &mut Run, faults: Faults, effect: &Effect) -> Result<Proof, Unfinished> {
+    let before = run.cluster.wire.counts();
+    run.cluster.wire.set(faults);
+    run.endure()?;
+
+    let took = run.time_to_spread(0, run.cluster.nodes.len() - 1, SPREAD_LIMIT)?;
+    let after = run.cluster.wire.counts();
+
+    let Effect { name, count, share: expected } = effect;
+    let affected = count(&after) - count(&before);
+    let all = (after.delivered + after.lost) - (before.delivered + before.lost);
+    let share = affected as f64 / all.max(1) as f64;
+    ensure(all > MIN_PACKETS && share > expected / 2.0, || {
+        format!("{affected} of {all} packets {name}, instead of a share of about {expected}")
+    })?;
+
+    let percent = share * 100.0;
+    let seconds = took.as_secs_f64();
+    Ok(format!(
+        "{affected} of {all} packets {name} ({percent:.0} %); a write got through in {seconds:.1} s"
+    ))
+}
+
+fn small_mtu(run: &mut Run) -> Result<Proof, Unfinished> {
+    let (dropped, proof) = drop_large_packets(run)?;
+    ensure(dropped > 0, || "no packet was too long".into())?;
+
+    run.cluster.wait("the log names the cause", SPREAD_LIMIT, |cluster| {
+        let is_logged = cluster.nodes.iter().any(|node| node.log.lines_with("MTU") > 0);
+        ensure(is_logged, || "it does not".into())
+    })?;
+    Ok(proof)
+}
+
+/// Lowers the MTU. A value that needs full-size packets must arrive nevertheless, and must not
+/// block the writes after it.
+///
+/// Returns how many packets were dropped: none, if an earlier fault has made the nodes use small
+/// ones.
+pub fn drop_large_packets(run: &mut Run) -> Result<(u64, Proof), String> {
+    run.cluster.wait_until_ready()?;
+
+    let mtu = run.random.usize(600..=1400);
+    let before = run.cluster.wire.counts().oversized;
+    let clients = run.clients();
+    let key = clients.unique_key("large");
+
+    run.disturbed(|run| {
+        run.cluster.wire.set(Faults { mtu: Some(mtu), ..Faults::default() });
+        clients.put(&run.cluster.nodes[0].target, &key, &"x".repeat(3000));
+
+        let mut slowest = Duration::ZERO;
+        for to in 1..run.cluster.nodes.len() {
+            slowest = slowest.max(run.time_to_spread(0, to, SPREAD_LIMIT)?);
+        }
+        run.cluster.wait_for_each("has the large value", |node| {
+            clients.get(&node.target, &key).value.is_some()
+        })?;
+
+        let dropped = run.cluster.wire.counts().oversized - before;
+        run.cluster.wire.heal();
+        if dropped > 0 {
+            run.cluster.tally.fault("small MTU");
+        }
+
+        let proof = format!(
+            "{dropped} packets above {mtu} bytes dropped; small writes took up to {slowest:.1?}"
+        );
+        Ok((dropped, proof))
+    })
+}
+
+fn all_alone(run: &mut Run) -> Result<Proof, Unfinished> {
+    run.time = run.time.max(SHORT_TOMBSTONE_TTL / 2 + Duration::from_secs(1));
+
+    let began = Instant::now();
+    let dropped = block_links(run, |_, _| false)?;
+
+    run.record_disturbance_since(began);
+    for index in 0..run.cluster.nodes.len() {
+        run.record_absence(&[index], Departure::CutOff, began);
+    }
+
+    let purged = run.cluster.sum("nEntriesPurged");
+    let seconds = run.time.as_secs();
+    Ok(format!("{dropped} packets dropped in {seconds} s; {purged} entries purged by then"))
+}

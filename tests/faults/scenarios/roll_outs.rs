@@ -1,0 +1,169 @@
+//! Scenarios: pods come and go as they do when a Deployment is rolled out or scaled.
+
+use super::processes::rolling_restart;
+use super::steps::pin_keys;
+use crate::cluster::START_LIMIT;
+use crate::load::Clients;
+use crate::node::LEAVE_LIMIT;
+use crate::scenario::{Proof, Run, Scenario, Unfinished, ensure, scenario};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+/// DNS goes on listing pods that have gone, and not yet those that replace them, for this time.
+const DNS_LAG: Duration = Duration::from_secs(3);
+
+pub const SCENARIOS: &[Scenario] = &[
+    scenario(
+        "replaced",
+        "all nodes are replaced at once, and DNS lists the old ones for 3 s",
+        replaced,
+    ),
+    scenario("shrink", "all nodes but one leave at once, and DNS lists all for 3 s", shrink),
+    scenario("newcomers", "two newcomers meet each other before anybody else", newcomers),
+    scenario(
+        "rolling-writer",
+        "a rolling restart under a client that writes without a pause",
+        rolling_writer,
+    ),
+];
+
+/// One half of the nodes replaces the other.
+fn replaced(run: &mut Run) -> Result<Proof, Unfinished> {
+    let nodes = run.cluster.nodes.len();
+    let half = nodes / 2;
+    for index in half..nodes {
+        run.cluster.nodes[index].leave()?;
+    }
+    run.cluster.list_only(|index| index < half);
+    run.cluster.wait("the old nodes know only each other", START_LIMIT, |cluster| {
+        (0..half).try_for_each(|index| {
+            ensure(cluster.nodes[index].known_nodes() == half, || {
+                format!("node {index} knows others")
+            })
+        })
+    })?;
+    pin_keys(run)?;
+    run.endure()?;
+
+    let began = Instant::now();
+    for index in 0..half {
+        run.cluster.nodes[index].ask_to_leave()?;
+    }
+    for index in half..nodes {
+        run.cluster.start(index)?;
+    }
+    run.cluster.endure(DNS_LAG)?;
+    run.cluster.list_only(|index| index >= half);
+
+    wait_for_leaving(run, &(0..half).collect::<Vec<_>>(), 2)?;
+    let took = began.elapsed().as_secs_f64();
+
+    run.cluster.wait_until_ready()?;
+    Ok(format!("{half} processes handed over to {} others in {took:.1} s", nodes - half))
+}
+
+fn shrink(run: &mut Run) -> Result<Proof, Unfinished> {
+    pin_keys(run)?;
+    run.endure()?;
+
+    let nodes = run.cluster.nodes.len();
+    let stays = run.random.usize(..nodes);
+    let leaving: Vec<usize> = (0..nodes).filter(|&index| index != stays).collect();
+
+    let began = Instant::now();
+    for &index in &leaving {
+        run.cluster.nodes[index].ask_to_leave()?;
+    }
+
+    // DNS makes each node expect a second peer to confirm, but only one peer stays.
+    wait_for_leaving(run, &leaving, 1)?;
+    let took = began.elapsed().as_secs_f64();
+
+    run.cluster.endure(DNS_LAG.saturating_sub(began.elapsed()))?;
+    run.cluster.list_only(|index| index == stays);
+    run.cluster.wait("the last one is alone", START_LIMIT, |cluster| {
+        let peers = cluster.nodes[stays].count("peers");
+        ensure(peers == 0, || format!("it has {peers} peers"))
+    })?;
+    Ok(format!("{} processes handed over to node {stays} in {took:.1} s", leaving.len()))
+}
+
+/// Two newcomers can reach only each other, until they have had an exchange.
+fn newcomers(run: &mut Run) -> Result<Proof, Unfinished> {
+    let nodes = run.cluster.nodes.len();
+    let new = [nodes - 2, nodes - 1];
+    for index in new {
+        run.cluster.nodes[index].leave()?;
+    }
+    pin_keys(run)?;
+
+    run.cluster.connect_only(|from, to| new.contains(&from) == new.contains(&to));
+    for index in new {
+        run.cluster.start(index)?;
+    }
+    run.cluster.wait("the newcomers have met", START_LIMIT, |cluster| {
+        new.iter().try_for_each(|&index| {
+            let exchanges = cluster.nodes[index].count("nOutSyncs");
+            ensure(exchanges > 0, || format!("node {index} has met nobody"))
+        })
+    })?;
+
+    let early = new.iter().find(|&&index| run.cluster.nodes[index].is_ready());
+    ensure(early.is_none(), || format!("node {early:?} is ready and knows only the other"))?;
+
+    run.cluster.wire.heal();
+    let took = run.cluster.wait_until_ready()?.as_secs_f64();
+
+    // Meanwhile clients ask the newcomers for the pinned keys.
+    run.endure()?;
+    Ok(format!("nodes {new:?} met while nobody else could be reached; ready {took:.1} s after"))
+}
+
+fn rolling_writer(run: &mut Run) -> Result<Proof, Unfinished> {
+    // Following thousands of writes a second on each node would take the processors from the nodes.
+    run.followers.clear();
+
+    let clients = run.clients();
+    let should_stop = AtomicBool::new(false);
+    let (restarted, writes) = std::thread::scope(|scope| {
+        let writer = scope.spawn(|| write_without_pause(&clients, &should_stop));
+        let restarted = rolling_restart(run);
+        should_stop.store(true, Relaxed);
+        (restarted, writer.join().expect("the writer does not panic"))
+    });
+
+    // So many keys would slow down every scenario after this one.
+    run.cluster.restart_before_next();
+    Ok(format!("{}; {writes} writes meanwhile", restarted?))
+}
+
+/// Writes to each node in turn, above all to one that is leaving. Returns the number of writes.
+fn write_without_pause(clients: &Clients, should_stop: &AtomicBool) -> u64 {
+    let mut writes = 0;
+    while !should_stop.load(Relaxed) {
+        for target in &clients.targets {
+            let key = format!("{}-endless-{writes}", clients.prefix);
+            clients.put(target, &key, &key);
+            writes += 1;
+        }
+    }
+    writes
+}
+
+/// Waits until nodes that were asked to leave have ended, each having handed over to `peers`
+/// others.
+fn wait_for_leaving(run: &mut Run, leaving: &[usize], peers: usize) -> Result<(), String> {
+    for &index in leaving {
+        let node = &mut run.cluster.nodes[index];
+        let status = node.wait_for_end(LEAVE_LIMIT)?;
+        ensure(status.success() && node.handed_over_to() >= peers, || {
+            let line = node.log.tail(1).concat();
+            format!(
+                "node {index} left, and {peers} others do not have everything: {status}: {line}"
+            )
+        })?;
+
+        run.cluster.tally.fault("SIGTERM");
+    }
+    Ok(())
+}

@@ -1,0 +1,71 @@
+//! The configurations in which scenarios run their nodes.
+
+use std::time::Duration;
+
+/// `TOMBSTONE_TTL` in the setups with short tombstones.
+pub const SHORT_TOMBSTONE_TTL: Duration = Duration::from_secs(6);
+
+/// `TOMBSTONE_TTL` in [`Setup::Absences`], where every scenario outlasts it. Half of it still is
+/// two sync intervals.
+pub const ABSENCES_TOMBSTONE_TTL: Duration = Duration::from_secs(4);
+
+/// `DNS_CACHE_TIME` in [`Setup::CachedDns`]: longer than a roll-out plus `READY_TIMEOUT`.
+pub const DNS_CACHE_TIME: Duration = Duration::from_secs(18);
+
+/// Nodes keep running from one scenario to the next if both have the same setup.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Setup {
+    /// One cluster with the usual settings.
+    Usual,
+    /// The usual cluster, started anew so that no earlier stall has made nodes use small packets.
+    FreshPaths,
+    /// Tombstones are kept for [`SHORT_TOMBSTONE_TTL`] only.
+    ShortTombstones,
+    /// Two clusters of the same size.
+    TwoClusters,
+    /// The scenario will make clocks differ. Versions then stay ahead of time for as long as any
+    /// process lives, so that the order of requests no longer tells which write wins.
+    Clocks,
+    /// Nodes take sealed calls only, at all of their addresses.
+    Sealed,
+    /// DNS lists the first node under one name, and the rest under another.
+    TwoNames,
+    /// Nodes are told that DNS caches answers for [`DNS_CACHE_TIME`].
+    CachedDns,
+    /// Nodes write a snapshot every second.
+    Snapshots,
+    SnapshotsAndShortTombstones,
+    SnapshotsAndClocks,
+    /// One new pod, to which the scenario adds others. They have volumes, and keep tombstones for
+    /// [`ABSENCES_TOMBSTONE_TTL`].
+    Absences,
+}
+
+impl Setup {
+    pub fn cluster_names(self) -> &'static [&'static str] {
+        if self == Self::TwoClusters { &["a", "b"] } else { &["a"] }
+    }
+
+    /// `TOMBSTONE_TTL`, if tombstones are purged while a fault lasts.
+    pub fn tombstone_ttl(self) -> Option<Duration> {
+        match self {
+            Self::ShortTombstones | Self::SnapshotsAndShortTombstones => Some(SHORT_TOMBSTONE_TTL),
+            Self::Absences => Some(ABSENCES_TOMBSTONE_TTL),
+            _ => None,
+        }
+    }
+
+    pub fn has_snapshots(self) -> bool {
+        matches!(
+            self,
+            Self::Snapshots
+                | Self::SnapshotsAndShortTombstones
+                | Self::SnapshotsAndClocks
+                | Self::Absences
+        )
+    }
+
+    pub fn has_wrong_clocks(self) -> bool {
+        matches!(self, Self::Clocks | Self::SnapshotsAndClocks)
+    }
+}
