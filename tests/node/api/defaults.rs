@@ -1,7 +1,8 @@
-//! `DEFAULTS_DIR`: what is read where the map has no value.
+//! Defaults: each file in `DEFAULTS_DIR` is read as the value of the key with its path, as long as
+//! the map has no value for that key. A value in the map is said to *cover* the default.
 
 use super::etag;
-use crate::support::{Cluster, Node, assert_refused, eventually, request_bytes, same};
+use crate::support::{Cluster, Node, Response, assert_refused, eventually, request_bytes, same};
 use std::ffi::OsStr;
 use std::fs;
 use std::io::Read;
@@ -24,30 +25,37 @@ impl ConfigMap {
         let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
         let _ = fs::remove_dir_all(&path);
         fs::create_dir_all(&path).expect("the target folder is ours");
-        let mut map = Self { path, generation: 0 };
-        map.publish(files);
-        map
+
+        let mut folder = Self { path, generation: 0 };
+        folder.publish(files);
+        folder
     }
 
+    /// The setting that makes a node read its defaults from this folder.
     fn setting(&self) -> [(&str, &str); 1] {
         [("DEFAULTS_DIR", self.path.to_str().expect("it is UTF-8"))]
     }
 
-    /// Replaces all files in one step, like the kubelet: a new folder, to which `..data` is swapped.
+    /// Replaces all files in one step, like the kubelet: it fills a new folder, and then points
+    /// the link `..data` at that folder.
     fn publish(&mut self, files: &[(&str, &[u8])]) {
         let old = format!("..generation_{}", self.generation);
         self.generation += 1;
         let new = format!("..generation_{}", self.generation);
+
         for (name, value) in files {
             let file = self.path.join(&new).join(name);
-            fs::create_dir_all(file.parent().expect("it is in a folder")).expect("it is ours");
+            fs::create_dir_all(file.parent().expect("it is in a folder"))
+                .expect("the folder is writable");
             fs::write(file, value).expect("there is room");
             let top = name.split('/').next().expect("a name has a first part");
             let _ = symlink(Path::new("..data").join(top), self.path.join(top));
         }
-        fs::create_dir_all(self.path.join(&new)).expect("it is ours");
-        symlink(&new, self.path.join("..data_tmp")).expect("it is ours");
-        fs::rename(self.path.join("..data_tmp"), self.path.join("..data")).expect("it is ours");
+
+        fs::create_dir_all(self.path.join(&new)).expect("the folder is writable");
+        symlink(&new, self.path.join("..data_tmp")).expect("the folder is writable");
+        fs::rename(self.path.join("..data_tmp"), self.path.join("..data"))
+            .expect("the folder is writable");
         let _ = fs::remove_dir_all(self.path.join(old));
     }
 }
@@ -62,55 +70,65 @@ impl Drop for ConfigMap {
 fn a_default_is_read_where_the_map_has_no_value() {
     let files: [(&str, &[u8]); 3] =
         [("flags/shop", b"off"), ("limit", b"10"), ("bytes", b"\xff\0")];
-    let map = ConfigMap::new(&files);
-    let node = Node::alone(&map.setting());
+    let folder = ConfigMap::new(&files);
+    let node = Node::alone(&folder.setting());
     let mut client = node.client();
+
     let default = client.get("/map/flags%2Fshop");
     assert_eq!((default.status, &default.body[..]), (200, &b"off"[..]));
     assert_eq!(default.header("Default"), Some("true"));
     assert_eq!((default.header("Last-Modified"), default.header("Written-By")), (None, None));
-    // Only the path is a key, not what the kubelet needs.
+
+    // The kubelet's own entries, such as `..data`, are not keys.
     assert_eq!(client.get("/keys").text(), "bytes\nflags%2Fshop\nlimit\n");
     assert_eq!(client.get("/map?k=limit&k=flags/shop").text(), "limit=10\nflags/shop=off\n");
+
     let json = client.request("GET", "/map?k=limit", &[("Accept", "application/json")], b"");
     assert_eq!(json.text(), "{\"limit\":\"10\"}\n");
+
     let records = client.get("/map?k=limit&k=bytes&meta=true").text();
     assert!(
         records.starts_with("{\"bytes\":{\"value\":{\"base64\":\"/wA=\"},\"version\":\"0000000000")
     );
     assert_eq!(records.matches(",\"default\":true}").count(), 2, "{records}");
 
-    // A value covers it.
+    // A conditional write sees the default as the current value, and covers it.
     assert_refused(&put_if(&node, "If-None-Match", "*"), 412);
     assert_refused(&put_if(&node, "If-Match", "\"0000000000000000-00000000\""), 412);
-    assert_eq!(put_if(&node, "If-Match", &etag(&default)).status, 201, "it is new to the map");
+    assert_eq!(put_if(&node, "If-Match", &etag(&default)).status, 201, "the key is new to the map");
     let value = client.get("/map/flags%2Fshop");
     assert_eq!((&value.body[..], value.header("Default")), (&b"on"[..], None));
     assert_eq!(value.header("Written-By"), Some(&*node.stats()["node"]));
+
     let record = client.get("/map?k=flags/shop&meta=true").text();
     let origin = format!("\"origin\":\"{}\"}}}}\n", node.stats()["node"]);
     assert!(record.contains("\"modifiedMs\":1") && record.ends_with(&origin), "{record}");
     assert_refused(&client.get("/map?k=limit&meta=yes"), 422);
+
     assert_eq!(client.get("/keys").text(), "bytes\nflags%2Fshop\nlimit\n");
-    // A deletion uncovers it.
+
+    // A deletion uncovers the default.
     assert_eq!(node.request("DELETE", "/map/flags%2Fshop", b"").status, 204);
     assert_eq!(etag(&client.get("/map/flags%2Fshop")), etag(&default));
     let again = node.request("DELETE", "/map/flags%2Fshop", b"");
     assert_refused(&again, 404);
     assert!(again.text().contains("default"), "{}", again.text());
+
     assert_eq!((node.count("keys"), node.count("defaults")), (0, 3));
 }
 
-fn put_if(node: &Node, header: &str, tag: &str) -> crate::support::Response {
+/// Writes `on` to `flags/shop` under a precondition.
+fn put_if(node: &Node, header: &str, tag: &str) -> Response {
     node.client().request("PUT", "/map/flags%2Fshop", &[(header, tag)], b"on")
 }
 
 #[test]
-fn a_node_that_starts_says_no_default_for_a_key_that_others_may_have() {
-    let map = ConfigMap::new(&[("flag", b"off")]);
+fn a_starting_node_serves_no_default_since_a_peer_may_have_a_value() {
+    let folder = ConfigMap::new(&[("flag", b"off")]);
     let addresses = Cluster::addresses(2);
-    let waiting = addresses.start(0, &[&map.setting()[..], &[("READY_TIMEOUT", "1h")]].concat());
+    let waiting = addresses.start(0, &[&folder.setting()[..], &[("READY_TIMEOUT", "1h")]].concat());
     assert_refused(&waiting.client().get("/map/flag"), 503);
+
     let _other = addresses.start(1, &[]);
     waiting.wait_until_ready();
     assert_eq!(waiting.read("flag"), "off");
@@ -118,26 +136,30 @@ fn a_node_that_starts_says_no_default_for_a_key_that_others_may_have() {
 
 #[test]
 fn a_change_of_the_files_is_read_and_wakes_blocking_queries() {
-    let mut map = ConfigMap::new(&[("flag", b"off"), ("other", b"1"), ("covered", b"1")]);
-    let node = Node::alone(&map.setting());
+    let mut folder = ConfigMap::new(&[("flag", b"off"), ("other", b"1"), ("covered", b"1")]);
+    let node = Node::alone(&folder.setting());
     node.write("covered", "v");
     let digest = node.stats()["defaultsDigest"].clone();
-    let known = |target| etag(&node.client().get(target));
-    let ask = |target: &str, known: String| {
+
+    let send_query = |path: &str| {
+        let known = etag(&node.client().get(path));
         let mut client = node.client();
-        client.send(request_bytes("GET", target, &[("If-None-Match", &known)], b""));
+        let target = format!("{path}?wait=60s");
+        client.send(request_bytes("GET", &target, &[("If-None-Match", &known)], b""));
         client
     };
-    let mut flag = ask("/map/flag?wait=60s", known("/map/flag"));
-    let mut other = ask("/map/other?wait=60s", known("/map/other"));
-    let mut keys = ask("/keys?wait=60s", known("/keys"));
-    let mut covered = ask("/map/covered?wait=60s", known("/map/covered"));
+    let mut flag = send_query("/map/flag");
+    let mut other = send_query("/map/other");
+    let mut keys = send_query("/keys");
+    let mut covered = send_query("/map/covered");
     eventually("all block", || same(node.count("blockedRequests"), 4));
-    map.publish(&[("flag", b"on"), ("covered", b"2")]);
+
+    folder.publish(&[("flag", b"on"), ("covered", b"2")]);
     assert_eq!(flag.response().text(), "on");
     assert_refused(&other.response(), 404);
     assert_eq!(keys.response().text(), "covered\nflag\n");
     assert_ne!(node.stats()["defaultsDigest"], digest);
+
     // The value that covers its default has not changed.
     assert_eq!(node.count("blockedRequests"), 1);
     node.write("covered", "w");
@@ -146,15 +168,18 @@ fn a_change_of_the_files_is_read_and_wakes_blocking_queries() {
 
 #[test]
 fn a_page_of_values_and_a_feed_contain_defaults() {
-    let map = ConfigMap::new(&[("a", b"1"), ("b", b"2"), ("c", b"\n")]);
-    let node = Node::alone(&map.setting());
+    let folder = ConfigMap::new(&[("a", b"1"), ("b", b"2"), ("c", b"\n")]);
+    let node = Node::alone(&folder.setting());
     node.write("b", "3");
+
     let ndjson = ("Accept", "application/x-ndjson");
     let page = node.client().request("GET", "/map?prefix=", &[ndjson], b"");
     let text = page.text();
     let lines: Vec<&str> = text.lines().collect();
     assert!(lines[0].starts_with("{\"key\":\"a\",\"value\":\"1\",\"version\":\"0000000000"));
-    assert!(lines[0].ends_with(",\"default\":true}") && lines[1].contains("\"origin\":"), "{text}");
+    assert!(lines[0].ends_with(",\"default\":true}"), "{text}");
+    assert!(lines[1].contains("\"origin\":"), "{text}");
+
     let mut feed = node.client();
     feed.send("GET /map?prefix= HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n");
     let mut events = String::new();
@@ -166,18 +191,21 @@ fn a_page_of_values_and_a_feed_contain_defaults() {
         }
         events.clone()
     };
+
     let state = read_until("event: synced");
     assert!(
         state.contains("\"key\":\"a\",\"value\":\"1\"") && state.contains("\"value\":\"3\""),
         "{state}"
     );
+
+    // Deleting a value that covers a default is reported as a new value, not as a deletion.
     assert_eq!(node.request("DELETE", "/map/b", b"").status, 204);
-    // What has changed is a value again.
     let since = [ndjson, ("If-None-Match", page.header("ETag").expect("it has one"))];
     let changes = node.client().request("GET", "/map?prefix=&wait=1s", &since, b"").text();
     assert_eq!(changes.lines().count(), 1, "{changes}");
     assert!(changes.starts_with("{\"key\":\"b\",\"value\":\"2\","), "{changes}");
     assert!(changes.ends_with(",\"default\":true}\n"), "{changes}");
+
     let events = read_until("\"key\":\"b\",\"value\":\"2\"");
     assert!(
         events.ends_with("\"default\":true}\n\n") && !events.contains("event: delete"),
@@ -188,33 +216,42 @@ fn a_page_of_values_and_a_feed_contain_defaults() {
 #[test]
 fn defaults_are_not_gossiped_and_their_digest_is_that_of_their_content() {
     let files: [(&str, &[u8]); 2] = [("a", b"1"), ("b", b"2")];
-    let [same_map, other_map] = [ConfigMap::new(&files), ConfigMap::new(&files[..1])];
-    let map = ConfigMap::new(&files);
+    let folder = ConfigMap::new(&files);
+    let same_folder = ConfigMap::new(&files);
+    let other_folder = ConfigMap::new(&files[..1]);
     let addresses = Cluster::addresses(4);
     let fast = ("SYNC_INTERVAL", "50ms");
     let start =
         |index, settings: &[(&str, &str)]| addresses.start(index, &[&[fast], settings].concat());
     let nodes = [
-        start(0, &map.setting()),
-        start(1, &same_map.setting()),
-        start(2, &other_map.setting()),
+        start(0, &folder.setting()),
+        start(1, &same_folder.setting()),
+        start(2, &other_folder.setting()),
         start(3, &[]),
     ];
     nodes.iter().for_each(Node::wait_until_ready);
+
     nodes[0].write("c", "3");
     for node in &nodes {
-        eventually("it arrives", || same(node.read("c"), "3".to_owned()));
+        eventually("the write arrives", || same(node.read("c"), "3".to_owned()));
     }
-    assert_eq!((nodes[2].read("b"), nodes[3].read("a")), ("(absent)".into(), "(absent)".into()));
-    let digest = |name: &str| nodes.each_ref().map(|node| node.stats()[name].clone());
-    let [one, same_content, other, none] = digest("defaultsDigest");
-    assert_eq!(one, same_content);
-    assert!(one != other && other != none && none == "0000000000000000", "{other} {none}");
-    // The maps agree all the same.
-    let [first, ..] = digest("digest");
-    assert!(digest("digest").iter().all(|other| *other == first));
+
+    assert_eq!(nodes[2].read("b"), "(absent)");
+    assert_eq!(nodes[3].read("a"), "(absent)");
+
+    let stat_of_each = |name: &str| nodes.each_ref().map(|node| node.stats()[name].clone());
+    let [original, same_content, other, none] = stat_of_each("defaultsDigest");
+    assert_eq!(original, same_content);
+    assert_ne!(original, other);
+    assert_ne!(other, none);
+    assert_eq!(none, "0000000000000000");
+
+    // Different defaults do not make the digests of the maps differ.
+    let [first, ..] = stat_of_each("digest");
+    assert!(stat_of_each("digest").iter().all(|other| *other == first));
+
     let metrics = nodes[0].client().get("/metrics").text();
-    let info = format!("gossip_sidecar_defaults_info{{digest=\"{one}\"}} 1\n");
+    let info = format!("gossip_sidecar_defaults_info{{digest=\"{original}\"}} 1\n");
     assert!(
         metrics.contains(&info) && metrics.contains("gossip_sidecar_defaults 2\n"),
         "{metrics}"
@@ -223,17 +260,18 @@ fn defaults_are_not_gossiped_and_their_digest_is_that_of_their_content() {
 
 #[test]
 fn what_cannot_be_a_default_is_left_out_with_a_warning_that_names_it() {
-    let map = ConfigMap::new(&[("good", b"1"), ("large", &[b'x'; 101])]);
+    let folder = ConfigMap::new(&[("good", b"1"), ("large", &[b'x'; 101])]);
     let deep = "d/".repeat(9);
-    fs::create_dir_all(map.path.join(&deep)).expect("it is ours");
-    fs::write(map.path.join(deep).join("file"), "x").expect("it is ours");
-    fs::write(map.path.join("key-of-20-characters"), "x").expect("it is ours");
-    fs::write(map.path.join(OsStr::from_bytes(b"\xff")), "x").expect("it is ours");
-    symlink("nowhere", map.path.join("dangling")).expect("it is ours");
-    let fifo = Command::new("mkfifo").arg(map.path.join("fifo")).status();
+    fs::create_dir_all(folder.path.join(&deep)).expect("the folder is writable");
+    fs::write(folder.path.join(deep).join("file"), "x").expect("the folder is writable");
+    fs::write(folder.path.join("key-of-20-characters"), "x").expect("the folder is writable");
+    fs::write(folder.path.join(OsStr::from_bytes(b"\xff")), "x").expect("the folder is writable");
+    symlink("nowhere", folder.path.join("dangling")).expect("the folder is writable");
+    let fifo = Command::new("mkfifo").arg(folder.path.join("fifo")).status();
     assert!(fifo.expect("coreutils are installed").success());
+
     let limits = [("MAX_VALUE_BYTES", "100"), ("MAX_KEY_BYTES", "19")];
-    let node = Node::alone(&[&limits[..], &map.setting()].concat());
+    let node = Node::alone(&[&limits[..], &folder.setting()].concat());
     for warning in [
         "large is left out: it has more than 100 bytes (MAX_VALUE_BYTES)",
         "d/d is left out: folders are read to a depth of 8",
@@ -244,10 +282,12 @@ fn what_cannot_be_a_default_is_left_out_with_a_warning_that_names_it() {
     ] {
         node.wait_for_log(warning);
     }
+
     assert_eq!(node.read("good"), "1");
     assert_eq!(node.read("large"), "(absent)");
-    fs::write(map.path.join("late"), "x").expect("it is ours");
-    // In the next reading, which warns of nothing that is known.
+
+    // The known warnings are logged once more when the folder changes, not at every reading.
+    fs::write(folder.path.join("late"), "x").expect("the folder is writable");
     eventually("the next reading", || same(node.read("late"), "x".to_owned()));
     eventually("one warning for each change", || {
         same(node.log().matches("fifo is left out").count(), 2)
@@ -256,50 +296,59 @@ fn what_cannot_be_a_default_is_left_out_with_a_warning_that_names_it() {
 
 #[test]
 fn a_symbolic_link_that_leads_in_a_circle_is_followed_to_a_depth() {
-    let map = ConfigMap::new(&[("flag", b"on")]);
-    symlink(".", map.path.join("loop")).expect("it is ours");
-    let node = Node::alone(&map.setting());
+    let folder = ConfigMap::new(&[("flag", b"on")]);
+    symlink(".", folder.path.join("loop")).expect("the folder is writable");
+
+    let node = Node::alone(&folder.setting());
     node.wait_for_log("loop/loop is left out: folders are read to a depth of 8");
-    assert_eq!((node.count("defaults"), node.read("loop/flag")), (9, "on".to_owned()));
+    assert_eq!(node.count("defaults"), 9);
+    assert_eq!(node.read("loop/flag"), "on");
 }
 
 #[test]
-fn defaults_have_limits_together() {
-    let map = ConfigMap::new(&[]);
-    let half = vec![b'x'; 512 * 1024];
+fn the_number_and_the_total_size_of_defaults_are_limited() {
+    let folder = ConfigMap::new(&[]);
+    let half_mib = vec![b'x'; 512 * 1024];
     for name in ["a", "b", "c"] {
-        fs::write(map.path.join(name), &half).expect("there is room");
+        fs::write(folder.path.join(name), &half_mib).expect("there is room");
     }
     for number in 0..1_001 {
-        fs::write(map.path.join(format!("n{number:04}")), "").expect("there is room");
+        fs::write(folder.path.join(format!("n{number:04}")), "").expect("there is room");
     }
-    let node = Node::alone(&map.setting());
+
+    let node = Node::alone(&folder.setting());
     node.wait_for_log(
         "/b is left out: with it all keys and values would have more than 1048576 bytes",
     );
     node.wait_for_log("/n0999 is left out: there are 1000 defaults already");
     node.wait_for_log("/n1000 is left out");
-    assert_eq!((node.count("defaults"), node.get("a")), (1_000, Some(half)));
+    assert_eq!(node.count("defaults"), 1_000);
+    assert_eq!(node.get("a"), Some(half_mib));
+
     for number in 0..1_000 {
-        fs::write(map.path.join(format!("more{number:04}")), "").expect("there is room");
+        fs::write(folder.path.join(format!("more{number:04}")), "").expect("there is room");
     }
     node.wait_for_log("names beyond the 2000 that are read in all");
 }
 
 #[test]
 fn a_folder_that_cannot_be_read_leaves_the_defaults_as_they_are() {
-    let map = ConfigMap::new(&[("flag", b"off")]);
-    let hidden = map.path.with_extension("hidden");
-    fs::rename(&map.path, &hidden).expect("it is ours");
-    let node = Node::alone(&map.setting());
+    let folder = ConfigMap::new(&[("flag", b"off")]);
+    let hidden = folder.path.with_extension("hidden");
+    fs::rename(&folder.path, &hidden).expect("the folder is writable");
+
+    let node = Node::alone(&folder.setting());
     node.wait_for_log("cannot be read: No such file");
     assert_eq!(node.read("flag"), "(absent)");
-    fs::rename(&hidden, &map.path).expect("it is ours");
-    eventually("it is read", || same(node.read("flag"), "off".to_owned()));
+
+    fs::rename(&hidden, &folder.path).expect("the folder is writable");
+    eventually("the folder is read", || same(node.read("flag"), "off".to_owned()));
+
     let warnings = || node.log().matches("cannot be read").count();
     let before = warnings();
-    fs::rename(&map.path, &hidden).expect("it is ours");
-    eventually("it is missed", || same(warnings(), before + 1));
+    fs::rename(&folder.path, &hidden).expect("the folder is writable");
+    eventually("the missing folder is logged", || same(warnings(), before + 1));
     assert_eq!(node.read("flag"), "off");
-    fs::rename(&hidden, &map.path).expect("it is ours");
+
+    fs::rename(&hidden, &folder.path).expect("the folder is writable");
 }

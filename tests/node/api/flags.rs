@@ -1,10 +1,12 @@
-//! Feature flags by OpenFeature's protocol. tests/openfeature has the real providers, and the protocol's schema.
+//! Feature flags over OFREP, OpenFeature's HTTP protocol. A flag is a key below `FLAGS_PREFIX`.
+//! `tests/openfeature` tests the real providers and the protocol's schema.
 
 use super::etag;
 use crate::support::{Cluster, KIB, Node, Response, assert_refused, eventually, same};
 
 const ROUTE: &str = "/ofrep/v1/evaluate/flags";
 
+/// Evaluates the flag at `/NAME`, or all flags if `path` names none.
 fn evaluate(node: &Node, path: &str, headers: &[(&str, &str)]) -> Response {
     let context = br#"{"context":{"targetingKey":"user-1"}}"#;
     node.client().request("POST", &format!("{ROUTE}{path}"), headers, context)
@@ -29,6 +31,7 @@ fn a_value_has_the_type_that_it_is_written_in() {
     ] {
         node.write("flags/a/b c", value);
         let response = evaluate(&node, "/a/b%20c", &[]);
+
         let expected =
             format!(r#"{{"key":"a/b c","reason":"STATIC","variant":"written","value":{json}}}"#);
         assert_eq!((response.status, response.text()), (200, expected));
@@ -39,44 +42,47 @@ fn a_value_has_the_type_that_it_is_written_in() {
 #[test]
 fn all_flags_have_one_etag_on_every_pod_until_one_changes() {
     let cluster = Cluster::start(2, &[("FLAGS_PREFIX", "shop.")]);
-    let [one, two] = [&cluster.nodes[0], &cluster.nodes[1]];
-    one.write("shop.b", b"\xff");
-    one.write("shop.a", "null");
-    let first = evaluate(one, "", &[]);
+    let [near, far] = [&cluster.nodes[0], &cluster.nodes[1]];
+    near.write("shop.b", b"\xff");
+    near.write("shop.a", "null");
+
+    let first = evaluate(near, "", &[]);
     let flags = [
         r#"{"key":"a","reason":"STATIC","variant":"written"}"#,
         r#"{"key":"b","errorCode":"PARSE_ERROR","errorDetails":"the value is not UTF-8"}"#,
     ];
     assert_eq!(first.text(), format!(r#"{{"flags":[{}]}}"#, flags.join(",")));
 
-    one.write("flags/other", "on");
+    near.write("flags/other", "on");
     let known = [("If-None-Match", &*etag(&first))];
     eventually("the other pod agrees", || {
-        same(evaluate(two, "?flagConfigEtag=x", &known).status, 304)
+        same(evaluate(far, "?flagConfigEtag=x", &known).status, 304)
     });
-    assert_eq!(evaluate(two, "", &[("If-None-Match", "unquoted")]).status, 200);
+    assert_eq!(evaluate(far, "", &[("If-None-Match", "unquoted")]).status, 200);
 
-    two.write("shop.a", "on");
-    assert_eq!(evaluate(two, "", &known).status, 200);
+    far.write("shop.a", "on");
+    assert_eq!(evaluate(far, "", &known).status, 200);
 }
 
 #[test]
 fn a_starting_pod_says_neither_that_a_flag_is_absent_nor_that_there_are_none() {
     let node = Cluster::addresses(2).start(0, &[("READY_TIMEOUT", "1h")]);
     node.write("flags/own", "on");
+
     for path in ["", "/other"] {
         let response = evaluate(&node, path, &[]);
-        assert!(
-            response.status == 500 && response.text().starts_with(r#"{"errorDetails":"starting"#)
-        );
+        assert_eq!(response.status, 500);
+        assert!(response.text().starts_with(r#"{"errorDetails":"starting"#));
     }
     assert_eq!(evaluate(&node, "/own", &[]).status, 200);
 }
 
 #[test]
-fn too_many_flags_are_an_error_and_not_a_part_of_them() {
+fn too_many_flags_are_an_error_and_not_a_truncated_list() {
     let node = Node::alone(&[("MAX_VALUE_BYTES", "64KiB")]);
-    (0..10).for_each(|number| node.write(&format!("flags/{number}"), vec![b'x'; 60 * KIB]));
+    for number in 0..10 {
+        node.write(&format!("flags/{number}"), vec![b'x'; 60 * KIB]);
+    }
 
     let response = evaluate(&node, "", &[]);
     assert_eq!((response.status, response.header("ETag")), (500, None));
@@ -87,6 +93,8 @@ fn too_many_flags_are_an_error_and_not_a_part_of_them() {
 fn other_methods_and_other_sites_are_refused() {
     let node = Node::alone(&[]);
     assert_refused(&node.client().get(ROUTE), 405);
+
+    // "…/flagship" only starts like the route.
     assert_refused(&evaluate(&node, "hip", &[]), 404);
     assert_refused(&evaluate(&node, "/a", &[("Origin", "http://other.example")]), 403);
 }

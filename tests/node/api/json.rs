@@ -1,4 +1,4 @@
-//! Responses as JSON.
+//! Responses as JSON, for clients that ask for it with `Accept`.
 
 use crate::support::Node;
 
@@ -8,6 +8,7 @@ fn json_is_returned_to_clients_that_prefer_it() {
     node.write("a\"", "x\ny");
     node.write("b", [0xff, 0]);
     let mut client = node.client();
+
     let mut json = |target: &str| {
         let response = client.request("GET", target, &[("Accept", "application/json")], &[]);
         assert_eq!(response.header("Content-Type"), Some("application/json"), "{response:?}");
@@ -21,15 +22,15 @@ fn json_is_returned_to_clients_that_prefer_it() {
     assert_eq!(json("/peers"), "{\"peers\":[]}\n");
     assert!(json("/stats").contains("\"keys\":2,"));
     assert!(json("/stats").contains("\"cluster\":\"default\""));
-    let mut accept = |target: &str, accept: &str| {
-        let response = client.request("GET", target, &[("Accept", accept)], &[]);
-        (response.status, response.header("Content-Type").unwrap_or_default().to_owned())
-    };
-    let octets = (200, "application/octet-stream".to_owned());
-    assert_eq!(accept("/map?k=b", "*/*"), octets);
-    assert_eq!(accept("/map?k=b", "text/html, */*;q=0.1"), octets);
-    // k8s-gossipcar ignores the header.
-    assert_eq!(accept("/map?k=b", "text/html"), octets);
-    assert_eq!(accept("/keys", "text/html").0, 406);
-    assert_eq!(accept("/peers", "text/html").0, 406);
+
+    let mut get_accepting =
+        |target: &str, accept: &str| client.request("GET", target, &[("Accept", accept)], &[]);
+    // Even `text/html` alone gets the values, since k8s-gossipcar ignores the header.
+    for accept in ["*/*", "text/html, */*;q=0.1", "text/html"] {
+        let response = get_accepting("/map?k=b", accept);
+        assert_eq!(response.status, 200, "{accept}");
+        assert_eq!(response.header("Content-Type"), Some("application/octet-stream"), "{accept}");
+    }
+    assert_eq!(get_accepting("/keys", "text/html").status, 406);
+    assert_eq!(get_accepting("/peers", "text/html").status, 406);
 }

@@ -1,4 +1,5 @@
-//! What ordinary clients send and assume.
+//! What common HTTP libraries send and expect: JSON bodies, capitalised booleans, and
+//! `If-Unmodified-Since`.
 
 use crate::support::{FORM, Node, Response, assert_refused};
 
@@ -42,19 +43,22 @@ fn json_that_is_no_set_of_keys_and_values_writes_nothing() {
         assert_refused(&post(&node, &JSON, body), status);
     }
 
-    for body in [r#"{"url":"http://x/?a=b"}"#, r#"{ "a":"b=c",}"#, "{'a':'b=c'}", r#"[{"a":"="}]"#]
-    {
+    // JSON that is sent as a form, as `curl -d` does, is refused with a hint.
+    let json_bodies =
+        [r#"{"url":"http://x/?a=b"}"#, r#"{ "a":"b=c",}"#, "{'a':'b=c'}", r#"[{"a":"="}]"#];
+    for body in json_bodies {
         let as_form = post(&node, &FORM, body);
         assert_refused(&as_form, 422);
         assert!(as_form.text().contains("Content-Type: application/json"));
     }
     assert_eq!(node.count("keys"), 0);
 
+    // A real form may contain braces.
     assert_eq!(post(&node, &FORM, r#"{a}={"b":1}"#).status, 204);
 }
 
 #[test]
-fn a_flag_may_have_capitals() {
+fn a_boolean_parameter_may_be_capitalised() {
     let node = Node::alone(&[]);
     assert_eq!(node.client().get("/map?prefix=&changed=True").status, 200);
     assert_refused(&node.request("DELETE", "/map?all=False", b""), 422);
@@ -82,6 +86,8 @@ fn a_write_with_if_unmodified_since_does_not_replace_a_later_one() {
 
     assert_eq!(send("PUT", "/map/k", read.header("Last-Modified").unwrap()).status, 204);
     assert_eq!(send("PUT", "/map/absent", long_ago).status, 201);
+
+    // `If-Match` takes precedence over the date.
     let both = [("If-Unmodified-Since", long_ago), ("If-Match", "*")];
     assert_eq!(node.client().request("DELETE", "/map/k", &both, b"").status, 204);
 }

@@ -1,25 +1,29 @@
-//! `GET /`: the page for a browser.
+//! `GET /`: the status page for a browser.
 
 use crate::support::{Cluster, Node, assert_refused, encode, eventually, same};
 
 #[test]
 fn the_page_shows_members_and_keys_and_may_load_and_run_nothing() {
     let cluster = Cluster::start(2, &[("SYNC_INTERVAL", "50ms")]);
-    let [one, two] = [&cluster.nodes[0], &cluster.nodes[1]];
-    one.write("a/key", "a value");
-    two.write("another", "\u{1}<b>bold</b>");
+    let [near, far] = [&cluster.nodes[0], &cluster.nodes[1]];
+    near.write("a/key", "a value");
+    far.write("another", "\u{1}<b>bold</b>");
+
     eventually("the page shows both keys and the other node", || {
         // Only records that arrive after a node has caught up are timed.
-        if !one.request("GET", "/", &[]).text().contains("records arrived") {
-            two.write("timed", "value");
+        if !near.request("GET", "/", &[]).text().contains("records arrived") {
+            far.write("timed", "value");
             return Err("no record was timed".to_owned());
         }
-        let page = one.request("GET", "/", &[]).text();
+
+        let page = near.request("GET", "/", &[]).text();
         let wanted =
             ["a/key<td class=k>a value", "another<td class=k>\\u{1}&lt;b&gt;", "1 of 1 agree"];
-        same(wanted.map(|wanted| page.contains(wanted)), [true; 3]).map_err(|_| page)
+        let shows_all = wanted.iter().all(|part| page.contains(part));
+        if shows_all { Ok(()) } else { Err(page) }
     });
-    let page = one.request("GET", "/", &[]);
+
+    let page = near.request("GET", "/", &[]);
     for (name, value) in [
         ("Content-Type", "text/html; charset=utf-8"),
         ("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'"),
@@ -29,8 +33,9 @@ fn the_page_shows_members_and_keys_and_may_load_and_run_nothing() {
     ] {
         assert_eq!(page.header(name), Some(value), "{name}");
     }
+
     let text = page.text();
-    assert!(text.contains(&two.peer.to_string()) && text.contains("records arrived"), "{text}");
+    assert!(text.contains(&far.peer.to_string()) && text.contains("records arrived"), "{text}");
     assert!(text.contains("<meta http-equiv=refresh"));
 }
 
@@ -42,11 +47,13 @@ fn the_page_stays_small_however_much_there_is() {
         let key = encode(format!("{number}{}", "\"<&".repeat(300)).as_bytes());
         assert_eq!(client.put(&format!("/map/{key}"), &vec![b'&'; 100_000]).status, 201);
     }
+
     let page = client.get("/").text();
     assert!(page.len() < 10_000, "{}", page.len());
+
     let shown = page.matches("this node</tr>").count();
     assert!(page.contains(&format!("The latest {shown} are shown, and not {} more", 50 - shown)));
-    assert!(page.contains("49&#34;&lt;&amp;"), "the latest is on it");
+    assert!(page.contains("49&#34;&lt;&amp;"), "the latest key is shown");
 }
 
 #[test]
@@ -57,16 +64,16 @@ fn the_page_takes_no_parameters() {
 }
 
 #[test]
-fn the_page_names_the_pods_that_have_told_their_names() {
-    let cluster = Cluster::addresses(2);
+fn the_page_shows_the_names_of_pods() {
+    let addresses = Cluster::addresses(2);
     let start =
-        |index, name| cluster.start(index, &[("MY_POD_NAME", name), ("SYNC_INTERVAL", "50ms")]);
-    let [one, two] = [start(0, "shop-1"), start(1, "shop-2")];
-    one.write("a", "1");
-    two.write("b", "2");
+        |index, name| addresses.start(index, &[("MY_POD_NAME", name), ("SYNC_INTERVAL", "50ms")]);
+    let [near, far] = [start(0, "shop-1"), start(1, "shop-2")];
+    near.write("a", "1");
+    far.write("b", "2");
 
     eventually("the other pod is named as a member and as a writer", || {
-        let page = one.request("GET", "/", &[]).text();
+        let page = near.request("GET", "/", &[]).text();
         same(["<span>shop-1<", "<span>shop-2<"].map(|name| page.matches(name).count()), [1, 2])
     });
 }

@@ -5,8 +5,10 @@ use crate::support::{FORM, Feed, HANG_LIMIT, Node, eventually, same};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+/// The counter in `/stats` of the map's entries that reads have looked at.
 const VISITED: &str = "nEntriesVisited";
 
+/// Writes `count` keys, a multiple of 1000, with values of 100 bytes.
 fn fill(node: &Node, prefix: &str, count: usize) {
     for first in (0..count).step_by(1_000) {
         let field = |number| format!("{prefix}{number:06}={number:0100}&");
@@ -16,7 +18,7 @@ fn fill(node: &Node, prefix: &str, count: usize) {
 }
 
 #[test]
-fn a_write_costs_blocked_lists_and_the_page_what_they_return() {
+fn blocked_lists_and_the_status_page_do_not_scan_the_map_after_a_write() {
     const QUERIES: u64 = 60;
     let node = Node::alone(&[]);
     fill(&node, "k/", 50_000);
@@ -25,8 +27,9 @@ fn a_write_costs_blocked_lists_and_the_page_what_they_return() {
 
     let mut clients: Vec<_> = (0..QUERIES).map(|_| node.client()).collect();
     for client in &mut clients {
-        client
-            .send(format!("GET /keys?limit=10&wait=1m HTTP/1.1\r\nIf-None-Match: {etag}\r\n\r\n"));
+        let request =
+            format!("GET /keys?limit=10&wait=1m HTTP/1.1\r\nIf-None-Match: {etag}\r\n\r\n");
+        client.send(request);
     }
     eventually("all are blocked", || same(node.count("blockedRequests"), QUERIES));
 
@@ -36,7 +39,9 @@ fn a_write_costs_blocked_lists_and_the_page_what_they_return() {
         assert_eq!(client.response().body, first.body);
     }
     let after = node.count(VISITED);
-    assert!((QUERIES * 10..=QUERIES * 4 * 64).contains(&(after - before)), "{before} to {after}");
+    // Each query visits at least its ten keys, and far fewer than the whole map.
+    let expected_visits = QUERIES * 10..=QUERIES * 4 * 64;
+    assert!(expected_visits.contains(&(after - before)), "{before} to {after}");
 
     assert!(node.client().get("/").text().contains("k/025000<td class=k>new"));
     assert_eq!(node.count(VISITED), after);
@@ -45,10 +50,12 @@ fn a_write_costs_blocked_lists_and_the_page_what_they_return() {
 /// How often the thread that wakes blocked requests has gone to sleep.
 fn sleeps_of_watch_thread(node: &Node) -> u64 {
     let threads = std::fs::read_dir(format!("/proc/{}/task", node.pid())).unwrap();
-    let mut states =
-        threads.filter_map(|it| std::fs::read_to_string(it.ok()?.path().join("status")).ok());
-    let state = states.find(|state| state.starts_with("Name:\twatchers\n")).expect("it runs");
-    let count = state.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
+    let mut statuses = threads
+        .filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("status")).ok());
+    let status =
+        statuses.find(|status| status.starts_with("Name:\twatchers\n")).expect("the thread runs");
+
+    let count = status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
     count.unwrap().trim().parse().unwrap()
 }
 
@@ -59,13 +66,15 @@ fn with_nobody_waiting_a_write_wakes_nobody_and_is_still_kept_for_a_poller() {
     let page = client.get("/map?prefix=k");
 
     let before = sleeps_of_watch_thread(&node);
-    (0..500).for_each(|_| assert!(client.put("/map/k", b"v").status < 300));
-    // Its first sleep may have come late.
+    for _ in 0..500 {
+        assert!(client.put("/map/k", b"v").status < 300);
+    }
+    // A few are allowed, since the thread may not have gone to sleep yet after its start.
     assert!(sleeps_of_watch_thread(&node) - before < 5);
 
-    let known = [("If-None-Match", &*etag(&page))];
-    let delta = client.request("GET", "/map?prefix=k&wait=1m", &known, b"");
-    assert_eq!(delta.header("Delta-Base"), Some(known[0].1));
+    let known = etag(&page);
+    let delta = client.request("GET", "/map?prefix=k&wait=1m", &[("If-None-Match", &known)], b"");
+    assert_eq!(delta.header("Delta-Base"), Some(known.as_str()));
 }
 
 #[test]
@@ -75,24 +84,28 @@ fn a_feed_waits_for_a_slow_client_as_long_as_its_position_is_in_the_log() {
     fill(&node, "calm/", KEYS);
     fill(&node, "busy/", KEYS);
 
-    // To the sidecar, a client that works through its own buffer is one that reads nothing.
+    // Both clients stop reading after the first key, like clients that are busy with their buffer.
     let mut calm = Feed::open(&node, "calm/", None);
     let mut map = BTreeMap::new();
     calm.fold_until(&mut map, "put");
     let mut busy = Feed::open(&node, "busy/", None);
     busy.fold_until(&mut BTreeMap::new(), "put");
 
-    // More changes than the log keeps, slowly enough for a feed that they do not concern to pass them.
+    // More changes than the node's log of changes keeps. They come slowly enough for the calm
+    // feed, whose prefix they do not concern, to move its position past them.
     let began = Instant::now();
     let mut client = node.client();
     while node.count("nFeedsCutOff") == 0 {
         assert!(began.elapsed() < *HANG_LIMIT, "the busy feed is not cut off");
-        (0..50).for_each(|_| assert_eq!(client.put("/map/busy/000000", b"v").status, 204));
+        for _ in 0..50 {
+            assert_eq!(client.put("/map/busy/000000", b"v").status, 204);
+        }
         std::thread::sleep(Duration::from_millis(50));
     }
     node.wait_for_log("a feed was cut off");
 
     calm.fold_until(&mut map, "synced");
     assert_eq!(map.len(), KEYS);
-    assert_eq!((node.count("nFeedsCutOff"), node.count("nFeedResets")), (1, 2));
+    assert_eq!(node.count("nFeedsCutOff"), 1);
+    assert_eq!(node.count("nFeedResets"), 2);
 }

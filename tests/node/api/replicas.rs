@@ -1,4 +1,4 @@
-//! Writes that wait until other nodes have them.
+//! `replicas=N`: writes that are acknowledged only when N other nodes have confirmed them.
 
 use crate::support::{Cluster, FORM, Node, assert_refused, eventually, same};
 use std::time::{Duration, Instant};
@@ -10,21 +10,26 @@ fn a_write_with_replicas_is_acknowledged_once_that_many_others_have_it() {
     for wanted in 1..=3 {
         let target = format!("/map?k=key{wanted}&replicas={wanted}&wait=60s");
         assert_eq!(cluster.nodes[0].request("PUT", &target, b"v").status, 201);
+
         let key = format!("key{wanted}");
         let others = cluster.nodes[1..].iter().filter(|node| node.get(&key).is_some()).count();
         assert!(others >= wanted, "{others} of {wanted}");
     }
-    // A body that is read in a blocking way, a form, and a deletion.
-    let node = &cluster.nodes[0];
-    assert_eq!(node.request("PUT", "/map/key1?replicas=3", &[b'x'; 5000]).status, 204);
-    assert!(
-        cluster.nodes[1..].iter().all(|node| node.get("key1").is_some_and(|v| v.len() == 5000))
-    );
-    let posted = node.client().request("POST", "/map?replicas=3", &FORM, b"a=1&b=2");
+
+    // The same holds for a large body, a form, and a deletion.
+    let writer = &cluster.nodes[0];
+    let others = &cluster.nodes[1..];
+    assert_eq!(writer.request("PUT", "/map/key1?replicas=3", &[b'x'; 5000]).status, 204);
+    for node in others {
+        assert_eq!(node.get("key1").map(|value| value.len()), Some(5000));
+    }
+
+    let posted = writer.client().request("POST", "/map?replicas=3", &FORM, b"a=1&b=2");
     assert_eq!(posted.status, 204);
-    assert!(cluster.nodes[1..].iter().all(|node| node.read("b") == "2"));
-    assert_eq!(node.request("DELETE", "/map/b?replicas=3", &[]).status, 204);
-    assert!(cluster.nodes[1..].iter().all(|node| node.get("b").is_none()));
+    assert!(others.iter().all(|node| node.read("b") == "2"));
+
+    assert_eq!(writer.request("DELETE", "/map/b?replicas=3", &[]).status, 204);
+    assert!(others.iter().all(|node| node.get("b").is_none()));
 
     cluster.nodes[3].kill();
     let began = Instant::now();
@@ -33,6 +38,7 @@ fn a_write_with_replicas_is_acknowledged_once_that_many_others_have_it() {
     assert!(response.text().starts_with("2 of 3 "), "{response:?}");
     assert!(began.elapsed() >= Duration::from_secs(2));
     assert_eq!(cluster.nodes[0].read("late"), "v", "the value is written all the same");
+
     for query in ["replicas=0", "replicas=1001", "replicas=x", "wait=1s", "replicas=1&wait=61s"] {
         let response = cluster.nodes[0].request("PUT", &format!("/map?k=x&{query}"), b"v");
         assert_refused(&response, 422);
@@ -41,39 +47,46 @@ fn a_write_with_replicas_is_acknowledged_once_that_many_others_have_it() {
 
 #[test]
 fn a_node_that_drains_does_not_count_as_a_replica() {
-    // The second one goes on draining, since the third is listed and does not run.
+    // The second node keeps draining, since the third is listed and does not run.
     let addresses = Cluster::addresses(3);
     let settings = [("DRAIN_TIMEOUT", "1h"), ("READY_TIMEOUT", "0s")];
     let nodes = [addresses.start(0, &settings), addresses.start(1, &settings)];
     assert_eq!(nodes[0].request("PUT", "/map?k=before&replicas=1", b"v").status, 201);
+
     nodes[1].signal("TERM");
-    eventually("it is draining", || same(nodes[1].is_ready(), false));
+    eventually("the second node is draining", || same(nodes[1].is_ready(), false));
+
     let response = nodes[0].request("PUT", "/map?k=late&replicas=1&wait=2s", b"v");
     assert_refused(&response, 504);
     assert!(response.text().starts_with("0 of 1 "), "{response:?}");
-    eventually("it still takes the write", || same(nodes[1].read("late"), "v".into()));
+    eventually("the draining node still takes the write", || {
+        same(nodes[1].read("late"), "v".into())
+    });
 }
 
 #[test]
 fn a_killed_replica_and_the_process_that_replaces_it_are_one_replica() {
     let addresses = Cluster::addresses(3);
     let settings = [("READY_TIMEOUT", "0s"), ("SYNC_INTERVAL", "100ms")];
-    for replacement in [2, 1] {
+    for replacement_index in [2, 1] {
         let writer = addresses.start(0, &settings);
         let mut killed = addresses.start(1, &settings);
-        // Once it has responded, the writer tries its address again after a second.
+
+        // The third node responds once, so that the writer retries its address after a second.
         let mut third = addresses.start(2, &settings);
         let both = writer.request("PUT", "/map?k=before&replicas=2&wait=60s", b"v");
         assert_eq!(both.status, 201);
         third.kill();
+
         let response = std::thread::scope(|scope| {
             let written =
                 scope.spawn(|| writer.request("PUT", "/map?k=key&replicas=2&wait=4s", b"v"));
-            eventually("one has it", || same(killed.read("key"), "v".into()));
+            eventually("one replica has the write", || same(killed.read("key"), "v".into()));
             killed.kill();
-            let _replacement = addresses.start(replacement, &settings);
+            let _replacement = addresses.start(replacement_index, &settings);
             written.join().expect("there is a response")
         });
+
         assert_refused(&response, 504);
         assert!(response.text().starts_with("1 of 2 "), "{response:?}");
     }
@@ -85,21 +98,22 @@ fn a_write_for_all_waits_for_every_listed_node_and_names_who_lacks_it() {
     let response = cluster.nodes[0].request("PUT", "/map?k=key&replicas=all&wait=60s", b"v");
     assert_eq!(response.status, 201);
     assert!(cluster.nodes[1..].iter().all(|node| node.read("key") == "v"));
+
     cluster.nodes[2].kill();
     let late = cluster.nodes[0].request("PUT", "/map?k=late&replicas=all&wait=2s", b"v");
     assert_refused(&late, 504);
-    let missing = format!(
-        "1 of 2 other pods have confirmed the write so far, and not {};",
-        cluster.nodes[2].peer
-    );
+    let dead_peer = cluster.nodes[2].peer;
+    let missing =
+        format!("1 of 2 other pods have confirmed the write so far, and not {dead_peer};");
     assert!(late.text().starts_with(&missing), "{late:?}");
     assert_eq!(cluster.nodes[0].read("late"), "v", "the value is written all the same");
 }
 
 #[test]
-fn a_node_that_is_alone_is_all_there_is_once_dns_has_said_so() {
+fn a_write_for_all_succeeds_on_a_lone_node_only_once_dns_has_answered() {
     let alone = Node::alone(&[]);
     assert_eq!(alone.request("PUT", "/map?k=key&replicas=all", b"v").status, 201);
+
     let unknown = Node::alone(&[("SERVICE_DNS_NAME", "no-such-name.invalid")]);
     let response = unknown.request("PUT", "/map?k=key&replicas=all&wait=100ms", b"v");
     assert_refused(&response, 504);

@@ -1,22 +1,24 @@
-//! Help, version and wrong arguments.
+//! `--help`, `--version`, `sizing`, and invalid arguments.
 
-use super::{assert_fails, error, text};
+use super::{assert_fails, stderr, stdout};
 use crate::support::run;
 use gossip_sidecar::SETTINGS;
 
 #[test]
 fn help_lists_every_command_and_every_setting_with_its_default() {
     for arguments in [&["--help"][..], &["-h"], &["serve", "--help"], &["put", "-h"]] {
-        // Even if the environment is invalid.
+        // Help is shown even if the environment is invalid.
         let output = run(arguments, &[("CLIENT_PORT", "bad")]);
-        assert_eq!((output.status.code(), error(&output)), (Some(0), String::new()));
-        let help = text(&output);
+        assert_eq!((output.status.code(), stderr(&output)), (Some(0), String::new()));
+        let help = stdout(&output);
+
         for setting in &SETTINGS {
             let line = help.lines().find(|line| line.trim_start().starts_with(setting.name));
             let line = line.unwrap_or_else(|| panic!("{} is not in {help}", setting.name));
             let default = if setting.default.is_empty() { "none" } else { setting.default };
             assert!(line.ends_with(&format!("[{default}]")), "{line:?}");
         }
+
         for command in [
             "serve",
             "demo",
@@ -49,7 +51,8 @@ fn version_prints_the_versions_the_commit_and_the_architecture() {
         let output = run(&[argument], &[]);
         let version = env!("CARGO_PKG_VERSION");
         let arch = std::env::consts::ARCH;
-        let text = text(&output);
+        let text = stdout(&output);
+
         assert!(text.starts_with(&format!("gossip-sidecar {version} (commit ")), "{text}");
         assert!(text.contains(", wire protocol 1 and 2, "), "{text}");
         assert!(text.ends_with(&format!(", {arch})\n")), "{text}");
@@ -93,24 +96,27 @@ fn an_invalid_argument_is_named_in_the_error() {
 fn the_limit_in_the_manifest_is_what_sizing_prints() {
     let manifest = include_str!("../../../k8s-deploy.yaml");
     let (_, sidecar) = manifest.split_once("- name: gossip-sidecar").expect("there is a sidecar");
-    let after = |text: &str| {
+    let value_after = |text: &str| {
         let (_, rest) = sidecar.split_once(text).unwrap_or_else(|| panic!("no {text}"));
         rest.split_whitespace().next().expect("there is a value").to_owned()
     };
-    let quota = after("- name: MAX_STORE_BYTES\n              value: ");
-    let sizing = run(&["sizing"], &[("MAX_STORE_BYTES", &quota)]);
-    let sizing = text(&sizing);
-    let last = sizing.lines().last().expect("it prints something");
-    let limit = last.trim().strip_suffix(" MiB  limits.memory").expect("the limit comes last");
-    for of in ["limits:", "cpu: 5m"] {
-        let memory = after(&format!("{of}\n              memory: "));
-        assert_eq!(memory, format!("{limit}Mi"), "{of} {sizing}");
+    let quota = value_after("- name: MAX_STORE_BYTES\n              value: ");
+
+    let sizing = stdout(&run(&["sizing"], &[("MAX_STORE_BYTES", &quota)]));
+    let last_line = sizing.lines().last().expect("sizing prints something");
+    let limit = last_line.trim().strip_suffix(" MiB  limits.memory").expect("the limit comes last");
+
+    // The first line precedes the memory limit, the second one the memory request.
+    for line_before in ["limits:", "cpu: 5m"] {
+        let memory = value_after(&format!("{line_before}\n              memory: "));
+        assert_eq!(memory, format!("{limit}Mi"), "{line_before} {sizing}");
     }
-    // More of anything takes more.
-    for (name, value) in
-        [("MAX_STORE_BYTES", "64MiB"), ("MAX_VALUE_BYTES", "16MiB"), ("DEFAULTS_DIR", "/defaults")]
-    {
-        let more = text(&run(&["sizing"], &[("MAX_STORE_BYTES", &quota), (name, value)]));
+
+    // Each of these settings changes the result.
+    let larger =
+        [("MAX_STORE_BYTES", "64MiB"), ("MAX_VALUE_BYTES", "16MiB"), ("DEFAULTS_DIR", "/defaults")];
+    for (name, value) in larger {
+        let more = stdout(&run(&["sizing"], &[("MAX_STORE_BYTES", &quota), (name, value)]));
         assert_ne!(more, sizing, "{name}");
     }
 }

@@ -1,37 +1,39 @@
-//! The list of problems, as `check`, the routes, the metric and the status page show it.
+//! The list of problems, as `check`, `/problems`, the metric and the status page show it.
+//!
+//! A problem that stale DNS answers could explain is only *pending* at first. It *counts* once it
+//! has outlasted `DNS_CACHE_TIME`.
 
-use super::{Scratch, ask, assert_fails, error, said, text};
+use super::{Scratch, assert_fails, run_client, stderr, stdout, stdout_of};
 use crate::support::{Client, Cluster, Node, eventually, free_port, fresh_ips, run, same};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener};
 
-/// With this, what lasts for 5 s has outlasted the cache.
+/// With this setting, a pending problem counts after 5 s.
 const NO_CACHE: (&str, &str) = ("DNS_CACHE_TIME", "0s");
 
 const TOKEN: &str = "a-token-of-some-length";
 
-/// The names that `check` prints. Its exit code must agree with them.
+/// The names of the problems that `check` prints. Its exit code must agree with them.
 fn problems(node: &Node) -> Vec<String> {
-    let output = ask(node, &["check"], b"");
-    let lines = text(&output);
+    let output = run_client(node, &["check"], b"");
+    let lines = stdout(&output);
     let names: Vec<String> =
         lines.lines().filter_map(|line| Some(line.split_once(':')?.0.to_owned())).collect();
-    assert_eq!(
-        output.status.code(),
-        Some(i32::from(!names.is_empty())),
-        "{lines}{}",
-        error(&output)
-    );
+
+    let expected_code = if names.is_empty() { 0 } else { 1 };
+    assert_eq!(output.status.code(), Some(expected_code), "{lines}{}", stderr(&output));
     names
 }
 
-/// Waits until this is the only problem, and asserts that every view shows it.
+/// Waits until `name` is the only problem, and asserts that every view shows it. Its description
+/// must contain the text `seen`.
 #[track_caller]
-fn assert_has(node: &Node, name: &str, seen: &str) {
+fn assert_only_problem(node: &Node, name: &str, seen: &str) {
     eventually(name, || same(problems(node), vec![name.to_owned()]));
 
     let line = node.client().get("/problems").text();
     assert!(line.starts_with(name) && line.contains(seen), "{line}");
+
     let json = node.client().request("GET", "/problems", &[("Accept", "application/json")], b"");
     assert!(json.text().starts_with(&format!(r#"{{"problems":[{{"name":"{name}","seen":"#)));
 
@@ -39,6 +41,7 @@ fn assert_has(node: &Node, name: &str, seen: &str) {
     let is_raised = |line: &&str| line.starts_with("gossip_sidecar_problem") && line.ends_with('1');
     let raised: Vec<&str> = metrics.lines().filter(is_raised).collect();
     assert_eq!(raised, [format!("gossip_sidecar_problem{{name=\"{name}\"}} 1")]);
+
     assert!(node.client().get("/").text().contains(&format!("<b class=r>{name}</b>")));
 }
 
@@ -51,32 +54,32 @@ fn assert_recovers(node: &Node) {
 fn unlisted_pod(settings: &[(&str, &str)]) -> Node {
     let addresses = Cluster::addresses(1);
     let ip = addresses.list();
-    addresses
-        .start(0, &[&[("SERVICE_DNS_NAME", "localhost"), ("MY_POD_IP", &ip)], settings].concat())
+    let unlisted = [("SERVICE_DNS_NAME", "localhost"), ("MY_POD_IP", &ip)];
+    addresses.start(0, &[&unlisted, settings].concat())
 }
 
 #[test]
-fn a_healthy_group_has_none() {
+fn a_healthy_group_has_no_problems() {
     for node in &Cluster::start(2, &[]).nodes {
         assert_recovers(node);
         eventually("nothing is pending", || same(node.client().get("/problems").text(), "".into()));
-        assert_eq!(said(node, &["check"]), "no problems\n");
+        assert_eq!(stdout_of(node, &["check"]), "no problems\n");
     }
 }
 
 #[test]
-fn an_answer_without_the_pod_is_waited_out_before_it_counts() {
+fn a_pod_that_dns_does_not_list_counts_only_after_the_cache_time() {
     let node = unlisted_pod(&[("DNS_CACHE_TIME", "1h")]);
-    eventually("it is pending", || {
-        let output = ask(&node, &["check"], b"");
-        assert_eq!((output.status.code(), text(&output)), (Some(0), "no problems\n".into()));
-        same(error(&output).contains("for now: not_listed: DNS does not list"), true)
+    eventually("the problem is pending", || {
+        let output = run_client(&node, &["check"], b"");
+        assert_eq!((output.status.code(), stdout(&output)), (Some(0), "no problems\n".into()));
+        same(stderr(&output).contains("for now: not_listed: DNS does not list"), true)
     });
     assert_eq!(node.client().get("/map/key").status, 503);
     assert!(!node.is_ready());
 
     let node = unlisted_pod(&[NO_CACHE]);
-    eventually("it counts", || {
+    eventually("the problem counts", || {
         same(problems(&node), vec!["not_listed".into(), "peers_unreachable".into()])
     });
     node.wait_for_log("DNS does not list this pod");
@@ -88,7 +91,7 @@ fn an_answer_without_the_pod_is_waited_out_before_it_counts() {
 fn a_peer_that_stays_unreachable_counts_until_it_responds() {
     let addresses = Cluster::addresses(2);
     let node = addresses.start(0, &[NO_CACHE]);
-    assert_has(&node, "peers_unreachable", &format!("{}:", addresses.ips[1]));
+    assert_only_problem(&node, "peers_unreachable", &format!("{}:", addresses.ips[1]));
 
     let _peer = addresses.start(1, &[]);
     assert_recovers(&node);
@@ -98,7 +101,7 @@ fn a_peer_that_stays_unreachable_counts_until_it_responds() {
 fn a_peer_of_another_cluster_refuses() {
     let addresses = Cluster::addresses(2);
     let _other = addresses.start(1, &[("CLUSTER", "other")]);
-    assert_has(&addresses.start(0, &[NO_CACHE]), "refused", "another cluster");
+    assert_only_problem(&addresses.start(0, &[NO_CACHE]), "refused", "another cluster");
 }
 
 #[test]
@@ -108,14 +111,16 @@ fn a_refusal_that_stalls_a_roll_out_counts_at_once() {
     let _old = addresses.start(0, &[("READY_TIMEOUT", "0s")]);
     let keys = scratch.file("keys", run(&["keygen"], &[]).stdout);
     let new = addresses.start(1, &[("GOSSIP_KEY_FILE", &keys), ("DNS_CACHE_TIME", "1h")]);
-    assert_has(&new, "refused", "not ready");
+
+    assert_only_problem(&new, "refused", "not ready");
 }
 
 #[test]
 fn a_refused_write_counts_as_full() {
     let node = Node::alone(&[("MAX_STORE_BYTES", "1KiB")]);
     assert_eq!(node.put("secret-key", vec![0; 2000]).status, 507);
-    assert_has(&node, "full", "507");
+
+    assert_only_problem(&node, "full", "507");
     assert!(!node.client().get("/problems").text().contains("secret-key"));
 }
 
@@ -123,23 +128,26 @@ fn a_refused_write_counts_as_full() {
 fn connections_at_their_limit_count() {
     let node = Node::alone(&[("MAX_CONNECTIONS", "32")]);
     let leaked: Vec<Client> = (0..32).map(|_| node.client()).collect();
-    eventually("`check` gets past them", || same(problems(&node), vec!["connection_limit".into()]));
+    eventually("`check` gets past the limit", || {
+        same(problems(&node), vec!["connection_limit".into()])
+    });
 
     node.wait_for_log("client connections are at their limit");
     drop(leaked);
-    assert_has(&node, "connection_limit", "limit");
+    assert_only_problem(&node, "connection_limit", "limit");
 }
 
 #[test]
 fn files_that_cannot_be_used_count_until_they_are_mended() {
     let scratch = Scratch::new();
-    let folder = format!("{}/volume", scratch.0);
+    let folder = format!("{}/volume", scratch.path);
     let snapshot = format!("{folder}/map");
     let without_defaults = Node::alone(&[("DEFAULTS_DIR", &folder)]);
     let unsaved = Node::alone(&[("SNAPSHOT_FILE", &snapshot), ("SNAPSHOT_INTERVAL", "10ms")]);
     unsaved.write("key", "value");
-    assert_has(&without_defaults, "defaults_unreadable", "DEFAULTS_DIR");
-    assert_has(&unsaved, "snapshot_failing", &snapshot);
+
+    assert_only_problem(&without_defaults, "defaults_unreadable", "DEFAULTS_DIR");
+    assert_only_problem(&unsaved, "snapshot_failing", &snapshot);
 
     std::fs::create_dir(&folder).expect("the scratch folder is ours");
     assert_recovers(&without_defaults);
@@ -156,20 +164,25 @@ fn a_broken_token_file_is_reported_without_a_token() {
     scratch.file("tokens", "short");
     let ip = node.http.ip().to_string();
     let port = node.http.port().to_string();
-    let pod = [("CLIENT_BIND", &*ip), ("CLIENT_PORT", &port), ("API_TOKEN_FILE", &file)];
-    eventually("it is reported", || {
-        let lines = text(&run(&["check"], &pod));
+    let pod_environment =
+        [("CLIENT_BIND", &*ip), ("CLIENT_PORT", &port), ("API_TOKEN_FILE", &file)];
+    eventually("the problem is reported", || {
+        let lines = stdout(&run(&["check"], &pod_environment));
         same(lines.starts_with("secret_file_invalid: API_TOKEN_FILE is invalid"), true)
     });
 
     scratch.file("tokens", TOKEN);
-    eventually("it is mended", || same(run(&["check"], &pod).status.code(), Some(0)));
+    eventually("the problem is gone", || {
+        same(run(&["check"], &pod_environment).status.code(), Some(0))
+    });
 }
 
 #[test]
 fn a_peer_whose_clock_is_far_off_counts() {
     let listener = TcpListener::bind((fresh_ips(1)[0], 0)).expect("a port is free");
     let peer = listener.local_addr().expect("it is bound").to_string();
+
+    // A fake peer that ends each exchange at once, and claims that its clock is 90.5 s ahead.
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let lines = BufReader::new(&stream).lines().map_while(Result::ok);
@@ -178,7 +191,8 @@ fn a_peer_whose_clock_is_far_off_counts() {
             }
         }
     });
-    assert_has(&Node::alone(&[("SERVICE_DNS_NAME", &peer)]), "clock_offset", " 90 s ");
+
+    assert_only_problem(&Node::alone(&[("SERVICE_DNS_NAME", &peer)]), "clock_offset", " 90 s ");
 }
 
 #[test]
@@ -188,22 +202,24 @@ fn every_pod_behind_a_name_is_asked() {
     let pods: Vec<String> = ips.iter().map(|&ip| SocketAddr::new(ip, port).to_string()).collect();
     let start = |pod: &str| Node::alone(&[("METRICS_BIND", pod), ("MAX_STORE_BYTES", "1KiB")]);
     let nodes = [start(&pods[0]), start(&pods[1])];
-    let check = |count: usize| {
+    let check_first = |count: usize| {
         let output = run(&["check", "--service", &pods[..count].join(",")], &[]);
-        (output.status.code(), text(&output))
+        (output.status.code(), stdout(&output))
     };
-    assert_eq!(check(2), (Some(0), "no problems in 2 pods\n".into()));
+
+    assert_eq!(check_first(2), (Some(0), "no problems in 2 pods\n".into()));
 
     assert_eq!(nodes[1].put("key", vec![0; 2000]).status, 507);
-    let (code, lines) = check(3);
+    let (code, lines) = check_first(3);
     let lines: Vec<&str> = lines.lines().collect();
     assert_eq!((code, lines.len()), (Some(1), 2), "{lines:?}");
     assert!(lines[0].starts_with(&format!("{} full: ", ips[1])), "{lines:?}");
     assert!(lines[1].starts_with(&format!("{} unknown: no response", ips[2])), "{lines:?}");
 
-    // Without a port, that of the pod's own METRICS_BIND is taken.
+    // A name without a port gets the port of the pod's own METRICS_BIND.
     let output = run(&["check", "--service", &ips[0].to_string()], &[("METRICS_BIND", &pods[0])]);
-    assert_eq!(text(&output), "no problems in 1 pod\n");
+    assert_eq!(stdout(&output), "no problems in 1 pod\n");
+
     for invalid in ["", "a b", "name:0"] {
         assert_fails(&run(&["check", "--service", invalid], &[]), 2, &["--service", "NAME:PORT"]);
     }

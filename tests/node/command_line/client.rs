@@ -1,6 +1,6 @@
 //! The built-in client: `put`, `get` and `health`.
 
-use super::{assert_fails, error, text};
+use super::{assert_fails, run_client, stderr, stdout};
 use crate::support::{Cluster, Node, binary, run, run_with_input};
 use std::fs::OpenOptions;
 use std::os::fd::OwnedFd;
@@ -10,33 +10,29 @@ use std::process::Stdio;
 #[test]
 fn put_get_and_health_round_trip() {
     let node = Node::alone(&[]);
-    let server = node.http.to_string();
-    let ask = |arguments: &[&str], input: &[u8]| {
-        run_with_input(&[&["--server", &server], arguments].concat(), &[], input)
-    };
+    let run_client = |arguments: &[&str], input: &[u8]| run_client(&node, arguments, input);
     let put = |arguments: &[&str], input: &[u8]| {
-        let output = ask(&[&["put"], arguments].concat(), input);
-        assert_eq!(
-            (output.status.code(), text(&output)),
-            (Some(0), String::new()),
-            "{}",
-            error(&output)
-        );
+        let output = run_client(&[&["put"], arguments].concat(), input);
+        assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
+        assert_eq!(stdout(&output), "");
     };
+
     put(&["key", "value"], b"");
     put(&["key", "new value"], b"");
     put(&["from stdin", "-"], b"with - \n");
     put(&["from stdin too"], b"with nothing\n");
-    let binary: Vec<u8> = (0..=255).collect();
-    put(&["binary"], &binary);
+    let all_bytes: Vec<u8> = (0..=255).collect();
+    put(&["binary"], &all_bytes);
     put(&["ключ &=?%+", "ü"], b"");
     put(&["", "of the empty key"], b"");
     put(&["empty", ""], b"not read");
     put(&["--", "-key", "-value"], b"");
-    put(&["big"], &binary.repeat(4096));
+    let largest = all_bytes.repeat(4096);
+    put(&["big"], &largest);
+
     let get = |keys: &[&str]| {
-        let output = ask(&[&["get", "--keys"], keys].concat(), b"");
-        assert_eq!((output.status.code(), error(&output)), (Some(0), String::new()));
+        let output = run_client(&[&["get", "--keys"], keys].concat(), b"");
+        assert_eq!((output.status.code(), stderr(&output)), (Some(0), String::new()));
         output.stdout
     };
     assert_eq!(get(&["key"]), b"key=new value\n");
@@ -44,23 +40,25 @@ fn put_get_and_health_round_trip() {
         get(&["from stdin", "absent", "from stdin too"]),
         b"from stdin=with - \n\nfrom stdin too=with nothing\n\n"
     );
-    assert_eq!(get(&["binary"]), [b"binary=", &binary[..], b"\n"].concat());
+    assert_eq!(get(&["binary"]), [b"binary=", &all_bytes[..], b"\n"].concat());
     assert_eq!(get(&["ключ &=?%+"]), "ключ &=?%+=ü\n".as_bytes());
     assert_eq!(get(&[""]), b"=of the empty key\n");
     assert_eq!(get(&["empty"]), b"empty=\n");
     assert_eq!(get(&["--", "-key"]), b"-key=-value\n");
-    assert_eq!(get(&["big"]), [b"big=", &binary.repeat(4096)[..], b"\n"].concat());
-    assert_eq!(node.get("big"), Some(binary.repeat(4096)));
-    assert_eq!(ask(&["get", "big"], b"").stdout, binary.repeat(4096));
+    assert_eq!(get(&["big"]), [b"big=", &largest[..], b"\n"].concat());
+    assert_eq!(node.get("big"), Some(largest.clone()));
+    assert_eq!(run_client(&["get", "big"], b"").stdout, largest);
 
-    assert_fails(&ask(&["get", "absent"], b""), 1, &["404", "none of these keys"]);
-    assert_fails(&ask(&["put", &"k".repeat(1025), "v"], b""), 1, &["400", "MAX_KEY_BYTES"]);
-    assert_fails(&ask(&["put", "big"], &binary.repeat(4097)), 1, &["413", "MAX_VALUE_BYTES"]);
-    assert_eq!(node.get("big"), Some(binary.repeat(4096)));
-    let health = ask(&["health"], b"");
-    assert_eq!((health.status.code(), text(&health)), (Some(0), "ok\n".into()));
-    let ready = ask(&["health", "--ready"], b"");
-    assert_eq!((ready.status.code(), text(&ready)), (Some(0), "ready\n".into()));
+    assert_fails(&run_client(&["get", "absent"], b""), 1, &["404", "none of these keys"]);
+    assert_fails(&run_client(&["put", &"k".repeat(1025), "v"], b""), 1, &["400", "MAX_KEY_BYTES"]);
+    let output = run_client(&["put", "big"], &all_bytes.repeat(4097));
+    assert_fails(&output, 1, &["413", "MAX_VALUE_BYTES"]);
+    assert_eq!(node.get("big"), Some(largest.clone()));
+
+    let health = run_client(&["health"], b"");
+    assert_eq!((health.status.code(), stdout(&health)), (Some(0), "ok\n".into()));
+    let ready = run_client(&["health", "--ready"], b"");
+    assert_eq!((ready.status.code(), stdout(&ready)), (Some(0), "ready\n".into()));
 }
 
 #[test]
@@ -70,15 +68,18 @@ fn an_empty_standard_input_is_a_value_only_with_empty() {
     let put = |arguments: &[&str], input: &[u8]| {
         run_with_input(&[&["put", "--server", &server], arguments].concat(), &[], input)
     };
+
     for arguments in [&["flag"][..], &["flag", "-"]] {
         assert_fails(&put(arguments, b""), 2, &["standard input is empty", "--empty"]);
     }
     assert_eq!(node.get("flag"), None);
+
     for arguments in [&["a", "--empty"][..], &["--empty", "b", "-"], &["c", ""]] {
         assert_eq!(put(arguments, b"").status.code(), Some(0));
     }
     assert_eq!(node.request("GET", "/map?k=a&k=b&k=c", &[]).body, b"a=\nb=\nc=\n");
-    // It allows an empty value, and requires none.
+
+    // `--empty` allows an empty value, but does not require one.
     assert_eq!(put(&["a", "--empty"], b"not empty").status.code(), Some(0));
     assert_eq!(node.read("a"), "not empty");
 }
@@ -87,15 +88,18 @@ fn an_empty_standard_input_is_a_value_only_with_empty() {
 fn output_that_cannot_be_written_is_an_error_unless_its_reader_has_gone() {
     let node = Node::alone(&[]);
     node.write("key", "value");
-    // Longer than any buffer on the way.
+    // This value is longer than any buffer on the way.
     node.write("long", vec![b'x'; 512 * 1024]);
+
     let server = node.http.to_string();
-    let full = || OpenOptions::new().write(true).open("/dev/full").expect("Linux has it");
+    let full_disk = || OpenOptions::new().write(true).open("/dev/full").expect("Linux has it");
     let run_into = |arguments: &[&str], out: Stdio| {
         let mut command = binary();
         command.args(arguments).stdout(out).stderr(Stdio::piped());
-        command.spawn().expect("the binary was built").wait_with_output().expect("it is our child")
+        let child = command.spawn().expect("the binary was built");
+        child.wait_with_output().expect("it is our child")
     };
+
     for command in [
         &["get", "key"][..],
         &["get", "long"],
@@ -109,39 +113,46 @@ fn output_that_cannot_be_written_is_an_error_unless_its_reader_has_gone() {
         &["watch", "--prefix", "k"],
     ] {
         let arguments = [command, &["--server", &server]].concat();
-        // No peers, no output.
+
+        // A node without peers prints nothing for `peers`, so no write can fail.
         if command != ["peers"] {
-            let output = run_into(&arguments, full().into());
+            let output = run_into(&arguments, full_disk().into());
             assert_fails(&output, 1, &["cannot write to standard output", "No space left"]);
         }
+
         let (reader, writer) = UnixStream::pair().expect("descriptors are left");
         drop(reader);
         let output = run_into(&arguments, OwnedFd::from(writer).into());
-        assert_eq!((output.status.code(), error(&output)), (Some(0), String::new()), "{command:?}");
-    }
-    for argument in ["--help", "--version"] {
-        assert_fails(
-            &run_into(&[argument], full().into()),
-            1,
-            &["cannot write to standard output"],
+        assert_eq!(
+            (output.status.code(), stderr(&output)),
+            (Some(0), String::new()),
+            "{command:?}"
         );
     }
-    // With no room for the message either, the exit code remains.
-    let status = binary().arg("--help").stdout(full()).stderr(full()).status();
+
+    for argument in ["--help", "--version"] {
+        let output = run_into(&[argument], full_disk().into());
+        assert_fails(&output, 1, &["cannot write to standard output"]);
+    }
+
+    // If the error message cannot be written either, the exit code still reports the failure.
+    let status = binary().arg("--help").stdout(full_disk()).stderr(full_disk()).status();
     assert_eq!(status.expect("the binary was built").code(), Some(1));
 }
 
 #[test]
 fn health_fails_without_a_sidecar_and_with_ready_for_one_that_is_not() {
     assert_fails(&run(&["health", "--server", "127.0.0.1:1"], &[]), 1, &["127.0.0.1:1"]);
+
     let waiting = Cluster::addresses(2).start(0, &[("READY_TIMEOUT", "1h")]);
     let server = waiting.http.to_string();
     let health =
         |arguments: &[&str]| run(&[&["health", "--server", &server], arguments].concat(), &[]);
+
     assert_eq!(health(&[]).status.code(), Some(0));
     let unready = health(&["--ready"]);
     assert_eq!(unready.status.code(), Some(1));
-    assert!(text(&unready).contains("no exchange with a ready peer"), "{}", text(&unready));
+    assert!(stdout(&unready).contains("no exchange with a ready peer"), "{}", stdout(&unready));
 }
 
 #[test]
@@ -150,21 +161,26 @@ fn only_probes_give_up_soon_on_a_slow_sidecar() {
     node.write("key", "value");
     let server = node.http.to_string();
     node.halt();
-    let mut get = binary();
-    get.args(["get", "key", "--server", &server]).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let get = get.spawn().expect("the binary was built");
+
+    let mut command = binary();
+    command.args(["get", "key", "--server", &server]).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let get = command.spawn().expect("the binary was built");
+
+    // `get` keeps waiting while two probes in a row time out.
     for _ in 0..2 {
         let health = run(&["health", "--server", &server], &[]);
         assert_fails(&health, 1, &["no response from the sidecar"]);
     }
+
     node.signal("CONT");
     let got = get.wait_with_output().expect("it is our child");
-    assert_eq!((text(&got), error(&got)), ("value".into(), String::new()));
+    assert_eq!((stdout(&got), stderr(&got)), ("value".into(), String::new()));
 }
 
 #[test]
 fn a_server_that_does_not_speak_http_is_not_taken_for_a_sidecar() {
     let node = Node::alone(&[]);
+
     // The peer port answers, but not in HTTP.
     let output = run(&["health", "--server", &node.peer.to_string()], &[]);
     assert_fails(&output, 1, &["no response from the sidecar"]);

@@ -1,4 +1,5 @@
-//! `gossip-sidecar demo`.
+//! `gossip-sidecar demo`: it starts three nodes as child processes, narrates what they do, and must
+//! leave none of them behind.
 
 use crate::support::{Client, binary, eventually, find, same, signal};
 use std::fs::OpenOptions;
@@ -6,75 +7,77 @@ use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::process::{Child, Stdio};
+use std::path::Path;
+use std::process::{Child, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex};
 
 #[test]
 fn the_demo_shows_a_write_and_a_recovery_and_cleans_up() {
-    let mut demo = Demo::start_at_once();
+    let mut demo = Demo::start_without_restarts();
     let nodes = demo.nodes();
     assert_eq!(nodes.len(), 3, "{}", demo.printed());
-    let mut before: Vec<u32> = nodes.iter().map(|&(_, pid)| pid).collect();
-    before.sort();
+
+    let mut printed_pids: Vec<u32> = nodes.iter().map(|node| node.pid).collect();
+    printed_pids.sort();
     let mut children = children_of(demo.child.id());
     children.sort();
-    assert_eq!(children, before);
+    assert_eq!(children, printed_pids);
 
-    let put = Client::connect(nodes[0].0).put("/map?k=greeting", b"hello");
+    let put = Client::connect(nodes[0].http).put("/map?k=greeting", b"hello");
     assert_eq!(put.status, 201);
     demo.wait_for("a write has reached all three");
     assert!(demo.printed().contains("ms or less: 1 key\n"), "{}", demo.printed());
-    for (http, _) in &nodes {
-        assert_eq!(Client::connect(*http).get("/map?k=greeting").body, b"greeting=hello\n");
+    for node in &nodes {
+        assert_eq!(Client::connect(node.http).get("/map?k=greeting").body, b"greeting=hello\n");
     }
 
-    // As the printed instructions say.
-    assert!(demo.printed().contains(&format!("kill -9 {}", nodes[2].1)), "{}", demo.printed());
-    signal(nodes[2].1, "KILL");
+    // The third node is killed, as the printed instructions suggest.
+    assert!(demo.printed().contains(&format!("kill -9 {}", nodes[2].pid)), "{}", demo.printed());
+    signal(nodes[2].pid, "KILL");
     demo.wait_for("node 3 is gone");
     demo.wait_for("node 3 is back with 1 key");
-    assert_eq!(Client::connect(nodes[2].0).get("/map?k=greeting").body, b"greeting=hello\n");
+    assert_eq!(Client::connect(nodes[2].http).get("/map?k=greeting").body, b"greeting=hello\n");
 
     let children = children_of(demo.child.id());
     assert_eq!(children.len(), 3);
     end_demo(&mut demo, "INT");
     demo.wait_for("nothing is left behind");
-    for pid in children {
-        assert!(!std::path::Path::new(&format!("/proc/{pid}")).exists(), "{pid} still runs");
-    }
+    assert_gone(&children);
 }
 
 #[test]
 fn the_demo_cleans_up_whenever_it_is_ended() {
-    // Before it has printed anything, and perhaps before all nodes have started.
+    // The signal comes before the demo has printed anything, perhaps before all nodes have started.
     let mut demo = Demo::start();
-    eventually("it has begun to start nodes", || {
-        same(!children_of(demo.child.id()).is_empty(), true)
+    eventually("the demo has begun to start nodes", || {
+        same(children_of(demo.child.id()).is_empty(), false)
     });
+
     let children = children_of(demo.child.id());
     end_demo(&mut demo, "TERM");
-    for pid in children {
-        assert!(!std::path::Path::new(&format!("/proc/{pid}")).exists(), "{pid} still runs");
-    }
+    assert_gone(&children);
 }
 
 #[test]
 fn the_demo_cleans_up_if_nobody_reads_its_output() {
     let (reader, writer) = UnixStream::pair().expect("descriptors are left");
-    let full = OpenOptions::new().write(true).open("/dev/full").expect("Linux has it");
     drop(reader);
-    for (out, code) in [(Stdio::from(OwnedFd::from(writer)), 0), (full.into(), 1)] {
+    let closed_pipe = Stdio::from(OwnedFd::from(writer));
+    let full_disk = OpenOptions::new().write(true).open("/dev/full").expect("Linux has it");
+
+    for (out, code) in [(closed_pipe, 0), (full_disk.into(), 1)] {
         let mut demo = binary().arg("demo").stdout(out).stderr(Stdio::null()).spawn().unwrap();
-        let status = eventually("the end of the demo", || {
-            demo.try_wait().expect("it is our child").ok_or_else(|| "still running".to_owned())
-        });
-        // Its nodes have a cluster of their own, and no parent any more.
+        let status = wait_for_exit(&mut demo);
+
+        // Leftover nodes would have lost their parent, so they are found by their cluster's name.
         let cluster = format!("CLUSTER=demo-{}\0", demo.id());
         let left = processes(|pid| {
             let environment = std::fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
             find(&environment, cluster.as_bytes()).is_some()
         });
-        left.iter().for_each(|&pid| signal(pid, "KILL"));
+        for &pid in &left {
+            signal(pid, "KILL");
+        }
         assert_eq!((status.code(), left), (Some(code), vec![]));
     }
 }
@@ -85,24 +88,31 @@ struct Demo {
     printed: Arc<Mutex<String>>,
 }
 
+/// A node of the demo, as printed at the start.
+struct DemoNode {
+    http: SocketAddr,
+    pid: u32,
+}
+
 impl Demo {
     fn start() -> Self {
         let mut child =
             binary().arg("demo").stdout(Stdio::piped()).spawn().expect("the binary was built");
         let output = BufReader::new(child.stdout.take().expect("it is piped"));
+
         let printed = Arc::new(Mutex::new(String::new()));
-        let all = printed.clone();
+        let shared = printed.clone();
         std::thread::spawn(move || {
             for line in output.lines().map_while(Result::ok) {
-                *all.lock().expect("nobody panics under it") += &(line + "\n");
+                *shared.lock().expect("nobody panics under it") += &(line + "\n");
             }
         });
         Self { child, printed }
     }
 
-    /// Starts until all nodes are there at the first attempt: it chooses its ports before it starts them,
-    /// and a connection of another test may take one in between.
-    fn start_at_once() -> Self {
+    /// Starts demos until one gets all nodes up at the first attempt. The demo chooses its ports
+    /// before it starts the nodes, and a connection of another test may take a port in between.
+    fn start_without_restarts() -> Self {
         for _ in 0..5 {
             let demo = Self::start();
             demo.wait_for("all three have found each other");
@@ -124,11 +134,11 @@ impl Demo {
         });
     }
 
-    /// The address and process id of each node, as printed at the start.
-    fn nodes(&self) -> Vec<(SocketAddr, u32)> {
+    fn nodes(&self) -> Vec<DemoNode> {
         let node = |line: &str| {
-            let (address, rest) = line.split_once(": http://")?.1.split_once("  (process ")?;
-            Some((address.parse().ok()?, rest.strip_suffix(')')?.parse().ok()?))
+            let (_, rest) = line.split_once(": http://")?;
+            let (address, pid) = rest.strip_suffix(')')?.split_once("  (process ")?;
+            Some(DemoNode { http: address.parse().ok()?, pid: pid.parse().ok()? })
         };
         self.printed().lines().filter_map(node).collect()
     }
@@ -148,6 +158,7 @@ impl Drop for Demo {
 fn children_of(parent: u32) -> Vec<u32> {
     processes(|pid| {
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+
         // The name, in parentheses, may contain anything; the state and the parent follow it.
         let parent_of = stat.rsplit(')').next().and_then(|rest| rest.split_whitespace().nth(1));
         parent_of == Some(parent.to_string().as_str())
@@ -160,11 +171,20 @@ fn processes(wanted: impl Fn(u32) -> bool) -> Vec<u32> {
     pids.filter(|&pid: &u32| wanted(pid)).collect()
 }
 
-fn end_demo(demo: &mut Demo, with: &str) {
-    signal(demo.child.id(), with);
-    let child = &mut demo.child;
-    let status = eventually("the end of the demo", || {
-        child.try_wait().expect("it is our child").ok_or_else(|| "still running".to_owned())
-    });
-    assert_eq!(status.code(), Some(0));
+fn end_demo(demo: &mut Demo, signal_name: &str) {
+    signal(demo.child.id(), signal_name);
+    assert_eq!(wait_for_exit(&mut demo.child).code(), Some(0));
+}
+
+fn wait_for_exit(demo: &mut Child) -> ExitStatus {
+    eventually("the end of the demo", || {
+        demo.try_wait().expect("it is our child").ok_or_else(|| "still running".to_owned())
+    })
+}
+
+#[track_caller]
+fn assert_gone(pids: &[u32]) {
+    for pid in pids {
+        assert!(!Path::new(&format!("/proc/{pid}")).exists(), "{pid} still runs");
+    }
 }

@@ -1,12 +1,25 @@
 //! `import` with what other tools write, and with what people type.
 
-use super::{ask, assert_fails, assert_notes, error, said, saved_forms};
-use crate::support::Node;
+use super::{assert_fails, assert_notes, run_client, saved_forms, stderr, stdout_of};
+use crate::support::{MIB, Node};
+use std::process::Output;
 
-const CONSUL: &str = "[\n\t{\n\t\t\"key\": \"flags/\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"\"\n\t},\n\t{\n\t\t\"key\": \"flags/shop\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"b24=\"\n\t}\n]\n";
+/// What `consul kv export` prints.
+const CONSUL: &str = concat!(
+    "[\n",
+    "\t{\n\t\t\"key\": \"flags/\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"\"\n\t},\n",
+    "\t{\n\t\t\"key\": \"flags/shop\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"b24=\"\n\t}\n",
+    "]\n",
+);
 const CONSUL_LINE: &str = r#"{"key":"flags/shop","flags":0,"value":"b24="}"#;
 
-const ETCD: &str = r#"{"header":{"cluster_id":14841639068965178418,"member_id":10276657743932975437,"revision":3,"raft_term":2},"kvs":[{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1,"value":"b24="},{"key":"Yg==","create_revision":3,"mod_revision":3,"version":1}],"count":2}"#;
+/// What `etcdctl get -w json` prints.
+const ETCD: &str = concat!(
+    r#"{"header":{"cluster_id":14841639068965178418,"member_id":10276657743932975437,"#,
+    r#""revision":3,"raft_term":2},"kvs":["#,
+    r#"{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1,"value":"b24="},"#,
+    r#"{"key":"Yg==","create_revision":3,"mod_revision":3,"version":1}],"count":2}"#,
+);
 const ETCD_LINE: &str =
     r#"{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1,"value":"b24="}"#;
 
@@ -20,11 +33,20 @@ const CONFIG_MAP: &str = r#"{
     "metadata": {"name": "flags"}
 }"#;
 
-/// Imports into an emptied map. Returns what the command printed on standard error, and the map.
-fn import(node: &Node, from: &str, input: &[u8]) -> (std::process::Output, String) {
+/// The outcome of an `import` command.
+struct Import {
+    output: Output,
+    /// The whole map afterwards, as `key=value` lines.
+    stored: String,
+}
+
+/// Empties the map and imports `input`. `from` is the value of `--from`, or empty for none.
+fn import(node: &Node, from: &str, input: &[u8]) -> Import {
     node.request("DELETE", "/map?all=true", b"");
+
     let options: &[&str] = if from.is_empty() { &["import"] } else { &["import", "--from", from] };
-    (ask(node, options, input), node.client().get("/map?prefix=").text())
+    let output = run_client(node, options, input);
+    Import { output, stored: node.client().get("/map?prefix=").text() }
 }
 
 #[test]
@@ -45,7 +67,10 @@ fn json_is_taken_where_it_can_mean_only_one_thing() {
         ("", r#"{"key":"a","value":12345678901234567890.0}"#, "a=12345678901234567890.0\n"),
         (
             "",
-            "{\n \"key\": \"a\",\n \"value\": \"1\"\n}\n{\n \"value\": \"2\",\n \"key\": \"b\"\n}\n",
+            concat!(
+                "{\n \"key\": \"a\",\n \"value\": \"1\"\n}\n",
+                "{\n \"value\": \"2\",\n \"key\": \"b\"\n}\n",
+            ),
             "a=1\nb=2\n",
         ),
         ("", r#"[{"key":"a","value":"1"}, {"key":"b","value":{"base64":"Mg=="}}]"#, "a=1\nb=2\n"),
@@ -53,7 +78,7 @@ fn json_is_taken_where_it_can_mean_only_one_thing() {
         ("object", r#"{"key":"a","value":"1"}"#, "key=a\nvalue=1\n"),
     ] {
         for form in saved_forms(input) {
-            let (output, stored) = import(&node, from, &form);
+            let Import { output, stored } = import(&node, from, &form);
             assert_notes(&output, &["imported"]);
             assert_eq!(stored, map, "{input}");
         }
@@ -71,13 +96,15 @@ fn what_is_left_out_or_may_be_misread_is_named_once() {
         ("etcd", r#"{"key":"YQ==","create_revision":2,"lease":7}"#, "lease", "a=\n"),
         ("etcd", r#"{"header":{},"more":true}"#, "--limit", ""),
     ] {
-        let (output, stored) = import(&node, from, format!("\n{line}\n{line}\n").as_bytes());
-        let error = error(&output);
-        assert!(
-            error.starts_with("gossip-sidecar: line 2: ") && error.contains(warning),
-            "{error}"
-        );
-        assert_eq!((output.status.code(), error.lines().count(), &*stored), (Some(0), 2, map));
+        let Import { output, stored } =
+            import(&node, from, format!("\n{line}\n{line}\n").as_bytes());
+
+        let error = stderr(&output);
+        assert!(error.starts_with("gossip-sidecar: line 2: "), "{error}");
+        assert!(error.contains(warning), "{error}");
+        assert_eq!(error.lines().count(), 2, "one warning and the summary: {error}");
+        assert_eq!(output.status.code(), Some(0));
+        assert_eq!(stored, map);
     }
 }
 
@@ -123,7 +150,7 @@ fn other_input_is_refused_with_its_line_its_cause_and_the_way_out() {
         ("etcd", r#"{"key":"/w==","create_revision":2}"#, ["line 1", "not UTF-8", "only the keys"]),
         ("redis", "{}", ["--from", "consul", "etcd"]),
     ] {
-        let (output, stored) = import(&node, from, input.as_bytes());
+        let Import { output, stored } = import(&node, from, input.as_bytes());
         assert_fails(&output, 2, &words);
         assert_eq!(stored, "", "{input}");
     }
@@ -141,22 +168,19 @@ fn a_document_may_be_longer_than_any_value_but_not_endless() {
     let record =
         |key: usize, bytes| format!(r#"{{"value":"{}","key":"{key}"}}"#, "v".repeat(bytes));
     let in_one_line: String = (0..1_000).map(|key| record(key, 1_000)).collect();
-    assert_notes(&import(&node, "", in_one_line.as_bytes()).0, &["imported 1000 keys"]);
+    assert_notes(&import(&node, "", in_one_line.as_bytes()).output, &["imported 1000 keys"]);
 
-    let (output, stored) =
-        import(&node, "", format!("{}\n{}", record(1, 9 << 20), record(2, 1)).as_bytes());
-    assert_eq!((output.status.code(), &*stored), (Some(1), "2=v\n"));
+    let oversized_then_small = format!("{}\n{}", record(1, 9 * MIB), record(2, 1));
+    let Import { output, stored } = import(&node, "", oversized_then_small.as_bytes());
+    assert_eq!(output.status.code(), Some(1));
+    assert_eq!(stored, "2=v\n");
 
     for separator in [",", ",\n"] {
-        assert_notes(
-            &import(&node, "", object(1_000, separator).as_bytes()).0,
-            &["imported 1000 keys"],
-        );
-        assert_eq!(said(&node, &["get", "999"]), format!("{:01000}", 999));
-        assert_fails(
-            &import(&node, "", object(9_000, separator).as_bytes()).0,
-            2,
-            &["line 1", "8 MiB", "jq"],
-        );
+        let one_megabyte = import(&node, "", object(1_000, separator).as_bytes());
+        assert_notes(&one_megabyte.output, &["imported 1000 keys"]);
+        assert_eq!(stdout_of(&node, &["get", "999"]), format!("{:01000}", 999));
+
+        let nine_megabytes = import(&node, "", object(9_000, separator).as_bytes());
+        assert_fails(&nine_megabytes.output, 2, &["line 1", "8 MiB", "jq"]);
     }
 }

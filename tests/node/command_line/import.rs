@@ -1,23 +1,34 @@
 //! `export` and `import`, as used to move a map to another group.
 
-use super::{Scratch, ask, assert_fails, assert_notes, error, said, saved_forms, spawn, ttl_secs};
-use crate::support::{Node, binary_path, eventually, same};
+use super::{
+    Scratch, assert_fails, assert_notes, run_client, saved_forms, spawn, stderr, stdout, stdout_of,
+    ttl_secs,
+};
+use crate::support::{KIB, MIB, Node, binary_path, eventually, same};
 use std::io::Write;
 use std::process::Command;
 
-fn line(key: &str, value: &str, more: &str) -> String {
-    format!("{{\"key\":\"{key}\",\"value\":\"{value}\"{more}}}\n")
+/// A line as `export` prints it.
+fn line(key: &str, value: &str) -> String {
+    line_with(key, value, "")
 }
 
+/// Like [`line`], with more JSON members, each preceded by a comma.
+fn line_with(key: &str, value: &str, members: &str) -> String {
+    format!("{{\"key\":\"{key}\",\"value\":\"{value}\"{members}}}\n")
+}
+
+/// Imports the input, and asserts that the command succeeds with this summary.
 fn import(node: &Node, input: &str, summary: &str) {
-    assert_notes(&ask(node, &["import", "--expect-keys"], input.as_bytes()), &[summary]);
+    assert_notes(&run_client(node, &["import", "--expect-keys"], input.as_bytes()), &[summary]);
 }
 
 #[test]
 fn empty_input_is_reported_and_can_be_an_error() {
     let node = Node::alone(&[]);
-    assert_notes(&ask(&node, &["import"], b""), &["imported 0 keys", "kubectl exec needs -i"]);
-    assert_fails(&ask(&node, &["import", "--expect-keys"], b"\n"), 1, &["imported 0 keys"]);
+    let output = run_client(&node, &["import"], b"");
+    assert_notes(&output, &["imported 0 keys", "kubectl exec needs -i"]);
+    assert_fails(&run_client(&node, &["import", "--expect-keys"], b"\n"), 1, &["imported 0 keys"]);
 }
 
 #[test]
@@ -28,37 +39,51 @@ fn ttls_and_defaults_survive() {
     }
     new.file("same", "1");
     new.file("other", "2");
-    let [from, to] = [&old, &new].map(|dir| Node::alone(&[("DEFAULTS_DIR", &dir.0)]));
-    said(&from, &["put", "hour", "v", "--ttl", "1h"]);
-    said(&from, &["put", "day", "v", "--ttl", "24h"]);
-    let exported = said(&from, &["export"]);
-    assert!(exported.contains(&line("same", "1", ",\"default\":true")), "{exported}");
+    let [from, to] = [&old, &new].map(|dir| Node::alone(&[("DEFAULTS_DIR", &dir.path)]));
+
+    stdout_of(&from, &["put", "hour", "v", "--ttl", "1h"]);
+    stdout_of(&from, &["put", "day", "v", "--ttl", "24h"]);
+    let exported = stdout_of(&from, &["export"]);
+    assert!(exported.contains(&line_with("same", "1", ",\"default\":true")), "{exported}");
+
     import(&to, &exported, "imported 4 keys; skipped 1 key with the same default");
     let hours = |key| ttl_secs(&to, key).map(|secs| secs.div_ceil(3600));
     assert_eq!(["hour", "day", "other"].map(hours), [Some(1), Some(24), None]);
     assert_eq!(to.client().get("/map/same").header("Default"), Some("true"));
     assert_eq!([to.read("other"), to.read("missing")], ["1", "1"]);
 
-    assert_notes(&ask(&to, &["import", "--ttl", "2h"], exported.as_bytes()), &["4 keys"]);
+    // `--ttl` is an upper limit: the shorter TTL stays.
+    assert_notes(&run_client(&to, &["import", "--ttl", "2h"], exported.as_bytes()), &["4 keys"]);
     assert_eq!(["hour", "day", "other"].map(hours), [Some(1), Some(2), Some(2)]);
-    let output = ask(&to, &["import"], line("day", "v", ",\"ttl\":0").as_bytes());
-    assert!(error(&output).contains("line 1: ignoring its ttl") && hours("day").is_none());
+
+    let output = run_client(&to, &["import"], line_with("day", "v", ",\"ttl\":0").as_bytes());
+    assert!(stderr(&output).contains("line 1: ignoring its ttl"));
+    assert_eq!(hours("day"), None);
 }
 
 #[test]
 fn lines_that_do_not_fit_are_named_and_the_rest_is_written() {
     let node = Node::alone(&[("MAX_STORE_BYTES", "64KiB"), ("MAX_VALUE_BYTES", "4KiB")]);
     node.write("last", "old");
-    let mut input = line("huge", &"v".repeat(5000), "") + &line(&"a".repeat(1025), "", "");
-    input.extend((0..100).map(|number| line(&format!("k{number}"), &"v".repeat(1000), "")));
-    let output = ask(&node, &["import"], (input + &line("last", "new", "")).as_bytes());
-    let keys = node.count("keys");
-    let error = error(&output);
-    assert_eq!((output.status.code(), node.read("last")), (Some(1), "new".into()), "{error}");
-    let summary = format!("imported {keys} keys; {} keys did not fit\n", 103 - keys);
-    assert!(keys > 50 && error.ends_with(&summary) && error.lines().count() == 21, "{error}");
-    for part in ["line 1: \"huge\"", "line 2", "MAX_VALUE_BYTES", "MAX_KEY_BYTES", "(400)", "(507)"]
-    {
+    let mut lines = vec![line("huge", &"v".repeat(5000)), line(&"a".repeat(1025), "")];
+    lines.extend((0..100).map(|number| line(&format!("k{number}"), &"v".repeat(1000))));
+    lines.push(line("last", "new"));
+
+    let output = run_client(&node, &["import"], lines.concat().as_bytes());
+
+    let error = stderr(&output);
+    assert_eq!(output.status.code(), Some(1), "{error}");
+    assert_eq!(node.read("last"), "new", "{error}");
+
+    let imported = node.count("keys");
+    let left_out = lines.len() as u64 - imported;
+    let summary = format!("imported {imported} keys; {left_out} keys did not fit\n");
+    assert!(imported > 50 && error.ends_with(&summary), "{error}");
+    assert_eq!(error.lines().count(), 21, "twenty messages and the summary: {error}");
+
+    let named =
+        ["line 1: \"huge\"", "line 2", "MAX_VALUE_BYTES", "MAX_KEY_BYTES", "(400)", "(507)"];
+    for part in named {
         assert!(error.contains(part), "{part}: {error}");
     }
 }
@@ -66,14 +91,14 @@ fn lines_that_do_not_fit_are_named_and_the_rest_is_written() {
 #[test]
 fn the_longest_value_fits_however_it_is_escaped_and_a_far_longer_line_is_skipped() {
     let node = Node::alone(&[("MAX_VALUE_BYTES", "512KiB")]);
-    let escaped = line("escaped", &"\\u0000".repeat(512 * 1024), "");
-    let input = escaped + &line("long", &"v".repeat(4 << 20), "") + &line("last", "v", "");
+    let escaped = line("escaped", &"\\u0000".repeat(512 * KIB));
+    let input = escaped + &line("long", &"v".repeat(4 * MIB)) + &line("last", "v");
 
-    let output = ask(&node, &["import"], input.as_bytes());
-    let error = error(&output);
+    let output = run_client(&node, &["import"], input.as_bytes());
+    let error = stderr(&output);
     assert!(error.contains("line 2: not imported") && error.contains("524288 bytes"), "{error}");
     assert_eq!((output.status.code(), node.count("keys")), (Some(1), 2), "{error}");
-    assert_eq!(node.get("escaped"), Some(vec![0; 512 * 1024]));
+    assert_eq!(node.get("escaped"), Some(vec![0; 512 * KIB]));
 }
 
 #[test]
@@ -81,20 +106,31 @@ fn lines_are_written_as_they_arrive_and_input_is_read_to_its_end_after_an_error(
     let node = Node::alone(&[]);
     let mut import = spawn(&node, &["import"]);
     let input = import.stdin.as_mut().unwrap();
-    input.write_all(line("k", "v", "").as_bytes()).unwrap();
+
+    input.write_all(line("k", "v").as_bytes()).unwrap();
     eventually("the line is written", || same(node.read("k"), "v".into()));
+
     input.write_all(&b"malformed\n".repeat(200_000)).expect("the pipe stays open");
     assert_fails(&import.wait_with_output().unwrap(), 2, &["line 2", "imported 1 key"]);
 }
 
+/// Imports `count` lines, and asserts that a request carries more than 30 of them on average.
+/// Every other line has a TTL, and no two TTLs are equal.
 fn import_in_batches(count: u64) {
     let node = Node::alone(&[]);
-    let ttl = |n| if n % 2 == 0 { format!(",\"ttl\":\"{}ms\"", 3_600_000 + n) } else { "".into() };
-    let input: String = (0..count).map(|n| line(&format!("k {n}"), "a=+&%", &ttl(n))).collect();
-    let before = node.count("nGoodHttpReqs");
+    let mut input = String::new();
+    for number in 0..count {
+        let ttl = format!(",\"ttl\":\"{}ms\"", 3_600_000 + number);
+        let members = if number % 2 == 0 { ttl.as_str() } else { "" };
+        input += &line_with(&format!("k {number}"), "a=+&%", members);
+    }
+
+    let requests_before = node.count("nGoodHttpReqs");
     import(&node, &input, &format!("imported {count} keys"));
-    assert!(node.count("nGoodHttpReqs") - before < count / 30);
-    assert_eq!((node.count("keys"), node.read("k 7")), (count, "a=+&%".into()));
+
+    assert!(node.count("nGoodHttpReqs") - requests_before < count / 30);
+    assert_eq!(node.count("keys"), count);
+    assert_eq!(node.read("k 7"), "a=+&%");
 }
 
 #[test]
@@ -111,7 +147,8 @@ fn a_large_export_takes_few_requests() {
 #[test]
 fn the_last_line_for_a_key_wins() {
     let node = Node::alone(&[]);
-    import(&node, &(line("k", "1", "") + &line("k", "2", ",\"ttl\":\"1h\"")), "imported 2");
+    let input = line("k", "1") + &line_with("k", "2", ",\"ttl\":\"1h\"");
+    import(&node, &input, "imported 2");
     assert_eq!(node.read("k"), "2");
 }
 
@@ -119,20 +156,22 @@ fn the_last_line_for_a_key_wins() {
 fn a_terminal_shows_progress() {
     let node = Node::alone(&[]);
     let dir = Scratch::new();
-    let file = dir.file("export", line("k", "v", ""));
+    let file = dir.file("export", line("k", "v"));
+
     let command = format!("'{}' import --server {} <'{file}'", binary_path(), node.http);
     let output = Command::new("script").args(["-qec", &command, "/dev/null"]).output();
-    let shown = super::text(&output.expect("util-linux is installed"));
+    let shown = stdout(&output.expect("util-linux is installed"));
     assert!(shown.contains("imported 1 key…\r"), "{shown:?}");
 }
 
 #[test]
 fn an_export_is_read_however_it_was_saved() {
     // In UTF-16, one byte of 上 is a line feed.
-    let export = line("a", "é上🦀", "") + &line("b", "2", "");
+    let export = line("a", "é上🦀") + &line("b", "2");
+
     for form in saved_forms(&export) {
         let node = Node::alone(&[]);
-        assert_notes(&ask(&node, &["import"], &form), &["imported 2 keys"]);
-        assert_eq!(said(&node, &["export"]), export);
+        assert_notes(&run_client(&node, &["import"], &form), &["imported 2 keys"]);
+        assert_eq!(stdout_of(&node, &["export"]), export);
     }
 }

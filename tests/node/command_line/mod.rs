@@ -1,4 +1,7 @@
 //! The command line: settings, arguments, the built-in client and the demo.
+//!
+//! The tests run the real binary. It exits with 1 if what it was asked to do has failed, and with 2
+//! if its arguments, settings or input are invalid.
 
 mod settings;
 mod arguments;
@@ -17,17 +20,18 @@ use crate::support::{Node, binary, run_with_input};
 use std::process::{Child, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-fn ask(node: &Node, arguments: &[&str], input: &[u8]) -> Output {
+/// Runs a client command against the node to its end, with this standard input.
+fn run_client(node: &Node, arguments: &[&str], input: &[u8]) -> Output {
     let server = node.http.to_string();
     run_with_input(&[&["--server", &server], arguments].concat(), &[], input)
 }
 
 /// The standard output of a command that must succeed.
 #[track_caller]
-fn said(node: &Node, arguments: &[&str]) -> String {
-    let output = ask(node, arguments, b"");
-    assert_eq!((output.status.code(), error(&output)), (Some(0), String::new()), "{arguments:?}");
-    text(&output)
+fn stdout_of(node: &Node, arguments: &[&str]) -> String {
+    let output = run_client(node, arguments, b"");
+    assert_eq!((output.status.code(), stderr(&output)), (Some(0), String::new()), "{arguments:?}");
+    stdout(&output)
 }
 
 /// Starts a command with all three streams piped.
@@ -37,25 +41,25 @@ fn spawn(node: &Node, arguments: &[&str]) -> Child {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
-fn error(output: &Output) -> String {
+fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-fn text(output: &Output) -> String {
+fn stdout(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Asserts that the program failed with this exit code, and printed one line with all of these
-/// words.
+/// Asserts that the program exited with this code, printed nothing on standard output, and printed
+/// one line with all of these words on standard error.
 #[track_caller]
 fn assert_fails(output: &Output, code: i32, named: &[&str]) {
-    let error = error(output);
+    let error = stderr(output);
     assert_eq!(output.status.code(), Some(code), "for {named:?}: {error}");
     assert!(error.starts_with("gossip-sidecar: ") && error.lines().count() == 1, "{error:?}");
     for name in named {
         assert!(error.contains(name), "{name:?} is not in {error:?}");
     }
-    assert_eq!(text(output), "");
+    assert_eq!(stdout(output), "");
 }
 
 /// Like `assert_fails`, for a command that succeeds with a message.
@@ -64,15 +68,22 @@ fn assert_notes(output: &Output, named: &[&str]) {
     assert_fails(output, 0, named);
 }
 
+/// The time that a key has left to live; `None` if it does not expire.
 fn ttl_secs(node: &Node, key: &str) -> Option<u64> {
     let response = node.client().get(&format!("/map/{key}"));
-    Some(response.header("Ttl")?.trim_end_matches("ms").parse::<u64>().unwrap() / 1000)
+    let ttl_ms: u64 = response.header("Ttl")?.trim_end_matches("ms").parse().unwrap();
+    Some(ttl_ms / 1000)
 }
 
-/// A text as PowerShell, Notepad, `iconv` and `printf` save it, and as `cat` joins it.
+/// The same text in the encodings in which editors and shells save it.
 fn saved_forms(text: &str) -> Vec<Vec<u8>> {
+    let without_last_line_feed = text.trim_end();
+    // PowerShell and Notepad write a byte order mark and CRLF.
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
-    let mut forms = vec![text.trim_end().into(), windows.replace('\n', "\n\u{feff}").into()];
+    // Joining such files with `cat` leaves a mark at the start of each.
+    let joined = windows.replace('\n', "\n\u{feff}");
+
+    let mut forms = vec![without_last_line_feed.into(), joined.into()];
     for text in [text, &windows] {
         forms.push(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
         forms.push(text.encode_utf16().flat_map(u16::to_be_bytes).collect());
@@ -80,8 +91,10 @@ fn saved_forms(text: &str) -> Vec<Vec<u8>> {
     forms
 }
 
-/// A temporary directory.
-struct Scratch(String);
+/// A temporary directory, removed when dropped.
+struct Scratch {
+    path: String,
+}
 
 impl Scratch {
     fn new() -> Self {
@@ -89,12 +102,12 @@ impl Scratch {
         let name = format!("gossip-cli-{}-{}", std::process::id(), NEXT.fetch_add(1, Relaxed));
         let path = std::env::temp_dir().join(name);
         std::fs::create_dir_all(&path).unwrap();
-        Self(path.display().to_string())
+        Self { path: path.display().to_string() }
     }
 
     /// Writes a file, and returns its path.
     fn file(&self, name: &str, content: impl AsRef<[u8]>) -> String {
-        let path = format!("{}/{name}", self.0);
+        let path = format!("{}/{name}", self.path);
         std::fs::write(&path, content).unwrap();
         path
     }
@@ -102,6 +115,6 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
+        let _ = std::fs::remove_dir_all(&self.path);
     }
 }

@@ -1,11 +1,11 @@
-//! Settings, as variables and as flags.
+//! Settings, as environment variables and as flags: valid and invalid values, and conflicts.
 
-use super::{assert_fails, error, text};
+use super::{assert_fails, stderr, stdout};
 use crate::support::{Node, eventually, free_port, fresh_ips, run, skip};
 use gossip_sidecar::SETTINGS;
 use std::net::{IpAddr, TcpListener};
 
-/// For each setting: invalid values, and the valid example in the message.
+/// For each setting: its name, invalid values, and the valid example that the error must show.
 const BAD_SETTINGS: [(&str, &[&str], &str); 23] = [
     ("CLIENT_PORT", &["0", "65536", "-1", "http", "off", "80 ", "8080,8081"], "8080"),
     (
@@ -52,40 +52,47 @@ const BAD_SETTINGS: [(&str, &[&str], &str); 23] = [
     ),
 ];
 
+/// The settings that have no invalid values: names and paths.
+const FREE_TEXT_SETTINGS: [&str; 7] = [
+    "MY_POD_NAME",
+    "GOSSIP_KEY_FILE",
+    "API_TOKEN_FILE",
+    "DEFAULTS_DIR",
+    "FLAGS_PREFIX",
+    "CLIENT_SOCKET",
+    "SNAPSHOT_FILE",
+];
+
+/// One character longer than the name of a cluster may be.
 const LONG_NAME: &str = "0123456789012345678901234567890123456789012345678901234567890123";
 
 /// `sizing` parses all settings, without serving.
 #[track_caller]
 fn assert_accepted(settings: &[(&str, &str)]) {
     let output = run(&["sizing"], settings);
-    assert_eq!((output.status.code(), error(&output)), (Some(0), String::new()), "{settings:?}");
+    assert_eq!((output.status.code(), stderr(&output)), (Some(0), String::new()), "{settings:?}");
 }
 
 #[test]
 fn an_invalid_setting_ends_the_start_with_a_valid_example() {
-    for (name, values, right) in BAD_SETTINGS {
+    for (name, values, example) in BAD_SETTINGS {
         for value in values {
             let shown = format!("{name}={value:?}");
             let from_variable = run(&[], &[(name, value)]);
-            assert_fails(&from_variable, 2, &[&shown, right]);
+            assert_fails(&from_variable, 2, &[&shown, example]);
+
             let flag = format!("--{}={value}", name.to_lowercase().replace('_', "-"));
-            assert_fails(&run(&["serve", &flag], &[]), 2, &[&shown, right]);
+            assert_fails(&run(&["serve", &flag], &[]), 2, &[&shown, example]);
         }
     }
-    // The pod's name and a path may be anything; every other setting is in the table.
+}
+
+#[test]
+fn every_setting_has_invalid_values_in_the_table_or_is_free_text() {
     for setting in &SETTINGS {
         let is_listed = BAD_SETTINGS.iter().any(|(name, ..)| *name == setting.name);
-        let anything = [
-            "MY_POD_NAME",
-            "GOSSIP_KEY_FILE",
-            "API_TOKEN_FILE",
-            "DEFAULTS_DIR",
-            "FLAGS_PREFIX",
-            "CLIENT_SOCKET",
-            "SNAPSHOT_FILE",
-        ];
-        let may_be_anything = anything.contains(&setting.name);
-        assert!(is_listed != may_be_anything, "{}", setting.name);
+        let is_free_text = FREE_TEXT_SETTINGS.contains(&setting.name);
+        assert_ne!(is_listed, is_free_text, "{}", setting.name);
     }
 }
 
@@ -126,6 +133,7 @@ fn flags_override_the_environment_and_the_last_one_wins() {
     let ip = node.http.ip().to_string();
     let port = node.http.port().to_string();
     let wrong = [("CLIENT_BIND", "not an address"), ("CLIENT_PORT", "1")];
+
     for arguments in [
         &["health", "--client-bind", &ip, "--client-port", &port][..],
         &["--client-bind", &ip, "health", "--client-port", &port],
@@ -141,13 +149,10 @@ fn flags_override_the_environment_and_the_last_one_wins() {
         ],
     ] {
         let output = run(arguments, &wrong);
-        assert_eq!(
-            (output.status.code(), text(&output)),
-            (Some(0), "ok\n".into()),
-            "{}",
-            error(&output)
-        );
+        assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
+        assert_eq!(stdout(&output), "ok\n");
     }
+
     let right = [("CLIENT_BIND", ip.as_str()), ("CLIENT_PORT", port.as_str())];
     assert_eq!(run(&["health"], &right).status.code(), Some(0));
     assert_fails(&run(&["health", "--client-port", "1"], &right), 1, &["no response"]);
@@ -157,6 +162,7 @@ fn flags_override_the_environment_and_the_last_one_wins() {
 fn an_empty_variable_counts_as_unset() {
     let all: Vec<(&str, &str)> = SETTINGS.iter().map(|setting| (setting.name, "")).collect();
     assert_accepted(&all);
+
     let node =
         Node::alone(&[("CLUSTER", ""), ("MY_POD_IP", ""), ("MY_POD_NAME", ""), ("LOG_LEVEL", "")]);
     let stats = node.stats();
@@ -173,13 +179,15 @@ fn the_environment_of_k8s_gossipcar_is_accepted() {
         ("MY_POD_IP", "10.1.2.3"),
     ];
     assert_accepted(&k8s_gossipcar);
-    // With k8s-gossipcar's ports, at an address that no other test uses.
+
+    // The node runs on k8s-gossipcar's ports, at an address that no other test uses.
     let ip = IpAddr::from(fresh_ips(1)[0]);
     for port in [80, 46747] {
         if let Err(error) = TcpListener::bind((ip, port)) {
             return skip(&format!("port {port} cannot be bound here: {error}"));
         }
     }
+
     let node = Node::start((ip, 80).into(), (ip, 46747).into(), &k8s_gossipcar);
     node.write("key", "value");
     assert_eq!(node.read("key"), "value");
@@ -198,6 +206,7 @@ fn one_port_for_clients_and_peers_is_refused_where_the_addresses_overlap() {
         ];
         run(&[], &settings)
     };
+
     for (client, peer) in [
         ("", ""),
         ("127.0.0.1", "0.0.0.0"),
@@ -212,21 +221,25 @@ fn one_port_for_clients_and_peers_is_refused_where_the_addresses_overlap() {
     ] {
         assert_fails(&start(client, peer), 2, &["CLIENT_PORT", "PEER_PORT", "12345"]);
     }
+
     for (metrics, other) in [("[::]:80", "CLIENT_PORT"), ("127.0.0.1:46747", "PEER_PORT")] {
         assert_fails(&run(&[], &[("METRICS_BIND", metrics)]), 2, &[other, "METRICS_BIND"]);
     }
+
     for (client, peer) in [
         ("192.0.2.1", "127.0.0.1"),
         ("192.0.2.1", "192.0.2.2"),
         ("192.0.2.1", "::1"),
         ("2001:db8::1", "0.0.0.0"),
     ] {
-        // These addresses are reserved for documentation, and no machine has them.
+        // These pairs do not overlap. The start fails later, since the first address is reserved
+        // for documentation and no machine has it.
         let output = start(client, peer);
-        assert_eq!(output.status.code(), Some(1), "{client} {peer}: {}", error(&output));
-        assert!(error(&output).contains("cannot listen on"), "{}", error(&output));
+        assert_eq!(output.status.code(), Some(1), "{client} {peer}: {}", stderr(&output));
+        assert!(stderr(&output).contains("cannot listen on"), "{}", stderr(&output));
     }
-    // Which ports a client's machine would use is no concern of a client.
+
+    // A client command listens on no port, so it ignores such a conflict.
     let output = run(&["health", "--server", "127.0.0.1:1"], &[("CLIENT_PORT", "46747")]);
     assert_fails(&output, 1, &["no response from the sidecar"]);
 }
@@ -234,32 +247,32 @@ fn one_port_for_clients_and_peers_is_refused_where_the_addresses_overlap() {
 #[test]
 fn a_port_in_use_is_reported_with_its_setting() {
     let node = Node::alone(&[]);
-    let ip = node.http.ip();
-    let http = node.http.port().to_string();
-    let peer = node.peer.port().to_string();
-    let (ip, free) = (ip.to_string(), free_port(&[ip]).to_string());
-    let start = |client: (&str, &str), peer_port: &str| {
-        let (bind, port) = client;
-        let settings = [
-            ("CLIENT_BIND", bind),
-            ("CLIENT_INSECURE", "true"),
-            ("CLIENT_PORT", port),
-            ("PEER_BIND", &ip),
-            ("PEER_PORT", peer_port),
-        ];
-        run(&[], &settings)
-    };
-    // A child process that another test is starting may hold the free port for a moment.
-    let fails = |client: (&str, &str), peer_port: &str, named: [&str; 3]| {
-        let output = eventually("it names the port in use", || {
-            let output = start(client, peer_port);
-            if error(&output).contains(named[0]) { Ok(output) } else { Err(error(&output)) }
-        });
-        assert_fails(&output, 1, &named);
-    };
-    fails((&ip, &http), &free, ["CLIENT_PORT", "another process has it", &ip]);
-    fails((&ip, &free), &peer, ["PEER_PORT", "another process has it", &ip]);
-    // An address reserved for documentation, which no machine has.
-    fails(("192.0.2.1", &http), &free, ["CLIENT_BIND", "192.0.2.1", "CLIENT_PORT"]);
+    let ip = node.http.ip().to_string();
+    let used_http = node.http.port().to_string();
+    let used_peer = node.peer.port().to_string();
+    let free = free_port(&[node.http.ip()]).to_string();
+
+    let assert_start_fails =
+        |client_bind: &str, client_port: &str, peer_port: &str, named: [&str; 3]| {
+            let settings = [
+                ("CLIENT_BIND", client_bind),
+                ("CLIENT_INSECURE", "true"),
+                ("CLIENT_PORT", client_port),
+                ("PEER_BIND", &ip),
+                ("PEER_PORT", peer_port),
+            ];
+            // A child process that another test is starting may hold the free port for a moment.
+            let output = eventually("the error names the setting", || {
+                let output = run(&[], &settings);
+                if stderr(&output).contains(named[0]) { Ok(output) } else { Err(stderr(&output)) }
+            });
+            assert_fails(&output, 1, &named);
+        };
+
+    assert_start_fails(&ip, &used_http, &free, ["CLIENT_PORT", "another process has it", &ip]);
+    assert_start_fails(&ip, &free, &used_peer, ["PEER_PORT", "another process has it", &ip]);
+    // This address is reserved for documentation, so no machine has it.
+    assert_start_fails("192.0.2.1", &used_http, &free, ["CLIENT_BIND", "192.0.2.1", "CLIENT_PORT"]);
+
     assert_eq!(node.request("GET", "/healthz", &[]).status, 200);
 }

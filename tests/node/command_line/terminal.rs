@@ -1,17 +1,19 @@
 //! What the commands show on a terminal, and how they say that they have given up.
 
-use super::{ask, assert_fails, assert_notes, said, text};
+use super::{assert_fails, assert_notes, run_client, stdout, stdout_of};
 use crate::support::{Node, binary_path, run_with_input};
 use std::net::TcpListener;
 use std::process::Command;
 
+// A key and a value that would clear the screen, set the title, and fake a second line.
 const KEY: &str = "user/\x1b[2J";
 const VALUE: &str = "x\x1b]0;title\x07\u{9b}é\nflags/shop=off";
 
+/// What a command shows on the pseudo-terminal that `script` gives it.
 fn on_terminal(node: &Node, arguments: &str) -> String {
     let command = format!("'{}' --server {} {arguments}", binary_path(), node.http);
     let output = Command::new("script").args(["-qec", &command, "/dev/null"]).output();
-    text(&output.expect("util-linux is installed")).replace("\r\n", "\n")
+    stdout(&output.expect("util-linux is installed")).replace("\r\n", "\n")
 }
 
 #[test]
@@ -30,7 +32,7 @@ fn a_terminal_gets_no_control_characters_and_a_pipe_gets_the_bytes() {
     assert_eq!(value, "x\\u001b]0;title\\u0007\\u009bé\nflags/shop=off\n");
     assert!(on_terminal(&node, "export").contains(r#"\u0007\u009bé\nflags"#));
 
-    assert_eq!(said(&node, &["ls", "--values"]), format!("{KEY}={VALUE}\n"));
+    assert_eq!(stdout_of(&node, &["ls", "--values"]), format!("{KEY}={VALUE}\n"));
 }
 
 #[test]
@@ -41,17 +43,15 @@ fn thousands_of_keys_are_deleted_like_a_few() {
     node.write(&keys[0], "v");
     node.write(&keys[7_999], "v");
 
-    assert_notes(&ask(&node, &arguments, b""), &["deleted 2 keys"]);
-    assert_fails(&ask(&node, &arguments, b""), 1, &["none of these keys"]);
+    assert_notes(&run_client(&node, &arguments, b""), &["deleted 2 keys"]);
+    assert_fails(&run_client(&node, &arguments, b""), 1, &["none of these keys"]);
 }
 
 #[test]
 fn a_sidecar_that_does_not_respond_is_said_to_have_timed_out() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let server = silent.local_addr().unwrap().to_string();
-    assert_fails(
-        &run_with_input(&["health", "--server", &server], &[], b""),
-        1,
-        &["timed out after 2 s"],
-    );
+
+    let output = run_with_input(&["health", "--server", &server], &[], b"");
+    assert_fails(&output, 1, &["timed out after 2 s"]);
 }

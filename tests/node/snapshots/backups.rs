@@ -1,18 +1,17 @@
-//! `import` of a snapshot file.
+//! Restoring a backup: `import` reads a copy of a node's snapshot and journal.
 
-use super::{Volume, alone, fill, status};
+use super::{Volume, fill, start_alone, status};
 use crate::support::{Node, eventually, run_with_input, same};
+use std::process::Output;
 
-/// The exit code, and what it says.
-fn import(node: &Node, input: &[u8]) -> (Option<i32>, String) {
-    let output = run_with_input(&["import", "--server", &node.http.to_string()], &[], input);
-    (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
+fn import(node: &Node, input: &[u8]) -> Output {
+    run_with_input(&["import", "--server", &node.http.to_string()], &[], input)
 }
 
 /// The files of a running node, with keys that have several records.
 fn backup() -> Vec<u8> {
     let volume = Volume::new();
-    let node = alone(&volume, &[("CLUSTER", "elsewhere")]);
+    let node = start_alone(&volume, &[("CLUSTER", "elsewhere")]);
     fill(&node, 1_500);
     volume.wait_for_map_of(&node);
 
@@ -20,8 +19,9 @@ fn backup() -> Vec<u8> {
     assert_eq!(status(&node, "DELETE", "/map/key-2"), 204);
     assert_eq!(status(&node, "PUT", "/map/hour?ttl=1h"), 201);
     volume.wait_for_map_of(&node);
+
     assert_eq!(status(&node, "PUT", "/map/key-3?ttl=1ms"), 204);
-    eventually("it has expired", || same(node.get("key-3"), None));
+    eventually("the value has expired", || same(node.get("key-3"), None));
     volume.wait_for_map_of(&node);
     volume.saved()
 }
@@ -34,7 +34,9 @@ fn a_backup_comes_back_as_new_writes_although_its_keys_were_deleted_since() {
     assert_eq!(status(&node, "DELETE", "/map?all=true"), 200);
     node.write("newer", "stays");
 
-    assert_eq!(import(&node, &backup), (Some(0), "gossip-sidecar: imported 1499 keys\n".into()));
+    let output = import(&node, &backup);
+    assert_eq!(output.status.code(), Some(0));
+    assert_eq!(String::from_utf8_lossy(&output.stderr), "gossip-sidecar: imported 1499 keys\n");
     assert_eq!(node.count("keys"), 1_500);
     assert_eq!(node.get("key-1").unwrap(), b"two\nlines \xff");
     assert_eq!([node.read("key-2"), node.read("key-3")], ["(absent)"; 2]);
@@ -42,16 +44,18 @@ fn a_backup_comes_back_as_new_writes_although_its_keys_were_deleted_since() {
 }
 
 #[test]
-fn a_damaged_one_changes_nothing() {
+fn a_damaged_backup_changes_nothing() {
     let node = Node::alone(&[]);
     let backup = backup();
-    let end = backup.windows(5).position(|bytes| bytes == b"\nend ").unwrap();
+    let end_line = backup.windows(5).position(|bytes| bytes == b"\nend ").unwrap();
     let mut flipped = backup.clone();
-    flipped[end - 2] ^= 1;
+    flipped[end_line - 2] ^= 1;
 
-    for damaged in [&backup[..end], &flipped] {
-        let (code, message) = import(&node, damaged);
-        assert!(code == Some(2) && message.contains("damaged or truncated"), "{message}");
+    for damaged in [&backup[..end_line], &flipped] {
+        let output = import(&node, damaged);
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{message}");
+        assert!(message.contains("damaged or truncated"), "{message}");
         assert_eq!(node.count("keys"), 0);
     }
 }

@@ -1,4 +1,8 @@
-//! `SNAPSHOT_FILE`.
+//! `SNAPSHOT_FILE`: the map on disk, as a snapshot (`map`) and a journal of later changes
+//! (`map.journal`).
+//!
+//! Each node has a [`Volume`], a folder for these files. To fake bad hardware, a node is started
+//! with the library built from `hardware.c`, which also logs each `fsync`.
 
 mod files;
 mod volumes;
@@ -13,18 +17,41 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+/// A fault that `hardware.c` fakes while a file of its name exists in the volume.
+#[derive(Clone, Copy)]
+enum Fault {
+    /// Every read and sync of a file hangs.
+    HangingDisk,
+    /// Syncing a file fails for lack of space.
+    FullDisk,
+    /// The wall clock stands still at its beginning.
+    ClockAt1970,
+}
+
+impl Fault {
+    fn file_name(self) -> &'static str {
+        match self {
+            Self::HangingDisk => "hang",
+            Self::FullDisk => "full",
+            Self::ClockAt1970 => "1970",
+        }
+    }
+}
+
 /// A node's directory, removed when dropped.
-struct Volume(PathBuf);
+struct Volume {
+    folder: PathBuf,
+}
 
 impl Volume {
     fn new() -> Self {
         let name = format!("volume-{:016x}", fastrand::u64(..));
-        let volume = Self(Path::new(env!("CARGO_TARGET_TMPDIR")).join(name));
-        fs::create_dir_all(&volume.0).unwrap();
-        volume
+        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+        fs::create_dir_all(&folder).unwrap();
+        Self { folder }
     }
 
-    /// A volume whose node suffers the faults of `hardware.c`.
+    /// A volume whose node can be given a [`Fault`].
     fn faulty() -> Self {
         let volume = Self::new();
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/node/snapshots/hardware.c");
@@ -34,16 +61,22 @@ impl Volume {
     }
 
     fn path(&self, name: &str) -> String {
-        self.0.join(name).display().to_string()
+        self.folder.join(name).display().to_string()
     }
 
-    fn set_fault(&self, name: &str, is_on: bool) {
-        let path = self.path(name);
-        if is_on { fs::write(path, "") } else { fs::remove_file(path) }.unwrap();
+    fn begin_fault(&self, fault: Fault) {
+        fs::write(self.path(fault.file_name()), "").unwrap();
     }
 
+    fn end_fault(&self, fault: Fault) {
+        fs::remove_file(self.path(fault.file_name())).unwrap();
+    }
+
+    /// Starts a node that keeps its snapshot on this volume.
     fn start(&self, addresses: &Addresses, index: usize, settings: &[(&str, &str)]) -> Node {
-        let [file, library, faults] = ["map", "hardware.so", ""].map(|name| self.path(name));
+        let file = self.path("map");
+        let library = self.path("hardware.so");
+        let faults = self.path("");
         let list = addresses.list();
         let ip = addresses.ips[index];
         let mut all = vec![
@@ -52,20 +85,21 @@ impl Volume {
             ("SNAPSHOT_INTERVAL", "100ms"),
             ("READY_TIMEOUT", "1h"),
         ];
-        let before = Path::new(&library).exists().then(|| {
+
+        let mut shell_command = None;
+        if Path::new(&library).exists() {
             all.extend([("LD_PRELOAD", library.as_str()), ("FAULTS", &faults)]);
             // Preloading needs the dynamically linked binary, whichever one is under test.
-            concat!("exec '", env!("CARGO_BIN_EXE_gossip-sidecar"), "'")
-        });
+            shell_command = Some(concat!("exec '", env!("CARGO_BIN_EXE_gossip-sidecar"), "'"));
+        }
         all.extend(settings);
-        Node::start_after(
-            before,
-            (ip, addresses.http_port).into(),
-            (ip, addresses.peer_port).into(),
-            &all,
-        )
+
+        let http = (ip, addresses.http_port).into();
+        let peer = (ip, addresses.peer_port).into();
+        Node::start_after(shell_command, http, peer, &all)
     }
 
+    /// Whether the snapshot or the journal contains this text.
     fn holds(&self, text: &str) -> bool {
         String::from_utf8_lossy(&self.saved()).contains(text)
     }
@@ -75,15 +109,16 @@ impl Volume {
         ["map", "map.journal"].map(|name| fs::read(self.path(name)).unwrap_or_default()).concat()
     }
 
+    /// The sorted names of the files that the sidecar has made.
     fn names(&self) -> Vec<String> {
-        let names = fs::read_dir(&self.0).unwrap().map(|file| file.unwrap().file_name());
+        let names = fs::read_dir(&self.folder).unwrap().map(|file| file.unwrap().file_name());
         let mut names: Vec<String> = names.map(|name| name.into_string().unwrap()).collect();
         names.retain(|name| name.starts_with("map"));
         names.sort();
         names
     }
 
-    /// Waits until the files amount to the node's map.
+    /// Waits until the records in the files have the same digest as the node's map.
     fn wait_for_map_of(&self, node: &Node) {
         let limits = Limits { max_store_bytes: 1 << 30, tombstone_ttl_ms: 86_400_000 };
         eventually("the map is saved", || {
@@ -93,10 +128,12 @@ impl Volume {
                 Ok(())
             };
             read_records(&mut &self.saved()[..], merge).map_err(|why| why.to_string())?;
+
             same(format!("{:016x}", store.root().xor), node.stats()["digest"].clone())
         });
     }
 
+    /// Waits until the snapshot or the journal contains this text.
     fn wait_for(&self, text: &str) {
         eventually(&format!("{text:?} is saved"), || same(self.holds(text), true));
     }
@@ -104,7 +141,7 @@ impl Volume {
 
 impl Drop for Volume {
     fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
+        let _ = fs::remove_dir_all(&self.folder);
     }
 }
 
@@ -123,23 +160,27 @@ fn status(node: &Node, method: &str, target: &str) -> u16 {
     node.request(method, target, &[]).status
 }
 
-fn alone(volume: &Volume, settings: &[(&str, &str)]) -> Node {
+/// Starts a node without peers on the volume, and waits until it is ready.
+fn start_alone(volume: &Volume, settings: &[(&str, &str)]) -> Node {
     let node = volume.start(&Cluster::addresses(1), 0, settings);
     node.wait_until_ready();
     node
 }
 
+/// Stops the node with SIGTERM, so that it saves its map.
 fn stop(node: &mut Node) {
     node.signal("TERM");
     assert!(node.wait_for_end().success());
 }
 
-/// Leaves a file in which `key` is `saved`, beside a thousand others.
-fn prepare(volume: &Volume) -> Node {
-    let mut node = alone(volume, &[("SNAPSHOT_INTERVAL", "1h")]);
+/// Leaves a snapshot in which `key` has the value `saved`, beside a thousand other keys. Returns
+/// the stopped node that wrote it.
+fn prepare_snapshot(volume: &Volume) -> Node {
+    let mut node = start_alone(volume, &[("SNAPSHOT_INTERVAL", "1h")]);
     fill(&node, 1_000);
     node.write("key", "saved");
     assert!(!volume.holds("saved"), "the interval is not over");
+
     stop(&mut node);
     node
 }

@@ -1,7 +1,8 @@
-//! Clusters that lose power, and what large snapshots cost. The ignored tests run at full size and
-//! print their timings.
+//! Clusters that lose power, and what large snapshots cost. A power cut kills all nodes at once.
+//!
+//! Each scenario is a function of the number of keys. The ignored tests run it at full size.
 
-use super::{Volume, fill, status, stop};
+use super::{Fault, Volume, fill, status, stop};
 use crate::support::{Cluster, Node, eventually, same};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -9,8 +10,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+/// A store of 1 GiB, which holds a million keys.
 const ROOMY: (&str, &str) = ("MAX_STORE_BYTES", "1073741824");
 
+/// Starts a node on each volume, and waits until all are ready.
 pub fn start(volumes: &[Volume], settings: &[(&str, &str)]) -> Cluster {
     let addresses = Cluster::addresses(volumes.len() as u32);
     let start = |(index, volume): (usize, &Volume)| volume.start(&addresses, index, settings);
@@ -22,10 +25,12 @@ pub fn start(volumes: &[Volume], settings: &[(&str, &str)]) -> Cluster {
 pub fn cut_power(cluster: &mut Cluster) {
     let pids = cluster.nodes.iter().map(|node| node.pid().to_string());
     assert!(Command::new("kill").arg("-KILL").args(pids).status().unwrap().success());
+
+    // The processes are dead already, and are only reaped here.
     cluster.nodes.iter_mut().for_each(Node::kill);
 }
 
-/// Returns the time from the last start until all nodes are ready.
+/// Starts all nodes again. Returns the time from the last start until all of them are ready.
 pub fn restore_power(cluster: &mut Cluster) -> Duration {
     let mut started = Instant::now();
     for node in cluster.nodes.iter_mut().rev() {
@@ -36,12 +41,12 @@ pub fn restore_power(cluster: &mut Cluster) -> Duration {
     started.elapsed()
 }
 
-/// Overwrites the keys below `key-100` until the node is gone.
+/// Overwrites `key-0` to `key-99` at random until the node is gone.
 fn keep_writing(http: SocketAddr) -> std::io::Result<()> {
     let mut stream = TcpStream::connect(http)?;
     loop {
-        let request =
-            format!("PUT /map/key-{} HTTP/1.1\r\nContent-Length: 1\r\n\r\nx", fastrand::u32(..100));
+        let number = fastrand::u32(..100);
+        let request = format!("PUT /map/key-{number} HTTP/1.1\r\nContent-Length: 1\r\n\r\nx");
         stream.write_all(request.as_bytes())?;
         if stream.read(&mut [0; 1024])? == 0 {
             return Ok(());
@@ -50,26 +55,36 @@ fn keep_writing(http: SocketAddr) -> std::io::Result<()> {
     }
 }
 
-/// Each round adds one key and deletes another.
+/// Before each cut, one key is added and another one deleted, while other clients keep writing.
 fn survives_power_cuts(keys: usize, rounds: usize) {
     let volumes = [Volume::new(), Volume::new(), Volume::new()];
     let mut cluster = start(&volumes, &[ROOMY, ("SNAPSHOT_INTERVAL", "500ms")]);
     fill(&cluster.nodes[0], keys);
     cluster.wait_for_agreement();
+
     let mut times = Vec::new();
     for round in 0..rounds {
         let addresses = cluster.nodes.iter().map(|node| node.http);
         let writers: Vec<_> =
             addresses.map(|http| std::thread::spawn(move || keep_writing(http))).collect();
+
         let node = &cluster.nodes[round % 3];
         node.write(&format!("round-{round}"), "kept");
         assert_eq!(status(node, "DELETE", &format!("/map/key-{}", 100 + round)), 204);
+
         // One snapshot may have begun before these writes.
         let wanted = node.count("nSnapshotsWritten") + 2;
-        eventually("they are saved", || same(node.count("nSnapshotsWritten") >= wanted, true));
+        eventually("the writes are saved", || {
+            same(node.count("nSnapshotsWritten") >= wanted, true)
+        });
+
         cut_power(&mut cluster);
-        writers.into_iter().for_each(|writer| drop(writer.join().unwrap()));
+        for writer in writers {
+            // A writer ends with whatever error the cut has caused.
+            let _ = writer.join().unwrap();
+        }
         times.push(restore_power(&mut cluster));
+
         for node in &cluster.nodes {
             assert_eq!(node.count("keys"), keys as u64);
             for round in 0..=round {
@@ -78,25 +93,33 @@ fn survives_power_cuts(keys: usize, rounds: usize) {
             }
         }
     }
+
     times.sort();
-    println!(
-        "ready after the last start: median {:?}, worst {:?}",
-        times[rounds / 2],
-        times[rounds - 1]
-    );
+    let median = times[rounds / 2];
+    let worst = times[rounds - 1];
+    println!("ready after the last start: median {median:?}, worst {worst:?}");
 }
 
+/// After the cut all clocks stand at 1970, as on machines without a battery for their clock.
 fn survives_1970(keys: usize) {
     let volumes = [Volume::faulty(), Volume::faulty(), Volume::faulty()];
     let mut cluster = start(&volumes, &[ROOMY]);
     fill(&cluster.nodes[0], keys);
     assert_eq!(status(&cluster.nodes[0], "DELETE", "/map/key-0"), 204);
     let before = cluster.wait_for_agreement();
-    volumes.iter().for_each(|volume| volume.wait_for_map_of(&cluster.nodes[0]));
+    for volume in &volumes {
+        volume.wait_for_map_of(&cluster.nodes[0]);
+    }
+
     cut_power(&mut cluster);
-    volumes.iter().for_each(|volume| volume.set_fault("1970", true));
-    println!("ready after {:?} in 1970", restore_power(&mut cluster));
+    for volume in &volumes {
+        volume.begin_fault(Fault::ClockAt1970);
+    }
+    let took = restore_power(&mut cluster);
+    println!("ready after {took:?} in 1970");
     assert_eq!(cluster.wait_for_agreement(), before);
+
+    // A new write still gets a later version than the restored ones.
     let node = &cluster.nodes[1];
     assert!(node.stats()["upSince"].starts_with("1970"));
     node.write("new", "value");
@@ -112,26 +135,32 @@ fn survives_a_stale_file(keys: usize) {
     fill(&cluster.nodes[0], keys);
     cluster.wait_for_agreement();
     volumes[2].wait_for_map_of(&cluster.nodes[2]);
+
     for node in &cluster.nodes[..2] {
-        // Quiet exchanges, in which the node notes how far it has seen each peer.
+        // In exchanges without changes, the node notes up to when it has each peer's writes.
         let wanted = node.count("nOutSyncs") + 10;
         eventually("all peers are seen", || same(node.count("nOutSyncs") >= wanted, true));
     }
+
     cluster.nodes[2].kill();
     let isolated = volumes[2].start(&Cluster::addresses(1), 0, &[ROOMY]);
     assert_eq!(status(&cluster.nodes[0], "DELETE", "/map/key-0?replicas=1&wait=1m"), 204);
     for node in &cluster.nodes[..2] {
         eventually("the tombstone is purged", || same(node.count("tombstones"), 0));
     }
+
     isolated.wait_until_ready();
     isolated.write("own", "written in isolation");
     volumes[2].wait_for("written in isolation");
     assert!(isolated.get("key-0").is_some());
     drop(isolated);
+
     // A clean stop leaves no trace of the tombstone on disk either.
     cluster.nodes[..2].iter_mut().for_each(stop);
     assert!(!volumes[0].holds("\nkey-0\n"));
-    println!("ready after {:?} with a stale file", restore_power(&mut cluster));
+
+    let took = restore_power(&mut cluster);
+    println!("ready after {took:?} with a stale file");
     for node in &cluster.nodes {
         assert_eq!(status(node, "GET", "/map/key-0"), 404);
         assert_eq!(node.read("own"), "written in isolation");
@@ -145,20 +174,22 @@ fn fetches_only_the_difference(keys: usize) {
     let addresses = Cluster::addresses(2);
     let peer = addresses.start(0, &[ROOMY, ("READY_TIMEOUT", "0s")]);
     fill(&peer, keys);
+
     let mut node = volume.start(&addresses, 1, &[ROOMY, ("SNAPSHOT_INTERVAL", "1s")]);
     node.wait_until_ready();
     let without_file = node.count("nBytesReceived");
+
     volume.wait_for_map_of(&peer);
     node.kill();
     fill(&peer, keys / 1_000);
+
     let started = Instant::now();
     node.start_again(&[]);
     node.wait_until_ready();
     let with_file = node.count("nBytesReceived");
-    println!(
-        "ready after {:?} with {with_file} bytes from peers, not {without_file}",
-        started.elapsed()
-    );
+    let took = started.elapsed();
+    println!("ready after {took:?} with {with_file} bytes from peers, not {without_file}");
+
     assert_eq!(node.stats()["digest"], peer.stats()["digest"]);
     assert!(with_file <= without_file / 10);
 }
@@ -204,14 +235,17 @@ fn writing_a_million_keys_takes_no_more_memory_than_a_shard() {
     let node = volume.start(&Cluster::addresses(1), 0, &[ROOMY, ("SNAPSHOT_INTERVAL", "30s")]);
     node.wait_until_ready();
     fill(&node, 1_000_000);
+
     let mut client = node.client();
     let temporary = volume.path(&format!("map.tmp-{}", node.stats()["node"]));
-    let mut p99_while = |is_saving: bool| {
-        eventually("the phase begins", || same(Path::new(&temporary).exists(), is_saving));
-        // Without its snapshot, the next save writes a new one.
+    let mut put_p99_while = |is_saving: bool| {
+        let is_in_phase = || Path::new(&temporary).exists() == is_saving;
+        eventually("the phase begins", || same(is_in_phase(), true));
+        // If the snapshot is missing, the next save writes a new one and not just the journal.
         let _ = std::fs::remove_file(volume.path("map"));
+
         let mut times = Vec::new();
-        while times.is_empty() || Path::new(&temporary).exists() == is_saving {
+        while times.is_empty() || is_in_phase() {
             let began = Instant::now();
             assert_eq!(client.put("/map/key-0", &[b'x'; 100]).status, 204);
             times.push(began.elapsed());
@@ -219,13 +253,19 @@ fn writing_a_million_keys_takes_no_more_memory_than_a_shard() {
         times.sort();
         times[times.len() * 99 / 100]
     };
+
     let before_kib = node.resident_kib();
-    let mut p99 = [Duration::ZERO; 2];
-    let (_, peak_kib) = node.peaks_while(|| p99 = [false, true].map(&mut p99_while));
+    let mut idle_p99 = Duration::ZERO;
+    let mut saving_p99 = Duration::ZERO;
+    let (_, peak_kib) = node.peaks_while(|| {
+        idle_p99 = put_p99_while(false);
+        saving_p99 = put_p99_while(true);
+    });
+
     let grown_kib = peak_kib.saturating_sub(before_kib);
-    let shard_kib = before_kib / 256;
-    println!(
-        "PUT p99 without and during a snapshot: {p99:?}; {grown_kib} KiB more, a shard has {shard_kib}"
-    );
+    let shards = 256;
+    let shard_kib = before_kib / shards;
+    println!("PUT p99 is {idle_p99:?} without a snapshot, and {saving_p99:?} during one");
+    println!("{grown_kib} KiB more, a shard has {shard_kib}");
     assert!(grown_kib <= shard_kib);
 }

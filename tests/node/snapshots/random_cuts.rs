@@ -1,5 +1,5 @@
-//! Power cuts at random moments, with the default interval. The promise is one of time, which a busy
-//! machine can break, so this runs only with the long tests.
+//! Power cuts at random moments, with the default interval. The promise under test is a deadline,
+//! which a busy machine can miss, so this runs only with the long tests.
 
 use super::power_cuts::{cut_power, restore_power, start};
 use super::{Volume, stop};
@@ -13,15 +13,28 @@ use std::time::{Duration, Instant};
 /// What was acknowledged this long before a cut must be back.
 const SAVED_AFTER: Duration = Duration::from_secs(2);
 
-/// Sites that lose power side by side, and how often each does.
+/// How many clusters run side by side, and how often each loses power.
 const SITES: usize = 8;
 const CUTS: usize = 25;
 
-/// For each key, the status that a GET must have if this acknowledgement is old enough.
-type Acknowledged = BTreeMap<String, (u16, Instant)>;
+/// The last write or deletion of a key that a node has acknowledged.
+struct Acknowledgement {
+    /// What a GET of the key must return if the change was saved.
+    expected_status: u16,
+    time: Instant,
+}
 
-/// Writes keys and deletes every other one. A large value makes the journal grow, so that snapshots are
-/// written all the time.
+impl Acknowledgement {
+    fn now(expected_status: u16) -> Self {
+        Self { expected_status, time: Instant::now() }
+    }
+}
+
+/// The acknowledgements by the request target of their key.
+type Acknowledged = BTreeMap<String, Acknowledgement>;
+
+/// Writes keys and deletes every other one until the cut. A large value makes the journal grow, so
+/// that snapshots are written all the time.
 fn keep_writing(pods: &[SocketAddr], round: usize, is_cut: &AtomicBool) -> Acknowledged {
     let mut acknowledged = Acknowledged::new();
     for number in (0..).take_while(|_| !is_cut.load(Relaxed)) {
@@ -33,37 +46,41 @@ fn keep_writing(pods: &[SocketAddr], round: usize, is_cut: &AtomicBool) -> Ackno
 
         let target = format!("/map/{round}-{number}");
         if succeeds("PUT", &target, b"value") {
-            acknowledged.insert(target, (200, Instant::now()));
+            acknowledged.insert(target, Acknowledgement::now(200));
         }
 
-        // Whatever becomes of an attempt, the key is no longer known to have its value.
-        let target = format!("/map/{round}-{}", number - 5);
-        if number % 2 == 0
-            && acknowledged.remove(&target).is_some()
-            && succeeds("DELETE", &target, b"")
-        {
-            acknowledged.insert(target, (404, Instant::now()));
+        if number % 2 == 0 {
+            let target = format!("/map/{round}-{}", number - 5);
+            // Even a deletion that fails may have taken effect, so the write is forgotten first.
+            let was_written = acknowledged.remove(&target).is_some();
+            if was_written && succeeds("DELETE", &target, b"") {
+                acknowledged.insert(target, Acknowledgement::now(404));
+            }
         }
+
         std::thread::sleep(Duration::from_millis(50));
     }
     acknowledged
 }
 
-/// Replaces some of the pods in turn by ones with empty volumes.
+/// Replaces the first `pods` pods, one after the other, by pods with empty volumes.
 fn roll_out(cluster: &mut Cluster, volumes: &[Volume], pods: usize) {
     for (node, volume) in cluster.nodes.iter_mut().zip(volumes).take(pods) {
         stop(node);
-        volume.names().iter().for_each(|name| std::fs::remove_file(volume.path(name)).unwrap());
+        for name in volume.names() {
+            std::fs::remove_file(volume.path(&name)).unwrap();
+        }
         node.start_again(&[]);
         node.wait_until_ready();
     }
 }
 
-/// Returns how many writes and deletions were checked.
+/// Runs one cluster through all its cuts. Returns how many writes and deletions were checked.
 fn survive_cuts() -> usize {
     let volumes = [Volume::new(), Volume::new(), Volume::new()];
     let mut cluster = start(&volumes, &[("SNAPSHOT_INTERVAL", "")]);
     let pods: Vec<SocketAddr> = cluster.nodes.iter().map(|node| node.http).collect();
+
     let mut expected = BTreeMap::new();
     for round in 0..CUTS {
         let is_cut = AtomicBool::new(false);
@@ -80,8 +97,12 @@ fn survive_cuts() -> usize {
 
         restore_power(&mut cluster);
         cluster.wait_for_agreement();
-        let old = acknowledged.into_iter().filter(|(_, (_, at))| *at + SAVED_AFTER < cut_at);
-        expected.extend(old.map(|(target, (status, _))| (target, status)));
+        for (target, acknowledgement) in acknowledged {
+            if acknowledgement.time + SAVED_AFTER < cut_at {
+                expected.insert(target, acknowledgement.expected_status);
+            }
+        }
+
         let mut client = cluster.nodes[round % 3].client();
         for (target, status) in &expected {
             assert_eq!(client.get(target).status, *status, "{target} after cut {round}");

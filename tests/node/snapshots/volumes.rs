@@ -1,7 +1,8 @@
 //! Volumes as people mount them: shared, linked, and unusable.
 
-use super::{Volume, alone, prepare};
+use super::{Volume, prepare_snapshot, start_alone};
 use crate::support::{Cluster, Node, eventually, same, skip};
+use gossip_sidecar::disk::read_records;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
@@ -9,7 +10,8 @@ use std::process::Command;
 #[test]
 fn one_pod_writes_a_shared_file_and_another_takes_over_when_it_goes() {
     let volume = Volume::new();
-    prepare(&volume);
+    prepare_snapshot(&volume);
+
     let addresses = Cluster::addresses(3);
     let mut nodes: Vec<Node> = (0..3).map(|index| volume.start(&addresses, index, &[])).collect();
     for node in &nodes {
@@ -22,28 +24,33 @@ fn one_pod_writes_a_shared_file_and_another_takes_over_when_it_goes() {
         nodes[nodes.len() - 1].write("key", &value);
         volume.wait_for(&value);
 
-        let writer = eventually("exactly one writes", || {
+        let writer = eventually("exactly one node writes the file", || {
             let has_written = |&index: &usize| nodes[index].count("nSnapshotsWritten") > 0;
             let writers: Vec<usize> = (0..nodes.len()).filter(has_written).collect();
-            same(writers.len(), 1).map(|()| writers[0])
+            same(writers.len(), 1)?;
+            Ok(writers[0])
         });
         assert!(nodes.iter().all(|node| node.count("nSnapshotsFailed") == 0));
         nodes.remove(writer).kill();
     }
 
-    let node = alone(&volume, &[]);
-    assert_eq!((node.read("key").as_str(), node.count("keys")), ("with 1 pods", 1_001));
+    let node = start_alone(&volume, &[]);
+    assert_eq!(node.read("key"), "with 1 pods");
+    assert_eq!(node.count("keys"), 1_001);
     assert!(volume.names().iter().all(|name| !name.contains("aside")));
 }
 
 #[test]
 fn pods_whose_locks_do_not_exclude_each_other_tear_no_file() {
     let volume = Volume::new();
-    prepare(&volume);
+    prepare_snapshot(&volume);
+
     let addresses = Cluster::addresses(3);
     let start = |index| {
         let node = volume.start(&addresses, index, &[("SNAPSHOT_INTERVAL", "10ms")]);
         node.wait_for_log("restored");
+
+        // With the lock file gone, the next node locks a new one.
         fs::remove_file(volume.path("map.lock")).unwrap();
         node
     };
@@ -53,12 +60,12 @@ fn pods_whose_locks_do_not_exclude_each_other_tear_no_file() {
     eventually("all of them have written many times", || {
         nodes[0].write("key", "changed");
         let snapshot = fs::read(volume.path("map")).unwrap();
-        gossip_sidecar::disk::read_records(&mut &snapshot[..], &mut |_| Ok(()))
-            .expect("it is whole");
+        read_records(&mut &snapshot[..], &mut |_| Ok(())).expect("the snapshot is whole");
         same(nodes.iter().all(|node| node.count("nSnapshotsWritten") > 20), true)
     });
+
     drop(nodes);
-    assert_eq!(alone(&volume, &[]).count("keys"), 1_001);
+    assert_eq!(start_alone(&volume, &[]).count("keys"), 1_001);
 }
 
 #[test]
@@ -67,16 +74,16 @@ fn a_link_stays_a_link_even_if_it_leads_to_no_file_yet() {
     let links = Volume::new();
     symlink(volume.path("map"), links.path("absolute")).unwrap();
     symlink("absolute", links.path("map")).unwrap();
-    prepare(&links);
+    prepare_snapshot(&links);
 
     assert!(fs::symlink_metadata(links.path("map")).unwrap().is_symlink());
     assert_eq!(links.names(), ["map"]);
-    assert_eq!(alone(&volume, &[]).read("key"), "saved");
+    assert_eq!(start_alone(&volume, &[]).read("key"), "saved");
 }
 
-/// Asserts that a node which nobody writes to names the cure, in its log and among its problems.
+/// Asserts that a node names the cure in its log and among its problems, even before any write.
 #[track_caller]
-fn assert_told(node: &Node, cure: &str) {
+fn assert_names_cure(node: &Node, cure: &str) {
     node.wait_for_log(cure);
     let problems = node.client().get("/problems").text();
     assert!(problems.starts_with("snapshot_failing: ") && problems.contains(cure), "{problems}");
@@ -85,25 +92,31 @@ fn assert_told(node: &Node, cure: &str) {
 #[test]
 fn a_missing_folder_is_named_at_once_and_until_a_save_succeeds() {
     let volume = Volume::new();
-    let nodes = [(); 2].map(|()| alone(&volume, &[("SNAPSHOT_FILE", &volume.path("later/map"))]));
-    nodes.iter().for_each(|node| assert_told(node, "mount a volume at its folder"));
+    let missing = volume.path("later/map");
+    let start = || start_alone(&volume, &[("SNAPSHOT_FILE", &missing)]);
+    let nodes = [start(), start()];
+    for node in &nodes {
+        assert_names_cure(node, "mount a volume at its folder");
+    }
 
     fs::create_dir(volume.path("later")).unwrap();
     for node in &nodes {
-        eventually("it is mended", || same(node.client().get("/problems").text(), String::new()));
+        eventually("the problem is gone", || {
+            same(node.client().get("/problems").text(), String::new())
+        });
     }
     assert!(fs::exists(volume.path("later/map")).unwrap());
 }
 
 #[test]
-fn so_are_another_owner_a_read_only_mount_and_a_mounted_file() {
+fn another_owner_a_read_only_mount_and_a_mounted_file_are_named_with_their_cure() {
     let may_mount = Command::new("unshare").args(["--mount", "true"]).status();
     if !may_mount.is_ok_and(|status| status.success()) {
         return skip("mounting needs root and unshare");
     }
 
     // `$0` is the sidecar, and `$V` its volume.
-    for (before, cure) in [
+    for (shell_command, cure) in [
         (
             "chown 1 $V && exec setpriv --bounding-set -all \"$0\"",
             "belongs to user 1, and the sidecar runs as 0: set fsGroup",
@@ -118,8 +131,8 @@ fn so_are_another_owner_a_read_only_mount_and_a_mounted_file() {
         ),
     ] {
         let volume = Volume::new();
-        prepare(&volume);
+        prepare_snapshot(&volume);
         let settings = [("SNAPSHOT_FILE", &*volume.path("map")), ("V", &volume.path(""))];
-        assert_told(&Node::alone_after(Some(before), &settings), cure);
+        assert_names_cure(&Node::alone_after(Some(shell_command), &settings), cure);
     }
 }
