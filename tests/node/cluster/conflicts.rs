@@ -1,4 +1,4 @@
-//! Conflicting writes, which k8s-gossipcar got wrong.
+//! Conflicting writes, which k8s-gossipcar (this sidecar's predecessor) got wrong.
 
 use crate::support::{Cluster, eventually, map_target, next_millisecond};
 use std::sync::Barrier;
@@ -16,11 +16,12 @@ fn three_nodes_that_overwrite_a_key_at_once_agree() {
         cluster.nodes[0].write(&format!("key{round}"), "before");
     }
     cluster.wait_for_agreement();
+
     write_at_once(&cluster, 3);
 }
 
-/// Lets several nodes write each of ten keys at once, and waits until all nodes agree on one of the
-/// values.
+/// Lets the first `writers` nodes write each of ten keys at the same moment, and waits until all
+/// nodes agree on one of the values.
 fn write_at_once(cluster: &Cluster, writers: usize) {
     let barrier = Barrier::new(writers);
     for round in 0..10 {
@@ -38,16 +39,18 @@ fn write_at_once(cluster: &Cluster, writers: usize) {
                 });
             }
         });
+
         eventually("all nodes have one of the values", || {
             let found: Vec<String> = cluster.nodes.iter().map(|node| node.read(&key)).collect();
-            let is_one = found[0].starts_with("of node ");
-            if is_one && found.iter().all(|value| *value == found[0]) {
+            let is_new = found[0].starts_with("of node ");
+            if is_new && found.iter().all(|value| *value == found[0]) {
                 Ok(())
             } else {
                 Err(format!("{found:?}"))
             }
         });
     }
+
     cluster.wait_for_agreement();
 }
 
@@ -55,11 +58,12 @@ fn write_at_once(cluster: &Cluster, writers: usize) {
 fn a_later_write_beats_five_earlier_ones_of_another_node() {
     // Neither node knows the other, so that there is no exchange.
     let addresses = Cluster::addresses(2);
-    let apart = |index: usize| {
+    let start_alone = |index: usize| {
         addresses.start(index, &[("SERVICE_DNS_NAME", addresses.list_of(&[index]).as_str())])
     };
-    let first = apart(0);
-    let second = apart(1);
+    let first = start_alone(0);
+    let second = start_alone(1);
+
     for round in 0..10 {
         let key = format!("key{round}");
         for index in 0..5 {
@@ -69,11 +73,13 @@ fn a_later_write_beats_five_earlier_ones_of_another_node() {
         second.write(&key, "late");
     }
     assert_eq!((first.read("key0"), second.read("key0")), ("early 4".into(), "late".into()));
+
     // A third node knows both.
     let third = Cluster::addresses(1);
     let list = format!("{}:{1},{2}:{1}", addresses.ips[0], addresses.peer_port, addresses.ips[1]);
     let third = third.start(0, &[("SERVICE_DNS_NAME", &list), ("SYNC_INTERVAL", "50ms")]);
     let cluster = Cluster { nodes: vec![first, second, third] };
+
     for round in 0..10 {
         cluster.wait_for(&format!("key{round}"), "late");
     }

@@ -29,12 +29,13 @@ fn values_of_any_kind_and_size_arrive_intact() {
     for (index, (key, value)) in values.iter().enumerate() {
         cluster.nodes[index % 3].write(key, value);
     }
+
     eventually("all nodes have all values", || {
         for node in &cluster.nodes {
             for (key, value) in &values {
                 let found = node.get(key);
-                let length = found.as_ref().map(|found| found.len());
                 if found.as_ref() != Some(value) {
+                    let length = found.map(|found| found.len());
                     return Err(format!("{key:?} at {}: {length:?} bytes", node.http));
                 }
             }
@@ -52,21 +53,28 @@ fn nodes_that_know_only_some_of_the_others_converge() {
         addresses.start(index, &[("SERVICE_DNS_NAME", &known), ("SYNC_INTERVAL", "100ms")])
     });
     let cluster = Cluster { nodes: nodes.collect() };
+
     cluster.nodes[0].write("from the first", "1");
     cluster.nodes[3].write("from the last", "2");
+
     cluster.wait_for("from the first", "1");
     cluster.wait_for("from the last", "2");
 }
 
 #[test]
 fn keys_that_k8s_gossipcar_confused_are_distinct() {
+    // Keys of the same length here have the same `String.hashCode` in Java.
+    let keys = ["Aa", "BB", "id-1P", "id-21", "AaAa", "BBBB", "AaBB"];
     let cluster = Cluster::start(3, &[]);
-    for (index, key) in ["Aa", "BB", "id-1P", "id-21", "AaAa", "BBBB", "AaBB"].iter().enumerate() {
+
+    for (index, key) in keys.iter().enumerate() {
         cluster.nodes[index % 3].write(key, format!("value of {key}"));
     }
-    for key in ["Aa", "BB", "id-1P", "id-21", "AaAa", "BBBB", "AaBB"] {
+
+    for key in keys {
         cluster.wait_for(key, &format!("value of {key}"));
     }
+
     cluster.nodes[0].write("BB", "new");
     cluster.wait_for("BB", "new");
     cluster.wait_for("Aa", "value of Aa");

@@ -1,4 +1,4 @@
-//! A node without room for what the others have: it says so, does not spin, and catches up.
+//! A *full* node has no room for what its peers have: it says so, does not spin, and catches up.
 
 use crate::support::{Client, KIB, Node, eventually, free_port, fresh_ips, same};
 use std::net::{IpAddr, SocketAddr};
@@ -7,56 +7,50 @@ use std::time::{Duration, Instant};
 #[test]
 fn a_full_node_keeps_serving_says_so_and_catches_up_once_there_is_room() {
     let large = Node::alone(&[]);
-    let there = large.peer.to_string();
+    let large_address = large.peer.to_string();
     let ip = IpAddr::from(fresh_ips(1)[0]);
     let metrics = SocketAddr::new(ip, free_port(&[ip]));
     let settings = [
-        ("SERVICE_DNS_NAME", there.as_str()),
+        ("SERVICE_DNS_NAME", large_address.as_str()),
         ("MAX_STORE_BYTES", "100KiB"),
         ("METRICS_BIND", &metrics.to_string()),
     ];
     let small = Node::alone(&settings);
     small.wait_until_ready();
+
     for index in 0..20 {
         large.write(&format!("key-{index}"), vec![b'x'; 10 * KIB]);
     }
     eventually("the small node is full", || same(small.count("full"), 1));
+
     let ready = small.request("GET", "/readyz", &[]);
     assert_eq!(ready.status, 200);
     assert!(ready.text().starts_with("ready, but full"), "{ready:?}");
     assert_eq!(Client::connect(metrics).get("/readyz").text(), ready.text());
     small.wait_for_log("records from peers are refused");
+
     let stored = small.count("storeBytes");
-    let most = small.count("storeBytesCeiling");
-    assert!((100 * KIB as u64..=most).contains(&stored), "{stored} of {most}");
+    let ceiling = small.count("storeBytesCeiling");
+    assert!((100 * KIB as u64..=ceiling).contains(&stored), "{stored} of {ceiling}");
     assert!(small.count("nRecordsRefused") > 0);
 
-    // It costs an exchange an interval, and next to no bytes.
-    let counts = || (small.count("nOutSyncs"), small.count("nBytesReceived"));
-    let before = counts();
-    let began = Instant::now();
-    eventually("some intervals pass", || {
-        if began.elapsed() > Duration::from_secs(3) { Ok(()) } else { Err(String::new()) }
-    });
-    let after = counts();
-    let seconds = began.elapsed().as_secs() + 1;
-    assert!(after.0 - before.0 <= 4 * seconds, "{} exchanges in {seconds} s", after.0 - before.0);
-    assert!(after.1 - before.1 <= 20_000 * seconds, "{} bytes", after.1 - before.1);
+    assert_gossips_little(&small);
 
-    // What it writes is safe at the other, and not the other way round.
-    let known = |node: &Node| node.client().get("/keys").text().lines().next().map(str::to_owned);
-    let known = known(&small).expect("it has some");
+    // The large node confirms a write of the small node, but not the other way round.
+    let listing = small.client().get("/keys").text();
+    let known = listing.lines().next().expect("the small node has some keys");
     let write = |node: &Node, key: &str, wait: &str, body: &[u8]| {
         node.request("PUT", &format!("/map/{key}?replicas=1&wait={wait}"), body).status
     };
-    assert_eq!(write(&small, &known, "60s", b"its own"), 204);
+    assert_eq!(write(&small, known, "60s", b"its own"), 204);
     assert_eq!(write(&large, "new", "3s", &[b'x'; 50 * KIB]), 504);
     assert_eq!(large.request("DELETE", "/map/new", &[]).status, 204);
 
-    // A local write is refused, and a deletion and a smaller value from the other arrive.
+    // The small node refuses a local write, but takes smaller values and deletions from its peer.
     assert_eq!(small.put("mine", vec![b'x'; 30 * KIB]).status, 507);
-    large.write(&known, "short");
-    eventually("the small node has it", || same(small.read(&known), "short".into()));
+    large.write(known, "short");
+    eventually("the small node has it", || same(small.read(known), "short".into()));
+
     for index in 8..20 {
         large.request("DELETE", &format!("/map/key-{index}"), &[]);
     }
@@ -66,23 +60,41 @@ fn a_full_node_keeps_serving_says_so_and_catches_up_once_there_is_room() {
     });
 }
 
+/// Asserts that a full node opens a few exchanges a second, and receives few bytes in them.
+fn assert_gossips_little(node: &Node) {
+    let exchanges_before = node.count("nOutSyncs");
+    let bytes_before = node.count("nBytesReceived");
+    let began = Instant::now();
+
+    eventually("some intervals pass", || same(began.elapsed() > Duration::from_secs(3), true));
+
+    let exchanges = node.count("nOutSyncs") - exchanges_before;
+    let bytes = node.count("nBytesReceived") - bytes_before;
+    let seconds = began.elapsed().as_secs() + 1;
+    assert!(exchanges <= 4 * seconds, "{exchanges} exchanges in {seconds} s");
+    assert!(bytes <= 20_000 * seconds, "{bytes} bytes");
+}
+
 #[test]
 fn a_full_node_hands_over_what_it_has_at_once() {
     let large = Node::alone(&[]);
-    let there = large.peer.to_string();
+    let large_address = large.peer.to_string();
     let settings = [
-        ("SERVICE_DNS_NAME", there.as_str()),
+        ("SERVICE_DNS_NAME", large_address.as_str()),
         ("MAX_STORE_BYTES", "10KiB"),
         ("DRAIN_TIMEOUT", "1h"),
     ];
     let mut small = Node::alone(&settings);
     small.wait_until_ready();
+
     small.write("its own", "value");
     large.write("large", vec![b'x'; 20 * KIB]);
     eventually("the small node is full", || same(small.count("full"), 1));
     small.write("its own", "other");
+
     small.signal("TERM");
     assert_eq!(small.wait_for_end().code(), Some(0));
+
     assert!(small.log().contains("peers have everything"), "{}", small.log());
     assert_eq!(large.read("its own"), "other");
 }

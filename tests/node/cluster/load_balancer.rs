@@ -24,9 +24,12 @@ fn a_service_that_is_not_headless_is_named_and_replicas_all_says_that_it_cannot_
     let port = listener.local_addr().expect("it is bound").port();
     let pods = [cluster.nodes[0].peer, cluster.nodes[1].peer];
     std::thread::spawn(move || balance(&listener, &pods));
+
     let node = Node::alone(&[("SERVICE_DNS_NAME", &format!("localhost:{port}"))]);
     node.wait_for_log(&format!("several pods answer at 127.0.0.1:{port}"));
+
     assert_eq!(node.request("PUT", "/map/one?replicas=1&wait=40s", b"v").status, 201);
+
     let response = node.request("PUT", "/map/all?replicas=all&wait=300ms", b"v");
     assert_refused(&response, 504);
     assert!(response.text().contains("not headless"), "{response:?}");

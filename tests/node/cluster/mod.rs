@@ -12,23 +12,25 @@ mod steady_state;
 
 use crate::support::{Node, request_bytes};
 
-/// Writes keys over several connections, each of which pipelines many requests.
+/// Writes `count` keys from `key{first}` on, over several connections that pipeline their requests.
+/// Each value is the key's number, padded with zeros to `value_bytes`.
 fn fill(node: &Node, first: usize, count: usize, value_bytes: usize) {
     const CONNECTIONS: usize = 4;
-    const AT_ONCE: usize = 64;
+    const PIPELINE_DEPTH: usize = 64;
     std::thread::scope(|scope| {
         for connection in 0..CONNECTIONS {
             scope.spawn(move || {
                 let mut client = node.client();
-                let own: Vec<usize> =
+                let indexes: Vec<usize> =
                     (first..first + count).skip(connection).step_by(CONNECTIONS).collect();
-                for part in own.chunks(AT_ONCE) {
+
+                for batch in indexes.chunks(PIPELINE_DEPTH) {
                     let request = |index: &usize| {
                         let value = format!("{index:0>value_bytes$}");
                         request_bytes("PUT", &format!("/map?k=key{index}"), &[], value.as_bytes())
                     };
-                    client.send(part.iter().flat_map(request).collect::<Vec<u8>>());
-                    for _ in part {
+                    client.send(batch.iter().flat_map(request).collect::<Vec<u8>>());
+                    for _ in batch {
                         assert_eq!(client.response().status, 201);
                     }
                 }

@@ -11,15 +11,17 @@ fn a_killed_and_restarted_node_has_all_keys_before_it_is_ready() {
     for index in 0..200 {
         cluster.nodes[index % 3].write(&format!("key{index}"), format!("value {index}"));
     }
-    let before = cluster.wait_for_agreement();
-    assert_eq!(before.1, 200);
+    let (digest, keys) = cluster.wait_for_agreement();
+    assert_eq!(keys, 200);
+
     for index in 0..3 {
         let node = &mut cluster.nodes[index];
         node.kill();
         node.start_again(&[]);
+
         let mut client = node.client();
         eventually("ready", || {
-            // Once it is ready it must be complete.
+            // From the moment that the node is ready, it must have all keys.
             if client.get("/readyz").status != 200 {
                 return Err("not ready".into());
             }
@@ -29,7 +31,7 @@ fn a_killed_and_restarted_node_has_all_keys_before_it_is_ready() {
             );
             Ok(())
         });
-        assert_eq!(cluster.wait_for_agreement(), before);
+        assert_eq!(cluster.wait_for_agreement(), (digest.clone(), keys));
     }
 }
 
@@ -42,8 +44,10 @@ fn a_node_that_starts_later_catches_up_without_waiting_for_an_interval() {
     nodes.iter().for_each(Node::wait_until_ready);
     nodes[0].write("key", "value");
     eventually("both have the key", || same(nodes[1].read("key"), "value".to_owned()));
+
     nodes.push(addresses.start(2, &[("SYNC_INTERVAL", "1h")]));
     eventually("the newcomer has the key", || same(nodes[2].read("key"), "value".to_owned()));
+
     nodes[2].write("answer", "too");
     Cluster { nodes }.wait_for("answer", "too");
 }
@@ -55,49 +59,57 @@ fn newcomers_that_meet_each_other_first_are_not_ready_before_they_meet_the_other
     let own = addresses.list_of(&[0]);
     let old = addresses.start(0, &[("SERVICE_DNS_NAME", &own)]);
     old.write("key", "old");
-    // It accepts connections, and says nothing.
+
+    // The kernel still accepts connections for a halted node, but nothing answers them.
     old.halt();
     let newcomers = [1, 2].map(|index| addresses.start(index, &settings));
+
     std::thread::scope(|scope| {
         let waiting: Vec<_> = newcomers
             .iter()
             .map(|node| scope.spawn(|| node.request("GET", "/map/key?wait=60s", &[])))
             .collect();
-        // Nothing will ever change there.
-        let elsewhere = scope.spawn(|| newcomers[0].request("GET", "/map?prefix=no&wait=1m", &[]));
+        // No key will ever have this prefix, so only readiness can end the wait.
+        let prefix_query =
+            scope.spawn(|| newcomers[0].request("GET", "/map?prefix=no&wait=1m", &[]));
+
         newcomers[0].write("new", "value");
         eventually("the newcomers have met", || same(newcomers[1].read("new"), "value".to_owned()));
         std::thread::sleep(Duration::from_secs(1));
         for node in &newcomers {
             assert!(!node.is_ready(), "{}", node.log());
-            for target in ["/map/key", "/map?k=key", "/map?k=new&k=key"] {
-                for method in ["GET", "DELETE"] {
-                    let response = node.request(method, target, &[]);
-                    assert_refused(&response, 503);
-                    assert!(response.text().starts_with("starting: "), "{response:?}");
-                }
-            }
-            for precondition in ["If-Match", "If-None-Match"] {
-                let put = node.client().request("PUT", "/map/key", &[(precondition, "*")], b"v");
-                assert_refused(&put, 503);
-            }
-            assert_eq!(
-                node.request("GET", "/map/new", &[]).status,
-                200,
-                "it serves the keys it has"
-            );
+            assert_refuses_what_needs_the_whole_map(node);
+            assert_eq!(node.request("GET", "/map/new", &[]).status, 200, "it serves its keys");
         }
+
         old.signal("CONT");
         for response in waiting {
             let response = response.join().expect("there is a response");
             assert_eq!((response.status, response.text().as_str()), (200, "old"));
         }
-        let elsewhere = elsewhere.join().expect("there is a response");
-        assert_eq!((elsewhere.status, elsewhere.text().as_str()), (200, ""));
+        let prefix_query = prefix_query.join().expect("there is a response");
+        assert_eq!((prefix_query.status, prefix_query.text().as_str()), (200, ""));
     });
+
     for node in &newcomers {
         node.wait_until_ready();
         assert_eq!(node.request("GET", "/map/absent", &[]).status, 404);
+    }
+}
+
+/// Asserts 503 for every request whose answer depends on whether `key` exists at some peer.
+fn assert_refuses_what_needs_the_whole_map(node: &Node) {
+    for target in ["/map/key", "/map?k=key", "/map?k=new&k=key"] {
+        for method in ["GET", "DELETE"] {
+            let response = node.request(method, target, &[]);
+            assert_refused(&response, 503);
+            assert!(response.text().starts_with("starting: "), "{response:?}");
+        }
+    }
+
+    for precondition in ["If-Match", "If-None-Match"] {
+        let put = node.client().request("PUT", "/map/key", &[(precondition, "*")], b"v");
+        assert_refused(&put, 503);
     }
 }
 
@@ -114,10 +126,12 @@ fn a_restarted_node_never_says_that_a_key_is_absent_before_it_knows() {
     let mut cluster = Cluster::start(3, &[]);
     cluster.nodes[0].write("key", "value");
     cluster.wait_for("key", "value");
+
     let node = &mut cluster.nodes[0];
     for _ in 0..10 {
         node.kill();
         node.start_again(&[]);
+
         let mut client = node.client();
         eventually("it has the key", || {
             let if_absent = [("If-None-Match", "*")];
@@ -133,15 +147,22 @@ fn a_restarted_node_never_says_that_a_key_is_absent_before_it_knows() {
 #[test]
 fn an_exchange_that_a_peer_opens_does_not_make_a_node_ready() {
     let addresses = Cluster::addresses(3);
-    let nobody = addresses.list_of(&[2]);
-    let newcomer = addresses.start(0, &[("SERVICE_DNS_NAME", &nobody), ("READY_TIMEOUT", "1h")]);
-    let here = addresses.list_of(&[0]);
+    let absent_peer = addresses.list_of(&[2]);
+    let newcomer =
+        addresses.start(0, &[("SERVICE_DNS_NAME", &absent_peer), ("READY_TIMEOUT", "1h")]);
+    let newcomer_address = addresses.list_of(&[0]);
     let other = addresses.start(
         1,
-        &[("SERVICE_DNS_NAME", &here), ("READY_TIMEOUT", "0s"), ("SYNC_INTERVAL", "50ms")],
+        &[
+            ("SERVICE_DNS_NAME", &newcomer_address),
+            ("READY_TIMEOUT", "0s"),
+            ("SYNC_INTERVAL", "50ms"),
+        ],
     );
+
     other.write("key", "value");
     eventually("it is given the key", || same(newcomer.read("key"), "value".to_owned()));
+
     assert!(newcomer.count("nInSyncs") > 0 && !newcomer.is_ready());
     assert_eq!(newcomer.request("GET", "/map/absent", &[]).status, 503);
     assert_eq!(newcomer.request("PUT", "/map/own", b"v").status, 201, "it takes writes");
@@ -154,14 +175,17 @@ fn a_write_between_a_restart_and_the_first_exchange_is_kept() {
         cluster.nodes[0].write("key", "written often before");
     }
     cluster.wait_for("key", "written often before");
+
     for round in 0..3 {
         let node = &mut cluster.nodes[round];
         node.kill();
         next_millisecond();
-        // It accepts writes before its first exchange.
+
+        // The node accepts writes before its first exchange.
         node.start_again(&[]);
         let value = format!("after restart {round}");
         node.write("key", &value);
+
         cluster.wait_for("key", &value);
         cluster.wait_for_agreement();
         assert_eq!(cluster.nodes[round].read("key"), value);
@@ -180,12 +204,14 @@ fn a_hundred_thousand_keys_reach_an_empty_node_without_a_failed_exchange() {
     assert_eq!(cluster.sum("nFailedOutSyncs") + cluster.sum("nFailedInSyncs"), 0);
 }
 
+/// Brings a map to one empty node that opens the exchanges, and to another that only responds.
 fn transfer(keys: usize, value_bytes: usize) -> Cluster {
     let addresses = Cluster::addresses(3);
     // The first two initiate no exchange, since they know no peer.
     let knows_no_peer = |index: usize| {
         addresses.start(index, &[("SERVICE_DNS_NAME", addresses.list_of(&[index]).as_str())])
     };
+
     let full = knows_no_peer(0);
     let empty = knows_no_peer(1);
     fill(&full, 0, keys, value_bytes);
@@ -199,6 +225,7 @@ fn transfer(keys: usize, value_bytes: usize) -> Cluster {
     eventually("the responder has all keys", || same(empty.count("keys"), keys as u64));
     let cluster = Cluster { nodes: vec![full, empty, newcomer] };
     cluster.wait_for_agreement();
+
     for node in &cluster.nodes {
         for index in [0, 1, keys / 2, keys - 1] {
             assert_eq!(node.read(&format!("key{index}")), format!("{index:0>value_bytes$}"));
@@ -211,14 +238,17 @@ fn transfer(keys: usize, value_bytes: usize) -> Cluster {
 #[test]
 fn a_peer_that_stays_out_of_reach_and_one_that_refuses_are_reported_and_so_is_the_end_of_it() {
     let addresses = Cluster::addresses(4);
-    // It accepts connections, since the kernel does, and says nothing.
+    // The kernel accepts connections for this listener, but nothing answers them.
     let silent = SocketAddr::new(addresses.ips[3], addresses.peer_port);
     let _listener = TcpListener::bind(silent).expect("the port was free");
+
     let settings = [("SYNC_INTERVAL", "50ms")];
     let node = addresses.start(0, &settings);
     let mut peer = addresses.start(1, &settings);
     let mut stranger = addresses.start(2, &[("CLUSTER", "another"), ("SYNC_INTERVAL", "50ms")]);
+
     node.wait_for_log(&format!("level=info msg=\"peers joined: {}; DNS lists 3", peer.peer));
+
     peer.kill();
     eventually("all three are reported", || {
         let log = node.log();
@@ -231,9 +261,11 @@ fn a_peer_that_stays_out_of_reach_and_one_that_refuses_are_reported_and_so_is_th
         let are_reported = [refused, failed, unanswered].iter().all(|what| is_reported(what));
         if are_reported { Ok(()) } else { Err(log) }
     });
+
     peer.start_again(&[]);
     stranger.kill();
     stranger.start_again(&[("CLUSTER", "default")]);
+
     eventually("both are members", || {
         let log = node.log();
         let back = format!("peers back: {}; ", peer.peer);

@@ -1,4 +1,6 @@
-//! Writes that travel as news. The rounds are an hour apart, so they cannot help.
+//! Writes that travel as *news*: pushed at once over *links*, the connections that nodes keep open
+//! between exchanges. In a large group the writer tells only a few nodes, the *heads*, which pass
+//! the news on. The periodic rounds of exchanges are an hour apart here, so they cannot help.
 
 use super::fill;
 use crate::support::{Cluster, Feed, Node, eventually, same};
@@ -20,7 +22,7 @@ pub fn wait_for_links(cluster: &Cluster) {
     });
 }
 
-fn linked(count: u32) -> Cluster {
+fn linked_cluster(count: u32) -> Cluster {
     let cluster = Cluster::start(count, &[NO_ROUNDS]);
     eventually("each node knows all others", || {
         same(cluster.sum("peers"), u64::from(count * (count - 1)))
@@ -29,12 +31,13 @@ fn linked(count: u32) -> Cluster {
     cluster
 }
 
-fn has_all(nodes: &[&Node], key: &str, value: &str) {
+fn wait_for_value(nodes: &[&Node], key: &str, value: &str) {
     eventually(&format!("{key} is everywhere"), || {
         same(nodes.iter().filter(|node| node.read(key) != value).count(), 0)
     });
 }
 
+/// The line of `/metrics` that counts the records whose propagation delay was measured.
 fn timed_records(node: &Node) -> String {
     let metrics = node.client().get("/metrics").text();
     let line = metrics.lines().find(|line| line.contains("propagation") && line.contains("_count"));
@@ -43,20 +46,22 @@ fn timed_records(node: &Node) -> String {
 
 #[test]
 fn a_write_travels_once_to_each_peer_wakes_its_waiters_and_is_timed() {
-    let cluster = linked(3);
-    let timed = timed_records(&cluster.nodes[1]);
+    let cluster = linked_cluster(3);
+    let timed_before = timed_records(&cluster.nodes[1]);
     let mut client = cluster.nodes[1].client();
     client.send("GET /map/key?wait=60s HTTP/1.1\r\nHost: localhost\r\n\r\n");
     eventually("the query waits", || same(cluster.nodes[1].count("blockedRequests"), 1));
 
     cluster.nodes[0].write("key", "value");
     assert_eq!(client.response().text(), "value");
-    eventually("it is timed", || same(timed_records(&cluster.nodes[1]) != timed, true));
+    eventually("the delay is measured", || {
+        same(timed_records(&cluster.nodes[1]) != timed_before, true)
+    });
 }
 
 #[test]
 fn a_waiter_learns_of_the_expiry_of_a_value_that_came_as_news() {
-    let cluster = linked(2);
+    let cluster = linked_cluster(2);
     let mut feed = Feed::open(&cluster.nodes[1], "brief", None);
     let mut map = Default::default();
     feed.fold_until(&mut map, "synced");
@@ -67,7 +72,8 @@ fn a_waiter_learns_of_the_expiry_of_a_value_that_came_as_news() {
 
 #[test]
 fn in_a_large_group_heads_pass_writes_on_and_a_halted_one_is_replaced() {
-    let cluster = linked(20);
+    let cluster = linked_cluster(20);
+
     let sent = |node: &Node| node.count("nRecordsSent");
     let before: Vec<u64> = cluster.nodes.iter().map(sent).collect();
     cluster.nodes[0].write("key", "first");
@@ -76,11 +82,12 @@ fn in_a_large_group_heads_pass_writes_on_and_a_halted_one_is_replaced() {
     let (heads, rest): (Vec<usize>, _) =
         (1..20).partition(|&index| sent(&cluster.nodes[index]) > before[index]);
     assert!(!heads.is_empty(), "the writer has told everybody itself");
+
     let head = &cluster.nodes[heads[0]];
     head.halt();
     cluster.nodes[0].write("key", "second");
     let running = heads[1..].iter().chain(&rest).map(|&index| &cluster.nodes[index]);
-    has_all(&running.collect::<Vec<_>>(), "key", "second");
+    wait_for_value(&running.collect::<Vec<_>>(), "key", "second");
 
     head.signal("CONT");
     cluster.wait_for("key", "second");
@@ -88,22 +95,26 @@ fn in_a_large_group_heads_pass_writes_on_and_a_halted_one_is_replaced() {
 
 #[test]
 fn a_peer_that_reads_nothing_costs_no_memory_delays_nobody_and_catches_up() {
-    let cluster = linked(3);
+    let cluster = linked_cluster(3);
     let [writer, running, halted] = &cluster.nodes[..] else { panic!("there are three") };
     fill(writer, 0, 5_000, 1_000);
     cluster.wait_for_agreement();
     let before_kib = writer.resident_kib();
 
-    // 20 MB, which is more than its sockets hold.
+    // The writes below amount to 20 MB, which is more than the halted node's sockets hold.
     halted.halt();
     let mut client = writer.client();
     for index in 0..2_000 {
         let value = format!("{index:0>10000}");
         assert!(client.put(&format!("/map/large{}", index % 20), value.as_bytes()).status < 300);
     }
+
     writer.write("last", "value");
-    has_all(&[running], "last", "value");
-    eventually("it is given up", || same(writer.count("nFailedOutSyncs") > 0, true));
+    wait_for_value(&[running], "last", "value");
+
+    eventually("the writer gives up on the halted node", || {
+        same(writer.count("nFailedOutSyncs") > 0, true)
+    });
     assert!(writer.resident_kib() < before_kib + 2_048, "{before_kib} KiB before");
 
     halted.signal("CONT");
@@ -112,7 +123,7 @@ fn a_peer_that_reads_nothing_costs_no_memory_delays_nobody_and_catches_up() {
 
 #[test]
 fn a_peer_that_has_restarted_gets_the_next_write() {
-    let mut cluster = linked(2);
+    let mut cluster = linked_cluster(2);
     cluster.nodes[1].kill();
     cluster.nodes[1].start_again(&[NO_ROUNDS]);
     cluster.nodes[1].wait_until_ready();
@@ -123,7 +134,8 @@ fn a_peer_that_has_restarted_gets_the_next_write() {
 
 #[test]
 fn a_large_value_goes_down_the_tree_by_exchanges() {
-    let cluster = linked(18);
+    let cluster = linked_cluster(18);
+
     let value = "x".repeat(100_000);
     cluster.nodes[0].write("large", &value);
     cluster.wait_for("large", &value);

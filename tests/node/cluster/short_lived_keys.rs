@@ -9,6 +9,7 @@ fn write_and_wait(count: u32) -> Duration {
     let cluster = Cluster::start(3, &[("MAX_STORE_BYTES", "4MiB")]);
     let mut clients: Vec<_> = cluster.nodes.iter().map(|node| node.client()).collect();
     let batch = 100;
+
     let began = Instant::now();
     for first in (0..count).step_by(batch as usize) {
         let due = Instant::now() + Duration::from_millis(100);
@@ -19,6 +20,7 @@ fn write_and_wait(count: u32) -> Duration {
         // This sets the rate. A late batch is not made up for.
         std::thread::sleep(due.saturating_duration_since(Instant::now()));
     }
+
     let writing = began.elapsed();
     eventually("all stores are empty", || same(cluster.sum("storeBytes"), 0));
     assert!(cluster.sum("nRecordsTaken") > 0);
@@ -35,7 +37,10 @@ fn short_lived_keys_leave_nothing_behind() {
 #[test]
 #[ignore = "takes two minutes"]
 fn a_thousand_short_lived_keys_a_second_fit_into_4_mib() {
-    let count = std::env::var("KEYS").map_or(100_000, |it| it.parse().expect("KEYS is a number"));
+    let count = match std::env::var("KEYS") {
+        Ok(text) => text.parse().expect("KEYS is a number"),
+        Err(_) => 100_000,
+    };
     let emptied_in = write_and_wait(count);
     println!("empty after {emptied_in:?}");
 }

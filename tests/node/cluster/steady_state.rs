@@ -6,30 +6,44 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Instant;
 
+/// A node's gossip so far, in both directions.
+struct Traffic {
+    bytes: u64,
+    exchanges: u64,
+}
+
+impl Traffic {
+    fn of(node: &Node) -> Self {
+        let stats = node.stats();
+        let count = |name: &str| stats[name].parse::<u64>().expect("it is a number");
+        Self {
+            bytes: count("nBytesSent") + count("nBytesReceived"),
+            exchanges: count("nOutSyncs") + count("nInSyncs"),
+        }
+    }
+}
+
 #[test]
 fn an_idle_exchange_is_small_however_many_keys_there_are() {
     let cluster = Cluster::start(2, &[("SYNC_INTERVAL", "50ms")]);
     fill(&cluster.nodes[0], 0, 10_000, 10);
     cluster.wait_for_agreement();
-    let measure = || {
-        let numbers = ["nBytesSent", "nBytesReceived", "nOutSyncs", "nInSyncs"];
-        let stats = cluster.nodes[0].stats();
-        numbers.map(|name| stats[name].parse::<u64>().expect("it is a number"))
-    };
-    let mut before = measure();
-    // For some seconds the recent updates go along with each hello.
+
+    // For some seconds the recent updates go along with each hello, so measure repeatedly.
+    let mut before = Traffic::of(&cluster.nodes[0]);
     let bytes = eventually("an exchange of equal nodes takes at most 128 bytes", || {
-        let now = measure();
-        let grown: Vec<u64> = now.iter().zip(before).map(|(now, before)| now - before).collect();
-        let exchanges = grown[2] + grown[3];
+        let now = Traffic::of(&cluster.nodes[0]);
+        let exchanges = now.exchanges - before.exchanges;
         if exchanges < 20 {
             return Err("too few exchanges to measure".into());
         }
+
+        // An average, since bytes and exchanges are counted at different times.
+        let bytes = (now.bytes - before.bytes) as f64 / exchanges as f64;
         before = now;
-        // The two sides of an exchange count its bytes at different times.
-        let bytes = (grown[0] + grown[1]) as f64 / exchanges as f64;
         if bytes <= 128.0 { Ok(bytes) } else { Err(format!("{bytes:.1} bytes")) }
     });
+
     println!("an idle exchange with 10 000 equal keys: {bytes:.1} bytes of payload, both ways");
     assert_eq!(cluster.nodes[0].count("keys"), 10_000);
 }
@@ -38,18 +52,22 @@ fn an_idle_exchange_is_small_however_many_keys_there_are() {
 fn a_node_alone_or_with_an_unknown_service_name_logs_little() {
     let alone = Node::alone(&[]);
     let unknown = Node::alone(&[("SERVICE_DNS_NAME", "no-such-name.invalid")]);
-    let nobody = Cluster::addresses(3).start(0, &[]);
-    // Five seconds by the nodes' clocks.
-    eventually("they have run for five seconds", || {
-        same([&alone, &unknown, &nobody].iter().all(|node| node.count("upTimeSecs") >= 5), true)
+    let with_absent_peers = Cluster::addresses(3).start(0, &[]);
+
+    let nodes = [&alone, &unknown, &with_absent_peers];
+
+    eventually("all have run for five seconds", || {
+        same(nodes.iter().all(|node| node.count("upTimeSecs") >= 5), true)
     });
-    for node in [&alone, &unknown, &nobody] {
+
+    for node in nodes {
         let lines = node.log_lines();
         println!("{lines} lines in five seconds");
         // The start, readiness, and up to five lines a minute for each kind of problem.
         assert!(lines <= 7, "{lines} lines: {}", node.log());
         assert_eq!(node.request("GET", "/healthz", &[]).status, 200);
     }
+
     assert!(alone.is_ready());
     unknown.wait_for_log("look-up of SERVICE_DNS_NAME fails: no-such-name.invalid: ");
     assert!(unknown.count("nFailedLookUps") > 0);
@@ -61,10 +79,12 @@ fn every_exchange_completes_under_a_write_load() {
     let cluster = Cluster::start(3, &[("SYNC_INTERVAL", "100ms")]);
     let failures = ["nFailedOutSyncs", "nFailedInSyncs", "nRefusedGrammar", "nRefusedBusy"];
     let before = failures.map(|name| cluster.sum(name));
-    let exchanges = cluster.sum("nOutSyncs");
+    let exchanges_before = cluster.sum("nOutSyncs");
+
     let written = AtomicU64::new(0);
     let stop = AtomicBool::new(false);
     let began = Instant::now();
+
     std::thread::scope(|scope| {
         for (index, node) in cluster.nodes.iter().enumerate() {
             let written = &written;
@@ -87,16 +107,19 @@ fn every_exchange_completes_under_a_write_load() {
                 }
             });
         }
+
         eventually("enough was written", || {
             let is_enough = began.elapsed().as_secs_f64() > SECONDS && written.load(Relaxed) > 3000;
             same(is_enough, true)
         });
         stop.store(true, Relaxed);
     });
+
     let rate = written.load(Relaxed) as f64 / began.elapsed().as_secs_f64();
-    let exchanges = cluster.sum("nOutSyncs") - exchanges;
+    let exchanges = cluster.sum("nOutSyncs") - exchanges_before;
     println!("{rate:.0} writes a second, and {exchanges} exchanges meanwhile");
     cluster.wait_for_agreement();
+
     assert_eq!(failures.map(|name| cluster.sum(name)), before, "{failures:?}");
     assert!(exchanges > 10, "{exchanges} exchanges under load");
 }

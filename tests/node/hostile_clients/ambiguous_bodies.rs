@@ -1,5 +1,5 @@
-//! Bodies whose length is ambiguous, malformed or wrong: none may be stored, nor taken for
-//! requests.
+//! Bodies whose length is ambiguous, malformed or wrong. Such a body must not be stored, and its
+//! bytes must not be parsed as further requests.
 
 use crate::support::{Node, assert_healthy, assert_refused, eventually, same};
 use std::io::Read;
@@ -34,26 +34,26 @@ const AMBIGUOUS: [(&str, &str); 21] = [
 fn a_body_of_ambiguous_length_is_refused_and_not_stored() {
     let node = Node::alone(&[]);
     node.write("old", "value");
+
     for (headers, body) in AMBIGUOUS {
         for key in ["old", "new"] {
             let mut client = node.client();
             client.send(format!(
                 "PUT /map?k={key} HTTP/1.1\r\nConnection: close\r\n{headers}\r\n\r\n{body}"
             ));
+
             let response = client.response();
-            assert!(
-                response.status == 400 || (response.status == 413 && headers.contains("9999")),
-                "{headers}: {response:?}"
-            );
+            let is_too_large = response.status == 413 && headers.contains("9999");
+            assert!(response.status == 400 || is_too_large, "{headers}: {response:?}");
             assert_refused(&response, response.status);
             assert_eq!(node.read("old"), "value", "{headers}");
             assert_eq!(node.get("new"), None, "{headers}");
         }
     }
+
     assert_healthy(&node);
 }
 
-/// Malformed chunked bodies.
 const MALFORMED_CHUNKS: [&str; 27] = [
     "xyz\r\nvalue\r\n0\r\n\r\n",
     "-5\r\nvalue\r\n0\r\n\r\n",
@@ -88,6 +88,7 @@ const MALFORMED_CHUNKS: [&str; 27] = [
 fn a_malformed_chunked_body_is_refused_and_not_stored() {
     let node = Node::alone(&[]);
     node.write("old", "value");
+
     for body in MALFORMED_CHUNKS {
         for key in ["old", "new"] {
             let mut client = node.client();
@@ -96,11 +97,13 @@ fn a_malformed_chunked_body_is_refused_and_not_stored() {
             ));
             // Some are recognized as malformed only at the end of the stream.
             let _ = client.stream.shutdown(Shutdown::Write);
+
             assert_refused(&client.response(), 400);
             assert_eq!(node.read("old"), "value", "{body:?}");
             assert_eq!(node.get("new"), None, "{body:?}");
         }
     }
+
     assert_healthy(&node);
 }
 
@@ -108,8 +111,9 @@ fn a_malformed_chunked_body_is_refused_and_not_stored() {
 fn a_truncated_body_is_not_stored() {
     let node = Node::alone(&[]);
     node.write("old", "value");
+
     let chunked = "Transfer-Encoding: chunked";
-    for (headers, body) in [
+    let truncated = [
         (chunked, "5\r\nval"),
         (chunked, "5\r\n"),
         (chunked, "5\r"),
@@ -125,44 +129,58 @@ fn a_truncated_body_is_not_stored() {
         ("Content-Length: 5000", "val"),
         ("Content-Length: 5000", ""),
         ("Content-Length: 1048576", "val"),
-    ] {
-        for half in [true, false] {
+    ];
+
+    for (headers, body) in truncated {
+        for ending in [Ending::StopSending, Ending::Close] {
             for key in ["old", "new"] {
-                let bad = node.count("nBadHttpReqs");
-                let mut client = node.client();
-                client.send(format!("PUT /map?k={key} HTTP/1.1\r\n{headers}\r\n\r\n{body}"));
-                if half {
-                    client.stream.shutdown(Shutdown::Write).unwrap();
-                    let rest = client.rest();
-                    assert!(
-                        rest.starts_with(b"HTTP/1.1 400 "),
-                        "{headers} {body:?}: {:?}",
-                        String::from_utf8_lossy(&rest)
-                    );
-                } else {
-                    drop(client);
-                }
-                assert_eq!(node.read("old"), "value", "{headers} {body:?}");
-                assert_eq!(node.get("new"), None, "{headers} {body:?}");
-                // Once more, after the node has given up on the request. The absent key counts, too.
-                eventually("it is counted", || same(node.count("nBadHttpReqs"), bad + 2));
-                assert_eq!(node.read("old"), "value", "{headers} {body:?}");
-                assert_eq!(node.get("new"), None, "{headers} {body:?}");
+                let request = format!("PUT /map?k={key} HTTP/1.1\r\n{headers}\r\n\r\n{body}");
+                assert_truncated_request_changes_nothing(&node, &request, ending);
             }
         }
     }
+
     assert_eq!(node.read("old"), "value");
     assert_eq!(node.count("keys"), 1);
     assert_healthy(&node);
+}
+
+/// How a client ends a request early.
+#[derive(Clone, Copy)]
+enum Ending {
+    StopSending,
+    Close,
+}
+
+fn assert_truncated_request_changes_nothing(node: &Node, request: &str, ending: Ending) {
+    let assert_unchanged = || {
+        assert_eq!(node.read("old"), "value", "{request:?}");
+        assert_eq!(node.get("new"), None, "{request:?}");
+    };
+    let bad_before = node.count("nBadHttpReqs");
+
+    let mut client = node.client();
+    client.send(request);
+    match ending {
+        Ending::StopSending => {
+            client.stream.shutdown(Shutdown::Write).unwrap();
+            let reply = String::from_utf8_lossy(&client.rest()).into_owned();
+            assert!(reply.starts_with("HTTP/1.1 400 "), "{request:?}: {reply:?}");
+        }
+        Ending::Close => drop(client),
+    }
+    assert_unchanged();
+
+    // Check again once the node has given up on the request. The 404 for "new" counts as bad, too.
+    eventually("both are counted", || same(node.count("nBadHttpReqs"), bad_before + 2));
+    assert_unchanged();
 }
 
 #[test]
 fn bytes_after_an_ambiguous_body_are_not_parsed_as_a_request() {
     let node = Node::alone(&[]);
     let chunked = "Transfer-Encoding: chunked";
-    let mut taken = Vec::new();
-    // Whether the body is read, or discarded since the request is refused without it.
-    for (index, (target, (headers, body))) in [
+    let ambiguous = [
         ("Content-Length: 5\r\nContent-Length: 5", "value"),
         ("Content-Length: 0\r\nContent-Length: 50", ""),
         ("Content-Length: 5\r\nTransfer-Encoding: chunked", "0\r\n\r\n"),
@@ -178,24 +196,28 @@ fn bytes_after_an_ambiguous_body_are_not_parsed_as_a_request() {
         (chunked, "5\r\nvalueX"),
         (chunked, "+5\r\nvalue\r\n"),
         (chunked, "+5\r\n0\r\n\r\n"),
-    ]
-    .into_iter()
-    .flat_map(|case| [("/map?k=a", case), ("/map", case)])
-    .enumerate()
-    {
+    ];
+    // With a key the node reads the body. Without a key it refuses the request, and skips the body.
+    let cases = ambiguous.into_iter().flat_map(|case| [("/map?k=a", case), ("/map", case)]);
+
+    let mut smuggled = Vec::new();
+    for (index, (target, (headers, body))) in cases.enumerate() {
         let hidden = format!("PUT /map?k=hidden{index} HTTP/1.1\r\nContent-Length: 1\r\n\r\nx");
         let mut client = node.client();
         client.send(format!("PUT {target} HTTP/1.1\r\n{headers}\r\n\r\n{body}{hidden}"));
+
         let status = client.response().status;
         assert!(status == 400 || (status == 422 && target == "/map"), "{status}");
+
         // A server that cannot tell where a request ends must close (RFC 9112, section 6.3).
         let _ = client.stream.shutdown(Shutdown::Write);
         let _ = client.stream.read_to_end(&mut Vec::new());
         if node.get(&format!("hidden{index}")).is_some() {
-            taken.push(format!("{target} {headers} {body:?}"));
+            smuggled.push(format!("{target} {headers} {body:?}"));
         }
     }
-    assert!(taken.is_empty(), "{taken:#?}");
+
+    assert!(smuggled.is_empty(), "{smuggled:#?}");
 }
 
 #[test]
@@ -205,6 +227,7 @@ fn the_connection_ends_after_an_ambiguous_body() {
         let mut client = node.client();
         client.send(format!("PUT /map?k=a HTTP/1.1\r\n{headers}\r\n\r\n"));
         client.send("GET /healthz HTTP/1.1\r\n\r\n");
+
         let response = client.response();
         assert_eq!((response.status, response.header("Connection")), (400, Some("close")));
         assert_eq!(client.rest(), b"");

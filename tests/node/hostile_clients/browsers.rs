@@ -1,4 +1,4 @@
-//! Pages of other sites, in the browser of somebody who forwards the port to a machine of their own.
+//! Pages of other sites, open in the browser of a developer who has forwarded the sidecar's port.
 
 use crate::support::{FORM, Node, assert_refused};
 
@@ -7,6 +7,7 @@ fn a_page_of_another_origin_changes_nothing_and_reads_nothing() {
     let node = Node::alone(&[("ALLOWED_HOSTS", "map.example, other.example")]);
     node.write("a", "value");
     let mut client = node.client();
+
     let foreign: [&[(&str, &str)]; 4] = [
         &[("Origin", "http://evil.example")],
         &[("Origin", "null")],
@@ -23,14 +24,19 @@ fn a_page_of_another_origin_changes_nothing_and_reads_nothing() {
         assert_refused(&client.request("GET", "/map?k=a", headers, b""), 403);
     }
     assert_eq!(node.read("a"), "value");
-    // As a browser sends it from a page that is our own.
+
+    // The headers that a browser sends from the sidecar's own page.
     let own = [("Origin", "http://localhost"), ("Sec-Fetch-Site", "same-origin")];
     let form = [&own[..], &FORM].concat();
     assert_eq!(client.request("POST", "/map", &form, b"a=own").status, 204);
     assert_eq!(node.read("a"), "own");
-    // A link elsewhere that leads to the page, as a browser follows it.
-    let mut link = vec![("Sec-Fetch-Site", "cross-site"), ("Sec-Fetch-Mode", "navigate")];
-    link.push(("Sec-Fetch-Dest", "document"));
+
+    // A link on another site may lead to the sidecar's page, but not to the map.
+    let link = [
+        ("Sec-Fetch-Site", "cross-site"),
+        ("Sec-Fetch-Mode", "navigate"),
+        ("Sec-Fetch-Dest", "document"),
+    ];
     assert_eq!(client.request("GET", "/", &link, b"").status, 200);
     assert_refused(&client.request("GET", "/map?k=a", &link, b""), 403);
 }
@@ -40,6 +46,7 @@ fn a_name_that_somebody_else_makes_resolve_to_us_is_refused() {
     let node = Node::alone(&[("ALLOWED_HOSTS", "map.example,other.example")]);
     node.write("a", "value");
     let port = node.http.port();
+
     for (host, wanted) in [
         ("evil.example".to_owned(), 403),
         (format!("evil.example:{port}"), 403),

@@ -10,7 +10,7 @@ use std::os::unix::net::UnixStream;
 const LIMIT_LINE: &str = "client connections are at their limit";
 const GET: &str = "GET /map/a HTTP/1.1\r\n\r\n";
 
-/// Connections that are neither silent nor done, so that nothing makes room.
+/// Connections that wait for the key `awaited`. They are not idle, so the node may not close them.
 fn blocking_queries(node: &Node, count: usize) -> Vec<Client> {
     let mut clients: Vec<Client> = (0..count).map(|_| node.client()).collect();
     for client in &mut clients {
@@ -19,7 +19,7 @@ fn blocking_queries(node: &Node, count: usize) -> Vec<Client> {
     clients
 }
 
-/// A connection that is the only one: those that waited for the start have been closed.
+/// Returns a connection once it is the node's only one: those that awaited the start are closed.
 fn only_client(node: &Node) -> Client {
     eventually("earlier connections are closed", || {
         let mut client = node.client();
@@ -28,10 +28,11 @@ fn only_client(node: &Node) -> Client {
     })
 }
 
-/// A probe gives up after two seconds, which a busy machine may need.
+/// Retries, since `health` gives up after two seconds, which a busy machine may need.
 fn assert_health_succeeds(server: &str) {
     eventually("health succeeds", || {
-        same(run(&["health", "--ready", "--server", server], &[]).stdout, b"ready\n".to_vec())
+        let output = run(&["health", "--ready", "--server", server], &[]);
+        same(output.stdout, b"ready\n".to_vec())
     });
 }
 
@@ -69,7 +70,9 @@ fn at_the_limit_requests_wait_their_turn_and_probes_do_not() {
 
     assert_eq!(node.client().get("/healthz").status, 200, "a probe on the port");
     let mut waiting: Vec<Client> = (0..300).map(|_| node.client()).collect();
-    waiting.iter_mut().for_each(|client| _ = client.send(GET));
+    for client in &mut waiting {
+        client.send(GET);
+    }
     let on_socket: Vec<_> = (0..300).map(|_| UnixStream::connect(path).unwrap()).collect();
     assert_health_succeeds(&node.http.to_string());
     assert_health_succeeds(path);
@@ -105,7 +108,9 @@ fn five_thousand_connections_are_kept_without_a_thread_each() {
     let mut kept: Vec<Client> = (0..5000).map(|_| node.client()).collect();
 
     for _ in 0..2 {
-        assert!(kept.iter_mut().all(|it| it.get("/healthz").header("Connection").is_none()));
+        for client in &mut kept {
+            assert_eq!(client.get("/healthz").header("Connection"), None);
+        }
     }
     assert!(node.threads() < 1200, "{} threads", node.threads());
 }
@@ -117,8 +122,9 @@ fn clients_leave_descriptors_for_probes_and_gossip() {
     let service = format!("{},{}", ips[0], ips[1]);
     let metrics_bind = format!("{}:{metrics}", ips[0]);
     let settings = [("SERVICE_DNS_NAME", &*service), ("READY_TIMEOUT", "0s")];
-    let start = |before, ip, more: &[_]| {
-        Node::start_after(before, (ip, http).into(), (ip, peer).into(), &[&settings, more].concat())
+    let start = |shell_command, ip, more: &[_]| {
+        let settings = [&settings, more].concat();
+        Node::start_after(shell_command, (ip, http).into(), (ip, peer).into(), &settings)
     };
 
     let node = start(Some("ulimit -n 48"), ips[0], &[("METRICS_BIND", &metrics_bind)]);

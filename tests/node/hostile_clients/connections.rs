@@ -5,15 +5,30 @@ use crate::support::{
 };
 use std::io::Write;
 
+/// Waits until the node has hardly more threads and descriptors than these earlier counts.
+fn wait_for_release(node: &Node, threads_before: usize, descriptors_before: usize) {
+    eventually("all threads and descriptors are released", || {
+        let threads = node.threads();
+        let descriptors = node.descriptors();
+        if threads < threads_before + 20 && descriptors < descriptors_before + 20 {
+            Ok(())
+        } else {
+            Err(format!("{threads} threads, {descriptors} descriptors"))
+        }
+    });
+}
+
 #[test]
 fn a_burst_of_connections_is_served_while_all_of_them_stay_open() {
     let node = Node::alone(&[]);
     node.write("a", "1");
+
     for round in 0..10 {
         let mut clients: Vec<Client> = (0..24).map(|_| node.client()).collect();
         for client in &mut clients {
             client.send(request_bytes("GET", "/map?k=a", &[], &[]));
         }
+
         for (index, client) in clients.iter_mut().enumerate() {
             assert_eq!(client.response().body, b"a=1\n", "round {round}, connection {index}");
         }
@@ -27,6 +42,7 @@ fn a_thousand_idle_connections_block_nobody_and_are_cleaned_up() {
     let before_kib = node.resident_kib();
     let threads = node.threads();
     let descriptors = node.descriptors();
+
     let mut idle: Vec<Client> = Vec::new();
     let (most_threads, most_kib) = node.peaks_while(|| {
         idle.extend((0..1000).map(|_| node.client()));
@@ -36,23 +52,19 @@ fn a_thousand_idle_connections_block_nobody_and_are_cleaned_up() {
         }
         assert_healthy(&node);
     });
+
     let grown_kib = most_kib.saturating_sub(before_kib);
     println!("1000 idle connections: {most_threads} threads, {grown_kib} KiB more");
     // A thread stays with each new connection for a moment, if there is memory for it.
     assert!(most_threads < threads + 1100, "{most_threads} threads");
     assert!(grown_kib < 50_000, "{grown_kib} KiB");
-    // They are still served.
+
+    // An idle connection is still served. `assert_healthy` has written the key.
     let response = idle[500].send("p?k=still HTTP/1.1\r\n\r\n").response();
     assert_eq!(response.body, b"still=serving\n");
+
     drop(idle);
-    eventually("all threads and descriptors are released", || {
-        let now = (node.threads(), node.descriptors());
-        if now.0 < threads + 20 && now.1 < descriptors + 20 {
-            Ok(())
-        } else {
-            Err(format!("{now:?}"))
-        }
-    });
+    wait_for_release(&node, threads, descriptors);
     assert_healthy(&node);
 }
 
@@ -60,6 +72,7 @@ fn a_thousand_idle_connections_block_nobody_and_are_cleaned_up() {
 fn reset_connections_block_nobody() {
     let node = Node::alone(&[]);
     let junk = vec![b'x'; 20_000];
+
     for _ in 0..500 {
         // A connection closed with unread data is reset.
         let mut client = node.client();
@@ -69,6 +82,7 @@ fn reset_connections_block_nobody() {
         let _ = client.stream.write(&junk);
         drop(client);
     }
+
     assert_healthy(&node);
 }
 
@@ -78,29 +92,25 @@ fn three_thousand_connections_reset_on_arrival_block_nobody() {
     let sent = [&b""[..], b"GET /stats HT", b"GET /stats HTTP/1.1\r\n\r\n"];
     let threads = node.threads();
     let descriptors = node.descriptors();
-    for index in 0..3000 {
-        let mut client = node.client();
-        client.send(sent[index % 3]);
-        reset(client.stream);
-    }
+
+    let connect_and_reset = |count: usize| {
+        for index in 0..count {
+            let mut client = node.client();
+            client.send(sent[index % 3]);
+            reset(client.stream);
+        }
+    };
+
+    connect_and_reset(3000);
     assert_healthy(&node);
-    // All of these are reset before the node accepts them, since it is stopped.
+
+    // While the node is halted, connections are reset before it can accept them.
     node.halt();
-    for index in 0..100 {
-        let mut client = node.client();
-        client.send(sent[index % 3]);
-        reset(client.stream);
-    }
+    connect_and_reset(100);
     node.signal("CONT");
     assert_healthy(&node);
-    eventually("all threads and descriptors are released", || {
-        let now = (node.threads(), node.descriptors());
-        if now.0 < threads + 20 && now.1 < descriptors + 20 {
-            Ok(())
-        } else {
-            Err(format!("{now:?}"))
-        }
-    });
+
+    wait_for_release(&node, threads, descriptors);
     assert_eq!(node.count("panics"), 0);
     assert!(node.log_lines() < 5, "{}", node.log());
 }

@@ -7,7 +7,7 @@ use std::net::Shutdown;
 fn nothing_from_a_request_is_echoed_into_a_header() {
     let node = Node::alone(&[]);
     let mut client = node.client();
-    let known = [
+    let known_headers = [
         "Date",
         "Content-Type",
         "Content-Length",
@@ -20,6 +20,7 @@ fn nothing_from_a_request_is_echoed_into_a_header() {
         "Vary",
         "X-Content-Type-Options",
     ];
+
     let evil = "%0d%0aEvil:%20yes%0d%0a%0d%0aEVIL";
     let mut responses = Vec::new();
     for target in [
@@ -35,13 +36,15 @@ fn nothing_from_a_request_is_echoed_into_a_header() {
             responses.push(client.request(method, &target, &headers, &[]));
         }
     }
+
     for response in responses {
         assert!(!response.head.to_lowercase().contains("evil"), "{response:?}");
         for line in response.head.lines().skip(1) {
             let name = line.split(':').next().unwrap_or_default();
-            assert!(known.contains(&name), "{response:?}");
+            assert!(known_headers.contains(&name), "{response:?}");
         }
     }
+
     assert_healthy(&node);
 }
 
@@ -49,7 +52,8 @@ fn nothing_from_a_request_is_echoed_into_a_header() {
 fn raw_control_bytes_in_a_request_inject_nothing_into_a_response() {
     let node = Node::alone(&[]);
     node.write("a", "1");
-    for trick in [
+
+    for injection in [
         "\r\nEvil: yes",
         "\nEvil: yes",
         "\rEvil: yes",
@@ -60,22 +64,26 @@ fn raw_control_bytes_in_a_request_inject_nothing_into_a_response() {
         "\u{85}Evil\u{2028}",
     ] {
         for request in [
-            format!("GET /map?k=a HTTP/1.1\r\nX{trick}: y\r\n\r\n"),
-            format!("GET /map?k=a HTTP/1.1\r\nX: y{trick}\r\n\r\n"),
-            format!("GET /map?k=absent{trick} HTTP/1.1\r\nX: y\r\n\r\n"),
-            format!("GET{trick} /map?k=a HTTP/1.1\r\nX: y\r\n\r\n"),
-            format!("GET /map?k=a HTTP/1.1{trick}\r\nX: y\r\n\r\n"),
-            format!("PUT /map?k=b HTTP/1.1\r\nContent-Length: 1{trick}\r\n\r\n2"),
-            format!("PUT /map?k=b HTTP/1.1\r\nTransfer-Encoding: chunked{trick}\r\n\r\n0\r\n\r\n"),
+            format!("GET /map?k=a HTTP/1.1\r\nX{injection}: y\r\n\r\n"),
+            format!("GET /map?k=a HTTP/1.1\r\nX: y{injection}\r\n\r\n"),
+            format!("GET /map?k=absent{injection} HTTP/1.1\r\nX: y\r\n\r\n"),
+            format!("GET{injection} /map?k=a HTTP/1.1\r\nX: y\r\n\r\n"),
+            format!("GET /map?k=a HTTP/1.1{injection}\r\nX: y\r\n\r\n"),
+            format!("PUT /map?k=b HTTP/1.1\r\nContent-Length: 1{injection}\r\n\r\n2"),
+            format!(
+                "PUT /map?k=b HTTP/1.1\r\nTransfer-Encoding: chunked{injection}\r\n\r\n0\r\n\r\n"
+            ),
         ] {
             let mut client = node.client();
             client.send(&request);
             let _ = client.stream.shutdown(Shutdown::Write);
+
             let rest = String::from_utf8_lossy(&client.rest()).into_owned();
             assert!(rest.is_empty() || rest.starts_with("HTTP/1.1 "), "{request:?}: {rest:?}");
             assert!(!rest.to_lowercase().contains("evil"), "{request:?}: {rest:?}");
         }
     }
+
     assert_healthy(&node);
 }
 
@@ -83,6 +91,7 @@ fn raw_control_bytes_in_a_request_inject_nothing_into_a_response() {
 fn a_head_with_control_bytes_or_a_bad_name_is_refused() {
     let node = Node::alone(&[]);
     node.write("a", "1");
+
     for head in [
         "GET /map?k=a\0 HTTP/1.1",
         "GET /map/a\0 HTTP/1.1",
@@ -106,6 +115,7 @@ fn a_head_with_control_bytes_or_a_bad_name_is_refused() {
     ] {
         let mut client = node.client();
         client.send(format!("{head}\r\n\r\nGET /map?k=a HTTP/1.1\r\n\r\n"));
+
         assert_refused(&client.response(), 400);
         assert_eq!(client.rest(), b"", "{head:?}");
     }
@@ -120,6 +130,7 @@ fn control_bytes_in_a_key_stay_in_the_body() {
         let target = map_target(&[&key]);
         let put = client.put(&target, key.as_bytes());
         let get = client.get(&target);
+
         assert_eq!((put.status, get.status), (201, 200), "{bytes:?}");
         for response in [&put, &get] {
             assert!(!response.head.contains("Evil"), "{response:?}");
@@ -127,12 +138,14 @@ fn control_bytes_in_a_key_stay_in_the_body() {
         }
         assert_eq!(get.body, format!("{key}={key}\n").as_bytes());
     }
+
     assert_healthy(&node);
 }
 
 #[test]
 fn malformed_requests_are_refused_and_block_nobody() {
     let node = Node::alone(&[]);
+
     for bytes in [
         &b"\r\n\r\n"[..],
         b"hello\r\n\r\n",
@@ -148,6 +161,7 @@ fn malformed_requests_are_refused_and_block_nobody() {
         let mut client = node.client();
         client.send(bytes);
         client.stream.shutdown(Shutdown::Write).unwrap();
+
         let rest = String::from_utf8_lossy(&client.rest()).into_owned();
         assert!(rest.starts_with("HTTP/1.1 4") || rest.starts_with("HTTP/1.1 505 "), "{rest:?}");
         assert_serves(&node);

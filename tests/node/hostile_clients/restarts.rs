@@ -8,7 +8,8 @@ fn after_abandoned_connections_a_restart_recovers_the_map() {
     for index in 0..20 {
         cluster.nodes[0].write(&format!("key {index}"), "value");
     }
-    for name in ["TERM", "KILL"] {
+
+    for signal in ["TERM", "KILL"] {
         let mut held = Vec::new();
         for _ in 0..20 {
             let mut client = cluster.nodes[0].client();
@@ -17,18 +18,22 @@ fn after_abandoned_connections_a_restart_recovers_the_map() {
             assert_eq!(response.status, 413);
             held.push(client);
         }
-        cluster.nodes[0].write("last", name);
-        cluster.wait_for("last", name);
+
+        cluster.nodes[0].write("last", signal);
+        cluster.wait_for("last", signal);
         let (digest, keys) = cluster.wait_for_agreement();
         assert_eq!(keys, 21);
+
         let node = &mut cluster.nodes[0];
-        node.signal(name);
+        node.signal(signal);
         let status = node.wait_for_end();
-        assert_eq!(status.success(), name == "TERM", "{status}");
+        assert_eq!(status.success(), signal == "TERM", "{status}");
         node.start_again(&[]);
         node.wait_until_ready();
+
         assert_eq!(cluster.wait_for_agreement(), (digest, 21));
-        assert_eq!(cluster.nodes[0].read("last"), name);
+        assert_eq!(cluster.nodes[0].read("last"), signal);
     }
+
     assert_healthy(&cluster.nodes[0]);
 }

@@ -5,6 +5,7 @@ use crate::support::{
     assert_serves, eventually, find, same,
 };
 use std::io::Write;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 #[test]
@@ -12,27 +13,26 @@ fn a_slow_upload_blocks_nobody() {
     let node = Node::alone(&[]);
     node.write("a", "1");
     std::thread::scope(|scope| {
-        let (stop, stopped) = std::sync::mpsc::channel::<()>();
-        let uploading = scope.spawn(|| {
-            let mut client = node.client();
-            client.send("PUT /map?k=slow HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n");
+        let (stop, stopped) = mpsc::channel::<()>();
+        let mut uploader = node.client();
+        let uploading = scope.spawn(move || {
+            uploader.send("PUT /map?k=slow HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n");
             let mut sent = 0;
-            let stopped = stopped;
-            while stopped.recv_timeout(Duration::from_millis(1))
-                == Err(std::sync::mpsc::RecvTimeoutError::Timeout)
-            {
-                client.send("1\r\nx\r\n");
+            while stopped.recv_timeout(Duration::from_millis(1)) == Err(RecvTimeoutError::Timeout) {
+                uploader.send("1\r\nx\r\n");
                 sent += 1;
             }
-            assert_eq!(client.send("0\r\n\r\n").response().status, 201);
+            assert_eq!(uploader.send("0\r\n\r\n").response().status, 201);
             sent
         });
+
         let mut client = node.client();
         for _ in 0..100 {
             assert_eq!(client.get("/map?k=a").body, b"a=1\n");
             assert_eq!(client.put("/map?k=b", b"2").status / 100, 2);
             assert_eq!(node.get("slow"), None);
         }
+
         stop.send(()).unwrap();
         let sent = uploading.join().unwrap();
         assert_eq!(node.get("slow").map(|value| value.len()), Some(sent));
@@ -48,12 +48,14 @@ fn many_slow_uploads_block_nobody_and_all_arrive() {
         client.send(format!("PUT /map?k=slow{index} HTTP/1.1\r\nContent-Length: 10000\r\n\r\n"));
         client.send([b'x'; 5000]);
     }
+
     let mut client = node.client();
     for _ in 0..100 {
         assert_eq!(client.get("/map?k=a").body, b"a=1\n");
         assert!(client.put("/map?k=b", b"2").status < 300);
     }
     assert_eq!(node.count("keys"), 2);
+
     for client in &mut clients {
         client.send([b'x'; 5000]);
     }
@@ -84,7 +86,8 @@ fn heads_and_bodies_sent_byte_by_byte_block_nobody() {
             trickles.push((client, slow.as_bytes()));
         }
     }
-    // The slow clients advance only after the other has been served, so it cannot have waited for them.
+
+    // The slow clients advance only after the quick one is served, so it cannot wait for them.
     let mut client = node.client();
     for _ in 0..10 {
         for (client, slow) in &mut trickles {
@@ -96,6 +99,7 @@ fn heads_and_bodies_sent_byte_by_byte_block_nobody() {
         assert!(client.put("/map?k=b", &[b'2'; 2 * KIB]).status < 300);
         assert_eq!(node.get("slow"), None);
     }
+
     for (client, slow) in &mut trickles {
         assert!([201, 204].contains(&client.send(slow).response().status));
     }
@@ -110,6 +114,7 @@ fn half_sent_requests_block_nobody() {
         let request = "PUT /map?k=half HTTP/1.1\r\nContent-Length: 10\r\n\r\nhalf";
         client.send(&request[..index * request.len() / 50]);
     }
+
     for _ in 0..20 {
         assert_serves(&node);
     }
@@ -121,6 +126,7 @@ fn clients_that_do_not_read_their_responses_block_nobody() {
     // Memory for all four responses, so that none is cut off for another.
     let node = Node::alone(&[("MAX_VALUE_BYTES", "4MiB")]);
     node.write("big", vec![b'x'; MIB]);
+
     let mut stuck = Vec::new();
     for _ in 0..4 {
         // Far more than fits into the system's buffers.
@@ -128,14 +134,16 @@ fn clients_that_do_not_read_their_responses_block_nobody() {
         client.send("GET /map?k=big HTTP/1.1\r\n\r\n".repeat(64));
         stuck.push(client);
     }
+
     let mut client = node.client();
     for _ in 0..20 {
         assert_eq!(client.get("/healthz").status, 200);
         assert!(client.put("/map?k=a", b"1").status < 300);
     }
-    // A client that reads at last gets everything.
+
+    // A client that finally reads gets everything.
     for _ in 0..64 {
-        assert_eq!(stuck[0].response().body.len(), MIB + 5);
+        assert_eq!(stuck[0].response().body.len(), MIB + "big=\n".len());
     }
 }
 
@@ -144,7 +152,9 @@ fn forty_clients_that_do_not_read_block_nobody() {
     let node = Node::alone(&[]);
     node.write("big", vec![b'x'; MIB]);
     node.write("small", vec![b'x'; 4000]);
-    // Each asks for 8 MB. Half of them leave short responses unread, which are not expected to block.
+
+    // Each client asks for 8 MB: half of them in long responses, and half in short ones, which the
+    // node does not expect to block.
     let request = |key: &str| format!("GET /map?k={key} HTTP/1.1\r\n\r\n");
     let requests = [request("big").repeat(8), request("small").repeat(2000)];
     let mut stuck: Vec<Client> = (0..40).map(|_| node.client()).collect();
@@ -154,6 +164,7 @@ fn forty_clients_that_do_not_read_block_nobody() {
     eventually("one is stuck and has been cut off", || {
         same(node.count("nHttpTruncated") > 0, true)
     });
+
     for _ in 0..50 {
         assert_eq!(node.client().get("/healthz").status, 200);
         assert!(node.put("a", vec![b'1'; 5 * KIB]).status < 300);
@@ -173,34 +184,40 @@ fn stuck_clients_leave_room_for_the_short_responses_of_others() {
             (0..1000).map(|key| format!("state/{form}/{key}={key:0>1000}&")).collect();
         assert!(node.client().request("POST", "/map", &FORM, keys.as_bytes()).status < 300);
     }
+
     let cut_off = || node.count("nHttpTruncated") + node.count("nFeedsCutOff");
-    // Waits until the memory in use stays at `least_bytes` or more, or a client is cut off.
-    let settles_at = |least_bytes: usize, cut_off_before| {
-        let mut polls = 0;
-        eventually("all of them are stuck", || {
+    // Waits until responses keep holding `least_bytes` of memory, or a client is cut off.
+    let wait_until_stuck = |least_bytes: usize, cut_off_before| {
+        let mut polls_in_a_row = 0;
+        eventually("all clients are stuck", || {
             let bytes = node.count("responseBytes") as usize;
-            polls = if bytes < least_bytes { 0 } else { polls + 1 };
-            same(polls > 20 || cut_off() > cut_off_before, true)
+            polls_in_a_row = if bytes < least_bytes { 0 } else { polls_in_a_row + 1 };
+            same(polls_in_a_row > 20 || cut_off() > cut_off_before, true)
         });
     };
     let stuck = |count: usize, request: &str| -> Vec<Client> {
         let mut clients: Vec<Client> = (0..count).map(|_| node.client()).collect();
-        clients.iter_mut().for_each(|client| _ = client.send(request));
+        for client in &mut clients {
+            client.send(request);
+        }
         clients
     };
+
     // A stuck client is also cut off after 10 s, which a busy machine may need for one attempt.
     eventually("short responses are served without cutting anyone off", || {
         eventually("earlier clients are gone", || {
             same(node.count("responseBytes") + node.count("feeds"), 0)
         });
         let before = cut_off();
-        // These leave 128 KiB.
+
+        // These four responses leave 128 KiB of the memory for responses.
         let _long = stuck(4, &"GET /map/long HTTP/1.1\r\n\r\n".repeat(32));
-        settles_at(4 * 511 * KIB, before);
+        wait_until_stuck(4 * 511 * KIB, before);
         let _feeds =
             stuck(4, "GET /map?prefix=state/ HTTP/1.1\r\nAccept: text/event-stream\r\n\r\n");
         eventually("the feeds are open", || same(node.count("feeds"), 4));
-        settles_at(4 * 511 * KIB, before);
+        wait_until_stuck(4 * 511 * KIB, before);
+
         for _ in 0..20 {
             assert_eq!(node.get("short").map(|value| value.len()), Some(5 * KIB));
         }
@@ -211,6 +228,7 @@ fn stuck_clients_leave_room_for_the_short_responses_of_others() {
 #[test]
 fn a_stalled_upload_is_evicted_for_a_new_one_and_told_so() {
     let node = Node::alone(&[]);
+
     let mut stalled = [1, 2].map(|_| node.client());
     for client in &mut stalled {
         client
@@ -225,6 +243,7 @@ fn a_stalled_upload_is_evicted_for_a_new_one_and_told_so() {
         let _ = client.stream.write_all(&vec![b'x'; MIB - 2 * KIB]);
         client.response()
     });
+
     responses.sort_by_key(|response| response.status);
     let [stored, evicted] = responses;
     assert_eq!(stored.status, 201);
@@ -257,11 +276,12 @@ fn six_hundred_slow_requests_share_one_budget_and_a_quick_one_passes_them() {
         "Transfer-Encoding: chunked\r\n\r\n40000\r\n",
         "Cookie: ",
     ];
+
     let mut slow: Vec<Client> = (0..600).map(|_| node.client()).collect();
     for (client, start) in slow.iter_mut().zip(starts.iter().cycle()) {
         client.send(format!("PUT /map?k=slow HTTP/1.1\r\n{start}")).send([b'x'; 30 * KIB]);
     }
-    eventually("they are evicted for one another", || same(node.count("nBadHttpReqs") > 0, true));
+    eventually("slow requests evict one another", || same(node.count("nBadHttpReqs") > 0, true));
 
     for length in [5 * KIB, 500 * KIB] {
         assert!(node.put("a", vec![b'1'; length]).status < 300);
@@ -276,6 +296,7 @@ fn six_hundred_slow_requests_share_one_budget_and_a_quick_one_passes_them() {
 fn sixteen_uploads_at_once_take_turns_and_all_arrive() {
     let node = Node::alone(&[]);
     let before_kib = node.resident_kib();
+
     let (_, peak_kib) = node.peaks_while(|| {
         std::thread::scope(|scope| {
             for index in 0..16 {
@@ -286,6 +307,7 @@ fn sixteen_uploads_at_once_take_turns_and_all_arrive() {
             }
         });
     });
+
     let grown_kib = peak_kib.saturating_sub(before_kib);
     println!("16 uploads of 1 MiB took {grown_kib} KiB");
     // The value, two more being read, and what the allocator keeps.
@@ -297,16 +319,15 @@ fn after_a_truncated_response_nothing_more_is_written_to_the_connection() {
     let node = Node::alone(&[]);
     node.write("big", vec![b'x'; MIB]);
     node.write("after", "smuggled");
-    // There is memory for two of them, so that the third waits for the slowest to give way.
+
+    // There is memory for two such responses, so the slowest is cut off for the third.
     let mut stuck: Vec<Client> = (0..3).map(|_| node.client()).collect();
     for client in &mut stuck {
         client.send("GET /map?k=big HTTP/1.1\r\n\r\n".repeat(32));
         client.send("GET /map?k=after HTTP/1.1\r\n\r\n");
     }
-    eventually("one gives way", || {
-        let truncated = node.count("nHttpTruncated");
-        if truncated > 0 { Ok(()) } else { Err(truncated.to_string()) }
-    });
+    eventually("a response is cut off", || same(node.count("nHttpTruncated") > 0, true));
+
     let mut truncated = 0;
     for client in stuck {
         client.stream.shutdown(std::net::Shutdown::Write).unwrap();
@@ -314,8 +335,11 @@ fn after_a_truncated_response_nothing_more_is_written_to_the_connection() {
         let rest = client.rest();
         let is_whole = find(&rest[rest.len().saturating_sub(KIB)..], b"smuggled").is_some();
         assert_eq!(is_whole, rest.len() > 32 * MIB, "{} bytes", rest.len());
-        truncated += usize::from(!is_whole);
+        if !is_whole {
+            truncated += 1;
+        }
     }
+
     assert!(truncated > 0);
     assert_eq!(node.count("responseBytes"), 0);
 }
@@ -327,6 +351,7 @@ fn an_upload_that_takes_too_long_is_refused() {
     let mut bodies: Vec<Client> = (0..2).map(|_| node.client()).collect();
     bodies[0].send("PUT /map?k=slow HTTP/1.1\r\nContent-Length: 5000\r\n\r\n");
     bodies[1].send("PUT /map?k=slow HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n");
+
     let began = Instant::now();
     while node.count("nBadHttpReqs") < 2 {
         let _ = bodies[0].stream.write(b"x");
@@ -335,12 +360,13 @@ fn an_upload_that_takes_too_long_is_refused() {
         std::thread::sleep(Duration::from_millis(500));
         assert!(began.elapsed() < Duration::from_secs(100), "the bodies are still read");
     }
-    let after = began.elapsed();
+
+    let took = began.elapsed();
     for mut client in bodies {
         let response = client.response();
         assert_eq!(response.status, 408);
     }
     assert_eq!(node.get("slow"), None);
     assert_healthy(&node);
-    assert!(after.as_secs() >= 29, "{after:?}");
+    assert!(took.as_secs() >= 29, "{took:?}");
 }

@@ -3,7 +3,8 @@
 use crate::support::{HANG_LIMIT, binary_path, skip};
 use std::process::Command;
 
-/// Starts a node with `bindv6only=$1` and the addresses `$2`, then tries both its ports at each of `$3`.
+/// Starts the binary `$0` with `bindv6only=$1` on the addresses `$2`, and then tries its HTTP port
+/// and its peer port at each address of `$3`.
 const SCRIPT: &str = r#"
     set -e
     ip link set lo up
@@ -28,12 +29,12 @@ fn every_address_is_served_however_the_list_overlaps() {
             .output()
             .unwrap()
     };
-    if !in_namespace(&["ip link set lo up && test -w /proc/sys/net/ipv6/bindv6only"])
-        .status
-        .success()
-    {
+
+    let probe = in_namespace(&["ip link set lo up && test -w /proc/sys/net/ipv6/bindv6only"]);
+    if !probe.status.success() {
         return skip("no network namespace with IPv6 can be created here");
     }
+
     for v6_only in ["0", "1"] {
         for (bound, served) in [
             ("0.0.0.0,127.0.0.1", "127.0.0.1 127.0.0.2"),

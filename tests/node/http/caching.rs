@@ -10,6 +10,7 @@ fn a_value_is_served_as_json_or_text_if_that_is_what_it_is() {
     let bytes = "application/octet-stream";
     let get = |accept| node.client().request("GET", "/map/a", &[("Accept", accept)], &[]);
     assert_eq!(get(json).status, 404);
+
     for (value, accept, media_type) in [
         (&b"{\"on\": true}\n"[..], json, Some(json)),
         (b"42", "application/json, application/*+json", Some(json)),
@@ -20,9 +21,11 @@ fn a_value_is_served_as_json_or_text_if_that_is_what_it_is() {
     ] {
         node.write("a", value);
         let response = get(accept);
-        assert_eq!(response.status, media_type.map_or(406, |_| 200), "{response:?}");
         if media_type.is_some() {
+            assert_eq!(response.status, 200, "{response:?}");
             assert_eq!((response.header("Content-Type"), &*response.body), (media_type, value));
+        } else {
+            assert_eq!(response.status, 406, "{response:?}");
         }
     }
 }
@@ -33,16 +36,18 @@ fn a_304_has_the_caching_headers_of_its_200() {
     node.write("a", "1");
     let mut client = node.client();
     let no_cache = Some("no-cache");
-    for (target, control) in
+
+    for (target, cache_control) in
         [("/map/a", no_cache), ("/map?k=a", no_cache), ("/map?prefix=", None), ("/keys", None)]
     {
         let full = client.get(target);
         let etag = full.header("ETag").unwrap();
         let unchanged = client.request("GET", target, &[("If-None-Match", etag)], &[]);
+
         assert_eq!((full.status, unchanged.status), (200, 304));
         for response in [&full, &unchanged] {
             let headers = ["ETag", "Vary", "Cache-Control"].map(|name| response.header(name));
-            assert_eq!(headers, [Some(etag), Some("Accept"), control], "{target}");
+            assert_eq!(headers, [Some(etag), Some("Accept"), cache_control], "{target}");
         }
     }
 }
@@ -51,6 +56,7 @@ fn a_304_has_the_caching_headers_of_its_200() {
 fn no_response_may_be_sniffed() {
     let node = Node::alone(&[]);
     node.write("visitors", "42");
+
     for target in ["/map?k=visitors", "/map/absent", "/stats", "/metrics", "/", "/not valid"] {
         let head = node.client().get(target).head;
         assert_eq!(head.matches("X-Content-Type-Options: nosniff").count(), 1, "{head}");

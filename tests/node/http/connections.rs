@@ -6,6 +6,7 @@ use crate::support::{KIB, MIB, Node, assert_serves};
 fn a_connection_serves_a_hundred_requests() {
     let node = Node::alone(&[]);
     let mut client = node.client();
+
     for index in 0..100 {
         let response = client.put("/map?k=a", index.to_string().as_bytes());
         assert!(response.status < 300 && response.header("Connection").is_none(), "{response:?}");
@@ -31,12 +32,14 @@ fn pipelined_requests_are_answered_in_order() {
     for index in 0..50 {
         node.write(&format!("k{index}"), format!("value {index}"));
     }
+
     let mut client = node.client();
     for _ in 0..20 {
         let requests: String = (0..50)
             .map(|index| format!("GET /map?k=k{index} HTTP/1.1\r\nHost: localhost\r\n\r\n"))
             .collect();
         client.send(requests);
+
         for index in 0..50 {
             assert_eq!(client.response().text(), format!("k{index}=value {index}\n"));
         }
@@ -47,6 +50,7 @@ fn pipelined_requests_are_answered_in_order() {
 fn an_http_1_0_connection_ends_after_the_response() {
     let node = Node::alone(&[]);
     node.write("a", "1");
+
     for (request, status) in [
         ("GET /map?k=a HTTP/1.0\r\n\r\n", 200),
         ("GET /map?k=a HTTP/1.0\r\nConnection: keep-alive\r\n\r\n", 200),
@@ -57,6 +61,7 @@ fn an_http_1_0_connection_ends_after_the_response() {
         assert_eq!((response.status, response.header("Connection")), (status, Some("close")));
         assert_eq!(client.rest(), b"");
     }
+
     assert_eq!(node.read("a"), "new");
 }
 
@@ -67,13 +72,16 @@ fn an_empty_line_after_a_body_is_no_request() {
     client.send(
         "PUT /map?k=a HTTP/1.1\r\nContent-Length: 1\r\n\r\nx\r\nGET /map?k=a HTTP/1.1\r\n\r\n",
     );
-    assert_eq!((client.response().status, client.response().body), (201, b"a=x\n".to_vec()));
+
+    assert_eq!(client.response().status, 201);
+    assert_eq!(client.response().body, b"a=x\n");
 }
 
 #[test]
 fn connection_close_is_confirmed_and_honoured() {
     let node = Node::alone(&[]);
     node.write("a", "1");
+
     for (method, target, body, status) in [
         ("GET", "/map?k=a", &b""[..], 200),
         ("GET", "/map?k=b", b"", 404),
@@ -95,6 +103,7 @@ fn a_request_for_an_upgrade_gets_a_plain_response() {
     node.write("old", "value");
     let upgrade =
         [("Connection", "Upgrade, HTTP2-Settings"), ("Upgrade", "h2c"), ("HTTP2-Settings", "AA")];
+
     for length in [0, 1, 100, KIB, KIB + 1, 100 * KIB] {
         let mut client = node.client();
         let put =
@@ -104,7 +113,8 @@ fn a_request_for_an_upgrade_gets_a_plain_response() {
         let get = node.client().request("GET", "/map?k=old", &upgrade, &[]);
         assert_eq!(get.body, b"old=value\n");
     }
-    // If each of these kept a worker, all workers would be busy.
+
+    // Unfinished uploads that ask for an upgrade must not keep others from being served.
     let mut waiting = Vec::new();
     for _ in 0..8 {
         let mut client = node.client();
@@ -113,6 +123,7 @@ fn a_request_for_an_upgrade_gets_a_plain_response() {
         );
         waiting.push(client);
     }
+
     assert_serves(&node);
     for client in &mut waiting {
         assert_eq!(client.send(" there").response().status, 204);

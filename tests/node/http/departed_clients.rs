@@ -1,4 +1,5 @@
-//! Clients that leave while their request is blocked.
+//! Clients that leave while their request is blocked: a query that waits for a key, a write that
+//! waits for replicas, or a feed of changes. The node limits how many of each it holds.
 
 use crate::support::{Client, Node, eventually, same};
 use std::net::Shutdown;
@@ -7,14 +8,14 @@ const QUERY: &str = "GET /map/a?wait=60s HTTP/1.1\r\n\r\n";
 const WRITE: &str = "PUT /map/b?replicas=1&wait=60s HTTP/1.1\r\n\r\n";
 const FEED: &str = "GET /map?prefix=c&heartbeat=60s HTTP/1.1\r\nAccept: text/event-stream\r\n\r\n";
 
-fn start(node: &Node, request: &str) -> Client {
+fn send_blocking(node: &Node, request: &str) -> Client {
     let mut client = node.client();
     client.send(request);
     client
 }
 
 #[test]
-fn they_are_not_counted_and_their_permits_go_to_others() {
+fn departed_clients_are_not_counted_and_their_permits_go_to_others() {
     for (request, gauge, limit) in [
         (QUERY, "blockedRequests", "maxBlockedRequests"),
         (WRITE, "blockedRequests", "maxBlockedRequests"),
@@ -23,11 +24,12 @@ fn they_are_not_counted_and_their_permits_go_to_others() {
         let node = Node::alone(&[("MAX_STORE_BYTES", "4MiB")]);
         let wait_for = |count| eventually(request, || same(node.count(gauge), count));
         let limit = node.count(limit);
-        // A count of 1 cannot come from timeouts: the oldest client is the one that stays.
-        let _stays = start(&node, request);
+
+        // The oldest client stays. It would time out first, so no timeout explains a count of 1.
+        let _stays = send_blocking(&node, request);
         for count in [3, limit, limit] {
             wait_for(1);
-            let _leave: Vec<Client> = (1..count).map(|_| start(&node, request)).collect();
+            let _leave: Vec<Client> = (1..count).map(|_| send_blocking(&node, request)).collect();
             wait_for(count);
         }
     }
@@ -36,10 +38,12 @@ fn they_are_not_counted_and_their_permits_go_to_others() {
 #[test]
 fn a_client_that_only_stops_sending_still_gets_its_response() {
     let node = Node::alone(&[]);
-    let mut client = start(&node, QUERY);
-    eventually("it waits", || same(node.count("blockedRequests"), 1));
+    let mut client = send_blocking(&node, QUERY);
+    eventually("the query waits", || same(node.count("blockedRequests"), 1));
+
     client.stream.shutdown(Shutdown::Write).unwrap();
-    eventually("it seems to have left", || same(node.count("blockedRequests"), 0));
+    eventually("the client seems to have left", || same(node.count("blockedRequests"), 0));
+
     node.write("a", "1");
     assert_eq!(client.response().text(), "1");
 }

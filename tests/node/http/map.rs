@@ -11,27 +11,36 @@ use std::cell::RefCell;
 fn a_put_returns_201_for_a_new_key_and_204_for_an_existing_one_without_a_body() {
     let node = Node::alone(&[]);
     let mut client = node.client();
+
     let created = client.put("/map?k=a", b"1");
     assert_eq!(
         without_date(&created),
         "HTTP/1.1 201 Created|X-Content-Type-Options: nosniff|Content-Length: 0"
     );
+
     let replaced = client.put("/map?k=a", b"2");
     assert_eq!(
         without_date(&replaced),
         "HTTP/1.1 204 No Content|X-Content-Type-Options: nosniff|Content-Length: 0"
     );
+
     // If the responses before had a body, this one would begin with it.
     let found = client.get("/map?k=a");
     let etag = found.header("ETag").expect("the response for one key has its version");
     let modified = found.header("Last-Modified").expect("and its time");
     let writer = found.header("Written-By").expect("and its writer");
-    assert_eq!(
-        without_date(&found),
-        format!(
-            "HTTP/1.1 200 OK|X-Content-Type-Options: nosniff|Content-Type: application/octet-stream|ETag: {etag}|Last-Modified: {modified}|Cache-Control: no-cache|Vary: Accept|Written-By: {writer}|Content-Length: 4"
-        )
-    );
+    let head = [
+        "HTTP/1.1 200 OK",
+        "X-Content-Type-Options: nosniff",
+        "Content-Type: application/octet-stream",
+        &format!("ETag: {etag}"),
+        &format!("Last-Modified: {modified}"),
+        "Cache-Control: no-cache",
+        "Vary: Accept",
+        &format!("Written-By: {writer}"),
+        "Content-Length: 4",
+    ];
+    assert_eq!(without_date(&found), head.join("|"));
     assert_eq!(found.body, b"a=2\n");
 }
 
@@ -41,17 +50,20 @@ fn a_get_returns_keys_in_the_order_requested_with_duplicates_and_without_absent_
     for (key, value) in [("a", "1"), ("b", "2"), ("c", "3")] {
         node.write(key, value);
     }
+
     let mut client = node.client();
     let mut get = |target: &str| {
         let response = client.get(target);
         (response.status, response.text())
     };
     let ok = |text: &str| (200, text.to_owned());
+
     assert_eq!(get("/map?k=c&k=a&k=b"), ok("c=3\na=1\nb=2\n"));
     assert_eq!(get("/map?k=a&k=a&k=b&k=a"), ok("a=1\na=1\nb=2\na=1\n"));
     assert_eq!(get("/map?k=absent&k=b&k=gone"), ok("b=2\n"));
     assert_eq!(get("/map?x=1&k=b&y&=z&k=a&"), ok("b=2\na=1\n"));
     assert_eq!(get("/map/?k=a"), ok("a=1\n"));
+
     // The absolute form, which HTTP requires every server to accept.
     assert_eq!(get("http://localhost:80/map?k=a"), ok("a=1\n"));
     assert_eq!(get("http://localhost").0, 200, "the page");
@@ -61,8 +73,10 @@ fn a_get_returns_keys_in_the_order_requested_with_duplicates_and_without_absent_
 fn a_get_or_put_with_wrong_parameters_is_refused_with_a_reason() {
     let node = Node::alone(&[]);
     let mut client = node.client();
+
     assert_refused(&client.get("/map?k=absent"), 404);
     assert_refused(&client.get("/map?k=absent&k=too"), 404);
+
     for target in ["/map", "/map/", "/map?", "/map?x=1", "/map?K=a", "/map?kk=a"] {
         assert_refused(&client.get(target), 422);
         assert_refused(&client.put(target, b"v"), 422);
@@ -70,6 +84,7 @@ fn a_get_or_put_with_wrong_parameters_is_refused_with_a_reason() {
     for target in ["/map?k=a&k=b", "/map?k=a&k=a", "/map?k=a&x=1", "/map?x=1&k=a"] {
         assert_refused(&client.put(target, b"v"), 422);
     }
+
     assert_refused(&client.get("/map?k=a&k=b"), 404);
     assert_eq!(node.count("keys"), 0);
 }
@@ -78,6 +93,7 @@ fn a_get_or_put_with_wrong_parameters_is_refused_with_a_reason() {
 fn keys_are_percent_decoded_and_plus_is_a_space() {
     let node = Node::alone(&[]);
     let mut client = node.client();
+
     for (query, key) in [
         ("k=a%20b", "a b"),
         ("k=c+d", "c d"),
@@ -96,6 +112,7 @@ fn keys_are_percent_decoded_and_plus_is_a_space() {
     ] {
         let put = client.put(&format!("/map?{query}"), b"value");
         assert_eq!(put.status, 201, "{query}: {put:?}");
+
         let found = client.get(&format!("/map?{query}"));
         assert_eq!(found.body, format!("{key}=value\n").as_bytes(), "{query}");
         assert_eq!(node.read(key), "value", "{query}");
@@ -106,6 +123,7 @@ fn keys_are_percent_decoded_and_plus_is_a_space() {
 fn bad_percent_encoding_and_bad_utf8_are_refused() {
     let node = Node::alone(&[]);
     let mut client = node.client();
+
     for key in [
         "%zz",
         "%",
@@ -128,6 +146,7 @@ fn bad_percent_encoding_and_bad_utf8_are_refused() {
         assert_refused(&client.get(&format!("/map?k=ok&other={key}")), 400);
         assert_refused(&client.get(&format!("/map?{key}=x&k=ok")), 400);
     }
+
     assert_eq!(node.count("keys"), 0);
 }
 
@@ -135,14 +154,17 @@ fn bad_percent_encoding_and_bad_utf8_are_refused() {
 fn keys_and_values_may_be_empty() {
     let node = Node::alone(&[]);
     let mut client = node.client();
+
     assert_eq!(client.put("/map?k=", b"of the empty key").status, 201);
     for target in ["/map?k=", "/map?k", "/map?x=1&k"] {
         assert_eq!(client.get(target).body, b"=of the empty key\n", "{target}");
     }
+
     assert_eq!(client.put("/map?k", b"").status, 204);
     assert_eq!(client.get("/map?k").body, b"=\n");
     assert_eq!(client.put("/map?k=empty", b"").status, 201);
     assert_eq!(client.get("/map?k=empty").body, b"empty=\n");
+
     // A request without a body writes an empty value.
     let response = client.send("PUT /map?k=none HTTP/1.1\r\nHost: localhost\r\n\r\n").response();
     assert_eq!(response.status, 201);
@@ -154,6 +176,7 @@ fn values_are_returned_byte_for_byte() {
     let node = Node::alone(&[]);
     let mut client = node.client();
     let all_bytes: Vec<u8> = (0..=255).collect();
+
     for value in [
         &b"a=b=c"[..],
         b"two\nlines\n",
@@ -168,6 +191,7 @@ fn values_are_returned_byte_for_byte() {
         assert!([201, 204].contains(&client.put("/map?k=v", value).status));
         assert_eq!(client.get("/map?k=v").body, [b"v=", value, b"\n"].concat());
     }
+
     for byte in 0..=255 {
         assert_eq!(client.put(&format!("/map?k=byte{byte}"), &[byte]).status, 201);
     }
@@ -194,9 +218,11 @@ fn encode_in_styles(key: &str, styles: &[u8]) -> String {
 fn any_key_and_value_round_trip() {
     let node = Node::alone(&[]);
     let client = RefCell::new(node.client());
+
     let rng_seed = RngSeed::Fixed(0x6874_7470);
     let config = Config { cases: 300, rng_seed, failure_persistence: None, ..Config::default() };
     let strategy = (any::<String>(), vec(any::<u8>(), 1..50), vec(any::<u8>(), 0..3000));
+
     let outcome = TestRunner::new(config).run(&strategy, |(key, styles, value)| {
         let target = format!("/map?k={}", encode_in_styles(&key, &styles));
         let status = client.borrow_mut().put(&target, &value).status;

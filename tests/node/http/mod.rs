@@ -17,7 +17,7 @@ mod metrics_listener;
 
 use crate::support::Response;
 
-/// The head without the date, which differs each time.
+/// The lines of the head, joined by `|`, without the date, which differs each time.
 fn without_date(response: &Response) -> String {
     assert!(response.header("Date").is_some_and(|date| date.ends_with(" GMT")), "{response:?}");
     response.head.lines().filter(|line| !line.starts_with("Date:")).collect::<Vec<_>>().join("|")

@@ -7,19 +7,21 @@ fn exactly_the_keys_with_the_prefix_are_deleted_and_counted() {
     let node = Node::alone(&[]);
     let mut client = node.client();
     let form: String = (0..990).map(|number| format!("a/{number}=x&")).collect();
-    assert_eq!(
-        client.request("POST", "/map", &FORM, (form + "a/=x&a=x&ba/=x").as_bytes()).status,
-        204
-    );
+    let form = form + "a/=x&a=x&ba/=x";
+    assert_eq!(client.request("POST", "/map", &FORM, form.as_bytes()).status, 204);
+
     assert_eq!(node.request("DELETE", "/map?k=a/0&k=absent", b"").header("Deleted"), Some("1"));
+
     for count in ["990", "0"] {
         let response = node.request("DELETE", "/map?prefix=a%2F", b"");
         assert_eq!((response.status, response.header("Deleted")), (200, Some(count)));
         assert_eq!(response.text(), format!("{count}\n"));
         assert_eq!(client.get("/keys").text(), "a\nba%2F\n");
     }
+
     let unconfirmed = node.request("DELETE", "/map?prefix=b&replicas=1&wait=0s", b"");
     assert_eq!((unconfirmed.status, unconfirmed.header("Deleted")), (504, Some("1")));
+
     let all =
         client.request("DELETE", "/map?prefix=&all=true", &[("Accept", "application/json")], b"");
     assert_eq!((&*all.text(), node.count("keys")), ("{\"deleted\":1}\n", 0));
@@ -29,6 +31,7 @@ fn exactly_the_keys_with_the_prefix_are_deleted_and_counted() {
 fn an_unclear_request_deletes_nothing() {
     let node = Node::alone(&[]);
     node.write("a", "1");
+
     for query in [
         "prefix=",
         "prefix",
@@ -42,10 +45,9 @@ fn an_unclear_request_deletes_nothing() {
     ] {
         assert_refused(&node.request("DELETE", &format!("/map?{query}"), b""), 422);
     }
-    assert_refused(
-        &node.client().request("DELETE", "/map?prefix=a", &[("If-Match", "*")], b""),
-        422,
-    );
+
+    let conditional = node.client().request("DELETE", "/map?prefix=a", &[("If-Match", "*")], b"");
+    assert_refused(&conditional, 422);
     assert_eq!(node.read("a"), "1");
 }
 
@@ -54,6 +56,7 @@ fn a_node_that_may_lack_keys_deletes_none() {
     let absent_peer = fresh_ips(1)[0].to_string();
     let node = Node::alone(&[("SERVICE_DNS_NAME", &absent_peer), ("READY_TIMEOUT", "1h")]);
     node.write("a", "1");
+
     assert_refused(&node.request("DELETE", "/map?prefix=a", b""), 503);
     assert_eq!(node.read("a"), "1");
 }

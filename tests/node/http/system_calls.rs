@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 const REQUESTS: usize = 100;
 
-/// Not a property of the request: a contended lock, and a clock on machines without a vDSO.
+/// Calls that do not depend on the request: for a contended lock, and for the clock without a vDSO.
 const IGNORED: &str = "trace=!futex,clock_gettime";
 
 #[test]
@@ -14,6 +14,7 @@ fn a_request_costs_one_read_and_one_write_and_a_large_body_one_more_read() {
     let node = Node::alone(&[]);
     let mut client = node.client();
     assert_eq!(client.get("/healthz").status, 200);
+
     let mut command = Command::new("strace");
     command.args(["-f", "-e", IGNORED, "-p", &node.pid().to_string()]).stderr(Stdio::piped());
     let Ok(mut strace) = command.spawn() else { return skip("strace is not installed") };
@@ -23,6 +24,8 @@ fn a_request_costs_one_read_and_one_write_and_a_large_body_one_more_read() {
         return skip("strace may not attach to a process here");
     }
     let trace = std::thread::spawn(|| lines.collect::<Vec<_>>());
+
+    // The method, the length of the body, and the system calls that each such request may cost.
     let cases = [("PUT", 100, 2), ("GET", 0, 2), ("PUT", 10 * KIB, 3), ("GET", 0, 2)];
     // The read that was under way when strace attached may be missing from the trace.
     client.get("/healthz");
@@ -33,18 +36,27 @@ fn a_request_costs_one_read_and_one_write_and_a_large_body_one_more_read() {
         }
         client.get("/marker");
     }
+
     drop(node);
     strace.wait().unwrap();
     let trace = trace.join().unwrap();
-    let is_marker = |line: &&String| line.contains("GET /marker");
-    let (thread, _) = trace.iter().find(is_marker).unwrap().split_once(']').unwrap();
-    let is_call = |line: &&String| line.starts_with(thread) && !line.ends_with("<unfinished ...>");
-    let calls: Vec<&String> = trace.iter().filter(is_call).collect();
-    let phases: Vec<_> = calls.split(is_marker).skip(1).collect();
+    let phases = calls_between_markers(&trace);
+
     assert_eq!(phases.len(), cases.len() + 1);
-    for (calls, (method, bytes, each)) in phases.into_iter().zip(cases) {
+    for (calls, (method, bytes, calls_each)) in phases.into_iter().zip(cases) {
         // The slack is for the marker and for mapping the first buffers.
-        let expected = each * REQUESTS..each * REQUESTS + REQUESTS / 2;
+        let expected = calls_each * REQUESTS..calls_each * REQUESTS + REQUESTS / 2;
         assert!(expected.contains(&calls.len()), "{method} of {bytes} bytes: {calls:#?}");
     }
+}
+
+/// The calls of the thread that served the client, split at each request for `/marker`.
+fn calls_between_markers(trace: &[String]) -> Vec<Vec<&String>> {
+    let is_marker = |line: &&String| line.contains("GET /marker");
+    // Each line begins with `[pid N]`.
+    let (thread, _) = trace.iter().find(is_marker).unwrap().split_once(']').unwrap();
+
+    let is_call = |line: &&String| line.starts_with(thread) && !line.ends_with("<unfinished ...>");
+    let calls: Vec<&String> = trace.iter().filter(is_call).collect();
+    calls.split(is_marker).skip(1).map(<[_]>::to_vec).collect()
 }

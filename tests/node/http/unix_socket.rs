@@ -24,7 +24,7 @@ impl SocketPath {
     }
 
     fn request(&self, method: &str, target: &str, body: &[u8]) -> String {
-        text(self.send(&request_bytes(method, target, &[("Connection", "close")], body)))
+        read_all(self.send(&request_bytes(method, target, &[("Connection", "close")], body)))
     }
 
     fn mode(&self) -> u32 {
@@ -38,7 +38,7 @@ impl Drop for SocketPath {
     }
 }
 
-fn text(mut stream: UnixStream) -> String {
+fn read_all(mut stream: UnixStream) -> String {
     let mut text = String::new();
     stream.read_to_string(&mut text).unwrap();
     text
@@ -48,30 +48,39 @@ fn text(mut stream: UnixStream) -> String {
 fn the_socket_serves_the_same_map_as_the_port() {
     let path = SocketPath::new("map");
     let node = Node::alone(&[("CLIENT_SOCKET", &path.0)]);
+
     let large = "x".repeat(MIB);
     assert!(path.request("PUT", "/map/a", large.as_bytes()).starts_with("HTTP/1.1 201 "));
-    assert!(node.read("a") == large && path.request("GET", "/map/a", b"").ends_with(&large));
+    assert!(node.read("a") == large);
+    assert!(path.request("GET", "/map/a", b"").ends_with(&large));
+
     let query = b"GET /map/b?wait=60s HTTP/1.0\r\nHost: %2Frun%2Fhttp.sock\r\n\r\n";
     let stays = path.send(query);
     let leaves = path.send(query);
     eventually("both wait", || same(node.count("blockedRequests"), 2));
+
     drop(leaves);
     eventually("one has left", || same(node.count("blockedRequests"), 1));
+
     node.write("b", "woken");
-    assert!(text(stays).ends_with("\r\n\r\nwoken"));
+    assert!(read_all(stays).ends_with("\r\n\r\nwoken"));
 }
 
 #[test]
 fn the_file_has_its_mode_is_replaced_after_a_crash_and_removed_at_exit() {
     let path = SocketPath::new("life");
     let mut node = Node::alone_after(Some("umask 077"), &[("CLIENT_SOCKET", &path.0)]);
+
     node.kill();
     assert_eq!(path.mode(), 0o660);
+
     node.start_again(&[("CLIENT_SOCKET_MODE", "666")]);
     assert_eq!(path.mode(), 0o666);
     assert!(path.request("GET", "/healthz", b"").ends_with("ok\n"));
+
     node.signal("TERM");
-    assert!(node.wait_for_end().success() && !Path::new(&path.0).exists());
+    assert!(node.wait_for_end().success());
+    assert!(!Path::new(&path.0).exists());
 }
 
 #[test]
@@ -80,6 +89,7 @@ fn an_unusable_path_is_refused_with_its_cause_and_left_alone() {
     let file = SocketPath::new("file");
     let _node = Node::alone(&[("CLIENT_SOCKET", &live.0)]);
     std::fs::write(&file.0, "data").unwrap();
+
     for (path, cause) in [
         (&live.0, "another process has it"),
         (&file.0, "is not a socket"),
@@ -88,6 +98,7 @@ fn an_unusable_path_is_refused_with_its_cause_and_left_alone() {
         let ip = fresh_ips(1)[0];
         let port = free_port(&[ip.into()]).to_string();
         let ip = ip.to_string();
+
         let output = run(
             &[],
             &[
@@ -98,12 +109,12 @@ fn an_unusable_path_is_refused_with_its_cause_and_left_alone() {
                 ("SERVICE_DNS_NAME", &ip),
             ],
         );
+
         let log = String::from_utf8_lossy(&output.stderr);
-        assert!(
-            output.status.code() == Some(1) && log.contains(cause) && log.contains(path),
-            "{log}"
-        );
+        assert_eq!(output.status.code(), Some(1), "{log}");
+        assert!(log.contains(cause) && log.contains(path), "{log}");
     }
+
     assert!(live.request("GET", "/healthz", b"").ends_with("ok\n"));
     assert_eq!(std::fs::read(&file.0).unwrap(), b"data");
 }

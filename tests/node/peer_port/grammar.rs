@@ -12,7 +12,8 @@ fn bad_grammar_is_refused_and_changes_nothing() {
     let node = node();
     node.write("ours", "value");
     let greeting = hello("default", "00000001");
-    let before = node.stats()["digest"].clone();
+    let digest_before = node.stats()["digest"].clone();
+
     let after_hello = [
         "junk\n",
         "hello 1\n",
@@ -26,7 +27,7 @@ fn bad_grammar_is_refused_and_changes_nothing() {
         "put 019ABCDEF0110000-1a2b3c4d 1 1\n",
         "put ffffffffffffffff-1a2b3c4d 1 1\n",
         "put 019abcdef0110000-1a2b3c4d 1 1\nkv!",
-        "put 019abcdef0110000-1a2b3c4d 2 1\n\u{1}",
+        "put 019abcdef0110000-1a2b3c4d 1 1\n\u{fffd}\n",
         "del 019abcdef0110000-1a2b3c4d 1\nk!",
         "want 1\n",
         "want 0000000000000002 0000000000000001\n",
@@ -48,18 +49,15 @@ fn bad_grammar_is_refused_and_changes_nothing() {
         "full -1\n",
         "?\n",
     ];
+
     let mut refused = 0;
     for text in after_hello {
-        let text = if text.ends_with('\u{1}') {
-            "put 019abcdef0110000-1a2b3c4d 1 1\n\u{fffd}\n"
-        } else {
-            text
-        };
         let reply = send_and_read(&node, format!("{greeting}{text}"));
         assert_eq!(reply, "refuse grammar\n", "{text:?}");
         refused += 1;
         assert_counted(&node, "nRefusedGrammar", refused);
     }
+
     for text in [
         "\n",
         "junk\n",
@@ -76,8 +74,10 @@ fn bad_grammar_is_refused_and_changes_nothing() {
         refused += 1;
         assert_counted(&node, "nRefusedGrammar", refused);
     }
+
     assert_eq!(send_and_read(&node, b"\xff\xfe\x00\x01\n"), "refuse grammar\n");
-    assert_eq!(node.stats()["digest"], before);
+
+    assert_eq!(node.stats()["digest"], digest_before);
     // About forty refusals, and a few lines of log.
     assert!(node.log_lines() < 10, "{}", node.log());
     assert_gossips(&node, "still");
@@ -87,17 +87,25 @@ fn bad_grammar_is_refused_and_changes_nothing() {
 fn false_counts_and_lengths_are_refused_or_harmless() {
     let node = node();
     node.write("ours", "value");
-    let before = node.stats()["digest"].clone();
+    let digest_before = node.stats()["digest"].clone();
     let before_kib = node.resident_kib();
     let greeting = hello("default", "00000001");
+
     let version = format!("{:012x}0000-00000001", clock_ms());
     let items = |count: u64| -> String {
         (0..count).map(|index| format!(" {index:016x}:{version}")).collect()
     };
     let hashes =
         |count: u64| -> String { (0..count).map(|hash| format!(" {hash:016x}")).collect() };
+
     let mut refused = 0;
-    for said in [
+    let mut assert_refused = |text: String| {
+        assert_eq!(send_and_read(&node, &text), "refuse grammar\n", "{text:?}");
+        refused += 1;
+        assert_counted(&node, "nRefusedGrammar", refused);
+    };
+
+    for line in [
         // More bytes follow than announced, so that there is no line feed where one is expected.
         format!("put {version} 3 4\nkeyvalue\n"),
         format!("put {version} 2 5\nkeyvalue\n"),
@@ -112,7 +120,7 @@ fn false_counts_and_lengths_are_refused_or_harmless() {
         format!("recent {version} 0\n\n").repeat(17),
         format!("want{}\n", hashes(33)),
         format!("lack{}\n", hashes(33)),
-        // Nothing was offered.
+        // Answers about hashes that the node has not offered.
         format!("want{}\n", hashes(1)),
         format!("lack{}\n", hashes(1)),
         format!("put {version} 18446744073709551615 18446744073709551615\n"),
@@ -120,25 +128,20 @@ fn false_counts_and_lengths_are_refused_or_harmless() {
         "relay 0 4294967296\n".to_owned(),
         "at 18446744073709551616\n".to_owned(),
     ] {
-        assert_eq!(
-            send_and_read(&node, format!("{greeting}{said}")),
-            "refuse grammar\n",
-            "{said:?}"
-        );
-        refused += 1;
-        assert_counted(&node, "nRefusedGrammar", refused);
+        assert_refused(format!("{greeting}{line}"));
     }
+
     let hello_with = |count: &str| {
         format!("hello 1 default 00000001 {:012x} {count} ffffffffffffffff\n", clock_ms())
     };
     for count in ["18446744073709551616", "-1", "1e9"] {
-        assert_eq!(send_and_read(&node, hello_with(count)), "refuse grammar\n", "{count}");
-        refused += 1;
-        assert_counted(&node, "nRefusedGrammar", refused);
+        assert_refused(hello_with(count));
     }
-    assert_eq!(node.stats()["digest"], before);
-    // A digest and a count of entries that do not exist, and as many items as allowed, none of
-    // which is sent.
+
+    assert_eq!(node.stats()["digest"], digest_before);
+
+    // Lies within the grammar are harmless: a digest and a count of entries that do not exist, and
+    // as many announced updates as are allowed, none of which is then sent.
     for count in ["18446744073709551615", "0"] {
         for lie in [
             "\n\n".to_owned(),
@@ -149,7 +152,8 @@ fn false_counts_and_lengths_are_refused_or_harmless() {
             assert!(reply.contains("done "), "{count} {lie:?}: {reply:?}");
         }
     }
-    assert_eq!(node.stats()["digest"], before);
+
+    assert_eq!(node.stats()["digest"], digest_before);
     assert_counted(&node, "nRefusedGrammar", refused);
     let grown_kib = node.resident_kib().saturating_sub(before_kib);
     assert!(grown_kib < 4096, "{grown_kib} KiB");
@@ -161,7 +165,8 @@ fn false_counts_and_lengths_are_refused_or_harmless() {
 fn random_bytes_change_nothing() {
     let node = node();
     node.write("ours", "value");
-    let before = node.stats()["digest"].clone();
+    let digest_before = node.stats()["digest"].clone();
+
     let mut rng = fastrand::Rng::with_seed(11);
     let words = [
         "hello 1 default ",
@@ -176,6 +181,7 @@ fn random_bytes_change_nothing() {
         "f",
         "-",
     ];
+
     for round in 0..300 {
         let mut bytes = Vec::new();
         if round % 2 == 0 {
@@ -187,14 +193,17 @@ fn random_bytes_change_nothing() {
                 _ => bytes.extend_from_slice(words[rng.usize(0..words.len())].as_bytes()),
             }
         }
+
         let mut stream = connect(&node);
         let _ = stream.write_all(&bytes);
         let _ = stream.shutdown(Shutdown::Write);
         let _ = stream.read_to_end(&mut Vec::new());
     }
-    assert_eq!(node.stats()["digest"], before);
+
+    assert_eq!(node.stats()["digest"], digest_before);
     assert_eq!(node.read("ours"), "value");
     assert_eq!(node.count("panics"), 0);
+
     // Each connection is counted once.
     eventually("all connections are counted", || {
         let stats = node.stats();

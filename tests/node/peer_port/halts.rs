@@ -1,21 +1,30 @@
-//! What reaches a halted process may be long out of date when it resumes.
+//! What reaches a halted process (SIGSTOP, a paused VM) may be long out of date when it resumes.
 
-use super::{assert_gossips, connect, hello, node, one_key_exchange, version};
+use super::{assert_gossips, connect, hello, node, one_key_exchange, record};
 use crate::support::{eventually, same};
 use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::time::Duration;
+
+fn reply_on(mut stream: TcpStream) -> String {
+    let mut reply = String::new();
+    // A node that closes with unread input resets the connection.
+    let _ = stream.read_to_string(&mut reply);
+    reply
+}
 
 #[test]
 fn records_that_waited_for_a_halted_process_are_not_merged() {
     let node = node();
+
     let open = |first_turn: String| {
         let mut stream = connect(&node);
         stream.write_all(first_turn.as_bytes()).unwrap();
         stream
     };
+
     let mut idle = open(hello("default", "00000007") + "\n");
     eventually("the connection is idle", || same(node.count("nInSyncs"), 1));
-    let record = |key: &str| format!("put {} {} 1\n{key}v\n", version(), key.len());
     let mut active = open(hello("default", "00000007") + &record("before"));
     eventually("an exchange is under way", || same(node.read("before"), "v".into()));
 
@@ -23,16 +32,17 @@ fn records_that_waited_for_a_halted_process_are_not_merged() {
     idle.write_all(one_key_exchange("idle", "v").as_bytes()).unwrap();
     active.write_all((record("active") + "\n\n").as_bytes()).unwrap();
     let queued = [(); 3].map(|()| open(one_key_exchange("queued", "v")));
-    // The length of the halt is the fault.
+    // The halt must last long enough for the node to notice it.
     std::thread::sleep(Duration::from_millis(1600));
     node.signal("CONT");
 
-    for (index, mut stream) in queued.into_iter().chain([idle, active]).enumerate() {
-        let mut reply = String::new();
-        // Closing with unread input resets the connection.
-        let _ = stream.read_to_string(&mut reply);
-        assert_eq!(reply == "refuse busy\n", index < 3, "{index}: {reply:?}");
+    for stream in queued {
+        assert_eq!(reply_on(stream), "refuse busy\n");
     }
+    for stream in [idle, active] {
+        assert_ne!(reply_on(stream), "refuse busy\n");
+    }
+
     assert_eq!(["idle", "active", "queued"].map(|key| node.get(key)), [None, None, None]);
     assert_gossips(&node, "after");
 }

@@ -1,14 +1,15 @@
-//! Connections that carry one exchange after the other.
+//! Connections that are kept open, and carry one exchange after the other.
 
 use super::{MAX_PLACES, assert_counted, assert_gossips, connect, hello, node, send_and_read};
 use crate::support::{Cluster, Node, assert_beats_timeout, eventually, free_port, fresh_ips, same};
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, Shutdown, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-/// Opens an exchange, and reads up to the end of it.
+/// Opens an exchange, and returns the node's reply up to its `done`.
 fn exchange(stream: &mut TcpStream) -> String {
     stream.write_all((hello("default", "00000001") + "\n").as_bytes()).expect("the node reads");
+
     let mut input = BufReader::new(stream);
     let mut reply = String::new();
     while !reply.contains("done ") {
@@ -18,27 +19,38 @@ fn exchange(stream: &mut TcpStream) -> String {
     reply
 }
 
-/// A connection after its first exchange, which must begin within a second of connecting.
+/// A connection that has had its first exchange. Without one, the node would close it in a second.
 fn idle_connection(node: &Node) -> TcpStream {
     let mut stream = connect(node);
     exchange(&mut stream);
     stream
 }
 
+/// Whether the node has closed the connection in order. Does not wait.
+fn is_closed(stream: &TcpStream) -> bool {
+    stream.set_nonblocking(true).unwrap();
+    let is_at_end = matches!(stream.peek(&mut [0]), Ok(0));
+    stream.set_nonblocking(false).unwrap();
+    is_at_end
+}
+
 #[test]
 fn a_connection_carries_one_exchange_after_another() {
     let node = node();
     let mut stream = connect(&node);
+
     for count in 1..=5 {
         exchange(&mut stream);
         assert_counted(&node, "nInSyncs", count);
         assert_eq!(node.count("acceptedConnections"), 1);
     }
-    // The cluster's name counts each time.
+
+    // The cluster's name is checked in every exchange.
     stream.write_all(hello("other", "00000001").as_bytes()).unwrap();
     let mut reply = String::new();
     stream.read_to_string(&mut reply).unwrap();
     assert_eq!(reply, "refuse cluster\n");
+
     eventually("it is closed", || same(node.count("acceptedConnections"), 0));
 }
 
@@ -46,8 +58,10 @@ fn a_connection_carries_one_exchange_after_another() {
 fn an_initiator_that_speaks_out_of_turn_is_not_kept() {
     let node = node();
     let mut stream = connect(&node);
+
     let hellos = (hello("default", "00000001") + "\n").repeat(2);
     stream.write_all(hellos.as_bytes()).unwrap();
+
     let mut reply = String::new();
     stream.read_to_string(&mut reply).unwrap();
     assert_eq!(reply.matches("done ").count(), 1, "{reply:?}");
@@ -60,36 +74,35 @@ fn idle_connections_make_room_for_new_ones_and_the_one_used_last_stays() {
     let mut idle: Vec<TcpStream> = (0..MAX_PLACES).map(|_| idle_connection(&node)).collect();
     eventually("all are idle", || same(node.count("nInSyncs"), MAX_PLACES as u64));
     let used_last = idle[0].local_addr().expect("it is connected");
-    // The first one is no longer the one that has been idle for the longest time. Which one is, the
-    // clients cannot tell: the node notes the end of an exchange after its last word.
+
+    // Now the first connection is no longer the longest idle. The test cannot tell which one is,
+    // since the node notes the end of an exchange only after it has sent `done`.
     exchange(&mut idle[0]);
-    eventually("it is idle", || same(node.count("nInSyncs"), 65));
+    eventually("it is idle again", || same(node.count("nInSyncs"), MAX_PLACES as u64 + 1));
+
     let newcomers: Vec<String> =
         (0..3).map(|_| send_and_read(&node, hello("default", "00000002") + "\n")).collect();
     assert!(newcomers.iter().all(|reply| reply.contains("done ")), "{newcomers:?}");
     assert_eq!(node.count("nRefusedBusy"), 0);
-    // A newcomer that has left gives its place to the next, so one is closed, and not the first.
+
+    // Each newcomer leaves its place to the next, so only one idle connection is closed.
     eventually("one is closed in order", || {
-        let is_closed = |stream: &TcpStream| {
-            stream.set_nonblocking(true).unwrap();
-            let is_closed = matches!(stream.peek(&mut [0]), Ok(0));
-            stream.set_nonblocking(false).unwrap();
-            is_closed
-        };
         idle.retain(|stream| !is_closed(stream));
         same(idle.len(), MAX_PLACES - 1)
     });
+
     assert_eq!(idle[0].local_addr().expect("it is connected"), used_last);
     exchange(&mut idle[0]);
     exchange(&mut idle[MAX_PLACES - 2]);
     assert_gossips(&node, "still");
 }
 
-/// Two nodes; the first one opens all exchanges, 20 a second.
+/// An initiator, which opens 20 exchanges a second, and a responder, which opens none.
 fn pair() -> (Node, Node) {
     let addresses = Cluster::addresses(2);
-    let nobody = addresses.list_of(&[1]);
-    let responder = addresses.start(1, &[("SERVICE_DNS_NAME", &nobody), ("READY_TIMEOUT", "0s")]);
+    let only_itself = addresses.list_of(&[1]);
+    let responder =
+        addresses.start(1, &[("SERVICE_DNS_NAME", &only_itself), ("READY_TIMEOUT", "0s")]);
     let initiator = addresses.start(0, &[("SYNC_INTERVAL", "50ms"), ("LOG_LEVEL", "info")]);
     initiator.wait_until_ready();
     (initiator, responder)
@@ -104,10 +117,12 @@ fn wait_for_exchanges(node: &Node, more: u64) {
 fn a_node_opens_one_connection_for_many_exchanges() {
     let (initiator, responder) = pair();
     wait_for_exchanges(&initiator, 20);
+
     initiator.write("key", "value");
     eventually("the write is there", || same(responder.read("key"), "value".to_owned()));
+
     assert_eq!(initiator.count("nConnectionsReplaced"), 0);
-    // The first one may have come before the responder listened.
+    // The first connection may have failed because the responder did not listen yet.
     let opened = initiator.count("nConnectionsOpened");
     assert!(opened <= 1 + initiator.count("nFailedOutSyncs"), "{opened}");
     assert!(initiator.count("nConnectionsReused") >= 19);
@@ -118,33 +133,38 @@ fn a_node_opens_one_connection_for_many_exchanges() {
 fn a_peer_that_closes_kept_connections_has_not_failed() {
     let (initiator, responder) = pair();
     wait_for_exchanges(&initiator, 1);
-    let failures = initiator.count("nFailedOutSyncs");
+    let failures_before = initiator.count("nFailedOutSyncs");
+
     for round in 1..=3 {
         let replaced = initiator.count("nConnectionsReplaced");
-        // As many newcomers as there are places: the node's connection is idle most of the time.
+        // Take all places. The initiator's connection is mostly idle, so it is closed to make room.
         let mut crowd: Vec<TcpStream> = Vec::new();
         eventually("the node's connection made room", || {
             crowd = (0..MAX_PLACES).map(|_| connect(&responder)).collect();
             same(initiator.count("nConnectionsReplaced") > replaced, true)
         });
         drop(crowd);
+
         let key = format!("key {round}");
         initiator.write(&key, "value");
         eventually("the write is there", || same(responder.read(&key), "value".to_owned()));
     }
+
     // A new connection may find all places taken; nothing else goes wrong.
-    let failed = initiator.count("nFailedOutSyncs") - failures;
+    let failed = initiator.count("nFailedOutSyncs") - failures_before;
     assert!(failed <= responder.count("nRefusedBusy"), "{failed}");
+
     let log = initiator.log();
-    let failed = log.lines().filter(|line| line.contains(" failed: "));
-    assert!(failed.clone().all(|line| line.contains("too many exchanges")), "{log}");
+    let mut failure_lines = log.lines().filter(|line| line.contains(" failed: "));
+    assert!(failure_lines.all(|line| line.contains("too many exchanges")), "{log}");
 }
 
 /// The time within which a node waits for the first byte on a kept connection.
 const FIRST_BYTE_LIMIT: Duration = Duration::from_secs(1);
 
-/// A node whose only peer is the test: after one exchange the test ends the connection in its way,
-/// and the next exchange must go well all the same, on a new connection. Returns how long that took.
+/// Starts a node whose only peer is the test. After one exchange, `end` does something to the kept
+/// connection, and the node must run its next exchange on a new one without counting a failure.
+/// Returns how long the node took to connect again.
 fn time_to_replace(end: impl FnOnce(&TcpStream)) -> Duration {
     let ips = fresh_ips(2);
     let all = ips.iter().copied().map(IpAddr::from).collect::<Vec<_>>();
@@ -152,24 +172,26 @@ fn time_to_replace(end: impl FnOnce(&TcpStream)) -> Duration {
     let peer = free_port(&all);
     let listener = TcpListener::bind((ips[1], peer)).expect("the port is free");
     let list = listener.local_addr().expect("it is bound").to_string();
-    let settings = [("SERVICE_DNS_NAME", list.as_str()), ("SYNC_INTERVAL", "50ms")];
-    let node = Node::start(
-        SocketAddr::from((ips[0], http)),
-        SocketAddr::from((ips[0], peer)),
-        &[&settings[..], &[("LOG_LEVEL", "info")]].concat(),
-    );
+    let settings =
+        [("SERVICE_DNS_NAME", list.as_str()), ("SYNC_INTERVAL", "50ms"), ("LOG_LEVEL", "info")];
+    let node = Node::start((ips[0], http).into(), (ips[0], peer).into(), &settings);
+
     let (first, _) = listener.accept().expect("the node connects");
     respond(&first);
+
     // The next exchange begins on the same connection.
     let mut line = String::new();
     BufReader::new(&first).read_line(&mut line).expect("the node goes on");
     assert!(line.starts_with("hello "), "{line:?}");
+
     let began = Instant::now();
     end(&first);
     let (second, _) = listener.accept().expect("the node connects again");
     let took = began.elapsed();
+
     respond(&second);
     eventually("the second exchange is counted", || same(node.count("nOutSyncs") >= 2, true));
+
     assert_eq!(node.count("nFailedOutSyncs"), 0);
     assert_eq!((node.count("nConnectionsOpened"), node.count("nConnectionsReplaced")), (2, 1));
     assert!(!node.log().contains("level=warn"), "{}", node.log());
@@ -177,19 +199,20 @@ fn time_to_replace(end: impl FnOnce(&TcpStream)) -> Duration {
 }
 
 /// Takes part in one exchange, as a node that has nothing.
-fn respond(stream: &TcpStream) {
+fn respond(mut stream: &TcpStream) {
     let mut input = BufReader::new(stream);
     let mut line = String::new();
     while line != "\n" {
         line.clear();
         assert!(input.read_line(&mut line).expect("the node speaks") > 0, "the node has closed");
     }
-    (&mut &*stream).write_all(b"done 00000009 0 0\n").expect("the node reads");
+
+    stream.write_all(b"done 00000009 0 0\n").expect("the node reads");
 }
 
 #[test]
 fn a_kept_connection_that_is_closed_is_replaced_at_once() {
-    // Whoever waits for a byte instead takes this long at least.
+    // A node that missed the close, and waited for a byte instead, would take at least this long.
     let at_once = FIRST_BYTE_LIMIT - Duration::from_millis(100);
     assert_beats_timeout(at_once, || {
         time_to_replace(|stream| stream.shutdown(Shutdown::Both).expect("it is open"))
@@ -205,28 +228,38 @@ fn a_kept_connection_whose_peer_has_vanished_is_replaced_within_the_first_byte_l
 #[test]
 fn an_idle_connection_holds_a_thread_and_no_buffer() {
     let node = node();
-    // So that what stays for ever is there.
+
+    // Warm up, so that memory which the node allocates once and keeps is not measured.
     let warm: Vec<TcpStream> = (0..MAX_PLACES).map(|_| connect(&node)).collect();
     drop(warm);
     eventually("all places are free", || same(node.count("acceptedConnections"), 0));
-    let before = (node.resident_kib(), node.threads());
+
+    let before_kib = node.resident_kib();
+    let threads_before = node.threads();
     let _idle: Vec<TcpStream> = (0..MAX_PLACES).map(|_| idle_connection(&node)).collect();
-    let kib = node.resident_kib().saturating_sub(before.0);
+
+    let grown_kib = node.resident_kib().saturating_sub(before_kib);
     let threads = node.threads();
-    println!("{MAX_PLACES} idle connections: {kib} KiB, {} threads", threads - before.1);
-    assert!(threads <= before.1 + MAX_PLACES, "{threads}");
-    assert!(kib < 24 * MAX_PLACES as u64, "{kib} KiB");
+    println!(
+        "{MAX_PLACES} idle connections: {grown_kib} KiB, {} threads",
+        threads - threads_before
+    );
+    assert!(threads <= threads_before + MAX_PLACES, "{threads}");
+    assert!(grown_kib < 24 * MAX_PLACES as u64, "{grown_kib} KiB");
 }
 
 #[test]
 fn an_address_that_comes_back_in_another_cluster_is_refused_on_a_new_connection() {
     let (initiator, mut responder) = pair();
     wait_for_exchanges(&initiator, 3);
+
     initiator.write("key", "blue");
     eventually("the write is there", || same(responder.read("key"), "blue".to_owned()));
+
     responder.kill();
     responder.start_again(&[("CLUSTER", "green")]);
-    eventually("it refuses", || same(responder.count("nRefusedCluster") > 0, true));
+    eventually("the responder refuses", || same(responder.count("nRefusedCluster") > 0, true));
+
     assert_eq!(responder.get("key"), None);
     assert_eq!(initiator.read("key"), "blue");
 }
@@ -235,11 +268,14 @@ fn an_address_that_comes_back_in_another_cluster_is_refused_on_a_new_connection(
 fn a_peer_that_is_halted_fails_and_goes_on_later_without_a_loss() {
     let (initiator, responder) = pair();
     wait_for_exchanges(&initiator, 3);
+
     responder.halt();
-    eventually("it fails", || same(initiator.count("nFailedOutSyncs") > 0, true));
+    eventually("an exchange fails", || same(initiator.count("nFailedOutSyncs") > 0, true));
+
     initiator.write("key", "value");
     responder.signal("CONT");
     eventually("the write is there", || same(responder.read("key"), "value".to_owned()));
+
     let warnings = initiator.log().matches("level=warn").count();
     assert!(warnings <= 2, "{}", initiator.log());
 }

@@ -1,22 +1,25 @@
 //! News between the exchanges of a connection, from a peer that the test plays.
+//!
+//! *News* are records that are pushed outside an exchange. Both sides agree on it with `?news` in
+//! an exchange, which makes their connection a *link*. `ack N` asks for the same line as a receipt,
+//! and `pass N` makes the receiver a *head*, which passes the following records on to other nodes.
 
-use super::{assert_counted, assert_gossips, connect, hello, node, version};
+use super::{assert_counted, assert_gossips, connect, hello, node, record};
 use crate::support::{Node, eventually, same};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-fn record(key: &str) -> String {
-    format!("put {} {} 1\n{key}v\n", version(), key.len())
-}
-
+/// A first turn in version 2 of the protocol, which has news.
 fn first_turn(lines: &str) -> String {
     hello("default", "00000007").replace("hello 1", "hello 2") + lines + "\n"
 }
 
-/// Sends text, and returns the reply up to a line that begins with `last`. Questions get an empty turn.
+/// Sends text, and returns the reply up to a line that begins with `last`. Whenever the node ends a
+/// turn, it gets an empty turn as the answer.
 fn say(mut stream: &TcpStream, text: &str, last: &str) -> String {
     stream.write_all(text.as_bytes()).expect("the node reads");
+
     let mut input = BufReader::new(stream);
     let mut reply = String::new();
     while !reply.lines().any(|line| line.starts_with(last)) {
@@ -28,6 +31,7 @@ fn say(mut stream: &TcpStream, text: &str, last: &str) -> String {
     reply
 }
 
+/// A connection on which the node has agreed to take news.
 fn link(node: &Node) -> TcpStream {
     let stream = connect(node);
     assert!(say(&stream, &first_turn("?news 0\n"), "done").contains("?news 0\n"));
@@ -81,11 +85,11 @@ fn news_that_waited_for_a_halted_process_is_not_merged() {
 
     node.halt();
     stream.write_all(record("late").as_bytes()).expect("the kernel takes it");
-    // The length of the halt is the fault.
+    // The halt must last long enough for the node to notice it.
     std::thread::sleep(Duration::from_millis(1600));
     node.signal("CONT");
 
-    // Closing with unread input resets the connection.
+    // The node sends nothing. It closes with unread input, which may reset the connection.
     assert!(!matches!(stream.read(&mut [0]), Ok(1)));
     assert_eq!(node.get("late"), None);
 }

@@ -5,16 +5,18 @@ use crate::support::{Cluster, HANG_LIMIT, Node, eventually, free_port, fresh_ips
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 
-/// Sends a part at once and the rest byte by byte, again and again, until the node closes. Returns
-/// how long that took.
+/// Sends the first `at_once` bytes of `text`, and then the rest byte by byte, again and again,
+/// until the node closes. Returns how long that took.
 fn dribble(mut stream: TcpStream, at_once: usize, text: &str) -> Duration {
     let began = Instant::now();
     stream.write_all(&text.as_bytes()[..at_once]).unwrap();
     stream.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
+
     for byte in text.as_bytes()[at_once..].iter().cycle() {
-        // The pace of the bytes.
+        // The timeout of the read sets the pace of the bytes.
         if stream.write_all(&[*byte]).is_err() || matches!(stream.read(&mut [0; 64]), Ok(0)) {
             break;
         }
@@ -30,42 +32,46 @@ fn an_initiator_that_dribbles_is_disconnected_after_a_time_that_goes_by_its_size
     let version = format!("{:012x}0000-00000001", clock_ms());
     let value = format!("{greeting}put {version} 3 10000\nkey{}", "x".repeat(10_000));
     let larger = format!("{greeting}put {version} 3 200000\nkey{}", "x".repeat(200_000));
-    // How much is sent at once, what is sent, and when it ends, in s.
-    let said = [
+
+    // How many bytes are sent at once, the text, and after how many seconds the node gives up.
+    let cases = [
         (1, greeting.clone(), 1),
         (greeting.len(), greeting.clone() + &"want\n".repeat(1000), 5),
         (value.len() - 10_000, value, 5),
+        // Each 64 KiB that has arrived earns another second.
         (larger.len() - 10_000, larger, 5 + 190_000 / (64 * 1024)),
     ];
+
     std::thread::scope(|scope| {
-        let ends: Vec<_> = said
-            .iter()
-            .map(|(at_once, text, after_s)| {
-                let stream = connect(&node);
-                (scope.spawn(move || dribble(stream, *at_once, text)), *after_s)
-            })
-            .collect();
+        let mut dribbles = Vec::new();
+        for (at_once, text, limit_s) in &cases {
+            let stream = connect(&node);
+            dribbles.push((scope.spawn(move || dribble(stream, *at_once, text)), *limit_s));
+        }
         assert_gossips(&node, "meanwhile");
-        for (end, after_s) in ends {
-            let after_ms = end.join().unwrap().as_millis();
-            assert!((900 * after_s..1000 * after_s + 3000).contains(&after_ms), "{after_ms}");
+
+        for (thread, limit_s) in dribbles {
+            let took_ms = thread.join().unwrap().as_millis();
+            assert!((900 * limit_s..1000 * limit_s + 3000).contains(&took_ms), "{took_ms}");
         }
     });
+
     assert_counted(&node, "nFailedInSyncs", 4);
     assert_eq!(node.get("key"), None);
     assert_gossips(&node, "still");
 }
 
-/// A peer that answers each exchange byte by byte, and never to the end.
+/// A peer that answers each exchange with a line now and then, and never ends its turn.
 struct Dribbler {
     address: SocketAddr,
-    contacts: std::sync::mpsc::Receiver<()>,
+    /// Gets a message for each hello that arrives.
+    contacts: Receiver<()>,
 }
 
 impl Dribbler {
-    fn at(address: SocketAddr) -> Self {
+    fn listen(address: SocketAddr) -> Self {
         let listener = TcpListener::bind(address).expect("the port is free");
-        let (contacted, contacts) = std::sync::mpsc::channel();
+        let (contacted, contacts) = mpsc::channel();
         std::thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 let contacted = contacted.clone();
@@ -90,27 +96,33 @@ fn a_responder_that_dribbles_delays_no_other_exchange() {
     let all: Vec<IpAddr> = ips.iter().copied().map(IpAddr::from).collect();
     let http = free_port(&all);
     let peer = free_port(&all);
-    let dribbler = Dribbler::at((ips[0], peer).into());
-    let own = format!("{}:{peer}", ips[1]);
+    let dribbler = Dribbler::listen((ips[0], peer).into());
+
+    let other_address = format!("{}:{peer}", ips[1]);
     let other = Node::start(
         (ips[1], http).into(),
         (ips[1], peer).into(),
-        &[("SERVICE_DNS_NAME", own.as_str())],
+        &[("SERVICE_DNS_NAME", other_address.as_str())],
     );
-    let list = format!("{},{own}", dribbler.address);
+
+    let list = format!("{},{other_address}", dribbler.address);
     let node = Node::start(
         (ips[2], http).into(),
         (ips[2], peer).into(),
         &[("SERVICE_DNS_NAME", list.as_str()), ("SYNC_INTERVAL", "50ms")],
     );
+
     dribbler.contacts.recv_timeout(*HANG_LIMIT).expect("it is contacted");
     for round in 0..3 {
         let key = format!("key {round}");
         node.write(&key, "value");
         eventually("the write is there", || same(other.read(&key), "value".to_owned()));
     }
+
     assert_eq!(node.count("nFailedOutSyncs"), 0, "the writes waited for the slow exchange");
-    eventually("it is given up", || same(node.count("nFailedOutSyncs") > 0, true));
+    eventually("the node gives up on the dribbler", || {
+        same(node.count("nFailedOutSyncs") > 0, true)
+    });
 }
 
 #[test]
@@ -118,14 +130,17 @@ fn halted_peers_do_not_delay_a_write_to_others() {
     let cluster = Cluster::start(6, &[("SYNC_INTERVAL", "1h"), ("LOG_LEVEL", "info")]);
     cluster.nodes[0].write("key", "before");
     cluster.wait_for("key", "before");
+
     for halted in &cluster.nodes[2..] {
         halted.halt();
     }
+
     let failures = || cluster.nodes[0].count("nFailedOutSyncs");
     let before = failures();
     cluster.nodes[0].write("key", "after");
     eventually("the write is there", || same(cluster.nodes[1].read("key"), "after".to_owned()));
     assert_eq!(failures(), before, "the write waited for a halted peer to time out");
+
     eventually("a halted one fails", || same(failures() > before, true));
     for halted in &cluster.nodes[2..] {
         halted.signal("CONT");
@@ -133,8 +148,7 @@ fn halted_peers_do_not_delay_a_write_to_others() {
     cluster.wait_for("key", "after");
 }
 
-/// An address of this machine that is not loopback, so that the node takes for a stranger's what
-/// comes from there.
+/// An address of this machine other than loopback. The node treats callers from there as strangers.
 fn outside_ip() -> Option<IpAddr> {
     let socket = UdpSocket::bind("0.0.0.0:0").ok()?;
     // Nothing is sent: the system only chooses the address.
@@ -147,12 +161,14 @@ fn strangers_without_end_do_not_delay_a_member() {
     let Some(outside) = outside_ip() else {
         return skip("this machine has no address but loopback");
     };
+
     let ips = fresh_ips(2);
     let all: Vec<IpAddr> = ips.iter().copied().map(IpAddr::from).collect();
     let http = free_port(&all);
     let peer = free_port(&[IpAddr::from([0, 0, 0, 0])]);
     let listening: SocketAddr = (ips[0], peer).into();
     let list = listening.to_string();
+
     let crowded = Node::start(
         (ips[0], http).into(),
         listening,
@@ -163,7 +179,9 @@ fn strangers_without_end_do_not_delay_a_member() {
         (ips[1], peer + 1).into(),
         &[("SERVICE_DNS_NAME", list.as_str()), ("SYNC_INTERVAL", "50ms")],
     );
+
     member.wait_until_ready();
+
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -176,6 +194,7 @@ fn strangers_without_end_do_not_delay_a_member() {
                 }
             }
         });
+
         eventually("strangers are refused", || same(crowded.count("nRefusedBusy") > 100, true));
         for round in 0..20 {
             let key = format!("key {round}");
@@ -184,5 +203,6 @@ fn strangers_without_end_do_not_delay_a_member() {
         }
         is_over.store(true, Relaxed);
     });
+
     assert_eq!(member.count("nFailedOutSyncs"), 0);
 }

@@ -1,4 +1,7 @@
 //! When a stalled exchange is blamed on the MTU. The test is the peer, and decides what stalls.
+//!
+//! A path with too small an MTU lets short packets pass and drops long ones. A node whose exchange
+//! stalls tries again on a new connection, and judges by how the two attempts went.
 
 use crate::support::{Node, eventually, fresh_ips, read_limit, same};
 use std::io::{BufRead, BufReader, Write};
@@ -16,6 +19,7 @@ fn node_and_peer() -> (Node, TcpListener) {
     (Node::alone(&[("SERVICE_DNS_NAME", &peer), ("SYNC_INTERVAL", "100ms")]), listener)
 }
 
+/// Accepts the node's next connection, and reads its first turn.
 fn accept_call(listener: &TcpListener) -> TcpStream {
     let (stream, _) = listener.accept().expect("the node calls");
     stream.set_read_timeout(Some(read_limit())).expect("the limit is not zero");
@@ -37,7 +41,7 @@ fn blames_mtu(node: &Node, retry: &TcpStream) -> bool {
     say(retry, &large_answer());
     eventually("the record has arrived", || same(node.get("k").is_some(), true));
 
-    // The next exchange begins only after the verdict.
+    // The node has reached its verdict by the time it begins the next exchange.
     read_turn(retry);
     let is_listed = node.client().get("/problems").text().starts_with("small_mtu: ");
     if is_listed {
@@ -56,7 +60,7 @@ fn an_answer_that_stays_away_while_small_packets_pass_points_to_the_mtu() {
 }
 
 #[test]
-fn an_answer_that_is_merely_late_does_not() {
+fn an_answer_that_is_merely_late_does_not_point_to_the_mtu() {
     let (node, listener) = node_and_peer();
     let first = accept_call(&listener);
     say(&first, "at 1\n");
@@ -67,7 +71,7 @@ fn an_answer_that_is_merely_late_does_not() {
 }
 
 #[test]
-fn nor_does_a_kept_connection_that_was_dropped_while_idle() {
+fn a_kept_connection_that_was_dropped_while_idle_does_not_point_to_the_mtu() {
     let (node, listener) = node_and_peer();
     let kept = accept_call(&listener);
     say(&kept, "done 00000007 0 0\n");

@@ -13,16 +13,19 @@ use std::time::{Duration, Instant};
 fn a_truncated_exchange_stores_complete_records_only() {
     let node = node();
     let whole = one_key_exchange("key", "value");
-    let is_said = whole.find("value\n").map(|start| start + "value\n".len());
+    let record_end = whole.find("value\n").expect("the record is there") + "value\n".len();
+
     for length in 0..whole.len() {
         let mut stream = connect(&node);
         stream.write_all(&whole.as_bytes()[..length]).unwrap();
         stream.shutdown(Shutdown::Write).unwrap();
         let mut reply = Vec::new();
         let _ = stream.read_to_end(&mut reply);
-        let is_there = node.get("key").is_some();
-        assert_eq!(is_there, is_said.is_some_and(|said| length >= said), "after {length} bytes");
+
+        let is_stored = node.get("key").is_some();
+        assert_eq!(is_stored, length >= record_end, "after {length} bytes");
     }
+
     assert!(send_and_read(&node, whole).contains("done "));
     assert_eq!(node.read("key"), "value");
 }
@@ -32,8 +35,9 @@ fn half_closed_exchanges_count_as_broken_and_end_at_once() {
     let node = node();
     let version = format!("{:012x}0000-00000001", clock_ms());
     let greeting = hello("default", "00000001");
+
     let mut broken = 0;
-    for said in [
+    for sent in [
         "hello 1".to_owned(),
         greeting.clone(),
         format!("{greeting}list"),
@@ -44,21 +48,19 @@ fn half_closed_exchanges_count_as_broken_and_end_at_once() {
         assert_beats_timeout(Duration::from_secs(4), || {
             let began = Instant::now();
             let mut stream = connect(&node);
-            stream.write_all(said.as_bytes()).unwrap();
+            stream.write_all(sent.as_bytes()).unwrap();
             stream.shutdown(Shutdown::Write).unwrap();
-            assert_eq!(stream.read_to_end(&mut Vec::new()).unwrap(), 0, "{said:?}");
+            assert_eq!(stream.read_to_end(&mut Vec::new()).unwrap(), 0, "{sent:?}");
             broken += 1;
             began.elapsed()
         });
         assert_counted(&node, "nFailedInSyncs", broken);
     }
+
     assert_eq!(node.count("keys"), 0);
+
     // A peer that has sent everything may close its side.
-    let mut stream = connect(&node);
-    stream.write_all(one_key_exchange("key", "value").as_bytes()).unwrap();
-    stream.shutdown(Shutdown::Write).unwrap();
-    let mut reply = String::new();
-    stream.read_to_string(&mut reply).unwrap();
+    let reply = send_and_read(&node, one_key_exchange("key", "value"));
     assert!(reply.contains("done "), "{reply:?}");
     assert_gossips(&node, "still");
 }
@@ -67,12 +69,14 @@ fn half_closed_exchanges_count_as_broken_and_end_at_once() {
 fn a_hello_sent_byte_by_byte_is_answered() {
     let node = node();
     let mut stream = connect(&node);
+
     for byte in (hello("default", "00000001") + "\n").bytes() {
         stream.write_all(&[byte]).unwrap();
     }
     stream.shutdown(Shutdown::Write).unwrap();
     let mut reply = String::new();
     stream.read_to_string(&mut reply).unwrap();
+
     assert!(reply.contains("done "), "{reply:?}");
     eventually("it is counted", || same(node.count("nInSyncs"), 1));
     for name in FAILURE_COUNTERS {

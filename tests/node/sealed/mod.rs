@@ -1,4 +1,8 @@
-//! Sealed exchanges: what a stranger sees, and what he can do with it.
+//! Sealed (encrypted and authenticated) exchanges: what a stranger can see, and do.
+//!
+//! A *call* is a connection that an initiator opens, and each message on it travels in a *frame*.
+//! The first frame and its answer open a *session*. Since a first frame could be a replayed copy,
+//! the node acts on it only after the caller's second frame, the *proof*.
 
 mod capture;
 mod hostile;
@@ -16,6 +20,9 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+/// The bytes at the start of a frame that state its length.
+const LENGTH_BYTES: usize = 2;
+
 /// A key file, removed when dropped.
 struct KeyFile(PathBuf);
 
@@ -29,7 +36,7 @@ impl KeyFile {
         file
     }
 
-    /// Another file takes its place, as Kubernetes does it.
+    /// Replaces the file atomically, as Kubernetes does with a Secret.
     fn write(&self, keys: &[&Key]) {
         let lines: String = keys.iter().map(|key| key.to_base64() + "\n").collect();
         self.write_text(&lines);
@@ -42,7 +49,7 @@ impl KeyFile {
     }
 
     fn path(&self) -> &str {
-        self.0.to_str().expect("it is a text")
+        self.0.to_str().expect("the path is UTF-8")
     }
 }
 
@@ -65,7 +72,12 @@ fn hello(cluster: &str) -> String {
     format!("hello 1 {cluster} 00000007 {:012x} 0 0000000000000000\n", clock_ms())
 }
 
-/// The first turn of a node that brings a key.
+/// The first turn of a node that brings nothing.
+fn empty_turn() -> String {
+    hello("default") + "\n"
+}
+
+/// The first turn of a node that brings one entry.
 fn first_turn(key: &str, value: &str) -> String {
     let version = format!("{:012x}0000-00000007", clock_ms());
     let record = format!("put {version} {} {}\n{key}{value}\n", key.len(), value.len());
@@ -78,7 +90,7 @@ fn node(key: &Key) -> (Node, KeyFile) {
     (Node::alone(&[("GOSSIP_KEY_FILE", file.path()), ("LOG_LEVEL", "info")]), file)
 }
 
-/// A node whose only peer is the test.
+/// A node that seals its calls, and the listener of its only peer, which the test plays.
 fn initiator(file: &KeyFile) -> (Node, TcpListener) {
     let ips = fresh_ips(2);
     let all: Vec<IpAddr> = ips.iter().copied().map(IpAddr::from).collect();
@@ -86,6 +98,7 @@ fn initiator(file: &KeyFile) -> (Node, TcpListener) {
     let peer = free_port(&all);
     let listener = TcpListener::bind((ips[1], peer)).expect("the port is free");
     let list = listener.local_addr().expect("it is bound").to_string();
+
     let settings = [
         ("SERVICE_DNS_NAME", list.as_str()),
         ("SYNC_INTERVAL", "50ms"),
@@ -96,7 +109,7 @@ fn initiator(file: &KeyFile) -> (Node, TcpListener) {
     (Node::start((ips[0], http).into(), (ips[0], peer).into(), &settings), listener)
 }
 
-/// A peer of a node that seals its calls, message by message.
+/// The test in the role of an initiator that seals its call, driven message by message.
 struct Caller {
     stream: TcpStream,
     session: Session,
@@ -108,7 +121,7 @@ impl Caller {
         Self { stream: connect(node.peer), session }
     }
 
-    /// The next frame.
+    /// Makes the session's next frame, without sending it.
     fn seal(&mut self, text: &str) -> Vec<u8> {
         let mut frame = vec![0; MAX_FRAME_BYTES];
         let length = self.session.seal(text.as_bytes(), &mut frame).expect("it can be sealed");
@@ -121,11 +134,11 @@ impl Caller {
         self.stream.write_all(&frame).expect("the node reads");
     }
 
-    /// What the node's next message says; `None` if it closes instead.
+    /// The text of the node's next message, or `None` if the node closes instead.
     fn receive(&mut self) -> Option<String> {
         let frame = read_frame(&mut self.stream).ok()?;
         let mut payload = vec![0; MAX_MESSAGE_BYTES];
-        let length = self.session.open(&frame[2..], &mut payload).expect("it is for us");
+        let length = self.session.open(&frame[LENGTH_BYTES..], &mut payload).expect("it is for us");
         Some(String::from_utf8_lossy(&payload[..length]).into_owned())
     }
 
@@ -133,24 +146,26 @@ impl Caller {
     fn exchange(&mut self, turn: &str) -> String {
         self.send(turn);
         let answer = self.receive().expect("the node answers");
+
+        // The proof. An empty answer means that the node has held the real one back until now.
         self.send("");
         let answer = if answer.is_empty() { self.receive() } else { Some(answer) };
-        self.end(answer)
+        self.finish(answer)
     }
 
-    /// Runs another exchange.
+    /// Runs another exchange in a session that is open.
     fn exchange_again(&mut self, turn: &str) -> String {
         self.send(turn);
         let answer = self.receive();
-        self.end(answer)
+        self.finish(answer)
     }
 
-    /// Answers no question of the node, until it has none left.
-    fn end(&mut self, mut answer: Option<String>) -> String {
+    /// Sends empty turns until the node says `done`. Returns the node's last message.
+    fn finish(&mut self, mut answer: Option<String>) -> String {
         loop {
-            let said = answer.expect("the node answers");
-            if said.contains("done ") {
-                return said;
+            let text = answer.expect("the node answers");
+            if text.contains("done ") {
+                return text;
             }
             self.send("\n");
             answer = self.receive();
@@ -172,11 +187,12 @@ fn connect(address: SocketAddr) -> TcpStream {
 
 /// A frame as it is on the wire.
 fn read_frame(stream: &mut impl Read) -> io::Result<Vec<u8>> {
-    let mut frame = vec![0; 2];
+    let mut frame = vec![0; LENGTH_BYTES];
     stream.read_exact(&mut frame)?;
+
     let length = usize::from(u16::from_be_bytes([frame[0], frame[1]]));
-    frame.resize(2 + length, 0);
-    stream.read_exact(&mut frame[2..])?;
+    frame.resize(LENGTH_BYTES + length, 0);
+    stream.read_exact(&mut frame[LENGTH_BYTES..])?;
     Ok(frame)
 }
 
@@ -190,7 +206,7 @@ fn send_and_read(node: &Node, bytes: &[u8]) -> Vec<u8> {
     reply
 }
 
-const FAILURES: [&str; 10] = [
+const FAILURE_COUNTERS: [&str; 10] = [
     "nFailedInSyncs",
     "nRefusedProtocol",
     "nRefusedCluster",
@@ -206,5 +222,5 @@ const FAILURES: [&str; 10] = [
 /// How many calls have failed at a node, for whatever reason.
 fn failures(node: &Node) -> u64 {
     let stats = node.stats();
-    FAILURES.iter().map(|name| stats[*name].parse::<u64>().expect("it is a number")).sum()
+    FAILURE_COUNTERS.iter().map(|name| stats[*name].parse::<u64>().expect("it is a number")).sum()
 }

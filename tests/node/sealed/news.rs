@@ -12,7 +12,7 @@ fn news_is_sealed_and_acknowledged_and_outlives_a_change_of_key() {
     let cluster = Cluster::start(3, &[("GOSSIP_KEY_FILE", file.path()), ("SYNC_INTERVAL", "1h")]);
     wait_for_links(&cluster);
 
-    // So long that it is acknowledged. The next write reads the answer.
+    // A record this long asks for an acknowledgement, which the node reads at its next write.
     let long = "x".repeat(10_000);
     cluster.nodes[0].write("long", &long);
     cluster.wait_for("long", &long);

@@ -1,6 +1,6 @@
-//! Keys and their files.
+//! Gossip keys and the files that hold them.
 
-use super::{Caller, KeyFile, fresh_key, hello, node};
+use super::{Caller, KeyFile, empty_turn, fresh_key, node};
 use crate::support::{Node, eventually, run, same};
 use gossip_sidecar::sealing::Key;
 
@@ -11,31 +11,39 @@ fn keygen_prints_a_key_that_a_node_takes() {
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).expect("it is a text")
     });
+
     assert_ne!(keys[0], keys[1]);
     let key = Key::from_base64(keys[0].trim_end()).expect("it is a key");
     assert_eq!(keys[0], key.to_base64() + "\n");
+
     let (node, _file) = node(&key);
     assert_eq!(node.stats()["gossipKeys"], key.fingerprint());
     node.wait_for_log(&key.fingerprint());
     let log = node.log();
     assert!(!log.contains(&key.to_base64()), "{log}");
+
     assert_eq!(run(&["keygen", "twice"], &[]).status.code(), Some(2));
 }
 
 #[test]
 fn a_node_does_not_start_without_the_keys_that_it_is_told_to_use() {
-    let fails = |environment: &[(&str, &str)], reason: &str| {
+    let assert_start_fails = |environment: &[(&str, &str)], reason: &str| {
         let output = run(&[], environment);
         let error = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(2), "{error}");
         assert!(error.contains(reason), "{reason:?} is not in {error:?}");
     };
-    fails(&[("GOSSIP_KEY_MODE", "require")], "without GOSSIP_KEY_FILE");
-    fails(&[("GOSSIP_KEY_FILE", "/no/such/file")], "GOSSIP_KEY_FILE=\"/no/such/file\"");
+
+    assert_start_fails(&[("GOSSIP_KEY_MODE", "require")], "without GOSSIP_KEY_FILE");
+    assert_start_fails(
+        &[("GOSSIP_KEY_FILE", "/no/such/file")],
+        "GOSSIP_KEY_FILE=\"/no/such/file\"",
+    );
+
     let file = KeyFile::new(&[]);
-    fails(&[("GOSSIP_KEY_FILE", file.path())], "no line in it: expected a key");
+    assert_start_fails(&[("GOSSIP_KEY_FILE", file.path())], "no line in it: expected a key");
     file.write_text("not a key\n");
-    fails(&[("GOSSIP_KEY_FILE", file.path())], "line 1: expected a key");
+    assert_start_fails(&[("GOSSIP_KEY_FILE", file.path())], "line 1: expected a key");
 }
 
 #[test]
@@ -43,33 +51,37 @@ fn a_broken_file_changes_nothing_and_is_reported() {
     let old = fresh_key();
     let new = fresh_key();
     let (node, file) = node(&old);
+
     file.write_text("half a k");
     eventually("it is counted", || same(node.count("nSecretFileFailures") > 1, true));
     node.wait_for_log("what it said before is still used");
     let log = node.log();
     assert!(!log.contains("half a k") && log.matches("level=warn").count() == 1, "{log}");
-    Caller::new(&node, &old, "default").exchange(&(hello("default") + "\n"));
+    Caller::new(&node, &old, "default").exchange(&empty_turn());
+
     file.write(&[&new, &old]);
     let both = format!("{},{}", new.fingerprint(), old.fingerprint());
-    eventually("both", || same(node.stats()["gossipKeys"].clone(), both.clone()));
+    eventually("both keys are in use", || same(node.stats()["gossipKeys"].clone(), both.clone()));
+
     let text = node.request("GET", "/metrics", &[]).text();
     for (key, role) in [(&new, "call"), (&old, "accept")] {
         let labels =
             format!("fingerprint=\"{}\",use=\"{role}\",mode=\"require\"", key.fingerprint());
-        assert!(
-            text.contains(&format!("gossip_sidecar_gossip_key_info{{{labels}}} 1\n")),
-            "{text}"
-        );
+        let series = format!("gossip_sidecar_gossip_key_info{{{labels}}} 1\n");
+        assert!(text.contains(&series), "{text}");
     }
-    // A connection that is open outlives its key by no exchange.
+
+    // Once its key is removed, an open connection carries no further exchange.
     let mut caller = Caller::new(&node, &old, "default");
-    caller.exchange(&(hello("default") + "\n"));
+    caller.exchange(&empty_turn());
     file.write(&[&new]);
-    let alone = new.fingerprint();
-    eventually("the new key alone", || same(node.stats()["gossipKeys"].clone(), alone.clone()));
-    caller.send(&(hello("default") + "\n"));
+    eventually("only the new key is in use", || {
+        same(node.stats()["gossipKeys"].clone(), new.fingerprint())
+    });
+
+    caller.send(&empty_turn());
     assert_eq!(caller.receive(), None);
-    Caller::new(&node, &new, "default").exchange(&(hello("default") + "\n"));
+    Caller::new(&node, &new, "default").exchange(&empty_turn());
 }
 
 #[test]

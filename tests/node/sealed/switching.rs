@@ -1,26 +1,27 @@
-//! Turning it on in a running cluster, and rotating keys, while clients write.
+//! Turning sealing on in a running cluster, and rotating keys, while a client writes.
 
 use super::{KeyFile, fresh_key, initiator, read_frame};
 use crate::support::{Cluster, HANG_LIMIT, Node, eventually, map_target, request_bytes, same};
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
+use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Writes until it is stopped, to one node after the other; returns what was acknowledged.
-fn write(nodes: &[SocketAddr], stop: &AtomicBool) -> BTreeMap<String, String> {
+/// Writes to one node after the other until `stop` is set. Returns what was acknowledged.
+fn write_until_stopped(nodes: &[SocketAddr], stop: &AtomicBool) -> BTreeMap<String, String> {
     let mut written = BTreeMap::new();
     for count in 0_u32.. {
         if stop.load(Relaxed) {
             break;
         }
+
         let key = format!("key-{}", count % 200);
         let value = count.to_string();
         let node = nodes[count as usize % nodes.len()];
-        // A node that is just being replaced takes nothing.
-        if put(node, &key, &value) {
+        // A node that is being replaced right now acknowledges nothing.
+        if is_acknowledged(put(node, &key, &value)) {
             written.insert(key, value);
         }
         std::thread::sleep(Duration::from_millis(2));
@@ -28,45 +29,52 @@ fn write(nodes: &[SocketAddr], stop: &AtomicBool) -> BTreeMap<String, String> {
     written
 }
 
-fn put(node: SocketAddr, key: &str, value: &str) -> bool {
+/// Returns the raw response.
+fn put(node: SocketAddr, key: &str, value: &str) -> io::Result<Vec<u8>> {
     let headers = [("Connection", "close")];
     let request = request_bytes("PUT", &map_target(&[key]), &headers, value.as_bytes());
+
+    let mut stream = TcpStream::connect(node)?;
+    stream.set_read_timeout(Some(*HANG_LIMIT))?;
+    stream.write_all(&request)?;
+
     let mut response = Vec::new();
-    let outcome = TcpStream::connect(node).and_then(|mut stream| {
-        stream.set_read_timeout(Some(*HANG_LIMIT))?;
-        stream.write_all(&request)?;
-        stream.read_to_end(&mut response)
-    });
-    outcome.is_ok() && response.starts_with(b"HTTP/1.1 20")
+    stream.read_to_end(&mut response)?;
+    Ok(response)
 }
 
-/// Runs `act` while clients write, and asserts that all nodes have everything that was acknowledged.
+fn is_acknowledged(response: io::Result<Vec<u8>>) -> bool {
+    response.is_ok_and(|response| response.starts_with(b"HTTP/1.1 20"))
+}
+
+/// Runs `act` while a client writes, and asserts that every node has all acknowledged writes.
 fn under_writes(mut cluster: Cluster, act: impl FnOnce(&mut Cluster)) -> Cluster {
     let addresses: Vec<SocketAddr> = cluster.nodes.iter().map(|node| node.http).collect();
     let stop = AtomicBool::new(false);
+
     let written = std::thread::scope(|scope| {
-        let writer = scope.spawn(|| write(&addresses, &stop));
+        let writer = scope.spawn(|| write_until_stopped(&addresses, &stop));
         let outcome = catch_unwind(AssertUnwindSafe(|| {
             eventually("the writer is under way", || {
                 same(cluster.nodes[0].count("keys") > 51, true)
             });
             act(&mut cluster);
         }));
-        // Also after a failure, or the scope would wait for the writer forever.
+
+        // Stop the writer after a failure too, or the scope would wait for it forever.
         stop.store(true, Relaxed);
         outcome.unwrap_or_else(|panic| resume_unwind(panic));
         writer.join().expect("the writer does not panic")
     });
+
     assert!(written.len() > 50, "{} keys were written", written.len());
     cluster.wait_for_agreement();
     for node in &cluster.nodes {
         for (key, value) in &written {
-            // A write that was not acknowledged may have been done all the same.
+            // A later write may have been stored although it was not acknowledged.
             let found: u32 = node.read(key).parse().expect("it is there");
-            assert!(
-                found >= value.parse().expect("it is a number"),
-                "{key} is {found}, not {value}"
-            );
+            let acknowledged: u32 = value.parse().expect("it is a number");
+            assert!(found >= acknowledged, "{key} is {found}, not {acknowledged}");
         }
     }
     cluster
@@ -76,13 +84,17 @@ fn under_writes(mut cluster: Cluster, act: impl FnOnce(&mut Cluster)) -> Cluster
 fn sealing_is_turned_on_node_by_node_without_a_loss() {
     let file = KeyFile::new(&[&fresh_key()]);
     let cluster = Cluster::start(3, &[("SYNC_INTERVAL", "100ms")]);
+
     let cluster = under_writes(cluster, |cluster| {
         for mode in ["accept", "send", "require"] {
-            for index in 0..cluster.nodes.len() {
-                replace(&mut cluster.nodes[index], file.path(), mode);
+            for node in &mut cluster.nodes {
+                replace(node, file.path(), mode);
             }
-            cluster.nodes.iter().for_each(|node| assert_eq!(node.count("nRefusedPlain"), 0));
+            for node in &cluster.nodes {
+                assert_eq!(node.count("nRefusedPlain"), 0);
+            }
         }
+
         let before: Vec<u64> =
             cluster.nodes.iter().map(|node| node.count("nSealedSyncs")).collect();
         eventually("all exchanges are sealed", || {
@@ -91,12 +103,13 @@ fn sealing_is_turned_on_node_by_node_without_a_loss() {
         });
         assert_eq!(cluster.nodes.last().expect("there are some").count("nPlainSyncs"), 0);
     });
+
     for name in ["nRefusedKey", "nRefusedPlain", "nRefusedSeal"] {
         assert_eq!(cluster.sum(name), 0, "{name}");
     }
 }
 
-/// As a rollout does it: the next pod is replaced when this one is ready.
+/// Restarts a node with a key and waits until it is ready, as a rollout does before the next pod.
 fn replace(node: &mut Node, file: &str, mode: &str) {
     node.signal("TERM");
     assert!(node.wait_for_end().success());
@@ -109,6 +122,7 @@ fn keys_are_rotated_without_a_restart_or_a_loss() {
     let old = fresh_key();
     let new = fresh_key();
     let files = [(); 3].map(|()| KeyFile::new(&[&old]));
+
     let addresses = Cluster::addresses(3);
     let start = |index: usize| {
         let settings = [("GOSSIP_KEY_FILE", files[index].path()), ("SYNC_INTERVAL", "100ms")];
@@ -116,10 +130,11 @@ fn keys_are_rotated_without_a_restart_or_a_loss() {
     };
     let cluster = Cluster { nodes: (0..3).map(start).collect() };
     cluster.nodes.iter().for_each(Node::wait_until_ready);
+
     let cluster = under_writes(cluster, |cluster| {
         for keys in [vec![&old, &new], vec![&new, &old], vec![&new]] {
             let wanted: Vec<String> = keys.iter().map(|key| key.fingerprint()).collect();
-            // One after the other, as kubelets find a changed Secret.
+            // One node after the other, as each kubelet notices a changed Secret in its own time.
             for (node, file) in cluster.nodes.iter().zip(&files) {
                 file.write(&keys);
                 eventually("the keys are there", || {
@@ -127,9 +142,11 @@ fn keys_are_rotated_without_a_restart_or_a_loss() {
                 });
             }
         }
+
         let before = cluster.sum("nSealedSyncs");
         eventually("exchanges go on", || same(cluster.sum("nSealedSyncs") > before + 10, true));
     });
+
     for name in ["nRefusedKey", "nRefusedUnproven", "nRefusedSeal", "nPlainSyncs"] {
         assert_eq!(cluster.sum(name), 0, "{name}");
     }
@@ -139,10 +156,11 @@ fn keys_are_rotated_without_a_restart_or_a_loss() {
 fn a_peer_without_a_key_finds_a_whole_line_in_each_call_of_a_node_that_starts() {
     let file = KeyFile::new(&[&fresh_key()]);
     let (_node, listener) = initiator(&file);
+
     for _ in 0..10 {
         let (mut stream, _) = listener.accept().expect("the node calls again");
         let call = read_frame(&mut stream).expect("a whole frame");
-        assert!(call.contains(&b'\n'), "such a peer waits for more");
+        assert!(call.contains(&b'\n'), "a peer without a key would wait for the end of the line");
         stream.write_all(b"refuse busy\n").expect("the node reads");
     }
 }
