@@ -24,6 +24,10 @@ def number(value):
     return f"{value:,.0f}" if value >= 100 else f"{value:.3g}" if value >= 1 else f"{value:.2g}"
 
 
+def is_higher_better(figure):
+    return figure.endswith("thousand/s")
+
+
 class Report:
     def __init__(self, results, docs):
         self.results, self.docs = results, docs
@@ -33,24 +37,29 @@ class Report:
         return {figure: samples for section in self.results.values() for figure, samples in section["figures"].items()
                 if re.search(pattern, figure)}
 
-    def row(self, label, pattern, rival=None, ours="sidecar"):
-        """A row of the main table, with our losses in bold."""
-        own, others = [], []
-        for figure, samples in self.select(pattern).items():
-            if not {ours, rival or ours} <= samples.keys():
-                continue
-            value = statistics.median(samples[ours])
-            other = statistics.median(samples[rival or ours])
-            loses = value < other if figure.endswith("thousand/s") else value > other
-            own.append(f"**{number(value)}**" if loses else number(value))
-            others.append(number(other))
-        compared = f"{rival}: {' / '.join(others)}" if rival else ""
-        return f"| {label} | {' / '.join(own)} | {compared} |\n" if own else ""
+    def row(self, label, unit, pattern, *rivals):
+        """Rows of a table with a column for each figure: one for the sidecar, with its losses in bold, and one for each rival."""
+        figures = {figure: samples for figure, samples in self.select(pattern).items() if "sidecar" in samples}
+        if not figures:
+            return ""
 
-    def rows(self, pattern):
-        """A row of two columns for each figure."""
-        return "".join(f"| {figure} | {number(statistics.median(samples['sidecar']))} |\n"
-                       for figure, samples in self.select(pattern).items())
+        def cell(figure, system):
+            medians = {name: statistics.median(values) for name, values in figures[figure].items() if name in (system, *rivals)}
+            if system not in medians:
+                return "–"
+            best = max(medians.values()) if is_higher_better(figure) else min(medians.values())
+            text = f"{number(medians[system])} {unit}"
+            return f"**{text}**" if system == "sidecar" and medians[system] != best else text
+
+        def line(first_cell, system):
+            return f"| {first_cell} | {system} | {' | '.join(cell(figure, system) for figure in figures)} |\n"
+
+        return line(label, "sidecar") + "".join(line("", rival) for rival in rivals)
+
+    def figure(self, label, unit, pattern):
+        """A row of two columns, for a figure that has no rival."""
+        return "".join(f"| {label} | {number(statistics.median(samples['sidecar']))} {unit} |\n"
+                       for samples in self.select(pattern).values())
 
     def plot(self, name, description, pattern):
         """A panel of bars for each figure."""
@@ -63,7 +72,7 @@ class Report:
             line = figures[first:first + columns]
             for column, (figure, samples) in enumerate(line):
                 shapes += [f'<g transform="translate({MARGIN_PX + column * PANEL_PX} {top})">', *panel(figure, samples), "</g>"]
-            top += (max(len(samples) for _, samples in line) + 2) * ROW_PX
+            top += (max(len(samples) for _, samples in line) + 3) * ROW_PX
         width = columns * PANEL_PX + 2 * MARGIN_PX
         (self.docs / "benchmarks" / f"{name}.svg").write_text("\n".join([
             f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{top}" viewBox="0 0 {width} {top}"'
@@ -83,7 +92,8 @@ def panel(figure, samples):
     """Bars for the medians, and lines from the lowest to the highest sample."""
     scale = BAR_PX / (max(map(max, samples.values())) or 1)
     yield f'<text y="12" font-weight="bold">{html.escape(figure)}</text>'
-    for index, (system, values) in enumerate(samples.items(), 1):
+    yield f'<text y="{12 + ROW_PX}" fill="#57606a">{"higher" if is_higher_better(figure) else "lower"} is better</text>'
+    for index, (system, values) in enumerate(samples.items(), 2):
         y, median = 12 + index * ROW_PX, statistics.median(values)
         low, high = (LABEL_PX + value * scale for value in (min(values), max(values)))
         colour = "#2da44e" if re.search("sidecar|nodes", system) else "#afb8c1"
