@@ -70,7 +70,7 @@ pub fn assert_consistent(store: &Store) {
         root.add(Item { hash: key_hash(&key), version: entry.version });
         bytes += key.len() as u64 + ENTRY_OVERHEAD_BYTES;
         bytes += match entry.value().map(|value| value.len() as u64) {
-            Some(length) if entry.expires_ms().is_none() => length.max(EXPIRY_OVERHEAD_BYTES),
+            Some(length) if entry.value_expires_ms().is_none() => length.max(EXPIRY_OVERHEAD_BYTES),
             length => length.unwrap_or(0) + EXPIRY_OVERHEAD_BYTES,
         };
         live += usize::from(!entry.is_tombstone());
@@ -89,9 +89,9 @@ pub fn assert_consistent(store: &Store) {
 /// the tombstone of an expired value, whose age counts first from its version, then from its expiry.
 fn due_ms(entry: &Entry) -> Option<[u64; 2]> {
     let written_ms = entry.version.ms();
-    let expired_ms = entry.expired_ms().unwrap_or(written_ms);
+    let expired_ms = entry.tombstone_start_ms().unwrap_or(written_ms);
     if !entry.is_tombstone() {
-        entry.expires_ms().map(|ms| [ms; 2])
+        entry.value_expires_ms().map(|ms| [ms; 2])
     } else if entry.is_ephemeral() {
         Some([(expired_ms + EPHEMERAL_GRACE_MS).next_multiple_of(1_000); 2])
     } else {

@@ -40,9 +40,9 @@ impl Scene {
 
     fn identity(&self) -> Identity {
         Identity {
-            version: *WIRE_VERSIONS.end(),
+            protocol_version: *WIRE_VERSIONS.end(),
             cluster: "default".into(),
-            age_ms: 0,
+            uptime_ms: 0,
             is_isolated: self.is_isolated,
             tombstone_ttl_ms: TOMBSTONE_TTL_MS,
             has_map: !self.is_isolated,
@@ -146,8 +146,9 @@ fn read_news(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry> {
 
 /// Whether an entry is the given one or its tombstone after expiry, ephemeral or not.
 fn is_of(entry: &Entry, given: &Entry) -> bool {
-    let given = given.clone().ephemeral(entry.is_ephemeral());
-    *entry == given || given.expires_ms().is_some_and(|ms| *entry == given.expired_at(ms))
+    let given = given.clone().with_ephemeral(entry.is_ephemeral());
+    *entry == given
+        || given.value_expires_ms().is_some_and(|ms| *entry == given.to_tombstone_from(ms))
 }
 
 fn check(scene: &Scene, before: &BTreeMap<Box<str>, Entry>, records: &[Entry], ours: &Store) {

@@ -27,8 +27,7 @@ use crate::core::store::{Change, Scope, Store};
 
 /// An empty comment, which keeps the connection alive. No blank line follows it, because some
 /// clients would then report an empty event.
-// RENAME COMMENT KEEP_ALIVE_COMMENT
-pub const COMMENT: &str = ":\n";
+pub const KEEP_ALIVE_COMMENT: &str = ":\n";
 
 /// One client's progress through the changes of a store.
 pub struct Feed {
@@ -125,7 +124,7 @@ impl Feed {
             self.write_id(store, out);
             out.push('\n');
         } else {
-            out.push_str(COMMENT);
+            out.push_str(KEEP_ALIVE_COMMENT);
         }
     }
 
@@ -133,8 +132,7 @@ impl Feed {
     /// this keeps changes of other keys from pushing the feed's position out of the store's log.
     ///
     /// Returns false if that has happened already.
-    // RENAME keep_position try_skip_irrelevant_changes
-    pub fn keep_position(&mut self, store: &Store) -> bool {
+    pub fn try_skip_irrelevant_changes(&mut self, store: &Store) -> bool {
         let Some(changes) = store.changes.since(self.seen) else { return false };
 
         let irrelevant = changes.take_while(|change| !self.has_to_send(change)).count();
@@ -197,7 +195,9 @@ impl Feed {
 
         let resume_after = last_key_sent.clone();
         let mut last_written = None;
-        for entry in store.in_order().kept_values(&self.scope.prefix, resume_after.as_deref()) {
+        for entry in
+            store.in_order().values_including_expired(&self.scope.prefix, resume_after.as_deref())
+        {
             let fit = events.write(&KeyState::present(entry.key(), entry), None)?;
             if fit == Fit::OutOfRoom {
                 // The state keeps its turn until it has made progress.
@@ -256,7 +256,7 @@ impl Feed {
             }
             Stage::Synced => true,
         };
-        has_state_reached_key && self.scope.has(change)
+        has_state_reached_key && self.scope.includes(change)
     }
 
     fn write_id(&mut self, store: &Store, out: &mut String) {

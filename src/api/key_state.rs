@@ -76,7 +76,7 @@ fn write_metadata(out: &mut dyn Sink, entry: &Entry, now_ms: u64) {
     }
 
     // A tombstone has no time to live to report.
-    if let (Some(_value), Some(expires_ms)) = (entry.value(), entry.expires_ms()) {
+    if let (Some(_value), Some(expires_ms)) = (entry.value(), entry.value_expires_ms()) {
         write!(out, ",\"ttlMs\":{}", expires_ms.saturating_sub(now_ms));
     }
 }

@@ -86,7 +86,7 @@ fn find_several<'a>(
 
 fn add_metadata(response: &mut Response, entry: &Entry, now_ms: u64) {
     response.etag = Some(ETag::Version(entry.version));
-    response.ttl_ms = entry.expires_ms().map(|expires_ms| expires_ms.saturating_sub(now_ms));
+    response.ttl_ms = entry.value_expires_ms().map(|expires_ms| expires_ms.saturating_sub(now_ms));
 
     if entry.is_default() {
         response.is_default = true;
@@ -99,8 +99,7 @@ fn add_metadata(response: &mut Response, entry: &Entry, now_ms: u64) {
 /// Gives a raw value the first of `media_types` that its content fits, JSON or plain text. This is
 /// for clients that do not accept raw bytes, since the map stores no media types. A value that
 /// fits none gets a 406.
-// RENAME label with_fitting_media_type
-pub fn label(response: Response, media_types: &[&'static str]) -> Response {
+pub fn with_fitting_media_type(response: Response, media_types: &[&'static str]) -> Response {
     if response.status != 200 {
         return response;
     }
@@ -128,7 +127,7 @@ pub fn put(
     preconditions: &Preconditions,
     wall: WallTime,
 ) -> Response {
-    if store.is_closed() {
+    if store.is_closed_to_writes() {
         return Response::draining();
     }
     if !preconditions_hold(store, key, preconditions, wall.ms) {
@@ -145,7 +144,7 @@ pub fn put(
 
 /// Writes all values, or none.
 pub fn put_form(store: &mut Store, form: Pairs, ttl_ms: Option<u64>, wall: WallTime) -> Response {
-    if store.is_closed() {
+    if store.is_closed_to_writes() {
         return Response::draining();
     }
 
@@ -162,7 +161,7 @@ pub fn delete(
     preconditions: &Preconditions,
     wall: WallTime,
 ) -> Response {
-    if store.is_closed() {
+    if store.is_closed_to_writes() {
         return Response::draining();
     }
     if !keys.iter().all(|key| preconditions_hold(store, key, preconditions, wall.ms)) {
@@ -189,7 +188,7 @@ fn nothing_deleted(store: &Store, keys: &[String], wall_ms: u64) -> Response {
 
 /// Deletes all keys with a prefix, or none. Defaults are not affected.
 pub fn delete_prefix(store: &mut Store, prefix: &str, json: bool, wall: WallTime) -> Response {
-    if store.is_closed() {
+    if store.is_closed_to_writes() {
         return Response::draining();
     }
 

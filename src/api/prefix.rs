@@ -21,11 +21,9 @@ const MAX_LINK_BYTES: usize = 4 * 1024;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Query {
     pub listing: Listing,
-    // RENAME form representation
-    pub form: Representation,
+    pub representation: Representation,
     /// The position in `If-None-Match`.
-    // RENAME known client_position
-    pub known: Option<Position>,
+    pub client_position: Option<Position>,
     /// Whether to skip writes that left a value unchanged.
     pub changed_only: bool,
 }
@@ -57,8 +55,9 @@ impl Query {
         let store = in_order.store();
         let position = Position::now(store);
 
-        let bytes_of =
-            |entry: &Entry| self.form.max_item_bytes(&KeyState::present(entry.key(), entry));
+        let bytes_of = |entry: &Entry| {
+            self.representation.max_item_bytes(&KeyState::present(entry.key(), entry))
+        };
         let page = self.listing.page(in_order, room.for_several_keys(), &bytes_of, wall_ms);
         if page.bytes > room.response {
             // Only a page with a single entry can exceed its limit.
@@ -90,7 +89,7 @@ impl Query {
         let Some(mut changes) = store.changes.since(seen) else { return false };
 
         let scope = self.scope();
-        !changes.any(|change| scope.has(change))
+        !changes.any(|change| scope.includes(change))
     }
 
     /// The keys that changed since the client's position; `None` if the store cannot tell which.
@@ -115,7 +114,7 @@ impl Query {
         let mut has_more = false;
         for NumberedChange { number, change } in changes {
             let item = KeyState::of_changed(change, store);
-            let item_bytes = self.form.max_item_bytes(&item);
+            let item_bytes = self.representation.max_item_bytes(&item);
             if items.is_empty() && item_bytes > room.response {
                 // With this position, the client's next poll skips the key.
                 position.count = number;
@@ -144,7 +143,7 @@ impl Query {
 
     /// The client's position, unless it comes from another process.
     fn position_in(&self, store: &Store) -> Option<Position> {
-        self.known.filter(|position| position.node == store.node())
+        self.client_position.filter(|position| position.node == store.node())
     }
 
     fn scope(&self) -> Scope {
@@ -159,8 +158,9 @@ impl Query {
         now_ms: u64,
     ) -> Result<Response, NeedsMemory> {
         let bytes = item_bytes + "{}\n".len();
-        let body = body::build(bytes, allocate, &|out| self.form.write(out, items, now_ms))?;
-        Ok(Response::ok(self.form.media_type(), body))
+        let body =
+            body::build(bytes, allocate, &|out| self.representation.write(out, items, now_ms))?;
+        Ok(Response::ok(self.representation.media_type(), body))
     }
 
     fn link_to_page_after(&self, last_key: &str) -> Option<String> {
@@ -203,7 +203,12 @@ mod tests {
         }
 
         let listing = Listing { prefix: String::new(), after: None, limit: 10 };
-        let query = Query { listing, form: Representation::Json, known, changed_only: false };
+        let query = Query {
+            listing,
+            representation: Representation::Json,
+            client_position: known,
+            changed_only: false,
+        };
         let room = Room { page: 50, response: 50 };
         let poll = |query: &Query| {
             query.changes(&store, None, room, &mut |_| Some(Vec::new()), WALL_MS).ok().flatten()
@@ -214,7 +219,8 @@ mod tests {
         assert!(refused.status == 413 && body.contains("read it at /map/a, "), "{body}");
 
         let Some(ETag::Position(position)) = refused.etag else { panic!("{refused:?}") };
-        let rest = poll(&Query { known: Some(position), ..query }).expect("the changes are known");
+        let rest = poll(&Query { client_position: Some(position), ..query })
+            .expect("the changes are known");
         assert_eq!((&*rest.body, rest.has_more), (&b"{\"b\":\"x\"}\n"[..], Some(false)));
     }
 }

@@ -13,7 +13,7 @@ mod excerpt;
 mod units;
 
 pub use self::latest::{Latest, MAX_LATEST};
-pub use self::member_table::members;
+pub use self::member_table::members_section;
 pub use self::overview::Overview;
 
 use self::delays::write_delays;
@@ -32,7 +32,7 @@ const STYLESHEET: &str = include_str!("status_page.css");
 const FOOTER: &str = "<p><a href=keys>all keys</a> · <a href=peers>peers</a> · \
                       <a href=stats>stats</a> · <a href=metrics>metrics</a></p>\n";
 
-/// The whole page. `members_html` comes from [`members`], which the caller runs separately because
+/// The whole page. `members_html` comes from [`members_section`], which the caller runs separately because
 /// it needs another lock.
 pub fn render(
     overview: &Overview<'_>,
@@ -114,7 +114,7 @@ mod tests {
             names: &|_| None,
             cluster: "default",
             version: "0.1.0",
-            age_ms: 3_600_000,
+            uptime_ms: 3_600_000,
             not_ready: None,
             is_full: false,
             problems: &[],
@@ -144,7 +144,7 @@ mod tests {
         for (number, &address) in addresses.iter().enumerate() {
             let summary = Summary {
                 peer: Some(u32::MAX - number as u32),
-                complete: true,
+                is_complete: true,
                 clock_offset_ms: Some(-700),
                 ..Summary::default()
             };
@@ -165,7 +165,7 @@ mod tests {
         let overview = Overview { pod: SCRIPT, not_ready: Some(SCRIPT), keys: 3, ..healthy() };
         let page = render(
             &overview,
-            &members(&many_members(1), &|_| None, 2_000),
+            &members_section(&many_members(1), &|_| None, 2_000),
             &Histogram::default(),
             &latest(&pairs),
         );
@@ -209,7 +209,7 @@ mod tests {
         }
         delays.record(u64::MAX, &DELAY_BOUNDS_MS);
 
-        let many = members(&many_members(1000), &|_| Some("n".repeat(63)), u64::MAX);
+        let many = members_section(&many_members(1000), &|_| Some("n".repeat(63)), u64::MAX);
         assert!(many.contains("1000 of 1000 agree") && many.contains("And 988 more"), "{many}");
 
         let page = render(&overview, &many, &delays, &latest(&pairs));
@@ -232,7 +232,7 @@ mod tests {
 
         // With short keys there is room for all that are collected.
         let pairs: Vec<_> = keys.iter().map(|key| (&key[..2], &b"value"[..])).collect();
-        let few = members(&many_members(5), &|_| None, 0);
+        let few = members_section(&many_members(5), &|_| None, 0);
         let page = render(&Overview { keys: 30, ..healthy() }, &few, &delays, &latest(&pairs));
         assert!(page.contains("The latest 24 are shown, and not 6 more"), "{page}");
     }
@@ -241,12 +241,12 @@ mod tests {
     fn a_member_that_does_not_agree_comes_first() {
         let mut known = many_members(20);
         let [failing, differing] = [19, 18].map(|index| known.all()[index].address);
-        known.failed(failing, Failure::default(), 0);
-        known.failed(failing, Failure::default(), 0);
-        let differs = Summary { peer: Some(7), complete: true, taken: 1, ..Summary::default() };
+        known.record_failed_exchange(failing, Failure::default(), 0);
+        known.record_failed_exchange(failing, Failure::default(), 0);
+        let differs = Summary { peer: Some(7), is_complete: true, taken: 1, ..Summary::default() };
         known.record_exchange(Some(differing), &differs, 4_000);
 
-        let shown = members(&known, &|_| None, 64_000);
+        let shown = members_section(&known, &|_| None, 64_000);
         assert!(shown.contains("18 of 20 agree"), "{shown}");
 
         let rows: Vec<&str> = shown.lines().filter(|row| row.starts_with("<tr><td")).collect();
@@ -267,10 +267,15 @@ mod tests {
     #[test]
     fn a_node_that_has_met_nobody_says_so() {
         let mut known = Members::default();
-        assert_eq!(members(&known, &|_| None, 0), "<p>No other pod is listed in DNS.</p>\n");
+        assert_eq!(
+            members_section(&known, &|_| None, 0),
+            "<p>No other pod is listed in DNS.</p>\n"
+        );
 
         known.set_addresses(&[SocketAddr::from(([127, 0, 0, 1], 1))]);
-        assert!(members(&known, &|_| None, 0).contains("<td class=w>–<td>unknown<td class=n>–"));
+        assert!(
+            members_section(&known, &|_| None, 0).contains("<td class=w>–<td>unknown<td class=n>–")
+        );
 
         let page = render(
             &Overview { pod: "", ..healthy() },

@@ -57,7 +57,7 @@ fn ask_every_pod(line: &CommandLine, service: &str, report: &mut Report) -> Comm
 
 fn metrics_port(line: &CommandLine) -> CommandResult<u16> {
     let config = Config::new(|name| line.setting_among(&["METRICS_BIND"], name)).map_err(usage)?;
-    Ok(config.metrics.first().map_or(USUAL_METRICS_PORT, |address| address.port()))
+    Ok(config.metrics_addresses.first().map_or(USUAL_METRICS_PORT, |address| address.port()))
 }
 
 /// `--service` has the syntax of `SERVICE_DNS_NAME`, and is parsed as that setting. There,
@@ -70,7 +70,7 @@ fn parse_hosts(service: &str, default_port: u16) -> CommandResult<Vec<Host>> {
     });
 
     match config {
-        Ok(config) if config.has_service => Ok(config.service),
+        Ok(config) if config.is_service_set => Ok(config.service),
         _ => Err(usage(format!(
             "--service {service:?} is invalid: expected NAME or NAME:PORT, such as my-shop-gossip"
         ))),

@@ -14,13 +14,15 @@ impl Config {
     }
 
     /// An address beyond loopback on which clients need no token, if there is one.
-    // RENAME exposed exposed_address
-    pub fn exposed(&self) -> Option<SocketAddr> {
+    pub fn exposed_address(&self) -> Option<SocketAddr> {
         if self.token_file.is_some() {
             return None;
         }
 
-        self.client.iter().copied().find(|address| !address.ip().to_canonical().is_loopback())
+        self.client_addresses
+            .iter()
+            .copied()
+            .find(|address| !address.ip().to_canonical().is_loopback())
     }
 
     fn check_key_mode(&self) -> Result<(), ConfigError> {
@@ -36,9 +38,9 @@ impl Config {
 
     /// Without this check, a clash between our own listeners would be blamed on another process.
     fn check_ports(&self) -> Result<(), ConfigError> {
-        let client = Listeners { setting: "CLIENT_PORT", addresses: &self.client };
-        let peer = Listeners { setting: "PEER_PORT", addresses: &self.peer };
-        let metrics = Listeners { setting: "METRICS_BIND", addresses: &self.metrics };
+        let client = Listeners { setting: "CLIENT_PORT", addresses: &self.client_addresses };
+        let peer = Listeners { setting: "PEER_PORT", addresses: &self.peer_bind_addresses };
+        let metrics = Listeners { setting: "METRICS_BIND", addresses: &self.metrics_addresses };
 
         check_disjoint(&client, &peer)?;
         check_disjoint(&client, &metrics)?;
@@ -46,7 +48,7 @@ impl Config {
     }
 
     fn check_exposure(&self) -> Result<(), ConfigError> {
-        match self.exposed() {
+        match self.exposed_address() {
             Some(address) if !self.client_insecure => Err(ConfigError::new(format!(
                 "CLIENT_BIND has {address}, which is not loopback: \
                  whoever reaches it could read and write the map; \

@@ -26,24 +26,20 @@ const MIN_RESPONSE_BYTES: usize = 64 * 1024;
 #[derive(Clone, Debug)]
 pub struct Config {
     /// `CLIENT_BIND` with `CLIENT_PORT`. Empty only if there is a `client_socket`.
-    // RENAME client client_addresses
-    pub client: Vec<SocketAddr>,
+    pub client_addresses: Vec<SocketAddr>,
     pub client_socket: Option<PathBuf>,
     pub client_socket_mode: u32,
     pub token_file: Option<PathBuf>,
     pub client_insecure: bool,
     pub allowed_hosts: Vec<String>,
     /// `METRICS_BIND`.
-    // RENAME metrics metrics_addresses
-    pub metrics: Vec<SocketAddr>,
+    pub metrics_addresses: Vec<SocketAddr>,
 
     /// `PEER_BIND` with `PEER_PORT`. Never empty.
-    // RENAME peer peer_bind_addresses
-    pub peer: Vec<SocketAddr>,
+    pub peer_bind_addresses: Vec<SocketAddr>,
     /// `SERVICE_DNS_NAME`.
     pub service: Vec<Host>,
-    // RENAME has_service is_service_set
-    pub has_service: bool,
+    pub is_service_set: bool,
     /// `None` unless the user has set it. A pod then waits a little less for its DNS record than
     /// the default would imply, because the startup probes of older manifests allow only 30 s.
     pub dns_cache_time: Option<Duration>,
@@ -55,8 +51,7 @@ pub struct Config {
     pub is_key_mode_set: bool,
     pub sync_interval: Duration,
     /// If not, the interval grows while the map is idle.
-    // RENAME has_sync_interval is_sync_interval_set
-    pub has_sync_interval: bool,
+    pub is_sync_interval_set: bool,
 
     pub max_key_bytes: usize,
     pub max_value_bytes: usize,
@@ -73,8 +68,7 @@ pub struct Config {
     pub tombstone_ttl: Duration,
     pub ready_timeout: Duration,
     /// If not, a pod waits longer while its peers refuse it or DNS omits it.
-    // RENAME has_ready_timeout is_ready_timeout_set
-    pub has_ready_timeout: bool,
+    pub is_ready_timeout_set: bool,
     pub drain_timeout: Duration,
     pub log_level: log::LevelFilter,
 }
@@ -92,17 +86,17 @@ impl Config {
         let peer_port = setting("PEER_PORT").port()?;
 
         Ok(Self {
-            client: client_addresses(lookup)?,
+            client_addresses: client_addresses(lookup)?,
             client_socket: setting("CLIENT_SOCKET").optional_path(),
             client_socket_mode: setting("CLIENT_SOCKET_MODE").permissions()?,
             token_file: setting("API_TOKEN_FILE").optional_path(),
             client_insecure: setting("CLIENT_INSECURE").boolean()?,
             allowed_hosts: setting("ALLOWED_HOSTS").dns_names()?,
-            metrics: setting("METRICS_BIND").socket_addresses()?,
+            metrics_addresses: setting("METRICS_BIND").socket_addresses()?,
 
-            peer: setting("PEER_BIND").ips_with_port(peer_port)?,
+            peer_bind_addresses: setting("PEER_BIND").ips_with_port(peer_port)?,
             service: setting("SERVICE_DNS_NAME").hosts(peer_port)?,
-            has_service: setting("SERVICE_DNS_NAME").is_set,
+            is_service_set: setting("SERVICE_DNS_NAME").is_set,
             dns_cache_time: setting("DNS_CACHE_TIME").optional_duration(Duration::ZERO, HOUR)?,
             pod_ip: setting("MY_POD_IP").optional_ip()?,
             pod_name: setting("MY_POD_NAME").optional_text(),
@@ -111,7 +105,7 @@ impl Config {
             key_mode: setting("GOSSIP_KEY_MODE").key_mode()?,
             is_key_mode_set: setting("GOSSIP_KEY_MODE").is_set,
             sync_interval: setting("SYNC_INTERVAL").duration(SHORTEST_INTERVAL, HOUR)?,
-            has_sync_interval: setting("SYNC_INTERVAL").is_set,
+            is_sync_interval_set: setting("SYNC_INTERVAL").is_set,
 
             max_key_bytes: setting("MAX_KEY_BYTES").size(MAX_KEY_BYTES as u64)? as usize,
             max_value_bytes: setting("MAX_VALUE_BYTES").size(MAX_VALUE_BYTES as u64)? as usize,
@@ -126,7 +120,7 @@ impl Config {
 
             tombstone_ttl: setting("TOMBSTONE_TTL").duration(SECOND, 366 * DAY)?,
             ready_timeout: setting("READY_TIMEOUT").duration(Duration::ZERO, HOUR)?,
-            has_ready_timeout: setting("READY_TIMEOUT").is_set,
+            is_ready_timeout_set: setting("READY_TIMEOUT").is_set,
             drain_timeout: setting("DRAIN_TIMEOUT").duration(Duration::ZERO, HOUR)?,
             log_level: setting("LOG_LEVEL").log_level()?,
         })
@@ -140,9 +134,13 @@ impl Config {
     /// The addresses at which peers can reach this node, as far as the settings tell. The first is
     /// the one to advertise.
     pub fn own_addresses(&self) -> Vec<SocketAddr> {
-        let port = self.peer[0].port();
+        let port = self.peer_bind_addresses[0].port();
         let pod = self.pod_ip.map(|ip| SocketAddr::new(ip, port));
-        let bound = self.peer.iter().copied().filter(|address| !address.ip().is_unspecified());
+        let bound = self
+            .peer_bind_addresses
+            .iter()
+            .copied()
+            .filter(|address| !address.ip().is_unspecified());
         pod.into_iter().chain(bound).collect()
     }
 }

@@ -20,8 +20,7 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
 }
 
 /// Formats a duration as seconds, without trailing zeros.
-// RENAME seconds format_seconds
-pub fn seconds(time: Duration) -> String {
+pub fn format_seconds(time: Duration) -> String {
     // Formatting a float would add much code to the binary.
     let text = format!("{}.{:09}", time.as_secs(), time.subsec_nanos());
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
@@ -40,7 +39,7 @@ mod tests {
             (Duration::from_micros(100), "0.0001"),
             (Duration::from_nanos(100_000_000_001), "100.000000001"),
         ] {
-            assert_eq!(seconds(time), wanted);
+            assert_eq!(format_seconds(time), wanted);
         }
     }
 

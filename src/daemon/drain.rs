@@ -27,7 +27,7 @@ pub fn drain(node: &Node, snapshots: Option<&Snapshots>, signals: &Signals) {
     let exit = wait_for_hand_over(node, signals);
 
     // The store refuses writes from here on, since one after the last snapshot would be lost.
-    node.store().close();
+    node.store().close_to_writes();
     let saving = snapshots.map(|snapshots| save_last_snapshot(snapshots, exit, signals));
 
     logger::silence_other_threads();
@@ -52,14 +52,14 @@ fn save_last_snapshot(snapshots: &Snapshots, exit: Option<Exit>, signals: &Signa
 
     let was_interrupted = exit.is_none();
     let began = Instant::now();
-    while snapshots.saving() == Saving::Unfinished {
+    while snapshots.save_status() == Saving::Unfinished {
         let is_out_of_time = was_interrupted || began.elapsed() > MAX_WAIT_FOR_SNAPSHOT;
         if is_out_of_time || wait_for_second_signal(signals) {
             log::warn!("the last snapshot is unfinished; SNAPSHOT_FILE keeps the previous one");
             break;
         }
     }
-    snapshots.saving()
+    snapshots.save_status()
 }
 
 /// Waits for one [`POLL_INTERVAL`]. Returns whether a second signal has arrived.
@@ -86,7 +86,7 @@ fn log_exit(node: &Node, exit: Option<Exit>, saving: Option<Saving>) {
 /// Says what may be lost with this process.
 fn describe_loss(node: &Node) -> String {
     let store = node.store();
-    let all_writes = store.to_hand_over();
+    let all_writes = store.hand_over_revision();
     let keys = store.live();
     drop(store);
 

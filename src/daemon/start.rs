@@ -68,9 +68,11 @@ struct Listeners {
 
 impl Listeners {
     fn bind(config: &Config) -> io::Result<Self> {
-        let peers = bind_all(&config.peer, SHORT_BACKLOG, "PEER_PORT", "PEER_BIND")?;
-        let clients = bind_all(&config.client, CLIENT_BACKLOG, "CLIENT_PORT", "CLIENT_BIND")?;
-        let metrics = bind_all(&config.metrics, SHORT_BACKLOG, "METRICS_BIND", "METRICS_BIND")?;
+        let peers = bind_all(&config.peer_bind_addresses, SHORT_BACKLOG, "PEER_PORT", "PEER_BIND")?;
+        let clients =
+            bind_all(&config.client_addresses, CLIENT_BACKLOG, "CLIENT_PORT", "CLIENT_BIND")?;
+        let metrics =
+            bind_all(&config.metrics_addresses, SHORT_BACKLOG, "METRICS_BIND", "METRICS_BIND")?;
         let unix_clients = match &config.client_socket {
             Some(path) => Some(bind_unix(path, config.client_socket_mode, "CLIENT_SOCKET")?),
             None => None,
@@ -131,7 +133,7 @@ fn addresses(listeners: &[TcpListener]) -> Vec<SocketAddr> {
 }
 
 fn warn_if_exposed(config: &Config) {
-    if let Some(address) = config.exposed() {
+    if let Some(address) = config.exposed_address() {
         log::warn!(
             "CLIENT_INSECURE: whoever reaches {address} can read and write the map without a token"
         );
@@ -144,8 +146,8 @@ fn log_encryption(node: &Node) {
         log::info!("gossip keys {fingerprints}, mode {}", node.config.key_mode.name());
     }
 
-    if !node.secrets.requires_seals() {
-        let port = node.config.peer[0].port();
+    if !node.secrets.requires_encryption() {
+        let port = node.config.peer_bind_addresses[0].port();
         log::info!(
             "unencrypted: anyone who reaches port {port} can read and write the map; \
              use GOSSIP_KEY_FILE, in mode require"

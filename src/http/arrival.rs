@@ -24,7 +24,8 @@ pub fn lock_for_keys<'a>(node: &'a Node, keys: &[String]) -> StoreForKeys<'a> {
     let needs_own_write = node.lifecycle().hides_restored_keys();
     let store = node.store();
     let is_own = |key| store.entry(key).is_some_and(|entry| entry.version.node() == store.node());
-    let has_arrived = |key| store.holds(key, wall_ms()) && (!needs_own_write || is_own(key));
+    let has_arrived =
+        |key| store.has_stored_value(key, wall_ms()) && (!needs_own_write || is_own(key));
 
     let may_lack_key = keys.iter().any(|key| !has_arrived(key));
     StoreForKeys { store, may_lack_key }

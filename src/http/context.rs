@@ -121,7 +121,7 @@ impl<'a> RequestContext<'a> {
 
     /// Reserves memory that the response could do without, but only if as much again stays free.
     pub fn reserve_if_plentiful(&mut self, bytes: usize) {
-        if let Some(permit) = self.node().memory.responses.acquire_spare(bytes) {
+        if let Some(permit) = self.node().memory.responses.acquire_if_plentiful(bytes) {
             self.hold(permit, bytes);
         }
     }

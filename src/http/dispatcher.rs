@@ -59,7 +59,7 @@ impl Dispatcher {
         let memory = &node.memory;
         let poller = Arc::new(Poller::new()?);
         let acceptor = Acceptor::new(poller.clone(), listeners)?;
-        memory.connections.claim_descriptors(poller.descriptors_at_creation());
+        memory.connections.raise_descriptor_limit(poller.descriptors_at_creation());
 
         let returned = Arc::new(Mutex::default());
         let work = {
@@ -69,7 +69,7 @@ impl Dispatcher {
         };
         let pool = Pool::start("http", memory.max_threads, work)?;
 
-        let budget_bytes = memory.totals.bodies as usize;
+        let budget_bytes = memory.budget.body_bytes as usize;
         let request_memory =
             RequestMemory::new(budget_bytes, memory.bodies.clone(), poller.clone());
         let parked = Parked::new(poller.clone(), acceptor.first_free_token());
@@ -118,7 +118,7 @@ impl Dispatcher {
         let needs_retry = self.has_work_waiting()
             || self.acceptor.postponed_for().is_some()
             || !self.awaiting_admission.is_empty()
-            || connections.open() > connections.limit();
+            || connections.open_count() > connections.limit();
 
         let next_sweep = self.parked.next_sweep();
         let until_sweep = next_sweep.map(|due| due.saturating_duration_since(Instant::now()));
@@ -179,7 +179,7 @@ impl Dispatcher {
         let min_silence = if is_overrun { SHORT_SILENCE } else { LONG_SILENCE };
 
         let connections = &self.node.memory.connections;
-        while connections.open() > connections.limit() {
+        while connections.open_count() > connections.limit() {
             let Some(session) = self.parked.remove_silent_for(min_silence) else { return };
             self.node.metrics.count(Counter::SilentClosed);
             drop(session);
@@ -209,10 +209,10 @@ impl Dispatcher {
     fn accept_from(&mut self, listener: usize) {
         let transport = self.acceptor.transport(listener);
         let connections = &self.node.memory.connections;
-        let max_open = connections.follow_descriptors(self.poller.descriptors_at_creation());
+        let max_open = connections.fit_limit_to_descriptors(self.poller.descriptors_at_creation());
 
         // Counted beforehand, so that a stream of short connections cannot keep this thread here.
-        let free_places = max_open.saturating_sub(connections.open());
+        let free_places = max_open.saturating_sub(connections.open_count());
         for _ in 0..free_places {
             if !self.has_memory_to_accept(transport) {
                 break;
@@ -248,7 +248,7 @@ impl Dispatcher {
         }
         let reservation = Reservation::new(self.request_memory.clone());
         let Ok(connection) = HttpConnection::new(socket, reservation) else { return };
-        let open = self.node.memory.connections.count_open();
+        let open = self.node.memory.connections.register_open();
         let mut session = Box::new(Session::new(connection, transport, open));
 
         let gets_thread = self.try_admit(&mut session)

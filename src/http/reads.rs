@@ -69,7 +69,7 @@ pub fn get(
         Attempt { result, changes }
     })?;
 
-    Ok(if labels.is_empty() { response } else { api::label(response, labels) })
+    Ok(if labels.is_empty() { response } else { api::with_fitting_media_type(response, labels) })
 }
 
 fn too_large(bytes: usize, max_bytes: usize) -> Response {
@@ -129,7 +129,7 @@ fn attempt_values(
     let node = context.node();
     let room = Room {
         page: MAX_PAGE_BYTES.min(node.config.max_response_bytes() / 2),
-        response: node.memory.totals.responses as usize,
+        response: node.memory.budget.response_bytes as usize,
     };
 
     // While the map is still arriving from peers, keeping its keys sorted would slow that down.

@@ -35,5 +35,5 @@ pub fn metrics(server: &Server) -> Response {
 
 /// A blocked request does not notice that its client has left, and would still count as waiting.
 fn update_waiting_counts(server: &Server) {
-    server.watchers.find_abandoned();
+    server.watchers.mark_abandoned();
 }

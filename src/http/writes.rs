@@ -111,7 +111,7 @@ fn replicate(
     replicas: Option<Replicas>,
 ) -> Response {
     let revision = store.revision();
-    let replaced_value = std::mem::take(&mut store.replaced);
+    let replaced_value = std::mem::take(&mut store.replaced_buffer);
     drop(store);
     context.recycle(replaced_value);
 

@@ -43,7 +43,7 @@ fn fields(member: &Member<SocketAddr>, process: Option<&Process>, uptime_ms: u64
     let text = |name, value| Field { name, value, is_number: false };
     let number = |name, value| Field { name, value, is_number: true };
 
-    let elapsed_ms = process.map(|process| uptime_ms.saturating_sub(process.at_ms));
+    let elapsed_ms = process.map(|process| uptime_ms.saturating_sub(process.exchanged_at_ms));
     let state = process.map(|process| if process.agreed { "agree" } else { "differ" });
     let offset_ms = process.and_then(|process| process.clock_offset_ms);
 
@@ -96,11 +96,11 @@ mod tests {
         let [first, second] = [1, 2].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
         let mut members = Members::default();
         members.set_addresses(&[first, second]);
-        members.failed(second, Failure::default(), 0);
+        members.record_failed_exchange(second, Failure::default(), 0);
 
         let summary = Summary {
             peer: Some(0x1a),
-            complete: true,
+            is_complete: true,
             clock_offset_ms: Some(-3),
             ..Summary::default()
         };

@@ -75,7 +75,9 @@ impl Inspection<'_> {
         let names = join_abridged(config.service.iter().map(|host| host.name.clone()));
         let seen = match config.pod_ip {
             Some(ip) if discovery.omits_us() => format!("DNS does not list {ip} under {names}"),
-            None if config.has_service && lists_nobody => format!("DNS lists nobody under {names}"),
+            None if config.is_service_set && lists_nobody => {
+                format!("DNS lists nobody under {names}")
+            }
             _ => return None,
         };
         Some(self.problem_once_lasting(discovery.unlisted_since_ms(), seen))

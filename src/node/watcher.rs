@@ -77,7 +77,7 @@ impl Watcher {
         changes.any(|change| match &self.watched {
             Watched::Key(key) => *change.key == **key,
             Watched::Prefix(prefix) => change.key.starts_with(prefix.as_str()),
-            Watched::Feed(scope) => scope.has(change),
+            Watched::Feed(scope) => scope.includes(change),
             Watched::Replicas { .. } => false,
         })
     }

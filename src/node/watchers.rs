@@ -111,7 +111,7 @@ impl Watchers {
 
         if is_first_write {
             // Makes the gossip thread contact all peers at once.
-            self.node.tell(Event::Changed);
+            self.node.send_event(Event::Changed);
         }
         if needs_check {
             self.node.shared_store.wake_watch_thread();
@@ -205,7 +205,7 @@ impl Watchers {
             return None;
         }
 
-        self.find_abandoned();
+        self.mark_abandoned();
         let to_unpark = self.end_waits(&mut lock(&self.watchers), &mut |watcher| {
             if !watcher.is_abandoned {
                 return None;
@@ -225,8 +225,7 @@ impl Watchers {
     /// Marks the watchers whose clients have left, which their parked threads cannot notice.
     ///
     /// This runs on demand and not on a timer, so that idle watchers cause no wake-ups.
-    // RENAME find_abandoned mark_abandoned
-    pub fn find_abandoned(&self) {
+    pub fn mark_abandoned(&self) {
         let mut watchers = lock(&self.watchers);
         for watcher in watchers.iter_mut() {
             if watcher.has_client_closed() {

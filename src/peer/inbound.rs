@@ -113,7 +113,9 @@ impl Inbound {
         news: &mut Option<NewsReader>,
     ) -> Result<bool, ExchangeError> {
         let secrets = &self.sink.node.secrets;
-        while reader.wait_for_more(IDLE_TIMEOUT) && reader.connection.is_reusable(&secrets.ring()) {
+        while reader.wait_for_more(IDLE_TIMEOUT)
+            && reader.connection.is_reusable(&secrets.key_ring())
+        {
             let Some(news) = news else { return Ok(true) };
 
             reader.fill_buf()?;
@@ -146,7 +148,7 @@ impl Inbound {
         let is_caller_ready =
             is_plain && is_from_ready_member(reader.fill_buf()?, &node.config.cluster);
 
-        let result = if is_plain && node.secrets.requires_seals() {
+        let result = if is_plain && node.secrets.requires_encryption() {
             reader.connection.refuse(Refusal::Protocol)?;
             Err(ExchangeError::Seal(SealFailure::Plain))
         } else {
@@ -157,7 +159,7 @@ impl Inbound {
         match &result {
             Ok(summary) => {
                 node.metrics.count(Counter::InSyncs);
-                node.was_contacted(own_address, self.peer, summary);
+                node.record_incoming_exchange(own_address, self.peer, summary);
             }
             Err(error) if is_caller_ready && error.is_incompatible() => {
                 record_incompatible_member(node, self.peer, error);
@@ -183,7 +185,7 @@ fn record_incompatible_member(node: &Node, peer: SocketAddr, error: &ExchangeErr
         let are_both_local = member.ip().is_loopback() && caller_ip.is_loopback();
         member.ip() == caller_ip || are_both_local
     };
-    node.refused(may_be_caller, &format_args!("exchange from {peer} {error}"));
+    node.record_incompatible_peers(may_be_caller, &format_args!("exchange from {peer} {error}"));
 }
 
 fn record_failure(node: &Node, peer: SocketAddr, error: &ExchangeError) {
@@ -191,8 +193,8 @@ fn record_failure(node: &Node, peer: SocketAddr, error: &ExchangeError) {
     static LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
 
     if matches!(error, ExchangeError::Refused(_) | ExchangeError::Seal(_)) {
-        let port = node.config.peer[0].port();
-        node.tell(Event::Refused(SocketAddr::new(peer.ip().to_canonical(), port)));
+        let port = node.config.peer_bind_addresses[0].port();
+        node.send_event(Event::Refused(SocketAddr::new(peer.ip().to_canonical(), port)));
     }
 
     match error {
@@ -200,8 +202,8 @@ fn record_failure(node: &Node, peer: SocketAddr, error: &ExchangeError) {
             log::debug!("exchange from {peer} {error}");
             return;
         }
-        ExchangeError::Refused(refusal) => node.metrics.refused(*refusal),
-        ExchangeError::Grammar(_) => node.metrics.refused(Refusal::Grammar),
+        ExchangeError::Refused(refusal) => node.metrics.count_refusal(*refusal),
+        ExchangeError::Grammar(_) => node.metrics.count_refusal(Refusal::Grammar),
         ExchangeError::Seal(failure) => node.metrics.count(match failure {
             SealFailure::Plain => Counter::RefusedPlain,
             SealFailure::Key => Counter::RefusedKey,

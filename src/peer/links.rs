@@ -65,7 +65,7 @@ impl Links {
         // A request never waits for this lock, whose holder may have been preempted.
         let Ok(mut state) = self.state.try_lock() else {
             self.is_left_to_gossip.store(true, Relaxed);
-            self.node.tell(Event::Changed);
+            self.node.send_event(Event::Changed);
             return;
         };
 
@@ -132,7 +132,7 @@ impl Links {
 
     fn send_unless_held(&self, state: &mut LinkState) {
         let total_updates = self.node.store().recent_updates().end();
-        let sends_now = state.batching.may_send(total_updates, self.node.uptime_ms());
+        let sends_now = state.batching.poll_send(total_updates, self.node.uptime_ms());
 
         if state.batching.holds_until_ms().is_some() {
             self.is_left_to_gossip.store(true, Relaxed);
@@ -149,7 +149,7 @@ impl Links {
 
         if due_ms < state.gossip_wakes_at_ms {
             state.gossip_wakes_at_ms = due_ms;
-            self.node.tell(Event::Changed);
+            self.node.send_event(Event::Changed);
         }
     }
 }
@@ -175,7 +175,7 @@ impl LinkState {
 
     /// When to send the news that is being held back.
     fn send_at_ms(&self) -> Option<u64> {
-        self.batching.holds_until_ms().or_else(|| self.outbox.settles_at_ms())
+        self.batching.holds_until_ms().or_else(|| self.outbox.next_batch_at_ms())
     }
 
     fn sender<'a>(&'a mut self, node: &'a Node) -> NewsSender<'a, TcpLinks<'a>> {

@@ -31,7 +31,7 @@ impl PeerLog {
         }
         self.next_report_at_ms = now_ms + REPORT_EVERY_MS;
 
-        let transitions = scheduler.transitions(now_ms);
+        let transitions = scheduler.take_transitions(now_ms);
         report_changes(node, &transitions);
         report_failing(node, &transitions);
         self.report_load_balancer(node);
@@ -81,7 +81,7 @@ fn report_changes(node: &Node, transitions: &[(Transition, SocketAddr)]) {
             continue;
         }
 
-        if let Some(suppressed) = LOG.pass() {
+        if let Some(suppressed) = LOG.admit_line() {
             let listed = node.members().listed().count();
             log::info!("peers {verb}: {peers}; DNS lists {listed}{suppressed}");
         }
@@ -101,7 +101,7 @@ fn report_failing(node: &Node, transitions: &[(Transition, SocketAddr)]) {
         return;
     }
 
-    if let Some(suppressed) = LOG.pass() {
+    if let Some(suppressed) = LOG.admit_line() {
         log::warn!("no exchange for {} s with peers {peers}{suppressed}", SETTLED_MS / 1000);
     }
 }

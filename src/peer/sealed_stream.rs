@@ -50,7 +50,7 @@ impl SealedStream {
 
         let Node { config, secrets, .. } = &*socket.node;
         let mut call_payload = vec![0; call.len()];
-        match Session::respond(&secrets.ring(), &config.cluster, call, &mut call_payload) {
+        match Session::respond(&secrets.key_ring(), &config.cluster, call, &mut call_payload) {
             Ok((session, length)) => {
                 call_payload.truncate(length);
                 Ok(Some(Self { session, frame, call_payload }))

@@ -59,14 +59,14 @@ impl<'a> TurnReader<'a> {
     pub fn read_step(&mut self) -> Result<&mut Vec<Message>, ExchangeError> {
         let first = self.read_message()?;
         let mut step = Step::default();
-        step.begins_new_step_with(&first);
+        step.add_and_check_if_first(&first);
         self.messages.push(first);
 
         while !self.buffer().is_empty() {
             // A message that is incomplete or malformed is left to the next call.
             let mut rest = self.buffer();
             let Ok(message) = Message::read(&mut rest) else { break };
-            if step.begins_new_step_with(&message) {
+            if step.add_and_check_if_first(&message) {
                 break;
             }
 

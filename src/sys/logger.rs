@@ -85,7 +85,7 @@ fn report_panic(info: &PanicHookInfo<'_>) {
     static PANIC_LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
 
     PANICS.fetch_add(1, Relaxed);
-    let Some(suffix) = PANIC_LOG.pass() else { return };
+    let Some(suffix) = PANIC_LOG.admit_line() else { return };
 
     let thread = std::thread::current();
     let name = thread.name().unwrap_or("unnamed");

@@ -37,10 +37,9 @@ impl<'a> TextLines<'a> {
 
     /// The next line with its line feed, or about `max_bytes` of it; `None` at the end of the
     /// input. Invalid UTF-8 is passed on unchanged.
-    // RENAME next next_line
-    pub fn next(&mut self, max_bytes: usize) -> io::Result<Option<Vec<u8>>> {
+    pub fn next_line(&mut self, max_bytes: usize) -> io::Result<Option<Vec<u8>>> {
         let mut line = Vec::new();
-        self.extend(&mut line, max_bytes)?;
+        self.extend_line(&mut line, max_bytes)?;
 
         // Any line may begin with a mark, because `cat` leaves that of each file in place.
         if line.starts_with(BYTE_ORDER_MARK) {
@@ -50,8 +49,7 @@ impl<'a> TextLines<'a> {
     }
 
     /// Appends about `max_bytes` more of the current line. Returns whether there was any more.
-    // RENAME extend extend_line
-    pub fn extend(&mut self, line: &mut Vec<u8>, max_bytes: usize) -> io::Result<bool> {
+    pub fn extend_line(&mut self, line: &mut Vec<u8>, max_bytes: usize) -> io::Result<bool> {
         let start = line.len();
         let end = start + max_bytes;
 
@@ -74,7 +72,7 @@ impl<'a> TextLines<'a> {
     pub fn skip_rest(&mut self, mut line: Vec<u8>) -> io::Result<()> {
         while !line.ends_with(b"\n") {
             line.clear();
-            if !self.extend(&mut line, SKIP_STEP_BYTES)? {
+            if !self.extend_line(&mut line, SKIP_STEP_BYTES)? {
                 break;
             }
         }

@@ -139,7 +139,12 @@ impl Cluster {
 impl Poller {
     fn query(&self, after: Option<String>, limit: usize) -> Query {
         let listing = Listing { prefix: self.prefix.to_owned(), after, limit };
-        Query { listing, form: Form::Lines, known: self.etag, changed_only: self.changed_only }
+        Query {
+            listing,
+            representation: Form::Lines,
+            client_position: self.etag,
+            changed_only: self.changed_only,
+        }
     }
 
     /// Asks once for what has changed; returns whether that was all.

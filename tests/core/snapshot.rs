@@ -53,7 +53,7 @@ fn rejoin(node: &mut (Store, Recovery), peer: &mut Store) -> Summary {
 }
 
 fn call((store, recovery): &mut (Store, Recovery), peer: (&mut Store, Identity)) -> Summary {
-    exchange_as((store, recovery.identity(member())), peer, WALL_MS).initiator
+    exchange_as((store, recovery.amend_identity(member())), peer, WALL_MS).initiator
 }
 
 /// Like [`rejoin`], and records the result.
@@ -179,7 +179,7 @@ fn a_file_does_not_vouch_for_an_entry_that_arrived_after_its_shard_was_written()
     let mut writer = store_with(2, &values("late", 1));
     let file = save_while(&mut node, &Recovery::default(), SHARDS, |node| {
         exchange(node, &mut writer, WALL_MS);
-        assert_eq!(node.seen_revisions.of(2), Some(1));
+        assert_eq!(node.seen_revisions.revision_of(2), Some(1));
     });
     let (mut restored, _) = restore(&file, 3);
     assert_eq!(restored.live(), 0);
@@ -196,7 +196,7 @@ fn what_a_peer_saw_after_the_snapshot_says_nothing_about_the_next_process() {
     exchange(&mut witness, &mut node, WALL_MS);
     let mut restored = restore(&file, 3);
     let _ = restored.0.put("new", Vec::new(), None, WALL_MS);
-    assert_eq!(Some(restored.0.set_checkpoint()), witness.seen_revisions.of(1));
+    assert_eq!(Some(restored.0.set_checkpoint()), witness.seen_revisions.revision_of(1));
     rejoin(&mut restored, &mut witness);
     assert!(witness.entry("new").is_some());
 }
@@ -209,7 +209,7 @@ fn a_node_that_restarts_again_and_again_in_isolation_is_still_recognized() {
         let _ = restored.0.put(&format!("boot {id}"), Vec::new(), None, WALL_MS);
         restored = restore(&save_while(&mut restored.0, &restored.1, 0, |_| {}), id);
     }
-    let called = restored.1.identity(member());
+    let called = restored.1.amend_identity(member());
     exchange_as((&mut witness, member()), (&mut restored.0, called), WALL_MS);
     assert_eq!(rejoin(&mut restored, &mut witness).purged, 1);
     restored.1 = Recovery::default();
@@ -230,7 +230,7 @@ fn a_peer_that_saw_only_a_part_of_the_file_does_not_vouch_for_the_rest() {
     let mut call = |peer: &mut Store| {
         let summary = consult(&mut restored, &mut members, peer);
         assert!(peer.entry("deleted").is_none());
-        (peer.entry("unsent").is_some(), summary.caught_up)
+        (peer.entry("unsent").is_some(), summary.has_caught_up)
     };
     assert_eq!([call(&mut early), call(&mut early), call(&mut late)], [(false, false); 3]);
     assert_eq!(call(&mut early), (true, true));
@@ -244,8 +244,8 @@ fn only_an_established_peer_with_the_same_entries_ends_the_withholding() {
         let mut restored = restore(&save(&mut twin), 3);
         let summary = call(&mut restored, (&mut twin, peer));
         record(&mut restored.1, &mut Members::default(), &summary);
-        assert!(summary.complete);
-        assert_eq!(restored.1.identity(member()).withholds_up_to.is_some(), withholds);
+        assert!(summary.is_complete);
+        assert_eq!(restored.1.amend_identity(member()).withholds_up_to.is_some(), withholds);
     }
 }
 
@@ -277,7 +277,7 @@ fn a_node_that_is_only_ever_called_keeps_deleted_keys_to_itself() {
     for age_ms in [0, 3_600_000] {
         // Each caller knows only the former process.
         let (_, mut witness) = node_and_witness(3);
-        let me = recovery.identity(Identity { age_ms, ..isolated_member() });
+        let me = recovery.amend_identity(Identity { uptime_ms: age_ms, ..isolated_member() });
         let outcome = exchange_as((&mut witness, member()), (&mut restored, me), WALL_MS);
         recovery.record_exchange(&Members::<u32>::default(), false, &outcome.responder);
         assert_eq!([restored.live(), witness.live()], [3, 2]);
@@ -289,7 +289,7 @@ fn a_node_has_not_caught_up_while_deleted_keys_remain() {
     let (mut node, mut witness) = node_and_witness(4 * MAX_PENDING);
     (0..3 * MAX_PENDING).for_each(|number| witness.purge(&format!("old-{number}")));
     let mut restored = restore(&save(&mut node), 3);
-    let exchanges = (1..100).find(|_| rejoin(&mut restored, &mut witness).caught_up);
+    let exchanges = (1..100).find(|_| rejoin(&mut restored, &mut witness).has_caught_up);
     assert!(exchanges > Some(1));
     assert_eq!(restored.0.live(), MAX_PENDING);
 }
@@ -302,9 +302,10 @@ fn a_node_has_not_caught_up_by_an_incomplete_exchange_that_dropped_keys() {
     witness.purge("old-0");
     let _ = node.put("too large", vec![0; 2_000], None, WALL_MS + 1_000);
     let (mut restored, mut recovery) = restore(&save(&mut node), 3);
-    let ours = (&mut restored, Identity { withholds_up_to: None, ..recovery.identity(member()) });
+    let ours =
+        (&mut restored, Identity { withholds_up_to: None, ..recovery.amend_identity(member()) });
     let summary = exchange_as(ours, (&mut witness, member()), WALL_MS).initiator;
-    assert_eq!((summary.purged, summary.complete, summary.caught_up), (1, false, false));
+    assert_eq!((summary.purged, summary.is_complete, summary.has_caught_up), (1, false, false));
 }
 
 #[test]
@@ -315,7 +316,7 @@ fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minute
     members.set_addresses(&[4, 5]);
     let mut newcomer = store(4);
     for (age_ms, given) in [(60_000, 0), (64_000, 0), (65_000, 3)] {
-        let me = recovery.identity(Identity { age_ms, ..member() });
+        let me = recovery.amend_identity(Identity { uptime_ms: age_ms, ..member() });
         let starting = Identity { has_map: false, ..isolated_member() };
         let summary =
             exchange_as((&mut restored, me), (&mut newcomer, starting), WALL_MS).initiator;
@@ -323,15 +324,15 @@ fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minute
         recovery.record_exchange(&members, true, &summary);
         assert_eq!(newcomer.live(), given);
     }
-    let me = recovery.identity(Identity { age_ms: 600_000, ..member() });
+    let me = recovery.amend_identity(Identity { uptime_ms: 600_000, ..member() });
     let outcome = exchange_as((&mut witness, member()), (&mut restored, me), WALL_MS);
     assert!(outcome.transcript().contains("cut 00000001") && witness.entry("old-0").is_none());
-    assert!(!recovery.identity(Identity { age_ms: 660_000, ..member() }).is_isolated);
+    assert!(!recovery.amend_identity(Identity { uptime_ms: 660_000, ..member() }).is_isolated);
 }
 
 #[test]
 fn a_draining_node_withholds_nothing() {
     let mut restored = restore(&save(&mut store_with(1, &values("old", 3))), 2);
-    restored.0.drain();
-    assert!(rejoin(&mut restored, &mut store(3)).confirmed);
+    restored.0.begin_drain();
+    assert!(rejoin(&mut restored, &mut store(3)).is_confirmed_by_peer);
 }

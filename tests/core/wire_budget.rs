@@ -131,7 +131,7 @@ impl Pair {
         }
         self.wall_ms += RECENT_FOR_MS + 1;
         let outcome = exchange(&mut self.initiator, &mut self.responder, self.wall_ms);
-        assert!(outcome.initiator.complete && self.initiator.root() == self.responder.root());
+        assert!(outcome.initiator.is_complete && self.initiator.root() == self.responder.root());
         assert_eq!((outcome.initiator.sent + outcome.responder.sent) as usize, differences);
         if change == Change::New {
             for key in &keys {
@@ -222,7 +222,7 @@ fn assert_newcomer_within_budget(count: usize) {
             overhead += outcome.overhead_bytes();
             records += outcome.record_bytes;
             exchanges += 1;
-            if outcome.initiator.complete {
+            if outcome.initiator.is_complete {
                 break;
             }
         }
@@ -252,7 +252,7 @@ fn idle_exchanges_stay_within_budget_in_each_version_of_the_protocol() {
     // Every 64th or so has a check.
     for version in WIRE_VERSIONS.flat_map(|version| [version; 1_000]) {
         pair.wall_ms += 1;
-        let initiator = (&mut pair.initiator, Identity { version, ..member() });
+        let initiator = (&mut pair.initiator, Identity { protocol_version: version, ..member() });
         let idle = exchange_as(initiator, (&mut pair.responder, member()), pair.wall_ms);
         assert_eq!(idle.round_trips(), 1);
         assert!(idle.payload_bytes() <= IDLE_BYTES, "{}", idle.transcript());

@@ -59,7 +59,7 @@ mutation "expiry: a record stays ephemeral though it replaces a lasting value" s
 mutation "expiry: a version that is ahead of the clock is forgotten and issued again" src/core/store/clock.rs \
     'version.time <= self.last' 'version.time > 0' --test core_tests store::merging
 expiry "a new connection loses the ephemeral mark" src/core/exchange/claims.rs \
-    '_ => record.ephemeral(true)' '_ => record'
+    '_ => record.with_ephemeral(true)' '_ => record'
 expiry "expired entries block writes" src/core/store/purging.rs 'while self.bytes + needed > limit' 'while false'
 expiry "older releases are sent the same tombstones again and again" src/core/exchange/finish.rs \
     'legacy_until_ms.unwrap_or(u64::MAX)' 'legacy_until_ms.unwrap_or(0)'
@@ -74,7 +74,7 @@ mutation "a resting node goes by old readings of clocks that were set" src/core/
     'ours_was_set || theirs_was_set' 'false && (ours_was_set || theirs_was_set)' \
     --test core_tests scenarios::clocks
 mutation "a newcomer forgets by its own clock" src/core/store/peer_clocks.rs \
-    'if self.awaits_clocks(wall_ms) {' 'if self.awaits_clocks(wall_ms) && wall_ms == 0 {' --lib expiry::
+    'if self.awaits_clocks(wall_ms) {' 'if self.awaits_clocks(wall_ms) && wall_ms == 0 {' --lib peer_clocks::
 mutation "the others' clocks are forgotten between rare rounds" src/core/store/peer_clocks.rs \
     'if jump_ms != 0 {' 'if uptime_ms > 60_000 {
             self.clocks.clear();
@@ -82,7 +82,7 @@ mutation "the others' clocks are forgotten between rare rounds" src/core/store/p
         }
         if jump_ms != 0 {' --test core_tests scenarios::clocks
 mutation "a node that comes back elsewhere has two votes" src/core/store/peer_clocks.rs \
-    'peers.clamp(1, MAX_CLOCKS)' 'peers.max(MAX_CLOCKS)' --lib expiry::
+    'peers.clamp(1, MAX_CLOCKS)' 'peers.max(MAX_CLOCKS)' --lib peer_clocks::
 mutation "an isolation of any length counts" src/core/store/isolation/last_complete.rs \
     'passed_ms > tombstone_ttl_ms / 2' 'passed_ms > 0' \
     --lib isolation::
@@ -125,7 +125,7 @@ mutation "versions count whole milliseconds" src/core/store/clock.rs \
     'u64::from(wall.fraction)' 'u64::from(wall.fraction & 0)' \
     --test core_tests scenarios::swarm
 mutation "a version from the far future advances the clock" src/core/store/clock.rs \
-    'seen.time.min(bound)' 'seen.time.max(bound.min(0))' --lib version::
+    'seen.time.min(bound)' 'seen.time.max(bound.min(0))' --lib store::clock::
 mutation "a clock that is set back makes writes older than the last exchange" src/core/store/clock.rs \
     'self.last = self.last.max(time_at(ms));' \
     'let _ = ms;' --test core_tests isolation::
@@ -161,7 +161,7 @@ mutation "a snapshot is sent before the peers were asked" src/core/gossip/recove
 mutation "any peer vouches for a snapshot" src/core/gossip/recovery.rs \
     '!summary.peer_is_starting && !summary.peer_is_isolated' 'true' --test core_tests snapshot::
 mutation "a peer vouches for entries of a snapshot that it lacks" src/core/gossip/recovery.rs \
-    'summary.is_cleared &&' '' --test core_tests snapshot::
+    'summary.is_complete_except_postponed &&' '' --test core_tests snapshot::
 mutation "half a comparison is a verdict on a snapshot" src/core/gossip/recovery.rs \
     'summary.purged + summary.taken > 0' 'summary.purged > 0' --test core_tests snapshot::
 mutation "a node is ready while it withholds its snapshot" src/core/exchange/finish.rs \
@@ -183,7 +183,7 @@ mutation "writes are dated by what others' clocks seem to show" src/core/store/t
 mutation "an exchange under a mad clock takes later writes along" src/core/store/time.rs \
     'now_ms.saturating_add(MAX_CLOCK_LEAD_MS)' 'now_ms.max(u64::MAX)' --test core_tests exchange::isolation
 mutation "the responder takes an exchange for a confirmation" src/core/exchange/finish.rs \
-    'self.summary.given = self.summary.sent;' 'self.summary.given = self.summary.sent; self.summary.confirmed = true;' --test core_tests exchange::confirmation
+    'self.summary.given = self.summary.sent;' 'self.summary.given = self.summary.sent; self.summary.is_confirmed_by_peer = true;' --test core_tests exchange::confirmation
 mutation "a peer that drains confirms" src/core/exchange/finish.rs \
     '!self.summary.peer_is_draining && !self.peer_will_lack;' '!self.peer_will_lack;' --test core_tests exchange::confirmation
 mutation "a responder that has begun to drain does not say so" src/core/exchange/finish.rs \
@@ -210,7 +210,7 @@ mutation "whoever calls a node can make it full" src/core/exchange/receive.rs \
 mutation "a full member keeps others from exiting" src/core/gossip/confirmations.rs \
     'process.filled_revision >= revision' 'process.filled_revision > revision.max(1 << 60)' --test core_tests scheduler::members
 mutation "what found no room is sent again at once" src/core/gossip/events.rs \
-    'Some(_) if summary.is_full =>' 'Some(_) if summary.is_full && summary.sent > u64::MAX / 2 =>' --test core_tests exchange::full
+    'Some(_) if summary.is_either_side_full =>' 'Some(_) if summary.is_either_side_full && summary.sent > u64::MAX / 2 =>' --test core_tests exchange::full
 mutation "an exchange that left something out confirms" src/core/exchange/finish.rs \
     '!self.summary.peer_is_draining && !self.peer_will_lack;' '!self.summary.peer_is_draining;' --test core_tests exchange::turns
 mutation "an exchange that left something out makes ready" src/core/exchange/finish.rs \
@@ -218,7 +218,7 @@ mutation "an exchange that left something out makes ready" src/core/exchange/fin
 mutation "an exchange with a peer that starts makes ready" src/core/exchange/finish.rs \
     '!self.summary.peer_is_starting &&' '' --test core_tests exchange::confirmation
 mutation "an exchange that somebody else opened makes ready" src/core/exchange/finish.rs \
-    'self.summary.given = self.summary.sent;' 'self.summary.given = self.summary.sent; self.summary.caught_up = true;' --test core_tests exchange::confirmation
+    'self.summary.given = self.summary.sent;' 'self.summary.given = self.summary.sent; self.summary.has_caught_up = true;' --test core_tests exchange::confirmation
 mutation "what was received before the drain is not handed over" src/core/store/draining.rs \
     'self.hand_over.get_or_insert(self.revision);' 'self.hand_over.get_or_insert(0);' --test core_tests store::writes
 mutation "a write while draining is not handed over" src/core/store/writes.rs \
@@ -492,7 +492,7 @@ news "a new head begins where the old one stopped" news/outbox.rs 'map(|old| old
 news "a peer that falls behind goes unnoticed" store/recent_updates.rs 'position < self.dropped_news_before' 'position == u64::MAX'
 news "what an exchange has brought is not passed on" news/reader.rs 'store.pass_on_again(item, self.height);' 'let _ = item;'
 news "a full head acknowledges" news/reader.rs '!is_stored && self.is_passing_on()' '!is_stored && false'
-news "a returning node takes old values" news/reader.rs 'if identity.puts_off(' 'if false && identity.puts_off('
+news "a returning node takes old values" news/reader.rs 'if identity.postpones(' 'if false && identity.postpones('
 news "a late head stays" gossip/peer.rs ' && !self.is_late' ''
 news "a flood is not batched" news/batching.rs '> limit' '> 1_000 * limit'
 news "a lag is compared key by key" store/explain.rs 'undone == difference' 'undone == difference && false'
@@ -531,7 +531,7 @@ returning "an old tombstone voids the proof" store/bookkeeping.rs 'if needs_conf
 returning "two isolated nodes are in touch" exchange/finish.rs '|| are_both_isolated {' '|| are_both_isolated && false {'
 mutation "short-lived pods displace those known for long" src/core/store/isolation/seen.rs 'self.seen.remove(EVICTION_INDEX);' 'self.seen.pop();' --lib seen::
 expiry "a deleted short-lived key leaves a lasting tombstone" src/core/store/writes.rs 'ephemeral(true);' 'ephemeral(false);'
-expiry "a newcomer forgets such a deletion" src/core/wire/write.rs 'if entry.is_early_end() {' 'if false {'
+expiry "a newcomer forgets such a deletion" src/core/wire/write.rs 'if entry.is_early_tombstone() {' 'if false {'
 expiry "its tombstone waits for no peer" src/core/store/expiry.rs 'if start_ms < self.confirmed_before_ms' 'if start_ms < u64::MAX'
 
 require_rules mutations

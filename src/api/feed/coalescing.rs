@@ -19,7 +19,7 @@ pub fn latest_change_per_key<'a>(
     let numbered = (seen + 1..).zip(store.changes.since(seen)?);
     let mut changes: Vec<_> =
         numbered.map(|(number, change)| NumberedChange { number, change }).collect();
-    changes.retain(|numbered| scope.has(numbered.change));
+    changes.retain(|numbered| scope.includes(numbered.change));
 
     // Each key's latest change is sorted first, because `dedup_by` keeps the first.
     sort_by(&mut changes, |left, right| {

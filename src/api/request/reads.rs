@@ -124,7 +124,7 @@ fn get_values(
     let positions = preconditions.if_none_match_tags().filter_map(Position::parse);
     let latest = positions.max_by_key(|position| position.count);
 
-    let query = Query { listing, form: representation, known: latest, changed_only };
+    let query = Query { listing, representation, client_position: latest, changed_only };
     Ok(Operation::GetValues { query, preconditions, wait_ms })
 }
 

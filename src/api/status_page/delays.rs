@@ -4,7 +4,7 @@
 
 use super::units::readable_duration;
 use crate::api::encoding::Sink;
-use crate::core::duration::seconds;
+use crate::core::duration::format_seconds;
 use crate::core::histogram::{DELAY_BOUNDS_MS, Histogram};
 use std::time::Duration;
 
@@ -90,7 +90,7 @@ fn label(bucket: usize) -> String {
     match DELAY_BOUNDS_MS.get(bucket) {
         Some(bound_ms) if bucket == 0 => format!("{bound_ms} ms"),
         Some(bound_ms @ ..1_000) => bound_ms.to_string(),
-        Some(&bound_ms) => format!("{} s", seconds(Duration::from_millis(bound_ms))),
+        Some(&bound_ms) => format!("{} s", format_seconds(Duration::from_millis(bound_ms))),
         None => "more".to_owned(),
     }
 }

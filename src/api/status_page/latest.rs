@@ -32,7 +32,7 @@ impl Latest {
             version: entry.version,
             key: Excerpt::of(entry.key_bytes()),
             value: Excerpt::of(entry.value().unwrap_or_default()),
-            expires_ms: entry.expires_ms(),
+            expires_ms: entry.value_expires_ms(),
         });
         Self { newest_first: writes.take(MAX_LATEST).collect() }
     }

@@ -19,8 +19,11 @@ const TABLE_HEAD: &str =
 const UNKNOWN: &str = "–";
 
 /// The section about the members, as HTML.
-// RENAME members members_section
-pub fn members(members: &Members<SocketAddr>, names: PodNames<'_>, uptime_ms: u64) -> String {
+pub fn members_section(
+    members: &Members<SocketAddr>,
+    names: PodNames<'_>,
+    uptime_ms: u64,
+) -> String {
     let row_of = |member| Row { member, process: members.process(member) };
     let rows: Vec<Row<'_>> = members.all().iter().map(row_of).collect();
     if rows.is_empty() {
@@ -80,7 +83,7 @@ impl Row<'_> {
     }
 
     fn last_exchange(&self, uptime_ms: u64) -> Option<String> {
-        let elapsed_ms = uptime_ms.saturating_sub(self.process?.at_ms);
+        let elapsed_ms = uptime_ms.saturating_sub(self.process?.exchanged_at_ms);
         Some(format!("{} ago", readable_duration(elapsed_ms)))
     }
 

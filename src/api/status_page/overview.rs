@@ -23,8 +23,7 @@ pub struct Overview<'a> {
     pub names: PodNames<'a>,
     pub cluster: &'a str,
     pub version: &'a str,
-    // RENAME age_ms uptime_ms
-    pub age_ms: u64,
+    pub uptime_ms: u64,
     /// Why the node is not ready; `None` if it is ready.
     pub not_ready: Option<&'a str>,
     pub is_full: bool,
@@ -73,7 +72,7 @@ impl Overview<'_> {
     fn write_facts(&self, out: &mut String) {
         let facts = [
             ("Node", format!("{:08x}", self.node)),
-            ("Up for", readable_duration(self.age_ms)),
+            ("Up for", readable_duration(self.uptime_ms)),
             ("Keys", self.keys.to_string()),
             ("Stored", readable_size(self.bytes)),
             ("Limit", readable_size(self.max_bytes)),

@@ -36,7 +36,7 @@ impl ServerAddress {
         }
 
         let config = Config::new(|name| line.setting_among(TCP_SETTINGS, name)).map_err(usage)?;
-        Ok(Self::Tcp(health_socket::reachable(config.client[0])))
+        Ok(Self::Tcp(health_socket::reachable(config.client_addresses[0])))
     }
 
     /// Resolves the value of `--server`.

@@ -70,7 +70,7 @@ fn visit_records(
     // `read_records` can be stopped only by an I/O error, so the real error is kept here.
     let mut visit_error = None;
     let read = read_records(&mut beginning.chain(input), &mut |entry| {
-        let saved = Saved::as_of_now(entry.value(), entry.expires_ms());
+        let saved = Saved::as_of_now(entry.value(), entry.value_expires_ms());
         visit(entry.key(), saved).map_err(|error| {
             visit_error = Some(error);
             io::ErrorKind::Other.into()

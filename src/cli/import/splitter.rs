@@ -91,12 +91,12 @@ impl<'a> Splitter<'a> {
     /// Reads the next line, or the beginning of it if it is long.
     fn begin_line(&mut self) -> CommandResult<Option<Vec<u8>>> {
         self.line_number += 1;
-        self.lines.next(SHORT_INPUT_BYTES).map_err(unreadable)
+        self.lines.next_line(SHORT_INPUT_BYTES).map_err(unreadable)
     }
 
     /// Reads more of the current line. Returns whether there was more.
     fn extend_line(&mut self, line: &mut Vec<u8>) -> CommandResult<bool> {
-        self.lines.extend(line, SHORT_INPUT_BYTES).map_err(unreadable)
+        self.lines.extend_line(line, SHORT_INPUT_BYTES).map_err(unreadable)
     }
 
     /// Reads the rest of a line. If the line outgrows any record that the sidecar would accept,

@@ -19,7 +19,7 @@ pub(super) fn set_aside(
     volume: &mut dyn Volume,
     rejection: &Rejection,
 ) -> io::Result<&'static str> {
-    let names: &[&str] = if rejection.may_pass() { &ASIDE } else { &REJECTED };
+    let names: &[&str] = if rejection.is_worth_retrying() { &ASIDE } else { &REJECTED };
     let name = next_name(volume, names);
 
     if_found(volume.rename(&journal_of(CURRENT), &journal_of(name)))?;

@@ -94,7 +94,7 @@ impl Loader {
     }
 
     pub fn finish(mut self) -> Restored {
-        self.store.resume_clock(self.clock_ms, self.newest_version);
+        self.store.finish_restore(self.clock_ms, self.newest_version);
         let recovery = Recovery::after_restore(self.former_ids, &self.store);
         Restored { store: self.store, recovery }
     }

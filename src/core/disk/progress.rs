@@ -95,7 +95,7 @@ pub(super) fn node_lines(store: &Store, wall_ms: u64) -> String {
 /// Sets a checkpoint at the current revision, and returns the `revision` and `former` lines.
 pub(super) fn mark_revision(store: &mut Store, former_ids: &[(u32, u64)], wall_ms: u64) -> String {
     let revision = store.set_checkpoint();
-    let mut text = format!("revision {revision} {:012x}\n", store.clock_ms(wall_ms));
+    let mut text = format!("revision {revision} {:012x}\n", store.latest_known_time_ms(wall_ms));
     for (node, last_revision) in former_ids {
         text += &format!("former {node:08x} {last_revision}\n");
     }

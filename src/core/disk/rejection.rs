@@ -17,8 +17,7 @@ pub enum Rejection {
 impl Rejection {
     /// Whether the file itself may be good, so that it is worth another try once the pod's settings
     /// or surroundings have changed.
-    // RENAME may_pass is_worth_retrying
-    pub fn may_pass(&self) -> bool {
+    pub fn is_worth_retrying(&self) -> bool {
         !matches!(self, Self::Damaged | Self::UnknownFormat)
     }
 }

@@ -46,7 +46,7 @@ impl SnapshotWriter {
     pub fn new(store: &Store, cluster: &str, recovery: &Recovery) -> Self {
         let node = store.node();
         let mut out = format!("{FIRST_LINE}\ncluster {cluster}\nnode {node:08x}\n").into_bytes();
-        write_seen(&mut out, &store.seen());
+        write_seen(&mut out, &store.seen_including_self());
 
         Self {
             stage: Stage::Shard(Bucket::of(0, SHARD_DEPTH)),
@@ -73,7 +73,7 @@ impl SnapshotWriter {
 
     fn copy_shard(&mut self, store: &Store, bucket: Bucket, max_bytes: usize) {
         let shard = store.shard(bucket.first());
-        if shard.has_lost(&self.cursor) {
+        if shard.was_rebuilt_since(&self.cursor) {
             // The table was rebuilt, and might be again each time we start over. So the shard is
             // copied by its key hashes instead. Some records get written twice, which is harmless.
             shard.scan(bucket, &mut |entry| self.pending_hashes.push(entry.hash()));

@@ -80,8 +80,10 @@ pub(super) enum EphemeralMark {
 impl EphemeralMark {
     pub fn apply_to(self, record: Entry) -> Entry {
         match self {
-            Self::WithExpiry(ms) if record.is_tombstone() => record.expired_at(ms).ephemeral(true),
-            _ => record.ephemeral(true),
+            Self::WithExpiry(ms) if record.is_tombstone() => {
+                record.to_tombstone_from(ms).with_ephemeral(true)
+            }
+            _ => record.with_ephemeral(true),
         }
     }
 }

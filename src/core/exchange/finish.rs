@@ -37,7 +37,7 @@ impl Exchange {
         }
 
         // A `keeps` line that tells the peer nothing new announces protocol version 2.
-        if self.summary.peer_version < self.identity.version {
+        if self.summary.next_protocol_version < self.identity.protocol_version {
             self.say(Message::Keeps(ttl_ms));
         }
     }
@@ -79,16 +79,16 @@ impl Exchange {
     fn finish(&mut self, store: &mut Store) {
         // News needs version 2. So if the peer has only just announced that version, the question
         // stays open until the next exchange.
-        let is_upgrading = self.protocol_version == 1 && self.summary.peer_version > 1;
+        let is_upgrading = self.protocol_version == 1 && self.summary.next_protocol_version > 1;
         let may_agree_later = is_upgrading && self.identity.news != NewsSupport::None;
         if self.summary.takes_news.is_none() && !may_agree_later {
             self.summary.takes_news = Some(false);
         }
 
         // Postponed records count as lacking only from here on.
-        self.summary.is_cleared = !self.we_will_lack && !self.peer_will_lack;
-        self.we_will_lack |= self.summary.put_off > 0;
-        self.summary.complete = !self.we_will_lack && !self.peer_will_lack;
+        self.summary.is_complete_except_postponed = !self.we_will_lack && !self.peer_will_lack;
+        self.we_will_lack |= self.summary.postponed > 0;
+        self.summary.is_complete = !self.we_will_lack && !self.peer_will_lack;
 
         self.record_tombstones_passed_on(store);
     }
@@ -103,9 +103,9 @@ impl Exchange {
 
         // A responder speaks last, so it does not learn whether its records have arrived.
         if self.role == Role::Responder && self.summary.sent > 0 {
-            store.has_offered_all(self.hello_uptime_ms);
+            store.record_all_offered(self.hello_uptime_ms);
         } else {
-            store.was_in_touch(self.hello_uptime_ms);
+            store.record_all_delivered(self.hello_uptime_ms);
         }
     }
 
@@ -131,10 +131,10 @@ impl Exchange {
         // A node that purges or withholds entries is recovering from an isolation. Only a complete
         // exchange shows that no deleted keys are left in its store.
         let is_recovering = self.summary.purged > 0 || self.identity.withholds_up_to.is_some();
-        let may_hold_deleted_keys = is_recovering && !self.summary.complete;
+        let may_hold_deleted_keys = is_recovering && !self.summary.is_complete;
 
         let has_caught_up = has_all_of_ready_peer && !may_hold_deleted_keys;
-        self.summary.caught_up = has_caught_up;
+        self.summary.has_caught_up = has_caught_up;
         if has_caught_up {
             store.clear_full_flag(self.summary.peer_is_full);
         }
@@ -153,13 +153,13 @@ impl Exchange {
             // During a longer exchange, news may have brought the responder entries that it lacked
             // at that revision.
             let took_one_round_trip = self.peer_turns == 0;
-            self.summary.is_peer_seen = took_one_round_trip;
+            self.summary.has_seen_current_revision = took_one_round_trip;
         }
     }
 
     fn conclude_whether_confirmed(&mut self, store: &mut Store, responder: u32) {
         let is_confirmed = !self.summary.peer_is_draining && !self.peer_will_lack;
-        self.summary.confirmed = is_confirmed;
+        self.summary.is_confirmed_by_peer = is_confirmed;
         if !is_confirmed {
             return;
         }
@@ -176,7 +176,7 @@ impl Exchange {
 
         // A responder that has not answered our tombstone with `?legacy` runs an older release,
         // unless it has only just announced version 2 and so could not say that line yet.
-        let is_upgrading = self.protocol_version != self.summary.peer_version;
+        let is_upgrading = self.protocol_version != self.summary.next_protocol_version;
         if self.has_sent_overdue_tombstone && !is_upgrading {
             let until_ms = self.peer.legacy_until_ms.unwrap_or(u64::MAX);
             store.age_like_legacy(until_ms, self.heard_at_ms);

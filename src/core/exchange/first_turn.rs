@@ -3,7 +3,7 @@
 //! The turn fits into one packet. A recent update goes in it either as a whole record, or as an
 //! *announcement*: a `recent` line with only the key and the version.
 
-use super::{Errand, Exchange, MAX_NEWS_TURN_BYTES, NewsSupport};
+use super::{Errand, Exchange, NewsSupport, ONE_PACKET_BYTES};
 use crate::core::store::{
     Bucket, END_OF_TIME_MS, Entry, Known, MAX_RECENT_KEY_BYTES, SHARD_DEPTH, SHARDS, Store,
 };
@@ -22,7 +22,7 @@ impl Exchange {
     ) {
         let root = store.root();
         let hello = Hello {
-            version: self.identity.version,
+            version: self.identity.protocol_version,
             cluster: self.identity.cluster.clone(),
             node: store.node(),
             clock_ms: wall_ms.min(END_OF_TIME_MS - 1),
@@ -94,7 +94,7 @@ impl Exchange {
     /// Writes the record if it fits into the packet, and returns whether it did. `later_bytes` is
     /// what the announcements of the remaining updates would take.
     fn try_say_whole(&mut self, entry: &Entry, later_bytes: usize) -> bool {
-        if entry.size() >= MAX_NEWS_TURN_BYTES {
+        if entry.size() >= ONE_PACKET_BYTES {
             return false;
         }
 
@@ -104,7 +104,7 @@ impl Exchange {
 
         // A record that is no longer than its announcement takes no room from the later updates.
         let reserved_bytes = if end - start > announcement_bytes(entry) { later_bytes } else { 0 };
-        if end + reserved_bytes >= MAX_NEWS_TURN_BYTES {
+        if end + reserved_bytes >= ONE_PACKET_BYTES {
             self.turn.out.truncate(start);
             return false;
         }
@@ -114,7 +114,7 @@ impl Exchange {
     }
 
     fn announce_if_room(&mut self, entry: &Entry) {
-        if self.turn.out.len() + announcement_bytes(entry) < MAX_NEWS_TURN_BYTES {
+        if self.turn.out.len() + announcement_bytes(entry) < ONE_PACKET_BYTES {
             self.say(Message::RecentUpdate { key: entry.key().into(), version: entry.version });
             self.offered_records += 1;
         }
@@ -126,7 +126,7 @@ impl Exchange {
 fn recent_entries(store: &Store, wall_ms: u64, errand: Errand, known: Known) -> Vec<&Entry> {
     let mut entries: Vec<&Entry> = Vec::new();
     for update in store.recent_updates().for_hello(known, wall_ms, errand.max_update_age_ms()) {
-        let Some(entry) = store.updated(update) else { continue };
+        let Some(entry) = store.entry_stored_by(update) else { continue };
         if entry.key_bytes().len() <= MAX_RECENT_KEY_BYTES {
             let place = entries.partition_point(|other| other.size() <= entry.size());
             entries.insert(place, entry);

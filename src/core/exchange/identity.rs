@@ -9,15 +9,12 @@ use crate::core::store::{Entry, Store, Version};
 #[derive(Clone, Debug, Default)]
 pub struct Identity {
     /// For an initiator, the protocol version in which it opens. For a responder, its latest.
-    // RENAME version protocol_version
-    pub version: u64,
+    pub protocol_version: u64,
     /// The name that both sides must share.
     pub cluster: Box<str>,
     /// The pod's name, for the peer's status page.
-    // RENAME name pod_name
-    pub name: Option<Box<str>>,
-    // RENAME age_ms uptime_ms
-    pub age_ms: u64,
+    pub pod_name: Option<Box<str>>,
+    pub uptime_ms: u64,
     /// Whether the node has had no complete exchange for half of the tombstone TTL, or is still
     /// recovering from such a time.
     pub is_isolated: bool,
@@ -49,8 +46,7 @@ impl Identity {
     }
 
     /// Whether a received record is newer than our entry, but must not be stored for now.
-    // RENAME puts_off postpones
-    pub fn puts_off(&self, store: &Store, record: &Entry, is_sender_draining: bool) -> bool {
+    pub fn postpones(&self, store: &Store, record: &Entry, is_sender_draining: bool) -> bool {
         // To prove that a peer once had a value, we need the value to be older than all that we
         // have stored since. Storing an old value now would spoil that proof for every later value.
         // A draining sender cannot wait, though.

@@ -39,7 +39,7 @@ impl Exchange {
             SeenRequested::Nothing | SeenRequested::OneProcess => SeenRequested::All,
         };
 
-        let mut seen = store.seen();
+        let mut seen = store.seen_including_self();
         if self.peer.seen_requested == SeenRequested::OneProcess {
             seen.retain(|&(seen_node, _)| seen_node == node);
         }
@@ -55,7 +55,7 @@ impl Exchange {
                 self.note_peer_saw_us_at(revision.min(saved_revision));
             }
 
-            let is_witness = store.receipts.honoured_by((node, revision)).is_some();
+            let is_witness = store.receipts.implied_by((node, revision)).is_some();
             if is_witness && self.peer.saw_witnesses_at.len() < MAX_RECEIPTS {
                 self.peer.saw_witnesses_at.push((node, revision));
             }
@@ -79,9 +79,9 @@ impl Exchange {
 
     /// Whether the peer provably had our entry with this version, from us or through a witness.
     fn peer_once_had(&self, store: &Store, version: Version) -> bool {
-        let we_had_it_at = |revision| store.checkpoints.had(revision, version);
+        let we_had_it_at = |revision| store.checkpoints.existed_at(revision, version);
         let witness_had_it = |&witness: &(u32, u64)| {
-            store.receipts.honoured_by(witness).is_some_and(|receipt| receipt.covers(version))
+            store.receipts.implied_by(witness).is_some_and(|receipt| receipt.covers(version))
         };
 
         self.peer.saw_us_at.is_some_and(we_had_it_at)

@@ -8,15 +8,13 @@ pub const MAX_LISTED_ENTRIES: usize = 8;
 
 /// What surely fits into one packet, since IPv6's minimum MTU is 1280 bytes. The initiator's first
 /// turn takes recent updates up to this length, and longer values go last in any turn.
-// RENAME MAX_NEWS_TURN_BYTES ONE_PACKET_BYTES
-pub const MAX_NEWS_TURN_BYTES: usize = 1_200;
+pub const ONE_PACKET_BYTES: usize = 1_200;
 
 /// A turn ends once it is this long.
 pub const FULL_TURN_BYTES: usize = 4 * 1024 * 1024;
 
 /// How much longer a full turn may get to finish a bucket. Half a bucket is costly to compare.
-// RENAME MAX_REST_BYTES MAX_TURN_OVERRUN_BYTES
-pub const MAX_REST_BYTES: usize = FULL_TURN_BYTES / 4;
+pub const MAX_TURN_OVERRUN_BYTES: usize = FULL_TURN_BYTES / 4;
 
 /// A piece ends with the record that makes it this long, which bounds the memory that a slow reader
 /// ties up. If that last record is small, the piece still fits into one encrypted message.

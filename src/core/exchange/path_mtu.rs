@@ -43,8 +43,7 @@ impl<P> Default for PathMtu<P> {
 
 impl<P: Copy + PartialEq> PathMtu<P> {
     /// Records a timeout on an established connection, and begins a fallback.
-    // RENAME stalled record_stall
-    pub fn stalled(&mut self, peer: P, now_ms: u64) {
+    pub fn record_stall(&mut self, peer: P, now_ms: u64) {
         if self.is_limited(peer, now_ms) {
             // Small packets failed too, so the size of the packets is not the cause.
             return;

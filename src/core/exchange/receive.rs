@@ -93,7 +93,7 @@ impl Exchange {
             }
             Message::Withheld => self.we_will_lack = true,
 
-            Message::Unknown(_) if self.summary.peer_version > 1 => {}
+            Message::Unknown(_) if self.summary.next_protocol_version > 1 => {}
             _ => return Err(Refusal::Grammar),
         }
         Ok(())
@@ -151,7 +151,7 @@ impl Exchange {
 
     fn hear_full(&mut self, room: u64) {
         self.peer.room = Some(room);
-        self.summary.is_full = true;
+        self.summary.is_either_side_full = true;
         self.summary.peer_is_full = true;
     }
 
@@ -169,7 +169,7 @@ impl Exchange {
             self.peer.ephemeral_mark = Some(EphemeralMark::WithExpiry(ms));
         } else if ms == self.peer.tombstone_ttl_ms() {
             // A line that tells us nothing new announces protocol version 2.
-            self.summary.peer_version = 2;
+            self.summary.next_protocol_version = 2;
         } else {
             self.peer.stated_tombstone_ttl_ms = Some(ms);
         }
@@ -224,7 +224,7 @@ impl Exchange {
     }
 
     fn hear_record(&mut self, store: &mut Store, record: Entry) {
-        if record.expired_ms().is_some() && !record.is_ephemeral() {
+        if record.tombstone_start_ms().is_some() && !record.is_ephemeral() {
             self.has_heard_expired_tombstone = true;
         }
 
@@ -233,7 +233,7 @@ impl Exchange {
         let updated_key = is_recent_update.then(|| record.key().to_owned());
         let version = record.version;
 
-        if self.identity.puts_off(store, &record, self.summary.peer_is_draining) {
+        if self.identity.postpones(store, &record, self.summary.peer_is_draining) {
             self.postpone_record();
         } else {
             self.merge_record(store, record);
@@ -247,10 +247,10 @@ impl Exchange {
     /// The peer is told at once that we will lack something. But `we_will_lack` is set only when
     /// the exchange ends, so that the summary can tell whether anything else was left out.
     fn postpone_record(&mut self) {
-        if self.summary.put_off == 0 {
+        if self.summary.postponed == 0 {
             self.say(Message::Missing);
         }
-        self.summary.put_off += 1;
+        self.summary.postponed += 1;
     }
 
     fn merge_record(&mut self, store: &mut Store, record: Entry) {
@@ -259,7 +259,7 @@ impl Exchange {
             Merged::Taken => {
                 self.summary.count_taken(&self.identity, version, self.heard_at_ms);
                 if let Some(peer) = self.peer.node {
-                    store.learned_from(peer);
+                    store.set_sender_of_latest(peer);
                 }
             }
             Merged::Full(room) => {

@@ -5,8 +5,8 @@
 
 use super::turn::{KeyAtPeer, ToSend};
 use super::{
-    Exchange, FULL_PIECE_BYTES, FULL_TURN_BYTES, LARGE_VALUE_BYTES, MAX_NEWS_TURN_BYTES,
-    MAX_REST_BYTES,
+    Exchange, FULL_PIECE_BYTES, FULL_TURN_BYTES, LARGE_VALUE_BYTES, MAX_TURN_OVERRUN_BYTES,
+    ONE_PACKET_BYTES,
 };
 use crate::core::store::{Bucket, Entry, MAX_DEPTH, Store};
 use crate::core::wire::write_record_in;
@@ -82,7 +82,7 @@ impl Exchange {
             return;
         }
 
-        if entry.value().is_some_and(|value| value.len() > MAX_NEWS_TURN_BYTES) {
+        if entry.value().is_some_and(|value| value.len() > ONE_PACKET_BYTES) {
             self.turn.deferred.insert((entry.size() as u64, hash));
             // The cap keeps a few huge records from crowding the small ones out of the turn.
             self.turn.deferred_bytes += entry.size().min(FULL_PIECE_BYTES);
@@ -108,7 +108,7 @@ impl Exchange {
         let mut values = store.with_hash(hash).filter_map(Entry::value);
         let is_large = values.any(|value| value.len() > LARGE_VALUE_BYTES);
 
-        let overrun_bytes = if is_large { 0 } else { MAX_REST_BYTES };
+        let overrun_bytes = if is_large { 0 } else { MAX_TURN_OVERRUN_BYTES };
         if self.turn.written_bytes() >= FULL_TURN_BYTES + overrun_bytes {
             self.turn.deferred.clear();
             self.say_withheld();

@@ -21,8 +21,7 @@ pub struct Step {
 impl Step {
     /// Adds `message` to this step if it fits, and otherwise starts the next step with it. Returns
     /// whether the message is the first of its step.
-    // RENAME begins_new_step_with add_and_check_if_first
-    pub fn begins_new_step_with(&mut self, message: &Message) -> bool {
+    pub fn add_and_check_if_first(&mut self, message: &Message) -> bool {
         let is_first = self.messages == 0 || !self.can_take(message);
 
         *self = Self {

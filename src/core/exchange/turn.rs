@@ -3,7 +3,7 @@
 //! A turn has its questions first, then the small records, and last the *deferred* records: those
 //! longer than a packet. It is handed to the caller in *pieces*.
 
-use super::{FULL_PIECE_BYTES, FULL_TURN_BYTES, MAX_PENDING, MAX_REST_BYTES};
+use super::{FULL_PIECE_BYTES, FULL_TURN_BYTES, MAX_PENDING, MAX_TURN_OVERRUN_BYTES};
 use crate::core::sort::{sort, sort_by};
 use crate::core::store::{Bucket, MAX_DEPTH, SHARD_DEPTH, shard_of};
 use std::collections::{BTreeSet, VecDeque};
@@ -132,7 +132,7 @@ impl Turn {
 
     /// Whether the turn has no room for further buckets.
     pub fn is_full(&self) -> bool {
-        let overrun_bytes = if self.is_within_bucket() { MAX_REST_BYTES } else { 0 };
+        let overrun_bytes = if self.is_within_bucket() { MAX_TURN_OVERRUN_BYTES } else { 0 };
         self.written_bytes() + self.deferred_bytes >= FULL_TURN_BYTES + overrun_bytes
     }
 

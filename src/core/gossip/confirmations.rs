@@ -71,7 +71,7 @@ impl<P: Copy + Ord> Members<P> {
                 Some(process) => process.confirmed_revision,
                 None => 0,
             });
-            store.confirmed_by_all(revisions.min().unwrap_or(0));
+            store.record_confirmed_by_all(revisions.min().unwrap_or(0));
         }
     }
 

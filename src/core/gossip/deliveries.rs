@@ -15,8 +15,7 @@ use crate::core::wire::Subtree;
 
 impl<P: Address> Scheduler<P> {
     /// Replaces heads that are late, and brings the outbox's tree up to date with the peers.
-    // RENAME tend_tree update_tree
-    pub fn tend_tree(&mut self, members: &Members<P>, outbox: &mut Outbox<P>, now_ms: u64) {
+    pub fn update_tree(&mut self, members: &Members<P>, outbox: &mut Outbox<P>, now_ms: u64) {
         self.notice_late_exchanges(now_ms);
         self.notice_late_acks(outbox, now_ms);
 
@@ -139,7 +138,7 @@ impl<P: Address> Scheduler<P> {
         };
         let responder = if outcome.is_success() { members.get(address) } else { None };
         let has_link = responder.is_some_and(|member| member.takes_news == Some(true));
-        let is_futile = outbox.exchange_ended(address, delivery, has_link);
+        let is_futile = outbox.note_exchange_ended(address, delivery, has_link);
 
         let Some(member) = responder else { return };
         self.update_leaf_status(member, is_futile);

@@ -30,7 +30,7 @@ pub enum Exit {
 
 impl Drain {
     pub fn begin(store: &Store, uptime_ms: u64, timeout_ms: u64) -> Self {
-        Self { began_ms: uptime_ms, timeout_ms, initial_revision: store.to_hand_over() }
+        Self { began_ms: uptime_ms, timeout_ms, initial_revision: store.hand_over_revision() }
     }
 
     /// Returns why the process exits now, if it does, and then closes the store to local writes.
@@ -51,7 +51,7 @@ impl Drain {
         let exit = self.reason_to_exit(store, members, uptime_ms);
         let is_half_over = self.elapsed_ms(uptime_ms) >= self.timeout_ms / 2;
         if exit.is_some() || is_half_over || peers_hold_initial_writes {
-            store.close();
+            store.close_to_writes();
         }
         exit
     }
@@ -62,7 +62,7 @@ impl Drain {
         members: &Members<P>,
         uptime_ms: u64,
     ) -> Option<Exit> {
-        let revision = store.to_hand_over();
+        let revision = store.hand_over_revision();
         let elapsed_ms = self.elapsed_ms(uptime_ms);
 
         let discovery = &members.discovery;

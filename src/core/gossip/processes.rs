@@ -14,8 +14,7 @@ const MAX_PROCESSES: usize = 1024;
 pub struct Process {
     node: u32,
     /// When the last exchange ended.
-    // RENAME at_ms exchanged_at_ms
-    pub at_ms: u64,
+    pub exchanged_at_ms: u64,
     /// Whether the last exchange found that neither side had anything that the other lacked.
     pub agreed: bool,
     /// How far its clock is ahead of ours, once a prompt response has shown that.
@@ -52,15 +51,15 @@ impl Process {
     /// Records what any exchange shows, whoever opened it.
     pub(super) fn record_exchange(&mut self, summary: &Summary, now_ms: u64) {
         let has_moved_nothing = summary.given == 0 && summary.taken == 0 && summary.purged == 0;
-        self.at_ms = now_ms;
-        self.agreed = summary.complete && has_moved_nothing;
+        self.exchanged_at_ms = now_ms;
+        self.agreed = summary.is_complete && has_moved_nothing;
         self.clock_offset_ms = summary.clock_offset_ms.or(self.clock_offset_ms);
         self.is_draining |= summary.peer_is_draining;
 
-        if summary.complete {
+        if summary.is_complete {
             self.known_revision = self.known_revision.max(summary.revision);
         }
-        if self.agreed && summary.is_peer_seen {
+        if self.agreed && summary.has_seen_current_revision {
             self.agreed_revision = summary.revision;
         }
     }
@@ -69,9 +68,9 @@ impl Process {
     pub(super) fn record_response(&mut self, summary: &Summary) {
         self.contact = Contact::Responded;
         self.is_clock_stale = false;
-        self.is_starting = summary.complete && summary.peer_is_starting;
+        self.is_starting = summary.is_complete && summary.peer_is_starting;
 
-        if summary.confirmed {
+        if summary.is_confirmed_by_peer {
             self.confirmed_revision = self.confirmed_revision.max(summary.revision);
         } else if summary.peer_is_full && summary.given == 0 {
             self.filled_revision = self.filled_revision.max(summary.revision);
@@ -116,7 +115,7 @@ impl Processes {
         }
 
         if self.sorted.len() == MAX_PROCESSES {
-            let oldest = (0..MAX_PROCESSES).min_by_key(|&index| self.sorted[index].at_ms);
+            let oldest = (0..MAX_PROCESSES).min_by_key(|&index| self.sorted[index].exchanged_at_ms);
             self.sorted.remove(oldest.unwrap_or_default());
         }
 

@@ -34,16 +34,16 @@ impl Profile<'_> {
         // On the wire, a pod's name follows the same rules as a cluster's.
         let pod_name = self.pod_name.filter(|name| is_cluster_name(name));
         let identity = Identity {
-            version: self.version,
+            protocol_version: self.version,
             cluster: self.cluster.into(),
-            name: pod_name.map(Box::from),
-            age_ms: condition.uptime_ms,
+            pod_name: pod_name.map(Box::from),
+            uptime_ms: condition.uptime_ms,
             is_isolated: condition.is_isolated,
             tombstone_ttl_ms: self.tombstone_ttl_ms,
             has_map: condition.has_map,
             trusts_responder: true,
             ..Identity::default()
         };
-        lock_recovery().identity(identity)
+        lock_recovery().amend_identity(identity)
     }
 }

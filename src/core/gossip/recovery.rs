@@ -82,14 +82,13 @@ impl Recovery {
 
     /// Adds the node's past to the identity that it presents in an exchange. If that identity is
     /// isolated, a return begins.
-    // RENAME identity amend_identity
-    pub fn identity(&mut self, mut identity: Identity) -> Identity {
+    pub fn amend_identity(&mut self, mut identity: Identity) -> Identity {
         if identity.is_isolated {
             self.begin_return();
         }
         let State::Returning(returning) = &mut self.state else { return identity };
 
-        let uptime_ms = identity.age_ms;
+        let uptime_ms = identity.uptime_ms;
         let silence_ms = uptime_ms.saturating_sub(returning.last_exchange_ms);
         if silence_ms > identity.tombstone_ttl_ms / 2 {
             // The node was cut off again before its return was over.
@@ -126,7 +125,7 @@ impl Recovery {
             State::Returning(returning) => returning.record_exchange(members, is_trusted, summary),
             State::Present { .. } => true,
             // A new node counts as isolated until a call of its own has succeeded.
-            State::New => is_trusted && summary.complete,
+            State::New => is_trusted && summary.is_complete,
         };
         if !is_present {
             return;
@@ -203,13 +202,13 @@ impl Return {
         summary: &Summary,
     ) -> bool {
         let Some(peer) = summary.peer else { return false };
-        let began_ms = summary.began_at_age_ms;
+        let began_ms = summary.began_at_uptime_ms;
         self.first_exchange_ms.get_or_insert(began_ms);
         self.last_exchange_ms = began_ms;
 
         // While DNS does not answer, the node has no chance to ask for verdicts.
         let can_ask_peers = is_trusted || members.why_incomplete().is_none();
-        if !summary.complete && can_ask_peers {
+        if !summary.is_complete && can_ask_peers {
             self.first_incomplete_ms.get_or_insert(began_ms);
         }
 
@@ -219,16 +218,19 @@ impl Return {
             return false;
         }
 
-        self.add_verdict(members, Verdict { node: peer, was_exchange_complete: summary.complete });
+        self.add_verdict(
+            members,
+            Verdict { node: peer, was_exchange_complete: summary.is_complete },
+        );
         let has_all_verdicts = members.listed().all(|member| self.has_verdict_of(member.node));
         let is_peer_established = !summary.peer_is_starting && !summary.peer_is_isolated;
-        let is_vouched_for = summary.is_cleared && is_peer_established;
+        let is_vouched_for = summary.is_complete_except_postponed && is_peer_established;
         if is_vouched_for || has_all_verdicts {
             self.withholds_up_to = None;
         }
 
         let were_all_complete = self.verdicts.iter().all(|verdict| verdict.was_exchange_complete);
-        (is_vouched_for && summary.complete) || (has_all_verdicts && were_all_complete)
+        (is_vouched_for && summary.is_complete) || (has_all_verdicts && were_all_complete)
     }
 
     /// Keeps only the latest verdict of each process, and none of processes that are gone.

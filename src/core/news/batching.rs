@@ -24,8 +24,7 @@ pub struct Batching {
 
 impl Batching {
     /// Notes the number of updates since the start, and returns whether news is to be sent now.
-    // RENAME may_send poll_send
-    pub fn may_send(&mut self, total_updates: u64, now_ms: u64) -> bool {
+    pub fn poll_send(&mut self, total_updates: u64, now_ms: u64) -> bool {
         let limit = if self.is_holding { FLOOD_ENDS_AT } else { FLOOD_BEGINS_ABOVE };
         let is_flood = total_updates.saturating_sub(self.updates_before_window) > limit;
 

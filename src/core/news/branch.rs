@@ -171,7 +171,7 @@ impl<P> Branch<P> {
     fn write_records(&mut self, store: &Store, out: &mut Batch) -> u64 {
         let updates = store.recent_updates();
         for (position, update) in updates.to_pass_on(self.sent, self.fork.level) {
-            let Some(entry) = store.updated(update) else { continue };
+            let Some(entry) = store.entry_stored_by(update) else { continue };
             if entry.size() > MAX_NEWS_RECORD_BYTES {
                 self.need = Need::Repair;
                 continue;

@@ -13,7 +13,7 @@ use crate::core::store::Store;
 pub struct Outbox<P> {
     /// The highest level first.
     branches: Vec<Branch<P>>,
-    /// The end of the list of updates, as of the last [`Outbox::peers_with_news`].
+    /// The end of the list of updates, as of the last [`Outbox::poll_peers_with_news`].
     position: u64,
     /// When to go on with a peer that could not be sent all of its news.
     retry_at_ms: Option<u64>,
@@ -62,8 +62,7 @@ impl<P: Copy + PartialEq> Outbox<P> {
 /// Sending on links.
 impl<P: Copy + PartialEq> Outbox<P> {
     /// Brings the branches up to date with the store, and returns the peers that are due a batch.
-    // RENAME peers_with_news poll_peers_with_news
-    pub fn peers_with_news(&mut self, store: &Store, now_ms: u64) -> Vec<P> {
+    pub fn poll_peers_with_news(&mut self, store: &Store, now_ms: u64) -> Vec<P> {
         self.position = store.recent_updates().end();
         self.retry_at_ms = None;
 
@@ -79,8 +78,7 @@ impl<P: Copy + PartialEq> Outbox<P> {
     }
 
     /// When a batch is due even without a new update.
-    // RENAME settles_at_ms next_batch_at_ms
-    pub fn settles_at_ms(&self) -> Option<u64> {
+    pub fn next_batch_at_ms(&self) -> Option<u64> {
         self.retry_at_ms.or_else(|| self.branches.iter().filter_map(Branch::check_at_ms).min())
     }
 
@@ -100,8 +98,7 @@ impl<P: Copy + PartialEq> Outbox<P> {
     }
 
     /// Notes that the peer has answered the `ack` with this position.
-    // RENAME acknowledged note_ack
-    pub fn acknowledged(&mut self, peer: P, position: u64, now_ms: u64) {
+    pub fn note_ack(&mut self, peer: P, position: u64, now_ms: u64) {
         if let Some(branch) = self.branch(peer) {
             branch.receive_answer(position, now_ms);
         }
@@ -113,16 +110,14 @@ impl<P: Copy + PartialEq> Outbox<P> {
     }
 
     /// Notes that there is news for the peer, and no link to it.
-    // RENAME lacks_link note_missing_link
-    pub fn lacks_link(&mut self, peer: P) {
+    pub fn note_missing_link(&mut self, peer: P) {
         if let Some(branch) = self.branch(peer) {
             branch.ask_for_link();
         }
     }
 
     /// Notes that the link has broken, so that what it carried last may be lost.
-    // RENAME lost_link note_lost_link
-    pub fn lost_link(&mut self, peer: P) {
+    pub fn note_lost_link(&mut self, peer: P) {
         if let Some(branch) = self.branch(peer) {
             branch.rewind();
         }
@@ -157,8 +152,7 @@ impl<P: Copy + PartialEq> Outbox<P> {
 
     /// Notes that an exchange with the peer begins, for whatever reason. Returns the height up to
     /// which the peer is to repair its own levels; 0 for none.
-    // RENAME exchange_begins note_exchange_begun
-    pub fn exchange_begins(&mut self, peer: P) -> u8 {
+    pub fn note_exchange_begun(&mut self, peer: P) -> u8 {
         let position = self.position;
         let Some(branch) = self.branch(peer) else { return 0 };
 
@@ -169,8 +163,7 @@ impl<P: Copy + PartialEq> Outbox<P> {
 
     /// Notes that the exchange has ended; `takes_news` if the peer has agreed on news in it.
     /// Returns whether the peer has turned out to be useless as a head.
-    // RENAME exchange_ended note_exchange_ended
-    pub fn exchange_ended(&mut self, peer: P, delivery: Delivery, takes_news: bool) -> bool {
+    pub fn note_exchange_ended(&mut self, peer: P, delivery: Delivery, takes_news: bool) -> bool {
         let Some(branch) = self.branch(peer) else { return false };
         let Some(attempt) = branch.attempt.take() else { return false };
 

@@ -67,8 +67,8 @@ impl NewsReader {
         summary: &mut Summary,
     ) -> bool {
         let is_sender_draining = false;
-        if identity.puts_off(store, &record, is_sender_draining) {
-            summary.put_off += 1;
+        if identity.postpones(store, &record, is_sender_draining) {
+            summary.postponed += 1;
             return false;
         }
 
@@ -77,7 +77,7 @@ impl NewsReader {
         match store.merge(record, wall_ms) {
             Merged::Taken => {
                 summary.count_taken(identity, version, wall_ms);
-                store.learned_from(self.sender);
+                store.set_sender_of_latest(self.sender);
                 store.pass_on_latest(self.height);
             }
             Merged::Known => {

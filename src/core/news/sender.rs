@@ -69,15 +69,16 @@ impl<'a, H: LinkHost> NewsSender<'a, H> {
     /// Sends every peer its news. For peers without a link, the outbox will ask for an exchange.
     pub fn send_to_all(&mut self) {
         let now_ms = self.host.uptime_ms();
-        let peers = self.host.with_store(|outbox, store| outbox.peers_with_news(store, now_ms));
+        let peers =
+            self.host.with_store(|outbox, store| outbox.poll_peers_with_news(store, now_ms));
 
         for peer in peers {
             if !self.can_send_to(peer) {
-                self.host.outbox().lacks_link(peer);
+                self.host.outbox().note_missing_link(peer);
             } else if let Err(error) = self.send_batches(peer) {
                 self.host.log_failure(peer, &error);
                 self.drop_link(peer);
-                self.host.outbox().lacks_link(peer);
+                self.host.outbox().note_missing_link(peer);
             }
         }
     }
@@ -135,13 +136,13 @@ impl<'a, H: LinkHost> NewsSender<'a, H> {
         let status = self.host.poll(peer)?;
         if let Some(position) = status.answer {
             let now_ms = self.host.uptime_ms();
-            self.host.outbox().acknowledged(peer, position, now_ms);
+            self.host.outbox().note_ack(peer, position, now_ms);
         }
         Ok(status)
     }
 
     fn drop_link(&mut self, peer: H::Peer) {
         self.host.close_broken(peer);
-        self.host.outbox().lost_link(peer);
+        self.host.outbox().note_lost_link(peer);
     }
 }

@@ -77,7 +77,7 @@ impl Store {
         // Only values and early tombstones depend on confirmations. Other tombstones must not
         // count: the old ones that a node is sent on its return would void its proof of what peers
         // have had.
-        let needs_confirmation = !entry.is_tombstone() || entry.is_early_end();
+        let needs_confirmation = !entry.is_tombstone() || entry.is_early_tombstone();
         if needs_confirmation {
             self.note_unconfirmed(entry.version);
         }

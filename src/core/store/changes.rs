@@ -40,8 +40,7 @@ pub struct Scope {
 }
 
 impl Scope {
-    // RENAME has includes
-    pub fn has(&self, change: &Change) -> bool {
+    pub fn includes(&self, change: &Change) -> bool {
         let is_skipped = self.changed_only && change.kind == Kind::Rewritten;
         !is_skipped && change.key.starts_with(&*self.prefix)
     }
@@ -145,10 +144,10 @@ mod tests {
         for changed_only in [false, true] {
             let scope = Scope { prefix: "a/".into(), changed_only };
 
-            assert!(scope.has(&change("a/1", Kind::Changed)));
-            assert!(scope.has(&change("a/1", Kind::Expired)));
-            assert_eq!(scope.has(&change("a/1", Kind::Rewritten)), !changed_only);
-            assert!(!scope.has(&change("b/1", Kind::Changed)));
+            assert!(scope.includes(&change("a/1", Kind::Changed)));
+            assert!(scope.includes(&change("a/1", Kind::Expired)));
+            assert_eq!(scope.includes(&change("a/1", Kind::Rewritten)), !changed_only);
+            assert!(!scope.includes(&change("b/1", Kind::Changed)));
         }
     }
 

@@ -142,7 +142,7 @@ mod tests {
         let mut store = store();
         store.set_defaults(defaults(&[("a", "default"), ("b", "other")]), WALL_MS);
         assert_eq!(store.get("a", WALL_MS), Some(&b"default"[..]));
-        assert!(!store.holds("a", WALL_MS));
+        assert!(!store.has_stored_value("a", WALL_MS));
         assert!(store.find("a", WALL_MS).unwrap().is_default());
         assert_eq!(listed(&mut store), ["a (default)", "b (default)"]);
 

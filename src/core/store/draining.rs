@@ -7,8 +7,7 @@ use super::map::{Intake, Store};
 
 impl Store {
     /// Begins the drain. Exchanges announce it, so that no peer counts on this node any more.
-    // RENAME drain begin_drain
-    pub fn drain(&mut self) {
+    pub fn begin_drain(&mut self) {
         self.hand_over.get_or_insert(self.revision);
     }
 
@@ -20,19 +19,16 @@ impl Store {
     ///
     /// It covers all local writes, and also the records received before the drain, since their
     /// senders were told that those records are safe here.
-    // RENAME to_hand_over hand_over_revision
-    pub fn to_hand_over(&self) -> u64 {
+    pub fn hand_over_revision(&self) -> u64 {
         self.hand_over.unwrap_or(self.revision)
     }
 
     /// Has local writes refused from now on.
-    // RENAME close close_to_writes
-    pub fn close(&mut self) {
+    pub fn close_to_writes(&mut self) {
         self.intake = self.intake.max(Intake::ClosedToWrites);
     }
 
-    // RENAME is_closed is_closed_to_writes
-    pub fn is_closed(&self) -> bool {
+    pub fn is_closed_to_writes(&self) -> bool {
         self.intake >= Intake::ClosedToWrites
     }
 

@@ -36,8 +36,8 @@ impl Store {
         // nodes, so the TTL of such a tombstone starts again.
         let now_ms = self.cluster_time_ms(wall_ms);
         let is_late = self.expiry_queue.is_late_tombstone(&record, now_ms);
-        if is_late && self.holds(record.key(), wall_ms) {
-            record = record.expired_at(now_ms.min(END_OF_TIME_MS - 1));
+        if is_late && self.has_stored_value(record.key(), wall_ms) {
+            record = record.to_tombstone_from(now_ms.min(END_OF_TIME_MS - 1));
         }
 
         self.store_if_newer(record, wall_ms)
@@ -52,7 +52,7 @@ impl Store {
         let purge_horizon_ms = self.peer_clocks.purge_horizon_ms(wall_ms);
         match record.state() {
             EntryState::Expiring { expires_ms } if expires_ms <= purge_horizon_ms => {
-                record.expired_at(expires_ms)
+                record.to_tombstone_from(expires_ms)
             }
             _ => record,
         }
@@ -130,11 +130,11 @@ impl Store {
 fn make_outlast(record: Entry, ours: &Entry, now_ms: u64) -> Entry {
     let ends_ms = match record.state() {
         EntryState::Expiring { expires_ms } => expires_ms,
-        _ => record.expired_ms().unwrap_or(0).max(now_ms),
+        _ => record.tombstone_start_ms().unwrap_or(0).max(now_ms),
     };
 
     let lasts_long_enough = ours.vanishes_by(ends_ms.saturating_add(EPHEMERAL_GRACE_MS));
-    if lasts_long_enough { record } else { record.ephemeral(false) }
+    if lasts_long_enough { record } else { record.with_ephemeral(false) }
 }
 
 /// Whether the record is a tombstone whose value can still be read, here or on other nodes.
@@ -144,6 +144,6 @@ fn is_early_deletion(record: &Entry, current: Option<&Entry>, now_ms: u64) -> bo
     }
 
     let removes_our_value = current.is_some_and(|ours| ours.has_value(now_ms));
-    let precedes_expiry = record.expired_ms().is_some_and(|expiry_ms| now_ms < expiry_ms);
+    let precedes_expiry = record.tombstone_start_ms().is_some_and(|expiry_ms| now_ms < expiry_ms);
     removes_our_value || precedes_expiry
 }

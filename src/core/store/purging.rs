@@ -78,7 +78,7 @@ impl Store {
             }
 
             if let EntryState::Expiring { expires_ms } = entry.state() {
-                self.replace(hash, entry.expired_at(expires_ms), now_ms);
+                self.replace(hash, entry.to_tombstone_from(expires_ms), now_ms);
             } else {
                 self.purge(&key);
             }
@@ -126,14 +126,12 @@ impl Store {
     }
 
     /// Records an exchange, whoever opened it, after which the peer has all our tombstones.
-    // RENAME was_in_touch record_all_delivered
-    pub fn was_in_touch(&mut self, began_at_uptime_ms: u64) {
+    pub fn record_all_delivered(&mut self, began_at_uptime_ms: u64) {
         self.touch.record_delivery(began_at_uptime_ms);
     }
 
     /// Records an exchange in which we sent all our tombstones, but cannot know that they arrived.
-    // RENAME has_offered_all record_all_offered
-    pub fn has_offered_all(&mut self, began_at_uptime_ms: u64) {
+    pub fn record_all_offered(&mut self, began_at_uptime_ms: u64) {
         self.touch.record_offer(began_at_uptime_ms);
     }
 
@@ -149,8 +147,7 @@ impl Store {
     }
 
     /// Records that every listed peer has had everything up to this revision.
-    // RENAME confirmed_by_all record_confirmed_by_all
-    pub fn confirmed_by_all(&mut self, revision: u64) {
+    pub fn record_confirmed_by_all(&mut self, revision: u64) {
         self.expiry_queue.confirmed_before_ms = match self.checkpoints.at(revision) {
             // Only the entries that are older than everything stored since are certainly confirmed.
             Some(Checkpoint { oldest_since: Some(oldest), .. }) => oldest.ms(),

@@ -15,14 +15,12 @@ impl Store {
     }
 
     /// The entry that an update has stored, unless it was replaced since.
-    // RENAME updated entry_stored_by
-    pub fn updated(&self, update: &Update) -> Option<&Entry> {
+    pub fn entry_stored_by(&self, update: &Update) -> Option<&Entry> {
         self.with_hash(update.hash).find(|entry| entry.version == update.version)
     }
 
     /// Records who sent the entry that was stored last, so that it is not sent back.
-    // RENAME learned_from set_sender_of_latest
-    pub fn learned_from(&mut self, node: u32) {
+    pub fn set_sender_of_latest(&mut self, node: u32) {
         if let Some(update) = self.recent_updates.latest_mut(self.revision) {
             update.from = Some(node);
         }

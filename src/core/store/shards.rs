@@ -148,7 +148,7 @@ impl Shard {
 
     /// The next entry that is marked as unsaved. If the table was rebuilt, the walk starts over.
     pub fn next_unsaved(&mut self, cursor: &mut Cursor) -> Option<&mut Entry> {
-        let first_slot = if self.has_lost(cursor) { 0 } else { cursor.slot };
+        let first_slot = if self.was_rebuilt_since(cursor) { 0 } else { cursor.slot };
         let is_unsaved =
             |&slot: &usize| self.entries.get_bucket(slot).is_some_and(Entry::is_unsaved);
         let slot = (first_slot..self.entries.num_buckets()).find(is_unsaved)?;
@@ -158,8 +158,7 @@ impl Shard {
     }
 
     /// Whether the table was rebuilt since the cursor last advanced.
-    // RENAME has_lost was_rebuilt_since
-    pub fn has_lost(&self, cursor: &Cursor) -> bool {
+    pub fn was_rebuilt_since(&self, cursor: &Cursor) -> bool {
         let has_started = cursor.slot > 0;
         has_started && cursor.rebuilds != self.rebuilds
     }
@@ -282,7 +281,7 @@ mod tests {
             assert!(shard.remove(key_hash(key), key.as_bytes()).is_some());
             let slots = shard.entries.num_buckets();
             assert!(slots <= 4 * (keys.len() - removed).max(1), "{slots} after {removed}");
-            assert_eq!(shard.has_lost(&cursor), slots != slots_before);
+            assert_eq!(shard.was_rebuilt_since(&cursor), slots != slots_before);
         }
     }
 }

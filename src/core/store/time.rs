@@ -31,8 +31,7 @@ impl Store {
     /// The cluster time is too imprecise to date writes by, so this uses our wall clock, clamped to
     /// a range around the cluster time. Dated far behind, our tombstones would be purged at once.
     /// Dated far ahead, our writes would win for years.
-    // RENAME begin_exchange advance_clock_for_exchange
-    pub fn begin_exchange(&mut self, wall_ms: u64) {
+    pub fn advance_clock_for_exchange(&mut self, wall_ms: u64) {
         let now_ms = self.cluster_time_ms(wall_ms);
         let earliest_ms = now_ms.saturating_sub(MAX_CLOCK_AGE_MS);
         let latest_ms = now_ms.saturating_add(MAX_CLOCK_LEAD_MS);
@@ -45,8 +44,7 @@ impl Store {
     }
 
     /// The later of the hybrid clock and the cluster time.
-    // RENAME clock_ms latest_known_time_ms
-    pub(crate) fn clock_ms(&self, wall_ms: u64) -> u64 {
+    pub(crate) fn latest_known_time_ms(&self, wall_ms: u64) -> u64 {
         self.clock.last_ms().max(self.cluster_time_ms(wall_ms))
     }
 }

@@ -119,7 +119,7 @@ fn is_short_lived(entry: &Entry, old: Option<&Entry>, now_ms: u64) -> bool {
 
     match old {
         Some(old) if old.has_value(now_ms) => {
-            let is_renewal = old.expires_ms().is_some_and(|old_ms| old_ms <= expires_ms);
+            let is_renewal = old.value_expires_ms().is_some_and(|old_ms| old_ms <= expires_ms);
             is_renewal && ttl_ms <= MAX_HEARTBEAT_TTL_MS
         }
         _ => ttl_ms <= FLEETING_MS,

@@ -62,13 +62,13 @@ impl Store {
         let now_ms = self.cluster_time_ms(wall.ms);
         let expires_ms = ttl_ms.map(|ttl_ms| now_ms.saturating_add(ttl_ms).min(END_OF_TIME_MS - 1));
         let is_ephemeral = self.is_ephemeral_write(version, expires_ms, current);
-        let entry = Entry::new(key, version, value, expires_ms).ephemeral(is_ephemeral);
+        let entry = Entry::new(key, version, value, expires_ms).with_ephemeral(is_ephemeral);
 
         let old = self.replace(hash, entry, now_ms);
         self.note_local_change();
 
         let had_value = old.as_ref().is_some_and(|old| old.has_value(now_ms));
-        self.replaced = old.map(Entry::into_buffer).unwrap_or_default();
+        self.replaced_buffer = old.map(Entry::into_buffer).unwrap_or_default();
         if had_value { Put::Replaced(version) } else { Put::Created(version) }
     }
 
@@ -139,7 +139,7 @@ impl Store {
         if let Some(expires_ms) = ephemeral_until_ms {
             let saves_time = expires_ms - now_ms < self.limits.tombstone_ttl_ms;
             if saves_time && self.clock.has_reached(version) {
-                tombstone = tombstone.expired_at(expires_ms).ephemeral(true);
+                tombstone = tombstone.to_tombstone_from(expires_ms).with_ephemeral(true);
                 tombstone.set_early(true);
             }
         }

@@ -6,7 +6,7 @@
 
 mod pacer;
 
-use crate::api::feed::{COMMENT, Feed, FeedStep};
+use crate::api::feed::{Feed, FeedStep, KEEP_ALIVE_COMMENT};
 use crate::api::{NeedsMemory, Position, Response};
 use crate::core::store::Scope;
 use crate::http::context::{NoMemory, RequestContext};
@@ -188,7 +188,7 @@ impl Stream<'_, '_> {
         let mut text = String::new();
         match &mut self.feed {
             Some(feed) => feed.write_heartbeat(&self.node.store(), &mut text),
-            None => text.push_str(COMMENT),
+            None => text.push_str(KEEP_ALIVE_COMMENT),
         }
         self.send_chunk(text)
     }
@@ -227,7 +227,7 @@ impl Stream<'_, '_> {
     fn wait_for_client(&mut self) -> Result<(), CutShort> {
         while !output::wait_for_room(&self.context.connection.socket, POSITION_CHECK_INTERVAL) {
             let Some(feed) = &mut self.feed else { continue };
-            let has_lost_changes = !feed.keep_position(&self.node.store());
+            let has_lost_changes = !feed.try_skip_irrelevant_changes(&self.node.store());
             if has_lost_changes && self.sent_at.elapsed() >= WRITE_TIMEOUT {
                 return Err(CutShort::TooSlow);
             }

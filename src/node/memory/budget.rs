@@ -72,11 +72,9 @@ pub struct MemoryBudget {
     /// The store, when peers have filled it to its ceiling.
     store_bytes: u64,
     /// The bodies and long heads of requests, until they are carried out.
-    // RENAME bodies body_bytes
-    pub bodies: u64,
+    pub body_bytes: u64,
     /// The bodies of responses, until they are written.
-    // RENAME responses response_bytes
-    pub responses: u64,
+    pub response_bytes: u64,
     defaults_bytes: u64,
     /// The part of a snapshot that is being written.
     snapshot_bytes: u64,
@@ -94,8 +92,8 @@ impl MemoryBudget {
 
         Self {
             store_bytes: ceiling(config.max_store_bytes) * STORED_PERCENT / 100,
-            bodies: body_bytes,
-            responses: body_bytes,
+            body_bytes,
+            response_bytes: body_bytes,
             defaults_bytes: defaults_bytes(config),
             snapshot_bytes: snapshot_bytes(config),
             exchange_bytes: exchange_bytes(config),
@@ -144,8 +142,11 @@ impl MemoryBudget {
         [
             ("the process at rest", IDLE_BYTES),
             ("the map at 1.25 times MAX_STORE_BYTES, and the allocator's share", self.store_bytes),
-            ("bodies and long heads of requests, twice MAX_VALUE_BYTES and 128 KiB", self.bodies),
-            ("bodies of responses, twice MAX_VALUE_BYTES and 128 KiB", self.responses),
+            (
+                "bodies and long heads of requests, twice MAX_VALUE_BYTES and 128 KiB",
+                self.body_bytes,
+            ),
+            ("bodies of responses, twice MAX_VALUE_BYTES and 128 KiB", self.response_bytes),
             ("defaults from DEFAULTS_DIR, and those that replace them", self.defaults_bytes),
             ("writing SNAPSHOT_FILE", self.snapshot_bytes),
             ("exchanges with peers, and six times MAX_VALUE_BYTES", self.exchange_bytes),

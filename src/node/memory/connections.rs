@@ -38,27 +38,24 @@ impl Connections {
     }
 
     /// Counts a new connection as open.
-    // RENAME count_open register_open
-    pub fn count_open(&self) -> Counted {
+    pub fn register_open(&self) -> Counted {
         Counted::add_to(&self.open)
     }
 
     /// Counts a connection as admitted, unless the limit is reached.
     pub fn admit(&self) -> Option<Counted> {
-        if self.admitted() >= self.limit() {
+        if self.admitted_count() >= self.limit() {
             return None;
         }
 
         Some(Counted::add_to(&self.admitted))
     }
 
-    // RENAME open open_count
-    pub fn open(&self) -> usize {
+    pub fn open_count(&self) -> usize {
         self.open.load(Relaxed)
     }
 
-    // RENAME admitted admitted_count
-    pub fn admitted(&self) -> usize {
+    pub fn admitted_count(&self) -> usize {
         self.admitted.load(Relaxed)
     }
 
@@ -71,7 +68,7 @@ impl Connections {
     /// ones their turn.
     pub fn is_near_limit(&self) -> bool {
         let limit = self.limit();
-        self.open() > limit - limit.div_ceil(NEAR_LIMIT_DIVISOR)
+        self.open_count() > limit - limit.div_ceil(NEAR_LIMIT_DIVISOR)
     }
 
     pub fn is_limited_by_descriptors(&self) -> bool {
@@ -79,8 +76,7 @@ impl Connections {
     }
 
     /// Raises the process's soft limit on descriptors, often 1024, as far as is needed and allowed.
-    // RENAME claim_descriptors raise_descriptor_limit
-    pub fn claim_descriptors(&self, in_use: usize) {
+    pub fn raise_descriptor_limit(&self, in_use: usize) {
         let needed = (in_use + RESERVED_DESCRIPTORS + self.wanted_limit + MAX_UNADMITTED) as u64;
 
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
@@ -89,13 +85,12 @@ impl Connections {
             let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(raised), maximum });
         }
 
-        self.follow_descriptors(in_use);
+        self.fit_limit_to_descriptors(in_use);
     }
 
     /// Fits the limit on connections to the limit on descriptors, which may change while the
     /// process runs. Returns how many connections may be open, whether admitted or not.
-    // RENAME follow_descriptors fit_limit_to_descriptors
-    pub fn follow_descriptors(&self, in_use: usize) -> usize {
+    pub fn fit_limit_to_descriptors(&self, in_use: usize) -> usize {
         let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let unused = usize::try_from(allowed).unwrap_or(usize::MAX).saturating_sub(in_use);
 

@@ -29,8 +29,7 @@ const BLOCKED_OPERATION_BYTES: u64 = 10 * KIB;
 
 /// The budget, and how much of each of its parts is in use.
 pub struct Memory {
-    // RENAME totals budget
-    pub totals: MemoryBudget,
+    pub budget: MemoryBudget,
     /// `None` if the process has no memory limit.
     container: Option<Container>,
 
@@ -81,12 +80,12 @@ impl Memory {
         };
 
         Self {
-            totals: budget,
+            budget,
             container,
             connections: Connections::new(max_connections as usize),
             max_threads: (budget.threads() + extra_threads) as usize,
             bodies: Arc::default(),
-            responses: ResponseMemory::new(budget.responses as usize),
+            responses: ResponseMemory::new(budget.response_bytes as usize),
             received_records: LARGE_RECORDS.map(Semaphore::new),
             sent_records: LARGE_RECORDS.map(Semaphore::new),
             blocked_requests: Semaphore::new(budget.blocked_requests as usize),
@@ -105,7 +104,7 @@ impl Memory {
 
     pub fn shortage(&self) -> Option<Shortage> {
         let limit_bytes = self.container.as_ref()?.limit_bytes;
-        let needed_bytes = self.totals.total_bytes();
+        let needed_bytes = self.budget.total_bytes();
         if limit_bytes >= needed_bytes {
             return None;
         }

@@ -66,8 +66,7 @@ impl ResponseMemory {
     }
 
     /// Reserves memory only if as much again stays free.
-    // RENAME acquire_spare acquire_if_plentiful
-    pub fn acquire_spare(&self, bytes: usize) -> Option<Permit> {
+    pub fn acquire_if_plentiful(&self, bytes: usize) -> Option<Permit> {
         if let Some(permit) = self.permits.acquire_spare(bytes) {
             return Some(permit);
         }
@@ -77,8 +76,7 @@ impl ResponseMemory {
     }
 
     /// The bytes in use, not counting cached buffers.
-    // RENAME taken used_bytes
-    pub fn taken(&self) -> usize {
+    pub fn used_bytes(&self) -> usize {
         let cache = lock(&self.cache);
         let cached_bytes: usize = cache.iter().map(|cached| cached.buffer.capacity()).sum();
         self.permits.taken() - cached_bytes
@@ -161,18 +159,18 @@ mod tests {
         memory.keep_buffer(vec![1; 10_000]);
         memory.keep_buffer(vec![1; MIN_CACHED_BYTES - 1]);
         assert_eq!(memory.permits.taken(), 10_000);
-        assert_eq!(memory.taken(), 0);
+        assert_eq!(memory.used_bytes(), 0);
 
         assert!(memory.take_buffer(10_001).is_none(), "the buffer is too small");
         assert!(memory.take_buffer(8_888).is_none(), "the buffer is too large");
 
         let (buffer, permit) = memory.take_buffer(8_889).expect("the buffer fits");
         assert_eq!(buffer.capacity(), 10_000);
-        assert_eq!(memory.taken(), 10_000);
+        assert_eq!(memory.used_bytes(), 10_000);
         assert!(memory.take_buffer(8_889).is_none());
 
         drop(permit);
-        assert_eq!(memory.taken(), 0);
+        assert_eq!(memory.used_bytes(), 0);
     }
 
     #[test]
@@ -184,7 +182,7 @@ mod tests {
         assert!(memory.acquire(100_000, Duration::ZERO).is_some());
 
         fill_cache(&memory);
-        assert!(memory.acquire_spare(50_000).is_some());
+        assert!(memory.acquire_if_plentiful(50_000).is_some());
     }
 
     #[test]

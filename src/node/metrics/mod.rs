@@ -25,8 +25,7 @@ const STATUS_CLASSES: [&str; 4] = ["2xx", "3xx", "4xx", "5xx"];
 pub struct Metrics {
     counters: [AtomicU64; COUNTERS.len()],
     /// How old the records from peers were on arrival, in milliseconds.
-    // RENAME delays propagation_delays
-    pub delays: Mutex<Histogram>,
+    pub propagation_delays: Mutex<Histogram>,
     /// Indexed by endpoint, and then by status class.
     latencies: [[Mutex<Histogram>; STATUS_CLASSES.len()]; ENDPOINTS.len()],
 }
@@ -42,7 +41,7 @@ impl Default for Metrics {
     fn default() -> Self {
         Self {
             counters: [const { AtomicU64::new(0) }; COUNTERS.len()],
-            delays: Mutex::default(),
+            propagation_delays: Mutex::default(),
             latencies: Default::default(),
         }
     }
@@ -62,8 +61,7 @@ impl Metrics {
         self.counters[counter as usize].load(Relaxed)
     }
 
-    // RENAME refused count_refusal
-    pub fn refused(&self, refusal: Refusal) {
+    pub fn count_refusal(&self, refusal: Refusal) {
         self.count(match refusal {
             Refusal::Protocol => Counter::RefusedProtocol,
             Refusal::Cluster => Counter::RefusedCluster,
@@ -73,8 +71,7 @@ impl Metrics {
         });
     }
 
-    // RENAME completed count_completed_exchange
-    pub fn completed(&self, is_encrypted: bool) {
+    pub fn count_completed_exchange(&self, is_encrypted: bool) {
         self.count(if is_encrypted { Counter::SealedSyncs } else { Counter::PlainSyncs });
     }
 

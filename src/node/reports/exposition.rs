@@ -4,7 +4,7 @@
 //! a series with its value. All series of one name form a *family*, which shares a type and a help
 //! text.
 
-use crate::core::duration::seconds;
+use crate::core::duration::format_seconds;
 use crate::core::histogram::Histogram;
 use std::fmt::Display;
 use std::time::Duration;
@@ -41,13 +41,13 @@ impl Exposition {
     ) {
         let cumulative = histogram.cumulative();
         let comma = if labels.is_empty() { "" } else { "," };
-        let finite_limits = bounds.iter().map(|&bound| seconds(to_duration(bound)));
+        let finite_limits = bounds.iter().map(|&bound| format_seconds(to_duration(bound)));
         for (limit, count) in finite_limits.chain(["+Inf".to_owned()]).zip(cumulative) {
             self.sample(&format!(r#"{name}_bucket{{{labels}{comma}le="{limit}"}}"#), count);
         }
 
         let braced = if labels.is_empty() { String::new() } else { format!("{{{labels}}}") };
-        self.sample(&format!("{name}_sum{braced}"), seconds(to_duration(histogram.sum)));
+        self.sample(&format!("{name}_sum{braced}"), format_seconds(to_duration(histogram.sum)));
         self.sample(&format!("{name}_count{braced}"), cumulative[bounds.len()]);
     }
 

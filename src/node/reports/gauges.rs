@@ -118,7 +118,7 @@ fn client_gauges(node: &Node) -> [Gauge; 6] {
             series: "connections",
             help: "open client connections, not counting those that wait because the limit is \
                    reached",
-            value: memory.connections.admitted() as u64,
+            value: memory.connections.admitted_count() as u64,
         },
         Gauge {
             stat: "maxConnections",
@@ -137,19 +137,19 @@ fn client_gauges(node: &Node) -> [Gauge; 6] {
             stat: "maxBodyBytes",
             series: "body_max_bytes",
             help: "limit on the bytes held for all requests together",
-            value: memory.totals.bodies,
+            value: memory.budget.body_bytes,
         },
         Gauge {
             stat: "responseBytes",
             series: "response_bytes",
             help: "bytes held for the bodies of responses that are being sent",
-            value: memory.responses.taken() as u64,
+            value: memory.responses.used_bytes() as u64,
         },
         Gauge {
             stat: "maxResponseBytes",
             series: "response_max_bytes",
             help: "limit on the bytes held for all responses together",
-            value: memory.totals.responses,
+            value: memory.budget.response_bytes,
         },
     ]
 }
@@ -207,7 +207,7 @@ fn blocked_request_gauges(node: &Node) -> [Gauge; 4] {
             stat: "maxBlockedRequests",
             series: "blocked_requests_max",
             help: "limit on blocked requests and feeds together",
-            value: memory.totals.blocked_requests,
+            value: memory.budget.blocked_requests,
         },
         Gauge {
             stat: "feeds",
@@ -219,7 +219,7 @@ fn blocked_request_gauges(node: &Node) -> [Gauge; 4] {
             stat: "maxFeeds",
             series: "feeds_max",
             help: "limit on open feeds",
-            value: memory.totals.feeds(),
+            value: memory.budget.feeds(),
         },
     ]
 }
@@ -254,7 +254,7 @@ fn process_gauges(node: &Node) -> [Gauge; 4] {
             stat: "upSecs",
             series: "up_seconds",
             help: "seconds since the sidecar started",
-            value: node.age().as_secs(),
+            value: node.uptime().as_secs(),
         },
         Gauge {
             stat: "panics",

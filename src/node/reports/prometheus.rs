@@ -6,7 +6,7 @@ use super::exposition::Exposition;
 use super::gauges::gauges;
 use crate::api::problems::ProblemKind;
 use crate::config::{COMMIT, VERSION};
-use crate::core::duration::seconds;
+use crate::core::duration::format_seconds;
 use crate::core::histogram::DELAY_BOUNDS_MS;
 use crate::node::metrics::{COUNTERS, LATENCY_BOUNDS_NS, Latencies, Metrics};
 use crate::node::problems::problems;
@@ -99,7 +99,7 @@ fn write_clock_offset(out: &mut Exposition, node: &Node) {
     out.begin_family(name, "gauge", help);
 
     let offset_ms = node.members().listed_clock_offset_ms();
-    out.sample(name, seconds(Duration::from_millis(offset_ms)));
+    out.sample(name, format_seconds(Duration::from_millis(offset_ms)));
 }
 
 fn write_propagation_delays(out: &mut Exposition, metrics: &Metrics) {
@@ -107,7 +107,7 @@ fn write_propagation_delays(out: &mut Exposition, metrics: &Metrics) {
     let help = "seconds from a write on another pod to its arrival here, by the two pods' clocks";
     out.begin_family(name, "histogram", help);
 
-    let delays = *lock(&metrics.delays);
+    let delays = *lock(&metrics.propagation_delays);
     out.histogram(name, "", &delays, &DELAY_BOUNDS_MS, Duration::from_millis);
 }
 

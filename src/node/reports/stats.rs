@@ -12,7 +12,7 @@ use crate::node::state::Node;
 pub fn stats(node: &Node, is_json: bool) -> String {
     let mut output = if is_json { Output::Json(Vec::new()) } else { Output::Lines(String::new()) };
 
-    output.number("upTimeSecs", node.age().as_secs());
+    output.number("upTimeSecs", node.uptime().as_secs());
     // k8s-gossipcar writes its local time without a zone. This is UTC, in the same format.
     let started_at = humantime::format_rfc3339_millis(node.started_at).to_string();
     output.text("upSince", started_at.trim_end_matches('Z'));

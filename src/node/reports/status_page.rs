@@ -1,6 +1,6 @@
 //! Gathers what the status page at `/` shows. `api::status_page` turns that into HTML.
 
-use crate::api::status_page::{Latest, MAX_LATEST, Overview, members, render};
+use crate::api::status_page::{Latest, MAX_LATEST, Overview, members_section, render};
 use crate::config::VERSION;
 use crate::core::store::SHARDS;
 use crate::node::problems::problems;
@@ -16,7 +16,7 @@ pub fn status_page(node: &Node) -> String {
     let pod_name_of = |id| {
         if id == own_id { node.config.pod_name.clone() } else { lock(&node.pod_names).get(id) }
     };
-    let member_rows = members(&node.members(), &pod_name_of, uptime_ms);
+    let member_rows = members_section(&node.members(), &pod_name_of, uptime_ms);
 
     let store = node.store();
     let overview = Overview {
@@ -25,7 +25,7 @@ pub fn status_page(node: &Node) -> String {
         names: &pod_name_of,
         cluster: &node.config.cluster,
         version: VERSION,
-        age_ms: uptime_ms,
+        uptime_ms,
         not_ready: node.not_ready_reason(),
         is_full: store.is_full(),
         problems: &problems,
@@ -36,7 +36,7 @@ pub fn status_page(node: &Node) -> String {
     };
     drop(store);
 
-    let delays = *lock(&node.metrics.delays);
+    let delays = *lock(&node.metrics.propagation_delays);
     render(&overview, &member_rows, &delays, &latest_writes)
 }
 
@@ -47,7 +47,7 @@ fn latest_writes(node: &Node) -> Latest {
 
     // The store tracks only a few of its newest entries. If too many of those are gone, it searches
     // for others one shard at a time, so that requests get their turn in between.
-    let has_to_search = node.purge_expired().has_to_search_newest(MAX_LATEST);
+    let has_to_search = node.purge_expired().begin_newest_search(MAX_LATEST);
     if has_to_search {
         for shard in 0..SHARDS {
             node.store_after_others().search_newest(shard);

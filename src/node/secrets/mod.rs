@@ -36,8 +36,7 @@ impl Secrets {
     }
 
     /// The current keys, in the order of the file.
-    // RENAME ring key_ring
-    pub fn ring(&self) -> KeyRing {
+    pub fn key_ring(&self) -> KeyRing {
         let Some(file) = &self.keys else { return Vec::new() };
         file.secrets().iter().filter_map(|line| Key::from_base64(line)).collect()
     }
@@ -46,19 +45,18 @@ impl Secrets {
     pub fn outgoing_key(&self) -> Option<Key> {
         match self.key_mode {
             KeyMode::Accept => None,
-            KeyMode::Send | KeyMode::Require => self.ring().into_iter().next(),
+            KeyMode::Send | KeyMode::Require => self.key_ring().into_iter().next(),
         }
     }
 
     /// Whether plain connections from peers are refused.
-    // RENAME requires_seals requires_encryption
-    pub fn requires_seals(&self) -> bool {
+    pub fn requires_encryption(&self) -> bool {
         self.keys.is_some() && self.key_mode == KeyMode::Require
     }
 
     /// The fingerprints of the current keys, in the order of the file.
     pub fn fingerprints(&self) -> Vec<String> {
-        self.ring().iter().map(Key::fingerprint).collect()
+        self.key_ring().iter().map(Key::fingerprint).collect()
     }
 }
 

@@ -112,7 +112,7 @@ fn decode_lines(mut bytes: &[u8]) -> io::Result<Vec<String>> {
 
     let mut input = TextLines::new(&mut bytes, file_bytes)?;
     let mut lines = Vec::new();
-    while let Some(line) = input.next(max_line_bytes)? {
+    while let Some(line) = input.next_line(max_line_bytes)? {
         // A lone carriage return also ends a line.
         let line = String::from_utf8_lossy(&line);
         lines.extend(line.trim().split('\r').map(|part| part.trim().to_owned()));

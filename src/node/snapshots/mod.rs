@@ -51,8 +51,7 @@ impl Snapshots {
     }
 
     /// What has become of the last [`Self::save_now`].
-    // RENAME saving save_status
-    pub fn saving(&self) -> Saving {
+    pub fn save_status(&self) -> Saving {
         lock(&self.requests).status()
     }
 }

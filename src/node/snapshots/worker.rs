@@ -57,11 +57,11 @@ impl<'a> Worker<'a> {
             warnings: Limiter::new(WARNINGS_A_MINUTE),
         };
         if let Err(error) = file_lock.and_then(|file_lock| worker.prepare_volume(file_lock)) {
-            worker.saver.failed(node.uptime_ms());
+            worker.saver.record_failure(node.uptime_ms());
             worker.report_failure(&error, Occasion::Running);
         }
         // A rejected snapshot that was not set aside has not been reported yet.
-        if let Some(rejection) = worker.saver.in_the_way() {
+        if let Some(rejection) = worker.saver.reason_to_set_aside() {
             log::warn!("{}", describe_rejection(&worker.folder, CURRENT, rejection));
         }
 
@@ -109,7 +109,7 @@ impl<'a> Worker<'a> {
             lock(self.requests).latest_save = status;
 
             if readiness_awaits_save {
-                self.node.lifecycle().saved();
+                self.node.lifecycle().end_first_save();
             }
         }
     }
@@ -165,7 +165,7 @@ impl<'a> Worker<'a> {
         let occasion = request.unwrap_or(Occasion::Running);
 
         if let Err(error) = locked.and_then(|()| self.set_aside_rejected_snapshot()) {
-            self.saver.failed(self.node.uptime_ms());
+            self.saver.record_failure(self.node.uptime_ms());
             self.report_failure(&error, occasion);
             return Saving::Failed;
         }
@@ -185,11 +185,12 @@ impl<'a> Worker<'a> {
     }
 
     fn set_aside_rejected_snapshot(&mut self) -> io::Result<()> {
-        let Some((new_name, rejection)) = self.saver.clear_the_way(&mut self.folder)? else {
+        let Some((new_name, rejection)) = self.saver.set_aside_if_needed(&mut self.folder)? else {
             return Ok(());
         };
 
-        let outlook = if rejection.may_pass() { ", where each start tries it again" } else { "" };
+        let outlook =
+            if rejection.is_worth_retrying() { ", where each start tries it again" } else { "" };
         let message = format!(
             "{}; moved it to {}{outlook}",
             describe_rejection(&self.folder, CURRENT, &rejection),
@@ -215,7 +216,7 @@ impl<'a> Worker<'a> {
             self.folder.advice(error)
         );
 
-        match self.warnings.pass() {
+        match self.warnings.admit_line() {
             Some(suppressed_note) => log::warn!("{message}{suppressed_note}"),
             // No save follows the one at the exit, so its failure is never suppressed.
             None if occasion == Occasion::Exit => log::warn!("{message}"),

@@ -42,7 +42,7 @@ impl Node {
         if let Some(reading) = clock_reading {
             let clock_jump = reading.update_store(&mut self.store(), address_hash);
             if let Some(event) = clock_jump {
-                self.tell(event);
+                self.send_event(event);
             }
         }
 
@@ -52,29 +52,33 @@ impl Node {
 
         // The event for the end of the exchange follows, and one wake-up serves them all.
         for event in Event::of_exchange(summary) {
-            self.events.push_quietly(event);
+            self.events.push_without_waking(event);
         }
 
         // This comes last, so that a ready node has already taken the peer's clock into account.
-        if summary.caught_up {
-            self.update_readiness(&self.members(), summary.caught_up);
+        if summary.has_caught_up {
+            self.update_readiness(&self.members(), summary.has_caught_up);
         }
     }
 
     /// Records a successful exchange that `initiator` opened to our address `own`.
-    // RENAME was_contacted record_incoming_exchange
-    pub fn was_contacted(&self, own: SocketAddr, initiator: SocketAddr, summary: &Summary) {
+    pub fn record_incoming_exchange(
+        &self,
+        own: SocketAddr,
+        initiator: SocketAddr,
+        summary: &Summary,
+    ) {
         // A dual-stack socket reports IPv4 addresses in their IPv6 form.
         let own = SocketAddr::new(own.ip().to_canonical(), own.port());
         if self.advertise_address.set(own).is_ok() {
-            self.tell(Event::AdvertiseAddress(own));
+            self.send_event(Event::AdvertiseAddress(own));
         }
 
         self.record_exchange(None, summary);
 
         // All pods of a Service listen on the same port.
         let initiator = SocketAddr::new(initiator.ip().to_canonical(), own.port());
-        self.tell(Event::Heard(initiator, summary.peer.unwrap_or_default()));
+        self.send_event(Event::Heard(initiator, summary.peer.unwrap_or_default()));
     }
 
     /// Records news that a peer has sent between exchanges.
@@ -86,7 +90,7 @@ impl Node {
     fn count_records(&self, summary: &Summary) {
         self.metrics.add(Counter::RecordsSent, summary.sent);
         self.metrics.add(Counter::RecordsTaken, summary.taken);
-        lock(&self.metrics.delays).add(&summary.delays);
+        lock(&self.metrics.propagation_delays).add(&summary.delays);
         self.metrics.add(Counter::EntriesPurged, summary.purged);
         self.metrics.add(Counter::RecordsRefused, summary.refused);
 

@@ -43,12 +43,15 @@ impl Node {
 
     /// Records that the matching peers are incompatible with this node. Warns at once if that
     /// blocks readiness, since a startup probe may soon kill the process.
-    // RENAME refused record_incompatible_peers
-    pub fn refused(&self, matches: impl Fn(&SocketAddr) -> bool, reason: &dyn Display) {
+    pub fn record_incompatible_peers(
+        &self,
+        matches: impl Fn(&SocketAddr) -> bool,
+        reason: &dyn Display,
+    ) {
         let is_newly_blocked = {
             let mut members = self.members();
             let was_blocked = self.lifecycle().is_refused(&members);
-            members.refused(matches, self.uptime_ms());
+            members.record_mutual_refusal(matches, self.uptime_ms());
             !was_blocked && self.lifecycle().is_refused(&members)
         };
 
@@ -65,14 +68,14 @@ impl Node {
         let timeout_ms = self.config.drain_timeout.as_millis() as u64;
         {
             let mut store = self.store();
-            store.drain();
+            store.begin_drain();
             self.lifecycle().begin_drain(&store, self.uptime_ms(), timeout_ms);
         }
         self.members().drain();
 
         // The watch thread ends the clients' feeds.
         self.shared_store.wake_watch_thread();
-        self.tell(Event::Changed);
+        self.send_event(Event::Changed);
     }
 
     /// Returns why the process exits now, if it does. Closes the store as the drain goes on.

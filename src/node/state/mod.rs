@@ -68,8 +68,7 @@ pub struct Node {
     pub events: EventQueue<Event<SocketAddr>>,
     /// Whether an [`Event::News`] was sent since the last round. That event stands for all later
     /// changes too, since waking a thread costs more than a write.
-    // RENAME has_told_of_news has_sent_news_event
-    pub has_told_of_news: AtomicBool,
+    pub has_sent_news_event: AtomicBool,
     /// Mirrors [`Scheduler::is_resting`](crate::core::gossip::Scheduler::is_resting).
     pub is_resting: AtomicBool,
 
@@ -112,7 +111,7 @@ impl Node {
             pod_names: Mutex::default(),
 
             events: EventQueue::new(),
-            has_told_of_news: AtomicBool::new(false),
+            has_sent_news_event: AtomicBool::new(false),
             is_resting: AtomicBool::new(false),
 
             metrics: Metrics::default(),
@@ -187,14 +186,13 @@ impl Node {
         }
     }
 
-    // RENAME age uptime
-    pub fn age(&self) -> Duration {
+    pub fn uptime(&self) -> Duration {
         self.started.elapsed()
     }
 
     /// The node's monotonic clock.
     pub fn uptime_ms(&self) -> u64 {
-        self.age().as_millis() as u64
+        self.uptime().as_millis() as u64
     }
 
     /// Notes that the process is running. Returns the uptime at which its latest halt ended, or 0.
@@ -223,23 +221,22 @@ impl Node {
     }
 
     /// Sends an event to the gossip thread, and wakes the thread.
-    // RENAME tell send_event
-    pub fn tell(&self, event: Event<SocketAddr>) {
+    pub fn send_event(&self, event: Event<SocketAddr>) {
         self.events.push(event);
     }
 
     /// Tells the gossip thread that the map is changing.
     pub fn note_news(&self) {
         // The plain load spares most writes the more expensive swap.
-        if self.has_told_of_news.load(Relaxed) || self.has_told_of_news.swap(true, Relaxed) {
+        if self.has_sent_news_event.load(Relaxed) || self.has_sent_news_event.swap(true, Relaxed) {
             return;
         }
 
         if self.is_resting.load(Relaxed) {
-            self.tell(Event::News);
+            self.send_event(Event::News);
         } else {
             // The next round is soon enough, so the thread need not be woken.
-            self.events.push_quietly(Event::News);
+            self.events.push_without_waking(Event::News);
         }
     }
 }
@@ -255,7 +252,7 @@ pub fn empty_store(config: &Config, id: u32) -> Store {
 
 fn ready_timeout(config: &Config) -> ReadyTimeout {
     let timeout_ms = config.ready_timeout.as_millis() as u64;
-    if config.has_ready_timeout {
+    if config.is_ready_timeout_set {
         ReadyTimeout::Fixed(timeout_ms)
     } else {
         ReadyTimeout::Extensible(timeout_ms)

@@ -76,7 +76,7 @@ fn keep_resolving(node: &Node, name_index: usize) {
 fn record_look_up(node: &Node, name_index: usize, resolution: Resolution<SocketAddr>) {
     // A sidecar started without any settings has no cluster to miss, and many desktop resolvers
     // answer its single-label default name with an error.
-    let is_standalone = !node.config.has_service && node.config.pod_ip.is_none();
+    let is_standalone = !node.config.is_service_set && node.config.pod_ip.is_none();
     let resolution = match resolution {
         Resolution::Unknown if is_standalone => Resolution::NotYet,
         Resolution::Complete(addresses) if !could_list_this_pod(node, &addresses) => {
@@ -85,9 +85,9 @@ fn record_look_up(node: &Node, name_index: usize, resolution: Resolution<SocketA
         unchanged => unchanged,
     };
 
-    let has_changed = node.members().looked_up(name_index, resolution, node.uptime_ms());
+    let has_changed = node.members().record_look_up(name_index, resolution, node.uptime_ms());
     if has_changed {
-        node.tell(Event::Changed);
+        node.send_event(Event::Changed);
     } else {
         node.recheck_blocked_writes();
     }
@@ -98,7 +98,8 @@ fn could_list_this_pod(node: &Node, addresses: &[SocketAddr]) -> bool {
     let Some(pod_ip) = node.config.pod_ip else { return false };
 
     addresses.iter().any(|address| {
-        address.is_ipv4() == pod_ip.is_ipv4() && address.port() == node.config.peer[0].port()
+        address.is_ipv4() == pod_ip.is_ipv4()
+            && address.port() == node.config.peer_bind_addresses[0].port()
     })
 }
 
@@ -140,7 +141,7 @@ impl LookUpLog<'_> {
             Some(warned_at) => warned_at + WARN_EVERY,
             None => FIRST_WARNING_AFTER,
         };
-        let uptime = node.age();
+        let uptime = node.uptime();
         if uptime < next_warning_at {
             return;
         }

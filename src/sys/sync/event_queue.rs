@@ -20,7 +20,7 @@ impl<T> EventQueue<T> {
 
     /// Adds an event, and wakes the consumer.
     pub fn push(&self, event: T) {
-        self.push_quietly(event);
+        self.push_without_waking(event);
 
         // Unlike a condition variable, unparking needs no system call while the consumer is awake.
         if let Some(consumer) = self.consumer.get() {
@@ -29,15 +29,13 @@ impl<T> EventQueue<T> {
     }
 
     /// Adds an event that can wait until the consumer wakes for another reason.
-    // RENAME push_quietly push_without_waking
-    pub fn push_quietly(&self, event: T) {
+    pub fn push_without_waking(&self, event: T) {
         lock(&self.events).push(event);
     }
 
     /// Moves all events to `batch`, waiting up to `timeout` for the first. May return early with
     /// none.
-    // RENAME take receive_into
-    pub fn take(&self, batch: &mut Vec<T>, timeout: Duration) {
+    pub fn receive_into(&self, batch: &mut Vec<T>, timeout: Duration) {
         self.consumer.get_or_init(std::thread::current);
         if lock(&self.events).is_empty() {
             std::thread::park_timeout(timeout);

@@ -34,10 +34,14 @@ fn what_is_said_at_an_unlisted_address_is_merged_and_counts_for_nothing() {
         let newcomer = Identity { trusts_responder, has_map: false, ..member() };
         let outcome = exchange_as((&mut ours, newcomer), (&mut theirs, member()), WALL_MS);
         let summary = outcome.initiator;
-        assert!(summary.complete && ours.root() == theirs.root());
-        let counts = [summary.caught_up, summary.confirmed, summary.clock_offset_ms.is_some()];
+        assert!(summary.is_complete && ours.root() == theirs.root());
+        let counts = [
+            summary.has_caught_up,
+            summary.is_confirmed_by_peer,
+            summary.clock_offset_ms.is_some(),
+        ];
         assert_eq!(counts, [trusts_responder; 3]);
-        let remembers = ours.seen_revisions.of(2).is_some();
+        let remembers = ours.seen_revisions.revision_of(2).is_some();
         assert_eq!(remembers, trusts_responder);
     }
 }

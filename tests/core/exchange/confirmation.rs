@@ -13,10 +13,13 @@ fn only_the_initiator_takes_the_exchange_for_a_confirmation() {
         let mut initiator = store_with(1, &both[..initiator_has]);
         let mut responder = store_with(2, &both[..responder_has]);
         let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
-        assert!(outcome.initiator.complete && outcome.responder.complete);
-        assert!(outcome.initiator.confirmed, "the responder reported `done`");
-        assert!(!outcome.responder.confirmed, "{initiator_has} and {responder_has} keys");
-        let caught_up = [outcome.initiator.caught_up, outcome.responder.caught_up];
+        assert!(outcome.initiator.is_complete && outcome.responder.is_complete);
+        assert!(outcome.initiator.is_confirmed_by_peer, "the responder reported `done`");
+        assert!(
+            !outcome.responder.is_confirmed_by_peer,
+            "{initiator_has} and {responder_has} keys"
+        );
+        let caught_up = [outcome.initiator.has_caught_up, outcome.responder.has_caught_up];
         assert_eq!(caught_up, [true, false], "only the initiator knows whom it has met");
     }
 }
@@ -56,8 +59,8 @@ fn both_sides_say_that_they_are_starting() {
             exchange_as((&mut initiator, initiator_is), (&mut responder, responder_is), WALL_MS);
         let heard = (outcome.responder.peer_is_starting, outcome.initiator.peer_is_starting);
         assert_eq!(heard, expected);
-        assert!(outcome.initiator.confirmed, "a node that starts stays");
-        assert_eq!(outcome.initiator.caught_up, !expected.1, "a node that starts lacks keys");
+        assert!(outcome.initiator.is_confirmed_by_peer, "a node that starts stays");
+        assert_eq!(outcome.initiator.has_caught_up, !expected.1, "a node that starts lacks keys");
     }
 }
 
@@ -67,12 +70,12 @@ fn a_node_that_drains_says_so_in_either_role_and_confirms_nothing() {
         let mut initiator = store(1);
         let mut responder = store(2);
         let _ = initiator.put("k", Vec::new(), None, WALL_MS);
-        [&mut initiator, &mut responder][drains].drain();
+        [&mut initiator, &mut responder][drains].begin_drain();
         let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
         let heard = [outcome.responder.peer_is_draining, outcome.initiator.peer_is_draining];
         assert_eq!(heard, [drains == 0, drains == 1]);
-        assert_eq!(outcome.initiator.confirmed, drains == 0);
-        assert!(outcome.initiator.complete && responder.get("k", WALL_MS).is_some());
+        assert_eq!(outcome.initiator.is_confirmed_by_peer, drains == 0);
+        assert!(outcome.initiator.is_complete && responder.get("k", WALL_MS).is_some());
     }
 }
 
@@ -90,19 +93,19 @@ fn a_drain_that_begins_within_an_exchange_covers_what_was_taken_or_is_said() {
             WALL_MS,
             &mut |_, responder, _| {
                 if steps == at {
-                    responder.drain();
+                    responder.begin_drain();
                 }
                 steps += 1;
                 ControlFlow::Continue(())
             },
         );
-        assert!(outcome.over && outcome.initiator.complete);
+        assert!(outcome.over && outcome.initiator.is_complete);
         let all = responder.revision();
         assert!(
-            !outcome.initiator.confirmed || responder.to_hand_over() == all,
+            !outcome.initiator.is_confirmed_by_peer || responder.hand_over_revision() == all,
             "{at}: {} of {all}",
-            responder.to_hand_over()
+            responder.hand_over_revision()
         );
-        assert_eq!(outcome.initiator.confirmed, !outcome.initiator.peer_is_draining);
+        assert_eq!(outcome.initiator.is_confirmed_by_peer, !outcome.initiator.peer_is_draining);
     }
 }

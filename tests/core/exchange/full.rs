@@ -42,8 +42,8 @@ fn a_full_node_says_so_is_sent_nothing_in_vain_and_catches_up_once_it_has_room()
                 true => [has_all(large, &of_small_one), has_all(small, &of_large_one)],
                 false => [has_all(small, &of_large_one), has_all(large, &of_small_one)],
             };
-            assert_eq!(outcome.initiator.confirmed, confirmed);
-            assert_eq!(outcome.initiator.caught_up, caught_up);
+            assert_eq!(outcome.initiator.is_confirmed_by_peer, confirmed);
+            assert_eq!(outcome.initiator.has_caught_up, caught_up);
             assert_consistent(small);
             (of_small, of_large)
         };
@@ -82,7 +82,7 @@ fn a_full_node_says_so_is_sent_nothing_in_vain_and_catches_up_once_it_has_room()
         assert_eq!(live(&small), live(&large));
         // What an exchange proves, it proves to who has opened it.
         assert_eq!(small.is_full(), !small_initiates);
-        assert!(exchange(&mut small, &mut large, WALL_MS + 11).initiator.caught_up);
+        assert!(exchange(&mut small, &mut large, WALL_MS + 11).initiator.has_caught_up);
         assert!(!small.is_full());
     }
 }
@@ -95,12 +95,12 @@ fn full_nodes_that_have_become_equal_are_full_no_longer() {
         contents(&all).into_values().for_each(|record| _ = small.merge(record, WALL_MS));
         small.record_refused(2_100);
     }
-    assert!(exchange(&mut first, &mut second, WALL_MS + 10).initiator.caught_up);
+    assert!(exchange(&mut first, &mut second, WALL_MS + 10).initiator.has_caught_up);
     assert!(first.is_full(), "both may lack the same");
     for key in contents(&first).into_keys() {
         assert!(first.delete(&key, WALL_MS + 11).is_some());
     }
-    assert!(exchange(&mut first, &mut second, WALL_MS + 20).initiator.caught_up);
+    assert!(exchange(&mut first, &mut second, WALL_MS + 20).initiator.has_caught_up);
     assert!(!first.is_full(), "there is room, and the other node has no more");
 }
 
@@ -126,12 +126,12 @@ fn an_isolated_node_drops_what_was_deleted_at_a_full_peer_and_sends_it_nothing_e
             let us = (&mut isolated, isolated_member());
             let outcome = exchange_as((&mut full, member()), us, WALL_MS + 1);
             assert_eq!((outcome.initiator.taken, outcome.initiator.refused), (0, 0));
-            assert!(!outcome.initiator.complete && outcome.initiator.confirmed);
+            assert!(!outcome.initiator.is_complete && outcome.initiator.is_confirmed_by_peer);
         }
         let us = (&mut isolated, isolated_member());
         let outcome = exchange_as(us, (&mut full, member()), WALL_MS + 2);
         assert_eq!((outcome.initiator.purged, outcome.initiator.sent), (10, 0));
-        assert!(!outcome.initiator.complete && !outcome.initiator.confirmed);
+        assert!(!outcome.initiator.is_complete && !outcome.initiator.is_confirmed_by_peer);
         assert!(matches!(Outcome::of(&outcome.initiator), Outcome::Complete { was_news: false }));
         assert_eq!(outcome.responder.refused, 0);
         assert_eq!(contents(&full), has);
@@ -154,14 +154,14 @@ fn what_does_not_fit_is_sent_once_and_what_fits_is_taken() {
             false => exchange(large, small, WALL_MS + at).responder,
         };
         let first = meet(&mut large, &mut small, 1);
-        assert_eq!((first.taken, first.refused, first.is_full), (5, 1, true));
+        assert_eq!((first.taken, first.refused, first.is_either_side_full), (5, 1, true));
         assert!(
             small_initiates || exchange(&mut small, &mut large, WALL_MS + 1).initiator.refused == 1
         );
         let _ = large.merge(value("new", Version::new(WALL_MS + 2, 0, 9), b""), WALL_MS + 2);
         for (at, taken) in [(3, 1), (4, 0)] {
             let next = meet(&mut large, &mut small, at);
-            assert_eq!((next.taken, next.refused, next.is_full), (taken, 0, true));
+            assert_eq!((next.taken, next.refused, next.is_either_side_full), (taken, 0, true));
         }
     }
 }

@@ -83,7 +83,7 @@ impl Scene<'_> {
                     }
                     let them = (&mut they, self.they.clone());
                     let outcome = exchange_as((&mut we, self.we.clone()), them, WALL_MS);
-                    assert!(outcome.initiator.complete && outcome.responder.complete);
+                    assert!(outcome.initiator.is_complete && outcome.responder.is_complete);
                     assert_consistent(&we);
                     assert_consistent(&they);
                     check(&contents(&we));
@@ -234,7 +234,7 @@ fn whoever_contacts_an_isolated_node_cannot_make_it_drop_anything() {
 fn a_newcomer_inherits_what_its_peer_has_seen() {
     let mut peer = store_with(2, &values("key", 100));
     peer.seen_revisions.record(1, 77);
-    let seen = |store: &Store| [1, 2, 3].map(|node| store.seen_revisions.of(node));
+    let seen = |store: &Store| [1, 2, 3].map(|node| store.seen_revisions.revision_of(node));
 
     let mut newcomer = store(3);
     exchange_as((&mut newcomer, isolated_member()), (&mut peer, member()), WALL_MS);
@@ -258,7 +258,7 @@ fn nothing_counts_as_seen_after_an_exchange_that_left_something_out() {
     peer.seen_revisions.record(1, 77);
     let mut newcomer = store(3);
     let outcome = exchange_as((&mut newcomer, isolated_member()), (&mut peer, member()), WALL_MS);
-    assert!(!outcome.initiator.complete);
+    assert!(!outcome.initiator.is_complete);
     assert!(newcomer.seen_revisions.is_empty());
 }
 
@@ -332,7 +332,7 @@ fn what_a_node_with_a_slow_clock_deletes_stays_deleted() {
     for node in [2, 3] {
         ours.peer_clocks.record(node.into(), node, ten_years_ms as i64, 2);
     }
-    ours.begin_exchange(slow_ms);
+    ours.advance_clock_for_exchange(slow_ms);
     assert!(ours.delete("key", slow_ms).is_some());
     assert_eq!(ours.purge_expired(slow_ms), 0);
     assert!(ours.entry("key").is_some_and(Entry::is_tombstone));

@@ -6,7 +6,7 @@ use gossip_sidecar::{Errand, Exchange, Identity, Known, Message, Next, Refusal, 
 use std::ops::ControlFlow::Continue;
 
 fn speaking(version: u64, news: NewsSupport) -> Identity {
-    Identity { version, news, ..member() }
+    Identity { protocol_version: version, news, ..member() }
 }
 
 fn equal_stores() -> [Store; 2] {
@@ -82,7 +82,7 @@ fn a_node_that_lags_by_a_burst_catches_up_in_one_round_trip_without_a_comparison
         }
 
         let outcome = run(Errand::Compare, [member(), member()], &mut stores);
-        assert!(outcome.initiator.complete && contents(&stores[0]) == contents(&stores[1]));
+        assert!(outcome.initiator.is_complete && contents(&stores[0]) == contents(&stores[1]));
         assert_eq!((outcome.round_trips(), outcome.responder.sent), (1, keys));
     }
 }

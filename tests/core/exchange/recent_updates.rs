@@ -6,7 +6,7 @@ use crate::support::{
     member, store_with, tombstone, value, values,
 };
 use gossip_sidecar::{
-    Exchange, Known, MAX_NEWS_TURN_BYTES, MAX_RECENT_KEY_BYTES, MAX_RECENT_UPDATES, Message, Next,
+    Exchange, Known, MAX_RECENT_KEY_BYTES, MAX_RECENT_UPDATES, Message, Next, ONE_PACKET_BYTES,
     RECENT_FOR_MS, Refusal, Store, Version,
 };
 
@@ -33,7 +33,7 @@ fn verbs(turn: &[u8]) -> Vec<String> {
 }
 
 fn assert_agree(outcome: &Outcome, initiator: &Store, responder: &Store) {
-    assert!(outcome.initiator.complete && outcome.responder.complete);
+    assert!(outcome.initiator.is_complete && outcome.responder.is_complete);
     assert!(contents(initiator) == contents(responder), "{}", outcome.transcript());
 }
 
@@ -153,7 +153,7 @@ fn the_first_turn_with_news_fits_into_one_packet() {
                 let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
                 assert_agree(&outcome, &initiator, &responder);
                 let first = &outcome.turns[0];
-                assert!(first.len() <= MAX_NEWS_TURN_BYTES, "{} bytes", first.len());
+                assert!(first.len() <= ONE_PACKET_BYTES, "{} bytes", first.len());
                 let verbs = verbs(first);
                 let puts = verbs.iter().filter(|verb| *verb == "put").count();
                 let recents = verbs.iter().filter(|verb| *verb == "recent").count();

@@ -22,7 +22,7 @@ fn writer_and_witness() -> (Store, Store) {
     let [mut writer, mut witness] = [1, 2].map(|node| store_with(node, &values("old", 3)));
     let _ = writer.put("key", Vec::new(), None, WALL_MS);
     exchange(&mut writer, &mut witness, WALL_MS);
-    assert_eq!(witness.seen_revisions.of(1), None);
+    assert_eq!(witness.seen_revisions.revision_of(1), None);
     (writer, witness)
 }
 
@@ -68,7 +68,7 @@ fn a_receipt_covers_nothing_that_came_later_however_old() {
 fn a_peer_that_still_lacks_something_gives_no_receipt() {
     let mut writer = store_with(1, &values("old", 3));
     let mut full = Store::new(2, 2, Limits { max_store_bytes: 0, tombstone_ttl_ms: TTL_MS });
-    writer.drain();
+    writer.begin_drain();
     let outcome = exchange(&mut writer, &mut full, WALL_MS);
     assert!(outcome.responder.refused > 0 && writer.receipts.all().is_empty());
 }
@@ -77,12 +77,12 @@ fn a_peer_that_still_lacks_something_gives_no_receipt() {
 fn a_draining_node_gets_a_receipt_on_a_new_connection_and_after_a_long_comparison() {
     let mut writer = store_with(1, &values("old", 100));
     let mut witness = store(2);
-    writer.drain();
-    let caller = Identity { version: 1, ..member() };
+    writer.begin_drain();
+    let caller = Identity { protocol_version: 1, ..member() };
     let outcome = exchange_as((&mut writer, caller), (&mut witness, member()), WALL_MS);
 
     assert!(outcome.round_trips() > 1);
-    assert!(writer.receipts.honoured_by((2, witness.revision())).is_some());
+    assert!(writer.receipts.implied_by((2, witness.revision())).is_some());
 }
 
 #[test]
@@ -108,9 +108,9 @@ fn a_tombstone_that_runs_out_at_any_step_ends_no_isolation_with_its_value_left()
             ControlFlow::Continue(())
         };
         let sides = ((&mut writer, isolated_member()), (&mut witness, member()));
-        let is_complete = exchange_with(sides.0, sides.1, WALL_MS, purge).initiator.complete;
+        let is_complete = exchange_with(sides.0, sides.1, WALL_MS, purge).initiator.is_complete;
 
-        assert!(!is_complete || !writer.holds("key", WALL_MS), "step {step}");
+        assert!(!is_complete || !writer.has_stored_value("key", WALL_MS), "step {step}");
         incomplete += u32::from(!is_complete);
     }
     assert!(incomplete > 0, "it never ran out between the comparison and its record");
@@ -126,8 +126,8 @@ fn neither_an_old_value_nor_an_old_tombstone_voids_the_proof_on_the_way_back() {
     let returning = Identity { withholds_up_to, ..isolated_member() };
     let summary =
         exchange_as((&mut writer, returning), (&mut witness, member()), WALL_MS).initiator;
-    assert_eq!((summary.put_off, summary.taken), (1, 1));
-    assert!(summary.is_cleared && !summary.complete && !summary.caught_up);
+    assert_eq!((summary.postponed, summary.taken), (1, 1));
+    assert!(summary.is_complete_except_postponed && !summary.is_complete && !summary.has_caught_up);
 
     witness.purge("key");
     witness.purge("late");
@@ -139,7 +139,7 @@ fn a_deletion_is_kept_until_a_peer_has_it_and_then_lasts_anew() {
     let [mut node, mut peer] = [1, 2].map(store_with_ttl);
     let _ = node.put("key", Vec::new(), None, WALL_MS);
     let _ = peer.merge(node.entry("key").unwrap().clone(), WALL_MS);
-    node.was_in_touch(WALL_MS);
+    node.record_all_delivered(WALL_MS);
     let _ = node.delete("key", WALL_MS + 1);
 
     let back_ms = WALL_MS + 10 * TTL_MS;
@@ -152,7 +152,7 @@ fn a_deletion_is_kept_until_a_peer_has_it_and_then_lasts_anew() {
 /// A node that has had no exchange since it got a tombstone.
 fn node_with_a_deletion() -> Store {
     let mut node = store_with_ttl(1);
-    node.was_in_touch(WALL_MS);
+    node.record_all_delivered(WALL_MS);
     let _ = node.merge(tombstone("key", Version::new(WALL_MS, 0, 9)), WALL_MS);
     node
 }
@@ -176,7 +176,7 @@ fn a_kept_deletion_goes_when_the_node_is_alone_or_needs_the_room() {
 
         if needs_room {
             let _ = node.put("large", vec![0; (1 << 20) - 200], None, late_ms);
-            assert!(node.holds("large", late_ms));
+            assert!(node.has_stored_value("large", late_ms));
         } else {
             node.note_alone();
             node.purge_expired(late_ms);
@@ -221,18 +221,18 @@ fn the_process_known_for_longest_is_passed_on_from_a_full_list() {
     (2..2 + MAX_SEEN as u32).for_each(|other| node.seen_revisions.record(other, 7));
     let mut newcomer = store(9_999);
     exchange_as((&mut newcomer, isolated_member()), (&mut node, member()), WALL_MS);
-    assert_eq!(newcomer.seen_revisions.of(2), Some(7));
+    assert_eq!(newcomer.seen_revisions.revision_of(2), Some(7));
 }
 
 #[test]
 fn a_return_that_is_cut_off_again_begins_anew() {
     let mut recovery = Recovery::after_restore(Vec::new(), &store_with(1, &values("old", 1)));
-    let at = |age_ms| with_ttl(Identity { age_ms, ..isolated_member() });
+    let at = |age_ms| with_ttl(Identity { uptime_ms: age_ms, ..isolated_member() });
     let incomplete = Summary { peer: Some(2), ..Summary::default() };
     let mut members = Members::default();
     members.set_addresses(&[2, 3]);
     recovery.record_exchange(&members, true, &incomplete);
 
-    assert!(recovery.identity(at(TTL_MS / 2)).withholds_up_to.is_none());
-    assert!(recovery.identity(at(TTL_MS / 2 + 1)).withholds_up_to.is_some());
+    assert!(recovery.amend_identity(at(TTL_MS / 2)).withholds_up_to.is_none());
+    assert!(recovery.amend_identity(at(TTL_MS / 2 + 1)).withholds_up_to.is_some());
 }

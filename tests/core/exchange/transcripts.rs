@@ -34,7 +34,7 @@ fn alice_and_bob(ours: &[Entry], theirs: &[Entry]) -> (Store, Store) {
 
 /// An initiator whose connection is new.
 fn caller() -> Identity {
-    Identity { version: 1, ..member() }
+    Identity { protocol_version: 1, ..member() }
 }
 
 #[test]

@@ -10,14 +10,14 @@ fn exchanges(responder_version: u64, tombstone_ttl_ms: u64) -> [Outcome; 4] {
     let records = values("key", 20);
     let mut ours = store_with(1, &records);
     let mut theirs = store_with(2, &records);
-    let responder = Identity { version: responder_version, tombstone_ttl_ms, ..member() };
+    let responder = Identity { protocol_version: responder_version, tombstone_ttl_ms, ..member() };
     let mut version = 1;
     std::array::from_fn(|index| {
-        let initiator = Identity { version, ..member() };
+        let initiator = Identity { protocol_version: version, ..member() };
         let wall_ms = WALL_MS + index as u64;
         let outcome =
             exchange_as((&mut ours, initiator), (&mut theirs, responder.clone()), wall_ms);
-        version = outcome.initiator.peer_version;
+        version = outcome.initiator.next_protocol_version;
         outcome
     })
 }
@@ -49,7 +49,8 @@ fn a_line_that_only_later_nodes_understand_is_skipped_in_version_2_and_refused_i
     for length in [1, MAX_LINE_BYTES] {
         for (version, verdict) in [(1, Err(Refusal::Grammar)), (2, Ok(Next::Listen))] {
             let mut ours = store(1);
-            let initiator = call(Identity { version, ..member() }, &mut ours, WALL_MS);
+            let initiator =
+                call(Identity { protocol_version: version, ..member() }, &mut ours, WALL_MS);
             let mut responder = Exchange::respond(member());
             let hello =
                 format!("hello {version} default 00000002 018bcfe56800 0 0000000000000000\n");

@@ -318,7 +318,7 @@ fn a_deletion_that_no_peer_has_had_outlasts_its_time_and_a_power_cut() {
     let mut pod = Pod::new();
     pod.put("key", "value", None);
     pod.save();
-    pod.process.store.was_in_touch(0);
+    pod.process.store.record_all_delivered(0);
     assert!(pod.process.store.delete("key", WALL_MS).is_some());
 
     pod.process.age_ms += 2 * ROOMY.tombstone_ttl_ms;
@@ -344,7 +344,7 @@ fn the_journal_vouches_for_no_entry_that_it_lacks() {
                 step += 1;
                 if step == arrives_at {
                     (0..2).for_each(|_| drop(exchange(store, &mut writer, wall_ms)));
-                    assert!(store.seen_revisions.of(7).is_some());
+                    assert!(store.seen_revisions.revision_of(7).is_some());
                 }
             }));
             pod.disk.cut_after(steps);
@@ -352,7 +352,7 @@ fn the_journal_vouches_for_no_entry_that_it_lacks() {
 
             pod.disk.reboot(&mut Rng::with_seed(steps));
             let next = Pod::start(&pod.disk, 2);
-            let vouches = next.process.store.seen_revisions.of(7).is_some();
+            let vouches = next.process.store.seen_revisions.revision_of(7).is_some();
             assert!(!vouches || next.values().contains_key("late"), "{arrives_at} {steps}");
             assert!(vouches || !is_done || !(1..8).contains(&arrives_at), "{arrives_at} {steps}");
         }
@@ -361,7 +361,7 @@ fn the_journal_vouches_for_no_entry_that_it_lacks() {
 
 /// A restored pod calls a peer, and returns how many entries it has dropped.
 fn rejoin(pod: &mut Pod, peer: &mut Store) -> u64 {
-    let me = pod.process.recovery.identity(member());
+    let me = pod.process.recovery.amend_identity(member());
     exchange_as((&mut pod.process.store, me), (peer, member()), WALL_MS).initiator.purged
 }
 

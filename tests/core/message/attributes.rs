@@ -9,7 +9,8 @@ const PUT: &str = "put 0000000000010002-00000003 1 1\nkv\n";
 
 #[test]
 fn attributes_come_once_in_order_and_before_a_record_that_can_have_them() {
-    let entry = Entry::tombstone("k", Version::new(1, 2, 3)).expired_at(255).ephemeral(true);
+    let entry =
+        Entry::tombstone("k", Version::new(1, 2, 3)).to_tombstone_from(255).with_ephemeral(true);
     let both = ["?ephemeral\n", EXPIRED, DEL].concat();
     assert_eq!(read(both.as_bytes()).unwrap(), Message::Record(entry));
     for lines in [

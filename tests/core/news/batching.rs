@@ -7,7 +7,7 @@ fn count_sends(batching: &mut Batching, writes_per_ms: u64) -> usize {
     let mut sends = 0;
     for total_updates in 0..writes_per_ms * 1_000 {
         let now_ms = total_updates / writes_per_ms;
-        if batching.may_send(total_updates, now_ms) {
+        if batching.poll_send(total_updates, now_ms) {
             sends += 1;
         }
     }
@@ -31,20 +31,20 @@ fn a_flood_is_sent_every_4_ms_until_it_ends() {
     assert_eq!(batching.holds_until_ms(), Some(1_000));
 
     // Seven updates in a window keep the flood going.
-    assert!(batching.may_send(50_000, 1_000));
-    assert!(batching.may_send(50_007, 1_004));
+    assert!(batching.poll_send(50_000, 1_000));
+    assert!(batching.poll_send(50_007, 1_004));
     assert_eq!(batching.holds_until_ms(), Some(1_008));
 
     // Six end it.
-    assert!(batching.may_send(50_013, 1_008));
+    assert!(batching.poll_send(50_013, 1_008));
     assert_eq!(batching.holds_until_ms(), None);
 }
 
 #[test]
 fn updates_that_have_come_over_a_long_time_hold_nothing_back() {
     let mut batching = Batching::default();
-    assert!(batching.may_send(0, 0));
+    assert!(batching.poll_send(0, 0));
 
-    assert!(batching.may_send(50_000, 1_000));
-    assert!(batching.may_send(50_001, 1_000));
+    assert!(batching.poll_send(50_000, 1_000));
+    assert!(batching.poll_send(50_001, 1_000));
 }

@@ -39,7 +39,7 @@ impl Sender {
     }
 
     fn peers_with_news(&mut self) -> Vec<u32> {
-        self.outbox.peers_with_news(&self.store, self.now_ms)
+        self.outbox.poll_peers_with_news(&self.store, self.now_ms)
     }
 
     /// The messages of the next batch. A record is shown by its key.
@@ -64,9 +64,9 @@ impl Sender {
     /// Runs an exchange that ends as given. Returns the height that the peer was asked to repair.
     fn exchange(&mut self, peer: u32, delivery: Delivery, takes_news: bool) -> u8 {
         self.peers_with_news();
-        let height = self.outbox.exchange_begins(peer);
+        let height = self.outbox.note_exchange_begun(peer);
         self.outbox.lend_link(peer);
-        self.outbox.exchange_ended(peer, delivery, takes_news);
+        self.outbox.note_exchange_ended(peer, delivery, takes_news);
         height
     }
 }
@@ -82,7 +82,7 @@ fn a_leaf_gets_the_bare_record_once_and_a_head_is_asked_to_answer() {
     assert!(sender.peers_with_news().is_empty() && sender.peers_to_call().is_empty());
 
     assert_eq!(sender.outbox.unanswered().collect::<Vec<_>>(), [(HEAD, 0)]);
-    sender.outbox.acknowledged(HEAD, 1, 5);
+    sender.outbox.note_ack(HEAD, 1, 5);
     assert_eq!(sender.outbox.unanswered().count(), 0);
 }
 
@@ -94,14 +94,14 @@ fn a_leaf_is_asked_about_the_last_batch_after_3_s_of_silence() {
         sender.put("a", 1);
         assert_eq!(sender.batch(LEAF), ["a"]);
     }
-    assert_eq!(sender.outbox.settles_at_ms(), Some(5_999));
+    assert_eq!(sender.outbox.next_batch_at_ms(), Some(5_999));
 
     sender.now_ms = 5_999;
     assert_eq!(sender.batch(LEAF), ["Ack(2)"]);
 
-    sender.outbox.acknowledged(LEAF, 2, 6_000);
-    sender.outbox.lost_link(LEAF);
-    assert_eq!(sender.outbox.settles_at_ms(), None);
+    sender.outbox.note_ack(LEAF, 2, 6_000);
+    sender.outbox.note_lost_link(LEAF);
+    assert_eq!(sender.outbox.next_batch_at_ms(), None);
     assert_eq!(sender.peers_with_news(), [HEAD]);
 }
 
@@ -188,7 +188,7 @@ fn an_exchange_serves_a_leaf_and_only_opens_the_link_to_a_head() {
     let mut sender = Sender::new();
     sender.put("a", 1);
     for peer in sender.peers_with_news() {
-        sender.outbox.lacks_link(peer);
+        sender.outbox.note_missing_link(peer);
     }
     assert_eq!(sender.peers_to_call(), [HEAD, LEAF]);
 
@@ -201,7 +201,7 @@ fn an_exchange_serves_a_leaf_and_only_opens_the_link_to_a_head() {
 #[test]
 fn what_was_not_acknowledged_is_sent_again_on_a_new_link_or_to_a_new_head() {
     let losses: [fn(&mut Outbox<u32>); 3] = [
-        |outbox| outbox.lost_link(HEAD),
+        |outbox| outbox.note_lost_link(HEAD),
         |outbox| outbox.lend_link(HEAD),
         |outbox| outbox.set_forks(vec![Fork { peer: NEW_HEAD, ..FORKS[0] }]),
     ];
@@ -212,7 +212,7 @@ fn what_was_not_acknowledged_is_sent_again_on_a_new_link_or_to_a_new_head() {
             sender.put(key, 1);
             sender.batch(HEAD);
         }
-        sender.outbox.acknowledged(HEAD, 1, 0);
+        sender.outbox.note_ack(HEAD, 1, 0);
 
         lose(&mut sender.outbox);
         assert_eq!(sender.batch(head), ["Pass(3)", "b", "Ack(2)"]);
@@ -257,7 +257,7 @@ fn a_repair_is_asked_for_until_a_head_has_had_all_of_it() {
 fn a_new_head_takes_over_a_repair_that_is_under_way() {
     let mut sender = Sender::new();
     sender.outbox.repair(4);
-    sender.outbox.exchange_begins(HEAD);
+    sender.outbox.note_exchange_begun(HEAD);
     sender.outbox.set_forks(vec![Fork { peer: NEW_HEAD, ..FORKS[0] }]);
 
     assert_eq!(sender.exchange(NEW_HEAD, Delivery::Whole, TAKES_NEWS), 3);
@@ -271,9 +271,9 @@ fn a_head_that_never_gets_a_link_is_asked_to_repair_and_then_given_up() {
     let mut attempts = Vec::new();
     for _ in 0..4 {
         sender.peers_with_news();
-        sender.outbox.lacks_link(HEAD);
-        let height = sender.outbox.exchange_begins(HEAD);
-        let is_useless = sender.outbox.exchange_ended(HEAD, Delivery::Whole, TAKES_NO_NEWS);
+        sender.outbox.note_missing_link(HEAD);
+        let height = sender.outbox.note_exchange_begun(HEAD);
+        let is_useless = sender.outbox.note_exchange_ended(HEAD, Delivery::Whole, TAKES_NO_NEWS);
         attempts.push((height, is_useless));
     }
 

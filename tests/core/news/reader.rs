@@ -94,7 +94,7 @@ fn a_returning_node_takes_no_value_from_before_its_absence() {
     let records = [record("old"), value("new", version(1), b""), tombstone("gone", version(3))];
 
     let (_, summary) = read(&mut store, &returning, records.map(Message::Record));
-    assert_eq!(summary.put_off, 1);
+    assert_eq!(summary.postponed, 1);
     assert_eq!(summary.taken, 2);
     assert!(store.entry("old").is_none());
 }

@@ -67,7 +67,11 @@ impl Group<'_> {
         self.simulator.run_with_disks(&mut self.disks, us, |simulator| {
             for &node in &self.present {
                 let store = &simulator.nodes[node].store;
-                let back = self.deleted.iter().filter(is_strict).find(|key| store.holds(key, 0));
+                let back = self
+                    .deleted
+                    .iter()
+                    .filter(is_strict)
+                    .find(|key| store.has_stored_value(key, 0));
                 assert_eq!(
                     back, None,
                     "a deleted key is back at {node}; absent: {:?}",
@@ -113,8 +117,9 @@ impl Group<'_> {
             let key = self.write(node);
             if absence != Absence::Drained {
                 self.excused.insert(key.clone(), Excuse::Unconfirmed);
-                let has_it =
-                    |group: &Self, it: usize| group.simulator.nodes[it].store.holds(&key, 0);
+                let has_it = |group: &Self, it: usize| {
+                    group.simulator.nodes[it].store.has_stored_value(&key, 0)
+                };
                 self.run_until("it has spread", |it| it.present.iter().all(|&at| has_it(it, at)));
             }
         }
@@ -138,7 +143,10 @@ impl Group<'_> {
     /// An offline pod deletes a key, writes some, and may reboot.
     fn work_offline(&mut self, node: usize) {
         if self.happens("deletions offline", 2) {
-            let key = self.live.iter().find(|key| self.simulator.nodes[node].store.holds(key, 0));
+            let key = self
+                .live
+                .iter()
+                .find(|key| self.simulator.nodes[node].store.has_stored_value(key, 0));
             let key = key.cloned().expect("it has some");
             self.simulator.delete(node, &key);
             self.live.remove(&key);
@@ -163,7 +171,7 @@ impl Group<'_> {
     fn delete(&mut self, keeps_none: bool) {
         let store = &self.simulator.nodes[self.present[0]].store;
         let mut keys: Vec<String> =
-            self.live.iter().filter(|key| store.holds(key, 0)).cloned().collect();
+            self.live.iter().filter(|key| store.has_stored_value(key, 0)).cloned().collect();
         keys.retain(|_| keeps_none || self.draw.bool());
 
         for key in &keys {
@@ -225,7 +233,9 @@ impl Group<'_> {
             assert!(jobs < 100 + 4 * met, "node {witness} has met only {met} of {jobs} jobs");
             self.simulator.run_for(2 * SECOND_US);
             let id = self.simulator.nodes[job].store.node();
-            met += usize::from(self.simulator.nodes[witness].store.seen_revisions.of(id).is_some());
+            met += usize::from(
+                self.simulator.nodes[witness].store.seen_revisions.revision_of(id).is_some(),
+            );
             if met > MAX_SEEN {
                 return self.simulator.shut_down(job, &mut self.disks[job]);
             }
@@ -265,10 +275,14 @@ impl Group<'_> {
         self.simulator.check_stores();
 
         let store = &self.simulator.nodes[self.present[0]].store;
-        assert_eq!(self.live.iter().find(|key| !store.holds(key, 0)), None, "a live key is lost");
+        assert_eq!(
+            self.live.iter().find(|key| !store.has_stored_value(key, 0)),
+            None,
+            "a live key is lost"
+        );
         assert_eq!(store.tombstones(), 0);
         for (key, excuse) in std::mem::take(&mut self.excused) {
-            if store.holds(&key, 0) && self.deleted.remove(&key) {
+            if store.has_stored_value(&key, 0) && self.deleted.remove(&key) {
                 *self.tally.entry(excuse.name()).or_default() += 1;
                 self.live.insert(key);
             }

@@ -51,13 +51,13 @@ impl Writer {
         self.pod.update_members();
         let now_ms = self.pod.now_ms;
         let Pod { scheduler, members, outbox, .. } = &mut self.pod;
-        scheduler.tend_tree(members, outbox, now_ms);
+        scheduler.update_tree(members, outbox, now_ms);
 
-        for peer in outbox.peers_with_news(&self.store, now_ms) {
+        for peer in outbox.poll_peers_with_news(&self.store, now_ms) {
             if self.links.contains(&peer) {
                 outbox.write_batch(peer, &self.store, now_ms, &mut Batch::default());
             } else {
-                outbox.lacks_link(peer);
+                outbox.note_missing_link(peer);
             }
         }
         scheduler.step(members, outbox, Outreach::Normal, now_ms)
@@ -94,7 +94,7 @@ impl Writer {
     fn acknowledge(&mut self, peers: &[u32]) {
         let position = self.store.recent_updates().end();
         for &peer in peers {
-            self.pod.outbox.acknowledged(peer, position, self.pod.now_ms);
+            self.pod.outbox.note_ack(peer, position, self.pod.now_ms);
         }
     }
 

@@ -15,7 +15,7 @@ fn members_after(answers: &[Resolution<u32>]) -> Members<u32> {
     let mut members =
         Members::new(Discovery::new(&vec![NameKind::Dns; answers.len()], 1_000, Environment::Pod));
     for (name, answer) in answers.iter().enumerate() {
-        members.looked_up(name, answer.clone(), 0);
+        members.record_look_up(name, answer.clone(), 0);
     }
     let mut scheduler = scheduler(1_000, 1);
     scheduler.set_advertise_address(OWN);
@@ -25,7 +25,8 @@ fn members_after(answers: &[Resolution<u32>]) -> Members<u32> {
 
 /// The process `node` confirms revision 1 at address 1.
 fn confirm(members: &mut Members<u32>, node: u32) {
-    let summary = Summary { peer: Some(node), confirmed: true, revision: 1, ..Summary::default() };
+    let summary =
+        Summary { peer: Some(node), is_confirmed_by_peer: true, revision: 1, ..Summary::default() };
     members.record_exchange(Some(1), &summary, 0);
 }
 
@@ -87,7 +88,10 @@ fn a_failure_or_a_new_unlisted_caller_brings_the_look_up_forward_within_the_rate
         // This caller is behind a proxy, and will never be listed.
         (36_000, Event::Heard(2, 8), 38_000, 46_000),
     ] {
-        assert!(!members.looked_up(0, Complete(vec![1, OWN]), looked_up_ms), "nothing has changed");
+        assert!(
+            !members.record_look_up(0, Complete(vec![1, OWN]), looked_up_ms),
+            "nothing has changed"
+        );
 
         scheduler.handle(event, &mut members, &mut Outbox::default(), event_ms);
         assert_eq!(members.discovery.due_ms(0), due_ms);
@@ -123,10 +127,10 @@ fn a_lone_foreign_address_counts_as_all_pods_only_if_one_process_keeps_answering
 fn an_old_answer_does_not_tell_who_all_are() {
     let mut members = members_after(&[Complete(vec![OWN, 1])]);
     confirm(&mut members, 7);
-    members.looked_up(0, Complete(vec![OWN, 1]), 200);
+    members.record_look_up(0, Complete(vec![OWN, 1]), 200);
     assert!(!members.all_hold(1, 5_000));
 
-    members.looked_up(0, Complete(vec![OWN, 1]), 5_000);
+    members.record_look_up(0, Complete(vec![OWN, 1]), 5_000);
     assert!(members.all_hold(1, 5_000));
 }
 
@@ -146,7 +150,7 @@ fn look_ups_slow_down_at_rest_only_if_nothing_is_in_doubt() {
         }
 
         scheduler.handle(event, &mut members, &mut Outbox::default(), 300_000);
-        members.looked_up(0, answer, 320_000);
+        members.record_look_up(0, answer, 320_000);
         assert_eq!(members.discovery.due_ms(0), 320_000 + pause_ms);
     }
 }
@@ -182,7 +186,7 @@ fn only_an_answer_that_should_list_the_pod_prolongs_its_wait() {
         [(NameKind::Literal, Environment::Pod), (NameKind::Dns, Environment::Standalone)]
     {
         let mut members = Members::new(Discovery::new(&[name], 1_000, environment));
-        members.looked_up(0, Complete(vec![1]), 0);
+        members.record_look_up(0, Complete(vec![1]), 0);
         scheduler(1_000, 1).update_members(&mut members, 0);
         assert_eq!(time_to_ready_ms(&members, DEFAULT_TIMEOUT), 10_000);
     }

@@ -12,12 +12,18 @@ fn listing(addresses: &[u16]) -> Members<u16> {
 
 /// A complete exchange after which `node` has our first `revision` changes.
 fn confirming(node: u32, revision: u64) -> Summary {
-    Summary { peer: Some(node), complete: true, confirmed: true, revision, ..Summary::default() }
+    Summary {
+        peer: Some(node),
+        is_complete: true,
+        is_confirmed_by_peer: true,
+        revision,
+        ..Summary::default()
+    }
 }
 
 /// A complete exchange with a node that drains.
 fn draining(node: u32, revision: u64) -> Summary {
-    Summary { confirmed: false, peer_is_draining: true, ..confirming(node, revision) }
+    Summary { is_confirmed_by_peer: false, peer_is_draining: true, ..confirming(node, revision) }
 }
 
 fn starting(node: u32) -> Summary {
@@ -36,7 +42,7 @@ fn be_called(members: &mut Members<u16>, summary: Summary) {
 
 /// We call an address, and the call fails.
 fn fail(members: &mut Members<u16>, address: u16) {
-    members.failed(address, Failure::default(), 0);
+    members.record_failed_exchange(address, Failure::default(), 0);
 }
 
 /// How many nodes count as holders of a revision, for a write that wants two.
@@ -65,7 +71,7 @@ fn a_process_confirms_what_there_was_before_its_last_complete_exchange() {
     assert_eq!(holders(&members, 5), 2);
     assert_eq!(holders(&members, 6), 1);
 
-    let incomplete = Summary { confirmed: false, ..confirming(7, 9) };
+    let incomplete = Summary { is_confirmed_by_peer: false, ..confirming(7, 9) };
     call(&mut members, 1, incomplete);
     assert_eq!(holders(&members, 5), 2, "7 still has what it confirmed earlier");
     assert_eq!(holders(&members, 9), 0);
@@ -186,8 +192,8 @@ fn a_drain_needs_two_holders_that_stay() {
 #[test]
 fn a_full_member_needs_no_more_than_what_fits() {
     let full = |revision| Summary {
-        confirmed: false,
-        complete: false,
+        is_confirmed_by_peer: false,
+        is_complete: false,
         peer_is_full: true,
         ..confirming(7, revision)
     };
@@ -280,7 +286,7 @@ fn all_are_starting_once_each_listed_address_has_said_so() {
     members = after_calls(members, &[(1, starting(7))]);
     assert!(!members.are_all_starting(), "2 is unknown");
 
-    members = after_calls(members, &[(2, Summary { complete: false, ..starting(8) })]);
+    members = after_calls(members, &[(2, Summary { is_complete: false, ..starting(8) })]);
     assert!(!members.are_all_starting(), "2 has not given everything");
 
     members = after_calls(members, &[(2, starting(8))]);

@@ -29,7 +29,7 @@ impl Pod {
 
     /// DNS answers with these addresses.
     pub fn look_up(&mut self, addresses: &[u32]) {
-        self.members.looked_up(0, Resolution::Complete(addresses.to_vec()), self.now_ms);
+        self.members.record_look_up(0, Resolution::Complete(addresses.to_vec()), self.now_ms);
         self.update_members();
     }
 
@@ -44,7 +44,8 @@ impl Pod {
     /// A call to this address ends in a complete exchange. The responder's node id is the same as
     /// its address, unless `summary` gives another.
     pub fn succeeds_with(&mut self, address: u32, summary: Summary) {
-        let summary = Summary { peer: summary.peer.or(Some(address)), complete: true, ..summary };
+        let summary =
+            Summary { peer: summary.peer.or(Some(address)), is_complete: true, ..summary };
         self.members.record_exchange(Some(address), &summary, self.now_ms);
         self.handle(Event::Ended(address, Ok(KNEW_IT)));
     }

@@ -11,7 +11,7 @@ fn joined() -> Scheduler<u32> {
     scheduler.set_peers(vec![1, 2], 0);
     scheduler.exchange_ended(1, KNEW_IT, 0);
     scheduler.exchange_ended(9, KNEW_IT, 0);
-    assert_eq!(scheduler.transitions(0), [(Joined, 1)]);
+    assert_eq!(scheduler.take_transitions(0), [(Joined, 1)]);
     scheduler
 }
 
@@ -23,7 +23,7 @@ fn both_end(
 ) -> Vec<(Transition, u32)> {
     scheduler.exchange_ended(1, outcome, now_ms);
     scheduler.exchange_ended(2, outcome, now_ms);
-    scheduler.transitions(now_ms)
+    scheduler.take_transitions(now_ms)
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn a_deleted_pod_leaves_without_a_warning_and_only_if_it_was_reported() {
     assert_eq!(both_end(&mut scheduler, Outcome::Failed, 14_000), []);
 
     scheduler.set_peers(vec![], 14_000);
-    let reports = [14_000, 23_999, 24_000, 60_000].map(|ms| scheduler.transitions(ms));
+    let reports = [14_000, 23_999, 24_000, 60_000].map(|ms| scheduler.take_transitions(ms));
     assert_eq!(reports, [vec![], vec![], vec![(Left, 1)], vec![]]);
 }
 
@@ -42,7 +42,7 @@ fn an_address_that_is_missing_from_a_few_answers_neither_leaves_nor_joins_again(
     let mut scheduler = joined();
     for (now_ms, listed) in [(5_000, 2), (14_000, 1), (15_000, 2), (24_000, 2), (24_500, 1)] {
         scheduler.set_peers(vec![listed], now_ms);
-        assert_eq!(scheduler.transitions(now_ms), []);
+        assert_eq!(scheduler.take_transitions(now_ms), []);
     }
 
     assert_eq!(both_end(&mut scheduler, KNEW_IT, 60_000), []);
@@ -52,7 +52,7 @@ fn an_address_that_is_missing_from_a_few_answers_neither_leaves_nor_joins_again(
 fn ten_seconds_of_failures_are_reported_once_and_so_is_their_end() {
     let mut scheduler = joined();
     assert_eq!(both_end(&mut scheduler, Outcome::Failed, 0), []);
-    assert_eq!(scheduler.transitions(10_000), [], "one old failure proves nothing");
+    assert_eq!(scheduler.take_transitions(10_000), [], "one old failure proves nothing");
 
     assert_eq!(both_end(&mut scheduler, Outcome::Failed, 10_000), [(Failing, 1), (Failing, 2)]);
     assert_eq!(both_end(&mut scheduler, Outcome::Failed, 30_000), []);
@@ -88,5 +88,8 @@ fn pods_that_refuse_connections_in_their_first_moments_are_retried_soon() {
     }
 
     assert_eq!(refused, 39);
-    assert_eq!(scheduler.transitions(20_000), Vec::from_iter((1..40).map(|peer| (Joined, peer))));
+    assert_eq!(
+        scheduler.take_transitions(20_000),
+        Vec::from_iter((1..40).map(|peer| (Joined, peer)))
+    );
 }

@@ -102,7 +102,7 @@ impl Simulator {
         assert_eq!(process.held.get(key), Some(&held), "node {node}, {key}");
 
         // An expired value is not returned, whether or not it is a tombstone already.
-        let has_expired = entry.expires_ms().is_some_and(|ms| ms <= self.cluster_ms(node));
+        let has_expired = entry.value_expires_ms().is_some_and(|ms| ms <= self.cluster_ms(node));
         let visible = if has_expired { None } else { entry.value() };
         assert_eq!(process.store.get(key, self.wall_ms(node)), visible, "node {node}, {key}");
     }
@@ -128,7 +128,7 @@ impl Simulator {
         let ends_ms = self
             .oracle
             .all_writes()
-            .filter_map(|entry| Some([entry.expires_ms()?, entry.version.ms()]))
+            .filter_map(|entry| Some([entry.value_expires_ms()?, entry.version.ms()]))
             .flatten();
         let clocks_ms = self.live().map(|node| self.wall_ms(node));
         let Some(last_end_ms) = ends_ms.filter(is_plausible).max() else { return };
@@ -151,7 +151,7 @@ impl Simulator {
         for node in self.live() {
             let process = &self.nodes[node];
             for (key, held) in &process.held {
-                let expires_ms = process.store.entry(key).and_then(Entry::expires_ms);
+                let expires_ms = process.store.entry(key).and_then(Entry::value_expires_ms);
                 let has_yet_to_expire = held.is_value && expires_ms.is_some();
                 let differs = self.nodes[first].held.get(key) != Some(held);
                 if (has_yet_to_expire || differs) && !self.expires_absurdly_late(key, held.version)
@@ -164,7 +164,7 @@ impl Simulator {
     }
 
     fn expires_absurdly_late(&self, key: &str, version: Version) -> bool {
-        let expires_ms = self.oracle.written(key, version).and_then(Entry::expires_ms);
+        let expires_ms = self.oracle.written(key, version).and_then(Entry::value_expires_ms);
         expires_ms.is_some_and(|expires_ms| expires_ms > self.true_time_ms() + PLAUSIBLE_MS)
     }
 }

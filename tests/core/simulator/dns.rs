@@ -94,7 +94,7 @@ impl Simulator {
             }
             if let Some(resolution) = self.resolve(node, name) {
                 self.counters.look_ups += 1;
-                has_changed |= self.nodes[node].members.looked_up(name, resolution, uptime_ms);
+                has_changed |= self.nodes[node].members.record_look_up(name, resolution, uptime_ms);
             }
         }
         self.schedule_look_up(node);

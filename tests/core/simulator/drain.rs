@@ -9,7 +9,7 @@ impl Simulator {
     pub fn drain(&mut self, node: usize, timeout_us: u64) {
         let uptime_ms = self.uptime_ms(node);
         let process = &mut self.nodes[node];
-        process.store.drain();
+        process.store.begin_drain();
         process.members.drain();
         process.lifecycle.begin_drain(&process.store, uptime_ms, timeout_us / 1000);
 
@@ -67,7 +67,7 @@ impl Simulator {
     /// that there are none, asserts that one peer has them all.
     fn check_unconfirmed(&self, node: usize) {
         let process = &self.nodes[node];
-        let revision = process.store.to_hand_over();
+        let revision = process.store.hand_over_revision();
         let claims_a_holder = revision > 0 && process.members.unconfirmed(revision) == 0;
         let may_holder_have_died = self.recent_deaths(node).next().is_some();
         if !claims_a_holder || may_holder_have_died {

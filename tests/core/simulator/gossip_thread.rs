@@ -21,7 +21,7 @@ impl Simulator {
 
         let uptime_ms = self.uptime_ms(node);
         let process = &mut self.nodes[node];
-        process.scheduler.tend_tree(&process.members, &mut process.outbox, uptime_ms);
+        process.scheduler.update_tree(&process.members, &mut process.outbox, uptime_ms);
         self.send_unless_held(node);
 
         let wake_at_ms = self.start_exchanges(node);
@@ -108,7 +108,7 @@ impl Simulator {
         let wall_ms = self.wall_ms(node);
         let process = &mut self.nodes[node];
 
-        let send_at_ms = process.batching.holds_until_ms().or(process.outbox.settles_at_ms());
+        let send_at_ms = process.batching.holds_until_ms().or(process.outbox.next_batch_at_ms());
         let work_at_ms = scheduler_at_ms.min(send_at_ms.unwrap_or(u64::MAX));
         let expiry_in_ms = process.store.next_expiry_in_ms(wall_ms).unwrap_or(u64::MAX);
         let sleep_ms = work_at_ms.saturating_sub(uptime_ms).min(expiry_in_ms);

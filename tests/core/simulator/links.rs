@@ -49,7 +49,7 @@ impl Simulator {
         let has_work = process.outbox.peers_to_call().next().is_some()
             || process.outbox.unanswered().next().is_some()
             || process.batching.holds_until_ms().is_some()
-            || process.outbox.settles_at_ms().is_some()
+            || process.outbox.next_batch_at_ms().is_some()
             || process.sending_until_us > self.now_us;
 
         if has_work {
@@ -66,7 +66,7 @@ impl Simulator {
 
         let total_updates = process.store.recent_updates().end();
         let now_ms = process.now_ms(self.now_us);
-        if process.batching.may_send(total_updates, now_ms) {
+        if process.batching.poll_send(total_updates, now_ms) {
             self.sender(node, &mut Batch::default()).send_to_all();
         }
     }

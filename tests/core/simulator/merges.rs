@@ -43,7 +43,7 @@ impl Simulator {
         if summary.refused > summary_before.refused {
             assert!(after.is_none() || after == before, "node {node} has taken what it refuses");
             self.counters.refused += u64::from(before.is_none());
-        } else if summary.put_off > summary_before.put_off {
+        } else if summary.postponed > summary_before.postponed {
             assert_eq!(after, before, "node {node} has taken what it puts off");
             self.counters.records_put_off += 1;
         } else if before.is_none() && after.is_none() {
@@ -65,7 +65,7 @@ impl Simulator {
         let received = without_attributes(record);
         let stored = self.nodes[node].store.entry(key).map(without_attributes);
 
-        let has_expired = received.expires_ms().is_some_and(|ms| ms <= self.cluster_ms(node));
+        let has_expired = received.value_expires_ms().is_some_and(|ms| ms <= self.cluster_ms(node));
         let waits_for_clocks = !self.has_heard_clocks(node) && stored.as_ref() == Some(&received);
         if !has_expired || waits_for_clocks {
             assert_eq!(stored, Some(received), "node {node}");
@@ -83,7 +83,7 @@ impl Simulator {
         let key = record.key();
         let version = record.version;
         let now_ms = self.cluster_ms(node);
-        let is_dead = match record.expires_ms() {
+        let is_dead = match record.value_expires_ms() {
             Some(expires_ms) => expires_ms <= now_ms,
             None => record.is_tombstone(),
         };

@@ -36,7 +36,7 @@ impl Simulator {
         let process = &mut self.nodes[node];
         for (key, held) in &mut process.held {
             let version = held.version;
-            let expires_ms = self.oracle.written(key, version).and_then(Entry::expires_ms);
+            let expires_ms = self.oracle.written(key, version).and_then(Entry::value_expires_ms);
             let has_expired = expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms);
             let is_value = process.store.entry(key).is_some_and(|entry| !entry.is_tombstone());
 
@@ -84,7 +84,8 @@ impl Simulator {
     /// Asserts that each value which a node has dropped on its return from an isolation was deleted
     /// meanwhile, or had a TTL.
     pub(super) fn check_dropped_after_isolation(&mut self, node: usize) {
-        let ends_the_key = |entry: &Entry| entry.is_tombstone() || entry.expires_ms().is_some();
+        let ends_the_key =
+            |entry: &Entry| entry.is_tombstone() || entry.value_expires_ms().is_some();
 
         for (key, Held { version, is_value }) in self.take_missing(node) {
             assert!(

@@ -41,7 +41,9 @@ impl Simulator {
     /// A node learns that it and another node refuse each other.
     pub(super) fn note_refusal(&mut self, node: usize, other: usize) {
         let uptime_ms = self.uptime_ms(node);
-        self.nodes[node].members.refused(|&address| process_at(address) == other, uptime_ms);
+        self.nodes[node]
+            .members
+            .record_mutual_refusal(|&address| process_at(address) == other, uptime_ms);
     }
 
     /// A node has become ready by timeout. Asserts that it cannot reach any member that has the map

@@ -25,7 +25,7 @@ impl Simulator {
         let Some((node, mut exchange)) = self.take_exchange(id, side) else { return };
         if exchange.is_asked_for_addresses() {
             let addresses = self.nodes[node].members.introductions(self.uptime_ms(node));
-            exchange.name_addresses(&mut addresses.map(|address| Ipv4Addr::from(address).into()));
+            exchange.send_addresses(&mut addresses.map(|address| Ipv4Addr::from(address).into()));
         }
 
         let mut bytes = Vec::new();
@@ -123,7 +123,7 @@ impl Simulator {
         let mut step = Step::default();
         while let Ok(message) = Message::read(&mut input) {
             let Some(message) = self.downgrade(id, message) else { continue };
-            if step.begins_new_step_with(&message) {
+            if step.add_and_check_if_first(&message) {
                 self.take_step(node);
             }
             self.maybe_write(node);
@@ -172,7 +172,7 @@ impl Simulator {
         let peer = self.sessions[&id].address;
 
         let mut connection = self.sessions[&id].connection;
-        connection.version = summary.peer_version.min(self.latest_version(node));
+        connection.version = summary.next_protocol_version.min(self.latest_version(node));
         if summary.takes_news == Some(true) {
             connection.news = NewsSupport::Agreed;
         }
@@ -187,7 +187,7 @@ impl Simulator {
 
     fn take_introductions(&mut self, node: usize, exchange: &Exchange) {
         let uptime_ms = self.uptime_ms(node);
-        for address in exchange.named_addresses() {
+        for address in exchange.received_addresses() {
             let IpAddr::V4(address) = address else { panic!("nobody has the address {address}") };
             self.nodes[node].members.introduce(address.to_bits(), uptime_ms);
             self.counters.addresses_named += 1;
@@ -197,7 +197,7 @@ impl Simulator {
     fn notice_reset(&mut self, id: u64, side: Side, node: usize) {
         if side == Side::Initiator {
             let uptime_ms = self.uptime_ms(node);
-            self.nodes[node].members.closed(self.sessions[&id].address, uptime_ms);
+            self.nodes[node].members.record_hang_up(self.sessions[&id].address, uptime_ms);
         }
         self.notice_failure(id, side);
     }

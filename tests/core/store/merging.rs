@@ -50,7 +50,7 @@ proptest! {
 fn an_ephemeral_record_that_replaces_a_lasting_value_loses_its_mark() {
     let lasting = Entry::new("key", Version::new(WALL_MS, 0, 2), b"old", None);
     let brief = Entry::new("key", Version::new(WALL_MS, 1, 3), b"new", Some(WALL_MS + 1_000));
-    let records = [lasting, brief.ephemeral(true)];
+    let records = [lasting, brief.with_ephemeral(true)];
     let is_marked = |records| store_with(1, records).entry("key").unwrap().is_ephemeral();
 
     assert!(is_marked(&records[1..]), "the ephemeral record alone");
@@ -64,7 +64,7 @@ fn a_record_from_the_future_that_arrives_again_does_not_make_a_version_repeat() 
     let mut store = store(1);
 
     let [first, second] = [b"one", b"two"].map(|value| {
-        let _ = store.merge(future.clone().ephemeral(true), WALL_MS);
+        let _ = store.merge(future.clone().with_ephemeral(true), WALL_MS);
         let _ = store.put("key", value.to_vec(), Some(2_000), WALL_MS);
         let version = store.entry("key").unwrap().version;
 

@@ -126,10 +126,11 @@ impl Model {
         let version = self.clock.next(self.wall_ms, current.map(|old| old.version)).unwrap();
         entry.version = version;
 
-        let ends_no_later =
-            |old: &Entry| old.is_ephemeral() && old.expires_ms().or(old.expired_ms()) <= expires_ms;
+        let ends_no_later = |old: &Entry| {
+            old.is_ephemeral() && old.value_expires_ms().or(old.tombstone_start_ms()) <= expires_ms
+        };
         let is_ephemeral = current.is_none_or(ends_no_later);
-        self.entries.insert(key.into(), entry.ephemeral(is_ephemeral));
+        self.entries.insert(key.into(), entry.with_ephemeral(is_ephemeral));
 
         if had_value { Put::Replaced(version) } else { Put::Created(version) }
     }
@@ -138,9 +139,9 @@ impl Model {
         let current = self.entries.get(key).filter(|entry| self.has_value(entry))?;
         let version = self.clock.next(self.wall_ms, Some(current.version)).unwrap();
 
-        let tombstone = match current.expires_ms() {
+        let tombstone = match current.value_expires_ms() {
             Some(expires_ms) if current.is_ephemeral() && expires_ms < self.wall_ms + TTL_MS => {
-                Entry::tombstone(key, version).expired_at(expires_ms).ephemeral(true)
+                Entry::tombstone(key, version).to_tombstone_from(expires_ms).with_ephemeral(true)
             }
             _ => Entry::tombstone(key, version),
         };
@@ -158,7 +159,7 @@ impl Model {
             Some(ours) if record.is_tombstone() && self.has_value(ours) => {
                 let is_late = ttl_start_ms(&record) + TTL_MS / 2 < self.wall_ms;
                 if is_late {
-                    record = record.expired_at(self.wall_ms);
+                    record = record.to_tombstone_from(self.wall_ms);
                 }
             }
             _ => {}
@@ -211,12 +212,13 @@ impl Model {
     fn first_expendable_key(&self) -> Option<String> {
         let is_expendable = |entry: &&Entry| {
             if entry.is_ephemeral() {
-                entry.expired_ms().is_some_and(|expiry_ms| expiry_ms <= self.last_purge_ms)
+                entry.tombstone_start_ms().is_some_and(|expiry_ms| expiry_ms <= self.last_purge_ms)
             } else {
                 entry.is_tombstone() && ttl_start_ms(entry) + TTL_MS < self.last_purge_ms
             }
         };
-        let rank = |entry: &&Entry| (!entry.is_ephemeral(), entry.expired_ms(), entry.hash());
+        let rank =
+            |entry: &&Entry| (!entry.is_ephemeral(), entry.tombstone_start_ms(), entry.hash());
 
         let first = self.entries.values().filter(is_expendable).min_by_key(rank)?;
         Some(first.key().to_owned())
@@ -233,12 +235,12 @@ impl Model {
     }
 
     fn has_value(&self, entry: &Entry) -> bool {
-        entry.value().is_some() && entry.expires_ms().is_none_or(|ms| self.wall_ms < ms)
+        entry.value().is_some() && entry.value_expires_ms().is_none_or(|ms| self.wall_ms < ms)
     }
 
     fn tombstone_if_expired(&self, entry: &Entry) -> Option<Entry> {
-        let expires_ms = entry.expires_ms()?;
-        (expires_ms <= self.wall_ms).then(|| entry.expired_at(expires_ms))
+        let expires_ms = entry.value_expires_ms()?;
+        (expires_ms <= self.wall_ms).then(|| entry.to_tombstone_from(expires_ms))
     }
 
     fn is_due_tombstone(&self, entry: &Entry) -> bool {
@@ -249,7 +251,7 @@ impl Model {
         if entry.is_ephemeral() {
             // Ephemeral tombstones leave at whole seconds.
             let whole_second_ms = self.wall_ms / 1_000 * 1_000;
-            entry.expired_ms().unwrap_or(0) + EPHEMERAL_GRACE_MS <= whole_second_ms
+            entry.tombstone_start_ms().unwrap_or(0) + EPHEMERAL_GRACE_MS <= whole_second_ms
         } else {
             ttl_start_ms(entry) + TTL_MS < self.wall_ms
         }
@@ -259,5 +261,5 @@ impl Model {
 /// From when an ordinary tombstone's TTL counts: its version or its value's expiry, whichever is
 /// later.
 fn ttl_start_ms(tombstone: &Entry) -> u64 {
-    tombstone.expired_ms().unwrap_or(0).max(tombstone.version.ms())
+    tombstone.tombstone_start_ms().unwrap_or(0).max(tombstone.version.ms())
 }

@@ -259,7 +259,7 @@ fn the_newest_values_are_known_without_a_search_until_most_of_them_are_deleted()
     for _ in 0..10_000 {
         let _ = store.put("key/0009999", Vec::new(), None, WALL_MS);
     }
-    assert!(!store.has_to_search_newest(SHOWN));
+    assert!(!store.begin_newest_search(SHOWN));
     assert_eq!(newest(&store), names(9_976..10_000));
 
     // Old values that arrive late do not take the place of the deleted ones.
@@ -269,10 +269,10 @@ fn the_newest_values_are_known_without_a_search_until_most_of_them_are_deleted()
         let _ = store.merge(old, WALL_MS);
     }
 
-    assert!(store.has_to_search_newest(SHOWN));
+    assert!(store.begin_newest_search(SHOWN));
     for shard in 0..SHARDS {
         store.search_newest(shard);
     }
     assert_eq!(newest(&store), names(8_976..9_000));
-    assert!(!store.has_to_search_newest(SHOWN));
+    assert!(!store.begin_newest_search(SHOWN));
 }

@@ -119,7 +119,7 @@ fn a_value_is_any_bytes_and_a_key_any_text() {
 #[test]
 fn a_revision_counts_what_was_written_here_and_what_was_taken() {
     let mut store = roomy_store();
-    assert_eq!((store.revision(), store.to_hand_over()), (0, 0));
+    assert_eq!((store.revision(), store.hand_over_revision()), (0, 0));
 
     let _ = store.put("k", bytes("v"), None, WALL_MS);
     let two = vec![("a".into(), bytes("1")), ("b".into(), bytes("2"))];
@@ -131,7 +131,7 @@ fn a_revision_counts_what_was_written_here_and_what_was_taken() {
     let record = value("other", Version::new(WALL_MS, 0, 9), b"v");
     for _ in 0..2 {
         let _ = store.merge(record.clone(), WALL_MS);
-        assert_eq!((store.revision(), store.to_hand_over()), (5, 5), "it is taken once");
+        assert_eq!((store.revision(), store.hand_over_revision()), (5, 5), "it is taken once");
     }
 }
 
@@ -144,15 +144,15 @@ fn a_drain_covers_what_there_was_before_it_and_local_writes_since() {
 
     merge_record(&mut store, WALL_MS + 1);
     assert!(!store.is_draining());
-    store.drain();
+    store.begin_drain();
     assert!(store.is_draining());
 
     // The sender of a later record knows of the drain, and does not count on this node.
     merge_record(&mut store, WALL_MS + 2);
-    store.drain();
+    store.begin_drain();
     assert_eq!(store.revision(), 2);
-    assert_eq!(store.to_hand_over(), 1);
+    assert_eq!(store.hand_over_revision(), 1);
 
     let _ = store.put("own", bytes("v"), None, WALL_MS);
-    assert_eq!(store.to_hand_over(), 3);
+    assert_eq!(store.hand_over_revision(), 3);
 }

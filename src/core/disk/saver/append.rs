@@ -75,7 +75,7 @@ fn write_records(
     let mut save = OpenSave::default();
     let mut cursor = Default::default();
     host.with_store(&mut |store, wall_ms| {
-        save.seen = store.seen();
+        save.seen = store.seen_including_self();
         save.node_lines = node_lines(store, wall_ms);
         cursor = store.begin_saving();
     });

@@ -128,7 +128,7 @@ impl Saver {
         let Some(method) = self.choose_method(volume, &backlog, occasion) else { return Ok(false) };
 
         if let Err(error) = self.write(volume, host, method, &backlog) {
-            self.failed(began_ms);
+            self.record_failure(began_ms);
             return Err(error);
         }
 
@@ -139,8 +139,7 @@ impl Saver {
 
     /// Records that a save has failed, or could not even begin. The next save is then a new
     /// snapshot, and each failure in a row doubles the pause before it.
-    // RENAME failed record_failure
-    pub fn failed(&mut self, uptime_ms: u64) {
+    pub fn record_failure(&mut self, uptime_ms: u64) {
         self.base = None;
         self.saved_at_ms = uptime_ms;
         self.retry_ms = match self.retry_ms {
@@ -215,15 +214,13 @@ impl Saver {
     }
 
     /// Why the current snapshot is still to be set aside, if it is.
-    // RENAME in_the_way reason_to_set_aside
-    pub fn in_the_way(&self) -> Option<&Rejection> {
+    pub fn reason_to_set_aside(&self) -> Option<&Rejection> {
         self.reason_to_set_aside.as_ref()
     }
 
     /// Sets the current snapshot aside if it must not be overwritten. Returns its new name and the
     /// reason, if it was moved.
-    // RENAME clear_the_way set_aside_if_needed
-    pub fn clear_the_way(
+    pub fn set_aside_if_needed(
         &mut self,
         volume: &mut dyn Volume,
     ) -> io::Result<Option<(&'static str, Rejection)>> {

@@ -28,7 +28,7 @@ impl Saver {
         backlog: &Backlog,
     ) -> io::Result<()> {
         self.base = None;
-        self.clear_the_way(volume)?;
+        self.set_aside_if_needed(volume)?;
 
         match self.rewrite(volume, host) {
             Err(error) if is_journal_in_the_way(&error, volume, backlog) => {
@@ -88,7 +88,7 @@ impl Saver {
         let mut seen = Vec::new();
         host.with_store(&mut |store, _| {
             writer = SnapshotWriter::new(store, &self.cluster, &recovery);
-            seen = store.seen();
+            seen = store.seen_including_self();
         });
 
         let mut file = BufWriter::with_capacity(SNAPSHOT_BUFFER_BYTES, file);

@@ -25,8 +25,7 @@ pub struct Checkpoints(pub(crate) Vec<Checkpoint>);
 
 impl Checkpoints {
     /// Whether a current entry with this version existed at `revision`. False if in doubt.
-    // RENAME had existed_at
-    pub fn had(&self, revision: u64, version: Version) -> bool {
+    pub fn existed_at(&self, revision: u64, version: Version) -> bool {
         let Some(checkpoint) = self.at(revision) else { return false };
         checkpoint.oldest_since.is_none_or(|oldest| version < oldest)
     }
@@ -100,26 +99,26 @@ mod tests {
     #[test]
     fn an_entry_older_than_all_changes_since_a_checkpoint_was_there() {
         let mut checkpoints = Checkpoints::default();
-        assert!(!checkpoints.had(9, version(1)), "nothing is known");
+        assert!(!checkpoints.existed_at(9, version(1)), "nothing is known");
 
         checkpoints.set(5);
-        assert!(checkpoints.had(5, version(99)));
-        assert!(!checkpoints.had(4, version(1)));
+        assert!(checkpoints.existed_at(5, version(99)));
+        assert!(!checkpoints.existed_at(4, version(1)));
 
         checkpoints.note_stored(version(50));
-        assert!(checkpoints.had(5, version(49)));
-        assert!(!checkpoints.had(5, version(50)));
+        assert!(checkpoints.existed_at(5, version(49)));
+        assert!(!checkpoints.existed_at(5, version(50)));
 
         checkpoints.set(6);
-        assert!(checkpoints.had(6, version(50)));
-        assert!(!checkpoints.had(5, version(50)));
+        assert!(checkpoints.existed_at(6, version(50)));
+        assert!(!checkpoints.existed_at(5, version(50)));
 
         checkpoints.note_stored(version(30));
-        assert!(!checkpoints.had(6, version(30)), "an old entry came late");
+        assert!(!checkpoints.existed_at(6, version(30)), "an old entry came late");
 
         checkpoints.note_stored(version(70));
-        assert!(checkpoints.had(7, version(29)));
-        assert!(!checkpoints.had(7, version(31)));
+        assert!(checkpoints.existed_at(7, version(29)));
+        assert!(!checkpoints.existed_at(7, version(31)));
     }
 
     proptest! {
@@ -142,7 +141,7 @@ mod tests {
             for (revision, index) in questions {
                 let stored_at = index % changes.len();
                 let (written_ms, _) = changes[stored_at];
-                if checkpoints.had(revision, version(written_ms)) {
+                if checkpoints.existed_at(revision, version(written_ms)) {
                     prop_assert!((stored_at as u64) < revision);
                 }
             }
@@ -164,7 +163,7 @@ mod tests {
                 let age = age % count;
                 let revision = count - age;
                 if let Some(long_before) = revision.checked_sub(age / 2 + 2) {
-                    prop_assert!(checkpoints.had(revision, version(long_before)), "{age}");
+                    prop_assert!(checkpoints.existed_at(revision, version(long_before)), "{age}");
                 }
             }
         }

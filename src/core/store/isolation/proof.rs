@@ -14,8 +14,7 @@ impl Store {
 
     /// Pairs of a process id and the revision up to which we have had everything of that process.
     /// The first pair is for this process itself.
-    // RENAME seen seen_including_self
-    pub fn seen(&self) -> Vec<(u32, u64)> {
+    pub fn seen_including_self(&self) -> Vec<(u32, u64)> {
         let own = (self.node(), self.revision);
         let others = self.seen_revisions.all().filter(|&(node, _)| node != self.node());
 

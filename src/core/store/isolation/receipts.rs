@@ -67,8 +67,7 @@ impl Receipts {
     }
 
     /// The receipt that also holds for a peer which has had everything of `node` up to `revision`.
-    // RENAME honoured_by implied_by
-    pub fn honoured_by(&self, (node, revision): (u32, u64)) -> Option<&Receipt> {
+    pub fn implied_by(&self, (node, revision): (u32, u64)) -> Option<&Receipt> {
         self.receipts.iter().find(|receipt| receipt.node == node && receipt.revision <= revision)
     }
 }

@@ -32,7 +32,7 @@ struct Seen {
 impl SeenRevisions {
     /// Records that we have everything that `node` had at `revision`.
     pub fn record(&mut self, node: u32, revision: u64) {
-        if self.of(node) != Some(revision) {
+        if self.revision_of(node) != Some(revision) {
             self.is_unsaved = true;
         }
 
@@ -103,8 +103,7 @@ impl SeenRevisions {
         self.seen.is_empty()
     }
 
-    // RENAME of revision_of
-    pub fn of(&self, node: u32) -> Option<u64> {
+    pub fn revision_of(&self, node: u32) -> Option<u64> {
         self.position(node).map(|index| self.seen[index].revision)
     }
 
@@ -141,9 +140,9 @@ mod tests {
         seen.record(2, 7);
         seen.record(1, 6);
 
-        assert_eq!(seen.of(1), Some(6));
-        assert_eq!(seen.of(2), Some(7));
-        assert_eq!(seen.of(3), None);
+        assert_eq!(seen.revision_of(1), Some(6));
+        assert_eq!(seen.revision_of(2), Some(7));
+        assert_eq!(seen.revision_of(3), None);
     }
 
     #[test]
@@ -152,13 +151,13 @@ mod tests {
         seen.record(1, 5);
         seen.inherit(&[(1, 4), (2, 9)]);
         seen.inherit(&[(1, 8)]);
-        assert_eq!(seen.of(1), Some(8));
-        assert_eq!(seen.of(2), Some(9));
+        assert_eq!(seen.revision_of(1), Some(8));
+        assert_eq!(seen.revision_of(2), Some(9));
 
         flood(&mut seen, 10_000);
         seen.inherit(&[(3, 1)]);
         assert_eq!(seen.all().count(), MAX_SEEN);
-        assert_eq!(seen.of(3), None);
+        assert_eq!(seen.revision_of(3), None);
     }
 
     #[test]
@@ -181,9 +180,9 @@ mod tests {
         inherited.record(LONG_KNOWN, 2);
         flood(&mut inherited, 20_000);
 
-        assert_eq!(inherited.of(SHORT_LIVED), None);
-        assert_eq!(inherited.of(LONG_KNOWN), Some(2));
+        assert_eq!(inherited.revision_of(SHORT_LIVED), None);
+        assert_eq!(inherited.revision_of(LONG_KNOWN), Some(2));
         let oldest_in_front_half = 20_000 + FLOOD_SIZE - EVICTION_INDEX as u32;
-        assert_eq!(inherited.of(oldest_in_front_half), Some(1));
+        assert_eq!(inherited.revision_of(oldest_in_front_half), Some(1));
     }
 }

@@ -54,8 +54,7 @@ impl<'a> InOrder<'a> {
     }
 
     /// Like [`InOrder::values`], but includes expired values that are not tombstones yet.
-    // RENAME kept_values values_including_expired
-    pub fn kept_values(self, prefix: &'a str, after: Option<&'a str>) -> Walk<'a> {
+    pub fn values_including_expired(self, prefix: &'a str, after: Option<&'a str>) -> Walk<'a> {
         const BEFORE_ANY_EXPIRY_MS: u64 = 0;
         self.walk(prefix, after, BEFORE_ANY_EXPIRY_MS)
     }
@@ -88,7 +87,7 @@ impl<'a> InOrder<'a> {
             digest.subtract(list_digest(expired));
         }
         for default in span.within(store.defaults().sorted()) {
-            if !store.holds(default.key(), wall_ms) {
+            if !store.has_stored_value(default.key(), wall_ms) {
                 digest.join(list_digest(default));
             }
         }
