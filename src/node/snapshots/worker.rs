@@ -149,7 +149,10 @@ impl<'a> Worker<'a> {
 
         log::info!("this pod writes {} from now on", self.folder.path(CURRENT).display());
         self.folder.remove_leftovers();
-        self.saver.take_over(&mut self.folder, self.node.members().has_met_anybody());
+
+        // A statement of its own, so that the members are unlocked before the volume is read.
+        let has_met_peers = self.node.members().has_met_anybody();
+        self.saver.take_over(&mut self.folder, has_met_peers);
         Ok(())
     }
 
