@@ -1,4 +1,8 @@
 //! The snapshot format, and what a restored store keeps, drops and sends.
+//!
+//! A snapshot may hold keys that the cluster has deleted since. A restored node therefore
+//! *withholds* the file's entries until its peers have told it which of them to drop. A *witness*
+//! is a peer that had seen the entries before the restart: a key that it lacks was deleted.
 
 use crate::support::{
     WALL_MS, assert_consistent, contents, exchange, exchange_as, has_all, isolated_member, keys_in,
@@ -10,6 +14,37 @@ use gossip_sidecar::{
     Summary, Version,
 };
 
+/// A node that has started from a snapshot.
+struct Restored {
+    store: Store,
+    recovery: Recovery,
+}
+
+impl Restored {
+    /// Calls a peer that is ready and not isolated.
+    fn rejoin(&mut self, peer: &mut Store) -> Summary {
+        self.call(peer, member())
+    }
+
+    fn call(&mut self, peer: &mut Store, peer_identity: Identity) -> Summary {
+        let identity = self.recovery.amend_identity(member());
+        exchange_as((&mut self.store, identity), (peer, peer_identity), WALL_MS).initiator
+    }
+
+    fn rejoin_and_record(&mut self, members: &mut Members<u32>, peer: &mut Store) -> Summary {
+        let summary = self.rejoin(peer);
+        self.record(members, &summary);
+        summary
+    }
+
+    /// Records an exchange that this node opened. DNS lists the nodes 2 and 4.
+    fn record(&mut self, members: &mut Members<u32>, summary: &Summary) {
+        members.set_addresses(&[2, 4]);
+        members.record_exchange(summary.peer, summary, 0);
+        self.recovery.record_exchange(members, true, summary);
+    }
+}
+
 /// Writes a snapshot; `meanwhile` runs after the given number of steps.
 fn save_while(
     store: &mut Store,
@@ -19,18 +54,23 @@ fn save_while(
 ) -> Vec<u8> {
     let mut writer = SnapshotWriter::new(store, "default", recovery);
     let mut file = Vec::new();
+
     for step in 0.. {
         if step == steps {
             meanwhile(store);
         }
+
         let has_more = writer.step(store, WALL_MS);
         let bytes = writer.flush(&mut file).unwrap();
+
         if !has_more {
             assert!(bytes < 8 * SNAPSHOT_STEP_BYTES, "the trailer is written in one step");
             break;
         }
+
         assert!(bytes < 2 * SNAPSHOT_STEP_BYTES);
     }
+
     file
 }
 
@@ -38,36 +78,15 @@ fn save(store: &mut Store) -> Vec<u8> {
     save_while(store, &Recovery::default(), 0, |_| {})
 }
 
-fn read(file: &[u8], into: Store, wall_ms: u64) -> Result<(Store, Recovery), String> {
-    let restored = read_snapshot(&mut &*file, "default", into, wall_ms);
-    restored.map(|it| (it.store, it.recovery)).map_err(|error| error.to_string())
+fn read(file: &[u8], into: Store, wall_ms: u64) -> Result<Restored, String> {
+    match read_snapshot(&mut &*file, "default", into, wall_ms) {
+        Ok(snapshot) => Ok(Restored { store: snapshot.store, recovery: snapshot.recovery }),
+        Err(error) => Err(error.to_string()),
+    }
 }
 
-fn restore(file: &[u8], node: u32) -> (Store, Recovery) {
+fn restore(file: &[u8], node: u32) -> Restored {
     read(file, store(node), WALL_MS).unwrap()
-}
-
-/// The restored node calls an established peer.
-fn rejoin(node: &mut (Store, Recovery), peer: &mut Store) -> Summary {
-    call(node, (peer, member()))
-}
-
-fn call((store, recovery): &mut (Store, Recovery), peer: (&mut Store, Identity)) -> Summary {
-    exchange_as((store, recovery.amend_identity(member())), peer, WALL_MS).initiator
-}
-
-/// Like [`rejoin`], and records the result.
-fn consult(node: &mut (Store, Recovery), members: &mut Members<u32>, peer: &mut Store) -> Summary {
-    let summary = rejoin(node, peer);
-    record(&mut node.1, members, &summary);
-    summary
-}
-
-/// Records an exchange that the restored node opened. DNS lists the nodes 2 and 4.
-fn record(recovery: &mut Recovery, members: &mut Members<u32>, summary: &Summary) {
-    members.set_addresses(&[2, 4]);
-    members.record_exchange(summary.peer, summary, 0);
-    recovery.record_exchange(members, true, summary);
 }
 
 /// Node 1, and a peer that has seen all its keys and then lost all trace of `old-0`.
@@ -87,7 +106,9 @@ fn every_kind_of_entry_comes_back_even_from_an_oversized_shard() {
     for key in keys_in(Bucket::of(u64::MAX, 2), "large", 10) {
         let _ = saved.put(&key, vec![7; SNAPSHOT_STEP_BYTES / 3], None, WALL_MS);
     }
-    let (restored, _) = restore(&save(&mut saved), 2);
+
+    let restored = restore(&save(&mut saved), 2).store;
+
     assert_eq!(contents(&restored), contents(&saved));
     assert_eq!((restored.node(), restored.revision()), (2, saved.revision()));
     assert_consistent(&restored);
@@ -104,33 +125,46 @@ fn a_shard_that_shrinks_or_grows_while_it_is_copied_loses_nothing() {
         let steps = 1 + round % 3;
         let recovery = Recovery::default();
         let shrunk = save_while(&mut store_with(1, &records), &recovery, steps, |store| {
-            others.iter().for_each(|record| store.purge(record.key()));
+            for record in others {
+                store.purge(record.key());
+            }
         });
         let grown = save_while(&mut store_with(1, stable), &recovery, steps, |store| {
-            others.iter().for_each(|record| _ = store.merge(record.clone(), WALL_MS));
+            for record in others {
+                let _ = store.merge(record.clone(), WALL_MS);
+            }
         });
         // Records repeat if the table is rebuilt. It shrinks below a quarter of its 1024 slots.
         let has_shrunk = records.len() - others.len() < 256;
         for (file, has_repeats) in [(shrunk, has_shrunk), (grown, true)] {
-            let (restored, _) = restore(&file, 2);
+            let restored = restore(&file, 2).store;
             assert!(has_all(&restored, &contents(&store_with(1, stable))), "round {round}");
-            let count = format!("\nend {} ", restored.live());
-            assert_eq!(!String::from_utf8_lossy(&file).contains(&count), has_repeats);
+
+            // The trailer counts the records in the file, repeated ones included.
+            let trailer_without_repeats = format!("\nend {} ", restored.live());
+            assert_eq!(
+                !String::from_utf8_lossy(&file).contains(&trailer_without_repeats),
+                has_repeats
+            );
         }
     }
 }
 
 #[test]
 fn every_truncation_flipped_bit_and_appendix_is_rejected() {
-    let file = save(&mut node_and_witness(3).1);
-    for at in 0..file.len() {
-        assert!(read(&file[..at], store(3), WALL_MS).is_err(), "cut at {at}");
+    let (_, mut saved) = node_and_witness(3);
+    let file = save(&mut saved);
+
+    for offset in 0..file.len() {
+        assert!(read(&file[..offset], store(3), WALL_MS).is_err(), "cut at {offset}");
+
         for bit in 0..8 {
             let mut damaged = file.clone();
-            damaged[at] ^= 1 << bit;
-            assert!(read(&damaged, store(3), WALL_MS).is_err(), "bit {bit} of byte {at}");
+            damaged[offset] ^= 1 << bit;
+            assert!(read(&damaged, store(3), WALL_MS).is_err(), "bit {bit} of byte {offset}");
         }
-        assert!(read(&[&file, &file[at..]].concat(), store(3), WALL_MS).is_err());
+
+        assert!(read(&[&file, &file[offset..]].concat(), store(3), WALL_MS).is_err());
     }
 }
 
@@ -138,7 +172,9 @@ fn every_truncation_flipped_bit_and_appendix_is_rejected() {
 fn a_file_that_churn_has_taken_over_the_ceiling_is_read_whole() {
     let mut full = store_with(1, &values("old", 100));
     let limits = Limits { max_store_bytes: full.bytes() * 2 / 3, tombstone_ttl_ms: 1_000 };
-    let (restored, _) = read(&save(&mut full), Store::new(2, 2, limits), WALL_MS).unwrap();
+    let Restored { store: restored, .. } =
+        read(&save(&mut full), Store::new(2, 2, limits), WALL_MS).unwrap();
+
     assert_eq!((restored.root(), restored.room()), (full.root(), 0));
 }
 
@@ -153,10 +189,11 @@ fn a_file_that_does_not_fit_is_rejected_as_a_whole() {
 fn a_clock_at_1970_resumes_after_the_file_but_follows_no_version_from_the_future() {
     let first_write_after = |version| {
         let file = save(&mut store_with(1, &[value("old", version, b"")]));
-        let (mut restored, _) = read(&file, store(2), 0).unwrap();
+        let mut restored = read(&file, store(2), 0).unwrap().store;
         let _ = restored.put("new", Vec::new(), None, 0);
         restored.entry("new").unwrap().version
     };
+
     let newest = Version::new(WALL_MS, 77, 9);
     assert!(first_write_after(newest) > newest);
     assert!(first_write_after(Version::new(2 * WALL_MS, 0, 9)).ms() <= WALL_MS + MAX_CLOCK_LEAD_MS);
@@ -168,9 +205,10 @@ fn an_entry_that_arrives_during_a_snapshot_is_not_taken_for_deleted() {
     let file = save_while(&mut node, &Recovery::default(), 0, |node| {
         let _ = node.put("new", Vec::new(), None, WALL_MS);
     });
+
     let mut restored = restore(&file, 3);
-    assert_eq!(rejoin(&mut restored, &mut witness).purged, 1);
-    assert!(restored.0.entry("new").is_some());
+    assert_eq!(restored.rejoin(&mut witness).purged, 1);
+    assert!(restored.store.entry("new").is_some());
 }
 
 #[test]
@@ -181,8 +219,10 @@ fn a_file_does_not_vouch_for_an_entry_that_arrived_after_its_shard_was_written()
         exchange(node, &mut writer, WALL_MS);
         assert_eq!(node.seen_revisions.revision_of(2), Some(1));
     });
-    let (mut restored, _) = restore(&file, 3);
+
+    let mut restored = restore(&file, 3).store;
     assert_eq!(restored.live(), 0);
+
     exchange_as((&mut writer, isolated_member()), (&mut restored, member()), WALL_MS);
     assert_eq!(restored.live(), 1);
 }
@@ -195,26 +235,31 @@ fn what_a_peer_saw_after_the_snapshot_says_nothing_about_the_next_process() {
     let _ = node.put("unsaved", Vec::new(), None, WALL_MS);
     exchange(&mut witness, &mut node, WALL_MS);
     let mut restored = restore(&file, 3);
-    let _ = restored.0.put("new", Vec::new(), None, WALL_MS);
-    assert_eq!(Some(restored.0.set_checkpoint()), witness.seen_revisions.revision_of(1));
-    rejoin(&mut restored, &mut witness);
+    let _ = restored.store.put("new", Vec::new(), None, WALL_MS);
+
+    assert_eq!(Some(restored.store.set_checkpoint()), witness.seen_revisions.revision_of(1));
+
+    restored.rejoin(&mut witness);
     assert!(witness.entry("new").is_some());
 }
 
 #[test]
 fn a_node_that_restarts_again_and_again_in_isolation_is_still_recognized() {
     let (node, mut witness) = node_and_witness(3);
-    let mut restored = (node, Recovery::default());
+    let mut restored = Restored { store: node, recovery: Recovery::default() };
+
     for id in 10..50 {
-        let _ = restored.0.put(&format!("boot {id}"), Vec::new(), None, WALL_MS);
-        restored = restore(&save_while(&mut restored.0, &restored.1, 0, |_| {}), id);
+        let _ = restored.store.put(&format!("boot {id}"), Vec::new(), None, WALL_MS);
+        restored = restore(&save_while(&mut restored.store, &restored.recovery, 0, |_| {}), id);
     }
-    let called = restored.1.amend_identity(member());
-    exchange_as((&mut witness, member()), (&mut restored.0, called), WALL_MS);
-    assert_eq!(rejoin(&mut restored, &mut witness).purged, 1);
-    restored.1 = Recovery::default();
-    rejoin(&mut restored, &mut witness);
-    assert_eq!([restored.0.live(), witness.live()], [2 + 40; 2]);
+
+    let called = restored.recovery.amend_identity(member());
+    exchange_as((&mut witness, member()), (&mut restored.store, called), WALL_MS);
+    assert_eq!(restored.rejoin(&mut witness).purged, 1);
+
+    restored.recovery = Recovery::default();
+    restored.rejoin(&mut witness);
+    assert_eq!([restored.store.live(), witness.live()], [2 + 40; 2]);
 }
 
 #[test]
@@ -222,18 +267,25 @@ fn a_peer_that_saw_only_a_part_of_the_file_does_not_vouch_for_the_rest() {
     let (mut node, mut early) = node_and_witness(3);
     let _ = node.put("deleted", Vec::new(), None, WALL_MS + 1);
     let mut late = store(4);
-    (0..2).for_each(|_| drop(exchange(&mut late, &mut node, WALL_MS)));
+    for _ in 0..2 {
+        exchange(&mut late, &mut node, WALL_MS);
+    }
     late.purge("deleted");
     let _ = node.put("unsent", Vec::new(), None, WALL_MS + 2);
     let mut restored = restore(&save(&mut node), 3);
     let mut members = Members::default();
-    let mut call = |peer: &mut Store| {
-        let summary = consult(&mut restored, &mut members, peer);
+
+    // Asserts that "deleted" never spreads, and that "unsent" spreads once the node has caught up.
+    let mut assert_call = |peer: &mut Store, catches_up: bool| {
+        let summary = restored.rejoin_and_record(&mut members, peer);
         assert!(peer.entry("deleted").is_none());
-        (peer.entry("unsent").is_some(), summary.has_caught_up)
+        assert_eq!(peer.entry("unsent").is_some(), catches_up);
+        assert_eq!(summary.has_caught_up, catches_up);
     };
-    assert_eq!([call(&mut early), call(&mut early), call(&mut late)], [(false, false); 3]);
-    assert_eq!(call(&mut early), (true, true));
+    assert_call(&mut early, false);
+    assert_call(&mut early, false);
+    assert_call(&mut late, false);
+    assert_call(&mut early, true);
 }
 
 #[test]
@@ -242,10 +294,11 @@ fn only_an_established_peer_with_the_same_entries_ends_the_withholding() {
     for (peer, withholds) in [(member(), false), (isolated_member(), true), (starting, true)] {
         let mut twin = store_with(2, &values("old", 3));
         let mut restored = restore(&save(&mut twin), 3);
-        let summary = call(&mut restored, (&mut twin, peer));
-        record(&mut restored.1, &mut Members::default(), &summary);
+        let summary = restored.call(&mut twin, peer);
+        restored.record(&mut Members::default(), &summary);
+
         assert!(summary.is_complete);
-        assert_eq!(restored.1.amend_identity(member()).withholds_up_to.is_some(), withholds);
+        assert_eq!(restored.recovery.amend_identity(member()).withholds_up_to.is_some(), withholds);
     }
 }
 
@@ -257,15 +310,22 @@ fn a_comparison_that_was_cut_short_is_no_verdict() {
     let _ = node.put(&deleted, Vec::new(), None, WALL_MS);
     exchange(&mut witness, &mut node, WALL_MS);
     witness.purge(&deleted);
+
     for key in contents(&witness).keys() {
         let _ = witness.put(key, Vec::new(), None, WALL_MS);
     }
+
     let mut restored = restore(&save(&mut node), 3);
     let mut newcomer = store(4);
     let mut members = Members::default();
-    let summary = consult(&mut restored, &mut members, &mut witness);
+    let summary = restored.rejoin_and_record(&mut members, &mut witness);
+
     assert!(summary.is_cut_short && summary.purged == 0 && summary.taken > 0, "{summary:?}");
-    (0..5).for_each(|_| _ = consult(&mut restored, &mut members, &mut newcomer));
+
+    for _ in 0..5 {
+        restored.rejoin_and_record(&mut members, &mut newcomer);
+    }
+
     assert!(newcomer.entry(&deleted).is_none());
     assert_eq!(newcomer.live() as u64, summary.taken, "what is newer than the file passes");
 }
@@ -273,13 +333,15 @@ fn a_comparison_that_was_cut_short_is_no_verdict() {
 #[test]
 fn a_node_that_is_only_ever_called_keeps_deleted_keys_to_itself() {
     let (mut node, _) = node_and_witness(3);
-    let (mut restored, mut recovery) = restore(&save(&mut node), 3);
-    for age_ms in [0, 3_600_000] {
+    let Restored { store: mut restored, mut recovery } = restore(&save(&mut node), 3);
+
+    for uptime_ms in [0, 3_600_000] {
         // Each caller knows only the former process.
         let (_, mut witness) = node_and_witness(3);
-        let me = recovery.amend_identity(Identity { uptime_ms: age_ms, ..isolated_member() });
-        let outcome = exchange_as((&mut witness, member()), (&mut restored, me), WALL_MS);
+        let identity = recovery.amend_identity(Identity { uptime_ms, ..isolated_member() });
+        let outcome = exchange_as((&mut witness, member()), (&mut restored, identity), WALL_MS);
         recovery.record_exchange(&Members::<u32>::default(), false, &outcome.responder);
+
         assert_eq!([restored.live(), witness.live()], [3, 2]);
     }
 }
@@ -287,11 +349,14 @@ fn a_node_that_is_only_ever_called_keeps_deleted_keys_to_itself() {
 #[test]
 fn a_node_has_not_caught_up_while_deleted_keys_remain() {
     let (mut node, mut witness) = node_and_witness(4 * MAX_PENDING);
-    (0..3 * MAX_PENDING).for_each(|number| witness.purge(&format!("old-{number}")));
+    for number in 0..3 * MAX_PENDING {
+        witness.purge(&format!("old-{number}"));
+    }
+
     let mut restored = restore(&save(&mut node), 3);
-    let exchanges = (1..100).find(|_| rejoin(&mut restored, &mut witness).has_caught_up);
+    let exchanges = (1..100).find(|_| restored.rejoin(&mut witness).has_caught_up);
     assert!(exchanges > Some(1));
-    assert_eq!(restored.0.live(), MAX_PENDING);
+    assert_eq!(restored.store.live(), MAX_PENDING);
 }
 
 #[test]
@@ -301,31 +366,35 @@ fn a_node_has_not_caught_up_by_an_incomplete_exchange_that_dropped_keys() {
     exchange(&mut witness, &mut node, WALL_MS);
     witness.purge("old-0");
     let _ = node.put("too large", vec![0; 2_000], None, WALL_MS + 1_000);
-    let (mut restored, mut recovery) = restore(&save(&mut node), 3);
+    let Restored { store: mut restored, mut recovery } = restore(&save(&mut node), 3);
     let ours =
         (&mut restored, Identity { withholds_up_to: None, ..recovery.amend_identity(member()) });
     let summary = exchange_as(ours, (&mut witness, member()), WALL_MS).initiator;
+
     assert_eq!((summary.purged, summary.is_complete, summary.has_caught_up), (1, false, false));
 }
 
 #[test]
 fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minutes() {
     let (mut node, mut witness) = node_and_witness(3);
-    let (mut restored, mut recovery) = restore(&save(&mut node), 3);
+    let Restored { store: mut restored, mut recovery } = restore(&save(&mut node), 3);
     let mut members = Members::default();
     members.set_addresses(&[4, 5]);
     let mut newcomer = store(4);
-    for (age_ms, given) in [(60_000, 0), (64_000, 0), (65_000, 3)] {
-        let me = recovery.amend_identity(Identity { uptime_ms: age_ms, ..member() });
+
+    for (uptime_ms, keys_sent) in [(60_000, 0), (64_000, 0), (65_000, 3)] {
+        let identity = recovery.amend_identity(Identity { uptime_ms, ..member() });
         let starting = Identity { has_map: false, ..isolated_member() };
         let summary =
-            exchange_as((&mut restored, me), (&mut newcomer, starting), WALL_MS).initiator;
-        members.record_exchange(Some(4), &summary, age_ms);
+            exchange_as((&mut restored, identity), (&mut newcomer, starting), WALL_MS).initiator;
+        members.record_exchange(Some(4), &summary, uptime_ms);
         recovery.record_exchange(&members, true, &summary);
-        assert_eq!(newcomer.live(), given);
+
+        assert_eq!(newcomer.live(), keys_sent);
     }
-    let me = recovery.amend_identity(Identity { uptime_ms: 600_000, ..member() });
-    let outcome = exchange_as((&mut witness, member()), (&mut restored, me), WALL_MS);
+
+    let identity = recovery.amend_identity(Identity { uptime_ms: 600_000, ..member() });
+    let outcome = exchange_as((&mut witness, member()), (&mut restored, identity), WALL_MS);
     assert!(outcome.transcript().contains("cut 00000001") && witness.entry("old-0").is_none());
     assert!(!recovery.amend_identity(Identity { uptime_ms: 660_000, ..member() }).is_isolated);
 }
@@ -333,6 +402,6 @@ fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minute
 #[test]
 fn a_draining_node_withholds_nothing() {
     let mut restored = restore(&save(&mut store_with(1, &values("old", 3))), 2);
-    restored.0.begin_drain();
-    assert!(rejoin(&mut restored, &mut store(3)).is_confirmed_by_peer);
+    restored.store.begin_drain();
+    assert!(restored.rejoin(&mut store(3)).is_confirmed_by_peer);
 }

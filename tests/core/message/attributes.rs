@@ -1,7 +1,7 @@
-//! The lines that may precede a record.
+//! Attributes: the lines beginning with `?` that may precede a record.
 
-use super::read;
-use gossip_sidecar::{Entry, Message, ReadError, Version};
+use super::{assert_refused, read};
+use gossip_sidecar::{Entry, Message, Version};
 
 const EXPIRED: &str = "?expired 0000000000ff\n";
 const DEL: &str = "del 0000000000010002-00000003 1\nk\n";
@@ -13,6 +13,7 @@ fn attributes_come_once_in_order_and_before_a_record_that_can_have_them() {
         Entry::tombstone("k", Version::new(1, 2, 3)).to_tombstone_from(255).with_ephemeral(true);
     let both = ["?ephemeral\n", EXPIRED, DEL].concat();
     assert_eq!(read(both.as_bytes()).unwrap(), Message::Record(entry));
+
     for lines in [
         ["?ephemeral\n", "?ephemeral\n", DEL],
         [EXPIRED, EXPIRED, DEL],
@@ -22,6 +23,6 @@ fn attributes_come_once_in_order_and_before_a_record_that_can_have_them() {
         [EXPIRED, PUT, ""],
         ["?expired ffffffffffff\n", DEL, ""],
     ] {
-        assert!(matches!(read(lines.concat().as_bytes()), Err(ReadError::Grammar(_))), "{lines:?}");
+        assert_refused(lines.concat());
     }
 }

@@ -18,6 +18,7 @@ fn the_text_of_each_message_is_pinned() {
         count: 3,
         root: 0x00d5_a6a1_b2c3_d4e5,
     };
+
     let mut children = [None; FAN_OUT];
     children[1] = Some(0xab);
     children[15] = Some(u32::MAX);
@@ -92,6 +93,7 @@ fn the_text_of_each_message_is_pinned() {
         (Message::Unknown("?".into()), b"?\n"),
         (Message::Unknown("?later  1 ".into()), b"?later  1 \n"),
     ];
+
     for (message, text) in pins {
         let shown = String::from_utf8_lossy(text);
         assert_eq!(String::from_utf8_lossy(&written(&message)), shown);
@@ -119,21 +121,23 @@ fn each_message_has_one_form() {
     for text in accepted {
         let (line, rest) = text.split_once('\n').unwrap();
         read(text.as_bytes()).unwrap_or_else(|error| panic!("{text:?}: {error:?}"));
+
         // The verb alone may be valid: a list may be empty.
         let (verb, words) = line.split_once(' ').unwrap();
-        let with = |line: &str| format!("{line}\n{rest}");
-        assert_refused(with(&format!(" {line}")));
-        assert_refused(with(&format!("{line} ")));
-        assert_refused(with(&format!("{line}\r")));
-        assert_refused(with(&format!("{line}\t")));
-        assert_refused(with(&format!("{line} 0")));
-        assert_refused(with(&format!("{verb}\t{words}")));
-        assert_refused(with(&format!("{} {words}", verb.to_uppercase())));
-        assert_refused(with(&format!("{verb}s {words}")));
+        let with_body = |line: &str| format!("{line}\n{rest}");
+        assert_refused(with_body(&format!(" {line}")));
+        assert_refused(with_body(&format!("{line} ")));
+        assert_refused(with_body(&format!("{line}\r")));
+        assert_refused(with_body(&format!("{line}\t")));
+        assert_refused(with_body(&format!("{line} 0")));
+        assert_refused(with_body(&format!("{verb}\t{words}")));
+        assert_refused(with_body(&format!("{} {words}", verb.to_uppercase())));
+        assert_refused(with_body(&format!("{verb}s {words}")));
+
         if verb != "hello" {
-            assert_refused(with(&format!("{verb}  {words}")));
+            assert_refused(with_body(&format!("{verb}  {words}")));
             let shouted = words.to_uppercase();
-            assert_refused(with(&format!("{verb} {shouted}")));
+            assert_refused(with_body(&format!("{verb} {shouted}")));
         }
     }
 }
@@ -247,6 +251,7 @@ fn a_row_has_sixteen_children() {
     let read_row = |children: &str| read(format!("row - {children}\n").as_bytes());
     assert!(matches!(read_row(&"-".repeat(16)), Ok(Message::Row(..))));
     assert!(matches!(read_row(&"0123abcd".repeat(16)), Ok(Message::Row(..))));
+
     for bad in [
         "-".repeat(15),
         "-".repeat(17),
@@ -261,23 +266,27 @@ fn a_row_has_sixteen_children() {
     ] {
         assert_refused(format!("row - {bad}\n"));
     }
+
     assert_refused("row -\n");
 }
 
 #[test]
 fn items_and_hashes_must_ascend() {
-    let items = |a: &str, b: &str| {
-        format!("list - 00000000000000{a}-00000001 00000000000000{b}-00000001\n")
+    // An item is `HASH:VERSION`. Items are ordered by hash, then by version.
+    let list = |first: &str, second: &str| {
+        format!("list - 00000000000000{first}-00000001 00000000000000{second}-00000001\n")
     };
-    let low = "01:0000000000000001";
-    let high = "01:0000000000000002";
-    let before = "02:0000000000000001";
-    let after = "02:0000000000000000";
-    for (a, b) in [(low, high), (low, before), (high, after)] {
-        assert!(read(items(a, b).as_bytes()).is_ok(), "{a} {b}");
-        assert_refused(items(b, a));
+    let old = "01:0000000000000001";
+    let new = "01:0000000000000002";
+    let higher_hash = "02:0000000000000001";
+    let higher_hash_but_older = "02:0000000000000000";
+
+    for (lower, higher) in [(old, new), (old, higher_hash), (new, higher_hash_but_older)] {
+        assert!(read(list(lower, higher).as_bytes()).is_ok(), "{lower} {higher}");
+        assert_refused(list(higher, lower));
     }
-    assert_refused(items(low, low));
+    assert_refused(list(old, old));
+
     for verb in ["want", "lack"] {
         let line = |a, b| format!("{verb} {a:016x} {b:016x}\n");
         assert!(read(line(1, 2).as_bytes()).is_ok());
@@ -293,11 +302,13 @@ fn another_protocol_version_is_told_apart_from_bad_grammar() {
     for version in WIRE_VERSIONS {
         assert!(read(hello(&version.to_string()).as_bytes()).is_ok());
     }
+
     // What follows another version's number is not judged: its grammar is unknown.
     for other in ["0", "3", "01", "+1", "1.1", "", "99999999999999999999", "3 what ever"] {
         let error = read(hello(other).as_bytes());
         assert!(matches!(error, Err(ReadError::Protocol)), "{other:?}: {error:?}");
     }
+
     assert!(matches!(read(b"hello\n"), Err(ReadError::Protocol)));
     assert!(matches!(read(b"GET / HTTP/1.1\r\n"), Err(ReadError::Grammar(_))));
 }
@@ -306,6 +317,7 @@ fn another_protocol_version_is_told_apart_from_bad_grammar() {
 fn a_key_must_be_utf8_and_a_record_must_end_with_its_line() {
     assert_refused(b"put 019abcdef0110001-1a2b3c4d 2 1\n\xff\xffv\n");
     assert_refused(b"del 019abcdef0110001-1a2b3c4d 2\n\xff\xff\n");
+
     // A character of which half is in the key and half in the value.
     assert_refused(b"put 019abcdef0110001-1a2b3c4d 1 1\n\xc3\xbc\n");
     assert_refused(b"put 019abcdef0110001-1a2b3c4d 1 1\nkvv\n");

@@ -11,16 +11,18 @@ use std::io::{self, BufRead, Cursor, Read};
 
 #[test]
 fn a_line_beyond_the_limit_is_refused() {
-    let said = |bytes: Vec<u8>| match read(&bytes) {
+    let grammar_error = |bytes: Vec<u8>| match read(&bytes) {
         Err(ReadError::Grammar(expected)) => expected,
         other => panic!("{other:?}"),
     };
+
     let line = |length| [vec![b'x'; length], b"\n".to_vec()].concat();
     assert!(
-        said(line(MAX_LINE_BYTES)).contains("refuse"),
+        grammar_error(line(MAX_LINE_BYTES)).contains("refuse"),
         "within the limit, the unknown verb is the error"
     );
-    assert_eq!(said(line(MAX_LINE_BYTES + 1)), "a shorter line");
+    assert_eq!(grammar_error(line(MAX_LINE_BYTES + 1)), "a shorter line");
+
     // An endless line is refused before its end.
     let mut endless = io::BufReader::new(io::repeat(b'x'));
     assert!(matches!(Message::read(&mut endless), Err(ReadError::Grammar("a shorter line"))));
@@ -39,11 +41,14 @@ fn the_longest_messages_fit_into_a_line() {
         count: u64::MAX,
         root: u64::MAX,
     };
+
     for message in [
         Message::Hello(hello),
         Message::List(Bucket::ROOT, items),
         Message::Want(hashes),
-        Message::Seen((0..MAX_LINE_ITEMS as u32).map(|index| (!99 + index, u64::MAX)).collect()),
+        Message::Seen(
+            (0..MAX_LINE_ITEMS as u32).map(|index| (u32::MAX - 99 + index, u64::MAX)).collect(),
+        ),
         Message::Peers(vec![[0xffff_u16; 8].into(); MAX_PEER_ADDRESSES]),
         Message::Row(Bucket::of(u64::MAX, MAX_DEPTH - 1), [Some(u32::MAX); FAN_OUT]),
     ] {
@@ -65,6 +70,7 @@ fn a_line_with_more_items_than_the_limit_is_refused() {
         |_, hashes| Message::Lack(hashes),
         |_, hashes| Message::Seen(hashes.into_iter().map(|node| (node as u32, 1)).collect()),
     ];
+
     for line in lines {
         let full = line(items(MAX_LINE_ITEMS), hashes(MAX_LINE_ITEMS));
         assert_eq!(read(&written(&full)).unwrap(), full);
@@ -78,6 +84,7 @@ fn more_addresses_than_the_limit_are_refused() {
     for count in [0, MAX_PEER_ADDRESSES] {
         assert_eq!(read(&written(&peers(count))).unwrap(), peers(count));
     }
+
     assert_refused(written(&peers(MAX_PEER_ADDRESSES + 1)));
 }
 
@@ -91,6 +98,7 @@ fn keys_and_values_beyond_their_limits_are_refused() {
     }
     let longest = Message::RecentUpdate { key: key.as_str().into(), version };
     assert_eq!(read(&written(&longest)).unwrap(), longest);
+
     let key = key + "k";
     assert_refused(written(&Message::RecentUpdate { key: key.as_str().into(), version }));
     assert_refused(written(&Message::Record(value(&key, version, b""))));
@@ -105,15 +113,18 @@ fn keys_and_values_beyond_their_limits_are_refused() {
 fn a_cluster_name_is_one_short_word() {
     let hello = |name: &str| format!("hello 1 {name} 1a2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n");
     let longest = "c".repeat(MAX_CLUSTER_BYTES);
+
     for good in ["a", "A-b_c.9", &longest] {
         assert!(is_cluster_name(good));
         assert!(read(hello(good).as_bytes()).is_ok());
     }
+
     let too_long = "c".repeat(MAX_CLUSTER_BYTES + 1);
     for bad in ["", "a/b", "a\tb", "\u{fc}", "a:b", &too_long] {
         assert!(!is_cluster_name(bad), "{bad:?}");
         assert_refused(hello(bad));
     }
+
     assert!(!is_cluster_name("a b"));
 }
 
@@ -137,25 +148,26 @@ fn prefixes_deeper_than_the_trie_are_refused() {
     let children = "-".repeat(FAN_OUT);
     assert!(read(format!("list {deepest}\n").as_bytes()).is_ok());
     assert_refused(format!("list {deepest}0\n"));
+
     // A bucket at the last level has no children.
     assert!(read(format!("row {} {children}\n", &deepest[1..]).as_bytes()).is_ok());
     assert_refused(format!("row {deepest} {children}\n"));
 }
 
 /// A reader that remembers the largest buffer that it was asked to fill.
-struct Measuring<'a> {
+struct MeasuringReader<'a> {
     bytes: Cursor<&'a [u8]>,
-    largest_room: usize,
+    largest_buffer: usize,
 }
 
-impl Read for Measuring<'_> {
-    fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
-        self.largest_room = self.largest_room.max(room.len());
-        self.bytes.read(room)
+impl Read for MeasuringReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.largest_buffer = self.largest_buffer.max(buffer.len());
+        self.bytes.read(buffer)
     }
 }
 
-impl BufRead for Measuring<'_> {
+impl BufRead for MeasuringReader<'_> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         self.bytes.fill_buf()
     }
@@ -167,15 +179,16 @@ impl BufRead for Measuring<'_> {
 
 #[test]
 fn memory_is_allocated_only_for_bytes_that_have_arrived() {
-    let promise = format!("put 019abcdef0110001-1a2b3c4d 0 {MAX_VALUE_BYTES}\n0123456789");
-    let mut input = Measuring { bytes: Cursor::new(promise.as_bytes()), largest_room: 0 };
+    let header = format!("put 019abcdef0110001-1a2b3c4d 0 {MAX_VALUE_BYTES}\n");
+    let record = format!("{header}0123456789");
+    let mut input = MeasuringReader { bytes: Cursor::new(record.as_bytes()), largest_buffer: 0 };
     assert!(matches!(Message::read(&mut input), Err(ReadError::Io(_))));
-    assert!((1..=64 * 1024).contains(&input.largest_room), "{} bytes", input.largest_room);
+    assert!((1..=64 * 1024).contains(&input.largest_buffer), "{} bytes", input.largest_buffer);
 
     // The buffer grows with what has arrived, to twice that at most.
     let arrived = vec![b'x'; 1024 * 1024];
-    let promise = [&promise.as_bytes()[..promise.len() - 10], &arrived].concat();
-    let mut input = Measuring { bytes: Cursor::new(&promise), largest_room: 0 };
+    let record = [header.as_bytes(), &arrived].concat();
+    let mut input = MeasuringReader { bytes: Cursor::new(&record), largest_buffer: 0 };
     assert!(matches!(Message::read(&mut input), Err(ReadError::Io(_))));
-    assert!(input.largest_room <= 2 * arrived.len(), "{} bytes", input.largest_room);
+    assert!(input.largest_buffer <= 2 * arrived.len(), "{} bytes", input.largest_buffer);
 }

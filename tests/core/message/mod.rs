@@ -18,9 +18,11 @@ fn read(mut bytes: &[u8]) -> Result<Message, ReadError> {
     Message::read(&mut bytes)
 }
 
+/// Asserts that reading the text fails with a grammar error.
 fn assert_refused(text: impl AsRef<[u8]>) {
     let text = text.as_ref();
     let shown = String::from_utf8_lossy(&text[..text.len().min(200)]);
+
     match read(text) {
         Err(ReadError::Grammar(_)) => {}
         other => panic!("{shown:?}: {other:?}"),
