@@ -16,7 +16,7 @@ pub const SETTINGS: [Setting; 30] = [
     Setting {
         name: "CLIENT_PORT",
         default: "80",
-        help: "port on which your application reaches the HTTP API; off to serve only \
+        help: "port on which your application reaches the HTTP API; the value off leaves only \
                CLIENT_SOCKET",
     },
     Setting {
@@ -76,8 +76,8 @@ pub const SETTINGS: [Setting; 30] = [
     Setting {
         name: "DNS_CACHE_TIME",
         default: "30s",
-        help: "how long your DNS caches answers; a new pod waits this plus 5 s to be listed (28 s \
-               if unset)",
+        help: "how long your DNS caches answers; once set, a new pod waits this plus 5 s to be \
+               listed",
     },
     Setting {
         name: "MY_POD_IP",
@@ -103,8 +103,8 @@ pub const SETTINGS: [Setting; 30] = [
     Setting {
         name: "GOSSIP_KEY_MODE",
         default: "require",
-        help: "require: encrypt all gossip; send: encrypt outgoing calls; accept: only if the \
-               caller does",
+        help: "accept: call peers unencrypted; send: call them encrypted; require: also refuse \
+               unencrypted",
     },
     Setting {
         name: "SYNC_INTERVAL",
@@ -155,8 +155,8 @@ pub const SETTINGS: [Setting; 30] = [
     Setting {
         name: "SNAPSHOT_INTERVAL",
         default: "30s",
-        help: "shortest time between two saves to SNAPSHOT_FILE; if unset, most writes are saved \
-               within 1 s",
+        help: "how often short-lived keys are saved to SNAPSHOT_FILE; once set, it applies to all \
+               writes",
     },
     // Timeouts and logging.
     Setting {

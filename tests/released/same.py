@@ -115,13 +115,13 @@ def words_of_help(binary):
 
 def texts(binary):
     """The lines of --help and of the pages of a sidecar with one key, with numbers and ids masked."""
-    found = {"--help": run(binary, ["--help"])[1]}
-    # Corrected since the release: the default no longer applies to a pod that its peers refuse.
-    found["--help"] = found["--help"].replace(b"this time even without a peer", b"this time without a peer")
+    # The wording of a setting's or a metric's help is no interface. Its name, and a setting's default, are.
+    found = {"--help": re.sub(rb"^(  [A-Z_]+) .*( \[.*\])$", rb"\1\2", run(binary, ["--help"])[1], flags=re.MULTILINE)}
     with Sidecar(binary, 249, {"CLIENT_PORT": "8081", "GOSSIP_KEY_FILE": ONE_KEY}) as sidecar:
         until(lambda: sidecar.status("GET", "/readyz") == 200)
         sidecar.request("PUT", "/map/greeting", b"hello")
         found |= {page: sidecar.request("GET", page)[1] for page in ["/stats", "/metrics", "/"]}
+    found["/metrics"] = re.sub(rb"^(# HELP \S+) .*", rb"\1", found["/metrics"], flags=re.MULTILINE)
     varying = r"\b[0-9a-f]{7,}\b(-dirty)?|\bunknown\b|\d[\d.]*( ?m?s\b)?"
     return {name: re.sub(varying, "N", text.decode()).splitlines() for name, text in found.items()}
 

@@ -98,8 +98,7 @@ counters! {
 
     // Clients.
     HttpAbandoned: "nHttpAbandoned", "http_abandoned_total",
-        "client connections closed because an unread request body was too large or too slow to \
-         skip";
+        "client connections closed after a refused request, because its body was very long or slow";
     HttpTruncated: "nHttpTruncated", "http_truncated_total",
         "HTTP responses cut short because the client read too slowly or had left";
     ConnectionLimitReached: "nConnectionLimitReached", "connection_limit_reached_total",
