@@ -16,7 +16,7 @@ SECTIONS {
 
         /* Encryption and snapshots, which are optional, the status page and the problems. */
         *(.text.*snow* .text.*curve25519* .text.*chacha20* .text.*poly1305* .text.*blake2*)
-        *(.text.*4core4disk* .text.*4node6folder* .text.*9snapshots* .text.*11status_page* .text.*8problems*)
+        *(.text.*4core4disk* .text.*9snapshots* .text.*11status_page* .text.*8problems*)
 
         /* Defaults, feeds, lists, and sorting more than 20 items. */
         *(.text.*12defaults_dir* .text.*3api4feed* .text.*4http4feed* .text.*3api7listing* .text.*3api5flags* .text.*5order4walk*)
@@ -24,7 +24,7 @@ SECTIONS {
         *(.text.*median3_rec* .text.*sort4_stable* .text.*sort8_stable* .text.*small_sort_general*)
 
         /* The commands that talk to a sidecar, and the demo. */
-        *(.text.*3cli6client* .text.*3cli8commands* .text.*3cli6import* .text.*3cli6ndjson*)
+        *(.text.*3cli6client* .text.*3cli8commands* .text.*3cli6import* .text.*3cli6ndjson* .text.*3cli6output* .text.*3cli4help*)
         *(.text.*3cli5check* .text.*3cli5input* .text.*3cli8terminal* .text.*3cli4demo* .text.*7process*Command*)
 
         /* Reading JSON. */
