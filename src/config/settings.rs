@@ -103,8 +103,8 @@ pub const SETTINGS: [Setting; 30] = [
     Setting {
         name: "GOSSIP_KEY_MODE",
         default: "require",
-        help: "accept: call peers unencrypted; send: call them encrypted; require: also refuse \
-               unencrypted",
+        help: "accept: call peers unencrypted; send: encrypted; require: also refuse unencrypted \
+               calls",
     },
     Setting {
         name: "SYNC_INTERVAL",
