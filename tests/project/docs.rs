@@ -3,10 +3,19 @@
 use gossip_sidecar::SETTINGS;
 use gossip_sidecar::api::ProblemKind;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 const SECURITY: &str = include_str!("../../docs/SECURITY.md");
 const CARGO: &str = include_str!("../../Cargo.toml");
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
+/// The parts of a Markdown text that stand in backticks.
+fn code_spans(text: &str) -> impl Iterator<Item = &str> {
+    text.split('`').skip(1).step_by(2)
+}
 
 #[test]
 fn the_manual_lists_the_actual_settings() {
@@ -39,6 +48,7 @@ fn the_security_page_justifies_each_dependency() {
         .filter_map(|line| line.split_once(" = ").map(|(name, _)| name))
         .collect();
     assert!(names.len() > 5, "{names:?}");
+
     for name in names {
         assert!(SECURITY.contains(&format!("`{name}`")), "{name} is not justified");
     }
@@ -46,20 +56,23 @@ fn the_security_page_justifies_each_dependency() {
 
 #[test]
 fn the_explained_log_lines_are_in_the_source() {
-    let source = text_below(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
+    let source = text_below(&root().join("src"));
     // Joins string literals that continue on the next line.
     let source: String = source.split("\\\n").map(str::trim_start).collect();
+
     let page = include_str!("../../docs/KUBERNETES.md").lines();
     let rows = page.skip_while(|row| *row != "| line | meaning |");
-    let cells = rows.map_while(|row| row.split('|').nth(1));
-    let lines: Vec<&str> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
+    let first_cells = rows.map_while(|row| row.split('|').nth(1));
+    let lines: Vec<&str> = first_cells.flat_map(code_spans).collect();
     assert!(lines.len() > 15, "{lines:?}");
+
     for line in lines {
         let has_all_parts = |code: &str| line.split('…').all(|part| code.contains(part));
         assert!(source.lines().any(has_all_parts), "nothing logs '{line}'");
     }
 }
 
+/// The text of a file, or of all files below a folder.
 fn text_below(path: &Path) -> String {
     match fs::read_dir(path) {
         Ok(files) => files.map(|file| text_below(&file.unwrap().path())).collect(),
@@ -69,11 +82,12 @@ fn text_below(path: &Path) -> String {
 
 #[test]
 fn the_architecture_page_names_files_that_exist() {
-    let quoted = include_str!("../../docs/ARCHITECTURE.md").split('`').skip(1).step_by(2);
+    let quoted = code_spans(include_str!("../../docs/ARCHITECTURE.md"));
     let paths: Vec<&str> = quoted.filter(|text| text.contains('/')).collect();
     assert!(paths.len() > 15, "{paths:?}");
+
     for path in paths {
-        assert!(Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(path).exists(), "{path}");
+        assert!(root().join("src").join(path).exists(), "{path}");
     }
 }
 
@@ -81,6 +95,7 @@ fn the_architecture_page_names_files_that_exist() {
 fn the_version_is_the_same_everywhere() {
     let current = env!("CARGO_PKG_VERSION");
     assert_eq!(named_versions("image: gossip-sidecar:1.2.3\n    newTag: 1.2\n"), ["1.2.3", "1.2"]);
+
     for file in [
         "k8s-deploy.yaml",
         "deploy/component/sidecar.yaml",
@@ -99,17 +114,18 @@ fn the_version_is_the_same_everywhere() {
         "docs/openapi.yaml",
         "fuzz/Cargo.lock",
     ] {
-        let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).unwrap();
+        let text = fs::read_to_string(root().join(file)).unwrap();
         let named = named_versions(&text);
         assert!(!named.is_empty(), "{file} names no version");
         assert!(named.iter().all(|&version| version == current), "{file} names {named:?}");
     }
+
     assert!(include_str!("../../CHANGELOG.md").contains(&format!("\n## [{current}]")));
 }
 
-/// The versions of this program that a text names: of its image, its files, its package and its API.
+/// The versions of this program that a text names: of its image, files, package or API.
 fn named_versions(text: &str) -> Vec<&str> {
-    let before = [
+    let markers = [
         "gossip-sidecar:",
         "gossip-sidecar-",
         "target/release-",
@@ -121,39 +137,48 @@ fn named_versions(text: &str) -> Vec<&str> {
         "gossip-sidecar, version: ",
         "name = \"gossip-sidecar\"\nversion = \"",
     ];
-    let after = before.iter().flat_map(|before| text.split(before).skip(1));
-    let versions = after.map(|rest| {
+    let after_markers = markers.iter().flat_map(|marker| text.split(marker).skip(1));
+    let versions = after_markers.map(|rest| {
         let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
         rest[..end].trim_end_matches('.')
     });
+
     versions.filter(|version| !version.is_empty()).collect()
 }
 
 #[test]
 fn links_lead_to_files_and_headings_that_exist() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let pages = [root.to_owned(), root.join("docs")].into_iter().flat_map(|folder| {
+    let pages = [root().to_owned(), root().join("docs")].into_iter().flat_map(|folder| {
         let files = fs::read_dir(folder).unwrap().map(|file| file.unwrap().path());
         files.filter(|path| path.extension().is_some_and(|extension| extension == "md"))
     });
+
     let mut links = 0;
     for page in pages {
         let text = fs::read_to_string(&page).unwrap();
-        let targets = text.split("](").skip(1).filter_map(|rest| rest.split_once(')'));
-        for (target, _) in targets.filter(|(target, _)| !target.starts_with("https://")) {
-            let (path, heading) = target.split_once('#').unwrap_or((target, ""));
-            let path: PathBuf =
-                if path.is_empty() { page.clone() } else { page.with_file_name(path) };
-            assert!(path.exists(), "{} links to {target}, which does not exist", page.display());
-            assert!(
-                heading.is_empty() || headings(&path).iter().any(|one| one == heading),
-                "{} links to {target}, which has no such heading",
-                page.display()
-            );
+        for target in local_link_targets(&text) {
+            assert_target_exists(&page, target);
             links += 1;
         }
     }
+
     assert!(links > 100, "{links} links were found");
+}
+
+fn local_link_targets(text: &str) -> impl Iterator<Item = &str> {
+    let links = text.split("](").skip(1).filter_map(|rest| rest.split_once(')'));
+    links.map(|(target, _)| target).filter(|target| !target.starts_with("https://"))
+}
+
+fn assert_target_exists(page: &Path, target: &str) {
+    let (file, heading) = target.split_once('#').unwrap_or((target, ""));
+    let path = if file.is_empty() { page.to_owned() } else { page.with_file_name(file) };
+    assert!(path.exists(), "{} links to {target}, which does not exist", page.display());
+
+    if !heading.is_empty() {
+        let has_heading = headings(&path).contains(&heading.to_owned());
+        assert!(has_heading, "{} links to {target}, which has no such heading", page.display());
+    }
 }
 
 /// The headings of a page, as links name them.
@@ -161,11 +186,12 @@ fn headings(page: &Path) -> Vec<String> {
     let text = fs::read_to_string(page).unwrap();
     let titles =
         text.lines().filter(|line| line.starts_with('#')).map(|line| line.trim_matches(['#', ' ']));
-    let in_links = |title: &str| {
+    let to_anchor = |title: &str| {
         let kept = title.chars().filter(|&c| c.is_alphanumeric() || "-_ ".contains(c));
         kept.collect::<String>().to_lowercase().replace(' ', "-")
     };
-    titles.map(in_links).collect()
+
+    titles.map(to_anchor).collect()
 }
 
 #[test]

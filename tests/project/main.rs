@@ -1,5 +1,6 @@
 //! The rules that the source and the documents keep to.
 
+mod source;
 mod architecture;
 mod modules;
 mod docs;

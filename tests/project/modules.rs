@@ -1,6 +1,6 @@
 //! Imports between the files of `src` form no cycle.
 
-use crate::architecture::{code, sources, without_tests};
+use crate::source::{code, sources, without_tests};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The code of each module by its path, such as `crate::core::store`.
@@ -20,6 +20,7 @@ fn paths(statement: &str) -> Vec<String> {
     let is_separator = |c: char| !c.is_alphanumeric() && c != '_' && c != ':';
     let mut found = Vec::new();
     let mut groups = Vec::new();
+
     for piece in statement.split_inclusive(is_separator) {
         let word = piece.trim_end_matches(is_separator);
         if piece.ends_with("::{") {
@@ -27,10 +28,12 @@ fn paths(statement: &str) -> Vec<String> {
         } else if !word.is_empty() {
             found.push(groups.concat() + word);
         }
+
         if piece.ends_with('}') {
             groups.pop();
         }
     }
+
     found.retain(|path| path.contains("::"));
     found
 }
@@ -50,33 +53,58 @@ fn resolve(modules: &Modules, from: &str, path: &str) -> String {
             "self" => {}
             _ if modules.contains_key(&child) => module = child,
             _ => {
-                let statements = modules[&module].split(';');
-                let mut reexports = statements.filter(|it| is_reexport(it)).flat_map(paths);
-                let origin =
-                    reexports.find(|it| it != path && it.ends_with(&format!("::{segment}")));
-                return origin.map_or(module.clone(), |path| resolve(modules, &module, &path));
+                return match reexported_path(&modules[&module], segment, path) {
+                    Some(origin) => resolve(modules, &module, &origin),
+                    None => module,
+                };
             }
         }
     }
     module
 }
 
+/// The path from which `code` re-exports `name`, unless that is the path being resolved.
+fn reexported_path(code: &str, name: &str, resolving: &str) -> Option<String> {
+    let suffix = format!("::{name}");
+    let reexports = code.split(';').filter(|statement| is_reexport(statement));
+    reexports.flat_map(paths).find(|path| path != resolving && path.ends_with(&suffix))
+}
+
+/// The other modules whose items a module uses. A re-export is not a use.
+fn imports_of(modules: &Modules, module: &str) -> BTreeSet<String> {
+    let statements = modules[module].split(';').filter(|statement| !is_reexport(statement));
+    let imported = statements.flat_map(paths).map(|path| resolve(modules, module, &path));
+    imported.filter(|other| other != module).collect()
+}
+
+/// For each module, the modules that it imports.
+type Imports<'a> = BTreeMap<&'a String, BTreeSet<String>>;
+
+/// Whether a chain of imports leads from `start` to `goal`.
+fn leads_to(imports: &Imports, start: &String, goal: &String) -> bool {
+    let mut reached = BTreeSet::new();
+    let mut pending = vec![start];
+
+    while let Some(module) = pending.pop() {
+        for imported in &imports[module] {
+            if reached.insert(imported) {
+                pending.push(imported);
+            }
+        }
+    }
+
+    reached.contains(goal)
+}
+
 /// The imports that are part of a cycle.
 fn cyclic_imports(modules: &Modules) -> Vec<String> {
-    let imports_of = |module: &String| -> BTreeSet<String> {
-        let used = modules[module].split(';').filter(|it| !is_reexport(it)).flat_map(paths);
-        used.map(|path| resolve(modules, module, &path)).filter(|to| to != module).collect()
-    };
-    let imports: BTreeMap<_, _> = modules.keys().map(|it| (it, imports_of(it))).collect();
+    let imports: Imports =
+        modules.keys().map(|module| (module, imports_of(modules, module))).collect();
+
     let mut cyclic = Vec::new();
     for (from, imported) in &imports {
         for to in imported {
-            let mut reached = BTreeSet::new();
-            let mut pending = vec![to];
-            while let Some(next) = pending.pop() {
-                pending.extend(imports[next].iter().filter(|&it| reached.insert(it)));
-            }
-            if reached.contains(from) {
+            if leads_to(&imports, to, from) {
                 cyclic.push(format!("{from} -> {to}"));
             }
         }
@@ -86,12 +114,12 @@ fn cyclic_imports(modules: &Modules) -> Vec<String> {
 
 #[test]
 fn imports_between_files_form_no_cycle() {
-    let sample = |last| {
+    let sample = |text_of_d| {
         cyclic_imports(&modules([
             ("a/mod.rs", "mod b;\nmod c;\npub use b::{B, Other};"),
             ("a/b.rs", "use super::{c::{self, C}};"),
             ("a/c.rs", "fn f() { crate::d::g() }"),
-            ("d.rs", last),
+            ("d.rs", text_of_d),
         ]))
     };
     assert_eq!(sample("use std::io; // crate::a::B"), [""; 0]);

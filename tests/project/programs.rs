@@ -1,4 +1,5 @@
-//! What programs may call of this crate. These calls compile with every version from 4e2a918 on.
+//! The part of this crate that other programs may call. These calls must keep compiling: they have
+//! done so with every version since commit 4e2a918.
 
 use gossip_sidecar::client::{map_target, request};
 use std::io::{Read, Write};
@@ -16,6 +17,7 @@ fn a_program_can_ask_a_sidecar() {
         stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 8\r\n\r\na key=b\n").unwrap();
         String::from_utf8_lossy(&head[..length]).into_owned()
     });
+
     let response = request(address, "GET", &map_target(["a key"]), b"").unwrap();
     assert_eq!((response.status, &response.body[..]), (200, &b"a key=b\n"[..]));
     assert!(sidecar.join().unwrap().starts_with("GET /map?k=a%20key HTTP/1.1\r\n"));

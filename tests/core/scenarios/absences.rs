@@ -1,9 +1,12 @@
 //! Pods are away for longer than tombstones are kept, and the group lives on meanwhile.
 //!
 //! No live key may be dropped, and no deleted key may return, except in the two cases that
-//! RELIABILITY.md lists. These are drawn too, and counted.
+//! RELIABILITY.md lists. These cases, the *excuses*, are drawn too, and counted.
+//!
+//! In each *episode* one or two pods leave, the *present* pods delete keys, and the *absent* pods
+//! come back.
 
-use super::{SECOND_US, Tally, swarm, swarm_of};
+use super::{SECOND_US, Tally, add_counts, draw_event, swarm, swarm_from_env};
 use crate::simulator::disks::{Disk, SNAPSHOT_INTERVAL_US};
 use crate::simulator::{Settings, Simulator};
 use fastrand::Rng;
@@ -27,7 +30,9 @@ enum Absence {
 /// Why a deleted key may return.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Excuse {
+    /// The key was written so shortly before the absence that its writer had no confirmation.
     Unconfirmed,
+    /// The absent pods stayed in touch with each other, so that none of them was isolated.
     TwoParts,
 }
 
@@ -52,9 +57,11 @@ struct Group<'a> {
 
 impl Group<'_> {
     fn happens(&mut self, name: &'static str, one_in: u32) -> bool {
-        let happens = self.draw.u32(..one_in) == 0;
-        *self.tally.entry(name).or_default() += u64::from(happens);
-        happens
+        draw_event(&mut self.draw, self.tally, name, one_in)
+    }
+
+    fn has_value(&self, node: usize, key: &str) -> bool {
+        self.simulator.nodes[node].store.has_stored_value(key, 0)
     }
 
     fn any_present(&mut self) -> usize {
@@ -63,20 +70,14 @@ impl Group<'_> {
 
     /// Runs, and asserts all the while that no deleted key reaches a pod that has stayed.
     fn run_for(&mut self, us: u64) {
-        let is_strict = |key: &&String| !self.excused.contains_key(*key);
+        let has_no_excuse = |key: &&String| !self.excused.contains_key(*key);
         self.simulator.run_with_disks(&mut self.disks, us, |simulator| {
             for &node in &self.present {
                 let store = &simulator.nodes[node].store;
-                let back = self
-                    .deleted
-                    .iter()
-                    .filter(is_strict)
-                    .find(|key| store.has_stored_value(key, 0));
-                assert_eq!(
-                    back, None,
-                    "a deleted key is back at {node}; absent: {:?}",
-                    self.absent
-                );
+                let mut must_stay_deleted = self.deleted.iter().filter(has_no_excuse);
+                let back = must_stay_deleted.find(|key| store.has_stored_value(key, 0));
+                let absent = &self.absent;
+                assert_eq!(back, None, "a deleted key is back at {node}; absent: {absent:?}");
             }
         });
     }
@@ -93,11 +94,12 @@ impl Group<'_> {
         self.run_until("the present pods are ready and agree", |group| {
             let nodes = &group.simulator.nodes;
             let root = nodes[group.present[0]].store.root();
-            group.present.iter().all(|&it| nodes[it].is_ready() && nodes[it].store.root() == root)
+            let mut present = group.present.iter().map(|&node| &nodes[node]);
+            present.all(|node| node.is_ready() && node.store.root() == root)
         });
     }
 
-    /// A round brings a receipt, and a save takes it to the disk.
+    /// Runs until peers have confirmed each pod's writes, and the pod has saved that confirmation.
     fn run_until_confirmed(&mut self) {
         self.run_until_present_agree();
         self.run_for(3 * SECOND_US + SNAPSHOT_INTERVAL_US);
@@ -117,10 +119,9 @@ impl Group<'_> {
             let key = self.write(node);
             if absence != Absence::Drained {
                 self.excused.insert(key.clone(), Excuse::Unconfirmed);
-                let has_it = |group: &Self, it: usize| {
-                    group.simulator.nodes[it].store.has_stored_value(&key, 0)
-                };
-                self.run_until("it has spread", |it| it.present.iter().all(|&at| has_it(it, at)));
+                self.run_until("the last write has spread", |group| {
+                    group.present.iter().all(|&pod| group.has_value(pod, &key))
+                });
             }
         }
 
@@ -143,36 +144,38 @@ impl Group<'_> {
     /// An offline pod deletes a key, writes some, and may reboot.
     fn work_offline(&mut self, node: usize) {
         if self.happens("deletions offline", 2) {
-            let key = self
-                .live
-                .iter()
-                .find(|key| self.simulator.nodes[node].store.has_stored_value(key, 0));
-            let key = key.cloned().expect("it has some");
+            let key = self.live.iter().find(|key| self.has_value(node, key));
+            let key = key.cloned().expect("the pod has live keys");
             self.simulator.delete(node, &key);
             self.live.remove(&key);
             self.deleted_offline.insert(key);
         }
-        for _ in 0..if self.happens("writes offline", 2) { 100 } else { 0 } {
-            self.write(node);
-            // Each save sets a checkpoint, and these crowd out the old ones.
-            self.run_for(SECOND_US / 20);
+
+        if self.happens("writes offline", 2) {
+            for _ in 0..100 {
+                self.write(node);
+                // Each save sets a checkpoint, and these crowd out the old ones.
+                self.run_for(SECOND_US / 20);
+            }
         }
+
         if self.happens("reboots offline", 3) {
             // Its tombstone is overdue by the time of its last save.
             self.run_for(TOMBSTONE_TTL_US);
             self.write(node);
             self.run_for(SNAPSHOT_INTERVAL_US);
+
             self.simulator.power_off(node, &mut self.disks[node]);
             self.simulator.power_on(node, &mut self.disks[node]);
         }
     }
 
-    /// Deletes keys at the present pods, a few milliseconds apart.
-    fn delete(&mut self, keeps_none: bool) {
+    /// Deletes about half of the keys, or all, at the present pods, a few milliseconds apart.
+    fn delete(&mut self, deletes_all: bool) {
         let store = &self.simulator.nodes[self.present[0]].store;
         let mut keys: Vec<String> =
             self.live.iter().filter(|key| store.has_stored_value(key, 0)).cloned().collect();
-        keys.retain(|_| keeps_none || self.draw.bool());
+        keys.retain(|_| deletes_all || self.draw.bool());
 
         for key in &keys {
             let node = self.any_present();
@@ -191,11 +194,18 @@ impl Group<'_> {
         node
     }
 
+    /// Partitions the offline pods from all others, each alone or as a pair.
     fn cut_off(&mut self) {
-        let offline = self.absent.iter().filter(|it| it.1 == Absence::Offline).map(|it| it.0);
-        let offline = Vec::from_iter(offline);
+        let mut offline = Vec::new();
+        for &(node, absence) in &self.absent {
+            if absence == Absence::Offline {
+                offline.push(node);
+            }
+        }
+
         self.simulator.heal();
-        for part in offline.chunks(if self.are_absent_in_touch { 2 } else { 1 }) {
+        let pods_a_part = if self.are_absent_in_touch { 2 } else { 1 };
+        for part in offline.chunks(pods_a_part) {
             self.simulator.partition(part);
         }
     }
@@ -224,8 +234,8 @@ impl Group<'_> {
         self.simulator.shut_down(job, &mut self.disks[job]);
     }
 
-    /// Runs jobs at one address until a pod that has stayed has met more of them than it remembers.
-    fn flood(&mut self) {
+    /// Runs jobs at one address until a present pod has met more of them than it can remember.
+    fn run_more_jobs_than_remembered(&mut self) {
         let witness = self.present[0];
         let job = self.join();
         let mut met = 0;
@@ -233,11 +243,14 @@ impl Group<'_> {
             assert!(jobs < 100 + 4 * met, "node {witness} has met only {met} of {jobs} jobs");
             self.simulator.run_for(2 * SECOND_US);
             let id = self.simulator.nodes[job].store.node();
-            met += usize::from(
-                self.simulator.nodes[witness].store.seen_revisions.revision_of(id).is_some(),
-            );
+            let seen = &self.simulator.nodes[witness].store.seen_revisions;
+            if seen.revision_of(id).is_some() {
+                met += 1;
+            }
+
             if met > MAX_SEEN {
-                return self.simulator.shut_down(job, &mut self.disks[job]);
+                self.simulator.shut_down(job, &mut self.disks[job]);
+                return;
             }
 
             self.simulator.kill(job);
@@ -254,12 +267,14 @@ impl Group<'_> {
             match absence {
                 Absence::Offline | Absence::Halted => {}
                 Absence::Suspended => self.simulator.resume_machine(node, self.return_us - left_us),
-                _ => self.simulator.power_on(node, &mut self.disks[node]),
+                Absence::PowerCut | Absence::Drained => {
+                    self.simulator.power_on(node, &mut self.disks[node])
+                }
             }
         }
         self.run_until("all agree", |group| {
             let nodes = &group.simulator.nodes;
-            group.simulator.is_equal() && absent.iter().all(|it| nodes[it.0].is_ready())
+            group.simulator.is_equal() && absent.iter().all(|&(node, _)| nodes[node].is_ready())
         });
 
         self.present.extend(self.absent.drain(..).map(|(node, _)| node));
@@ -283,7 +298,7 @@ impl Group<'_> {
         assert_eq!(store.tombstones(), 0);
         for (key, excuse) in std::mem::take(&mut self.excused) {
             if store.has_stored_value(&key, 0) && self.deleted.remove(&key) {
-                *self.tally.entry(excuse.name()).or_default() += 1;
+                add_counts(self.tally, [(excuse.name(), 1)]);
                 self.live.insert(key);
             }
         }
@@ -299,10 +314,9 @@ impl Group<'_> {
         let left_us = self.simulator.now_us();
         self.return_us = left_us + 6 * TOMBSTONE_TTL_US;
         self.leave(absence);
-        if absence != Absence::Suspended
-            && self.present.len() > 2
-            && self.happens("a second absence", 3)
-        {
+
+        let can_lose_another = absence != Absence::Suspended && self.present.len() > 2;
+        if can_lose_another && self.happens("a second absence", 3) {
             let second =
                 self.draw.choice([Absence::Offline, Absence::PowerCut]).expect("there are two");
             self.run_until_confirmed();
@@ -315,15 +329,16 @@ impl Group<'_> {
     }
 
     fn draw_absence(&mut self) -> Absence {
-        let (name, absence) = [
+        let choices = [
             ("offline", Absence::Offline),
             ("offline", Absence::Offline),
             ("halted", Absence::Halted),
             ("suspended", Absence::Suspended),
             ("power cut", Absence::PowerCut),
             ("drained", Absence::Drained),
-        ][self.draw.usize(..6)];
-        *self.tally.entry(name).or_default() += 1;
+        ];
+        let (name, absence) = choices[self.draw.usize(..choices.len())];
+        add_counts(self.tally, [(name, 1)]);
         absence
     }
 
@@ -351,11 +366,13 @@ impl Group<'_> {
             if self.happens("the others restart", 4) {
                 self.restart_present();
             }
+
             if self.happens("the others are replaced", 4) {
                 self.roll_out();
             }
+
             if self.present.len() == 1 && self.happens("more jobs than are remembered", 20) {
-                self.flood();
+                self.run_more_jobs_than_remembered();
             }
         }
         if self.happens("a job", 4) {
@@ -368,8 +385,8 @@ impl Group<'_> {
             let ahead_us = TOMBSTONE_TTL_US + self.draw.u64(..SECOND_US / 5);
             self.run_for(self.return_us - ahead_us - self.simulator.now_us());
         }
-        let keeps_none = self.happens("an empty map", 4);
-        self.delete(keeps_none);
+        let deletes_all = self.happens("an empty map", 4);
+        self.delete(deletes_all);
     }
 }
 
@@ -413,8 +430,10 @@ fn small_group(seed: u64, tally: &mut Tally) {
     group.episode();
 
     let counters = &group.simulator.counters;
-    *tally.entry("dropped on return").or_default() += counters.purged;
-    *tally.entry("old records put off").or_default() += counters.records_put_off;
+    add_counts(
+        tally,
+        [("dropped on return", counters.purged), ("old records put off", counters.records_put_off)],
+    );
 }
 
 #[test]
@@ -426,5 +445,5 @@ fn deleted_keys_stay_deleted_through_a_few_random_absences() {
 #[test]
 #[ignore = "run by ./test.sh swarm"]
 fn a_swarm_of_groups_keeps_deleted_keys_deleted() {
-    swarm_of("absences", small_group);
+    swarm_from_env("absences", small_group);
 }

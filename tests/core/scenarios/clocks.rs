@@ -4,7 +4,7 @@ use super::{HOUR_MS, SECOND_US};
 use crate::simulator::{Settings, Simulator};
 use crate::support::seeds;
 
-/// How far the time by which a node's values expire is from its clock, which is right.
+/// How far the cluster time of a node is from its own wall clock, which is right in these tests.
 fn error_ms(simulator: &Simulator, node: usize) -> u64 {
     let wall_ms = simulator.nodes[node].wall.ms(simulator.now_us());
     simulator.nodes[node].store.cluster_time_ms(wall_ms).abs_diff(wall_ms)
@@ -17,15 +17,20 @@ fn a_process_that_was_halted_does_not_take_the_time_from_what_waited_meanwhile()
         let mut simulator =
             Simulator::new(Settings { seed, nodes: 8, leg_us: 5_000, ..Settings::default() });
         simulator.run_for(5 * SECOND_US);
+
         simulator.halt(3, (5 + seed) * SECOND_US);
         simulator.run_for((5 + seed) * SECOND_US);
+
         for _ in 0..1_000 {
             simulator.run_for(10_000);
             assert!(error_ms(&simulator, 3) < 100, "{} ms", error_ms(&simulator, 3));
         }
-        assert!(simulator.counters.put_off > 0, "nothing has waited");
+
+        assert!(simulator.counters.put_off > 0, "no message has waited for the halted node");
+
         simulator.put_for(3, "key", b"value", Some(20_000));
         assert!(simulator.run_until_equal(10 * SECOND_US));
+
         for node in simulator.live() {
             assert_eq!(simulator.nodes[node].store.live(), 1, "node {node}");
         }
@@ -47,12 +52,15 @@ fn after_a_jump(seed: u64, by_ms: i64) -> Simulator {
         ttl_ms: (20 * HOUR_MS, 30 * HOUR_MS),
         ..Settings::default()
     });
+
     simulator.run_for(20 * SECOND_US);
     simulator.jump_clock(3, by_ms);
+
     for _ in 0..20 {
         simulator.run_for(2 * SECOND_US);
         simulator.check_stores();
     }
+
     assert!(simulator.counters.deletes > 50 && simulator.counters.expiring > 50);
     simulator
 }
@@ -61,7 +69,10 @@ fn after_a_jump(seed: u64, by_ms: i64) -> Simulator {
 fn a_resting_cluster_follows_when_all_clocks_are_set() {
     let mut simulator = Simulator::new(Settings { nodes: 8, ..Settings::default() });
     simulator.run_for(300 * SECOND_US);
-    simulator.nodes.iter_mut().for_each(|node| node.wall.ahead_ms += HOUR_MS as i64);
+
+    for node in &mut simulator.nodes {
+        node.wall.ahead_ms += HOUR_MS as i64;
+    }
     simulator.run_for(60 * SECOND_US);
     for node in simulator.live() {
         assert!(error_ms(&simulator, node) < 1_000, "node {node}");
@@ -76,6 +87,7 @@ fn a_clock_that_jumps_makes_nobody_forget() {
             assert_eq!(simulator.counters.purged, 0, "purged as deleted elsewhere");
             assert_eq!(simulator.counters.tombstones_purged, 0, "tombstones purged");
             assert_eq!(simulator.counters.expired + simulator.counters.expired_on_the_way, 0);
+
             simulator.set_writing(false);
             let expected = simulator.expected();
             assert!(simulator.run_until_equal(60 * SECOND_US));
@@ -89,9 +101,11 @@ fn with_an_hour_to_live(interval_ms: u64) -> Simulator {
     let mut simulator = Simulator::new(Settings { nodes: 4, interval_ms, ..Settings::default() });
     simulator.nodes[3].wall.ahead_ms = 13 * HOUR_MS as i64;
     simulator.run_for(2 * interval_ms * 1_000);
+
     for number in 0..100 {
         simulator.put_for(0, &format!("key {number}"), b"value", Some(HOUR_MS));
     }
+
     assert!(simulator.run_until_equal(10 * SECOND_US));
     simulator
 }
@@ -130,6 +144,7 @@ fn newcomers_whose_clocks_are_fast_forget_nothing_before_they_have_heard_others(
         let newcomer = simulator.join();
         simulator.nodes[newcomer].wall.ahead_ms = 13 * HOUR_MS as i64;
         assert!(simulator.run_until_equal(10 * SECOND_US));
+
         // Until it has heard enough clocks it may hide the values, but it must keep them.
         simulator.run_for(SECOND_US);
         assert_all_live(&simulator);

@@ -9,45 +9,64 @@ struct Cost {
     exchanges_a_node: f64,
 }
 
-/// Measures one write once the cluster has run for a while; `before_write` may do it harm.
-fn write(settings: Settings, warm_up_s: u64, before_write: impl FnOnce(&mut Simulator)) -> Cost {
+/// Long enough for all nodes to have met, if DNS shows each of them all others.
+const WARM_UP_S: u64 = 4;
+
+/// A cluster that has run for a while, and has spread one write.
+fn warmed_up(settings: Settings, warm_up_s: u64) -> Simulator {
     // The rounds of the timer can only be subtracted if their rate is constant.
     let mut simulator = Simulator::new(Settings { rests: false, ..settings });
+
     // Once all have looked up their peers, a first write opens the links of its tree.
     simulator.run_for(SECOND_US);
     simulator.put(0, "older", b"something");
     simulator.run_for(warm_up_s * SECOND_US);
-    assert!(simulator.run_until_equal(60 * SECOND_US) || simulator.settings.writes_a_second > 0.0);
+
+    let is_equal = simulator.run_until_equal(60 * SECOND_US);
+    assert!(is_equal || simulator.settings.writes_a_second > 0.0);
+
     simulator.run_for(2 * SECOND_US);
-    before_write(&mut simulator);
+    simulator
+}
+
+fn measure_write(simulator: &mut Simulator) -> Cost {
     let written_us = simulator.now_us();
-    let calls = simulator.counters.calls;
+    let calls_before = simulator.counters.calls;
     simulator.put_and_watch(0, "news");
+
     let living = simulator.live().count();
-    simulator.run_while(written_us + 60 * SECOND_US, |it| it.learned_at_us.len() < living);
-    assert_eq!(simulator.learned_at_us.len(), living, "not everyone has learned of it");
+    let end_us = written_us + 60 * SECOND_US;
+    simulator.run_while(end_us, |simulator| simulator.learned_at_us.len() < living);
+    assert_eq!(simulator.learned_at_us.len(), living, "not everyone has learned of the write");
     let seconds = (simulator.now_us() - written_us) as f64 / 1e6;
+
+    // Exchanges count for four seconds, less those that the timer would have started anyway.
     let end_us = written_us + 4 * SECOND_US;
     simulator.run_for(end_us.saturating_sub(simulator.now_us()));
     let took_us = simulator.now_us() - written_us;
     let idle_calls = living as f64 * took_us as f64 / (1e3 * simulator.settings.interval_ms as f64);
-    let calls = (simulator.counters.calls - calls) as f64 - idle_calls;
+    let calls = (simulator.counters.calls - calls_before) as f64 - idle_calls;
+
     Cost { seconds, exchanges_a_node: calls / living as f64 }
 }
 
-/// The slowest of some runs, and their mean number of exchanges.
+/// The time of the slowest of some runs, and their mean number of exchanges. `before_write` may
+/// inject a fault.
 fn slowest(settings: &Settings, warm_up_s: u64, before_write: impl Fn(&mut Simulator)) -> Cost {
     // Over long distances the times vary more, so the mean needs more runs.
     let runs = if settings.leg_us > Settings::default().leg_us { 40 } else { 5 };
-    let mut all = Cost { seconds: 0.0, exchanges_a_node: 0.0 };
+    let mut overall = Cost { seconds: 0.0, exchanges_a_node: 0.0 };
     for seed in 0..runs {
         let settings = Settings { seed, ..settings.clone() };
-        let cost = write(settings, warm_up_s, &before_write);
+        let mut simulator = warmed_up(settings, warm_up_s);
+        before_write(&mut simulator);
+        let cost = measure_write(&mut simulator);
+
         println!("seed {seed}: {} s, {} exchanges a node", cost.seconds, cost.exchanges_a_node);
-        all.seconds = all.seconds.max(cost.seconds);
-        all.exchanges_a_node += cost.exchanges_a_node / runs as f64;
+        overall.seconds = overall.seconds.max(cost.seconds);
+        overall.exchanges_a_node += cost.exchanges_a_node / runs as f64;
     }
-    all
+    overall
 }
 
 fn hundred_nodes() -> Settings {
@@ -56,7 +75,7 @@ fn hundred_nodes() -> Settings {
 
 #[test]
 fn a_write_reaches_a_hundred_nodes_in_15_ms_by_about_two_exchanges_a_node() {
-    let cost = slowest(&hundred_nodes(), 4, |_| {});
+    let cost = slowest(&hundred_nodes(), WARM_UP_S, |_| {});
     assert!(cost.seconds < 0.015, "{} s", cost.seconds);
     assert!(cost.exchanges_a_node < 2.1, "{} exchanges", cost.exchanges_a_node);
 }
@@ -64,17 +83,18 @@ fn a_write_reaches_a_hundred_nodes_in_15_ms_by_about_two_exchanges_a_node() {
 #[test]
 fn a_trickle_of_writes_waits_for_nothing() {
     let settings = Settings { nodes: 12, ..Settings::default() };
-    let alone = slowest(&settings, 4, |_| {}).seconds;
+    let alone = slowest(&settings, WARM_UP_S, |_| {}).seconds;
+
     for writes_a_second in [10.0, 100.0] {
         let settings = Settings { writes_a_second, ..settings.clone() };
-        let seconds = slowest(&settings, 4, |_| {}).seconds;
+        let seconds = slowest(&settings, WARM_UP_S, |_| {}).seconds;
         assert!(seconds < 2.0 * alone, "{seconds} s, {alone} s without load");
     }
 }
 
 #[test]
 fn dead_addresses_delay_nobody_by_a_timeout() {
-    let cost = slowest(&hundred_nodes(), 4, |simulator| simulator.kill_share(0.1, 0));
+    let cost = slowest(&hundred_nodes(), WARM_UP_S, |simulator| simulator.kill_share(0.1, 0));
     assert!(cost.seconds < 0.2, "{} s", cost.seconds);
 }
 
@@ -99,14 +119,17 @@ fn a_storm_of_writes_does_not_swamp_slow_processors() {
         let settings = Settings { nodes: 12, leg_us: 100, step_us, ..Settings::default() };
         let mut simulator = Simulator::new(settings);
         simulator.run_for(2 * SECOND_US);
+
         simulator.settings.writes_a_second = 1_000.0;
         simulator.set_writing(true);
         simulator.run_for(SECOND_US);
+
         for index in 0..24 {
             simulator.put_and_watch(index % 12, &format!("news {index}"));
             simulator.run_for(budget_us);
             assert_eq!(simulator.learned_at_us.len(), 12, "steps of {step_us} µs, write {index}");
         }
+
         assert!(simulator.counters.writes > 1_000);
     }
 }

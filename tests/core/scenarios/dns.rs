@@ -19,7 +19,7 @@ fn write_to_all(simulator: &mut Simulator, node: usize, seconds: u64) -> bool {
     simulator.put(node, "key", b"value");
     simulator.await_replicas(node, "key", Simulator::ALL_REPLICAS);
     let end_us = simulator.now_us() + seconds * SECOND_US;
-    simulator.run_while(end_us, |it| it.counters.confirmed_by_all == before);
+    simulator.run_while(end_us, |simulator| simulator.counters.confirmed_by_all == before);
     simulator.counters.confirmed_by_all > before
 }
 
@@ -31,6 +31,7 @@ fn the_pods_of_a_failing_name_still_count_for_replicas_all() {
         simulator.run_for(60 * SECOND_US);
         assert!(simulator.counters.failed_look_ups > 0);
         assert!(write_to_all(&mut simulator, 0, 1), "{fault:?}");
+
         simulator.partition(&[1]);
         let seconds = if fault == DnsFault::Denial { 2 } else { 19 };
         assert!(!write_to_all(&mut simulator, 0, seconds), "{fault:?}");
@@ -51,7 +52,9 @@ fn a_pod_is_not_alone_while_another_name_has_no_answer() {
         simulator.dns_faults[0] = Some(fault);
         simulator.restart(1, 0);
         simulator.run_for(SECOND_US);
+
         assert!(!write_to_all(&mut simulator, 1, 3) && !simulator.nodes[1].is_ready());
+
         simulator.fail_look_ups(false);
         simulator.run_for(5 * SECOND_US);
         assert!(simulator.nodes[1].is_ready() && simulator.is_equal());
@@ -64,10 +67,13 @@ fn new_pods_wait_for_a_cached_nxdomain_but_pass_their_startup_probe() {
     simulator.dns_faults[0] = Some(DnsFault::Denial);
     simulator.put(0, "key", b"value");
     simulator.run_for(27 * SECOND_US);
+
     assert!(simulator.nodes.iter().all(|node| !node.is_ready()));
+
     simulator.run_for(2 * SECOND_US);
     simulator.check_ready();
     simulator.run_for(SECOND_US);
+
     simulator.fail_look_ups(false);
     assert!(simulator.run_until_equal(SECOND_US));
 }
@@ -79,8 +85,10 @@ fn a_new_pod_gets_news_a_second_after_dns_lists_it() {
             Settings { seed, nodes: 12, dns_lag_us: 2 * SECOND_US, ..Settings::default() };
         let mut simulator = Simulator::new(settings);
         simulator.run_for(102 * SECOND_US);
+
         simulator.join();
         simulator.run_for(31 * SECOND_US / 10);
+
         for writer in 0..12 {
             simulator.put_and_watch(writer, &format!("news {writer}"));
             simulator.run_for(20_000);
@@ -93,6 +101,7 @@ fn a_new_pod_gets_news_a_second_after_dns_lists_it() {
 fn replicas_all_waits_for_a_listed_pod_that_has_not_called_yet() {
     let mut simulator = two_names();
     simulator.run_for(3 * SECOND_US);
+
     let newcomer = simulator.join();
     simulator.halt(newcomer, 10 * SECOND_US);
     simulator.run_for(2 * SECOND_US);

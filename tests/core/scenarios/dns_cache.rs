@@ -1,6 +1,7 @@
-//! Roll-outs that are quicker than the DNS cache, and groups of one name that a reused address joins.
+//! Roll-outs that are quicker than the DNS cache, and two groups with the same cluster name that
+//! meet through a reused address.
 
-use super::{SECOND_US, Tally, swarm, swarm_of};
+use super::{SECOND_US, Tally, add_counts, swarm, swarm_from_env};
 use crate::simulator::{Settings, Simulator};
 use crate::support::seeds;
 use fastrand::Rng;
@@ -8,6 +9,15 @@ use fastrand::Rng;
 const CACHE_US: u64 = 30 * SECOND_US;
 const DRAIN_US: u64 = 5 * SECOND_US;
 const STEP_US: u64 = SECOND_US / 10;
+
+/// The order in which a roll-out replaces a pod.
+#[derive(Clone, Copy, PartialEq)]
+enum Strategy {
+    /// Like a Deployment.
+    StartNewFirst,
+    /// Like a StatefulSet.
+    StopOldFirst,
+}
 
 /// A Deployment or StatefulSet under a kubelet that believes its probes.
 struct Workload {
@@ -31,6 +41,7 @@ impl Workload {
                 ..settings
             }),
         };
+
         workload.run_for(2 * SECOND_US);
         workload.simulator.check_ready();
         workload.write(0);
@@ -49,11 +60,12 @@ impl Workload {
         self.simulator.nodes[pod].store.entry(key).is_some()
     }
 
-    /// Asserts all the while that no pod denies the first key.
+    /// Asserts all the while that no pod would report the first key as absent.
     fn run_for(&mut self, us: u64) {
         for _ in 0..us.div_ceil(STEP_US) {
             self.simulator.run_for(STEP_US);
             let Some(first) = self.acknowledged.first() else { continue };
+
             for &pod in &self.pods {
                 let denies = !self.has(pod, first) && !self.simulator.nodes[pod].may_lack_keys();
                 assert!(!denies, "pod {pod} says that a key is absent which the group has");
@@ -96,10 +108,9 @@ impl Workload {
         self.run_for(pause_us);
     }
 
-    /// Replaces each pod: a Deployment starts the new one first, a StatefulSet stops the old one first.
-    fn roll_out(&mut self, surges: bool) {
+    fn roll_out(&mut self, strategy: Strategy) {
         for old in self.pods.clone() {
-            if !surges {
+            if strategy == Strategy::StopOldFirst {
                 self.stop_pod(old);
             }
             let new = self.start_pod();
@@ -110,7 +121,7 @@ impl Workload {
             );
 
             self.pause();
-            if surges {
+            if strategy == Strategy::StartNewFirst {
                 self.stop_pod(old);
             }
         }
@@ -126,7 +137,7 @@ impl Workload {
 
 /// Rolls a small workload out once or twice, and scales it in. It requires:
 ///
-/// - A pod passes its startup probe. Under today's manifests it has the map by then.
+/// - A pod passes its startup probe. If the DNS cache is declared, it has the map by then.
 /// - No pod says that an old key is absent.
 /// - No acknowledged write is lost.
 fn quick_roll_outs(seed: u64, tally: &mut Tally) {
@@ -144,10 +155,11 @@ fn quick_roll_outs(seed: u64, tally: &mut Tally) {
     });
     workload.run_for(draw.u64(..CACHE_US));
 
-    // Without a surge, the only pod is gone before the next one starts.
-    let surges = replicas == 1 || draw.bool();
+    // A single pod that stopped before its successor started would take the map with it.
+    let strategy =
+        if replicas == 1 || draw.bool() { Strategy::StartNewFirst } else { Strategy::StopOldFirst };
     for _ in 0..draw.usize(1..=2) {
-        workload.roll_out(surges);
+        workload.roll_out(strategy);
     }
     while workload.pods.len() > 1 && draw.bool() {
         workload.stop_pod(workload.pods[draw.usize(..workload.pods.len())]);
@@ -155,8 +167,13 @@ fn quick_roll_outs(seed: u64, tally: &mut Tally) {
     workload.check_nothing_is_lost();
 
     let counters = &workload.simulator.counters;
-    *tally.entry("answers without the pod that asked").or_default() += counters.omitting_answers;
-    *tally.entry("addresses named by peers").or_default() += counters.addresses_named;
+    add_counts(
+        tally,
+        [
+            ("answers without the pod that asked", counters.omitting_answers),
+            ("addresses named by peers", counters.addresses_named),
+        ],
+    );
 }
 
 #[test]
@@ -168,13 +185,13 @@ fn quick_roll_outs_lose_nothing() {
 #[test]
 #[ignore = "run by ./test.sh swarm"]
 fn a_swarm_of_quick_roll_outs_loses_nothing() {
-    swarm_of("roll-outs", quick_roll_outs);
+    swarm_from_env("roll-outs", quick_roll_outs);
 }
 
 #[test]
 fn new_pods_know_one_another_before_dns_does() {
     let mut workload = Workload::new(Settings::default());
-    workload.roll_out(true);
+    workload.roll_out(Strategy::StartNewFirst);
     assert!(workload.simulator.now_us() < CACHE_US - 5 * SECOND_US, "the cache has expired");
 
     for writer in workload.pods.clone() {
@@ -188,8 +205,9 @@ fn new_pods_know_one_another_before_dns_does() {
 fn pods_that_met_by_a_fresh_answer_stay_in_touch_when_an_old_one_follows() {
     let mut workload = Workload::new(Settings { nodes: 1, ..Settings::default() });
     workload.simulator.settings.dns_cache_us = 0;
-    workload.roll_out(true);
-    let [first, second] = [workload.pods[0], workload.start_pod()];
+    workload.roll_out(Strategy::StartNewFirst);
+    let first = workload.pods[0];
+    let second = workload.start_pod();
     workload.run_for(3 * CACHE_US);
 
     workload.simulator.poison_dns_cache(&[0]);
@@ -198,6 +216,7 @@ fn pods_that_met_by_a_fresh_answer_stay_in_touch_when_an_old_one_follows() {
     assert!(workload.simulator.nodes[second].is_omitted_by_dns());
     let key = workload.write(first);
     workload.run_for(STEP_US);
+
     assert!(workload.has(second, &key));
 }
 
@@ -220,7 +239,9 @@ fn a_pod_that_dns_never_lists_is_ready_in_time_and_admits_its_doubt_until_the_ca
     for (declares_dns_cache, ready_s) in [(false, 28), (true, 35)] {
         let settings = Settings { declares_dns_cache, starts_ready: false, ..Settings::default() };
         let mut simulator = Simulator::new(Settings { dns_cache_us: CACHE_US, ..settings });
-        (0..3).for_each(|node| simulator.kill(node));
+        for node in 0..3 {
+            simulator.kill(node);
+        }
         simulator.poison_dns_cache(&[0, 1, 2]);
         let pod = simulator.join();
 
@@ -239,7 +260,9 @@ fn with_a_reused_address(pods_each: usize) -> (Simulator, usize) {
     let settings = Settings { nodes: 2 * pods_each, dns_cache_us: CACHE_US, ..Settings::default() };
     let mut simulator = Simulator::new(Settings { starts_ready: false, ..settings });
     let reused = 2 * pods_each - 1;
-    simulator.nodes[pods_each..reused].iter_mut().for_each(|node| node.service = 1);
+    for node in &mut simulator.nodes[pods_each..reused] {
+        node.service = 1;
+    }
     simulator.run_for(5 * SECOND_US);
 
     simulator.nodes[reused].service = 1;
@@ -256,7 +279,7 @@ fn a_reused_address_does_not_join_two_groups_for_good() {
         simulator.run_for(10 * SECOND_US);
         assert!(simulator.nodes[reused].store.entry("early").is_some(), "they have not met");
 
-        // Each side forgets the other a minute after it first heard from it unlisted.
+        // A peer that DNS does not list is forgotten a minute after the first contact.
         for second in 0..120 {
             simulator.put(0, &format!("chatter {second}"), b"");
             simulator.run_for(SECOND_US);
@@ -264,7 +287,7 @@ fn a_reused_address_does_not_join_two_groups_for_good() {
         simulator.put(0, "late", b"");
         simulator.run_for(10 * CACHE_US);
         let holders =
-            simulator.live().filter(|&it| simulator.nodes[it].store.entry("late").is_some());
+            simulator.live().filter(|&node| simulator.nodes[node].store.entry("late").is_some());
         assert_eq!(holders.count(), pods_each);
     }
 }
@@ -276,7 +299,7 @@ fn a_group_that_dns_lists_rightly_calls_no_stranger() {
     assert!(simulator.nodes[reused].has_member(3), "it has not found its own group");
 
     for _ in 0..100 {
-        assert!(!simulator.nodes[3].has_member(0), "it has taken an introduction");
+        assert!(!simulator.nodes[3].has_member(0), "node 3 has learned of the other group");
         simulator.run_for(SECOND_US);
     }
 }
@@ -284,7 +307,8 @@ fn a_group_that_dns_lists_rightly_calls_no_stranger() {
 #[test]
 fn an_unlisted_pod_is_a_replica_only_in_the_place_of_a_listed_one() {
     let mut workload = Workload::new(Settings { nodes: 1, ..Settings::default() });
-    let [writer, unlisted] = [workload.start_pod(), workload.start_pod()];
+    let writer = workload.start_pod();
+    let unlisted = workload.start_pod();
     workload.run_for(SECOND_US);
     assert!(workload.simulator.nodes[writer].has_member(unlisted as u32));
 
@@ -296,13 +320,14 @@ fn an_unlisted_pod_is_a_replica_only_in_the_place_of_a_listed_one() {
     assert_eq!(workload.simulator.counters.replicas_confirmed, 0, "the listed pod may be slow");
 
     workload.run_for(2 * SECOND_US);
-    assert_eq!(workload.simulator.counters.replicas_confirmed, 1, "it has failed");
+    assert_eq!(workload.simulator.counters.replicas_confirmed, 1, "the listed pod has failed");
 }
 
 #[test]
 fn the_only_listed_pod_sends_its_writes_to_a_newcomer_at_once() {
     let mut workload = Workload::new(Settings { nodes: 1, ..Settings::default() });
     let newcomer = workload.start_pod();
+
     for _ in 0..10 {
         let key = workload.write(0);
         workload.run_for(STEP_US);

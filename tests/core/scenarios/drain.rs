@@ -3,9 +3,40 @@
 use super::SECOND_US;
 use crate::simulator::{Settings, Simulator};
 
-/// Has all nodes of a cluster exit within a second while clients write and DNS lags, and as many
-/// others start meanwhile; returns how many had handed over everything.
-fn replace_all(seed: u64) -> (u64, u64) {
+/// How the drains of some nodes ended.
+struct Drains {
+    handed_over: u64,
+    timed_out: u64,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Event {
+    Join,
+    Drain { node: usize },
+}
+
+/// Drains each old node within a second, and starts as many new ones within two.
+fn drain_and_join(simulator: &mut Simulator, rng: &mut fastrand::Rng, nodes: usize) {
+    let mut schedule = Vec::new();
+    for node in 0..nodes {
+        schedule.push((rng.u64(..SECOND_US), Event::Drain { node }));
+        schedule.push((rng.u64(..2 * SECOND_US), Event::Join));
+    }
+    schedule.sort_unstable();
+
+    let began_us = simulator.now_us();
+    for (after_us, event) in schedule {
+        simulator.run_for(began_us + after_us - simulator.now_us());
+        match event {
+            Event::Drain { node } => simulator.drain(node, 20 * SECOND_US),
+            Event::Join => _ = simulator.join(),
+        }
+    }
+}
+
+/// Replaces all nodes of a cluster at once while clients write and DNS lags, and asserts that
+/// nothing is lost.
+fn replace_all(seed: u64) -> Drains {
     let mut rng = fastrand::Rng::with_seed(seed);
     let nodes = rng.usize(1..7);
     let mut simulator = Simulator::new(Settings {
@@ -23,46 +54,39 @@ fn replace_all(seed: u64) -> (u64, u64) {
         ..Settings::default()
     });
     simulator.run_for(4 * SECOND_US);
-    let mut moments: Vec<(u64, Option<usize>)> = (0..nodes)
-        .flat_map(|node| [(rng.u64(..SECOND_US), Some(node)), (rng.u64(..2 * SECOND_US), None)])
-        .collect();
-    moments.sort_unstable();
-    let began_us = simulator.now_us();
-    for (at_us, draining) in moments {
-        simulator.run_for(began_us + at_us - simulator.now_us());
-        match draining {
-            Some(node) => simulator.drain(node, 20 * SECOND_US),
-            None => drop(simulator.join()),
-        }
-    }
+    drain_and_join(&mut simulator, &mut rng, nodes);
     simulator.run_for(22 * SECOND_US);
+
     assert!(simulator.live().all(|node| node >= nodes), "all old nodes have exited");
     let counters = &simulator.counters;
     assert_eq!(counters.drained + counters.drains_timed_out + counters.left_alone, nodes as u64);
-    let outcome = (counters.drained, counters.drains_timed_out);
+    let drains = Drains { handed_over: counters.drained, timed_out: counters.drains_timed_out };
+
     simulator.set_writing(false);
     simulator.settings.fail = 0.0;
     let expected = simulator.expected();
     assert!(simulator.run_until_equal(60 * SECOND_US), "the new nodes do not converge");
     simulator.check_all_hold(&expected);
-    outcome
+    drains
 }
 
 #[test]
 fn nodes_that_are_all_replaced_at_once_hand_over_everything() {
     let mut drained = 0;
     let mut timed_out = 0;
+
     for seed in 0..50 {
         println!("seed {seed}");
-        let outcome = replace_all(seed);
-        drained += outcome.0;
-        timed_out += outcome.1;
+        let drains = replace_all(seed);
+        drained += drains.handed_over;
+        timed_out += drains.timed_out;
     }
+
     println!("{drained} have handed over everything, {timed_out} ran out of time");
     assert!(timed_out * 20 < drained, "{timed_out} of {} ran out of time", drained + timed_out);
 }
 
-/// Neighbours keep the processors busy, so that each step waits for its turn; applications go on writing.
+/// Other processes keep the processors busy, so that each step has to wait. Clients go on writing.
 #[test]
 fn nodes_on_busy_processors_hand_over_everything_in_time() {
     const NODES: usize = 6;
@@ -75,10 +99,12 @@ fn nodes_on_busy_processors_hand_over_everything_in_time() {
             step_us: 300,
             ..Settings::default()
         });
+
         simulator.run_for(2 * SECOND_US);
         for node in 0..NODES {
             simulator.join();
             simulator.run_for(SECOND_US);
+
             simulator.drain(node, 5 * SECOND_US);
             let in_time_us = simulator.now_us() + SECOND_US;
             simulator.run_while(in_time_us, |simulator| simulator.nodes[node].is_up);
@@ -86,7 +112,9 @@ fn nodes_on_busy_processors_hand_over_everything_in_time() {
             let steps = counters.steps / counters.exchanges;
             assert!(!simulator.nodes[node].is_up, "node {node}: {steps} steps an exchange");
         }
+
         assert_eq!(simulator.counters.drained, NODES as u64);
+
         simulator.set_writing(false);
         let expected = simulator.expected();
         assert!(simulator.run_until_equal(10 * SECOND_US), "the new nodes do not converge");

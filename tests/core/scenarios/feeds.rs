@@ -1,6 +1,7 @@
-//! Clusters whose feeds have clients: whatever happens to the nodes, whoever folds the events has the map.
+//! Clusters whose change feeds have clients. Whatever happens to the nodes, a client that applies
+//! all events ends up with the map.
 
-use super::{MINUTE_MS, SECOND_US, Tally, settle, swarm, swarm_of};
+use super::{MINUTE_MS, SECOND_US, Tally, add_counts, settle, swarm, swarm_from_env};
 use crate::simulator::{Chaos, Settings, Simulator};
 
 /// The keys are `key 0`, `key 1` and so on.
@@ -9,9 +10,9 @@ const PREFIXES: [&str; 3] = ["", "key 1", "key  "];
 /// So long that the changes of a dozen keys are kept, and clients fall behind.
 const LONG_KEY_BYTES: usize = 20_000;
 
-/// Runs a small cluster, every parameter of which follows from the seed, with clients that lose their
-/// connections and go on, also with a process that has taken the place of another. It requires that
-/// each client has what its node returns whenever that has told it everything.
+/// Runs a small cluster, every parameter of which follows from the seed. Its clients lose their
+/// connections and resume, sometimes with a process that has replaced the earlier one. Whenever a
+/// client has received all events, it must have what its node would return.
 fn small_cluster(seed: u64, tally: &mut Tally) {
     let mut draw = fastrand::Rng::with_seed(seed);
     let has_long_keys = draw.bool();
@@ -34,16 +35,23 @@ fn small_cluster(seed: u64, tally: &mut Tally) {
         }),
         ..Settings::default()
     });
+
     for _ in 0..5 {
         simulator.subscribe(&PREFIXES);
         simulator.run_for(draw.u64(SECOND_US..3 * SECOND_US));
         simulator.check_feeds();
     }
+
     settle(&mut simulator, 180 * SECOND_US);
     simulator.check_feeds();
     simulator.check_stores();
+    tally_events(&simulator, tally);
+}
+
+fn tally_events(simulator: &Simulator, tally: &mut Tally) {
     let counters = &simulator.counters;
     let feeds = &counters.feeds;
+
     for (name, count) in [
         ("resets", feeds.resets),
         ("behind what is remembered, or at another process", feeds.behind),
@@ -59,13 +67,14 @@ fn small_cluster(seed: u64, tally: &mut Tally) {
         ("restarts", counters.restarts as usize),
         ("replacements", counters.replacements as usize),
     ] {
-        *tally.entry(name).or_default() += count as u64;
+        add_counts(tally, [(name, count as u64)]);
     }
 }
 
 #[test]
 fn whoever_follows_a_feed_has_the_map_in_spite_of_partitions_and_restarts() {
-    let tally = swarm("feeds", 0..if cfg!(debug_assertions) { 20 } else { 40 }, small_cluster);
+    let seeds = if cfg!(debug_assertions) { 0..20 } else { 0..40 };
+    let tally = swarm("feeds", seeds, small_cluster);
     println!("{tally:#?}");
     assert!(tally.values().all(|count| *count >= 10), "{tally:?}");
 }
@@ -73,5 +82,5 @@ fn whoever_follows_a_feed_has_the_map_in_spite_of_partitions_and_restarts() {
 #[test]
 #[ignore = "run by ./test.sh swarm"]
 fn a_swarm_of_clusters_whose_feeds_have_clients() {
-    swarm_of("feeds", small_cluster);
+    swarm_from_env("feeds", small_cluster);
 }

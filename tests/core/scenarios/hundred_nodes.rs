@@ -18,15 +18,18 @@ fn hundred_nodes(seed: u64) -> Simulator {
         chaos: Some(Chaos { every_us: SECOND_US / 5, survivors: 0.8, jump_ms: 5 * MINUTE_MS }),
         ..Settings::default()
     });
+
     let mut skew = fastrand::Rng::with_seed(seed);
     for node in &mut simulator.nodes {
         node.wall.ahead_ms = skew.i64(-5 * MINUTE_MS..=5 * MINUTE_MS);
     }
+
     simulator.nodes[42].wall.ahead_ms = TEN_YEARS_MS;
     for _ in 0..8 {
         simulator.run_for(2 * SECOND_US);
         simulator.check_stores();
     }
+
     settle(&mut simulator, 30 * SECOND_US);
     simulator
 }
@@ -38,6 +41,7 @@ fn a_hundred_nodes_converge_after_every_kind_of_fault() {
     let simulator = hundred_nodes(seed);
     let counters = simulator.counters.clone();
     println!("{counters:?}, {} µs", simulator.now_us());
+
     for (name, count) in counters.faults().into_iter().chain(counters.expiries()) {
         assert!(count > 0, "{name} did not happen");
     }

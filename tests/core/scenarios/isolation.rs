@@ -14,11 +14,14 @@ fn ten_nodes(seed: u64) -> Simulator {
         tombstone_ttl_ms: 20_000,
         ..Settings::default()
     });
+
     for number in 0..100 {
         simulator.put(number % 10, &format!("old {number}"), b"old");
     }
+
     assert!(simulator.run_until_equal(10 * SECOND_US));
-    // In two cycles each node contacts each other at least once when nothing differs any more.
+
+    // Long enough for each node to contact each other one after the stores have become equal.
     simulator.run_for(20 * SECOND_US);
     assert_eq!(simulator.nodes[3].store.live(), 100);
     simulator
@@ -35,13 +38,14 @@ fn an_isolated_node_resurrects_nothing_and_keeps_its_own_writes() {
         }
         simulator.put(9, "old 60", b"written while isolated");
         simulator.run_for(12 * SECOND_US);
+
         simulator.put(9, "new", b"written while isolated");
         simulator.put(4, "elsewhere", b"written meanwhile");
         simulator.run_for(20 * SECOND_US);
         assert_eq!(simulator.counters.tombstones_purged, 9 * 50, "the tombstones are purged");
         assert_eq!(simulator.nodes[9].store.live(), 101);
 
-        // Exchanges may break while it reconnects.
+        // Exchanges may break while node 9 reconnects.
         simulator.settings.fail = 0.3;
         simulator.heal();
         assert!(simulator.run_until_equal(90 * SECOND_US), "seed {seed}: no agreement");
@@ -69,13 +73,16 @@ fn nothing_is_lost_when_every_node_is_isolated() {
         simulator.settings.keys = 1_000;
         simulator.set_writing(true);
         simulator.run_for(2 * SECOND_US);
+
         simulator.fail_look_ups(true);
         simulator.partition_all();
         simulator.run_for(30 * SECOND_US);
+
         simulator.set_writing(false);
         let expected = simulator.expected();
         assert!(expected.len() > 300 && simulator.counters.failed_look_ups > 0);
         assert!(!simulator.is_equal());
+
         simulator.fail_look_ups(false);
         simulator.heal();
         assert!(simulator.run_until_equal(90 * SECOND_US), "seed {seed}: no agreement");
@@ -96,10 +103,13 @@ fn a_write_right_before_a_partition_is_kept() {
             keys: 1_000,
             ..Settings::default()
         });
+
+        // Each seed cuts the network at another moment of the exchanges.
         simulator.run_for(3 * SECOND_US + seed * 20_011);
         simulator.set_writing(false);
         simulator.partition(&[2]);
         simulator.run_for(15 * SECOND_US);
+
         let expected = simulator.expected();
         simulator.heal();
         assert!(simulator.run_until_equal(90 * SECOND_US), "seed {seed}: no agreement");
@@ -113,9 +123,11 @@ fn writes_made_while_isolated_are_kept_though_the_clock_was_set_back() {
         let mut simulator = ten_nodes(seed);
         simulator.partition(&[9]);
         simulator.jump_clock(9, -5_000);
+
         for number in 0..500 {
             simulator.put(9, &format!("new {number}"), b"written while isolated");
         }
+
         simulator.run_for(40 * SECOND_US);
         let expected = simulator.expected();
         simulator.heal();
@@ -124,23 +136,26 @@ fn writes_made_while_isolated_are_kept_though_the_clock_was_set_back() {
     }
 }
 
-/// Two halves of a cluster: in one of them all but one node die, after they have confirmed what was
-/// written there.
+/// Nodes 0 and 9 are cut off from the rest. Node 0 confirms the writes of node 9, and then dies.
 #[test]
 fn what_only_a_dead_partner_has_confirmed_is_kept() {
     for seed in seeds(10) {
         let mut simulator = ten_nodes(seed);
         simulator.partition(&[0, 9]);
+
         for number in 0..40 {
             simulator.put(9, &format!("new {number}"), b"written in the smaller half");
         }
+
         simulator.delete(1, "old 7");
         let lacks_news = |simulator: &Simulator| simulator.nodes[0].store.entry("new 39").is_none();
         simulator.run_while(simulator.now_us() + 30 * SECOND_US, lacks_news);
-        assert!(!lacks_news(&simulator), "its partner has confirmed");
+        assert!(!lacks_news(&simulator), "node 0 has the writes");
+
         simulator.kill(0);
         simulator.run_for(30 * SECOND_US);
         assert_eq!(simulator.counters.tombstones_purged, 8, "the tombstone is purged");
+
         let mut expected = simulator.expected();
         expected.remove("old 7");
         simulator.heal();
@@ -154,13 +169,22 @@ fn records_that_waited_for_a_halted_node_bring_no_deleted_key_back() {
     for seed in seeds(5) {
         let mut simulator = ten_nodes(seed);
         simulator.halt(9, 40 * SECOND_US);
-        (0..9).for_each(|node| simulator.put(node, &format!("new {node}"), b"value"));
+
+        for node in 0..9 {
+            simulator.put(node, &format!("new {node}"), b"value");
+        }
+
         simulator.run_for(2 * SECOND_US);
-        // The tombstones do not reach its sockets.
+        // The tombstones do not reach the sockets of the halted node.
         simulator.partition(&[9]);
-        (0..9).for_each(|node| simulator.delete(node, &format!("new {node}")));
+
+        for node in 0..9 {
+            simulator.delete(node, &format!("new {node}"));
+        }
+
         simulator.run_for(37 * SECOND_US);
         assert!(simulator.counters.put_off > 0 && simulator.nodes[0].store.tombstones() == 0);
+
         simulator.heal();
         simulator.run_for(10 * SECOND_US);
         assert!(simulator.nodes.iter().all(|node| node.store.live() == 100));

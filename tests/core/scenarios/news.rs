@@ -1,10 +1,27 @@
 //! What a steady flow of writes costs.
+//!
+//! *News* are fresh writes that are pushed down a tree of nodes over open links, without an
+//! exchange. A *head* is a node that passes news on to a subtree. The periodic *rounds* of
+//! exchanges repair whatever the tree has missed.
 
 use super::SECOND_US;
 use crate::simulator::{Counters, Settings, Simulator};
 
-/// What happens in 20 s of writes, once the links are open.
-fn steady(settings: Settings) -> impl Fn(fn(&Counters) -> u64) -> f64 {
+/// The counters at both ends of a period.
+struct Period {
+    before: Counters,
+    after: Counters,
+}
+
+impl Period {
+    /// By how much one counter has grown.
+    fn count(&self, counter: fn(&Counters) -> u64) -> f64 {
+        (counter(&self.after) - counter(&self.before)) as f64
+    }
+}
+
+/// Measures 20 s of writes, once the links are open.
+fn steady(settings: Settings) -> Period {
     let mut simulator = Simulator::new(Settings { keys: 100_000, deletes: 0.0, ..settings });
     simulator.run_for(20 * SECOND_US);
     let before = simulator.counters.clone();
@@ -13,20 +30,20 @@ fn steady(settings: Settings) -> impl Fn(fn(&Counters) -> u64) -> f64 {
 
     simulator.set_writing(false);
     assert!(simulator.run_until_equal(SECOND_US / 10), "the rounds had to repair something");
-    move |counter| (counter(&after) - counter(&before)) as f64
+    Period { before, after }
 }
 
 #[test]
 fn each_node_gets_each_write_once_and_calls_only_for_its_rounds() {
     for (nodes, writes_a_second) in [(3, 10.0), (12, 200.0), (40, 40.0)] {
-        let count = steady(Settings { nodes, writes_a_second, ..Settings::default() });
-        let deliveries = count(|it| it.writes) * (nodes - 1) as f64;
+        let period = steady(Settings { nodes, writes_a_second, ..Settings::default() });
+        let deliveries = period.count(|total| total.writes) * (nodes - 1) as f64;
 
-        let as_news = count(|it| it.records_as_news) / deliveries;
+        let as_news = period.count(|total| total.records_as_news) / deliveries;
         assert!((0.99..1.01).contains(&as_news), "{nodes} nodes: {as_news}");
-        let in_all = count(|it| it.records) / deliveries;
+        let in_all = period.count(|total| total.records) / deliveries;
         assert!(in_all < 1.1, "{nodes} nodes: {in_all}");
-        let calls = count(|it| it.calls) / nodes as f64;
+        let calls = period.count(|total| total.calls) / nodes as f64;
         assert!(calls < 21.0, "{nodes} nodes: {calls}");
     }
 }
@@ -34,18 +51,19 @@ fn each_node_gets_each_write_once_and_calls_only_for_its_rounds() {
 #[test]
 fn under_a_flood_few_records_are_sent_in_vain() {
     let settings = Settings { writes_a_second: 2_000.0, leg_us: 2_000, ..Settings::default() };
-    let count = steady(settings);
-    let share = count(|it| it.records_known) / count(|it| it.records);
+    let period = steady(settings);
+    let share = period.count(|total| total.records_known) / period.count(|total| total.records);
     assert!(share < 0.02, "{share}");
 }
 
 #[test]
 fn a_write_crosses_between_two_sites_once_and_most_rounds_stay_on_kept_connections() {
-    let count = steady(Settings { nodes: 64, writes_a_second: 30.0, ..Settings::default() });
-    let crossings = count(|it| it.news_between_halves) / count(|it| it.writes);
+    let period = steady(Settings { nodes: 64, writes_a_second: 30.0, ..Settings::default() });
+    let crossings =
+        period.count(|total| total.news_between_halves) / period.count(|total| total.writes);
     assert!((0.99..1.02).contains(&crossings), "{crossings}");
 
-    let share = count(|it| it.connections) / count(|it| it.calls);
+    let share = period.count(|total| total.connections) / period.count(|total| total.calls);
     assert!(share < 0.25, "{share}");
 }
 
@@ -53,12 +71,13 @@ fn a_write_crosses_between_two_sites_once_and_most_rounds_stay_on_kept_connectio
 fn linked() -> Simulator {
     let mut simulator = Simulator::new(Settings { nodes: 40, ..Settings::default() });
     simulator.run_for(2 * SECOND_US);
+
     simulator.put(0, "older", b"something");
     simulator.run_for(2 * SECOND_US);
     simulator
 }
 
-/// The nodes that have the key after so many milliseconds.
+/// How many nodes have the key after so many milliseconds.
 fn holders_after(simulator: &mut Simulator, key: &str, ms: u64) -> usize {
     simulator.run_for(ms * 1_000);
     simulator.live().filter(|&node| simulator.nodes[node].store.entry(key).is_some()).count()
@@ -81,10 +100,12 @@ fn a_full_head_hides_nobody() {
     let mut simulator =
         Simulator::new(Settings { nodes: 40, quota_of_first: Some(1), ..Settings::default() });
     simulator.run_for(2 * SECOND_US);
+
     for key in ["first", "second"] {
         simulator.put(32, key, b"");
         assert_eq!(holders_after(&mut simulator, key, 100), 39);
     }
+
     assert!(simulator.counters.refused > 0);
 }
 
@@ -96,7 +117,8 @@ fn a_large_value_and_a_burst_beyond_the_list_go_down_the_tree_by_exchanges() {
 
     for index in 0..5_000 {
         simulator.put(0, &format!("key {index}"), b"");
-        simulator.run_for(u64::from(index % 10 == 0));
+        let pause_us = if index % 10 == 0 { 1 } else { 0 };
+        simulator.run_for(pause_us);
     }
     assert_eq!(holders_after(&mut simulator, "key 500", 100), 40);
 }

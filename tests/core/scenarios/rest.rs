@@ -10,13 +10,25 @@ fn rested(settings: Settings) -> Simulator {
     simulator
 }
 
-/// Exchanges, new connections and look-ups per node in the next ten minutes.
-fn cost(simulator: &mut Simulator) -> [u64; 3] {
-    let totals =
-        |it: &Simulator| [it.counters.calls, it.counters.connections, it.counters.look_ups];
-    let before = totals(simulator);
+/// What each node does in ten minutes, on average.
+#[derive(Debug)]
+struct Cost {
+    calls: u64,
+    connections: u64,
+    look_ups: u64,
+}
+
+fn cost(simulator: &mut Simulator) -> Cost {
+    let before = simulator.counters.clone();
     simulator.run_for(600 * SECOND_US);
-    [0, 1, 2].map(|index| (totals(simulator)[index] - before[index]) / simulator.nodes.len() as u64)
+
+    let after = &simulator.counters;
+    let nodes = simulator.nodes.len() as u64;
+    Cost {
+        calls: (after.calls - before.calls) / nodes,
+        connections: (after.connections - before.connections) / nodes,
+        look_ups: (after.look_ups - before.look_ups) / nodes,
+    }
 }
 
 #[test]
@@ -24,13 +36,16 @@ fn at_rest_a_node_looks_up_and_calls_every_30_s_on_a_kept_connection() {
     for nodes in [2, 3, 40] {
         let cost = cost(&mut rested(Settings { nodes, ..Settings::default() }));
         println!("{nodes} nodes: {cost:?}");
-        assert!(matches!(cost, [20..=24, 0..=3, 20]), "{nodes} nodes: {cost:?}");
+        assert!(
+            matches!(cost, Cost { calls: 20..=24, connections: 0..=3, look_ups: 20 }),
+            "{nodes} nodes: {cost:?}"
+        );
     }
 }
 
 #[test]
 fn a_short_tombstone_ttl_limits_the_interval() {
-    let [calls, ..] =
+    let Cost { calls, .. } =
         cost(&mut rested(Settings { tombstone_ttl_ms: 40_000, ..Settings::default() }));
     assert!((150..175).contains(&calls), "{calls}");
 }
@@ -42,7 +57,9 @@ fn a_write_into_a_partition_arrives_within_seconds_of_its_end() {
         simulator.partition(&[0]);
         simulator.put(0, "key", b"value");
         simulator.run_for((20 + 10 * seed) * SECOND_US);
+
         assert!(!simulator.is_equal());
+
         simulator.heal();
         assert!(simulator.run_until_equal(7 * SECOND_US), "seed {seed}");
     }
@@ -63,18 +80,23 @@ fn a_node_that_nobody_can_call_keeps_polling() {
     let mut simulator = rested(Settings::default());
     simulator.partition_one_way(&[0, 1]);
     simulator.run_for(120 * SECOND_US);
+
     simulator.put(0, "key", b"value");
     assert!(simulator.run_until_equal(12 * SECOND_US / 10));
 }
 
-/// A node that was isolated drops deleted keys only as far as its peer has seen it.
+/// After an isolation, a node drops deleted keys only up to the revision that its peer has seen.
 #[test]
 fn no_node_rests_before_it_has_seen_the_last_revision_of_every_peer() {
     for seed in 0..10 {
         let mut simulator = rested(Settings { seed, nodes: 10, ..Settings::default() });
-        (0..100).for_each(|number| simulator.put(number % 10, &format!("key {number}"), b""));
+        for number in 0..100 {
+            simulator.put(number % 10, &format!("key {number}"), b"");
+        }
+
         simulator.run_for(25 * SECOND_US);
         let stores = || simulator.nodes.iter().map(|node| &node.store);
+
         for store in stores() {
             for peer in stores().filter(|peer| peer.node() != store.node()) {
                 assert_eq!(

@@ -1,4 +1,5 @@
-//! Roll-outs of pods that the old ones refuse: they stall at the first ones, and nothing is lost.
+//! Roll-outs of pods that the old pods refuse. The new pods never become ready, so the roll-out
+//! stalls before any old pod is ended, and nothing is lost.
 
 use super::SECOND_US;
 use crate::simulator::{Settings, Simulator};
@@ -20,9 +21,11 @@ fn roll_out(seed: u64, nodes: usize, newcomers: usize) -> (Simulator, Vec<usize>
         refuses_in_words: rng.bool(),
         ..Settings::default()
     });
+
     for key in 0..100 {
         simulator.put(key % nodes, &format!("key{key}"), b"value");
     }
+
     simulator.run_for(30 * SECOND_US);
     simulator.settings.starts_ready = false;
     let join = |_| {
@@ -30,6 +33,7 @@ fn roll_out(seed: u64, nodes: usize, newcomers: usize) -> (Simulator, Vec<usize>
         simulator.nodes[newcomer].gossip_key = 1;
         newcomer
     };
+
     let newcomers = (0..newcomers).map(join).collect();
     (simulator, newcomers)
 }
@@ -37,10 +41,12 @@ fn roll_out(seed: u64, nodes: usize, newcomers: usize) -> (Simulator, Vec<usize>
 #[test]
 fn a_roll_out_of_nodes_that_the_others_refuse_stalls_and_is_undone_without_a_loss() {
     for seed in 0..40 {
-        let (mut simulator, newcomers) =
-            roll_out(seed, 1 + seed as usize % 3, 1 + seed as usize % 2);
+        let nodes = 1 + seed as usize % 3;
+        let newcomers = 1 + seed as usize % 2;
+        let (mut simulator, newcomers) = roll_out(seed, nodes, newcomers);
         let expected = simulator.expected();
         assert_eq!(expected.len(), 100);
+
         for _ in 0..4 {
             simulator.run_for(STARTUP_PROBE_US);
             for &newcomer in &newcomers {
@@ -48,8 +54,13 @@ fn a_roll_out_of_nodes_that_the_others_refuse_stalls_and_is_undone_without_a_los
                 simulator.restart(newcomer, SECOND_US);
             }
         }
+
         assert!(simulator.counters.not_understood > 0);
-        newcomers.iter().for_each(|&newcomer| simulator.kill(newcomer));
+
+        for newcomer in newcomers {
+            simulator.kill(newcomer);
+        }
+
         simulator.check_all_hold(&expected);
     }
 }
@@ -59,12 +70,15 @@ fn newcomers_that_are_refused_hold_up_nobody_else() {
     for seed in 0..40 {
         let (mut simulator, newcomers) = roll_out(seed, 1, 2);
         simulator.run_for(20 * SECOND_US);
+
         simulator.restart(0, SECOND_US);
         simulator.run_for(15 * SECOND_US);
-        assert!(simulator.nodes[0].is_ready(), "its map is lost, and it serves again");
+        assert!(simulator.nodes[0].is_ready(), "node 0 has lost its map, but serves again");
+
         simulator.run_for(30 * SECOND_US);
         assert!(newcomers.iter().all(|&newcomer| !simulator.nodes[newcomer].is_ready()));
-        // Once it is gone and forgotten, they are ready like those of a new cluster.
+
+        // Once node 0 is gone and forgotten, the newcomers become ready as a new cluster.
         simulator.drain(0, SECOND_US);
         simulator.run_for(15 * SECOND_US);
         assert!(newcomers.iter().all(|&newcomer| simulator.nodes[newcomer].is_ready()));
@@ -74,14 +88,18 @@ fn newcomers_that_are_refused_hold_up_nobody_else() {
 #[test]
 fn a_newcomer_that_did_not_hear_of_the_refusal_lets_no_other_become_ready() {
     for seed in 0..40 {
-        let (mut simulator, newcomers) = roll_out(seed, 1 + seed as usize % 3, 1);
+        let nodes = 1 + seed as usize % 3;
+        let (mut simulator, newcomers) = roll_out(seed, nodes, 1);
         simulator.partition(&newcomers);
         simulator.run_for(15 * SECOND_US);
-        assert!(simulator.nodes[newcomers[0]].is_ready(), "all were silent");
+
+        assert!(simulator.nodes[newcomers[0]].is_ready(), "the newcomer has heard no refusal");
+
         simulator.heal();
         let next = simulator.join();
         simulator.nodes[next].gossip_key = 1;
         simulator.run_for(60 * SECOND_US);
+
         assert!(!simulator.nodes[next].is_ready(), "another old node would be ended for it");
     }
 }

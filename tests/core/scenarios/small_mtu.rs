@@ -18,11 +18,18 @@ fn everything_arrives_and_only_the_first_large_value_delays_small_ones() {
         for within_us in [3 * SECOND_US / 2, SECOND_US / 5, SECOND_US / 5] {
             simulator.put(0, "large", &[7; 3_000]);
             simulator.run_for(10_000);
-            (0..50).for_each(|number| simulator.put(0, &format!("small {number}"), b"v"));
+
+            for number in 0..50 {
+                simulator.put(0, &format!("small {number}"), b"v");
+            }
+
             assert!(simulator.run_until_equal(within_us));
+
             simulator.run_for(2 * SECOND_US);
         }
+
         assert!(simulator.counters.stalls > 0);
+
         simulator.join();
         assert!(simulator.run_until_equal(10 * SECOND_US), "a newcomer gets the map");
     }
@@ -32,12 +39,17 @@ fn everything_arrives_and_only_the_first_large_value_delays_small_ones() {
 fn full_size_packets_are_tried_again_later_each_time() {
     let mut simulator = cluster(0, 2);
     simulator.partition_one_way(&[1]);
-    let stalls = |_: &u64| {
+
+    let mut minutes_with_stall = Vec::new();
+    for minute in 0..30 {
         let before = simulator.counters.stalls;
         simulator.put(0, "large", &[7; 3_000]);
         simulator.run_for(60 * SECOND_US);
-        simulator.counters.stalls > before
-    };
-    let minutes: Vec<u64> = (0..30).filter(stalls).collect();
-    assert_eq!(minutes, [0, 2, 7, 24], "pauses of 1, 4 and 16 minutes");
+
+        if simulator.counters.stalls > before {
+            minutes_with_stall.push(minute);
+        }
+    }
+
+    assert_eq!(minutes_with_stall, [0, 2, 7, 24], "pauses of 1, 4 and 16 minutes");
 }

@@ -3,16 +3,33 @@
 use super::{MINUTE_MS, SECOND_US};
 use crate::simulator::{Settings, Simulator};
 
-/// The keys that are deleted at the beginning.
+const NODES: usize = 6;
+
+/// How many keys are deleted at the beginning.
 const DELETED: usize = 500;
 
 /// The bytes of an idle exchange that takes place once a second.
 const IDLE_BYTES: f64 = 110.0;
 
-/// Bytes a node and second of a cluster in which half of the nodes keep tombstones for `odd_ttl_ms`, after
-/// that time: at rest, and with ten writes a second.
-fn bytes_a_second(odd_ttl_ms: u64) -> [f64; 2] {
-    const NODES: usize = 6;
+/// Bytes per node and second.
+#[derive(Debug)]
+struct Traffic {
+    at_rest: f64,
+    /// With ten writes a second.
+    under_load: f64,
+}
+
+/// Lets the cluster settle for 20 s, and measures the next 20 s.
+fn bytes_a_node_and_second(simulator: &mut Simulator) -> f64 {
+    simulator.run_for(20 * SECOND_US);
+    let before = simulator.counters.bytes;
+    simulator.run_for(20 * SECOND_US);
+    (simulator.counters.bytes - before) as f64 / NODES as f64 / 20.0
+}
+
+/// The traffic of a cluster whose odd nodes keep tombstones for `odd_ttl_ms`, and whose even nodes
+/// keep them for ten minutes.
+fn traffic(odd_ttl_ms: u64) -> Traffic {
     let mut simulator = Simulator::new(Settings {
         seed: 7,
         nodes: NODES,
@@ -30,26 +47,28 @@ fn bytes_a_second(odd_ttl_ms: u64) -> [f64; 2] {
     }
     assert!(simulator.run_until_equal(10 * SECOND_US));
     simulator.run_for(30 * SECOND_US);
-    let loads = [false, true].map(|writing| {
-        simulator.set_writing(writing);
-        simulator.run_for(20 * SECOND_US);
-        let bytes = simulator.counters.bytes;
-        simulator.run_for(20 * SECOND_US);
-        (simulator.counters.bytes - bytes) as f64 / NODES as f64 / 20.0
-    });
+
+    let at_rest = bytes_a_node_and_second(&mut simulator);
+    simulator.set_writing(true);
+    let under_load = bytes_a_node_and_second(&mut simulator);
+
     simulator.set_writing(false);
     assert!(simulator.run_until_equal(10 * SECOND_US), "they never agree");
     let store = &simulator.nodes[1].store;
     assert!(store.tombstones() >= DELETED, "the longest time of all pods counts");
     simulator.check_stores();
-    loads
+    Traffic { at_rest, under_load }
 }
 
 #[test]
 fn tombstones_that_some_pods_would_purge_earlier_are_not_sent_again_and_again() {
-    let same = bytes_a_second(10 * MINUTE_MS as u64);
-    let mixed = bytes_a_second(5_000);
-    println!("bytes a node and second, at rest and under load: same {same:?}, mixed {mixed:?}");
-    assert!(mixed[0] < IDLE_BYTES, "{} bytes a second at rest", mixed[0]);
-    assert!(mixed[1] < 1.2 * same[1], "{} bytes a second under load", mixed[1]);
+    let same = traffic(10 * MINUTE_MS as u64);
+    let mixed = traffic(5_000);
+    println!("bytes a node and second: same {same:?}, mixed {mixed:?}");
+    assert!(mixed.at_rest < IDLE_BYTES, "{} bytes a second at rest", mixed.at_rest);
+    assert!(
+        mixed.under_load < 1.2 * same.under_load,
+        "{} bytes a second under load",
+        mixed.under_load
+    );
 }
