@@ -6,7 +6,7 @@
 mod support;
 
 use gossip_sidecar::{
-    Bucket, Entry, Errand, Exchange, Known, Limits, Merged, Message, Next, Put, Store,
+    Bucket, Entry, Errand, Exchange, KnownToHave, Limits, Merged, Message, Next, Put, Store,
 };
 use gossip_sidecar::{Version, write_record};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
@@ -191,7 +191,7 @@ fn exchange(stores: [&mut Store; 2]) {
         stores[0],
         support::WALL_MS,
         Errand::default(),
-        Known::default(),
+        KnownToHave::default(),
     );
     let mut sides = [initiator, Exchange::respond(member())];
     for speaker in [0, 1].into_iter().cycle() {

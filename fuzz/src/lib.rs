@@ -1,8 +1,8 @@
 //! What the targets share: measured memory, and the invariants of a store.
 
 use gossip_sidecar::{
-    Digest, ENTRY_OVERHEAD_BYTES, EPHEMERAL_GRACE_MS, EXPIRY_OVERHEAD_BYTES, Entry, Item, Limits,
-    SHARDS, Store, key_hash,
+    Digest, ENTRY_OVERHEAD_BYTES, EPHEMERAL_GRACE_MS, EXPIRY_OVERHEAD_BYTES, Entry, EntryState,
+    Item, Limits, SHARDS, Store, key_hash,
 };
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::collections::BTreeMap;
@@ -89,13 +89,20 @@ pub fn assert_consistent(store: &Store) {
 /// the tombstone of an expired value, whose age counts first from its version, then from its expiry.
 fn due_ms(entry: &Entry) -> Option<[u64; 2]> {
     let written_ms = entry.version.ms();
-    let expired_ms = entry.tombstone_start_ms().unwrap_or(written_ms);
-    if !entry.is_tombstone() {
-        entry.value_expires_ms().map(|ms| [ms; 2])
-    } else if entry.is_ephemeral() {
-        Some([(expired_ms + EPHEMERAL_GRACE_MS).next_multiple_of(1_000); 2])
-    } else {
-        // A tombstone is kept through the whole of its last millisecond, a value is not.
-        Some([written_ms, expired_ms.max(written_ms)].map(|ms| ms + TOMBSTONE_TTL_MS + 1))
+    // A tombstone is kept through the whole of its last millisecond, a value is not.
+    let after_ttl = |start_ms: u64| start_ms + TOMBSTONE_TTL_MS + 1;
+
+    match entry.state() {
+        EntryState::Lasting => None,
+        EntryState::Expiring { expires_ms } => Some([expires_ms; 2]),
+        EntryState::Deleted => Some([after_ttl(written_ms); 2]),
+        EntryState::Expired { since_ms } => {
+            Some([after_ttl(written_ms), after_ttl(since_ms.max(written_ms))])
+        }
+        EntryState::EphemeralTombstone { value_expiry_ms }
+        | EntryState::EarlyTombstone { value_expiry_ms } => {
+            let grace_ends_ms = value_expiry_ms.unwrap_or(written_ms) + EPHEMERAL_GRACE_MS;
+            Some([grace_ends_ms.next_multiple_of(1_000); 2])
+        }
     }
 }

@@ -3,7 +3,7 @@
 
 use gossip_sidecar::news::NewsReader;
 use gossip_sidecar::{
-    Entry, Errand, Exchange, FULL_TURN_BYTES, Identity, Known, MAX_CLOCK_LEAD_MS,
+    Entry, Errand, Exchange, FULL_TURN_BYTES, Identity, KnownToHave, MAX_CLOCK_LEAD_MS,
     MAX_PURGED_AT_ONCE, MAX_TURNS, Message, NewsSupport, Next, Store, Summary, Version,
     WIRE_VERSIONS,
 };
@@ -97,7 +97,7 @@ fn run_exchange(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry
     let mut exchange = if scene.is_initiator {
         let errand = Errand::Deliver { height: 3 };
         let mut exchange =
-            Exchange::initiate(scene.identity(), store, WALL_MS, errand, Known::default());
+            Exchange::initiate(scene.identity(), store, WALL_MS, errand, KnownToHave::default());
         assert!(!speak(&mut exchange, store));
         exchange
     } else {
@@ -199,7 +199,7 @@ fn honest(initiator: &mut Store, responder: &mut Store) {
     let me =
         || Scene { is_initiator: true, is_isolated: false, reads_news: false, keys: 0 }.identity();
     let mut asking =
-        Exchange::initiate(me(), initiator, WALL_MS, Errand::default(), Known::default());
+        Exchange::initiate(me(), initiator, WALL_MS, Errand::default(), KnownToHave::default());
     let mut answering = Exchange::respond(me());
     loop {
         for is_initiator in [true, false] {

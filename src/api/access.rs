@@ -86,7 +86,7 @@ pub fn check_origin(head: &Head<'_>, allowed_names: Option<&[String]>) -> Result
     }
 
     if let Some(allowed_names) = allowed_names {
-        let (host_in_target, ..) = head.split_target();
+        let host_in_target = head.split_target().authority;
         let is_allowed = |host| is_allowed_host(host, allowed_names);
         if !host.is_none_or(is_allowed) || !host_in_target.is_none_or(is_allowed) {
             let reason =

@@ -11,6 +11,15 @@ pub struct Head<'a> {
     pub header: &'a dyn Fn(&'static str) -> Option<Cow<'a, str>>,
 }
 
+/// The parts of a request target, still percent-encoded.
+pub(crate) struct TargetParts<'a> {
+    /// Only a target in absolute form, such as `http://localhost/map`, has an authority
+    /// (RFC 9112, section 3.2.2).
+    pub authority: Option<&'a str>,
+    pub path: &'a str,
+    pub query: &'a str,
+}
+
 impl<'a> Head<'a> {
     pub(crate) fn header(&self, name: &'static str) -> Option<Cow<'a, str>> {
         (self.header)(name)
@@ -20,19 +29,17 @@ impl<'a> Head<'a> {
         matches!(self.method, "GET" | "HEAD")
     }
 
-    /// Splits the target into authority, path and query. Only a target in absolute form, such as
-    /// `http://localhost/map`, has an authority (RFC 9112, section 3.2.2).
-    pub(crate) fn split_target(&self) -> (Option<&'a str>, &'a str, &'a str) {
+    pub(crate) fn split_target(&self) -> TargetParts<'a> {
         let (before_query, query) = self.target.split_once('?').unwrap_or((self.target, ""));
         let Some(after_scheme) = strip_http_scheme(before_query) else {
-            return (None, before_query, query);
+            return TargetParts { authority: None, path: before_query, query };
         };
 
         let (authority, path) = match after_scheme.find('/') {
             Some(slash) => after_scheme.split_at(slash),
             None => (after_scheme, "/"),
         };
-        (Some(authority), path, query)
+        TargetParts { authority: Some(authority), path, query }
     }
 }
 

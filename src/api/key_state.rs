@@ -2,7 +2,7 @@
 
 use crate::api::encoding::Sink;
 use crate::api::json;
-use crate::core::store::{Change, Entry, Kind, Store};
+use crate::core::store::{Change, ChangeKind, Entry, Store};
 
 /// A key that is present, deleted or expired.
 #[derive(Clone, Copy)]
@@ -24,7 +24,7 @@ impl<'a> KeyState<'a> {
         Self {
             key: &change.key,
             entry: store.find_including_expired(&change.key),
-            has_expired: change.kind == Kind::Expired,
+            has_expired: change.kind == ChangeKind::Expired,
         }
     }
 

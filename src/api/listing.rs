@@ -5,7 +5,7 @@ use crate::api::encoding::{Sink, percent_encode};
 use crate::api::etag::ETag;
 use crate::api::json;
 use crate::api::preconditions::Preconditions;
-use crate::api::response::Response;
+use crate::api::response::{Response, TextFormat};
 use crate::core::store::{Entry, InOrder};
 
 pub const DEFAULT_PAGE_KEYS: usize = 1_000;
@@ -66,7 +66,7 @@ impl Listing {
 pub fn list(
     store: InOrder<'_>,
     listing: &Listing,
-    json: bool,
+    format: TextFormat,
     preconditions: &Preconditions,
     allocate: Allocate<'_>,
     wall_ms: u64,
@@ -77,14 +77,15 @@ pub fn list(
     }
 
     let page = listing.page(store, MAX_PAGE_BYTES, &encoded_key_bytes, wall_ms);
-    let write = |out: &mut BodyWriter| {
-        if json { write_json(out, &page) } else { write_lines(out, &page) }
+    let write = |out: &mut BodyWriter| match format {
+        TextFormat::Plain => write_lines(out, &page),
+        TextFormat::Json => write_json(out, &page),
     };
 
     let separator_bytes = page.entries.len();
     let framing_bytes = r#"{"keys":[],"more":false}\n"#.len();
     let body = body::build(page.bytes + separator_bytes + framing_bytes, allocate, &write)?;
-    Ok(Response { etag, has_more: Some(page.has_more), ..Response::text(body, json) })
+    Ok(Response { etag, has_more: Some(page.has_more), ..Response::text(body, format) })
 }
 
 /// The length of a key in the longer of the two formats, so that pages are the same in both.
@@ -130,14 +131,14 @@ mod tests {
     }
 
     /// Fails if the body outgrows the memory that was asked for.
-    fn respond(store: &mut Store, listing: &Listing, json: bool) -> Response {
+    fn respond(store: &mut Store, listing: &Listing, format: TextFormat) -> Response {
         let mut allocated = 0;
         let allocate = &mut |bytes| {
             allocated = bytes;
             Some(Vec::new())
         };
         let response =
-            list(store.in_order(), listing, json, &Default::default(), allocate, WALL_MS);
+            list(store.in_order(), listing, format, &Default::default(), allocate, WALL_MS);
 
         let response = response.expect("there is room");
         assert!(response.body.len() <= allocated);
@@ -147,8 +148,8 @@ mod tests {
     /// The keys of a page, followed by "…" if there are more.
     fn page(store: &mut Store, prefix: &str, after: Option<&str>, limit: usize) -> Vec<String> {
         let listing = Listing { prefix: prefix.into(), after: after.map(str::to_owned), limit };
-        let response = respond(store, &listing, false);
-        assert_eq!(respond(store, &listing, true).has_more, response.has_more);
+        let response = respond(store, &listing, TextFormat::Plain);
+        assert_eq!(respond(store, &listing, TextFormat::Json).has_more, response.has_more);
 
         let body = String::from_utf8(response.body).expect("it is a text");
         let more = (response.has_more == Some(true)).then_some("…");
@@ -182,7 +183,7 @@ mod tests {
     fn the_tag_changes_with_every_key_of_the_prefix_and_with_no_other() {
         let mut store = store(&["a/1", "a/2", "b"]);
         let listing = Listing { prefix: "a/".into(), after: None, limit: 1 };
-        let tag = |store: &mut Store| respond(store, &listing, false).etag;
+        let tag = |store: &mut Store| respond(store, &listing, TextFormat::Plain).etag;
 
         let first = tag(&mut store);
         let _ = store.put("b", Vec::new(), None, WALL_MS);

@@ -9,7 +9,7 @@ use crate::api::json_input::Json;
 use crate::api::key_state::KeyState;
 use crate::api::preconditions::Preconditions;
 use crate::api::representation::Representation;
-use crate::api::response::{JSON, OCTET_STREAM, Response};
+use crate::api::response::{JSON, OCTET_STREAM, Response, TextFormat};
 use crate::core::sort::sort_by;
 use crate::core::store::{Entry, Pairs, Put, Store, WallTime};
 
@@ -187,7 +187,12 @@ fn nothing_deleted(store: &Store, keys: &[String], wall_ms: u64) -> Response {
 }
 
 /// Deletes all keys with a prefix, or none. Defaults are not affected.
-pub fn delete_prefix(store: &mut Store, prefix: &str, json: bool, wall: WallTime) -> Response {
+pub fn delete_prefix(
+    store: &mut Store,
+    prefix: &str,
+    format: TextFormat,
+    wall: WallTime,
+) -> Response {
     if store.is_closed_to_writes() {
         return Response::draining();
     }
@@ -196,8 +201,11 @@ pub fn delete_prefix(store: &mut Store, prefix: &str, json: bool, wall: WallTime
         Ok(deleted) => deleted,
         Err(refused) => return refusal(store, refused),
     };
-    let text = if json { format!("{{\"deleted\":{deleted}}}\n") } else { format!("{deleted}\n") };
-    Response { deleted: Some(deleted), ..Response::text(text, json) }
+    let text = match format {
+        TextFormat::Plain => format!("{deleted}\n"),
+        TextFormat::Json => format!("{{\"deleted\":{deleted}}}\n"),
+    };
+    Response { deleted: Some(deleted), ..Response::text(text, format) }
 }
 
 /// Returns the number of keys deleted.
@@ -306,7 +314,7 @@ mod tests {
         let last = Version::new(END_OF_TIME_MS - 1, u16::MAX, 2);
         assert_eq!(store.merge(Entry::lasting("a/last", last, []), WALL_MS), Merged::Taken);
 
-        assert_eq!(delete_prefix(&mut store, "a/", false, WALL_MS.into()).status, 507);
+        assert_eq!(delete_prefix(&mut store, "a/", TextFormat::Plain, WALL_MS.into()).status, 507);
         assert_eq!(store.live(), 501);
     }
 }

@@ -4,9 +4,9 @@ use crate::api::listing::Listing;
 use crate::api::pairs::PairsFormat;
 use crate::api::position::Position;
 use crate::api::preconditions::Preconditions;
-use crate::api::prefix::Query;
+use crate::api::prefix::PrefixQuery;
 use crate::api::representation::Representation;
-use crate::api::response::Response;
+use crate::api::response::{Response, TextFormat};
 use crate::core::store::Scope;
 
 /// The longest wait of a blocking query or for replicas, in milliseconds.
@@ -24,8 +24,7 @@ pub type Routed = Result<Operation, Response>;
 /// A request whose parameters and headers have been checked.
 ///
 /// A read with `wait_ms` is a *blocking query*: the response is held back for up to that long,
-/// until there is something that the client does not have yet. `json` is set if the client prefers
-/// JSON to plain text.
+/// until there is something that the client does not have yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Operation {
     /// Show the status page, for a browser.
@@ -41,7 +40,7 @@ pub enum Operation {
         wait_ms: Option<u64>,
     },
     /// Read the keys that have a prefix, with their values.
-    GetValues { query: Query, preconditions: Preconditions, wait_ms: Option<u64> },
+    GetValues { query: PrefixQuery, preconditions: Preconditions, wait_ms: Option<u64> },
     /// Stream the keys that have a prefix, then their changes.
     Feed {
         scope: Scope,
@@ -63,19 +62,24 @@ pub enum Operation {
     /// Delete these keys.
     Delete { keys: Vec<String>, preconditions: Preconditions, replicas: Option<Replicas> },
     /// Delete all keys that have a prefix.
-    DeletePrefix { prefix: String, json: bool, replicas: Option<Replicas> },
+    DeletePrefix { prefix: String, format: TextFormat, replicas: Option<Replicas> },
     /// List keys without their values.
-    List { listing: Listing, json: bool, preconditions: Preconditions, wait_ms: Option<u64> },
+    List {
+        listing: Listing,
+        format: TextFormat,
+        preconditions: Preconditions,
+        wait_ms: Option<u64>,
+    },
     /// Evaluate one feature flag.
     Flag { name: String },
     /// Evaluate all feature flags.
     Flags { preconditions: Preconditions },
     /// Report counters and gauges.
-    Stats { json: bool },
+    Stats { format: TextFormat },
     /// List the other sidecars.
-    Peers { json: bool },
+    Peers { format: TextFormat },
     /// List what is wrong with the node.
-    Problems { json: bool },
+    Problems { format: TextFormat },
     /// Report counters and gauges in the format of Prometheus.
     Metrics,
     /// Say whether the process is alive.
@@ -102,14 +106,14 @@ impl Operation {
 /// How many other nodes must hold a write before the client gets its response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Replicas {
-    pub wanted: Wanted,
+    pub wanted: ReplicaCount,
     /// How long to wait for their confirmations.
     pub wait_ms: u64,
 }
 
 /// The value of the `replicas` parameter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Wanted {
+pub enum ReplicaCount {
     /// This many nodes, no matter which.
     AtLeast(usize),
     /// Every member that DNS lists.

@@ -19,7 +19,7 @@ const MAX_LINK_BYTES: usize = 4 * 1024;
 
 /// A request for values by prefix.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Query {
+pub struct PrefixQuery {
     pub listing: Listing,
     pub representation: Representation,
     /// The position in `If-None-Match`.
@@ -28,27 +28,27 @@ pub struct Query {
     pub changed_only: bool,
 }
 
-/// Limits on the size of a response, in bytes.
+/// Limits on the size of a response.
 #[derive(Clone, Copy, Debug)]
-pub struct Room {
+pub struct SizeLimits {
     /// The longest response with more than one key.
-    pub page: usize,
+    pub page_bytes: usize,
     /// The longest response of all, even with a single key.
-    pub response: usize,
+    pub response_bytes: usize,
 }
 
-impl Room {
+impl SizeLimits {
     fn for_several_keys(self) -> usize {
-        self.page.min(self.response)
+        self.page_bytes.min(self.response_bytes)
     }
 }
 
-impl Query {
+impl PrefixQuery {
     /// A page of values, all read at one instant.
     pub fn page(
         &self,
         in_order: InOrder<'_>,
-        room: Room,
+        limits: SizeLimits,
         allocate: Allocate<'_>,
         wall_ms: u64,
     ) -> Result<Response, NeedsMemory> {
@@ -58,11 +58,11 @@ impl Query {
         let bytes_of = |entry: &Entry| {
             self.representation.max_item_bytes(&KeyState::present(entry.key(), entry))
         };
-        let page = self.listing.page(in_order, room.for_several_keys(), &bytes_of, wall_ms);
-        if page.bytes > room.response {
+        let page = self.listing.page(in_order, limits.for_several_keys(), &bytes_of, wall_ms);
+        if page.bytes > limits.response_bytes {
             // Only a page with a single entry can exceed its limit.
             let key = page.entries[0].key();
-            return Ok(too_large_alone(key, page.bytes, room.response, position));
+            return Ok(too_large_alone(key, page.bytes, limits.response_bytes, position));
         }
 
         let items: Vec<_> =
@@ -93,12 +93,12 @@ impl Query {
     }
 
     /// The keys that changed since the client's position; `None` if the store cannot tell which.
-    /// `checked_up_to` is as in [`Query::client_has_all`].
+    /// `checked_up_to` is as in [`PrefixQuery::client_has_all`].
     pub fn changes(
         &self,
         store: &Store,
         checked_up_to: Option<u64>,
-        room: Room,
+        limits: SizeLimits,
         allocate: Allocate<'_>,
         wall_ms: u64,
     ) -> Result<Option<Response>, NeedsMemory> {
@@ -115,13 +115,18 @@ impl Query {
         for NumberedChange { number, change } in changes {
             let item = KeyState::of_changed(change, store);
             let item_bytes = self.representation.max_item_bytes(&item);
-            if items.is_empty() && item_bytes > room.response {
+            if items.is_empty() && item_bytes > limits.response_bytes {
                 // With this position, the client's next poll skips the key.
                 position.count = number;
-                return Ok(Some(too_large_alone(item.key, item_bytes, room.response, position)));
+                return Ok(Some(too_large_alone(
+                    item.key,
+                    item_bytes,
+                    limits.response_bytes,
+                    position,
+                )));
             }
 
-            let is_too_long = !items.is_empty() && bytes + item_bytes > room.for_several_keys();
+            let is_too_long = !items.is_empty() && bytes + item_bytes > limits.for_several_keys();
             if is_too_long || items.len() == self.listing.limit {
                 // With this position, the client's next poll begins with this change.
                 position.count = number - 1;
@@ -203,15 +208,15 @@ mod tests {
         }
 
         let listing = Listing { prefix: String::new(), after: None, limit: 10 };
-        let query = Query {
+        let query = PrefixQuery {
             listing,
             representation: Representation::Json,
             client_position: known,
             changed_only: false,
         };
-        let room = Room { page: 50, response: 50 };
-        let poll = |query: &Query| {
-            query.changes(&store, None, room, &mut |_| Some(Vec::new()), WALL_MS).ok().flatten()
+        let limits = SizeLimits { page_bytes: 50, response_bytes: 50 };
+        let poll = |query: &PrefixQuery| {
+            query.changes(&store, None, limits, &mut |_| Some(Vec::new()), WALL_MS).ok().flatten()
         };
 
         let refused = poll(&query).expect("the changes are known");
@@ -219,7 +224,7 @@ mod tests {
         assert!(refused.status == 413 && body.contains("read it at /map/a, "), "{body}");
 
         let Some(ETag::Position(position)) = refused.etag else { panic!("{refused:?}") };
-        let rest = poll(&Query { client_position: Some(position), ..query })
+        let rest = poll(&PrefixQuery { client_position: Some(position), ..query })
             .expect("the changes are known");
         assert_eq!((&*rest.body, rest.has_more), (&b"{\"b\":\"x\"}\n"[..], Some(false)));
     }

@@ -12,13 +12,13 @@ mod target;
 pub use self::target::MAX_KEYS_TARGET_BYTES;
 pub use crate::api::operation::Routed;
 
-use self::headers::{negotiate_json, prefers_json};
+use self::headers::{negotiate_text_format, text_format_or_plain};
 use self::target::{MAX_TARGET_BYTES, target_too_long};
 use crate::api::decoding::decode_path;
-use crate::api::head::Head;
+use crate::api::head::{Head, TargetParts};
 use crate::api::operation::Operation;
 use crate::api::parameters::{Parameters, checked_key};
-use crate::api::response::{PLAIN_TEXT, Response};
+use crate::api::response::Response;
 use crate::core::wire::MAX_KEY_BYTES;
 
 /// The route of the OpenFeature Remote Evaluation Protocol.
@@ -36,7 +36,7 @@ pub fn parse(head: &Head<'_>, max_key_bytes: usize) -> Routed {
         return Err(target_too_long(MAX_TARGET_BYTES));
     }
 
-    let (_, path, query) = head.split_target();
+    let TargetParts { path, query, .. } = head.split_target();
     if !path.starts_with('/') {
         return Err(no_such_path());
     }
@@ -127,9 +127,9 @@ fn route_read_only(head: &Head<'_>, route: &str, mut parameters: Parameters<'_>)
     let routed = match route {
         "" => Ok(Operation::StatusPage),
         "keys" => reads::list_keys(head, &mut parameters),
-        "stats" => Ok(Operation::Stats { json: prefers_json(head, PLAIN_TEXT) }),
-        "peers" => negotiate_json(head).map(|json| Operation::Peers { json }),
-        "problems" => negotiate_json(head).map(|json| Operation::Problems { json }),
+        "stats" => Ok(Operation::Stats { format: text_format_or_plain(head) }),
+        "peers" => negotiate_text_format(head).map(|format| Operation::Peers { format }),
+        "problems" => negotiate_text_format(head).map(|format| Operation::Problems { format }),
         "metrics" => Ok(Operation::Metrics),
         "healthz" => Ok(Operation::Healthz),
         "readyz" => Ok(Operation::Readyz),

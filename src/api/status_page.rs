@@ -12,7 +12,7 @@ mod latest;
 mod excerpt;
 mod units;
 
-pub use self::latest::{Latest, MAX_LATEST};
+pub use self::latest::{LatestWrites, MAX_LATEST};
 pub use self::member_table::members_section;
 pub use self::overview::Overview;
 
@@ -38,7 +38,7 @@ pub fn render(
     overview: &Overview<'_>,
     members_html: &str,
     delays: &Histogram,
-    latest: &Latest,
+    latest: &LatestWrites,
 ) -> String {
     let mut page = "<!DOCTYPE html><html lang=en>".to_owned();
     write_head(&mut page, overview);
@@ -125,14 +125,14 @@ mod tests {
         }
     }
 
-    fn latest(pairs: &[(&str, &[u8])]) -> Latest {
+    fn latest(pairs: &[(&str, &[u8])]) -> LatestWrites {
         let limits = Limits { max_store_bytes: u64::MAX / 2, tombstone_ttl_ms: 1_000_000 };
         let mut store = Store::new(0x1a, 1, limits);
         for (number, (key, value)) in pairs.iter().enumerate() {
             let ttl_ms = (number % 2 == 1).then_some(90_000);
             let _ = store.put(key, (*value).into(), ttl_ms, NOW_MS - 2_000);
         }
-        Latest::of(&store, NOW_MS)
+        LatestWrites::of(&store, NOW_MS)
     }
 
     fn many_members(count: u16) -> Members<SocketAddr> {
@@ -281,7 +281,7 @@ mod tests {
             &Overview { pod: "", ..healthy() },
             "",
             &Histogram::default(),
-            &Latest::default(),
+            &LatestWrites::default(),
         );
         assert!(page.contains("<h1>gossip-sidecar</h1>") && page.contains("There are none"));
         assert!(page.contains("<b class=g>ready</b>") && page.contains("No write of another pod"));
@@ -290,7 +290,7 @@ mod tests {
             &Overview { is_full: true, ..healthy() },
             "",
             &Histogram::default(),
-            &Latest::default(),
+            &LatestWrites::default(),
         );
         assert!(full.contains("<b class=a>full</b>"));
     }

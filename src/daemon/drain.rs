@@ -3,7 +3,7 @@
 
 use crate::core::disk::Occasion;
 use crate::core::gossip::Exit;
-use crate::node::{Node, Saving, Snapshots};
+use crate::node::{Node, SaveStatus, Snapshots};
 use crate::sys::logger;
 use crate::sys::signals::Signals;
 use std::time::{Duration, Instant};
@@ -47,12 +47,12 @@ fn wait_for_hand_over(node: &Node, signals: &Signals) -> Option<Exit> {
     }
 }
 
-fn save_last_snapshot(snapshots: &Snapshots, exit: Option<Exit>, signals: &Signals) -> Saving {
+fn save_last_snapshot(snapshots: &Snapshots, exit: Option<Exit>, signals: &Signals) -> SaveStatus {
     snapshots.save_now(Occasion::Exit);
 
     let was_interrupted = exit.is_none();
     let began = Instant::now();
-    while snapshots.save_status() == Saving::Unfinished {
+    while snapshots.save_status() == SaveStatus::Unfinished {
         let is_out_of_time = was_interrupted || began.elapsed() > MAX_WAIT_FOR_SNAPSHOT;
         if is_out_of_time || wait_for_second_signal(signals) {
             log::warn!("the last snapshot is unfinished; SNAPSHOT_FILE keeps the previous one");
@@ -67,14 +67,14 @@ fn wait_for_second_signal(signals: &Signals) -> bool {
     signals.wait(POLL_INTERVAL).is_some_and(|signal| signal.is_second)
 }
 
-fn log_exit(node: &Node, exit: Option<Exit>, saving: Option<Saving>) {
+fn log_exit(node: &Node, exit: Option<Exit>, saving: Option<SaveStatus>) {
     let is_alone = node.members().all().is_empty();
     let warn_of_loss = |reason: &str| log::warn!("exiting {reason}: {}", describe_loss(node));
 
     match exit {
         Some(Exit::NothingToHandOver) => log::info!("exiting: nothing to hand over"),
         Some(Exit::HandedOver) => log::info!("exiting: peers have everything"),
-        _ if is_alone && saving == Some(Saving::Done) => {
+        _ if is_alone && saving == Some(SaveStatus::Done) => {
             log::info!("exiting without a peer: the snapshot has everything");
         }
         Some(Exit::Alone) => warn_of_loss("without a peer"),

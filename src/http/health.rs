@@ -17,7 +17,7 @@ pub enum ProbeOutcome {
 
 /// The response to this head if it is a probe, and otherwise `None`.
 pub fn probe_response(node: &Node, head: &Head<'_>) -> Option<Response> {
-    let (_, path, _) = head.split_target();
+    let path = head.split_target().path;
     match (head.method, path) {
         ("GET" | "HEAD", "/healthz") => Some(healthz()),
         ("GET" | "HEAD", "/readyz") => Some(readyz(node)),

@@ -5,7 +5,7 @@
 //! which never blocks on one client. `METRICS_BIND` is open to the network, so connections are few
 //! and short: each carries one request, and a new one displaces the oldest.
 
-use crate::api::{self, Head, Operation, Response};
+use crate::api::{self, Head, Operation, Response, TextFormat};
 use crate::http::connection::{HttpConnection, Unfinished};
 use crate::http::context::Server;
 use crate::http::health::{self, ProbeOutcome};
@@ -142,7 +142,7 @@ fn route(server: &Server, head: &Head<'_>, serves_metrics: bool) -> Response {
         return response;
     }
 
-    let (_, path, _) = head.split_target();
+    let path = head.split_target().path;
     match path {
         "/metrics" if serves_metrics => reports::metrics(server),
         "/problems" => list_problems(&server.node, head),
@@ -158,10 +158,8 @@ fn list_problems(node: &Node, head: &Head<'_>) -> Response {
     // The limit applies only to keys that are written.
     let max_key_bytes = 0;
     match api::parse(head, max_key_bytes) {
-        Ok(operation) => {
-            let json = operation == Operation::Problems { json: true };
-            reports::list_problems(node, json)
-        }
+        Ok(Operation::Problems { format }) => reports::list_problems(node, format),
+        Ok(_) => reports::list_problems(node, TextFormat::Plain),
         Err(refusal) => refusal,
     }
 }

@@ -5,8 +5,10 @@
 //! response needs or, if it is a *blocking query* (`?wait=`), for a change.
 
 use crate::api::listing::MAX_PAGE_BYTES;
-use crate::api::{self, ETag, Listing, NeedsMemory, Position, Preconditions, Query};
-use crate::api::{Representation, Response, Room, flags};
+use crate::api::{
+    self, ETag, Listing, NeedsMemory, Position, Preconditions, PrefixQuery, TextFormat,
+};
+use crate::api::{Representation, Response, SizeLimits, flags};
 use crate::http::arrival::{StoreForKeys, lock_for_keys};
 use crate::http::context::RequestContext;
 use crate::node::{LockedStore, Observed, Watched, wall_ms};
@@ -81,7 +83,7 @@ fn too_large(bytes: usize, max_bytes: usize) -> Response {
 pub fn list(
     context: &mut RequestContext<'_>,
     listing: &Listing,
-    json: bool,
+    format: TextFormat,
     preconditions: &Preconditions,
     wait_ms: Option<u64>,
 ) -> Result<Response, Response> {
@@ -97,7 +99,8 @@ pub fn list(
         }
 
         let allocate = &mut |bytes| context.try_allocate(bytes);
-        let result = api::list(store.in_order(), listing, json, preconditions, allocate, wall_ms());
+        let result =
+            api::list(store.in_order(), listing, format, preconditions, allocate, wall_ms());
         Attempt { result, changes }
     })
 }
@@ -106,7 +109,7 @@ pub fn list(
 /// the changes since that position.
 pub fn get_values(
     context: &mut RequestContext<'_>,
-    query: &Query,
+    query: &PrefixQuery,
     preconditions: &Preconditions,
     wait_ms: Option<u64>,
 ) -> Result<Response, Response> {
@@ -121,15 +124,15 @@ pub fn get_values(
 
 fn attempt_values(
     context: &mut RequestContext<'_>,
-    query: &Query,
+    query: &PrefixQuery,
     preconditions: &Preconditions,
     is_blocking: bool,
     current_up_to: Option<u64>,
 ) -> Attempt {
     let node = context.node();
-    let room = Room {
-        page: MAX_PAGE_BYTES.min(node.config.max_response_bytes() / 2),
-        response: node.memory.budget.response_bytes as usize,
+    let limits = SizeLimits {
+        page_bytes: MAX_PAGE_BYTES.min(node.config.max_response_bytes() / 2),
+        response_bytes: node.memory.budget.response_bytes as usize,
     };
 
     // While the map is still arriving from peers, keeping its keys sorted would slow that down.
@@ -150,12 +153,12 @@ fn attempt_values(
     let allocate = &mut |bytes| context.try_allocate(bytes);
     if is_blocking {
         // Without a position, or if the store has forgotten the changes since, a page is sent.
-        let delta = query.changes(&store, current_up_to, room, allocate, wall_ms());
+        let delta = query.changes(&store, current_up_to, limits, allocate, wall_ms());
         if let Some(result) = delta.transpose() {
             return Attempt { result, changes };
         }
     }
-    Attempt { result: query.page(store.in_order(), room, allocate, wall_ms()), changes }
+    Attempt { result: query.page(store.in_order(), limits, allocate, wall_ms()), changes }
 }
 
 /// Evaluates one feature flag.

@@ -1,9 +1,9 @@
 //! The operations that describe the node to its operators: status page, stats, peers, problems
 //! and metrics.
 
-use crate::api::Response;
 use crate::api::response::HTML;
 use crate::api::status_page::MAX_HTML_BYTES;
+use crate::api::{Response, TextFormat};
 use crate::http::context::{RequestContext, Server};
 use crate::node::{self, Node};
 
@@ -14,18 +14,22 @@ pub fn status_page(context: &mut RequestContext<'_>) -> Result<Response, Respons
     Ok(Response::ok(HTML, node::status_page(context.node()).into_bytes()))
 }
 
-pub fn stats(server: &Server, json: bool) -> Response {
+pub fn stats(server: &Server, format: TextFormat) -> Response {
     update_waiting_counts(server);
-    Response::text(node::stats(&server.node, json), json)
+    Response::text(node::stats(&server.node, format), format)
 }
 
-pub fn peers(node: &Node, json: bool) -> Response {
-    Response::text(node::peers_text(&node.members(), json, node.uptime_ms()), json)
+pub fn peers(node: &Node, format: TextFormat) -> Response {
+    Response::text(node::peers_text(&node.members(), format, node.uptime_ms()), format)
 }
 
-pub fn list_problems(node: &Node, json: bool) -> Response {
+pub fn list_problems(node: &Node, format: TextFormat) -> Response {
     let problems = node::problems(node);
-    Response::text(if json { problems.json() } else { problems.text() }, json)
+    let body = match format {
+        TextFormat::Plain => problems.text(),
+        TextFormat::Json => problems.json(),
+    };
+    Response::text(body, format)
 }
 
 pub fn metrics(server: &Server) -> Response {

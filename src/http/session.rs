@@ -15,7 +15,7 @@ use crate::http::output::rate_if_too_slow;
 use crate::http::pause::Pause;
 use crate::http::request::Request;
 use crate::http::request_memory::{Need, Reservation};
-use crate::node::{Counted, Node};
+use crate::node::{ConnectionSlot, Node};
 use crate::sys::pool::{Load, Pool};
 use std::sync::Arc;
 use std::time::Instant;
@@ -36,9 +36,9 @@ pub struct Session {
     /// Set when the current request is first found parked while it holds memory.
     rate_baseline: Option<RateBaseline>,
     /// The session's place within `MAX_CONNECTIONS`. Without one, only a health probe is answered.
-    pub admission: Option<Counted>,
+    pub admission: Option<ConnectionSlot>,
     /// Counts the connection as open until the session is dropped.
-    _open: Counted,
+    _open: ConnectionSlot,
 }
 
 enum Stage {
@@ -200,7 +200,7 @@ impl Session {
 
 // What the dispatcher does with a session that has no thread.
 impl Session {
-    pub fn new(connection: HttpConnection, transport: Transport, open: Counted) -> Self {
+    pub fn new(connection: HttpConnection, transport: Transport, open: ConnectionSlot) -> Self {
         Self {
             connection,
             transport,

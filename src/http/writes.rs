@@ -4,7 +4,7 @@
 //! response waits for as many of them as the client has asked for (`?replicas=`).
 
 use crate::api::problems::ProblemKind;
-use crate::api::{self, PairsFormat, Preconditions, Replicas, Response};
+use crate::api::{self, PairsFormat, Preconditions, Replicas, Response, TextFormat};
 use crate::core::store::reserve_behind_value;
 use crate::http::arrival::{StoreForKeys, lock_for_keys};
 use crate::http::context::RequestContext;
@@ -79,7 +79,7 @@ pub fn delete(
 pub fn delete_prefix(
     context: &mut RequestContext<'_>,
     prefix: &str,
-    json: bool,
+    format: TextFormat,
     replicas: Option<Replicas>,
 ) -> Result<Response, Response> {
     let node = context.node();
@@ -89,7 +89,7 @@ pub fn delete_prefix(
     }
 
     let mut store = node.store_in_order();
-    let response = api::delete_prefix(&mut store, prefix, json, wall_time());
+    let response = api::delete_prefix(&mut store, prefix, format, wall_time());
     Ok(replicate(context, store, response, replicas))
 }
 

@@ -1,7 +1,7 @@
 //! Formats the members, which are the addresses at which this node contacts its peers: in full for
 //! `/peers`, and abridged for messages.
 
-use crate::api::json;
+use crate::api::{TextFormat, json};
 use crate::core::gossip::{Member, Members, Process};
 use std::net::SocketAddr;
 
@@ -9,15 +9,17 @@ use std::net::SocketAddr;
 const MAX_NAMED_PEERS: usize = 10;
 
 /// The body of `/peers`: one line for each member, or JSON.
-pub fn peers_text(members: &Members<SocketAddr>, is_json: bool, uptime_ms: u64) -> String {
+pub fn peers_text(members: &Members<SocketAddr>, format: TextFormat, uptime_ms: u64) -> String {
     let fields_of = |member| fields(member, members.process(member), uptime_ms);
     let all = members.all().iter();
 
-    if is_json {
-        let objects: Vec<_> = all.map(|member| json_object(member, fields_of(member))).collect();
-        format!("{{\"peers\":[{}]}}\n", objects.join(","))
-    } else {
-        all.map(|member| text_line(member, &fields_of(member))).collect()
+    match format {
+        TextFormat::Plain => all.map(|member| text_line(member, &fields_of(member))).collect(),
+        TextFormat::Json => {
+            let objects: Vec<_> =
+                all.map(|member| json_object(member, fields_of(member))).collect();
+            format!("{{\"peers\":[{}]}}\n", objects.join(","))
+        }
     }
 }
 
@@ -107,13 +109,13 @@ mod tests {
         members.record_exchange(Some(first), &summary, 1_000);
 
         assert_eq!(
-            peers_text(&members, false, 1_040),
+            peers_text(&members, TextFormat::Plain, 1_040),
             "127.0.0.1:1 node=0000001a lastExchangeMs=40 state=agree clockOffsetMs=-3 failures=0\n\
              127.0.0.1:2 node=unknown lastExchangeMs=unknown state=unknown clockOffsetMs=unknown \
              failures=1\n"
         );
         assert_eq!(
-            peers_text(&members, true, 1_040),
+            peers_text(&members, TextFormat::Json, 1_040),
             concat!(
                 r#"{"peers":[{"address":"127.0.0.1:1","node":"0000001a","lastExchangeMs":40,"#,
                 r#""state":"agree","clockOffsetMs":-3,"failures":0},"#,

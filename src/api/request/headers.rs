@@ -3,7 +3,7 @@
 use crate::api::accept::preferred;
 use crate::api::head::Head;
 use crate::api::preconditions::Preconditions;
-use crate::api::response::{JSON, OCTET_STREAM, PLAIN_TEXT, Response};
+use crate::api::response::{JSON, OCTET_STREAM, PLAIN_TEXT, Response, TextFormat};
 use std::borrow::Cow;
 
 /// `If-Match` and `If-None-Match`.
@@ -46,10 +46,16 @@ pub fn prefers_json(head: &Head<'_>, usual: &str) -> bool {
     preferred(&accept(head), &[usual, JSON]) == Some(JSON)
 }
 
-/// Whether the client prefers JSON to plain text. A client that accepts neither gets a 406.
-pub fn negotiate_json(head: &Head<'_>) -> Result<bool, Response> {
+/// The format that the client prefers. A client that accepts neither gets plain text.
+pub fn text_format_or_plain(head: &Head<'_>) -> TextFormat {
+    if prefers_json(head, PLAIN_TEXT) { TextFormat::Json } else { TextFormat::Plain }
+}
+
+/// The format that the client prefers. A client that accepts neither gets a 406.
+pub fn negotiate_text_format(head: &Head<'_>) -> Result<TextFormat, Response> {
     match preferred(&accept(head), &[PLAIN_TEXT, JSON]) {
-        Some(media_type) => Ok(media_type == JSON),
+        Some(JSON) => Ok(TextFormat::Json),
+        Some(_) => Ok(TextFormat::Plain),
         None => Err(Response::not_acceptable(&format!("{PLAIN_TEXT} and {JSON}"))),
     }
 }

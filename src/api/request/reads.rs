@@ -1,7 +1,8 @@
 //! The routes that read the map. Each checks its parameters and headers, and returns an operation.
 
 use super::headers::{
-    accept, acceptable_labels, all_preconditions, etag_preconditions, negotiate_json, prefers_json,
+    accept, acceptable_labels, all_preconditions, etag_preconditions, negotiate_text_format,
+    prefers_json,
 };
 use super::target::named_keys;
 use crate::api::accept::preferred;
@@ -10,7 +11,7 @@ use crate::api::listing::{DEFAULT_PAGE_KEYS, Listing, MAX_PAGE_KEYS};
 use crate::api::operation::{MAX_WAIT_MS, Operation, Routed};
 use crate::api::parameters::{Parameters, checked_key, invalid};
 use crate::api::position::Position;
-use crate::api::prefix::Query;
+use crate::api::prefix::PrefixQuery;
 use crate::api::representation::Representation;
 use crate::api::response::{EVENT_STREAM, JSON, NDJSON, OCTET_STREAM, Response};
 use crate::core::store::Scope;
@@ -124,7 +125,7 @@ fn get_values(
     let positions = preconditions.if_none_match_tags().filter_map(Position::parse);
     let latest = positions.max_by_key(|position| position.count);
 
-    let query = Query { listing, representation, client_position: latest, changed_only };
+    let query = PrefixQuery { listing, representation, client_position: latest, changed_only };
     Ok(Operation::GetValues { query, preconditions, wait_ms })
 }
 
@@ -136,9 +137,9 @@ pub fn list_keys(head: &Head<'_>, parameters: &mut Parameters<'_>) -> Routed {
     parameters
         .refuse_unread("GET /keys takes only the parameters prefix, after, limit and wait")?;
 
-    let json = negotiate_json(head)?;
+    let format = negotiate_text_format(head)?;
     let preconditions = etag_preconditions(head)?;
-    Ok(Operation::List { listing, json, preconditions, wait_ms })
+    Ok(Operation::List { listing, format, preconditions, wait_ms })
 }
 
 fn listing(prefix: Cow<'_, str>, parameters: &mut Parameters<'_>) -> Result<Listing, Response> {

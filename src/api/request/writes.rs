@@ -1,15 +1,15 @@
 //! The routes that write or delete keys. Each checks its parameters and headers, and returns an
 //! operation. The body has not been read at this point.
 
-use super::headers::{all_preconditions, prefers_json};
+use super::headers::{all_preconditions, text_format_or_plain};
 use super::target::named_keys;
 use crate::api::head::Head;
 use crate::api::operation::{
-    MAX_REPLICAS, MAX_TTL_MS, MAX_WAIT_MS, Operation, Replicas, Routed, Wanted,
+    MAX_REPLICAS, MAX_TTL_MS, MAX_WAIT_MS, Operation, ReplicaCount, Replicas, Routed,
 };
 use crate::api::pairs::PairsFormat;
 use crate::api::parameters::{Parameters, checked_key, invalid};
-use crate::api::response::{FORM, JSON, PLAIN_TEXT, Response};
+use crate::api::response::{FORM, JSON, Response};
 use crate::core::wire::MAX_KEY_BYTES;
 
 const DEFAULT_REPLICAS_WAIT_MS: u64 = 2_000;
@@ -105,12 +105,12 @@ pub fn delete_map(head: &Head<'_>, mut parameters: Parameters<'_>) -> Routed {
     if prefix.is_empty() && !confirms_all {
         return Err(invalid("an empty prefix deletes every key: confirm it with all=true"));
     }
-    Ok(Operation::DeletePrefix { prefix, json: prefers_json(head, PLAIN_TEXT), replicas })
+    Ok(Operation::DeletePrefix { prefix, format: text_format_or_plain(head), replicas })
 }
 
 /// Reads the parameters `replicas` and `wait`.
 fn replicas(parameters: &mut Parameters<'_>) -> Result<Option<Replicas>, Response> {
-    let wanted = parameters.text("replicas")?.as_deref().map(parse_wanted).transpose()?;
+    let wanted = parameters.text("replicas")?.as_deref().map(parse_replica_count).transpose()?;
     let wait_ms = parameters.duration_ms("wait", 0..=MAX_WAIT_MS)?;
     if wanted.is_none() && wait_ms.is_some() {
         return Err(invalid("wait on a write needs replicas: replicas=1&wait=2s"));
@@ -120,12 +120,12 @@ fn replicas(parameters: &mut Parameters<'_>) -> Result<Option<Replicas>, Respons
     Ok(wanted.map(|wanted| Replicas { wanted, wait_ms }))
 }
 
-fn parse_wanted(text: &str) -> Result<Wanted, Response> {
+fn parse_replica_count(text: &str) -> Result<ReplicaCount, Response> {
     if text == "all" {
-        return Ok(Wanted::All);
+        return Ok(ReplicaCount::All);
     }
     if let Ok(number @ 1..=MAX_REPLICAS) = text.parse() {
-        return Ok(Wanted::AtLeast(number));
+        return Ok(ReplicaCount::AtLeast(number));
     }
     Err(invalid(format_args!("replicas must be a number from 1 to {MAX_REPLICAS}, or all")))
 }

@@ -15,7 +15,7 @@ const VALUE_COLUMNS: usize = 40;
 
 /// A copy of the latest writes, so that the store need not stay locked while the page is rendered.
 #[derive(Default)]
-pub struct Latest {
+pub struct LatestWrites {
     newest_first: Vec<RecentWrite>,
 }
 
@@ -26,7 +26,7 @@ struct RecentWrite {
     expires_ms: Option<u64>,
 }
 
-impl Latest {
+impl LatestWrites {
     pub fn of(store: &Store, wall_ms: u64) -> Self {
         let writes = store.newest_values(wall_ms).map(|entry| RecentWrite {
             version: entry.version,
@@ -104,7 +104,7 @@ mod tests {
         }
         assert!(store.delete(&format!("key {}", MAX_LATEST + 9), wall_ms).is_some());
 
-        let latest = Latest::of(&store, wall_ms);
+        let latest = LatestWrites::of(&store, wall_ms);
 
         let found: Vec<Version> = latest.newest_first.iter().map(|write| write.version).collect();
         let wanted: Vec<Version> = (9..MAX_LATEST + 9)

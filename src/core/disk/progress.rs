@@ -104,7 +104,7 @@ pub(super) fn mark_revision(store: &mut Store, former_ids: &[(u32, u64)], wall_m
 
 pub(super) fn checkpoint_lines(store: &Store) -> String {
     let mut text = String::new();
-    for Checkpoint { revision, oldest_since } in &store.checkpoints.0 {
+    for Checkpoint { revision, oldest_since } in store.checkpoints.all() {
         text += &format!("checkpoint {revision} {}\n", format_optional_version(*oldest_since));
     }
     text

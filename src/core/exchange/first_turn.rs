@@ -5,7 +5,7 @@
 
 use super::{Errand, Exchange, NewsSupport, ONE_PACKET_BYTES};
 use crate::core::store::{
-    Bucket, END_OF_TIME_MS, Entry, Known, MAX_RECENT_KEY_BYTES, SHARD_DEPTH, SHARDS, Store,
+    Bucket, END_OF_TIME_MS, Entry, KnownToHave, MAX_RECENT_KEY_BYTES, SHARD_DEPTH, SHARDS, Store,
 };
 use crate::core::wire::{Hello, Message, announcement_bytes, write_record_in};
 
@@ -18,7 +18,7 @@ impl Exchange {
         store: &mut Store,
         wall_ms: u64,
         errand: Errand,
-        known: Known,
+        known: KnownToHave,
     ) {
         let root = store.root();
         let hello = Hello {
@@ -123,7 +123,7 @@ impl Exchange {
 
 /// The recently updated entries that the peer is not `known` to have. The smallest come first, and
 /// entries of equal size keep the order of the updates.
-fn recent_entries(store: &Store, wall_ms: u64, errand: Errand, known: Known) -> Vec<&Entry> {
+fn recent_entries(store: &Store, wall_ms: u64, errand: Errand, known: KnownToHave) -> Vec<&Entry> {
     let mut entries: Vec<&Entry> = Vec::new();
     for update in store.recent_updates().for_hello(known, wall_ms, errand.max_update_age_ms()) {
         let Some(entry) = store.entry_stored_by(update) else { continue };

@@ -4,7 +4,7 @@ use super::claims::{EphemeralMark, Introductions};
 use super::opening::{Opening, ShardCheck};
 use super::turn::KeyAtPeer;
 use super::{Exchange, MAX_TURNS, NewsSupport, Next, Phase, Role};
-use crate::core::store::{Bucket, END_OF_TIME_MS, Entry, Merged, Store};
+use crate::core::store::{Bucket, END_OF_TIME_MS, Entry, EntryState, Merged, Store};
 use crate::core::wire::{Hello, Message, Refusal};
 use std::net::IpAddr;
 
@@ -224,7 +224,7 @@ impl Exchange {
     }
 
     fn hear_record(&mut self, store: &mut Store, record: Entry) {
-        if record.tombstone_start_ms().is_some() && !record.is_ephemeral() {
+        if matches!(record.state(), EntryState::Expired { .. }) {
             self.has_heard_expired_tombstone = true;
         }
 

@@ -4,7 +4,7 @@
 //! changes to our own store, so one number says how much of our store a process holds.
 
 use crate::core::exchange::Summary;
-use crate::core::store::Known;
+use crate::core::store::KnownToHave;
 
 /// The most processes remembered. Each restart of a peer adds one.
 const MAX_PROCESSES: usize = 1024;
@@ -77,8 +77,8 @@ impl Process {
         }
     }
 
-    pub(super) fn known(&self) -> Known {
-        Known { node: Some(self.node), revision: self.known_revision }
+    pub(super) fn known(&self) -> KnownToHave {
+        KnownToHave { node: Some(self.node), revision: self.known_revision }
     }
 
     /// Whether another call to the process would tell us nothing new, as of our `revision`.

@@ -3,7 +3,7 @@
 //! Every write, merge and expiry ends in one of them. They keep all that is derived from the
 //! entries in step: digests, totals, indexes, logs and the expiry queue.
 
-use super::changes::Kind;
+use super::changes::ChangeKind;
 use super::countdown::countdowns;
 use super::digest::key_hash;
 use super::entry::Entry;
@@ -45,12 +45,17 @@ impl Store {
         self.newest.note_change(hash, Some(&old), None);
         self.unsaved.note_purged(&old);
         if !old.is_tombstone() {
-            self.changes.note(key, Kind::Changed);
+            self.changes.note(key, ChangeKind::Changed);
         }
     }
 
     /// What blocking queries and feeds are told when `new` replaces `old`, if anything.
-    fn change_for_watchers(&self, old: Option<&Entry>, new: &Entry, now_ms: u64) -> Option<Kind> {
+    fn change_for_watchers(
+        &self,
+        old: Option<&Entry>,
+        new: &Entry,
+        now_ms: u64,
+    ) -> Option<ChangeKind> {
         // Watchers learn of an expiry when the value becomes a tombstone, and not by the clock.
         // Until then an expired value is not gone for them.
         let was_gone = old.is_none_or(Entry::is_tombstone);
@@ -58,16 +63,16 @@ impl Store {
             return None;
         }
 
-        let Some(old) = old else { return Some(Kind::Changed) };
+        let Some(old) = old else { return Some(ChangeKind::Changed) };
         if old.version == new.version {
-            return Some(Kind::Expired);
+            return Some(ChangeKind::Expired);
         }
 
         // Readers no longer see an expired value, so writing it again is a change. The values are
         // compared only while somebody watches.
         let is_rewritten =
             self.changes.is_watched() && old.has_value(now_ms) && old.value() == new.value();
-        Some(if is_rewritten { Kind::Rewritten } else { Kind::Changed })
+        Some(if is_rewritten { ChangeKind::Rewritten } else { ChangeKind::Changed })
     }
 
     /// Counts a new revision for an entry that peers may not have yet.

@@ -14,7 +14,7 @@ const MAX_CHANGED_BYTES: usize = 256 * 1024;
 
 /// What has happened to a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub enum ChangeKind {
     /// The key was written or deleted.
     Changed,
     /// The key was written again with the same value.
@@ -27,7 +27,7 @@ pub enum Kind {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
     pub key: Box<str>,
-    pub kind: Kind,
+    pub kind: ChangeKind,
 }
 
 /// The changes that a watcher is interested in.
@@ -41,7 +41,7 @@ pub struct Scope {
 
 impl Scope {
     pub fn includes(&self, change: &Change) -> bool {
-        let is_skipped = self.changed_only && change.kind == Kind::Rewritten;
+        let is_skipped = self.changed_only && change.kind == ChangeKind::Rewritten;
         !is_skipped && change.key.starts_with(&*self.prefix)
     }
 }
@@ -58,7 +58,7 @@ pub struct Changes {
 }
 
 impl Changes {
-    pub fn note(&mut self, key: &str, kind: Kind) {
+    pub fn note(&mut self, key: &str, kind: ChangeKind) {
         self.count += 1;
         if !self.is_watched {
             return;
@@ -120,20 +120,20 @@ mod tests {
     #[test]
     fn changed_keys_are_kept_only_while_somebody_watches() {
         let mut changes = Changes::default();
-        changes.note("before", Kind::Changed);
+        changes.note("before", ChangeKind::Changed);
         assert_eq!(since(&changes, 1), Some(vec![]));
         assert_eq!(since(&changes, 0), None, "nobody watched");
 
         assert_eq!(changes.watch(), 1);
-        changes.note("a", Kind::Changed);
-        changes.note("b", Kind::Changed);
+        changes.note("a", ChangeKind::Changed);
+        changes.note("b", ChangeKind::Changed);
         assert_eq!(since(&changes, 1), Some(vec!["a", "b"]));
         assert_eq!(since(&changes, 2), Some(vec!["b"]));
         assert_eq!(since(&changes, 3), Some(vec![]));
         assert_eq!(since(&changes, 4), None, "that is yet to come");
 
         changes.unwatch();
-        changes.note("c", Kind::Changed);
+        changes.note("c", ChangeKind::Changed);
         assert_eq!(since(&changes, 3), None);
         assert_eq!(changes.count(), 4);
     }
@@ -144,10 +144,10 @@ mod tests {
         for changed_only in [false, true] {
             let scope = Scope { prefix: "a/".into(), changed_only };
 
-            assert!(scope.includes(&change("a/1", Kind::Changed)));
-            assert!(scope.includes(&change("a/1", Kind::Expired)));
-            assert_eq!(scope.includes(&change("a/1", Kind::Rewritten)), !changed_only);
-            assert!(!scope.includes(&change("b/1", Kind::Changed)));
+            assert!(scope.includes(&change("a/1", ChangeKind::Changed)));
+            assert!(scope.includes(&change("a/1", ChangeKind::Expired)));
+            assert_eq!(scope.includes(&change("a/1", ChangeKind::Rewritten)), !changed_only);
+            assert!(!scope.includes(&change("b/1", ChangeKind::Changed)));
         }
     }
 
@@ -156,7 +156,7 @@ mod tests {
         let mut changes = Changes::default();
         changes.watch();
         for number in 0..=MAX_CHANGES {
-            changes.note(&number.to_string(), Kind::Changed);
+            changes.note(&number.to_string(), ChangeKind::Changed);
         }
 
         assert_eq!(since(&changes, 0), None);
@@ -174,7 +174,7 @@ mod tests {
         let mut changes = Changes::default();
         changes.watch();
         for _ in 0..5 {
-            changes.note(&"k".repeat(MAX_CHANGED_BYTES / 4), Kind::Changed);
+            changes.note(&"k".repeat(MAX_CHANGED_BYTES / 4), ChangeKind::Changed);
         }
 
         assert_eq!(since(&changes, 0), None);

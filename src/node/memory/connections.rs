@@ -38,17 +38,17 @@ impl Connections {
     }
 
     /// Counts a new connection as open.
-    pub fn register_open(&self) -> Counted {
-        Counted::add_to(&self.open)
+    pub fn register_open(&self) -> ConnectionSlot {
+        ConnectionSlot::add_to(&self.open)
     }
 
     /// Counts a connection as admitted, unless the limit is reached.
-    pub fn admit(&self) -> Option<Counted> {
+    pub fn admit(&self) -> Option<ConnectionSlot> {
         if self.admitted_count() >= self.limit() {
             return None;
         }
 
-        Some(Counted::add_to(&self.admitted))
+        Some(ConnectionSlot::add_to(&self.admitted))
     }
 
     pub fn open_count(&self) -> usize {
@@ -105,18 +105,18 @@ impl Connections {
 }
 
 /// Keeps one connection counted, as open or as admitted, until it is dropped.
-pub struct Counted {
+pub struct ConnectionSlot {
     count: Arc<AtomicUsize>,
 }
 
-impl Counted {
+impl ConnectionSlot {
     fn add_to(count: &Arc<AtomicUsize>) -> Self {
         count.fetch_add(1, Relaxed);
         Self { count: count.clone() }
     }
 }
 
-impl Drop for Counted {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.count.fetch_sub(1, Relaxed);
     }

@@ -8,7 +8,7 @@ mod connections;
 mod responses;
 
 pub use budget::MemoryBudget;
-pub use connections::Counted;
+pub use connections::ConnectionSlot;
 
 use crate::config::Config;
 use crate::sys::container::Container;

@@ -3,14 +3,17 @@
 //! The names that k8s-gossipcar has come first and in its order, since this sidecar can replace it.
 
 use super::gauges::gauges;
-use crate::api::json;
+use crate::api::{TextFormat, json};
 use crate::config::VERSION;
 use crate::node::metrics::COUNTERS;
 use crate::node::state::Node;
 
 /// The body of `/stats`, as `name=value` lines or JSON.
-pub fn stats(node: &Node, is_json: bool) -> String {
-    let mut output = if is_json { Output::Json(Vec::new()) } else { Output::Lines(String::new()) };
+pub fn stats(node: &Node, format: TextFormat) -> String {
+    let mut output = match format {
+        TextFormat::Plain => Output::Lines(String::new()),
+        TextFormat::Json => Output::Json(Vec::new()),
+    };
 
     output.number("upTimeSecs", node.uptime().as_secs());
     // k8s-gossipcar writes its local time without a zone. This is UTC, in the same format.

@@ -1,6 +1,6 @@
 //! Gathers what the status page at `/` shows. `api::status_page` turns that into HTML.
 
-use crate::api::status_page::{Latest, MAX_LATEST, Overview, members_section, render};
+use crate::api::status_page::{LatestWrites, MAX_LATEST, Overview, members_section, render};
 use crate::config::VERSION;
 use crate::core::store::SHARDS;
 use crate::node::problems::problems;
@@ -40,9 +40,9 @@ pub fn status_page(node: &Node) -> String {
     render(&overview, &member_rows, &delays, &latest_writes)
 }
 
-fn latest_writes(node: &Node) -> Latest {
+fn latest_writes(node: &Node) -> LatestWrites {
     if node.lifecycle().hides_restored_keys() {
-        return Latest::default();
+        return LatestWrites::default();
     }
 
     // The store tracks only a few of its newest entries. If too many of those are gone, it searches
@@ -54,5 +54,5 @@ fn latest_writes(node: &Node) -> Latest {
         }
     }
 
-    Latest::of(&node.store(), wall_ms())
+    LatestWrites::of(&node.store(), wall_ms())
 }

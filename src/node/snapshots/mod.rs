@@ -10,7 +10,7 @@ mod load;
 mod pacer;
 mod folder;
 
-pub use requests::Saving;
+pub use requests::SaveStatus;
 
 use super::state::Node;
 use crate::core::disk::Occasion;
@@ -34,7 +34,7 @@ impl Snapshots {
         let Some(path) = node.config.snapshot_file.clone() else { return Ok(None) };
         node.lifecycle().begin_loading();
 
-        let requests = Mutex::new(Requests { pending: None, latest_save: Saving::Done });
+        let requests = Mutex::new(Requests { pending: None, latest_save: SaveStatus::Done });
         let snapshots = Arc::new(Self { node: node.clone(), requests });
 
         let shared = snapshots.clone();
@@ -51,7 +51,7 @@ impl Snapshots {
     }
 
     /// What has become of the last [`Self::save_now`].
-    pub fn save_status(&self) -> Saving {
+    pub fn save_status(&self) -> SaveStatus {
         lock(&self.requests).status()
     }
 }

@@ -48,7 +48,7 @@ impl Host for Pacer<'_> {
         lock(&self.node.recovery).clone()
     }
 
-    fn age_ms(&self) -> u64 {
+    fn uptime_ms(&self) -> u64 {
         self.node.uptime_ms()
     }
 

@@ -7,7 +7,7 @@
 use super::folder::{FileLock, Folder};
 use super::load::{describe_rejection, load_into_store};
 use super::pacer::Pacer;
-use super::requests::{Requests, Saving};
+use super::requests::{Requests, SaveStatus};
 use crate::api::problems::ProblemKind;
 use crate::core::disk::{CURRENT, Occasion, Saver, Sources};
 use crate::node::metrics::Counter;
@@ -142,7 +142,7 @@ impl<'a> Worker<'a> {
         if let FileLock::HeldByAnother = file_lock {
             // Whatever was wrong with the volume is now for the holder to report.
             self.node.incidents.withdraw(ProblemKind::SnapshotFailing);
-            lock(self.requests).latest_save = Saving::LeftToAnother;
+            lock(self.requests).latest_save = SaveStatus::LeftToAnother;
             file_lock = self.folder.wait_for_lock()?;
         }
         self.file_lock = Some(file_lock);
@@ -159,18 +159,18 @@ impl<'a> Worker<'a> {
     /// Marks a save as under way, and takes the request that it answers, if there is one.
     fn begin_save(&self) -> Option<Occasion> {
         let mut requests = lock(self.requests);
-        requests.latest_save = Saving::Unfinished;
+        requests.latest_save = SaveStatus::Unfinished;
         requests.pending.take()
     }
 
     /// Saves and reports the outcome. A failure to get the file lock counts as a failed save.
-    fn save(&mut self, locked: io::Result<()>, request: Option<Occasion>) -> Saving {
+    fn save(&mut self, locked: io::Result<()>, request: Option<Occasion>) -> SaveStatus {
         let occasion = request.unwrap_or(Occasion::Running);
 
         if let Err(error) = locked.and_then(|()| self.set_aside_rejected_snapshot()) {
             self.saver.record_failure(self.node.uptime_ms());
             self.report_failure(&error, occasion);
-            return Saving::Failed;
+            return SaveStatus::Failed;
         }
 
         match self.saver.save(&mut self.folder, &mut Pacer::new(self.node), occasion) {
@@ -178,11 +178,11 @@ impl<'a> Worker<'a> {
                 if has_written {
                     self.report_success(request);
                 }
-                Saving::Done
+                SaveStatus::Done
             }
             Err(error) => {
                 self.report_failure(&error, occasion);
-                Saving::Failed
+                SaveStatus::Failed
             }
         }
     }

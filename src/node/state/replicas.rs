@@ -4,7 +4,7 @@
 //! all writes up to that one.
 
 use super::Node;
-use crate::api::Wanted;
+use crate::api::ReplicaCount;
 use crate::core::gossip::Members;
 use crate::node::members::join_abridged;
 use std::net::SocketAddr;
@@ -12,11 +12,11 @@ use std::sync::atomic::Ordering::Relaxed;
 
 impl Node {
     /// Whether the wanted number of other pods have confirmed this revision.
-    pub fn is_replicated(&self, wanted: Wanted, revision: u64) -> bool {
+    pub fn is_replicated(&self, wanted: ReplicaCount, revision: u64) -> bool {
         let members = self.members();
         match wanted {
-            Wanted::AtLeast(wanted) => members.confirmations(revision, wanted) >= wanted,
-            Wanted::All => members.all_hold(revision, self.uptime_ms()),
+            ReplicaCount::AtLeast(wanted) => members.confirmations(revision, wanted) >= wanted,
+            ReplicaCount::All => members.all_hold(revision, self.uptime_ms()),
         }
     }
 
@@ -29,14 +29,14 @@ impl Node {
     }
 
     /// Explains which confirmations a write lacked when its wait timed out.
-    pub fn missing_replicas(&self, wanted: Wanted, revision: u64) -> String {
+    pub fn missing_replicas(&self, wanted: ReplicaCount, revision: u64) -> String {
         let members = self.members();
         match wanted {
-            Wanted::AtLeast(wanted) => {
+            ReplicaCount::AtLeast(wanted) => {
                 let confirmed = members.confirmations(revision, wanted);
                 format!("{confirmed} of {wanted} other pods have confirmed the write so far")
             }
-            Wanted::All => why_not_all_hold(&members, revision),
+            ReplicaCount::All => why_not_all_hold(&members, revision),
         }
     }
 }

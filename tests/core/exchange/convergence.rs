@@ -6,8 +6,8 @@ use crate::support::{
     member, store, store_with, values,
 };
 use gossip_sidecar::{
-    Bucket, END_OF_TIME_MS, Exchange, Known, MAX_LISTED_ENTRIES, Message, Next, Put, RECENT_FOR_MS,
-    key_hash,
+    Bucket, END_OF_TIME_MS, Exchange, KnownToHave, MAX_LISTED_ENTRIES, Message, Next, Put,
+    RECENT_FOR_MS, key_hash,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -23,7 +23,7 @@ proptest! {
         let mut initiator = store_that_learned(1, &[both.clone(), ours].concat());
         let mut responder = store_that_learned(2, &[both, theirs].concat());
         let best = freshest([contents(&initiator), contents(&responder)]);
-        let initiator_recent = initiator.recent_updates().for_hello(Known::default(), WALL_MS, RECENT_FOR_MS).len();
+        let initiator_recent = initiator.recent_updates().for_hello(KnownToHave::default(), WALL_MS, RECENT_FOR_MS).len();
         let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
         prop_assert!(outcome.initiator.is_complete && outcome.responder.is_complete);
         prop_assert_eq!(&contents(&initiator), &best);

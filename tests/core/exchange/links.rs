@@ -2,7 +2,7 @@
 
 use crate::support::{Outcome, WALL_MS, contents, finish_exchange, member, store_with, values};
 use gossip_sidecar::NewsSupport::{self, Agreed, Offered};
-use gossip_sidecar::{Errand, Exchange, Identity, Known, Message, Next, Refusal, Store};
+use gossip_sidecar::{Errand, Exchange, Identity, KnownToHave, Message, Next, Refusal, Store};
 use std::ops::ControlFlow::Continue;
 
 fn speaking(version: u64, news: NewsSupport) -> Identity {
@@ -14,7 +14,8 @@ fn equal_stores() -> [Store; 2] {
 }
 
 fn run(errand: Errand, [initiator, responder]: [Identity; 2], stores: &mut [Store; 2]) -> Outcome {
-    let asking = Exchange::initiate(initiator, &mut stores[0], WALL_MS, errand, Known::default());
+    let asking =
+        Exchange::initiate(initiator, &mut stores[0], WALL_MS, errand, KnownToHave::default());
     let sides = [asking, Exchange::respond(responder)];
     finish_exchange(sides, stores.each_mut(), WALL_MS, &mut |_, _, _| Continue(()))
 }
@@ -54,7 +55,7 @@ fn late_answers_to_news_are_skipped_only_on_a_link() {
         let [mut store, _] = equal_stores();
         let me = speaking(2, news);
         let mut asking =
-            Exchange::initiate(me, &mut store, WALL_MS, Errand::Compare, Known::default());
+            Exchange::initiate(me, &mut store, WALL_MS, Errand::Compare, KnownToHave::default());
         assert_eq!(asking.receive(&mut store, Message::Ack(3), WALL_MS), expected);
     }
 }

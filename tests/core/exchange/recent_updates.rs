@@ -6,8 +6,8 @@ use crate::support::{
     member, store_with, tombstone, value, values,
 };
 use gossip_sidecar::{
-    Exchange, Known, MAX_RECENT_KEY_BYTES, MAX_RECENT_UPDATES, Message, Next, ONE_PACKET_BYTES,
-    RECENT_FOR_MS, Refusal, Store, Version,
+    Exchange, KnownToHave, MAX_RECENT_KEY_BYTES, MAX_RECENT_UPDATES, Message, Next,
+    ONE_PACKET_BYTES, RECENT_FOR_MS, Refusal, Store, Version,
 };
 
 /// Two stores with the same thousand entries.
@@ -189,18 +189,18 @@ fn a_peer_that_is_known_to_have_everything_is_told_nothing() {
         put(&mut initiator, &format!("news-{index}"), 8);
     }
     let first = exchange(&mut initiator, &mut responder, WALL_MS);
-    let known = Known { node: first.initiator.peer, revision: first.initiator.revision };
+    let known = KnownToHave { node: first.initiator.peer, revision: first.initiator.revision };
     let idle = exchange_knowing(&mut initiator, &mut responder, known, WALL_MS + 1);
     assert_eq!((idle.round_trips(), idle.initiator.sent), (1, 0));
     assert!(idle.payload_bytes() <= 128, "{}", idle.transcript());
     // The other way round: the responder knows as much of the initiator.
-    let known = Known { node: first.responder.peer, revision: first.responder.revision };
+    let known = KnownToHave { node: first.responder.peer, revision: first.responder.revision };
     let idle = exchange_knowing(&mut responder, &mut initiator, known, WALL_MS + 1);
     assert_eq!((idle.round_trips(), idle.initiator.sent), (1, 0));
     assert!(idle.payload_bytes() <= 128, "{}", idle.transcript());
     // Only what is new is told.
     put(&mut initiator, "one more", 8);
-    let known = Known { node: first.initiator.peer, revision: first.initiator.revision };
+    let known = KnownToHave { node: first.initiator.peer, revision: first.initiator.revision };
     let next = exchange_knowing(&mut initiator, &mut responder, known, WALL_MS + 2);
     assert_agree(&next, &initiator, &responder);
     assert_eq!((next.round_trips(), next.initiator.sent, next.initiator.given), (1, 1, 1));
@@ -210,7 +210,7 @@ fn a_peer_that_is_known_to_have_everything_is_told_nothing() {
 fn a_peer_that_is_wrongly_thought_to_know_the_news_still_gets_it() {
     let (mut initiator, mut responder) = pair();
     put(&mut initiator, "news", 8);
-    let wrong = Known { node: Some(2), revision: u64::MAX };
+    let wrong = KnownToHave { node: Some(2), revision: u64::MAX };
     let outcome = exchange_knowing(&mut initiator, &mut responder, wrong, WALL_MS);
     assert_agree(&outcome, &initiator, &responder);
     assert!(outcome.round_trips() > 1);

@@ -227,7 +227,7 @@ fn the_process_known_for_longest_is_passed_on_from_a_full_list() {
 #[test]
 fn a_return_that_is_cut_off_again_begins_anew() {
     let mut recovery = Recovery::after_restore(Vec::new(), &store_with(1, &values("old", 1)));
-    let at = |age_ms| with_ttl(Identity { uptime_ms: age_ms, ..isolated_member() });
+    let at = |uptime_ms| with_ttl(Identity { uptime_ms, ..isolated_member() });
     let incomplete = Summary { peer: Some(2), ..Summary::default() };
     let mut members = Members::default();
     members.set_addresses(&[2, 3]);

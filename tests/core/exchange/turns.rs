@@ -76,8 +76,8 @@ fn a_newcomer_gets_whole_shards() {
     let outcome = exchange(&mut newcomer, &mut giver, WALL_MS);
     assert!(!outcome.initiator.is_complete, "one turn was enough, so the test proves nothing");
     for shard in 0..SHARDS {
-        let had = giver.shard_len(shard);
-        let taken = newcomer.shard_len(shard);
+        let had = giver.entries(shard).count();
+        let taken = newcomer.entries(shard).count();
         assert!(taken == 0 || taken == had, "{taken} of {had} records");
     }
 }

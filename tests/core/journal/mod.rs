@@ -104,7 +104,7 @@ fn the_journal_goes_on_while_a_large_snapshot_is_written() {
             assert!(restored.contains_key(key), "{key} is lost, cut after {steps}");
         }
         if is_done {
-            assert!(pod.process.age_ms > 3_000 && is_rewritten);
+            assert!(pod.process.uptime_ms > 3_000 && is_rewritten);
             return;
         }
     }
@@ -294,7 +294,7 @@ fn an_entry_that_is_gone_without_a_record_stays_gone() {
 
     // Its tombstone runs out before the next save.
     pod.process.store.delete("key 1", WALL_MS);
-    pod.process.age_ms += 2 * ROOMY.tombstone_ttl_ms;
+    pod.process.uptime_ms += 2 * ROOMY.tombstone_ttl_ms;
     pod.tick();
     assert_eq!(pod.process.store.root().count, 0);
     pod.assert_is_on_disk();
@@ -321,7 +321,7 @@ fn a_deletion_that_no_peer_has_had_outlasts_its_time_and_a_power_cut() {
     pod.process.store.record_all_delivered(0);
     assert!(pod.process.store.delete("key", WALL_MS).is_some());
 
-    pod.process.age_ms += 2 * ROOMY.tombstone_ttl_ms;
+    pod.process.uptime_ms += 2 * ROOMY.tombstone_ttl_ms;
     pod.put("later", "value", None);
     pod.tick();
     assert!(!pod.disk.read(".journal").is_empty() && pod.due_in_ms().is_none());

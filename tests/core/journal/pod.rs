@@ -17,13 +17,13 @@ pub struct Process {
     pub store: Store,
     pub recovery: Recovery,
     started_ms: u64,
-    pub age_ms: u64,
+    pub uptime_ms: u64,
     pub meanwhile: Option<Meanwhile>,
 }
 
 impl Process {
     pub fn wall_ms(&self) -> u64 {
-        self.started_ms + self.age_ms
+        self.started_ms + self.uptime_ms
     }
 }
 
@@ -31,7 +31,7 @@ impl Host for Process {
     fn with_store(&mut self, step: &mut dyn FnMut(&mut Store, u64)) {
         let wall_ms = self.wall_ms();
         if let Some(meanwhile) = &mut self.meanwhile {
-            self.age_ms += 1;
+            self.uptime_ms += 1;
             meanwhile(&mut self.store, wall_ms);
         }
         step(&mut self.store, wall_ms);
@@ -41,12 +41,12 @@ impl Host for Process {
         self.recovery.clone()
     }
 
-    fn age_ms(&self) -> u64 {
-        self.age_ms
+    fn uptime_ms(&self) -> u64 {
+        self.uptime_ms
     }
 
     fn pause(&mut self, ms: u64) {
-        self.age_ms += ms;
+        self.uptime_ms += ms;
     }
 }
 
@@ -84,7 +84,8 @@ impl Pod {
 
         store.unsaved.track();
         let saver = Saver::new(cluster, INTERVAL_MS, false, &store, sources);
-        let process = Process { store, recovery, started_ms: wall_ms, age_ms: 0, meanwhile: None };
+        let process =
+            Process { store, recovery, started_ms: wall_ms, uptime_ms: 0, meanwhile: None };
         Self { process, saver, disk, rejected }
     }
 
@@ -107,12 +108,12 @@ impl Pod {
 
     pub fn due_in_ms(&self) -> Option<u64> {
         let due_ms = self.saver.due_ms(self.process.store.urgency())?;
-        Some(due_ms.saturating_sub(self.process.age_ms))
+        Some(due_ms.saturating_sub(self.process.uptime_ms))
     }
 
     /// Lets a second pass, and saves if that is due.
     pub fn tick(&mut self) {
-        self.process.age_ms += 1_000;
+        self.process.uptime_ms += 1_000;
         let wall_ms = self.process.wall_ms();
         self.process.store.purge_expired(wall_ms);
         if self.due_in_ms() == Some(0) {

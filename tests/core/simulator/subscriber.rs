@@ -4,7 +4,7 @@
 //! follow. A client that reconnects with the id of its last event may be able to skip the state.
 
 use fastrand::Rng;
-use gossip_sidecar::api::{Feed, Position, Step};
+use gossip_sidecar::api::{Feed, FeedStep, Position};
 use gossip_sidecar::{Scope, Store};
 use std::collections::BTreeMap;
 
@@ -88,7 +88,7 @@ impl Subscriber {
         for event in &events[..received] {
             self.apply_event(event, seen);
         }
-        matches!(step, Step::UpToDate { .. })
+        matches!(step, FeedStep::UpToDate { .. })
     }
 
     /// The feed writes a heartbeat, and the client gets it.

@@ -10,7 +10,7 @@ mod model;
 mod order;
 
 use crate::support::{Contents, WALL_MS, contents, tombstone, value};
-use gossip_sidecar::{Digest, Entry, Item, Known, Limits, RECENT_FOR_MS, Store, Version};
+use gossip_sidecar::{Digest, Entry, Item, KnownToHave, Limits, RECENT_FOR_MS, Store, Version};
 use proptest::prelude::*;
 
 /// The tombstone TTL of the stores in these tests.
@@ -41,7 +41,7 @@ struct VisibleState {
 }
 
 fn visible_state(store: &Store, wall_ms: u64) -> VisibleState {
-    let updates = store.recent_updates().for_hello(Known::default(), wall_ms, RECENT_FOR_MS);
+    let updates = store.recent_updates().for_hello(KnownToHave::default(), wall_ms, RECENT_FOR_MS);
     let items = updates.iter().map(|update| Item { hash: update.hash, version: update.version });
     VisibleState {
         contents: contents(store),

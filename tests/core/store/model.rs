@@ -3,8 +3,8 @@
 use super::{TTL_MS, any_record, store_with_quota};
 use crate::support::{Contents, WALL_MS, assert_consistent, contents, expected_cost, fixed_seed};
 use gossip_sidecar::{
-    Clock, EPHEMERAL_GRACE_MS, Entry, Known, MAX_RECENT_UPDATES, Merged, Put, RECENT_FOR_MS, Store,
-    Version,
+    Clock, EPHEMERAL_GRACE_MS, Entry, KnownToHave, MAX_RECENT_UPDATES, Merged, Put, RECENT_FOR_MS,
+    Store, Version,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -82,7 +82,8 @@ fn assert_same_state(store: &Store, model: &Model) {
     }
 
     assert_consistent(store);
-    let updates = store.recent_updates().for_hello(Known::default(), model.wall_ms, RECENT_FOR_MS);
+    let updates =
+        store.recent_updates().for_hello(KnownToHave::default(), model.wall_ms, RECENT_FOR_MS);
     assert!(updates.len() <= MAX_RECENT_UPDATES);
 }
 

@@ -3,7 +3,7 @@
 
 use crate::support::{COLLIDING, WALL_MS, contents};
 use fastrand::Rng;
-use gossip_sidecar::api::{self, Feed, Listing, Response, Step};
+use gossip_sidecar::api::{self, Feed, FeedStep, Listing, Response, TextFormat};
 use gossip_sidecar::{Defaults, Entry, Limits, MAX_RANGE_KEYS, SHARDS, Scope, Store, Version};
 use std::collections::BTreeMap;
 
@@ -136,7 +136,8 @@ fn visited_by(store: &mut Store, act: impl FnOnce(&mut Store)) -> u64 {
 fn list(store: &mut Store, prefix: &str, after: Option<String>, limit: usize) -> Response {
     let listing = Listing { prefix: prefix.to_owned(), after, limit };
     let allocate = &mut |_| Some(Vec::new());
-    api::list(store.in_order(), &listing, false, &Default::default(), allocate, WALL_MS).unwrap()
+    api::list(store.in_order(), &listing, TextFormat::Plain, &Default::default(), allocate, WALL_MS)
+        .unwrap()
 }
 
 /// Follows a feed until it is up to date, and returns the number of its `put` events.
@@ -149,7 +150,7 @@ fn follow_until_synced(store: &mut Store, prefix: &str) -> usize {
         let mut out = String::new();
         let step = feed.write_next(store, &mut out, 64 * 1024, WALL_MS).unwrap();
         puts += out.matches("event: put").count();
-        if matches!(step, Step::UpToDate { .. }) {
+        if matches!(step, FeedStep::UpToDate { .. }) {
             return puts;
         }
     }
@@ -195,7 +196,8 @@ fn a_handful_of_keys_costs_the_same_in_any_map() {
             let followed =
                 visited_by(&mut store, |store| assert_eq!(follow_until_synced(store, &prefix), 3));
             let deleted = visited_by(&mut store, |store| {
-                let response = api::delete_prefix(store, &prefix, false, WALL_MS.into());
+                let response =
+                    api::delete_prefix(store, &prefix, TextFormat::Plain, WALL_MS.into());
                 assert_eq!(response.deleted, Some(3));
             });
 
@@ -214,7 +216,10 @@ fn deleted_keys_cost_a_reader_nothing() {
     let _ = store.in_order();
 
     let deleting = visited_by(&mut store, |store| {
-        assert_eq!(api::delete_prefix(store, "key/", false, WALL_MS.into()).deleted, Some(50_000));
+        assert_eq!(
+            api::delete_prefix(store, "key/", TextFormat::Plain, WALL_MS.into()).deleted,
+            Some(50_000)
+        );
     });
     assert!(deleting < 50_000 * 5 / 2, "{deleting}");
 

@@ -2,23 +2,25 @@
 
 use super::{bytes, roomy_store};
 use crate::support::{WALL_MS, value};
-use gossip_sidecar::{Known, MAX_RECENT_UPDATES, Merged, RECENT_FOR_MS, Store, Version, key_hash};
+use gossip_sidecar::{
+    KnownToHave, MAX_RECENT_UPDATES, Merged, RECENT_FOR_MS, Store, Version, key_hash,
+};
 
 /// The keys that are offered to a peer of which this is `known`.
-fn offered_to(store: &Store, known: Known, wall_ms: u64) -> Vec<String> {
+fn offered_to(store: &Store, known: KnownToHave, wall_ms: u64) -> Vec<String> {
     let updates = store.recent_updates().for_hello(known, wall_ms, RECENT_FOR_MS);
     updates.iter().map(|update| store.entry_stored_by(update).unwrap().key().to_owned()).collect()
 }
 
 /// The keys that are offered to a peer of which nothing is known.
 fn offered(store: &Store, wall_ms: u64) -> Vec<String> {
-    offered_to(store, Known::default(), wall_ms)
+    offered_to(store, KnownToHave::default(), wall_ms)
 }
 
 /// Whether the key's current version is offered.
 fn is_recent(store: &Store, key: &str) -> bool {
     let version = store.entry(key).unwrap().version;
-    let updates = store.recent_updates().for_hello(Known::default(), WALL_MS, RECENT_FOR_MS);
+    let updates = store.recent_updates().for_hello(KnownToHave::default(), WALL_MS, RECENT_FOR_MS);
     updates.iter().any(|update| update.hash == key_hash(key) && update.version == version)
 }
 
@@ -71,7 +73,7 @@ fn a_peer_is_not_told_what_it_has_sent_or_is_known_to_have() {
     let _ = store.merge(value("theirs", Version::new(WALL_MS, 0, 9), b"v"), WALL_MS);
     store.set_sender_of_latest(9);
 
-    let known = |node, revision| Known { node, revision };
+    let known = |node, revision| KnownToHave { node, revision };
     assert_eq!(offered_to(&store, known(None, 0), WALL_MS), ["theirs", "ours"]);
     assert_eq!(offered_to(&store, known(Some(8), revision), WALL_MS), ["theirs"]);
     assert_eq!(offered_to(&store, known(Some(9), 0), WALL_MS), ["ours"]);

@@ -46,7 +46,7 @@ impl Saver {
         } else {
             volume.extend(name, base.files.journal_end.bytes)?
         };
-        self.saved_at_ms = host.age_ms();
+        self.saved_at_ms = host.uptime_ms();
 
         let mut save = write_records(host, &mut base.files.journal_end, &mut file, snapshot)?;
         save.add_seen(base);

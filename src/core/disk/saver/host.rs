@@ -10,8 +10,7 @@ pub trait Host {
 
     fn recovery(&self) -> Recovery;
 
-    /// The uptime of the process.
-    fn age_ms(&self) -> u64;
+    fn uptime_ms(&self) -> u64;
 
     /// Sleeps, to leave the store and the processor to requests.
     fn pause(&mut self, ms: u64);

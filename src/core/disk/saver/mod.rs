@@ -123,7 +123,7 @@ impl Saver {
         host: &mut dyn Host,
         occasion: Occasion,
     ) -> io::Result<bool> {
-        let began_ms = host.age_ms();
+        let began_ms = host.uptime_ms();
         let backlog = Backlog::take(host);
         let Some(method) = self.choose_method(volume, &backlog, occasion) else { return Ok(false) };
 

@@ -127,7 +127,8 @@ impl Saver {
                 continue;
             }
 
-            let is_journal_due = self.due_ms(urgency).is_some_and(|due_ms| due_ms <= host.age_ms());
+            let is_journal_due =
+                self.due_ms(urgency).is_some_and(|due_ms| due_ms <= host.uptime_ms());
             if is_journal_due {
                 let snapshot = OpenSnapshot { writer, file };
                 self.append(&journal_of(CURRENT), volume, host, Some(snapshot))?;

@@ -21,7 +21,9 @@ pub struct Checkpoint {
 
 /// A store's checkpoints, sorted by revision.
 #[derive(Default)]
-pub struct Checkpoints(pub(crate) Vec<Checkpoint>);
+pub struct Checkpoints {
+    by_revision: Vec<Checkpoint>,
+}
 
 impl Checkpoints {
     /// Whether a current entry with this version existed at `revision`. False if in doubt.
@@ -36,7 +38,7 @@ impl Checkpoints {
     }
 
     pub fn all(&self) -> &[Checkpoint] {
-        &self.0
+        &self.by_revision
     }
 
     pub fn last_revision(&self) -> Option<u64> {
@@ -45,12 +47,12 @@ impl Checkpoints {
 
     /// Replaces the checkpoints with those read from disk.
     pub fn restore(&mut self, saved: Vec<Checkpoint>) {
-        self.0 = saved;
+        self.by_revision = saved;
     }
 
     /// Records that an entry with this version was written or merged.
     pub fn note_stored(&mut self, version: Version) {
-        for checkpoint in self.0.iter_mut().rev() {
+        for checkpoint in self.by_revision.iter_mut().rev() {
             // All earlier checkpoints have seen the older version too.
             if checkpoint.oldest_since.is_some_and(|oldest| oldest <= version) {
                 break;
@@ -65,15 +67,15 @@ impl Checkpoints {
             return;
         }
 
-        if self.0.len() == MAX_CHECKPOINTS {
+        if self.by_revision.len() == MAX_CHECKPOINTS {
             self.drop_one(revision);
         }
-        self.0.push(Checkpoint { revision, oldest_since: None });
+        self.by_revision.push(Checkpoint { revision, oldest_since: None });
     }
 
     /// Drops the checkpoint that leaves the smallest gap relative to its age. The first one stays.
     fn drop_one(&mut self, current_revision: u64) {
-        let checkpoints = &mut self.0;
+        let checkpoints = &mut self.by_revision;
         let relative_gap = |&index: &usize| {
             let before = checkpoints[index - 1].revision;
             let after = checkpoints.get(index + 1).map_or(current_revision, |next| next.revision);
