@@ -3,7 +3,7 @@
 //! Changes come in bursts, so it looks often after the start and after a change. Otherwise it looks
 //! rarely, so that an idle node stays asleep.
 
-use crate::node::{DefaultsDir, Node};
+use crate::node::{ChangeCheck, DefaultsDir, Node};
 use crate::sys::threads::supervise;
 use std::io;
 use std::sync::Arc;
@@ -33,7 +33,8 @@ fn keep_reloading(node: &Node, mut defaults: Option<DefaultsDir>) {
 
         let mut has_changed = false;
         if let Some(defaults) = &mut defaults {
-            has_changed |= defaults.reload(node, is_idle);
+            let check = if is_idle { ChangeCheck::MetadataFirst } else { ChangeCheck::Contents };
+            has_changed |= defaults.reload(node, check);
         }
         for file in node.secrets.files() {
             has_changed |= file.reload(&node.metrics);

@@ -35,8 +35,7 @@ pub fn start(config: Config, secrets: Secrets, signals: &Signals) -> io::Result<
     let defaults = node.config.defaults_dir.as_ref().map(|dir| DefaultsDir::load(&node, dir));
     warn_if_exposed(&node.config);
     let snapshots = Snapshots::start(&node)?;
-    let has_caught_up = false;
-    node.update_readiness(&node.members(), has_caught_up);
+    node.poll_readiness(&node.members());
 
     let watchers = Arc::new(Watchers::new(node.clone()));
     let links = Arc::new(Links::new(node.clone()));

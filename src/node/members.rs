@@ -54,7 +54,7 @@ fn fields(member: &Member<SocketAddr>, process: Option<&Process>, uptime_ms: u64
         number("lastExchangeMs", elapsed_ms.map(|ms| ms.to_string())),
         text("state", state.map(str::to_owned)),
         number("clockOffsetMs", offset_ms.map(|ms| ms.to_string())),
-        number("failures", Some(member.failures.to_string())),
+        number("failures", Some(member.failures().to_string())),
     ]
 }
 

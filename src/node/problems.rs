@@ -173,12 +173,14 @@ impl Inspection<'_> {
         lead_in: &str,
         is_selected: fn(&Member<SocketAddr>) -> bool,
     ) -> Option<Finding> {
-        let failing = self.members.listed().filter(|peer| peer.failures > 0 && is_selected(peer));
-        let earliest_ms = failing.clone().map(|peer| peer.failing_since_ms).min()?;
+        let selected = self.members.listed().filter(|peer| is_selected(peer));
+        let failing = selected.filter_map(|peer| Some((peer, peer.failing?.since_ms)));
+        let earliest_ms = failing.clone().map(|(_, since_ms)| since_ms).min()?;
 
         let is_pending = self.grace_left_ms(earliest_ms) > 0;
-        let named =
-            failing.filter(|peer| is_pending || self.grace_left_ms(peer.failing_since_ms) == 0);
+        let named = failing
+            .filter(|&(_, since_ms)| is_pending || self.grace_left_ms(since_ms) == 0)
+            .map(|(peer, _)| peer);
         Some(self.problem_once_lasting(earliest_ms, format!("{lead_in} {}", describe(named))))
     }
 
@@ -200,7 +202,7 @@ impl Inspection<'_> {
 
 fn is_refusing(member: &Member<SocketAddr>) -> bool {
     let is_incompatible = member.refused_at_ms.is_some();
-    let has_refused_last_exchange = member.failures > 0 && member.last_failure.is_refusal;
+    let has_refused_last_exchange = member.is_failing() && member.last_failure.is_refusal;
     is_incompatible || has_refused_last_exchange
 }
 
@@ -209,7 +211,7 @@ fn describe<'a>(peers: impl Iterator<Item = &'a Member<SocketAddr>>) -> String {
     let peers: Vec<_> = peers.collect();
     let addresses = join_abridged(peers.iter().map(|peer| peer.address.to_string()));
 
-    match peers.iter().find(|peer| peer.failures > 0) {
+    match peers.iter().find(|peer| peer.is_failing()) {
         Some(peer) => format!("{addresses} ({})", peer.last_failure.reason),
         None => addresses,
     }

@@ -7,11 +7,11 @@ use crate::core::exchange::{FULL_TURN_BYTES, LARGE_VALUE_BYTES, Step};
 use crate::core::wire::{
     MAX_KEY_BYTES, MAX_LINE_BYTES, MAX_VALUE_BYTES, Message, ReadError, Refusal,
 };
-use crate::node::Node;
+use crate::node::{LargeRecordPermits, Node};
 use crate::peer::connection::{Connection, SMALL_BUFFER_BYTES};
 use crate::peer::error::ExchangeError;
 use crate::peer::sealing::MAX_MESSAGE_BYTES;
-use crate::sys::sync::{Permit, Semaphore};
+use crate::sys::sync::Permit;
 use std::io::{self, BufRead, ErrorKind, Read};
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -131,10 +131,9 @@ impl<'a> TurnReader<'a> {
     }
 
     /// Waits for a permit for one large record. Members and strangers have separate permits.
-    pub fn acquire_permit(&self, permits: &[Semaphore; 2]) -> io::Result<Permit> {
-        let [for_members, for_strangers] = permits;
+    pub fn acquire_permit(&self, permits: &LargeRecordPermits) -> io::Result<Permit> {
         let is_member = self.node.is_member(self.connection.peer.ip().to_canonical());
-        let semaphore = if is_member { for_members } else { for_strangers };
+        let semaphore = if is_member { &permits.members } else { &permits.strangers };
 
         let timeout = self.connection.socket.deadline().saturating_duration_since(Instant::now());
         let permit = semaphore.acquire_many(1, timeout);

@@ -55,7 +55,7 @@ struct Row<'a> {
 
 impl Row<'_> {
     fn agrees(&self) -> bool {
-        self.member.failures == 0 && self.process.is_some_and(|process| process.agreed)
+        !self.member.is_failing() && self.process.is_some_and(|process| process.agreed)
     }
 
     fn write(&self, out: &mut String, names: PodNames<'_>, uptime_ms: u64) {
@@ -71,8 +71,8 @@ impl Row<'_> {
     }
 
     fn write_state_cell(&self, out: &mut String) {
-        if self.member.failures > 0 {
-            write!(out, "<td class=r>failed ×{}", self.member.failures);
+        if self.member.is_failing() {
+            write!(out, "<td class=r>failed ×{}", self.member.failures());
         } else if self.process.is_none() {
             out.push_str("<td>unknown");
         } else if self.agrees() {

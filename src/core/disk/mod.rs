@@ -24,7 +24,7 @@ pub use checksum_reader::SNAPSHOT_BUFFER_BYTES;
 pub use loader::Restored;
 pub use rejection::Rejection;
 pub use restore::{read_records, read_snapshot, restore};
-pub use saver::{Host, Occasion, Saver};
+pub use saver::{Host, Occasion, SaveInterval, SaveOutcome, Saver};
 pub use snapshot::is_snapshot;
 pub use snapshot_writer::{SNAPSHOT_STEP_BYTES, SnapshotWriter};
 pub use sources::Sources;

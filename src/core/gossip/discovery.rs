@@ -42,7 +42,7 @@ pub struct Discovery<P> {
     own_listing: OwnListing,
     hurry_until_ms: u64,
     /// Whether the scheduler has yet to pick up a change of the answers.
-    pub has_changed: bool,
+    has_changed: bool,
     /// Whether the resolver threads have yet to learn that a look-up was brought forward.
     is_rescheduled: bool,
 }
@@ -180,6 +180,16 @@ impl<P: Copy + Ord> Discovery<P> {
     /// Whether a look-up was brought forward since the last call, so that resolvers must be woken.
     pub fn take_rescheduled(&mut self) -> bool {
         std::mem::take(&mut self.is_rescheduled)
+    }
+
+    /// Makes the scheduler pick up the current answers, even if they have not changed.
+    pub fn mark_changed(&mut self) {
+        self.has_changed = true;
+    }
+
+    /// Whether the scheduler has yet to pick up a change of the answers.
+    pub(super) fn has_changed(&self) -> bool {
+        self.has_changed
     }
 
     /// The addresses of all names, if anything has changed since the last call.

@@ -13,11 +13,9 @@ pub struct Member<P> {
     pub is_listed: bool,
     /// The id of the process that last responded at the address.
     pub node: Option<u32>,
-    /// How many of our calls in a row have failed.
-    pub failures: u32,
-    /// When the first of those calls failed.
-    pub failing_since_ms: u64,
-    /// Why the last of those calls failed.
+    /// Set while our calls to the address keep failing.
+    pub failing: Option<FailureStreak>,
+    /// Why our last failed call failed. It outlasts the streak, since the log may lag behind.
     pub last_failure: Failure,
     /// When the peer and this node last refused each other, unless a call has succeeded since.
     pub refused_at_ms: Option<u64>,
@@ -29,6 +27,14 @@ pub struct Member<P> {
     /// Whether our last successful call found the peer's store full.
     pub(super) is_full: bool,
     pub(super) balancing: Balancing,
+}
+
+/// Calls that have failed in a row.
+#[derive(Clone, Copy)]
+pub struct FailureStreak {
+    calls: u32,
+    /// When the first of the calls failed.
+    pub since_ms: u64,
 }
 
 /// Why an exchange that we opened has failed.
@@ -53,8 +59,7 @@ impl<P> Member<P> {
             address,
             is_listed: true,
             node: None,
-            failures: 0,
-            failing_since_ms: 0,
+            failing: None,
             last_failure: Failure::default(),
             refused_at_ms: None,
             responded_in_call: None,
@@ -69,8 +74,18 @@ impl<P> Member<P> {
         self.responded_in_call.is_some()
     }
 
+    /// Whether our last call failed.
+    pub fn is_failing(&self) -> bool {
+        self.failing.is_some()
+    }
+
+    /// How many of our calls in a row have failed.
+    pub fn failures(&self) -> u32 {
+        self.failing.map_or(0, |streak| streak.calls)
+    }
+
     pub(super) fn is_dead(&self) -> bool {
-        self.failures >= DEAD_AFTER_FAILURES
+        self.failures() >= DEAD_AFTER_FAILURES
     }
 
     pub(super) fn is_load_balanced(&self) -> bool {
@@ -93,15 +108,14 @@ impl<P> Member<P> {
         self.responded_in_call = Some(call);
         self.takes_news = summary.takes_news;
         self.is_full = summary.peer_is_full;
-        self.failures = 0;
+        self.failing = None;
         self.refused_at_ms = None;
     }
 
     pub(super) fn record_failed_call(&mut self, failure: Failure, now_ms: u64) {
-        if self.failures == 0 {
-            self.failing_since_ms = now_ms;
-        }
-        self.failures += 1;
+        let streak = self.failing.get_or_insert(FailureStreak { calls: 0, since_ms: now_ms });
+        streak.calls += 1;
+
         self.last_failure = failure;
         self.responded_in_call = None;
     }

@@ -41,7 +41,7 @@ pub use drain::Exit;
 pub use events::{Event, Outcome};
 pub use finished::FinishedExchange;
 pub use flights::{MAX_OPENED, MIN_TIMEOUT_MS};
-pub use lifecycle::{Lifecycle, Outreach, Ready, ReadyTimeout};
+pub use lifecycle::{Lifecycle, Loaded, Outreach, Ready, ReadyTimeout};
 pub use member::{Failure, Member};
 pub use members::Members;
 pub use peer::{SETTLED_MS, Transition};

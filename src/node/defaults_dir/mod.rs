@@ -39,21 +39,27 @@ struct Findings {
     warnings: Vec<String>,
 }
 
+/// How a reload finds out whether the files have changed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ChangeCheck {
+    /// Read all files.
+    Contents,
+    /// Read the files only if their metadata has changed. Use this only when nothing has changed
+    /// for a while, because timestamps are too coarse to tell quick edits apart.
+    MetadataFirst,
+}
+
 impl DefaultsDir {
     /// Reads the defaults into the node's store for the first time.
     pub fn load(node: &Node, path: &Path) -> Self {
         let mut dir = Self { path: path.to_owned(), ..Self::default() };
-        let is_idle = false;
-        dir.reload(node, is_idle);
+        dir.reload(node, ChangeCheck::Contents);
         dir
     }
 
     /// Brings the node's defaults up to date. Returns whether the files have changed.
-    ///
-    /// `is_idle` means that nothing has changed for a while. Only then does unchanged metadata
-    /// spare reading the files, because timestamps are too coarse to tell quick edits apart.
-    pub fn reload(&mut self, node: &Node, is_idle: bool) -> bool {
-        let result = self.try_reload(node, is_idle);
+    pub fn reload(&mut self, node: &Node, check: ChangeCheck) -> bool {
+        let result = self.try_reload(node, check);
         node.defaults_unreadable.store(result.is_err(), Relaxed);
 
         match result {
@@ -72,8 +78,8 @@ impl DefaultsDir {
     }
 
     /// Returns whether the files have changed.
-    fn try_reload(&mut self, node: &Node, is_idle: bool) -> io::Result<bool> {
-        if is_idle && self.has_same_metadata(node)? {
+    fn try_reload(&mut self, node: &Node, check: ChangeCheck) -> io::Result<bool> {
+        if check == ChangeCheck::MetadataFirst && self.has_same_metadata(node)? {
             return Ok(false);
         }
 
@@ -146,13 +152,12 @@ mod tests {
         let node = Node::new(config.clone(), Secrets::load(&config).unwrap());
         let mut dir = DefaultsDir::load(&node, &path);
 
-        let is_idle = true;
         for value in ["on", "off"] {
-            assert!(!dir.reload(&node, is_idle));
+            assert!(!dir.reload(&node, ChangeCheck::MetadataFirst));
             assert!(dir.metadata_hash.is_some());
 
             fs::write(path.join("flag"), value).unwrap();
-            assert!(dir.reload(&node, is_idle));
+            assert!(dir.reload(&node, ChangeCheck::MetadataFirst));
         }
 
         fs::remove_dir_all(path).unwrap();

@@ -35,9 +35,10 @@ const EXCHANGE_BYTES: u64 = 64 * KIB;
 /// The most exchanges at a time: 64 inbound and 8 outbound.
 const MAX_EXCHANGES: u64 = 64 + 8;
 
-/// How many large records may be in transit in each direction: two for members, and one for all
-/// other callers. The limits are separate so that strangers cannot hold up members.
-pub const LARGE_RECORDS: [usize; 2] = [2, 1];
+/// How many large records may be in transit at a time in each direction: with members, and with all
+/// other callers.
+pub const MEMBERS_LARGE_RECORDS: usize = 2;
+pub const STRANGERS_LARGE_RECORDS: usize = 1;
 
 /// What encryption adds to all exchanges together: each buffers one encrypted message.
 const ENCRYPTION_BYTES: u64 = MIB + 128 * KIB;
@@ -176,7 +177,7 @@ fn snapshot_bytes(config: &Config) -> u64 {
 }
 
 fn exchange_bytes(config: &Config) -> u64 {
-    let records_per_direction: usize = LARGE_RECORDS.iter().sum();
+    let records_per_direction = MEMBERS_LARGE_RECORDS + STRANGERS_LARGE_RECORDS;
     let large_record_bytes = (2 * records_per_direction * config.max_value_bytes) as u64;
     let encryption_bytes = if config.key_file.is_some() { ENCRYPTION_BYTES } else { 0 };
 

@@ -13,7 +13,10 @@ pub use connections::ConnectionSlot;
 use crate::config::Config;
 use crate::sys::container::Container;
 use crate::sys::sync::Semaphore;
-use budget::{BLOCKED_REQUEST_BYTES, CONNECTION_BYTES, KIB, LARGE_RECORDS, MIB, THREAD_BYTES};
+use budget::{
+    BLOCKED_REQUEST_BYTES, CONNECTION_BYTES, KIB, MEMBERS_LARGE_RECORDS, MIB,
+    STRANGERS_LARGE_RECORDS, THREAD_BYTES,
+};
 use connections::Connections;
 use responses::ResponseMemory;
 use std::sync::Arc;
@@ -40,11 +43,10 @@ pub struct Memory {
     pub bodies: Arc<AtomicUsize>,
     pub responses: ResponseMemory,
 
-    /// A permit for each large record that is being received. The first semaphore is for members,
-    /// and the second for all other callers.
-    pub received_records: [Semaphore; 2],
+    /// A permit for each large record that is being received.
+    pub received_records: LargeRecordPermits,
     /// Like `received_records`, for the large records that are being sent.
-    pub sent_records: [Semaphore; 2],
+    pub sent_records: LargeRecordPermits,
 
     /// A permit for each blocked request and each feed.
     pub blocked_requests: Semaphore,
@@ -86,8 +88,8 @@ impl Memory {
             max_threads: (budget.threads() + extra_threads) as usize,
             bodies: Arc::default(),
             responses: ResponseMemory::new(budget.response_bytes as usize),
-            received_records: LARGE_RECORDS.map(Semaphore::new),
-            sent_records: LARGE_RECORDS.map(Semaphore::new),
+            received_records: LargeRecordPermits::new(),
+            sent_records: LargeRecordPermits::new(),
             blocked_requests: Semaphore::new(budget.blocked_requests as usize),
             feeds: Semaphore::new(budget.feeds() as usize),
             waiting_clients: AtomicUsize::new(0),
@@ -121,5 +123,20 @@ impl Memory {
     /// Whether the container has room for a socket's queue to grow by `bytes`.
     pub fn has_room_in_kernel(&self, bytes: usize) -> bool {
         self.container.as_ref().is_none_or(|container| container.has_room_for(bytes))
+    }
+}
+
+/// The permits for large records in one direction. Strangers cannot use up those of the members.
+pub struct LargeRecordPermits {
+    pub members: Semaphore,
+    pub strangers: Semaphore,
+}
+
+impl LargeRecordPermits {
+    fn new() -> Self {
+        Self {
+            members: Semaphore::new(MEMBERS_LARGE_RECORDS),
+            strangers: Semaphore::new(STRANGERS_LARGE_RECORDS),
+        }
     }
 }

@@ -159,7 +159,7 @@ fn peer_gauges(node: &Node) -> [Gauge; 4] {
     let listed = members.listed().count();
     let processes = members.listed().filter_map(|member| members.process(member));
     let agreeing = processes.filter(|process| process.agreed).count();
-    let failing = members.listed().filter(|member| member.failures > 0).count();
+    let failing = members.listed().filter(|member| member.is_failing()).count();
     let refusing = members.listed().filter(|member| member.refused_at_ms.is_some()).count();
     drop(members);
 

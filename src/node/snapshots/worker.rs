@@ -9,7 +9,8 @@ use super::load::{describe_rejection, load_into_store};
 use super::pacer::Pacer;
 use super::requests::{Requests, SaveStatus};
 use crate::api::problems::ProblemKind;
-use crate::core::disk::{CURRENT, Occasion, Saver, Sources};
+use crate::core::disk::{CURRENT, Occasion, SaveInterval, SaveOutcome, Saver, Sources};
+use crate::core::gossip::Loaded;
 use crate::node::metrics::Counter;
 use crate::node::state::Node;
 use crate::sys::limiter::Limiter;
@@ -46,7 +47,8 @@ impl<'a> Worker<'a> {
         let is_loading = node.lifecycle().is_loading();
         let sources =
             if is_loading { load_into_store(node, &mut folder) } else { Sources::default() };
-        let is_restored = sources.names().next().is_some();
+        let loaded =
+            if sources.names().next().is_some() { Loaded::Snapshot } else { Loaded::Nothing };
 
         let mut worker = Self {
             node,
@@ -66,7 +68,7 @@ impl<'a> Worker<'a> {
         }
 
         if is_loading {
-            node.lifecycle().end_loading(is_restored, node.uptime_ms());
+            node.lifecycle().end_loading(loaded, node.uptime_ms());
         }
         worker
     }
@@ -174,10 +176,9 @@ impl<'a> Worker<'a> {
         }
 
         match self.saver.save(&mut self.folder, &mut Pacer::new(self.node), occasion) {
-            Ok(has_written) => {
-                if has_written {
-                    self.report_success(request);
-                }
+            Ok(SaveOutcome::NothingToWrite) => SaveStatus::Done,
+            Ok(SaveOutcome::Written) => {
+                self.report_success(request);
                 SaveStatus::Done
             }
             Err(error) => {
@@ -233,7 +234,12 @@ impl<'a> Worker<'a> {
 
 fn new_saver(node: &Node, sources: Sources) -> Saver {
     let config = &node.config;
-    let interval_ms = config.snapshot_interval.as_millis() as u64;
-    let is_interval_set = config.is_snapshot_interval_set;
-    Saver::new(&config.cluster, interval_ms, is_interval_set, &node.store(), sources)
+    let ms = config.snapshot_interval.as_millis() as u64;
+    let interval = if config.is_snapshot_interval_set {
+        SaveInterval::Chosen { ms }
+    } else {
+        SaveInterval::Default { ms }
+    };
+
+    Saver::new(&config.cluster, interval, &node.store(), sources)
 }

@@ -57,7 +57,7 @@ impl Node {
 
         // This comes last, so that a ready node has already taken the peer's clock into account.
         if summary.has_caught_up {
-            self.update_readiness(&self.members(), summary.has_caught_up);
+            self.record_caught_up();
         }
     }
 

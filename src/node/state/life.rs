@@ -8,15 +8,25 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering::{Acquire, Release};
 
 impl Node {
-    /// Makes the node ready if it can be, and logs why. `has_caught_up` says that an exchange has
-    /// just brought everything that a ready peer had.
-    pub fn update_readiness(&self, members: &Members<SocketAddr>, has_caught_up: bool) {
+    /// Makes the node ready if there is no reason to wait for the map any longer.
+    pub fn poll_readiness(&self, members: &Members<SocketAddr>) {
         let uptime_ms = self.uptime_ms();
-        let ready = if has_caught_up {
-            self.lifecycle().catch_up(uptime_ms)
-        } else {
-            self.lifecycle().poll_readiness(members, uptime_ms)
-        };
+        let ready = self.lifecycle().poll_readiness(members, uptime_ms);
+        self.publish_readiness(ready, uptime_ms);
+    }
+
+    /// Makes the node ready, since an exchange has just brought everything that a ready peer had.
+    pub(super) fn record_caught_up(&self) {
+        // The lock on the members keeps two threads from publishing in the wrong order.
+        let _members = self.members();
+
+        let uptime_ms = self.uptime_ms();
+        let ready = self.lifecycle().catch_up(uptime_ms);
+        self.publish_readiness(ready, uptime_ms);
+    }
+
+    /// Tells the other threads and the log. `ready` is set if the node has only now become ready.
+    fn publish_readiness(&self, ready: Option<Ready>, uptime_ms: u64) {
         self.is_searching.store(self.lifecycle().is_searching(), Release);
 
         if let Some(ready) = ready {

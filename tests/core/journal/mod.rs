@@ -5,7 +5,7 @@ mod proof;
 
 use crate::support::{WALL_MS, exchange, exchange_as, member, seeds, store};
 use fastrand::Rng;
-use gossip_sidecar::disk::{Occasion, Saver, Volume, read_snapshot};
+use gossip_sidecar::disk::{Occasion, SaveInterval, Saver, Volume, read_snapshot};
 use gossip_sidecar::{Limits, Store, Urgency};
 use pod::{INTERVAL_MS, Pod, ROOMY};
 use std::collections::BTreeMap;
@@ -199,7 +199,8 @@ fn what_lasts_is_due_within_a_second_and_renewals_within_the_interval() {
         assert_eq!(pod.due_in_ms(), soon);
     }
 
-    let explicit = Saver::new("default", 5_000, true, &store(1), Default::default());
+    let explicit =
+        Saver::new("default", SaveInterval::Chosen { ms: 5_000 }, &store(1), Default::default());
     assert_eq!(explicit.due_ms(Urgency::Soon), Some(5_000));
 }
 

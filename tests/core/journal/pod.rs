@@ -3,7 +3,7 @@
 use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{WALL_MS, assert_consistent};
 use fastrand::Rng;
-use gossip_sidecar::disk::{Host, Occasion, Saver, restore};
+use gossip_sidecar::disk::{Host, Occasion, SaveInterval, Saver, restore};
 use gossip_sidecar::{Limits, Recovery, SHARDS, Store};
 use std::collections::BTreeMap;
 
@@ -83,7 +83,7 @@ impl Pod {
         assert_consistent(&store);
 
         store.unsaved.track();
-        let saver = Saver::new(cluster, INTERVAL_MS, false, &store, sources);
+        let saver = Saver::new(cluster, SaveInterval::Default { ms: INTERVAL_MS }, &store, sources);
         let process =
             Process { store, recovery, started_ms: wall_ms, uptime_ms: 0, meanwhile: None };
         Self { process, saver, disk, rejected }

@@ -4,8 +4,8 @@ use super::{OWN, scheduler};
 use gossip_sidecar::Resolution::{self, Complete, Foreign, NotYet, Truncated, Unknown};
 use gossip_sidecar::news::Outbox;
 use gossip_sidecar::{
-    Discovery, Environment, Event, Exit, Failure, Lifecycle, Limits, Members, NameKind, Outreach,
-    ReadyTimeout, Store, Summary,
+    Discovery, Environment, Event, Exit, Failure, Lifecycle, Limits, Loaded, Members, NameKind,
+    Outreach, ReadyTimeout, Store, Summary,
 };
 
 const DEFAULT_TIMEOUT: ReadyTimeout = ReadyTimeout::Extensible(10_000);
@@ -158,8 +158,7 @@ fn look_ups_slow_down_at_rest_only_if_nothing_is_in_doubt() {
 #[test]
 fn a_slow_snapshot_does_not_use_up_the_wait_for_a_denied_name() {
     let mut life = Lifecycle::new(DEFAULT_TIMEOUT);
-    let is_restored = true;
-    life.end_loading(is_restored, 40_000);
+    life.end_loading(Loaded::Snapshot, 40_000);
     assert_eq!(life.ready_in_ms(&members_after(&[NotYet]), 40_000), Some(10_000));
 }
 

@@ -24,8 +24,8 @@ pub(super) enum Event {
     Broken { id: u64, side: Side },
     /// A batch of news arrives.
     News(Box<Parcel>),
-    /// The answer to an `ack` arrives on a node's link. Without a position, the link has ended.
-    Answer { node: usize, link: u64, position: Option<u64> },
+    /// Something comes back on a link on which a node has sent news.
+    Answer { node: usize, link: u64, answer: LinkAnswer },
     /// A node restarts with an empty store.
     Start { node: usize },
     /// A draining node checks whether it may exit, which the daemon does all the time.
@@ -70,7 +70,10 @@ impl Event {
             Self::Heal => (13, [0, 0]),
             Self::Follow { follower } => (14, [follower as u64, 0]),
             Self::News(ref parcel) => (15, [parcel.link, parcel.to as u64]),
-            Self::Answer { link, position, .. } => (16, [link, position.unwrap_or(0)]),
+            Self::Answer { link, answer: LinkAnswer::Ack { position }, .. } => {
+                (16, [link, position])
+            }
+            Self::Answer { link, answer: LinkAnswer::Reset, .. } => (16, [link, 0]),
         };
         trace.write_u8(kind);
         for detail in details {
@@ -106,3 +109,12 @@ impl PartialEq for Scheduled {
 }
 
 impl Eq for Scheduled {}
+
+/// What comes back to the sender of news.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum LinkAnswer {
+    /// The receiver has read the news up to this position.
+    Ack { position: u64 },
+    /// The link has ended.
+    Reset,
+}

@@ -87,8 +87,7 @@ impl Simulator {
         let uptime_ms = self.uptime_ms(node);
         loop {
             let process = &mut self.nodes[node];
-            let is_write_waiting = !process.life.awaited.is_empty();
-            let usual = process.lifecycle.outreach(is_write_waiting);
+            let usual = process.lifecycle.outreach(process.life.awaited.len());
             let outreach = process.recovery.outreach(uptime_ms).unwrap_or(usual);
 
             let members = &mut process.members;

@@ -4,6 +4,7 @@
 //! run here as they do in the sidecar; this file stands in for the sockets and the threads.
 
 use super::connections::Fate;
+use super::event::LinkAnswer;
 use super::node::Notice;
 use super::session::BYTE_TIMEOUT_US;
 use super::{Event, Simulator, process_at};
@@ -185,7 +186,10 @@ impl Simulator {
         if fate != Fate::Open {
             self.counters.news_lost += 1;
             // The sender's kernel gives up on the connection after a while.
-            self.schedule(BYTE_TIMEOUT_US, Event::Answer { node: from, link, position: None });
+            self.schedule(
+                BYTE_TIMEOUT_US,
+                Event::Answer { node: from, link, answer: LinkAnswer::Reset },
+            );
         }
     }
 
@@ -223,16 +227,16 @@ impl Simulator {
         }
     }
 
-    /// An answer reaches the sender's socket, or with `None` a reset does. Neither wakes a thread.
-    pub(super) fn answer_arrives(&mut self, node: usize, link: u64, position: Option<u64>) {
+    /// An answer reaches the sender's socket, where it wakes no thread.
+    pub(super) fn answer_arrives(&mut self, node: usize, link: u64, answer: LinkAnswer) {
         let Some(kept) = self.nodes[node].kept.iter_mut().find(|kept| kept.id == link) else {
             return;
         };
 
-        if position.is_none() {
-            kept.fate = Fate::Reset;
-        } else if kept.fate != Fate::Reset {
-            kept.answer = kept.answer.max(position);
+        match answer {
+            LinkAnswer::Reset => kept.fate = Fate::Reset,
+            LinkAnswer::Ack { .. } if kept.fate == Fate::Reset => {}
+            LinkAnswer::Ack { position } => kept.answer = kept.answer.max(Some(position)),
         }
     }
 }
@@ -299,15 +303,15 @@ impl Simulator {
     fn answer_ack(&mut self, parcel: &Parcel, position: u64) {
         self.counters.bytes += format!("ack {position}\n").len() as u64;
         self.counters.messages += 1;
-        self.send_back(parcel, Some(position));
+        self.send_back(parcel, LinkAnswer::Ack { position });
     }
 
     fn reset_link(&mut self, parcel: &Parcel) {
-        self.send_back(parcel, None);
+        self.send_back(parcel, LinkAnswer::Reset);
     }
 
-    fn send_back(&mut self, parcel: &Parcel, position: Option<u64>) {
+    fn send_back(&mut self, parcel: &Parcel, answer: LinkAnswer) {
         let after_us = self.leg_us();
-        self.schedule(after_us, Event::Answer { node: parcel.from, link: parcel.link, position });
+        self.schedule(after_us, Event::Answer { node: parcel.from, link: parcel.link, answer });
     }
 }

@@ -56,6 +56,22 @@ struct Base {
     has_own_batch: bool,
 }
 
+/// The pause between two saves: `SNAPSHOT_INTERVAL`.
+#[derive(Clone, Copy)]
+pub enum SaveInterval {
+    /// The user has not set it. Urgent changes are saved sooner.
+    Default { ms: u64 },
+    /// The user has set it, so urgent changes wait that long too.
+    Chosen { ms: u64 },
+}
+
+/// What a successful save has done.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum SaveOutcome {
+    Written,
+    NothingToWrite,
+}
+
 /// Why the map is being saved.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Occasion {
@@ -65,15 +81,8 @@ pub enum Occasion {
 }
 
 impl Saver {
-    /// `store` is what was restored from `sources`, or empty. `is_interval_set` says whether the
-    /// user has chosen `interval_ms`, in which case urgent changes wait that long too.
-    pub fn new(
-        cluster: &str,
-        interval_ms: u64,
-        is_interval_set: bool,
-        store: &Store,
-        sources: Sources,
-    ) -> Self {
+    /// `store` is what was restored from `sources`, or empty.
+    pub fn new(cluster: &str, interval: SaveInterval, store: &Store, sources: Sources) -> Self {
         let Sources { read: mut merged, rejected } = sources;
         let files_at_start = merged.iter().copied().find(|source| source.name == CURRENT);
         merged.retain(|source| source.name != CURRENT);
@@ -89,11 +98,16 @@ impl Saver {
             _ => None,
         };
 
+        let (interval_ms, soon_ms) = match interval {
+            SaveInterval::Default { ms } => (ms, SOON_MS),
+            SaveInterval::Chosen { ms } => (ms, ms),
+        };
+
         let rejected_current = rejected.into_iter().find(|(name, _)| *name == CURRENT);
         Self {
             cluster: cluster.into(),
             interval_ms,
-            soon_ms: if is_interval_set { interval_ms } else { SOON_MS },
+            soon_ms,
             saved_at_ms: 0,
             retry_ms: None,
             base,
@@ -116,16 +130,18 @@ impl Saver {
         }
     }
 
-    /// Brings the files up to date. Returns whether there was anything to write.
+    /// Brings the files up to date.
     pub fn save(
         &mut self,
         volume: &mut dyn Volume,
         host: &mut dyn Host,
         occasion: Occasion,
-    ) -> io::Result<bool> {
+    ) -> io::Result<SaveOutcome> {
         let began_ms = host.uptime_ms();
         let backlog = Backlog::take(host);
-        let Some(method) = self.choose_method(volume, &backlog, occasion) else { return Ok(false) };
+        let Some(method) = self.choose_method(volume, &backlog, occasion) else {
+            return Ok(SaveOutcome::NothingToWrite);
+        };
 
         if let Err(error) = self.write(volume, host, method, &backlog) {
             self.record_failure(began_ms);
@@ -134,7 +150,7 @@ impl Saver {
 
         // An append during a long rewrite may have recorded a later time.
         self.saved_at_ms = self.saved_at_ms.max(began_ms);
-        Ok(true)
+        Ok(SaveOutcome::Written)
     }
 
     /// Records that a save has failed, or could not even begin. The next save is then a new
