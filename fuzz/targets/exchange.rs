@@ -4,8 +4,8 @@
 use gossip_sidecar::news::NewsReader;
 use gossip_sidecar::{
     Entry, Errand, Exchange, FULL_TURN_BYTES, Identity, KnownToHave, MAX_CLOCK_LEAD_MS,
-    MAX_PURGED_AT_ONCE, MAX_TURNS, Message, NewsSupport, Next, Store, Summary, Version,
-    WIRE_VERSIONS,
+    MAX_PURGED_AT_ONCE, MAX_TURNS, Message, NewsSupport, Next, ResponderTrust, Store, Summary,
+    Version, WIRE_VERSIONS,
 };
 use gossip_sidecar_fuzz::{
     TOMBSTONE_TTL_MS, WALL_MS, assert_consistent, contents, peak_bytes, store,
@@ -46,7 +46,7 @@ impl Scene {
             is_isolated: self.is_isolated,
             tombstone_ttl_ms: TOMBSTONE_TTL_MS,
             has_map: !self.is_isolated,
-            trusts_responder: true,
+            trust: ResponderTrust::Trusted,
             news: NewsSupport::Offered,
             ..Identity::default()
         }

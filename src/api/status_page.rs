@@ -98,7 +98,7 @@ mod tests {
     use super::member_table::MAX_SHOWN_MEMBERS;
     use super::*;
     use crate::api::problems::{Problem, ProblemKind};
-    use crate::core::exchange::Summary;
+    use crate::core::exchange::{Completeness, Summary};
     use crate::core::gossip::{Failure, Members};
     use crate::core::histogram::DELAY_BOUNDS_MS;
     use crate::core::store::{Limits, Store};
@@ -144,7 +144,7 @@ mod tests {
         for (number, &address) in addresses.iter().enumerate() {
             let summary = Summary {
                 peer: Some(u32::MAX - number as u32),
-                is_complete: true,
+                completeness: Completeness::Complete,
                 clock_offset_ms: Some(-700),
                 ..Summary::default()
             };
@@ -243,7 +243,12 @@ mod tests {
         let [failing, differing] = [19, 18].map(|index| known.all()[index].address);
         known.record_failed_exchange(failing, Failure::default(), 0);
         known.record_failed_exchange(failing, Failure::default(), 0);
-        let differs = Summary { peer: Some(7), is_complete: true, taken: 1, ..Summary::default() };
+        let differs = Summary {
+            peer: Some(7),
+            completeness: Completeness::Complete,
+            taken: 1,
+            ..Summary::default()
+        };
         known.record_exchange(Some(differing), &differs, 4_000);
 
         let shown = members_section(&known, &|_| None, 64_000);

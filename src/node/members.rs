@@ -90,7 +90,7 @@ fn json_object(member: &Member<SocketAddr>, fields: Fields) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::exchange::Summary;
+    use crate::core::exchange::{Completeness, Summary};
     use crate::core::gossip::Failure;
 
     #[test]
@@ -102,7 +102,7 @@ mod tests {
 
         let summary = Summary {
             peer: Some(0x1a),
-            is_complete: true,
+            completeness: Completeness::Complete,
             clock_offset_ms: Some(-3),
             ..Summary::default()
         };

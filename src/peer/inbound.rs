@@ -1,7 +1,7 @@
 //! Serves one connection that a peer has opened: its exchanges, and the news that the peer pushes
 //! between them.
 
-use crate::core::exchange::{Exchange, Identity, NewsSupport, Next, Summary};
+use crate::core::exchange::{Exchange, Identity, NewsAgreement, NewsSupport, Next, Summary};
 use crate::core::gossip::Event;
 use crate::core::news::NewsReader;
 use crate::core::wire::Refusal;
@@ -73,7 +73,7 @@ impl Inbound {
                 return Ok(());
             }
 
-            let has_agreed_on_news = summary.takes_news == Some(true);
+            let has_agreed_on_news = summary.news == NewsAgreement::Agreed;
             news = if has_agreed_on_news { summary.peer.map(NewsReader::new) } else { None };
             self.slot.note_idle();
 

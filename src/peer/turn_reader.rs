@@ -3,7 +3,7 @@
 //! A *turn* is all that the peer sends before it waits for us. A *step* is a run of messages that
 //! is handled under one lock of the store.
 
-use crate::core::exchange::{FULL_TURN_BYTES, LARGE_VALUE_BYTES, Step};
+use crate::core::exchange::{FULL_TURN_BYTES, LARGE_VALUE_BYTES, Placement, Step};
 use crate::core::wire::{
     MAX_KEY_BYTES, MAX_LINE_BYTES, MAX_VALUE_BYTES, Message, ReadError, Refusal,
 };
@@ -59,14 +59,14 @@ impl<'a> TurnReader<'a> {
     pub fn read_step(&mut self) -> Result<&mut Vec<Message>, ExchangeError> {
         let first = self.read_message()?;
         let mut step = Step::default();
-        step.add_and_check_if_first(&first);
+        step.add(&first);
         self.messages.push(first);
 
         while !self.buffer().is_empty() {
             // A message that is incomplete or malformed is left to the next call.
             let mut rest = self.buffer();
             let Ok(message) = Message::read(&mut rest) else { break };
-            if step.add_and_check_if_first(&message) {
+            if step.add(&message) == Placement::NewStep {
                 break;
             }
 

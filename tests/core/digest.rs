@@ -46,7 +46,7 @@ fn the_salt_tells_apart_digests_that_truncation_alone_would_not() {
             assert_ne!(difference, 0);
             assert_eq!(truncate(difference), 0);
 
-            assert!(exchange(&mut initiator, &mut responder, WALL_MS).initiator.is_complete);
+            assert!(exchange(&mut initiator, &mut responder, WALL_MS).initiator.is_complete());
             assert_eq!(contents(&initiator), contents(&responder), "{key}");
         }
     }

@@ -10,8 +10,8 @@ use crate::support::{
 };
 use gossip_sidecar::disk::{SNAPSHOT_STEP_BYTES, SnapshotWriter, read_snapshot};
 use gossip_sidecar::{
-    Bucket, Identity, Limits, MAX_CLOCK_LEAD_MS, MAX_PENDING, Members, Recovery, SHARDS, Store,
-    Summary, Version,
+    Bucket, Completeness, Identity, Limits, MAX_CLOCK_LEAD_MS, MAX_PENDING, Members, Recovery,
+    SHARDS, Store, Summary, Version,
 };
 
 /// A node that has started from a snapshot.
@@ -297,7 +297,7 @@ fn only_an_established_peer_with_the_same_entries_ends_the_withholding() {
         let summary = restored.call(&mut twin, peer);
         restored.record(&mut Members::default(), &summary);
 
-        assert!(summary.is_complete);
+        assert!(summary.is_complete());
         assert_eq!(restored.recovery.amend_identity(member()).withholds_up_to.is_some(), withholds);
     }
 }
@@ -320,7 +320,10 @@ fn a_comparison_that_was_cut_short_is_no_verdict() {
     let mut members = Members::default();
     let summary = restored.rejoin_and_record(&mut members, &mut witness);
 
-    assert!(summary.is_cut_short && summary.purged == 0 && summary.taken > 0, "{summary:?}");
+    assert!(
+        summary.completeness == Completeness::CutShort && summary.purged == 0 && summary.taken > 0,
+        "{summary:?}"
+    );
 
     for _ in 0..5 {
         restored.rejoin_and_record(&mut members, &mut newcomer);
@@ -371,7 +374,7 @@ fn a_node_has_not_caught_up_by_an_incomplete_exchange_that_dropped_keys() {
         (&mut restored, Identity { withholds_up_to: None, ..recovery.amend_identity(member()) });
     let summary = exchange_as(ours, (&mut witness, member()), WALL_MS).initiator;
 
-    assert_eq!((summary.purged, summary.is_complete, summary.has_caught_up), (1, false, false));
+    assert_eq!((summary.purged, summary.is_complete(), summary.has_caught_up), (1, false, false));
 }
 
 #[test]

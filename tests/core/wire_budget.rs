@@ -166,7 +166,7 @@ impl Pair {
 
         self.wall_ms += RECENT_FOR_MS + 1;
         let outcome = exchange(&mut self.initiator, &mut self.responder, self.wall_ms);
-        assert!(outcome.initiator.is_complete && self.initiator.root() == self.responder.root());
+        assert!(outcome.initiator.is_complete() && self.initiator.root() == self.responder.root());
         assert_eq!((outcome.initiator.sent + outcome.responder.sent) as usize, differences);
 
         if change == Change::New {
@@ -267,7 +267,7 @@ fn assert_newcomer_within_budget(count: usize) {
             records += outcome.record_bytes;
             exchanges += 1;
 
-            if outcome.initiator.is_complete {
+            if outcome.initiator.is_complete() {
                 break;
             }
         }

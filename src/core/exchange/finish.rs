@@ -3,7 +3,7 @@
 //! Anybody can call us, so most conclusions are drawn only by an initiator, and only if it called
 //! the address of a member. A *revision* counts the changes of a store.
 
-use super::{Exchange, NewsSupport, Role};
+use super::{Completeness, Exchange, NewsAgreement, NewsSupport, Role};
 use crate::core::store::{END_OF_TIME_MS, MAX_CLOCK_AGE_MS, Store};
 use crate::core::wire::{Message, USUAL_TOMBSTONE_TTL_MS};
 
@@ -81,14 +81,18 @@ impl Exchange {
         // stays open until the next exchange.
         let is_upgrading = self.protocol_version == 1 && self.summary.next_protocol_version > 1;
         let may_agree_later = is_upgrading && self.identity.news != NewsSupport::None;
-        if self.summary.takes_news.is_none() && !may_agree_later {
-            self.summary.takes_news = Some(false);
+        if self.summary.news == NewsAgreement::Undecided && !may_agree_later {
+            self.summary.news = NewsAgreement::Declined;
         }
 
+        if !self.we_will_lack && !self.peer_will_lack {
+            self.summary.completeness = match self.summary.postponed {
+                0 => Completeness::Complete,
+                _ => Completeness::OnlyPostponedLeft,
+            };
+        }
         // Postponed records count as lacking only from here on.
-        self.summary.is_complete_except_postponed = !self.we_will_lack && !self.peer_will_lack;
         self.we_will_lack |= self.summary.postponed > 0;
-        self.summary.is_complete = !self.we_will_lack && !self.peer_will_lack;
 
         self.record_tombstones_passed_on(store);
     }
@@ -131,7 +135,7 @@ impl Exchange {
         // A node that purges or withholds entries is recovering from an isolation. Only a complete
         // exchange shows that no deleted keys are left in its store.
         let is_recovering = self.summary.purged > 0 || self.identity.withholds_up_to.is_some();
-        let may_hold_deleted_keys = is_recovering && !self.summary.is_complete;
+        let may_hold_deleted_keys = is_recovering && !self.summary.is_complete();
 
         let has_caught_up = has_all_of_ready_peer && !may_hold_deleted_keys;
         self.summary.has_caught_up = has_caught_up;

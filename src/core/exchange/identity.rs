@@ -27,11 +27,8 @@ pub struct Identity {
     pub tombstone_ttl_ms: u64,
     /// Whether the node has caught up with its cluster. If not, it says `starting`.
     pub has_map: bool,
-    /// Whether the address that the node calls is a member's. Only then does the responder's answer
-    /// prove anything. A responder ignores this field.
-    pub trusts_responder: bool,
-    /// Whether to ask a trusted responder for the addresses of other pods.
-    pub wants_addresses: bool,
+    /// A responder ignores this field.
+    pub trust: ResponderTrust,
     pub news: NewsSupport,
 }
 
@@ -58,6 +55,19 @@ impl Identity {
 
         store.entry(record.key()).is_none_or(|ours| ours.version < record.version)
     }
+}
+
+/// How far an initiator relies on the node that it calls.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum ResponderTrust {
+    /// The address is not a member's. We take the responder's records, but its answers prove
+    /// nothing.
+    #[default]
+    Untrusted,
+    /// The address is a member's.
+    Trusted,
+    /// The address is a member's, and we also ask the responder for the addresses of other pods.
+    TrustedAndAskedForAddresses,
 }
 
 /// Whether a connection may carry news, that is fresh writes, between its exchanges.

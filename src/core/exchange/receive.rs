@@ -3,7 +3,7 @@
 use super::claims::{EphemeralMark, Introductions};
 use super::opening::{Opening, ShardCheck};
 use super::turn::KeyAtPeer;
-use super::{Exchange, MAX_TURNS, NewsSupport, Next, Phase, Role};
+use super::{Completeness, Exchange, MAX_TURNS, NewsAgreement, NewsSupport, Next, Phase, Role};
 use crate::core::store::{Bucket, END_OF_TIME_MS, Entry, EntryState, Merged, Store};
 use crate::core::wire::{Hello, Message, Refusal};
 use std::net::IpAddr;
@@ -89,7 +89,7 @@ impl Exchange {
             },
             Message::Missing => {
                 self.peer_will_lack = true;
-                self.summary.is_cut_short = true;
+                self.summary.completeness = Completeness::CutShort;
             }
             Message::Withheld => self.we_will_lack = true,
 
@@ -191,7 +191,7 @@ impl Exchange {
         }
 
         self.peer.offers_news = true;
-        self.summary.takes_news = Some(true);
+        self.summary.news = NewsAgreement::Agreed;
         if self.role == Role::Responder {
             self.summary.height_to_repair = height;
         }

@@ -18,10 +18,17 @@ pub struct Step {
     ends_turn: bool,
 }
 
+/// Where [`Step::add`] has put a message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Placement {
+    SameStep,
+    /// The message is the first of its step.
+    NewStep,
+}
+
 impl Step {
-    /// Adds `message` to this step if it fits, and otherwise starts the next step with it. Returns
-    /// whether the message is the first of its step.
-    pub fn add_and_check_if_first(&mut self, message: &Message) -> bool {
+    /// Adds `message` to this step if it fits, and otherwise starts the next step with it.
+    pub fn add(&mut self, message: &Message) -> Placement {
         let is_first = self.messages == 0 || !self.can_take(message);
 
         *self = Self {
@@ -29,7 +36,7 @@ impl Step {
             shard: shard_to_scan(message),
             ends_turn: matches!(message, Message::End | Message::Done { .. } | Message::Refuse(_)),
         };
-        is_first
+        if is_first { Placement::NewStep } else { Placement::SameStep }
     }
 
     fn can_take(&self, message: &Message) -> bool {

@@ -10,7 +10,8 @@ use super::flights::Purpose;
 use super::member::Member;
 use super::members::Members;
 use super::scheduler::Scheduler;
-use crate::core::news::{Address, Delivery, MAX_DIRECT_PEERS, Outbox, forks};
+use crate::core::exchange::NewsAgreement;
+use crate::core::news::{Address, Delivery, HeadVerdict, MAX_DIRECT_PEERS, Outbox, forks};
 use crate::core::wire::Subtree;
 
 impl<P: Address> Scheduler<P> {
@@ -137,27 +138,28 @@ impl<P: Address> Scheduler<P> {
             _ => Delivery::Failed,
         };
         let responder = if outcome.is_success() { members.get(address) } else { None };
-        let has_link = responder.is_some_and(|member| member.takes_news == Some(true));
-        let is_futile = outbox.note_exchange_ended(address, delivery, has_link);
+        let news = responder.map_or(NewsAgreement::Undecided, |member| member.news);
+        let verdict = outbox.note_exchange_ended(address, delivery, news);
 
         let Some(member) = responder else { return };
-        self.update_leaf_status(member, is_futile);
+        self.update_leaf_status(member, verdict);
 
         // One more exchange turns a new connection into a link, before a write has to wait for it.
-        let may_become_link = member.takes_news.is_none() && members.may_reuse_connection(address);
+        let may_become_link =
+            member.news == NewsAgreement::Undecided && members.may_reuse_connection(address);
         let is_link_wanted = outbox.has_branch(address) && !self.is_resting();
         if may_become_link && is_link_wanted && purpose != Some(Purpose::FollowUp) {
             self.queue_follow_up(address);
         }
     }
 
-    /// `is_futile` says that the outbox has found the peer useless as a head. This matters only
-    /// while the peer has not said whether it takes news.
-    fn update_leaf_status(&mut self, member: &Member<P>, is_futile: bool) {
+    /// The outbox's `verdict` matters only while the peer has not said whether it takes news.
+    fn update_leaf_status(&mut self, member: &Member<P>, verdict: HeadVerdict) {
         let peer = self.peers.get_or_add(member.address);
-        let is_leaf = match member.takes_news {
-            Some(takes_news) => !takes_news || member.is_full,
-            None => peer.is_leaf || is_futile,
+        let is_leaf = match member.news {
+            NewsAgreement::Agreed => member.is_full,
+            NewsAgreement::Declined => true,
+            NewsAgreement::Undecided => peer.is_leaf || verdict == HeadVerdict::Useless,
         };
 
         self.is_tree_outdated |= is_leaf != peer.is_leaf;

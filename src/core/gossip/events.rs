@@ -77,7 +77,7 @@ impl Outcome {
     /// The outcome of an exchange that did not fail.
     pub fn of(summary: &Summary) -> Self {
         match summary.peer {
-            Some(_) if summary.is_complete => Self::Complete { was_news: summary.given > 0 },
+            Some(_) if summary.is_complete() => Self::Complete { was_news: summary.given > 0 },
             // Retrying at once would not make room in a full store.
             Some(_) if summary.is_either_side_full => Self::Complete { was_news: false },
             _ => Self::Incomplete { was_news: summary.given + summary.taken > 0 },

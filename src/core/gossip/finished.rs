@@ -37,7 +37,7 @@ impl<P: Copy + Ord> FinishedExchange<'_, P> {
         lock_last_complete: impl FnOnce() -> L,
     ) {
         let summary = self.summary;
-        if summary.is_complete && self.contacted.is_some() {
+        if summary.is_complete() && self.contacted.is_some() {
             lock_last_complete().record(summary.began_at_uptime_ms, summary.began_at_wall_ms);
         }
     }

@@ -1,7 +1,7 @@
 //! One address that this node gossips with, and how our own calls to it have gone.
 
 use super::balancing::Balancing;
-use crate::core::exchange::Summary;
+use crate::core::exchange::{NewsAgreement, Summary};
 
 /// An address counts as dead after this many failures in a row.
 const DEAD_AFTER_FAILURES: u32 = 3;
@@ -22,8 +22,8 @@ pub struct Member<P> {
     /// The number of our last call, if that call succeeded. Successful calls are numbered across
     /// all members, so the numbers tell who has responded after whom.
     pub(super) responded_in_call: Option<u64>,
-    /// [`Summary::takes_news`] of our last successful call.
-    pub(super) takes_news: Option<bool>,
+    /// [`Summary::news`] of our last successful call.
+    pub(super) news: NewsAgreement,
     /// Whether our last successful call found the peer's store full.
     pub(super) is_full: bool,
     pub(super) balancing: Balancing,
@@ -63,7 +63,7 @@ impl<P> Member<P> {
             last_failure: Failure::default(),
             refused_at_ms: None,
             responded_in_call: None,
-            takes_news: None,
+            news: NewsAgreement::Undecided,
             is_full: false,
             balancing: Balancing::default(),
         }
@@ -106,7 +106,7 @@ impl<P> Member<P> {
 
     pub(super) fn record_success(&mut self, call: u64, summary: &Summary) {
         self.responded_in_call = Some(call);
-        self.takes_news = summary.takes_news;
+        self.news = summary.news;
         self.is_full = summary.peer_is_full;
         self.failing = None;
         self.refused_at_ms = None;

@@ -52,11 +52,11 @@ impl Process {
     pub(super) fn record_exchange(&mut self, summary: &Summary, now_ms: u64) {
         let has_moved_nothing = summary.given == 0 && summary.taken == 0 && summary.purged == 0;
         self.exchanged_at_ms = now_ms;
-        self.agreed = summary.is_complete && has_moved_nothing;
+        self.agreed = summary.is_complete() && has_moved_nothing;
         self.clock_offset_ms = summary.clock_offset_ms.or(self.clock_offset_ms);
         self.is_draining |= summary.peer_is_draining;
 
-        if summary.is_complete {
+        if summary.is_complete() {
             self.known_revision = self.known_revision.max(summary.revision);
         }
         if self.agreed && summary.has_seen_current_revision {
@@ -68,7 +68,7 @@ impl Process {
     pub(super) fn record_response(&mut self, summary: &Summary) {
         self.contact = Contact::Responded;
         self.is_clock_stale = false;
-        self.is_starting = summary.is_complete && summary.peer_is_starting;
+        self.is_starting = summary.is_complete() && summary.peer_is_starting;
 
         if summary.is_confirmed_by_peer {
             self.confirmed_revision = self.confirmed_revision.max(summary.revision);

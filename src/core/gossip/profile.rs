@@ -1,7 +1,7 @@
 //! How a node presents itself when an exchange begins. The daemon and the simulator share this.
 
 use super::recovery::Recovery;
-use crate::core::exchange::Identity;
+use crate::core::exchange::{Identity, ResponderTrust};
 use crate::core::wire::is_cluster_name;
 use std::ops::DerefMut;
 
@@ -41,7 +41,7 @@ impl Profile<'_> {
             is_isolated: condition.is_isolated,
             tombstone_ttl_ms: self.tombstone_ttl_ms,
             has_map: condition.has_map,
-            trusts_responder: true,
+            trust: ResponderTrust::Trusted,
             ..Identity::default()
         };
         lock_recovery().amend_identity(identity)

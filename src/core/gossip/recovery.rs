@@ -11,7 +11,7 @@
 
 use super::lifecycle::Outreach;
 use super::members::Members;
-use crate::core::exchange::{Identity, Summary};
+use crate::core::exchange::{Completeness, Identity, Summary};
 use crate::core::store::{Store, Version};
 
 /// How many predecessors of its process a node remembers.
@@ -125,7 +125,7 @@ impl Recovery {
             State::Returning(returning) => returning.record_exchange(members, is_trusted, summary),
             State::Present { .. } => true,
             // A new node counts as isolated until a call of its own has succeeded.
-            State::New => is_trusted && summary.is_complete,
+            State::New => is_trusted && summary.is_complete(),
         };
         if !is_present {
             return;
@@ -208,29 +208,30 @@ impl Return {
 
         // While DNS does not answer, the node has no chance to ask for verdicts.
         let can_ask_peers = is_trusted || members.why_incomplete().is_none();
-        if !summary.is_complete && can_ask_peers {
+        if !summary.is_complete() && can_ask_peers {
             self.first_incomplete_ms.get_or_insert(began_ms);
         }
 
         // After progress, the next exchange reaches entries that this one did not.
-        let has_more_to_compare = summary.is_cut_short && summary.purged + summary.taken > 0;
+        let has_more_to_compare =
+            summary.completeness == Completeness::CutShort && summary.purged + summary.taken > 0;
         if !is_trusted || has_more_to_compare {
             return false;
         }
 
         self.add_verdict(
             members,
-            Verdict { node: peer, was_exchange_complete: summary.is_complete },
+            Verdict { node: peer, was_exchange_complete: summary.is_complete() },
         );
         let has_all_verdicts = members.listed().all(|member| self.has_verdict_of(member.node));
         let is_peer_established = !summary.peer_is_starting && !summary.peer_is_isolated;
-        let is_vouched_for = summary.is_complete_except_postponed && is_peer_established;
+        let is_vouched_for = summary.is_complete_except_postponed() && is_peer_established;
         if is_vouched_for || has_all_verdicts {
             self.withholds_up_to = None;
         }
 
         let were_all_complete = self.verdicts.iter().all(|verdict| verdict.was_exchange_complete);
-        (is_vouched_for && summary.is_complete) || (has_all_verdicts && were_all_complete)
+        (is_vouched_for && summary.is_complete()) || (has_all_verdicts && were_all_complete)
     }
 
     /// Keeps only the latest verdict of each process, and none of processes that are gone.

@@ -5,7 +5,7 @@
 //! confirmation with the line `ack POSITION`, which the peer repeats as its *answer*.
 
 use super::tree::Fork;
-use crate::core::exchange::{FULL_PIECE_BYTES, SMALL_SEGMENT_BYTES};
+use crate::core::exchange::{FULL_PIECE_BYTES, NewsAgreement, SMALL_SEGMENT_BYTES};
 use crate::core::store::Store;
 use crate::core::wire::{Message, write_record};
 
@@ -266,9 +266,9 @@ impl<P> Branch<P> {
         self.need = Need::Nothing;
     }
 
-    pub fn end_attempt(&mut self, attempt: Attempt, delivery: Delivery, takes_news: bool) {
+    pub fn end_attempt(&mut self, attempt: Attempt, delivery: Delivery, news: NewsAgreement) {
         // A head passes on what an exchange has brought only if it has accepted a repair.
-        let has_accepted_repair = attempt.need.is_repair() && takes_news;
+        let has_accepted_repair = attempt.need.is_repair() && news == NewsAgreement::Agreed;
         let serves_whole_level = self.is_leaf() || has_accepted_repair;
 
         match delivery {

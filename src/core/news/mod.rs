@@ -16,7 +16,7 @@ mod reader;
 
 pub use batching::Batching;
 pub use branch::{Backlog, Batch, Delivery, MAX_NEWS_RECORD_BYTES};
-pub use outbox::Outbox;
+pub use outbox::{HeadVerdict, Outbox};
 pub use reader::NewsReader;
 pub use sender::{LinkHost, LinkStatus, NewsSender};
 pub use tree::{Address, Fork, MAX_DIRECT_PEERS, connections_to_keep, forks};

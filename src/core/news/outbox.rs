@@ -7,6 +7,7 @@
 
 use super::branch::{Backlog, Batch, Branch, Delivery, Need};
 use super::tree::Fork;
+use crate::core::exchange::NewsAgreement;
 use crate::core::store::Store;
 
 /// The branches of one node; `P` is a peer's address.
@@ -161,13 +162,26 @@ impl<P: Copy + PartialEq> Outbox<P> {
         height
     }
 
-    /// Notes that the exchange has ended; `takes_news` if the peer has agreed on news in it.
-    /// Returns whether the peer has turned out to be useless as a head.
-    pub fn note_exchange_ended(&mut self, peer: P, delivery: Delivery, takes_news: bool) -> bool {
-        let Some(branch) = self.branch(peer) else { return false };
-        let Some(attempt) = branch.attempt.take() else { return false };
+    /// Notes that the exchange has ended, with what it has delivered and agreed on.
+    pub fn note_exchange_ended(
+        &mut self,
+        peer: P,
+        delivery: Delivery,
+        news: NewsAgreement,
+    ) -> HeadVerdict {
+        let Some(branch) = self.branch(peer) else { return HeadVerdict::Usable };
+        let Some(attempt) = branch.attempt.take() else { return HeadVerdict::Usable };
 
-        branch.end_attempt(attempt, delivery, takes_news);
-        branch.is_useless_as_head()
+        branch.end_attempt(attempt, delivery, news);
+        if branch.is_useless_as_head() { HeadVerdict::Useless } else { HeadVerdict::Usable }
     }
+}
+
+/// What the exchanges so far say about a peer as a head, which has to pass news on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum HeadVerdict {
+    /// Nothing speaks against the peer.
+    Usable,
+    /// Too many exchanges in a row have served only the peer, and not the nodes behind it.
+    Useless,
 }

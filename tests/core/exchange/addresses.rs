@@ -4,7 +4,7 @@ use super::{hello, turn};
 use crate::support::{
     WALL_MS, call, contents, exchange_as, isolated_member, member, store, store_with, values,
 };
-use gossip_sidecar::{Bucket, Exchange, Identity, Message, Next, Refusal};
+use gossip_sidecar::{Bucket, Exchange, Identity, Message, Next, Refusal, ResponderTrust};
 
 #[test]
 fn a_request_for_addresses_is_accepted_in_the_first_turn_and_addresses_never() {
@@ -28,36 +28,38 @@ fn a_request_for_addresses_is_accepted_in_the_first_turn_and_addresses_never() {
 
 #[test]
 fn what_is_said_at_an_unlisted_address_is_merged_and_counts_for_nothing() {
-    for trusts_responder in [true, false] {
+    for trust in [ResponderTrust::Trusted, ResponderTrust::Untrusted] {
+        let is_trusted = trust == ResponderTrust::Trusted;
         let mut ours = store(1);
         let mut theirs = store_with(2, &values("key", 30));
-        let newcomer = Identity { trusts_responder, has_map: false, ..member() };
+        let newcomer = Identity { trust, has_map: false, ..member() };
         let outcome = exchange_as((&mut ours, newcomer), (&mut theirs, member()), WALL_MS);
         let summary = outcome.initiator;
-        assert!(summary.is_complete && ours.root() == theirs.root());
+        assert!(summary.is_complete() && ours.root() == theirs.root());
         let counts = [
             summary.has_caught_up,
             summary.is_confirmed_by_peer,
             summary.clock_offset_ms.is_some(),
         ];
-        assert_eq!(counts, [trusts_responder; 3]);
+        assert_eq!(counts, [is_trusted; 3]);
         let remembers = ours.seen_revisions.revision_of(2).is_some();
-        assert_eq!(remembers, trusts_responder);
+        assert_eq!(remembers, is_trusted);
     }
 }
 
 #[test]
 fn no_entry_is_purged_on_the_word_of_an_unlisted_address() {
-    for trusts_responder in [true, false] {
+    for trust in [ResponderTrust::Trusted, ResponderTrust::Untrusted] {
+        let is_trusted = trust == ResponderTrust::Trusted;
         let records = values("key", 30);
         let mut ours = store_with(1, &records);
         let mut theirs = store_with(2, &records[1..]);
         let revision = ours.set_checkpoint();
         theirs.seen_revisions.record(1, revision);
-        let isolated = Identity { trusts_responder, ..isolated_member() };
+        let isolated = Identity { trust, ..isolated_member() };
         let outcome = exchange_as((&mut ours, isolated), (&mut theirs, member()), WALL_MS);
-        assert_eq!(outcome.initiator.purged, u64::from(trusts_responder));
-        assert_eq!(contents(&ours).len(), 30 - usize::from(trusts_responder));
+        assert_eq!(outcome.initiator.purged, u64::from(is_trusted));
+        assert_eq!(contents(&ours).len(), 30 - usize::from(is_trusted));
         assert_eq!(theirs.digest(Bucket::ROOT).count, 29, "it was deleted there");
     }
 }

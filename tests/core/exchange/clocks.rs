@@ -19,7 +19,7 @@ fn offset_after_jump_ms(ahead_ms: i64, took_ms: u64, set_by_ms: i64) -> Option<i
     let wall_ms = (WALL_MS + took_ms).saturating_add_signed(set_by_ms);
     ours.note_time(wall_ms, took_ms);
     let _ = initiator.receive(&mut ours, done, wall_ms);
-    assert!(initiator.summary().is_complete);
+    assert!(initiator.summary().is_complete());
     initiator.summary().clock_offset_ms
 }
 

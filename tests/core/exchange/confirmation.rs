@@ -13,7 +13,7 @@ fn only_the_initiator_takes_the_exchange_for_a_confirmation() {
         let mut initiator = store_with(1, &both[..initiator_has]);
         let mut responder = store_with(2, &both[..responder_has]);
         let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
-        assert!(outcome.initiator.is_complete && outcome.responder.is_complete);
+        assert!(outcome.initiator.is_complete() && outcome.responder.is_complete());
         assert!(outcome.initiator.is_confirmed_by_peer, "the responder reported `done`");
         assert!(
             !outcome.responder.is_confirmed_by_peer,
@@ -75,7 +75,7 @@ fn a_node_that_drains_says_so_in_either_role_and_confirms_nothing() {
         let heard = [outcome.responder.peer_is_draining, outcome.initiator.peer_is_draining];
         assert_eq!(heard, [drains == 0, drains == 1]);
         assert_eq!(outcome.initiator.is_confirmed_by_peer, drains == 0);
-        assert!(outcome.initiator.is_complete && responder.get("k", WALL_MS).is_some());
+        assert!(outcome.initiator.is_complete() && responder.get("k", WALL_MS).is_some());
     }
 }
 
@@ -99,7 +99,7 @@ fn a_drain_that_begins_within_an_exchange_covers_what_was_taken_or_is_said() {
                 ControlFlow::Continue(())
             },
         );
-        assert!(outcome.over && outcome.initiator.is_complete);
+        assert!(outcome.over && outcome.initiator.is_complete());
         let all = responder.revision();
         assert!(
             !outcome.initiator.is_confirmed_by_peer || responder.hand_over_revision() == all,

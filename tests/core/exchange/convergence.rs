@@ -25,7 +25,7 @@ proptest! {
         let best = freshest([contents(&initiator), contents(&responder)]);
         let initiator_recent = initiator.recent_updates().for_hello(KnownToHave::default(), WALL_MS, RECENT_FOR_MS).len();
         let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
-        prop_assert!(outcome.initiator.is_complete && outcome.responder.is_complete);
+        prop_assert!(outcome.initiator.is_complete() && outcome.responder.is_complete());
         prop_assert_eq!(&contents(&initiator), &best);
         prop_assert_eq!(&contents(&responder), &best);
         assert_consistent(&initiator);
@@ -84,7 +84,7 @@ proptest! {
         // Nothing is lost or invented, and the next exchange makes the stores equal.
         let best = freshest(seen);
         prop_assert_eq!(&freshest([contents(&initiator), contents(&responder)]), &best);
-        prop_assert!(exchange(&mut responder, &mut initiator, WALL_MS + 1).responder.is_complete);
+        prop_assert!(exchange(&mut responder, &mut initiator, WALL_MS + 1).responder.is_complete());
         prop_assert_eq!(&contents(&initiator), &best);
         prop_assert_eq!(&contents(&responder), &best);
     }
@@ -113,13 +113,13 @@ proptest! {
                     _ => ControlFlow::Break(()),
                 },
             );
-            prop_assert!(!interrupted.initiator.is_complete || interrupted.messages == stops_after);
+            prop_assert!(!interrupted.initiator.is_complete() || interrupted.messages == stops_after);
             assert_consistent(&initiator);
             assert_consistent(&responder);
             let left = [contents(&initiator), contents(&responder)];
             prop_assert_eq!(freshest(left), best.clone(), "{} messages", stops_after);
             let next = exchange(&mut initiator, &mut responder, WALL_MS + 1);
-            prop_assert!(next.initiator.is_complete);
+            prop_assert!(next.initiator.is_complete());
             prop_assert_eq!(&contents(&initiator), &best);
             prop_assert_eq!(&contents(&responder), &best);
             if interrupted.over || interrupted.initiator.peer.is_some() {
@@ -138,7 +138,7 @@ fn equal_stores_agree_in_one_round_trip() {
         let idle = exchange(&mut initiator, &mut responder, WALL_MS);
         assert_eq!(idle.round_trips(), 1, "{count} entries");
         assert!(idle.payload_bytes() <= 128, "{count} entries: {} bytes", idle.payload_bytes());
-        assert!(idle.initiator.is_complete && idle.responder.is_complete);
+        assert!(idle.initiator.is_complete() && idle.responder.is_complete());
         assert_eq!((idle.initiator.sent, idle.responder.sent), (0, 0));
         assert_eq!((contents(&initiator).len(), contents(&responder).len()), (count, count));
     }
@@ -157,7 +157,7 @@ fn small_stores_converge_whatever_they_hold() {
                 let mut responder = store_with(2, &records[shift..shift + theirs]);
                 let best = freshest([contents(&initiator), contents(&responder)]);
                 let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
-                assert!(outcome.initiator.is_complete && outcome.responder.is_complete);
+                assert!(outcome.initiator.is_complete() && outcome.responder.is_complete());
                 assert_eq!(contents(&initiator), best, "{ours} and {theirs}, {shift} apart");
                 assert_eq!(contents(&responder), best, "{ours} and {theirs}, {shift} apart");
             }
@@ -211,7 +211,7 @@ fn an_old_key_in_the_bucket_of_a_recent_one_is_sent_too() {
             let _ = responder.merge(written(&key, 1, 9), WALL_MS - 3_600_000);
         }
         let best = freshest([contents(&initiator), contents(&responder)]);
-        assert!(exchange(&mut initiator, &mut responder, WALL_MS).initiator.is_complete);
+        assert!(exchange(&mut initiator, &mut responder, WALL_MS).initiator.is_complete());
         assert_eq!(contents(&responder), best, "{recent} is recent");
         assert_eq!(contents(&initiator), best, "{recent} is recent");
     }
@@ -240,7 +240,7 @@ fn an_absurd_wall_clock_does_not_stop_an_exchange() {
         assert!(matches!(initiator.put("k", [1].into(), None, wall_ms), Put::Created(_)));
         let best = freshest([contents(&initiator), contents(&responder)]);
         assert!(
-            exchange(&mut initiator, &mut responder, wall_ms).initiator.is_complete,
+            exchange(&mut initiator, &mut responder, wall_ms).initiator.is_complete(),
             "{wall_ms}"
         );
         assert_eq!((contents(&initiator), contents(&responder)), (best.clone(), best));

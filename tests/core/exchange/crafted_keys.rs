@@ -138,7 +138,7 @@ fn keys_that_share_a_hash_are_settled_like_others() {
         }
         let best = freshest([contents(&ours), contents(&theirs)]);
         let outcome = exchange(&mut ours, &mut theirs, WALL_MS + 4);
-        assert!(outcome.initiator.is_complete, "{case}");
+        assert!(outcome.initiator.is_complete(), "{case}");
         assert_eq!((contents(&ours), contents(&theirs)), (best.clone(), best), "{case}");
     }
 }

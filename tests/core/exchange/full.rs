@@ -126,12 +126,12 @@ fn an_isolated_node_drops_what_was_deleted_at_a_full_peer_and_sends_it_nothing_e
             let us = (&mut isolated, isolated_member());
             let outcome = exchange_as((&mut full, member()), us, WALL_MS + 1);
             assert_eq!((outcome.initiator.taken, outcome.initiator.refused), (0, 0));
-            assert!(!outcome.initiator.is_complete && outcome.initiator.is_confirmed_by_peer);
+            assert!(!outcome.initiator.is_complete() && outcome.initiator.is_confirmed_by_peer);
         }
         let us = (&mut isolated, isolated_member());
         let outcome = exchange_as(us, (&mut full, member()), WALL_MS + 2);
         assert_eq!((outcome.initiator.purged, outcome.initiator.sent), (10, 0));
-        assert!(!outcome.initiator.is_complete && !outcome.initiator.is_confirmed_by_peer);
+        assert!(!outcome.initiator.is_complete() && !outcome.initiator.is_confirmed_by_peer);
         assert!(matches!(Outcome::of(&outcome.initiator), Outcome::Complete { was_news: false }));
         assert_eq!(outcome.responder.refused, 0);
         assert_eq!(contents(&full), has);

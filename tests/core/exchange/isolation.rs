@@ -83,7 +83,7 @@ impl Scene<'_> {
                     }
                     let them = (&mut they, self.they.clone());
                     let outcome = exchange_as((&mut we, self.we.clone()), them, WALL_MS);
-                    assert!(outcome.initiator.is_complete && outcome.responder.is_complete);
+                    assert!(outcome.initiator.is_complete() && outcome.responder.is_complete());
                     assert_consistent(&we);
                     assert_consistent(&they);
                     check(&contents(&we));
@@ -258,7 +258,7 @@ fn nothing_counts_as_seen_after_an_exchange_that_left_something_out() {
     peer.seen_revisions.record(1, 77);
     let mut newcomer = store(3);
     let outcome = exchange_as((&mut newcomer, isolated_member()), (&mut peer, member()), WALL_MS);
-    assert!(!outcome.initiator.is_complete);
+    assert!(!outcome.initiator.is_complete());
     assert!(newcomer.seen_revisions.is_empty());
 }
 

@@ -2,7 +2,9 @@
 
 use crate::support::{Outcome, WALL_MS, contents, finish_exchange, member, store_with, values};
 use gossip_sidecar::NewsSupport::{self, Agreed, Offered};
-use gossip_sidecar::{Errand, Exchange, Identity, KnownToHave, Message, Next, Refusal, Store};
+use gossip_sidecar::{
+    Errand, Exchange, Identity, KnownToHave, Message, NewsAgreement, Next, Refusal, Store,
+};
 use std::ops::ControlFlow::Continue;
 
 fn speaking(version: u64, news: NewsSupport) -> Identity {
@@ -23,18 +25,21 @@ fn run(errand: Errand, [initiator, responder]: [Identity; 2], stores: &mut [Stor
 #[test]
 fn the_second_exchange_on_a_connection_agrees_on_news_if_both_sides_speak_it() {
     let older = NewsSupport::None;
-    for (initiator, responder, takes_news, lines) in [
-        (speaking(1, Offered), speaking(2, Offered), None, 0),
-        (speaking(2, Offered), speaking(2, Offered), Some(true), 2),
-        (speaking(2, Agreed), speaking(2, Agreed), Some(true), 0),
-        (speaking(1, Offered), speaking(1, older), Some(false), 0),
-        (speaking(2, Offered), speaking(2, older), Some(false), 1),
-        (speaking(2, older), speaking(2, Offered), Some(false), 0),
+    for (initiator, responder, agreement, lines) in [
+        (speaking(1, Offered), speaking(2, Offered), NewsAgreement::Undecided, 0),
+        (speaking(2, Offered), speaking(2, Offered), NewsAgreement::Agreed, 2),
+        (speaking(2, Agreed), speaking(2, Agreed), NewsAgreement::Agreed, 0),
+        (speaking(1, Offered), speaking(1, older), NewsAgreement::Declined, 0),
+        (speaking(2, Offered), speaking(2, older), NewsAgreement::Declined, 1),
+        (speaking(2, older), speaking(2, Offered), NewsAgreement::Declined, 0),
     ] {
         let outcome = run(Errand::Compare, [initiator, responder], &mut equal_stores());
         let transcript = outcome.transcript();
-        assert_eq!(outcome.initiator.takes_news, takes_news, "{transcript}");
-        assert_eq!(outcome.responder.takes_news == Some(true), takes_news == Some(true));
+        assert_eq!(outcome.initiator.news, agreement, "{transcript}");
+        assert_eq!(
+            outcome.responder.news == NewsAgreement::Agreed,
+            agreement == NewsAgreement::Agreed
+        );
         assert_eq!(transcript.matches("?news 0").count(), lines, "{transcript}");
     }
 }
@@ -83,7 +88,7 @@ fn a_node_that_lags_by_a_burst_catches_up_in_one_round_trip_without_a_comparison
         }
 
         let outcome = run(Errand::Compare, [member(), member()], &mut stores);
-        assert!(outcome.initiator.is_complete && contents(&stores[0]) == contents(&stores[1]));
+        assert!(outcome.initiator.is_complete() && contents(&stores[0]) == contents(&stores[1]));
         assert_eq!((outcome.round_trips(), outcome.responder.sent), (1, keys));
     }
 }

@@ -33,7 +33,7 @@ fn verbs(turn: &[u8]) -> Vec<String> {
 }
 
 fn assert_agree(outcome: &Outcome, initiator: &Store, responder: &Store) {
-    assert!(outcome.initiator.is_complete && outcome.responder.is_complete);
+    assert!(outcome.initiator.is_complete() && outcome.responder.is_complete());
     assert!(contents(initiator) == contents(responder), "{}", outcome.transcript());
 }
 

@@ -84,7 +84,7 @@ fn a_refusal_ends_the_exchange_in_either_role() {
         assert_eq!(initiator.receive(&mut ours, refuse.clone(), WALL_MS), Err(refusal));
         let mut responder = Exchange::respond(member());
         assert_eq!(responder.receive(&mut ours, refuse, WALL_MS), Err(refusal));
-        assert!(!initiator.summary().is_complete && !responder.summary().is_complete);
+        assert!(!initiator.summary().is_complete() && !responder.summary().is_complete());
     }
 }
 

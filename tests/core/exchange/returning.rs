@@ -108,7 +108,7 @@ fn a_tombstone_that_runs_out_at_any_step_ends_no_isolation_with_its_value_left()
             ControlFlow::Continue(())
         };
         let sides = ((&mut writer, isolated_member()), (&mut witness, member()));
-        let is_complete = exchange_with(sides.0, sides.1, WALL_MS, purge).initiator.is_complete;
+        let is_complete = exchange_with(sides.0, sides.1, WALL_MS, purge).initiator.is_complete();
 
         assert!(!is_complete || !writer.has_stored_value("key", WALL_MS), "step {step}");
         incomplete += u32::from(!is_complete);
@@ -127,7 +127,9 @@ fn neither_an_old_value_nor_an_old_tombstone_voids_the_proof_on_the_way_back() {
     let summary =
         exchange_as((&mut writer, returning), (&mut witness, member()), WALL_MS).initiator;
     assert_eq!((summary.postponed, summary.taken), (1, 1));
-    assert!(summary.is_complete_except_postponed && !summary.is_complete && !summary.has_caught_up);
+    assert!(
+        summary.is_complete_except_postponed() && !summary.is_complete() && !summary.has_caught_up
+    );
 
     witness.purge("key");
     witness.purge("late");

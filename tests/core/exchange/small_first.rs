@@ -27,6 +27,6 @@ fn small_records_leave_first_and_in_a_piece_of_their_own() {
 fn records_that_overflow_a_turn_leave_room_for_all_small_ones() {
     let mut newcomer = store(1);
     let mut giver = store_with(2, &mixed(FULL_TURN_BYTES));
-    assert!(!exchange(&mut newcomer, &mut giver, WALL_MS).initiator.is_complete);
+    assert!(!exchange(&mut newcomer, &mut giver, WALL_MS).initiator.is_complete());
     assert!(values("small", 20).iter().all(|it| newcomer.entry(it.key()) == Some(it)));
 }

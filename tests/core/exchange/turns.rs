@@ -7,8 +7,8 @@ use crate::support::{
 };
 use gossip_sidecar::{
     Bucket, Entry, Exchange, FULL_PIECE_BYTES, FULL_TURN_BYTES, LARGE_VALUE_BYTES, MAX_LINE_ITEMS,
-    MAX_PENDING, MAX_TURN_OVERRUN_BYTES, MAX_TURNS, Message, Next, Refusal, SHARDS, Step, Version,
-    key_hash,
+    MAX_PENDING, MAX_TURN_OVERRUN_BYTES, MAX_TURNS, Message, Next, Placement, Refusal, SHARDS,
+    Step, Version, key_hash,
 };
 
 /// Values that fill about this many turns.
@@ -50,15 +50,15 @@ fn records_that_do_not_fit_a_turn_follow_in_the_next_exchange() {
             assert!(longest <= FULL_PIECE_BYTES + one_record + 200, "{who}: {longest} bytes");
             assert_consistent(&initiator);
             assert_consistent(&responder);
-            assert_eq!(outcome.initiator.is_complete, outcome.responder.is_complete, "{who}");
-            assert_eq!(outcome.initiator.is_complete, outcome.rests == 0, "{who}");
+            assert_eq!(outcome.initiator.is_complete(), outcome.responder.is_complete(), "{who}");
+            assert_eq!(outcome.initiator.is_complete(), outcome.rests == 0, "{who}");
             assert_eq!(
                 outcome.initiator.is_confirmed_by_peer,
                 has_all(&responder, &before[0]),
                 "{who}"
             );
             assert_eq!(outcome.initiator.has_caught_up, has_all(&initiator, &before[1]), "{who}");
-            if outcome.initiator.is_complete {
+            if outcome.initiator.is_complete() {
                 break;
             }
             assert!(outcome.initiator.taken + outcome.responder.taken > 0, "{who}: no progress");
@@ -74,7 +74,7 @@ fn a_newcomer_gets_whole_shards() {
     let mut giver = store_with(1, &bulk("key", 3, 1_000));
     let mut newcomer = store(2);
     let outcome = exchange(&mut newcomer, &mut giver, WALL_MS);
-    assert!(!outcome.initiator.is_complete, "one turn was enough, so the test proves nothing");
+    assert!(!outcome.initiator.is_complete(), "one turn was enough, so the test proves nothing");
     for shard in 0..SHARDS {
         let had = giver.entries(shard).count();
         let taken = newcomer.entries(shard).count();
@@ -90,7 +90,10 @@ fn what_several_peers_give_a_newcomer_at_a_time_is_not_the_same() {
     for number in 0..4 {
         let mut newcomer = store(2);
         let outcome = exchange(&mut newcomer, &mut giver, WALL_MS + number);
-        assert!(!outcome.initiator.is_complete, "one turn was enough, so the test proves nothing");
+        assert!(
+            !outcome.initiator.is_complete(),
+            "one turn was enough, so the test proves nothing"
+        );
         sent += outcome.initiator.taken as usize;
         taken.extend(contents(&newcomer));
     }
@@ -111,7 +114,7 @@ fn the_number_of_turns_is_limited() {
         }
         let beyond = side.receive(&mut ours, Message::End, WALL_MS);
         assert_eq!(beyond, Err(Refusal::Grammar));
-        assert!(!side.summary().is_complete || side.summary().peer.is_some());
+        assert!(!side.summary().is_complete() || side.summary().peer.is_some());
     }
 }
 
@@ -248,7 +251,7 @@ fn a_large_record_is_a_piece_by_itself_and_is_announced() {
 fn records_that_arrive_together_share_steps() {
     let mut step = Step::default();
     let records = values("key", 100).into_iter().map(Message::Record);
-    assert_eq!(records.filter(|record| step.add_and_check_if_first(record)).count(), 4);
+    assert_eq!(records.filter(|record| step.add(record) == Placement::NewStep).count(), 4);
 }
 
 #[test]

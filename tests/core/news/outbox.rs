@@ -5,6 +5,8 @@
 
 use super::messages;
 use crate::support::{WALL_MS, store, value, values};
+use gossip_sidecar::NewsAgreement::{self, Agreed, Declined};
+use gossip_sidecar::news::HeadVerdict::{Usable, Useless};
 use gossip_sidecar::news::{Batch, Delivery, Fork, MAX_NEWS_RECORD_BYTES, Outbox};
 use gossip_sidecar::{FULL_PIECE_BYTES, Message, Store, Version};
 
@@ -16,10 +18,6 @@ const FORKS: [Fork<u32>; 2] =
 
 /// The length of the store's list of recent updates.
 const KEPT_UPDATES: usize = 4_096;
-
-/// Whether the peer agrees on news in an exchange.
-const TAKES_NEWS: bool = true;
-const TAKES_NO_NEWS: bool = false;
 
 struct Sender {
     store: Store,
@@ -62,11 +60,11 @@ impl Sender {
     }
 
     /// Runs an exchange that ends as given. Returns the height that the peer was asked to repair.
-    fn exchange(&mut self, peer: u32, delivery: Delivery, takes_news: bool) -> u8 {
+    fn exchange(&mut self, peer: u32, delivery: Delivery, news: NewsAgreement) -> u8 {
         self.peers_with_news();
         let height = self.outbox.note_exchange_begun(peer);
         self.outbox.lend_link(peer);
-        self.outbox.note_exchange_ended(peer, delivery, takes_news);
+        self.outbox.note_exchange_ended(peer, delivery, news);
         height
     }
 }
@@ -152,7 +150,7 @@ fn a_large_record_goes_by_exchange_and_delays_no_small_one() {
 
     assert_eq!(sender.batch(HEAD), ["Pass(3)", "b", "Ack(2)"]);
     assert_eq!(sender.peers_to_call(), [HEAD]);
-    assert_eq!(sender.exchange(HEAD, Delivery::Whole, TAKES_NEWS), 3);
+    assert_eq!(sender.exchange(HEAD, Delivery::Whole, Agreed), 3);
     assert!(sender.peers_to_call().is_empty());
 
     sender.put("c", MAX_NEWS_RECORD_BYTES - 1);
@@ -169,7 +167,7 @@ fn a_peer_that_falls_off_the_list_is_repaired_and_the_others_do_not_notice() {
     }
 
     assert_eq!(sender.peers_to_call(), [HEAD]);
-    assert_eq!(sender.exchange(HEAD, Delivery::Whole, TAKES_NEWS), 3);
+    assert_eq!(sender.exchange(HEAD, Delivery::Whole, Agreed), 3);
     assert!(sender.peers_with_news().is_empty());
 }
 
@@ -192,8 +190,8 @@ fn an_exchange_serves_a_leaf_and_only_opens_the_link_to_a_head() {
     }
     assert_eq!(sender.peers_to_call(), [HEAD, LEAF]);
 
-    assert_eq!(sender.exchange(LEAF, Delivery::Whole, TAKES_NO_NEWS), 0);
-    assert_eq!(sender.exchange(HEAD, Delivery::Whole, TAKES_NEWS), 0);
+    assert_eq!(sender.exchange(LEAF, Delivery::Whole, Declined), 0);
+    assert_eq!(sender.exchange(HEAD, Delivery::Whole, Agreed), 0);
     assert_eq!(sender.peers_with_news(), [HEAD]);
     assert_eq!(sender.batch(HEAD), ["Pass(3)", "a", "Ack(1)"]);
 }
@@ -225,10 +223,10 @@ fn a_failed_exchange_is_repeated_until_the_peer_counts_as_dead() {
     sender.put("a", 1);
     sender.batch(LEAF);
 
-    sender.exchange(LEAF, Delivery::Failed, TAKES_NO_NEWS);
+    sender.exchange(LEAF, Delivery::Failed, Declined);
     assert!(sender.peers_with_news().contains(&LEAF), "the link may have lost it");
 
-    sender.exchange(LEAF, Delivery::GivenUp, TAKES_NO_NEWS);
+    sender.exchange(LEAF, Delivery::GivenUp, Declined);
     assert!(!sender.peers_with_news().contains(&LEAF));
 }
 
@@ -240,17 +238,13 @@ fn a_repair_is_asked_for_until_a_head_has_had_all_of_it() {
 
     sender.outbox.repair(4);
 
-    assert_eq!(sender.exchange(HEAD, Delivery::Failed, TAKES_NO_NEWS), 3);
-    assert_eq!(
-        sender.exchange(HEAD, Delivery::Whole, TAKES_NO_NEWS),
-        3,
-        "the head has not accepted it"
-    );
-    assert_eq!(sender.exchange(HEAD, Delivery::Partial, TAKES_NEWS), 3);
+    assert_eq!(sender.exchange(HEAD, Delivery::Failed, Declined), 3);
+    assert_eq!(sender.exchange(HEAD, Delivery::Whole, Declined), 3, "the head has not accepted it");
+    assert_eq!(sender.exchange(HEAD, Delivery::Partial, Agreed), 3);
     assert_eq!(sender.peers_to_call(), [LEAF], "the scheduler paces continuations");
 
-    assert_eq!(sender.exchange(HEAD, Delivery::Whole, TAKES_NEWS), 3);
-    assert_eq!(sender.exchange(HEAD, Delivery::Whole, TAKES_NEWS), 0);
+    assert_eq!(sender.exchange(HEAD, Delivery::Whole, Agreed), 3);
+    assert_eq!(sender.exchange(HEAD, Delivery::Whole, Agreed), 0);
 }
 
 #[test]
@@ -260,7 +254,7 @@ fn a_new_head_takes_over_a_repair_that_is_under_way() {
     sender.outbox.note_exchange_begun(HEAD);
     sender.outbox.set_forks(vec![Fork { peer: NEW_HEAD, ..FORKS[0] }]);
 
-    assert_eq!(sender.exchange(NEW_HEAD, Delivery::Whole, TAKES_NEWS), 3);
+    assert_eq!(sender.exchange(NEW_HEAD, Delivery::Whole, Agreed), 3);
 }
 
 #[test]
@@ -273,9 +267,9 @@ fn a_head_that_never_gets_a_link_is_asked_to_repair_and_then_given_up() {
         sender.peers_with_news();
         sender.outbox.note_missing_link(HEAD);
         let height = sender.outbox.note_exchange_begun(HEAD);
-        let is_useless = sender.outbox.note_exchange_ended(HEAD, Delivery::Whole, TAKES_NO_NEWS);
-        attempts.push((height, is_useless));
+        let verdict = sender.outbox.note_exchange_ended(HEAD, Delivery::Whole, Declined);
+        attempts.push((height, verdict));
     }
 
-    assert_eq!(attempts, [(0, false), (0, false), (3, false), (3, true)]);
+    assert_eq!(attempts, [(0, Usable), (0, Usable), (3, Usable), (3, Useless)]);
 }

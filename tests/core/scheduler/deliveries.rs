@@ -7,7 +7,9 @@
 use super::pod::Pod;
 use crate::support::{WALL_MS, store};
 use gossip_sidecar::news::Batch;
-use gossip_sidecar::{Action, Errand, Event, Outcome, Outreach, Store, Subtree, Summary};
+use gossip_sidecar::{
+    Action, Errand, Event, NewsAgreement, Outcome, Outreach, Store, Subtree, Summary,
+};
 
 /// A pod that writes, and whose only links are those that a test gives it.
 struct Writer {
@@ -104,11 +106,11 @@ impl Writer {
 }
 
 fn taking_news() -> Summary {
-    Summary { takes_news: Some(true), ..Summary::default() }
+    Summary { news: NewsAgreement::Agreed, ..Summary::default() }
 }
 
 fn of_older_release() -> Summary {
-    Summary { takes_news: Some(false), ..Summary::default() }
+    Summary { news: NewsAgreement::Declined, ..Summary::default() }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! In these tests, addresses are numbered from 1 and the node ids of processes from 7.
 
-use gossip_sidecar::{Failure, Members, Summary};
+use gossip_sidecar::{Completeness, Failure, Members, Summary};
 
 fn listing(addresses: &[u16]) -> Members<u16> {
     let mut members = Members::default();
@@ -14,7 +14,7 @@ fn listing(addresses: &[u16]) -> Members<u16> {
 fn confirming(node: u32, revision: u64) -> Summary {
     Summary {
         peer: Some(node),
-        is_complete: true,
+        completeness: Completeness::Complete,
         is_confirmed_by_peer: true,
         revision,
         ..Summary::default()
@@ -193,7 +193,7 @@ fn a_drain_needs_two_holders_that_stay() {
 fn a_full_member_needs_no_more_than_what_fits() {
     let full = |revision| Summary {
         is_confirmed_by_peer: false,
-        is_complete: false,
+        completeness: Completeness::Incomplete,
         peer_is_full: true,
         ..confirming(7, revision)
     };
@@ -286,7 +286,10 @@ fn all_are_starting_once_each_listed_address_has_said_so() {
     members = after_calls(members, &[(1, starting(7))]);
     assert!(!members.are_all_starting(), "2 is unknown");
 
-    members = after_calls(members, &[(2, Summary { is_complete: false, ..starting(8) })]);
+    members = after_calls(
+        members,
+        &[(2, Summary { completeness: Completeness::Incomplete, ..starting(8) })],
+    );
     assert!(!members.are_all_starting(), "2 has not given everything");
 
     members = after_calls(members, &[(2, starting(8))]);

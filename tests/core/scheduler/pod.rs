@@ -3,7 +3,8 @@
 use super::{HOUR_MS, KNEW_IT, OWN, scheduler};
 use gossip_sidecar::news::Outbox;
 use gossip_sidecar::{
-    Discovery, Environment, Event, Failure, Members, NameKind, Resolution, Scheduler, Summary,
+    Completeness, Discovery, Environment, Event, Failure, Members, NameKind, Resolution, Scheduler,
+    Summary,
 };
 
 pub struct Pod {
@@ -44,8 +45,11 @@ impl Pod {
     /// A call to this address ends in a complete exchange. The responder's node id is the same as
     /// its address, unless `summary` gives another.
     pub fn succeeds_with(&mut self, address: u32, summary: Summary) {
-        let summary =
-            Summary { peer: summary.peer.or(Some(address)), is_complete: true, ..summary };
+        let summary = Summary {
+            peer: summary.peer.or(Some(address)),
+            completeness: Completeness::Complete,
+            ..summary
+        };
         self.members.record_exchange(Some(address), &summary, self.now_ms);
         self.handle(Event::Ended(address, Ok(KNEW_IT)));
     }

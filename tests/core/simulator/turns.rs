@@ -4,7 +4,9 @@
 use super::node::Notice;
 use super::session::Side;
 use super::{Simulator, process_at};
-use gossip_sidecar::{Exchange, Message, NewsSupport, Next, Outcome, Refusal, Step, Summary};
+use gossip_sidecar::{
+    Exchange, Message, NewsAgreement, NewsSupport, Next, Outcome, Placement, Refusal, Step, Summary,
+};
 use std::net::{IpAddr, Ipv4Addr};
 
 /// How the reading of a turn has ended.
@@ -123,7 +125,7 @@ impl Simulator {
         let mut step = Step::default();
         while let Ok(message) = Message::read(&mut input) {
             let Some(message) = self.downgrade(id, message) else { continue };
-            if step.add_and_check_if_first(&message) {
+            if step.add(&message) == Placement::NewStep {
                 self.take_step(node);
             }
             self.maybe_write(node);
@@ -173,7 +175,7 @@ impl Simulator {
 
         let mut connection = self.sessions[&id].connection;
         connection.version = summary.next_protocol_version.min(self.latest_version(node));
-        if summary.takes_news == Some(true) {
+        if summary.news == NewsAgreement::Agreed {
             connection.news = NewsSupport::Agreed;
         }
         self.keep_connection(node, connection);
