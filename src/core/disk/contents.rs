@@ -3,7 +3,7 @@
 
 use super::Rejection;
 use super::progress::Progress;
-use crate::core::store::Entry;
+use crate::core::store::{Entry, NodeRevision};
 use crate::core::wire::{MAX_LINE_BYTES, Message, ReadError};
 use std::io::{self, BufRead, Read};
 
@@ -11,7 +11,7 @@ use std::io::{self, BufRead, Read};
 pub(super) enum Part {
     Record(Entry),
     /// Processes, each with the revision up to which the file's writer had all of its changes.
-    Seen(Vec<(u32, u64)>),
+    Seen(Vec<NodeRevision>),
     /// The state of the writer after the records that precede this part.
     Progress(Progress),
 }

@@ -10,7 +10,7 @@ use super::Rejection;
 use super::contents::{Ending, Part, Visitor, read_line, read_messages};
 use super::progress::{Progress, parse_number};
 use super::snapshot::CHECKSUM_DIGITS;
-use crate::core::store::parse_hex;
+use crate::core::store::{NodeRevision, parse_hex};
 use crate::core::wire::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use siphasher::sip::SipHasher13;
 use std::io::{self, BufRead, Read, Write};
@@ -42,7 +42,7 @@ struct Batch {
 #[derive(Default)]
 struct Writer {
     node: u32,
-    former_ids: Vec<(u32, u64)>,
+    former_ids: Vec<NodeRevision>,
 }
 
 impl JournalEnd {

@@ -13,7 +13,7 @@ use super::sources::Source;
 use super::volume::{CURRENT, NEXT_JOURNAL, Volume, if_found, journal_of};
 use super::{Rejection, snapshot};
 use crate::core::gossip::Recovery;
-use crate::core::store::{Entry, Merged, Store, Version};
+use crate::core::store::{Entry, Merged, NodeRevision, Store, Version};
 use std::io::{BufRead, BufReader, Read};
 
 /// A store that was read from disk, and what it needs to rejoin its cluster safely.
@@ -27,7 +27,7 @@ pub(super) struct Loader {
     wall_ms: u64,
     stage: Stage,
     /// The writer of the first files and its predecessors, each with its last revision.
-    former_ids: Vec<(u32, u64)>,
+    former_ids: Vec<NodeRevision>,
     /// The newest version among all records so far.
     newest_version: Option<Version>,
     /// The latest time that any of the writers believed in.
@@ -167,6 +167,7 @@ impl Loader {
             self.store.receipts.record(receipt);
         }
         self.former_ids = progress.former_ids;
-        self.former_ids.insert(0, (progress.node, progress.revision));
+        self.former_ids
+            .insert(0, NodeRevision { node: progress.node, revision: progress.revision });
     }
 }

@@ -6,7 +6,9 @@
 //! confirmed.
 
 use crate::core::gossip::MAX_FORMER_IDS;
-use crate::core::store::{Checkpoint, MAX_CHECKPOINTS, Receipt, Store, Version, parse_hex};
+use crate::core::store::{
+    Checkpoint, MAX_CHECKPOINTS, NodeRevision, Receipt, Store, Version, parse_hex,
+};
 
 const NODE_DIGITS: usize = 8;
 const TIME_DIGITS: usize = 12;
@@ -27,7 +29,7 @@ pub(super) struct Progress {
     /// them. Only a journal has it.
     pub was_out_of_touch: bool,
     /// The writer's predecessors, newest first, each with its last revision.
-    pub former_ids: Vec<(u32, u64)>,
+    pub former_ids: Vec<NodeRevision>,
     /// A snapshot has them. The first save of its journal replaces them, because that save may
     /// bring old entries which arrived while the snapshot was being written.
     pub checkpoints: Vec<Checkpoint>,
@@ -45,7 +47,9 @@ impl Progress {
                 self.clock_ms = parse_hex(second, TIME_DIGITS)?;
             }
             "former" if self.former_ids.len() < MAX_FORMER_IDS => {
-                self.former_ids.push((parse_node(first)?, parse_number(second)?));
+                let node = parse_node(first)?;
+                let revision = parse_number(second)?;
+                self.former_ids.push(NodeRevision { node, revision });
             }
             "checkpoint" if self.checkpoints.len() < MAX_CHECKPOINTS => {
                 let revision = parse_number(first)?;
@@ -93,11 +97,15 @@ pub(super) fn node_lines(store: &Store, wall_ms: u64) -> String {
 }
 
 /// Sets a checkpoint at the current revision, and returns the `revision` and `former` lines.
-pub(super) fn mark_revision(store: &mut Store, former_ids: &[(u32, u64)], wall_ms: u64) -> String {
+pub(super) fn mark_revision(
+    store: &mut Store,
+    former_ids: &[NodeRevision],
+    wall_ms: u64,
+) -> String {
     let revision = store.set_checkpoint();
     let mut text = format!("revision {revision} {:012x}\n", store.latest_known_time_ms(wall_ms));
-    for (node, last_revision) in former_ids {
-        text += &format!("former {node:08x} {last_revision}\n");
+    for former in former_ids {
+        text += &format!("former {:08x} {}\n", former.node, former.revision);
     }
     text
 }

@@ -9,7 +9,7 @@ use super::SNAPSHOT_BUFFER_BYTES;
 use super::progress::{checkpoint_lines, mark_revision};
 use super::snapshot::FIRST_LINE;
 use crate::core::gossip::Recovery;
-use crate::core::store::{Bucket, Cursor, SHARD_DEPTH, Store};
+use crate::core::store::{Bucket, Cursor, NodeRevision, SHARD_DEPTH, Store};
 use crate::core::wire::{write_record, write_seen};
 use siphasher::sip::SipHasher13;
 use std::hash::Hasher;
@@ -26,7 +26,7 @@ pub struct SnapshotWriter {
     cursor: Cursor,
     /// Key hashes to copy before going on: those of a shard whose table was rebuilt under `cursor`.
     pending_hashes: Vec<u64>,
-    former_ids: Vec<(u32, u64)>,
+    former_ids: Vec<NodeRevision>,
     records: u64,
     checksum: SipHasher13,
     /// What has been copied and not yet flushed.

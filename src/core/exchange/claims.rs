@@ -3,7 +3,7 @@
 //! A *revision* counts the changes of a store. A node has *seen* a process at some revision if it
 //! has had all of that process's changes up to that revision.
 
-use crate::core::store::Entry;
+use crate::core::store::{Entry, NodeRevision};
 use crate::core::wire::USUAL_TOMBSTONE_TTL_MS;
 use std::net::IpAddr;
 
@@ -33,9 +33,9 @@ pub(super) struct Claims {
     /// The revision at which the peer has seen our store.
     pub saw_us_at: Option<u64>,
     /// The other processes that the peer has seen, each with the revision.
-    pub saw_others_at: Vec<(u32, u64)>,
+    pub saw_others_at: Vec<NodeRevision>,
     /// The processes that the peer has seen after they had confirmed entries of ours.
-    pub saw_witnesses_at: Vec<(u32, u64)>,
+    pub saw_witnesses_at: Vec<NodeRevision>,
     pub seen_requested: SeenRequested,
 }
 

@@ -3,7 +3,7 @@
 //! A node is *isolated* if it has been out of touch for so long that its peers may have purged the
 //! tombstones of keys which it still holds. Several fields serve to keep such keys from returning.
 
-use crate::core::store::{Entry, Store, Version};
+use crate::core::store::{Entry, NodeRevision, Store, Version};
 
 /// How this node presents itself in an exchange.
 #[derive(Clone, Debug, Default)]
@@ -20,7 +20,7 @@ pub struct Identity {
     pub is_isolated: bool,
     /// After a start from a snapshot: the ids of the pod's earlier processes, newest first, each
     /// with its last revision.
-    pub former_ids: Vec<(u32, u64)>,
+    pub former_ids: Vec<NodeRevision>,
     /// Values up to this version are neither sent nor taken, because they may have been deleted
     /// while the node was isolated. See [`Recovery`](crate::core::gossip::Recovery).
     pub withholds_up_to: Option<Version>,

@@ -10,7 +10,7 @@
 
 use super::claims::SeenRequested;
 use super::{Exchange, Role};
-use crate::core::store::{MAX_RECEIPTS, MAX_SEEN, Store, Version};
+use crate::core::store::{MAX_RECEIPTS, MAX_SEEN, NodeRevision, Store, Version};
 use crate::core::wire::{Message, write_seen};
 
 impl Exchange {
@@ -21,8 +21,8 @@ impl Exchange {
 
         // An additional `cut` line asks for the revisions of all processes, not only for ours. We
         // need them if a former process of this pod or a witness can complete the proof.
-        if let Some(&(former_id, _)) = self.identity.former_ids.first() {
-            self.say(Message::Isolated(former_id));
+        if let Some(former) = self.identity.former_ids.first() {
+            self.say(Message::Isolated(former.node));
         } else if !store.receipts.all().is_empty() {
             self.say(Message::Isolated(store.node()));
         }
@@ -41,29 +41,29 @@ impl Exchange {
 
         let mut seen = store.seen_including_self();
         if self.peer.seen_requested == SeenRequested::OneProcess {
-            seen.retain(|&(seen_node, _)| seen_node == node);
+            seen.retain(|item| item.node == node);
         }
         write_seen(&mut self.turn.out, &seen);
     }
 
-    pub(super) fn hear_seen(&mut self, store: &Store, seen: &[(u32, u64)]) {
-        for &(node, revision) in seen {
+    pub(super) fn hear_seen(&mut self, store: &Store, seen: &[NodeRevision]) {
+        for &item in seen {
             // Our store continues that of a former process, but only up to the revision that was
             // saved. Beyond that revision the two stores have counted different changes.
-            let former = self.identity.former_ids.iter().find(|(former_id, _)| *former_id == node);
-            if let Some(&(_, saved_revision)) = former {
-                self.note_peer_saw_us_at(revision.min(saved_revision));
+            let former = self.identity.former_ids.iter().find(|former| former.node == item.node);
+            if let Some(saved) = former {
+                self.note_peer_saw_us_at(item.revision.min(saved.revision));
             }
 
-            let is_witness = store.receipts.implied_by((node, revision)).is_some();
+            let is_witness = store.receipts.implied_by(item).is_some();
             if is_witness && self.peer.saw_witnesses_at.len() < MAX_RECEIPTS {
-                self.peer.saw_witnesses_at.push((node, revision));
+                self.peer.saw_witnesses_at.push(item);
             }
 
-            if node == store.node() {
-                self.note_peer_saw_us_at(revision);
+            if item.node == store.node() {
+                self.note_peer_saw_us_at(item.revision);
             } else if self.trusts_peer() && self.peer.saw_others_at.len() < MAX_SEEN {
-                self.peer.saw_others_at.push((node, revision));
+                self.peer.saw_others_at.push(item);
             }
         }
     }
@@ -80,7 +80,7 @@ impl Exchange {
     /// Whether the peer provably had our entry with this version, from us or through a witness.
     fn peer_once_had(&self, store: &Store, version: Version) -> bool {
         let we_had_it_at = |revision| store.checkpoints.existed_at(revision, version);
-        let witness_had_it = |&witness: &(u32, u64)| {
+        let witness_had_it = |&witness: &NodeRevision| {
             store.receipts.implied_by(witness).is_some_and(|receipt| receipt.covers(version))
         };
 

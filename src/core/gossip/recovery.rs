@@ -12,7 +12,7 @@
 use super::lifecycle::Outreach;
 use super::members::Members;
 use crate::core::exchange::{Completeness, Identity, Summary};
-use crate::core::store::{Store, Version};
+use crate::core::store::{NodeRevision, Store, Version};
 
 /// How many predecessors of its process a node remembers.
 pub const MAX_FORMER_IDS: usize = 16;
@@ -30,7 +30,7 @@ const MAX_RECOVERY_MS: u64 = 600_000;
 pub struct Recovery {
     /// The node id and the last revision of each process whose store this one continues, newest
     /// first. After two crashes in a row, peers may know only an earlier process.
-    former_ids: Vec<(u32, u64)>,
+    former_ids: Vec<NodeRevision>,
     state: State,
 }
 
@@ -73,7 +73,7 @@ struct Verdict {
 }
 
 impl Recovery {
-    pub fn after_restore(former_ids: Vec<(u32, u64)>, store: &Store) -> Self {
+    pub fn after_restore(former_ids: Vec<NodeRevision>, store: &Store) -> Self {
         let has_entries = store.root().count > 0;
         let withholds_up_to = has_entries.then(|| store.newest_version());
         let from_file = Return { withholds_up_to, is_from_file: true, ..Return::default() };
@@ -156,7 +156,7 @@ impl Recovery {
     }
 
     /// The predecessors that the node names in its own snapshots.
-    pub fn ids_to_save(&self) -> Vec<(u32, u64)> {
+    pub fn ids_to_save(&self) -> Vec<NodeRevision> {
         let mut former_ids = self.former_ids.clone();
         if former_ids.len() > MAX_FORMER_IDS {
             // Peers know a node that keeps restarting in isolation only by its older ids.

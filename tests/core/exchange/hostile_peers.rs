@@ -7,7 +7,7 @@ use crate::support::{
 };
 use gossip_sidecar::{
     Bucket, END_OF_TIME_MS, Exchange, FULL_TURN_BYTES, Item, MAX_LINE_ITEMS, Message, Next,
-    Refusal, SHARD_DEPTH, Store, Subtree, Version, key_hash,
+    NodeRevision, Refusal, SHARD_DEPTH, Store, Subtree, Version, key_hash,
 };
 use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
@@ -48,12 +48,13 @@ fn any_message() -> impl Strategy<Value = Message> {
         .prop_map(|(bucket, children)| Message::Row(bucket, children));
     let list = bucket()
         .prop_flat_map(move |bucket| items(bucket, 20).prop_map(move |i| Message::List(bucket, i)));
+    let seen = (0..9u32, any::<u64>()).prop_map(|(node, revision)| NodeRevision { node, revision });
     prop_oneof![
         1 => Just(hello(2)),
         1 => any::<u32>().prop_map(Message::Isolated),
         1 => any::<u64>().prop_map(Message::At),
         1 => any::<u64>().prop_map(Message::Keeps),
-        1 => vec((0..9u32, any::<u64>()), 0..9).prop_map(Message::Seen),
+        1 => vec(seen, 0..9).prop_map(Message::Seen),
         1 => vec(any::<IpAddr>(), 0..3).prop_map(Message::Peers),
         1 => (0..2u8, any::<u32>()).prop_map(|(tree, size)| Message::Relay(Subtree { tree, size })),
         1 => (hash(), prop::option::of(any::<u32>()))

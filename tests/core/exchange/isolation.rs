@@ -7,7 +7,7 @@ use crate::support::{
 };
 use gossip_sidecar::{
     Bucket, Entry, Exchange, FULL_TURN_BYTES, Identity, Limits, MAX_CLOCK_LEAD_MS, Merged, Message,
-    Next, Store, Version, key_hash,
+    Next, NodeRevision, Store, Version, key_hash,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -218,9 +218,11 @@ fn whoever_contacts_an_isolated_node_cannot_make_it_drop_anything() {
     let mut ours = store_with(1, &[before("old"), before("older")]);
     let _ = ours.set_checkpoint();
     let mut responder = Exchange::respond(isolated_member());
-    for message in
-        [hello(2), Message::Seen(vec![(1, u64::MAX)]), Message::List(Bucket::ROOT, vec![])]
-    {
+    for message in [
+        hello(2),
+        Message::Seen(vec![NodeRevision { node: 1, revision: u64::MAX }]),
+        Message::List(Bucket::ROOT, vec![]),
+    ] {
         assert_eq!(responder.receive(&mut ours, message, WALL_MS), Ok(Next::Listen));
     }
     assert_eq!(responder.receive(&mut ours, Message::End, WALL_MS), Ok(Next::Speak));

@@ -4,7 +4,9 @@ use crate::support::{
     WALL_MS, exchange, exchange_as, exchange_with, isolated_member, member, store, store_with,
     tombstone, value, values,
 };
-use gossip_sidecar::{Identity, Limits, MAX_SEEN, Members, Recovery, Store, Summary, Version};
+use gossip_sidecar::{
+    Identity, Limits, MAX_SEEN, Members, NodeRevision, Recovery, Store, Summary, Version,
+};
 use std::ops::ControlFlow;
 
 const TTL_MS: u64 = 60_000;
@@ -82,7 +84,12 @@ fn a_draining_node_gets_a_receipt_on_a_new_connection_and_after_a_long_compariso
     let outcome = exchange_as((&mut writer, caller), (&mut witness, member()), WALL_MS);
 
     assert!(outcome.round_trips() > 1);
-    assert!(writer.receipts.implied_by((2, witness.revision())).is_some());
+    assert!(
+        writer
+            .receipts
+            .implied_by(NodeRevision { node: 2, revision: witness.revision() })
+            .is_some()
+    );
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use super::pod::Pod;
 use crate::support::values;
 use fastrand::Rng;
+use gossip_sidecar::NodeRevision;
 use gossip_sidecar::disk::Occasion;
 
 #[test]
@@ -22,7 +23,14 @@ fn receipts_outlast_a_power_cut_at_any_step_of_a_rewrite() {
             pod.disk.reboot(&mut Rng::with_seed(seed));
 
             let mut next = Pod::start(&pod.disk, 2);
-            assert!(next.process.store.receipts.implied_by((7, 70)).is_some(), "step {steps}");
+            assert!(
+                next.process
+                    .store
+                    .receipts
+                    .implied_by(NodeRevision { node: 7, revision: 70 })
+                    .is_some(),
+                "step {steps}"
+            );
             next.put("afterwards", "value", None);
             next.save();
             next.assert_is_on_disk();
@@ -54,6 +62,9 @@ fn old_entries_that_arrive_during_a_snapshot_are_covered_by_its_checkpoint() {
     // A receipt takes over what the checkpoint at its revision covers.
     let store = &mut next.process.store;
     store.record_receipt(7, 70, revision);
-    let receipt = store.receipts.implied_by((7, 70)).expect("there is a checkpoint");
+    let receipt = store
+        .receipts
+        .implied_by(NodeRevision { node: 7, revision: 70 })
+        .expect("there is a checkpoint");
     assert!(values("old", 50).iter().all(|record| receipt.covers(record.version)));
 }

@@ -3,7 +3,8 @@
 use super::{assert_refused, read, written};
 use crate::support::{tombstone, value};
 use gossip_sidecar::{
-    Bucket, FAN_OUT, Hello, Item, Message, ReadError, Refusal, Subtree, Version, WIRE_VERSIONS,
+    Bucket, FAN_OUT, Hello, Item, Message, NodeRevision, ReadError, Refusal, Subtree, Version,
+    WIRE_VERSIONS,
 };
 
 #[test]
@@ -34,7 +35,13 @@ fn the_text_of_each_message_is_pinned() {
         (Message::At(u64::MAX), b"at 18446744073709551615\n"),
         (Message::Keeps(3_600_000), b"keeps 3600000\n"),
         (Message::Seen(vec![]), b"seen\n"),
-        (Message::Seen(vec![(1, 0), (0x1a2b, 77)]), b"seen 00000001:0 00001a2b:77\n"),
+        (
+            Message::Seen(vec![
+                NodeRevision { node: 1, revision: 0 },
+                NodeRevision { node: 0x1a2b, revision: 77 },
+            ]),
+            b"seen 00000001:0 00001a2b:77\n",
+        ),
         (Message::Peers(vec![]), b"peers\n"),
         (
             Message::Peers(vec![[10, 244, 1, 17].into(), [0xfd00, 0, 0, 0, 0, 0, 1, 0x2a].into()]),

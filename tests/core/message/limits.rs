@@ -4,8 +4,8 @@ use super::{assert_refused, read, written};
 use crate::support::{tombstone, value};
 use gossip_sidecar::{
     Bucket, END_OF_TIME_MS, FAN_OUT, Hello, Item, MAX_CLUSTER_BYTES, MAX_DEPTH, MAX_KEY_BYTES,
-    MAX_LINE_BYTES, MAX_LINE_ITEMS, MAX_PEER_ADDRESSES, MAX_VALUE_BYTES, Message, ReadError,
-    Version, is_cluster_name,
+    MAX_LINE_BYTES, MAX_LINE_ITEMS, MAX_PEER_ADDRESSES, MAX_VALUE_BYTES, Message, NodeRevision,
+    ReadError, Version, is_cluster_name,
 };
 use std::io::{self, BufRead, Cursor, Read};
 
@@ -47,7 +47,9 @@ fn the_longest_messages_fit_into_a_line() {
         Message::List(Bucket::ROOT, items),
         Message::Want(hashes),
         Message::Seen(
-            (0..MAX_LINE_ITEMS as u32).map(|index| (u32::MAX - 99 + index, u64::MAX)).collect(),
+            (0..MAX_LINE_ITEMS as u32)
+                .map(|index| NodeRevision { node: u32::MAX - 99 + index, revision: u64::MAX })
+                .collect(),
         ),
         Message::Peers(vec![[0xffff_u16; 8].into(); MAX_PEER_ADDRESSES]),
         Message::Row(Bucket::of(u64::MAX, MAX_DEPTH - 1), [Some(u32::MAX); FAN_OUT]),
@@ -68,7 +70,14 @@ fn a_line_with_more_items_than_the_limit_is_refused() {
         |items, _| Message::List(Bucket::ROOT, items),
         |_, hashes| Message::Want(hashes),
         |_, hashes| Message::Lack(hashes),
-        |_, hashes| Message::Seen(hashes.into_iter().map(|node| (node as u32, 1)).collect()),
+        |_, hashes| {
+            Message::Seen(
+                hashes
+                    .into_iter()
+                    .map(|node| NodeRevision { node: node as u32, revision: 1 })
+                    .collect(),
+            )
+        },
     ];
 
     for line in lines {

@@ -9,6 +9,7 @@ use super::{Base, Host, Saver};
 use crate::core::disk::journal::{FULL_BATCH_BYTES, JournalEnd};
 use crate::core::disk::progress::{checkpoint_lines, mark_revision, node_lines, receipt_line};
 use crate::core::disk::{SNAPSHOT_STEP_BYTES, SnapshotWriter, Volume};
+use crate::core::store::NodeRevision;
 use crate::core::wire::{write_record, write_seen};
 use std::io::{self, Write};
 
@@ -23,7 +24,7 @@ pub(super) struct OpenSnapshot<'a> {
 #[derive(Default)]
 struct OpenSave {
     /// The store's `seen` revisions before the first record.
-    seen: Vec<(u32, u64)>,
+    seen: Vec<NodeRevision>,
     /// The `node` and `out-of-touch` lines as of that same moment.
     node_lines: String,
     /// The batch that is being filled.
@@ -107,8 +108,8 @@ fn write_records(
 impl OpenSave {
     /// Adds the `seen` revisions that the files do not hold yet.
     fn add_seen(&mut self, base: &Base) {
-        let is_unsaved = |item: &(u32, u64)| !base.seen.contains(item);
-        let unsaved: Vec<(u32, u64)> = self.seen.iter().copied().filter(is_unsaved).collect();
+        let is_unsaved = |item: &NodeRevision| !base.seen.contains(item);
+        let unsaved: Vec<NodeRevision> = self.seen.iter().copied().filter(is_unsaved).collect();
         write_seen(&mut self.batch, &unsaved);
     }
 

@@ -16,7 +16,7 @@ use super::checksum_reader::ChecksumReader;
 use super::sources::{Source, Sources};
 use super::volume::{CURRENT, Volume, if_found, journal_of};
 use super::{Rejection, snapshot};
-use crate::core::store::{Receipt, Store, Urgency};
+use crate::core::store::{NodeRevision, Receipt, Store, Urgency};
 use backlog::{Backlog, Method};
 use std::io;
 
@@ -49,7 +49,7 @@ pub struct Saver {
 struct Base {
     files: Source,
     /// The `seen` items that the files hold. A save adds only the others.
-    seen: Vec<(u32, u64)>,
+    seen: Vec<NodeRevision>,
     /// The receipts that the files hold.
     receipts: Vec<Receipt>,
     /// Whether this process has appended to the journal yet.

@@ -16,6 +16,7 @@
 
 mod last_complete;
 mod halts;
+mod node_revision;
 mod seen;
 mod checkpoints;
 mod receipts;
@@ -24,5 +25,6 @@ mod proof;
 pub use checkpoints::{Checkpoint, Checkpoints, MAX_CHECKPOINTS};
 pub use halts::{HEARTBEAT_MS, Halts};
 pub use last_complete::LastComplete;
+pub use node_revision::NodeRevision;
 pub use receipts::{MAX_RECEIPTS, Receipt, Receipts};
 pub use seen::{MAX_SEEN, SeenRevisions};

@@ -1,6 +1,7 @@
 //! The store's side of the [proof](super) that a key was deleted: recording who has had which
 //! entries, as exchanges end.
 
+use super::node_revision::NodeRevision;
 use super::receipts::Receipt;
 use super::seen::{EVICTION_INDEX, MAX_SEEN};
 use crate::core::store::map::Store;
@@ -12,11 +13,11 @@ impl Store {
         self.revision
     }
 
-    /// Pairs of a process id and the revision up to which we have had everything of that process.
-    /// The first pair is for this process itself.
-    pub fn seen_including_self(&self) -> Vec<(u32, u64)> {
-        let own = (self.node(), self.revision);
-        let others = self.seen_revisions.all().filter(|&(node, _)| node != self.node());
+    /// For each process, the revision up to which we have had everything of it. This process itself
+    /// comes first.
+    pub fn seen_including_self(&self) -> Vec<NodeRevision> {
+        let own = NodeRevision { node: self.node(), revision: self.revision };
+        let others = self.seen_revisions.all().filter(|other| other.node != own.node);
 
         let mut seen: Vec<_> = std::iter::once(own).chain(others).collect();
         if seen.len() > MAX_SEEN {

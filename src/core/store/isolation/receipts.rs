@@ -4,6 +4,7 @@
 //! that has had everything of that peer up to that revision has therefore had our entries too, even
 //! if it never met us. If it lacks one of them now, the key was deleted.
 
+use super::node_revision::NodeRevision;
 use crate::core::store::version::Version;
 
 /// The most receipts kept, each from another process.
@@ -66,8 +67,10 @@ impl Receipts {
         &self.receipts
     }
 
-    /// The receipt that also holds for a peer which has had everything of `node` up to `revision`.
-    pub fn implied_by(&self, (node, revision): (u32, u64)) -> Option<&Receipt> {
-        self.receipts.iter().find(|receipt| receipt.node == node && receipt.revision <= revision)
+    /// The receipt that also holds for a peer which has had everything up to `seen`.
+    pub fn implied_by(&self, seen: NodeRevision) -> Option<&Receipt> {
+        self.receipts
+            .iter()
+            .find(|receipt| receipt.node == seen.node && receipt.revision <= seen.revision)
     }
 }

@@ -4,6 +4,8 @@
 //! isolation. It proves that we have had the peer's older entries, so any of them that we lack now
 //! was deleted.
 
+use super::node_revision::NodeRevision;
+
 /// The most processes remembered.
 pub const MAX_SEEN: usize = 1024;
 
@@ -65,8 +67,8 @@ impl SeenRevisions {
     }
 
     /// Adopts the list of a peer whose entries we now hold in full. Evicts none of our own.
-    pub fn inherit(&mut self, inherited: &[(u32, u64)]) {
-        for &(node, revision) in inherited {
+    pub fn inherit(&mut self, inherited: &[NodeRevision]) {
+        for &NodeRevision { node, revision } in inherited {
             match self.position(node) {
                 Some(index) if self.seen[index].revision < revision => {
                     self.seen[index].revision = revision;
@@ -82,21 +84,20 @@ impl SeenRevisions {
     }
 
     /// Adopts revisions from disk.
-    pub fn restore(&mut self, saved: &[(u32, u64)]) {
+    pub fn restore(&mut self, saved: &[NodeRevision]) {
         self.inherit(saved);
 
         // A snapshot's list always fits. What is left over comes from the journal, and so is recent
         // enough to evict others.
-        for &(node, revision) in saved {
+        for &NodeRevision { node, revision } in saved {
             if self.position(node).is_none() {
                 self.record(node, revision);
             }
         }
     }
 
-    /// Each process id with its revision.
-    pub fn all(&self) -> impl Iterator<Item = (u32, u64)> {
-        self.seen.iter().map(|seen| (seen.node, seen.revision))
+    pub fn all(&self) -> impl Iterator<Item = NodeRevision> {
+        self.seen.iter().map(|seen| NodeRevision { node: seen.node, revision: seen.revision })
     }
 
     pub fn is_empty(&self) -> bool {
@@ -149,13 +150,16 @@ mod tests {
     fn an_inherited_list_lowers_no_revision_and_evicts_no_process() {
         let mut seen = SeenRevisions::default();
         seen.record(1, 5);
-        seen.inherit(&[(1, 4), (2, 9)]);
-        seen.inherit(&[(1, 8)]);
+        seen.inherit(&[
+            NodeRevision { node: 1, revision: 4 },
+            NodeRevision { node: 2, revision: 9 },
+        ]);
+        seen.inherit(&[NodeRevision { node: 1, revision: 8 }]);
         assert_eq!(seen.revision_of(1), Some(8));
         assert_eq!(seen.revision_of(2), Some(9));
 
         flood(&mut seen, 10_000);
-        seen.inherit(&[(3, 1)]);
+        seen.inherit(&[NodeRevision { node: 3, revision: 1 }]);
         assert_eq!(seen.all().count(), MAX_SEEN);
         assert_eq!(seen.revision_of(3), None);
     }
