@@ -6,9 +6,9 @@
 
 use crate::api::listing::MAX_PAGE_BYTES;
 use crate::api::{
-    self, ETag, Listing, NeedsMemory, Position, Preconditions, PrefixQuery, TextFormat,
+    self, ETag, Listing, NeedsMemory, Position, Preconditions, PrefixQuery, Representation,
+    Response, SizeLimits, TextFormat, flags,
 };
-use crate::api::{Representation, Response, SizeLimits, flags};
 use crate::http::arrival::{StoreForKeys, lock_for_keys};
 use crate::http::context::RequestContext;
 use crate::node::{LockedStore, Observed, Watched, wall_ms};

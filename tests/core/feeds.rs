@@ -152,17 +152,17 @@ impl Poller {
     /// Asks once for what has changed; returns whether that was all.
     fn poll(&mut self, cluster: &mut Cluster, seen: &mut Seen) -> bool {
         let limit = cluster.rng.usize(1..8);
-        let limits =
+        let sizes =
             SizeLimits { page_bytes: cluster.rng.usize(1..90_000), response_bytes: usize::MAX };
         let query = self.query(None, limit);
         if query.client_has_all(&cluster.store, None) {
             return true;
         }
         let changes = query
-            .changes(&cluster.store, None, limits, &mut unlimited, cluster.wall_ms)
+            .changes(&cluster.store, None, sizes, &mut unlimited, cluster.wall_ms)
             .expect("there is room");
         let Some(response) = changes else {
-            self.read_all(cluster, limit, limits);
+            self.read_all(cluster, limit, sizes);
             return false;
         };
         seen.deltas += 1;
@@ -173,14 +173,14 @@ impl Poller {
     }
 
     /// Reads all pages; the position is that of the first one.
-    fn read_all(&mut self, cluster: &mut Cluster, limit: usize, limits: SizeLimits) {
+    fn read_all(&mut self, cluster: &mut Cluster, limit: usize, sizes: SizeLimits) {
         self.map.clear();
         self.etag = Some(Position::now(&cluster.store));
         let mut after = None;
         loop {
             let query = self.query(after.take(), limit);
             let response =
-                query.page(cluster.store.in_order(), limits, &mut unlimited, cluster.wall_ms);
+                query.page(cluster.store.in_order(), sizes, &mut unlimited, cluster.wall_ms);
             let response = response.expect("there is room");
             fold_lines(&mut self.map, &response);
             after = self.map.keys().next_back().cloned();
@@ -286,13 +286,13 @@ fn a_state_is_told_to_its_end_while_more_changes_than_are_kept() {
     let mut feed = Feed::new(Scope { prefix: "a/".into(), changed_only: false }, None, &store);
     let mut events = String::new();
     let mut steps = 0;
-    let mut limits = ROOM;
+    let mut room = ROOM;
     while !events.contains("event: synced") {
         let mut out = String::new();
-        let step = feed.write_next(&mut store, &mut out, limits, START_MS);
+        let step = feed.write_next(&mut store, &mut out, room, START_MS);
         events += &out;
         // A long value needs more room than there is at first, and something changes before it gets that.
-        limits = step.map_or_else(|too_large| too_large.bytes, |_| ROOM);
+        room = step.map_or_else(|too_large| too_large.bytes, |_| ROOM);
         steps += 1;
         write(&mut store, steps % 10, steps.to_string());
         (0..1_000).for_each(|_| _ = store.put("b", Vec::new(), None, START_MS));

@@ -146,7 +146,7 @@ journal "a torn batch is believed" disk/journal.rs 'self.checksum_of(&content) !
 journal "it waits for a large snapshot" disk/saver/rewrite.rs 'if is_journal_due {' 'if is_journal_due && false {'
 journal "the new snapshot lacks its last batches" disk/saver/rewrite.rs 'Some(snapshot))?;' 'Some(snapshot).filter(|_| false))?;'
 journal "seen revisions are taken after the records" disk/saver/append.rs 'save.add_seen(base);' \
-    'host.with_store(&mut |store, _| save.seen = store.seen()); save.add_seen(base);'
+    'host.with_store(&mut |store, _| save.seen = store.seen_including_self()); save.add_seen(base);'
 journal "a reboot purges kept deletions" disk/progress.rs 'was_out_of_touch = true' 'was_out_of_touch = false'
 journal "a purged entry stays on disk" store/unsaved.rs 'self.is_tracked && !is_harmless' 'false && !is_harmless'
 journal "expired values are replayed" disk/loader.rs '(progress.purged_until_ms,' '(progress.purged_until_ms.min(0),'
@@ -161,7 +161,7 @@ mutation "a snapshot is sent before the peers were asked" src/core/gossip/recove
 mutation "any peer vouches for a snapshot" src/core/gossip/recovery.rs \
     '!summary.peer_is_starting && !summary.peer_is_isolated' 'true' --test core_tests snapshot::
 mutation "a peer vouches for entries of a snapshot that it lacks" src/core/gossip/recovery.rs \
-    'summary.is_complete_except_postponed &&' '' --test core_tests snapshot::
+    'summary.is_complete_except_postponed() &&' '' --test core_tests snapshot::
 mutation "half a comparison is a verdict on a snapshot" src/core/gossip/recovery.rs \
     'summary.purged + summary.taken > 0' 'summary.purged > 0' --test core_tests snapshot::
 mutation "a node is ready while it withholds its snapshot" src/core/exchange/finish.rs \
@@ -169,7 +169,7 @@ mutation "a node is ready while it withholds its snapshot" src/core/exchange/fin
 mutation "a restored node that is only ever called forgets its former ids" src/core/gossip/recovery.rs \
     'returning.is_overdue(uptime_ms) && !identity.is_isolated' 'returning.is_overdue(uptime_ms)' --test core_tests snapshot::
 mutation "what was seen after a snapshot counts for the next process" src/core/exchange/isolation.rs \
-    'revision.min(saved_revision)' 'revision.max(saved_revision)' --test core_tests snapshot::what
+    'revision.min(saved.revision)' 'revision.max(saved.revision)' --test core_tests snapshot::what
 mutation "a node is ready with deleted keys of its snapshot" src/core/exchange/finish.rs \
     'self.summary.purged > 0 || ' '' --test core_tests snapshot::a_node_has
 mutation "the clock starts behind its snapshot" src/core/store/restoring.rs \
@@ -443,7 +443,7 @@ mutation "rest: rounds form no ring" src/core/gossip/rounds.rs \
 mutation "rest: the interval outgrows the tombstones" src/core/gossip/rest.rs \
     'tombstone_ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL' 'tombstone_ttl_ms' --test core_tests scenarios::rest
 mutation "an address that a peer has told proves something" src/core/exchange/mod.rs \
-    'self.role == Role::Initiator && self.identity.trusts_responder' 'self.role == Role::Initiator' \
+    'self.role == Role::Initiator && self.identity.trust != ResponderTrust::Untrusted' 'self.role == Role::Initiator' \
     --test core_tests exchange::addresses
 
 # Holes in feeds: the model checker must find them by itself, some also the clients in simulated clusters.
@@ -461,7 +461,7 @@ everywhere "a feed resumes one change too late" src/api/feed.rs \
     '(Stage::Synced, position.count)' \
     '(Stage::Synced, (position.count + 1).min(store.changes.count()))'
 everywhere "a value expires without a change" src/core/store/bookkeeping.rs \
-    'return Some(Kind::Expired);' 'return None;'
+    'return Some(ChangeKind::Expired);' 'return None;'
 feed "a position of another process is taken for ours" src/api/position.rs \
     'let is_ours = self.node == store.node();' 'let is_ours = self.node == store.node() || self.count > 0;'
 mutation "a reset leaves a client with the id of another process" src/api/feed.rs \
@@ -511,14 +511,14 @@ absence() {
 absence "an offline node purges its deletions" store/touch.rs 'until_ms < uptime_ms' 'false && until_ms < uptime_ms'
 absence "a late deletion is purged at once" store/merge.rs 'if is_late &&' 'if false && is_late &&'
 absence "receipts are not saved" disk/saver/append.rs 'if !base.receipts.contains(receipt) {' 'if !base.receipts.contains(receipt) && false {'
-absence "a node does not speak for its own past" store/isolation/proof.rs '(self.node(), self.revision)' '(self.node(), 0)'
+absence "a node does not speak for its own past" store/isolation/proof.rs 'node: self.node(), revision: self.revision' 'node: self.node(), revision: 0'
 absence "a suspended machine is not isolated" store/isolation/last_complete.rs '.max(by_wall_clock_ms)' '.max(by_wall_clock_ms.min(0))'
 absence "a node that was cut off asks nobody first" gossip/recovery.rs 'withholds_up_to: Some(newest)' 'withholds_up_to: Some(newest).filter(|_| false)'
 
 returning() {
     mutation "return: $1" "src/core/$2" "${@:3}" --test core_tests exchange::returning
 }
-returning "any revision honours a receipt" store/isolation/receipts.rs '&& receipt.revision <= revision' '&& revision < u64::MAX'
+returning "any revision honours a receipt" store/isolation/receipts.rs '&& receipt.revision <= seen.revision' '&& seen.revision < u64::MAX'
 returning "a receipt covers what came later" store/bookkeeping.rs 'self.receipts.note_stored(version);' ''
 returning "a full peer gives a receipt" exchange/finish.rs 'if !is_confirmed {' 'if false {'
 returning "a hand-over leaves no receipt" exchange/finish.rs 'let is_last_chance = self.summary.peer_is_draining;' 'let is_last_chance = false;'
@@ -531,7 +531,7 @@ returning "an old tombstone voids the proof" store/bookkeeping.rs 'if needs_conf
 returning "two isolated nodes are in touch" exchange/finish.rs '|| are_both_isolated {' '|| are_both_isolated && false {'
 mutation "short-lived pods displace those known for long" src/core/store/isolation/seen.rs 'self.seen.remove(EVICTION_INDEX);' 'self.seen.pop();' --lib seen::
 expiry "a deleted short-lived key leaves a lasting tombstone" src/core/store/writes.rs 'ephemeral(true);' 'ephemeral(false);'
-expiry "a newcomer forgets such a deletion" src/core/wire/write.rs 'if entry.is_early_tombstone() {' 'if false {'
+expiry "a newcomer forgets such a deletion" src/core/wire/write.rs 'Message::Keeps(expiry_ms).write(out);' 'let _ = expiry_ms;'
 expiry "its tombstone waits for no peer" src/core/store/expiry.rs 'if start_ms < self.confirmed_before_ms' 'if start_ms < u64::MAX'
 
 require_rules mutations

@@ -17,7 +17,7 @@ impl Node {
 
     /// Makes the node ready, since an exchange has just brought everything that a ready peer had.
     pub(super) fn record_caught_up(&self) {
-        // The lock on the members keeps two threads from publishing in the wrong order.
+        // As in `poll_readiness`, the members stay locked while the node becomes ready.
         let _members = self.members();
 
         let uptime_ms = self.uptime_ms();

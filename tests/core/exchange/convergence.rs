@@ -23,7 +23,9 @@ proptest! {
         let mut initiator = store_that_learned(1, &[both.clone(), ours].concat());
         let mut responder = store_that_learned(2, &[both, theirs].concat());
         let best = freshest([contents(&initiator), contents(&responder)]);
-        let initiator_recent = initiator.recent_updates().for_hello(KnownToHave::default(), WALL_MS, RECENT_FOR_MS).len();
+        let updates = initiator.recent_updates();
+        let initiator_recent =
+            updates.for_hello(KnownToHave::default(), WALL_MS, RECENT_FOR_MS).len();
         let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
         prop_assert!(outcome.initiator.is_complete() && outcome.responder.is_complete());
         prop_assert_eq!(&contents(&initiator), &best);
@@ -113,7 +115,8 @@ proptest! {
                     _ => ControlFlow::Break(()),
                 },
             );
-            prop_assert!(!interrupted.initiator.is_complete() || interrupted.messages == stops_after);
+            let is_complete = interrupted.initiator.is_complete();
+            prop_assert!(!is_complete || interrupted.messages == stops_after);
             assert_consistent(&initiator);
             assert_consistent(&responder);
             let left = [contents(&initiator), contents(&responder)];
