@@ -81,7 +81,7 @@ planted "a blocking query sleeps through a change" '^   FAILED: Wait:' src/http/
     'Watched::Key(keys.concat())' 'Watched::Key(keys.concat() + "x")'
 planted "a blocking query returns at once" '^   FAILED: Wait:' src/http/reads.rs \
     'response.keeps_query_waiting(preconditions) && ' 'response.keeps_query_waiting(preconditions) && false && '
-planted "a feed goes on behind what its client has" 'the feed of node [0-9]+ shows its map' src/api/feed.rs \
+planted "a feed goes on behind what its client has" 'the feed of node [0-9]+ shows its map' src/api/feed/mod.rs \
     '(Stage::Synced, position.count)' '(Stage::Synced, store.changes.count())'
 
 changed "an option is gone" settings 'no --changed' src/cli/options.rs \

@@ -3,7 +3,7 @@
 //! It is a single self-refreshing HTML document without scripts or external resources, meant for
 //! `kubectl port-forward`. Its size is bounded, so it may omit members and keys. To leave room for
 //! them, the HTML omits optional quotes and end tags, and has one-letter class names, which
-//! `status_page.css` explains.
+//! `style.css` explains.
 
 mod overview;
 mod member_table;
@@ -27,7 +27,7 @@ const MAX_END_BYTES: usize = 300;
 
 const REFRESH_S: u32 = 5;
 
-const STYLESHEET: &str = include_str!("status_page.css");
+const STYLESHEET: &str = include_str!("style.css");
 
 const FOOTER: &str = "<p><a href=keys>all keys</a> · <a href=peers>peers</a> · \
                       <a href=stats>stats</a> · <a href=metrics>metrics</a></p>\n";
