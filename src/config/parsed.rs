@@ -25,23 +25,24 @@ const MIN_RESPONSE_BYTES: usize = 64 * 1024;
 /// such a setting records whether the user did.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// `CLIENT_BIND` with `CLIENT_PORT`. Empty only if there is a `client_socket`.
+    /// Where the HTTP API listens: `CLIENT_BIND` with `CLIENT_PORT`. Empty only if there is a
+    /// `client_socket`.
     pub client_addresses: Vec<SocketAddr>,
     pub client_socket: Option<PathBuf>,
     pub client_socket_mode: u32,
     pub token_file: Option<PathBuf>,
     pub client_insecure: bool,
     pub allowed_hosts: Vec<String>,
-    /// `METRICS_BIND`.
+    /// Further listeners, for metrics and probes only: `METRICS_BIND`.
     pub metrics_addresses: Vec<SocketAddr>,
 
-    /// `PEER_BIND` with `PEER_PORT`. Never empty.
+    /// Where the node listens for peers: `PEER_BIND` with `PEER_PORT`. Never empty.
     pub peer_bind_addresses: Vec<SocketAddr>,
-    /// `SERVICE_DNS_NAME`.
+    /// Where to look for peers: `SERVICE_DNS_NAME`.
     pub service: Vec<Host>,
     pub is_service_set: bool,
-    /// `None` unless the user has set it. A pod then waits a little less for its DNS record than
-    /// the default would imply, because the startup probes of older manifests allow only 30 s.
+    /// How long DNS caches an answer, if the user has said so. If unset, a pod waits for its DNS
+    /// record a little less than the default implies, since older startup probes allow only 30 s.
     pub dns_cache_time: Option<Duration>,
     pub pod_ip: Option<IpAddr>,
     pub pod_name: Option<String>,
@@ -50,7 +51,7 @@ pub struct Config {
     pub key_mode: KeyMode,
     pub is_key_mode_set: bool,
     pub sync_interval: Duration,
-    /// If not, the interval grows while the map is idle.
+    /// If unset, the interval grows while the map is idle.
     pub is_sync_interval_set: bool,
 
     pub max_key_bytes: usize,
@@ -62,12 +63,12 @@ pub struct Config {
     pub flags_prefix: String,
     pub snapshot_file: Option<PathBuf>,
     pub snapshot_interval: Duration,
-    /// If not, only short-lived keys wait for the interval, and other changes are saved sooner.
+    /// If unset, only short-lived keys wait for the interval, and other changes are saved sooner.
     pub is_snapshot_interval_set: bool,
 
     pub tombstone_ttl: Duration,
     pub ready_timeout: Duration,
-    /// If not, a pod waits longer while its peers refuse it or DNS omits it.
+    /// If unset, a pod waits longer while its peers refuse it or DNS omits it.
     pub is_ready_timeout_set: bool,
     pub drain_timeout: Duration,
     pub log_level: log::LevelFilter,

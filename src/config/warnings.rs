@@ -4,8 +4,8 @@ use super::parsed::DAY;
 use super::settings::{Lookup, SETTINGS, is_service_link};
 use crate::core::duration::parse_duration;
 
-/// A setting with a longer name is suggested despite two typos. In a short name, two edits make a
-/// different word: `MY_NODE_NAME` is not `MY_POD_NAME`.
+/// One typo is recognized in a name of up to this length, and two in a longer name. In a short
+/// name, two edits make a different word: `MY_NODE_NAME` is not `MY_POD_NAME`.
 const MAX_SHORT_NAME_BYTES: usize = 12;
 
 /// The endings of settings that users tend to leave out or replace, and what they write instead.
@@ -83,8 +83,8 @@ fn is_typo(variable: &str, variable_letters: u32, setting: &str) -> bool {
     let max_edits = if setting.len() > MAX_SHORT_NAME_BYTES { 2 } else { 1 };
 
     // A namespace with many Services has thousands of variables, too many to compute an edit
-    // distance for each. So a cheap test comes first: an edit adds one letter and removes one at
-    // most.
+    // distance for each. So a cheap test comes first. Each edit adds at most one letter to the set
+    // and removes at most one, so it accounts for at most two unshared letters.
     let unshared_letters = (variable_letters ^ letter_set(setting)).count_ones() as usize;
     if unshared_letters > 2 * max_edits {
         return false;

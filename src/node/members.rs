@@ -23,7 +23,7 @@ pub fn peers_text(members: &Members<SocketAddr>, format: TextFormat, uptime_ms: 
     }
 }
 
-/// Joins the first few peers with commas, and adds how many others there are.
+/// Joins the first few addresses or names of peers with commas, and adds how many others there are.
 pub fn join_abridged(mut peers: impl Iterator<Item = String>) -> String {
     let named = peers.by_ref().take(MAX_NAMED_PEERS).collect::<Vec<_>>().join(", ");
     let others = peers.count();

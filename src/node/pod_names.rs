@@ -12,6 +12,7 @@ pub struct PodNames {
 }
 
 struct Pod {
+    /// The id of the pod's sidecar process.
     node: u32,
     name: Box<str>,
 }

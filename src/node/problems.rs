@@ -95,8 +95,8 @@ impl Inspection<'_> {
             return None;
         }
 
-        // Right after the start this is no problem yet: the first answer, from the system's
-        // resolver, counts as truncated until it has been checked.
+        // The grace period runs from the start of the process, because the first answer comes from
+        // the system's resolver and counts as truncated until it has been checked.
         let seen = "the answer is truncated, and DNS over TCP fails".to_owned();
         let process_start_ms = 0;
         Some(self.problem_once_lasting(process_start_ms, seen))
@@ -113,8 +113,8 @@ impl Inspection<'_> {
             return self.failing_peers("refused by", is_refusing);
         }
 
-        // This is a problem at once. The roll-out is stuck, and the startup probe would end the
-        // process before the refusal had lasted long enough.
+        // A refusal that blocks readiness gets no grace period: the roll-out is stuck, and the
+        // startup probe would end the process before that period was over.
         let refusing = self.members.all().iter().filter(|member| is_refusing(member));
         Some(Finding::Problem(format!("not ready, since refused by {}", describe(refusing))))
     }
@@ -166,8 +166,8 @@ impl Inspection<'_> {
         Some(Finding::Problem(seen))
     }
 
-    /// Reports the listed peers with which exchanges fail, as far as `is_selected` picks them. Once
-    /// some have been failing for long enough to be a problem, only those are named.
+    /// Reports the listed peers that match `is_selected` and with which exchanges fail. Once the
+    /// grace period of some of them is over, only those are named.
     fn failing_peers(
         &self,
         lead_in: &str,
@@ -192,8 +192,8 @@ impl Inspection<'_> {
         }
     }
 
-    /// Every roll-out makes DNS wrong for a while. So a symptom of that, first seen at `since_ms`,
-    /// has a grace period as long as DNS may lag behind.
+    /// What is left of the grace period of a finding that was first seen at `since_ms`. Every
+    /// roll-out makes DNS wrong for a while, so the period lasts as long as DNS may lag behind.
     fn grace_left_ms(&self, since_ms: u64) -> u64 {
         let ends_at_ms = since_ms + self.members.discovery.lag_ms();
         ends_at_ms.saturating_sub(self.uptime_ms)

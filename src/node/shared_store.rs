@@ -21,10 +21,10 @@ pub struct SharedStore {
     /// The thread that wakes blocked requests and feeds after a change.
     watch_thread: OnceLock<Thread>,
     /// Whether any request or feed is blocked. If none is, changes do not wake the watch thread.
-    /// No change is missed by that, since the first request to block wakes the thread itself.
+    /// Still no change is missed, since the first request that blocks wakes the watch thread.
     has_watchers: AtomicBool,
     /// The thread that saves changes to `SNAPSHOT_FILE`.
-    disk_thread: OnceLock<Thread>,
+    snapshot_thread: OnceLock<Thread>,
 }
 
 #[derive(Default)]
@@ -41,7 +41,7 @@ impl SharedStore {
             front_waiter_done: Condvar::new(),
             watch_thread: OnceLock::new(),
             has_watchers: AtomicBool::new(false),
-            disk_thread: OnceLock::new(),
+            snapshot_thread: OnceLock::new(),
         }
     }
 
@@ -98,14 +98,14 @@ impl SharedStore {
         self.has_watchers.load(Relaxed)
     }
 
-    /// Makes the calling thread the disk thread: from now on, it is unparked whenever saving
+    /// Makes the calling thread the snapshot thread: from now on, it is unparked whenever saving
     /// becomes more urgent.
-    pub fn register_disk_thread(&self) {
-        let _ = self.disk_thread.set(std::thread::current());
+    pub fn register_snapshot_thread(&self) {
+        let _ = self.snapshot_thread.set(std::thread::current());
     }
 
-    pub fn wake_disk_thread(&self) {
-        if let Some(thread) = self.disk_thread.get() {
+    pub fn wake_snapshot_thread(&self) {
+        if let Some(thread) = self.snapshot_thread.get() {
             thread.unpark();
         }
     }
@@ -130,13 +130,13 @@ impl<'a> LockedStore<'a> {
                 shared,
                 wakes_sleepers: false,
                 wakes_watch_thread: false,
-                wakes_disk_thread: false,
+                wakes_snapshot_thread: false,
             },
         }
     }
 
     /// Unlocks the store without waking the watch thread. Returns whether there are changes for
-    /// watchers, in which case the caller has to wake those.
+    /// watchers, in which case the caller has to wake the watchers itself.
     pub fn unlock_without_waking(mut self) -> bool {
         let has_changed = self.has_changed_for_watchers();
 
@@ -167,7 +167,7 @@ impl DerefMut for LockedStore<'_> {
 impl Drop for LockedStore<'_> {
     fn drop(&mut self) {
         self.wake_ups.wakes_watch_thread = self.has_changed_for_watchers();
-        self.wake_ups.wakes_disk_thread = self.store.urgency() > self.urgency_before;
+        self.wake_ups.wakes_snapshot_thread = self.store.urgency() > self.urgency_before;
     }
 }
 
@@ -176,7 +176,7 @@ struct WakeUps<'a> {
     shared: &'a SharedStore,
     wakes_sleepers: bool,
     wakes_watch_thread: bool,
-    wakes_disk_thread: bool,
+    wakes_snapshot_thread: bool,
 }
 
 impl Drop for WakeUps<'_> {
@@ -187,8 +187,8 @@ impl Drop for WakeUps<'_> {
         if self.wakes_watch_thread {
             self.shared.wake_watch_thread();
         }
-        if self.wakes_disk_thread {
-            self.shared.wake_disk_thread();
+        if self.wakes_snapshot_thread {
+            self.shared.wake_snapshot_thread();
         }
     }
 }

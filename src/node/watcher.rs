@@ -14,7 +14,7 @@ pub struct Watcher {
     pub thread: Thread,
     pub client: Arc<Socket>,
     pub watched: Watched,
-    /// Advanced past each change that does not concern this watcher.
+    /// The state after which events count. It moves past changes that do not concern this watcher.
     pub seen: Observed,
     /// Set once, by whichever thread ends the wait. The parked thread holds a clone.
     pub end: Arc<OnceLock<WaitEnd>>,
@@ -51,7 +51,8 @@ pub type WaitPermits = Arc<Mutex<Vec<Permit>>>;
 
 #[derive(Clone, Copy)]
 pub enum WaitEnd {
-    /// The request should look at the store again. Up to this count of changes, none concerned it.
+    /// The request should look at the store again. `changes` is the store's count of changes when
+    /// the watcher was last found unconcerned.
     Resumed { changes: u64 },
     /// The client has left, and the permits were taken back.
     Abandoned,

@@ -57,8 +57,8 @@ impl Watchers {
     /// Parks the calling thread until what it watches may have changed since `seen`, or until the
     /// deadline.
     ///
-    /// Returns the count of changes up to which none concerned the caller, or `None` if the wait
-    /// was ended because the client has left.
+    /// Returns the store's count of changes when the watcher was last found unconcerned, or `None`
+    /// if the wait was ended because the client has left.
     pub fn wait(
         &self,
         permits: WaitPermits,
@@ -84,6 +84,7 @@ impl Watchers {
 
         let has_timed_out = end.get().is_none();
         if has_timed_out {
+            // Removes this watcher. Its thread is the current one, and needs no unparking.
             let _own_thread = self.end_waits(&mut lock(&self.watchers), &mut |watcher| {
                 let is_own = Arc::ptr_eq(&watcher.end, &end);
                 is_own.then(|| watcher.resumed())
@@ -104,9 +105,12 @@ impl Watchers {
         watchers.push(watcher);
         let is_first_write = is_write && self.node.blocked_writes.load(Relaxed) == 0;
         self.publish_counts(&watchers);
-        // The check is skipped where that is safe. After a change, hundreds of feeds register again
-        // at the same time, and a check for each would delay them all.
-        let needs_check = is_write || watchers.len() == 1 || self.may_have_missed_event(seen);
+
+        // The watch thread is asked for a check only where necessary. After a change, hundreds of
+        // feeds register again at the same time, and a check for each would delay them all.
+        // While there were no watchers, changes did not wake that thread, and it had no timer.
+        let is_only_watcher = watchers.len() == 1;
+        let needs_check = is_write || is_only_watcher || self.may_have_missed_event(seen);
         drop(watchers);
 
         if is_first_write {
@@ -126,7 +130,7 @@ impl Watchers {
         may_have_changed || seen.was_starting || store.is_draining()
     }
 
-    /// Runs the watch thread. It also frees idle response buffers, which saves a thread for that.
+    /// Runs the watch thread. It also frees idle response buffers, so no other thread has to.
     pub fn keep_waking(&self) {
         self.node.shared_store.register_watch_thread();
         loop {
@@ -149,7 +153,8 @@ impl Watchers {
         let check = self.end_concerned_waits();
         unpark_all(&check.to_unpark);
 
-        // The change may have brought an earlier expiry, and only the watch thread has a timer.
+        // Only the watch thread has a timer. It has to set the timer anew if the next check is due
+        // before the thread would wake by itself, as after a write that expires soon.
         let Some(next_in) = check.next_in else { return };
         if next_in < CHECK_INTERVAL || !self.has_timer.load(Relaxed) {
             self.node.shared_store.wake_watch_thread();
@@ -193,8 +198,8 @@ impl Watchers {
     /// Takes the given number of permits from each semaphore, for a request that is about to wait.
     /// If too few are free, it reclaims the permits of abandoned watchers and tries again.
     ///
-    /// Permits are reclaimed no earlier, because TCP cannot tell a client that has left from one
-    /// that has only closed its sending side, as `nc` does, and still expects the response.
+    /// Permits are reclaimed only when they are short, because TCP cannot tell a client that has
+    /// left from one that has closed its sending side, as `nc` does, but still expects a response.
     pub fn admit(&self, wanted: &[(&Semaphore, usize)]) -> Option<WaitPermits> {
         let permits = try_acquire_all(wanted).or_else(|| self.reclaim_and_acquire(wanted))?;
         Some(Arc::new(Mutex::new(permits)))

@@ -1,7 +1,7 @@
 //! Loads `DEFAULTS_DIR`: each file's relative path is a key, and its content is the default value.
 //!
 //! The directory is usually a mounted ConfigMap, which the kubelet updates by swapping the symbolic
-//! link `..data`. A scan may straddle the swap, so a change is applied only once two scans agree.
+//! link `..data`. The swap can come in mid-scan, so a change is applied only once two scans agree.
 
 mod scan;
 
@@ -24,10 +24,10 @@ const RELOADS_PER_REMINDER: u64 = 6;
 #[derive(Clone, Default)]
 pub struct DefaultsDir {
     path: PathBuf,
-    /// What the scan found whose defaults are in the store. `None` until a scan has succeeded.
+    /// The findings of the scan that was last applied to the store. `None` until there is one.
     applied: Option<Findings>,
-    /// The files' metadata when a scan last found nothing new. `None` if that scan had warnings,
-    /// since a file that was left out deserves another try.
+    /// While the files' metadata has this hash, they need not be read again. It is set by a scan
+    /// that finds nothing new, unless there were warnings: a file that was left out is tried again.
     metadata_hash: Option<u64>,
     failures_in_a_row: u64,
 }
@@ -99,6 +99,7 @@ impl DefaultsDir {
             scan = Scan::run(&self.path, &node.config, ScanMode::Contents)?;
             let is_still_changing = Findings::take_from(&mut scan) != findings;
             if is_still_changing {
+                // Nothing is applied yet. The next reload tries again.
                 return Ok(true);
             }
         }

@@ -17,7 +17,7 @@ const MAX_DEPTH: usize = 8;
 /// The most directory entries in one scan.
 const MAX_NAMES: usize = 2 * MAX_DEFAULTS;
 
-/// Those of UTF-8, and of UTF-16 in both byte orders.
+/// The marks of UTF-8, and of UTF-16 in both byte orders.
 const BYTE_ORDER_MARKS: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
 
 pub struct Scan<'a> {
@@ -99,7 +99,7 @@ impl<'a> Scan<'a> {
         if metadata.is_file() {
             return self.visit_file(path, key, &metadata);
         }
-        // It may be a FIFO, and opening one would block.
+        // Neither a file nor a folder: perhaps a FIFO, which would block if it were opened.
         if !metadata.is_dir() {
             return Err(LeftOut::NotRegularFile);
         }

@@ -35,8 +35,8 @@ const EXCHANGE_BYTES: u64 = 64 * KIB;
 /// The most exchanges at a time: 64 inbound and 8 outbound.
 const MAX_EXCHANGES: u64 = 64 + 8;
 
-/// How many large records may be in transit at a time in each direction: with members, and with all
-/// other callers.
+/// How many large records may be in transit at a time in each direction: with members, and with
+/// *strangers*, which are all other callers. A record is large beyond about 32 KiB.
 pub const MEMBERS_LARGE_RECORDS: usize = 2;
 pub const STRANGERS_LARGE_RECORDS: usize = 1;
 

@@ -76,6 +76,7 @@ impl Connections {
     }
 
     /// Raises the process's soft limit on descriptors, often 1024, as far as is needed and allowed.
+    /// `in_use` counts the descriptors that are taken apart from client connections.
     pub fn raise_descriptor_limit(&self, in_use: usize) {
         let needed = (in_use + RESERVED_DESCRIPTORS + self.wanted_limit + MAX_UNADMITTED) as u64;
 

@@ -22,12 +22,13 @@ use responses::ResponseMemory;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-/// These two cap the use of memory beyond the budget, which is endless in a container without a
-/// limit.
+/// Memory beyond the budget is used for more connections and threads. These two caps are needed
+/// because a container without a limit has endless memory to spare.
 const MAX_DEFAULT_CONNECTIONS: u64 = 16_384;
 const MAX_EXTRA_THREADS: u64 = 512;
 
-/// The size of an operation that the first permit of a blocked request pays for.
+/// A blocked request keeps its parsed operation, with keys and preconditions, in memory. One permit
+/// covers an operation of up to this size.
 const BLOCKED_OPERATION_BYTES: u64 = 10 * KIB;
 
 /// The budget, and how much of each of its parts is in use.
@@ -126,7 +127,8 @@ impl Memory {
     }
 }
 
-/// The permits for large records in one direction. Strangers cannot use up those of the members.
+/// The permits for large records in one direction. Callers that are not members have separate
+/// permits, so that they cannot use up those of the members.
 pub struct LargeRecordPermits {
     pub members: Semaphore,
     pub strangers: Semaphore,

@@ -23,7 +23,7 @@ pub struct ResponseMemory {
     /// One permit for each byte.
     permits: Semaphore,
     cache: Mutex<Vec<CachedBuffer>>,
-    /// Whether a call of [`Self::free_idle`] is due already.
+    /// Whether a *sweep*, which is a call of [`Self::free_idle`], has been scheduled.
     is_sweep_scheduled: AtomicBool,
 }
 
@@ -117,7 +117,7 @@ impl ResponseMemory {
     /// Frees the buffers that have been idle for too long. Returns the time until the next call is
     /// due, or `None` if the cache is empty.
     pub fn free_idle(&self) -> Option<Duration> {
-        self.free_idle_for(MAX_IDLE);
+        self.free_buffers_older_than(MAX_IDLE);
 
         let cache = lock(&self.cache);
         let has_buffers = !cache.is_empty();
@@ -126,17 +126,17 @@ impl ResponseMemory {
     }
 
     fn empty_cache(&self) {
-        self.free_idle_for(Duration::ZERO);
+        self.free_buffers_older_than(Duration::ZERO);
     }
 
-    fn free_idle_for(&self, min_idle: Duration) {
+    fn free_buffers_older_than(&self, min_idle: Duration) {
         // Each buffer is dropped outside the lock, since unmapping takes a while.
-        while let Some(cached) = self.take_idle_for(min_idle) {
+        while let Some(cached) = self.take_buffer_older_than(min_idle) {
             drop(cached);
         }
     }
 
-    fn take_idle_for(&self, min_idle: Duration) -> Option<CachedBuffer> {
+    fn take_buffer_older_than(&self, min_idle: Duration) -> Option<CachedBuffer> {
         let mut cache = lock(&self.cache);
         let index = cache.iter().position(|cached| cached.cached_at.elapsed() >= min_idle)?;
         Some(cache.swap_remove(index))

@@ -12,7 +12,7 @@ pub struct Gauge {
     /// The name in `/stats`.
     pub stat: &'static str,
     /// The name in `/metrics`, without the common prefix. A name that ends in `_total` is a counter
-    /// to Prometheus. It is listed here because another module does the counting.
+    /// to Prometheus. Such a counter is among the gauges because it is kept outside `Metrics`.
     pub series: &'static str,
     pub help: &'static str,
     pub value: u64,

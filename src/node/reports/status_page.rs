@@ -41,6 +41,7 @@ pub fn status_page(node: &Node) -> String {
 }
 
 fn latest_writes(node: &Node) -> LatestWrites {
+    // Keys from a snapshot are not shown yet, since peers may have deleted them.
     if node.lifecycle().hides_restored_keys() {
         return LatestWrites::default();
     }

@@ -116,6 +116,7 @@ fn is_clearly_a_path(path: &Path) -> bool {
         return true;
     }
 
-    // The root has no file name. That it exists proves nothing, since a key may begin with a slash.
+    // Otherwise the file or one of its folders has to exist. The root, which has no file name, does
+    // not count, since a key in base64 may begin with a slash.
     path.ancestors().any(|ancestor| ancestor.file_name().is_some() && ancestor.exists())
 }

@@ -125,7 +125,7 @@ fn decode_lines(mut bytes: &[u8]) -> io::Result<Vec<String>> {
 /// About half of all random bytes are invalid UTF-8 or control characters. A byte order mark, or a
 /// comment in a legacy encoding, stays below the threshold.
 fn is_binary(bytes: &[u8]) -> bool {
-    // Text in UTF-16 is full of zero bytes.
+    // Zero counts as usual, because text in UTF-16 is full of zero bytes.
     let is_unusual_control = |c: char| c.is_control() && !"\0\t\r\n".contains(c);
     let is_not_text = |&c: &char| c == char::REPLACEMENT_CHARACTER || is_unusual_control(c);
 

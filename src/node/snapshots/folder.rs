@@ -17,7 +17,7 @@ const MAX_LINKS: usize = 40;
 const LOCK_FILE: &str = ".lock";
 const TEST_FILE: &str = ".tmp-probe";
 
-/// The free space that is assumed if it is unknown: endless, yet safe to add to.
+/// The free space that is assumed if it is unknown: huge, but sums with it do not overflow.
 const UNKNOWN_FREE_BYTES: u64 = u64::MAX / 2;
 
 pub struct Folder {
@@ -77,9 +77,10 @@ impl Folder {
             match flock(&file, operation) {
                 Err(Errno::INTR) => continue,
                 Err(Errno::WOULDBLOCK) => return Ok(FileLock::HeldByAnother),
-                // Any other error means a file system without locks. All pods write there: they
-                // replace each other's files, but each file is whole.
-                Ok(()) | Err(_) => return Ok(FileLock::Held { _file: file }),
+                Ok(()) => return Ok(FileLock::Held { _file: file }),
+                // The file system has no locks, so every pod acts as the holder. The pods replace
+                // each other's files, but each file is whole.
+                Err(_) => return Ok(FileLock::Held { _file: file }),
             }
         }
     }
@@ -104,8 +105,8 @@ impl Folder {
         self.create(TEST_FILE)?;
         self.remove(TEST_FILE)?;
 
-        // A file that is itself a mount point cannot be replaced. It cannot be linked to either,
-        // which is harmless to try.
+        // A snapshot that is itself a mount point cannot be replaced. A hard link to it fails too,
+        // so trying one detects that case without touching the snapshot.
         let linked = fs::hard_link(&self.snapshot, self.path(TEST_FILE));
         let _ = self.remove(TEST_FILE);
         match linked {
@@ -212,7 +213,7 @@ impl WrittenFile for File {
 }
 
 fn file_id(file: &Metadata) -> FileId {
-    // The time is only compared for equality, so it need not be an exact sum.
+    // The time is only compared for equality, so XOR combines its parts as well as a sum would.
     let modified_ns = (file.mtime() as u64).wrapping_mul(1_000_000_000) ^ file.mtime_nsec() as u64;
     FileId { inode: file.ino(), bytes: file.len(), modified_ns }
 }

@@ -47,7 +47,7 @@ impl Snapshots {
     /// Asks the thread to save all changes now, even those that are not due yet.
     pub fn save_now(&self, occasion: Occasion) {
         lock(&self.requests).pending = Some(occasion);
-        self.node.shared_store.wake_disk_thread();
+        self.node.shared_store.wake_snapshot_thread();
     }
 
     /// What has become of the last [`Self::save_now`].

@@ -18,7 +18,8 @@ const MAX_PACING: Duration = Duration::from_millis(150);
 
 pub struct Pacer<'a> {
     node: &'a Node,
-    /// The start of the save, or the end of its latest [`Host::pause`].
+    /// [`MAX_PACING`] counts from here: the start of the save, or the end of its latest
+    /// [`Host::pause`].
     pacing_since: Instant,
     awake_since: Instant,
 }

@@ -1,8 +1,8 @@
 //! The snapshot thread: loads the files once, and then saves whenever a save is due or requested.
 //!
-//! Several pods may share a volume. Only the pod that holds the *file lock* writes; the others wait
-//! to take over. An existing snapshot that cannot be used is *set aside* under another name, so
-//! that it is not overwritten.
+//! Several pods may share a volume. The *writer* is the pod that holds the file lock; the others
+//! wait to take over. An existing snapshot that cannot be used is *set aside* under another name,
+//! so that it is not overwritten.
 
 use super::folder::{FileLock, Folder};
 use super::load::{describe_rejection, load_into_store};
@@ -38,7 +38,7 @@ pub struct Worker<'a> {
 impl<'a> Worker<'a> {
     /// Loads the files into the node's store, and prepares for saving.
     pub fn start(node: &'a Node, requests: &'a Mutex<Requests>, path: &Path) -> Self {
-        node.shared_store.register_disk_thread();
+        node.shared_store.register_snapshot_thread();
         let mut folder = Folder::of(path);
         // The lock comes before reading: once we hold it, the previous holder has finished writing.
         let file_lock = folder.try_lock();
@@ -47,8 +47,8 @@ impl<'a> Worker<'a> {
         let is_loading = node.lifecycle().is_loading();
         let sources =
             if is_loading { load_into_store(node, &mut folder) } else { Sources::default() };
-        let loaded =
-            if sources.names().next().is_some() { Loaded::Snapshot } else { Loaded::Nothing };
+        let has_read_files = sources.names().next().is_some();
+        let loaded = if has_read_files { Loaded::Snapshot } else { Loaded::Nothing };
 
         let mut worker = Self {
             node,
@@ -62,7 +62,8 @@ impl<'a> Worker<'a> {
             worker.saver.record_failure(node.uptime_ms());
             worker.report_failure(&error, Occasion::Running);
         }
-        // A rejected snapshot that was not set aside has not been reported yet.
+
+        // Setting a rejected snapshot aside logs the rejection. If it is still in place, log here.
         if let Some(rejection) = worker.saver.reason_to_set_aside() {
             log::warn!("{}", describe_rejection(&worker.folder, CURRENT, rejection));
         }
@@ -73,8 +74,8 @@ impl<'a> Worker<'a> {
         worker
     }
 
-    /// If this pod is the writer, tidies the volume and tests that it is writable. A broken volume
-    /// is thus reported at the start, while somebody is still reading the log.
+    /// Keeps `file_lock`. If this pod is the writer, tidies the volume and tests that it is
+    /// writable, so that a broken volume is reported while somebody is still reading the log.
     fn prepare_volume(&mut self, file_lock: FileLock) -> io::Result<()> {
         self.file_lock = Some(file_lock);
         if self.is_locked_by_another() {
@@ -103,11 +104,11 @@ impl<'a> Worker<'a> {
             if !self.is_locked_by_another() {
                 self.wait_until_due();
             }
-            let locked = self.wait_for_file_lock();
+            let lock_result = self.wait_for_file_lock();
 
             let readiness_awaits_save = self.node.lifecycle().awaits_save();
             let request = self.begin_save();
-            let status = self.save(locked, request);
+            let status = self.save(lock_result, request);
             lock(self.requests).latest_save = status;
 
             if readiness_awaits_save {
@@ -166,10 +167,10 @@ impl<'a> Worker<'a> {
     }
 
     /// Saves and reports the outcome. A failure to get the file lock counts as a failed save.
-    fn save(&mut self, locked: io::Result<()>, request: Option<Occasion>) -> SaveStatus {
+    fn save(&mut self, lock_result: io::Result<()>, request: Option<Occasion>) -> SaveStatus {
         let occasion = request.unwrap_or(Occasion::Running);
 
-        if let Err(error) = locked.and_then(|()| self.set_aside_rejected_snapshot()) {
+        if let Err(error) = lock_result.and_then(|()| self.set_aside_rejected_snapshot()) {
             self.saver.record_failure(self.node.uptime_ms());
             self.report_failure(&error, occasion);
             return SaveStatus::Failed;

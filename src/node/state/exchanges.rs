@@ -33,7 +33,8 @@ impl Node {
         lock(&self.last_complete).is_isolated(self.uptime_ms(), wall_ms(), tombstone_ttl_ms)
     }
 
-    /// Records a successful exchange. `contacted` is the member that we called, if we opened it.
+    /// Records a successful exchange. `contacted` is the member that we called, or `None` if the
+    /// peer called us or is not a member.
     pub fn record_exchange(&self, contacted: Option<SocketAddr>, summary: &Summary) {
         let exchange = FinishedExchange { contacted, summary };
         exchange.update_isolation(|| lock(&self.last_complete));
@@ -50,7 +51,7 @@ impl Node {
         self.count_records(summary);
         self.warn_of_clock(summary);
 
-        // The event for the end of the exchange follows, and one wake-up serves them all.
+        // The gossip thread is woken only once, by the event that follows when the exchange ends.
         for event in Event::of_exchange(summary) {
             self.events.push_without_waking(event);
         }
@@ -70,7 +71,8 @@ impl Node {
     ) {
         // A dual-stack socket reports IPv4 addresses in their IPv6 form.
         let own = SocketAddr::new(own.ip().to_canonical(), own.port());
-        if self.advertise_address.set(own).is_ok() {
+        let was_unknown = self.advertise_address.set(own).is_ok();
+        if was_unknown {
             self.send_event(Event::AdvertiseAddress(own));
         }
 

@@ -30,7 +30,7 @@ impl Node {
         self.is_searching.store(self.lifecycle().is_searching(), Release);
 
         if let Some(ready) = ready {
-            self.shared_store.wake_disk_thread();
+            self.shared_store.wake_snapshot_thread();
             log_readiness(ready, uptime_ms);
         }
     }
@@ -45,7 +45,7 @@ impl Node {
         self.lifecycle().may_lack_keys(&members)
     }
 
-    /// Why this node should not be sent work, if it should not.
+    /// Why this node is not ready, or `None` if it is.
     pub fn not_ready_reason(&self) -> Option<&'static str> {
         let members = self.members();
         self.lifecycle().not_ready_reason(&members, self.uptime_ms())
@@ -88,7 +88,8 @@ impl Node {
         self.send_event(Event::Changed);
     }
 
-    /// Returns why the process exits now, if it does. Closes the store as the drain goes on.
+    /// Advances the drain, which at some point closes the store to writes. Returns the reason to
+    /// exit now, or `None` to keep draining.
     pub fn poll_drain(&self) -> Option<Exit> {
         let mut store = self.store();
         let members = self.members();

@@ -40,7 +40,7 @@ pub struct Node {
     // The map.
     pub shared_store: SharedStore,
     pub memory: Memory,
-    /// The uptime at which a client was last given a position to resume from; 0 for never.
+    /// The uptime at which a client was last given a position in the change log; 0 for never.
     position_given_at_ms: AtomicU64,
     /// How many writes wait for replicas.
     pub blocked_writes: AtomicUsize,
@@ -50,10 +50,14 @@ pub struct Node {
     /// When the process started, by the wall clock.
     pub started_at: SystemTime,
     lifecycle: Mutex<Lifecycle>,
-    /// Mirrors [`Lifecycle::is_searching`], so that requests need not take the lock.
+    /// Whether the node is still looking for the map. A copy of [`Lifecycle::is_searching`], so
+    /// that requests need not take the lock.
     is_searching: AtomicBool,
+    /// The state of a return from isolation.
     pub recovery: Mutex<Recovery>,
+    /// When the last complete exchange began, which tells whether the node is isolated.
     last_complete: Mutex<LastComplete>,
+    /// Notices when the whole process was frozen for a while.
     halts: Mutex<Halts>,
 
     // The peers.
@@ -66,10 +70,10 @@ pub struct Node {
 
     // The gossip thread.
     pub events: EventQueue<Event<SocketAddr>>,
-    /// Whether an [`Event::News`] was sent since the last round. That event stands for all later
-    /// changes too, since waking a thread costs more than a write.
+    /// Whether the scheduler has yet to deal with the last [`Event::News`]. Until it has, further
+    /// changes send no event, since waking a thread costs more than a write.
     pub has_sent_news_event: AtomicBool,
-    /// Mirrors [`Scheduler::is_resting`](crate::core::gossip::Scheduler::is_resting).
+    /// Whether the scheduler has spaced its rounds further apart, because the map is idle.
     pub is_resting: AtomicBool,
 
     // What the node reports about itself.
@@ -153,8 +157,8 @@ impl Node {
         store
     }
 
-    /// The store, locked, with its keys in order and every expiry recorded as a change. Getting
-    /// there may take many steps, and other threads have their turn between them.
+    /// The store, locked, with its keys sorted and its expired entries purged. Getting there may
+    /// take many steps, and other threads have their turn between them.
     pub fn store_in_order(&self) -> LockedStore<'_> {
         loop {
             let mut store = self.purge_expired();
@@ -164,7 +168,16 @@ impl Node {
             }
 
             drop(store);
-            while !self.store_after_others().extend_order() {}
+            self.finish_order_in_steps();
+        }
+    }
+
+    fn finish_order_in_steps(&self) {
+        loop {
+            let is_in_order = self.store_after_others().extend_order();
+            if is_in_order {
+                return;
+            }
         }
     }
 
@@ -195,7 +208,8 @@ impl Node {
         self.uptime().as_millis() as u64
     }
 
-    /// Notes that the process is running. Returns the uptime at which its latest halt ended, or 0.
+    /// Notes that the process is running. Returns the uptime at which it last resumed after being
+    /// frozen, or 0 if it never was.
     pub fn observe_halt(&self) -> u64 {
         lock(&self.halts).observe(self.uptime_ms())
     }
@@ -227,8 +241,12 @@ impl Node {
 
     /// Tells the gossip thread that the map is changing.
     pub fn note_news(&self) {
-        // The plain load spares most writes the more expensive swap.
-        if self.has_sent_news_event.load(Relaxed) || self.has_sent_news_event.swap(true, Relaxed) {
+        // This load spares most writes the more expensive swap.
+        if self.has_sent_news_event.load(Relaxed) {
+            return;
+        }
+        let was_sent_meanwhile = self.has_sent_news_event.swap(true, Relaxed);
+        if was_sent_meanwhile {
             return;
         }
 
