@@ -148,7 +148,7 @@ journal "the new snapshot lacks its last batches" disk/saver/rewrite.rs 'Some(sn
 journal "seen revisions are taken after the records" disk/saver/append.rs 'save.add_seen(base);' \
     'host.with_store(&mut |store, _| save.seen = store.seen_including_self()); save.add_seen(base);'
 journal "a reboot purges kept deletions" disk/progress.rs 'was_out_of_touch = true' 'was_out_of_touch = false'
-journal "a purged entry stays on disk" store/unsaved.rs 'self.is_tracked && !is_harmless' 'false && !is_harmless'
+journal "a purged entry stays on disk" store/unsaved.rs 'self.is_tracked && restore_could_revive_key' 'false && restore_could_revive_key'
 journal "expired values are replayed" disk/loader.rs '(progress.purged_until_ms,' '(progress.purged_until_ms.min(0),'
 journal "another's snapshot goes unnoticed" disk/saver/mod.rs '|base| !base.files.is_unchanged(volume)' '|_| false'
 journal "a later file decides what was deleted" disk/loader.rs 'if self.stage == Stage::LaterFiles {' 'if false {'

@@ -25,7 +25,7 @@ impl Store {
             self.changes.note(entry.key(), kind);
         }
 
-        // Each node sees an expiry for itself, so peers need not hear of it.
+        // Only an expiry keeps the version. Each node sees it for itself, so peers are not told.
         let has_merely_expired = old_version == Some(entry.version);
         if !has_merely_expired {
             self.begin_revision(hash, &entry, old_version);
@@ -38,7 +38,8 @@ impl Store {
     /// Removes an entry without leaving a tombstone, as if it had never been here.
     pub fn purge(&mut self, key: &str) {
         let hash = key_hash(key);
-        let removed = self.change_shard(hash, 0, |shard| shard.remove(hash, key.as_bytes()));
+        let new_size = 0;
+        let removed = self.change_shard(hash, new_size, |shard| shard.remove(hash, key.as_bytes()));
         let Some(old) = removed else { return };
 
         self.order.note_change(&self.shards, hash, Some(&old), None);
@@ -79,9 +80,10 @@ impl Store {
     fn begin_revision(&mut self, hash: u64, entry: &Entry, before: Option<Version>) {
         self.revision += 1;
 
-        // Only values and early tombstones depend on confirmations. Other tombstones must not
-        // count: the old ones that a node is sent on its return would void its proof of what peers
-        // have had.
+        // Confirmations by peers matter for values, which an isolated node may have to drop, and
+        // for early tombstones, which are kept until they are confirmed. Other tombstones must not
+        // count: a node that returns from an isolation is sent old ones, and their old versions
+        // would make all its newer values look unconfirmed.
         let needs_confirmation = !entry.is_tombstone() || entry.is_early_tombstone();
         if needs_confirmation {
             self.note_unconfirmed(entry.version);

@@ -29,8 +29,8 @@ impl Clock {
     /// Issues the version for a write that replaces `current`; `None` at the end of time.
     ///
     /// The version exceeds both our last reading and `current`, so a write beats the value that it
-    /// replaces. A `current` from the future is exceeded by one step, but does not advance the
-    /// clock.
+    /// replaces. If `current` is ahead of our clock, the version is one step after `current`, but
+    /// the clock does not follow: writes to other keys are not dated in the future.
     pub fn next(&mut self, wall: impl Into<WallTime>, current: Option<Version>) -> Option<Version> {
         let wall = wall.into();
         let wall_time = time_at(wall.ms) | u64::from(wall.fraction);
@@ -132,7 +132,8 @@ mod tests {
                 prop_assert!(Some(version) > current);
                 prop_assert!(Some(version) > previous);
 
-                // Writes over the same version from the future all get the step after it.
+                // Versions must ascend only without a `current`. If `current` is ahead of the
+                // clock, every write here gets the same version: one step after `current`.
                 if current.is_none() {
                     previous = Some(version);
                 }

@@ -31,6 +31,8 @@ impl Compaction {
     /// the same size does not count, since the next write of that size fills the gap.
     pub fn note_resized(&mut self, old_bytes: usize, new_bytes: usize) {
         let freed_bytes = old_bytes.abs_diff(new_bytes) as u64;
+
+        // However large the entry, compacting each shard once is enough.
         let one_round_bytes = self.bytes_per_shard * SHARDS as u64;
         self.freed_bytes += freed_bytes.min(one_round_bytes);
     }

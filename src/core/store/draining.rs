@@ -23,7 +23,7 @@ impl Store {
         self.hand_over.unwrap_or(self.revision)
     }
 
-    /// Has local writes refused from now on.
+    /// From now on, local writes are to be refused.
     pub fn close_to_writes(&mut self) {
         self.intake = self.intake.max(Intake::ClosedToWrites);
     }
@@ -32,11 +32,11 @@ impl Store {
         self.intake >= Intake::ClosedToWrites
     }
 
-    /// If the store is saved to disk: has values from peers refused as well, and adds those that
-    /// arrived during the drain to the hand-over.
+    /// From now on, values from peers are to be refused as well. Those that arrived during the
+    /// drain become part of the hand-over. Does nothing for a store without a disk.
     ///
-    /// Otherwise the last snapshot would hold values that no peer has confirmed. After a restore,
-    /// they could come back although they were deleted in the meantime.
+    /// This keeps values that no peer has confirmed out of the last snapshot. After a restore, they
+    /// could come back although they were deleted in the meantime.
     pub fn close_to_peers(&mut self) {
         if self.unsaved.is_tracked && !self.is_closed_to_peers() {
             self.intake = Intake::ClosedToPeers;

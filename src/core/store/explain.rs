@@ -54,8 +54,8 @@ impl RecentUpdates {
         Some(subset.map(|update| update.hash).collect())
     }
 
-    /// Tries whether the peer lacks exactly our latest so many updates, as it does while they are
-    /// still on their way to it.
+    /// Undoes our updates one by one, the newest first, until the digests agree. This succeeds if
+    /// the peer merely lags behind, because our latest updates are still on their way.
     fn explain_by_lag(&self, difference: Difference, excluded: &[u64]) -> Option<Vec<u64>> {
         let updates = || self.newest_first().filter(|update| !excluded.contains(&update.hash));
 
@@ -90,8 +90,8 @@ struct Row {
 }
 
 impl Row {
-    /// Eliminates the leading bit of each row of the basis. Adding a row makes this one smaller
-    /// exactly if that clears the added row's leading bit.
+    /// Clears in `self` the leading bit of each row of the basis. XORing a row into `self` flips
+    /// that bit and no higher one, so the smaller of `self` and the sum has the bit cleared.
     fn reduced_by(mut self, basis: &[Row]) -> Self {
         for other in basis {
             let sum = Row { xor: self.xor ^ other.xor, members: self.members ^ other.members };

@@ -125,8 +125,9 @@ impl Store {
     }
 }
 
-/// Makes a record last long enough to keep our entry, which it replaces, from coming back. The
-/// record's writer may not have known our entry, and other nodes may still hold it.
+/// Takes the ephemeral flag off a record that would be purged before `ours`, the entry that it
+/// replaces, has ended. The record's writer may not have known `ours`, which other nodes may still
+/// hold and could then bring back.
 fn make_outlast(record: Entry, ours: &Entry, now_ms: u64) -> Entry {
     let ends_ms = match record.state() {
         EntryState::Expiring { expires_ms } => expires_ms,

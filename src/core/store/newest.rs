@@ -15,6 +15,7 @@ const MAX_NEWEST: usize = 128;
 pub struct Newest {
     /// The oldest first.
     items: Vec<Item>,
+    /// Values up to this version are left out of the index. `None` if no value is.
     dropped_up_to: Option<Version>,
     /// How many entries all searches have read.
     visited: u64,

@@ -1,8 +1,11 @@
 //! Turns expired values into tombstones, and *purges* tombstones: removes them for good.
 //!
 //! A tombstone is normally purged when its [countdowns](super::countdown) have ended. It stays
-//! longer while the node is [out of touch](super::touch) with its peers. If it is kept only as a
-//! precaution, it leaves earlier when a write needs the room.
+//! longer while the node is [out of touch](super::touch) with its peers.
+//!
+//! Two kinds of tombstone are kept only as a *precaution*, and leave as soon as a write needs the
+//! room: those that have outstayed their TTL in this way, and [ephemeral](super::entry) ones whose
+//! value has expired.
 
 use super::countdown::{Countdown, Wait, countdowns};
 use super::entry::{Entry, EntryState};
@@ -13,7 +16,8 @@ use super::map::Store;
 /// The most entries that one call expires or purges: it bounds how long the lock is held.
 pub const MAX_PURGED_AT_ONCE: usize = 1_000;
 
-/// How long one encounter with an older release makes a cluster age tombstones in the old way.
+/// For how long after meeting an older release a node counts each tombstone's age from its version,
+/// as that release does.
 const LEGACY_AGEING_MS: u64 = 60_000;
 
 /// Purging on time.
@@ -91,7 +95,7 @@ impl Store {
 /// Purging early, to make room.
 impl Store {
     /// Purges tombstones that are kept only as a precaution until `needed` more bytes fit below
-    /// `limit`, so that they never block a write. Returns whether it freed anything.
+    /// `limit`, so that such tombstones never block a write. Returns whether it freed anything.
     pub(super) fn reclaim(&mut self, needed: u64, limit: u64) -> bool {
         let bytes_before = self.bytes;
         let horizon_ms = self.last_purge_horizon_ms;
@@ -110,7 +114,8 @@ impl Store {
         self.bytes < bytes_before
     }
 
-    /// The oldest countdown that keeps an ephemeral tombstone beyond the expiry of its value.
+    /// The oldest countdown that keeps an ephemeral tombstone beyond the expiry of its value. Grace
+    /// periods come before waits for a confirmation.
     fn oldest_ephemeral_precaution(&self) -> Option<Queued> {
         let queue = &self.expiry_queue;
         queue.oldest(Wait::Grace).or_else(|| queue.oldest(Wait::Confirmation))
@@ -153,6 +158,7 @@ impl Store {
             Some(Checkpoint { oldest_since: Some(oldest), .. }) => oldest.ms(),
             // Nothing was stored since, so all entries are confirmed.
             Some(Checkpoint { oldest_since: None, .. }) => u64::MAX,
+            // Without a checkpoint, no entry is known to be confirmed.
             None => 0,
         };
     }

@@ -26,15 +26,15 @@ impl Store {
         }
     }
 
-    /// Has the entry that was stored last passed on to the levels up to `height`.
+    /// Makes the entry that was stored last news for the levels up to `height`.
     pub fn pass_on_latest(&mut self, height: u8) {
         if let Some(update) = self.recent_updates.latest_mut(self.revision) {
             update.height = height;
         }
     }
 
-    /// Has an entry that we already held passed on to the levels up to `height`. It is listed
-    /// again, as an update that changes nothing.
+    /// Makes an entry that we already hold news for the levels up to `height`. The entry joins the
+    /// recent updates once more, as an update that changes nothing.
     pub fn pass_on_again(&mut self, Item { hash, version }: Item, height: u8) {
         let is_current = self.with_hash(hash).any(|entry| entry.version == version);
         if !is_current {

@@ -23,14 +23,15 @@ impl Store {
         merged
     }
 
-    /// Repeats the purges that the journal's writer had made by `horizon_ms`, a time that it knew
-    /// to be right.
+    /// Repeats the purges that the journal's writer had made by `horizon_ms`. That time comes from
+    /// the journal, since our own clock may be wrong after a reboot.
     pub(crate) fn replay_purges(&mut self, horizon_ms: u64, was_out_of_touch: bool) {
         let waits = Wait::that_may_end(was_out_of_touch);
         while self.purge_due(waits, horizon_ms) > 0 {}
 
         // The writer has also purged early wherever it was above its quota.
-        self.reclaim(0, self.limits.max_store_bytes);
+        let needed_bytes = 0;
+        self.reclaim(needed_bytes, self.limits.max_store_bytes);
     }
 
     /// Continues the revisions and checkpoints of the process whose records have just been

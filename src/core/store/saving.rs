@@ -31,7 +31,7 @@ impl Store {
 
     /// Begins a walk that meets every entry which is unsaved now, unless the entry is purged first.
     pub fn begin_saving(&mut self) -> UnsavedCursor {
-        // The walk cannot save the loss of an entry, so that stays urgent.
+        // The walk saves only entries that exist. A purge that needs a new snapshot stays urgent.
         self.unsaved.urgency =
             if self.unsaved.has_lost_entry { Urgency::Soon } else { Urgency::Never };
         self.mark_proof_saved();

@@ -236,9 +236,9 @@ impl TableHasher {
     }
 }
 
-/// Spreads table bits over a 64-bit hash. The table takes a position from the low bits of a hash
-/// and a tag from the high ones. An odd factor keeps positions distinct, and makes the tag depend
-/// on all table bits.
+/// Spreads table bits over a 64-bit hash. The table picks a slot by the low bits of a hash, and
+/// tells neighbouring entries apart by a tag from the high bits. An odd factor keeps distinct slots
+/// distinct, and makes the tag depend on all table bits.
 fn widen(table_bits: u32) -> u64 {
     u64::from(table_bits).wrapping_mul(GOLDEN_RATIO)
 }

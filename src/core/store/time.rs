@@ -1,6 +1,6 @@
 //! The store's three kinds of time.
 //!
-//! - The *uptime* of the process measures waits, since it cannot be set.
+//! - The *uptime* of the process measures waits, since it never jumps.
 //! - The [cluster time](super::peer_clocks), a median of wall clocks, decides what has expired.
 //! - The [hybrid clock](super::clock) dates writes.
 

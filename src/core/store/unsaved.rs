@@ -6,13 +6,15 @@
 use super::entry::{Entry, EntryState};
 use super::shards::SHARDS;
 
-/// A new value with no more time to live than this would hardly outlast a reboot.
-const FLEETING_MS: u64 = 30_000;
+/// Saving a new key can wait if its time to live is at most this: it would hardly outlast a reboot.
+const SHORT_NEW_TTL_MS: u64 = 30_000;
 
-/// Up to this time to live, a value that is written again counts as the renewal of a heartbeat.
-const MAX_HEARTBEAT_TTL_MS: u64 = 300_000;
+/// Saving a *renewal*, a write that extends the life of an expiring value, can wait if its time to
+/// live is at most this. The client is likely to renew the value again soon.
+const SHORT_RENEWAL_TTL_MS: u64 = 300_000;
 
-/// An entry's record on disk is smaller than its cost against the quota by at least this much.
+/// The part of an entry's [cost](Entry::cost) that only memory needs. Subtracting it gives an upper
+/// bound for the size of the entry's record on disk.
 pub(super) const NOT_ON_DISK_BYTES: u64 = 56;
 
 /// How soon the changes so far should be on disk.
@@ -32,8 +34,8 @@ pub struct Unsaved {
     /// False for a store without a disk, in which nothing is marked.
     pub(super) is_tracked: bool,
     pub(super) urgency: Urgency,
-    /// Whether an entry was purged that a restore would bring back. The journal has no record for
-    /// that, so only a new snapshot can save it.
+    /// Whether an entry was *lost*: purged here, while a restore would bring a value of its key
+    /// back. The journal cannot express a purge, so a new snapshot is needed.
     pub(super) has_lost_entry: bool,
     /// About what the unsaved entries will take on disk.
     pub bytes: u64,
@@ -77,15 +79,18 @@ impl Unsaved {
             return;
         }
 
+        // Every write has a new version. Only an expiry replaces an entry and keeps the version.
         let has_merely_expired = old.is_some_and(|old| old.version == entry.version);
         let can_wait = has_merely_expired || is_short_lived(entry, old, now_ms);
         let urgency = if can_wait { Urgency::Eventually } else { Urgency::Soon };
         self.urgency = self.urgency.max(urgency);
 
-        // A saved value includes its expiry, so the tombstone follows from what is on disk.
-        let follows_from_disk = has_merely_expired && !old.is_some_and(Entry::is_unsaved);
-        entry.set_unsaved(!follows_from_disk);
-        if entry.is_unsaved() {
+        // An expiry needs saving only if the value itself is still unsaved. A value on disk has its
+        // expiry time with it, so a restore turns it into the same tombstone.
+        let is_old_unsaved = old.is_some_and(Entry::is_unsaved);
+        let needs_saving = !has_merely_expired || is_old_unsaved;
+        entry.set_unsaved(needs_saving);
+        if needs_saving {
             self.marked_shards[shard] = true;
         }
 
@@ -97,15 +102,14 @@ impl Unsaved {
     pub(super) fn note_purged(&mut self, entry: &Entry) {
         self.bytes -= unsaved_bytes(entry);
 
-        let is_harmless = match entry.state() {
-            EntryState::Lasting | EntryState::Expiring { .. } => false,
-            // A saved tombstone is purged again after a restore. In place of an unsaved one, the
-            // disk may still hold the value.
-            EntryState::Deleted | EntryState::Expired { .. } => !entry.is_unsaved(),
-            // Whatever the disk holds of an ephemeral key expires by itself.
-            EntryState::EphemeralTombstone { .. } | EntryState::EarlyTombstone { .. } => true,
+        let restore_could_revive_key = match entry.state() {
+            EntryState::Lasting | EntryState::Expiring { .. } => true,
+            // If the tombstone never reached the disk, the value that it replaced is still there.
+            EntryState::Deleted | EntryState::Expired { .. } => entry.is_unsaved(),
+            // These follow only values with an expiry, so a value on disk ends by itself.
+            EntryState::EphemeralTombstone { .. } | EntryState::EarlyTombstone { .. } => false,
         };
-        if self.is_tracked && !is_harmless {
+        if self.is_tracked && restore_could_revive_key {
             self.has_lost_entry = true;
             self.urgency = Urgency::Soon;
         }
@@ -120,9 +124,9 @@ fn is_short_lived(entry: &Entry, old: Option<&Entry>, now_ms: u64) -> bool {
     match old {
         Some(old) if old.has_value(now_ms) => {
             let is_renewal = old.value_expires_ms().is_some_and(|old_ms| old_ms <= expires_ms);
-            is_renewal && ttl_ms <= MAX_HEARTBEAT_TTL_MS
+            is_renewal && ttl_ms <= SHORT_RENEWAL_TTL_MS
         }
-        _ => ttl_ms <= FLEETING_MS,
+        _ => ttl_ms <= SHORT_NEW_TTL_MS,
     }
 }
 

@@ -82,7 +82,8 @@ impl Store {
         let Some(expires_ms) = expires_ms else { return false };
         let outlasts_current = current.is_none_or(|current| current.vanishes_by(expires_ms));
 
-        // A version that is ahead of our clock must be remembered, or we might issue it again.
+        // A version that is ahead of our clock needs a lasting tombstone. If the key were purged
+        // soon, our next write to it could get the same version or a lower one.
         outlasts_current && self.clock.has_reached(version)
     }
 
@@ -137,8 +138,8 @@ impl Store {
         // An ephemeral value would have left no lasting tombstone, so its deletion needs none
         // either. The tombstone only has to stay until the value would have expired.
         if let Some(expires_ms) = ephemeral_until_ms {
-            let saves_time = expires_ms - now_ms < self.limits.tombstone_ttl_ms;
-            if saves_time && self.clock.has_reached(version) {
+            let expires_within_ttl = expires_ms - now_ms < self.limits.tombstone_ttl_ms;
+            if expires_within_ttl && self.clock.has_reached(version) {
                 tombstone = tombstone.to_tombstone_from(expires_ms).with_ephemeral(true);
                 tombstone.set_early(true);
             }

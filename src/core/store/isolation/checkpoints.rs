@@ -6,8 +6,8 @@
 
 use crate::core::store::version::Version;
 
-/// The most checkpoints kept. Older ones lie further apart: even among a million revisions, the gap
-/// before any of them is at most half its age.
+/// The most checkpoints kept. Older ones lie further apart. Even among a million revisions, the gap
+/// before a checkpoint is at most half of the checkpoint's *age*: the number of revisions since.
 pub const MAX_CHECKPOINTS: usize = 64;
 
 /// Ratios are compared as integers, in parts of this number.
@@ -53,7 +53,8 @@ impl Checkpoints {
     /// Records that an entry with this version was written or merged.
     pub fn note_stored(&mut self, version: Version) {
         for checkpoint in self.by_revision.iter_mut().rev() {
-            // All earlier checkpoints have seen the older version too.
+            // What was stored after this checkpoint was also stored after all earlier ones. So if
+            // this checkpoint needs no update, neither do they.
             if checkpoint.oldest_since.is_some_and(|oldest| oldest <= version) {
                 break;
             }

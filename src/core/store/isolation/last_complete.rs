@@ -5,7 +5,7 @@
 /// because a halted process may read the last message much later.
 #[derive(Clone, Copy, Default)]
 pub struct LastComplete {
-    /// By our uptime, which cannot be set. `None` if there was no such exchange yet.
+    /// By our uptime, which never jumps. `None` if there was no such exchange yet.
     uptime_ms: Option<u64>,
     /// By the wall clock, which also runs while the machine is suspended.
     wall_ms: u64,

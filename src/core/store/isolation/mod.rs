@@ -4,15 +4,18 @@
 //! value that a peer lacks, but only if the peer provably had it:
 //!
 //! 1. The node announces that it is isolated ([`LastComplete`]).
-//! 2. The peer says up to which revision it has had everything of each process ([`SeenRevisions`]).
-//! 3. That proves that the peer had the value if it names a revision of the node at which the value
-//!    existed ([`Checkpoints`]), or a process that had confirmed the value by then ([`Receipts`]).
+//! 2. The peer lists processes, each with a revision at which the peer had received all entries of
+//!    that process ([`SeenRevisions`]).
+//! 3. The list proves that the peer had the value if it names either
+//!    - the node itself, with a revision at which the value existed ([`Checkpoints`]), or
+//!    - another process, with a revision at which that process had the value ([`Receipts`]).
 //!
 //! Without this proof the two merge as usual: a deleted key may return, but no live key is lost.
 //!
 //! Anybody can open an exchange with us. So only the exchanges that we opened record revisions,
-//! drop values or end an isolation. In an incoming exchange the value is merely not sent. The most
-//! that the other side can cause is that tombstones are purged on time.
+//! drop values or end an isolation. In an incoming exchange, a value that the proof covers is kept
+//! but not sent. All that a caller can achieve is that we count as [in touch](super::touch), and so
+//! purge tombstones when their TTL ends instead of keeping them longer.
 
 mod last_complete;
 mod halts;

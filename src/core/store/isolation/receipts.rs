@@ -47,7 +47,8 @@ impl Receipts {
         };
         self.receipts.push(receipt);
 
-        // An idle node gets a new receipt in every exchange, and must not keep the disk busy.
+        // An idle node gets a new receipt in every exchange, and must not keep the disk busy. If
+        // the replaced receipt still covered all our entries, the new one is not worth a write.
         let replaced_covered_all = replaced.is_some_and(|old| old.oldest_since.is_none());
         if !replaced_covered_all {
             self.is_unsaved = true;

@@ -1,8 +1,10 @@
-//! Up to which revision this node has had everything of other processes.
+//! How far this node has caught up with each of the other processes.
 //!
-//! A *revision* counts the changes of one store. We show this list to a peer that returns from an
-//! isolation. It proves that we have had the peer's older entries, so any of them that we lack now
-//! was deleted.
+//! A *revision* counts the changes of one store. We have *had everything* of a process up to a
+//! revision if each entry that it held then, or a newer one for the key, has been in our store.
+//!
+//! We show these revisions to a peer that returns from an isolation. They prove that we have had
+//! the peer's older entries, so an entry among those that we lack now was deleted.
 
 use super::node_revision::NodeRevision;
 
@@ -41,7 +43,7 @@ impl SeenRevisions {
         match self.position(node) {
             Some(index) => {
                 self.seen[index].revision = revision;
-                // A process in the back half is safer where it is.
+                // A process in the back half stays there, out of the way of new processes.
                 if index < EVICTION_INDEX {
                     self.move_to_front(index);
                 }
@@ -87,8 +89,8 @@ impl SeenRevisions {
     pub fn restore(&mut self, saved: &[NodeRevision]) {
         self.inherit(saved);
 
-        // A snapshot's list always fits. What is left over comes from the journal, and so is recent
-        // enough to evict others.
+        // `inherit` skips the processes that do not fit. A snapshot's list always fits, so those
+        // come from the journal, and are recent enough to evict others.
         for &NodeRevision { node, revision } in saved {
             if self.position(node).is_none() {
                 self.record(node, revision);

@@ -24,8 +24,8 @@ use list_digest::list_digest;
 use ranges::{Place, Range, Ranges};
 use std::cell::Cell;
 
-/// A range of this many keys is split. It is also the most keys that a reader visits in vain, at
-/// each end of what it reads.
+/// A range of this many keys is split. A reader takes whole ranges, so it visits at most this many
+/// unwanted keys at each end of a prefix.
 pub const MAX_RANGE_KEYS: usize = 64;
 
 /// Two neighbouring ranges are joined if they have no more keys than this together.
@@ -34,9 +34,9 @@ const MAX_JOINED_KEYS: usize = MAX_RANGE_KEYS * 3 / 4;
 /// A step of the build ends once it has visited this many entries.
 const ENTRIES_PER_STEP: usize = 256;
 
-/// The bounds between ranges are copied from keys, and may outlast those keys. When they take more
-/// than the quota divided by this number, the order is discarded, and built anew when it is next
-/// needed. The bounds of a new order always take less.
+/// The *bound* at which a range starts is copied from a key, and stays when that key is deleted. If
+/// all bounds together take more than the quota divided by this number, the order is discarded, and
+/// built anew when it is next needed. The bounds of a new order always take less.
 const QUOTA_PER_BOUND_BYTE: u64 = 8;
 
 pub struct Order {
@@ -86,7 +86,7 @@ impl Order {
         true
     }
 
-    /// Adds the keys from `first_hash` to the end of the part of its shard that one scan covers.
+    /// Adds the keys whose hashes lie between `first_hash` and the end of its [`Shard::slice_at`].
     fn add_slice(&mut self, shards: &[Shard], first_hash: u64) {
         let shard = &shards[shard_of(first_hash)];
         let slice = shard.slice_at(first_hash);

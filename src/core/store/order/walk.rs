@@ -28,8 +28,8 @@ impl Store {
         self.order.extend(&self.shards)
     }
 
-    /// Completes the order at once. To keep the store's lock short, call [`Store::extend_order`]
-    /// until it is complete beforehand.
+    /// Completes the order at once, which can take long. A caller that shares the store should
+    /// first build the order with [`Store::extend_order`], and unlock the store between the steps.
     pub fn in_order(&mut self) -> InOrder<'_> {
         while !self.extend_order() {}
         InOrder { store: self }
@@ -157,8 +157,8 @@ impl<'a> Walk<'a> {
             order.read_sorted(shards, place, &is_wanted, &mut self.values);
             self.values.reverse();
 
-            // The next range starts after the prefix. So it can hold keys with the prefix only if
-            // its start, which is the end of this range, has the prefix too.
+            // The next range starts at `end`, which sorts after the bare prefix. Unless `end` has
+            // the prefix, it also sorts after all keys with the prefix, and the walk is over.
             let (_, end) = order.ranges.bounds(place);
             let goes_on = end.is_some_and(|end| starts_with(end, self.span.prefix));
             self.next_range = if goes_on { order.ranges.next(place) } else { None };
