@@ -19,8 +19,8 @@ const MAX_WAIT_FOR_SNAPSHOT: Duration = Duration::from_secs(10);
 pub fn drain(node: &Node, snapshots: Option<&Snapshots>, signals: &Signals) {
     node.drain();
 
-    // A snapshot is saved at once too. When all pods stop together, the hand-over takes its full
-    // time, and a SIGKILL may come before the last snapshot.
+    // An extra snapshot is saved before the hand-over. When all pods stop together, the hand-over
+    // takes its full time, and a SIGKILL may come before the last snapshot is saved.
     if let Some(snapshots) = snapshots {
         snapshots.save_now(Occasion::Running);
     }
@@ -53,8 +53,8 @@ fn save_last_snapshot(snapshots: &Snapshots, exit: Option<Exit>, signals: &Signa
     let was_interrupted = exit.is_none();
     let began = Instant::now();
     while snapshots.save_status() == SaveStatus::Unfinished {
-        let is_out_of_time = was_interrupted || began.elapsed() > MAX_WAIT_FOR_SNAPSHOT;
-        if is_out_of_time || wait_for_second_signal(signals) {
+        let is_out_of_time = began.elapsed() > MAX_WAIT_FOR_SNAPSHOT;
+        if was_interrupted || is_out_of_time || wait_for_second_signal(signals) {
             log::warn!("the last snapshot is unfinished; SNAPSHOT_FILE keeps the previous one");
             break;
         }
@@ -86,18 +86,19 @@ fn log_exit(node: &Node, exit: Option<Exit>, saving: Option<SaveStatus>) {
 /// Says what may be lost with this process.
 fn describe_loss(node: &Node) -> String {
     let store = node.store();
-    let all_writes = store.hand_over_revision();
+    // A revision is a number of changes, so it can be compared with the unconfirmed ones.
+    let revision = store.hand_over_revision();
     let keys = store.live();
     drop(store);
 
-    let unconfirmed = node.members().unconfirmed(all_writes);
+    let unconfirmed = node.members().unconfirmed(revision);
     let writes_are = match unconfirmed {
         0 => return "only one peer has everything".to_owned(),
         1 => "1 write is".to_owned(),
         _ => format!("{unconfirmed} writes are"),
     };
 
-    if unconfirmed == all_writes {
+    if unconfirmed == revision {
         // No peer has confirmed anything, so this may be the last copy of the map.
         format!("{writes_are} not confirmed by any peer (keys in this pod: {keys})")
     } else {

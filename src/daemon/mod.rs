@@ -39,7 +39,8 @@ pub fn serve(config: Config, secrets: Secrets) -> io::Result<()> {
     Ok(())
 }
 
-/// Wakes regularly meanwhile, so that a long gap shows the node that its process was halted.
+/// Wakes regularly while it waits. A long gap between two wake-ups shows the node that its process
+/// was *halted* (frozen or suspended), and may have missed deletions.
 fn wait_for_signal(node: &Node, signals: &Signals) -> Signal {
     loop {
         node.observe_halt();

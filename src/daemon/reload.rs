@@ -1,7 +1,7 @@
 //! The thread that reloads the files with keys, tokens and defaults.
 //!
-//! Changes come in bursts, so it looks often after the start and after a change. Otherwise it looks
-//! rarely, so that an idle node stays asleep.
+//! Changes come in bursts, so the files are checked often after the start and after a change.
+//! Otherwise they are checked rarely, so that an idle node stays asleep.
 
 use crate::node::{ChangeCheck, DefaultsDir, Node};
 use crate::sys::threads::supervise;
@@ -9,10 +9,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+/// The pause between two checks after the start or a change.
 const ACTIVE_PAUSE: Duration = Duration::from_millis(500);
 
-/// The pause once nothing has changed for this long.
+/// The pause between two checks once nothing has changed for [`IDLE_AFTER`].
 const IDLE_PAUSE: Duration = Duration::from_secs(10);
+const IDLE_AFTER: Duration = Duration::from_secs(10);
 
 /// Starts the thread, unless there are no files to reload.
 pub fn start(node: &Arc<Node>, defaults: Option<DefaultsDir>) -> io::Result<()> {
@@ -28,7 +30,7 @@ pub fn start(node: &Arc<Node>, defaults: Option<DefaultsDir>) -> io::Result<()> 
 fn keep_reloading(node: &Node, mut defaults: Option<DefaultsDir>) {
     let mut changed_at = Instant::now();
     loop {
-        let is_idle = changed_at.elapsed() > IDLE_PAUSE;
+        let is_idle = changed_at.elapsed() > IDLE_AFTER;
         std::thread::sleep(if is_idle { IDLE_PAUSE } else { ACTIVE_PAUSE });
 
         let mut has_changed = false;

@@ -7,7 +7,7 @@ use crate::node::{LockedStore, Node, wall_ms};
 
 pub struct StoreForKeys<'a> {
     pub store: LockedStore<'a>,
-    /// Whether one of the keys may be absent or stale only because the node is starting.
+    /// Whether one of the keys may be absent or out of date only because the node is starting.
     pub may_lack_key: bool,
 }
 
@@ -19,8 +19,8 @@ pub fn lock_for_keys<'a>(node: &'a Node, keys: &[String]) -> StoreForKeys<'a> {
         return StoreForKeys { store: node.store(), may_lack_key: false };
     }
 
-    // Peers may have deleted a key that came from the snapshot. While such keys are hidden, only
-    // those that this node has written itself count.
+    // A key that was restored from the snapshot may have been deleted by peers since. While the
+    // node hides restored keys for that reason, a key has arrived only if this node has written it.
     let needs_own_write = node.lifecycle().hides_restored_keys();
     let store = node.store();
     let is_own = |key| store.entry(key).is_some_and(|entry| entry.version.node() == store.node());

@@ -30,7 +30,8 @@ pub enum Body {
 /// A body that is being read into memory.
 #[derive(Default)]
 pub struct Upload {
-    /// May be recycled, and then holds the data of an earlier request beyond `filled`.
+    /// The body is in the first `filled` bytes. The rest is zeroed or, in a recycled buffer, left
+    /// over from an earlier request.
     buffer: Vec<u8>,
     filled: usize,
     /// How long the body may get before it needs more memory.
@@ -65,6 +66,7 @@ impl Body {
     ) -> Result<(), Pause> {
         if let Self::Kept(upload) = self {
             match upload.read(node, connection) {
+                // `Gone` occurs only while a head is read.
                 Ok(()) | Err(Unfinished::Gone) => return Ok(()),
                 Err(Unfinished::Paused(pause)) => return Err(pause),
                 Err(Unfinished::Refused(refusal)) => {
@@ -121,7 +123,8 @@ impl Upload {
                     return Err(too_large(max_bytes));
                 }
 
-                // A client that only announces a body must not hold memory for it.
+                // The start of the body has to arrive first, so that a client cannot hold memory
+                // just by announcing a length.
                 connection.buffer_body(length.min(SMALL_BODY_BYTES))?;
                 self.reserve(&mut connection.input.reservation, length, length)?;
                 self.allocate(node, length);
@@ -184,8 +187,8 @@ fn too_large(max_bytes: usize) -> Unfinished {
     Unfinished::Refused(Response::problem(413, reason))
 }
 
-/// Closing the connection is cheaper than reading a huge body, or asking for one that the client
-/// still holds back.
+/// Whether to read an unwanted body, and so keep the connection. Closing it is cheaper if the body
+/// is huge, or if the client holds the body back until it is sent `100 Continue`.
 fn is_worth_discarding(connection: &HttpConnection, routed: &Routed) -> bool {
     let transfer = connection.transfer;
     match transfer.framing {

@@ -147,7 +147,8 @@ impl HttpConnection {
         }
     }
 
-    /// Also true once the request has been abandoned, since its end is then unknown.
+    /// Whether the end of the body is still to be read. That stays true for an abandoned request,
+    /// whose end cannot be found.
     pub fn has_unread_body(&self) -> bool {
         self.pending_body != PendingBody::Done
     }
@@ -209,7 +210,7 @@ impl HttpConnection {
         self.input.release_memory();
     }
 
-    /// Whether another request can follow the current one. It cannot follow an unread body.
+    /// Whether another request can follow the current one. None can follow an unread body.
     pub fn persistence(&self) -> Persistence {
         if self.has_unread_body() { Persistence::Close } else { self.transfer.persistence }
     }
@@ -242,6 +243,7 @@ impl HttpConnection {
         self.abandon_request();
 
         self.input.deadline = Instant::now() + MAX_LINGER;
+        // From here on, the count tells `linger` how much it has discarded.
         self.input.received_bytes = 0;
     }
 

@@ -43,7 +43,8 @@ pub struct RequestContext<'a> {
     pub operation_bytes: usize,
     /// A small buffer, kept from one response for the next.
     pub scratch: &'a mut Vec<u8>,
-    /// `None` once the request has blocked, since its latency then says nothing about this node.
+    /// The time from which the request's latency is measured. `None` once the request has blocked,
+    /// since its latency then says nothing about this node.
     pub began: Option<Instant>,
     /// The memory for a large response, or for the next piece of a feed.
     pub reserved: Option<Reserved>,
@@ -135,13 +136,14 @@ impl<'a> RequestContext<'a> {
         let node = self.node();
         let needs_sweep = node.memory.responses.keep_buffer(buffer);
         if needs_sweep {
-            // The watch thread frees the buffer if it stays unused.
+            // The `watchers` thread frees the buffer if it stays unused.
             node.shared_store.wake_watch_thread();
         }
     }
 
-    /// Takes the permits to block, and one of `extra_limit` if that is given. On success the
-    /// request frees its buffers and reservations, which it must not hold during a long wait.
+    /// Takes the permits that limit blocked requests, and one from `extra_limit` if that is given.
+    /// On success the request frees its buffers and reservations, which it must not hold during a
+    /// long wait.
     pub fn admit_to_wait(&mut self, extra_limit: Option<&Semaphore>) -> Option<WaitPermits> {
         let blocked_count = Memory::blocked_permits(self.operation_bytes);
         let blocked = (&self.node().memory.blocked_requests, blocked_count);
@@ -159,7 +161,7 @@ impl<'a> RequestContext<'a> {
     }
 
     /// Blocks until `watched` may have changed since `seen`, or until the deadline. Returns the
-    /// number of the store's changes up to which it certainly has not.
+    /// count of the store's changes up to which `watched` is certainly unchanged.
     pub fn wait(
         &mut self,
         watched: &Watched,
@@ -194,10 +196,11 @@ impl<'a> RequestContext<'a> {
         self.connection.input.release_memory();
         self.record_metrics(kind, response.status);
 
+        let send_queue = self.prepare_send_queue(response.body.len());
+
         // Under pressure the response announces that the connection closes. That is safer than
         // closing it later, when the client may just have sent its next request.
-        let is_short_of_memory =
-            self.prepare_send_queue(response.body.len()) == SendQueue::Shortened;
+        let is_short_of_memory = send_queue == SendQueue::Shortened;
         if is_short_of_memory || memory.connections.is_near_limit() {
             self.connection.transfer.persistence = Persistence::Close;
         }

@@ -139,9 +139,12 @@ impl Dispatcher {
         let is_admitted = self.try_admit(&mut session);
         let can_run_now = is_admitted && self.pool.prepare_thread();
 
-        // A health probe must not queue, so this thread answers it.
-        if !can_run_now && session.answer_probe(&self.node) == ProbeOutcome::Finished {
-            return;
+        if !can_run_now {
+            // The session will have to queue. A health probe must not, so this thread answers it.
+            let outcome = session.answer_probe(&self.node);
+            if outcome == ProbeOutcome::Finished {
+                return;
+            }
         }
 
         if is_admitted {
@@ -174,7 +177,8 @@ impl Dispatcher {
 
     /// Makes room for new connections, by closing those that have been silent longest.
     fn close_silent_beyond_limit(&mut self) {
-        // If the accept queue never empties, connections leak faster than they grow old.
+        // If the accept queue has not emptied for this long, new connections arrive faster than
+        // the open ones reach `LONG_SILENCE`.
         let is_overrun = self.acceptor.postponed_for().is_some_and(|time| time > LONG_SILENCE);
         let min_silence = if is_overrun { SHORT_SILENCE } else { LONG_SILENCE };
 
@@ -220,6 +224,8 @@ impl Dispatcher {
             let Some(socket) = self.acceptor.accept(listener) else { return };
             self.begin_session(socket, transport);
         }
+
+        // Places or memory have run out before the queue was empty.
         self.acceptor.postpone(listener);
     }
 
@@ -251,9 +257,10 @@ impl Dispatcher {
         let open = self.node.memory.connections.register_open();
         let mut session = Box::new(Session::new(connection, transport, open));
 
-        let gets_thread = self.try_admit(&mut session)
-            && has_threads_to_spare(&self.pool.load)
-            && self.pool.prepare_thread();
+        // The request may not have arrived yet, so only a spare thread may wait for it.
+        let is_admitted = self.try_admit(&mut session);
+        let gets_thread =
+            is_admitted && has_threads_to_spare(&self.pool.load) && self.pool.prepare_thread();
         if gets_thread {
             session.connection.allow_blocking();
             self.pool.run(session);

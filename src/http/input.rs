@@ -20,7 +20,7 @@ pub const MAX_FIELDS: usize = 256;
 
 pub const CRLF: &[u8] = b"\r\n";
 
-/// The offsets that its methods take and return count from the first unconsumed byte.
+/// All offsets in arguments and results are relative to the first unconsumed byte.
 pub struct Input {
     socket: Arc<Socket>,
     /// `buffer[start..end]` has been received but not consumed.
@@ -31,7 +31,8 @@ pub struct Input {
     pub reservation: Reservation,
     /// After this time, reads fail.
     pub deadline: Instant,
-    /// Until this time a read blocks, up to the socket's timeout, before it pauses.
+    /// Before this time, a read that finds no input waits for the socket's timeout and then pauses.
+    /// After this time it pauses at once.
     pub blocks_until: Instant,
     pub received_bytes: u64,
 }
@@ -94,8 +95,8 @@ impl Input {
         self.start = self.end;
     }
 
-    /// Buffers the line that begins at `from`. Returns the offset after its CRLF, which may be at
-    /// most `limit`.
+    /// Buffers the line that begins at `from`. Returns the offset after its CRLF, or fails if that
+    /// would exceed `limit`.
     pub fn buffer_line(&mut self, from: usize, limit: usize) -> Result<usize, InputError> {
         let mut scanned = from;
         loop {

@@ -14,7 +14,8 @@ pub struct LimitWarning {
 }
 
 impl LimitWarning {
-    /// Logs and counts that the limit is reached, once for as long as that lasts.
+    /// If connections are near their limit, notes the problem. The warning is logged and counted
+    /// only when such a period begins.
     pub fn check(&mut self, node: &Node, parked: &Parked) {
         if !node.memory.connections.is_near_limit() {
             return;

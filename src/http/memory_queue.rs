@@ -61,8 +61,9 @@ impl MemoryQueue {
         }
     }
 
-    /// Refuses slow clients until the smallest waiting request has its memory. Among equally small
-    /// requests the newest is chosen, since older ones are likely to be as slow as the evicted.
+    /// Takes the memory from slow clients until the smallest waiting request has enough, and runs
+    /// that request. Among equally small requests the newest is chosen: the older ones are likely
+    /// to have come with the slow clients, and to be just as slow.
     fn evict_slow_clients(&mut self, pool: &SessionPool, parked: &mut Parked) {
         let newest_first = self.waiters.iter_mut().enumerate().rev();
         let Some((index, smallest)) = newest_first.min_by_key(|(_, waiter)| waiter.need.in_all)

@@ -77,7 +77,7 @@ pub fn send(
     }
 }
 
-/// How far a response has got that takes several writes.
+/// The progress of a response that takes several writes.
 struct Progress {
     began: Instant,
     advanced_at: Instant,
@@ -105,9 +105,11 @@ pub fn wait_for_room(socket: &Socket, timeout: Duration) -> bool {
 /// Makes writes wait for the client. Otherwise the kernel queues up to megabytes for each client
 /// that does not read, and charges them to the container.
 pub fn shorten_send_queue(socket: &Socket) {
-    // TCP's send buffer also holds what is sent but not acknowledged, so a small one would wait for
-    // each delayed acknowledgement. Only a Unix socket, which lacks this option, gets one.
-    if socket.set_tcp_notsent_lowat(SHORT_QUEUE_BYTES).is_err() {
+    // For TCP only the unsent data is limited. Its send buffer also holds what is sent but not
+    // acknowledged, so with a small buffer writes would wait for each delayed acknowledgement.
+    let limited = socket.set_tcp_notsent_lowat(SHORT_QUEUE_BYTES);
+    if limited.is_err() {
+        // A Unix socket lacks that option, and has no acknowledgements.
         let _ = socket.set_send_buffer_size(SHORT_QUEUE_BYTES as usize);
     }
 }

@@ -155,7 +155,7 @@ fn route(server: &Server, head: &Head<'_>, serves_metrics: bool) -> Response {
 
 /// Goes through the API's router, which chooses between text and JSON.
 fn list_problems(node: &Node, head: &Head<'_>) -> Response {
-    // The limit applies only to keys that are written.
+    // Any limit will do: it applies only to keys that are written, and this request writes none.
     let max_key_bytes = 0;
     match api::parse(head, max_key_bytes) {
         Ok(Operation::Problems { format }) => reports::list_problems(node, format),

@@ -29,7 +29,8 @@ impl Blocking {
 /// The outcome of reading the store once.
 struct Attempt {
     result: Result<Response, NeedsMemory>,
-    /// The store's number of changes at that moment. A wait starts from it, and so misses none.
+    /// How many changes the store had counted during the attempt. A wait begins at this count, and
+    /// so misses no change.
     changes: u64,
 }
 
@@ -37,7 +38,8 @@ struct Attempt {
 /// client's copy is known to be current.
 type MakeAttempt<'a> = &'a dyn Fn(&mut RequestContext<'_>, Option<u64>) -> Attempt;
 
-/// Reads one key or several.
+/// Reads one key or several. `labels` are the media types that the client accepts for a value, if
+/// it does not accept raw bytes.
 pub fn get(
     context: &mut RequestContext<'_>,
     keys: &[String],
@@ -105,8 +107,8 @@ pub fn list(
     })
 }
 
-/// Reads a page of the values under a prefix. A blocking query from a known position gets only
-/// the changes since that position.
+/// Reads a page of the values under a prefix. The ETag is a *position*: how many changes this store
+/// has had. A blocking query that sends a position gets only the changes since then.
 pub fn get_values(
     context: &mut RequestContext<'_>,
     query: &PrefixQuery,
@@ -152,7 +154,8 @@ fn attempt_values(
 
     let allocate = &mut |bytes| context.try_allocate(bytes);
     if is_blocking {
-        // Without a position, or if the store has forgotten the changes since, a page is sent.
+        // There is no delta if the client has no position, or if the store has forgotten the
+        // changes since then. The client gets a page instead.
         let delta = query.changes(&store, current_up_to, limits, allocate, wall_ms());
         if let Some(result) = delta.transpose() {
             return Attempt { result, changes };

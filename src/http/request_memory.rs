@@ -2,8 +2,9 @@
 //!
 //! Requests that hold some memory and wait for more could block each other for ever. So *growing*
 //! requests, which may ask again, share only a small part of the budget. Once that part is used up,
-//! a request has to make a *final* reservation of all that it can ever need. The rest of the budget
-//! is enough for any one request, so some request can always finish.
+//! a request has to make a *final* reservation, after which it never asks or waits again. A final
+//! reservation covers all that the request can still need, but is capped at the rest of the budget.
+//! So it always fits once the earlier final ones are released, and some request can always finish.
 //!
 //! Another small part is left to short bodies of known length, so that long ones never delay them.
 
@@ -58,9 +59,11 @@ pub struct Reservation {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Held {
-    /// Part of the share for growing requests. Of its `bytes`, `prepared` are not in use yet.
+    /// Part of the share for growing requests. Of its `bytes`, `prepared` were reserved ahead by
+    /// [`Reservation::prepare`], and are not in use yet.
     Growing { bytes: usize, prepared: usize },
-    /// Enough to finish.
+    /// The request may finish without asking again. It holds all that it can need or, if that is
+    /// unknown or too much for the budget, the most that one request can get.
     Final { bytes: usize },
 }
 
@@ -104,7 +107,8 @@ impl RequestMemory {
         }
 
         // A final reservation is capped, so that it fits even while growing requests hold their
-        // whole share.
+        // whole share. A request that needs more than the cap still runs, since it would otherwise
+        // wait for ever. It then uses more memory than it has reserved.
         let max_final_bytes = usable - self.max_growing_bytes;
         let added_bytes = need.in_all.min(max_final_bytes - held_bytes);
         if added_bytes > free {
@@ -112,6 +116,7 @@ impl RequestMemory {
             return None;
         }
 
+        // What the request held before now counts as final too.
         demand.growing_bytes -= held_bytes;
         self.reserved_bytes.fetch_add(added_bytes, Relaxed);
         Some(Held::Final { bytes: held_bytes + added_bytes })

@@ -46,8 +46,8 @@ pub fn encode_head(head: &mut String, response: &Response, persistence: Persiste
         head.push_str("Connection: close\r\n");
     }
 
-    // A 304 has no length, which would have to be that of the client's copy. A 204 should have none
-    // either (RFC 9110, section 8.6), but clients written for k8s-gossipcar may rely on it.
+    // A 304 gets no `Content-Length`, which would have to be that of the client's copy. A 204 does
+    // get one, against RFC 9110, section 8.6, as clients written for k8s-gossipcar may expect it.
     if response.status != 304 {
         write!(head, "Content-Length: {}\r\n", response.body.len());
     }

@@ -30,7 +30,7 @@ pub fn start(server: Server, clients: Vec<Socket>, metrics: Vec<TcpListener>) ->
     supervise("watchers", move || server.watchers.keep_waking())
 }
 
-/// A health socket beside each client listener, and the metrics listeners.
+/// A socket for the `health` command beside each client listener, and the metrics listeners.
 fn probe_listeners(
     clients: &[Socket],
     metrics: Vec<TcpListener>,

@@ -33,7 +33,7 @@ pub struct Session {
     pub connection: HttpConnection,
     transport: Transport,
     stage: Stage,
-    /// Set when the current request is first found parked while it holds memory.
+    /// Where the measurement of the client's sending rate began; `None` while there is none.
     rate_baseline: Option<RateBaseline>,
     /// The session's place within `MAX_CONNECTIONS`. Without one, only a health probe is answered.
     pub admission: Option<ConnectionSlot>,
@@ -118,6 +118,7 @@ impl Session {
         if self.connection.has_unread_body() {
             self.allow_blocking_if_affordable(load);
         }
+        // A head that was read has been visited, so there always is a request here.
         request.ok_or(Next::End)
     }
 
@@ -175,7 +176,9 @@ impl Session {
         // frees its place at once. The exception is a shortage of memory: the kernel holds each
         // response until it is read, and admitting more clients would add to that.
         let memory = &node.memory;
-        if memory.connections.is_near_limit() && !may_be_sending && memory.has_room_in_kernel(1) {
+        let should_free_place = memory.connections.is_near_limit() && !may_be_sending;
+        let has_memory_left = || memory.has_room_in_kernel(1);
+        if should_free_place && has_memory_left() {
             return Next::End;
         }
 
@@ -223,6 +226,7 @@ impl Session {
         let mut response = None;
         let mut visit = |head: &Head<'_>, _: &mut Reservation| {
             response = health::probe_response(node, head);
+            // A pause of any kind leaves the head in the input, for a thread of the pool to read.
             if response.is_some() { Ok(()) } else { Err(Pause::Turn) }
         };
         if let Err(Unfinished::Gone) = self.connection.read_head(INPUT_BYTES, &mut visit) {

@@ -149,7 +149,10 @@ fn await_replicas(
         if Instant::now() >= until {
             break;
         }
-        if context.wait(&watched, Observed::default(), until).is_err() {
+
+        // A refused wait ends like a timeout, since the write has been made either way.
+        let waited = context.wait(&watched, Observed::default(), until);
+        if waited.is_err() {
             break;
         }
     }

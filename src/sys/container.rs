@@ -33,7 +33,7 @@ pub struct Container {
 }
 
 struct Usage {
-    /// Includes caches, which the kernel can drop.
+    /// What is left below the limit. Caches count as free, since the kernel can drop them.
     free_bytes: u64,
     /// What is neither a process's memory, a file nor a cache: mostly the buffers of sockets.
     kernel_bytes: u64,
@@ -55,6 +55,7 @@ struct Names {
     slab_line: &'static str,
 }
 
+/// Version 1, then version 2, which has one tree for all controllers and so names none.
 const VERSIONS: [Names; 2] = [
     Names {
         controller: "memory",

@@ -112,7 +112,7 @@ pub fn bind_unix(path: &Path, mode: u32, setting: &str) -> io::Result<Socket> {
     let has_socket = fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
     let bind = || -> io::Result<Socket> {
         let address = SockAddr::unix(path)?;
-        if has_socket && is_stale(&address)? {
+        if has_socket && is_left_behind(&address)? {
             fs::remove_file(path)?;
         }
 
@@ -137,7 +137,7 @@ pub fn bind_unix(path: &Path, mode: u32, setting: &str) -> io::Result<Socket> {
 }
 
 /// Whether no process listens on a socket file any more.
-fn is_stale(address: &SockAddr) -> io::Result<bool> {
+fn is_left_behind(address: &SockAddr) -> io::Result<bool> {
     let probe = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     // A live listener with a full backlog would block the probe.
     probe.set_nonblocking(true)?;

@@ -33,6 +33,7 @@ static BACKLOG_CHANGED: Condvar = Condvar::new();
 /// Starts logging. Panics are counted and logged, at a bounded rate, wherever they happen.
 pub fn start(level: LevelFilter) -> io::Result<()> {
     log::set_max_level(level);
+    // A node that ran earlier in this process may have called `silence_other_threads`.
     lock(&BACKLOG).only_thread = None;
 
     // An earlier call, or a program that embeds the sidecar, may have set a logger already.

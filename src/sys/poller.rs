@@ -61,8 +61,8 @@ impl Poller {
         let _ = rustix::io::write(&self.wake_up, &1_u64.to_ne_bytes());
     }
 
-    /// How many file descriptors the process had open once this poller was created. The number of
-    /// the poller's last one tells, since each new descriptor gets the lowest free number.
+    /// How many file descriptors the process had open once this poller was created. Each new
+    /// descriptor gets the lowest free number, so all numbers up to that of `wake_up` were in use.
     pub fn descriptors_at_creation(&self) -> usize {
         self.wake_up.as_raw_fd() as usize + 1
     }

@@ -49,7 +49,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// How many more tasks would start at once.
+    /// How many more tasks could start without waiting for a thread.
     pub fn spare_threads(&self) -> usize {
         self.spare_threads.load(Relaxed).max(0) as usize
     }
@@ -153,7 +153,8 @@ impl<T: Send + 'static> Pool<T> {
         let has_no_task = |queue: &mut Queue<T>| queue.tasks.is_empty();
 
         // Idle threads are woken in turn, so occasional tasks would keep all of them from timing
-        // out. Once the pool has stopped growing, a thread therefore waits only if no other does.
+        // out. Once the pool has stopped growing, a thread therefore skips the wait if another one
+        // is idle too. Unless a task is queued, it then exits.
         let is_surplus = queue.idle > 1 && queue.grown_at.elapsed() > IDLE_TIMEOUT;
         if !is_surplus {
             let waited = self.task_arrived.wait_timeout_while(queue, IDLE_TIMEOUT, has_no_task);

@@ -11,8 +11,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
-/// A repeat of the same signal within this time is ignored. The `timeout` command signals both the
-/// process and its group, and a shell may forward a signal that the terminal has already delivered.
+/// A repeat of the same signal within this time is ignored, since one request to exit can arrive
+/// twice: the `timeout` command signals both the process and its group, and a shell may forward a
+/// signal that the terminal has already delivered.
 const DUPLICATE_WINDOW: Duration = Duration::from_secs(1);
 
 /// Receives signals.
@@ -60,7 +61,8 @@ impl Signals {
         let flags = [install(SIGTERM, "SIGTERM")?, install(SIGINT, "SIGINT")?];
 
         // Writing to a closed connection must fail, not kill the process. Rust's runtime ignores
-        // SIGPIPE, but a program that embeds the sidecar may not.
+        // SIGPIPE, but a program that embeds the sidecar might not. Any handler will do, so this
+        // one sets a flag that nobody reads.
         signal_hook::flag::register(SIGPIPE, Arc::default())?;
 
         Ok(Self { pipe, pipe_timeout: Cell::default(), flags, first: Cell::new(None) })
@@ -129,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_signal_counts_again_after_a_second_and_another_at_once() {
+    fn a_later_or_different_signal_is_a_second_one_but_a_quick_repeat_is_ignored() {
         let first = Cell::new(None);
         let now = Instant::now();
         let is_second =

@@ -41,7 +41,7 @@ impl<'a> TextLines<'a> {
         let mut line = Vec::new();
         self.extend_line(&mut line, max_bytes)?;
 
-        // Any line may begin with a mark, because `cat` leaves that of each file in place.
+        // Any line may begin with a byte order mark, since files joined by `cat` each keep theirs.
         if line.starts_with(BYTE_ORDER_MARK) {
             line.drain(..BYTE_ORDER_MARK.len());
         }

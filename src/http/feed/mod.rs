@@ -57,7 +57,7 @@ pub fn serve(
     };
     let end = stream.run();
 
-    // The client may reconnect and resume.
+    // The store keeps its recent changes for a while, so that the client can reconnect and resume.
     node.keep_changes(&mut node.store());
 
     if end == Err(CutShort::TooSlow) {
@@ -87,7 +87,7 @@ struct Stream<'a, 'request> {
     node: &'a Node,
     permits: WaitPermits,
     scope: &'a Scope,
-    /// The position of the last event that the client got on an earlier connection.
+    /// How far the client had got in the store's sequence of changes, on an earlier connection.
     resume_from: Option<Position>,
     heartbeat: Duration,
     /// `None` while the node is catching up with its peers. Only heartbeats are sent meanwhile.
@@ -210,6 +210,7 @@ impl Stream<'_, '_> {
             self.send_queue = SendQueue::Shortened;
         }
 
+        // Held until the chunk is sent, and released when this function returns.
         let reserved = self.context.reserved.take();
         let is_urgent = || reserved.is_some() && self.node.memory.responses.is_awaited();
         let socket = &self.context.connection.socket;
@@ -227,7 +228,10 @@ impl Stream<'_, '_> {
     fn wait_for_client(&mut self) -> Result<(), CutShort> {
         while !output::wait_for_room(&self.context.connection.socket, POSITION_CHECK_INTERVAL) {
             let Some(feed) = &mut self.feed else { continue };
-            let has_lost_changes = !feed.try_skip_irrelevant_changes(&self.node.store());
+
+            // Skipping fails if the store has dropped changes that the feed has yet to send.
+            let has_skipped = feed.try_skip_irrelevant_changes(&self.node.store());
+            let has_lost_changes = !has_skipped;
             if has_lost_changes && self.sent_at.elapsed() >= WRITE_TIMEOUT {
                 return Err(CutShort::TooSlow);
             }

@@ -27,7 +27,7 @@ impl Pacer {
     }
 
     /// Sleeps until the next write is due, and schedules the one after it. Wakes early if the
-    /// store's log could otherwise drop changes beyond the first `seen_changes`.
+    /// store's log of changes is filling up, and might soon drop some that the feed has not seen.
     pub fn wait_for_turn(&mut self, node: &Node, seen_changes: u64) {
         while let Some(remaining) = self.due.checked_sub(self.began.elapsed()) {
             if !node.store().changes.has_headroom(seen_changes) {
@@ -40,7 +40,8 @@ impl Pacer {
         let open_feeds = node.memory.feeds.taken() as u32;
         let interval = MIN_INTERVAL.max(INTERVAL_PER_FEED * open_feeds);
 
-        // The schedule may lag behind the clock by one burst, which the next writes can then use.
+        // After a quiet spell, `due` stays up to one burst in the past. So the next few writes are
+        // due already, and do not sleep.
         let earliest = now.saturating_sub(interval * BURST_WRITES);
         self.due = self.due.clamp(earliest, now) + interval;
     }

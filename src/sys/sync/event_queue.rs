@@ -9,7 +9,7 @@ use std::time::Duration;
 
 pub struct EventQueue<T> {
     events: Mutex<Vec<T>>,
-    /// The first thread that has asked for events.
+    /// The thread to wake for an event. Unknown until it first asks for events.
     consumer: OnceLock<Thread>,
 }
 
