@@ -30,8 +30,8 @@ pub(super) fn set_aside(
     Ok(name)
 }
 
-/// The first of `names` that is free. If all are taken the last is reused, because the oldest file,
-/// from before the first mistake, is the one that holds the map.
+/// The first of `names` that is free. If all are taken, the newest file is overwritten. The oldest
+/// matters most: it holds the map as it was before the trouble began.
 pub(super) fn next_name(volume: &mut dyn Volume, names: &[&'static str]) -> &'static str {
     let last = names[names.len() - 1];
     names.iter().copied().find(|name| volume.identify(name).is_none()).unwrap_or(last)

@@ -38,7 +38,8 @@ struct Batch {
     file_bytes: u64,
 }
 
-/// The process that wrote the previous save. Only its first save names its predecessors.
+/// The process that wrote the previous save. A process names its predecessors only in its first
+/// save, so the reader remembers them for the later saves.
 #[derive(Default)]
 struct Writer {
     node: u32,

@@ -30,7 +30,7 @@ pub(super) struct Loader {
     former_ids: Vec<NodeRevision>,
     /// The newest version among all records so far.
     newest_version: Option<Version>,
-    /// The latest time that any of the writers believed in.
+    /// The latest [`Progress::clock_ms`] among all files so far.
     clock_ms: u64,
 }
 
@@ -104,8 +104,9 @@ impl Loader {
         end.replay(&mut input, &mut |part| self.merge(part))
     }
 
-    /// Looks for the current snapshot's journal under the names that it has if the power failed
-    /// between the renaming of the two files: while they were put in place, or while set aside.
+    /// Looks for the current snapshot's journal under other names. A snapshot and its journal are
+    /// renamed one after the other, both when they are put in place and when they are set aside.
+    /// A power cut in between leaves them with names that do not match.
     fn load_stray_journal(
         &mut self,
         volume: &mut dyn Volume,
@@ -135,8 +136,8 @@ impl Loader {
     fn merge_record(&mut self, record: Entry) -> Result<(), Rejection> {
         self.newest_version = self.newest_version.max(Some(record.version));
 
-        // Within one history, a record follows a newer entry of its key only if the writer purged
-        // that entry in between.
+        // The journal's writer can have stored an older version of a key only after purging the
+        // newer one. That purge is repeated here, or else the newer version would win the merge.
         if self.stage == Stage::FirstJournal {
             let stored = self.store.entry(record.key());
             if stored.is_some_and(|stored| stored.version > record.version) {

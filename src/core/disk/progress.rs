@@ -21,7 +21,7 @@ pub(super) struct Progress {
     /// The writer's process id.
     pub node: u32,
     pub revision: u64,
-    /// The latest time that the writer had reason to believe in.
+    /// The latest wall-clock time that the writer knew of: [`Store::latest_known_time_ms`].
     pub clock_ms: u64,
     /// The writer had purged whatever was due by this time. Only a journal has it.
     pub purged_until_ms: u64,
@@ -30,8 +30,8 @@ pub(super) struct Progress {
     pub was_out_of_touch: bool,
     /// The writer's predecessors, newest first, each with its last revision.
     pub former_ids: Vec<NodeRevision>,
-    /// A snapshot has them. The first save of its journal replaces them, because that save may
-    /// bring old entries which arrived while the snapshot was being written.
+    /// Empty except in a snapshot and in the first save of its journal. That save replaces the
+    /// snapshot's checkpoints, since it may add old entries that arrived during the snapshot.
     pub checkpoints: Vec<Checkpoint>,
     /// Only a journal has them, since release 0.2.0 would reject a snapshot with receipts.
     pub receipts: Vec<Receipt>,

@@ -36,7 +36,8 @@ pub fn restore(
             match loader.load(volume, name, cluster) {
                 Ok(source) => sources.read.push(source),
                 Err(rejection) => {
-                    // If the files do not fit into the store together, the oldest has to wait.
+                    // If the files do not fit into the store together, the oldest (at index 0) is
+                    // left for a later start, whichever file has hit the limit.
                     let left_out = if matches!(rejection, Rejection::TooLarge) { 0 } else { index };
                     sources.rejected.push((names.remove(left_out), rejection));
                     continue 'attempt;

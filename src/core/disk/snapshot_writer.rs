@@ -74,8 +74,9 @@ impl SnapshotWriter {
     fn copy_shard(&mut self, store: &Store, bucket: Bucket, max_bytes: usize) {
         let shard = store.shard(bucket.first());
         if shard.was_rebuilt_since(&self.cursor) {
-            // The table was rebuilt, and might be again each time we start over. So the shard is
-            // copied by its key hashes instead. Some records get written twice, which is harmless.
+            // The rebuild has made the cursor useless. Starting over might never end, since the
+            // table can be rebuilt again. So the shard is copied by a list of its key hashes
+            // instead. Some records get written twice, which is harmless.
             shard.scan(bucket, &mut |entry| self.pending_hashes.push(entry.hash()));
         } else {
             while let Some(entry) = shard.advance(&mut self.cursor) {

@@ -36,13 +36,13 @@ pub(super) enum Source {
     Meeting,
 }
 
-/// Whether we call an address.
+/// Whether we call an address, or why we do not.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Standing {
-    /// Not yet: only once DNS turns out not to be enough.
+    /// To be called if DNS turns out to list no usable peers, or to omit this pod.
     Candidate,
     Contacted,
-    /// No longer, since our calls have failed. A call from the address makes it a candidate again.
+    /// Our calls have failed. A call from the address makes it a candidate again.
     Silent,
 }
 
@@ -69,8 +69,8 @@ impl<P: Copy + Ord> Acquaintances<P> {
         }
     }
 
-    /// Contacts a caller even if its record has expired. This is for a draining node: any caller
-    /// may be the pod that replaces it, and the contact cannot outlast the drain.
+    /// Makes a caller a peer even if its record has expired. This is for a draining node, since any
+    /// caller may be its replacement. The node exits soon, so it cannot join two groups for good.
     pub fn call_back(&mut self, address: P, now_ms: u64) {
         self.note(address, Source::Meeting, now_ms);
 

@@ -1,8 +1,8 @@
 //! Which members hold our writes. The drain relies on this, and so do writes that await replicas.
 //!
-//! A *revision* counts the changes to our store. A peer *confirms* a revision, and so becomes a
-//! *holder* of it, in a complete exchange that we opened while the peer was not draining. A
-//! confirmation counts once per process, and only while the process responds at a member's address.
+//! A peer *confirms* a revision of our store, and so becomes a *holder* of it, in a complete
+//! exchange that we opened while the peer was not draining. A confirmation counts once per process,
+//! and only while the process responds at a member's address.
 
 use super::member::Member;
 use super::members::Members;
@@ -85,8 +85,8 @@ impl<P: Copy + Ord> Members<P> {
     fn holds(&self, member: &Member<P>, revision: u64) -> bool {
         let Some(process) = self.staying_process(member) else { return false };
 
-        // A newcomer may have replaced a holder that was killed. So whoever confirmed before the
-        // newcomer appeared has to respond once more.
+        // A process that responds for the first time may be the replacement of a holder that was
+        // killed. So a holder counts only if it has responded since the last newcomer appeared.
         let is_still_there =
             member.responded_in_call.is_some_and(|call| call >= self.last_newcomer_call);
         is_still_there && process.confirmed_revision >= revision
@@ -94,8 +94,8 @@ impl<P: Copy + Ord> Members<P> {
 
     /// Whether the member holds this revision, or can be expected to confirm it.
     fn can_hold(&self, member: &Member<P>, revision: u64) -> bool {
-        let is_unable = self.is_gone(member) || self.has_taken_what_fits(member, revision);
-        !is_unable || self.holds(member, revision)
+        let may_confirm = !self.is_gone(member) && !self.has_taken_what_fits(member, revision);
+        may_confirm || self.holds(member, revision)
     }
 
     /// Whether the member is full, and has taken all of this revision that it has room for.

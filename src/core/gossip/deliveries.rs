@@ -31,7 +31,8 @@ impl<P: Address> Scheduler<P> {
         let mut peers = self.peers.active.clone();
         peers.retain(|peer| !second_addresses.contains(peer));
 
-        // A node that does not know its address is nobody's head, so any place will do.
+        // The tree is built around our own address. If we do not know that address, no peer uses us
+        // as a head, so our tree need not fit theirs and any address can stand in.
         let own_place = self.peers.own_place().or(peers.first().copied());
         let tree = match own_place {
             Some(own) => forks(own, &peers, &|peer: &P| self.peers.may_forward(peer)),
@@ -82,8 +83,9 @@ impl<P: Address> Scheduler<P> {
     pub fn relay_known_update(&mut self, subtree: Subtree) {
         let is_small_group = self.peers.active.len() <= MAX_DIRECT_PEERS;
 
-        // Older releases relay along two trees. The second only repeats the first, in an order
-        // that this node does not know. So it is served only where all peers can be called.
+        // Older releases relay each write along two trees. Tree 0 follows the ring of addresses.
+        // Tree 1 carries the same write again, in an order that this node does not compute. So for
+        // tree 1, a small group calls all peers and a large group calls none.
         let peer_count = if subtree.tree == 0 {
             subtree.size as usize
         } else if subtree.size > 0 && is_small_group {
@@ -144,7 +146,8 @@ impl<P: Address> Scheduler<P> {
         let Some(member) = responder else { return };
         self.update_leaf_status(member, verdict);
 
-        // One more exchange turns a new connection into a link, before a write has to wait for it.
+        // A new connection becomes a link only with its second exchange. That exchange is opened
+        // now, so that no write has to wait for it.
         let may_become_link =
             member.news == NewsAgreement::Undecided && members.may_reuse_connection(address);
         let is_link_wanted = outbox.has_branch(address) && !self.is_resting();

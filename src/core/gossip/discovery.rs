@@ -15,7 +15,7 @@ const FRESH_FOR_MS: u64 = 1_000;
 /// Once a look-up is this overdue, nobody waits for it: the previous answer has to do.
 const OVERDUE_MS: u64 = 500;
 
-/// The first pause of a new process that DNS does not list yet. The pause grows with the uptime.
+/// The first pause between look-ups while DNS does not list us yet. It grows with the uptime.
 const FIRST_PAUSE_MS: u64 = 200;
 
 /// How long DNS is assumed to cache an answer, or "no such name", unless `DNS_CACHE_TIME` is set.
@@ -40,6 +40,7 @@ pub struct Discovery<P> {
     /// `DNS_CACHE_TIME`, if it is set.
     declared_cache_ms: Option<u64>,
     own_listing: OwnListing,
+    /// Until then the pauses between look-ups stay short.
     hurry_until_ms: u64,
     /// Whether the scheduler has yet to pick up a change of the answers.
     has_changed: bool,
@@ -113,7 +114,8 @@ impl<P: Copy + Ord> Discovery<P> {
         let coverage = answer.coverage;
         let previous_coverage = self.names[index].coverage.replace(coverage);
 
-        // DNS that lists nobody, not even us, is more likely broken than right.
+        // An incomplete answer removes only dead addresses. If all answers are empty it removes
+        // none: DNS that lists nobody, not even us, is more likely broken than right.
         let is_credible = self.any_answer_is(Coverage::Complete) || self.is_truncated();
         let may_drop = |address: &P| is_credible && is_dead(address);
         let have_addresses_changed = self.names[index].update_addresses(answer, may_drop);
@@ -155,7 +157,8 @@ impl<P: Copy + Ord> Discovery<P> {
 
     /// Looks up all names once, as soon as the rate limit allows.
     pub(super) fn hurry_once(&mut self, now_ms: u64) {
-        self.hurry(0, now_ms);
+        let for_ms = 0;
+        self.hurry(for_ms, now_ms);
     }
 
     /// Looks up all names as soon as the rate limit allows, and keeps doing so for `for_ms`.

@@ -33,7 +33,8 @@ impl Drain {
         Self { began_ms: uptime_ms, timeout_ms, initial_revision: store.hand_over_revision() }
     }
 
-    /// Returns why the process exits now, if it does, and then closes the store to local writes.
+    /// Returns the reason to exit now, if there is one. In that case it also closes the store to
+    /// local writes.
     ///
     /// A client that keeps writing must not keep the drain from ending. So the store also closes
     /// once peers hold what it had when the drain began, or halfway through the timeout.

@@ -8,8 +8,8 @@ use crate::core::wire::Subtree;
 
 #[derive(Debug)]
 pub enum Event<P> {
-    /// The map has changed, by a write or by news. Further changes need no event while
-    /// [`Scheduler::knows_of_news`](super::Scheduler::knows_of_news).
+    /// The map has changed, by a write or by news. Further changes need no event as long as
+    /// [`Scheduler::knows_of_news`](super::Scheduler::knows_of_news) returns true.
     News,
     /// Only wakes the scheduler, since one of its inputs has changed: a DNS answer, the outreach,
     /// or the outbox.
@@ -88,8 +88,8 @@ impl Outcome {
         matches!(self, Self::Complete { .. } | Self::Incomplete { .. })
     }
 
-    /// Whether the exchange succeeded and found nothing that the peer lacked.
-    pub(super) fn is_uneventful(self) -> bool {
-        self == Self::Complete { was_news: false }
+    /// Whether the exchange did not complete, or found something that the peer lacked.
+    pub(super) fn is_eventful(self) -> bool {
+        self != Self::Complete { was_news: false }
     }
 }

@@ -30,8 +30,9 @@ pub struct ClockReading<P> {
 impl<P: Copy + Ord> FinishedExchange<'_, P> {
     /// Ends the node's isolation, if the exchange was complete and we opened it.
     ///
-    /// This step comes first. Otherwise another thread could find the node's return over while the
-    /// node still counts as isolated, and begin the next return.
+    /// This step comes first, because the next may end the node's [return](super::recovery) from
+    /// an absence. If the node still counted as isolated then, another thread could begin a new
+    /// return.
     pub fn update_isolation<L: DerefMut<Target = LastComplete>>(
         &self,
         lock_last_complete: impl FnOnce() -> L,

@@ -15,14 +15,14 @@ pub struct Member<P> {
     pub node: Option<u32>,
     /// Set while our calls to the address keep failing.
     pub failing: Option<FailureStreak>,
-    /// Why our last failed call failed. It outlasts the streak, since the log may lag behind.
+    /// Why our last failed call failed. A success does not clear this, since logging may lag.
     pub last_failure: Failure,
     /// When the peer and this node last refused each other, unless a call has succeeded since.
     pub refused_at_ms: Option<u64>,
     /// The number of our last call, if that call succeeded. Successful calls are numbered across
     /// all members, so the numbers tell who has responded after whom.
     pub(super) responded_in_call: Option<u64>,
-    /// [`Summary::news`] of our last successful call.
+    /// Whether the peer agreed, in our last successful call, to take news on that connection.
     pub(super) news: NewsAgreement,
     /// Whether our last successful call found the peer's store full.
     pub(super) is_full: bool,

@@ -28,13 +28,13 @@ pub(super) struct Peer {
     has_completed: bool,
     /// How long the last successful exchange took.
     pub last_duration_ms: u64,
-    /// Whether an answer has been overdue since the last successful exchange.
+    /// Whether an exchange or an `ack` has taken too long. The next successful exchange clears it.
     pub is_late: bool,
     /// Whether the peer cannot pass news on, since it is of an older release or is full.
     pub is_leaf: bool,
     /// How many exchanges in a row have been incomplete.
     pub incomplete_exchanges: u32,
-    /// How many of those have ended since a record last moved.
+    /// How many incomplete exchanges in a row have moved no record.
     futile_exchanges: u32,
     /// Since when the address is neither listed nor an acquaintance.
     unlisted_since_ms: Option<u64>,

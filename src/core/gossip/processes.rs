@@ -1,7 +1,7 @@
 //! What is known about the processes that this node has met, whatever their addresses.
 //!
-//! A process is identified by its node id, which it draws when it starts. A *revision* counts the
-//! changes to our own store, so one number says how much of our store a process holds.
+//! A process is identified by its node id, which it draws when it starts. The revisions in the
+//! fields below are those of our own store: one number says how much of it a process holds.
 
 use crate::core::exchange::Summary;
 use crate::core::store::KnownToHave;
@@ -33,7 +33,8 @@ pub struct Process {
     /// Like `confirmed_revision`, but from any complete exchange, even from one that the process
     /// opened. It is only good for not sending records twice.
     known_revision: u64,
-    /// Our revision when we last agreed with the process and noted its own revision as seen.
+    /// Our revision at the last exchange that found both stores equal, and in which we also
+    /// recorded the process's current revision as seen.
     agreed_revision: u64,
 }
 

@@ -3,7 +3,7 @@
 //! A node was away if it was cut off or halted for long, or if it has started from a snapshot. It
 //! then presents itself as *isolated* (see `store/isolation/`), and each peer that it calls gives
 //! a *verdict*: which of the node's old entries were deleted meanwhile. Until the verdicts are in,
-//! the node *withholds* its old entries from its peers.
+//! the node *withholds* its old entries from its peers. This whole procedure is called a *return*.
 //!
 //! A node that starts from a snapshot continues the revisions and checkpoints of the process that
 //! wrote the file. The file's age is never used: clocks are often wrong after a power cut, and a
@@ -17,12 +17,13 @@ use crate::core::store::{NodeRevision, Store, Version};
 /// How many predecessors of its process a node remembers.
 pub const MAX_FORMER_IDS: usize = 16;
 
-/// How long a returning node keeps others waiting for its entries because a listed peer has given
-/// no verdict. This is half the default `READY_TIMEOUT`, so that snapshots are merged in time.
+/// The longest that a returning node keeps peers waiting for its entries while a verdict is
+/// missing. This is half the default `READY_TIMEOUT`, so that a starting peer gets the entries
+/// before it becomes ready by timeout.
 const MAX_WITHHOLDING_MS: u64 = 5_000;
 
-/// How long a returning node presents itself as isolated because a listed peer has given no
-/// verdict. It makes every exchange more expensive.
+/// The longest that a returning node presents itself as isolated while a verdict is missing. There
+/// is a limit because the exchanges of an isolated node are more expensive.
 const MAX_RECOVERY_MS: u64 = 600_000;
 
 /// What a node knows of its past. The default is for a node that has none.
@@ -36,7 +37,8 @@ pub struct Recovery {
 
 #[derive(Clone, Default)]
 enum State {
-    /// The node has had no exchange and no snapshot, so nobody can have deleted its keys.
+    /// The node has no verdicts to ask for. It has had no exchange and no snapshot, so nobody can
+    /// have deleted its keys; or it is alone; or it has given up on a return.
     #[default]
     New,
     /// The node is in touch with its peers.
@@ -50,9 +52,9 @@ enum State {
 /// A return in progress.
 ///
 /// One verdict is not enough. The first peer to answer may be an empty newcomer, or have an equally
-/// stale snapshot, and would spread deleted keys. Even a peer that remembers us may have seen less
-/// of us than another. So the node waits for the verdicts of all listed peers, unless an
-/// established peer has every entry that the node has left.
+/// stale snapshot, and would spread deleted keys. Even a peer that remembers us may have had fewer
+/// of our changes than another. So the node waits for the verdicts of all listed peers, unless one
+/// peer that is neither starting nor isolated has every entry that the node still holds.
 #[derive(Clone, Default)]
 struct Return {
     /// The newest version from before the absence; `None` once the verdicts are in.
@@ -63,6 +65,13 @@ struct Return {
     first_incomplete_ms: Option<u64>,
     last_exchange_ms: u64,
     verdicts: Vec<Verdict>,
+}
+
+/// Where a return stands after an exchange.
+#[derive(PartialEq, Eq)]
+enum ReturnStatus {
+    Ongoing,
+    Over,
 }
 
 /// A peer has shown which of our old entries to drop.
@@ -122,7 +131,9 @@ impl Recovery {
         summary: &Summary,
     ) {
         let is_present = match &mut self.state {
-            State::Returning(returning) => returning.record_exchange(members, is_trusted, summary),
+            State::Returning(returning) => {
+                returning.record_exchange(members, is_trusted, summary) == ReturnStatus::Over
+            }
             State::Present { .. } => true,
             // A new node counts as isolated until a call of its own has succeeded.
             State::New => is_trusted && summary.is_complete(),
@@ -159,7 +170,8 @@ impl Recovery {
     pub fn ids_to_save(&self) -> Vec<NodeRevision> {
         let mut former_ids = self.former_ids.clone();
         if former_ids.len() > MAX_FORMER_IDS {
-            // Peers know a node that keeps restarting in isolation only by its older ids.
+            // Normally the oldest id makes room. But while a node keeps restarting without reaching
+            // its peers, they know it only by its older ids, so the newest is dropped instead.
             let newest = 0;
             let oldest = MAX_FORMER_IDS;
             former_ids.remove(if self.is_returning_from_file() { newest } else { oldest });
@@ -194,29 +206,30 @@ impl Return {
         self.withholds_up_to
     }
 
-    /// Returns whether the return is over.
     fn record_exchange<P: Copy + Ord>(
         &mut self,
         members: &Members<P>,
         is_trusted: bool,
         summary: &Summary,
-    ) -> bool {
-        let Some(peer) = summary.peer else { return false };
+    ) -> ReturnStatus {
+        let Some(peer) = summary.peer else { return ReturnStatus::Ongoing };
         let began_ms = summary.began_at_uptime_ms;
         self.first_exchange_ms.get_or_insert(began_ms);
         self.last_exchange_ms = began_ms;
 
-        // While DNS does not answer, the node has no chance to ask for verdicts.
+        // The limit on withholding starts to run only once the node can ask for verdicts, which it
+        // cannot while DNS does not answer.
         let can_ask_peers = is_trusted || members.why_incomplete().is_none();
         if !summary.is_complete() && can_ask_peers {
             self.first_incomplete_ms.get_or_insert(began_ms);
         }
 
-        // After progress, the next exchange reaches entries that this one did not.
+        // An exchange that was cut short but made progress is no verdict yet, since the next
+        // exchange will reach further entries.
         let has_more_to_compare =
             summary.completeness == Completeness::CutShort && summary.purged + summary.taken > 0;
         if !is_trusted || has_more_to_compare {
-            return false;
+            return ReturnStatus::Ongoing;
         }
 
         self.add_verdict(
@@ -231,7 +244,11 @@ impl Return {
         }
 
         let were_all_complete = self.verdicts.iter().all(|verdict| verdict.was_exchange_complete);
-        (is_vouched_for && summary.is_complete()) || (has_all_verdicts && were_all_complete)
+        if (is_vouched_for && summary.is_complete()) || (has_all_verdicts && were_all_complete) {
+            ReturnStatus::Over
+        } else {
+            ReturnStatus::Ongoing
+        }
     }
 
     /// Keeps only the latest verdict of each process, and none of processes that are gone.

@@ -19,8 +19,8 @@ use fastrand::Rng;
 /// How many peers a round tries until one responds.
 const MAX_TRIES: u32 = 3;
 
-/// On the ring, one round in this many follows the cycle. Nodes whose lists of peers differ do not
-/// form a closed ring.
+/// Even on the ring, one round in this many follows the cycle. The ring alone might leave nodes
+/// out, since it is not closed if their lists of peers differ.
 const CYCLE_EVERY_ROUNDS: u32 = 8;
 
 /// The time between rounds that contact everyone.
@@ -36,7 +36,7 @@ pub(super) struct Rounds<P> {
     tries_left: u32,
     /// The peers left in this cycle; the last is next.
     cycle: Vec<P>,
-    /// Counts the rounds that were meant for the ring.
+    /// Counts the calls of `route_along_ring`, to tell when it is the cycle's turn.
     ring_rounds: u32,
     /// Whether the map has changed since the last round began.
     has_news: bool,
@@ -44,7 +44,7 @@ pub(super) struct Rounds<P> {
     is_in_order: bool,
 }
 
-/// Whom a round that was meant for the ring contacts.
+/// Where a round takes its first peer from, while the node keeps to the ring.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Route {
     Ring,
@@ -192,8 +192,8 @@ impl<P: Copy + Ord> Rounds<P> {
         self.rest.double_interval();
 
         if self.route_along_ring(peers) == Route::Cycle {
-            // This round begins now, and a round on the ring follows after the short interval, so
-            // that the ring has no gap.
+            // This round skips our successor. So it is begun here, with the next round due after
+            // the base interval: the successor must not go uncalled for two long intervals.
             self.tries_left = MAX_TRIES;
             self.due_ms = now_ms + self.rest.base_interval_ms;
         }
@@ -209,7 +209,8 @@ impl<P: Copy + Ord> Rounds<P> {
         }
     }
 
-    /// Makes our successor the next peer, unless it is the cycle's turn.
+    /// Makes our successor the next peer by pushing it onto `cycle`, except in the rounds that are
+    /// left to the shuffled order.
     fn route_along_ring(&mut self, peers: &Peers<P>) -> Route {
         self.ring_rounds = self.ring_rounds.wrapping_add(1);
         if self.ring_rounds % CYCLE_EVERY_ROUNDS == 0 {

@@ -90,7 +90,7 @@ impl<P: Copy + Ord> ServiceName<P> {
     }
 
     /// Takes the addresses of an answer, and returns whether they have changed. If the answer is
-    /// not complete, the earlier addresses stay too, except those that `may_drop` accepts.
+    /// not complete, the earlier addresses stay too, except those for which `may_drop` holds.
     pub fn update_addresses(&mut self, answer: Answer<P>, may_drop: impl Fn(&P) -> bool) -> bool {
         let Answer { coverage, mut addresses, can_list_us } = answer;
         if coverage != Coverage::Complete {

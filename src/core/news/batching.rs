@@ -29,13 +29,14 @@ impl Batching {
         let is_flood = total_updates.saturating_sub(self.updates_before_window) > limit;
 
         if now_ms < self.window_ends_ms {
-            // The write that reveals a flood is still sent.
+            // Holding back begins only after the write that reveals the flood.
             let was_holding = self.is_holding;
             self.is_holding |= is_flood;
             return !was_holding;
         }
 
-        // Updates that have piled up over a long time are no flood.
+        // A new window begins. Outside a flood, the old window may have ended long ago. Its count
+        // then spans that whole time, and does not show a flood.
         let is_count_recent = self.is_holding || now_ms < self.window_ends_ms + BATCH_MS;
         self.is_holding = is_flood && is_count_recent;
         self.window_ends_ms = now_ms + BATCH_MS;

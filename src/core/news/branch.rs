@@ -2,7 +2,8 @@
 //!
 //! A *position* is an index into the store's list of recent updates. A *head* is a peer that passes
 //! news on, and a *leaf* is one that does not: see [`tree`](super::tree). The sender asks for a
-//! confirmation with the line `ack POSITION`, which the peer repeats as its *answer*.
+//! confirmation with the line `ack POSITION`, which the peer repeats as its *answer*. A *repair* is
+//! an exchange that brings the peer what its link cannot carry.
 
 use super::tree::Fork;
 use crate::core::exchange::{FULL_PIECE_BYTES, NewsAgreement, SMALL_SEGMENT_BYTES};
@@ -18,25 +19,27 @@ const LINES_BYTES: usize = 192;
 /// Room in a segment for TCP's options and for encryption.
 const SEGMENT_OVERHEAD_BYTES: usize = 32;
 
-/// Even a leaf has to answer a longer batch, since a path with a small MTU would drop it silently.
+/// The longest batch that a leaf gets without an `ack`. A path with a small MTU might drop a longer
+/// batch silently.
 const MAX_UNACKNOWLEDGED_BYTES: usize = SMALL_SEGMENT_BYTES - SEGMENT_OVERHEAD_BYTES;
 
 /// This long after its last batch, a leaf is asked whether the batch has arrived. Without further
 /// batches, nothing else would reveal a broken link.
 const CHECK_AFTER_MS: u64 = 3_000;
 
-/// The exchanges that it takes to open a link: one to agree on version 2, one to agree on news.
+/// The exchanges that it takes to open a link: one to agree on protocol 2, one to agree on news.
 const EXCHANGES_FOR_LINK: u8 = 2;
 
 /// A head that has accepted neither news nor a repair in this many exchanges never will. That
 /// happens behind a load balancer.
 const MAX_FUTILE_EXCHANGES: u8 = 2 * EXCHANGES_FOR_LINK;
 
+/// The state of our news for one peer.
 pub(super) struct Branch<P> {
     pub fork: Fork<P>,
     /// The position of the next update to send.
     pub sent: u64,
-    /// The position to go back to if the link is lost.
+    /// The updates before this position need not be sent again, even if the link is lost.
     pub delivered: u64,
     /// The end of the last batch and when it was sent, until it is known to have arrived.
     last_batch: Option<Mark>,
@@ -49,6 +52,7 @@ pub(super) struct Branch<P> {
     futile_exchanges: u8,
 }
 
+/// A position whose arrival at the peer is not confirmed yet, and when that wait began.
 #[derive(Clone, Copy)]
 pub(super) struct Mark {
     position: u64,
@@ -228,7 +232,8 @@ impl<P> Branch<P> {
         self.awaited = None;
     }
 
-    /// Moves past updates that need not be sent.
+    /// Moves past updates that are not to be sent, or not again. They count as delivered unless a
+    /// batch is still unconfirmed.
     fn skip_to(&mut self, position: u64) {
         self.sent = self.sent.max(position);
         if self.last_batch.is_none() {
@@ -239,7 +244,9 @@ impl<P> Branch<P> {
     /// Notes that the peer has everything before this position.
     fn confirm(&mut self, position: u64) {
         self.delivered = self.delivered.max(position);
-        self.last_batch.take_if(|batch| batch.position <= position);
+        if self.last_batch.is_some_and(|batch| batch.position <= position) {
+            self.last_batch = None;
+        }
         self.skip_to(position);
     }
 }

@@ -2,8 +2,8 @@
 //! link can carry it or an exchange is needed.
 //!
 //! The outbox holds no records. It has one [`Branch`] per peer, which is a position in the store's
-//! list of recent updates, so a slow peer costs no memory. A peer that falls off the end of that
-//! list gets a *repair*: an exchange, which a head repeats with the levels below it.
+//! list of recent updates, so a slow peer costs no memory. If that list drops updates before they
+//! were sent, the peer gets a *repair*: an exchange, which a head repeats with the levels below it.
 
 use super::branch::{Backlog, Batch, Branch, Delivery, Need};
 use super::tree::Fork;
@@ -40,8 +40,7 @@ impl<P: Copy + PartialEq> Outbox<P> {
         self.branches = branches;
     }
 
-    /// A new branch, which takes over whatever the present ones on its level may not have
-    /// delivered.
+    /// A new branch. It takes over all that the old branches on its level have yet to deliver.
     fn successor(&self, fork: Fork<P>) -> Branch<P> {
         let on_level = || self.branches.iter().filter(|old| old.fork.level == fork.level);
         let delivered = on_level().map(|old| old.delivered).min();

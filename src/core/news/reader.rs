@@ -40,8 +40,8 @@ impl NewsReader {
         match message {
             Message::Record(record) => {
                 let is_stored = self.merge(store, identity, record, wall_ms, summary);
-                // Only what is in the store can be passed on, so the sender has to find another
-                // way.
+                // We can pass on only what is in our store. Refusing tells the sender that the
+                // levels below us will not get this record.
                 if !is_stored && self.is_passing_on() {
                     return Err(Refusal::Busy);
                 }
@@ -66,6 +66,7 @@ impl NewsReader {
         wall_ms: u64,
         summary: &mut Summary,
     ) -> bool {
+        // News does not say whether its sender is draining; only an exchange does.
         let is_sender_draining = false;
         if identity.postpones(store, &record, is_sender_draining) {
             summary.postponed += 1;

@@ -55,7 +55,8 @@ pub trait LinkHost {
 }
 
 pub struct LinkStatus {
-    /// The position in the latest answer to `ack`, if one has arrived since the last poll.
+    /// How far the peer has acknowledged our news, as a position in the store's list of recent
+    /// updates. `None` if the peer has answered no `ack` line since the last poll.
     pub answer: Option<u64>,
     /// Whether a batch can be sent without waiting.
     pub has_room: bool,

@@ -3,7 +3,7 @@
 //! The store is locked only for short steps, and may change between them. The journal must not
 //! claim more than it holds. So the `seen` revisions, which say whose changes the store has had,
 //! are taken before the first record and written after the last. The store's own revision is taken
-//! only then.
+//! after the last record, so that it also counts the records that arrived during the save.
 
 use super::{Base, Host, Saver};
 use crate::core::disk::journal::{FULL_BATCH_BYTES, JournalEnd};
@@ -32,7 +32,8 @@ struct OpenSave {
 }
 
 impl Saver {
-    /// Appends one save to the journal file with this name, and syncs the file.
+    /// Appends the unsaved entries and the progress lines to the journal with this name, and syncs
+    /// the file.
     pub(super) fn append(
         &mut self,
         name: &str,
@@ -90,7 +91,8 @@ fn write_records(
             has_more = store.take_unsaved(&mut cursor, &mut |entry| {
                 write_record(batch, entry);
                 step_records += 1;
-                // The step goes on while this holds.
+
+                // Returning false ends the step, and so releases the store.
                 batch.len() - step_start < SNAPSHOT_STEP_BYTES
             });
         });

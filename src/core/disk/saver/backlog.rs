@@ -7,9 +7,11 @@ use super::Host;
 use crate::core::disk::sources::Source;
 use crate::core::store::Urgency;
 
-/// A journal may always grow to this length, and to the snapshot's length divided by
-/// [`MIN_JOURNAL_DIVISOR`]. That bounds how many bytes of new snapshots a changed byte can cost.
+/// A journal is always allowed to grow to this length.
 const MIN_JOURNAL_BYTES: u64 = 64 * 1024;
+
+/// A journal is also allowed to grow to the snapshot's length divided by this. Otherwise a few
+/// changes could cause a large snapshot to be written again and again.
 const MIN_JOURNAL_DIVISOR: u64 = 16;
 
 /// What the files take beyond their records: heads, trailers, and the rounding to whole blocks.
@@ -35,7 +37,8 @@ pub(super) enum Method {
 #[derive(Default)]
 pub(super) struct Backlog {
     pub has_changes: bool,
-    /// Whether an entry is gone that the files would bring back. No journal record can say that.
+    /// Whether the store has dropped an entry that a restore would bring back. The journal has no
+    /// record for such a removal, so it takes a new snapshot.
     has_lost_entry: bool,
     /// About what the unsaved entries would add to the journal.
     changed_bytes: u64,
@@ -84,8 +87,8 @@ impl Backlog {
         }
     }
 
-    /// The journal gets the room that the old and a new snapshot leave, but it never needs to be
-    /// longer than a snapshot.
+    /// The journal gets what the old and a new snapshot leave of the budget, but at most the length
+    /// of a snapshot. The minimum overrides both limits.
     fn max_journal_bytes(&self, old_snapshot_bytes: u64) -> u64 {
         let budget_bytes = 2 * self.store_bytes;
         let left_bytes = budget_bytes.saturating_sub(old_snapshot_bytes + self.snapshot_bytes);

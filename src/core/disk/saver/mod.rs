@@ -41,14 +41,15 @@ pub struct Saver {
     files_at_start: Option<Source>,
     /// Set if the current snapshot must not be overwritten, but has to be set aside first.
     reason_to_set_aside: Option<Rejection>,
-    /// Files that were once set aside and are now part of the map. A new snapshot removes them.
+    /// Files that were once [set aside](super::aside) and are now part of the map. They are removed
+    /// once a new snapshot holds their entries.
     merged: Vec<Source>,
 }
 
 /// A snapshot and its journal that hold the whole map, except for the entries marked as unsaved.
 struct Base {
     files: Source,
-    /// The `seen` items that the files hold. A save adds only the others.
+    /// The `seen` revisions that the files hold already, so that a save need not repeat them.
     seen: Vec<NodeRevision>,
     /// The receipts that the files hold.
     receipts: Vec<Receipt>,
@@ -173,7 +174,9 @@ impl Saver {
     ) -> Option<Method> {
         // An older release, a pod on a file system without locks, or a person may have changed the
         // files. Nothing can be appended to them then.
-        self.base.take_if(|base| !base.files.is_unchanged(volume));
+        if self.base.as_ref().is_some_and(|base| !base.files.is_unchanged(volume)) {
+            self.base = None;
+        }
         let Some(Base { files, .. }) = &self.base else { return Some(Method::Rewrite) };
 
         let must_empty_journal = occasion == Occasion::Exit && !files.journal_end.is_empty();
@@ -207,7 +210,8 @@ impl Saver {
     /// Call this on getting the volume's lock from another pod, which may have written anything
     /// since our start. It decides anew whether the current snapshot may be overwritten.
     pub fn take_over(&mut self, volume: &mut dyn Volume, has_met_peers: bool) {
-        // The head of the file does not show that the file is too large, so that verdict stays.
+        // The check below reads only the file's head, and cannot tell whether the file would fit
+        // into the store now. So a rejection for its size stays.
         let is_too_large = matches!(self.reason_to_set_aside, Some(Rejection::TooLarge));
         if is_too_large || self.files_at_start.is_some_and(|files| files.is_unchanged(volume)) {
             return;

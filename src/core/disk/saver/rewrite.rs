@@ -3,8 +3,8 @@
 //! The new snapshot is written under a temporary name, synced, and then renamed. Only after that
 //! are the files removed whose contents it has taken over.
 //!
-//! While the saver still has its `base`, the old files, the snapshot is written *in the
-//! background*: with pauses, and with further changes going to the old journal on time.
+//! If the old files can still be appended to (the saver has a `base`), the snapshot is written *in
+//! the background*: it pauses now and then, and new changes keep going to the old journal.
 
 use super::append::OpenSnapshot;
 use super::backlog::{BURST_BYTES, Backlog};
@@ -27,6 +27,7 @@ impl Saver {
         host: &mut dyn Host,
         backlog: &Backlog,
     ) -> io::Result<()> {
+        // Giving up the old files keeps `rewrite` from working in the background.
         self.base = None;
         self.set_aside_if_needed(volume)?;
 
