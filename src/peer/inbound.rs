@@ -34,7 +34,8 @@ pub struct Inbound {
     pub slot: PeerSlot,
     pub tcp: Arc<TcpStream>,
     pub peer: SocketAddr,
-    /// What [`Node::observe_halt`] returned when the connection was accepted.
+    /// When the latest halt of this process (such as a VM pause) had ended, as of accepting the
+    /// connection. After a further halt, the connection's input may be too old to use.
     pub resumed_at_ms: u64,
 }
 
@@ -62,9 +63,11 @@ impl Inbound {
         // `Some` while the latest exchange has agreed on news.
         let mut news: Option<NewsReader> = None;
         loop {
-            if !self.slot.begin_exchange() {
+            let still_has_slot = self.slot.begin_exchange();
+            if !still_has_slot {
                 return Ok(());
             }
+
             let support = if news.is_some() { NewsSupport::Agreed } else { NewsSupport::Offered };
             let summary = self.respond(&mut reader, own_address, support)?;
 
@@ -77,7 +80,8 @@ impl Inbound {
             news = if has_agreed_on_news { summary.peer.map(NewsReader::new) } else { None };
             self.slot.note_idle();
 
-            if !self.wait_for_exchange(&mut reader, &mut news)? {
+            let has_next_exchange = self.wait_for_exchange(&mut reader, &mut news)?;
+            if !has_next_exchange {
                 return Ok(());
             }
         }
@@ -93,7 +97,8 @@ impl Inbound {
         let first_byte = connection.socket.peek(FIRST_LINE_TIMEOUT)?;
         let first_byte = first_byte.ok_or(ExchangeError::Closed)?;
         if connection.socket.is_stale() {
-            // A silent close would make a starting peer conclude that we are starting too.
+            // This process was halted while the call waited, so the call may be out of date. A
+            // silent close would make a starting peer conclude that we are starting too.
             refuse_busy(&self.tcp);
             return Ok(None);
         }
@@ -116,6 +121,7 @@ impl Inbound {
         while reader.wait_for_more(IDLE_TIMEOUT)
             && reader.connection.is_reusable(&secrets.key_ring())
         {
+            // Unless news has been agreed on, whatever arrives begins an exchange.
             let Some(news) = news else { return Ok(true) };
 
             reader.fill_buf()?;
@@ -125,7 +131,8 @@ impl Inbound {
                 }
                 self.sink.read_step(reader, news)?;
 
-                // The connection may still be evicted: the sender would notice, and send again.
+                // News restarts the idle time, but unlike an exchange it does not protect the
+                // connection from eviction. The sender would miss our `ack`, and send again.
                 self.slot.note_idle();
                 reader.restart_limits();
             }
@@ -142,11 +149,14 @@ impl Inbound {
     ) -> Result<Summary, ExchangeError> {
         let node = &self.sink.node;
 
-        // A plain call is read before it may be refused. Closing with unread input would reset the
-        // connection, and the refusal might be lost.
+        // An unencrypted call is read even if it is about to be refused. Closing with unread input
+        // would reset the connection, and the refusal might be lost.
         let is_plain = !reader.connection.is_sealed();
+        if is_plain {
+            reader.fill_buf()?;
+        }
         let is_caller_ready =
-            is_plain && is_from_ready_member(reader.fill_buf()?, &node.config.cluster);
+            is_plain && is_from_ready_member(reader.buffer(), &node.config.cluster);
 
         let result = if is_plain && node.secrets.requires_encryption() {
             reader.connection.refuse(Refusal::Protocol)?;
@@ -193,6 +203,7 @@ fn record_failure(node: &Node, peer: SocketAddr, error: &ExchangeError) {
     static LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
 
     if matches!(error, ExchangeError::Refused(_) | ExchangeError::Seal(_)) {
+        // The caller's own port is unknown, so we assume that it listens on the same port as we do.
         let port = node.config.peer_bind_addresses[0].port();
         node.send_event(Event::Refused(SocketAddr::new(peer.ip().to_canonical(), port)));
     }

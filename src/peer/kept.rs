@@ -57,8 +57,8 @@ impl<C> KeptConnections<C> {
         Some(self.idle.remove(index).connection)
     }
 
-    /// Adds a connection. If there is no room, the least recently used one is closed, but those to
-    /// the peers in our tree of news last of all.
+    /// Adds a connection. If there is no room, the least recently used one is closed. Connections
+    /// to the peers in our news tree are closed only if no others are left.
     pub fn keep(
         &mut self,
         peer: SocketAddr,

@@ -37,7 +37,8 @@ pub struct LinkState {
     frame: Vec<u8>,
     /// When the gossip thread wakes up by itself.
     gossip_wakes_at_ms: u64,
-    /// How many peers were waiting for an exchange when the gossip thread went to sleep.
+    /// How many peers needed an exchange for their news when the gossip thread went to sleep. If
+    /// there are more now, that thread has to be woken.
     known_peers_to_call: usize,
 }
 
@@ -93,14 +94,14 @@ impl Links {
 
     /// Sends whatever the other threads have left to the gossip thread.
     pub fn send_rest(&self, state: &mut LinkState) {
-        // `Relaxed` is enough: a write that the following batches miss takes the store's lock after
-        // them, and so sees the cleared flag.
+        // `Relaxed` is enough. If a write comes too late for the batches below, its thread has
+        // locked the store after us. So it sees the cleared flag, and sends the write itself.
         self.is_left_to_gossip.store(false, Relaxed);
         self.send_unless_held(state);
     }
 
-    /// Takes the connection to a peer for an exchange. The peer's news is sent first, so that the
-    /// exchange finds the maps equal.
+    /// Takes the connection to a peer for an exchange. Our news for that peer is sent first, so
+    /// that the exchange finds the maps equal.
     pub fn take(&self, peer: SocketAddr) -> Option<Outbound> {
         let mut state = lock(&self.state);
         state.sender(&self.node).send_before_exchange(peer);
@@ -130,6 +131,7 @@ impl Links {
         self.node.kept_connections.store(state.kept.count(), Relaxed);
     }
 
+    /// Sends the news, unless it is being held back so that a flood of writes travels in batches.
     fn send_unless_held(&self, state: &mut LinkState) {
         let total_updates = self.node.store().recent_updates().end();
         let sends_now = state.batching.poll_send(total_updates, self.node.uptime_ms());

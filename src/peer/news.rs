@@ -32,6 +32,8 @@ impl NewsSink {
         match self.merge_and_pass_on(messages, news) {
             Ok(None) => Ok(()),
             Ok(Some(answer)) => Ok(reader.connection.send_message(&answer)?),
+            // We have not stored a record, so cannot pass it on. Closing the connection makes the
+            // sender find another way.
             Err(Refusal::Busy) => Err(io::Error::other(CANNOT_PASS_ON).into()),
             Err(refusal) => {
                 reader.connection.refuse(refusal)?;
@@ -65,6 +67,8 @@ impl NewsSink {
                 }
             }
         }
+
+        // The watchers are woken only after the news has been passed on.
         let has_changed_for_watchers = store.unlock_without_waking();
 
         if has_to_pass_on {

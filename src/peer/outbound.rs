@@ -13,6 +13,7 @@ pub struct Outbound {
     /// The wire version in which the next exchange begins.
     pub version: u64,
     pub news: NewsSupport,
+    /// Whether the segment size is limited, because the path seems to drop large packets.
     pub has_small_packets: bool,
     /// Since when the socket has had no room for the news that is waiting.
     pub blocked_since_ms: Option<u64>,

@@ -73,6 +73,7 @@ impl SealedStream {
     /// Makes the peer prove that its call was not a replay, unless it already has.
     pub fn demand_proof(&mut self, socket: &mut PeerSocket) -> io::Result<()> {
         if let Answering(_) = self.session.state() {
+            // The peer sends its proof only after our answer, which here has no payload.
             self.send_frame(socket, &[])?;
         }
         self.read_proof_if_due(socket)
@@ -97,6 +98,7 @@ impl SealedStream {
         let first_byte = read_start_of_answer(socket)?;
         let length = self.receive_frame(socket, Some(first_byte), payload)?;
 
+        // The proof is a message without a payload.
         self.send_frame(socket, &[])?;
         socket.progress.restart_first_line_timeout();
         Ok(length)
@@ -157,8 +159,8 @@ impl SealedStream {
         Ok(plain)
     }
 
-    /// `first_byte` is that of the frame, if it has been read. Without a `buffer`, the payload must
-    /// be empty.
+    /// Reads a frame, decrypts it into `buffer`, and returns the payload's length. `first_byte` is
+    /// the frame's first byte, if already read. Without a `buffer`, the payload must be empty.
     fn receive_frame(
         &mut self,
         socket: &mut PeerSocket,
@@ -189,8 +191,9 @@ impl SealedStream {
             socket.progress.restart_first_line_timeout();
         }
 
-        // A peer without a key reads our call as a line, and refuses it only at a line feed. A node
-        // that is not ready needs that refusal, so it starts over until the call contains one.
+        // A peer without a key reads our call as a line, and refuses it only at a line feed.
+        // Without that refusal, a starting node would take the peer for silent and become ready. So
+        // it starts new sessions until the call's random bytes happen to contain a line feed.
         let is_call = matches!(self.session.state(), New(_));
         let needs_line_feed = is_call && !socket.node.lifecycle().is_ready();
         loop {

@@ -12,8 +12,8 @@ const MAX_SLOTS: usize = 64;
 /// The limit for all strangers together, so that they cannot lock members out.
 const MAX_STRANGERS: usize = MAX_SLOTS / 2;
 
-/// A peer's current connection, and one that it has abandoned. Loopback is exempt, because nodes on
-/// one machine all call from there.
+/// Enough for a peer's current connection and one that it has abandoned. Loopback is exempt,
+/// because nodes on one machine all call from there.
 const MAX_SLOTS_PER_ADDRESS: usize = 2;
 
 /// `S` is a connection, or a stand-in in tests.
@@ -36,7 +36,7 @@ pub struct Admitted<S> {
     pub evicted: Option<S>,
 }
 
-/// Selects some of all addresses.
+/// Says whether an address belongs to a group, such as the members.
 type Group<'a> = &'a dyn Fn(IpAddr) -> bool;
 
 impl<S> SlotTable<S> {

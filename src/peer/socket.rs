@@ -40,19 +40,21 @@ const TIMEOUT_STEP_MS: u64 = 50;
 /// Enough for the whole first turn of an exchange without news, or with a small write.
 const PEEK_BYTES: usize = 512;
 
-/// Enough for the answers to fifty batches of news. A link that has more waiting is replaced.
+/// Enough for the answers to fifty batches of news. If more are waiting, the last one read is
+/// usually cut off, and the connection is then replaced.
 const MAX_ANSWERS_BYTES: usize = 2048;
 
 pub struct PeerSocket {
     pub node: Arc<Node>,
     tcp: Arc<TcpStream>,
-    /// What [`Node::observe_halt`] returned when the connection was opened.
+    /// When the latest halt of this process had ended, as of opening the connection. A further halt
+    /// makes the socket [stale](Self::is_stale).
     pub resumed_at_ms: u64,
     pub stall_timeout: Duration,
     /// The timeouts that are set on the socket; 0 for none.
     read_timeout_ms: u64,
     write_timeout_ms: u64,
-    /// This much can be read without blocking, whichever timeout is set.
+    /// How many bytes a peek has found waiting. Reading them cannot block, so needs no timeout.
     peeked_bytes: usize,
     /// The segment size, if either side has asked for small segments.
     small_segment_bytes: Option<usize>,

@@ -16,7 +16,8 @@ use std::io::{self, BufRead, ErrorKind, Read};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-/// The longest turn that a peer may send. A full turn ends with the record that filled it.
+/// The longest turn that a peer may send: twice a full turn, plus the largest possible record,
+/// since a turn ends only after the record that fills it.
 const MAX_TURN_BYTES: usize =
     2 * FULL_TURN_BYTES + MAX_KEY_BYTES + MAX_VALUE_BYTES + MAX_LINE_BYTES;
 

@@ -205,8 +205,8 @@ mutation "a deletion takes more room than the value did" src/core/store/quota.rs
     'value_cost.max(EXPIRY_OVERHEAD_BYTES)' 'value_cost' --test core_tests store::quota
 mutation "whoever calls a node can make it full" src/core/exchange/receive.rs \
     'if self.trusts_peer() {
-                    store.record_refused(room);' 'if self.trusts_peer() || true {
-                    store.record_refused(room);' --test core_tests exchange::full
+                    store.record_refused(needed_bytes);' 'if self.trusts_peer() || true {
+                    store.record_refused(needed_bytes);' --test core_tests exchange::full
 mutation "a full member keeps others from exiting" src/core/gossip/confirmations.rs \
     'process.filled_revision >= revision' 'process.filled_revision > revision.max(1 << 60)' --test core_tests scheduler::members
 mutation "what found no room is sent again at once" src/core/gossip/events.rs \

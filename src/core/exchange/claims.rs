@@ -1,7 +1,8 @@
 //! What the peer has said during an exchange, kept until we answer or the exchange ends.
 //!
 //! A *revision* counts the changes of a store. A node has *seen* a process at some revision if it
-//! has had all of that process's changes up to that revision.
+//! has had all of that process's changes up to that revision. A value is *ephemeral* if it expires
+//! and no older version outlives it, so that it needs no lasting tombstone.
 
 use crate::core::store::{Entry, NodeRevision};
 use crate::core::wire::USUAL_TOMBSTONE_TTL_MS;
@@ -34,7 +35,8 @@ pub(super) struct Claims {
     pub saw_us_at: Option<u64>,
     /// The other processes that the peer has seen, each with the revision.
     pub saw_others_at: Vec<NodeRevision>,
-    /// The processes that the peer has seen after they had confirmed entries of ours.
+    /// The [witnesses](super::isolation): processes that already held entries of ours at the
+    /// revision at which the peer has seen them.
     pub saw_witnesses_at: Vec<NodeRevision>,
     pub seen_requested: SeenRequested,
 }
@@ -57,7 +59,8 @@ pub(super) enum Introductions {
     Received(Vec<IpAddr>),
 }
 
-/// Which of our seen revisions an isolated peer has asked for with its `cut` lines, and been sent.
+/// How much of what we have seen an isolated peer has requested. Each `cut` line is such a request,
+/// and is answered at once with `seen` lines.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum SeenRequested {
     #[default]

@@ -148,8 +148,8 @@ impl Exchange {
             let ours = items_in(our_items, leaf);
             let theirs = items_in(their_items, leaf);
 
-            // Several keys may share a hash. Ignoring the items that both sides have lets such keys
-            // converge like any others.
+            // Several keys may share a hash. The items that both sides have are skipped, or the
+            // newest of those keys would hide a difference in the others.
             let our_newest = ours.iter().rfind(|item| !theirs.contains(item));
             let their_newest = theirs.iter().rfind(|item| !ours.contains(item));
 
@@ -165,8 +165,9 @@ impl Exchange {
     }
 
     fn queue_request(&mut self, store: &Store, hash: u64, is_absent_here: bool) {
-        // A peer needs to know that a key is absent here if the key would take our last room, or if
-        // the peer is isolated and may have to drop the key.
+        // Unlike `want`, `lack` tells the peer that the key is absent here. That matters if we are
+        // full, since a new key needs room, and if the peer is isolated and may have to purge
+        // the key.
         let must_say_lack = is_absent_here && (self.has_said_full || self.summary.peer_is_isolated);
 
         if !self.turn.can_queue() {

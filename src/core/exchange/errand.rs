@@ -8,8 +8,8 @@ use crate::core::store::RECENT_FOR_MS;
 pub enum Errand {
     /// To compare the stores. The peer is expected to have had our recent updates as news.
     Compare,
-    /// To bring the peer our recent updates. The peer then calls the nodes on its own levels of the
-    /// news tree, up to `height`; with 0 it calls none.
+    /// To bring the peer our recent updates. The peer passes them on by calling the nodes on levels
+    /// 1 to `height` of its own [news tree](crate::core::news); with 0 it calls none.
     Deliver { height: u8 },
 }
 

@@ -1,7 +1,8 @@
 //! The end of an exchange: the responder's last lines, and what each side may then conclude.
 //!
 //! Anybody can call us, so most conclusions are drawn only by an initiator, and only if it called
-//! the address of a member. A *revision* counts the changes of a store.
+//! the address of a member. A *receipt* is a revision at which the responder had all our entries;
+//! [`super::isolation`] uses it to prove that a key was deleted.
 
 use super::{Completeness, Exchange, NewsAgreement, NewsSupport, Role};
 use crate::core::store::{END_OF_TIME_MS, MAX_CLOCK_AGE_MS, Store};
@@ -13,15 +14,17 @@ impl Exchange {
         self.finish(store);
         self.summary.given = self.summary.sent;
 
-        // The state is said last. If we are not draining even now, a later drain will hand over all
-        // that we have taken in this exchange, so the initiator may count us as a holder.
+        // A responder says its state only now, after it has taken the initiator's records. A drain
+        // that begins later hands those over too, so the initiator may count us as a replica.
         self.say_state(store);
         self.say_tombstone_ttl_and_version();
         if self.has_heard_expired_tombstone && self.allows_extensions() {
             self.say(Message::Legacy(store.legacy_until_ms()));
         }
         if self.peer.offers_news && self.identity.news == NewsSupport::Offered {
-            self.say_news(0);
+            // Only an initiator asks its peer to call further nodes.
+            let height = 0;
+            self.say_news(height);
         }
         self.say_revisions(store);
 
@@ -45,8 +48,8 @@ impl Exchange {
     /// Says our revision now, which the initiator keeps as a receipt for its entries, and then our
     /// revision at the hello. Older releases heed only the last of these lines.
     fn say_revisions(&mut self, store: &Store) {
-        // After a long exchange that brought us records, another exchange follows and says the
-        // revisions, unless the peer is about to exit.
+        // After an exchange of several round trips that brought us records, another exchange
+        // follows and says the revisions, unless the peer is about to exit.
         let is_last_chance = self.summary.peer_is_draining;
         let was_long_repair = self.peer_turns != 1 && self.summary.taken > 0;
         if was_long_repair && !is_last_chance {
@@ -154,8 +157,8 @@ impl Exchange {
         if let Some(revision) = self.peer.revision {
             store.record_seen(responder, revision, self.heard_at_ms);
 
-            // During a longer exchange, news may have brought the responder entries that it lacked
-            // at that revision.
+            // In an exchange of several round trips, news may reach the responder after the hello,
+            // so that this revision is out of date by now.
             let took_one_round_trip = self.peer_turns == 0;
             self.summary.has_seen_current_revision = took_one_round_trip;
         }
@@ -173,8 +176,8 @@ impl Exchange {
         }
     }
 
-    /// Purges tombstones when the responder does. Otherwise the side that keeps them longer would
-    /// send the same tombstones in every exchange.
+    /// Makes our store keep tombstones as long as the responder does. Otherwise the side that
+    /// keeps them longer would send the same tombstones in every exchange.
     fn adopt_tombstone_ageing(&self, store: &mut Store) {
         store.keep_tombstones_like_peer(self.peer.tombstone_ttl_ms(), self.heard_at_ms);
 

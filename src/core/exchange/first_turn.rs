@@ -49,7 +49,7 @@ impl Exchange {
         }
     }
 
-    /// Says `?news` until the peer has agreed, and afterwards only to pass on a `height`.
+    /// Says `?news` until the peer has agreed, and afterwards only to state a `height` above 0.
     fn offer_news(&mut self, height: u8) {
         let is_needed = match self.identity.news {
             NewsSupport::None => false,
@@ -61,8 +61,8 @@ impl Exchange {
         }
     }
 
-    /// Now and then sends the salted digest of a random shard. Keys can be crafted so that the
-    /// stored, unsalted digests of different stores are equal, and only such a check finds them.
+    /// Now and then sends the salted digest of a random shard. Keys can be crafted so that two
+    /// different stores have equal unsalted digests. Only this check reveals such a difference.
     fn say_occasional_check(&mut self, store: &Store) {
         let salt = self.trie.salt;
         if salt % EXCHANGES_PER_CHECK != 0 {

@@ -21,7 +21,7 @@ pub struct Identity {
     /// After a start from a snapshot: the ids of the pod's earlier processes, newest first, each
     /// with its last revision.
     pub former_ids: Vec<NodeRevision>,
-    /// Values up to this version are neither sent nor taken, because they may have been deleted
+    /// Values up to this version are neither sent nor stored, because they may have been deleted
     /// while the node was isolated. See [`Recovery`](crate::core::gossip::Recovery).
     pub withholds_up_to: Option<Version>,
     pub tombstone_ttl_ms: u64,
@@ -44,10 +44,11 @@ impl Identity {
 
     /// Whether a received record is newer than our entry, but must not be stored for now.
     pub fn postpones(&self, store: &Store, record: &Entry, is_sender_draining: bool) -> bool {
-        // To prove that a peer once had a value, we need the value to be older than all that we
-        // have stored since. Storing an old value now would spoil that proof for every later value.
-        // A draining sender cannot wait, though.
+        // The proof that a peer once had a value of ours works only if the value's version is lower
+        // than that of everything we have stored since. Storing an old record now would spoil that
+        // proof for all values with a greater version. A draining sender cannot wait, though.
         let is_too_early = self.withholds(store, record) && !is_sender_draining;
+        // A store that is about to exit takes no more values from its peers.
         let is_too_late = store.is_closed_to_peers() && !record.is_tombstone();
         if !is_too_early && !is_too_late {
             return false;

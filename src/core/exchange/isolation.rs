@@ -29,8 +29,9 @@ impl Exchange {
         self.say(Message::Isolated(store.node()));
     }
 
-    /// Tells an isolated peer how far we have seen `node`. An initiator also gets the revisions of
-    /// all other processes, which it inherits. A responder gets them only with a second `cut` line.
+    /// Tells an isolated peer how far we have seen `node`. If we are the responder, we add all
+    /// other processes at once, since the peer adopts their revisions from a node that it has
+    /// called. If we are the initiator, we add them only after a second `cut` line.
     pub(super) fn hear_isolated(&mut self, store: &Store, node: u32) {
         self.summary.peer_is_isolated = true;
         self.peer.seen_requested = match self.peer.seen_requested {

@@ -8,7 +8,8 @@ use crate::core::store::{Bucket, Digest, Item, MAX_RECENT_UPDATES, Version};
 use crate::core::wire::Hello;
 
 pub(super) struct Opening {
-    /// The initiator's root digest as it would be with our entries for its updated keys.
+    /// The initiator's root digest, as it would be if the initiator had our version of each key
+    /// among its recent updates.
     root_xor: u64,
     root_count: u64,
     /// The key hashes of the initiator's recent updates.

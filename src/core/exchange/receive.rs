@@ -42,7 +42,7 @@ impl Exchange {
 
     /// Handles a message in the middle of a turn. A message whose guard fails is refused.
     fn hear_line(&mut self, store: &mut Store, message: Message) -> Result<(), Refusal> {
-        // A mark applies only to the message directly after it.
+        // Protocol version 1 marks an ephemeral record in the lines directly before that record.
         let mark = self.peer.ephemeral_mark.take();
 
         match message {
@@ -162,10 +162,11 @@ impl Exchange {
         self.peer.revision = Some(revision);
     }
 
-    /// A `keeps` line states a tombstone TTL. Version 1 refuses unknown words, so the line has been
-    /// given two more meanings, in forms that version 1 accepts but never sends.
+    /// A `keeps` line states a tombstone TTL. Older releases refuse unknown lines, so `keeps` has
+    /// been given two more meanings, in forms that those releases accept but never send.
     fn hear_keeps(&mut self, ms: u64, mark: Option<EphemeralMark>) {
         if mark.is_some() && ms < END_OF_TIME_MS {
+            // After a mark, the line gives the expiry of the value that the next record deletes.
             self.peer.ephemeral_mark = Some(EphemeralMark::WithExpiry(ms));
         } else if ms == self.peer.tombstone_ttl_ms() {
             // A line that tells us nothing new announces protocol version 2.
@@ -262,11 +263,12 @@ impl Exchange {
                     store.set_sender_of_latest(peer);
                 }
             }
-            Merged::Full(room) => {
+            Merged::Full(needed_bytes) => {
                 self.summary.refused += 1;
-                // A stranger must not make the store count as full: no member may have its record.
+                // A stranger must not make the store count as full: perhaps no member has the
+                // record, and then we lack nothing of the cluster's map.
                 if self.trusts_peer() {
-                    store.record_refused(room);
+                    store.record_refused(needed_bytes);
                 }
                 self.say_full(store);
                 self.say_missing();

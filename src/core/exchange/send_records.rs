@@ -34,7 +34,7 @@ impl Exchange {
             }
         }
 
-        // A stranger's claims keep us from sending a value, but cannot make us purge it.
+        // An untrusted peer's claims keep us from sending a value, but cannot make us purge it.
         if self.trusts_peer() {
             for key in &deleted_keys {
                 store.purge(key);
@@ -77,9 +77,12 @@ impl Exchange {
             self.say_withheld();
             return;
         }
-        if at_peer == KeyAtPeer::Absent && !self.try_reserve_at_peer(entry.cost()) {
-            self.say_withheld();
-            return;
+        if at_peer == KeyAtPeer::Absent {
+            let fits_at_peer = self.try_reserve_at_peer(entry.cost());
+            if !fits_at_peer {
+                self.say_withheld();
+                return;
+            }
         }
 
         if entry.value().is_some_and(|value| value.len() > ONE_PACKET_BYTES) {

@@ -10,12 +10,13 @@ use std::collections::{BTreeSet, VecDeque};
 
 #[derive(Default)]
 pub(super) struct Turn {
-    /// The last hash covered by the peer's questions that this turn answers.
+    /// The highest hash that the peer has asked about so far in its turn. Its next question must
+    /// begin above this hash.
     pub answers_up_to: Option<u64>,
 
     /// Differing buckets to ask about, in ascending order.
     pub to_ask: VecDeque<Bucket>,
-    /// Hashes to request with `lack`.
+    /// Hashes to request with `lack`, which also tells the peer that we have no version of the key.
     pub lacked: Vec<u64>,
     /// Hashes to request with `want`.
     pub wanted: Vec<u64>,

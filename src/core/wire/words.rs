@@ -46,7 +46,7 @@ impl<'a> Words<'a> {
         self.unread
     }
 
-    /// Checks that nothing is left of a line that came without its line feed.
+    /// Checks that no word is left. The line must have been passed in without its line feed.
     pub fn expect_end(&self) -> Result<(), ReadError> {
         if self.unread.is_empty() { Ok(()) } else { Err(ReadError::Grammar("the end of the line")) }
     }
@@ -93,8 +93,8 @@ impl<'a> Words<'a> {
         Version::from_text(word)
     }
 
-    /// Parses all remaining words of a line that came without its line feed. There may be at most
-    /// `max_words`.
+    /// Parses all remaining words, and fails if there are more than `max_words`. The line must have
+    /// been passed in without its line feed.
     pub fn remaining<T>(
         &mut self,
         max_words: usize,

@@ -52,6 +52,7 @@ impl SearchOrder {
             servers.push(Ipv4Addr::LOCALHOST.into());
         }
 
+        // The domain "." stands for the name on its own, which is tried either first or last.
         let dots = name.split('.').count() - 1;
         let root_index = if dots >= ndots { 0 } else { domains.len() };
         domains.insert(root_index, ".".to_owned());

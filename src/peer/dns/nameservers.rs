@@ -60,8 +60,8 @@ struct Inquiry<'a> {
 
 impl<'a> Inquiry<'a> {
     fn new(server: SocketAddr, name: &'a [u8], needed: Family) -> Self {
-        // Unlike `fastrand`, this is seeded by the system's generator, so a forger cannot predict
-        // it.
+        // Unlike `fastrand`, `RandomState` is seeded by the system's generator, so a forger cannot
+        // predict the id.
         let random_id = RandomState::new().hash_one(()) as u16;
 
         let questions = [A, AAAA].map(|kind| DnsQuestion { id: random_id ^ kind, name, kind });

@@ -42,8 +42,8 @@ pub struct Resolver {
     /// What resolv.conf said at the last look-up.
     order: SearchOrder,
     source: Option<Source>,
-    /// The look-ups since the source became a fallback. It is 0 while the source is the first full
-    /// name at the first nameserver.
+    /// For how many look-ups the source has been a fallback: anything but the first full name at
+    /// the first nameserver. 0 while it is that first choice.
     fallback_uses: u64,
     /// The latest addresses from the nameservers, indexed by [`Family`].
     families: [FamilyAddresses; 2],
@@ -168,8 +168,9 @@ impl Resolver {
         let source = self.source.clone()?;
         let found = self.ask(&source.full_name, source.server, own_ip).ok()?;
 
-        // A list without this node may belong to the same name in a later search domain, found
-        // before our own record existed. So the search is repeated, with exponential backoff.
+        // Before our own record existed, the search may have gone on to the same name in a later
+        // search domain, which lists other pods. So while a fallback does not list this node, the
+        // search is repeated, with exponential backoff.
         let lists_us = found.addresses.iter().any(|address| Some(address.ip()) == own_ip);
         let is_search_due = !lists_us && self.fallback_uses.is_power_of_two();
         if found.addresses.is_empty() || is_search_due { None } else { Some(found) }
@@ -178,7 +179,9 @@ impl Resolver {
     /// Asks the system's resolver. If the nameservers have not worked yet, its answer is reported
     /// at once, so that a slow search does not delay the start.
     fn ask_system(&mut self, report: &mut dyn FnMut(Resolution<SocketAddr>)) -> Vec<SocketAddr> {
-        if std::mem::take(&mut self.is_system_only) {
+        if self.is_system_only {
+            // The nameservers were of no use last time, so the system gets its full timeout.
+            self.is_system_only = false;
             return self.system.resolve(SYSTEM_TIMEOUT);
         }
 
@@ -190,8 +193,8 @@ impl Resolver {
         addresses
     }
 
-    /// Relies on the system's resolver from now on, if it has given `addresses` or has found some
-    /// since. Returns them.
+    /// Returns the `addresses` from the system's resolver, plus any that it has found since. Unless
+    /// there are none, the source is forgotten and that resolver is relied on instead.
     fn settle_for_system(&mut self, mut addresses: Vec<SocketAddr>) -> Option<Vec<SocketAddr>> {
         addresses.extend(self.system.take_answer(Duration::ZERO));
         if addresses.is_empty() {
@@ -267,7 +270,7 @@ impl Resolver {
         if is_ipv6 { Family::Ipv6 } else { Family::Ipv4 }
     }
 
-    /// The addresses of both families. One whose question has failed keeps its earlier addresses.
+    /// The addresses of both families. A family whose question has failed keeps its earlier ones.
     fn combine_families(&mut self, replies: &[DnsReply; 2]) -> Found {
         let mut addresses = Vec::new();
         for (reply, family) in replies.iter().zip(&mut self.families) {
@@ -285,7 +288,7 @@ impl Resolver {
 }
 
 impl Found {
-    /// What the system's resolver has found in DNS. Only their number hints at missing addresses.
+    /// What the system's resolver has found in DNS. Only the count can hint at a truncation.
     fn from_system_dns(addresses: Vec<SocketAddr>) -> Self {
         let count = addresses.len();
         let is_at_limit = count == MUSL_MAX_ADDRESSES || USUAL_TRUNCATED_ADDRESSES.contains(&count);

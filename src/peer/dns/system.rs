@@ -31,8 +31,7 @@ impl SystemResolver {
         Self { name: name.to_owned(), port, platform, call, call_ended: Condvar::new() }
     }
 
-    /// Starts a call unless an earlier one is outstanding, and takes the answer if it comes in
-    /// time.
+    /// Starts a call unless one is outstanding, and takes the answer if it comes in time.
     pub fn resolve(self: &Arc<Self>, timeout: Duration) -> Vec<SocketAddr> {
         let mut call = lock(&self.call);
         let was_idle = matches!(*call, Call::Idle);
