@@ -77,7 +77,7 @@ fn is_for_status_page(head: &Head<'_>) -> bool {
 ///
 /// The headers `Origin` and `Sec-Fetch-Site` reveal most of these requests. After DNS rebinding
 /// only `Host` does, so the host must be an IP address, `localhost` or one of the `allowed_names`.
-/// `None` allows any name.
+/// If `allowed_names` is `None`, any host is allowed.
 pub fn check_origin(head: &Head<'_>, allowed_names: Option<&[String]>) -> Result<(), Response> {
     let host = head.header("Host");
     let host = host.as_deref();
@@ -87,8 +87,8 @@ pub fn check_origin(head: &Head<'_>, allowed_names: Option<&[String]>) -> Result
 
     if let Some(allowed_names) = allowed_names {
         let host_in_target = head.split_target().authority;
-        let is_allowed = |host| is_allowed_host(host, allowed_names);
-        if !host.is_none_or(is_allowed) || !host_in_target.is_none_or(is_allowed) {
+        let is_foreign = |host| !is_allowed_host(host, allowed_names);
+        if host.is_some_and(is_foreign) || host_in_target.is_some_and(is_foreign) {
             let reason =
                 "foreign Host: only addresses, localhost and the names in ALLOWED_HOSTS are served";
             return Err(Response::problem(403, reason));

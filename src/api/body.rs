@@ -70,12 +70,11 @@ impl Sink for BodyWriter {
         let _ = fmt::write(self, text);
     }
 
-    fn count_if_measuring(&mut self, bytes: usize) -> bool {
-        let is_measuring = self.buffer.is_none();
-        if is_measuring {
-            self.counted += bytes;
+    fn push_lazily(&mut self, len: usize, write: &dyn Fn(&mut dyn Sink)) {
+        match self.buffer {
+            Some(_) => write(self),
+            None => self.counted += len,
         }
-        is_measuring
     }
 }
 

@@ -8,11 +8,9 @@ pub trait Sink {
 
     fn write_fmt(&mut self, text: fmt::Arguments<'_>);
 
-    /// A shortcut for text that is costly to produce. A sink that only measures adds `bytes` to its
-    /// count and returns true. Any other sink returns false, and the caller writes the text.
-    fn count_if_measuring(&mut self, _bytes: usize) -> bool {
-        false
-    }
+    /// Appends the `len` bytes that `write` produces. A sink that only measures counts `len` and
+    /// does not call `write`, which saves the cost of producing the text.
+    fn push_lazily(&mut self, len: usize, write: &dyn Fn(&mut dyn Sink));
 }
 
 impl Sink for String {
@@ -22,6 +20,10 @@ impl Sink for String {
 
     fn write_fmt(&mut self, text: fmt::Arguments<'_>) {
         let _ = fmt::write(self, text);
+    }
+
+    fn push_lazily(&mut self, _len: usize, write: &dyn Fn(&mut dyn Sink)) {
+        write(self);
     }
 }
 
@@ -34,9 +36,7 @@ pub fn percent_encode(out: &mut dyn Sink, bytes: impl AsRef<[u8]>) {
         out.push_str(std::str::from_utf8(plain).expect("unreserved characters are ASCII"));
 
         let Some((reserved, after_reserved)) = after_plain.split_first() else { return };
-        if !out.count_if_measuring("%00".len()) {
-            write!(out, "%{reserved:02X}");
-        }
+        out.push_lazily("%00".len(), &|out| write!(out, "%{reserved:02X}"));
         rest = after_reserved;
     }
 }
@@ -54,9 +54,9 @@ pub mod base64 {
 
     pub fn encode(out: &mut dyn Sink, bytes: &[u8]) {
         let encoded_len = bytes.len().div_ceil(3) * 4;
-        if !out.count_if_measuring(encoded_len) {
+        out.push_lazily(encoded_len, &|out| {
             write!(out, "{}", Base64Display::new(bytes, &STANDARD));
-        }
+        });
     }
 
     /// Accepts the canonical encoding only.

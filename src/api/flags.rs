@@ -25,7 +25,8 @@ pub fn evaluate(
     let Some(entry) = store.find(key, wall_ms) else {
         let details = format!("the map has no key {key}");
         let write = |out: &mut BodyWriter| write_failure(out, name, "FLAG_NOT_FOUND", &details);
-        return respond(404, &write, usize::MAX, allocate);
+        let no_size_limit = usize::MAX;
+        return respond(404, &write, no_size_limit, allocate);
     };
 
     let status = if value_as_text(entry).is_some() { 200 } else { 400 };
@@ -127,7 +128,7 @@ fn write_value_member(out: &mut BodyWriter, text: &str) {
     }
 
     match Json::parse(text) {
-        // Without a value, the application's default applies.
+        // The member is left out, which makes the application use its own default.
         Ok(json) if json.is_null() => {}
         Ok(json) if providers_can_parse(json) => write!(out, ",\"value\":{}", json.text()),
         _ => {

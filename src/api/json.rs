@@ -17,8 +17,8 @@ pub fn value(out: &mut dyn Sink, bytes: &[u8]) {
     let escaped_len = measure(&|out| string(out, text));
     if escaped_len > 2 * text.len() + ESCAPE_ALLOWANCE_BYTES {
         base64_object(out, bytes);
-    } else if !out.count_if_measuring(escaped_len) {
-        string(out, text);
+    } else {
+        out.push_lazily(escaped_len, &|out| string(out, text));
     }
 }
 
@@ -55,9 +55,7 @@ fn write_char(out: &mut dyn Sink, char: char) {
         '\t' => out.push_str("\\t"),
         // JSON allows U+0085, U+2028 and U+2029, but some clients take them for the end of a line.
         '\0'..='\x1f' | '\x7f' | '\u{85}' | '\u{2028}' | '\u{2029}' => {
-            if !out.count_if_measuring(r"\u0000".len()) {
-                write!(out, "\\u{:04x}", u32::from(char));
-            }
+            out.push_lazily(r"\u0000".len(), &|out| write!(out, "\\u{:04x}", u32::from(char)));
         }
         _ => out.push_str(char.encode_utf8(&mut [0; 4])),
     }

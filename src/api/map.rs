@@ -212,8 +212,8 @@ pub fn delete_prefix(
 fn delete_in_batches(store: &mut Store, prefix: &str, wall: WallTime) -> Result<usize, Put> {
     let is_written = |entry: &&Entry| !entry.is_default();
 
-    // A deletion fails only if the key's version is the greatest possible. Deleting the newest key
-    // first therefore fails before anything has changed, or not at all.
+    // A deletion fails only if the key's version is the greatest possible, and if any key has that
+    // version, the newest does. So the newest goes first: a failure then leaves all keys in place.
     let values = store.in_order().values(prefix, None, wall.ms).filter(is_written);
     let newest = values.max_by_key(|entry| entry.version);
     let newest_key = newest.map(|entry| entry.key().to_owned());
@@ -253,7 +253,9 @@ fn preconditions_hold(
     }
 
     let etag = etag_of(store.find(key, wall_ms));
-    !preconditions.client_is_outdated(etag) && !preconditions.client_has(etag)
+    // For a write, `client_has` is a failure too: `If-None-Match` names states not to overwrite.
+    let fails = preconditions.client_is_outdated(etag) || preconditions.client_has(etag);
+    !fails
 }
 
 fn etag_of(entry: Option<&Entry>) -> Option<ETag> {

@@ -44,7 +44,7 @@ pub enum Operation {
     /// Stream the keys that have a prefix, then their changes.
     Feed {
         scope: Scope,
-        /// The `Last-Event-ID` of a client that reconnects.
+        /// Where a client that reconnects wants to resume: its `Last-Event-ID`.
         last: Option<Position>,
         heartbeat_ms: u64,
     },
@@ -53,7 +53,8 @@ pub enum Operation {
         key: String,
         ttl_ms: Option<u64>,
         preconditions: Preconditions,
-        /// False for `PUT /map?k=KEY`, which k8s-gossipcar answers without an `ETag`.
+        /// Whether the response has the new version as its `ETag`. That of `PUT /map?k=KEY` does
+        /// not, as in k8s-gossipcar, the sidecar that this one can replace.
         sends_etag: bool,
         replicas: Option<Replicas>,
     },

@@ -42,7 +42,8 @@ impl PairsFormat {
         if has_repeated_key(&pairs) {
             return Err(invalid("a key occurs more than once in the form"));
         }
-        // An empty JSON object is accepted, because reading a prefix without keys returns one.
+        // Only an empty form is refused. `{}` is what a read by prefix returns if it finds no keys,
+        // and a client may post that result back.
         if pairs.is_empty() && self == Self::Form {
             return Err(invalid("the form is empty: KEY=VALUE&KEY=VALUE"));
         }

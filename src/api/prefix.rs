@@ -1,7 +1,8 @@
 //! `GET /map?prefix=PREFIX`: a page of keys with their values, or only the keys that changed.
 //!
-//! Every response has a [`Position`] as its ETag. A client *polls* by sending that back in
-//! `If-None-Match`, together with `wait`, and then gets the changes since that position.
+//! Every response has a [`Position`] as its ETag: the number of changes that the store has had. A
+//! client *polls* by sending the ETag back in `If-None-Match`, together with `wait`, and then gets
+//! the changes since that position.
 
 use crate::api::body::{self, Allocate, NeedsMemory};
 use crate::api::encoding::{Sink, percent_encode};
@@ -22,7 +23,7 @@ const MAX_LINK_BYTES: usize = 4 * 1024;
 pub struct PrefixQuery {
     pub listing: Listing,
     pub representation: Representation,
-    /// The position in `If-None-Match`.
+    /// How far the client has followed the changes, according to its `If-None-Match`.
     pub client_position: Option<Position>,
     /// Whether to skip writes that left a value unchanged.
     pub changed_only: bool,
@@ -60,7 +61,7 @@ impl PrefixQuery {
         };
         let page = self.listing.page(in_order, limits.for_several_keys(), &bytes_of, wall_ms);
         if page.bytes > limits.response_bytes {
-            // Only a page with a single entry can exceed its limit.
+            // The page has a single entry: only the first is included regardless of its size.
             let key = page.entries[0].key();
             return Ok(too_large_alone(key, page.bytes, limits.response_bytes, position));
         }
@@ -81,8 +82,9 @@ impl PrefixQuery {
 
     /// Whether nothing under the prefix has changed since the client's position.
     ///
-    /// While a request waits, changes of other keys are checked as they happen. `checked_up_to` is
-    /// the count of changes that this has reached, and replaces the client's.
+    /// A request that has waited passes `checked_up_to`: the count of changes up to which it has
+    /// found none under the prefix. The search then starts there, since the store may have
+    /// forgotten the earlier changes by now.
     pub fn client_has_all(&self, store: &Store, checked_up_to: Option<u64>) -> bool {
         let Some(position) = self.position_in(store) else { return false };
         let seen = checked_up_to.unwrap_or(position.count);

@@ -5,14 +5,14 @@
 
 use crate::api::json;
 
-/// In the text, begins the line of a problem that is only pending.
+/// In the plain-text list, marks the line of a [pending](ProblemList::pending) problem.
 pub const PENDING_MARK: &str = "# ";
 
 /// Defines [`ProblemKind`] from one table, so that no kind can lack its name, its remedy or its
 /// place in `ALL`.
 macro_rules! problem_kinds {
     ($($kind:ident { name: $name:literal, remedy: $remedy:literal, })*) => {
-        /// In the order in which problems are listed: those that can lose the map come first.
+        /// In the order in which problems are listed: those that risk losing the map come first.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         pub enum ProblemKind { $($kind),* }
 

@@ -30,7 +30,8 @@ pub fn run(line: &CommandLine) -> CommandResult {
         return print(all_clear.as_bytes());
     }
 
-    // The result of printing is ignored, because a closed pipe would make the check succeed.
+    // An error in printing is not returned: that of a closed pipe has exit code 0, which would make
+    // the check succeed.
     let _ = print(report.problem_lines.as_bytes());
     Err(CommandError::silent(Cause::Failed))
 }
@@ -60,8 +61,8 @@ fn metrics_port(line: &CommandLine) -> CommandResult<u16> {
     Ok(config.metrics_addresses.first().map_or(USUAL_METRICS_PORT, |address| address.port()))
 }
 
-/// `--service` has the syntax of `SERVICE_DNS_NAME`, and is parsed as that setting. There,
-/// `PEER_PORT` is the port of a name that has none.
+/// `--service` has the syntax of `SERVICE_DNS_NAME`, and is parsed as that setting. A name without
+/// a port then gets `PEER_PORT`, so `default_port` is passed in its place.
 fn parse_hosts(service: &str, default_port: u16) -> CommandResult<Vec<Host>> {
     let config = Config::new(|name| match name {
         "SERVICE_DNS_NAME" => Some(service.to_owned()),

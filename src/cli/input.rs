@@ -71,7 +71,8 @@ fn discard_input(exit_code: u8) {
         std::thread::sleep(DISCARD_TIMEOUT);
         std::process::exit(exit_code.into());
     };
-    if supervise("timeout", exit_after_timeout).is_err() {
+    let timer_started = supervise("timeout", exit_after_timeout);
+    if timer_started.is_err() {
         // Without a timeout, endless input would keep the command from ever ending.
         return;
     }

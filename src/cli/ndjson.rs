@@ -9,7 +9,7 @@ use crate::api::response::NDJSON;
 /// The header that asks a sidecar for this format.
 pub const ACCEPT_NDJSON: (&str, &str) = ("Accept", NDJSON);
 
-/// Takes a line, both as it was sent and parsed.
+/// Takes the text of a line, and the same line parsed.
 pub type VisitLine<'a> = &'a mut dyn FnMut(&str, JsonLine) -> CommandResult;
 
 #[derive(PartialEq, Eq, Debug, Default)]

@@ -33,11 +33,11 @@ pub const KEEP_ALIVE_COMMENT: &str = ":\n";
 pub struct Feed {
     scope: Scope,
     stage: Stage,
-    /// The keys sent so far are current as of this many changes of the store.
+    /// How many of the store's changes the feed has dealt with, by sending or skipping them.
     seen: u64,
     /// The value of `seen` in the last id that was sent.
     seen_in_last_id: u64,
-    /// Whether the client came with an id from another process, which has yet to be cleared.
+    /// Whether the client still holds an id that another process issued. A `reset` clears that id.
     has_foreign_id: bool,
 }
 
@@ -131,7 +131,7 @@ impl Feed {
     /// Advances up to the first change that has to be sent. While a slow client is still reading,
     /// this keeps changes of other keys from pushing the feed's position out of the store's log.
     ///
-    /// Returns false if that has happened already.
+    /// Returns false if the log has already dropped changes that the feed has not seen.
     pub fn try_skip_irrelevant_changes(&mut self, store: &Store) -> bool {
         let Some(changes) = store.changes.since(self.seen) else { return false };
 
@@ -200,7 +200,7 @@ impl Feed {
         {
             let fit = events.write(&KeyState::present(entry.key(), entry), None)?;
             if fit == Fit::OutOfRoom {
-                // The state keeps its turn until it has made progress.
+                // If not even one key has fitted, the state goes first in the next step.
                 if let Some(key) = last_written {
                     *last_key_sent = Some(String::from(key));
                     *turn = Turn::Changes;
@@ -227,6 +227,7 @@ impl Feed {
         store: &Store,
         events: &mut EventWriter<'_>,
     ) -> Result<Fit, NeedsMemory> {
+        // `write_next` has checked that the log still has all changes after `seen`.
         let pending = latest_change_per_key(store, self.seen, &self.scope).unwrap_or_default();
         for NumberedChange { number, change } in pending {
             if !self.has_to_send(change) {

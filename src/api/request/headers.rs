@@ -41,7 +41,8 @@ pub fn accept<'a>(head: &Head<'a>) -> Cow<'a, str> {
 }
 
 /// Whether the client prefers JSON to the route's usual media type. A client that accepts neither
-/// gets the usual one, because k8s-gossipcar ignores `Accept` and never answers 406.
+/// gets the usual one instead of a 406, because k8s-gossipcar, the sidecar that this one can
+/// replace, ignores `Accept`.
 pub fn prefers_json(head: &Head<'_>, usual: &str) -> bool {
     preferred(&accept(head), &[usual, JSON]) == Some(JSON)
 }

@@ -18,7 +18,7 @@ pub fn named_keys(
 ) -> Result<Vec<String>, Response> {
     let allows_several = head.target.len() <= MAX_KEYS_TARGET_BYTES;
 
-    // If only one key is allowed, a second is all that it takes to refuse the request.
+    // If only one key is allowed, collecting two is enough to notice that there are too many.
     let max_collected = if allows_several { usize::MAX } else { 2 };
     let keys = parameters.keys(MAX_KEY_BYTES, max_collected)?;
     if keys.len() > 1 && !allows_several {

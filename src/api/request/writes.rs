@@ -30,7 +30,7 @@ pub fn put_key(head: &Head<'_>, key: String, mut parameters: Parameters<'_>) -> 
 
 /// `PUT /map?k=KEY`.
 pub fn put_map(head: &Head<'_>, mut parameters: Parameters<'_>, max_key_bytes: usize) -> Routed {
-    // A second key is all that it takes to refuse the request.
+    // A PUT takes one key. Collecting two is enough to notice that there are too many.
     let max_collected = 2;
     let mut keys = parameters.keys(max_key_bytes, max_collected)?;
     let ttl_ms = parameters.duration_ms("ttl", 1..=MAX_TTL_MS)?;
@@ -88,7 +88,8 @@ pub fn delete_map(head: &Head<'_>, mut parameters: Parameters<'_>) -> Routed {
 
     let by_keys = !keys.is_empty();
     let by_prefix = prefix.is_some() || confirms_all;
-    if by_keys == by_prefix {
+    let is_both_or_neither = by_keys == by_prefix;
+    if is_both_or_neither {
         return Err(invalid("name either keys or a prefix: DELETE /map?k=A&k=B, or ?prefix=P"));
     }
 

@@ -9,7 +9,7 @@ use crate::api::encoding::Sink;
 use crate::core::gossip::{Member, Members, Process};
 use std::net::SocketAddr;
 
-/// Members that agree with this node are listed last, and so are the first to be omitted.
+/// The most rows of the table. Members that agree come last, so they are omitted first.
 pub const MAX_SHOWN_MEMBERS: usize = 12;
 
 const TABLE_HEAD: &str =

@@ -1,9 +1,9 @@
 //! The status page at `/`: this node, its members, propagation delays and the latest writes.
 //!
 //! It is a single self-refreshing HTML document without scripts or external resources, meant for
-//! `kubectl port-forward`. Its size is bounded, so it may omit members and keys. To leave room for
-//! them, the HTML omits optional quotes and end tags, and has one-letter class names, which
-//! `style.css` explains.
+//! `kubectl port-forward`. Its size is bounded, so it lists only some members and keys. To fit
+//! in more of them, the HTML omits optional quotes and end tags, and has one-letter class
+//! names, which `style.css` explains.
 
 mod overview;
 mod member_table;
@@ -32,8 +32,8 @@ const STYLESHEET: &str = include_str!("style.css");
 const FOOTER: &str = "<p><a href=keys>all keys</a> · <a href=peers>peers</a> · \
                       <a href=stats>stats</a> · <a href=metrics>metrics</a></p>\n";
 
-/// The whole page. `members_html` comes from [`members_section`], which the caller runs separately because
-/// it needs another lock.
+/// The whole page. `members_html` comes from [`members_section`], which the caller runs separately
+/// because the members have a lock of their own.
 pub fn render(
     overview: &Overview<'_>,
     members_html: &str,

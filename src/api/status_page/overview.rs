@@ -26,6 +26,7 @@ pub struct Overview<'a> {
     pub uptime_ms: u64,
     /// Why the node is not ready; `None` if it is ready.
     pub not_ready: Option<&'a str>,
+    /// Whether the store has had no room for entries that other pods hold.
     pub is_full: bool,
     pub problems: &'a [Problem],
     /// The number of keys in the store.

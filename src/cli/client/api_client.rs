@@ -15,7 +15,8 @@ use std::cell::Cell;
 use std::io;
 use std::time::{Duration, Instant};
 
-/// The timeout for all but probes: a sidecar may wait 5 s for memory, then 2 s for replicas.
+/// The timeout for all commands but the probes, `health` and `check`. A sidecar may wait 5 s for
+/// memory, then 2 s for replicas.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A connection that has been idle for longer is not reused, since the server may have closed it.

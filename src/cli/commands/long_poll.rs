@@ -32,11 +32,11 @@ pub fn wait_for_value(client: &ApiClient<'_>, key: &str) -> CommandResult {
 pub fn follow_key(client: &ApiClient<'_>, key: &str, visit: VisitValue<'_>) -> CommandResult {
     let time_limit = time_limit(client.line)?;
     // A command that waits for a value also waits for the sidecar.
-    let retries = client.line.has("wait") || client.line.has("until");
-    let grace = if retries { time_limit.min(STARTUP_GRACE) } else { Duration::ZERO };
+    let waits_for_sidecar = client.line.has("wait") || client.line.has("until");
+    let grace = if waits_for_sidecar { time_limit.min(STARTUP_GRACE) } else { Duration::ZERO };
 
     let target = map_target([key]);
-    let mut response = get_once_listening(client, &target, grace)?;
+    let mut response = get_with_retries(client, &target, grace)?;
     let mut etag = None;
     loop {
         match response.status {
@@ -48,7 +48,7 @@ pub fn follow_key(client: &ApiClient<'_>, key: &str, visit: VisitValue<'_>) -> C
                 etag = response.etag;
             }
             304 => {}
-            503 if retries => sleep(RETRY_PAUSE),
+            503 if waits_for_sidecar => sleep(RETRY_PAUSE),
             _ => return Err(failed(response.reason())),
         }
 
@@ -88,7 +88,7 @@ fn time_limit(line: &CommandLine) -> CommandResult<Duration> {
 }
 
 /// A GET that is repeated if there is no response, until the command has run for `grace`.
-fn get_once_listening(
+fn get_with_retries(
     client: &ApiClient<'_>,
     target: &str,
     grace: Duration,

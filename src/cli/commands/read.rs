@@ -1,4 +1,4 @@
-//! `get KEY…`, and the commands that print one page of the sidecar: `health`, `stats` and `peers`.
+//! `get KEY…`, and the commands that print a response as it is: `health`, `stats` and `peers`.
 
 use super::long_poll::wait_for_value;
 use super::report::report_key;
@@ -77,7 +77,7 @@ pub fn show(client: &ApiClient<'_>, target: &str) -> CommandResult {
 
     match print(&response.body) {
         Err(error) if error.cause != Cause::OutputClosed => Err(error),
-        // Even if the pipe is closed the status decides, or a failed probe would succeed.
+        // A closed pipe normally means exit code 0. Here that would make a failed probe succeed.
         _ => succeed_if(response.status == 200),
     }
 }

@@ -51,6 +51,8 @@ pub fn delete(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
     if keys.len() == 1 {
         return Ok(());
     }
+
+    // The total is unknown if any of the counts is.
     let total: Option<usize> = counts.into_iter().sum();
     if let Some(total) = total {
         note_deleted(total);

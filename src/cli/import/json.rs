@@ -53,9 +53,12 @@ fn import_piece(
     for document in piece.documents() {
         // An object of keys and values has to be the whole input. Several such objects are more
         // likely to be records whose members have unusual names.
-        if shapes::is_plain_object(document, source) && !splitter.confirm_only_document(piece)? {
-            let mistake = Mistake::Ambiguous(Doubt::OneOfSeveralObjects);
-            return Err(invalid_line(line_counter.line_of(document), &mistake));
+        if shapes::is_plain_object(document, source) {
+            let has_others = splitter.read_ahead_for_other_documents(piece)?;
+            if has_others {
+                let mistake = Mistake::Ambiguous(Doubt::OneOfSeveralObjects);
+                return Err(invalid_line(line_counter.line_of(document), &mistake));
+            }
         }
 
         shapes::read_document(document, source, &mut |part, finding| {

@@ -36,7 +36,7 @@ pub fn read_document(document: Json<'_>, source: Source, report: Report<'_>) -> 
         _ if document.has_member("key") => read_record(document, source, report),
         Source::Unspecified if is_config_map(document) => read_config_map(document, report),
         Source::Etcd if is_etcd_response(document) => read_etcd_response(document, report),
-        // This is no record either, and the attempt says what it lacks.
+        // No shape fits. Reading the document as a record fails, and tells the user what it lacks.
         _ => read_record(document, source, report),
     }
 }

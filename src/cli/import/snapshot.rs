@@ -45,7 +45,7 @@ pub fn import(input: &mut dyn Read, writer: &mut BatchWriter<'_>) -> CommandResu
                     ttl,
                 })
             }
-            // Withdrawing is not enough: any of the key's earlier records may have been sent.
+            // `withdraw` drops only an unsent item, but the sidecar may have an earlier value.
             Saved::Gone if was_imported => writer.delete(key),
             Saved::Gone => Ok(()),
         }

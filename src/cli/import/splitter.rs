@@ -43,6 +43,13 @@ enum LineEnd {
     },
 }
 
+/// The result of reading more of a line.
+#[derive(PartialEq, Eq)]
+enum Extension {
+    Appended,
+    NothingLeft,
+}
+
 impl<'a> Splitter<'a> {
     pub fn new(lines: TextLines<'a>, client: &'a ApiClient<'a>) -> Self {
         Self { lines, client, line_number: 0, calls: 0 }
@@ -78,14 +85,16 @@ impl<'a> Splitter<'a> {
         Ok(Next::End)
     }
 
-    /// Whether the whole input is a single document, in the `piece` that was just returned. This
-    /// reads ahead and discards what it finds, so the import has to end if the answer is no.
-    pub fn confirm_only_document(&mut self, piece: &Piece) -> CommandResult<bool> {
+    /// Whether the input holds more than one JSON document, given the `piece` that was just
+    /// returned. What this reads ahead is discarded, so the import has to end if the answer is yes.
+    pub fn read_ahead_for_other_documents(&mut self, piece: &Piece) -> CommandResult<bool> {
         let is_first_piece = self.calls == 1;
         if !is_first_piece || piece.documents().count() != 1 {
-            return Ok(false);
+            return Ok(true);
         }
-        Ok(matches!(self.next()?, Next::End))
+
+        let following = self.next()?;
+        Ok(!matches!(following, Next::End))
     }
 
     /// Reads the next line, or the beginning of it if it is long.
@@ -94,21 +103,22 @@ impl<'a> Splitter<'a> {
         self.lines.next_line(SHORT_INPUT_BYTES).map_err(unreadable)
     }
 
-    /// Reads more of the current line. Returns whether there was more.
-    fn extend_line(&mut self, line: &mut Vec<u8>) -> CommandResult<bool> {
-        self.lines.extend_line(line, SHORT_INPUT_BYTES).map_err(unreadable)
+    fn extend_line(&mut self, line: &mut Vec<u8>) -> CommandResult<Extension> {
+        let had_more = self.lines.extend_line(line, SHORT_INPUT_BYTES).map_err(unreadable)?;
+        Ok(if had_more { Extension::Appended } else { Extension::NothingLeft })
     }
 
     /// Reads the rest of a line. If the line outgrows any record that the sidecar would accept,
     /// it is either one record that is too long, or an array or object with many keys.
     fn finish_line(&mut self, line: &mut Vec<u8>) -> CommandResult<LineEnd> {
-        if !self.extend_line(line)? {
+        // Most lines are short, and need no request for the sidecar's limit.
+        if self.extend_line(line)? == Extension::NothingLeft {
             return Ok(LineEnd::Reached);
         }
 
         let max_value_bytes = self.client.max_value_bytes()?;
         while may_be_acceptable_record(line, max_value_bytes) {
-            if !self.extend_line(line)? {
+            if self.extend_line(line)? == Extension::NothingLeft {
                 return Ok(LineEnd::Reached);
             }
         }
@@ -130,7 +140,7 @@ impl<'a> Splitter<'a> {
             line.len() <= MAX_HELD_BYTES || may_be_acceptable_record(line, max_value_bytes)
         };
         while is_array_or_object && may_be_held(line) {
-            if !self.extend_line(line)? {
+            if self.extend_line(line)? == Extension::NothingLeft {
                 return Ok(());
             }
         }
@@ -146,7 +156,7 @@ impl<'a> Splitter<'a> {
                 if piece.text.len() + line.len() > MAX_HELD_BYTES {
                     return Err(piece.too_long());
                 }
-                if !self.extend_line(&mut line)? {
+                if self.extend_line(&mut line)? == Extension::NothingLeft {
                     break;
                 }
             }
@@ -165,7 +175,7 @@ fn may_be_acceptable_record(line: &[u8], max_value_bytes: usize) -> bool {
         line.len().saturating_sub(escape_overhead).max(line.len() / MAX_ESCAPE_BYTES);
 
     let max_base64_bytes = max_value_bytes.div_ceil(3) * 4;
-    // The length of a second key is ample for the other members.
+    // The key, and as much again for the other members and the punctuation.
     let max_other_bytes = 2 * MAX_KEY_BYTES;
     min_decoded_bytes <= max_base64_bytes + max_other_bytes
 }

@@ -12,7 +12,8 @@ use std::time::Duration;
 /// sidecar with default settings accepts.
 pub const BATCH_BYTES: usize = 256 * 1024;
 
-/// A batch that does not fit is retried in this many parts, so two splits reach single keys.
+/// A request that the sidecar refuses is split into this many parts, which are sent again. Two such
+/// splits turn even [`MAX_FORM_KEYS`] keys into single ones.
 const RETRY_PARTS: usize = 32;
 
 /// A key to write.
@@ -46,7 +47,7 @@ pub struct BatchWriter<'a> {
     pub tally: Tally,
     pub notes: Notes,
     client: &'a ApiClient<'a>,
-    /// The items not yet sent. No key occurs twice, so they can be kept sorted by key.
+    /// The items not yet sent, sorted by key. No key occurs twice.
     batch: Vec<Item>,
     batch_bytes: usize,
 }
@@ -70,7 +71,7 @@ impl<'a> BatchWriter<'a> {
             (own, max) => own.or(max),
         };
 
-        // A value above the limit thus gets a batch of its own, which is sent without encoding.
+        // An item above `BATCH_BYTES` ends up alone in its batch, and so is sent by a plain PUT.
         let bytes = item.key.len() + item.value.len();
         let is_full = self.batch_bytes + bytes > BATCH_BYTES || self.batch.len() == MAX_FORM_KEYS;
         match self.search(&item.key) {
@@ -87,7 +88,8 @@ impl<'a> BatchWriter<'a> {
     /// Adds an item that was a default (from `DEFAULTS_DIR`) where it was exported, unless the
     /// sidecar has the same default.
     pub fn add_default(&mut self, item: Item) -> CommandResult {
-        // An earlier item for the key overrides the default, so the sidecar must have it first.
+        // An unsent item for the same key will replace the sidecar's default. It is sent now, so
+        // that the comparison below sees its effect.
         if self.search(&item.key).is_ok() {
             self.flush()?;
         }
@@ -100,7 +102,8 @@ impl<'a> BatchWriter<'a> {
         self.add(item)
     }
 
-    /// Drops the item that was added for this key. If it is sent already, it no longer counts.
+    /// Takes back the item that was added for this key. An item that is sent already stays in the
+    /// sidecar, and is only subtracted from the tally.
     pub fn withdraw(&mut self, key: &str) {
         if let Ok(index) = self.search(key) {
             self.batch.remove(index);
@@ -198,7 +201,8 @@ impl<'a> BatchWriter<'a> {
     }
 }
 
-/// To share a request with others, a key's TTL may be extended by at most 1 % and at most 1 s.
+/// The shortest TTL that may be rounded up to `ttl`, so that its key can share a request with
+/// others. A TTL is extended by at most 1 % and at most 1 s.
 fn shortest_ttl_extensible_to(ttl: Duration) -> Duration {
     // `ttl` is 101 % of the shortest.
     let one_percent_of_shortest = ttl / 101;
