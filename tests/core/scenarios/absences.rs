@@ -21,7 +21,9 @@ const KEYS_A_POD: usize = 12;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Absence {
     Offline,
+    /// The process is stopped, and its uptime goes on.
     Halted,
+    /// The machine sleeps, and the uptime stands still too.
     Suspended,
     PowerCut,
     Drained,
@@ -44,12 +46,13 @@ struct Group<'a> {
     present: Vec<usize>,
     absent: Vec<(usize, Absence)>,
     are_absent_in_touch: bool,
-    /// When halted pods run again.
+    /// When the absent pods come back.
     return_us: u64,
+    /// Keys that must not be lost.
     live: BTreeSet<String>,
     /// Keys of which no present pod may have a value.
     deleted: BTreeSet<String>,
-    /// The same, once the pod that has deleted them is back.
+    /// Keys that an offline pod has deleted. They join `deleted` once that pod is back.
     deleted_offline: BTreeSet<String>,
     excused: BTreeMap<String, Excuse>,
     keys_written: usize,
@@ -61,7 +64,7 @@ impl Group<'_> {
     }
 
     fn has_value(&self, node: usize, key: &str) -> bool {
-        self.simulator.nodes[node].store.has_stored_value(key, 0)
+        self.simulator.nodes[node].has_value(key)
     }
 
     fn any_present(&mut self) -> usize {
@@ -73,9 +76,9 @@ impl Group<'_> {
         let has_no_excuse = |key: &&String| !self.excused.contains_key(*key);
         self.simulator.run_with_disks(&mut self.disks, us, |simulator| {
             for &node in &self.present {
-                let store = &simulator.nodes[node].store;
+                let pod = &simulator.nodes[node];
                 let mut must_stay_deleted = self.deleted.iter().filter(has_no_excuse);
-                let back = must_stay_deleted.find(|key| store.has_stored_value(key, 0));
+                let back = must_stay_deleted.find(|key| pod.has_value(key));
                 let absent = &self.absent;
                 assert_eq!(back, None, "a deleted key is back at {node}; absent: {absent:?}");
             }
@@ -154,13 +157,14 @@ impl Group<'_> {
         if self.happens("writes offline", 2) {
             for _ in 0..100 {
                 self.write(node);
-                // Each save sets a checkpoint, and these crowd out the old ones.
+                // Each save sets a checkpoint in the store's history. So many of them crowd out
+                // those from before the absence.
                 self.run_for(SECOND_US / 20);
             }
         }
 
         if self.happens("reboots offline", 3) {
-            // Its tombstone is overdue by the time of its last save.
+            // A tombstone of the deletion above is past its TTL when the pod last saves.
             self.run_for(TOMBSTONE_TTL_US);
             self.write(node);
             self.run_for(SNAPSHOT_INTERVAL_US);
@@ -172,9 +176,9 @@ impl Group<'_> {
 
     /// Deletes about half of the keys, or all, at the present pods, a few milliseconds apart.
     fn delete(&mut self, deletes_all: bool) {
-        let store = &self.simulator.nodes[self.present[0]].store;
+        let pod = &self.simulator.nodes[self.present[0]];
         let mut keys: Vec<String> =
-            self.live.iter().filter(|key| store.has_stored_value(key, 0)).cloned().collect();
+            self.live.iter().filter(|key| pod.has_value(key)).cloned().collect();
         keys.retain(|_| deletes_all || self.draw.bool());
 
         for key in &keys {
@@ -228,6 +232,7 @@ impl Group<'_> {
         }
     }
 
+    /// Runs a *job*: a pod that joins, and is shut down two seconds later.
     fn run_job(&mut self) {
         let job = self.join();
         self.simulator.run_for(2 * SECOND_US);
@@ -272,6 +277,7 @@ impl Group<'_> {
                 }
             }
         }
+
         self.run_until("all agree", |group| {
             let nodes = &group.simulator.nodes;
             group.simulator.is_equal() && absent.iter().all(|&(node, _)| nodes[node].is_ready())
@@ -289,15 +295,12 @@ impl Group<'_> {
         self.run_until_present_agree();
         self.simulator.check_stores();
 
-        let store = &self.simulator.nodes[self.present[0]].store;
-        assert_eq!(
-            self.live.iter().find(|key| !store.has_stored_value(key, 0)),
-            None,
-            "a live key is lost"
-        );
-        assert_eq!(store.tombstones(), 0);
+        let pod = &self.simulator.nodes[self.present[0]];
+        assert_eq!(self.live.iter().find(|key| !pod.has_value(key)), None, "a live key is lost");
+        assert_eq!(pod.store.tombstones(), 0);
+
         for (key, excuse) in std::mem::take(&mut self.excused) {
-            if store.has_stored_value(&key, 0) && self.deleted.remove(&key) {
+            if pod.has_value(&key) && self.deleted.remove(&key) {
                 add_counts(self.tally, [(excuse.name(), 1)]);
                 self.live.insert(key);
             }
@@ -323,7 +326,8 @@ impl Group<'_> {
             self.leave(second);
             self.maybe_stay_in_touch();
         }
-        self.live_on(absence);
+
+        self.live_through_absence(absence);
         self.come_back(left_us);
         self.check();
     }
@@ -351,8 +355,7 @@ impl Group<'_> {
         }
     }
 
-    /// What happens during the absence.
-    fn live_on(&mut self, absence: Absence) {
+    fn live_through_absence(&mut self, absence: Absence) {
         // Exchanges under way time out.
         self.run_for(SECOND_US);
         for (node, absence) in self.absent.clone() {
@@ -361,7 +364,7 @@ impl Group<'_> {
             }
         }
 
-        // A halt has a fixed end, which leaves no time for these.
+        // A halt has a fixed end, which leaves no time for the following events.
         if !matches!(absence, Absence::Halted | Absence::Suspended) {
             if self.happens("the others restart", 4) {
                 self.restart_present();
@@ -375,16 +378,19 @@ impl Group<'_> {
                 self.run_more_jobs_than_remembered();
             }
         }
+
         if self.happens("a job", 4) {
             self.run_job();
         }
 
-        let is_running_out = self.happens("a return while tombstones run out", 3);
+        let returns_during_purge = self.happens("a return while tombstones run out", 3);
         self.return_us = self.return_us.max(self.simulator.now_us() + 2 * TOMBSTONE_TTL_US);
-        if is_running_out {
+        if returns_during_purge {
+            // Delete so late that the tombstone TTL ends at about the time of the return.
             let ahead_us = TOMBSTONE_TTL_US + self.draw.u64(..SECOND_US / 5);
             self.run_for(self.return_us - ahead_us - self.simulator.now_us());
         }
+
         let deletes_all = self.happens("an empty map", 4);
         self.delete(deletes_all);
     }
@@ -410,6 +416,7 @@ fn small_group(seed: u64, tally: &mut Tally) {
         leg_us: [50, 500, 5_000][draw.usize(..3)],
         ..Settings::default()
     });
+
     let mut group = Group {
         disks: simulator.attach_disks(),
         simulator,
@@ -425,6 +432,7 @@ fn small_group(seed: u64, tally: &mut Tally) {
         excused: BTreeMap::new(),
         keys_written: 0,
     };
+
     group.run_until_present_agree();
     group.episode();
     group.episode();
@@ -432,7 +440,10 @@ fn small_group(seed: u64, tally: &mut Tally) {
     let counters = &group.simulator.counters;
     add_counts(
         tally,
-        [("dropped on return", counters.purged), ("old records put off", counters.records_put_off)],
+        [
+            ("dropped on return", counters.dropped_after_isolation),
+            ("old records put off", counters.records_postponed),
+        ],
     );
 }
 

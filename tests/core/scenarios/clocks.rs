@@ -25,12 +25,13 @@ fn a_process_that_was_halted_does_not_take_the_time_from_what_waited_meanwhile()
             simulator.run_for(10_000);
             assert!(error_ms(&simulator, 3) < 100, "{} ms", error_ms(&simulator, 3));
         }
-
-        assert!(simulator.counters.put_off > 0, "no message has waited for the halted node");
+        assert!(
+            simulator.counters.turns_to_halted_nodes > 0,
+            "no message has waited for the halted node"
+        );
 
         simulator.put_for(3, "key", b"value", Some(20_000));
         assert!(simulator.run_until_equal(10 * SECOND_US));
-
         for node in simulator.live() {
             assert_eq!(simulator.nodes[node].store.live(), 1, "node {node}");
         }
@@ -52,10 +53,9 @@ fn after_a_jump(seed: u64, by_ms: i64) -> Simulator {
         ttl_ms: (20 * HOUR_MS, 30 * HOUR_MS),
         ..Settings::default()
     });
-
     simulator.run_for(20 * SECOND_US);
-    simulator.jump_clock(3, by_ms);
 
+    simulator.jump_clock(3, by_ms);
     for _ in 0..20 {
         simulator.run_for(2 * SECOND_US);
         simulator.check_stores();
@@ -74,6 +74,7 @@ fn a_resting_cluster_follows_when_all_clocks_are_set() {
         node.wall.ahead_ms += HOUR_MS as i64;
     }
     simulator.run_for(60 * SECOND_US);
+
     for node in simulator.live() {
         assert!(error_ms(&simulator, node) < 1_000, "node {node}");
     }
@@ -84,11 +85,14 @@ fn a_clock_that_jumps_makes_nobody_forget() {
     for seed in seeds(10) {
         for hours in [13, 25, 1_000, -13, -1_000] {
             let mut simulator = after_a_jump(seed, hours * HOUR_MS as i64);
-            assert_eq!(simulator.counters.purged, 0, "purged as deleted elsewhere");
+            assert_eq!(
+                simulator.counters.dropped_after_isolation, 0,
+                "purged as deleted elsewhere"
+            );
             assert_eq!(simulator.counters.tombstones_purged, 0, "tombstones purged");
             assert_eq!(simulator.counters.expired + simulator.counters.expired_on_the_way, 0);
 
-            simulator.set_writing(false);
+            simulator.stop_writing();
             let expected = simulator.expected();
             assert!(simulator.run_until_equal(60 * SECOND_US));
             simulator.check_all_hold(&expected);
@@ -105,7 +109,6 @@ fn with_an_hour_to_live(interval_ms: u64) -> Simulator {
     for number in 0..100 {
         simulator.put_for(0, &format!("key {number}"), b"value", Some(HOUR_MS));
     }
-
     assert!(simulator.run_until_equal(10 * SECOND_US));
     simulator
 }
@@ -145,7 +148,8 @@ fn newcomers_whose_clocks_are_fast_forget_nothing_before_they_have_heard_others(
         simulator.nodes[newcomer].wall.ahead_ms = 13 * HOUR_MS as i64;
         assert!(simulator.run_until_equal(10 * SECOND_US));
 
-        // Until it has heard enough clocks it may hide the values, but it must keep them.
+        // At first the newcomer may hide the values from reads, but must keep them. After a second
+        // it has heard enough clocks to show them.
         simulator.run_for(SECOND_US);
         assert_all_live(&simulator);
     }

@@ -14,7 +14,7 @@ const WARM_UP_S: u64 = 4;
 
 /// A cluster that has run for a while, and has spread one write.
 fn warmed_up(settings: Settings, warm_up_s: u64) -> Simulator {
-    // The rounds of the timer can only be subtracted if their rate is constant.
+    // `measure_write` subtracts the periodic rounds, so their rate must be constant.
     let mut simulator = Simulator::new(Settings { rests: false, ..settings });
 
     // Once all have looked up their peers, a first write opens the links of its tree.
@@ -40,7 +40,7 @@ fn measure_write(simulator: &mut Simulator) -> Cost {
     assert_eq!(simulator.learned_at_us.len(), living, "not everyone has learned of the write");
     let seconds = (simulator.now_us() - written_us) as f64 / 1e6;
 
-    // Exchanges count for four seconds, less those that the timer would have started anyway.
+    // The cost is the exchanges of four seconds, less the rounds that would have run anyway.
     let end_us = written_us + 4 * SECOND_US;
     simulator.run_for(end_us.saturating_sub(simulator.now_us()));
     let took_us = simulator.now_us() - written_us;
@@ -121,7 +121,7 @@ fn a_storm_of_writes_does_not_swamp_slow_processors() {
         simulator.run_for(2 * SECOND_US);
 
         simulator.settings.writes_a_second = 1_000.0;
-        simulator.set_writing(true);
+        simulator.start_writing();
         simulator.run_for(SECOND_US);
 
         for index in 0..24 {

@@ -33,6 +33,7 @@ fn the_pods_of_a_failing_name_still_count_for_replicas_all() {
         assert!(write_to_all(&mut simulator, 0, 1), "{fault:?}");
 
         simulator.partition(&[1]);
+        // A name that is denied looks like a Service scaled to zero, whose pods soon stop counting.
         let seconds = if fault == DnsFault::Denial { 2 } else { 19 };
         assert!(!write_to_all(&mut simulator, 0, seconds), "{fault:?}");
     }
@@ -52,10 +53,10 @@ fn a_pod_is_not_alone_while_another_name_has_no_answer() {
         simulator.dns_faults[0] = Some(fault);
         simulator.restart(1, 0);
         simulator.run_for(SECOND_US);
+        let is_confirmed = write_to_all(&mut simulator, 1, 3);
+        assert!(!is_confirmed && !simulator.nodes[1].is_ready());
 
-        assert!(!write_to_all(&mut simulator, 1, 3) && !simulator.nodes[1].is_ready());
-
-        simulator.fail_look_ups(false);
+        simulator.repair_dns();
         simulator.run_for(5 * SECOND_US);
         assert!(simulator.nodes[1].is_ready() && simulator.is_equal());
     }
@@ -67,14 +68,13 @@ fn new_pods_wait_for_a_cached_nxdomain_but_pass_their_startup_probe() {
     simulator.dns_faults[0] = Some(DnsFault::Denial);
     simulator.put(0, "key", b"value");
     simulator.run_for(27 * SECOND_US);
-
     assert!(simulator.nodes.iter().all(|node| !node.is_ready()));
 
     simulator.run_for(2 * SECOND_US);
     simulator.check_ready();
     simulator.run_for(SECOND_US);
 
-    simulator.fail_look_ups(false);
+    simulator.repair_dns();
     assert!(simulator.run_until_equal(SECOND_US));
 }
 

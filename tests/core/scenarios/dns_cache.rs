@@ -25,6 +25,7 @@ struct Workload {
     draw: Rng,
     /// Oldest first.
     pods: Vec<usize>,
+    /// The keys that were written, oldest first.
     acknowledged: Vec<String>,
 }
 
@@ -60,7 +61,7 @@ impl Workload {
         self.simulator.nodes[pod].store.entry(key).is_some()
     }
 
-    /// Asserts all the while that no pod would report the first key as absent.
+    /// Runs, and asserts all the while that no pod would report the first key as absent.
     fn run_for(&mut self, us: u64) {
         for _ in 0..us.div_ceil(STEP_US) {
             self.simulator.run_for(STEP_US);
@@ -214,9 +215,9 @@ fn pods_that_met_by_a_fresh_answer_stay_in_touch_when_an_old_one_follows() {
     workload.run_for(CACHE_US);
     assert!(workload.simulator.nodes[first].is_omitted_by_dns());
     assert!(workload.simulator.nodes[second].is_omitted_by_dns());
+
     let key = workload.write(first);
     workload.run_for(STEP_US);
-
     assert!(workload.has(second, &key));
 }
 
@@ -255,7 +256,8 @@ fn a_pod_that_dns_never_lists_is_ready_in_time_and_admits_its_doubt_until_the_ca
     }
 }
 
-/// Two groups of one name. The last pod of the second has an address that DNS lists for the first.
+/// Two groups with the same cluster name. The last pod of the second group has an address that the
+/// DNS cache still lists for the first. Returns that pod too.
 fn with_a_reused_address(pods_each: usize) -> (Simulator, usize) {
     let settings = Settings { nodes: 2 * pods_each, dns_cache_us: CACHE_US, ..Settings::default() };
     let mut simulator = Simulator::new(Settings { starts_ready: false, ..settings });
@@ -284,8 +286,10 @@ fn a_reused_address_does_not_join_two_groups_for_good() {
             simulator.put(0, &format!("chatter {second}"), b"");
             simulator.run_for(SECOND_US);
         }
+
         simulator.put(0, "late", b"");
         simulator.run_for(10 * CACHE_US);
+
         let holders =
             simulator.live().filter(|&node| simulator.nodes[node].store.entry("late").is_some());
         assert_eq!(holders.count(), pods_each);

@@ -29,7 +29,9 @@ fn drain_and_join(simulator: &mut Simulator, rng: &mut fastrand::Rng, nodes: usi
         simulator.run_for(began_us + after_us - simulator.now_us());
         match event {
             Event::Drain { node } => simulator.drain(node, 20 * SECOND_US),
-            Event::Join => _ = simulator.join(),
+            Event::Join => {
+                simulator.join();
+            }
         }
     }
 }
@@ -62,7 +64,7 @@ fn replace_all(seed: u64) -> Drains {
     assert_eq!(counters.drained + counters.drains_timed_out + counters.left_alone, nodes as u64);
     let drains = Drains { handed_over: counters.drained, timed_out: counters.drains_timed_out };
 
-    simulator.set_writing(false);
+    simulator.stop_writing();
     simulator.settings.fail = 0.0;
     let expected = simulator.expected();
     assert!(simulator.run_until_equal(60 * SECOND_US), "the new nodes do not converge");
@@ -99,8 +101,8 @@ fn nodes_on_busy_processors_hand_over_everything_in_time() {
             step_us: 300,
             ..Settings::default()
         });
-
         simulator.run_for(2 * SECOND_US);
+
         for node in 0..NODES {
             simulator.join();
             simulator.run_for(SECOND_US);
@@ -112,10 +114,9 @@ fn nodes_on_busy_processors_hand_over_everything_in_time() {
             let steps = counters.steps / counters.exchanges;
             assert!(!simulator.nodes[node].is_up, "node {node}: {steps} steps an exchange");
         }
-
         assert_eq!(simulator.counters.drained, NODES as u64);
 
-        simulator.set_writing(false);
+        simulator.stop_writing();
         let expected = simulator.expected();
         assert!(simulator.run_until_equal(10 * SECOND_US), "the new nodes do not converge");
         simulator.check_all_hold(&expected);

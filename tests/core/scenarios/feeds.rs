@@ -4,10 +4,10 @@
 use super::{MINUTE_MS, SECOND_US, Tally, add_counts, settle, swarm, swarm_from_env};
 use crate::simulator::{Chaos, Settings, Simulator};
 
-/// The keys are `key 0`, `key 1` and so on.
+/// The keys are `key 0`, `key 1` and so on. Long keys have more spaces before the number.
 const PREFIXES: [&str; 3] = ["", "key 1", "key  "];
 
-/// So long that the changes of a dozen keys are kept, and clients fall behind.
+/// With keys this long a node remembers only about a dozen changes, so that clients fall behind.
 const LONG_KEY_BYTES: usize = 20_000;
 
 /// Runs a small cluster, every parameter of which follows from the seed. Its clients lose their

@@ -23,8 +23,8 @@ fn hundred_nodes(seed: u64) -> Simulator {
     for node in &mut simulator.nodes {
         node.wall.ahead_ms = skew.i64(-5 * MINUTE_MS..=5 * MINUTE_MS);
     }
-
     simulator.nodes[42].wall.ahead_ms = TEN_YEARS_MS;
+
     for _ in 0..8 {
         simulator.run_for(2 * SECOND_US);
         simulator.check_stores();

@@ -18,7 +18,6 @@ fn ten_nodes(seed: u64) -> Simulator {
     for number in 0..100 {
         simulator.put(number % 10, &format!("old {number}"), b"old");
     }
-
     assert!(simulator.run_until_equal(10 * SECOND_US));
 
     // Long enough for each node to contact each other one after the stores have become equal.
@@ -49,7 +48,8 @@ fn an_isolated_node_resurrects_nothing_and_keeps_its_own_writes() {
         simulator.settings.fail = 0.3;
         simulator.heal();
         assert!(simulator.run_until_equal(90 * SECOND_US), "seed {seed}: no agreement");
-        assert!(simulator.counters.purged >= 50);
+        assert!(simulator.counters.dropped_after_isolation >= 50);
+
         for node in simulator.live() {
             let store = &simulator.nodes[node].store;
             let value = |key: &str| store.entry(key).and_then(Entry::value);
@@ -71,19 +71,19 @@ fn nothing_is_lost_when_every_node_is_isolated() {
         simulator.settings.deletes = 0.0;
         simulator.settings.writes_a_second = 20.0;
         simulator.settings.keys = 1_000;
-        simulator.set_writing(true);
+        simulator.start_writing();
         simulator.run_for(2 * SECOND_US);
 
-        simulator.fail_look_ups(true);
+        simulator.break_dns();
         simulator.partition_all();
         simulator.run_for(30 * SECOND_US);
 
-        simulator.set_writing(false);
+        simulator.stop_writing();
         let expected = simulator.expected();
         assert!(expected.len() > 300 && simulator.counters.failed_look_ups > 0);
         assert!(!simulator.is_equal());
 
-        simulator.fail_look_ups(false);
+        simulator.repair_dns();
         simulator.heal();
         assert!(simulator.run_until_equal(90 * SECOND_US), "seed {seed}: no agreement");
         simulator.check_all_hold(&expected);
@@ -106,7 +106,7 @@ fn a_write_right_before_a_partition_is_kept() {
 
         // Each seed cuts the network at another moment of the exchanges.
         simulator.run_for(3 * SECOND_US + seed * 20_011);
-        simulator.set_writing(false);
+        simulator.stop_writing();
         simulator.partition(&[2]);
         simulator.run_for(15 * SECOND_US);
 
@@ -123,12 +123,11 @@ fn writes_made_while_isolated_are_kept_though_the_clock_was_set_back() {
         let mut simulator = ten_nodes(seed);
         simulator.partition(&[9]);
         simulator.jump_clock(9, -5_000);
-
         for number in 0..500 {
             simulator.put(9, &format!("new {number}"), b"written while isolated");
         }
-
         simulator.run_for(40 * SECOND_US);
+
         let expected = simulator.expected();
         simulator.heal();
         assert!(simulator.run_until_equal(90 * SECOND_US), "seed {seed}: no agreement");
@@ -142,12 +141,11 @@ fn what_only_a_dead_partner_has_confirmed_is_kept() {
     for seed in seeds(10) {
         let mut simulator = ten_nodes(seed);
         simulator.partition(&[0, 9]);
-
         for number in 0..40 {
             simulator.put(9, &format!("new {number}"), b"written in the smaller half");
         }
-
         simulator.delete(1, "old 7");
+
         let lacks_news = |simulator: &Simulator| simulator.nodes[0].store.entry("new 39").is_none();
         simulator.run_while(simulator.now_us() + 30 * SECOND_US, lacks_news);
         assert!(!lacks_news(&simulator), "node 0 has the writes");
@@ -169,21 +167,21 @@ fn records_that_waited_for_a_halted_node_bring_no_deleted_key_back() {
     for seed in seeds(5) {
         let mut simulator = ten_nodes(seed);
         simulator.halt(9, 40 * SECOND_US);
-
         for node in 0..9 {
             simulator.put(node, &format!("new {node}"), b"value");
         }
-
         simulator.run_for(2 * SECOND_US);
+
         // The tombstones do not reach the sockets of the halted node.
         simulator.partition(&[9]);
-
         for node in 0..9 {
             simulator.delete(node, &format!("new {node}"));
         }
-
         simulator.run_for(37 * SECOND_US);
-        assert!(simulator.counters.put_off > 0 && simulator.nodes[0].store.tombstones() == 0);
+        assert!(
+            simulator.counters.turns_to_halted_nodes > 0
+                && simulator.nodes[0].store.tombstones() == 0
+        );
 
         simulator.heal();
         simulator.run_for(10 * SECOND_US);

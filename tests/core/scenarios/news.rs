@@ -28,7 +28,7 @@ fn steady(settings: Settings) -> Period {
     simulator.run_for(20 * SECOND_US);
     let after = simulator.counters.clone();
 
-    simulator.set_writing(false);
+    simulator.stop_writing();
     assert!(simulator.run_until_equal(SECOND_US / 10), "the rounds had to repair something");
     Period { before, after }
 }
@@ -77,7 +77,7 @@ fn linked() -> Simulator {
     simulator
 }
 
-/// How many nodes have the key after so many milliseconds.
+/// Runs for so many milliseconds, and returns how many nodes have the key then.
 fn holders_after(simulator: &mut Simulator, key: &str, ms: u64) -> usize {
     simulator.run_for(ms * 1_000);
     simulator.live().filter(|&node| simulator.nodes[node].store.entry(key).is_some()).count()
@@ -87,10 +87,11 @@ fn holders_after(simulator: &mut Simulator, key: &str, ms: u64) -> usize {
 fn a_halted_head_delays_its_subtree_by_one_timeout() {
     let mut simulator = linked();
     simulator.halt(16, 10 * SECOND_US);
-    simulator.put(0, "first", b"");
 
+    simulator.put(0, "first", b"");
     assert!(holders_after(&mut simulator, "first", 20) < 39, "node 16 is a head");
     assert_eq!(holders_after(&mut simulator, "first", 80), 39);
+
     simulator.put(0, "second", b"");
     assert_eq!(holders_after(&mut simulator, "second", 10), 39);
 }
@@ -115,6 +116,7 @@ fn a_large_value_and_a_burst_beyond_the_list_go_down_the_tree_by_exchanges() {
     simulator.put(0, "large", &[b'x'; 20_000]);
     assert_eq!(holders_after(&mut simulator, "large", 30), 40);
 
+    // More writes than the list of recent updates holds, from which news is sent.
     for index in 0..5_000 {
         simulator.put(0, &format!("key {index}"), b"");
         let pause_us = if index % 10 == 0 { 1 } else { 0 };

@@ -57,7 +57,6 @@ fn a_write_into_a_partition_arrives_within_seconds_of_its_end() {
         simulator.partition(&[0]);
         simulator.put(0, "key", b"value");
         simulator.run_for((20 + 10 * seed) * SECOND_US);
-
         assert!(!simulator.is_equal());
 
         simulator.heal();
@@ -93,10 +92,9 @@ fn no_node_rests_before_it_has_seen_the_last_revision_of_every_peer() {
         for number in 0..100 {
             simulator.put(number % 10, &format!("key {number}"), b"");
         }
-
         simulator.run_for(25 * SECOND_US);
-        let stores = || simulator.nodes.iter().map(|node| &node.store);
 
+        let stores = || simulator.nodes.iter().map(|node| &node.store);
         for store in stores() {
             for peer in stores().filter(|peer| peer.node() != store.node()) {
                 assert_eq!(

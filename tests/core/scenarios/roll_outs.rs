@@ -25,15 +25,14 @@ fn roll_out(seed: u64, nodes: usize, newcomers: usize) -> (Simulator, Vec<usize>
     for key in 0..100 {
         simulator.put(key % nodes, &format!("key{key}"), b"value");
     }
-
     simulator.run_for(30 * SECOND_US);
+
     simulator.settings.starts_ready = false;
     let join = |_| {
         let newcomer = simulator.join();
         simulator.nodes[newcomer].gossip_key = 1;
         newcomer
     };
-
     let newcomers = (0..newcomers).map(join).collect();
     (simulator, newcomers)
 }
@@ -54,13 +53,11 @@ fn a_roll_out_of_nodes_that_the_others_refuse_stalls_and_is_undone_without_a_los
                 simulator.restart(newcomer, SECOND_US);
             }
         }
-
         assert!(simulator.counters.not_understood > 0);
 
         for newcomer in newcomers {
             simulator.kill(newcomer);
         }
-
         simulator.check_all_hold(&expected);
     }
 }
@@ -92,14 +89,12 @@ fn a_newcomer_that_did_not_hear_of_the_refusal_lets_no_other_become_ready() {
         let (mut simulator, newcomers) = roll_out(seed, nodes, 1);
         simulator.partition(&newcomers);
         simulator.run_for(15 * SECOND_US);
-
         assert!(simulator.nodes[newcomers[0]].is_ready(), "the newcomer has heard no refusal");
 
         simulator.heal();
         let next = simulator.join();
         simulator.nodes[next].gossip_key = 1;
         simulator.run_for(60 * SECOND_US);
-
         assert!(!simulator.nodes[next].is_ready(), "another old node would be ended for it");
     }
 }

@@ -18,16 +18,13 @@ fn everything_arrives_and_only_the_first_large_value_delays_small_ones() {
         for within_us in [3 * SECOND_US / 2, SECOND_US / 5, SECOND_US / 5] {
             simulator.put(0, "large", &[7; 3_000]);
             simulator.run_for(10_000);
-
             for number in 0..50 {
                 simulator.put(0, &format!("small {number}"), b"v");
             }
 
             assert!(simulator.run_until_equal(within_us));
-
             simulator.run_for(2 * SECOND_US);
         }
-
         assert!(simulator.counters.stalls > 0);
 
         simulator.join();

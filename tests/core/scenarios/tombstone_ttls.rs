@@ -40,7 +40,8 @@ fn traffic(odd_ttl_ms: u64) -> Traffic {
         keys: 1_000,
         ..Settings::default()
     });
-    simulator.set_writing(false);
+    simulator.stop_writing();
+
     for number in 0..DELETED {
         simulator.put(number % NODES, &format!("deleted {number}"), b"value");
         simulator.delete(number % NODES, &format!("deleted {number}"));
@@ -49,13 +50,13 @@ fn traffic(odd_ttl_ms: u64) -> Traffic {
     simulator.run_for(30 * SECOND_US);
 
     let at_rest = bytes_a_node_and_second(&mut simulator);
-    simulator.set_writing(true);
+    simulator.start_writing();
     let under_load = bytes_a_node_and_second(&mut simulator);
 
-    simulator.set_writing(false);
+    simulator.stop_writing();
     assert!(simulator.run_until_equal(10 * SECOND_US), "they never agree");
     let store = &simulator.nodes[1].store;
-    assert!(store.tombstones() >= DELETED, "the longest time of all pods counts");
+    assert!(store.tombstones() >= DELETED, "the longest tombstone TTL of all pods applies");
     simulator.check_stores();
     Traffic { at_rest, under_load }
 }

@@ -8,7 +8,7 @@ use super::{Event, Simulator};
 pub struct Chaos {
     /// The time from one fault to the next.
     pub every_us: u64,
-    /// The share of nodes that stay up at any time.
+    /// No node is killed while only this share of the nodes is up.
     pub survivors: f64,
     /// The greatest jump of a clock.
     pub jump_ms: i64,
@@ -49,6 +49,7 @@ impl Simulator {
             8 if self.settings.names > 1 && self.rng.bool() => self.break_a_name(),
             8 => self.nodes[victim].look_ups_fail = !self.nodes[victim].look_ups_fail,
             _ => {
+                // Frozen clocks run again.
                 for node in live {
                     self.nodes[node].wall.frozen_ms = None;
                 }
@@ -60,7 +61,7 @@ impl Simulator {
     pub fn end_faults(&mut self) {
         self.settings.chaos = None;
         self.settings.fail = 0.0;
-        self.fail_look_ups(false);
+        self.repair_dns();
         for process in &mut self.nodes {
             process.look_ups_fail = false;
             process.wall.frozen_ms = None;

@@ -6,11 +6,11 @@ use super::oracle::end_of_life_ms;
 use gossip_sidecar::{EPHEMERAL_GRACE_MS, Entry, Version};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A clock that is off by more than this is absurd: no value is meant to expire at such a time.
+/// A clock or an expiry that is further than this from the true time is *absurd*.
 const PLAUSIBLE_MS: u64 = 12 * 3_600_000;
 
 impl Simulator {
-    /// The greatest version of each key that any live node has and has not purged.
+    /// The greatest version of each key that any live node holds.
     pub fn expected(&self) -> BTreeMap<String, Version> {
         let mut expected = BTreeMap::new();
         for node in self.live() {
@@ -45,8 +45,8 @@ impl Simulator {
         self.check_none_lost(before);
     }
 
-    /// A tombstone that a node has purged does not count as lost, even if an older version of its
-    /// key has come back.
+    /// Asserts that each key still has its version from `before`, or a later one. A tombstone that
+    /// a node has purged does not count as lost, even if an older version of its key has come back.
     fn check_none_lost(&self, before: &BTreeMap<String, Version>) {
         let after = self.expected();
         for (key, &version) in before {
@@ -56,7 +56,7 @@ impl Simulator {
     }
 
     /// Asserts that the nodes differ only because their times do: nodes that hear different clocks
-    /// purge an ephemeral entry at different moments.
+    /// purge an [ephemeral](super::oracle) entry at different moments.
     pub fn check_differ_only_by_time(&self, before: &BTreeMap<String, Version>) {
         let mut differences = 0;
         for (key, version) in self.expected() {
@@ -124,7 +124,7 @@ impl Simulator {
         let true_ms = self.true_time_ms();
         let is_plausible = |ms: &u64| ms.abs_diff(true_ms) <= PLAUSIBLE_MS;
 
-        // See `Oracle::may_vanish` for why the version counts too.
+        // A grace period may count from the version instead of the expiry: see `may_vanish`.
         let ends_ms = self
             .oracle
             .all_writes()
@@ -154,8 +154,8 @@ impl Simulator {
                 let expires_ms = process.store.entry(key).and_then(Entry::value_expires_ms);
                 let has_yet_to_expire = held.is_value && expires_ms.is_some();
                 let differs = self.nodes[first].held.get(key) != Some(held);
-                if (has_yet_to_expire || differs) && !self.expires_absurdly_late(key, held.version)
-                {
+                let is_unsettled = has_yet_to_expire || differs;
+                if is_unsettled && !self.expires_absurdly_late(key, held.version) {
                     unsettled.insert(key.as_str());
                 }
             }

@@ -1,12 +1,12 @@
 //! DNS, its faults, and the resolver threads of each node.
 
-use super::{Event, Simulator, View, process_at};
+use super::{Event, Simulator, View, node_at};
 use gossip_sidecar::Resolution;
 use siphasher::sip::SipHasher13;
 use std::collections::BTreeMap;
 use std::hash::Hasher;
 
-/// The most names that the nodes are spread over.
+/// The greatest number of DNS names under which the nodes can be listed.
 pub(super) const MAX_NAMES: usize = 3;
 
 /// How long a resolver waits for a silent server.
@@ -51,7 +51,7 @@ pub(super) struct Cached {
 }
 
 impl Simulator {
-    /// Makes the only server repeat this answer for ever.
+    /// Makes DNS repeat this answer for ever. Meant for a cluster with one server and one name.
     pub fn poison_dns_cache(&mut self, addresses: &[u32]) {
         let cached = Cached { addresses: addresses.to_vec(), until_us: u64::MAX };
         self.dns_caches.insert(CacheKey { server: 0, service: 0, name: 0 }, cached);
@@ -65,13 +65,18 @@ impl Simulator {
 
     /// Removes a node's addresses from DNS.
     pub(super) fn unlist(&mut self, node: usize) {
-        let others = self.listed.iter().copied().filter(|&address| process_at(address) != node);
+        let others = self.listed.iter().copied().filter(|&address| node_at(address) != node);
         self.listed = others.collect();
     }
 
-    /// Makes every look-up fail, or ends all faults of DNS.
-    pub fn fail_look_ups(&mut self, fail: bool) {
-        self.dns_faults = [fail.then_some(DnsFault::Error); MAX_NAMES];
+    /// Makes every look-up fail.
+    pub fn break_dns(&mut self) {
+        self.dns_faults = [Some(DnsFault::Error); MAX_NAMES];
+    }
+
+    /// Ends the faults of all names.
+    pub fn repair_dns(&mut self) {
+        self.dns_faults = [None; MAX_NAMES];
     }
 
     /// Breaks a random name in a random way.
@@ -94,7 +99,9 @@ impl Simulator {
             }
             if let Some(resolution) = self.resolve(node, name) {
                 self.counters.look_ups += 1;
-                has_changed |= self.nodes[node].members.record_look_up(name, resolution, uptime_ms);
+                let members = &mut self.nodes[node].members;
+                let is_change = members.record_look_up(name, resolution, uptime_ms);
+                has_changed |= is_change;
             }
         }
         self.schedule_look_up(node);
@@ -171,7 +178,7 @@ impl Simulator {
 
         if self.now_us >= cached.until_us {
             let is_selected = |&address: &u32| {
-                let node = process_at(address);
+                let node = node_at(address);
                 node % self.settings.names == name && self.nodes[node].service == service
             };
             cached.addresses = self.listed.iter().copied().filter(is_selected).collect();

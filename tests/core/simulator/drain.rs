@@ -63,8 +63,8 @@ impl Simulator {
         }
     }
 
-    /// After a drain has timed out, the node logs how many writes no peer has confirmed. If it says
-    /// that there are none, asserts that one peer has them all.
+    /// After a drain has timed out, the node logs how many writes no peer has confirmed. If that
+    /// number is zero, asserts that one peer has all of the node's writes.
     fn check_unconfirmed(&self, node: usize) {
         let process = &self.nodes[node];
         let revision = process.store.hand_over_revision();

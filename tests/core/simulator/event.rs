@@ -8,7 +8,7 @@ use std::hash::Hasher;
 /// Everything that can happen.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// The wait with this number of a node's gossip thread is over.
+    /// A node's gossip thread wakes up, unless it has begun a later wait than this one.
     Wake { node: usize, wait: u64 },
     /// A node looks up its peers.
     LookUp { node: usize, incarnation: u32 },
@@ -18,7 +18,7 @@ pub(super) enum Event {
     Unlist { node: usize },
     /// The connection of the session with this id is established.
     Connected { id: u64 },
-    /// A turn arrives, or the part of it that was not lost.
+    /// A [turn](super::turns) arrives, or the part of it that was not lost.
     Arrive { id: u64, to: Side, bytes: Vec<u8>, is_reset: bool },
     /// One side of an exchange notices that it has failed.
     Broken { id: u64, side: Side },
@@ -113,7 +113,7 @@ impl Eq for Scheduled {}
 /// What comes back to the sender of news.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum LinkAnswer {
-    /// The receiver has read the news up to this position.
+    /// The receiver has read the news up to this position in the sender's list of recent updates.
     Ack { position: u64 },
     /// The link has ended.
     Reset,

@@ -88,10 +88,13 @@ impl Simulator {
 
         // Replays the daemon's heartbeats, to find out whether the process will notice the halt.
         let mut halts = Halts::default();
-        for uptime_ms in (0..=process.now_ms(self.now_us)).step_by(HEARTBEAT_MS as usize) {
-            assert_eq!(halts.observe(uptime_ms), 0, "a running process takes itself for halted");
+        for uptime_ms in (0..=process.uptime_ms(self.now_us)).step_by(HEARTBEAT_MS as usize) {
+            let halt_ended_ms = halts.observe(uptime_ms);
+            assert_eq!(halt_ended_ms, 0, "a running process takes itself for halted");
         }
-        let is_noticed = halts.observe(process.now_ms(process.halted_until_us)) > 0;
+
+        let halt_ended_ms = halts.observe(process.uptime_ms(process.halted_until_us));
+        let is_noticed = halt_ended_ms > 0;
         if is_noticed {
             process.resumed_us = process.halted_until_us;
         }
@@ -111,7 +114,7 @@ impl Simulator {
 
         if self.nodes[node].is_halted(self.now_us) {
             if let Event::Arrive { id, .. } = event {
-                self.counters.put_off += 1;
+                self.counters.turns_to_halted_nodes += 1;
                 self.time_out(id);
             }
             self.schedule(self.nodes[node].halted_until_us - self.now_us, event);
@@ -164,13 +167,13 @@ impl Simulator {
         self.partitions.push(outward);
     }
 
-    /// Keeps these nodes from connecting to the others, which may still connect to them.
+    /// Keeps these nodes from connecting to the others. The opposite direction still works.
     pub fn partition_one_way(&mut self, side: &[usize]) {
         self.counters.one_way_partitions += 1;
         self.partitions.push(Partition::outward_from(side, self.nodes.len()));
     }
 
-    /// Isolates every node.
+    /// Cuts every node off from all others.
     pub fn partition_all(&mut self) {
         self.counters.partitions += 1;
         let all = vec![true; self.nodes.len()];

@@ -15,7 +15,7 @@ pub(super) struct Follower {
 
 /// What becomes of a client's connection during a step.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Line {
+enum Transport {
     Holds,
     IsCut,
 }
@@ -30,7 +30,7 @@ impl Simulator {
 
             for &prefix in prefixes {
                 let store = &mut self.nodes[node].store;
-                let _ = store.changes.watch();
+                store.changes.watch();
                 let changed_only = self.followers_rng.bool();
                 let client = Subscriber::new(prefix, changed_only, store);
                 self.followers.push(Follower { node, client });
@@ -42,11 +42,14 @@ impl Simulator {
     /// Brings each client up to date, and asserts that it then has what its node has.
     pub fn check_feeds(&mut self) {
         for index in 0..self.followers.len() {
-            while self.ensure_connected(index) {
-                let is_up_to_date = self.step_follower(index, Line::Holds);
-                if is_up_to_date {
-                    break;
-                }
+            if !self.is_followed_node_running(index) {
+                continue;
+            }
+
+            self.reconnect_after_restart(index);
+            let mut is_up_to_date = false;
+            while !is_up_to_date {
+                is_up_to_date = self.step_follower(index, Transport::Holds);
             }
         }
     }
@@ -59,13 +62,14 @@ impl Simulator {
     /// A client loses its connection, gets a heartbeat or, most often, reads on.
     pub(super) fn follow(&mut self, index: usize) {
         self.schedule_follower(index);
-        if !self.ensure_connected(index) {
+        if !self.is_followed_node_running(index) {
             return;
         }
 
+        self.reconnect_after_restart(index);
         match self.followers_rng.u8(..8) {
             0 => {
-                self.step_follower(index, Line::IsCut);
+                self.step_follower(index, Transport::IsCut);
                 let Follower { node, client } = &mut self.followers[index];
                 client.reconnect(&self.nodes[*node].store, &mut self.counters.feeds);
             }
@@ -74,34 +78,34 @@ impl Simulator {
                 client.heartbeat(&self.nodes[*node].store, &mut self.counters.feeds);
             }
             _ => {
-                self.step_follower(index, Line::Holds);
+                self.step_follower(index, Transport::Holds);
             }
         }
     }
 
-    /// Reconnects a client whose node has restarted. Returns `false` if the node is not running.
-    fn ensure_connected(&mut self, index: usize) -> bool {
+    fn is_followed_node_running(&self, index: usize) -> bool {
+        let process = &self.nodes[self.followers[index].node];
+        process.is_up && !process.is_halted(self.now_us)
+    }
+
+    /// Connects a client to the new process, if its node has restarted.
+    fn reconnect_after_restart(&mut self, index: usize) {
         let Follower { node, client } = &mut self.followers[index];
         let process = &mut self.nodes[*node];
-        if !process.is_up || process.is_halted(self.now_us) {
-            return false;
-        }
-
         if !client.is_connected_to(&process.store) {
-            let _ = process.store.changes.watch();
+            process.store.changes.watch();
             client.reconnect(&process.store, &mut self.counters.feeds);
         }
-        true
     }
 
     /// A client reads one step of its feed. Returns whether it is up to date, and if so asserts
     /// that it has what its node has.
-    fn step_follower(&mut self, index: usize, line: Line) -> bool {
+    fn step_follower(&mut self, index: usize, transport: Transport) -> bool {
         let node = self.followers[index].node;
         let wall_ms = self.note_time(node).ms;
         self.purge_all_expired(node, wall_ms);
 
-        let is_cut = line == Line::IsCut;
+        let is_cut = transport == Transport::IsCut;
         let has_sent_all = self.followers[index].client.step(
             &mut self.nodes[node].store,
             wall_ms,
@@ -121,7 +125,7 @@ impl Simulator {
         true
     }
 
-    /// The daemon does this before it wakes a feed.
+    /// Purges all that has expired, as the daemon does before it wakes a feed.
     fn purge_all_expired(&mut self, node: usize, wall_ms: u64) {
         loop {
             let purged = self.nodes[node].store.purge_expired(wall_ms);

@@ -26,6 +26,7 @@ struct State {
     unsynced: Vec<NameChange>,
     /// How many steps succeed before the power is cut, if a cut is planned.
     steps_left: Option<u64>,
+    /// The size of the disk in bytes, if it can run full.
     capacity: Option<u64>,
     written_bytes: u64,
     peak_bytes: u64,
@@ -55,7 +56,7 @@ impl ForgetfulDisk {
         self.state.borrow().steps_left == Some(0)
     }
 
-    /// Loses a random part of what was not synced, and works again.
+    /// Restores the power. A random part of what was not synced is lost.
     pub fn reboot(&self, rng: &mut Rng) {
         let state = &mut *self.state.borrow_mut();
         for change in std::mem::take(&mut state.unsynced) {
@@ -71,7 +72,7 @@ impl ForgetfulDisk {
         state.steps_left = None;
     }
 
-    /// Works again with all that was written, as after the crash of a process.
+    /// Restores the power, and loses nothing: as if only the process had crashed.
     pub fn resume(&self) {
         self.state.borrow_mut().steps_left = None;
     }

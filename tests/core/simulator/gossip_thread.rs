@@ -11,7 +11,12 @@ impl Simulator {
     /// One run of the gossip thread.
     pub(super) fn run_gossip(&mut self, node: usize) {
         self.handle_notices(node);
-        if !self.nodes[node].is_up || self.exit_if_drained(node) {
+        if !self.nodes[node].is_up {
+            return;
+        }
+
+        let has_exited = self.exit_if_drained(node);
+        if has_exited {
             return;
         }
 
@@ -29,8 +34,9 @@ impl Simulator {
             self.schedule_look_up(node);
         }
 
+        // Once a round has begun, the next change needs a new notice.
         let process = &mut self.nodes[node];
-        process.has_told_of_news &= process.scheduler.knows_of_news();
+        process.has_sent_news_notice &= process.scheduler.knows_of_news();
         self.sleep(node, wake_at_ms);
     }
 

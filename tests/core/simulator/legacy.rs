@@ -19,7 +19,8 @@ impl Simulator {
         if self.is_legacy(node) { self.settings.legacy_version } else { CURRENT_VERSION }
     }
 
-    /// What is left of a message in this session. Older nodes neither send nor read attributes.
+    /// What is left of a message in this session. Older nodes neither send nor read *attributes*:
+    /// the lines that say more about a record, such as that it is ephemeral.
     pub(super) fn downgrade(&self, id: u64, message: Message) -> Option<Message> {
         let nodes = [Side::Initiator, Side::Responder].map(|side| self.node_of(id, side));
         let has_legacy_side = nodes.into_iter().flatten().any(|node| self.is_legacy(node));
@@ -29,7 +30,8 @@ impl Simulator {
 
         match message {
             Message::Seen(seen) if seen.is_empty() => None,
-            // So large a number is not a TTL but a point in time: an attribute of a deletion.
+            // `keeps` has two uses. So large a number is not a tombstone TTL but an attribute: the
+            // time at which a deleted value would have expired.
             Message::Keeps(ms) if ms > BEGIN_MS / 2 => None,
             Message::Legacy(_) | Message::Peers(_) => None,
             Message::Record(entry) => Some(Message::Record(without_attributes(&entry))),

@@ -7,7 +7,7 @@ use super::connections::Fate;
 use super::event::LinkAnswer;
 use super::node::Notice;
 use super::session::BYTE_TIMEOUT_US;
-use super::{Event, Simulator, process_at};
+use super::{Event, Simulator, node_at};
 use gossip_sidecar::news::{Batch, LinkHost, LinkStatus, NewsReader, NewsSender, Outbox};
 use gossip_sidecar::{Message, NewsSupport, SMALL_SEGMENT_BYTES, Store, Summary};
 
@@ -17,11 +17,12 @@ pub(super) struct Parcel {
     pub(super) from: usize,
     /// The id of the sending process.
     sender: u32,
-    /// The sender's number for the connection.
+    /// The id of the connection that carries the batch.
     pub(super) link: u64,
     pub(super) to: usize,
-    /// The process at the receiving address that the link was opened to.
+    /// The incarnation of the receiving node when the link was opened.
     incarnation: u32,
+    /// When the link was opened.
     pub(super) opened_us: u64,
     pub(super) bytes: Vec<u8>,
 }
@@ -30,8 +31,8 @@ pub(super) struct Parcel {
 impl Simulator {
     /// Tells the gossip thread, once per round, that the map has changed.
     pub(super) fn note_news(&mut self, node: usize) {
-        if !self.nodes[node].has_told_of_news {
-            self.nodes[node].has_told_of_news = true;
+        if !self.nodes[node].has_sent_news_notice {
+            self.nodes[node].has_sent_news_notice = true;
             self.notify(node, Notice::News);
         }
     }
@@ -58,6 +59,7 @@ impl Simulator {
         }
     }
 
+    /// Sends the pending news, unless it is held back for a batch or another thread is sending.
     pub(super) fn send_unless_held(&mut self, node: usize) {
         let process = &mut self.nodes[node];
         let is_other_thread_sending = process.sending_until_us > self.now_us;
@@ -66,8 +68,8 @@ impl Simulator {
         }
 
         let total_updates = process.store.recent_updates().end();
-        let now_ms = process.now_ms(self.now_us);
-        if process.batching.poll_send(total_updates, now_ms) {
+        let uptime_ms = process.uptime_ms(self.now_us);
+        if process.batching.poll_send(total_updates, uptime_ms) {
             self.sender(node, &mut Batch::default()).send_to_all();
         }
     }
@@ -105,7 +107,7 @@ impl LinkHost for NodeLinks<'_> {
     type Error = LinkClosed;
 
     fn uptime_ms(&self) -> u64 {
-        self.simulator.nodes[self.node].now_ms(self.simulator.now_us)
+        self.simulator.nodes[self.node].uptime_ms(self.simulator.now_us)
     }
 
     fn outbox(&mut self) -> &mut Outbox<u32> {
@@ -156,7 +158,7 @@ impl LinkHost for NodeLinks<'_> {
 /// What the network does with news.
 impl Simulator {
     fn transmit(&mut self, from: usize, peer: u32, batch: &Batch) {
-        let to = process_at(peer);
+        let to = node_at(peer);
         self.take_step(from);
         self.nodes[from].sending_until_us = self.nodes[from].busy_until_us;
         self.count_batch(from, to, batch);
@@ -164,7 +166,7 @@ impl Simulator {
         let mut bytes = batch.bytes.clone();
         let fate = self.damage_in_transit(from, peer, &mut bytes);
         let now_us = self.now_us;
-        let arrives_us = self.nodes[from].busy_until_us.max(now_us) + self.leg_us();
+        let arrives_us = self.nodes[from].busy_until_us.max(now_us) + self.draw_latency_us();
 
         let sender = self.nodes[from].store.node();
         let kept = self.nodes[from].kept_to(peer, now_us).expect("there is a link");
@@ -210,13 +212,13 @@ impl Simulator {
     /// Cuts `bytes` down to the part that arrives, and returns what becomes of the link.
     fn damage_in_transit(&mut self, from: usize, peer: u32, bytes: &mut Vec<u8>) -> Fate {
         let process = &self.nodes[from];
-        let is_limited = process.path_mtu.is_limited(peer, process.now_ms(self.now_us));
+        let is_limited = process.path_mtu.is_limited(peer, process.uptime_ms(self.now_us));
         let segment_bytes = if is_limited { SMALL_SEGMENT_BYTES } else { usize::MAX };
 
         if bytes.len().min(segment_bytes) > self.settings.max_segment_bytes {
             bytes.clear();
             Fate::Stalled
-        } else if self.is_blocked(from, process_at(peer)) {
+        } else if self.is_blocked(from, node_at(peer)) {
             bytes.clear();
             Fate::Silent
         } else if self.chance(self.settings.fail) {
@@ -227,7 +229,7 @@ impl Simulator {
         }
     }
 
-    /// An answer reaches the sender's socket, where it wakes no thread.
+    /// An answer reaches the sender's socket. It wakes no thread, and waits there until it is read.
     pub(super) fn answer_arrives(&mut self, node: usize, link: u64, answer: LinkAnswer) {
         let Some(kept) = self.nodes[node].kept.iter_mut().find(|kept| kept.id == link) else {
             return;
@@ -311,7 +313,7 @@ impl Simulator {
     }
 
     fn send_back(&mut self, parcel: &Parcel, answer: LinkAnswer) {
-        let after_us = self.leg_us();
+        let after_us = self.draw_latency_us();
         self.schedule(after_us, Event::Answer { node: parcel.from, link: parcel.link, answer });
     }
 }

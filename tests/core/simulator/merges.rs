@@ -44,8 +44,8 @@ impl Simulator {
             assert!(after.is_none() || after == before, "node {node} has taken what it refuses");
             self.counters.refused += u64::from(before.is_none());
         } else if summary.postponed > summary_before.postponed {
-            assert_eq!(after, before, "node {node} has taken what it puts off");
-            self.counters.records_put_off += 1;
+            assert_eq!(after, before, "node {node} has taken what it postpones");
+            self.counters.records_postponed += 1;
         } else if before.is_none() && after.is_none() {
             self.check_outdated(node, &record);
         } else {
@@ -78,7 +78,7 @@ impl Simulator {
     }
 
     /// A node has not taken a record although it has nothing under the key. Asserts that the record
-    /// is, or has become, a tombstone that the node would purge at once.
+    /// is a tombstone or an expired value, which the node would purge at once.
     fn check_outdated(&mut self, node: usize, record: &Entry) {
         let key = record.key();
         let version = record.version;
@@ -89,7 +89,7 @@ impl Simulator {
         };
 
         let is_ttl_over = version.ms() + self.settings.tombstone_ttl_ms(node) <= now_ms;
-        // A node that is short of room need not wait for the end of the grace period.
+        // A node that is short of room may purge an ephemeral entry within its grace period.
         let grace_clock_ms = if self.settings.quota(node).is_some() { u64::MAX } else { now_ms };
         let is_due = is_ttl_over || self.oracle.may_vanish(key, version, grace_clock_ms);
 

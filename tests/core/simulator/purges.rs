@@ -18,7 +18,7 @@ impl Simulator {
         for (key, Held { version, .. }) in self.take_missing(node) {
             self.oracle.record_purge(&key, version);
             if self.oracle.may_vanish(&key, version, now_ms) {
-                self.counters.vanished += 1;
+                self.counters.ephemeral_purged += 1;
                 continue;
             }
 
@@ -31,6 +31,8 @@ impl Simulator {
         }
     }
 
+    /// Asserts that only expired values have become tombstones, and that all of them have, unless
+    /// the purge `may_have_left_some`.
     fn check_expiries(&mut self, node: usize, may_have_left_some: bool) {
         let now_ms = self.cluster_ms(node);
         let process = &mut self.nodes[node];
@@ -65,7 +67,7 @@ impl Simulator {
     }
 
     /// Asserts that a node with a quota has made room only by purging tombstones that are due, or
-    /// that are ephemeral.
+    /// that are [ephemeral](super::oracle).
     pub(super) fn check_reclaimed(&mut self, node: usize) {
         if self.settings.quota(node).is_none() {
             return;

@@ -2,10 +2,10 @@
 
 use super::node::Notice;
 use super::session::Side;
-use super::{Event, Simulator, process_at};
+use super::{Event, Simulator, node_at};
 use gossip_sidecar::Refusal;
 
-/// A process that has been running for this long has shown all others whether it refuses them.
+/// After a process has run for this long, each peer has had time to learn whether it is refused.
 const SETTLED_US: u64 = 20_000_000;
 
 impl Simulator {
@@ -28,7 +28,7 @@ impl Simulator {
         if self.settings.refuses_in_words && self.nodes[responder].lifecycle.has_map() {
             self.send_refusal(id, Side::Responder, Refusal::Protocol);
         } else {
-            let after_us = self.leg_us();
+            let after_us = self.draw_latency_us();
             let reset =
                 Event::Arrive { id, to: Side::Initiator, bytes: Vec::new(), is_reset: true };
             self.schedule(after_us, reset);
@@ -43,18 +43,18 @@ impl Simulator {
         let uptime_ms = self.uptime_ms(node);
         self.nodes[node]
             .members
-            .record_mutual_refusal(|&address| process_at(address) == other, uptime_ms);
+            .record_mutual_refusal(|&address| node_at(address) == other, uptime_ms);
     }
 
-    /// A node has become ready by timeout. Asserts that it cannot reach any member that has the map
-    /// and refuses it.
+    /// A node has become ready by timeout. That is wrong if a member within its reach has the map
+    /// and refuses the node, so asserts that there is no such member.
     pub(super) fn check_not_refused(&self, node: usize) {
         let process = &self.nodes[node];
         for member in process.members.listed() {
             let peer = member.address;
-            let other = &self.nodes[process_at(peer)];
+            let other = &self.nodes[node_at(peer)];
 
-            let is_in_reach = other.is_up && !self.is_blocked(node, process_at(peer));
+            let is_in_reach = other.is_up && !self.is_blocked(node, node_at(peer));
             let is_settled = self.now_us - other.started_us > SETTLED_US;
             let refuses = other.lifecycle.has_map() && other.gossip_key != process.gossip_key;
             assert!(

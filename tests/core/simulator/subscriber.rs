@@ -8,7 +8,7 @@ use gossip_sidecar::api::{Feed, FeedStep, Position};
 use gossip_sidecar::{Scope, Store};
 use std::collections::BTreeMap;
 
-/// By how much the `reset` and `synced` events may exceed the room that a step was given.
+/// By how much the `reset` and `synced` events may exceed the room, in bytes, that a step has.
 const FRAMING_BYTES: usize = 200;
 
 pub struct Subscriber {
@@ -59,7 +59,7 @@ impl Subscriber {
         }
     }
 
-    /// The feed writes one step. The client gets all of its events or, if the connection `is_cut`,
+    /// The feed writes its next events. The client gets all of them or, if the connection `is_cut`,
     /// only some. Returns whether the feed has nothing more to write.
     pub fn step(
         &mut self,
@@ -67,7 +67,7 @@ impl Subscriber {
         wall_ms: u64,
         is_cut: bool,
         rng: &mut Rng,
-        seen: &mut Feeds,
+        counts: &mut Feeds,
     ) -> bool {
         let most_room = if rng.bool() { 100_000 } else { 1_000_000 };
         let mut room = rng.usize(100..most_room);
@@ -86,22 +86,22 @@ impl Subscriber {
         let events: Vec<&str> = text.split_inclusive("\n\n").collect();
         let received = if is_cut { rng.usize(..=events.len()) } else { events.len() };
         for event in &events[..received] {
-            self.apply_event(event, seen);
+            self.apply_event(event, counts);
         }
         matches!(step, FeedStep::UpToDate { .. })
     }
 
     /// The feed writes a heartbeat, and the client gets it.
-    pub fn heartbeat(&mut self, store: &Store, seen: &mut Feeds) {
+    pub fn heartbeat(&mut self, store: &Store, counts: &mut Feeds) {
         let mut text = String::new();
         self.feed.write_heartbeat(store, &mut text);
-        self.apply_event(&text, seen);
+        self.apply_event(&text, counts);
     }
 
     /// Connects anew, perhaps to another process.
-    pub fn reconnect(&mut self, store: &Store, seen: &mut Feeds) {
+    pub fn reconnect(&mut self, store: &Store, counts: &mut Feeds) {
         if self.is_receiving_state {
-            seen.cut_off_in_state += 1;
+            counts.cut_off_in_state += 1;
         }
 
         let position = self.last_id.as_deref().and_then(Position::parse);
@@ -110,7 +110,7 @@ impl Subscriber {
         self.is_receiving_state = false;
 
         if !self.feed.is_reset() {
-            seen.resumes += 1;
+            counts.resumes += 1;
         }
     }
 
@@ -118,18 +118,18 @@ impl Subscriber {
         self.process == store.node()
     }
 
-    fn apply_event(&mut self, event: &str, seen: &mut Feeds) {
+    fn apply_event(&mut self, event: &str, counts: &mut Feeds) {
         let field = |name: &str| event.lines().find_map(|line| line.strip_prefix(name));
 
         match field("event: ") {
             Some("reset") => {
                 self.map.clear();
                 self.is_receiving_state = true;
-                seen.resets += 1;
-                seen.behind += usize::from(self.last_id.is_some());
+                counts.resets += 1;
+                counts.behind += usize::from(self.last_id.is_some());
             }
             Some("synced") => self.is_receiving_state = false,
-            Some(name) => self.apply_change(name, field("data: ").expect("it has data"), seen),
+            Some(name) => self.apply_change(name, field("data: ").expect("it has data"), counts),
             None => assert!(event == ":\n" || event.starts_with("id: "), "{event}"),
         }
 
@@ -140,16 +140,16 @@ impl Subscriber {
         }
     }
 
-    fn apply_change(&mut self, name: &str, data: &str, seen: &mut Feeds) {
+    fn apply_change(&mut self, name: &str, data: &str, counts: &mut Feeds) {
         let (key, value) = key_and_value(data);
         assert!(key.starts_with(&*self.scope.prefix));
         assert_eq!(value.is_some(), name == "put", "{name}: {data}");
         assert_eq!(data.contains("\"expired\":true"), name == "expire", "{name}: {data}");
 
         match name {
-            "put" => seen.puts += 1,
-            "delete" => seen.deletes += 1,
-            _ => seen.expiries += 1,
+            "put" => counts.puts += 1,
+            "delete" => counts.deletes += 1,
+            _ => counts.expiries += 1,
         }
         fold(&mut self.map, data);
     }

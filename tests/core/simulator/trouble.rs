@@ -70,14 +70,14 @@ impl Simulator {
         }
     }
 
-    /// Keeps the next outage away until the one that begins now has been over for a while.
+    /// Forbids further outages until `calm_us` after the end of the outage that begins now.
     fn reserve_calm(&mut self, outage_us: u64, trouble: &Trouble) {
         if trouble.calm_us > 0 {
             self.calm_until_us = self.now_us + outage_us + trouble.calm_us;
         }
     }
 
-    /// Replaces all partitions by a new one. One in four blocks a single direction.
+    /// Replaces all partitions by a new one, which in a quarter of the cases is one-way.
     fn cut_off_a_third(&mut self) {
         self.heal();
 

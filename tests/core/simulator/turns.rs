@@ -3,7 +3,7 @@
 
 use super::node::Notice;
 use super::session::Side;
-use super::{Simulator, process_at};
+use super::{Simulator, node_at};
 use gossip_sidecar::{
     Exchange, Message, NewsAgreement, NewsSupport, Next, Outcome, Placement, Refusal, Step, Summary,
 };
@@ -31,7 +31,8 @@ impl Simulator {
         }
 
         let mut bytes = Vec::new();
-        if self.write_turn(node, &mut exchange, &mut bytes) != Next::Over {
+        let next = self.write_turn(node, &mut exchange, &mut bytes);
+        if next != Next::Over {
             self.put_exchange(id, side, exchange);
             self.send(id, side, bytes);
             return;
@@ -63,7 +64,13 @@ impl Simulator {
         }
     }
 
-    fn finish_as_responder(&mut self, node: usize, own: u32, caller: u32, summary: &Summary) {
+    fn finish_as_responder(
+        &mut self,
+        node: usize,
+        own_address: u32,
+        caller: u32,
+        summary: &Summary,
+    ) {
         self.record_exchange(node, None, summary);
 
         let process = &mut self.nodes[node];
@@ -72,7 +79,7 @@ impl Simulator {
         }
         if !process.has_advertise_address {
             process.has_advertise_address = true;
-            process.inbox.push_back(Notice::AdvertiseAddress(own));
+            process.inbox.push_back(Notice::AdvertiseAddress(own_address));
         }
 
         if !process.inbox.is_empty() {
@@ -160,7 +167,7 @@ impl Simulator {
         let next = exchange.receive(&mut self.nodes[node].store, message, wall_ms);
         self.note_purged(node, exchange.summary().purged - purged_before);
 
-        // A node refuses its own hello, and then no exchange begins.
+        // A node that has called itself refuses the hello, and then no exchange begins.
         if is_hello && next.is_ok() {
             self.note_exchange_begins(node, wall_ms);
         }
@@ -222,7 +229,7 @@ impl Simulator {
 
         match outcome {
             Outcome::OwnAddress => self.counters.exchanges_with_itself += 1,
-            Outcome::Failed => self.note_refusal(node, process_at(peer)),
+            Outcome::Failed => self.note_refusal(node, node_at(peer)),
             _ => {}
         }
         self.notify_of_end(node, peer, outcome);
@@ -244,10 +251,10 @@ impl Simulator {
         }
     }
 
-    /// Accounts for entries that a step has purged since they were deleted during an isolation.
+    /// Accounts for entries that a step has purged because they were deleted during an isolation.
     fn note_purged(&mut self, node: usize, purged: u64) {
         if purged > 0 {
-            self.counters.purged += purged;
+            self.counters.dropped_after_isolation += purged;
             self.check_dropped_after_isolation(node);
         }
     }
