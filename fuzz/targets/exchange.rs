@@ -1,4 +1,6 @@
-//! An exchange with a peer that sends anything at all, in either role; or news from it.
+//! An exchange, in either role, with a peer that sends anything at all; or news from such a peer.
+//!
+//! The first byte of the input chooses our side (see `Scene`), and the rest is what the peer sends.
 #![no_main]
 
 use gossip_sidecar::news::NewsReader;
@@ -14,10 +16,25 @@ use libfuzzer_sys::fuzz_target;
 use std::collections::BTreeMap;
 
 /// More than any turn of these small stores.
-const MOST_TURN_BYTES: usize = FULL_TURN_BYTES / 2;
+const MAX_TURN_BYTES: usize = FULL_TURN_BYTES / 2;
 
-/// How many keys we may have; every fifth is deleted, and every seventh has a TTL.
+/// The numbers of keys with which our store may begin.
 const OUR_KEYS: [usize; 4] = [0, 4, 13, 150];
+fuzz_target!(|bytes: &[u8]| {
+    let Some((first, input)) = bytes.split_first() else { return };
+    let scene = Scene::new(*first);
+    let mut ours = scene.store(1);
+    let before = contents(&ours);
+
+    let run = if scene.reads_news { read_news } else { run_exchange };
+    let (peak_bytes, records) = peak_bytes(|| run(&scene, &mut ours, input));
+
+    assert!(peak_bytes < (4 << 20) + 64 * input.len(), "{peak_bytes} bytes");
+    assert_consistent(&ours);
+    assert_nothing_lost_or_invented(&scene, &before, &records, &ours);
+    assert_clock_is_sane(&mut ours);
+    assert_can_be_passed_on(&mut ours, &records);
+});
 
 /// Our side, as the first byte of the input describes it.
 struct Scene {
@@ -38,20 +55,7 @@ impl Scene {
         }
     }
 
-    fn identity(&self) -> Identity {
-        Identity {
-            protocol_version: *WIRE_VERSIONS.end(),
-            cluster: "default".into(),
-            uptime_ms: 0,
-            is_isolated: self.is_isolated,
-            tombstone_ttl_ms: TOMBSTONE_TTL_MS,
-            has_map: !self.is_isolated,
-            trust: ResponderTrust::Trusted,
-            news: NewsSupport::Offered,
-            ..Identity::default()
-        }
-    }
-
+    /// Our store: every fifth key is deleted, and every seventh has a TTL.
     fn store(&self, node: u32) -> Store {
         let mut store = store(node);
         for number in 0..self.keys {
@@ -68,26 +72,49 @@ impl Scene {
     }
 }
 
-/// Writes our turn, checks it, and returns whether it is the last.
-fn speak(exchange: &mut Exchange, store: &mut Store) -> bool {
-    let sent = exchange.summary().sent;
-    let count = store.root().count as u64;
+fn identity(is_isolated: bool) -> Identity {
+    Identity {
+        protocol_version: *WIRE_VERSIONS.end(),
+        cluster: "default".into(),
+        uptime_ms: 0,
+        is_isolated,
+        tombstone_ttl_ms: TOMBSTONE_TTL_MS,
+        has_map: !is_isolated,
+        trust: ResponderTrust::Trusted,
+        news: NewsSupport::Offered,
+        ..Identity::default()
+    }
+}
+
+/// The bytes of one side's next turn, and what that side does afterwards.
+fn write_turn(exchange: &mut Exchange, store: &mut Store) -> (Vec<u8>, Next) {
     let mut turn = Vec::new();
-    let next = loop {
+    loop {
         let piece = exchange.reply(store);
         turn.extend(piece.bytes);
         if piece.next != Next::Speak {
-            break piece.next;
+            return (turn, piece.next);
         }
-    };
-    assert!(turn.len() < MOST_TURN_BYTES, "a turn of {} bytes", turn.len());
-    assert!(exchange.summary().sent - sent <= count, "each record is sent at most once in a turn");
+    }
+}
+
+/// Writes our turn and checks it. Returns what we do afterwards.
+fn speak(exchange: &mut Exchange, store: &mut Store) -> Next {
+    let sent_before = exchange.summary().sent;
+    let entries = store.root().count as u64;
+
+    let (turn, next) = write_turn(exchange, store);
+
+    assert!(turn.len() < MAX_TURN_BYTES, "a turn of {} bytes", turn.len());
+    let sent = exchange.summary().sent - sent_before;
+    assert!(sent <= entries, "each record is sent at most once in a turn");
+
     let mut said = &turn[..];
     while !said.is_empty() {
         let message = Message::read(&mut said);
         assert!(message.is_ok(), "our turn cannot be read: {message:?}");
     }
-    next == Next::Over
+    next
 }
 
 /// Runs the exchange to its end, and returns all records received.
@@ -96,18 +123,25 @@ fn run_exchange(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry
     let mut turns = 0;
     let mut exchange = if scene.is_initiator {
         let errand = Errand::Deliver { height: 3 };
-        let mut exchange =
-            Exchange::initiate(scene.identity(), store, WALL_MS, errand, KnownToHave::default());
-        assert!(!speak(&mut exchange, store));
+        let mut exchange = Exchange::initiate(
+            identity(scene.is_isolated),
+            store,
+            WALL_MS,
+            errand,
+            KnownToHave::default(),
+        );
+        assert_ne!(speak(&mut exchange, store), Next::Over);
         exchange
     } else {
-        Exchange::respond(scene.identity())
+        Exchange::respond(identity(scene.is_isolated))
     };
+
     while let Ok(message) = Message::read(&mut input) {
         if let Message::Record(record) = &message {
             records.push(record.clone());
         }
-        // It changes when our tombstones are due, which is checked against a fixed time.
+
+        // `keeps` would change when tombstones are due, which is checked against a fixed TTL.
         if matches!(message, Message::Keeps(_)) {
             continue;
         }
@@ -116,7 +150,7 @@ fn run_exchange(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry
             Ok(Next::Speak) => {
                 turns += 1;
                 assert!(turns <= MAX_TURNS, "the exchange does not end");
-                if speak(&mut exchange, store) {
+                if speak(&mut exchange, store) == Next::Over {
                     break;
                 }
             }
@@ -134,102 +168,103 @@ fn read_news(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry> {
         if let Message::Record(record) = &message {
             records.push(record.clone());
         }
-        if reader
-            .receive(store, &scene.identity(), message, WALL_MS, &mut Summary::default())
-            .is_err()
-        {
+        let verdict = reader.receive(
+            store,
+            &identity(scene.is_isolated),
+            message,
+            WALL_MS,
+            &mut Summary::default(),
+        );
+        if verdict.is_err() {
             break;
         }
     }
     records
 }
 
-/// Whether an entry is the given one or its tombstone after expiry, ephemeral or not.
-fn is_of(entry: &Entry, given: &Entry) -> bool {
-    let given = given.clone().with_ephemeral(entry.is_ephemeral());
-    *entry == given
-        || given.value_expires_ms().is_some_and(|ms| *entry == given.to_tombstone_from(ms))
+/// Whether `entry` is `source` or its tombstone after expiry, ignoring the ephemeral flag.
+fn stems_from(entry: &Entry, source: &Entry) -> bool {
+    let source = source.clone().with_ephemeral(entry.is_ephemeral());
+    *entry == source
+        || source.value_expires_ms().is_some_and(|ms| *entry == source.to_tombstone_from(ms))
 }
 
-fn check(scene: &Scene, before: &BTreeMap<Box<str>, Entry>, records: &[Entry], ours: &Store) {
+fn assert_nothing_lost_or_invented(
+    scene: &Scene,
+    before: &BTreeMap<Box<str>, Entry>,
+    records: &[Entry],
+    ours: &Store,
+) {
     let after = contents(ours);
     for (key, old) in before {
         let is_kept = after.get(key).is_some_and(|new| new.version >= old.version);
-        assert!(is_kept || (scene.is_isolated && !after.contains_key(key)), "{key} is lost");
+        let is_dropped_after_isolation = scene.is_isolated && !after.contains_key(key);
+        assert!(is_kept || is_dropped_after_isolation, "{key} is lost");
     }
+
     for (key, new) in &after {
-        let given = records.iter().filter(|record| record.key() == &**key);
-        let is_known = before.get(key).into_iter().chain(given).any(|entry| is_of(new, entry));
+        let received = records.iter().filter(|record| record.key() == &**key);
+        let mut sources = before.get(key).into_iter().chain(received);
+        let is_known = sources.any(|source| stems_from(new, source));
         assert!(is_known, "{key}: {new:?} was neither ours nor sent to us");
     }
 }
 
-fuzz_target!(|bytes: &[u8]| {
-    let Some((first, input)) = bytes.split_first() else { return };
-    let scene = Scene::new(*first);
-    let mut ours = scene.store(1);
-    let before = contents(&ours);
-    let run = if scene.reads_news { read_news } else { run_exchange };
-    let (peak_bytes, records) = peak_bytes(|| run(&scene, &mut ours, input));
-    assert!(peak_bytes < (4 << 20) + 64 * input.len(), "{peak_bytes} bytes");
-    assert_consistent(&ours);
-    check(&scene, &before, &records, &ours);
-
-    // An exchange that a peer has opened does not move our time, and moves our versions only up to a
-    // limit.
+/// A single peer cannot move our time, and can advance our versions only up to a limit.
+fn assert_clock_is_sane(ours: &mut Store) {
     assert_eq!(ours.cluster_time_ms(WALL_MS), WALL_MS, "the peer has set our clock");
+
     let _ = ours.put("a new key of ours", Vec::new(), None, WALL_MS);
     let own = ours.entry("a new key of ours").expect("it was just written");
     assert!(own.version.ms() <= WALL_MS + MAX_CLOCK_LEAD_MS + 1, "{}", own.version);
+}
 
-    // What the peer has sent can be passed on.
+/// Whatever records we have accepted, an honest node can get them from us.
+fn assert_can_be_passed_on(ours: &mut Store, records: &[Entry]) {
     let mut other = store(2);
     if !records.is_empty() {
-        honest(&mut other, &mut ours);
-        honest(&mut other, &mut ours);
+        honest_exchange(&mut other, ours);
+        honest_exchange(&mut other, ours);
     }
+
     while ours.purge_expired(WALL_MS) == MAX_PURGED_AT_ONCE {}
     let _ = other.purge_expired(WALL_MS);
-    assert_consistent(&ours);
+
+    assert_consistent(ours);
     assert!(records.is_empty() || other.root() == ours.root(), "the stores are not equal");
-});
+}
 
 /// An exchange of two nodes that keep to the protocol, after which each has what the other had.
-fn honest(initiator: &mut Store, responder: &mut Store) {
-    let me =
-        || Scene { is_initiator: true, is_isolated: false, reads_news: false, keys: 0 }.identity();
-    let mut asking =
-        Exchange::initiate(me(), initiator, WALL_MS, Errand::default(), KnownToHave::default());
-    let mut answering = Exchange::respond(me());
+fn honest_exchange(initiator: &mut Store, responder: &mut Store) {
+    let is_isolated = false;
+    let member = identity(is_isolated);
+    let asking = Exchange::initiate(
+        member.clone(),
+        initiator,
+        WALL_MS,
+        Errand::default(),
+        KnownToHave::default(),
+    );
+    let mut speaker = Side { exchange: asking, store: initiator };
+    let mut listener = Side { exchange: Exchange::respond(member), store: responder };
+
     loop {
-        for is_initiator in [true, false] {
-            let (speaker, from) = if is_initiator {
-                (&mut asking, &mut *initiator)
-            } else {
-                (&mut answering, &mut *responder)
-            };
-            let mut turn = Vec::new();
-            loop {
-                let piece = speaker.reply(from);
-                turn.extend(piece.bytes);
-                if piece.next != Next::Speak {
-                    break;
-                }
-            }
-            let (listener, to) = if is_initiator {
-                (&mut answering, &mut *responder)
-            } else {
-                (&mut asking, &mut *initiator)
-            };
-            let mut input = &turn[..];
-            while !input.is_empty() {
-                let message =
-                    Message::read(&mut input).expect("a side reads what the other writes");
-                let next = listener.receive(to, message, WALL_MS);
-                if next.expect("neither side is refused") == Next::Over {
-                    return;
-                }
+        let (turn, _) = write_turn(&mut speaker.exchange, speaker.store);
+
+        let mut input = &turn[..];
+        while !input.is_empty() {
+            let message = Message::read(&mut input).expect("a side reads what the other writes");
+            let next = listener.exchange.receive(listener.store, message, WALL_MS);
+            if next.expect("neither side is refused") == Next::Over {
+                return;
             }
         }
+
+        std::mem::swap(&mut speaker, &mut listener);
     }
+}
+
+struct Side<'a> {
+    exchange: Exchange,
+    store: &'a mut Store,
 }

@@ -1,6 +1,7 @@
-//! A session with a peer that alters, repeats, leaves out and adds messages: what arrives is what was
-//! sealed, in its order, from the beginning on; and nothing after the first thing that is wrong. And the
-//! frames of a connection: the same messages are read from them, in whatever pieces they come.
+//! Sealed (encrypted) sessions, with an attacker who alters, repeats and leaves out messages.
+//!
+//! A side accepts exactly the sealed messages, in order, and nothing after the first wrong one.
+//! Also, the same messages are read from a connection however its bytes are split into pieces.
 #![no_main]
 
 use gossip_sidecar::sealing::{
@@ -10,20 +11,29 @@ use gossip_sidecar::sealing::{
 use libfuzzer_sys::fuzz_target;
 use std::io::{self, ErrorKind, Read};
 
-/// What is done to the messages on their way.
-struct Fate<'a>(&'a [u8]);
+fuzz_target!(|input: &[u8]| {
+    check_framing(input);
+    check_session(input);
+});
 
-impl Fate<'_> {
+/// The fuzzer's input as a source of decisions, one byte each.
+struct Choices<'a> {
+    remaining: &'a [u8],
+}
+
+impl Choices<'_> {
+    /// The next byte, or 0 once the input is used up.
     fn next(&mut self) -> u8 {
-        let (&first, rest) = self.0.split_first().unwrap_or((&0, &[]));
-        self.0 = rest;
+        let Some((&first, rest)) = self.remaining.split_first() else { return 0 };
+        self.remaining = rest;
         first
     }
 }
 
-/// One side that has a key, and what the other side has sealed for it.
+/// One end of a session.
 struct Side {
     session: Session,
+    /// Whether it has rejected a message, after which it must reject all others.
     is_over: bool,
 }
 
@@ -36,7 +46,8 @@ impl Side {
         Some(frame[LENGTH_BYTES..length].to_vec())
     }
 
-    /// Takes a message that is, or is not, the next one that was sealed with this payload.
+    /// Opens a message. `sealed` is its payload if it is the genuine next message, and otherwise
+    /// `None`.
     fn open(&mut self, message: &[u8], sealed: Option<&[u8]>) {
         let mut buffer = vec![0; MAX_MESSAGE_BYTES];
         let opened = self.session.open(message, &mut buffer).map(|length| &buffer[..length]);
@@ -56,15 +67,15 @@ fn key(byte: u8) -> Key {
 }
 
 /// A message as it arrives: whole, or with some bits changed, cut or made longer.
-fn on_its_way(message: &[u8], fate: &mut Fate<'_>) -> Vec<u8> {
+fn on_its_way(message: &[u8], choices: &mut Choices<'_>) -> Vec<u8> {
     let mut bytes = message.to_vec();
-    match fate.next() % 8 {
+    match choices.next() % 8 {
         0 => {
-            let position = usize::from(fate.next()) * bytes.len() / 256;
-            bytes[position] ^= fate.next();
+            let position = usize::from(choices.next()) * bytes.len() / 256;
+            bytes[position] ^= choices.next();
         }
-        1 => bytes.truncate(usize::from(fate.next()) * bytes.len() / 256),
-        2 => bytes.extend(std::iter::repeat_n(fate.next(), usize::from(fate.next()))),
+        1 => bytes.truncate(usize::from(choices.next()) * bytes.len() / 256),
+        2 => bytes.extend(std::iter::repeat_n(choices.next(), usize::from(choices.next()))),
         _ => {}
     }
     bytes
@@ -72,86 +83,112 @@ fn on_its_way(message: &[u8], fate: &mut Fate<'_>) -> Vec<u8> {
 
 /// A connection that brings its bytes in pieces of these lengths, and then all the rest.
 struct Pieces<'a> {
-    lengths: Fate<'a>,
+    lengths: Choices<'a>,
     bytes: &'a [u8],
 }
 
 impl Read for Pieces<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length =
-            if self.lengths.0.is_empty() { usize::MAX } else { self.lengths.next().into() };
+            if self.lengths.remaining.is_empty() { usize::MAX } else { self.lengths.next().into() };
         if length == 0 {
             return Err(ErrorKind::Interrupted.into());
         }
+
         let length = length.min(buffer.len());
         self.bytes.read(&mut buffer[..length])
     }
 }
 
-fn read_frames(input: &[u8]) {
+/// Reads frames from the last three quarters of the input, in pieces whose lengths are the first.
+fn check_framing(input: &[u8]) {
     let (lengths, mut bytes) = input.split_at(input.len() / 4);
-    let mut connection = Pieces { lengths: Fate(lengths), bytes };
+    let mut connection = Pieces { lengths: Choices { remaining: lengths }, bytes };
     let mut frame = Vec::new();
+
     loop {
-        // Of an answer the first byte is read alone.
+        // A node that waits for an answer reads its first byte separately.
         let mut first = [0];
         let is_answer = connection.lengths.next() % 2 == 1;
         let is_read = is_answer && connection.read_exact(&mut first).is_ok();
         let message = read_message(&mut connection, is_read.then_some(first[0]), &mut frame);
-        let whole = bytes.split_first_chunk().and_then(|(length, rest)| {
-            let length = message_length(*length)?;
-            rest.split_at_checked(length)
-        });
-        let Some((expected, rest)) = whole else { return assert!(message.is_err()) };
-        assert_eq!(message.expect("it is there as a whole"), expected);
+
+        let Some((expected, rest)) = split_frame(bytes) else {
+            assert!(message.is_err());
+            return;
+        };
+        assert_eq!(message.expect("the frame is complete"), expected);
         bytes = rest;
     }
 }
 
-fuzz_target!(|input: &[u8]| {
-    read_frames(input);
-    let mut fate = Fate(input);
-    let mut junk = vec![0; MAX_MESSAGE_BYTES];
-    let keys = vec![key(1), key(2)];
-    // Nothing that was not made with a key opens a session.
-    assert!(Session::respond(&keys, "blue", input, &mut junk).is_err());
+/// The message of the first frame and the bytes after it, if that frame is valid and complete.
+fn split_frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = bytes.split_first_chunk()?;
+    rest.split_at_checked(message_length(*length)?)
+}
 
-    let calling = fate.next() % 3;
-    let cluster = ["blue", "green"][usize::from(fate.next() % 8 == 7)];
-    let session = Session::initiate(&key(calling), cluster).expect("a session");
+/// Checks the handshake, and the conversation after it if the responder accepts.
+fn check_session(input: &[u8]) {
+    let mut choices = Choices { remaining: input };
+    let mut buffer = vec![0; MAX_MESSAGE_BYTES];
+    let keys = vec![key(1), key(2)];
+
+    // Nothing that was not made with a key opens a session.
+    assert!(Session::respond(&keys, "blue", input, &mut buffer).is_err());
+
+    // The responder does not have key 0.
+    let key_number = choices.next() % 3;
+    let cluster = if choices.next() % 8 == 7 { "green" } else { "blue" };
+    let session = Session::initiate(&key(key_number), cluster).expect("a session");
     let mut initiator = Side { session, is_over: false };
     let payload = input.get(..MAX_PAYLOAD_BYTES).unwrap_or(input);
     let first = initiator.seal(payload).expect("it is short enough");
-    let arrived = on_its_way(&first, &mut fate);
-    let opened = Session::respond(&keys, "blue", &arrived, &mut junk);
-    let is_right = calling > 0 && cluster == "blue" && arrived == first;
-    assert_eq!(opened.is_ok(), is_right);
+
+    let arrived = on_its_way(&first, &mut choices);
+    let opened = Session::respond(&keys, "blue", &arrived, &mut buffer);
+    let is_genuine = key_number > 0 && cluster == "blue" && arrived == first;
+    assert_eq!(opened.is_ok(), is_genuine);
     let Ok((session, length)) = opened else { return };
-    assert_eq!(&junk[..length], payload);
+    assert_eq!(&buffer[..length], payload);
+
     let mut responder = Side { session, is_over: false };
     let second = responder.seal(b"").expect("it is short enough");
-    let arrived = on_its_way(&second, &mut fate);
+    let arrived = on_its_way(&second, &mut choices);
     initiator.open(&arrived, (arrived == second).then_some(b""));
-    let mut earlier = vec![first, second];
-    for _ in 0..fate.next() % 16 {
+
+    check_conversation(initiator, responder, vec![first, second], &mut choices);
+}
+
+/// Sends messages in both directions. `earlier` holds the messages that an attacker can replay.
+fn check_conversation(
+    mut initiator: Side,
+    mut responder: Side,
+    mut earlier: Vec<Vec<u8>>,
+    choices: &mut Choices<'_>,
+) {
+    for _ in 0..choices.next() % 16 {
         if initiator.is_over || responder.is_over {
             break;
         }
-        let is_initiator = fate.next() % 2 == 0;
-        let (from, to) = if is_initiator {
+
+        let initiator_sends = choices.next() & 1 == 0;
+        let (sender, receiver) = if initiator_sends {
             (&mut initiator, &mut responder)
         } else {
             (&mut responder, &mut initiator)
         };
-        let payload = vec![fate.next(); usize::from(fate.next())];
-        let message = from.seal(&payload).expect("it is short enough");
-        let arrived = match fate.next() % 8 {
-            0 => earlier[usize::from(fate.next()) % earlier.len()].clone(),
-            // Left out, and the one after it comes.
-            1 => from.seal(&payload).expect("it is short enough"),
-            _ => on_its_way(&message, &mut fate),
+        let payload = vec![choices.next(); usize::from(choices.next())];
+        let message = sender.seal(&payload).expect("it is short enough");
+
+        let arrived = match choices.next() % 8 {
+            // An earlier message is replayed.
+            0 => earlier[usize::from(choices.next()) % earlier.len()].clone(),
+            // The message is lost, and the next one arrives in its place.
+            1 => sender.seal(&payload).expect("it is short enough"),
+            _ => on_its_way(&message, choices),
         };
-        to.open(&arrived, (arrived == message).then_some(&payload[..]));
+        receiver.open(&arrived, (arrived == message).then_some(&payload[..]));
         earlier.push(message);
     }
-});
+}
