@@ -1,14 +1,15 @@
-//! How often the core and the HTTP server allocate, counted and not timed: the figures are the same on every machine.
+//! How often the core and the HTTP server allocate. Allocations are counted, not timed, so the
+//! figures are the same on every machine.
 //!
-//! A test binary of its own, with one test, since every thread counts.
+//! The counter includes all threads, which is why this is a binary of its own with a single test.
 
 #[path = "core/support.rs"]
 mod support;
 
 use gossip_sidecar::{
     Bucket, Entry, Errand, Exchange, KnownToHave, Limits, Merged, Message, Next, Put, Store,
+    Version, write_record,
 };
-use gossip_sidecar::{Version, write_record};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 use std::alloc::System;
 use std::io::{Read, Write};
@@ -18,79 +19,117 @@ use std::os::unix::net::UnixStream;
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
+/// The number of entries. The budgets are for all of them together.
 const COUNT: usize = 10_000;
 const WALL_MS: u64 = 1_800_000_000_000;
+const LIMITS: Limits = Limits { max_store_bytes: 1 << 30, tombstone_ttl_ms: 86_400_000 };
 
-/// What each step allocates: blocks, and bytes. All but the exchange are for [`COUNT`] entries together. A change
-/// for the worse is at most a tenth above; after one for the better, or one that is worth it, these change.
-const BUDGETS: [(&str, usize, usize); 8] = [
-    ("put of new keys", 11_287, 2_491_008),
-    ("put over existing keys", 10_000, 1_200_000),
-    ("get", 0, 0),
-    ("merge", 1_287, 1_291_008),
-    ("encode", 19, 2_621_440),
-    ("parse", 10_000, 1_200_000),
-    ("an exchange of 10 differing keys", 180, 38_037),
-    ("a newcomer gets a large shard", 3_347, 1_498_356),
-];
+/// What a piece of work allocates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Cost {
+    blocks: usize,
+    bytes: usize,
+}
+
+impl Cost {
+    fn of(work: impl FnOnce()) -> Self {
+        let region = Region::new(ALLOCATOR);
+        work();
+        let change = region.change();
+        Self { blocks: change.allocations + change.reallocations, bytes: change.bytes_allocated }
+    }
+}
+
+/// Asserts that `work` allocates at most a tenth more than its budget. Update the budget after an
+/// improvement, or after a change that is worth its cost.
+fn assert_within(name: &str, budget: Cost, work: impl FnOnce()) {
+    let cost = Cost::of(work);
+    println!("{name}: {cost:?}");
+
+    let is_within = cost.blocks * 10 <= budget.blocks * 11 && cost.bytes * 10 <= budget.bytes * 11;
+    assert!(is_within, "{name}: {cost:?} is more than a tenth above {budget:?}");
+}
 
 #[test]
 fn no_step_allocates_a_tenth_more_than_it_did() {
-    let limits = Limits { max_store_bytes: 1 << 30, tombstone_ttl_ms: 86_400_000 };
-    let mut store = Store::new(1, 2, limits);
-    let mut other = Store::new(3, 4, limits);
     let keys: Vec<String> = (0..COUNT).map(|index| format!("key-{index:016}")).collect();
-    let version = |index: usize| Version::new(WALL_MS + 1_000 + index as u64, 0, 9);
-    let records: Vec<Entry> = (keys.iter().enumerate())
-        .map(|(index, key)| Entry::lasting(key, version(index), [b'x'; 100]))
-        .collect();
-    let mut wire = Vec::new();
-    let mut measured = Vec::new();
-    let mut measure = |step: &mut dyn FnMut()| {
-        let region = Region::new(ALLOCATOR);
-        step();
-        let change = region.change();
-        measured.push((change.allocations + change.reallocations, change.bytes_allocated));
+    let mut store = Store::new(1, 2, LIMITS);
+
+    check_puts_and_gets(&mut store, &keys);
+    check_merges(&keys);
+    check_encoding(&store, &keys);
+    check_exchanges();
+    check_requests();
+}
+
+fn check_puts_and_gets(store: &mut Store, keys: &[String]) {
+    let mut put_all = |wall_ms| {
+        for key in keys {
+            let put = store.put(key, value_for(key), None, wall_ms);
+            assert!(matches!(put, Put::Created(_) | Put::Replaced(_)));
+        }
     };
-    for wall_ms in [WALL_MS, WALL_MS + 1] {
-        measure(&mut || {
-            for key in &keys {
-                let put = store.put(key, value_for(key), None, wall_ms);
-                assert!(matches!(put, Put::Created(_) | Put::Replaced(_)));
-            }
-        });
+
+    assert_within("put of new keys", Cost { blocks: 11_287, bytes: 2_491_008 }, || {
+        put_all(WALL_MS);
+    });
+    assert_within("put over existing keys", Cost { blocks: 10_000, bytes: 1_200_000 }, || {
+        put_all(WALL_MS + 1);
+    });
+    assert_within("get", Cost { blocks: 0, bytes: 0 }, || {
+        assert!(keys.iter().all(|key| store.get(key, WALL_MS).is_some()));
+    });
+}
+
+fn check_merges(keys: &[String]) {
+    let mut store = Store::new(3, 4, LIMITS);
+    let mut records = Vec::new();
+    for (index, key) in keys.iter().enumerate() {
+        let version = Version::new(WALL_MS + 1_000 + index as u64, 0, 9);
+        records.push(Entry::lasting(key, version, [b'x'; 100]));
     }
-    measure(&mut || assert!(keys.iter().all(|key| store.get(key, WALL_MS).is_some())));
-    let mut records = Some(records);
-    measure(&mut || {
-        for record in records.take().into_iter().flatten() {
-            assert_eq!(other.merge(record, WALL_MS + 10_000), Merged::Taken);
+
+    assert_within("merge", Cost { blocks: 1_287, bytes: 1_291_008 }, || {
+        for record in records {
+            assert_eq!(store.merge(record, WALL_MS + 10_000), Merged::Taken);
         }
     });
-    measure(&mut || {
-        for key in &keys {
+}
+
+fn check_encoding(store: &Store, keys: &[String]) {
+    let mut wire = Vec::new();
+    assert_within("encode", Cost { blocks: 19, bytes: 2_621_440 }, || {
+        for key in keys {
             write_record(&mut wire, store.entry(key).expect("it was put"));
         }
     });
-    measure(&mut || {
+
+    assert_within("parse", Cost { blocks: 10_000, bytes: 1_200_000 }, || {
         let mut input = &wire[..];
-        for _ in &keys {
+        for _ in keys {
             assert!(matches!(Message::read(&mut input), Ok(Message::Record(_))));
         }
     });
-    let (mut ours, mut theirs) = stores_that_differ();
-    measure(&mut || exchange([&mut ours, &mut theirs]));
-    assert!(ours.root() == theirs.root(), "the exchange has made them equal");
+}
+
+fn check_exchanges() {
+    let mut ours = store_with_own_keys(1, "ours");
+    let mut theirs = store_with_own_keys(2, "theirs");
+    assert_within("an exchange of 10 differing keys", Cost { blocks: 180, bytes: 38_037 }, || {
+        exchange([&mut ours, &mut theirs]);
+    });
+    assert!(ours.root() == theirs.root(), "the exchange has made the stores equal");
+
     let mut giver = store_with_a_large_shard();
     let mut newcomer = support::store(4);
-    measure(&mut || exchange([&mut newcomer, &mut giver]));
-    assert!(newcomer.root() == giver.root(), "it has everything");
-    println!("{measured:#?}");
-    for (now, (name, blocks, bytes)) in measured.iter().zip(BUDGETS) {
-        let is_within = now.0 * 10 <= blocks * 11 && now.1 * 10 <= bytes * 11;
-        assert!(is_within, "{name}: {now:?} is more than a tenth above {blocks}, {bytes}");
-    }
-    check_requests();
+    assert_within(
+        "a newcomer gets a large shard",
+        Cost { blocks: 3_347, bytes: 1_498_356 },
+        || {
+            exchange([&mut newcomer, &mut giver]);
+        },
+    );
+    assert!(newcomer.root() == giver.root(), "the newcomer has everything");
 }
 
 /// A value with room for its key, as a worker reads it.
@@ -100,40 +139,47 @@ fn value_for(key: &str) -> Vec<u8> {
     value
 }
 
-/// Whole requests to a server in this process: method, target, bytes of the value, and the most allocations.
-const REQUESTS: [(&str, &str, usize, usize); 6] = [
-    ("PUT", "/map/key", 100, 2),
-    ("GET", "/map/key", 100, 2),
-    ("PUT", "/map?k=key", 100, 4),
-    ("GET", "/map?k=key", 100, 3),
-    ("PUT", "/map/key", 10_000, 1),
-    ("GET", "/map/key", 10_000, 2),
+/// A whole request to a server in this process, and how many allocations it may take.
+struct Request {
+    method: &'static str,
+    target: &'static str,
+    value_bytes: usize,
+    max_blocks: usize,
+}
+
+const REQUESTS: [Request; 6] = [
+    Request { method: "PUT", target: "/map/key", value_bytes: 100, max_blocks: 2 },
+    Request { method: "GET", target: "/map/key", value_bytes: 100, max_blocks: 2 },
+    Request { method: "PUT", target: "/map?k=key", value_bytes: 100, max_blocks: 4 },
+    Request { method: "GET", target: "/map?k=key", value_bytes: 100, max_blocks: 3 },
+    Request { method: "PUT", target: "/map/key", value_bytes: 10_000, max_blocks: 1 },
+    Request { method: "GET", target: "/map/key", value_bytes: 10_000, max_blocks: 2 },
 ];
 
 fn check_requests() {
     const REPEATS: usize = 200;
     let mut client = connect_to_server();
-    for (method, target, bytes, budget) in REQUESTS {
-        let body = "x".repeat(if method == "PUT" { bytes } else { 0 });
-        let length = body.len();
-        let request = format!(
-            "{method} {target} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}"
-        );
-        let mut costs = [(); REPEATS].map(|()| {
+
+    for Request { method, target, value_bytes, max_blocks } in REQUESTS {
+        let length = if method == "PUT" { value_bytes } else { 0 };
+        let head =
+            format!("{method} {target} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}");
+        let request = format!("{head}\r\n\r\n{}", "x".repeat(length));
+
+        let mut send = || {
             let mut response = [0; 16 * 1024];
-            let region = Region::new(ALLOCATOR);
             client.write_all(request.as_bytes()).unwrap();
             // A Unix socket delivers a write of this size in one piece.
-            let count = client.read(&mut response).unwrap();
-            assert!(response.starts_with(b"HTTP/1.1 20") && count + length > bytes);
-            let change = region.change();
-            (change.allocations + change.reallocations, change.bytes_allocated)
-        });
+            let received = client.read(&mut response).unwrap();
+            assert!(response.starts_with(b"HTTP/1.1 20") && received + length > value_bytes);
+        };
+        let mut costs: [Cost; REPEATS] = std::array::from_fn(|_| Cost::of(&mut send));
+
         // The median leaves out what other threads allocate now and then.
         costs.sort_unstable();
-        let (blocks, allocated) = costs[REPEATS / 2];
-        println!("{method} {target}, {bytes} bytes: {blocks} blocks, {allocated} bytes");
-        assert!(blocks <= budget && allocated < 1_000);
+        let median = costs[REPEATS / 2];
+        println!("{method} {target}, {value_bytes} bytes: {median:?}");
+        assert!(median.blocks <= max_blocks && median.bytes < 1_000);
     }
 }
 
@@ -141,6 +187,7 @@ fn connect_to_server() -> UnixStream {
     let path = format!("/tmp/gossip-sidecar-{}-allocations.sock", std::process::id());
     let socket = path.clone();
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+
     let server = std::thread::spawn(move || {
         gossip_sidecar::serve(|name| match name {
             "CLIENT_SOCKET" => Some(socket.clone()),
@@ -151,6 +198,7 @@ fn connect_to_server() -> UnixStream {
             _ => None,
         })
     });
+
     loop {
         if let Ok(client) = UnixStream::connect(&path) {
             std::fs::remove_file(path).unwrap();
@@ -161,18 +209,11 @@ fn connect_to_server() -> UnixStream {
     }
 }
 
-/// Two stores with [`COUNT`] keys. Of 10 others each has a half, which it got so long ago that they are not told as
-/// news.
-fn stores_that_differ() -> (Store, Store) {
+/// A store with [`COUNT`] common keys and five of its own, too old to be recent updates.
+fn store_with_own_keys(node: u32, name: &str) -> Store {
     let mut records = support::values("both", COUNT);
-    let ours = support::values("ours", 5);
-    let theirs = support::values("theirs", 5);
-    let of_one = |node, own: Vec<Entry>, records: &mut Vec<Entry>| {
-        records.truncate(COUNT);
-        records.extend(own);
-        support::store_with(node, records)
-    };
-    (of_one(1, ours, &mut records), of_one(2, theirs, &mut records))
+    records.extend(support::values(name, 5));
+    support::store_with(node, &records)
 }
 
 /// A store whose entries are all in one shard, which takes many pieces to send.
@@ -183,7 +224,8 @@ fn store_with_a_large_shard() -> Store {
     support::store_with(3, &values)
 }
 
-/// An exchange from its first turn to its end.
+/// An exchange from its first turn to its end. Unlike `support::exchange` it records nothing, so
+/// that only the allocations of the core are counted.
 fn exchange(stores: [&mut Store; 2]) {
     let member = support::member;
     let initiator = Exchange::initiate(
@@ -194,6 +236,7 @@ fn exchange(stores: [&mut Store; 2]) {
         KnownToHave::default(),
     );
     let mut sides = [initiator, Exchange::respond(member())];
+
     for speaker in [0, 1].into_iter().cycle() {
         let listener = 1 - speaker;
         let mut next = Next::Speak;

@@ -1,8 +1,10 @@
-//! A model checker of feeds: clients fold events, and must have what the store has at quiet points.
+//! A model checker of feeds. Clients apply ("fold") the events that they get to a map of their own,
+//! which must equal the store whenever nothing is changing.
 //!
-//! Each seed is another history of writes, deletions, expiries, records from another store, restarts,
-//! disconnects and resumes, with feeds of several prefixes, of all changes or of changed values only, and
-//! with pollers that do the same by requests. Long keys make the changes that are kept few, so that clients fall behind them.
+//! Each seed is another history of writes, deletions, expiries, records from another store,
+//! restarts, disconnects and resumes. Subscribers follow feeds of several prefixes, of all changes
+//! or of changed values only; pollers do the same by repeated requests. A client that cannot resume
+//! gets the "state": a `reset` event, every key, and a `synced` event.
 
 use crate::simulator::subscriber::fold;
 use crate::simulator::{Feeds, Subscriber};
@@ -16,8 +18,11 @@ use std::collections::BTreeMap;
 const START_MS: u64 = 1_700_000_000_000;
 const PREFIXES: [&str; 4] = ["", "a/", "b/", "a/1"];
 const ACTIONS: usize = 150;
+/// Arguments of [`Subscriber::step`]: whether the connection is lost after some of the events.
+const CUT_OFF: bool = true;
+const UNCUT: bool = false;
 
-/// What has happened in all histories: a check of what never happens proves nothing.
+/// How often each case has occurred in all histories. A case that never occurs is not tested.
 #[derive(Default, Debug)]
 struct Seen {
     feeds: Feeds,
@@ -35,7 +40,9 @@ type Map = BTreeMap<String, String>;
 struct Cluster {
     rng: Rng,
     wall_ms: u64,
+    /// The store that the clients follow.
     store: Store,
+    /// The source of records from another node.
     other: Store,
     keys: Vec<String>,
     writes: u32,
@@ -59,7 +66,7 @@ fn store(node: u32) -> Store {
 impl Cluster {
     fn new(seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
-        // The keys of the changes that are kept have 256 KiB.
+        // The store keeps changes of up to 256 KiB of keys, so long keys make clients lag.
         let length = if seed % 6 == 0 { 20_000 } else { 0 };
         let key =
             |number| format!("{}/{}{}", ["a", "b"][number % 2], number / 2, "x".repeat(length));
@@ -70,13 +77,20 @@ impl Cluster {
     fn write(&mut self, seen: &mut Seen) {
         let key = &self.keys[self.rng.usize(..self.keys.len())];
         self.writes += 1;
-        // Of few values, so that keys are often written with the one that they have.
-        let few = if self.rng.bool() { 2 } else { u32::MAX };
-        let value = format!("v{}", self.writes % few).into_bytes();
-        seen.rewritten += usize::from(self.store.get(key, self.wall_ms) == Some(&*value));
+        // Half of the writes choose between two values, so that keys often get the value they have.
+        let distinct_values = if self.rng.bool() { 2 } else { u32::MAX };
+        let value = format!("v{}", self.writes % distinct_values).into_bytes();
+        if self.store.get(key, self.wall_ms) == Some(&*value) {
+            seen.rewritten += 1;
+        }
         let ttl_ms = self.rng.bool().then(|| self.rng.u64(1..2_000));
+
         match self.rng.u8(..4) {
-            0 => seen.deleted += usize::from(self.store.delete(key, self.wall_ms).is_some()),
+            0 => {
+                if self.store.delete(key, self.wall_ms).is_some() {
+                    seen.deleted += 1;
+                }
+            }
             1 => {
                 let _ = self.other.put(key, value, ttl_ms, self.wall_ms);
                 if self.rng.u8(..4) == 0 {
@@ -101,7 +115,7 @@ impl Cluster {
         seen.expired += live - self.store.live();
     }
 
-    /// The files of the defaults have changed.
+    /// Replaces the defaults, as after a change of their files.
     fn reload(&mut self, seen: &mut Seen) {
         let mut defaults = Defaults::default();
         for key in &self.keys {
@@ -110,9 +124,12 @@ impl Cluster {
                 defaults.insert(key, value).expect("there is room");
             }
         }
+
         let before = self.store.changes.count();
         let _ = self.store.set_defaults(defaults, self.wall_ms);
-        seen.defaults += usize::from(self.store.changes.count() > before);
+        if self.store.changes.count() > before {
+            seen.defaults += 1;
+        }
     }
 
     fn restart(&mut self) {
@@ -128,7 +145,7 @@ impl Cluster {
     }
 
     /// What `GET` returns for a prefix.
-    fn truth(&self, prefix: &str) -> Map {
+    fn expected(&self, prefix: &str) -> Map {
         let keys = self.keys.iter().filter(|key| key.starts_with(prefix));
         keys.filter_map(|key| {
             let value = self.store.get(key, self.wall_ms)?;
@@ -158,6 +175,7 @@ impl Poller {
         if query.client_has_all(&cluster.store, None) {
             return true;
         }
+
         let changes = query
             .changes(&cluster.store, None, sizes, &mut unlimited, cluster.wall_ms)
             .expect("there is room");
@@ -165,6 +183,7 @@ impl Poller {
             self.read_all(cluster, limit, sizes);
             return false;
         };
+
         seen.deltas += 1;
         assert_eq!(response.delta_base, self.etag);
         self.etag = position(&response);
@@ -176,6 +195,7 @@ impl Poller {
     fn read_all(&mut self, cluster: &mut Cluster, limit: usize, sizes: SizeLimits) {
         self.map.clear();
         self.etag = Some(Position::now(&cluster.store));
+
         let mut after = None;
         loop {
             let query = self.query(after.take(), limit);
@@ -183,6 +203,7 @@ impl Poller {
                 query.page(cluster.store.in_order(), sizes, &mut unlimited, cluster.wall_ms);
             let response = response.expect("there is room");
             fold_lines(&mut self.map, &response);
+
             after = self.map.keys().next_back().cloned();
             if response.has_more == Some(false) {
                 return;
@@ -198,7 +219,9 @@ fn unlimited(bytes: usize) -> Option<Vec<u8>> {
 }
 
 fn reconnect(clients: &mut [Subscriber], store: &Store, seen: &mut Seen) {
-    clients.iter_mut().for_each(|client| client.reconnect(store, &mut seen.feeds));
+    for client in clients {
+        client.reconnect(store, &mut seen.feeds);
+    }
 }
 
 fn position(response: &Response) -> Option<Position> {
@@ -210,10 +233,35 @@ fn position(response: &Response) -> Option<Position> {
 
 fn fold_lines(map: &mut Map, response: &Response) {
     let text = std::str::from_utf8(&response.body).expect("it is a text");
-    text.lines().for_each(|line| fold(map, line));
+    for line in text.lines() {
+        fold(map, line);
+    }
 }
 
-fn check(seed: u64, seen: &mut Seen) {
+/// Lets every client catch up while nothing changes, and compares its map with the store.
+fn assert_all_catch_up(
+    cluster: &mut Cluster,
+    clients: &mut [Subscriber],
+    pollers: &mut [Poller],
+    seen: &mut Seen,
+    context: &str,
+) {
+    cluster.purge(seen);
+
+    for client in clients {
+        while !cluster.step(client, UNCUT, seen) {}
+        let prefix = &client.scope.prefix;
+        assert_eq!(client.map, cluster.expected(prefix), "{context}: the feed of {prefix:?}");
+    }
+
+    for poller in pollers {
+        while !poller.poll(cluster, seen) {}
+        let prefix = poller.prefix;
+        assert_eq!(poller.map, cluster.expected(prefix), "{context}: the poller of {prefix:?}");
+    }
+}
+
+fn check_history(seed: u64, seen: &mut Seen) {
     let mut cluster = Cluster::new(seed);
     let mut clients =
         PREFIXES.map(|prefix| Subscriber::new(prefix, cluster.rng.bool(), &cluster.store));
@@ -227,10 +275,9 @@ fn check(seed: u64, seen: &mut Seen) {
             0..50 => cluster.write(seen),
             50..60 => cluster.wall_ms += cluster.rng.u64(..1_500),
             60..65 => cluster.purge(seen),
-            65..80 => _ = cluster.step(&mut clients[chosen], false, seen),
+            65..80 => _ = cluster.step(&mut clients[chosen], UNCUT, seen),
             80..85 => {
-                // The connection is lost after some of the events.
-                let _ = cluster.step(&mut clients[chosen], true, seen);
+                let _ = cluster.step(&mut clients[chosen], CUT_OFF, seen);
                 clients[chosen].reconnect(&cluster.store, &mut seen.feeds);
             }
             85..88 => clients[chosen].heartbeat(&cluster.store, &mut seen.feeds),
@@ -249,26 +296,8 @@ fn check(seed: u64, seen: &mut Seen) {
                 let _ = cluster.store.changes.watch();
             }
             _ => {
-                // All is quiet.
-                cluster.purge(seen);
-                for client in &mut clients {
-                    while !cluster.step(client, false, seen) {}
-                    assert_eq!(
-                        client.map,
-                        cluster.truth(&client.scope.prefix),
-                        "seed {seed}, action {action}: the feed of {:?}",
-                        client.scope.prefix
-                    );
-                }
-                for poller in &mut pollers {
-                    while !poller.poll(&mut cluster, seen) {}
-                    assert_eq!(
-                        poller.map,
-                        cluster.truth(poller.prefix),
-                        "seed {seed}, action {action}: the poller of {:?}",
-                        poller.prefix
-                    );
-                }
+                let context = format!("seed {seed}, action {action}");
+                assert_all_catch_up(&mut cluster, &mut clients, &mut pollers, seen, &context);
             }
         }
     }
@@ -282,7 +311,10 @@ fn a_state_is_told_to_its_end_while_more_changes_than_are_kept() {
     let write = |store: &mut Store, key: usize, value: String| {
         let _ = store.put(&format!("a/{key}"), value.into_bytes(), None, START_MS);
     };
-    (0..KEYS).for_each(|key| write(&mut store, key, "v".repeat(3_000)));
+    for key in 0..KEYS {
+        write(&mut store, key, "v".repeat(3_000));
+    }
+
     let mut feed = Feed::new(Scope { prefix: "a/".into(), changed_only: false }, None, &store);
     let mut events = String::new();
     let mut steps = 0;
@@ -291,18 +323,30 @@ fn a_state_is_told_to_its_end_while_more_changes_than_are_kept() {
         let mut out = String::new();
         let step = feed.write_next(&mut store, &mut out, room, START_MS);
         events += &out;
-        // A long value needs more room than there is at first, and something changes before it gets that.
-        room = step.map_or_else(|too_large| too_large.bytes, |_| ROOM);
+
+        // A long value gets the room that it needs only in the next step, after more changes.
+        room = match step {
+            Ok(_) => ROOM,
+            Err(needed) => needed.bytes,
+        };
+
         steps += 1;
         write(&mut store, steps % 10, steps.to_string());
-        (0..1_000).for_each(|_| _ = store.put("b", Vec::new(), None, START_MS));
+        for _ in 0..1_000 {
+            let _ = store.put("b", Vec::new(), None, START_MS);
+        }
         assert_eq!(events.matches("event: reset").count(), 1, "after {steps} steps");
     }
+
     assert!(steps > KEYS);
+
     while feed.write_next(&mut store, &mut events, usize::MAX, START_MS) == Ok(FeedStep::GoOn) {}
     let mut map = Map::new();
     let data = events.lines().filter_map(|line| line.strip_prefix("data: "));
-    data.filter(|data| *data != "{}").for_each(|data| fold(&mut map, data));
+    for line in data.filter(|line| *line != "{}") {
+        fold(&mut map, line);
+    }
+
     assert_eq!(map.len(), KEYS);
     for (key, value) in map {
         assert_eq!(store.get(&key, START_MS), Some(value.as_bytes()), "{key}");
@@ -313,7 +357,9 @@ fn a_state_is_told_to_its_end_while_more_changes_than_are_kept() {
 fn a_state_ends_although_more_keys_change_at_each_step_than_a_piece_holds() {
     let mut store = store(1);
     let write = |store: &mut Store, keys: std::ops::Range<usize>| {
-        keys.for_each(|key| _ = store.put(&format!("{key:03}"), vec![b'v'; 200], None, START_MS));
+        for key in keys {
+            let _ = store.put(&format!("{key:03}"), vec![b'v'; 200], None, START_MS);
+        }
     };
     write(&mut store, 0..200);
 
@@ -331,25 +377,35 @@ fn a_state_ends_although_more_keys_change_at_each_step_than_a_piece_holds() {
 fn a_client_that_is_cut_off_after_another_pods_reset_does_not_resume_at_the_first() {
     let [mut first, mut second] = [1, 2].map(store);
     for store in [&mut first, &mut second] {
-        (0..20).for_each(|key| _ = store.put(&key.to_string(), b"v".to_vec(), None, START_MS));
+        for key in 0..20 {
+            let _ = store.put(&key.to_string(), b"v".to_vec(), None, START_MS);
+        }
     }
+
     let rng = &mut Rng::with_seed(0);
     let seen = &mut Feeds::default();
-    let mut client = Subscriber::new("", false, &first);
+    let changed_only = false;
+    let mut client = Subscriber::new("", changed_only, &first);
+
     for _ in 0..20 {
-        while !client.step(&mut first, START_MS, false, rng, seen) {}
+        while !client.step(&mut first, START_MS, UNCUT, rng, seen) {}
         assert_eq!(client.map.len(), 20);
+
         client.reconnect(&second, seen);
-        client.step(&mut second, START_MS, true, rng, seen);
+        client.step(&mut second, START_MS, CUT_OFF, rng, seen);
         client.reconnect(&first, seen);
     }
+
     assert!(seen.cut_off_in_state > 1, "{seen:?}");
 }
 
 fn check_seeds(seeds: std::ops::Range<u64>) {
     let mut seen = Seen::default();
-    seeds.for_each(|seed| check(seed, &mut seen));
+    for seed in seeds {
+        check_history(seed, &mut seen);
+    }
     println!("{seen:?}");
+
     let Seen { expired, deleted, rewritten, deltas, restarts, defaults, .. } = seen;
     let Feeds { resets, resumes, behind, cut_off_in_state, .. } = seen.feeds;
     let of_feeds = [resets, resumes, behind, cut_off_in_state];
@@ -359,8 +415,9 @@ fn check_seeds(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn whoever_folds_the_events_of_a_feed_has_what_the_store_has() {
-    // Not optimised, a thousand histories take a minute.
-    check_seeds(0..if cfg!(debug_assertions) { 80 } else { 1_000 });
+    // In a debug build a thousand histories take a minute.
+    let histories = if cfg!(debug_assertions) { 80 } else { 1_000 };
+    check_seeds(0..histories);
 }
 
 #[test]

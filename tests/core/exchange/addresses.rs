@@ -11,9 +11,11 @@ fn a_request_for_addresses_is_accepted_in_the_first_turn_and_addresses_never() {
     let request = Message::Peers(vec![]);
     let addresses = Message::Peers(vec![[10, 0, 0, 1].into()]);
     let mut ours = store_with(1, &values("key", 3));
+
     let mut initiator = call(member(), &mut ours, WALL_MS);
     turn(&mut initiator, &mut ours);
     assert_eq!(initiator.receive(&mut ours, addresses.clone(), WALL_MS), Err(Refusal::Grammar));
+
     let mut responder = Exchange::respond(member());
     for (message, verdict) in [
         (hello(2), Ok(Next::Listen)),
@@ -33,15 +35,15 @@ fn what_is_said_at_an_unlisted_address_is_merged_and_counts_for_nothing() {
         let mut ours = store(1);
         let mut theirs = store_with(2, &values("key", 30));
         let newcomer = Identity { trust, has_map: false, ..member() };
+
         let outcome = exchange_as((&mut ours, newcomer), (&mut theirs, member()), WALL_MS);
         let summary = outcome.initiator;
+
         assert!(summary.is_complete() && ours.root() == theirs.root());
-        let counts = [
-            summary.has_caught_up,
-            summary.is_confirmed_by_peer,
-            summary.clock_offset_ms.is_some(),
-        ];
-        assert_eq!(counts, [is_trusted; 3]);
+        assert_eq!(summary.has_caught_up, is_trusted);
+        assert_eq!(summary.is_confirmed_by_peer, is_trusted);
+        assert_eq!(summary.clock_offset_ms.is_some(), is_trusted);
+
         let remembers = ours.seen_revisions.revision_of(2).is_some();
         assert_eq!(remembers, is_trusted);
     }
@@ -57,9 +59,12 @@ fn no_entry_is_purged_on_the_word_of_an_unlisted_address() {
         let revision = ours.set_checkpoint();
         theirs.seen_revisions.record(1, revision);
         let isolated = Identity { trust, ..isolated_member() };
+
         let outcome = exchange_as((&mut ours, isolated), (&mut theirs, member()), WALL_MS);
-        assert_eq!(outcome.initiator.purged, u64::from(is_trusted));
-        assert_eq!(contents(&ours).len(), 30 - usize::from(is_trusted));
+
+        let purged = if is_trusted { 1 } else { 0 };
+        assert_eq!(outcome.initiator.purged, purged as u64);
+        assert_eq!(contents(&ours).len(), 30 - purged);
         assert_eq!(theirs.digest(Bucket::ROOT).count, 29, "it was deleted there");
     }
 }

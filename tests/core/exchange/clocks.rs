@@ -1,24 +1,28 @@
-//! Whose clock is believed: that of a peer which we have contacted and which replies at once.
+//! How an exchange measures a peer's clock. Only the initiator measures, and only if the reply is
+//! prompt.
 
 use super::{hello, turn};
 use crate::support::{WALL_MS, call, member, store};
 use gossip_sidecar::{Exchange, MAX_CLOCK_AGE_MS, Message};
 
-/// What an initiator makes of a responder's word, which comes `took_ms` after the hello.
+/// The offset that an initiator measures if a responder reports `ahead_ms`, `took_ms` after the
+/// hello.
 fn offset_ms(ahead_ms: i64, took_ms: u64) -> Option<i64> {
     offset_after_jump_ms(ahead_ms, took_ms, 0)
 }
 
-/// The same, if its own clock is set forward by `set_by_ms` in between.
+/// Like [`offset_ms`], but the initiator's clock is set forward by `set_by_ms` before the reply.
 fn offset_after_jump_ms(ahead_ms: i64, took_ms: u64, set_by_ms: i64) -> Option<i64> {
     let mut ours = store(1);
     ours.note_time(WALL_MS, 0);
     let mut initiator = call(member(), &mut ours, WALL_MS);
     turn(&mut initiator, &mut ours);
+
     let done = Message::Done { node: 2, ahead_ms, taken: 0 };
     let wall_ms = (WALL_MS + took_ms).saturating_add_signed(set_by_ms);
     ours.note_time(wall_ms, took_ms);
     let _ = initiator.receive(&mut ours, done, wall_ms);
+
     assert!(initiator.summary().is_complete());
     initiator.summary().clock_offset_ms
 }
@@ -30,6 +34,7 @@ fn a_responder_says_how_far_its_clock_is_ahead_of_the_hello() {
         let mut theirs = store(2);
         let mut initiator = call(member(), &mut ours, WALL_MS);
         let said = turn(&mut initiator, &mut ours);
+
         let mut responder = Exchange::respond(member());
         let mut input = &said[..];
         while let Ok(message) = Message::read(&mut input) {
@@ -37,6 +42,7 @@ fn a_responder_says_how_far_its_clock_is_ahead_of_the_hello() {
                 responder.receive(&mut theirs, message, WALL_MS.saturating_add_signed(ahead_ms));
         }
         let said = turn(&mut responder, &mut theirs);
+
         let mut done = Vec::new();
         Message::Done { node: 2, ahead_ms, taken: 0 }.write(&mut done);
         assert!(said.ends_with(&done), "{}", String::from_utf8_lossy(&said));
@@ -62,6 +68,7 @@ fn a_clock_that_comes_late_is_not_believed() {
 fn an_initiators_own_clock_may_be_set_before_the_reply() {
     assert_eq!(offset_after_jump_ms(100, 200, 5_000), Some(-5_000));
     assert_eq!(offset_after_jump_ms(100, 200, -5_000), Some(5_000));
+
     let late_ms = MAX_CLOCK_AGE_MS + 400;
     let set_by_ms = -700;
     assert_eq!(offset_after_jump_ms(700, late_ms, set_by_ms), None, "it only seems to be fresh");
@@ -71,6 +78,7 @@ fn an_initiators_own_clock_may_be_set_before_the_reply() {
 fn an_initiators_clock_is_not_believed() {
     let mut ours = store(1);
     let late_ms = WALL_MS + 20_000;
+
     for node in 2..9 {
         let mut responder = Exchange::respond(member());
         for message in [hello(node), Message::End] {
@@ -79,5 +87,6 @@ fn an_initiators_clock_is_not_believed() {
         turn(&mut responder, &mut ours);
         assert_eq!(responder.summary().clock_offset_ms, None);
     }
+
     assert_eq!(ours.cluster_time_ms(late_ms), late_ms);
 }

@@ -12,7 +12,9 @@ fn only_the_initiator_takes_the_exchange_for_a_confirmation() {
     for (initiator_has, responder_has) in [(30, 30), (30, 9), (9, 30)] {
         let mut initiator = store_with(1, &both[..initiator_has]);
         let mut responder = store_with(2, &both[..responder_has]);
+
         let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+
         assert!(outcome.initiator.is_complete() && outcome.responder.is_complete());
         assert!(outcome.initiator.is_confirmed_by_peer, "the responder reported `done`");
         assert!(
@@ -28,7 +30,9 @@ fn only_the_initiator_takes_the_exchange_for_a_confirmation() {
 fn an_exchange_covers_what_there_was_before_it() {
     let mut initiator = store(1);
     let mut responder = store_with(2, &values("key", 3));
+
     let _ = initiator.put("k", Vec::new(), None, WALL_MS);
+
     let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
     assert_eq!((outcome.initiator.revision, initiator.revision()), (1, 4));
 }
@@ -38,7 +42,9 @@ fn what_is_ordinary_is_not_said() {
     let records = values("key", 3);
     let mut initiator = store_with(1, &records);
     let mut responder = store_with(2, &records);
+
     let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+
     for summary in [outcome.initiator, outcome.responder] {
         assert!(!summary.peer_is_starting && !summary.peer_is_draining);
     }
@@ -54,57 +60,68 @@ fn both_sides_say_that_they_are_starting() {
     {
         let mut initiator = store(1);
         let mut responder = store_with(2, &values("key", 30));
-        let expected = (!initiator_is.has_map, !responder_is.has_map);
+        let initiator_starts = !initiator_is.has_map;
+        let responder_starts = !responder_is.has_map;
+
         let outcome =
             exchange_as((&mut initiator, initiator_is), (&mut responder, responder_is), WALL_MS);
-        let heard = (outcome.responder.peer_is_starting, outcome.initiator.peer_is_starting);
-        assert_eq!(heard, expected);
-        assert!(outcome.initiator.is_confirmed_by_peer, "a node that starts stays");
-        assert_eq!(outcome.initiator.has_caught_up, !expected.1, "a node that starts lacks keys");
+
+        assert_eq!(outcome.responder.peer_is_starting, initiator_starts);
+        assert_eq!(outcome.initiator.peer_is_starting, responder_starts);
+        assert!(outcome.initiator.is_confirmed_by_peer, "a starting node keeps what it takes");
+        assert_eq!(
+            outcome.initiator.has_caught_up, !responder_starts,
+            "a starting node lacks keys"
+        );
     }
 }
 
 #[test]
 fn a_node_that_drains_says_so_in_either_role_and_confirms_nothing() {
-    for drains in [0, 1] {
+    for initiator_drains in [true, false] {
         let mut initiator = store(1);
         let mut responder = store(2);
         let _ = initiator.put("k", Vec::new(), None, WALL_MS);
-        [&mut initiator, &mut responder][drains].begin_drain();
+        let draining = if initiator_drains { &mut initiator } else { &mut responder };
+        draining.begin_drain();
+
         let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
-        let heard = [outcome.responder.peer_is_draining, outcome.initiator.peer_is_draining];
-        assert_eq!(heard, [drains == 0, drains == 1]);
-        assert_eq!(outcome.initiator.is_confirmed_by_peer, drains == 0);
+
+        assert_eq!(outcome.responder.peer_is_draining, initiator_drains);
+        assert_eq!(outcome.initiator.peer_is_draining, !initiator_drains);
+        assert_eq!(outcome.initiator.is_confirmed_by_peer, initiator_drains);
         assert!(outcome.initiator.is_complete() && responder.get("k", WALL_MS).is_some());
     }
 }
 
 #[test]
 fn a_drain_that_begins_within_an_exchange_covers_what_was_taken_or_is_said() {
-    // At each point at which another thread can begin it.
-    for at in 0..20 {
+    // Another thread can begin the drain between any two steps.
+    for drain_step in 0..20 {
         let mut initiator = store_with(1, &values("key", 30));
         let mut responder = store_with(2, &values("other", 30));
         let _ = initiator.put("k", Vec::new(), None, WALL_MS);
+
         let mut steps = 0;
         let outcome = exchange_with(
             (&mut initiator, member()),
             (&mut responder, member()),
             WALL_MS,
             &mut |_, responder, _| {
-                if steps == at {
+                if steps == drain_step {
                     responder.begin_drain();
                 }
                 steps += 1;
                 ControlFlow::Continue(())
             },
         );
+
         assert!(outcome.over && outcome.initiator.is_complete());
-        let all = responder.revision();
+        let latest = responder.revision();
+        let handed_over = responder.hand_over_revision();
         assert!(
-            !outcome.initiator.is_confirmed_by_peer || responder.hand_over_revision() == all,
-            "{at}: {} of {all}",
-            responder.hand_over_revision()
+            !outcome.initiator.is_confirmed_by_peer || handed_over == latest,
+            "step {drain_step}: {handed_over} of {latest}"
         );
         assert_eq!(outcome.initiator.is_confirmed_by_peer, !outcome.initiator.peer_is_draining);
     }

@@ -22,25 +22,29 @@ proptest! {
     ) {
         let mut initiator = store_that_learned(1, &[both.clone(), ours].concat());
         let mut responder = store_that_learned(2, &[both, theirs].concat());
-        let best = freshest([contents(&initiator), contents(&responder)]);
+        let expected = freshest([contents(&initiator), contents(&responder)]);
         let updates = initiator.recent_updates();
         let initiator_recent =
             updates.for_hello(KnownToHave::default(), WALL_MS, RECENT_FOR_MS).len();
+
         let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+
         prop_assert!(outcome.initiator.is_complete() && outcome.responder.is_complete());
-        prop_assert_eq!(&contents(&initiator), &best);
-        prop_assert_eq!(&contents(&responder), &best);
+        prop_assert_eq!(&contents(&initiator), &expected);
+        prop_assert_eq!(&contents(&responder), &expected);
         assert_consistent(&initiator);
         assert_consistent(&responder);
-        // No record is sent in vain, except that the walk may send again what the recent updates
-        // have sent.
-        let recent = initiator_recent as u64;
-        prop_assert!((0..=recent).contains(&(outcome.initiator.sent - outcome.responder.taken)));
-        prop_assert!((0..=recent).contains(&(outcome.responder.sent - outcome.initiator.taken)));
+
+        // No record is sent in vain, except that the comparison may repeat a recent update.
+        let allowed = 0..=initiator_recent as u64;
+        prop_assert!(allowed.contains(&(outcome.initiator.sent - outcome.responder.taken)));
+        prop_assert!(allowed.contains(&(outcome.responder.sent - outcome.initiator.taken)));
+
         prop_assert_eq!(outcome.initiator.peer, Some(2));
         prop_assert_eq!(outcome.responder.peer, Some(1));
         prop_assert_eq!(outcome.initiator.clock_offset_ms, Some(0));
         prop_assert_eq!(outcome.responder.clock_offset_ms, None);
+
         // Once the stores are equal, an exchange ends after one round trip.
         let idle = exchange(&mut initiator, &mut responder, WALL_MS + RECENT_FOR_MS + 1);
         prop_assert_eq!(idle.round_trips(), 1);
@@ -57,7 +61,8 @@ proptest! {
     ) {
         let mut initiator = store_that_learned(1, &[both.clone(), ours].concat());
         let mut responder = store_that_learned(2, &[both, theirs].concat());
-        let mut seen = vec![contents(&initiator), contents(&responder)];
+        let mut states = vec![contents(&initiator), contents(&responder)];
+
         let mut steps = steps.iter();
         let outcome = exchange_with(
             (&mut initiator, member()),
@@ -66,29 +71,32 @@ proptest! {
             &mut |initiator, responder, _| {
                 if let Some(step) = steps.next() {
                     step.apply(initiator, responder, WALL_MS);
-                    seen.push(contents(initiator));
-                    seen.push(contents(responder));
+                    states.push(contents(initiator));
+                    states.push(contents(responder));
                 }
                 ControlFlow::Continue(())
             },
         );
+
         prop_assert!(outcome.over);
         assert_consistent(&initiator);
         assert_consistent(&responder);
+
         // Everything that was there before the exchange began has been transferred.
-        let best = freshest(seen[..2].to_vec());
+        let expected = freshest(states[..2].to_vec());
         for store in [&initiator, &responder] {
-            for (key, entry) in &best {
+            for (key, entry) in &expected {
                 let now = store.entry(key).map(|entry| entry.version);
                 prop_assert!(now >= Some(entry.version), "{key:?} is {now:?}, was {entry:?}");
             }
         }
+
         // Nothing is lost or invented, and the next exchange makes the stores equal.
-        let best = freshest(seen);
-        prop_assert_eq!(&freshest([contents(&initiator), contents(&responder)]), &best);
+        let expected = freshest(states);
+        prop_assert_eq!(&freshest([contents(&initiator), contents(&responder)]), &expected);
         prop_assert!(exchange(&mut responder, &mut initiator, WALL_MS + 1).responder.is_complete());
-        prop_assert_eq!(&contents(&initiator), &best);
-        prop_assert_eq!(&contents(&responder), &best);
+        prop_assert_eq!(&contents(&initiator), &expected);
+        prop_assert_eq!(&contents(&responder), &expected);
     }
 }
 
@@ -101,8 +109,9 @@ proptest! {
     ) {
         let ours = [both.clone(), ours].concat();
         let theirs = [both, theirs].concat();
-        let best =
+        let expected =
             freshest([&ours, &theirs].map(|learned| contents(&store_that_learned(3, learned))));
+
         for stops_after in 0.. {
             let mut initiator = store_that_learned(1, &ours);
             let mut responder = store_that_learned(2, &theirs);
@@ -110,21 +119,27 @@ proptest! {
                 (&mut initiator, member()),
                 (&mut responder, member()),
                 WALL_MS,
-                &mut |_, _, messages| match messages {
-                    _ if messages < stops_after => ControlFlow::Continue(()),
-                    _ => ControlFlow::Break(()),
+                &mut |_, _, messages| {
+                    if messages < stops_after {
+                        ControlFlow::Continue(())
+                    } else {
+                        ControlFlow::Break(())
+                    }
                 },
             );
+
             let is_complete = interrupted.initiator.is_complete();
             prop_assert!(!is_complete || interrupted.messages == stops_after);
             assert_consistent(&initiator);
             assert_consistent(&responder);
             let left = [contents(&initiator), contents(&responder)];
-            prop_assert_eq!(freshest(left), best.clone(), "{} messages", stops_after);
+            prop_assert_eq!(freshest(left), expected.clone(), "{} messages", stops_after);
+
             let next = exchange(&mut initiator, &mut responder, WALL_MS + 1);
             prop_assert!(next.initiator.is_complete());
-            prop_assert_eq!(&contents(&initiator), &best);
-            prop_assert_eq!(&contents(&responder), &best);
+            prop_assert_eq!(&contents(&initiator), &expected);
+            prop_assert_eq!(&contents(&responder), &expected);
+
             if interrupted.over || interrupted.initiator.peer.is_some() {
                 break;
             }
@@ -138,7 +153,9 @@ fn equal_stores_agree_in_one_round_trip() {
         let records = values("key", count);
         let mut initiator = store_with(1, &records);
         let mut responder = store_with(2, &records);
+
         let idle = exchange(&mut initiator, &mut responder, WALL_MS);
+
         assert_eq!(idle.round_trips(), 1, "{count} entries");
         assert!(idle.payload_bytes() <= 128, "{count} entries: {} bytes", idle.payload_bytes());
         assert!(idle.initiator.is_complete() && idle.responder.is_complete());
@@ -158,11 +175,13 @@ fn small_stores_converge_whatever_they_hold() {
             for shift in [0, 1, 20] {
                 let mut initiator = store_with(1, &records[..ours]);
                 let mut responder = store_with(2, &records[shift..shift + theirs]);
-                let best = freshest([contents(&initiator), contents(&responder)]);
+                let expected = freshest([contents(&initiator), contents(&responder)]);
+
                 let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+
                 assert!(outcome.initiator.is_complete() && outcome.responder.is_complete());
-                assert_eq!(contents(&initiator), best, "{ours} and {theirs}, {shift} apart");
-                assert_eq!(contents(&responder), best, "{ours} and {theirs}, {shift} apart");
+                assert_eq!(contents(&initiator), expected, "{ours} and {theirs}, {shift} apart");
+                assert_eq!(contents(&responder), expected, "{ours} and {theirs}, {shift} apart");
             }
         }
     }
@@ -173,6 +192,7 @@ fn a_bucket_is_listed_up_to_the_threshold_and_split_above_it() {
     for (theirs, word) in [(MAX_LISTED_ENTRIES, "list - "), (MAX_LISTED_ENTRIES + 1, "row - ")] {
         let mut initiator = store_with(1, &values("a", 3));
         let mut responder = store_with(2, &values("b", theirs));
+
         let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
         let answer = String::from_utf8_lossy(&outcome.turns[1]);
         assert!(answer.starts_with(word), "{theirs} entries: {answer}");
@@ -190,7 +210,9 @@ fn a_recent_update_needs_no_walk_of_the_trie() {
             for record in &records[..news] {
                 let _ = writer.put(record.key(), [1].into(), None, WALL_MS);
             }
+
             let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+
             let walks = outcome.transcript().lines().filter(|line| line.contains("  row ")).count();
             assert_eq!(walks, 0, "{}", outcome.transcript());
             assert_eq!(initiator.root(), responder.root());
@@ -213,10 +235,11 @@ fn an_old_key_in_the_bucket_of_a_recent_one_is_sent_too() {
         for key in keys_in(Bucket::of(0xa000 << 48, 1), "other", 20) {
             let _ = responder.merge(written(&key, 1, 9), WALL_MS - 3_600_000);
         }
-        let best = freshest([contents(&initiator), contents(&responder)]);
+
+        let expected = freshest([contents(&initiator), contents(&responder)]);
         assert!(exchange(&mut initiator, &mut responder, WALL_MS).initiator.is_complete());
-        assert_eq!(contents(&responder), best, "{recent} is recent");
-        assert_eq!(contents(&initiator), best, "{recent} is recent");
+        assert_eq!(contents(&responder), expected, "{recent} is recent");
+        assert_eq!(contents(&initiator), expected, "{recent} is recent");
     }
 }
 
@@ -225,10 +248,12 @@ fn wanting_an_absent_key_is_not_an_error() {
     let mut ours = store_with(1, &values("key", 3));
     let mut responder = Exchange::respond(member());
     let want = Message::Want(vec![1, key_hash("key-1"), u64::MAX]);
+
     assert_eq!(responder.receive(&mut ours, hello(2), WALL_MS), Ok(Next::Listen));
     // The roots differ, and the responder lists what it has.
     assert_eq!(responder.receive(&mut ours, Message::End, WALL_MS), Ok(Next::Speak));
     turn(&mut responder, &mut ours);
+
     assert_eq!(responder.receive(&mut ours, want, WALL_MS), Ok(Next::Listen));
     assert_eq!(responder.receive(&mut ours, Message::End, WALL_MS), Ok(Next::Speak));
     turn(&mut responder, &mut ours);
@@ -241,11 +266,12 @@ fn an_absurd_wall_clock_does_not_stop_an_exchange() {
         let mut initiator = store_with(1, &values("a", 20));
         let mut responder = store_with(2, &values("b", 20));
         assert!(matches!(initiator.put("k", [1].into(), None, wall_ms), Put::Created(_)));
-        let best = freshest([contents(&initiator), contents(&responder)]);
+        let expected = freshest([contents(&initiator), contents(&responder)]);
+
         assert!(
             exchange(&mut initiator, &mut responder, wall_ms).initiator.is_complete(),
             "{wall_ms}"
         );
-        assert_eq!((contents(&initiator), contents(&responder)), (best.clone(), best));
+        assert_eq!((contents(&initiator), contents(&responder)), (expected.clone(), expected));
     }
 }

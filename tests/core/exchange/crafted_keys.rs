@@ -12,23 +12,26 @@ fn fingerprint(record: &Entry) -> u64 {
     Item { hash: key_hash(record.key()), version: record.version }.fingerprint()
 }
 
-/// Indices of some of the numbers whose XOR is 0: Gaussian elimination over GF(2). There is such a
-/// choice among any 65.
+/// The indices of a subset of the numbers whose XOR is 0, found by Gaussian elimination over GF(2).
+/// Any 65 numbers have such a subset.
 fn cancelling(numbers: &[u64]) -> Vec<usize> {
     assert!(numbers.len() > 64 && numbers.len() < 128);
+    // Each element is paired with a bit set of the numbers whose XOR it is.
     let mut basis: Vec<(u64, u128)> = Vec::new();
     for (index, &number) in numbers.iter().enumerate() {
         let mut rest = number;
         let mut chosen = 1u128 << index;
-        for &(element, of) in &basis {
+        for &(element, made_of) in &basis {
             if rest ^ element < rest {
                 rest ^= element;
-                chosen ^= of;
+                chosen ^= made_of;
             }
         }
+
         if rest == 0 {
             return (0..numbers.len()).filter(|index| chosen >> index & 1 > 0).collect();
         }
+
         basis.push((rest, chosen));
         basis.sort_unstable_by(|a, b| b.cmp(a));
     }
@@ -48,12 +51,15 @@ fn stores_that_differ_in_count(is_one_shard: bool) -> (Store, Store) {
     let crafted: Vec<Entry> =
         keys(is_one_shard).iter().map(|key| value(key, version, b"v")).collect();
     let fingerprints: Vec<u64> = crafted.iter().map(fingerprint).collect();
+
     let mut ours = in_common.clone();
     ours.extend(cancelling(&fingerprints).into_iter().map(|index| crafted[index].clone()));
-    let stores = (store_with(1, &ours), store_with(2, &in_common));
-    assert_eq!(stores.0.root().xor, stores.1.root().xor);
-    assert!(stores.0.root().count > stores.1.root().count);
-    stores
+    let with_crafted = store_with(1, &ours);
+    let without_crafted = store_with(2, &in_common);
+
+    assert_eq!(with_crafted.root().xor, without_crafted.root().xor);
+    assert!(with_crafted.root().count > without_crafted.root().count);
+    (with_crafted, without_crafted)
 }
 
 /// Two stores with the same roots, counts and keys, which differ in the versions of crafted keys.
@@ -64,6 +70,7 @@ fn stores_that_differ_in_versions(is_one_shard: bool) -> (Store, Store) {
         .iter()
         .map(|key| [written(key, 7_200_000), written(key, 7_100_000)])
         .collect();
+
     let differences: Vec<u64> =
         pairs.iter().map(|pair| fingerprint(&pair[0]) ^ fingerprint(&pair[1])).collect();
     let crafted = cancelling(&differences);
@@ -72,13 +79,16 @@ fn stores_that_differ_in_versions(is_one_shard: bool) -> (Store, Store) {
         records.extend(crafted.iter().map(|&index| pairs[index][chosen].clone()));
         records
     };
-    let stores = (store_with(1, &side(0)), store_with(2, &side(1)));
-    assert_eq!(stores.0.root(), stores.1.root());
-    assert!(contents(&stores.0) != contents(&stores.1));
-    stores
+
+    let older = store_with(1, &side(0));
+    let newer = store_with(2, &side(1));
+
+    assert_eq!(older.root(), newer.root());
+    assert!(contents(&older) != contents(&newer));
+    (older, newer)
 }
 
-/// The next time at which the initiator has this shard checked, or any.
+/// The next time at which an exchange checks a shard whose hexadecimal name begins with `shard`.
 fn next_check_ms(store: &mut Store, from_ms: u64, shard: &str) -> u64 {
     let is_checked = |&wall_ms: &u64| {
         let said = turn(&mut call(member(), store, wall_ms), store);
@@ -92,10 +102,11 @@ fn keys_that_one_side_alone_has_are_found_at_once() {
     for is_one_shard in [true, false] {
         for initiator_has_them in [true, false] {
             let (mut ours, mut theirs) = stores_that_differ_in_count(is_one_shard);
-            match initiator_has_them {
-                true => exchange(&mut ours, &mut theirs, WALL_MS),
-                false => exchange(&mut theirs, &mut ours, WALL_MS),
-            };
+            if initiator_has_them {
+                exchange(&mut ours, &mut theirs, WALL_MS);
+            } else {
+                exchange(&mut theirs, &mut ours, WALL_MS);
+            }
             assert!(contents(&ours) == contents(&theirs), "in one shard: {is_one_shard}");
         }
     }
@@ -108,12 +119,14 @@ fn versions_that_differ_are_found_by_a_check_of_their_shard() {
         if !first_initiates {
             std::mem::swap(&mut ours, &mut theirs);
         }
+
         // Another shard is checked: the difference stays hidden.
         let wall_ms = next_check_ms(&mut ours, WALL_MS, "0");
         let outcome = exchange(&mut ours, &mut theirs, wall_ms);
         assert_eq!(outcome.round_trips(), 1, "{}", outcome.transcript());
         assert!(outcome.payload_bytes() <= 128, "{}", outcome.transcript());
         assert!(contents(&ours) != contents(&theirs));
+
         let wall_ms = next_check_ms(&mut ours, WALL_MS, "5a");
         exchange(&mut ours, &mut theirs, wall_ms);
         assert!(contents(&ours) == contents(&theirs));
@@ -122,7 +135,7 @@ fn versions_that_differ_are_found_by_a_check_of_their_shard() {
 
 #[test]
 fn keys_that_share_a_hash_are_settled_like_others() {
-    // What each side has of each of the two keys.
+    // The four digits of `case` in base 4 say what each side has of each of the two keys.
     for case in 0..4_usize.pow(4) {
         let [mut ours, mut theirs] = [1, 2].map(|node| store_with(node, &values("common", 20)));
         for (place, key) in [0, 1, 0, 1].into_iter().enumerate() {
@@ -134,8 +147,10 @@ fn keys_that_share_a_hash_are_settled_like_others() {
                 2 => tombstone(COLLIDING[key], version(2)),
                 _ => value(COLLIDING[key], version(3), b"v"),
             };
-            let _ = if place < 2 { &mut ours } else { &mut theirs }.merge(entry, WALL_MS);
+            let side = if place < 2 { &mut ours } else { &mut theirs };
+            let _ = side.merge(entry, WALL_MS);
         }
+
         let best = freshest([contents(&ours), contents(&theirs)]);
         let outcome = exchange(&mut ours, &mut theirs, WALL_MS + 4);
         assert!(outcome.initiator.is_complete(), "{case}");
@@ -148,6 +163,7 @@ fn one_exchange_in_64_checks_a_shard() {
     let mut store = store_with(1, &values("key", 100));
     let mut checks = 0;
     let mut shards = std::collections::BTreeSet::new();
+
     for wall_ms in WALL_MS..WALL_MS + 64_000 {
         let said = turn(&mut call(member(), &mut store, wall_ms), &mut store);
         if let Some((_, check)) = String::from_utf8(said).unwrap().split_once("check ") {
@@ -155,6 +171,7 @@ fn one_exchange_in_64_checks_a_shard() {
             shards.insert(check[..2].to_owned());
         }
     }
+
     assert!((900..1_100).contains(&checks), "{checks} of 64 000");
     assert!(shards.len() > 240, "{} shards", shards.len());
 }

@@ -4,11 +4,11 @@ use crate::support::{
     WALL_MS, assert_consistent, contents, exchange, exchange_as, has_all, isolated_member, member,
     store_with, value, values,
 };
-use gossip_sidecar::{Entry, Limits, Merged, Outcome, Store, Version};
+use gossip_sidecar::{Entry, Limits, Merged, Outcome, Store, Summary, Version};
 
 const LIMITS: Limits = Limits { max_store_bytes: 10_000, tombstone_ttl_ms: u64::MAX / 2 };
 
-/// Ten values, and a store that has room for five of them.
+/// A store with ten values, and an empty store that has room for five of them.
 fn stores() -> (Store, Store) {
     let mut records = values("key", 10);
     for record in &mut records {
@@ -17,56 +17,66 @@ fn stores() -> (Store, Store) {
     (store_with(1, &records), Store::new(2, 1, LIMITS))
 }
 
+/// What the two sides report about one exchange.
+struct Summaries {
+    of_small: Summary,
+    of_large: Summary,
+}
+
+/// Runs an exchange, and checks that the initiator claims exactly what has been transferred.
+fn checked_exchange(initiator: &mut Store, responder: &mut Store, wall_ms: u64) -> [Summary; 2] {
+    let initiator_had = contents(initiator);
+    let responder_had = contents(responder);
+
+    let outcome = exchange(initiator, responder, wall_ms);
+
+    // An exchange that counts as incomplete would be repeated at once, and for ever.
+    let ended = Outcome::of(&outcome.initiator);
+    assert!(matches!(ended, Outcome::Complete { .. }), "{ended:?}");
+    assert_eq!(outcome.initiator.is_confirmed_by_peer, has_all(responder, &initiator_had));
+    assert_eq!(outcome.initiator.has_caught_up, has_all(initiator, &responder_had));
+    assert_consistent(initiator);
+    assert_consistent(responder);
+    [outcome.initiator, outcome.responder]
+}
+
 #[test]
 fn a_full_node_says_so_is_sent_nothing_in_vain_and_catches_up_once_it_has_room() {
     for small_initiates in [true, false] {
         let (mut large, mut small) = stores();
-        let meet = |large: &mut Store, small: &mut Store, at: u64| {
-            let before = [contents(large), contents(small)];
-            let outcome = if small_initiates {
-                exchange(small, large, WALL_MS + at)
+        let meet = |large: &mut Store, small: &mut Store, after_ms: u64| {
+            if small_initiates {
+                let [of_small, of_large] = checked_exchange(small, large, WALL_MS + after_ms);
+                Summaries { of_small, of_large }
             } else {
-                exchange(large, small, WALL_MS + at)
-            };
-            let [of_small, of_large] = if small_initiates {
-                [outcome.initiator, outcome.responder]
-            } else {
-                [outcome.responder, outcome.initiator]
-            };
-            // Otherwise the two would go on at once, and for ever.
-            let ended = Outcome::of(&outcome.initiator);
-            assert!(matches!(ended, Outcome::Complete { .. }), "{ended:?}");
-            // The small one's writes are safe at the large one, and not the other way round.
-            let [of_large_one, of_small_one] = before;
-            let [confirmed, caught_up] = match small_initiates {
-                true => [has_all(large, &of_small_one), has_all(small, &of_large_one)],
-                false => [has_all(small, &of_large_one), has_all(large, &of_small_one)],
-            };
-            assert_eq!(outcome.initiator.is_confirmed_by_peer, confirmed);
-            assert_eq!(outcome.initiator.has_caught_up, caught_up);
-            assert_consistent(small);
-            (of_small, of_large)
+                let [of_large, of_small] = checked_exchange(large, small, WALL_MS + after_ms);
+                Summaries { of_small, of_large }
+            }
         };
-        let (of_small, _) = meet(&mut large, &mut small, 1);
+
+        let of_small = meet(&mut large, &mut small, 1).of_small;
         assert!(of_small.refused > 0 && of_small.taken > 0);
-        assert_eq!(small.is_full(), small_initiates, "whoever calls it may have made it up");
-        assert!(
-            small_initiates || exchange(&mut small, &mut large, WALL_MS + 1).initiator.refused > 0
-        );
+        assert_eq!(small.is_full(), small_initiates, "a caller's records may be made up");
+        if !small_initiates {
+            assert!(exchange(&mut small, &mut large, WALL_MS + 1).initiator.refused > 0);
+        }
         assert!(small.is_full());
-        let has = small.live();
-        // From now on it says so first. What it has already is kept up to date, if that fits.
+        let live_before = small.live();
+
+        // From now on the small node says that it is full. Its keys still get updates that fit.
         let known = contents(&small).into_keys().next().unwrap();
         let update = value(&known, Version::new(WALL_MS + 2, 0, 9), b"");
         let _ = large.merge(update.clone(), WALL_MS + 2);
-        let (of_small, of_large) = meet(&mut large, &mut small, 3);
+        let Summaries { of_small, of_large } = meet(&mut large, &mut small, 3);
         assert_eq!((of_small.refused, of_large.sent), (0, 1));
         assert_eq!(small.get(&known, WALL_MS + 3), Some(&b""[..]));
-        assert_eq!(small.live(), has);
+        assert_eq!(small.live(), live_before);
+
         // The shorter value makes room: what fits is sent, and nothing else.
-        let (of_small, _) = meet(&mut large, &mut small, 4);
+        let of_small = meet(&mut large, &mut small, 4).of_small;
         assert!(of_small.taken > 0 && of_small.refused == 0 && small.is_full());
-        // Once all that is there fits, all is equal.
+
+        // Once everything fits, the stores become equal.
         let keys: Vec<String> =
             contents(&large).keys().skip(4).map(|key| key.to_string()).collect();
         for key in &keys {
@@ -80,7 +90,8 @@ fn a_full_node_says_so_is_sent_nothing_in_vain_and_catches_up_once_it_has_room()
             all.into_iter().filter(|(_, entry)| !entry.is_tombstone()).collect::<Vec<_>>()
         };
         assert_eq!(live(&small), live(&large));
-        // What an exchange proves, it proves to who has opened it.
+
+        // Only an exchange that the small node has opened proves to it that it lacks nothing.
         assert_eq!(small.is_full(), !small_initiates);
         assert!(exchange(&mut small, &mut large, WALL_MS + 11).initiator.has_caught_up);
         assert!(!small.is_full());
@@ -92,11 +103,15 @@ fn full_nodes_that_have_become_equal_are_full_no_longer() {
     let (all, mut first) = stores();
     let mut second = Store::new(3, 1, LIMITS);
     for small in [&mut first, &mut second] {
-        contents(&all).into_values().for_each(|record| _ = small.merge(record, WALL_MS));
+        for record in contents(&all).into_values() {
+            let _ = small.merge(record, WALL_MS);
+        }
         small.record_refused(2_100);
     }
+
     assert!(exchange(&mut first, &mut second, WALL_MS + 10).initiator.has_caught_up);
     assert!(first.is_full(), "both may lack the same");
+
     for key in contents(&first).into_keys() {
         assert!(first.delete(&key, WALL_MS + 11).is_some());
     }
@@ -121,6 +136,7 @@ fn an_isolated_node_drops_what_was_deleted_at_a_full_peer_and_sends_it_nothing_e
             (0..100).find(|&index| matches!(full.merge(theirs(index), WALL_MS), Merged::Full(_)));
         assert_eq!(refused, Some(5));
         full.record_refused(2_100);
+
         let has = contents(&full);
         if they_open {
             let us = (&mut isolated, isolated_member());
@@ -128,11 +144,14 @@ fn an_isolated_node_drops_what_was_deleted_at_a_full_peer_and_sends_it_nothing_e
             assert_eq!((outcome.initiator.taken, outcome.initiator.refused), (0, 0));
             assert!(!outcome.initiator.is_complete() && outcome.initiator.is_confirmed_by_peer);
         }
+
         let us = (&mut isolated, isolated_member());
         let outcome = exchange_as(us, (&mut full, member()), WALL_MS + 2);
+
         assert_eq!((outcome.initiator.purged, outcome.initiator.sent), (10, 0));
         assert!(!outcome.initiator.is_complete() && !outcome.initiator.is_confirmed_by_peer);
         assert!(matches!(Outcome::of(&outcome.initiator), Outcome::Complete { was_news: false }));
+
         assert_eq!(outcome.responder.refused, 0);
         assert_eq!(contents(&full), has);
         let ours = contents(&isolated);
@@ -149,18 +168,23 @@ fn what_does_not_fit_is_sent_once_and_what_fits_is_taken() {
         let mut large = store_with(1, &values("key", 5));
         let too_large = value("large", Version::new(WALL_MS, 0, 9), &[7; 20_000]);
         let _ = large.merge(too_large, WALL_MS);
-        let meet = |large: &mut Store, small: &mut Store, at: u64| match small_initiates {
-            true => exchange(small, large, WALL_MS + at).initiator,
-            false => exchange(large, small, WALL_MS + at).responder,
+        let meet = |large: &mut Store, small: &mut Store, after_ms: u64| {
+            if small_initiates {
+                exchange(small, large, WALL_MS + after_ms).initiator
+            } else {
+                exchange(large, small, WALL_MS + after_ms).responder
+            }
         };
+
         let first = meet(&mut large, &mut small, 1);
         assert_eq!((first.taken, first.refused, first.is_either_side_full), (5, 1, true));
-        assert!(
-            small_initiates || exchange(&mut small, &mut large, WALL_MS + 1).initiator.refused == 1
-        );
+        if !small_initiates {
+            assert_eq!(exchange(&mut small, &mut large, WALL_MS + 1).initiator.refused, 1);
+        }
+
         let _ = large.merge(value("new", Version::new(WALL_MS + 2, 0, 9), b""), WALL_MS + 2);
-        for (at, taken) in [(3, 1), (4, 0)] {
-            let next = meet(&mut large, &mut small, at);
+        for (after_ms, taken) in [(3, 1), (4, 0)] {
+            let next = meet(&mut large, &mut small, after_ms);
             assert_eq!((next.taken, next.refused, next.is_either_side_full), (taken, 0, true));
         }
     }

@@ -1,6 +1,6 @@
 //! Peers that send anything at all: the store changes only by records with greater versions.
 
-use super::{any_learned, hello, keys, store_that_learned, turn};
+use super::{FIRST_WRITE_MS, any_learned, hello, keys, store_that_learned, turn};
 use crate::support::{
     WALL_MS, assert_consistent, call, contents, exchange, fixed_seed, freshest, member, tombstone,
     value,
@@ -13,42 +13,55 @@ use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
 use std::net::IpAddr;
 
+fn any_key() -> impl Strategy<Value = String> {
+    prop::sample::select(keys())
+}
+
+/// Mostly the hash of a known key.
+fn any_hash() -> impl Strategy<Value = u64> {
+    prop_oneof![3 => any_key().prop_map(|key| key_hash(&key)), 1 => any::<u64>()]
+}
+
+fn any_hashes() -> impl Strategy<Value = Vec<u64>> {
+    btree_set(any_hash(), 0..MAX_LINE_ITEMS).prop_map(|set| set.into_iter().collect())
+}
+
+/// A version like those in the store, or an arbitrary one.
+fn any_version() -> impl Strategy<Value = Version> {
+    let familiar =
+        (0..12u64, 7..10u32).prop_map(|(ms, node)| Version::new(FIRST_WRITE_MS + ms, 0, node));
+    let arbitrary = (0..END_OF_TIME_MS, any::<u16>(), any::<u32>())
+        .prop_map(|(ms, counter, node)| Version::new(ms, counter, node));
+    prop_oneof![familiar, arbitrary]
+}
+
+fn any_bucket() -> impl Strategy<Value = Bucket> {
+    (any_hash(), 0..=16u8).prop_map(|(hash, depth)| Bucket::of(hash, depth))
+}
+
+fn any_list_of(bucket: Bucket) -> impl Strategy<Value = Message> {
+    btree_set((any_hash(), any_version()), 0..20).prop_map(move |set| {
+        let items = set
+            .into_iter()
+            .filter(|(hash, _)| bucket.contains(*hash))
+            .map(|(hash, version)| Item { hash, version });
+        Message::List(bucket, items.collect())
+    })
+}
+
 /// Any message that the grammar allows, about the tests' keys or about unknown ones.
 fn any_message() -> impl Strategy<Value = Message> {
-    let key = || prop::sample::select(keys());
-    let hash = move || prop_oneof![3 => key().prop_map(|key| key_hash(&key)), 1 => any::<u64>()];
-    let version = || {
-        prop_oneof![
-            (0..12u64, 7..10u32).prop_map(|(ms, node)| Version::new(
-                WALL_MS - 7_200_000 + ms,
-                0,
-                node
-            )),
-            (0..END_OF_TIME_MS, any::<u16>(), any::<u32>())
-                .prop_map(|(ms, counter, node)| Version::new(ms, counter, node)),
-        ]
-    };
-    let bucket = move || (hash(), 0..=16u8).prop_map(|(hash, depth)| Bucket::of(hash, depth));
-    let items = move |bucket: Bucket, most| {
-        btree_set((hash(), version()), 0..most).prop_map(move |set| {
-            set.into_iter()
-                .filter(|(hash, _)| bucket.contains(*hash))
-                .map(|(hash, version)| Item { hash, version })
-                .collect::<Vec<_>>()
-        })
-    };
-    let hashes = move || {
-        btree_set(hash(), 0..MAX_LINE_ITEMS).prop_map(|set| set.into_iter().collect::<Vec<_>>())
-    };
-    let record =
-        (key(), version(), prop::option::of(any::<u8>())).prop_map(|(key, version, byte)| {
-            byte.map_or(tombstone(&key, version), |byte| value(&key, version, &[byte]))
-        });
-    let row = (bucket(), prop::array::uniform16(prop::option::of(any::<u32>())))
+    let record = (any_key(), any_version(), prop::option::of(any::<u8>())).prop_map(
+        |(key, version, byte)| match byte {
+            Some(byte) => value(&key, version, &[byte]),
+            None => tombstone(&key, version),
+        },
+    );
+    let row = (any_bucket(), prop::array::uniform16(prop::option::of(any::<u32>())))
         .prop_map(|(bucket, children)| Message::Row(bucket, children));
-    let list = bucket()
-        .prop_flat_map(move |bucket| items(bucket, 20).prop_map(move |i| Message::List(bucket, i)));
+    let list = any_bucket().prop_flat_map(any_list_of);
     let seen = (0..9u32, any::<u64>()).prop_map(|(node, revision)| NodeRevision { node, revision });
+
     prop_oneof![
         1 => Just(hello(2)),
         1 => any::<u32>().prop_map(Message::Isolated),
@@ -57,15 +70,15 @@ fn any_message() -> impl Strategy<Value = Message> {
         1 => vec(seen, 0..9).prop_map(Message::Seen),
         1 => vec(any::<IpAddr>(), 0..3).prop_map(Message::Peers),
         1 => (0..2u8, any::<u32>()).prop_map(|(tree, size)| Message::Relay(Subtree { tree, size })),
-        1 => (hash(), prop::option::of(any::<u32>()))
+        1 => (any_hash(), prop::option::of(any::<u32>()))
             .prop_map(|(hash, digest)| Message::Check(Bucket::of(hash, SHARD_DEPTH), digest)),
-        2 => (key(), version()).prop_map(|(key, version)| Message::RecentUpdate {
+        2 => (any_key(), any_version()).prop_map(|(key, version)| Message::RecentUpdate {
             key: key.into(), version
         }),
         4 => row,
         4 => list,
-        3 => hashes().prop_map(Message::Want),
-        2 => hashes().prop_map(Message::Lack),
+        3 => any_hashes().prop_map(Message::Want),
+        2 => any_hashes().prop_map(Message::Lack),
         3 => record.prop_map(Message::Record),
         1 => Just(Message::Missing),
         1 => Just(Message::Withheld),
@@ -77,10 +90,10 @@ fn any_message() -> impl Strategy<Value = Message> {
     ]
 }
 
-/// Receives a message, and replies when it is this side's turn; `None` once the exchange is over.
+/// Receives a message, and replies when it is this side's turn. Returns whether more may follow.
 ///
 /// Asserts that the store changes only by a record with a greater version.
-fn receive_and_check(side: &mut Exchange, ours: &mut Store, message: Message) -> Option<()> {
+fn receive_and_check(side: &mut Exchange, ours: &mut Store, message: Message) -> bool {
     let before = contents(ours);
     let expected = match &message {
         Message::Record(record) => {
@@ -88,19 +101,21 @@ fn receive_and_check(side: &mut Exchange, ours: &mut Store, message: Message) ->
         }
         _ => before.clone(),
     };
+
     let next = side.receive(ours, message, WALL_MS);
     if next.is_ok() {
         assert_eq!(contents(ours), expected);
     } else {
         assert_eq!(contents(ours), before);
     }
-    if next.ok()? == Next::Speak {
+
+    if next == Ok(Next::Speak) {
         let before = contents(ours);
         let said = turn(side, ours);
         assert!(said.len() < FULL_TURN_BYTES);
         assert_eq!(contents(ours), before, "a reply changes nothing");
     }
-    (next != Ok(Next::Over)).then_some(())
+    matches!(next, Ok(Next::Listen | Next::Speak))
 }
 
 proptest! {
@@ -114,15 +129,16 @@ proptest! {
         let mut responder = Exchange::respond(member());
         let greeting = greeted.then(|| hello(2));
         for message in greeting.into_iter().chain(messages.clone()) {
-            if receive_and_check(&mut responder, &mut ours, message).is_none() {
+            if !receive_and_check(&mut responder, &mut ours, message) {
                 break;
             }
         }
+
         let mut ours = store_that_learned(1, &learned);
         let mut initiator = call(member(), &mut ours, WALL_MS);
         turn(&mut initiator, &mut ours);
         for message in messages {
-            if receive_and_check(&mut initiator, &mut ours, message).is_none() {
+            if !receive_and_check(&mut initiator, &mut ours, message) {
                 break;
             }
         }
@@ -139,13 +155,14 @@ proptest! {
             &mut store_that_learned(2, &theirs),
             WALL_MS,
         );
+
         let garble = |turns: Vec<&Vec<u8>>| {
             let mut bytes: Vec<u8> = turns.into_iter().flatten().copied().collect();
             for (index, choice) in &edits {
-                let at = index.index(bytes.len());
+                let position = index.index(bytes.len());
                 match b"0123456789abcdef- \n".get(*choice) {
-                    Some(&byte) => bytes[at] = byte,
-                    None => drop(bytes.remove(at)),
+                    Some(&byte) => bytes[position] = byte,
+                    None => drop(bytes.remove(position)),
                 }
             }
             bytes
@@ -157,7 +174,7 @@ proptest! {
         let mut responder = Exchange::respond(member());
         let mut input = &said_by_initiator[..];
         while let Ok(message) = Message::read(&mut input) {
-            if receive_and_check(&mut responder, &mut store, message).is_none() {
+            if !receive_and_check(&mut responder, &mut store, message) {
                 break;
             }
         }
@@ -168,7 +185,7 @@ proptest! {
         turn(&mut initiator, &mut store);
         let mut input = &said_by_responder[..];
         while let Ok(message) = Message::read(&mut input) {
-            if receive_and_check(&mut initiator, &mut store, message).is_none() {
+            if !receive_and_check(&mut initiator, &mut store, message) {
                 break;
             }
         }

@@ -1,6 +1,9 @@
 //! Nodes that were isolated: what they drop when they meet a peer again, and what they keep.
+//!
+//! An isolated node may have missed a deletion whose tombstone has expired since. It drops (purges)
+//! an entry if a peer lacks it although that peer has seen a revision of the node that included it.
 
-use super::{any_learned, any_step, hello, store_that_learned, turn};
+use super::{Learned, any_learned, any_step, hello, store_that_learned, turn};
 use crate::support::{
     Contents, WALL_MS, assert_consistent, call, contents, exchange_as, exchange_with, fixed_seed,
     freshest, isolated_member, keys_in, member, store, store_with, tombstone, value, values,
@@ -24,7 +27,7 @@ fn since(key: &str) -> Entry {
     value(key, Version::new(ISOLATED_MS, 0, 9), b"since the isolation")
 }
 
-/// A record as old as [`before`], but that only came when the node was isolated.
+/// A record as old as [`before`], which reached the node only during its isolation.
 fn late(key: &str) -> Entry {
     value(key, Version::new(ISOLATED_MS - 9, 0, 8), b"it came late")
 }
@@ -37,7 +40,7 @@ struct Scene<'a> {
     ours_since: &'a [Entry],
     theirs: &'a [Entry],
     /// Whether the peer has had everything that the node had when it became isolated.
-    seen: bool,
+    peer_has_seen_ours: bool,
     we: Identity,
     they: Identity,
 }
@@ -51,19 +54,21 @@ impl Scene<'_> {
                 let _ = store.merge(record.clone(), learned_ms);
             }
         };
+
         learn(&mut we, self.ours);
         let revision = we.set_checkpoint();
-        if self.seen {
+        if self.peer_has_seen_ours {
             they.seen_revisions.record(1, revision);
         }
+
         learn(&mut we, self.ours_since);
         learn(&mut they, self.theirs);
         (we, they)
     }
 
-    /// Runs exchanges between the two and checks what each then has: opened by the node itself, or
-    /// first by the peer; and with more and more entries in common, so that differences show up in
-    /// lists, in rows and among the recent updates.
+    /// Runs exchanges between the two, and calls `check` with what each then has. Every variant is
+    /// tried: the peer does or does not call first, and the two have ever more in common, so
+    /// that differences show up in lists, in rows and among the recent updates.
     fn check(&self, check: impl Fn(&Contents)) {
         let common = values("common", 2_000);
         for count in [0, 1, 20, 300, 2_000] {
@@ -81,8 +86,10 @@ impl Scene<'_> {
                         }
                         check(&contents(&they));
                     }
+
                     let them = (&mut they, self.they.clone());
                     let outcome = exchange_as((&mut we, self.we.clone()), them, WALL_MS);
+
                     assert!(outcome.initiator.is_complete() && outcome.responder.is_complete());
                     assert_consistent(&we);
                     assert_consistent(&they);
@@ -94,7 +101,8 @@ impl Scene<'_> {
     }
 }
 
-/// In a busy cluster hundreds of exchanges may follow the last one with the peer that comes first afterwards.
+/// In a busy cluster a node may have had hundreds of exchanges since it last met the peer that it
+/// meets first after its isolation.
 #[test]
 fn an_isolated_node_knows_what_it_had_hundreds_of_exchanges_ago() {
     let mut we = store_with(1, &[]);
@@ -111,7 +119,9 @@ fn an_isolated_node_knows_what_it_had_hundreds_of_exchanges_ago() {
             they.seen_revisions.record(1, revision);
         }
     }
+
     let outcome = exchange_as((&mut we, isolated_member()), (&mut they, member()), WALL_MS);
+
     assert_eq!(outcome.initiator.purged, 1);
     assert!(!contents(&they).contains_key("key 100"));
     assert_eq!(contents(&we), contents(&they));
@@ -126,10 +136,11 @@ fn an_isolated_node_drops_what_was_deleted_meanwhile() {
         ours: &ours,
         ours_since: &[since("kept"), since(&crowd[3])],
         theirs: &[since("theirs"), since("their news")],
-        seen: true,
+        peer_has_seen_ours: true,
         we: isolated_member(),
         they: member(),
     };
+
     scene.check(|has| {
         for deleted in crowd.iter().map(String::as_str).chain(["lone"]) {
             assert_eq!(has.contains_key(deleted), deleted == crowd[3], "{deleted}");
@@ -147,10 +158,11 @@ fn a_key_that_the_peer_has_in_another_version_is_not_dropped() {
             ours: &[ours],
             ours_since: &[],
             theirs: &[theirs],
-            seen: true,
+            peer_has_seen_ours: true,
             we: isolated_member(),
             they: member(),
         };
+
         scene.check(|has| assert_eq!(has["key"], before("key")));
     }
 }
@@ -161,13 +173,14 @@ fn an_old_entry_that_only_came_after_the_peer_was_met_is_kept() {
         ours: &[before("old")],
         ours_since: &[since("new"), late("late")],
         theirs: &[],
-        seen: true,
+        peer_has_seen_ours: true,
         we: isolated_member(),
         they: member(),
     };
+
     scene.check(|has| {
         assert!(has.contains_key("late") && has.contains_key("new"));
-        // It may have come late as well: in doubt it is kept.
+        // The node cannot tell whether "old" came late as well, so it keeps the entry.
         assert!(has.contains_key("old"));
     });
 }
@@ -179,10 +192,11 @@ fn nothing_is_dropped_for_a_peer_that_never_had_it() {
             ours: &[before("a"), late("b")],
             ours_since: &[since("c")],
             theirs: &[before("d"), since("e")],
-            seen: false,
+            peer_has_seen_ours: false,
             we: isolated_member(),
             they,
         };
+
         scene.check(|has| {
             for key in ["a", "b", "c", "d", "e"] {
                 assert!(has.contains_key(key), "{key}");
@@ -198,10 +212,11 @@ fn a_node_that_is_not_isolated_drops_nothing() {
             ours: &[before("ours")],
             ours_since: &[],
             theirs: &[before("theirs")],
-            seen: true,
+            peer_has_seen_ours: true,
             we: member(),
             they,
         };
+
         scene.check(|has| assert!(has.contains_key("ours") && has.contains_key("theirs")));
     }
 }
@@ -218,6 +233,7 @@ fn whoever_contacts_an_isolated_node_cannot_make_it_drop_anything() {
     let mut ours = store_with(1, &[before("old"), before("older")]);
     let _ = ours.set_checkpoint();
     let mut responder = Exchange::respond(isolated_member());
+
     for message in [
         hello(2),
         Message::Seen(vec![NodeRevision { node: 1, revision: u64::MAX }]),
@@ -226,9 +242,10 @@ fn whoever_contacts_an_isolated_node_cannot_make_it_drop_anything() {
         assert_eq!(responder.receive(&mut ours, message, WALL_MS), Ok(Next::Listen));
     }
     assert_eq!(responder.receive(&mut ours, Message::End, WALL_MS), Ok(Next::Speak));
+
     let records =
         said(&mut responder, &mut ours).iter().filter(|m| matches!(m, Message::Record(_))).count();
-    assert_eq!(records, 0, "it is merely told nothing");
+    assert_eq!(records, 0, "the entries are withheld from the caller, but kept");
     assert_eq!((contents(&ours).len(), responder.summary().purged), (2, 0));
 }
 
@@ -241,15 +258,15 @@ fn a_newcomer_inherits_what_its_peer_has_seen() {
     let mut newcomer = store(3);
     exchange_as((&mut newcomer, isolated_member()), (&mut peer, member()), WALL_MS);
     assert_eq!(seen(&newcomer), [Some(77), Some(100), None]);
-    assert_eq!(seen(&peer), [Some(77), None, None], "the newcomer may say anything");
+    assert_eq!(seen(&peer), [Some(77), None, None], "a caller's claims are not trusted");
 
     let mut newcomer = store(3);
     exchange_as((&mut peer, member()), (&mut newcomer, isolated_member()), WALL_MS);
-    assert_eq!(seen(&newcomer), [None; 3], "who contacts it may say anything");
+    assert_eq!(seen(&newcomer), [None; 3], "a caller's claims are not trusted");
 
     let mut old = store(3);
     exchange_as((&mut old, member()), (&mut peer, member()), WALL_MS);
-    assert_eq!(seen(&old), [None, Some(100), None], "it is not said without need");
+    assert_eq!(seen(&old), [None, Some(100), None], "only an isolated node inherits");
 }
 
 #[test]
@@ -259,7 +276,9 @@ fn nothing_counts_as_seen_after_an_exchange_that_left_something_out() {
     let mut peer = store_with(2, &[1, 2, 3, 4].map(record));
     peer.seen_revisions.record(1, 77);
     let mut newcomer = store(3);
+
     let outcome = exchange_as((&mut newcomer, isolated_member()), (&mut peer, member()), WALL_MS);
+
     assert!(!outcome.initiator.is_complete());
     assert!(newcomer.seen_revisions.is_empty());
 }
@@ -272,8 +291,10 @@ fn an_isolated_node_drops_what_a_newcomer_lacks_only_if_its_predecessor_had_it()
     let mut gone = store(2);
     let mut newcomer = store(3);
     gone.seen_revisions.record(1, revision);
+
     exchange_as((&mut newcomer, isolated_member()), (&mut gone, member()), WALL_MS);
     let outcome = exchange_as((&mut we, isolated_member()), (&mut newcomer, member()), WALL_MS);
+
     assert_eq!(outcome.initiator.purged, 1);
     assert!(contents(&we).keys().map(|key| &**key).eq(["kept"]));
     assert_eq!(contents(&we), contents(&newcomer));
@@ -285,10 +306,12 @@ fn a_peer_asks_for_what_an_isolated_node_may_have_to_drop() {
     let mut responder = Exchange::respond(member());
     let hash = key_hash("lone");
     let item = gossip_sidecar::Item { hash, version: before("lone").version };
+
     for message in [hello(1), Message::Isolated(1), Message::List(Bucket::ROOT, vec![item])] {
         assert_eq!(responder.receive(&mut peer, message, WALL_MS), Ok(Next::Listen));
     }
     assert_eq!(responder.receive(&mut peer, Message::End, WALL_MS), Ok(Next::Speak));
+
     let said = said(&mut responder, &mut peer);
     assert!(said.contains(&Message::Lack(vec![hash])), "{said:?}");
 }
@@ -300,13 +323,15 @@ fn what_is_written_after_an_exchange_began_is_never_older_than_it() {
     let mut responder = store_with(2, &records);
     let mut has_written = false;
     let set_back_ms = WALL_MS - 5_000;
+
     exchange_with(
         (&mut initiator, member()),
         (&mut responder, member()),
         WALL_MS,
         &mut |initiator, responder, messages| {
             // Once the responder has taken the hello, both sides have begun.
-            if messages > 0 && !std::mem::replace(&mut has_written, true) {
+            if messages > 0 && !has_written {
+                has_written = true;
                 for store in [initiator, responder] {
                     let _ = store.put("during", [1].into(), None, set_back_ms);
                 }
@@ -314,6 +339,7 @@ fn what_is_written_after_an_exchange_began_is_never_older_than_it() {
             ControlFlow::Continue(())
         },
     );
+
     for store in [&mut initiator, &mut responder] {
         let _ = store.put("after", [1].into(), None, set_back_ms);
         for key in ["during", "after"] {
@@ -326,14 +352,16 @@ fn what_is_written_after_an_exchange_began_is_never_older_than_it() {
 fn what_a_node_with_a_slow_clock_deletes_stays_deleted() {
     let ten_years_ms = 10 * 365 * 86_400_000;
     let slow_ms = WALL_MS - ten_years_ms;
-    // Older than a tombstone is kept.
+    // The value is older than the TTL of tombstones.
     let old = value("key", Version::new(WALL_MS - ten_years_ms / 2, 0, 2), b"old");
     let limits = Limits { max_store_bytes: 1_000_000, tombstone_ttl_ms: 86_400_000 };
     let mut ours = Store::new(1, 1, limits);
     assert_eq!(ours.merge(old, slow_ms), Merged::Taken);
+
     for node in [2, 3] {
         ours.peer_clocks.record(node.into(), node, ten_years_ms as i64, 2);
     }
+
     ours.advance_clock_for_exchange(slow_ms);
     assert!(ours.delete("key", slow_ms).is_some());
     assert_eq!(ours.purge_expired(slow_ms), 0);
@@ -349,13 +377,15 @@ fn an_exchange_during_which_the_clock_is_mad_does_not_take_later_writes_along() 
     for node in [2, 3] {
         ours.peer_clocks.record(node.into(), node, -(ten_years_ms as i64), 2);
     }
+
     let mut initiator = call(member(), &mut ours, mad_ms);
     let mut responder = Exchange::respond(member());
-    let said = super::turn(&mut initiator, &mut ours);
+    let said = turn(&mut initiator, &mut ours);
     let mut input = &said[..];
     while let Ok(message) = Message::read(&mut input) {
         let _ = responder.receive(&mut theirs, message, WALL_MS);
     }
+
     let _ = ours.put("key", [1].into(), None, WALL_MS);
     assert_eq!(ours.entry("key").unwrap().version.ms(), WALL_MS + MAX_CLOCK_LEAD_MS);
 }
@@ -372,15 +402,17 @@ proptest! {
         let mut they = store_that_learned(2, &[both, theirs].concat());
         they.seen_revisions.record(1, we.set_checkpoint());
         let seen = contents(&we);
-        for (record, _) in ours_since {
+        for Learned { record, .. } in ours_since {
             let _ = we.merge(record, WALL_MS - 3_600_000);
         }
         let we_had = contents(&we);
         let they_had = contents(&they);
+
         if they_open {
             exchange_as((&mut they, member()), (&mut we, isolated_member()), WALL_MS);
         }
         exchange_as((&mut we, isolated_member()), (&mut they, member()), WALL_MS);
+
         prop_assert_eq!(contents(&we), contents(&they));
         for (key, entry) in freshest([we_had, they_had.clone()]) {
             let was_deleted = !they_had.contains_key(&key) && seen.get(&key) == Some(&entry);
@@ -400,17 +432,20 @@ proptest! {
     ) {
         let mut initiator = store_that_learned(1, &[both.clone(), ours].concat());
         let mut responder = store_that_learned(2, &[both, theirs].concat());
-        let (isolated, other) = match isolated_opens {
-            true => (&mut initiator, &mut responder),
-            false => (&mut responder, &mut initiator),
+        let (isolated, other) = if isolated_opens {
+            (&mut initiator, &mut responder)
+        } else {
+            (&mut responder, &mut initiator)
         };
         other.seen_revisions.record(isolated.node(), isolated.set_checkpoint());
         let before = contents(isolated);
+
         let mut seen = vec![contents(&initiator), contents(&responder)];
         let mut steps = steps.iter();
-        let [initiator_is, responder_is] = match isolated_opens {
-            true => [isolated_member(), member()],
-            false => [member(), isolated_member()],
+        let [initiator_is, responder_is] = if isolated_opens {
+            [isolated_member(), member()]
+        } else {
+            [member(), isolated_member()]
         };
         exchange_with(
             (&mut initiator, initiator_is),
@@ -424,6 +459,7 @@ proptest! {
                 ControlFlow::Continue(())
             },
         );
+
         assert_consistent(&initiator);
         assert_consistent(&responder);
         let left = freshest([contents(&initiator), contents(&responder)]);

@@ -1,4 +1,7 @@
 //! How an exchange agrees on news, and what it costs while news is on its way.
+//!
+//! News are records that are pushed between exchanges. A link is a connection whose two sides have
+//! agreed to send news.
 
 use crate::support::{Outcome, WALL_MS, contents, finish_exchange, member, store_with, values};
 use gossip_sidecar::NewsSupport::{self, Agreed, Offered};
@@ -25,7 +28,7 @@ fn run(errand: Errand, [initiator, responder]: [Identity; 2], stores: &mut [Stor
 #[test]
 fn the_second_exchange_on_a_connection_agrees_on_news_if_both_sides_speak_it() {
     let older = NewsSupport::None;
-    for (initiator, responder, agreement, lines) in [
+    for (initiator, responder, agreement, offers) in [
         (speaking(1, Offered), speaking(2, Offered), NewsAgreement::Undecided, 0),
         (speaking(2, Offered), speaking(2, Offered), NewsAgreement::Agreed, 2),
         (speaking(2, Agreed), speaking(2, Agreed), NewsAgreement::Agreed, 0),
@@ -34,13 +37,14 @@ fn the_second_exchange_on_a_connection_agrees_on_news_if_both_sides_speak_it() {
         (speaking(2, older), speaking(2, Offered), NewsAgreement::Declined, 0),
     ] {
         let outcome = run(Errand::Compare, [initiator, responder], &mut equal_stores());
+
         let transcript = outcome.transcript();
         assert_eq!(outcome.initiator.news, agreement, "{transcript}");
         assert_eq!(
             outcome.responder.news == NewsAgreement::Agreed,
             agreement == NewsAgreement::Agreed
         );
-        assert_eq!(transcript.matches("?news 0").count(), lines, "{transcript}");
+        assert_eq!(transcript.matches("?news 0").count(), offers, "{transcript}");
     }
 }
 
@@ -58,9 +62,14 @@ fn a_repair_is_asked_for_from_version_2_on() {
 fn late_answers_to_news_are_skipped_only_on_a_link() {
     for (news, expected) in [(Agreed, Ok(Next::Listen)), (Offered, Err(Refusal::Grammar))] {
         let [mut store, _] = equal_stores();
-        let me = speaking(2, news);
-        let mut asking =
-            Exchange::initiate(me, &mut store, WALL_MS, Errand::Compare, KnownToHave::default());
+        let identity = speaking(2, news);
+        let mut asking = Exchange::initiate(
+            identity,
+            &mut store,
+            WALL_MS,
+            Errand::Compare,
+            KnownToHave::default(),
+        );
         assert_eq!(asking.receive(&mut store, Message::Ack(3), WALL_MS), expected);
     }
 }
@@ -74,6 +83,7 @@ fn a_round_repeats_only_the_updates_that_may_still_be_on_their_way() {
             let record = stores[0].entry(key).expect("it was just written").clone();
             let _ = stores[1].merge(record, WALL_MS);
         }
+
         assert_eq!(run(errand, [member(), member()], &mut stores).initiator.sent, sent);
     }
 }

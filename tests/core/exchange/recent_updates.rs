@@ -1,4 +1,7 @@
-//! News in the first packet: what is told before anything is compared, and what that explains.
+//! Recent updates ("news") in the first turn of an exchange, before anything is compared.
+//!
+//! A small update is sent whole (`put`), a large one is only announced (`recent`). If the updates
+//! account for the difference between the two root digests, no comparison is needed.
 
 use super::{hello, turn};
 use crate::support::{
@@ -52,7 +55,9 @@ fn small_news_of_either_side_takes_one_round_trip() {
                 }
             }
         }
+
         let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+
         assert_agree(&outcome, &initiator, &responder);
         let said = outcome.transcript();
         assert_eq!(outcome.round_trips(), 1, "{ours} and {theirs}: {said}");
@@ -63,6 +68,7 @@ fn small_news_of_either_side_takes_one_round_trip() {
 
 #[test]
 fn the_responder_finds_which_of_its_updates_the_initiator_lacks() {
+    // Each bit of `lacking` stands for one of the responder's eight updates.
     for lacking in 0..256u32 {
         let (mut initiator, mut responder) = pair();
         for index in 0..8 {
@@ -73,8 +79,10 @@ fn the_responder_finds_which_of_its_updates_the_initiator_lacks() {
                 let _ = initiator.merge(entry, WALL_MS);
             }
         }
+
         let later_ms = WALL_MS + RECENT_FOR_MS + 1;
         let outcome = exchange(&mut initiator, &mut responder, later_ms);
+
         assert_agree(&outcome, &initiator, &responder);
         assert_eq!(outcome.round_trips(), 1, "{lacking:b}");
         assert_eq!(outcome.responder.sent, u64::from(lacking.count_ones()));
@@ -93,15 +101,17 @@ fn news_explains_only_what_it_says() {
         }
         if theirs_old {
             let _ = responder.merge(old("theirs, old"), WALL_MS - 3_600_000);
-            // So much later that it is no longer among the recent updates.
-            values("later", MAX_RECENT_UPDATES).into_iter().for_each(|record| {
+            // Later records push the old one out of the recent updates.
+            for record in values("later", MAX_RECENT_UPDATES) {
                 let _ = initiator.merge(record.clone(), WALL_MS);
                 let _ = responder.merge(record, WALL_MS);
-            });
+            }
         }
         put(&mut initiator, "ours", 3);
         put(&mut responder, "theirs", 3);
+
         let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+
         assert_agree(&outcome, &initiator, &responder);
         assert!(outcome.round_trips() > 1, "{}", outcome.transcript());
     }
@@ -113,7 +123,9 @@ fn a_fresher_record_of_the_responder_comes_back_in_the_same_round_trip() {
         let (mut initiator, mut responder) = pair();
         put(&mut initiator, "key-7", value_bytes);
         let _ = responder.put("key-7", b"fresher"[..].into(), None, WALL_MS + 1);
+
         let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+
         assert_agree(&outcome, &initiator, &responder);
         assert_eq!(initiator.get("key-7", WALL_MS), Some(&b"fresher"[..]));
         assert_eq!(outcome.round_trips(), 1, "{}", outcome.transcript());
@@ -126,12 +138,15 @@ fn large_news_is_announced_and_asked_for() {
     let (mut initiator, mut responder) = pair();
     put(&mut initiator, "large", 100_000);
     put(&mut initiator, "small", 3);
+
     let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+
     assert_agree(&outcome, &initiator, &responder);
     assert_eq!(verbs(&outcome.turns[0]), ["hello", "put", "recent", ""]);
     assert_eq!(verbs(&outcome.turns[1]), ["want", ""]);
     assert_eq!(verbs(&outcome.turns[2]), ["put", ""]);
     assert_eq!(outcome.round_trips(), 2);
+
     // A responder that has it does not ask.
     let again = exchange(&mut initiator, &mut responder, WALL_MS);
     assert_eq!(again.round_trips(), 1);
@@ -150,16 +165,21 @@ fn the_first_turn_with_news_fits_into_one_packet() {
                 for index in 0..count {
                     put(&mut initiator, &format!("{index:0>key_bytes$}"), value_bytes);
                 }
+
                 let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
                 assert_agree(&outcome, &initiator, &responder);
                 let first = &outcome.turns[0];
                 assert!(first.len() <= ONE_PACKET_BYTES, "{} bytes", first.len());
+
                 let verbs = verbs(first);
                 let puts = verbs.iter().filter(|verb| *verb == "put").count();
                 let recents = verbs.iter().filter(|verb| *verb == "recent").count();
                 whole += puts;
                 announced += recents;
-                left_to_comparison += usize::from(puts + recents < count);
+                if puts + recents < count {
+                    left_to_comparison += 1;
+                }
+
                 if puts == count {
                     assert_eq!(outcome.round_trips(), 1);
                 } else if puts + recents == count {
@@ -168,6 +188,7 @@ fn the_first_turn_with_news_fits_into_one_packet() {
             }
         }
     }
+
     assert!(whole > 100 && announced > 100 && left_to_comparison > 100);
 }
 
@@ -190,15 +211,18 @@ fn a_peer_that_is_known_to_have_everything_is_told_nothing() {
     }
     let first = exchange(&mut initiator, &mut responder, WALL_MS);
     let known = KnownToHave { node: first.initiator.peer, revision: first.initiator.revision };
+
     let idle = exchange_knowing(&mut initiator, &mut responder, known, WALL_MS + 1);
     assert_eq!((idle.round_trips(), idle.initiator.sent), (1, 0));
     assert!(idle.payload_bytes() <= 128, "{}", idle.transcript());
+
     // The other way round: the responder knows as much of the initiator.
     let known = KnownToHave { node: first.responder.peer, revision: first.responder.revision };
     let idle = exchange_knowing(&mut responder, &mut initiator, known, WALL_MS + 1);
     assert_eq!((idle.round_trips(), idle.initiator.sent), (1, 0));
     assert!(idle.payload_bytes() <= 128, "{}", idle.transcript());
-    // Only what is new is told.
+
+    // Only the new update is sent.
     put(&mut initiator, "one more", 8);
     let known = KnownToHave { node: first.initiator.peer, revision: first.initiator.revision };
     let next = exchange_knowing(&mut initiator, &mut responder, known, WALL_MS + 2);
@@ -211,7 +235,9 @@ fn a_peer_that_is_wrongly_thought_to_know_the_news_still_gets_it() {
     let (mut initiator, mut responder) = pair();
     put(&mut initiator, "news", 8);
     let wrong = KnownToHave { node: Some(2), revision: u64::MAX };
+
     let outcome = exchange_knowing(&mut initiator, &mut responder, wrong, WALL_MS);
+
     assert_agree(&outcome, &initiator, &responder);
     assert!(outcome.round_trips() > 1);
 }
@@ -221,8 +247,10 @@ fn an_isolated_node_only_announces_its_news() {
     let (mut initiator, mut responder) = pair();
     put(&mut initiator, "news", 8);
     put(&mut responder, "theirs", 8);
+
     let isolated = (&mut initiator, isolated_member());
     let outcome = exchange_as(isolated, (&mut responder, member()), WALL_MS);
+
     assert_agree(&outcome, &initiator, &responder);
     assert!(verbs(&outcome.turns[0]).contains(&"recent".to_owned()));
     assert!(!verbs(&outcome.turns[0]).contains(&"put".to_owned()));
@@ -230,7 +258,7 @@ fn an_isolated_node_only_announces_its_news() {
     assert!(!verbs(&outcome.turns[1]).contains(&"put".to_owned()), "{}", outcome.transcript());
 }
 
-/// An initiator whose records are all older than ours would have us remember a key for each of them.
+/// Without a limit, an initiator could make the responder remember a key for each outdated record.
 #[test]
 fn the_first_turn_has_few_updates_whole_or_announced() {
     let older = Version::new(1, 0, 1);
@@ -245,6 +273,7 @@ fn the_first_turn_has_few_updates_whole_or_announced() {
                 let update = if index < announced { announce() } else { whole() };
                 assert_eq!(responder.receive(&mut ours, update, WALL_MS), Ok(Next::Listen));
             }
+
             let verdict = responder.receive(&mut ours, one_more.clone(), WALL_MS);
             assert_eq!(verdict, Err(Refusal::Grammar), "{announced} announced, then {one_more:?}");
         }
@@ -255,12 +284,13 @@ fn the_first_turn_has_few_updates_whole_or_announced() {
 fn announcements_come_first() {
     let announce = || Message::RecentUpdate { key: "k".into(), version: Version::new(1, 0, 1) };
     let (mut ours, _) = pair();
-    // Neither in a later turn nor from a responder.
+    // An announcement is accepted neither in a later turn nor from a responder.
     let mut responder = Exchange::respond(member());
     assert_eq!(responder.receive(&mut ours, hello(2), WALL_MS), Ok(Next::Listen));
     assert_eq!(responder.receive(&mut ours, Message::End, WALL_MS), Ok(Next::Speak));
     turn(&mut responder, &mut ours);
     assert_eq!(responder.receive(&mut ours, announce(), WALL_MS), Err(Refusal::Grammar));
+
     let mut initiator = call(member(), &mut ours, WALL_MS);
     turn(&mut initiator, &mut ours);
     assert_eq!(initiator.receive(&mut ours, announce(), WALL_MS), Err(Refusal::Grammar));

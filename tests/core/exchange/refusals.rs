@@ -42,6 +42,7 @@ fn another_cluster_and_our_own_node_id_are_refused_at_the_hello() {
     let mut ours = store(1);
     let mut responder = Exchange::respond(Identity { cluster: "another".into(), ..member() });
     assert_eq!(responder.receive(&mut ours, hello(2), WALL_MS), Err(Refusal::Cluster));
+
     let mut responder = Exchange::respond(member());
     assert_eq!(responder.receive(&mut ours, hello(1), WALL_MS), Err(Refusal::OwnAddress));
 }
@@ -52,12 +53,14 @@ fn a_second_hello_and_messages_of_the_wrong_role_are_refused() {
     let mut responder = Exchange::respond(member());
     assert_eq!(responder.receive(&mut ours, hello(2), WALL_MS), Ok(Next::Listen));
     assert_eq!(responder.receive(&mut ours, hello(2), WALL_MS), Err(Refusal::Grammar));
+
     let mut responder = Exchange::respond(member());
     assert_eq!(responder.receive(&mut ours, hello(2), WALL_MS), Ok(Next::Listen));
     assert_eq!(
         responder.receive(&mut ours, Message::Done { node: 2, ahead_ms: 0, taken: 0 }, WALL_MS),
         Err(Refusal::Grammar)
     );
+
     let mut initiator = call(member(), &mut ours, WALL_MS);
     assert_eq!(initiator.receive(&mut ours, hello(2), WALL_MS), Err(Refusal::Grammar));
     let check = Message::Check(Bucket::of(0, 2), None);
@@ -72,6 +75,7 @@ fn a_subtree_that_an_older_release_delegates_is_noted() {
     for message in [hello(1), Message::Relay(subtree)] {
         assert!(responder.receive(&mut theirs, message, WALL_MS).is_ok());
     }
+
     assert_eq!(responder.summary().subtree, Some(subtree));
 }
 
@@ -82,8 +86,10 @@ fn a_refusal_ends_the_exchange_in_either_role() {
         let mut initiator = call(member(), &mut ours, WALL_MS);
         let refuse = Message::Refuse(refusal);
         assert_eq!(initiator.receive(&mut ours, refuse.clone(), WALL_MS), Err(refusal));
+
         let mut responder = Exchange::respond(member());
         assert_eq!(responder.receive(&mut ours, refuse, WALL_MS), Err(refusal));
+
         assert!(!initiator.summary().is_complete() && !responder.summary().is_complete());
     }
 }
@@ -101,11 +107,10 @@ fn buckets_must_ascend_within_a_turn() {
         [list(0xff, 2), list(0, 0)],
     ];
     let accepted = [[row(0x10, 1), row(0x20, 1)], [list(0x0f, 2), row(0x10, 1)]];
-    for (questions, verdict) in refused
-        .map(|questions| (questions, Err(Refusal::Grammar)))
-        .into_iter()
-        .chain(accepted.map(|questions| (questions, Ok(Next::Listen))))
-    {
+    let refused = refused.map(|questions| (questions, Err(Refusal::Grammar)));
+    let accepted = accepted.map(|questions| (questions, Ok(Next::Listen)));
+
+    for (questions, verdict) in refused.into_iter().chain(accepted) {
         let mut ours = store_with(1, &values("key", 20));
         let mut initiator = call(member(), &mut ours, WALL_MS);
         let mut responder = Exchange::respond(member());
@@ -115,6 +120,7 @@ fn buckets_must_ascend_within_a_turn() {
             assert_eq!(side.receive(&mut ours, first.clone(), WALL_MS), Ok(Next::Listen));
             assert_eq!(side.receive(&mut ours, second, WALL_MS), verdict, "{questions:?}");
         }
+
         // The order starts over with each turn.
         let mut initiator = call(member(), &mut ours, WALL_MS);
         for _ in 0..2 {

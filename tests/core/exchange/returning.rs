@@ -1,4 +1,8 @@
-//! A node that returns: its receipts, the tombstones that it has kept, and what may happen meanwhile.
+//! A node that returns from isolation: its receipts, and the tombstones that it has kept.
+//!
+//! A receipt is a peer's statement that it has had all of a node's entries up to some revision. The
+//! returning node drops an entry that a receipt covers if the peer no longer has it. In these tests
+//! the writer is the returning node, and the witness is the peer that gave the receipt.
 
 use crate::support::{
     WALL_MS, exchange, exchange_as, exchange_with, isolated_member, member, store, store_with,
@@ -19,7 +23,7 @@ fn with_ttl(identity: Identity) -> Identity {
     Identity { tombstone_ttl_ms: TTL_MS, ..identity }
 }
 
-/// Node 1 has written a key, and called node 2. That has never called back.
+/// The writer has put a key and called the witness, which has never called back.
 fn writer_and_witness() -> (Store, Store) {
     let [mut writer, mut witness] = [1, 2].map(|node| store_with(node, &values("old", 3)));
     let _ = writer.put("key", Vec::new(), None, WALL_MS);
@@ -28,6 +32,7 @@ fn writer_and_witness() -> (Store, Store) {
     (writer, witness)
 }
 
+/// An isolated node calls a peer. Returns how many entries the node has dropped.
 fn return_to(node: &mut Store, peer: &mut Store) -> u64 {
     exchange_as((node, isolated_member()), (peer, member()), WALL_MS).initiator.purged
 }
@@ -36,12 +41,12 @@ fn return_to(node: &mut Store, peer: &mut Store) -> u64 {
 fn a_receipt_is_honoured_by_its_giver_and_by_whoever_has_had_everything_of_that() {
     let (mut writer, mut witness) = writer_and_witness();
     witness.purge("key");
-    let mut heir = store(3);
-    exchange_as((&mut heir, isolated_member()), (&mut witness, member()), WALL_MS);
+    let mut successor = store(3);
+    exchange_as((&mut successor, isolated_member()), (&mut witness, member()), WALL_MS);
 
-    exchange_as((&mut heir, member()), (&mut writer, isolated_member()), WALL_MS);
-    assert!(heir.entry("key").is_none(), "the key is not given to a caller");
-    assert_eq!(return_to(&mut writer, &mut heir), 1);
+    exchange_as((&mut successor, member()), (&mut writer, isolated_member()), WALL_MS);
+    assert!(successor.entry("key").is_none(), "the key is not given to a caller");
+    assert_eq!(return_to(&mut writer, &mut successor), 1);
 }
 
 #[test]
@@ -71,6 +76,7 @@ fn a_peer_that_still_lacks_something_gives_no_receipt() {
     let mut writer = store_with(1, &values("old", 3));
     let mut full = Store::new(2, 2, Limits { max_store_bytes: 0, tombstone_ttl_ms: TTL_MS });
     writer.begin_drain();
+
     let outcome = exchange(&mut writer, &mut full, WALL_MS);
     assert!(outcome.responder.refused > 0 && writer.receipts.all().is_empty());
 }
@@ -84,18 +90,16 @@ fn a_draining_node_gets_a_receipt_on_a_new_connection_and_after_a_long_compariso
     let outcome = exchange_as((&mut writer, caller), (&mut witness, member()), WALL_MS);
 
     assert!(outcome.round_trips() > 1);
-    assert!(
-        writer
-            .receipts
-            .implied_by(NodeRevision { node: 2, revision: witness.revision() })
-            .is_some()
-    );
+    let witness_now = NodeRevision { node: 2, revision: witness.revision() };
+    assert!(writer.receipts.implied_by(witness_now).is_some());
 }
 
 #[test]
 fn a_peer_whose_map_is_empty_gets_no_deleted_key() {
     let (mut writer, mut witness) = writer_and_witness();
-    ["key", "old-0", "old-1", "old-2"].iter().for_each(|key| witness.purge(key));
+    for key in ["key", "old-0", "old-1", "old-2"] {
+        witness.purge(key);
+    }
     let _ = writer.put("new", Vec::new(), None, WALL_MS);
 
     exchange_as((&mut witness, member()), (&mut writer, isolated_member()), WALL_MS);
@@ -114,13 +118,20 @@ fn a_tombstone_that_runs_out_at_any_step_ends_no_isolation_with_its_value_left()
             }
             ControlFlow::Continue(())
         };
-        let sides = ((&mut writer, isolated_member()), (&mut witness, member()));
-        let is_complete = exchange_with(sides.0, sides.1, WALL_MS, purge).initiator.is_complete();
+        let outcome = exchange_with(
+            (&mut writer, isolated_member()),
+            (&mut witness, member()),
+            WALL_MS,
+            purge,
+        );
+        let is_complete = outcome.initiator.is_complete();
 
         assert!(!is_complete || !writer.has_stored_value("key", WALL_MS), "step {step}");
-        incomplete += u32::from(!is_complete);
+        if !is_complete {
+            incomplete += 1;
+        }
     }
-    assert!(incomplete > 0, "it never ran out between the comparison and its record");
+    assert!(incomplete > 0, "the tombstone never ran out between comparison and transfer");
 }
 
 #[test]
@@ -227,8 +238,11 @@ fn maps_that_differ_only_in_kept_deletions_still_yield_receipts() {
 #[test]
 fn the_process_known_for_longest_is_passed_on_from_a_full_list() {
     let mut node = store(1);
-    (2..2 + MAX_SEEN as u32).for_each(|other| node.seen_revisions.record(other, 7));
+    for other in 2..2 + MAX_SEEN as u32 {
+        node.seen_revisions.record(other, 7);
+    }
     let mut newcomer = store(9_999);
+
     exchange_as((&mut newcomer, isolated_member()), (&mut node, member()), WALL_MS);
     assert_eq!(newcomer.seen_revisions.revision_of(2), Some(7));
 }
@@ -236,12 +250,12 @@ fn the_process_known_for_longest_is_passed_on_from_a_full_list() {
 #[test]
 fn a_return_that_is_cut_off_again_begins_anew() {
     let mut recovery = Recovery::after_restore(Vec::new(), &store_with(1, &values("old", 1)));
-    let at = |uptime_ms| with_ttl(Identity { uptime_ms, ..isolated_member() });
+    let identity_at = |uptime_ms| with_ttl(Identity { uptime_ms, ..isolated_member() });
     let incomplete = Summary { peer: Some(2), ..Summary::default() };
     let mut members = Members::default();
     members.set_addresses(&[2, 3]);
     recovery.record_exchange(&members, true, &incomplete);
 
-    assert!(recovery.amend_identity(at(TTL_MS / 2)).withholds_up_to.is_none());
-    assert!(recovery.amend_identity(at(TTL_MS / 2 + 1)).withholds_up_to.is_some());
+    assert!(recovery.amend_identity(identity_at(TTL_MS / 2)).withholds_up_to.is_none());
+    assert!(recovery.amend_identity(identity_at(TTL_MS / 2 + 1)).withholds_up_to.is_some());
 }

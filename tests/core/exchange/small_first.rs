@@ -3,8 +3,9 @@
 use crate::support::{WALL_MS, call, exchange, member, store, store_with, value, values};
 use gossip_sidecar::{Bucket, Entry, FULL_TURN_BYTES, Message, Next};
 
+/// Three records of `large_bytes` each, and twenty small ones.
 fn mixed(large_bytes: usize) -> Vec<Entry> {
-    let enlarged = |it: Entry| value(it.key(), it.version, &vec![b'x'; large_bytes]);
+    let enlarged = |record: Entry| value(record.key(), record.version, &vec![b'x'; large_bytes]);
     values("large", 3).into_iter().map(enlarged).chain(values("small", 20)).collect()
 }
 
@@ -16,6 +17,7 @@ fn small_records_leave_first_and_in_a_piece_of_their_own() {
     for message in [Message::List(Bucket::ROOT, Vec::new()), Message::End] {
         assert!(initiator.receive(&mut ours, message, WALL_MS).is_ok());
     }
+
     let pieces = std::iter::repeat_with(|| initiator.reply(&mut ours).bytes);
     let counts = pieces.filter(|bytes| !bytes.is_empty()).take(2).map(|bytes| {
         ["small", "large"].map(|key| String::from_utf8_lossy(&bytes).matches(key).count())
@@ -27,6 +29,7 @@ fn small_records_leave_first_and_in_a_piece_of_their_own() {
 fn records_that_overflow_a_turn_leave_room_for_all_small_ones() {
     let mut newcomer = store(1);
     let mut giver = store_with(2, &mixed(FULL_TURN_BYTES));
+
     assert!(!exchange(&mut newcomer, &mut giver, WALL_MS).initiator.is_complete());
-    assert!(values("small", 20).iter().all(|it| newcomer.entry(it.key()) == Some(it)));
+    assert!(values("small", 20).iter().all(|record| newcomer.entry(record.key()) == Some(record)));
 }

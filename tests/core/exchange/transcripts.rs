@@ -4,19 +4,22 @@ use super::written;
 use crate::support::{Outcome, WALL_MS, exchange_as, member, store_with, tombstone, value, values};
 use gossip_sidecar::{Entry, Identity, Store, Version};
 
-/// Compares with a file of the project; `BLESS=1` writes that file instead.
+/// Compares with a file of the project; `BLESS=1` writes that file first.
 fn assert_file(path: &str, said: &[u8]) {
     let path = format!("{}/{path}", env!("CARGO_MANIFEST_DIR"));
     if std::env::var_os("BLESS").is_some_and(|bless| bless == "1") {
         std::fs::write(&path, said).unwrap_or_else(|error| panic!("{path}: {error}"));
     }
+
     let golden = std::fs::read(&path).unwrap_or_default();
     let [said, golden] = [said, &golden].map(String::from_utf8_lossy);
     assert_eq!(said, golden, "{path}: run with BLESS=1 if the change is intended");
 }
 
-/// Compares with `tests/core/golden/NAME.txt`, and with what the fuzzers begin with: all that each side
-/// says, and the same after a byte by which the fuzzer takes the other side.
+/// Compares an exchange with `tests/core/golden/NAME.txt` and with the fuzzers' seeds.
+///
+/// A seed is all that one side says. The seeds of the `exchange` target begin with a `scene` byte,
+/// which makes the fuzzer play the other role.
 fn assert_golden(name: &str, outcome: &Outcome) {
     assert_file(&format!("tests/core/golden/{name}.txt"), outcome.transcript().as_bytes());
     for (first, role, scene) in [(0, "initiator", b'8'), (1, "responder", b'9')] {
@@ -32,7 +35,7 @@ fn alice_and_bob(ours: &[Entry], theirs: &[Entry]) -> (Store, Store) {
     (store_with(0xa11c_e001, ours), store_with(0xb0b0_0002, theirs))
 }
 
-/// An initiator whose connection is new.
+/// The identity of an initiator whose connection is new.
 fn caller() -> Identity {
     Identity { protocol_version: 1, ..member() }
 }
@@ -54,6 +57,7 @@ fn one_key_each_way_matches_its_transcript() {
     let (mut alice, mut bob) = alice_and_bob(&in_common, &in_common);
     let _ = alice.merge(value("hello", version(1, 0xa11c_e001), b"world"), WALL_MS - 60_000);
     let _ = bob.merge(tombstone("key-3", version(2, 0xb0b0_0002)), WALL_MS - 60_000);
+
     let outcome = exchange_as((&mut alice, caller()), (&mut bob, member()), WALL_MS);
     assert_golden("one-key-each-way", &outcome);
 }
@@ -72,6 +76,7 @@ fn recent_updates_match_their_transcript() {
     let (mut alice, mut bob) = alice_and_bob(&in_common, &in_common);
     let _ = alice.put("key-7", b"news"[..].into(), None, WALL_MS - 20);
     let _ = alice.delete("key-8", WALL_MS - 10);
+
     let outcome = exchange_as((&mut alice, caller()), (&mut bob, member()), WALL_MS);
     assert_golden("recent-updates", &outcome);
 }

@@ -11,6 +11,9 @@ use gossip_sidecar::{
     Step, Version, key_hash,
 };
 
+/// An allowance for the lines around a value.
+const FRAMING_BYTES: usize = 200;
+
 /// Values that fill about this many turns.
 fn bulk(name: &str, turns: usize, value_bytes: usize) -> Vec<Entry> {
     let mut records = values(name, turns * FULL_TURN_BYTES / value_bytes);
@@ -32,40 +35,54 @@ fn records_that_do_not_fit_a_turn_follow_in_the_next_exchange() {
         ("both", bulk("a", 2, value_bytes), bulk("b", 3, value_bytes)),
         ("one value as long as a turn", vec![], bulk("b", 2, FULL_TURN_BYTES)),
     ];
-    for (who, ours, theirs) in cases {
+    for (case, ours, theirs) in cases {
         let mut initiator = store_with(1, &ours);
         let mut responder = store_with(2, &theirs);
-        let best = freshest([contents(&initiator), contents(&responder)]);
+        let expected = freshest([contents(&initiator), contents(&responder)]);
+
         let mut rounds = 0;
         loop {
             rounds += 1;
-            assert!(rounds < 10, "{who}: there is no end");
-            let before = [contents(&initiator), contents(&responder)];
+            assert!(rounds < 10, "{case}: there is no end");
+            let initiator_had = contents(&initiator);
+            let responder_had = contents(&responder);
             let outcome = exchange(&mut initiator, &mut responder, WALL_MS + rounds);
+
             let longest = outcome.turns.iter().map(Vec::len).max().unwrap();
-            let one_record = best.values().map(|entry| entry.value().unwrap().len()).max().unwrap();
-            let most = FULL_TURN_BYTES + MAX_TURN_OVERRUN_BYTES + one_record + 200;
-            assert!(longest <= most, "{who}: {longest} bytes");
-            let longest = outcome.longest_piece;
-            assert!(longest <= FULL_PIECE_BYTES + one_record + 200, "{who}: {longest} bytes");
+            let one_record =
+                expected.values().map(|entry| entry.value().unwrap().len()).max().unwrap();
+            let most = FULL_TURN_BYTES + MAX_TURN_OVERRUN_BYTES + one_record + FRAMING_BYTES;
+            assert!(longest <= most, "{case}: {longest} bytes");
+            let longest_piece = outcome.longest_piece;
+            assert!(
+                longest_piece <= FULL_PIECE_BYTES + one_record + FRAMING_BYTES,
+                "{case}: {longest_piece} bytes"
+            );
+
             assert_consistent(&initiator);
             assert_consistent(&responder);
-            assert_eq!(outcome.initiator.is_complete(), outcome.responder.is_complete(), "{who}");
-            assert_eq!(outcome.initiator.is_complete(), outcome.rests == 0, "{who}");
+            assert_eq!(outcome.initiator.is_complete(), outcome.responder.is_complete(), "{case}");
+            assert_eq!(outcome.initiator.is_complete(), outcome.rests == 0, "{case}");
             assert_eq!(
                 outcome.initiator.is_confirmed_by_peer,
-                has_all(&responder, &before[0]),
-                "{who}"
+                has_all(&responder, &initiator_had),
+                "{case}"
             );
-            assert_eq!(outcome.initiator.has_caught_up, has_all(&initiator, &before[1]), "{who}");
+            assert_eq!(
+                outcome.initiator.has_caught_up,
+                has_all(&initiator, &responder_had),
+                "{case}"
+            );
+
             if outcome.initiator.is_complete() {
                 break;
             }
-            assert!(outcome.initiator.taken + outcome.responder.taken > 0, "{who}: no progress");
+            assert!(outcome.initiator.taken + outcome.responder.taken > 0, "{case}: no progress");
         }
-        assert!(rounds > 1, "{who}: one exchange was enough, so the test proves nothing");
-        assert_eq!(contents(&initiator), best, "{who}");
-        assert_eq!(contents(&responder), best, "{who}");
+
+        assert!(rounds > 1, "{case}: one exchange was enough, so the test proves nothing");
+        assert_eq!(contents(&initiator), expected, "{case}");
+        assert_eq!(contents(&responder), expected, "{case}");
     }
 }
 
@@ -73,8 +90,10 @@ fn records_that_do_not_fit_a_turn_follow_in_the_next_exchange() {
 fn a_newcomer_gets_whole_shards() {
     let mut giver = store_with(1, &bulk("key", 3, 1_000));
     let mut newcomer = store(2);
+
     let outcome = exchange(&mut newcomer, &mut giver, WALL_MS);
     assert!(!outcome.initiator.is_complete(), "one turn was enough, so the test proves nothing");
+
     for shard in 0..SHARDS {
         let had = giver.entries(shard).count();
         let taken = newcomer.entries(shard).count();
@@ -89,6 +108,7 @@ fn what_several_peers_give_a_newcomer_at_a_time_is_not_the_same() {
     let mut sent = 0;
     for number in 0..4 {
         let mut newcomer = store(2);
+
         let outcome = exchange(&mut newcomer, &mut giver, WALL_MS + number);
         assert!(
             !outcome.initiator.is_complete(),
@@ -97,6 +117,7 @@ fn what_several_peers_give_a_newcomer_at_a_time_is_not_the_same() {
         sent += outcome.initiator.taken as usize;
         taken.extend(contents(&newcomer));
     }
+
     assert!(taken.len() * 2 > sent, "{} records, sent {sent} times", taken.len());
 }
 
@@ -107,11 +128,13 @@ fn the_number_of_turns_is_limited() {
     assert_eq!(responder.receive(&mut ours, hello(2), WALL_MS), Ok(Next::Listen));
     let mut initiator = call(member(), &mut ours, WALL_MS);
     turn(&mut initiator, &mut ours);
+
     for side in [&mut responder, &mut initiator] {
         for _ in 0..MAX_TURNS {
             assert_eq!(side.receive(&mut ours, Message::End, WALL_MS), Ok(Next::Speak));
             turn(side, &mut ours);
         }
+
         let beyond = side.receive(&mut ours, Message::End, WALL_MS);
         assert_eq!(beyond, Err(Refusal::Grammar));
         assert!(!side.summary().is_complete() || side.summary().peer.is_some());
@@ -128,8 +151,10 @@ fn the_peer_wants_and_purges_no_more_than_was_offered() {
             assert_eq!(responder.receive(ours, hello(2), WALL_MS), Ok(Next::Listen));
             responder
         };
+
         let early = begin(&mut ours).receive(&mut ours, answer(vec![1]), WALL_MS);
         assert_eq!(early, Err(Refusal::Grammar), "nothing was offered yet");
+
         let mut responder = begin(&mut ours);
         assert_eq!(responder.receive(&mut ours, Message::End, WALL_MS), Ok(Next::Speak));
         turn(&mut responder, &mut ours);
@@ -137,6 +162,7 @@ fn the_peer_wants_and_purges_no_more_than_was_offered() {
             let answer = answer(vec![hash]);
             assert_eq!(responder.receive(&mut ours, answer, WALL_MS), Ok(Next::Listen));
         }
+
         let beyond = responder.receive(&mut ours, answer(vec![8]), WALL_MS);
         assert_eq!(beyond, Err(Refusal::Grammar));
     }
@@ -149,6 +175,7 @@ fn a_turn_takes_a_limited_number_of_tasks() {
     for beyond in [0, 1] {
         let mut responder = Exchange::respond(member());
         assert_eq!(responder.receive(&mut ours, hello(2), WALL_MS), Ok(Next::Listen));
+
         let mut listed = 0;
         for number in 0.. {
             let bucket = Bucket::of(number << 44, 5);
@@ -163,20 +190,22 @@ fn a_turn_takes_a_limited_number_of_tasks() {
                 break;
             }
         }
+
         assert_eq!(responder.receive(&mut ours, Message::End, WALL_MS), Ok(Next::Speak));
         let said = turn(&mut responder, &mut ours);
         let mut input = &said[..];
         let mut wanted = 0;
-        let mut rests = 0;
+        let mut missing_lines = 0;
         while let Ok(message) = Message::read(&mut input) {
             match message {
                 Message::Want(hashes) => wanted += hashes.len(),
-                Message::Missing => rests += 1,
+                Message::Missing => missing_lines += 1,
                 _ => {}
             }
         }
+
         // One task is the question about the root.
-        assert_eq!((wanted, rests), (MAX_PENDING, 1));
+        assert_eq!((wanted, missing_lines), (MAX_PENDING, 1));
     }
 }
 
@@ -187,24 +216,32 @@ fn a_peer_that_wants_everything_is_sent_it_in_pieces() {
     let in_shard = |record: &Entry| Bucket::of(0x5a << 56, 2).contains(key_hash(record.key()));
     ours.extend(bulk("more", 40, 4_000).into_iter().filter(in_shard));
     ours.extend(bulk("long", 1, FULL_TURN_BYTES / 8).into_iter().take(2));
+
     let mut store = store_with(1, &ours);
     let mut responder = Exchange::respond(member());
     let empty = Message::List(Bucket::ROOT, vec![]);
     assert_eq!(responder.receive(&mut store, hello(2), WALL_MS), Ok(Next::Listen));
     assert_eq!(responder.receive(&mut store, empty, WALL_MS), Ok(Next::Listen));
     assert_eq!(responder.receive(&mut store, Message::End, WALL_MS), Ok(Next::Speak));
+
     let mut pieces = 0;
     let mut bytes = 0;
     loop {
         let piece = responder.reply(&mut store);
         let records = String::from_utf8_lossy(&piece.bytes).matches("\nput ").count();
-        assert!(piece.bytes.len() <= FULL_PIECE_BYTES + 4_200 || records <= 5, "{records} records");
+        assert!(
+            piece.bytes.len() <= FULL_PIECE_BYTES + 4_000 + FRAMING_BYTES || records <= 5,
+            "{records} records"
+        );
         bytes += piece.bytes.len();
-        pieces += usize::from(!piece.bytes.is_empty());
+        if !piece.bytes.is_empty() {
+            pieces += 1;
+        }
         if piece.next != Next::Speak {
             break;
         }
     }
+
     assert!(bytes >= FULL_TURN_BYTES && pieces > 100, "{bytes} bytes in {pieces} pieces");
 }
 
@@ -215,6 +252,7 @@ fn a_newcomer_asks_for_everything_though_its_store_fills_before_its_turn_is_sent
     for record in values("key", 100) {
         let _ = ours.merge(record, WALL_MS);
     }
+
     let text = String::from_utf8(turn(&mut newcomer, &mut ours)).unwrap();
     assert!(text.lines().any(|line| line == "list -"), "{text}");
 }
@@ -226,6 +264,7 @@ fn a_large_record_is_a_piece_by_itself_and_is_announced() {
         let value = vec![b'x'; LARGE_VALUE_BYTES + 1];
         records.push(Entry::lasting(record.key(), record.version, value));
     }
+
     let mut ours = store_with(2, &records);
     let mut responder = Exchange::respond(member());
     let mut newcomer = call(member(), &mut store(1), WALL_MS);
@@ -234,16 +273,20 @@ fn a_large_record_is_a_piece_by_itself_and_is_announced() {
     while !input.is_empty() {
         let _ = responder.receive(&mut ours, Message::read(&mut input).unwrap(), WALL_MS).unwrap();
     }
+
     let mut large = 0;
     loop {
         let is_announced = responder.sends_large_next();
         let piece = responder.reply(&mut ours);
         assert_eq!(piece.bytes.len() > LARGE_VALUE_BYTES, is_announced);
-        large += usize::from(is_announced);
+        if is_announced {
+            large += 1;
+        }
         if piece.next != Next::Speak {
             break;
         }
     }
+
     assert_eq!((large, responder.summary().sent), (3, 43));
 }
 
@@ -263,6 +306,7 @@ fn a_shard_that_is_sent_in_slices_arrives_whole_and_once() {
             keys_in(bucket, "key", 300).iter().map(|key| value(key, version, b"")).collect();
         let mut newcomer = store(1);
         let mut donor = store_with(2, &records);
+
         let outcome = exchange(&mut newcomer, &mut donor, WALL_MS);
         assert_eq!((newcomer.root(), outcome.responder.sent), (donor.root(), 300));
     }

@@ -1,16 +1,17 @@
-//! The versions of the protocol: how the two sides of a connection agree on one, and what the second adds.
+//! How the two sides of a connection agree on a protocol version, and what version 2 adds.
 
 use crate::support::{Outcome, WALL_MS, call, exchange_as, member, store, store_with, values};
 use gossip_sidecar::{
     Exchange, Identity, MAX_LINE_BYTES, Message, Next, ReadError, Refusal, USUAL_TOMBSTONE_TTL_MS,
 };
 
-/// Exchanges on one connection with a responder that speaks up to this version, and keeps tombstones for so long.
+/// Four exchanges on one connection, with a responder of this highest version and tombstone TTL.
 fn exchanges(responder_version: u64, tombstone_ttl_ms: u64) -> [Outcome; 4] {
     let records = values("key", 20);
     let mut ours = store_with(1, &records);
     let mut theirs = store_with(2, &records);
     let responder = Identity { protocol_version: responder_version, tombstone_ttl_ms, ..member() };
+
     let mut version = 1;
     std::array::from_fn(|index| {
         let initiator = Identity { protocol_version: version, ..member() };
@@ -24,17 +25,20 @@ fn exchanges(responder_version: u64, tombstone_ttl_ms: u64) -> [Outcome; 4] {
 
 #[test]
 fn a_connection_stays_at_version_1_unless_the_responder_says_that_it_speaks_2() {
-    for (tombstone_ttl_ms, needed) in [(USUAL_TOMBSTONE_TTL_MS, 0), (3_600_000, 1)] {
+    // A responder sends a `keeps` line in each exchange if its TTL is unusual, and one more in the
+    // first exchange to show that it speaks version 2.
+    for (tombstone_ttl_ms, for_ttl) in [(USUAL_TOMBSTONE_TTL_MS, 0), (3_600_000, 1)] {
         let keeps = format!("keeps {tombstone_ttl_ms}\n");
-        for (responder_version, versions, more) in [(1, [1; 4], 0), (2, [1, 2, 2, 2], 1)] {
+        for (responder_version, versions, for_version) in [(1, [1; 4], 0), (2, [1, 2, 2, 2], 1)] {
             let outcomes = exchanges(responder_version, tombstone_ttl_ms);
-            let said = outcomes.each_ref().map(|outcome| {
-                let [hello, answer] =
-                    [0, 1].map(|turn| String::from_utf8_lossy(&outcome.turns[turn]));
-                (hello[6..7].parse().expect("a version"), answer.matches(&keeps).count())
-            });
-            let wanted = [needed + more, needed, needed, needed];
-            assert_eq!(said, std::array::from_fn(|index| (versions[index], wanted[index])));
+
+            let keeps_lines = [for_ttl + for_version, for_ttl, for_ttl, for_ttl];
+            for (index, outcome) in outcomes.iter().enumerate() {
+                let hello = String::from_utf8_lossy(&outcome.turns[0]);
+                let answer = String::from_utf8_lossy(&outcome.turns[1]);
+                assert!(hello.starts_with(&format!("hello {} ", versions[index])), "{hello}");
+                assert_eq!(answer.matches(&keeps).count(), keeps_lines[index], "{answer}");
+            }
         }
     }
 }
@@ -46,6 +50,7 @@ fn a_line_that_only_later_nodes_understand_is_skipped_in_version_2_and_refused_i
         Message::read(&mut line(MAX_LINE_BYTES + 1).as_bytes()),
         Err(ReadError::Grammar("a shorter line"))
     ));
+
     for length in [1, MAX_LINE_BYTES] {
         for (version, verdict) in [(1, Err(Refusal::Grammar)), (2, Ok(Next::Listen))] {
             let mut ours = store(1);
@@ -56,6 +61,7 @@ fn a_line_that_only_later_nodes_understand_is_skipped_in_version_2_and_refused_i
                 format!("hello {version} default 00000002 018bcfe56800 0 0000000000000000\n");
             let hello = Message::read(&mut hello.as_bytes()).expect("both are understood");
             assert_eq!(responder.receive(&mut ours, hello, WALL_MS), Ok(Next::Listen));
+
             for mut side in [initiator, responder] {
                 let unknown = Message::read(&mut line(length).as_bytes()).expect("it is a line");
                 assert_eq!(side.receive(&mut ours, unknown, WALL_MS), verdict);

@@ -7,12 +7,17 @@ use gossip_sidecar::disk::{Host, Occasion, SaveInterval, Saver, restore};
 use gossip_sidecar::{Limits, Recovery, SHARDS, Store};
 use std::collections::BTreeMap;
 
+/// The volume's files, named by what follows the snapshot's path.
+pub const SNAPSHOT: &str = "";
+pub const JOURNAL: &str = ".journal";
+
 pub const INTERVAL_MS: u64 = 30_000;
 pub const ROOMY: Limits = Limits { max_store_bytes: 1 << 30, tombstone_ttl_ms: 3_600_000 };
 
-/// What the application does between two steps of a save.
+/// What the application does between two steps of a save, given the store and the wall time.
 type Meanwhile = Box<dyn FnMut(&mut Store, u64)>;
 
+/// The part of a pod that is lost with a restart.
 pub struct Process {
     pub store: Store,
     pub recovery: Recovery,
@@ -54,6 +59,7 @@ pub struct Pod {
     pub process: Process,
     pub saver: Saver,
     pub disk: ForgetfulDisk,
+    /// The files that could not be restored, each with the reason.
     pub rejected: Vec<String>,
 }
 
@@ -78,8 +84,10 @@ impl Pod {
         let (restored, sources) = restore(&mut disk, cluster, &empty, wall_ms);
         let rejected =
             sources.rejected.iter().map(|(name, why)| format!("{name}: {why}")).collect();
-        let (mut store, recovery) =
-            restored.map_or_else(|| (empty(), Recovery::default()), |it| (it.store, it.recovery));
+        let (mut store, recovery) = match restored {
+            Some(restored) => (restored.store, restored.recovery),
+            None => (empty(), Recovery::default()),
+        };
         assert_consistent(&store);
 
         store.unsaved.track();
@@ -95,9 +103,12 @@ impl Pod {
     }
 
     pub fn fill(&mut self, keys: usize, value_bytes: usize) {
-        (0..keys).for_each(|key| self.put(&format!("key {key}"), vec![b'v'; value_bytes], None));
+        for key in 0..keys {
+            self.put(&format!("key {key}"), vec![b'v'; value_bytes], None);
+        }
     }
 
+    /// Returns whether the save has succeeded.
     pub fn try_save(&mut self, occasion: Occasion) -> bool {
         self.saver.save(&mut self.disk, &mut self.process, occasion).is_ok()
     }
@@ -126,6 +137,7 @@ impl Pod {
         entries.filter_map(|entry| Some((entry.key().into(), entry.value()?.into()))).collect()
     }
 
+    /// Cuts the power, and asserts that a new pod restores all values of this one.
     #[track_caller]
     pub fn assert_is_on_disk(&self) {
         self.disk.reboot(&mut Rng::with_seed(0));

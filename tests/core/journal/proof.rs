@@ -1,10 +1,12 @@
-//! A new snapshot costs a pod none of its proof that peers have had its entries.
+//! Receipts and checkpoints prove that peers have had a pod's entries. A new snapshot keeps both.
 
 use super::pod::Pod;
 use crate::support::values;
 use fastrand::Rng;
 use gossip_sidecar::NodeRevision;
 use gossip_sidecar::disk::Occasion;
+/// The peer that gives a receipt, and its revision at that time.
+const WITNESS: NodeRevision = NodeRevision { node: 7, revision: 70 };
 
 #[test]
 fn receipts_outlast_a_power_cut_at_any_step_of_a_rewrite() {
@@ -14,7 +16,7 @@ fn receipts_outlast_a_power_cut_at_any_step_of_a_rewrite() {
             let mut pod = Pod::new();
             pod.fill(10, 10);
             let revision = pod.process.store.set_checkpoint();
-            pod.process.store.record_receipt(7, 70, revision);
+            pod.process.store.record_receipt(WITNESS.node, WITNESS.revision, revision);
             pod.save();
             pod.put("later", "value", None);
 
@@ -23,20 +25,16 @@ fn receipts_outlast_a_power_cut_at_any_step_of_a_rewrite() {
             pod.disk.reboot(&mut Rng::with_seed(seed));
 
             let mut next = Pod::start(&pod.disk, 2);
-            assert!(
-                next.process
-                    .store
-                    .receipts
-                    .implied_by(NodeRevision { node: 7, revision: 70 })
-                    .is_some(),
-                "step {steps}"
-            );
+            assert!(next.process.store.receipts.implied_by(WITNESS).is_some(), "step {steps}");
+
             next.put("afterwards", "value", None);
             next.save();
             next.assert_is_on_disk();
         }
+
         if is_finished {
-            return assert!(steps > 5, "the power never failed");
+            assert!(steps > 5, "the power never failed");
+            return;
         }
     }
 }
@@ -47,7 +45,9 @@ fn old_entries_that_arrive_during_a_snapshot_are_covered_by_its_checkpoint() {
     pod.fill(100, 10);
     let mut arriving = values("old", 50);
     pod.process.meanwhile = Some(Box::new(move |store, wall_ms| {
-        arriving.pop().into_iter().for_each(|record| _ = store.merge(record, wall_ms));
+        if let Some(record) = arriving.pop() {
+            let _ = store.merge(record, wall_ms);
+        }
     }));
     pod.save();
     pod.process.meanwhile = None;
@@ -61,10 +61,7 @@ fn old_entries_that_arrive_during_a_snapshot_are_covered_by_its_checkpoint() {
 
     // A receipt takes over what the checkpoint at its revision covers.
     let store = &mut next.process.store;
-    store.record_receipt(7, 70, revision);
-    let receipt = store
-        .receipts
-        .implied_by(NodeRevision { node: 7, revision: 70 })
-        .expect("there is a checkpoint");
+    store.record_receipt(WITNESS.node, WITNESS.revision, revision);
+    let receipt = store.receipts.implied_by(WITNESS).expect("there is a checkpoint");
     assert!(values("old", 50).iter().all(|record| receipt.covers(record.version)));
 }
