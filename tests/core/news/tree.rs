@@ -22,6 +22,9 @@ fn spread<P: Address>(writer: P, nodes: &[P], may_forward: &dyn Fn(&P) -> bool) 
             hops.push(Hop { from, to: fork.peer, depth: depth + 1 });
             pending.push((fork.peer, fork.height, depth + 1));
         }
+
+        // Without this check, a write that travels in a circle would keep the test running for ever.
+        assert!(hops.len() < nodes.len(), "a node is reached twice");
     }
     hops
 }
