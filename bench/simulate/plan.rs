@@ -72,7 +72,7 @@ impl Plan {
                 }
                 Long("interval-ms") => settings.interval_ms = arguments.value()?.parse()?,
                 Long("one-way-ms") => {
-                    settings.leg_us = (arguments.value()?.parse::<f64>()? * 1000.0) as u64;
+                    settings.latency_us = (arguments.value()?.parse::<f64>()? * 1000.0) as u64;
                 }
                 Long("rest") => settings.rests = true,
                 Long("step-us") => settings.step_us = arguments.value()?.parse()?,

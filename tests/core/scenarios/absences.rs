@@ -413,7 +413,7 @@ fn small_group(seed: u64, tally: &mut Tally) {
         nodes,
         starts_ready: false,
         tombstone_ttl_ms: TOMBSTONE_TTL_US / 1000,
-        leg_us: [50, 500, 5_000][draw.usize(..3)],
+        latency_us: [50, 500, 5_000][draw.usize(..3)],
         ..Settings::default()
     });
 

@@ -15,7 +15,7 @@ fn a_process_that_was_halted_does_not_take_the_time_from_what_waited_meanwhile()
     for seed in seeds(20) {
         println!("seed {seed}");
         let mut simulator =
-            Simulator::new(Settings { seed, nodes: 8, leg_us: 5_000, ..Settings::default() });
+            Simulator::new(Settings { seed, nodes: 8, latency_us: 5_000, ..Settings::default() });
         simulator.run_for(5 * SECOND_US);
 
         simulator.halt(3, (5 + seed) * SECOND_US);

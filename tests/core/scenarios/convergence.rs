@@ -54,7 +54,7 @@ fn measure_write(simulator: &mut Simulator) -> Cost {
 /// inject a fault.
 fn slowest(settings: &Settings, warm_up_s: u64, before_write: impl Fn(&mut Simulator)) -> Cost {
     // Over long distances the times vary more, so the mean needs more runs.
-    let runs = if settings.leg_us > Settings::default().leg_us { 40 } else { 5 };
+    let runs = if settings.latency_us > Settings::default().latency_us { 40 } else { 5 };
     let mut overall = Cost { seconds: 0.0, exchanges_a_node: 0.0 };
     for seed in 0..runs {
         let settings = Settings { seed, ..settings.clone() };
@@ -107,7 +107,7 @@ fn shuffled_answers_of_48_addresses_add_up_to_all() {
 
 #[test]
 fn long_ways_are_not_added_up() {
-    let settings = Settings { nodes: 25, leg_us: 100_000, ..Settings::default() };
+    let settings = Settings { nodes: 25, latency_us: 100_000, ..Settings::default() };
     let cost = slowest(&settings, 20, |_| {});
     assert!(cost.seconds < 1.0, "{} s", cost.seconds);
     assert!(cost.exchanges_a_node <= 2.0, "{} exchanges", cost.exchanges_a_node);
@@ -116,7 +116,7 @@ fn long_ways_are_not_added_up() {
 #[test]
 fn a_storm_of_writes_does_not_swamp_slow_processors() {
     for (step_us, budget_us) in [(20, 12_000), (600, 40_000)] {
-        let settings = Settings { nodes: 12, leg_us: 100, step_us, ..Settings::default() };
+        let settings = Settings { nodes: 12, latency_us: 100, step_us, ..Settings::default() };
         let mut simulator = Simulator::new(settings);
         simulator.run_for(2 * SECOND_US);
 

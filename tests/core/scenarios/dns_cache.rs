@@ -147,7 +147,7 @@ fn quick_roll_outs(seed: u64, tally: &mut Tally) {
     let mut workload = Workload::new(Settings {
         seed,
         nodes: replicas,
-        leg_us: [500, 5_000][draw.usize(..2)],
+        latency_us: [500, 5_000][draw.usize(..2)],
         dns_lag_us: draw.u64(..SECOND_US),
         dns_servers: draw.usize(1..=2),
         declares_dns_cache: draw.bool(),

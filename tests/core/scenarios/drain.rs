@@ -48,7 +48,7 @@ fn replace_all(seed: u64) -> Drains {
         write_between_steps: if rng.bool() { 0.01 } else { 0.0 },
         keys: 1_000,
         deletes: 0.0,
-        leg_us: [500, 5_000, 20_000][rng.usize(..3)],
+        latency_us: [500, 5_000, 20_000][rng.usize(..3)],
         fail: [0.0, 0.0, 0.05, 0.2][rng.usize(..4)],
         silent: 0.2,
         dns_lag_us: rng.u64(..3 * SECOND_US),

@@ -98,7 +98,7 @@ fn a_write_right_before_a_partition_is_kept() {
             tombstone_ttl_ms: 20_000,
             writes_a_second: 1.0,
             write_between_steps: 0.3,
-            leg_us: 20_000,
+            latency_us: 20_000,
             deletes: 0.0,
             keys: 1_000,
             ..Settings::default()

@@ -50,7 +50,7 @@ fn each_node_gets_each_write_once_and_calls_only_for_its_rounds() {
 
 #[test]
 fn under_a_flood_few_records_are_sent_in_vain() {
-    let settings = Settings { writes_a_second: 2_000.0, leg_us: 2_000, ..Settings::default() };
+    let settings = Settings { writes_a_second: 2_000.0, latency_us: 2_000, ..Settings::default() };
     let period = steady(settings);
     let share = period.count(|total| total.records_known) / period.count(|total| total.records);
     assert!(share < 0.02, "{share}");

@@ -14,7 +14,7 @@ fn roll_out(seed: u64, nodes: usize, newcomers: usize) -> (Simulator, Vec<usize>
     let mut simulator = Simulator::new(Settings {
         seed,
         nodes,
-        leg_us: [500, 5_000, 20_000][rng.usize(..3)],
+        latency_us: [500, 5_000, 20_000][rng.usize(..3)],
         fail: [0.0, 0.05][rng.usize(..2)],
         dns_lag_us: rng.u64(..3 * SECOND_US),
         knows_own_address: rng.bool(),
