@@ -47,7 +47,8 @@ impl SharedStore {
 
     /// Locks the store. Hold it for one call, and never while waiting for anything.
     pub fn lock(&self) -> LockedStore<'_> {
-        // Not a `match`: the error for a poisoned mutex holds the lock, and must be dropped first.
+        // If the mutex is poisoned, the error holds the lock. Locking again in a `match` arm would
+        // therefore deadlock, while this `if` drops the error.
         if let Ok(store) = self.store.try_lock() {
             return LockedStore::new(self, store);
         }

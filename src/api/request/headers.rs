@@ -26,9 +26,9 @@ pub fn all_preconditions(head: &Head<'_>) -> Result<Preconditions, Response> {
     let preconditions = etag_preconditions(head)?;
     let Some(date) = head.header("If-Unmodified-Since") else { return Ok(preconditions) };
 
-    match preconditions.with_unmodified_since(&date) {
+    match preconditions.clone().with_unmodified_since(&date) {
         Some(with_date) => Ok(with_date),
-        None if head.is_get_or_head() => etag_preconditions(head),
+        None if head.is_get_or_head() => Ok(preconditions),
         None => {
             Err(Response::problem(400, "If-Unmodified-Since must be a date as in Last-Modified"))
         }
@@ -61,8 +61,8 @@ pub fn negotiate_text_format(head: &Head<'_>) -> Result<TextFormat, Response> {
     }
 }
 
-/// The media types that a value may be labelled with, best first. The list is empty if the client
-/// accepts raw bytes, which any value is.
+/// The media types that a value may be labelled with, best first. An empty list means that the
+/// client accepts raw bytes, so that every value will do.
 pub fn acceptable_labels(head: &Head<'_>) -> Result<Vec<&'static str>, Response> {
     let accept = accept(head);
     if preferred(&accept, &[OCTET_STREAM]).is_some() {

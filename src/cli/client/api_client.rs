@@ -24,7 +24,7 @@ const MAX_IDLE: Duration = Duration::from_secs(1);
 
 /// Sends the requests of one command, over one connection where possible.
 pub struct ApiClient<'a> {
-    pub line: &'a CommandLine,
+    pub command_line: &'a CommandLine,
     /// When the command began; `--wait` counts from here.
     pub started_at: Instant,
     server: ServerAddress,
@@ -43,7 +43,7 @@ impl<'a> ApiClient<'a> {
         let authorization = authorization(line)?;
         let started_at = Instant::now();
         let server = ServerAddress::of(line)?;
-        Ok(Self { line, started_at, server, authorization, idle: Cell::new(None) })
+        Ok(Self { command_line: line, started_at, server, authorization, idle: Cell::new(None) })
     }
 
     /// A GET. The response may have any status.
@@ -93,8 +93,8 @@ impl<'a> ApiClient<'a> {
         ttl: Option<&str>,
         body: &[u8],
     ) -> CommandResult<ClientResponse> {
-        let replicas = self.line.option("replicas");
-        let wait = self.line.option("wait");
+        let replicas = self.command_line.option("replicas");
+        let wait = self.command_line.option("wait");
         for (name, value) in [("ttl", ttl), ("replicas", replicas), ("wait", wait)] {
             if let Some(value) = value {
                 target = with_parameter(&target, name, value);
@@ -102,7 +102,7 @@ impl<'a> ApiClient<'a> {
         }
 
         let mut headers = Vec::new();
-        let if_match = self.line.option("if-match").map(to_etag);
+        let if_match = self.command_line.option("if-match").map(to_etag);
         if let Some(etag) = &if_match {
             headers.push(("If-Match", etag.as_str()));
         }
@@ -125,7 +125,7 @@ impl<'a> ApiClient<'a> {
 
         let no_response =
             |why| failed(format!("no response from the sidecar at {}: {why}", self.server));
-        let timeout = if is_probe(self.line) { SHORT_TIMEOUT } else { TIMEOUT };
+        let timeout = if is_probe(self.command_line) { SHORT_TIMEOUT } else { TIMEOUT };
         let socket = self.reuse_or_connect().map_err(no_response)?;
         let response = request.send(&socket, timeout).map_err(no_response)?;
 
@@ -138,7 +138,7 @@ impl<'a> ApiClient<'a> {
     fn reuse_or_connect(&self) -> io::Result<Socket> {
         match self.idle.take() {
             Some(idle) if idle.since.elapsed() < MAX_IDLE => Ok(idle.socket),
-            _ if is_probe(self.line) => self.server.connect_for_probe(),
+            _ if is_probe(self.command_line) => self.server.connect_for_probe(),
             _ => self.server.connect(),
         }
     }

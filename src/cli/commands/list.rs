@@ -16,7 +16,7 @@ pub fn list_keys(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
     loop {
         // One percent-encoded key per line.
         let page = String::from_utf8_lossy(&response.body);
-        if client.line.has("null") {
+        if client.command_line.has("null") {
             print_nul_terminated(&page)?;
         } else {
             print(&response.body)?;
@@ -46,10 +46,10 @@ pub fn list_values(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
     let mut found_any = false;
     scan(client, prefix, &mut |text, line| {
         found_any = true;
-        if client.line.has("json") {
+        if client.command_line.has("json") {
             print(text.as_bytes())
         } else {
-            report_key(client.line, &line.key, line.value.as_deref())
+            report_key(client.command_line, &line.key, line.value.as_deref())
         }
     })?;
     succeed_if(found_any)

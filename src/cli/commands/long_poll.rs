@@ -30,9 +30,9 @@ pub fn wait_for_value(client: &ApiClient<'_>, key: &str) -> CommandResult {
 
 /// Visits the key's current value and each later one, until `visit` breaks or `--wait` runs out.
 pub fn follow_key(client: &ApiClient<'_>, key: &str, visit: VisitValue<'_>) -> CommandResult {
-    let time_limit = time_limit(client.line)?;
+    let time_limit = time_limit(client.command_line)?;
     // A command that waits for a value also waits for the sidecar.
-    let waits_for_sidecar = client.line.has("wait") || client.line.has("until");
+    let waits_for_sidecar = client.command_line.has("wait") || client.command_line.has("until");
     let grace = if waits_for_sidecar { time_limit.min(STARTUP_GRACE) } else { Duration::ZERO };
 
     let target = map_target([key]);

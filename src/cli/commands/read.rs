@@ -9,13 +9,13 @@ use crate::cli::output::{note, print};
 use crate::cli::terminal::stdout_is_terminal;
 
 pub fn get(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
-    if client.line.has("wait") {
+    if client.command_line.has("wait") {
         for key in keys {
             wait_for_value(client, key)?;
         }
     }
 
-    let is_json = client.line.has("json");
+    let is_json = client.command_line.has("json");
     let mut target = map_target(keys.iter().copied());
     if is_json {
         target.push_str("&meta=true");
@@ -29,7 +29,7 @@ pub fn get(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
 
     match keys {
         _ if is_json => print(&response.body),
-        [key] if !client.line.has("keys") => print_bare_value(response.value_of(key)),
+        [key] if !client.command_line.has("keys") => print_bare_value(response.value_of(key)),
         _ if stdout_is_terminal() => print_one_by_one(client, keys),
         _ => print(&response.body),
     }
@@ -51,7 +51,7 @@ fn print_one_by_one(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
         let response = client.get(&map_target([key]))?;
         if response.status != 404 {
             let response = response.require_success()?;
-            report_key(client.line, key, Some(response.value_of(key)))?;
+            report_key(client.command_line, key, Some(response.value_of(key)))?;
         }
     }
     Ok(())

@@ -15,9 +15,9 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 pub fn watch_key(client: &ApiClient<'_>, key: &str) -> CommandResult {
-    exit_when_stdout_closes(client.line)?;
-    let awaited_value = client.line.option("until").map(str::as_bytes);
-    let reports_rewrites = !client.line.has("changed");
+    exit_when_stdout_closes(client.command_line)?;
+    let awaited_value = client.command_line.option("until").map(str::as_bytes);
+    let reports_rewrites = !client.command_line.has("changed");
 
     let mut is_first = true;
     let mut previous: Option<Vec<u8>> = None;
@@ -27,7 +27,7 @@ pub fn watch_key(client: &ApiClient<'_>, key: &str) -> CommandResult {
         // ETag, so every long poll for it ends with another 404.
         let is_rewrite = !is_new && value.is_some();
         if is_new || (is_rewrite && reports_rewrites) {
-            report_key(client.line, key, value)?;
+            report_key(client.command_line, key, value)?;
         }
         is_first = false;
         previous = value.map(<[u8]>::to_vec);
@@ -38,8 +38,8 @@ pub fn watch_key(client: &ApiClient<'_>, key: &str) -> CommandResult {
 }
 
 pub fn watch_prefix(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
-    exit_when_stdout_closes(client.line)?;
-    let route = if client.line.has("changed") { "/map?changed=true" } else { "/map" };
+    exit_when_stdout_closes(client.command_line)?;
+    let route = if client.command_line.has("changed") { "/map?changed=true" } else { "/map" };
     let target = with_parameter(route, "prefix", prefix);
     let mut watcher = PrefixWatcher { client, prefix, reported: HashMap::new() };
 
@@ -91,19 +91,19 @@ impl PrefixWatcher<'_> {
         // Sorting with a heap takes less code in the binary than `sort` does.
         let gone = BinaryHeap::from_iter(not_seen_again.into_keys()).into_sorted_vec();
         for key in gone {
-            report_key(self.client.line, &key, None)?;
+            report_key(self.client.command_line, &key, None)?;
         }
         Ok(())
     }
 
     fn report_if_new(&mut self, line: JsonLine, previous: Option<Fingerprint>) -> CommandResult {
         let current = match &line.value {
-            Some(value) if self.client.line.has("changed") => Some(value.clone()),
+            Some(value) if self.client.command_line.has("changed") => Some(value.clone()),
             Some(_) => Some(line.version.into_bytes()),
             None => None,
         };
         if current != previous {
-            report_key(self.client.line, &line.key, line.value.as_deref())?;
+            report_key(self.client.command_line, &line.key, line.value.as_deref())?;
         }
 
         if let Some(fingerprint) = current {

@@ -8,7 +8,7 @@ use crate::cli::input::read_value;
 use crate::cli::output::{format_key_count, note};
 
 pub fn put(client: &ApiClient<'_>, key: &str, value: &[u8]) -> CommandResult {
-    client.put(map_target([key]), client.line.option("ttl"), value)?.require_success()?;
+    client.put(map_target([key]), client.command_line.option("ttl"), value)?.require_success()?;
     Ok(())
 }
 
@@ -16,7 +16,7 @@ pub fn put_from_stdin(client: &ApiClient<'_>, key: &str) -> CommandResult {
     let value = read_value(client)?;
 
     // Empty input usually comes from a command that failed earlier in the pipeline.
-    if value.is_empty() && !client.line.has("empty") {
+    if value.is_empty() && !client.command_line.has("empty") {
         let advice = "give the value as an argument, or --empty to write an empty one";
         return Err(usage(format!("no value: standard input is empty; {advice}")));
     }
@@ -82,7 +82,7 @@ fn split_into_requests<'a>(keys: &'a [&'a str]) -> Vec<&'a [&'a str]> {
 /// Succeeds if at least one key had the prefix.
 pub fn delete_prefix(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
     let target = match prefix {
-        "" if client.line.has("all") => "/map?all=true".to_owned(),
+        "" if client.command_line.has("all") => "/map?all=true".to_owned(),
         "" => return Err(usage("an empty --prefix deletes every key; confirm with --all")),
         _ => with_parameter("/map", "prefix", prefix),
     };

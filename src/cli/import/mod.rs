@@ -39,7 +39,7 @@ pub fn run(client: &ApiClient<'_>) -> CommandResult {
         return Err(report_and_discard_input(CommandError { cause, message: Some(message) }));
     }
 
-    let lacks_expected_keys = tally.is_empty() && client.line.has("expect-keys");
+    let lacks_expected_keys = tally.is_empty() && client.command_line.has("expect-keys");
     if tally.is_empty() {
         summary += ": standard input is empty (kubectl exec needs -i), or has no keys";
     }
@@ -52,8 +52,8 @@ pub fn run(client: &ApiClient<'_>) -> CommandResult {
 }
 
 fn read_input(client: &ApiClient<'_>, writer: &mut BatchWriter<'_>) -> CommandResult {
-    writer.max_ttl = ttl_option(client.line)?;
-    let source = source_option(client.line)?;
+    writer.max_ttl = ttl_option(client.command_line)?;
+    let source = source_option(client.command_line)?;
 
     let mut stdin = BufReader::with_capacity(BATCH_BYTES, io::stdin());
     let beginning = stdin.fill_buf().map_err(unreadable)?;

@@ -34,12 +34,17 @@ pub struct SnapshotWriter {
 }
 
 /// What the next step writes.
-#[derive(Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Shard(Bucket),
-    #[default]
     Trailer,
     Finished,
+}
+
+impl Default for Stage {
+    fn default() -> Self {
+        Self::Shard(Bucket::of(0, SHARD_DEPTH))
+    }
 }
 
 impl SnapshotWriter {
@@ -48,12 +53,7 @@ impl SnapshotWriter {
         let mut out = format!("{FIRST_LINE}\ncluster {cluster}\nnode {node:08x}\n").into_bytes();
         write_seen(&mut out, &store.seen_including_self());
 
-        Self {
-            stage: Stage::Shard(Bucket::of(0, SHARD_DEPTH)),
-            former_ids: recovery.ids_to_save(),
-            out,
-            ..Self::default()
-        }
+        Self { former_ids: recovery.ids_to_save(), out, ..Self::default() }
     }
 
     /// Copies the next part of the store into memory. Returns whether another step has to follow.

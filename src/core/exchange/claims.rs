@@ -35,8 +35,8 @@ pub(super) struct Claims {
     pub saw_us_at: Option<u64>,
     /// The other processes that the peer has seen, each with the revision.
     pub saw_others_at: Vec<NodeRevision>,
-    /// The [witnesses](super::isolation): processes that already held entries of ours at the
-    /// revision at which the peer has seen them.
+    /// The [witnesses](super::isolation): each had confirmed entries of ours, and the peer has
+    /// seen it since. With the witness's revision at that time.
     pub saw_witnesses_at: Vec<NodeRevision>,
     pub seen_requested: SeenRequested,
 }
@@ -70,7 +70,7 @@ pub(super) enum SeenRequested {
     All,
 }
 
-/// How protocol version 1, which has no attribute lines, marks the next record as ephemeral.
+/// How protocol version 1, which has no `?ephemeral` line, marks the next record as ephemeral.
 #[derive(Clone, Copy)]
 pub(super) enum EphemeralMark {
     /// An empty `seen` line.

@@ -45,8 +45,8 @@ impl Identity {
     /// Whether a received record is newer than our entry, but must not be stored for now.
     pub fn postpones(&self, store: &Store, record: &Entry, is_sender_draining: bool) -> bool {
         // The proof that a peer once had a value of ours works only if the value's version is lower
-        // than that of everything we have stored since. Storing an old record now would spoil that
-        // proof for all values with a greater version. A draining sender cannot wait, though.
+        // than all that we have stored since the peer last saw us. So while we withhold our own old
+        // values, we take none of that age either. A draining sender cannot wait, though.
         let is_too_early = self.withholds(store, record) && !is_sender_draining;
         // A store that is about to exit takes no more values from its peers.
         let is_too_late = store.is_closed_to_peers() && !record.is_tombstone();

@@ -171,7 +171,8 @@ fn assert_truncated_request_changes_nothing(node: &Node, request: &str, ending: 
     }
     assert_unchanged();
 
-    // Check again once the node has given up on the request. The 404 for "new" counts as bad, too.
+    // Check again once the node has given up on the request. Two requests count as bad: this one,
+    // and the read of an absent key in `assert_unchanged`.
     eventually("both are counted", || same(node.count("nBadHttpReqs"), bad_before + 2));
     assert_unchanged();
 }

@@ -30,7 +30,8 @@ pub fn cut_power(cluster: &mut Cluster) {
     cluster.nodes.iter_mut().for_each(Node::kill);
 }
 
-/// Starts all nodes again. Returns the time from the last start until all of them are ready.
+/// Starts all nodes again, the last one first, since tests give that one a stale file. Returns the
+/// time from the latest start until all nodes are ready.
 pub fn restore_power(cluster: &mut Cluster) -> Duration {
     let mut started = Instant::now();
     for node in cluster.nodes.iter_mut().rev() {
@@ -137,7 +138,8 @@ fn survives_a_stale_file(keys: usize) {
     volumes[2].wait_for_map_of(&cluster.nodes[2]);
 
     for node in &cluster.nodes[..2] {
-        // In exchanges without changes, the node notes up to when it has each peer's writes.
+        // To prove a deletion later, a node must know that it has had everything of each peer. It
+        // learns that in exchanges that find no difference.
         let wanted = node.count("nOutSyncs") + 10;
         eventually("all peers are seen", || same(node.count("nOutSyncs") >= wanted, true));
     }
@@ -241,7 +243,8 @@ fn writing_a_million_keys_takes_no_more_memory_than_a_shard() {
     let mut put_p99_while = |is_saving: bool| {
         let is_in_phase = || Path::new(&temporary).exists() == is_saving;
         eventually("the phase begins", || same(is_in_phase(), true));
-        // If the snapshot is missing, the next save writes a new one and not just the journal.
+        // This prepares the next phase of saving: if the snapshot is missing, the node writes a
+        // whole new one, and not just the journal.
         let _ = std::fs::remove_file(volume.path("map"));
 
         let mut times = Vec::new();
