@@ -44,8 +44,8 @@ mutation "a value that expires gets a new version" src/core/store/entry.rs \
 expiry() {
     mutation "expiry: $1" "${@:2}" --test core_tests scenarios::expiry
 }
-expiry "a tombstone's age counts from the write" src/core/store/expiry.rs \
-    'if now_ms < self.legacy_until_ms' 'if true'
+mutation "expiry: a tombstone's age counts from the write" src/core/store/expiry.rs \
+    'if now_ms < self.legacy_until_ms' 'if true' --test core_tests exchange::versions
 expiry "no value is ephemeral" src/core/store/writes.rs 'outlasts_current && self' 'false && outlasts_current && self'
 expiry "a value that replaces a tombstone is ephemeral" src/core/store/entry.rs \
     'EntryState::Expired { .. } => false' 'EntryState::Expired { .. } => true'
@@ -63,8 +63,8 @@ expiry "a new connection loses the ephemeral mark" src/core/exchange/claims.rs \
 expiry "expired entries block writes" src/core/store/purging.rs 'while self.bytes + needed > limit' 'while false'
 expiry "older releases are sent the same tombstones again and again" src/core/exchange/finish.rs \
     'legacy_until_ms.unwrap_or(u64::MAX)' 'legacy_until_ms.unwrap_or(0)'
-expiry "a current peer is taken for an older release" src/core/exchange/finish.rs \
-    'if self.has_heard_expired_tombstone &&' 'if false &&'
+mutation "expiry: a current peer is taken for an older release" src/core/exchange/finish.rs \
+    'if self.has_heard_expired_tombstone &&' 'if false &&' --test core_tests exchange::versions
 mutation "values expire by the local clock alone" src/core/store/peer_clocks.rs \
     'wall_ms.saturating_add_signed(self.ahead_ms)' \
     'wall_ms.saturating_add_signed(self.ahead_ms * 0)' --test core_tests scenarios::hundred_nodes
@@ -334,6 +334,10 @@ mutation "each message is received in a step of its own" src/core/exchange/step.
     'self.messages < MAX_STEP_MESSAGES' 'self.messages < MAX_STEP_MESSAGES.min(1)' --test core_tests exchange::turns::records
 slow "each record is a piece by itself" src/core/exchange/turn.rs \
     'self.out.len() >= FULL_PIECE_BYTES' 'self.out.len() >= FULL_PIECE_BYTES.min(1)'
+mutation "a peer has everything, says a node of which none has" src/core/gossip/confirmations.rs \
+    'confirmed.unwrap_or(0)' 'confirmed.unwrap_or(u64::MAX)' --test core_tests scheduler::members
+mutation "a clock that is set back makes a write look old" src/core/store/clock.rs \
+    'self.last = self.last.max(time_at(ms));' 'let _ = ms;' --test core_tests exchange::isolation
 # Promises that broke once: the swarm of small clusters must find them by itself.
 promise() {
     mutation "$@" --test core_tests scenarios::promises
@@ -345,12 +349,8 @@ promise "a holder that is gone still counts" src/core/gossip/member.rs 'self.res
 promise "a node exits before others have everything, as the swarm sees it" src/core/gossip/drain.rs \
     'members.have_taken_over(revision)' '(members.have_taken_over(revision) || elapsed_ms > 0)'
 promise "nodes take writes until their drain ends" src/core/store/draining.rs 'self.intake = self.intake.max(Intake::ClosedToWrites);' ''
-promise "a peer has everything, says a node of which none has" src/core/gossip/confirmations.rs \
-    'confirmed.unwrap_or(0)' 'confirmed.unwrap_or(u64::MAX)'
 promise "an isolated node drops what its peer never had" src/core/exchange/isolation.rs \
     'saw_us_at.is_some_and(we_had_it_at)' 'saw_us_at.or(Some(u64::MAX)).is_some_and(we_had_it_at)'
-promise "a clock that is set back makes a write look old" src/core/store/clock.rs \
-    'self.last = self.last.max(time_at(ms));' 'let _ = ms;'
 promise "a newcomer is ready through another newcomer" src/core/exchange/receive.rs \
     'Message::Starting => self.summary.peer_is_starting = true,' 'Message::Starting => {}'
 
@@ -531,7 +531,7 @@ returning "an old tombstone voids the proof" store/bookkeeping.rs 'if needs_conf
 returning "two isolated nodes are in touch" exchange/finish.rs '|| are_both_isolated {' '|| are_both_isolated && false {'
 mutation "short-lived pods displace those known for long" src/core/store/isolation/seen.rs 'self.seen.remove(EVICTION_INDEX);' 'self.seen.pop();' --lib seen::
 expiry "a deleted short-lived key leaves a lasting tombstone" src/core/store/writes.rs 'ephemeral(true);' 'ephemeral(false);'
-expiry "a newcomer forgets such a deletion" src/core/wire/write.rs 'Message::Keeps(expiry_ms).write(out);' 'let _ = expiry_ms;'
+mutation "expiry: a newcomer forgets such a deletion" src/core/wire/write.rs 'Message::Keeps(expiry_ms).write(out);' 'let _ = expiry_ms;' --test core_tests exchange::versions
 expiry "its tombstone waits for no peer" src/core/store/expiry.rs 'if start_ms < self.confirmed_before_ms' 'if start_ms < u64::MAX'
 
 require_rules mutations

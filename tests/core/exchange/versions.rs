@@ -2,7 +2,8 @@
 
 use crate::support::{Outcome, WALL_MS, call, exchange_as, member, store, store_with, values};
 use gossip_sidecar::{
-    Exchange, Identity, MAX_LINE_BYTES, Message, Next, ReadError, Refusal, USUAL_TOMBSTONE_TTL_MS,
+    Entry, Exchange, Identity, Limits, MAX_LINE_BYTES, Message, Next, ReadError, Refusal, Store,
+    USUAL_TOMBSTONE_TTL_MS, Version,
 };
 
 /// Four exchanges on one connection, with a responder of this highest version and tombstone TTL.
@@ -67,5 +68,56 @@ fn a_line_that_only_later_nodes_understand_is_skipped_in_version_2_and_refused_i
                 assert_eq!(side.receive(&mut ours, unknown, WALL_MS), verdict);
             }
         }
+    }
+}
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// A member that speaks no later protocol version than this, and keeps tombstones for an hour.
+fn speaking(protocol_version: u64) -> Identity {
+    Identity { protocol_version, tombstone_ttl_ms: HOUR_MS, ..member() }
+}
+
+fn store_with_hourly_purge(node: u32) -> Store {
+    Store::new(node, node.into(), Limits { max_store_bytes: 1 << 20, tombstone_ttl_ms: HOUR_MS })
+}
+
+/// Sends a peer the tombstone of a value that was written two hours ago and has expired a minute
+/// ago. Returns how many tombstones the sender purges afterwards.
+fn purged_after_sending_an_old_expired_value(protocol_version: u64) -> usize {
+    let written = Version::new(WALL_MS - 2 * HOUR_MS, 0, 9);
+    let expired_ms = WALL_MS - 60_000;
+    let tombstone = Entry::tombstone("key", written).to_tombstone_from(expired_ms);
+    let mut ours = store_with_hourly_purge(1);
+    let _ = ours.merge(tombstone, expired_ms);
+
+    let identity = speaking(protocol_version);
+    let mut theirs = store_with_hourly_purge(2);
+    let outcome = exchange_as((&mut ours, identity.clone()), (&mut theirs, identity), WALL_MS);
+    assert_eq!(outcome.initiator.sent, 1);
+
+    ours.purge_expired(WALL_MS + 1)
+}
+
+#[test]
+fn a_tombstone_ages_from_its_expiry_unless_an_older_release_counts_from_its_version() {
+    assert_eq!(purged_after_sending_an_old_expired_value(2), 0);
+    assert_eq!(purged_after_sending_an_old_expired_value(1), 1);
+}
+
+#[test]
+fn the_deletion_of_a_short_lived_key_keeps_its_expiry_in_both_versions() {
+    let ttl_ms = 60_000;
+    for protocol_version in [1, 2] {
+        let mut ours = store_with_hourly_purge(1);
+        let _ = ours.put("key", vec![1], Some(ttl_ms), WALL_MS);
+        let _ = ours.delete("key", WALL_MS);
+
+        let identity = speaking(protocol_version);
+        let mut theirs = store_with_hourly_purge(2);
+        exchange_as((&mut ours, identity.clone()), (&mut theirs, identity), WALL_MS);
+
+        let tombstone = theirs.entry("key").expect("the deletion has arrived");
+        assert_eq!(tombstone.tombstone_start_ms(), Some(WALL_MS + ttl_ms), "{protocol_version}");
     }
 }

@@ -179,3 +179,15 @@ fn a_round_goes_on_with_the_next_peer_while_one_does_not_respond() {
     }
     assert!(calls_at(&mut scheduler, 500, |_| KNEW_IT).is_empty());
 }
+
+#[test]
+fn a_round_does_not_call_a_peer_whose_exchange_is_still_open() {
+    let mut scheduler = scheduler(1_000, 1);
+    scheduler.set_peers(vec![1], 0);
+    assert_eq!(open_next(&mut scheduler, 0), 1);
+
+    assert!(calls_until(&mut scheduler, 0, 3_000, |_| KNEW_IT).is_empty());
+
+    scheduler.exchange_ended(1, KNEW_IT, 3_000);
+    assert!(!calls_until(&mut scheduler, 3_000, 5_000, |_| KNEW_IT).is_empty());
+}
