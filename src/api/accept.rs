@@ -94,6 +94,7 @@ fn parse_weight(text: &str) -> Option<u32> {
         return None;
     }
 
+    // Padding the decimals to three digits, and dropping the point, multiplies by 1000.
     let weight = format!("0{whole}{decimals:0<3}").parse().ok()?;
     (weight <= FULL_WEIGHT).then_some(weight)
 }

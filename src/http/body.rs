@@ -193,8 +193,8 @@ fn is_worth_discarding(connection: &HttpConnection, routed: &Routed) -> bool {
     let transfer = connection.transfer;
     match transfer.framing {
         Framing::Length(length) => length <= MAX_DISCARDED_BYTES && !transfer.awaits_continue,
-        // Some Java clients send an empty chunked body with any method. Only reading it shows
-        // whether a valid request really has a body.
+        // Some Java clients send an empty chunked body with any method. A DELETE must be refused if
+        // it has a body, so for a valid request we read on to see whether the body is empty.
         Framing::Chunked => routed.is_ok() || !transfer.awaits_continue,
     }
 }

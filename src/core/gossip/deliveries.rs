@@ -1,9 +1,10 @@
 //! The scheduler's part in spreading [news](crate::core::news).
 //!
-//! News travels down a tree, on kept connections called *links*. The peers that pass our news on
-//! to a part of the tree are its *heads*; a peer that cannot do so is a *leaf*. The scheduler
-//! chooses the heads, and opens an exchange where a link is missing: a *delivery* if the outbox
-//! asks for it, or a *follow-up* for a reason of the scheduler's own.
+//! A write is pushed to peers on kept connections, the *links*. In a large group, some peers are
+//! *heads*, which forward it to others. A peer that cannot forward is a *leaf*.
+//!
+//! The scheduler chooses the heads. Where a link is missing or in doubt, it opens a full exchange
+//! instead: a *delivery* if writes are waiting for that peer, otherwise a *follow-up*.
 
 use super::events::Outcome;
 use super::flights::Purpose;
@@ -52,7 +53,8 @@ impl<P: Address> Scheduler<P> {
             self.acks_due(outbox).filter(|&(_, due_ms)| now_ms >= due_ms).collect();
         for (peer, _) in overdue {
             self.mark_late(peer);
-            // Only an exchange tells a dead peer from a slow one, or from a path with a small MTU.
+            // An exchange has timeouts, and falls back to small packets. So it shows whether the
+            // peer is dead, slow, or behind a path that drops large packets.
             self.queue_follow_up(peer);
         }
     }
@@ -79,13 +81,14 @@ impl<P: Address> Scheduler<P> {
         }
     }
 
-    /// Brings our news to the peers that a node of an older release has delegated to us.
+    /// Calls the peers to which an older release has asked us to relay a write. We have that write
+    /// already, so any exchange with those peers delivers it.
     pub fn relay_known_update(&mut self, subtree: Subtree) {
         let is_small_group = self.peers.active.len() <= MAX_DIRECT_PEERS;
 
         // Older releases relay each write along two trees. Tree 0 follows the ring of addresses.
-        // Tree 1 carries the same write again, in an order that this node does not compute. So for
-        // tree 1, a small group calls all peers and a large group calls none.
+        // Tree 1 carries the same write again, in an order that this node does not compute. Only
+        // calling all peers would cover it, which is worth the cost only in a small group.
         let peer_count = if subtree.tree == 0 {
             subtree.size as usize
         } else if subtree.size > 0 && is_small_group {
@@ -160,6 +163,7 @@ impl<P: Address> Scheduler<P> {
     fn update_leaf_status(&mut self, member: &Member<P>, verdict: HeadVerdict) {
         let peer = self.peers.get_or_add(member.address);
         let is_leaf = match member.news {
+            // A peer whose store is full cannot forward what it cannot store.
             NewsAgreement::Agreed => member.is_full,
             NewsAgreement::Declined => true,
             NewsAgreement::Undecided => peer.is_leaf || verdict == HeadVerdict::Useless,

@@ -1,8 +1,9 @@
 //! The receiving end of a link: merges the records that a peer pushes between two exchanges.
 //!
 //! A batch is either bare records, or `pass HEIGHT`, records and `ack POSITION`. The second form
-//! asks this node to pass the records on to its own levels of the [tree](super::tree) up to that
-//! height. An `ack` is answered by repeating it.
+//! asks this node to forward the records to its part of the [tree](super::tree): the peers whose
+//! addresses differ from its own only in the lowest HEIGHT bits. An `ack` is answered by
+//! repeating it.
 
 use crate::core::exchange::{Identity, Summary};
 use crate::core::store::{Entry, Merged, Store};
@@ -41,7 +42,7 @@ impl NewsReader {
             Message::Record(record) => {
                 let is_stored = self.merge(store, identity, record, wall_ms, summary);
                 // We can pass on only what is in our store. Refusing tells the sender that the
-                // levels below us will not get this record.
+                // peers in our part of the tree will not get this record.
                 if !is_stored && self.is_passing_on() {
                     return Err(Refusal::Busy);
                 }
