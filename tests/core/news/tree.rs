@@ -23,7 +23,7 @@ fn spread<P: Address>(writer: P, nodes: &[P], may_forward: &dyn Fn(&P) -> bool) 
             pending.push((fork.peer, fork.height, depth + 1));
         }
 
-        // Without this check, a write that travels in a circle would keep the test running for ever.
+        // A write that travels in a circle would otherwise keep the test running for ever.
         assert!(hops.len() < nodes.len(), "a node is reached twice");
     }
     hops
