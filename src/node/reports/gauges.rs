@@ -42,12 +42,7 @@ fn store_gauges(node: &Node) -> [Gauge; 10] {
     drop(store);
 
     [
-        Gauge {
-            stat: "keys",
-            series: "keys",
-            help: "keys that have a value in the map",
-            value: keys as u64,
-        },
+        Gauge { stat: "keys", series: "keys", help: "keys that have a value", value: keys as u64 },
         Gauge {
             stat: "tombstones",
             series: "tombstones",
