@@ -31,8 +31,8 @@ pub struct Input {
     pub reservation: Reservation,
     /// After this time, reads fail.
     pub deadline: Instant,
-    /// Before this time, a read that finds no input waits for the socket's timeout and then pauses.
-    /// After this time it pauses at once.
+    /// Reads that begin before this time are blocking, with the socket's usual timeout. Later reads
+    /// are non-blocking. Either kind pauses the request if it gets no input.
     pub blocks_until: Instant,
     pub received_bytes: u64,
 }

@@ -16,8 +16,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// client may be just about to use it, but the longer the silence, the less likely that is.
 pub const LONG_SILENCE: Duration = Duration::from_secs(10);
 
-/// Replaces [`LONG_SILENCE`] while waiting for so long a silence frees too few places for the new
-/// connections.
+/// Applies instead of [`LONG_SILENCE`] if new connections keep waiting all the same.
 pub const SHORT_SILENCE: Duration = Duration::from_secs(1);
 
 /// The least time between two sweeps, the searches for connections whose time is up.

@@ -152,9 +152,9 @@ impl<T: Send + 'static> Pool<T> {
     fn next_task(&self, mut queue: MutexGuard<'_, Queue<T>>) -> Option<T> {
         let has_no_task = |queue: &mut Queue<T>| queue.tasks.is_empty();
 
-        // Idle threads are woken in turn, so occasional tasks would keep all of them from timing
-        // out. Once the pool has stopped growing, a thread therefore skips the wait if another one
-        // is idle too. Unless a task is queued, it then exits.
+        // A timeout alone would not shrink the pool: idle threads are woken in turn, so occasional
+        // tasks restart the timeout of each. Once the pool has stopped growing, a thread therefore
+        // exits at once if no task is queued and another thread is idle. `idle` includes this one.
         let is_surplus = queue.idle > 1 && queue.grown_at.elapsed() > IDLE_TIMEOUT;
         if !is_surplus {
             let waited = self.task_arrived.wait_timeout_while(queue, IDLE_TIMEOUT, has_no_task);

@@ -50,7 +50,8 @@ impl Exchange {
             self.scan_next_slice(store, bucket);
         }
 
-        // A leaf needs no scan, since its first hash is its only one.
+        // A leaf needs no scan, since its first hash is its only one. An empty slice also ends up
+        // with that hash, under which there is normally no entry to send.
         let hash = self.turn.rest_of_bucket.pop().unwrap_or(bucket.first());
         if !self.turn.is_within_bucket() {
             self.turn.to_send.pop();
@@ -60,8 +61,8 @@ impl Exchange {
 
     /// Collects the hashes in the next slice of `bucket`. A slice is as much as is scanned at once.
     fn scan_next_slice(&mut self, store: &Store, bucket: Bucket) {
-        // Begin with the bucket or its first slice, whichever lies within the other: the inner one
-        // sorts last.
+        // A bucket that is smaller than a slice is scanned whole. One of the two always contains
+        // the other, and `max` picks the contained one.
         let first_slice = bucket.max(store.shard(bucket.first()).slice_at(bucket.first()));
         let slice = self.turn.next_slice.unwrap_or(first_slice);
         self.turn.next_slice = slice.next().filter(|next| bucket.contains(next.first()));
@@ -90,6 +91,8 @@ impl Exchange {
             // The cap keeps a few huge records from crowding the small ones out of the turn.
             self.turn.deferred_bytes += entry.size().min(FULL_PIECE_BYTES);
         } else {
+            // Release 0.1.0 purges some tombstones earlier. If this is one, the end of the exchange
+            // checks whether the peer runs that release.
             self.has_sent_overdue_tombstone |= store.outlives_legacy(entry, self.heard_at_ms);
             self.say_record(entry);
         }

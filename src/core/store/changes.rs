@@ -92,8 +92,8 @@ impl Changes {
         self.count
     }
 
-    /// Whether a watcher that has seen `seen` changes is far from losing any: the log can take half
-    /// its capacity again before it drops a change that the watcher has yet to see.
+    /// Whether a watcher that has seen `seen` changes is far from losing any. That is so if the log
+    /// is at most half full, or if the watcher needs only the newer half of it.
     pub fn has_headroom(&self, seen: u64) -> bool {
         let is_half_empty =
             self.latest.len() <= MAX_CHANGES / 2 && self.key_bytes <= MAX_CHANGED_BYTES / 2;

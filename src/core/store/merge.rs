@@ -69,10 +69,11 @@ impl Store {
             None if self.is_due_tombstone(&record, wall_ms) => return Merged::Outdated,
             None => {}
         }
+        // An early tombstone is kept until the peers have confirmed it.
         record.set_early(is_early_deletion(&record, current, now_ms));
 
-        // An ephemeral tombstone for an absent key is only a precaution, and the first thing that a
-        // store above its quota would purge.
+        // The tombstone of a short-lived key that we never had only guards against a late copy of
+        // its value. A store above its quota would purge it at once, so it counts as outdated.
         let quota = self.limits.max_store_bytes;
         let bytes_after = self.bytes - current.map_or(0, Entry::cost) + record.cost();
         let is_expendable = current.is_none() && record.is_ephemeral() && record.is_tombstone();
@@ -125,9 +126,9 @@ impl Store {
     }
 }
 
-/// Takes the ephemeral flag off a record that would be purged before `ours`, the entry that it
-/// replaces, has ended. The record's writer may not have known `ours`, which other nodes may still
-/// hold and could then bring back.
+/// Makes sure that the record is kept for at least as long as `ours`, the entry that it replaces,
+/// by taking its ephemeral flag off if necessary. Other nodes may still hold `ours`, and could
+/// otherwise bring it back once the record is purged.
 fn make_outlast(record: Entry, ours: &Entry, now_ms: u64) -> Entry {
     let ends_ms = match record.state() {
         EntryState::Expiring { expires_ms } => expires_ms,
@@ -138,13 +139,14 @@ fn make_outlast(record: Entry, ours: &Entry, now_ms: u64) -> Entry {
     if lasts_long_enough { record } else { record.with_ephemeral(false) }
 }
 
-/// Whether the record is a tombstone whose value can still be read, here or on other nodes.
+/// Whether the record deletes a value that can still be read, here or on other nodes.
 fn is_early_deletion(record: &Entry, current: Option<&Entry>, now_ms: u64) -> bool {
     if !record.is_tombstone() {
         return false;
     }
 
     let removes_our_value = current.is_some_and(|ours| ours.has_value(now_ms));
+    // The tombstone of a short-lived key starts to age when the deleted value would have expired.
     let precedes_expiry = record.tombstone_start_ms().is_some_and(|expiry_ms| now_ms < expiry_ms);
     removes_our_value || precedes_expiry
 }

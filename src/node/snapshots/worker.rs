@@ -41,7 +41,7 @@ impl<'a> Worker<'a> {
         node.shared_store.register_snapshot_thread();
         let mut folder = Folder::of(path);
         // The lock comes before reading: once we hold it, the previous holder has finished writing.
-        let file_lock = folder.try_lock();
+        let lock_attempt = folder.try_lock();
 
         // When the thread restarts after a panic, the store has been loaded already.
         let is_loading = node.lifecycle().is_loading();
@@ -58,7 +58,7 @@ impl<'a> Worker<'a> {
             saver: new_saver(node, sources),
             warnings: Limiter::new(WARNINGS_A_MINUTE),
         };
-        if let Err(error) = file_lock.and_then(|file_lock| worker.prepare_volume(file_lock)) {
+        if let Err(error) = lock_attempt.and_then(|file_lock| worker.prepare_volume(file_lock)) {
             worker.saver.record_failure(node.uptime_ms());
             worker.report_failure(&error, Occasion::Running);
         }
@@ -74,7 +74,7 @@ impl<'a> Worker<'a> {
         worker
     }
 
-    /// Keeps `file_lock`. If this pod is the writer, tidies the volume and tests that it is
+    /// Notes who holds the lock. If it is this pod, tidies the volume and tests that it is
     /// writable, so that a broken volume is reported while somebody is still reading the log.
     fn prepare_volume(&mut self, file_lock: FileLock) -> io::Result<()> {
         self.file_lock = Some(file_lock);
@@ -90,7 +90,7 @@ impl<'a> Worker<'a> {
         self.folder.remove_leftovers();
         self.folder.test_writing()?;
         self.set_aside_rejected_snapshot()?;
-        self.node.lifecycle().save_before_ready();
+        self.node.lifecycle().require_save_before_ready();
         Ok(())
     }
 
@@ -153,7 +153,7 @@ impl<'a> Worker<'a> {
         log::info!("this pod writes {} from now on", self.folder.path(CURRENT).display());
         self.folder.remove_leftovers();
 
-        // A statement of its own, so that the members are unlocked before the volume is read.
+        // `members()` locks a mutex, which must not stay locked while `take_over` reads the volume.
         let has_met_peers = self.node.members().has_met_anybody();
         self.saver.take_over(&mut self.folder, has_met_peers);
         Ok(())
