@@ -31,14 +31,15 @@ impl Preconditions {
 
     /// Adds `If-Unmodified-Since`; `None` if the date is malformed. The date is ignored if there is
     /// an `If-Match`, which is more precise.
-    pub fn with_unmodified_since(self, date: &str) -> Option<Self> {
+    pub fn set_unmodified_since(&mut self, date: &str) -> Option<()> {
         if self.has_if_match() {
-            return Some(self);
+            return Some(());
         }
 
         let time = httpdate::parse_http_date(date).ok()?;
         let unix_seconds = time.duration_since(UNIX_EPOCH).ok()?.as_secs();
-        Some(Self { unmodified_since_s: Some(unix_seconds), ..self })
+        self.unmodified_since_s = Some(unix_seconds);
+        Some(())
     }
 
     /// Whether the request is unconditional.

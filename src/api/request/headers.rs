@@ -23,16 +23,15 @@ pub fn etag_preconditions(head: &Head<'_>) -> Result<Preconditions, Response> {
 /// A read ignores a malformed date, as RFC 9110 says. A write is refused instead, because it would
 /// otherwise go through without the protection that the client asked for.
 pub fn all_preconditions(head: &Head<'_>) -> Result<Preconditions, Response> {
-    let preconditions = etag_preconditions(head)?;
+    let mut preconditions = etag_preconditions(head)?;
     let Some(date) = head.header("If-Unmodified-Since") else { return Ok(preconditions) };
 
-    match preconditions.clone().with_unmodified_since(&date) {
-        Some(with_date) => Ok(with_date),
-        None if head.is_get_or_head() => Ok(preconditions),
-        None => {
-            Err(Response::problem(400, "If-Unmodified-Since must be a date as in Last-Modified"))
-        }
+    let is_malformed = preconditions.set_unmodified_since(&date).is_none();
+    if is_malformed && !head.is_get_or_head() {
+        let reason = "If-Unmodified-Since must be a date as in Last-Modified";
+        return Err(Response::problem(400, reason));
     }
+    Ok(preconditions)
 }
 
 /// The `Accept` header; empty if there is none.
