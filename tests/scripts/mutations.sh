@@ -189,7 +189,7 @@ mutation "a peer that drains confirms" src/core/exchange/finish.rs \
 mutation "a responder that has begun to drain does not say so" src/core/exchange/finish.rs \
     'self.say_state(store);' '' --test core_tests exchange::confirmation
 mutation "records are taken beyond the ceiling" src/core/store/merge.rs \
-    '(bytes_after, ceiling(quota))' '(bytes_after, u64::MAX - ceiling(quota))' --test core_tests store::quota
+    '(bytes_after, limit)' '(bytes_after, u64::MAX - limit)' --test core_tests store::quota
 mutation "a full node is sent what it lacks" src/core/exchange/send_records.rs \
     'try_reserve_at_peer(entry.cost())' 'try_reserve_at_peer(entry.cost().min(0))' --test core_tests exchange::full
 mutation "what a peer refuses for lack of room counts as held there" src/core/exchange/receive.rs \
@@ -200,7 +200,10 @@ mutation "a full node confirms what it lacks, and its peer does not see it" src/
 mutation "once there is something else that fits, a node no longer says that it is full" src/core/exchange/finish.rs \
     'if has_caught_up {' 'if true {' --test core_tests exchange::full
 mutation "deletions of others take any amount of room" src/core/store/merge.rs \
-    '(bytes_after, ceiling(quota))' '(bytes_after, ceiling(quota)).filter(|_| !record.is_tombstone())' --test core_tests store::quota
+    '(bytes_after, limit)' '(bytes_after, limit).filter(|_| !record.is_tombstone())' --test core_tests store::quota
+mutation "deletions of expiring keys are dropped above the quota" src/core/store/merge.rs \
+    'None => {}' 'None if record.is_ephemeral() && self.bytes > self.limits.max_store_bytes => return Merged::Outdated, None => {}' \
+    --test core_tests exchange::full
 mutation "a deletion takes more room than the value did" src/core/store/quota.rs \
     'value_cost.max(EXPIRY_OVERHEAD_BYTES)' 'value_cost' --test core_tests store::quota
 mutation "whoever calls a node can make it full" src/core/exchange/receive.rs \

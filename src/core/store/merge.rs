@@ -72,17 +72,10 @@ impl Store {
         // An early tombstone is kept until the peers have confirmed it.
         record.set_early(is_early_deletion(&record, current, now_ms));
 
-        // The tombstone of a short-lived key that we never had only guards against a late copy of
-        // its value. A store above its quota would purge it at once, so it counts as outdated.
-        let quota = self.limits.max_store_bytes;
+        let limit = ceiling(self.limits.max_store_bytes);
         let bytes_after = self.bytes - current.map_or(0, Entry::cost) + record.cost();
-        let is_expendable = current.is_none() && record.is_ephemeral() && record.is_tombstone();
-        if is_expendable && bytes_after > quota {
-            return Merged::Outdated;
-        }
-
-        if let Some(needed) = self.forbidden_growth(bytes_after, ceiling(quota)) {
-            let has_freed = self.reclaim(needed, ceiling(quota));
+        if let Some(needed) = self.forbidden_growth(bytes_after, limit) {
+            let has_freed = self.reclaim(needed, limit);
             if !has_freed {
                 return Merged::Full(needed);
             }

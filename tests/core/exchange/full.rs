@@ -2,7 +2,7 @@
 
 use crate::support::{
     WALL_MS, assert_consistent, contents, exchange, exchange_as, has_all, isolated_member, member,
-    store_with, value, values,
+    store, store_with, value, values,
 };
 use gossip_sidecar::{Entry, Limits, Merged, Outcome, Store, Summary, Version};
 
@@ -187,5 +187,29 @@ fn what_does_not_fit_is_sent_once_and_what_fits_is_taken() {
             let next = meet(&mut large, &mut small, after_ms);
             assert_eq!((next.taken, next.refused, next.is_either_side_full), (taken, 0, true));
         }
+    }
+}
+
+#[test]
+fn deletions_of_expiring_keys_are_kept_up_to_the_ceiling_and_not_confirmed_beyond_it() {
+    // The quota is 10 000 bytes, and the ceiling 12 500.
+    for (value_bytes, has_room) in [(9_000, true), (10_500, true), (12_000, false)] {
+        let mut deleter = store(1);
+        let keys = (0..10).map(|index| format!("session {index}"));
+        for key in keys {
+            let _ = deleter.put(&key, Vec::new(), Some(3_600_000), WALL_MS);
+            assert!(deleter.delete(&key, WALL_MS).is_some());
+        }
+
+        let mut small = Store::new(2, 1, LIMITS);
+        let filler = value("filler", Version::new(WALL_MS, 0, 9), &vec![7; value_bytes]);
+        assert_eq!(small.merge(filler, WALL_MS), Merged::Taken);
+
+        let [of_deleter, _] = checked_exchange(&mut deleter, &mut small, WALL_MS + 1);
+        assert_eq!(of_deleter.is_confirmed_by_peer, has_room, "{value_bytes}");
+        assert_eq!(small.tombstones() == 10, has_room, "{value_bytes}");
+
+        checked_exchange(&mut small, &mut deleter, WALL_MS + 2);
+        assert_eq!(small.is_full(), !has_room, "{value_bytes}");
     }
 }
