@@ -56,6 +56,7 @@ fn no_step_allocates_a_tenth_more_than_it_did() {
     let mut store = Store::new(1, 2, LIMITS);
 
     check_puts_and_gets(&mut store, &keys);
+    check_compaction(&keys);
     check_merges(&keys);
     check_encoding(&store, &keys);
     check_exchanges();
@@ -79,6 +80,28 @@ fn check_puts_and_gets(store: &mut Store, keys: &[String]) {
     assert_within("get", Cost { blocks: 0, bytes: 0 }, || {
         assert!(keys.iter().all(|key| store.get(key, WALL_MS).is_some()));
     });
+}
+
+/// Compaction copies entries, and each copy is an allocation.
+fn check_compaction(keys: &[String]) {
+    let mut store = Store::new(5, 6, Limits { max_store_bytes: 4 << 20, ..LIMITS });
+    for key in keys {
+        assert!(matches!(store.put(key, value_for(key), None, WALL_MS), Put::Created(_)));
+    }
+
+    for value_bytes in [1_000, 100_000, 1_000_000] {
+        let cost = Cost::of(|| {
+            for _ in 0..100 {
+                assert_ne!(store.put("report", vec![7; value_bytes], None, WALL_MS), Put::Full);
+                assert!(store.delete("report", WALL_MS).is_some());
+            }
+        });
+        assert!(cost.blocks < 500, "writing and deleting {value_bytes} bytes: {cost:?}");
+    }
+
+    let (survivors, others) = keys.split_at(COUNT / 2);
+    let cost = Cost::of(|| others.iter().for_each(|key| store.purge(key)));
+    assert!(cost.blocks >= survivors.len(), "gaps that stay are compacted: {cost:?}");
 }
 
 fn check_merges(keys: &[String]) {

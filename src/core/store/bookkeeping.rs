@@ -32,15 +32,20 @@ impl Store {
         }
 
         self.add_to_totals(hash, &entry);
-        self.change_shard(hash, entry.size(), |shard| shard.replace(hash, entry))
+        let allocated_bytes = entry.allocation().len();
+        let old = self.change_shard(hash, |shard| shard.replace(hash, entry));
+
+        self.compaction.note_allocated(allocated_bytes);
+        self.compact_due_shards();
+        old
     }
 
     /// Removes an entry without leaving a tombstone, as if it had never been here.
     pub fn purge(&mut self, key: &str) {
         let hash = key_hash(key);
-        let new_size = 0;
-        let removed = self.change_shard(hash, new_size, |shard| shard.remove(hash, key.as_bytes()));
+        let removed = self.change_shard(hash, |shard| shard.remove(hash, key.as_bytes()));
         let Some(old) = removed else { return };
+        self.compact_due_shards();
 
         self.order.note_change(&self.shards, hash, Some(&old), None);
         self.newest.note_change(hash, Some(&old), None);
@@ -109,11 +114,9 @@ impl Store {
     }
 
     /// Applies a `change` to the shard of `hash`, and returns the entry that it displaced.
-    /// `new_size` is the size of the entry that takes its place, or 0 if none does.
     fn change_shard(
         &mut self,
         hash: u64,
-        new_size: usize,
         change: impl FnOnce(&mut Shard) -> Option<Entry>,
     ) -> Option<Entry> {
         let shard = &mut self.shards[shard_of(hash)];
@@ -123,12 +126,14 @@ impl Store {
 
         let old = displaced?;
         self.remove_from_totals(hash, &old);
+        self.compaction.note_freed(old.allocation().len());
+        Some(old)
+    }
 
-        self.compaction.note_resized(old.size(), new_size);
+    fn compact_due_shards(&mut self) {
         while let Some(due) = self.compaction.take_due_shard() {
             self.shards[due].compact();
         }
-        Some(old)
     }
 
     /// Counts an entry, and queues it for its expiry or purge.

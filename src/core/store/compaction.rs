@@ -5,48 +5,99 @@
 //! all of it is unused. If a few keys outlive their neighbours, they pin many times their size, and
 //! no value of another size can use that memory. Copying them fills the gaps in some blocks and
 //! empties the rest.
+//!
+//! Only gaps that stay call for this. The next entry of about the same size fills a gap, so keys
+//! that come and go at a steady rate cause no copying.
 
+use super::entry::OWN_MAPPING_BYTES;
 use super::shards::SHARDS;
 
-/// How often each shard is compacted while a whole quota's worth of memory is freed. So the gaps
-/// stay below an eighth of the quota, and a freed byte costs at most eight copied bytes.
+/// How often each shard is compacted while a whole quota's worth of gaps is left. So the gaps stay
+/// below about an eighth of the quota, and a byte of a gap costs at most eight copied bytes.
 const ROUNDS_PER_QUOTA: u64 = 8;
 
-/// Takes the shards in turn, at the pace at which memory is freed.
+/// This much in gaps is left for later entries to fill. It is enough for any one entry.
+const TOLERATED_GAP_BYTES: u64 = OWN_MAPPING_BYTES as u64;
+
+/// The allocator rounds every size to a multiple of this.
+const UNIT_BYTES: usize = 16;
+
+/// Sizes count as alike if they differ by less than about an eighth.
+const CLASSES_PER_DOUBLING: usize = 8;
+
+const CLASSES: usize = size_class(OWN_MAPPING_BYTES);
+
+/// Takes the shards in turn, at the pace at which gaps are left.
 pub struct Compaction {
-    /// How many freed bytes make the next shard due.
+    /// How many bytes of gaps make the next shard due.
     bytes_per_shard: u64,
-    /// Freed bytes for which no shard has been compacted yet.
-    freed_bytes: u64,
+    /// For each size class, the gaps that no entry has filled and no compaction has answered.
+    gap_bytes: [u64; CLASSES],
+    /// The sum of `gap_bytes`.
+    total_gap_bytes: u64,
     last_shard: usize,
 }
 
 impl Compaction {
     pub fn new(max_store_bytes: u64) -> Self {
         let bytes_per_shard = max_store_bytes.div_ceil(ROUNDS_PER_QUOTA * SHARDS as u64).max(1);
-        Self { bytes_per_shard, freed_bytes: 0, last_shard: 0 }
+        Self { bytes_per_shard, gap_bytes: [0; CLASSES], total_gap_bytes: 0, last_shard: 0 }
     }
 
-    /// Records that an entry has changed its size, or is gone. A value that is replaced by one of
-    /// the same size does not count, since the next write of that size fills the gap.
-    pub fn note_resized(&mut self, old_bytes: usize, new_bytes: usize) {
-        let freed_bytes = old_bytes.abs_diff(new_bytes) as u64;
+    /// Records that an entry's allocation was freed. One with its own mapping leaves no gap.
+    pub fn note_freed(&mut self, bytes: usize) {
+        if bytes >= OWN_MAPPING_BYTES {
+            return;
+        }
 
         // However large the entry, compacting each shard once is enough.
         let one_round_bytes = self.bytes_per_shard * SHARDS as u64;
-        self.freed_bytes += freed_bytes.min(one_round_bytes);
+        let gap_bytes = one_round_bytes.min(bytes as u64);
+        self.gap_bytes[size_class(bytes)] += gap_bytes;
+        self.total_gap_bytes += gap_bytes;
+    }
+
+    /// Records a new entry's allocation, which fills a gap of its size if there is one.
+    pub fn note_allocated(&mut self, bytes: usize) {
+        if bytes < OWN_MAPPING_BYTES {
+            self.close_gaps(size_class(bytes), bytes as u64);
+        }
     }
 
     /// The next shard to compact, if one is due.
     pub fn take_due_shard(&mut self) -> Option<usize> {
-        if self.freed_bytes < self.bytes_per_shard {
+        if self.total_gap_bytes < TOLERATED_GAP_BYTES + self.bytes_per_shard {
             return None;
         }
 
-        self.freed_bytes -= self.bytes_per_shard;
+        // The large sizes come last, since a few such entries that come and go make large gaps.
+        let mut left_bytes = self.bytes_per_shard;
+        for class in 0..CLASSES {
+            left_bytes -= self.close_gaps(class, left_bytes);
+        }
+
         self.last_shard = (self.last_shard + 1) % SHARDS;
         Some(self.last_shard)
     }
+
+    /// Takes up to `bytes` off the gaps of a class, and returns how much that was.
+    fn close_gaps(&mut self, class: usize, bytes: u64) -> u64 {
+        let closed_bytes = bytes.min(self.gap_bytes[class]);
+        self.gap_bytes[class] -= closed_bytes;
+        self.total_gap_bytes -= closed_bytes;
+        closed_bytes
+    }
+}
+
+/// Numbers the sizes that count as alike, from 0 for the smallest.
+const fn size_class(bytes: usize) -> usize {
+    let units = bytes / UNIT_BYTES;
+    if units < CLASSES_PER_DOUBLING {
+        return units;
+    }
+
+    let doublings = (units / CLASSES_PER_DOUBLING).ilog2() as usize;
+    doublings * CLASSES_PER_DOUBLING + (units >> doublings)
 }
 
 #[cfg(test)]
@@ -54,31 +105,62 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    const QUOTA: usize = 1 << 20;
+    const QUOTA: usize = 4 << 20;
 
-    /// The shards that are due after entries have changed from one size to another.
-    fn due_after(changes: &[(usize, usize)]) -> Vec<usize> {
-        let mut compaction = Compaction::new(QUOTA as u64);
+    /// The shards that become due while entries change from one size to another.
+    fn due_during(quota: usize, changes: &[(usize, usize)]) -> Vec<usize> {
+        let mut compaction = Compaction::new(quota as u64);
+        let mut due = Vec::new();
         for &(old_bytes, new_bytes) in changes {
-            compaction.note_resized(old_bytes, new_bytes);
+            compaction.note_freed(old_bytes);
+            compaction.note_allocated(new_bytes);
+            due.extend(std::iter::from_fn(|| compaction.take_due_shard()));
         }
-        std::iter::from_fn(|| compaction.take_due_shard()).collect()
+        due
     }
 
     #[test]
-    fn each_shard_has_had_one_turn_when_an_eighth_of_the_quota_is_freed() {
-        let due = due_after(&[(128, 0); QUOTA / 8 / 128]);
-        assert_eq!(due.len(), SHARDS);
-        assert_eq!(BTreeSet::from_iter(due).len(), SHARDS);
+    fn each_shard_has_had_one_turn_when_an_eighth_of_the_quota_lies_in_further_gaps() {
+        let gaps = (TOLERATED_GAP_BYTES as usize + QUOTA / 8) / 128;
+
+        // Entries of other sizes do not fill the gaps.
+        for new_bytes in [0, 100, 150, 10_000, OWN_MAPPING_BYTES] {
+            let due = due_during(QUOTA, &vec![(128, new_bytes); gaps]);
+            assert_eq!(due.len(), SHARDS);
+            assert_eq!(BTreeSet::from_iter(due).len(), SHARDS);
+        }
     }
 
     #[test]
     fn one_change_causes_one_round_at_most() {
-        assert_eq!(due_after(&[(QUOTA, 0)]).len(), SHARDS);
+        let changes = [(100_000, 0); 100];
+        let due_after = |count: usize| due_during(128 * 1024, &changes[..count]).len();
+        assert_eq!(due_after(100) - due_after(99), SHARDS);
     }
 
     #[test]
-    fn values_that_keep_their_size_cause_no_work() {
-        assert!(due_after(&[(1000, 1000); 10_000]).is_empty());
+    fn gaps_that_are_filled_again_cause_no_work() {
+        for (small, large) in [(1_000, 1_000), (10, 1_000), (10, OWN_MAPPING_BYTES - 1)] {
+            let back_and_forth = [(small, large), (large, small)].repeat(10_000);
+            assert!(due_during(QUOTA, &back_and_forth).is_empty());
+        }
+    }
+
+    #[test]
+    fn entries_with_their_own_mapping_leave_no_gap() {
+        assert!(due_during(QUOTA, &[(OWN_MAPPING_BYTES, 10); 100]).is_empty());
+    }
+
+    #[test]
+    fn no_class_is_skipped_and_none_spans_more_than_an_eighth_of_its_sizes() {
+        let mut first_of_class = 0;
+        for bytes in 1..=OWN_MAPPING_BYTES {
+            match size_class(bytes) - size_class(bytes - 1) {
+                0 => assert!(bytes - first_of_class < UNIT_BYTES.max(first_of_class / 8)),
+                1 => first_of_class = bytes,
+                _ => panic!("a class is skipped at {bytes} bytes"),
+            }
+        }
+        assert_eq!(first_of_class, OWN_MAPPING_BYTES);
     }
 }
