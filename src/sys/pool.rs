@@ -35,6 +35,8 @@ struct Queue<T> {
     threads: usize,
     /// Threads without a task, including those that are being started.
     idle: usize,
+    /// [`IDLE_TIMEOUT`], except in tests.
+    idle_timeout: Duration,
     /// When the pool last started a thread.
     grown_at: Instant,
     /// Whether the system refused the last thread that the pool asked for.
@@ -71,6 +73,7 @@ impl<T: Send + 'static> Pool<T> {
             tasks: VecDeque::new(),
             threads: 0,
             idle: 0,
+            idle_timeout: IDLE_TIMEOUT,
             grown_at: Instant::now(),
             was_refused: false,
         };
@@ -89,31 +92,35 @@ impl<T: Send + 'static> Pool<T> {
 
     /// Runs a task at once if there is a thread for it, and otherwise in its turn.
     pub fn run(self: &Arc<Self>, task: T) {
-        self.prepare_thread();
-
+        // No thread exits while a task is queued. So the task is queued before threads are counted.
         let mut queue = lock(&self.queue);
         queue.tasks.push_back(task);
         self.publish_load(&queue);
-        drop(queue);
 
+        self.start_threads(queue, 0);
         self.task_arrived.notify_one();
     }
 
-    /// Starts threads until one is idle beyond those that the queued tasks will take. Returns false
-    /// if the pool's limit or the system does not allow that.
+    /// Starts a thread for one more task, unless one is idle. Returns false if that task would have
+    /// to wait its turn.
     pub fn prepare_thread(self: &Arc<Self>) -> bool {
-        loop {
-            let queue = lock(&self.queue);
-            if queue.idle > queue.tasks.len() {
-                return true;
-            }
-            if queue.threads == self.max_threads {
+        self.start_threads(lock(&self.queue), 1)
+    }
+
+    /// Starts threads until `spare` are idle beyond those that the queued tasks will take. Returns
+    /// false if the pool's limit or the system does not allow that.
+    fn start_threads<'a>(
+        self: &'a Arc<Self>,
+        mut queue: MutexGuard<'a, Queue<T>>,
+        spare: usize,
+    ) -> bool {
+        while queue.idle < queue.tasks.len() + spare {
+            if queue.threads == self.max_threads || self.add_thread(queue).is_err() {
                 return false;
             }
-            if self.add_thread(queue).is_err() {
-                return false;
-            }
+            queue = lock(&self.queue);
         }
+        true
     }
 
     /// Counts the thread in advance, so that the queue need not stay locked while it is started.
@@ -124,7 +131,7 @@ impl<T: Send + 'static> Pool<T> {
         drop(queue);
 
         let pool = self.clone();
-        let started = spawn(self.name, Box::new(move || pool.keep_working()));
+        let started = spawn(self.name, move || pool.keep_working());
 
         let mut queue = lock(&self.queue);
         queue.was_refused = started.is_err();
@@ -151,13 +158,14 @@ impl<T: Send + 'static> Pool<T> {
     /// Waits for a task; `None` if this thread is to exit.
     fn next_task(&self, mut queue: MutexGuard<'_, Queue<T>>) -> Option<T> {
         let has_no_task = |queue: &mut Queue<T>| queue.tasks.is_empty();
+        let timeout = queue.idle_timeout;
 
         // A timeout alone would not shrink the pool: idle threads are woken in turn, so occasional
         // tasks restart the timeout of each. Once the pool has stopped growing, a thread therefore
         // exits at once if no task is queued and another thread is idle. `idle` includes this one.
-        let is_surplus = queue.idle > 1 && queue.grown_at.elapsed() > IDLE_TIMEOUT;
+        let is_surplus = queue.idle > 1 && queue.grown_at.elapsed() > timeout;
         if !is_surplus {
-            let waited = self.task_arrived.wait_timeout_while(queue, IDLE_TIMEOUT, has_no_task);
+            let waited = self.task_arrived.wait_timeout_while(queue, timeout, has_no_task);
             (queue, _) = waited.unwrap_or_else(PoisonError::into_inner);
         }
 
@@ -243,6 +251,30 @@ mod tests {
         lock(&test.pool.queue).grown_at -= 2 * IDLE_TIMEOUT;
         test.run_two();
         assert_eq!(lock(&test.pool.queue).threads, 1);
+    }
+
+    #[test]
+    fn a_task_gets_a_thread_even_if_the_idle_one_exits_just_then() {
+        let (end, ended) = channel();
+        let pool = Pool::start("test", 8, move |hold: Option<Receiver<()>>, _| match hold {
+            Some(hold) => while hold.recv().is_ok() {},
+            None => end.send(current().id()).unwrap(),
+        });
+        let pool = pool.unwrap();
+
+        // The thread that never exits stays busy, so a task that is left to it does not end.
+        let (_holder, hold) = channel();
+        pool.run(Some(hold));
+
+        let mut threads = HashSet::new();
+        for round in 0..5_000 {
+            lock(&pool.queue).idle_timeout = Duration::from_micros(round % 50);
+            std::thread::sleep(Duration::from_micros(round % 7));
+
+            pool.run(None);
+            threads.insert(ended.recv_timeout(6 * IDLE_TIMEOUT).expect("the task gets a thread"));
+        }
+        assert!(threads.len() > 8, "no thread has exited");
     }
 
     #[test]
