@@ -135,8 +135,8 @@ journal() {
     mutation "journal: $1" "src/core/$2" "${@:3}" --test core_tests journal::
 }
 journal "a batch is not synced" disk/saver/append.rs 'Some(file.sync()?);' 'volume.identify(name);'
-journal "its name is not synced" disk/saver/append.rs 'if !base.has_own_batch {' 'if false {'
-journal "its name is synced only by its maker" disk/saver/append.rs 'if !base.has_own_batch {' 'if is_new_journal {'
+journal "its name is not synced" disk/saver/append.rs 'if !self.has_own_batch {' 'if false {'
+journal "its name is synced only by its maker" disk/saver/append.rs 'if !self.has_own_batch {' 'if end.bytes < save.batch.len() as u64 + 100 {'
 journal "a snapshot is renamed before it is synced" disk/saver/rewrite.rs 'let snapshot_id = file.get_mut().sync()?;' \
     'let snapshot_id = volume.identify(name).map_or_else(|| file.get_mut().sync(), Ok)?;'
 journal "it is removed before the new snapshot is safe" disk/saver/rewrite.rs 'volume.sync_folder()?;
@@ -145,12 +145,25 @@ journal "it is removed before the new snapshot is safe" disk/saver/rewrite.rs 'v
 journal "a torn batch is believed" disk/journal.rs 'self.checksum_of(&content) != checksum' 'false'
 journal "it waits for a large snapshot" disk/saver/rewrite.rs 'if is_journal_due {' 'if is_journal_due && false {'
 journal "the new snapshot lacks its last batches" disk/saver/rewrite.rs 'Some(snapshot))?;' 'Some(snapshot).filter(|_| false))?;'
-journal "seen revisions are taken after the records" disk/saver/append.rs 'save.add_seen(base);' \
-    'host.with_store(&mut |store, _| save.seen = store.seen_including_self()); save.add_seen(base);'
+journal "seen revisions are taken after the records" disk/saver/append.rs 'save.add_seen(self);' \
+    'host.with_store(&mut |store, _| save.seen = store.seen_including_self()); save.add_seen(self);'
 journal "a reboot purges kept deletions" disk/progress.rs 'was_out_of_touch = true' 'was_out_of_touch = false'
 journal "a purged entry stays on disk" store/unsaved.rs 'self.is_tracked && restore_could_revive_key' 'false && restore_could_revive_key'
 journal "expired values are replayed" disk/loader.rs '(progress.purged_until_ms,' '(progress.purged_until_ms.min(0),'
-journal "another's snapshot goes unnoticed" disk/saver/mod.rs '|base| !base.files.is_unchanged(volume)' '|_| false'
+journal "another's snapshot goes unnoticed" disk/saver/mod.rs 'if !files.is_unchanged(volume) {' 'if false {'
+journal "a failed append forgets its entries" disk/saver/append.rs 'put_back(host, save.cursor);' ''
+journal "a failed snapshot forgets its entries" disk/saver/rewrite.rs 'put_back(host, taken);' 'drop(taken);'
+journal "a failed save forgets a value that expired meanwhile" store/unsaved.rs 'old.is_some_and(Entry::was_taken)' 'false'
+journal "a failed save repeats what is saved" store/saving.rs 'entry.set_taken(false)' 'entry.set_taken(true)'
+journal "it takes the room of a growing map" disk/saver/backlog.rs '.max(files.snapshot.bytes + journal_bytes)' ''
+journal "a stray one is given up" disk/saver/mod.rs 'files.journal.is_some() &&' 'false &&'
+waits() {
+    mutation "waits: $1" "src/core/gossip/$2" "${@:3}" --test core_tests waits::
+}
+waits "a write sits out the timer" scheduler.rs 'revision > self.awaited_revision' 'false'
+waits "holders sit out the timer after a newcomer" members.rs 'self.has_met_newcomer = true;' ''
+waits "a busy peer is left out of the round" rounds.rs '!peers.is_backed_off(peer, now_ms));' \
+    '!peers.is_backed_off(peer, now_ms) && !flights.is_occupied(peer));'
 journal "a later file decides what was deleted" disk/loader.rs 'if self.stage == Stage::LaterFiles {' 'if false {'
 mutation "a snapshot forgets what its node has seen" src/core/disk/loader.rs \
     'self.store.seen_revisions.restore(&seen)' 'drop(seen)' --test core_tests power_cuts::

@@ -157,6 +157,11 @@ impl Shard {
         self.entries.get_bucket_mut(slot)
     }
 
+    /// The entries that the last save took from this shard.
+    pub fn taken(&mut self) -> impl Iterator<Item = &mut Entry> {
+        self.entries.iter_mut().filter(|entry| entry.was_taken())
+    }
+
     /// Whether the table was rebuilt since the cursor last advanced.
     pub fn was_rebuilt_since(&self, cursor: &Cursor) -> bool {
         let has_started = cursor.slot > 0;

@@ -94,6 +94,9 @@ impl Unsaved {
             self.marked_shards[shard] = true;
         }
 
+        // The save that has taken the value may still fail.
+        entry.set_taken(old.is_some_and(Entry::was_taken));
+
         self.bytes += unsaved_bytes(entry);
         self.bytes -= old.map_or(0, unsaved_bytes);
     }

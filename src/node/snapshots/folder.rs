@@ -123,7 +123,7 @@ impl Folder {
             ErrorKind::ReadOnlyFilesystem => "mount a volume at its folder, without readOnly",
             ErrorKind::ResourceBusy => "mount its folder, and not the file itself",
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
-                "the volume needs twice the map's size"
+                "a new snapshot must fit beside the old files: free some space, or enlarge the volume"
             }
             ErrorKind::IsADirectory => "SNAPSHOT_FILE must name a file within the volume",
             _ => "check the volume",

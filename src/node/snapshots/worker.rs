@@ -182,6 +182,12 @@ impl<'a> Worker<'a> {
                 self.report_success(request);
                 SaveStatus::Done
             }
+            // The problem stays until a snapshot succeeds, since the journal only ever grows.
+            Ok(SaveOutcome::AppendedInstead(error)) => {
+                self.report_failure(&error, occasion);
+                SaveStatus::Done
+            }
+            Ok(SaveOutcome::AppendedMeanwhile) => SaveStatus::Done,
             Err(error) => {
                 self.report_failure(&error, occasion);
                 SaveStatus::Failed

@@ -4,6 +4,7 @@
 
 mod pod;
 mod power_cuts;
+mod full_disks;
 mod set_aside;
 mod proof;
 
@@ -139,21 +140,6 @@ fn a_volume_of_twice_the_map_is_enough() {
             assert!(pod.disk.peak_bytes() <= twice || value_bytes > 100, "{keys} keys");
         }
     }
-}
-
-#[test]
-fn a_journal_gives_way_to_a_snapshot_for_which_there_is_no_other_room() {
-    let mut pod = Pod::new();
-    pod.fill(100, 1_000);
-    pod.save();
-    pod.fill(50, 1_000);
-    pod.save();
-    pod.disk.set_capacity(2 * pod.process.store.bytes());
-
-    pod.put("key", "value", None);
-    pod.save();
-    assert_eq!(pod.disk.names(), [SNAPSHOT]);
-    pod.assert_is_on_disk();
 }
 
 #[test]

@@ -3,9 +3,10 @@
 use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{WALL_MS, assert_consistent};
 use fastrand::Rng;
-use gossip_sidecar::disk::{Host, Occasion, SaveInterval, Saver, restore};
+use gossip_sidecar::disk::{Host, Occasion, SaveInterval, SaveOutcome, Saver, restore};
 use gossip_sidecar::{Limits, Recovery, SHARDS, Store};
 use std::collections::BTreeMap;
+use std::io;
 
 /// The volume's files, named by what follows the snapshot's path.
 pub const SNAPSHOT: &str = "";
@@ -108,13 +109,20 @@ impl Pod {
         }
     }
 
-    /// Returns whether the save has succeeded.
-    pub fn try_save(&mut self, occasion: Occasion) -> bool {
-        self.saver.save(&mut self.disk, &mut self.process, occasion).is_ok()
+    pub fn save_as(&mut self, occasion: Occasion) -> io::Result<SaveOutcome> {
+        self.saver.save(&mut self.disk, &mut self.process, occasion)
     }
 
+    /// Returns whether all changes are on the disk.
+    pub fn try_save(&mut self, occasion: Occasion) -> bool {
+        self.save_as(occasion).is_ok()
+    }
+
+    /// Saves, and asserts that nothing fails.
+    #[track_caller]
     pub fn save(&mut self) {
-        assert!(self.try_save(Occasion::Running));
+        let outcome = self.save_as(Occasion::Running);
+        assert!(matches!(outcome, Ok(SaveOutcome::Written | SaveOutcome::NothingToWrite)));
     }
 
     pub fn due_in_ms(&self) -> Option<u64> {

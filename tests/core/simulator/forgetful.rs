@@ -81,6 +81,12 @@ impl ForgetfulDisk {
         self.state.borrow_mut().capacity = Some(bytes);
     }
 
+    /// Has something else take all the room but this much.
+    pub fn fill_up_to(&self, free_bytes: u64) {
+        let used_bytes = self.state.borrow().used_bytes();
+        self.set_capacity(used_bytes + free_bytes);
+    }
+
     pub fn written_bytes(&self) -> u64 {
         self.state.borrow().written_bytes
     }
@@ -239,10 +245,12 @@ struct File {
 impl Write for File {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let mut state = self.disk.take_step()?;
-        if bytes.len() as u64 > state.free_bytes() {
+        let room = state.free_bytes();
+        if room == 0 {
             return Err(ErrorKind::StorageFull.into());
         }
 
+        let bytes = &bytes[..room.min(bytes.len() as u64) as usize];
         state.inodes[self.inode].bytes.extend_from_slice(bytes);
         state.inodes[self.inode].changes += 1;
         state.written_bytes += bytes.len() as u64;

@@ -1,11 +1,11 @@
-//! Volumes as people mount them: shared, linked, and unusable.
+//! Volumes as people mount them: shared, linked, unusable, and nearly full.
 
-use super::{Volume, prepare_snapshot, start_alone};
+use super::{Volume, prepare_snapshot, start_alone, stop};
 use crate::support::{Cluster, Node, eventually, same, skip};
 use gossip_sidecar::disk::read_records;
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 #[test]
 fn one_pod_writes_a_shared_file_and_another_takes_over_when_it_goes() {
@@ -108,10 +108,14 @@ fn a_missing_folder_is_named_at_once_and_until_a_save_succeeds() {
     assert!(fs::exists(volume.path("later/map")).unwrap());
 }
 
+fn may_mount() -> bool {
+    let status = Command::new("unshare").args(["--mount", "true"]).status();
+    status.is_ok_and(|status| status.success())
+}
+
 #[test]
 fn another_owner_a_read_only_mount_and_a_mounted_file_are_named_with_their_cure() {
-    let may_mount = Command::new("unshare").args(["--mount", "true"]).status();
-    if !may_mount.is_ok_and(|status| status.success()) {
+    if !may_mount() {
         return skip("mounting needs root and unshare");
     }
 
@@ -135,4 +139,54 @@ fn another_owner_a_read_only_mount_and_a_mounted_file_are_named_with_their_cure(
         let settings = [("SNAPSHOT_FILE", &*volume.path("map")), ("V", &volume.path(""))];
         assert_names_cure(&Node::alone_after(Some(shell_command), &settings), cure);
     }
+}
+
+#[test]
+fn without_room_for_a_snapshot_the_journal_goes_on_and_the_pod_has_a_problem() {
+    if !may_mount() {
+        return skip("mounting needs root and unshare");
+    }
+
+    // The small file system exists only for this process, which ends when its input is dropped.
+    let mount_point = Volume::new();
+    let mut holder = Command::new("unshare")
+        .args(["--mount", "sh", "-c", "mount -t tmpfs -o size=1m none $0 && touch $0/other && cat"])
+        .arg(&mount_point.folder)
+        .stdin(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let folder = format!("/proc/{}/root{}", holder.id(), mount_point.path(""));
+    let volume = Volume { folder: folder.into() };
+    eventually("it is mounted", || same(fs::exists(volume.path("other")).unwrap(), true));
+
+    let mut node = start_alone(&volume, &[]);
+    node.write("in the snapshot", "s".repeat(100_000));
+    stop(&mut node);
+    node.start_again(&[]);
+    node.wait_until_ready();
+    node.write("in the journal", "j".repeat(50_000) + "end");
+    volume.wait_for("jend");
+
+    // A snapshot of 150 kB would fit only in the place of the journal.
+    fs::write(volume.path("other"), vec![0; 770_000]).unwrap();
+    for value in ["first", "second", "third"] {
+        node.write(value, value);
+        volume.wait_for(value);
+    }
+    assert_names_cure(&node, "free some space");
+
+    node.write("last", "word");
+    stop(&mut node);
+    assert!(node.log().contains("exiting without a peer: the snapshot has everything"));
+    node.start_again(&[]);
+    node.wait_until_ready();
+    assert_eq!(node.count("keys"), 6);
+
+    node.write("after", "the restart");
+    assert_names_cure(&node, "free some space");
+    fs::remove_file(volume.path("other")).unwrap();
+    eventually("the problem is gone", || same(node.client().get("/problems").text(), "".into()));
+
+    drop(holder.stdin.take());
+    holder.wait().unwrap();
 }

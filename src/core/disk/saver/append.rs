@@ -5,11 +5,11 @@
 //! are taken before the first record and written after the last. The store's own revision is taken
 //! after the last record, so that it also counts the records that arrived during the save.
 
-use super::{Base, Host, Saver};
+use super::{Base, Host, put_back};
 use crate::core::disk::journal::{FULL_BATCH_BYTES, JournalEnd};
 use crate::core::disk::progress::{checkpoint_lines, mark_revision, node_lines, receipt_line};
 use crate::core::disk::{SNAPSHOT_STEP_BYTES, SnapshotWriter, Volume};
-use crate::core::store::NodeRevision;
+use crate::core::store::{NodeRevision, Receipt, UnsavedCursor};
 use crate::core::wire::{write_record, write_seen};
 use std::io::{self, Write};
 
@@ -23,6 +23,7 @@ pub(super) struct OpenSnapshot<'a> {
 /// A save between its first record and its progress lines.
 #[derive(Default)]
 struct OpenSave {
+    cursor: UnsavedCursor,
     /// The store's `seen` revisions before the first record.
     seen: Vec<NodeRevision>,
     /// The `node` and `out-of-touch` lines as of that same moment.
@@ -31,9 +32,9 @@ struct OpenSave {
     batch: Vec<u8>,
 }
 
-impl Saver {
+impl Base {
     /// Appends the unsaved entries and the progress lines to the journal with this name, and syncs
-    /// the file.
+    /// the file. After a failure, the entries are unsaved as before, and can be appended again.
     pub(super) fn append(
         &mut self,
         name: &str,
@@ -41,54 +42,67 @@ impl Saver {
         host: &mut dyn Host,
         snapshot: Option<OpenSnapshot<'_>>,
     ) -> io::Result<()> {
-        let Some(base) = &mut self.base else { return Ok(()) };
-        let is_new_journal = base.files.journal_end.is_empty();
-        let mut file = if is_new_journal {
-            volume.create(name)?
-        } else {
-            volume.extend(name, base.files.journal_end.bytes)?
-        };
-        self.saved_at_ms = host.uptime_ms();
+        let mut save = OpenSave::begin(host);
+        let appended = self.write_save(&mut save, name, volume, host, snapshot);
 
-        let mut save = write_records(host, &mut base.files.journal_end, &mut file, snapshot)?;
-        save.add_seen(base);
-        save.add_progress(host, base, is_new_journal);
-        base.files.journal_end.append(&mut file, &save.batch)?;
-        base.files.journal = Some(file.sync()?);
+        if appended.is_err() {
+            put_back(host, save.cursor);
+
+            // The next append would cut the torn batch off too, but its room may be needed sooner.
+            let _ = volume.extend(name, self.files.journal_end.bytes);
+            self.files.journal = volume.identify(name);
+        }
+        appended
+    }
+
+    /// Changes `self` only once the journal is synced.
+    fn write_save(
+        &mut self,
+        save: &mut OpenSave,
+        name: &str,
+        volume: &mut dyn Volume,
+        host: &mut dyn Host,
+        snapshot: Option<OpenSnapshot<'_>>,
+    ) -> io::Result<()> {
+        let mut end = self.files.journal_end;
+        let mut file =
+            if end.is_empty() { volume.create(name)? } else { volume.extend(name, end.bytes)? };
+
+        write_records(save, host, &mut end, &mut file, snapshot)?;
+        save.add_seen(self);
+        let receipts = save.add_progress(host, self);
+        end.append(&mut file, &save.batch)?;
+
+        self.files.journal = Some(file.sync()?);
+        self.files.journal_end = end;
+        self.seen = std::mem::take(&mut save.seen);
+        self.receipts = receipts;
 
         // Each process syncs the journal's name once: the process that created the file may have
         // died before it could do so.
-        if !base.has_own_batch {
+        if !self.has_own_batch {
             volume.sync_folder()?;
         }
-        base.has_own_batch = true;
-        base.seen = save.seen;
+        self.has_own_batch = true;
         Ok(())
     }
 }
 
-/// Begins a save and takes all unsaved entries. Full batches are written; the last stays open.
+/// Takes all unsaved entries. Full batches are written; the last stays open.
 fn write_records(
+    save: &mut OpenSave,
     host: &mut dyn Host,
     journal_end: &mut JournalEnd,
     journal: &mut dyn Write,
     mut snapshot: Option<OpenSnapshot<'_>>,
-) -> io::Result<OpenSave> {
-    let mut save = OpenSave::default();
-    let mut cursor = Default::default();
-    host.with_store(&mut |store, wall_ms| {
-        save.seen = store.seen_including_self();
-        save.node_lines = node_lines(store, wall_ms);
-        cursor = store.begin_saving();
-    });
-
-    let batch = &mut save.batch;
+) -> io::Result<()> {
+    let OpenSave { cursor, batch, .. } = save;
     let mut has_more = true;
     while has_more {
         let step_start = batch.len();
         let mut step_records = 0;
         host.with_store(&mut |store, _| {
-            has_more = store.take_unsaved(&mut cursor, &mut |entry| {
+            has_more = store.take_unsaved(cursor, &mut |entry| {
                 write_record(batch, entry);
                 step_records += 1;
 
@@ -104,10 +118,20 @@ fn write_records(
             journal_end.append(journal, &std::mem::take(batch))?;
         }
     }
-    Ok(save)
+    Ok(())
 }
 
 impl OpenSave {
+    fn begin(host: &mut dyn Host) -> Self {
+        let mut save = Self::default();
+        host.with_store(&mut |store, wall_ms| {
+            save.seen = store.seen_including_self();
+            save.node_lines = node_lines(store, wall_ms);
+            save.cursor = store.begin_saving();
+        });
+        save
+    }
+
     /// Adds the `seen` revisions that the files do not hold yet.
     fn add_seen(&mut self, base: &Base) {
         let is_unsaved = |item: &NodeRevision| !base.seen.contains(item);
@@ -115,8 +139,9 @@ impl OpenSave {
         write_seen(&mut self.batch, &unsaved);
     }
 
-    /// Adds the empty line that ends the records, and the progress lines.
-    fn add_progress(&mut self, host: &mut dyn Host, base: &mut Base, is_new_journal: bool) {
+    /// Adds the empty line that ends the records, and the progress lines. Returns the receipts that
+    /// the files hold with those lines.
+    fn add_progress(&mut self, host: &mut dyn Host, base: &Base) -> Vec<Receipt> {
         self.batch.push(b'\n');
         self.batch.extend(self.node_lines.bytes());
 
@@ -124,9 +149,10 @@ impl OpenSave {
         let former_ids =
             if base.has_own_batch { Vec::new() } else { host.recovery().ids_to_save() };
 
+        let mut receipts = Vec::new();
         host.with_store(&mut |store, wall_ms| {
             self.batch.extend(mark_revision(store, &former_ids, wall_ms).bytes());
-            if is_new_journal {
+            if base.files.journal_end.is_empty() {
                 self.batch.extend(checkpoint_lines(store).bytes());
             }
 
@@ -135,7 +161,8 @@ impl OpenSave {
                     self.batch.extend(receipt_line(receipt).bytes());
                 }
             }
-            base.receipts = store.receipts.all().to_vec();
+            receipts = store.receipts.all().to_vec();
         });
+        receipts
     }
 }

@@ -26,24 +26,30 @@ pub(super) const BURST_BYTES: usize = 2 * 1024 * 1024;
 pub(super) enum Method {
     /// They are appended to the journal.
     Append,
-    /// A new snapshot is written without pauses, and nothing else meanwhile.
-    Rewrite,
-    /// They are appended, and then a new snapshot is written with pauses. That takes a while, so
-    /// the journal is kept up meanwhile.
-    RewriteInBackground,
+    /// A new snapshot replaces the old one and its journal.
+    Rewrite(Pace),
+}
+
+/// How a new snapshot is written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pace {
+    /// Without pauses, and nothing else meanwhile.
+    InOneGo,
+    /// With pauses. That takes a while, so the journal is kept up before and meanwhile.
+    InBackground,
 }
 
 /// The state of the store at the beginning of a save.
 #[derive(Default)]
 pub(super) struct Backlog {
     pub has_changes: bool,
-    /// Whether the store has dropped an entry that a restore would bring back. The journal has no
-    /// record for such a removal, so it takes a new snapshot.
-    has_lost_entry: bool,
+    /// Whether an append is not enough. The journal has no record for an entry that the store has
+    /// dropped without a tombstone, and a restore would bring that entry back.
+    pub needs_snapshot: bool,
     /// About what the unsaved entries would add to the journal.
     changed_bytes: u64,
     /// About how long a new snapshot would be.
-    pub snapshot_bytes: u64,
+    snapshot_bytes: u64,
     /// The size of the map as the quota counts it.
     store_bytes: u64,
 }
@@ -55,7 +61,7 @@ impl Backlog {
         host.with_store(&mut |store, _| {
             backlog = Self {
                 has_changes: store.urgency() > Urgency::Never,
-                has_lost_entry: store.unsaved.take_lost_entry(),
+                needs_snapshot: store.unsaved.take_lost_entry(),
                 changed_bytes: store.unsaved.bytes,
                 snapshot_bytes: store.disk_bytes(),
                 store_bytes: store.bytes(),
@@ -66,14 +72,18 @@ impl Backlog {
 
     /// How a running node best brings these files up to date.
     pub fn method(&self, files: &Source, free_bytes: u64) -> Method {
-        // The journal must not take the room that the next snapshot will need.
-        let needed_bytes = self.changed_bytes + self.snapshot_bytes + OVERHEAD_BYTES;
+        let journal_bytes = files.journal_end.bytes + self.changed_bytes;
+
+        // The journal must not take the room that the next snapshot will need, since it cannot be
+        // removed before that snapshot is written. The map may grow to half the volume by then, so
+        // the files must leave as much free as they take.
+        let next_snapshot_bytes = self.snapshot_bytes.max(files.snapshot.bytes + journal_bytes);
+        let needed_bytes = self.changed_bytes + next_snapshot_bytes + OVERHEAD_BYTES;
         let Some(spare_bytes) = free_bytes.checked_sub(needed_bytes) else {
-            return Method::Rewrite;
+            return Method::Rewrite(Pace::InOneGo);
         };
 
-        let journal_bytes = files.journal_end.bytes + self.changed_bytes;
-        if journal_bytes <= self.max_journal_bytes(files.snapshot.bytes) && !self.has_lost_entry {
+        if journal_bytes <= self.max_journal_bytes(files.snapshot.bytes) && !self.needs_snapshot {
             return Method::Append;
         }
 
@@ -81,9 +91,9 @@ impl Backlog {
         let is_mostly_saved = 2 * self.changed_bytes < self.snapshot_bytes;
         let has_room_for_more_changes = spare_bytes > self.snapshot_bytes;
         if is_large && is_mostly_saved && has_room_for_more_changes {
-            Method::RewriteInBackground
+            Method::Rewrite(Pace::InBackground)
         } else {
-            Method::Rewrite
+            Method::Rewrite(Pace::InOneGo)
         }
     }
 

@@ -3,6 +3,9 @@
 //! The store marks each changed entry as unsaved. A save usually appends the marked entries to the
 //! journal. Once the journal has grown long, a new snapshot replaces both files. Whenever the power
 //! fails, the volume holds a whole snapshot and a valid beginning of its journal.
+//!
+//! A failure destroys nothing. While no new snapshot can be written, as on a nearly full disk, the
+//! saver goes on appending, and tries a snapshot again ever more seldom.
 
 mod host;
 mod backlog;
@@ -14,10 +17,12 @@ pub use host::Host;
 use super::aside::set_aside;
 use super::checksum_reader::ChecksumReader;
 use super::sources::{Source, Sources};
-use super::volume::{CURRENT, Volume, if_found, journal_of};
+use super::volume::{CURRENT, NEXT_JOURNAL, Volume, if_found, journal_of};
 use super::{Rejection, snapshot};
-use crate::core::store::{NodeRevision, Receipt, Store, Urgency};
-use backlog::{Backlog, Method};
+use crate::core::store::{NodeRevision, Receipt, Store, UnsavedCursor, Urgency};
+use append::OpenSnapshot;
+use backlog::{Backlog, Method, Pace};
+use rewrite::put_new_journal_in_place;
 use std::io;
 
 /// The least time between two saves, unless `SNAPSHOT_INTERVAL` is set. A write is to be on the
@@ -33,8 +38,8 @@ pub struct Saver {
     soon_ms: u64,
     /// The uptime at which the last save began.
     saved_at_ms: u64,
-    /// The pause before the next attempt, if the last save failed.
-    retry_ms: Option<u64>,
+    /// Set from a failure until a new snapshot has been written.
+    retry: Option<Retry>,
     /// The files that the next changes are appended to. Without them, a new snapshot is due.
     base: Option<Base>,
     /// The current snapshot and journal as they were at the start, if they could be read.
@@ -46,7 +51,18 @@ pub struct Saver {
     merged: Vec<Source>,
 }
 
+/// The next attempt at a snapshot after a failure.
+#[derive(Clone, Copy)]
+struct Retry {
+    at_ms: u64,
+    /// Each failure in a row doubles this pause.
+    pause_ms: u64,
+    /// Whether changes are appended until then. After a failed append they wait too.
+    appends_meanwhile: bool,
+}
+
 /// A snapshot and its journal that hold the whole map, except for the entries marked as unsaved.
+#[derive(Clone)]
 struct Base {
     files: Source,
     /// The `seen` revisions that the files hold already, so that a save need not repeat them.
@@ -66,11 +82,14 @@ pub enum SaveInterval {
     Chosen { ms: u64 },
 }
 
-/// What a successful save has done.
-#[derive(Clone, Copy, PartialEq, Eq)]
+/// How a save has got all changes onto the disk.
 pub enum SaveOutcome {
-    Written,
     NothingToWrite,
+    Written,
+    /// They went to the journal, because a new snapshot failed with this error.
+    AppendedInstead(io::Error),
+    /// They went to the journal, while an earlier snapshot that failed waits for its next attempt.
+    AppendedMeanwhile,
 }
 
 /// Why the map is being saved.
@@ -110,7 +129,7 @@ impl Saver {
             interval_ms,
             soon_ms,
             saved_at_ms: 0,
-            retry_ms: None,
+            retry: None,
             base,
             files_at_start,
             reason_to_set_aside: rejected_current.map(|(_, rejection)| rejection),
@@ -120,10 +139,17 @@ impl Saver {
 
     /// The uptime at which to save next, if there is anything to save.
     pub fn due_ms(&self, urgency: Urgency) -> Option<u64> {
-        if self.base.is_none() {
-            return Some(self.saved_at_ms + self.retry_ms.unwrap_or(self.soon_ms));
+        match self.retry {
+            Some(Retry { at_ms, appends_meanwhile: true, .. }) => {
+                Some(at_ms.min(self.append_due_ms(urgency).unwrap_or(u64::MAX)))
+            }
+            Some(Retry { at_ms, .. }) => Some(at_ms),
+            None if self.base.is_none() => Some(self.saved_at_ms + self.soon_ms),
+            None => self.append_due_ms(urgency),
         }
+    }
 
+    fn append_due_ms(&self, urgency: Urgency) -> Option<u64> {
         match urgency {
             Urgency::Soon => Some(self.saved_at_ms + self.soon_ms),
             Urgency::Eventually => Some(self.saved_at_ms + self.interval_ms),
@@ -139,72 +165,132 @@ impl Saver {
         occasion: Occasion,
     ) -> io::Result<SaveOutcome> {
         let began_ms = host.uptime_ms();
-        let backlog = Backlog::take(host);
-        let Some(method) = self.choose_method(volume, &backlog, occasion) else {
-            return Ok(SaveOutcome::NothingToWrite);
-        };
+        let outcome = self.write(volume, host, occasion);
 
-        if let Err(error) = self.write(volume, host, method, &backlog) {
-            self.record_failure(began_ms);
-            return Err(error);
+        match outcome {
+            Ok(SaveOutcome::NothingToWrite) => return outcome,
+            Ok(SaveOutcome::Written) => self.retry = None,
+            Ok(SaveOutcome::AppendedMeanwhile) => {}
+            Ok(SaveOutcome::AppendedInstead(_)) => {
+                self.retry = Some(Retry { appends_meanwhile: true, ..self.next_retry(began_ms) });
+            }
+            Err(_) => self.record_failure(began_ms),
         }
 
         // An append during a long rewrite may have recorded a later time.
         self.saved_at_ms = self.saved_at_ms.max(began_ms);
-        Ok(SaveOutcome::Written)
+        outcome
     }
 
-    /// Records that a save has failed, or could not even begin. The next save is then a new
-    /// snapshot, and each failure in a row doubles the pause before it.
+    /// Records that a save has failed, or could not even begin.
     pub fn record_failure(&mut self, uptime_ms: u64) {
-        self.base = None;
-        self.saved_at_ms = uptime_ms;
-        self.retry_ms = match self.retry_ms {
-            None => Some(self.soon_ms),
-            Some(previous_ms) => Some(self.interval_ms.min(2 * previous_ms)),
-        };
+        self.retry = Some(self.next_retry(uptime_ms));
     }
 
-    /// Returns `None` if there is nothing to write.
-    fn choose_method(
-        &mut self,
-        volume: &mut dyn Volume,
-        backlog: &Backlog,
-        occasion: Occasion,
-    ) -> Option<Method> {
-        // An older release, a pod on a file system without locks, or a person may have changed the
-        // files. Nothing can be appended to them then.
-        if self.base.as_ref().is_some_and(|base| !base.files.is_unchanged(volume)) {
-            self.base = None;
-        }
-        let Some(Base { files, .. }) = &self.base else { return Some(Method::Rewrite) };
-
-        let must_empty_journal = occasion == Occasion::Exit && !files.journal_end.is_empty();
-        if !backlog.has_changes && !must_empty_journal {
-            return None;
-        }
-
-        match occasion {
-            Occasion::Running => Some(backlog.method(files, volume.free_bytes())),
-            Occasion::Exit => Some(Method::Rewrite),
-        }
+    fn next_retry(&self, uptime_ms: u64) -> Retry {
+        let pause_ms = match self.retry {
+            None => self.soon_ms,
+            Some(previous) => self.interval_ms.min(2 * previous.pause_ms),
+        };
+        Retry { at_ms: uptime_ms + pause_ms, pause_ms, appends_meanwhile: false }
     }
 
     fn write(
         &mut self,
         volume: &mut dyn Volume,
         host: &mut dyn Host,
-        method: Method,
-        backlog: &Backlog,
-    ) -> io::Result<()> {
+        occasion: Occasion,
+    ) -> io::Result<SaveOutcome> {
+        self.check_base(volume)?;
+        let mut backlog = Backlog::take(host);
+
+        let Some(Base { files, .. }) = &self.base else {
+            self.rewrite(Pace::InOneGo, volume, host)?;
+            return Ok(SaveOutcome::Written);
+        };
+
+        if let Some(retry) = self.retry {
+            let is_early = retry.appends_meanwhile && host.uptime_ms() < retry.at_ms;
+            if is_early && occasion == Occasion::Running {
+                self.append_any_changes(volume, host)?;
+                return Ok(SaveOutcome::AppendedMeanwhile);
+            }
+            backlog.needs_snapshot = true;
+        }
+
+        let must_empty_journal = occasion == Occasion::Exit && !files.journal_end.is_empty();
+        if !backlog.has_changes && !backlog.needs_snapshot && !must_empty_journal {
+            return Ok(SaveOutcome::NothingToWrite);
+        }
+
+        let method = match occasion {
+            Occasion::Running => backlog.method(files, volume.free_bytes()),
+            Occasion::Exit => Method::Rewrite(Pace::InOneGo),
+        };
         match method {
-            Method::Append => self.append(&journal_of(CURRENT), volume, host, None),
-            Method::Rewrite => self.rewrite_in_one_go(volume, host, backlog),
-            Method::RewriteInBackground => {
-                self.append(&journal_of(CURRENT), volume, host, None)?;
-                self.rewrite(volume, host)
+            Method::Append => self.append(volume, host, None).map(|()| SaveOutcome::Written),
+            Method::Rewrite(pace) => self.rewrite_or_append(pace, volume, host),
+        }
+    }
+
+    /// Gives up the files if nothing can be appended to them.
+    fn check_base(&mut self, volume: &mut dyn Volume) -> io::Result<()> {
+        let Some(Base { files, .. }) = &self.base else { return Ok(()) };
+        if files.is_unchanged(volume) {
+            return Ok(());
+        }
+
+        // A crash in the middle of a rewrite leaves the journal under the name that the next
+        // rewrite would overwrite.
+        if files.journal.is_some() && files.journal == volume.identify(NEXT_JOURNAL) {
+            // Its snapshot must be in place for good before the previous journal goes.
+            volume.sync_folder()?;
+            put_new_journal_in_place(volume)?;
+        }
+
+        // An older release, a pod on a file system without locks, or a person may have changed the
+        // files.
+        if !files.is_unchanged(volume) {
+            self.base = None;
+        }
+        Ok(())
+    }
+
+    fn rewrite_or_append(
+        &mut self,
+        pace: Pace,
+        volume: &mut dyn Volume,
+        host: &mut dyn Host,
+    ) -> io::Result<SaveOutcome> {
+        match self.rewrite(pace, volume, host) {
+            Ok(()) => Ok(SaveOutcome::Written),
+            Err(error) if self.base.is_none() => Err(error),
+            Err(error) => {
+                self.append_any_changes(volume, host)?;
+                Ok(SaveOutcome::AppendedInstead(error))
             }
         }
+    }
+
+    fn append_any_changes(
+        &mut self,
+        volume: &mut dyn Volume,
+        host: &mut dyn Host,
+    ) -> io::Result<()> {
+        let mut urgency = Urgency::Never;
+        host.with_store(&mut |store, _| urgency = store.urgency());
+        if urgency == Urgency::Never { Ok(()) } else { self.append(volume, host, None) }
+    }
+
+    fn append(
+        &mut self,
+        volume: &mut dyn Volume,
+        host: &mut dyn Host,
+        snapshot: Option<OpenSnapshot<'_>>,
+    ) -> io::Result<()> {
+        let base = self.base.as_mut().expect("appending is chosen only where there is a base");
+        self.saved_at_ms = host.uptime_ms();
+        base.append(&journal_of(CURRENT), volume, host, snapshot)
     }
 
     /// Call this on getting the volume's lock from another pod, which may have written anything
@@ -249,5 +335,14 @@ impl Saver {
         let new_name = if_found(set_aside(volume, rejection))?;
         let rejection = self.reason_to_set_aside.take();
         Ok(new_name.zip(rejection))
+    }
+}
+
+/// Marks the entries that a failed save has taken as unsaved again, one shard for each lock of the
+/// store.
+fn put_back(host: &mut dyn Host, mut taken: UnsavedCursor) {
+    let mut has_more = true;
+    while has_more {
+        host.with_store(&mut |store, _| has_more = store.put_back(&mut taken));
     }
 }
