@@ -8,8 +8,8 @@ use crate::sys::logger;
 use crate::sys::signals::Signals;
 use std::time::{Duration, Instant};
 
-/// How often to check on the hand-over and on the snapshot.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How often to look at the deadlines. Peers' answers and the end of a save wake this thread.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long the exit waits for the last snapshot. With the default `DRAIN_TIMEOUT`, this stays well
 /// within the 30 s that Kubernetes allows.
@@ -62,7 +62,7 @@ fn save_last_snapshot(snapshots: &Snapshots, exit: Option<Exit>, signals: &Signa
     snapshots.save_status()
 }
 
-/// Waits for one [`POLL_INTERVAL`]. Returns whether a second signal has arrived.
+/// Waits for at most [`POLL_INTERVAL`]. Returns whether a second signal has arrived.
 fn wait_for_second_signal(signals: &Signals) -> bool {
     signals.wait(POLL_INTERVAL).is_some_and(|signal| signal.is_second)
 }

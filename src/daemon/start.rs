@@ -1,6 +1,7 @@
 //! Starts a node: binds its ports, and starts its threads in the order that they depend on.
 
 use crate::config::{Config, VERSION};
+use crate::core::store::HEARTBEAT_MS;
 use crate::daemon::reload;
 use crate::http::server::{self, Server};
 use crate::node::{DefaultsDir, Node, Secrets, Snapshots, Watchers};
@@ -17,9 +18,6 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often to check whether the snapshot has been read.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
 pub struct Running {
     pub node: Arc<Node>,
     pub snapshots: Option<Arc<Snapshots>>,
@@ -28,7 +26,7 @@ pub struct Running {
 /// Binds the ports and starts all threads. `None` if a signal arrives while the snapshot is read.
 pub fn start(config: Config, secrets: Secrets, signals: &Signals) -> io::Result<Option<Running>> {
     let listeners = Listeners::bind(&config)?;
-    let node = Arc::new(Node::new(config, secrets));
+    let node = Arc::new(Node::new(config, secrets, signals.waker.clone()));
     log_start(&node, &listeners);
 
     // Even the first request has to find the defaults and, with READY_TIMEOUT=0s, a ready node.
@@ -93,7 +91,7 @@ fn http_server(node: &Arc<Node>, watchers: &Arc<Watchers>, links: &Arc<Links>) -
 fn wait_until_loaded(node: &Node, signals: &Signals) -> Result<(), Signal> {
     while node.lifecycle().is_loading() {
         node.observe_halt();
-        if let Some(signal) = signals.wait(POLL_INTERVAL) {
+        if let Some(signal) = signals.wait(Duration::from_millis(HEARTBEAT_MS)) {
             return Err(signal);
         }
     }

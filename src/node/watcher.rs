@@ -88,8 +88,16 @@ impl Watcher {
         WaitEnd::Resumed { changes: self.seen.changes }
     }
 
+    /// The revision that peers have to confirm, if the watcher is a write.
+    pub fn awaited_revision(&self) -> Option<u64> {
+        match self.watched {
+            Watched::Replicas { revision, .. } => Some(revision),
+            _ => None,
+        }
+    }
+
     pub fn is_write(&self) -> bool {
-        matches!(self.watched, Watched::Replicas { .. })
+        self.awaited_revision().is_some()
     }
 
     pub fn is_feed(&self) -> bool {

@@ -19,9 +19,6 @@ use std::time::{Duration, Instant};
 /// members that a write waits for may change.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often to check whether a starting node has caught up.
-const CHECK_INTERVAL_WHILE_STARTING: Duration = Duration::from_millis(50);
-
 /// The pause after a fruitless search for abandoned watchers. A search costs a system call for
 /// each watcher.
 const RECLAIM_PAUSE_MS: u64 = 1_000;
@@ -98,12 +95,12 @@ impl Watchers {
     }
 
     fn register(&self, watcher: Watcher) {
+        let awaited_revision = watcher.awaited_revision();
         let is_write = watcher.is_write();
         let seen = watcher.seen;
 
         let mut watchers = lock(&self.watchers);
         watchers.push(watcher);
-        let is_first_write = is_write && self.node.blocked_writes.load(Relaxed) == 0;
         self.publish_counts(&watchers);
 
         // The watch thread is asked for a check only where necessary. After a change, hundreds of
@@ -113,9 +110,8 @@ impl Watchers {
         let needs_check = is_write || is_only_watcher || self.may_have_missed_event(seen);
         drop(watchers);
 
-        if is_first_write {
-            // Makes the gossip thread contact all peers at once.
-            self.node.send_event(Event::Changed);
+        if let Some(revision) = awaited_revision {
+            self.node.send_event(Event::Awaited(revision));
         }
         if needs_check {
             self.node.shared_store.wake_watch_thread();
@@ -181,16 +177,13 @@ impl Watchers {
             watcher.seen.changes = store.changes.count();
             None
         });
-        Check { to_unpark, next_in: self.time_until_next_check(&store, is_starting) }
+        Check { to_unpark, next_in: self.time_until_next_check(&store) }
     }
 
-    fn time_until_next_check(&self, store: &Store, is_starting: bool) -> Option<Duration> {
-        let interval = if is_starting { CHECK_INTERVAL_WHILE_STARTING } else { CHECK_INTERVAL };
-        let needs_polling = is_starting || self.node.blocked_writes.load(Relaxed) > 0;
-
+    fn time_until_next_check(&self, store: &Store) -> Option<Duration> {
         match store.next_expiry_in_ms(wall_ms()) {
-            Some(expiry_in_ms) => Some(interval.min(Duration::from_millis(expiry_in_ms))),
-            None if needs_polling => Some(interval),
+            Some(expiry_in_ms) => Some(CHECK_INTERVAL.min(Duration::from_millis(expiry_in_ms))),
+            None if self.node.blocked_writes.load(Relaxed) > 0 => Some(CHECK_INTERVAL),
             None => None,
         }
     }

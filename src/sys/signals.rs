@@ -1,11 +1,11 @@
 //! The signals that ask the process to exit: SIGTERM and SIGINT.
 //!
 //! A signal handler may do very little. Ours sets a flag for its signal and writes a byte to a
-//! pipe, on which the main thread waits.
+//! pipe, on which the main thread waits. Other threads can end that wait too, with a [`Waker`].
 
 use signal_hook::consts::{SIGINT, SIGPIPE, SIGTERM};
 use std::cell::Cell;
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -18,12 +18,26 @@ const DUPLICATE_WINDOW: Duration = Duration::from_secs(1);
 
 /// Receives signals.
 pub struct Signals {
-    /// Yields a byte for each signal.
+    /// Yields a byte for each signal and each wake-up.
     pipe: UnixStream,
+    pub waker: Waker,
     /// The read timeout of `pipe`, remembered to save the system call that sets it.
     pipe_timeout: Cell<Duration>,
     flags: [Flag; 2],
     first: Cell<Option<FirstSignal>>,
+}
+
+/// Ends the current or the next [`Signals::wait`]. The default wakes nobody.
+#[derive(Clone, Default)]
+pub struct Waker(Option<Arc<UnixStream>>);
+
+impl Waker {
+    pub fn wake(&self) {
+        let Some(mut pipe) = self.0.as_deref() else { return };
+
+        // If the pipe is full, the wait ends anyway.
+        let _ = pipe.write(&[0]);
+    }
 }
 
 /// A signal that has arrived.
@@ -51,6 +65,8 @@ impl Signals {
     /// Installs the handlers. A process with PID 1 has no default ones.
     pub fn new() -> io::Result<Self> {
         let (pipe, writer) = UnixStream::pair()?;
+        writer.set_nonblocking(true)?;
+
         let install = |signal, name| -> io::Result<Flag> {
             let is_raised = Arc::default();
             // Handlers run in order: the flag must be set before the byte wakes the reader.
@@ -65,10 +81,11 @@ impl Signals {
         // one sets a flag that nobody reads.
         signal_hook::flag::register(SIGPIPE, Arc::default())?;
 
-        Ok(Self { pipe, pipe_timeout: Cell::default(), flags, first: Cell::new(None) })
+        let waker = Waker(Some(Arc::new(writer)));
+        Ok(Self { pipe, waker, pipe_timeout: Cell::default(), flags, first: Cell::new(None) })
     }
 
-    /// The next signal, if it arrives within `timeout`.
+    /// The next signal, if it arrives within `timeout` and before a wake-up.
     pub fn wait(&self, timeout: Duration) -> Option<Signal> {
         let deadline = Instant::now() + timeout;
         loop {
@@ -79,11 +96,8 @@ impl Signals {
                 Err(_) => return None,
             }
 
-            // Two signals of one kind share a flag, so the second byte may find none raised.
-            let Some(name) = self.take_raised_flag() else { continue };
-            if let Some(signal) = classify(&self.first, name, Instant::now()) {
-                return Some(signal);
-            }
+            let name = self.take_raised_flag()?;
+            return classify(&self.first, name, Instant::now());
         }
     }
 

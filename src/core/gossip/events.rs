@@ -14,6 +14,8 @@ pub enum Event<P> {
     /// Only wakes the scheduler, since one of its inputs has changed: a DNS answer, the outreach,
     /// or the outbox.
     Changed,
+    /// A write with `replicas`, or the drain, waits for peers to confirm this revision.
+    Awaited(u64),
     /// An exchange has brought records that news should have brought earlier.
     MissedNews,
     /// A peer has asked us to repair our levels of the tree up to this height.

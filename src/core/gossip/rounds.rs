@@ -7,6 +7,9 @@
 //! The successors form a *ring*, so one interval still reveals any difference or dead node, on
 //! connections that stay open and rarely cross between sites. A large group also keeps to the ring
 //! while news is flowing and the rounds find nothing to repair.
+//!
+//! While somebody waits for the peers (see [`Outreach`]), each round contacts everyone, and the
+//! cycle is a queue. Whatever outdates the peers' last answers begins such a round at once.
 
 use super::flights::{Flights, Purpose};
 use super::lifecycle::Outreach;
@@ -23,7 +26,8 @@ const MAX_TRIES: u32 = 3;
 /// out, since it is not closed if their lists of peers differ.
 const CYCLE_EVERY_ROUNDS: u32 = 8;
 
-/// The time between rounds that contact everyone.
+/// The longest time between rounds that contact everyone. These repeat failed calls, and notice
+/// peers that have died since they answered.
 const EVERYONE_AGAIN_MS: u64 = 200;
 
 pub(super) struct Rounds<P> {
@@ -32,7 +36,7 @@ pub(super) struct Rounds<P> {
     outreach: Outreach,
     /// When the next round begins.
     due_ms: u64,
-    /// How many exchanges the current round may still open.
+    /// How many exchanges the current normal round may still open.
     tries_left: u32,
     /// The peers left in this cycle; the last is next.
     cycle: Vec<P>,
@@ -104,20 +108,34 @@ impl<P: Copy + Ord> Rounds<P> {
         flights: &Flights<P>,
         now_ms: u64,
     ) -> Option<P> {
-        if now_ms >= self.due_ms && self.tries_left == 0 {
+        if now_ms >= self.due_ms {
             self.due_ms = now_ms + EVERYONE_AGAIN_MS;
-            self.tries_left = peers.active.len() as u32;
-            self.cycle.clear();
+            self.queue_everyone(peers);
         }
-        if self.tries_left == 0 {
-            return None;
+        if self.outreach != Outreach::LastChance {
+            self.cycle.retain(|peer| !peers.is_backed_off(peer, now_ms));
         }
 
-        let peer = self.use_try(peers, flights, now_ms);
-        if peer.is_none() {
-            self.due_ms = now_ms + EVERYONE_AGAIN_MS;
-        }
-        peer
+        // An exchange in flight began too early to answer for this round, so its peer stays queued.
+        let next = self.cycle.iter().rposition(|peer| !flights.is_occupied(peer))?;
+        Some(self.cycle.remove(next))
+    }
+
+    /// Queues the peers behind those that earlier rounds have yet to call, so that everyone is
+    /// called however fast the rounds follow one another.
+    fn queue_everyone(&mut self, peers: &Peers<P>) {
+        let mut queued = self.cycle.clone();
+        queued.sort_unstable();
+
+        let mut others = peers.active.clone();
+        others.retain(|peer| queued.binary_search(peer).is_err());
+        self.rng.shuffle(&mut others);
+
+        // Responsive peers are called first. Others may take long to fail, and before a newcomer
+        // confirms a write we should know whether its earlier holders are still there.
+        let (first, last): (Vec<P>, Vec<P>) =
+            others.into_iter().partition(|peer| peers.is_responsive(peer));
+        self.cycle = [&last[..], &first, &self.cycle].concat();
     }
 
     /// The interval, give or take a tenth, so that nodes which started together fall out of step.
@@ -139,10 +157,8 @@ impl<P: Copy + Ord> Rounds<P> {
     }
 
     fn pop_free_peer(&mut self, peers: &Peers<P>, flights: &Flights<P>, now_ms: u64) -> Option<P> {
-        let ignores_back_off = self.outreach == Outreach::LastChance;
         while let Some(peer) = self.cycle.pop() {
-            let may_contact = ignores_back_off || !peers.is_backed_off(&peer, now_ms);
-            if may_contact && !flights.is_occupied(&peer) {
+            if !peers.is_backed_off(&peer, now_ms) && !flights.is_occupied(&peer) {
                 return Some(peer);
             }
         }
@@ -153,14 +169,6 @@ impl<P: Copy + Ord> Rounds<P> {
     fn begin_cycle(&mut self, peers: &Peers<P>) {
         self.cycle.clone_from(&peers.active);
         self.rng.shuffle(&mut self.cycle);
-
-        if self.outreach != Outreach::Normal {
-            // Responsive peers are called first. Others may take long to fail, and before a
-            // newcomer confirms a write we should know whether its earlier holders are still there.
-            let (first, last): (Vec<P>, Vec<P>) =
-                self.cycle.drain(..).partition(|peer| peers.is_responsive(peer));
-            self.cycle = [last, first].concat();
-        }
     }
 
     /// Before a normal round that is due: decides whether the node rests, and whom the round
@@ -249,15 +257,21 @@ impl<P: Copy + Ord> Rounds<P> {
         self.outreach = outreach;
         self.tries_left = 0;
         if outreach != Outreach::Normal {
+            self.cycle.clear();
             self.begin_now(now_ms);
         }
     }
 
-    /// An exchange of the current round has succeeded, which ends a normal round.
-    pub fn note_success(&mut self) {
-        if self.outreach == Outreach::Normal {
-            self.tries_left = 0;
+    /// The peers' last answers no longer suffice. If somebody waits for them, a round begins.
+    pub fn ask_again(&mut self, now_ms: u64) {
+        if self.outreach != Outreach::Normal {
+            self.begin_now(now_ms);
         }
+    }
+
+    /// An exchange of the current round has succeeded, so a normal round needs no further try.
+    pub fn note_success(&mut self) {
+        self.tries_left = 0;
     }
 
     pub fn has_news(&self) -> bool {

@@ -150,7 +150,7 @@ mod tests {
         fs::create_dir_all(&path).unwrap();
 
         let config = Config::new(|_| None).unwrap();
-        let node = Node::new(config.clone(), Secrets::load(&config).unwrap());
+        let node = Node::new(config.clone(), Secrets::load(&config).unwrap(), Default::default());
         let mut dir = DefaultsDir::load(&node, &path);
 
         for value in ["on", "off"] {

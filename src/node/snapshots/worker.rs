@@ -70,6 +70,7 @@ impl<'a> Worker<'a> {
 
         if is_loading {
             node.lifecycle().end_loading(loaded, node.uptime_ms());
+            node.main_thread.wake();
         }
         worker
     }
@@ -110,6 +111,9 @@ impl<'a> Worker<'a> {
             let request = self.begin_save();
             let status = self.save(lock_result, request);
             lock(self.requests).latest_save = status;
+            if request.is_some() {
+                self.node.main_thread.wake();
+            }
 
             if readiness_awaits_save {
                 self.node.lifecycle().end_first_save();
@@ -146,6 +150,7 @@ impl<'a> Worker<'a> {
             // Whatever was wrong with the volume is now for the holder to report.
             self.node.incidents.withdraw(ProblemKind::SnapshotFailing);
             lock(self.requests).latest_save = SaveStatus::LeftToAnother;
+            self.node.main_thread.wake();
             file_lock = self.folder.wait_for_lock()?;
         }
         self.file_lock = Some(file_lock);

@@ -47,7 +47,7 @@ impl Node {
             }
         }
 
-        self.recheck_blocked_writes();
+        self.recheck_confirmations();
         self.count_records(summary);
         self.warn_of_clock(summary);
 

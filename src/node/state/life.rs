@@ -5,7 +5,7 @@ use super::Node;
 use crate::core::gossip::{Event, Exit, Members, Ready};
 use std::fmt::Display;
 use std::net::SocketAddr;
-use std::sync::atomic::Ordering::{Acquire, Release};
+use std::sync::atomic::Ordering::{AcqRel, Acquire};
 
 impl Node {
     /// Makes the node ready if there is no reason to wait for the map any longer.
@@ -27,7 +27,11 @@ impl Node {
 
     /// Tells the other threads and the log. `ready` is set if the node has only now become ready.
     fn publish_readiness(&self, ready: Option<Ready>, uptime_ms: u64) {
-        self.is_searching.store(self.lifecycle().is_searching(), Release);
+        let was_searching = self.is_searching.swap(self.lifecycle().is_searching(), AcqRel);
+        if was_searching {
+            // Requests may be waiting for the node to catch up.
+            self.shared_store.wake_watch_thread();
+        }
 
         if let Some(ready) = ready {
             self.shared_store.wake_snapshot_thread();
@@ -73,19 +77,18 @@ impl Node {
         }
     }
 
-    /// Begins to hand the map over to peers.
+    /// Begins to hand the map over to peers. [`Self::poll_drain`] has to follow.
     pub fn drain(&self) {
         let timeout_ms = self.config.drain_timeout.as_millis() as u64;
         {
             let mut store = self.store();
             store.begin_drain();
+            self.members().drain();
             self.lifecycle().begin_drain(&store, self.uptime_ms(), timeout_ms);
         }
-        self.members().drain();
 
         // The watch thread ends the clients' feeds.
         self.shared_store.wake_watch_thread();
-        self.send_event(Event::Changed);
     }
 
     /// Advances the drain, which at some point closes the store to writes. Returns the reason to
@@ -93,7 +96,11 @@ impl Node {
     pub fn poll_drain(&self) -> Option<Exit> {
         let mut store = self.store();
         let members = self.members();
-        self.lifecycle().poll_drain(&mut store, &members, self.uptime_ms())
+        let exit = self.lifecycle().poll_drain(&mut store, &members, self.uptime_ms());
+
+        // Writes during the drain add to what has to be handed over.
+        self.send_event(Event::Awaited(store.hand_over_revision()));
+        exit
     }
 }
 

@@ -19,6 +19,8 @@ use crate::core::gossip::{
     Discovery, Environment, Event, Lifecycle, Members, NameKind, ReadyTimeout, Recovery,
 };
 use crate::core::store::{Halts, LastComplete, Limits, MAX_PURGED_AT_ONCE, Store, WallTime};
+use crate::sys::clock;
+use crate::sys::signals::Waker;
 use crate::sys::sync::{EventQueue, lock};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::Ordering::Relaxed;
@@ -59,6 +61,8 @@ pub struct Node {
     last_complete: Mutex<LastComplete>,
     /// Notices when the whole process was frozen for a while.
     halts: Mutex<Halts>,
+    /// Wakes the thread that waits for the snapshot to be read, and later for the drain.
+    pub main_thread: Waker,
 
     // The peers.
     members: Mutex<Members<SocketAddr>>,
@@ -88,7 +92,7 @@ pub struct Node {
 }
 
 impl Node {
-    pub fn new(config: Config, secrets: Secrets) -> Self {
+    pub fn new(config: Config, secrets: Secrets, main_thread: Waker) -> Self {
         let store = empty_store(&config, fastrand::u32(..));
         let advertise_address = match config.own_addresses().first() {
             Some(&own) => OnceLock::from(own),
@@ -108,6 +112,7 @@ impl Node {
             recovery: Mutex::default(),
             last_complete: Mutex::default(),
             halts: Mutex::default(),
+            main_thread,
 
             members: Mutex::new(Members::new(discovery(&config))),
             look_up_rescheduled: Condvar::new(),

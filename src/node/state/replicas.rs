@@ -20,11 +20,14 @@ impl Node {
         }
     }
 
-    /// Call this when a waiting write may have got what it needs: a confirmation, or a current
-    /// list of pods.
-    pub fn recheck_blocked_writes(&self) {
+    /// Call this when a waiting write or the drain may have got what it needs: a confirmation, or a
+    /// current list of pods.
+    pub fn recheck_confirmations(&self) {
         if self.blocked_writes.load(Relaxed) > 0 {
             self.shared_store.wake_watch_thread();
+        }
+        if self.lifecycle().is_draining() {
+            self.main_thread.wake();
         }
     }
 

@@ -89,7 +89,7 @@ fn record_look_up(node: &Node, name_index: usize, resolution: Resolution<SocketA
     if has_changed {
         node.send_event(Event::Changed);
     } else {
-        node.recheck_blocked_writes();
+        node.recheck_confirmations();
     }
 }
 

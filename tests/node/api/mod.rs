@@ -12,6 +12,7 @@ mod preconditions;
 mod blocking_queries;
 mod read_costs;
 mod replicas;
+mod waits;
 mod peers;
 mod page;
 mod prefixes;
