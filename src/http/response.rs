@@ -4,6 +4,7 @@ use crate::api::ETag;
 use crate::api::encoding::Sink;
 use crate::api::response::{EVENT_STREAM, HTML, Response};
 use crate::http::head::{Persistence, Version};
+use crate::sys::clock;
 use httpdate::HttpDate;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -69,7 +70,7 @@ pub fn feed_head(version: Version) -> String {
 
 /// Everything but the fields that say where the response ends.
 fn encode_status_and_fields(head: &mut String, response: &Response) {
-    let now = SystemTime::now();
+    let now = clock::now();
     encode_status_line(head, response.status);
     encode_general_fields(head, response, now);
     encode_caching_fields(head, response, now);

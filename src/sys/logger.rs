@@ -3,6 +3,7 @@
 //! A write to a pipe that nobody reads blocks for ever. So lines go into a short queue, the
 //! *backlog*, and a thread of its own writes them.
 
+use crate::sys::clock;
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
@@ -13,7 +14,7 @@ use std::panic::PanicHookInfo;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::thread::ThreadId;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 /// The number of panics in this process so far. Each one is our bug.
 pub static PANICS: AtomicU64 = AtomicU64::new(0);
@@ -68,7 +69,7 @@ impl Log for Logger {
             return;
         }
 
-        let now = humantime::format_rfc3339_millis(SystemTime::now());
+        let now = humantime::format_rfc3339_millis(clock::now());
         let level = record.level().as_str().to_ascii_lowercase();
         let text = record.args().to_string();
         // Debug formatting adds quotes, and escapes line feeds.

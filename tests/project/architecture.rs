@@ -97,3 +97,13 @@ fn panics_unwind_in_every_profile() {
     let strategies: Vec<&str> = manifest.lines().filter(|line| line.starts_with("panic")).collect();
     assert_eq!(strategies, ["panic = \"unwind\""]);
 }
+
+/// On armv7, `SystemTime::now` panics from January 2038 on.
+#[test]
+fn the_wall_clock_is_read_in_one_place() {
+    let reads_clock = |text: &str| code(without_tests(text)).contains("SystemTime::now");
+    let sources = sources();
+    let readers: Vec<&String> =
+        sources.keys().filter(|name| reads_clock(&sources[*name])).collect();
+    assert_eq!(readers, ["sys/clock.rs"]);
+}

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds a release and tries it: sizes, the image by `docker load`, the same bytes when it is built and packed again, and the smoke
 # tests and those of sealed exchanges with the ARM binaries under qemu-user.
-# Usage: tests/scripts/release.sh    Needs what .ci/static-build needs, docker, and qemu-user-static.
+# Usage: tests/scripts/release.sh    Needs what .ci/static-build needs, docker, qemu-user-static, qemu-user and faketime.
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 # shellcheck source=tests/scripts/lib/checks.sh
 source tests/scripts/lib/checks.sh
@@ -82,4 +82,8 @@ for arch in arm64 armv7; do
     )"
     [ $status -eq 0 ] || cat "$scratch/smoke-$arch"
 done
+tests/scripts/year-2040.sh "$folder/$name-armv7" >"$scratch/year-2040" 2>&1
+status=$?
+check $status "the binary for armv7 works after January 2038"
+[ $status -eq 0 ] || cat "$scratch/year-2040"
 verdict release

@@ -6,10 +6,11 @@ use super::writer::{BatchWriter, Item};
 use crate::cli::error::{CommandError, CommandResult, usage};
 use crate::cli::input::MAX_HELD_BYTES;
 use crate::daemon::{Rejection, read_records};
+use crate::sys::clock;
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Read};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// What a record says about its key, as of now.
 enum Saved<'a> {
@@ -89,7 +90,7 @@ impl<'a> Saved<'a> {
         let Some(expires_ms) = expires_ms else { return Self::Value { value, ttl: None } };
 
         let expires_at = UNIX_EPOCH + Duration::from_millis(expires_ms);
-        match expires_at.duration_since(SystemTime::now()) {
+        match expires_at.duration_since(clock::now()) {
             Ok(ttl) if ttl.as_millis() > 0 => Self::Value { value, ttl: Some(ttl) },
             _ => Self::Gone,
         }

@@ -106,7 +106,7 @@ impl Node {
             blocked_writes: AtomicUsize::new(0),
 
             started: Instant::now(),
-            started_at: SystemTime::now(),
+            started_at: clock::now(),
             lifecycle: Mutex::new(Lifecycle::new(ready_timeout(&config))),
             is_searching: AtomicBool::new(true),
             recovery: Mutex::default(),
@@ -300,7 +300,7 @@ fn discovery(config: &Config) -> Discovery<SocketAddr> {
 
 /// The wall clock. A time before 1970 counts as 1970.
 pub fn wall_time() -> WallTime {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().into()
+    clock::now().duration_since(UNIX_EPOCH).unwrap_or_default().into()
 }
 
 pub fn wall_ms() -> u64 {
