@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Publishes a release to a registry on loopback, as the workflow does to GitHub's, and checks the workflows themselves.
 # Usage: tests/scripts/publish.sh [ARCHITECTURE]...    [amd64]. Needs what .ci/release needs, and `.ci/install helm skopeo
-# docker-registry actionlint`. GitHub's client is replaced with a script that records its calls.
+# docker-registry actionlint qemu-arm-static`. GitHub's client is replaced with a script that records its calls.
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 # shellcheck source=tests/scripts/lib/checks.sh
 source tests/scripts/lib/checks.sh
@@ -25,7 +25,7 @@ check $? "a release is built for $*"
 project=$scratch/project
 mkdir -p "$project/target"
 cp -r .ci deploy Cargo.toml CHANGELOG.md LICENSE "$project/"
-cp -r "target/release-$version" "$project/target/"
+cp -r --parents tests/scripts "target/release-$version" "$project/"
 
 # The user "tester" with the password "secret".
 # shellcheck disable=SC2016 # a bcrypt hash
@@ -71,12 +71,20 @@ sed -i "s/^## \[$version\].*/## [$version] - 2027-01-01/" "$project/CHANGELOG.md
 refuses "but Cargo.toml says" v0.0.0 secret
 refuses "username/password" "v$version" wrong
 
+# A binary for the right architecture that cannot start, with the right checksum.
+built=$project/target/release-$version
+truncate --size 4096 "$built/$name-${*: -1}"
+(cd "$built" && sha256sum -- "$name"* >SHA256SUMS)
+refuses "$name-${*: -1} does not work" "v$version" secret
+cp "target/release-$version"/* "$built/"
+
 for attempt in first second; do
     publish "v$version" secret
     check $? "the $attempt attempt succeeds"
     [ $failed -eq 0 ] || { cat "$scratch/output" && verdict publish; }
 done
 same "$(sed -n 's/^publish: pulled .* for //p' "$scratch/output" | xargs)" "$*" "it has pulled each architecture"
+same "$(grep -c '^smoke: .* 0 failed$' "$scratch/output")" $# "it has run each binary"
 same "$(xargs <"$scratch/calls")" "view create upload edit view upload edit" "one release was made"
 
 (cd "$scratch/github" && sha256sum --check --quiet SHA256SUMS && ls "$name"{-amd64,-amd64.tar,.spdx.json,.tgz} >/dev/null)
