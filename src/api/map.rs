@@ -10,7 +10,6 @@ use crate::api::key_state::KeyState;
 use crate::api::preconditions::Preconditions;
 use crate::api::representation::Representation;
 use crate::api::response::{JSON, OCTET_STREAM, Response, TextFormat};
-use crate::core::sort::sort_by;
 use crate::core::store::{Entry, Pairs, Put, Store, WallTime};
 
 /// If tombstones take this share of a full store, the error names them instead of advising the
@@ -78,7 +77,7 @@ fn find_several<'a>(
 ) -> Vec<KeyState<'a>> {
     let mut found: Vec<_> = keys.iter().filter_map(|key| find(store, key, wall_ms)).collect();
     if representation.is_object() {
-        sort_by(&mut found, |left, right| left.key < right.key);
+        found.sort_unstable_by(|left, right| left.key.cmp(right.key));
         found.dedup_by_key(|item| item.key);
     }
     found

@@ -4,7 +4,6 @@ use crate::api::decoding::{decode_binary_field, decode_field, split_fields};
 use crate::api::json_input::Json;
 use crate::api::parameters::{checked_key, invalid};
 use crate::api::response::Response;
-use crate::core::sort::sort;
 use crate::core::store::Pairs;
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -95,7 +94,7 @@ fn read_object(body: &[u8], add: AddPair<'_>) -> Result<(), Response> {
 
 fn has_repeated_key(pairs: &Pairs) -> bool {
     let mut keys: Vec<&str> = pairs.iter().map(|(key, _)| &**key).collect();
-    sort(&mut keys);
+    keys.sort_unstable();
     keys.windows(2).any(|neighbours| neighbours[0] == neighbours[1])
 }
 

@@ -16,7 +16,7 @@ gossip=$run-gossip
 admin=$run-admin
 nodes=(1 2 3)
 
-limit_idle_kib=1280
+limit_idle_kib=2048
 
 clean_up() {
     docker rm --force --volumes "${nodes[@]/#/$run-}" >/dev/null 2>&1

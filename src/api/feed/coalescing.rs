@@ -1,6 +1,5 @@
 //! Reduces the store's log of changes to one change per key, for feeds and for polling clients.
 
-use crate::core::sort::sort_by;
 use crate::core::store::{Change, Scope, Store};
 
 pub struct NumberedChange<'a> {
@@ -22,13 +21,13 @@ pub fn latest_change_per_key<'a>(
     changes.retain(|numbered| scope.includes(numbered.change));
 
     // Each key's latest change is sorted first, because `dedup_by` keeps the first.
-    sort_by(&mut changes, |left, right| {
+    changes.sort_unstable_by(|left, right| {
         let by_key = left.change.key.cmp(&right.change.key);
         let latest_first = right.number.cmp(&left.number);
-        by_key.then(latest_first).is_lt()
+        by_key.then(latest_first)
     });
     changes.dedup_by(|left, right| left.change.key == right.change.key);
 
-    sort_by(&mut changes, |left, right| left.number < right.number);
+    changes.sort_unstable_by_key(|change| change.number);
     Some(changes)
 }

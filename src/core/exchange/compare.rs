@@ -8,7 +8,6 @@ use super::opening::{Opening, ShardCheck};
 use super::trie_view::items_in;
 use super::turn::{KeyAtPeer, ToSend};
 use super::{Exchange, MAX_LISTED_ENTRIES, Phase};
-use crate::core::sort::sort;
 use crate::core::store::{
     Bucket, ENTRY_OVERHEAD_BYTES, FAN_OUT, Item, MAX_DEPTH, Store, Version, key_hash, within_shards,
 };
@@ -140,7 +139,7 @@ impl Exchange {
     fn compare_items(&mut self, store: &Store, our_items: &[Item], their_items: &[Item]) {
         let all_items = our_items.iter().chain(their_items);
         let mut hashes: Vec<u64> = all_items.map(|item| item.hash).collect();
-        sort(&mut hashes);
+        hashes.sort_unstable();
         hashes.dedup();
 
         for hash in hashes {

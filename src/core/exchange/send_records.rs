@@ -87,7 +87,7 @@ impl Exchange {
         }
 
         if entry.value().is_some_and(|value| value.len() > ONE_PACKET_BYTES) {
-            self.turn.deferred.insert((entry.size() as u64, hash));
+            self.turn.deferred.insert((entry.size(), hash));
             // The cap keeps a few huge records from crowding the small ones out of the turn.
             self.turn.deferred_bytes += entry.size().min(FULL_PIECE_BYTES);
         } else {

@@ -4,7 +4,6 @@
 //! longer than a packet. It is handed to the caller in *pieces*.
 
 use super::{FULL_PIECE_BYTES, FULL_TURN_BYTES, MAX_PENDING, MAX_TURN_OVERRUN_BYTES};
-use crate::core::sort::{sort, sort_by};
 use crate::core::store::{Bucket, MAX_DEPTH, SHARD_DEPTH, shard_of};
 use std::collections::{BTreeSet, VecDeque};
 
@@ -32,7 +31,7 @@ pub(super) struct Turn {
     pub next_slice: Option<Bucket>,
 
     /// The size and the key hash of each deferred record. The shortest goes first.
-    pub deferred: BTreeSet<(u64, u64)>,
+    pub deferred: BTreeSet<(usize, u64)>,
     /// How much of the turn's length is set aside for the deferred records.
     pub deferred_bytes: usize,
     /// Whether a piece has been ended to separate the small records from the deferred ones.
@@ -79,14 +78,14 @@ impl Turn {
     /// Sorts the queues and removes duplicates, once the peer's turn has ended.
     pub fn sort_queues(&mut self, salt: u64) {
         for hashes in [&mut self.lacked, &mut self.wanted] {
-            sort(hashes);
+            hashes.sort_unstable();
             hashes.dedup();
         }
 
         // Several peers may fill a new node at once. The salt makes each start with another shard.
         let first_shard = Bucket::of(salt, SHARD_DEPTH).first();
         let rank = |to_send: &ToSend| (to_send.bucket.first() ^ first_shard, *to_send);
-        sort_by(&mut self.to_send, |left, right| rank(left) < rank(right));
+        self.to_send.sort_unstable_by_key(rank);
 
         // A bucket sorts before the buckets within it, which it makes redundant.
         self.to_send.dedup_by(|inner, outer| outer.bucket.contains(inner.bucket.first()));

@@ -6,7 +6,6 @@
 
 use super::member::Member;
 use super::members::Members;
-use crate::core::sort::sort;
 use crate::core::store::Store;
 
 /// How many other nodes must hold everything before a draining node exits, if that many exist.
@@ -115,7 +114,7 @@ impl<P: Copy + Ord> Members<P> {
             }
         }
 
-        sort(&mut nodes);
+        nodes.sort_unstable();
         nodes.dedup();
         nodes.len() + unknown
     }

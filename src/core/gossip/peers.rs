@@ -5,7 +5,6 @@
 
 use super::events::Outcome;
 use super::peer::{Peer, SETTLED_MS, Transition};
-use crate::core::sort::sort;
 
 pub(super) struct Peers<P> {
     /// The addresses at which others are known to reach us.
@@ -51,7 +50,7 @@ impl<P: Copy + Ord> Peers<P> {
     }
 
     pub fn set_listed(&mut self, mut listed: Vec<P>) {
-        sort(&mut listed);
+        listed.sort_unstable();
         listed.dedup();
 
         for (address, peer) in &mut self.records {
@@ -69,7 +68,7 @@ impl<P: Copy + Ord> Peers<P> {
     pub fn refresh_active(&mut self) -> bool {
         let mut active = [&self.listed[..], &self.acquaintances].concat();
         active.retain(|address| !self.is_own(address));
-        sort(&mut active);
+        active.sort_unstable();
         active.dedup();
 
         let has_changed = active != self.active;

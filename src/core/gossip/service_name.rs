@@ -3,8 +3,6 @@
 //! Only a complete answer removes an address that works. An answer that is truncated or empty adds
 //! to the earlier ones.
 
-use crate::core::sort::sort;
-
 /// The most addresses that are carried over from earlier answers.
 const MAX_CARRIED_OVER: usize = 16_384;
 
@@ -97,7 +95,7 @@ impl<P: Copy + Ord> ServiceName<P> {
             let kept = self.addresses.iter().filter(|address| !may_drop(address));
             addresses.extend(kept.take(MAX_CARRIED_OVER));
         }
-        sort(&mut addresses);
+        addresses.sort_unstable();
         addresses.dedup();
 
         let has_changed = addresses != self.addresses;

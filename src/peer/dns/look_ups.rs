@@ -3,7 +3,6 @@
 
 use crate::config::Host;
 use crate::core::gossip::{Event, Resolution};
-use crate::core::sort::sort;
 use crate::node::{Counter, Node};
 use crate::peer::dns::platform::OperatingSystem;
 use crate::peer::dns::resolver::Resolver;
@@ -41,7 +40,7 @@ pub fn look_up_once(host: &Host) -> Result<Vec<SocketAddr>, &'static str> {
     resolver.look_up(None, &mut |resolution| answer = resolution)?;
     let Resolution::Complete(mut addresses) = answer else { return Err("the answer is truncated") };
 
-    sort(&mut addresses);
+    addresses.sort_unstable();
     addresses.dedup();
     Ok(addresses)
 }

@@ -1,6 +1,6 @@
 //! A queue that carries events from any thread to one consumer.
 //!
-//! `std::sync::mpsc` would add 20 kB to the binary, and it spins and yields under contention.
+//! `std::sync::mpsc` would spin and yield under contention.
 
 use super::mutex::lock;
 use std::sync::{Mutex, OnceLock};

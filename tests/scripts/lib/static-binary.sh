@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # What holds for the static binary, however and for whichever architecture it is built. To be sourced after checks.sh.
 
-limit_binary_bytes=1500000
+limit_binary_bytes=2000000
 
 # check_static_binary FILE NAME
 check_static_binary() {

@@ -37,6 +37,14 @@ pub fn starts_with(key: &[u8], prefix: &[u8]) -> bool {
     common_prefix_len(key, prefix) == prefix.len()
 }
 
+/// The same as `list.insert(index, item)`, for which musl's `memmove` copies byte by byte.
+pub fn insert<T>(list: &mut Vec<T>, index: usize, mut item: T) {
+    for later in &mut list[index..] {
+        std::mem::swap(later, &mut item);
+    }
+    list.push(item);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,7 +6,6 @@
 
 use super::compare::compare;
 use super::list_digest::sum;
-use crate::core::sort::insert;
 use crate::core::store::digest::Digest;
 use crate::core::store::shards::Handle;
 
@@ -156,7 +155,7 @@ impl Ranges {
         self.bound_bytes += upper.start.len();
         let group = &mut self.groups[place.group];
         reserve_one(&mut group.ranges);
-        insert(&mut group.ranges, place.range + 1, upper);
+        group.ranges.insert(place.range + 1, upper);
 
         if group.ranges.len() > MAX_GROUP_RANGES {
             let upper_group = Group::new(group.ranges.split_off(MAX_GROUP_RANGES / 2));
