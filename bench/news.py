@@ -127,8 +127,7 @@ def value(number: int) -> bytes:
 
 def usage(processes: Processes) -> Usage:
     """So far: the CPU time of the processes, and the traffic on loopback with all headers."""
-    # Linux derives the id of a process's CPU clock from its pid. The clock includes threads that have ended.
-    cpu_s = sum(time.clock_gettime(~process.pid << 3 | 2) for process in processes.running)
+    cpu_s = sum(map(systems.cpu_s, processes.running))
 
     lines = pathlib.Path("/proc/net/dev").read_text().splitlines()
     loopback = next(line for line in lines if line.strip().startswith("lo:"))

@@ -106,8 +106,7 @@ def follow_until_synced(ip: str, prefix: str) -> None:
 
 
 def cpu_us(process: Process) -> float:
-    """The CPU time of all its threads, former ones included."""
-    return time.clock_gettime(~process.pid << 3 | 2) * 1e6
+    return systems.cpu_s(process) * 1e6
 
 
 def median_cpu_us(server: Server, operation: Operation, keys: int, repeats: int) -> float:

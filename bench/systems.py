@@ -75,6 +75,12 @@ def cpu_ns(process):
     return total
 
 
+def cpu_s(process):
+    """The CPU time of all its threads, former ones included. It can be read until the process has been waited for."""
+    # Linux derives the id of a process's CPU clock from its pid.
+    return time.clock_gettime(~process.pid << 3 | 2)
+
+
 class Connection:
     """A connection that is kept, for raw requests with short responses."""
 
