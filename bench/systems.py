@@ -145,9 +145,10 @@ def new_addresses(count):
 
 
 def start_sidecar(processes, binary, ip, peers, ready_timeout="1h", **settings):
+    settings.setdefault("MAX_STORE_BYTES", "2GiB")
     return processes.start(
         [binary], SERVICE_DNS_NAME=",".join(peers), CLIENT_BIND=ip, CLIENT_PORT="8080", PEER_BIND=ip, CLUSTER="bench",
-        READY_TIMEOUT=ready_timeout, LOG_LEVEL="error", MAX_STORE_BYTES="2GiB", **settings)
+        READY_TIMEOUT=ready_timeout, LOG_LEVEL="error", **settings)
 
 
 def is_ready(ip, port=8080, target="/readyz"):
