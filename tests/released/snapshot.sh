@@ -1,49 +1,21 @@
 #!/usr/bin/env bash
 # A new binary reads the snapshots of a released one, which after a roll-back reads those of the new one.
 # Usage: tests/released/snapshot.sh OLD-BINARY NEW-BINARY
-# shellcheck source=tests/scripts/lib/nodes.sh
-source "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib/nodes.sh" snapshot "${2:?usage: tests/released/snapshot.sh OLD-BINARY NEW-BINARY}"
-old=$(realpath "$1") new=$binary
-
-# A single node, so that all it has comes from the file.
-export SNAPSHOT_FILE=$scratch/map
-service=$net.1
-
-value() { fetch "${url[1]}/map/$1"; }
-client() { "$binary" "$@" --server "$net.1:8081"; }
-
-# write_all_kinds PREFIX
-write_all_kinds() {
-    head --bytes 100000 /dev/urandom | client put "$1/bytes"
-    client put "$1/clé" $'two\nlines'
-    client put "$1/empty" ''
-    client put "$1/expiring" v --ttl 1h
-    client put "$1/deleted" v
-    client del "$1/deleted"
-}
-
-# The digest covers tombstones too. The time that a value has left differs from one reading to the next.
-contents() {
-    stat_of 1 digest
-    client list --values --json | sed -E 's/("ttlMs":)[0-9]+/\1N/'
-}
+# shellcheck source=tests/released/stored.sh
+source "$(dirname "${BASH_SOURCE[0]}")/stored.sh" snapshot "$@"
 
 # hand_over NAME READER: the running node writes and leaves, and one of the other binary starts from its file.
 hand_over() {
-    write_all_kinds "$1"
-    contents >"$scratch/written"
-    same "$(grep -c "\"key\":\"$1/" "$scratch/written")" 4 "$1: four kinds of values are written, and a fifth is deleted"
+    local written
+
+    write_all_kinds "$1" 100000
+    written=$(contents)
 
     stop 1
     same $? 0 "$1: the writer leaves"
     binary=$2
     start_nodes 1
-
-    same "$(stat_of 1 nSnapshotsRejected)" 0 "$1: its file is accepted"
-    contents | cmp - "$scratch/written"
-    check $? "$1: all values, versions and tombstones are back"
-    fetch --head "${url[1]}/map/$1/expiring" | grep -qi '^ttl: '
-    check $? "$1: the value with a ttl still expires"
+    check_restored "$1" "$written"
 }
 
 binary=$old
