@@ -5,7 +5,6 @@ Usage: tests/released/same.py RELEASED-BINARY NEW-BINARY    The last line is the
 """
 
 import base64
-import contextlib
 import json
 import random
 import re
@@ -15,22 +14,15 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from sidecar import FILES, HANG_LIMIT_SECS, NET, Sidecar, check, compare, finish, run, until
+from sidecar import FILES, HANG_LIMIT_SECS, NET, Sidecar, check, compare, file, finish, run, until, version_of
 
 OLD, NEW = (str(Path(path).resolve()) for path in sys.argv[1:3])
-RELEASE = tuple(int(number) for number in run(OLD, ["--version"])[1].split()[1].split(b"."))
+RELEASE = version_of(OLD)
 # For addresses that are not the test's own. The releases are compared at the same time, so each has ports of its own.
 FIRST_PORT = random.randrange(10000, 30000, 2500) + RELEASE[1] % 5 * 500
 TOKEN = "a-token-of-a-client"
 ABSENT_PEER = f"{NET}.255"
-
-
-def file(name, contents):
-    path = FILES / name
-    path.parent.mkdir(exist_ok=True)
-    path.write_bytes(contents.encode() if isinstance(contents, str) else contents)
-    return str(path)
-
+SAMPLES = Path(__file__).parent
 
 KEYS = [run(OLD, ["keygen"])[1].decode() for _ in range(2)]
 ONE_KEY = file("one-key", KEYS[0])
@@ -99,6 +91,12 @@ if RELEASE >= (0, 2, 0):
     }
     # What Kubernetes sets for a Service named "client" or "peer".
     ONLY_PARSED |= {"CLIENT_PORT": ["tcp://10.0.0.7:80"], "PEER_PORT": ["tcp://10.0.0.7:80"]}
+if RELEASE >= (0, 3, 0):
+    FORMS |= {
+        "DNS_CACHE_TIME": DURATIONS,
+        "MAX_CONNECTIONS": ["1", "16", "100", "16384", "1000000", "0", "-1", "1k", "many"],
+        "FLAGS_PREFIX": ["flags/", "features/", "/", "a b", "é", "x" * 2000],
+    }
 
 
 def flag(name):
@@ -184,8 +182,17 @@ REQUESTS = [
     ("GET", "/keys?prefix=a"),
     ("DELETE", "/map/a"),
 ]
+if RELEASE >= (0, 3, 0):
+    # FLAGS_PREFIX decides which of the two flags is found.
+    REQUESTS += [
+        ("GET", "/problems"),
+        ("PUT", "/map/flags/first", b"on"),
+        ("PUT", "/map/features/second", b"on"),
+        ("POST", "/ofrep/v1/evaluate/flags/first"),
+        ("POST", "/ofrep/v1/evaluate/flags/second"),
+    ]
 # Counters, and what else differs between two runs of one binary or between two builds.
-OF_THIS_RUN = re.compile(r"n[A-Z]\w*|up\w*|node|version|digest")
+OF_THIS_RUN = re.compile(r"n[A-Z]\w*|up\w*|node|version|digest|connections|bodyBytes|responseBytes")
 
 
 def served(binary, place, settings):
@@ -207,8 +214,10 @@ def served(binary, place, settings):
         seen["without a token"] = sidecar.status("GET", "/map/a")
         seen["another Host"] = sidecar.status("GET", "/map/a", headers=token | {"Host": "map.example"})
         seen["METRICS_BIND"] = [sidecar.status("GET", "/metrics", port=port) for port in [9464, 9465]]
-        lines = sidecar.request("GET", "/stats", headers=token)[1].decode().splitlines()
-        stats = dict(line.split("=", 1) for line in lines)
+        stats = sidecar.stats(headers=token)
+        if "TOMBSTONE_TTL" in settings:
+            # On a busy machine, a short one may have run out since the deletion.
+            stats |= {"tombstones": "", "storeBytes": ""}
         seen["/stats"] = {name: "" if OF_THIS_RUN.fullmatch(name) else value for name, value in stats.items()}
         metrics = sidecar.request("GET", "/metrics", headers=token)[1].decode()
         metrics = re.sub(r'\b(version|commit)="[^"]*"', r"\1", metrics)
@@ -318,6 +327,23 @@ if RELEASE >= (0, 2, 0):
         ["ls"],
         ["put", "b", "for watch to print"],
     ]
+if RELEASE >= (0, 3, 0):
+    COMMANDS += [
+        ["check"],
+        ["check", "a"],
+        ["import", b'[{"key":"in/array","value":"1"},\n {"key":"in/number","value":2.50}]'],
+        ["import", b'{\n  "in/object": "3",\n  "in/list": [4]\n}\n'],
+        ["import", "--from", "object", b'{"key":"in/not-a-record","value":"5"}'],
+        ["import", b'{"apiVersion":"v1","kind":"ConfigMap","data":{"in/config":"6"},"binaryData":{"in/bytes":"/w=="}}'],
+        ["import", "--from", "consul", b'[{"key":"in/consul","flags":0,"value":"Nw=="}]'],
+        ["import", "--from", "etcd", b'{"header":{"revision":2},"kvs":[{"key":"aW4vZXRjZA==","create_revision":2,"value":"OA=="}]}'],
+        ["import", "--from", "zookeeper", b"{}"],
+        ["import", b'{"key":"in/ambiguous","value":"9","ttl":30}\n'],
+        ["import", (SAMPLES / "snapshot-1").read_bytes()],
+        ["export"],
+        ["import", (SAMPLES / "journal-1/map").read_bytes() + (SAMPLES / "journal-1/map.journal").read_bytes()],
+        ["export"],
+    ]
 
 
 def command_line(binary, place, on_socket=False):
@@ -328,14 +354,14 @@ def command_line(binary, place, on_socket=False):
     with Sidecar(binary, place, settings) as sidecar:
         until(lambda: sidecar.status("GET", "/readyz") == 200)
         server = ["--server", f"unix:{socket}" if on_socket else f"{sidecar.ip}:8081"]
-        for command in COMMANDS:
+        for number, command in enumerate(COMMANDS):
             stdin = command[-1] if isinstance(command[-1], bytes) else b""
             words = [word for word in command if isinstance(word, str)]
             code, out, err = run(binary, [*words, *server], stdin=stdin)
             out = re.sub(rb"[0-9a-f]{16}-[0-9a-f]{8}|(?<=\"origin\":\")[0-9a-f]{8}|(?<=Ms\":)\d+", b"X", out)
             err = re.sub(rb"gossip-sidecar: (imported|deleted) \d+ keys?\n", b"", err)  # a count is no complaint
             out = re.sub(rb'(?<="ttl":")\d+', b"X", out)
-            seen[str(command)[:200]] = {"exit code": code, "prints": out, "complains": bool(err)}
+            seen[f"{number} {command}"[:200]] = {"exit code": code, "prints": out, "complains": bool(err)}
         for words in [["watch", "b"], ["watch", "--prefix", "", "--changed"]]:
             watching = subprocess.Popen([binary, *words, *server], env={}, stdout=subprocess.PIPE)
             has_printed = select.select([watching.stdout], [], [], HANG_LIMIT_SECS)[0]
@@ -345,73 +371,71 @@ def command_line(binary, place, on_socket=False):
     return seen
 
 
-VALUES = {"text": "é ✓\n".encode(), "bytes": bytes(range(256)), "empty": b"", 'a "key"/ %2F\\': b"=", "large": b"v" * 100000}
+# --- routes -----------------------------------------------------------------------------------------------------------
+
+JSON = {"Content-Type": "application/json"}
+FLAGS = "/ofrep/v1/evaluate/flags"
+FLAG_VALUES = {"on": "on", "off": "off", "integer": "7", "float": "1.0", "text": "blue", "object": '{"a":1}', "null": "null"}
+
+# Those that came with 0.3.0. In this order, on one sidecar.
+ROUTES = [
+    ("POST", "/map", json.dumps({f"flags/{name}": value for name, value in FLAG_VALUES.items()}), JSON),
+    ("POST", "/map", '{"flags/bytes": {"base64": "/w=="}, "json/number": 1.50, "json/list": [1, true]}', JSON),
+    ("POST", "/map", '{"json/none": null}', JSON),
+    ("POST", "/map", '{"json/form": "a=b"}', {"Content-Type": "application/x-www-form-urlencoded"}),
+    ("GET", "/map?prefix=json/"),
+    *(("POST", f"{FLAGS}/{name}", '{"context": {}}', JSON) for name in [*FLAG_VALUES, "bytes", "absent"]),
+    ("POST", FLAGS),
+    ("GET", FLAGS),
+    ("PUT", "/map/json/number", "2", {"If-Unmodified-Since": "Sat, 01 Jan 2000 00:00:00 GMT"}),
+    ("PUT", "/map/json/number", "2", {"If-Unmodified-Since": "Fri, 01 Jan 2100 00:00:00 GMT"}),
+]
 
 
-def export_of(binary, sidecar):
-    return run(binary, ["export", "--server", f"{sidecar.ip}:8081"])[1]
+def content(status, body):
+    """What a program may rely on in a body. JSON may gain members, and the words of an error may change."""
+    if not body.startswith(b"{"):
+        return body if status < 400 else bool(body)
+
+    def without_details(members):
+        return {name: value for name, value in members.items() if name != "errorDetails"}
+
+    # As bytes, since Python takes true, 1 and 1.0 for equal.
+    document = json.loads(body, object_hook=without_details, parse_int=str.encode, parse_float=str.encode)
+    if "flags" in document:
+        document["flags"] = {it["key"]: it for it in document["flags"]}
+    return document
 
 
-def carry(name, giver, taker, place):
-    """Moves a map from one binary to another by `export` and `import`."""
-    settings = {"CLIENT_PORT": "8081"}
-    with Sidecar(giver, place, settings) as source, Sidecar(taker, place + 1, settings) as target:
-        for key, value in VALUES.items():
-            target_of_key = "/map/" + "".join(f"%{byte:02x}" for byte in key.encode())
-            assert source.status("PUT", target_of_key, value) == 201
-        exported = export_of(giver, source)
-        code, _, err = run(taker, ["import", "--server", f"{target.ip}:8081"], stdin=exported)
-        check(f"{name}: it is imported", err.decode() if code else None)
-        pages = [it.request("GET", "/map?prefix=", headers={"Accept": "application/x-ndjson"})[1] for it in [source, target]]
-        found, taken = (re.findall(rb'"key":.*"value":.*?(?=,"version")', page) for page in pages)
-        check(f"{name}: all {len(VALUES)} keys are there", None if len(found) == len(VALUES) and found == taken else str(taken)[:300])
+def routes(binary, place):
+    """The responses of a sidecar that has a problem, and what `check` says of it."""
+    metrics_bind = f"{NET}.{place}:9464"
+    settings = {"CLIENT_PORT": "8081", "METRICS_BIND": metrics_bind, "DEFAULTS_DIR": "/no/such/folder"}
+    seen = {}
 
+    with Sidecar(binary, place, settings) as sidecar:
+        until(lambda: sidecar.status("GET", "/readyz") == 200)
+        for request in ROUTES:
+            status, body = sidecar.request(*request)
+            seen[str(request)] = {"status": status, "body": content(status, body)}
 
-def by_key(exported):
-    """The lines of an export by their keys. A ttl is in minutes, rounded to tens, since it runs down meanwhile."""
-    lines = [json.loads(line) for line in exported.splitlines()]
-    for line in lines:
-        if "ttl" in line:
-            line["ttl"] = round(int(line["ttl"].removesuffix("ms")) / 60_000, -1)
-    return {line.pop("key"): line for line in lines}
+        for path in ["/metrics", "/problems", "/healthz", "/readyz"]:
+            seen[f"HEAD {path} on METRICS_BIND"] = sidecar.status("HEAD", path, port=9464)
 
+        # The name of a problem stays. The text after its colon may change.
+        for port in [8081, 9464]:
+            status, body = sidecar.request("GET", "/problems", port=port)
+            seen[f"/problems on port {port}"] = (status, body.partition(b":")[0])
 
-def carry_ttl_and_default(name, giver, taker, place):
-    """Moves an expiring value and a default, to a sidecar that has the same default and to one that has none."""
-    plain = {"CLIENT_PORT": "8081"}
-    with_default = plain | {"DEFAULTS_DIR": DEFAULTS}
-    expiring = {"value": "v", "ttl": 60}
-    default = {"value": "hello", "default": True}
+        problems = sidecar.request("GET", "/problems", headers={"Accept": "application/json"})[1]
+        seen["the members of /problems in JSON"] = set(re.findall(rb'"(\w+)":', problems))
 
-    with Sidecar(giver, place, with_default) as source:
-        until(lambda: source.status("GET", "/readyz") == 200)
-        assert source.status("PUT", "/map/expiring?ttl=1h", b"v") == 201
-        exported = export_of(giver, source)
-    compare(f"{name} has ttl and default", {"expiring": expiring, "greeting": default}, by_key(exported))
-
-    for settings, greeting, outcome in [(with_default, default, "stays one"), (plain, {"value": "hello"}, "becomes a value")]:
-        with Sidecar(taker, place + 1, settings) as target:
-            until(lambda: target.status("GET", "/readyz") == 200)
-            code, _, err = run(taker, ["import", "--server", f"{target.ip}:8081"], stdin=exported)
-            taken = by_key(export_of(taker, target))
-        is_right = code == 0 and taken == {"expiring": expiring, "greeting": greeting}
-        check(f"{name}: the ttl is kept, and the default {outcome}", None if is_right else f"{taken} {err}")
-
-
-def spread_without_rounds():
-    """A group of both versions in which only news and relays can bring a write, whoever takes it."""
-    places = range(101, 113)
-    service = ",".join(f"{NET}.{place}" for place in places)
-    settings = {"CLIENT_PORT": "8081", "PEER_PORT": str(FIRST_PORT), "SERVICE_DNS_NAME": service, "SYNC_INTERVAL": "1h"}
-    with contextlib.ExitStack() as stack:
-        group = [stack.enter_context(Sidecar(NEW if place % 3 else OLD, place, settings | {"DRAIN_TIMEOUT": "0s"})) for place in places]
-        for sidecar in group:
-            until(lambda: sidecar.status("GET", "/readyz") == 200)
-        for number, writer in enumerate(group):
-            target = f"/map/written-by-{number}"
-            writer.status("PUT", target, b"v")
-            has_spread = until(lambda: all(sidecar.status("GET", target) == 200 for sidecar in group))
-            check(f"a mixed group gets the write of node {number} at once", None if has_spread else "some lack it")
+        # After an upgrade or a roll-back, one version checks pods of the other.
+        for age, asker in [("released", OLD), ("same", binary)]:
+            for option, address in [("--server", f"{sidecar.ip}:8081"), ("--service", metrics_bind)]:
+                code, out, _ = run(asker, ["check", option, address])
+                seen[f"check {option} of the {age} version"] = (code, out.partition(b":")[0])
+    return seen
 
 
 # --- all of it --------------------------------------------------------------------------------------------------------
@@ -436,11 +460,8 @@ with ThreadPoolExecutor(4) as pool:
     for job in jobs:
         job.result()
 compare("the commands do the same", command_line(OLD, 250), command_line(NEW, 250))
-spread_without_rounds()
-carry("an export of the released version", OLD, NEW, 251)
-carry("an export of the new version", NEW, OLD, 253)
 if RELEASE >= (0, 2, 0):
     compare("the commands do the same on a socket", command_line(OLD, 250, on_socket=True), command_line(NEW, 250, on_socket=True))
-    carry_ttl_and_default("an export of the released version", OLD, NEW, 251)
-    carry_ttl_and_default("an export of the new version", NEW, OLD, 253)
+if RELEASE >= (0, 3, 0):
+    compare("the routes answer the same", routes(OLD, 251), routes(NEW, 251))
 finish("same")

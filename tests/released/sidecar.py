@@ -24,6 +24,13 @@ counts = {"passed": 0, "failed": 0}
 one_at_a_time = threading.Lock()
 
 
+def file(name, contents):
+    path = FILES / name
+    path.parent.mkdir(exist_ok=True)
+    path.write_bytes(contents.encode() if isinstance(contents, str) else contents)
+    return str(path)
+
+
 def check(name, problem=None):
     with one_at_a_time:
         counts["failed" if problem else "passed"] += 1
@@ -62,6 +69,11 @@ def run(binary, arguments, settings={}, stdin=b""):
     """Exit code, standard output and standard error of a command that ends by itself, with these settings and no others."""
     done = subprocess.run([binary, *arguments], env=settings, input=stdin, capture_output=True, timeout=HANG_LIMIT_SECS)
     return done.returncode, done.stdout, done.stderr
+
+
+def version_of(binary):
+    """Such as (0, 2, 0)."""
+    return tuple(int(number) for number in run(binary, ["--version"])[1].split()[1].split(b"."))
 
 
 class UnixConnection(http.client.HTTPConnection):
@@ -119,3 +131,8 @@ class Sidecar:
 
     def status(self, *request, **options):
         return self.request(*request, **options)[0]
+
+    def stats(self, **options):
+        """The values of /stats, by their names."""
+        lines = self.request("GET", "/stats", **options)[1].decode().splitlines()
+        return dict(line.split("=", 1) for line in lines)

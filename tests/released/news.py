@@ -1,0 +1,136 @@
+"""Groups of released and new sidecars whose rounds are an hour apart: a write still reaches every node at once, whoever takes it.
+If the released version knows news, the write travels as news, without any exchange.
+
+Usage: tests/released/news.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "news: N passed, N failed".
+"""
+
+import collections
+import contextlib
+import itertools
+import sys
+from pathlib import Path
+
+from sidecar import NET, Sidecar, check, compare, file, finish, run, until, version_of
+
+OLD, NEW = (str(Path(path).resolve()) for path in sys.argv[1:3])
+
+PAIR = {1: OLD, 2: NEW}
+DOZEN = {place: NEW if place % 3 else OLD for place in range(101, 113)}
+
+# With more than 16 peers, news is passed on, mostly to addresses that differ in one bit. Here those have the other version.
+TREE = {place: NEW if place.bit_count() % 2 else OLD for place in range(32, 50)}
+
+# Each with the status by which a node shows that it has arrived.
+WRITES = {
+    "a value": ("PUT", "", 200),
+    "an expiring value": ("PUT", "?ttl=1h", 200),
+    "a deletion": ("DELETE", "", 404),
+}
+
+keys = (f"/map/key-{number}" for number in itertools.count())
+
+
+@contextlib.contextmanager
+def running(binaries, settings):
+    """A group, from the binary for each place."""
+    service = ",".join(f"{NET}.{place}" for place in binaries)
+    settings = settings | {"CLIENT_PORT": "8081", "SERVICE_DNS_NAME": service, "SYNC_INTERVAL": "1h", "DRAIN_TIMEOUT": "0s"}
+
+    with contextlib.ExitStack() as stack:
+        group = [stack.enter_context(Sidecar(binary, place, settings)) for place, binary in binaries.items()]
+        require("all nodes turn ready", all_answer(group, "/readyz", 200))
+        yield group
+
+
+def require(name, holds):
+    """Ends the test at a failure, since each further wait would run into its limit for the same reason."""
+    check(name, None if holds else "not in time")
+    if not holds:
+        finish("news")
+
+
+def all_answer(group, target, status):
+    return all(until(lambda it=it: it.status("GET", target) == status) for it in group)
+
+
+def age_of(sidecar):
+    return "released" if sidecar.command[0] == OLD else "new"
+
+
+def counters(group):
+    """Sums over the group. An exchange is counted when it begins, so that none can carry a write unnoticed."""
+    sums = collections.Counter()
+    for sidecar in group:
+        stats = sidecar.stats()
+        sums["exchanges"] += int(stats["nConnectionsOpened"]) + int(stats["nConnectionsReused"])
+        sums["ended exchanges"] += int(stats["nOutSyncs"]) + int(stats["nFailedOutSyncs"])
+        sums["taken"] += int(stats["nRecordsTaken"])
+        sums["plain"] += int(stats["nPlainSyncs"])
+        sums["sealed"] += int(stats["nSealedSyncs"])
+    return sums
+
+
+def spread(group, writer, key, kind):
+    method, query, status = WRITES[kind]
+    writer.request(method, key + query, b"v" if method == "PUT" else None)
+
+    if not all_answer(group, key, status):
+        require(f"{kind} of a {age_of(writer)} node reaches all others", False)
+
+
+def try_news(group, writer, kind):
+    """Writes once. If news alone has carried the write, returns the nodes that sent it."""
+    key = next(keys)
+    if kind == "a deletion":
+        spread(group, writer, key, "a value")
+
+    before = counters(group)
+    sent_before = [it.stats()["nRecordsSent"] for it in group]
+    spread(group, writer, key, kind)
+    after = counters(group)
+
+    if after - before != {"taken": len(group) - 1}:
+        return []
+    return [it for it, sent in zip(group, sent_before) if it.stats()["nRecordsSent"] != sent]
+
+
+def check_news(name, group, writer):
+    # It takes several attempts: the first writes open the links, and a late acknowledgement causes an exchange.
+    for kind in WRITES:
+        is_news = until(lambda kind=kind: writer in try_news(group, writer, kind))
+        require(f"{name}: {kind} of a {age_of(writer)} node travels as news", is_news)
+
+
+def check_passing_on(name, group, writer):
+    def is_passed_on_by_both():
+        return {age_of(it) for it in try_news(group, writer, "a value") if it is not writer} == {"released", "new"}
+
+    require(f"{name}: both versions pass on the news of a {age_of(writer)} node", until(is_passed_on_by_both))
+
+
+def check_transport(name, group, transport):
+    sums = counters(group)
+    compare(f"{name}: all connections were {transport}", [transport], [it for it in ["plain", "sealed"] if sums[it]])
+
+
+# Between versions without news, exchanges and relays do its job.
+with running(DOZEN, {}) as nodes:
+    for number, node in enumerate(nodes):
+        spread(nodes, node, next(keys), "a value")
+        check(f"a mixed group gets the write of node {number} at once")
+
+if version_of(OLD) >= (0, 3, 0):
+    encrypted = {"GOSSIP_KEY_FILE": file("keys", run(OLD, ["keygen"])[1])}
+
+    for transport, settings in [("plain", {}), ("sealed", encrypted)]:
+        with running(PAIR, settings) as nodes:
+            for node in nodes:
+                check_news(f"a {transport} pair", nodes, node)
+            check_transport(f"a {transport} pair", nodes, transport)
+
+        with running(TREE, settings) as nodes:
+            for node in nodes[:2]:
+                check_passing_on(f"a {transport} tree", nodes, node)
+            check_transport(f"a {transport} tree", nodes, transport)
+
+finish("news")
