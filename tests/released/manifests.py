@@ -5,6 +5,7 @@ Usage: tests/released/manifests.py RELEASED-SOURCE NEW-BINARY    Needs PyYAML, a
 verdict: "manifests: N passed, N failed".
 """
 
+import itertools
 import re
 import shutil
 import subprocess
@@ -18,7 +19,7 @@ from sidecar import FILES, NET, Sidecar, check, compare, finish, run, until
 OLD, BINARY = (Path(path).resolve() for path in sys.argv[1:3])
 NEW = Path(__file__).resolve().parent.parent.parent
 KUSTOMIZE = ["kustomize", "build"] if shutil.which("kustomize") else ["kubectl", "kustomize"]
-WORKLOADS = ["Deployment", "StatefulSet", "DaemonSet"]
+WORKLOADS = ["Deployment", "StatefulSet", "DaemonSet", "Job"]
 PROBES = ["startupProbe", "readinessProbe", "livenessProbe"]
 
 # The objects whose selector may change, as long as it selects the same pods, and where they have it.
@@ -28,18 +29,19 @@ SELECTOR_OF = {
     "NetworkPolicy": lambda spec: spec["podSelector"],
 }
 
-# Stands for every volume of a pod: the Secret with the key, and the folder of the socket.
+# Stands for every volume of a pod: the Secret with the key, and the folders of the socket and the snapshot.
 VOLUME = FILES / "volume"
 VOLUME.mkdir()
 (VOLUME / "gossip.keys").write_bytes(run(BINARY, ["keygen"])[1])
 
-# The components that add encryption, each with the example that it fits. Not every release has all of them.
-ENCRYPTED = {
-    "sealed": "example",
-    "encryption": "example",
-    "statefulset/encryption": "example/statefulset",
-    "daemonset/encryption": "example/daemonset",
-}
+# What users add to a workload that has the sidecar. Not every release has all of it.
+ADDITIONS = [["sealed"], ["encryption"], ["mesh"], ["snapshots"], ["encryption", "snapshots/claim"]]
+
+# For each kind of workload, its folder in deploy/ and in deploy/example/.
+KIND_FOLDERS = ["", "statefulset", "daemonset"]
+
+# The files that are applied as they are.
+PATHS = ["plain.yaml", "job.yaml", "injection/group.yaml", "injection/policy.yaml", "monitoring/podmonitor.yaml", "../k8s-deploy.yaml"]
 
 
 def load(tree):
@@ -49,16 +51,19 @@ def load(tree):
     shutil.copytree(OLD / "deploy/example", deploy / "example", dirs_exist_ok=True)
     folders = [str(it.parent.relative_to(OLD / "deploy")) for it in sorted(OLD.glob("deploy/example/**/kustomization.yaml"))]
 
-    for component, example in ENCRYPTED.items():
-        if (OLD / "deploy" / component).exists():
-            folder = "with-" + component.replace("/", "-")
+    for kind, additions in itertools.product(KIND_FOLDERS, ADDITIONS):
+        components = [Path(kind, it) for it in additions]
+        if all((OLD / "deploy" / it).exists() for it in components):
+            folder = "with-" + "-and-".join(map(str, components)).replace("/", "-")
+            overlay = {"resources": [f"../example/{kind}"], "components": [f"../{it}" for it in components]}
             (deploy / folder).mkdir()
-            (deploy / folder / "kustomization.yaml").write_text(f"resources: [../{example}]\ncomponents: [../{component}]\n")
+            (deploy / folder / "kustomization.yaml").write_text(yaml.safe_dump(overlay))
             folders.append(folder)
 
     texts = {folder: subprocess.check_output([*KUSTOMIZE, str(deploy / folder)]) for folder in folders}
-    for path in ["plain.yaml", "injection/group.yaml", "injection/policy.yaml", "monitoring/podmonitor.yaml", "../k8s-deploy.yaml"]:
-        texts[path] = (tree / "deploy" / path).read_text()
+    for path in PATHS:
+        if (OLD / "deploy" / path).exists():
+            texts[path] = (tree / "deploy" / path).read_text()
     return {
         path: {f"{it['kind']} {it['metadata']['name']}": it for it in yaml.safe_load_all(text) if it}
         for path, text in texts.items()
@@ -89,10 +94,11 @@ def labels_of_pods(objects):
 
 
 def identity(document, pod_labels):
-    """By what others know an object: its labels, whom it selects, and the names and ports in it."""
+    """By what others know an object: its labels, whom it selects, and the names, ports and volumes in it."""
     spec = document.get("spec", {})
     pod = spec.get("template", {})
     containers = [it for kind in ["initContainers", "containers"] for it in pod.get("spec", {}).get(kind, [])]
+    variables = [variable for it in containers for variable in it.get("env", [])]
     return {
         "labels": document["metadata"].get("labels", {}),
         "selects": selection(document, pod_labels),
@@ -100,6 +106,12 @@ def identity(document, pod_labels):
         "images": {it["name"]: it["image"].rsplit(":", 1)[0] for it in containers},
         "ports": [port.get("port") for port in spec.get("ports", [])],
         "ports of containers": {(port.get("name"), port["containerPort"]) for it in containers for port in it.get("ports", [])},
+        "annotations of pods": pod.get("metadata", {}).get("annotations", {}),
+        "volumes": {it["name"]: it for it in pod.get("spec", {}).get("volumes", [])},
+        "mounts": {(mount["name"], mount["mountPath"]) for it in containers for mount in it.get("volumeMounts", [])},
+        "files": {it["name"]: it.get("value") for it in variables if it["name"].endswith("_FILE")},
+        # Kubernetes refuses to change a claim.
+        "claim": spec if document["kind"] == "PersistentVolumeClaim" else None,
     }
 
 
@@ -124,7 +136,7 @@ def sidecar_of(document):
 
 def kinds_of_probes(workload):
     container = sidecar_of(workload)[0]
-    return {probe: sorted(container[probe].keys() & {"exec", "httpGet", "tcpSocket", "grpc"}) for probe in PROBES}
+    return {probe: sorted(container[probe].keys() & {"exec", "httpGet", "tcpSocket", "grpc"}) for probe in PROBES if probe in container}
 
 
 def confined(place, settings, arguments):
@@ -184,6 +196,6 @@ for place, (path, workload) in enumerate(workloads, 1):
     check(f"{path}: its memory limit is enough", None if int(need) <= int(limit.removesuffix("Mi")) else f"{need} of {limit}")
 
     with Sidecar(BINARY, place, *confined(place, settings, arguments)) as sidecar:
-        for kind in PROBES:
+        for kind in kinds_of_probes(workload):
             check_probe(f"{path}: the {kind}", container[kind], sidecar)
 finish("manifests")

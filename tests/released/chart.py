@@ -1,0 +1,200 @@
+"""A user's chart, written for the released library chart, gets the new one instead. With every include and every value that the
+released one offered, it must render all that it did before, apart from the version. Objects and fields may have been added.
+
+Usage: tests/released/chart.py RELEASED-SOURCE    Needs PyYAML, and `.ci/install helm helm3`. The last line is the verdict:
+"chart: N passed, N failed".
+"""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import yaml
+from sidecar import FILES, check, compare, finish
+
+OLD = Path(sys.argv[1]).resolve()
+NEW = Path(__file__).resolve().parent.parent.parent
+
+# Each include is followed by an entry of the user's own, as in docs/HELM.md.
+TEMPLATE = """
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ .Release.Name }}
+spec:
+  template:
+    metadata:
+      annotations: {{- include "gossip-sidecar.annotations" . | nindent 8 }}
+        mine: stays
+      labels: {{- include "gossip-sidecar.labels" . | nindent 8 }}
+        app: shop
+    spec:
+      initContainers: {{- include "gossip-sidecar.container" . | nindent 8 }}
+        - {name: migrate, image: shop}
+      volumes: {{- include "gossip-sidecar.volumes" . | nindent 8 }}
+        - {name: mine, emptyDir: {}}
+---
+{{ include "gossip-sidecar.objects" . }}
+"""
+
+# Together they set every value of the released schema.
+VALUES = {
+    "no values": {},
+    "everything off": {
+        "encryption": {"enabled": False},
+        "networkPolicy": {"enabled": False},
+        "podDisruptionBudget": {"enabled": False},
+        "helmTest": {"enabled": False},
+    },
+    "names and sizes": {
+        "group": "shop",
+        "image": {"repository": "registry.example.com/sidecar", "tag": "1", "digest": "sha256:" + "0" * 64, "pullPolicy": "Always"},
+        "maxStoreBytes": "16MiB",
+        "memory": "64Mi",
+        "cpu": {"request": "10m", "limit": 1},
+        "startupSeconds": 90,
+        "ports": {"client": 7000, "peer": 7001, "health": 7002},
+        "clusterDomain": "edge.example",
+    },
+    "features": {
+        "encryption": {"existingSecret": "keys", "mode": "send"},
+        "token": {"existingSecret": "tokens"},
+        "snapshots": {"enabled": True},
+        "defaults": [{"configMap": "flags", "prefix": "flags/"}, {"configMap": "limits", "prefix": "a/b/", "optional": True}],
+        "socket": {"enabled": True},
+        "mesh": {"enabled": True, "otherInboundPorts": [9000], "otherOutboundPorts": [5432]},
+        "monitoring": {"podMonitor": True, "labels": {"release": "prometheus"}},
+        "networkPolicy": {"extraPorts": [7000]},
+        "helmTest": {"podSpec": {"tolerations": [{"operator": "Exists"}]}},
+    },
+    "a new claim": {
+        "snapshots": {"enabled": True, "claim": {"create": True, "size": "2Gi", "storageClassName": "fast", "accessMode": "ReadWriteMany"}},
+    },
+    "a new claim with its defaults": {"snapshots": {"enabled": True, "claim": {"create": True}}},
+    "an existing claim": {"snapshots": {"enabled": True, "claim": {"existing": "mine"}}},
+    "settings": {
+        "maxStoreBytes": 16777216,
+        "memory": "1G",
+        "settings": {
+            "CLIENT_BIND": "0.0.0.0",
+            "CLIENT_SOCKET_MODE": "0600",
+            "CLIENT_INSECURE": True,
+            "ALLOWED_HOSTS": "map.example",
+            "PEER_BIND": "0.0.0.0",
+            "SERVICE_DNS_NAME": "other-gossip",
+            "DNS_CACHE_TIME": "1m30s",
+            "SYNC_INTERVAL": "5s",
+            "MAX_KEY_BYTES": "4KiB",
+            "MAX_VALUE_BYTES": 2097152,
+            "MAX_CONNECTIONS": 100,
+            "FLAGS_PREFIX": "features/",
+            "SNAPSHOT_INTERVAL": "30s",
+            "TOMBSTONE_TTL": "1h",
+            "READY_TIMEOUT": "0s",
+            "DRAIN_TIMEOUT": "10s",
+            "LOG_LEVEL": "off",
+        },
+    },
+}
+
+# The group's name is derived from these, each in another way. Another name would start an empty map.
+RELEASE_NAMES = ["my-shop", "eu", "eu.1", "x" * 53]
+
+
+def offered(schema, path=""):
+    """The paths of all values in a schema, such as ".image.tag"."""
+    members = schema.get("items", schema).get("properties", {})
+    return {path}.union(*(offered(member, f"{path}.{name}") for name, member in members.items()))
+
+
+def given(values, path=""):
+    """The paths that these values set."""
+    if isinstance(values, list):
+        return {path}.union(*(given(item, path) for item in values))
+    if isinstance(values, dict):
+        return {path}.union(*(given(member, f"{path}.{name}") for name, member in values.items()))
+    return {path}
+
+
+def includes_in(text):
+    return set(re.findall(r'include "(gossip-sidecar\.\w+)"', text))
+
+
+def comparable(item, name=""):
+    """An object in the form in which `compare` allows additions where they do no harm, and nowhere else."""
+    # A further label in a selector selects fewer pods.
+    if name in ["selector", "podSelector"]:
+        return json.dumps(item, sort_keys=True)
+
+    if isinstance(item, dict):
+        return {key: comparable(member, key) for key, member in item.items()}
+    if isinstance(item, list) and all(isinstance(it, dict) and "name" in it for it in item):
+        return {it["name"]: comparable(it) for it in item}
+    return item
+
+
+class Chart:
+    """The user's chart, with the library chart of a source tree."""
+
+    def __init__(self, folder, tree):
+        self.folder = folder
+        self.version = yaml.safe_load((tree / "deploy/helm/Chart.yaml").read_text())["version"]
+
+        shutil.copytree(tree / "deploy/helm", folder / "charts/gossip-sidecar")
+        dependency = {"name": "gossip-sidecar", "version": self.version}
+        chart = {"apiVersion": "v2", "name": "my-shop", "version": "1.0.0", "dependencies": [dependency]}
+        (folder / "Chart.yaml").write_text(json.dumps(chart))
+
+        (folder / "templates").mkdir()
+        (folder / "templates/all.yaml").write_text(TEMPLATE)
+
+    def render(self, helm, release, values):
+        """The objects by kind and name. Raises a ValueError with Helm's complaint."""
+        command = [helm, "template", release, self.folder, "--values=-"]
+        done = subprocess.run(command, input=json.dumps({"gossip-sidecar": values}), capture_output=True, text=True, check=False)
+        if done.returncode != 0:
+            raise ValueError(" ".join(done.stderr.split()))
+
+        text = done.stdout.replace(f':{self.version}"', ':VERSION"')
+
+        # Unless the user sets it, the memory follows what the program needs.
+        if "memory" not in values:
+            text = re.sub(r"\bmemory: \w+", "memory: NEEDED", text)
+
+        return {f"{it['kind']} {it['metadata']['name']}": comparable(it) for it in yaml.safe_load_all(text) if it}
+
+
+def check_rendering(name, helm, release, values):
+    try:
+        before, after = (chart.render(helm, release, values) for chart in [old_chart, new_chart])
+    except ValueError as complaint:
+        check(f"{helm}: {name}: it is accepted", str(complaint))
+        return
+
+    compare(f"{helm}: {name}: the same is rendered", before, after)
+
+    # An object that has been added may not be of a kind that the user has turned off.
+    unwanted = {it["kind"] for it in after.values()} & (released_kinds - {it["kind"] for it in before.values()})
+    check(f"{helm}: {name}: what is off stays off", sorted(unwanted))
+
+
+os.environ |= {"HELM_CACHE_HOME": str(FILES), "HELM_CONFIG_HOME": str(FILES), "KUBECONFIG": str(FILES / "none")}
+old_chart, new_chart = Chart(FILES / "old", OLD), Chart(FILES / "new", NEW)
+released_kinds = set(re.findall(r"^kind: (\w+)", (OLD / "deploy/helm/templates/_objects.tpl").read_text(), re.MULTILINE))
+
+# Helm itself adds `global` to the values of every chart.
+released_values = offered(json.loads((OLD / "deploy/helm/values.schema.json").read_text())) - {".global"}
+compare("each value is tried", released_values, given(list(VALUES.values())))
+compare("each include is tried", sorted(includes_in((OLD / "docs/HELM.md").read_text())), sorted(includes_in(TEMPLATE)))
+
+for helm in ["helm", "helm3"]:
+    for name, values in VALUES.items():
+        check_rendering(name, helm, RELEASE_NAMES[0], values)
+    for release in RELEASE_NAMES[1:]:
+        check_rendering(f"a release called {release}", helm, release, {})
+
+finish("chart")
