@@ -96,12 +96,18 @@ changed "a new key gets another status" smoke 'a new key: 201' src/api/map.rs \
     'Put::Created(version) => (201, version)' 'Put::Created(version) => (200, version)'
 changed "nodes begin with a line that the released version refuses" 'one cluster' 'has refused nobody' src/peer/outbound.rs \
     'version: *WIRE_VERSIONS.start()' 'version: *WIRE_VERSIONS.end()'
-changed "an export has no ttl" '0.2.0 settings' 'has ttl and default' src/cli/ndjson.rs \
+changed "an export has no ttl" '0.2.0 exports' 'has ttl and default' src/cli/ndjson.rs \
     'text += ",\"ttl\":";' 'text += ",\"expires\":";'
 changed "the health port has another path for readiness" '0.2.0 manifests' 'readinessProbe passes' src/http/health.rs \
     '"HEAD", "/readyz")' '"HEAD", "/ready")'
 changed "snapshots begin with another line" snapshots 'its file is accepted' src/core/disk/snapshot.rs \
     '= "gossip-sidecar snapshot 1"' '= "gossip-sidecar snapshot 2"'
+changed "journals begin with another line" journal 'the journal overrides the snapshot' src/core/disk/journal.rs \
+    '"gossip-sidecar journal 1 {:016x}"' '"gossip-sidecar journal 2 {:016x}"'
+changed "an offer of news is not understood" '0.3.0 news' 'travels as news' src/core/wire/read.rs \
+    '"?news" => (words' '"?tidings" => (words'
+changed "a flag has another reason" '0.3.0 settings' 'the routes answer the same' src/api/flags.rs \
+    '\"reason\":\"STATIC\"' '\"reason\":\"CACHED\"'
 
 require_rules planted
 
