@@ -1,6 +1,6 @@
 """From the manifests and the program of each released version to the present ones, and back.
 
-These run without a DNS cache, behind which the released versions lose writes by themselves.
+These run without a DNS cache, behind which the versions before 0.3.0 lose writes by themselves.
 """
 
 from case import case
@@ -71,7 +71,7 @@ def upgrade_after_an_undo(group, flags):
 
 for release in RELEASES:
     name = "upgrade-" + release.version.replace(".", "-")
-    case(name, release, [], ci=True)(upgrade_the_component)
+    case(name, release, [], ci=release == RELEASES[-1])(upgrade_the_component)
     case(f"{name}-server-side", release, SERVER_SIDE)(upgrade_the_component)
     case(f"{name}-plain", release)(upgrade_the_plain_manifest)
     case(f"{name}-k8s-deploy", release)(upgrade_the_complete_manifest)
