@@ -229,8 +229,9 @@ def served(binary, place, settings):
         code, out, log = sidecar.stop()
         seen["exit code"] = code
         seen["standard output"] = out
-        if "wrote the snapshot" in log:
-            # Corrected since the release: the writes of a lone pod are not at risk once they are saved.
+        if "wrote the snapshot" in log or "SNAPSHOT_INTERVAL" in settings:
+            # Corrected since 0.2.0: the writes of a lone pod are not at risk once they are saved. A save that comes before the
+            # exit, after a short interval, is not logged.
             log = log.replace('level=warn msg="exiting without a peer', 'level=info msg="exiting without a peer')
         if "SNAPSHOT_FILE" in settings:
             # Whether the file is read before or after the peers are known is a matter of chance, in every version.
