@@ -54,6 +54,15 @@ pub(super) fn journal_of(snapshot: &str) -> String {
     format!("{snapshot}.journal")
 }
 
+/// Renames [`NEXT_JOURNAL`] to the current journal.
+pub(super) fn put_new_journal_in_place(volume: &mut dyn Volume) -> io::Result<()> {
+    volume.rename(NEXT_JOURNAL, &journal_of(CURRENT))?;
+
+    // Without this sync a power cut could undo the renaming. Later batches would then be in a file
+    // that the next rewrite overwrites.
+    volume.sync_folder()
+}
+
 /// Turns the error for a missing file into `None`.
 pub(super) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {

@@ -5,13 +5,26 @@
 //! are taken before the first record and written after the last. The store's own revision is taken
 //! after the last record, so that it also counts the records that arrived during the save.
 
-use super::{Base, Host, put_back};
+use super::host::Host;
 use crate::core::disk::journal::{FULL_BATCH_BYTES, JournalEnd};
 use crate::core::disk::progress::{checkpoint_lines, mark_revision, node_lines, receipt_line};
+use crate::core::disk::sources::Source;
 use crate::core::disk::{SNAPSHOT_STEP_BYTES, SnapshotWriter, Volume};
 use crate::core::store::{NodeRevision, Receipt, UnsavedCursor};
 use crate::core::wire::{write_record, write_seen};
 use std::io::{self, Write};
+
+/// A snapshot and its journal that hold the whole map, except for the entries marked as unsaved.
+#[derive(Clone)]
+pub(super) struct Base {
+    pub files: Source,
+    /// The `seen` revisions that the files hold already, so that a save need not repeat them.
+    seen: Vec<NodeRevision>,
+    /// The receipts that the files hold.
+    receipts: Vec<Receipt>,
+    /// Whether this process has appended to the journal yet.
+    has_own_batch: bool,
+}
 
 /// A new snapshot that is being written in the background. It needs the appended records too,
 /// because it will replace the journal, and may have copied their shards already.
@@ -33,6 +46,11 @@ struct OpenSave {
 }
 
 impl Base {
+    /// Files that hold these `seen` revisions and receipts.
+    pub(super) fn new(files: Source, seen: Vec<NodeRevision>, receipts: Vec<Receipt>) -> Self {
+        Self { files, seen, receipts, has_own_batch: false }
+    }
+
     /// Appends the unsaved entries and the progress lines to the journal with this name, and syncs
     /// the file. After a failure, the entries are unsaved as before, and can be appended again.
     pub(super) fn append(
@@ -85,6 +103,15 @@ impl Base {
         }
         self.has_own_batch = true;
         Ok(())
+    }
+}
+
+/// Marks the entries that a failed save has taken as unsaved again, one shard for each lock of the
+/// store.
+pub(super) fn put_back(host: &mut dyn Host, mut taken: UnsavedCursor) {
+    let mut has_more = true;
+    while has_more {
+        host.with_store(&mut |store, _| has_more = store.put_back(&mut taken));
     }
 }
 

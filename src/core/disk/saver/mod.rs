@@ -17,12 +17,13 @@ pub use host::Host;
 use super::aside::set_aside;
 use super::checksum_reader::ChecksumReader;
 use super::sources::{Source, Sources};
-use super::volume::{CURRENT, NEXT_JOURNAL, Volume, if_found, journal_of};
+use super::volume::{
+    CURRENT, NEXT_JOURNAL, Volume, if_found, journal_of, put_new_journal_in_place,
+};
 use super::{Rejection, snapshot};
-use crate::core::store::{NodeRevision, Receipt, Store, UnsavedCursor, Urgency};
-use append::OpenSnapshot;
+use crate::core::store::{Store, Urgency};
+use append::{Base, OpenSnapshot};
 use backlog::{Backlog, Method, Pace};
-use rewrite::put_new_journal_in_place;
 use std::io;
 
 /// The least time between two saves, unless `SNAPSHOT_INTERVAL` is set. A write is to be on the
@@ -61,18 +62,6 @@ struct Retry {
     appends_meanwhile: bool,
 }
 
-/// A snapshot and its journal that hold the whole map, except for the entries marked as unsaved.
-#[derive(Clone)]
-struct Base {
-    files: Source,
-    /// The `seen` revisions that the files hold already, so that a save need not repeat them.
-    seen: Vec<NodeRevision>,
-    /// The receipts that the files hold.
-    receipts: Vec<Receipt>,
-    /// Whether this process has appended to the journal yet.
-    has_own_batch: bool,
-}
-
 /// The pause between two saves: `SNAPSHOT_INTERVAL`.
 #[derive(Clone, Copy)]
 pub enum SaveInterval {
@@ -109,12 +98,10 @@ impl Saver {
 
         // If other files were merged in, the current files do not hold the whole map.
         let base = match files_at_start {
-            Some(files) if merged.is_empty() => Some(Base {
-                files,
-                seen: store.seen_revisions.all().collect(),
-                receipts: store.receipts.all().to_vec(),
-                has_own_batch: false,
-            }),
+            Some(files) if merged.is_empty() => {
+                let seen = store.seen_revisions.all().collect();
+                Some(Base::new(files, seen, store.receipts.all().to_vec()))
+            }
             _ => None,
         };
 
@@ -335,14 +322,5 @@ impl Saver {
         let new_name = if_found(set_aside(volume, rejection))?;
         let rejection = self.reason_to_set_aside.take();
         Ok(new_name.zip(rejection))
-    }
-}
-
-/// Marks the entries that a failed save has taken as unsaved again, one shard for each lock of the
-/// store.
-fn put_back(host: &mut dyn Host, mut taken: UnsavedCursor) {
-    let mut has_more = true;
-    while has_more {
-        host.with_store(&mut |store, _| has_more = store.put_back(&mut taken));
     }
 }

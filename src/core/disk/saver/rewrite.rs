@@ -4,11 +4,13 @@
 //! are the files removed whose contents it has taken over. If it cannot be written, the old files
 //! and the marks of the unsaved entries are as before.
 
-use super::append::OpenSnapshot;
+use super::append::{Base, OpenSnapshot, put_back};
 use super::backlog::{BURST_BYTES, Pace};
-use super::{Base, Host, Saver, put_back};
+use super::{Host, Saver};
 use crate::core::disk::sources::Source;
-use crate::core::disk::volume::{CURRENT, NEXT_JOURNAL, Volume, if_found, journal_of};
+use crate::core::disk::volume::{
+    CURRENT, NEXT_JOURNAL, Volume, if_found, journal_of, put_new_journal_in_place,
+};
 use crate::core::disk::{SNAPSHOT_BUFFER_BYTES, SnapshotWriter, WrittenFile};
 use crate::core::store::{UnsavedCursor, Urgency};
 use std::io::{self, BufWriter, Write};
@@ -83,7 +85,7 @@ impl Saver {
         let snapshot_id = file.get_mut().sync()?;
 
         let files = Source::without_journal(CURRENT, snapshot_id, writer.checksum());
-        Ok(Base { files, seen, receipts: Vec::new(), has_own_batch: false })
+        Ok(Base::new(files, seen, Vec::new()))
     }
 
     /// Runs the writer to its end, one step for each lock of the store.
@@ -170,14 +172,6 @@ fn begin_journal_with_receipts(
 
     *new = with_journal;
     NewJournal::Written
-}
-
-pub(super) fn put_new_journal_in_place(volume: &mut dyn Volume) -> io::Result<()> {
-    volume.rename(NEXT_JOURNAL, &journal_of(CURRENT))?;
-
-    // Without this sync a power cut could undo the renaming. Later batches would then be in a file
-    // that the next rewrite overwrites.
-    volume.sync_folder()
 }
 
 fn remove_journals(volume: &mut dyn Volume) -> io::Result<()> {
