@@ -8,7 +8,6 @@
 //! The order is built when it is first needed, in short steps that go through the hash tables by
 //! ascending hash. From then on it follows every change.
 
-mod compare;
 mod list_digest;
 mod ranges;
 mod walk;
@@ -18,7 +17,6 @@ pub use walk::InOrder;
 use super::entry::Entry;
 use super::prefetch::visit_prefetched;
 use super::shards::{Handle, Shard, shard_of};
-use compare::{common_prefix_len, compare, insert};
 use list_digest::list_digest;
 use ranges::{Place, Range, Ranges};
 use std::cell::Cell;
@@ -229,17 +227,21 @@ impl Order {
         sorted.clear();
         visit_prefetched(candidates, &mut |entry| {
             let key = entry.key_bytes();
-            let is_in_range =
-                || compare(start, key).is_le() && end.is_none_or(|end| compare(key, end).is_lt());
+            let is_in_range = || start <= key && end.is_none_or(|end| key < end);
             if entry.is_tombstone() || !is_wanted(entry) || !is_in_range() {
                 return;
             }
 
-            if let Err(index) = sorted.binary_search_by(|other| compare(other.key_bytes(), key)) {
-                insert(sorted, index, entry);
+            if let Err(index) = sorted.binary_search_by(|other| other.key_bytes().cmp(key)) {
+                sorted.insert(index, entry);
             }
         });
     }
+}
+
+/// How many bytes the two keys have in common at their start.
+fn common_prefix_len(left: &[u8], right: &[u8]) -> usize {
+    left.iter().zip(right).take_while(|(left, right)| left == right).count()
 }
 
 #[cfg(test)]

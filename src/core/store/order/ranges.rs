@@ -4,7 +4,6 @@
 //! and each group keeps the digest of its values. The digest of all keys with some prefix is then a
 //! short sum.
 
-use super::compare::compare;
 use super::list_digest::sum;
 use crate::core::store::digest::Digest;
 use crate::core::store::shards::Handle;
@@ -81,7 +80,7 @@ impl Ranges {
 
     /// The range that a key belongs to.
     pub fn find(&self, key: &[u8]) -> Place {
-        let has_started = |range: &Range| compare(&range.start, key).is_le();
+        let has_started = |range: &Range| *range.start <= *key;
         let group = self.groups.partition_point(|group| has_started(&group.ranges[0])) - 1;
         let range = self.groups[group].ranges.partition_point(has_started) - 1;
         Place { group, range }

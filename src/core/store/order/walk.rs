@@ -4,7 +4,6 @@
 //! range at a time, and mixes in the defaults, which are kept apart from the map.
 
 use super::MAX_RANGE_KEYS;
-use super::compare::{compare, starts_with};
 use super::list_digest::{list_digest, sum};
 use super::ranges::Place;
 use crate::core::store::digest::Digest;
@@ -100,7 +99,7 @@ impl<'a> InOrder<'a> {
         let place = order.ranges.find(end);
 
         let mut below = Vec::with_capacity(MAX_RANGE_KEYS);
-        let is_below = |entry: &Entry| compare(entry.key_bytes(), end).is_lt();
+        let is_below = |entry: &Entry| entry.key_bytes() < end;
         order.read_sorted(shards, place, &is_below, &mut below);
 
         let mut digest = sum(below.into_iter().map(list_digest));
@@ -119,7 +118,7 @@ struct Span<'a> {
 impl Span<'_> {
     fn contains(self, entry: &Entry) -> bool {
         let key = entry.key_bytes();
-        starts_with(key, self.prefix) && self.after.is_none_or(|after| compare(after, key).is_lt())
+        key.starts_with(self.prefix) && self.after.is_none_or(|after| after < key)
     }
 
     /// The part of a sorted list that lies in the span.
@@ -160,7 +159,7 @@ impl<'a> Walk<'a> {
             // The next range starts at `end`, which sorts after the bare prefix. Unless `end` has
             // the prefix, it also sorts after all keys with the prefix, and the walk is over.
             let (_, end) = order.ranges.bounds(place);
-            let goes_on = end.is_some_and(|end| starts_with(end, self.span.prefix));
+            let goes_on = end.is_some_and(|end| end.starts_with(self.span.prefix));
             self.next_range = if goes_on { order.ranges.next(place) } else { None };
         }
         self.values.last().copied()
@@ -177,7 +176,7 @@ impl<'a> Iterator for Walk<'a> {
         };
 
         let default_to_value = match value {
-            Some(value) => compare(default.key_bytes(), value.key_bytes()),
+            Some(value) => default.key_bytes().cmp(value.key_bytes()),
             None => Ordering::Less,
         };
         match default_to_value {
