@@ -133,9 +133,9 @@ impl<P: Copy + Ord> Rounds<P> {
 
         // Responsive peers are called first. Others may take long to fail, and before a newcomer
         // confirms a write we should know whether its earlier holders are still there.
-        let (first, last): (Vec<P>, Vec<P>) =
+        let (responsive, unresponsive): (Vec<P>, Vec<P>) =
             others.into_iter().partition(|peer| peers.is_responsive(peer));
-        self.cycle = [&last[..], &first, &self.cycle].concat();
+        self.cycle = [&unresponsive[..], &responsive, &self.cycle].concat();
     }
 
     /// The interval, give or take a tenth, so that nodes which started together fall out of step.

@@ -98,7 +98,7 @@ impl Node {
         let members = self.members();
         let exit = self.lifecycle().poll_drain(&mut store, &members, self.uptime_ms());
 
-        // Writes during the drain add to what has to be handed over.
+        // This begins the hand-over, and extends it to the writes that have come since.
         self.send_event(Event::Awaited(store.hand_over_revision()));
         exit
     }
