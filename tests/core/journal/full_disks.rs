@@ -209,3 +209,33 @@ fn a_journal_that_a_crash_has_left_under_its_next_name_is_kept_on_a_full_disk() 
     }
     assert!(strays > 0);
 }
+
+#[test]
+fn a_passing_fault_does_not_make_the_journal_take_the_room_of_the_snapshot() {
+    let mut pod = Pod::new();
+    pod.fill(100, 1_000);
+    pod.disk.set_capacity(2 * pod.process.store.bytes());
+    pod.save();
+
+    pod.fill(90, 1_000);
+    pod.disk.fail_once();
+    assert!(!pod.try_save(Occasion::Running));
+
+    pod.save();
+    pod.assert_is_on_disk();
+}
+
+#[test]
+fn receipts_that_fit_only_once_the_old_files_are_gone_are_saved_then() {
+    let mut measured = with_a_journal();
+    confirm(&mut measured);
+    assert!(measured.try_save(Occasion::Exit));
+
+    let mut pod = with_a_journal();
+    confirm(&mut pod);
+    pod.disk.fill_up_to(measured.disk.read(SNAPSHOT).len() as u64 + 10);
+    assert!(matches!(pod.save_as(Occasion::Exit), Ok(SaveOutcome::Written)));
+
+    pod.assert_is_on_disk();
+    assert!(!Pod::start(&pod.disk, 2).process.store.receipts.all().is_empty());
+}

@@ -26,6 +26,8 @@ struct State {
     unsynced: Vec<NameChange>,
     /// How many steps succeed before the power is cut, if a cut is planned.
     steps_left: Option<u64>,
+    /// Whether the next step fails, without the power being cut.
+    fails_once: bool,
     /// The size of the disk in bytes, if it can run full.
     capacity: Option<u64>,
     written_bytes: u64,
@@ -50,6 +52,11 @@ impl ForgetfulDisk {
     /// Cuts the power after this many more operations that change the disk.
     pub fn cut_after(&self, steps: u64) {
         self.state.borrow_mut().steps_left = Some(steps);
+    }
+
+    /// Makes the next operation that changes the disk fail.
+    pub fn fail_once(&self) {
+        self.state.borrow_mut().fails_once = true;
     }
 
     pub fn is_cut(&self) -> bool {
@@ -118,6 +125,10 @@ impl ForgetfulDisk {
     /// Begins an operation that changes the disk, unless the power is cut.
     fn take_step(&self) -> io::Result<std::cell::RefMut<'_, State>> {
         let mut state = self.state.borrow_mut();
+        if std::mem::take(&mut state.fails_once) {
+            return Err(io::Error::other("a passing fault"));
+        }
+
         match &mut state.steps_left {
             Some(0) => return Err(io::Error::other("the power is cut")),
             Some(left) => *left -= 1,

@@ -4,8 +4,8 @@
 //! journal. Once the journal has grown long, a new snapshot replaces both files. Whenever the power
 //! fails, the volume holds a whole snapshot and a valid beginning of its journal.
 //!
-//! A failure destroys nothing. While no new snapshot can be written, as on a nearly full disk, the
-//! saver goes on appending, and tries a snapshot again ever more seldom.
+//! A failure destroys nothing. While no new snapshot fits onto the volume, the saver goes on
+//! appending, and tries a snapshot again ever more seldom.
 
 mod host;
 mod backlog;
@@ -24,7 +24,7 @@ use super::{Rejection, snapshot};
 use crate::core::store::{Store, Urgency};
 use append::{Base, OpenSnapshot};
 use backlog::{Backlog, Method, Pace};
-use std::io;
+use std::io::{self, ErrorKind};
 
 /// The least time between two saves, unless `SNAPSHOT_INTERVAL` is set. A write is to be on the
 /// disk within a second, and this leaves the disk a quarter of that second.
@@ -71,7 +71,7 @@ pub enum SaveInterval {
     Chosen { ms: u64 },
 }
 
-/// How a save has got all changes onto the disk.
+/// How a save has got all unsaved entries onto the disk.
 pub enum SaveOutcome {
     NothingToWrite,
     Written,
@@ -154,14 +154,16 @@ impl Saver {
         let began_ms = host.uptime_ms();
         let outcome = self.write(volume, host, occasion);
 
+        // A pause counts from the end of the attempt, which may have taken longer than the pause.
+        let ended_ms = host.uptime_ms();
         match outcome {
             Ok(SaveOutcome::NothingToWrite) => return outcome,
             Ok(SaveOutcome::Written) => self.retry = None,
             Ok(SaveOutcome::AppendedMeanwhile) => {}
             Ok(SaveOutcome::AppendedInstead(_)) => {
-                self.retry = Some(Retry { appends_meanwhile: true, ..self.next_retry(began_ms) });
+                self.retry = Some(Retry { appends_meanwhile: true, ..self.next_retry(ended_ms) });
             }
-            Err(_) => self.record_failure(began_ms),
+            Err(_) => self.record_failure(ended_ms),
         }
 
         // An append during a long rewrite may have recorded a later time.
@@ -199,6 +201,7 @@ impl Saver {
         if let Some(retry) = self.retry {
             let is_early = retry.appends_meanwhile && host.uptime_ms() < retry.at_ms;
             if is_early && occasion == Occasion::Running {
+                // If the backlog needs a snapshot, the retry will see to that.
                 self.append_any_changes(volume, host)?;
                 return Ok(SaveOutcome::AppendedMeanwhile);
             }
@@ -216,7 +219,7 @@ impl Saver {
         };
         match method {
             Method::Append => self.append(volume, host, None).map(|()| SaveOutcome::Written),
-            Method::Rewrite(pace) => self.rewrite_or_append(pace, volume, host),
+            Method::Rewrite(pace) => self.rewrite_or_append(pace, occasion, volume, host),
         }
     }
 
@@ -246,17 +249,22 @@ impl Saver {
     fn rewrite_or_append(
         &mut self,
         pace: Pace,
+        occasion: Occasion,
         volume: &mut dyn Volume,
         host: &mut dyn Host,
     ) -> io::Result<SaveOutcome> {
-        match self.rewrite(pace, volume, host) {
-            Ok(()) => Ok(SaveOutcome::Written),
-            Err(error) if self.base.is_none() => Err(error),
-            Err(error) => {
-                self.append_any_changes(volume, host)?;
-                Ok(SaveOutcome::AppendedInstead(error))
-            }
+        let Err(error) = self.rewrite(pace, volume, host) else { return Ok(SaveOutcome::Written) };
+
+        // An append may take the snapshot's room for good. So after an error that may pass, the
+        // snapshot is tried again instead, if there is still time for that.
+        let lacks_room = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+        let is_only_way = lacks_room || occasion == Occasion::Exit;
+        if !is_only_way || self.base.is_none() {
+            return Err(error);
         }
+
+        self.append_any_changes(volume, host)?;
+        Ok(SaveOutcome::AppendedInstead(error))
     }
 
     fn append_any_changes(

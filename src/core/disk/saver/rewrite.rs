@@ -55,10 +55,22 @@ impl Saver {
         // Only now is the content of the older files safe in the snapshot.
         match new_journal {
             NewJournal::Written => put_new_journal_in_place(volume)?,
-            NewJournal::None => remove_journals(volume)?,
+            NewJournal::NotNeeded | NewJournal::Failed => remove_journals(volume)?,
         }
         self.base = Some(new);
+
+        if new_journal == NewJournal::Failed {
+            self.save_receipts(volume, host)?;
+        }
         self.remove_merged_files(volume)
+    }
+
+    /// Appends the receipts, unless unsaved entries call for another save anyway. That save has to
+    /// decide first whether there is room for appending those entries.
+    fn save_receipts(&mut self, volume: &mut dyn Volume, host: &mut dyn Host) -> io::Result<()> {
+        let mut has_unsaved_entries = false;
+        host.with_store(&mut |store, _| has_unsaved_entries = store.unsaved.bytes > 0);
+        if has_unsaved_entries { Ok(()) } else { self.append(volume, host, None) }
     }
 
     /// Writes the whole store into a file with this name, and syncs the file.
@@ -70,7 +82,6 @@ impl Saver {
         host: &mut dyn Host,
     ) -> io::Result<Base> {
         let file = volume.create(name)?;
-
         let recovery = host.recovery();
         let mut writer = SnapshotWriter::default();
         let mut seen = Vec::new();
@@ -145,9 +156,11 @@ impl Saver {
 }
 
 /// Whether a new snapshot has a journal waiting under the name [`NEXT_JOURNAL`].
+#[derive(PartialEq, Eq)]
 enum NewJournal {
-    None,
+    NotNeeded,
     Written,
+    Failed,
 }
 
 /// The snapshot's format has no place for receipts, so they go into a new journal before the old
@@ -160,14 +173,14 @@ fn begin_journal_with_receipts(
     let mut has_receipts = false;
     host.with_store(&mut |store, _| has_receipts = !store.receipts.all().is_empty());
     if !has_receipts {
-        return NewJournal::None;
+        return NewJournal::NotNeeded;
     }
 
     // On a tight volume, the room may be there only once the old files are gone. So a failure does
-    // not keep the snapshot from its place. The next save tries again, and reports what is wrong.
+    // not keep the snapshot from its place.
     let mut with_journal = new.clone();
     if with_journal.append(NEXT_JOURNAL, volume, host, None).is_err() {
-        return NewJournal::None;
+        return NewJournal::Failed;
     }
 
     *new = with_journal;
