@@ -35,4 +35,5 @@ service=$net.2
 start_nodes 2
 "$binary" import --server "$net.2:8081" <"$scratch/map" 2>/dev/null
 same "$(fetch "${url[2]}/map/key")" value "the snapshot is imported"
+stop 2
 finish
