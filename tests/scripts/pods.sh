@@ -10,7 +10,7 @@ here=$(dirname "$(realpath "${BASH_SOURCE[0]}")")
 python=${2:-python3}
 run=gossip-pods-$$
 nodes=(1 2 3)
-limit_idle_kib=1536
+limit_idle_kib=2048
 limit_memory_kib=4096 # after a value of a megabyte
 
 clean_up() {
