@@ -218,6 +218,9 @@ def served(binary, place, settings):
         if "TOMBSTONE_TTL" in settings:
             # On a busy machine, a short one may have run out since the deletion.
             stats |= {"tombstones": "", "storeBytes": ""}
+        if "MAX_CONNECTIONS" in settings and int(stats["maxConnections"]) < int(settings["MAX_CONNECTIONS"]):
+            # What the limit on open files leaves depends on how many descriptors a version needs for itself.
+            stats["maxConnections"] = "lowered"
         seen["/stats"] = {name: "" if OF_THIS_RUN.fullmatch(name) else value for name, value in stats.items()}
         metrics = sidecar.request("GET", "/metrics", headers=token)[1].decode()
         metrics = re.sub(r'\b(version|commit)="[^"]*"', r"\1", metrics)
