@@ -49,11 +49,13 @@ fn blocked_lists_and_the_status_page_do_not_scan_the_map_after_a_write() {
 
 /// How often the thread that wakes blocked requests has gone to sleep.
 fn sleeps_of_watch_thread(node: &Node) -> u64 {
-    let threads = std::fs::read_dir(format!("/proc/{}/task", node.pid())).unwrap();
-    let mut statuses = threads
-        .filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("status")).ok());
-    let status =
-        statuses.find(|status| status.starts_with("Name:\twatchers\n")).expect("the thread runs");
+    // A thread names itself, so on a busy machine the node may be ready before that.
+    let status = eventually("the thread runs", || {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", node.pid())).unwrap();
+        let mut statuses = threads
+            .filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("status")).ok());
+        statuses.find(|status| status.starts_with("Name:\twatchers\n")).ok_or("not yet".into())
+    });
 
     let count = status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
     count.unwrap().trim().parse().unwrap()
