@@ -9,7 +9,7 @@ _gossip_sidecar() {
     elif [[ $word == -* ]]; then
         # shellcheck disable=SC2207
         COMPREPLY=($(compgen -W '--server --keys --prefix --all --encoded --null --json --values --changed --until
-            --expect-keys --from --ttl --replicas --wait --if-match --empty --exec --service --ready' -- "$word"))
+            --expect-keys --salvage --from --ttl --replicas --wait --if-match --empty --exec --service --ready' -- "$word"))
     else
         case $command in
         get | put | del | list | ls | watch | export) ;;

@@ -62,8 +62,8 @@ problem_kinds! {
     }
     SnapshotSetAside {
         name: "snapshot_set_aside",
-        remedy: "if this pod lacks keys, undo the change of CLUSTER, MAX_STORE_BYTES or the user, \
-                 and restart it",
+        remedy: "if this pod lacks keys, undo any change of CLUSTER, MAX_STORE_BYTES or the user, \
+                 and restart it; after damage, import a backup",
     }
     Full {
         name: "full",

@@ -16,6 +16,7 @@ pub const OPTIONS: &[CommandOption] = &[
     with_value("replicas", "N|all", WRITING_COMMANDS, "wait until so many other pods have it"),
     with_value("wait", "DURATION", WAITING_COMMANDS, "how long to wait for them, or for a value"),
     switch("expect-keys", &["import"], "fail if the input is empty"),
+    switch("salvage", &["import"], "take what is whole of a damaged or mismatched journal"),
     with_value(
         "from",
         "FORMAT",

@@ -19,6 +19,9 @@ const MAX_WAIT_FOR_SNAPSHOT: Duration = Duration::from_secs(10);
 pub fn drain(node: &Node, snapshots: Option<&Snapshots>, signals: &Signals) {
     node.drain();
 
+    // A node whose volume has hung since the start has taken no writes.
+    let snapshots = snapshots.filter(|_| !node.lifecycle().is_loading());
+
     // An extra snapshot is saved before the hand-over. When all pods stop together, the hand-over
     // takes its full time, and a SIGKILL may come before the last snapshot is saved.
     if let Some(snapshots) = snapshots {
@@ -74,8 +77,11 @@ fn log_exit(node: &Node, exit: Option<Exit>, saving: Option<SaveStatus>) {
     match exit {
         Some(Exit::NothingToHandOver) => log::info!("exiting: nothing to hand over"),
         Some(Exit::HandedOver) => log::info!("exiting: peers have everything"),
-        _ if is_alone && saving == Some(SaveStatus::Done) => {
+        _ if is_alone && saving == Some(SaveStatus::InSnapshot) => {
             log::info!("exiting without a peer: the snapshot has everything");
+        }
+        _ if is_alone && saving == Some(SaveStatus::InJournal) => {
+            log::info!("exiting without a peer: the snapshot and its journal have everything");
         }
         Some(Exit::Alone) => warn_of_loss("without a peer"),
         Some(Exit::TimedOut) => warn_of_loss("after DRAIN_TIMEOUT"),

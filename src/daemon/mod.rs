@@ -8,15 +8,13 @@ mod reload;
 mod drain;
 
 use crate::config::Config;
-use crate::core::store::HEARTBEAT_MS;
-use crate::node::{Key, MemoryBudget, Node, SecretFile, SecretKind};
-use crate::sys::signals::{Signal, Signals};
+use crate::node::{Key, MemoryBudget, SecretFile, SecretKind};
+use crate::sys::signals::Signals;
 use start::Running;
 use std::io;
 use std::path::Path;
-use std::time::Duration;
 
-pub use crate::core::disk::{Rejection, is_snapshot, read_records};
+pub use crate::core::disk::{BadJournal, Rejection, is_journal, is_snapshot, read_records};
 pub use crate::node::Secrets;
 pub use crate::peer::dns::look_up_once;
 
@@ -29,7 +27,11 @@ pub fn serve(config: Config, secrets: Secrets) -> io::Result<()> {
         return Ok(());
     };
 
-    let signal = wait_for_signal(&node, &signals);
+    let signal = loop {
+        if let Some(signal) = start::wait_a_heartbeat(&node, snapshots.as_deref(), &signals) {
+            break signal;
+        }
+    };
     log::info!("{}: draining, the last writes are being pushed to peers", signal.name);
     drain::drain(&node, snapshots.as_deref(), &signals);
 
@@ -37,17 +39,6 @@ pub fn serve(config: Config, secrets: Secrets) -> io::Result<()> {
         let _ = std::fs::remove_file(path);
     }
     Ok(())
-}
-
-/// Wakes regularly while it waits. A long gap between two wake-ups shows the node that its process
-/// was *halted* (frozen or suspended), and may have missed deletions.
-fn wait_for_signal(node: &Node, signals: &Signals) -> Signal {
-    loop {
-        node.observe_halt();
-        if let Some(signal) = signals.wait(Duration::from_millis(HEARTBEAT_MS)) {
-            return signal;
-        }
-    }
 }
 
 /// The memory that a container with these settings needs, as a table.

@@ -45,7 +45,7 @@ pub fn start(config: Config, secrets: Secrets, signals: &Signals) -> io::Result<
     log_encryption(&node);
 
     // Peers stay in the accept queue until the snapshot is read, or they would find an empty node.
-    if let Err(signal) = wait_until_loaded(&node, signals) {
+    if let Err(signal) = wait_until_loaded(&node, snapshots.as_deref(), signals) {
         log::info!("{}: exiting while the snapshot is being read", signal.name);
         return Ok(None);
     }
@@ -87,15 +87,33 @@ fn http_server(node: &Arc<Node>, watchers: &Arc<Watchers>, links: &Arc<Links>) -
     }
 }
 
-/// Waits until the snapshot has been read, or fails with the signal that came first.
-fn wait_until_loaded(node: &Node, signals: &Signals) -> Result<(), Signal> {
-    while node.lifecycle().is_loading() {
-        node.observe_halt();
-        if let Some(signal) = signals.wait(Duration::from_millis(HEARTBEAT_MS)) {
+/// Waits until the snapshot has been read or its volume hangs. Fails with a signal that comes first.
+fn wait_until_loaded(
+    node: &Node,
+    snapshots: Option<&Snapshots>,
+    signals: &Signals,
+) -> Result<(), Signal> {
+    while !node.lifecycle().may_meet_peers() {
+        if let Some(signal) = wait_a_heartbeat(node, snapshots, signals) {
             return Err(signal);
         }
     }
     Ok(())
+}
+
+/// Waits for a signal, but not for long. A long gap between two calls shows the node that its process
+/// was *halted* (frozen or suspended), and may have missed deletions.
+pub fn wait_a_heartbeat(
+    node: &Node,
+    snapshots: Option<&Snapshots>,
+    signals: &Signals,
+) -> Option<Signal> {
+    node.observe_halt();
+    let signal = signals.wait(Duration::from_millis(HEARTBEAT_MS));
+    if let Some(snapshots) = snapshots {
+        snapshots.watch();
+    }
+    signal
 }
 
 fn accept_peers(listeners: Vec<TcpListener>, sink: NewsSink) -> io::Result<()> {

@@ -11,11 +11,17 @@ use crate::core::gossip::{Member, Members};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 
+/// A change that has been due for this long, and is not on disk, is a problem.
+const MAX_OVERDUE_S: u64 = 30;
+
 /// The current problems of the node.
 pub fn problems(node: &Node) -> ProblemList {
     let is_full = node.store().is_full();
+    let overdue_save =
+        node.is_save_overdue.load(Relaxed).then(|| describe_overdue_save(node)).flatten();
     let members = node.members();
-    let inspection = Inspection { node, members: &members, is_full, uptime_ms: node.uptime_ms() };
+    let uptime_ms = node.uptime_ms();
+    let inspection = Inspection { node, members: &members, is_full, overdue_save, uptime_ms };
 
     let mut list = ProblemList::default();
     for &kind in ProblemKind::ALL {
@@ -26,6 +32,18 @@ pub fn problems(node: &Node) -> ProblemList {
         }
     }
     list
+}
+
+/// Says that changes have not reached the disk for too long and why, if that is so.
+pub fn describe_overdue_save(node: &Node) -> Option<String> {
+    let overdue_s = node.store().unsaved.overdue_ms() / 1000;
+    if overdue_s < MAX_OVERDUE_S {
+        return None;
+    }
+
+    let failure = node.incidents.current(ProblemKind::SnapshotFailing, node.uptime_ms());
+    let cause = failure.as_deref().unwrap_or("the volume of SNAPSHOT_FILE hangs, or is very slow");
+    Some(format!("changes have been waiting for the disk for {overdue_s} s: {cause}"))
 }
 
 /// Something that is wrong, with a description of what was seen.
@@ -40,6 +58,7 @@ struct Inspection<'a> {
     node: &'a Node,
     members: &'a Members<SocketAddr>,
     is_full: bool,
+    overdue_save: Option<String>,
     uptime_ms: u64,
 }
 
@@ -52,6 +71,7 @@ impl Inspection<'_> {
             ProblemKind::Refused => self.refused(),
             ProblemKind::PeersUnreachable => self.peers_unreachable(),
             ProblemKind::ClockOffset => self.clock_offset(),
+            ProblemKind::SnapshotFailing => self.overdue_save.clone().map(Finding::Problem),
             ProblemKind::Full => self.full(),
             ProblemKind::MemoryLimit => self.memory_limit(),
             ProblemKind::ConnectionLimit => self.connection_limit(),

@@ -134,29 +134,41 @@ mutation "a snapshot is read in spite of its checksum" src/core/disk/snapshot.rs
 journal() {
     mutation "journal: $1" "src/core/$2" "${@:3}" --test core_tests journal::
 }
-journal "a batch is not synced" disk/saver/append.rs 'Some(file.sync()?);' 'volume.identify(name);'
+journal "a batch is not synced" disk/saver/append.rs 'Some(file.sync()?).filter' 'volume.identify(name).filter'
 journal "its name is not synced" disk/saver/append.rs 'if !self.has_own_batch {' 'if false {'
 journal "its name is synced only by its maker" disk/saver/append.rs 'if !self.has_own_batch {' 'if end.bytes < save.batch.len() as u64 + 100 {'
 journal "a snapshot is renamed before it is synced" disk/saver/rewrite.rs 'let snapshot_id = file.get_mut().sync()?;' \
     'let snapshot_id = volume.identify(name).map_or_else(|| file.get_mut().sync(), Ok)?;'
 journal "it is removed before the new snapshot is safe" disk/saver/rewrite.rs 'volume.sync_folder()?;
-
-        // Only now' '// Only now'
-journal "a torn batch is believed" disk/journal.rs 'self.checksum_of(&content) != checksum' 'false'
+        host.with_store' 'host.with_store'
+journal "a torn batch is believed" disk/journal.rs 'keys.iter().any(|&key| batch.is_valid_after(key))' 'true'
 journal "it waits for a large snapshot" disk/saver/rewrite.rs 'if is_journal_due {' 'if is_journal_due && false {'
 journal "the new snapshot lacks its last batches" disk/saver/rewrite.rs 'Some(snapshot))?;' 'Some(snapshot).filter(|_| false))?;'
 journal "seen revisions are taken after the records" disk/saver/append.rs 'save.add_seen(self);' \
     'host.with_store(&mut |store, _| save.seen = store.seen_including_self()); save.add_seen(self);'
 journal "a reboot purges kept deletions" disk/progress.rs 'was_out_of_touch = true' 'was_out_of_touch = false'
-journal "a purged entry stays on disk" store/unsaved.rs 'self.is_tracked && restore_could_revive_key' 'false && restore_could_revive_key'
+journal "a purged entry stays on disk" store/unsaved.rs 'Duty::Everything && restore_could_revive_key' 'Duty::Everything && false'
 journal "expired values are replayed" disk/loader.rs '(progress.purged_until_ms,' '(progress.purged_until_ms.min(0),'
-journal "another's snapshot goes unnoticed" disk/saver/mod.rs 'if !files.is_unchanged(volume) {' 'if false {'
-journal "a failed append forgets its entries" disk/saver/append.rs 'put_back(host, save.cursor);' ''
-journal "a failed snapshot forgets its entries" disk/saver/rewrite.rs 'put_back(host, taken);' 'drop(taken);'
+journal "another's snapshot goes unnoticed" disk/saver/places.rs 'if files.is_unchanged(volume) {' 'if true {'
+journal "a failed append forgets its entries" disk/saver/append.rs 'host.put_back(save.cursor);' ''
+journal "a failed snapshot forgets its entries" disk/saver/rewrite.rs 'host.put_back(taken);' 'drop(taken);'
 journal "a failed save forgets a value that expired meanwhile" store/unsaved.rs 'old.is_some_and(Entry::was_taken)' 'false'
-journal "a failed save repeats what is saved" store/saving.rs 'entry.set_taken(false)' 'entry.set_taken(true)'
+journal "a failed save repeats what is saved" store/saving.rs '|entry| entry.set_taken(false)' '|entry| entry.set_taken(true)'
 journal "it takes the room of a growing map" disk/saver/backlog.rs '.max(files.snapshot.bytes + journal_bytes)' ''
-journal "a stray one is given up" disk/saver/mod.rs 'files.journal.is_some() &&' 'false &&'
+journal "a stray one is given up" disk/saver/places.rs 'if files.stray == Some(Stray::Next) {' 'if false {'
+journal "damage passes for a torn write" disk/journal.rs 'if has_gap || hides_batch ||' 'if hides_batch ||'
+journal "a damaged length passes for a torn write" disk/journal.rs '{ holds_batch(rest)? }' '{ false }'
+journal "what follows damage proves deletions" disk/loader.rs 'Part::Seen(_) if self.has_gap' 'Part::Seen(_) if false'
+journal "a damaged one is overwritten" disk/saver/rewrite.rs 'if flaw == Some(Flaw::Damaged) {' 'if false {'
+journal "a newer one passes for an older one" disk/sources.rs '&& history.precedes(snapshot)' ''
+journal "a crash hides that damage was found" disk/aside.rs 'volume.create(UNTOLD_DAMAGE)?;' ''
+journal "a follower waits for ever" disk/saver/follower.rs 'overdue_at_look_ms >= patience_ms ||' ''
+journal "a follower believes what is not synced" disk/saver/follower.rs 'if_found(volume.sync(&journal))?;' ''
+journal "files with news are replaced" disk/saver/survey.rs 'Some(example) => Finding::News { example, writer: source.writer },' \
+    'Some(_) => Finding::Known(source),'
+journal "files are removed though they have grown" disk/saver/places.rs 'if !files.is_unchanged(volume) {' 'if false {'
+journal "a stale file brings deleted keys back" disk/restore.rs 'if files.len() > 1 {' 'if false {'
+journal "a change is not overdue while a save hangs" store/unsaved.rs 'earlier(self.due_ms, self.taken_due_ms);' 'self.due_ms;'
 waits() {
     mutation "waits: $1" "src/core/gossip/$2" "${@:3}" --test core_tests waits::
 }
@@ -166,7 +178,7 @@ waits "a busy peer is left out of the round" rounds.rs '!peers.is_backed_off(pee
     '!peers.is_backed_off(peer, now_ms) && !flights.is_occupied(peer));'
 journal "a later file decides what was deleted" disk/loader.rs 'if self.stage == Stage::LaterFiles {' 'if false {'
 mutation "a snapshot forgets what its node has seen" src/core/disk/loader.rs \
-    'self.store.seen_revisions.restore(&seen)' 'drop(seen)' --test core_tests power_cuts::
+    'store.seen_revisions.restore(&seen)' 'drop(seen)' --test core_tests power_cuts::
 mutation "a snapshot forgets the processes before its writer" src/core/gossip/recovery.rs \
     'if self.is_returning_from_file() { newest }' 'if false { newest }' --test core_tests snapshot::a_node_that
 mutation "a snapshot is sent before the peers were asked" src/core/gossip/recovery.rs \

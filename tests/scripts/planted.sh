@@ -103,7 +103,7 @@ changed "the health port has another path for readiness" '0.2.0 manifests' 'read
 changed "snapshots begin with another line" snapshots 'its file is accepted' src/core/disk/snapshot.rs \
     '= "gossip-sidecar snapshot 1"' '= "gossip-sidecar snapshot 2"'
 changed "journals begin with another line" journal 'the journal overrides the snapshot' src/core/disk/journal.rs \
-    '"gossip-sidecar journal 1 {:016x}"' '"gossip-sidecar journal 2 {:016x}"'
+    '"gossip-sidecar journal 1 "' '"gossip-sidecar journal 2 "'
 changed "an offer of news is not understood" '0.3.0 news' 'travels as news' src/core/wire/read.rs \
     '"?news" => (words' '"?tidings" => (words'
 changed "a flag has another reason" '0.3.0 settings' 'the routes answer the same' src/api/flags.rs \

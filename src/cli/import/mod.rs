@@ -21,7 +21,7 @@ use super::error::{CommandError, CommandResult, failed, usage};
 use super::input::{report_and_discard_input, unreadable};
 use super::output::{format_key_count, note};
 use crate::config::parse_duration;
-use crate::daemon::is_snapshot;
+use crate::daemon::{BadJournal, is_journal, is_snapshot};
 use std::io::{self, BufRead, BufReader};
 use std::time::Duration;
 
@@ -57,8 +57,10 @@ fn read_input(client: &ApiClient<'_>, writer: &mut BatchWriter<'_>) -> CommandRe
 
     let mut stdin = BufReader::with_capacity(BATCH_BYTES, io::stdin());
     let beginning = stdin.fill_buf().map_err(unreadable)?;
-    if is_snapshot(beginning) {
-        snapshot::import(&mut stdin, writer)
+    if is_snapshot(beginning) || is_journal(beginning) {
+        let is_salvaging = client.command_line.has("salvage");
+        let bad_journal = if is_salvaging { BadJournal::Salvage } else { BadJournal::Refuse };
+        snapshot::import(&mut stdin, bad_journal, writer)
     } else {
         json::import(&mut stdin, source, client, writer)
     }

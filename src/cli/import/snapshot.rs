@@ -5,7 +5,8 @@
 use super::writer::{BatchWriter, Item};
 use crate::cli::error::{CommandError, CommandResult, usage};
 use crate::cli::input::MAX_HELD_BYTES;
-use crate::daemon::{Rejection, read_records};
+use crate::cli::output::note;
+use crate::daemon::{BadJournal, Rejection, read_records};
 use crate::sys::clock;
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
@@ -22,13 +23,17 @@ enum Saved<'a> {
     Gone,
 }
 
-pub fn import(input: &mut dyn Read, writer: &mut BatchWriter<'_>) -> CommandResult {
+pub fn import(
+    input: &mut dyn Read,
+    bad_journal: BadJournal,
+    writer: &mut BatchWriter<'_>,
+) -> CommandResult {
     // The hashes of the keys are enough to recognise them, and take less memory.
     let hasher = RandomState::new();
     let mut imported = HashSet::new();
     let mut record_number = 0;
 
-    visit_records(input, &mut |key, saved| {
+    visit_records(input, bad_journal, &mut |key, saved| {
         record_number += 1;
         let hash = hasher.hash_one(key);
         let was_imported = imported.remove(&hash);
@@ -56,6 +61,7 @@ pub fn import(input: &mut dyn Read, writer: &mut BatchWriter<'_>) -> CommandResu
 /// Visits the records in the order in which they were saved.
 fn visit_records(
     input: &mut dyn Read,
+    bad_journal: BadJournal,
     visit: &mut dyn FnMut(&str, Saved<'_>) -> CommandResult,
 ) -> CommandResult {
     let mut beginning = Vec::new();
@@ -65,12 +71,12 @@ fn visit_records(
     // A file that fits in memory is verified first, so that nothing is imported from a damaged one.
     let is_whole_file = beginning.len() < MAX_HELD_BYTES;
     if is_whole_file {
-        read_records(&mut beginning.as_slice(), &mut |_| Ok(())).map_err(unusable)?;
+        read_records(&mut beginning.as_slice(), bad_journal, &mut |_| Ok(())).map_err(unusable)?;
     }
 
     // `read_records` can be stopped only by an I/O error, so the real error is kept here.
     let mut visit_error = None;
-    let read = read_records(&mut beginning.chain(input), &mut |entry| {
+    let read = read_records(&mut beginning.chain(input), bad_journal, &mut |entry| {
         let saved = Saved::as_of_now(entry.value(), entry.value_expires_ms());
         visit(entry.key(), saved).map_err(|error| {
             visit_error = Some(error);
@@ -78,10 +84,13 @@ fn visit_records(
         })
     });
 
-    match visit_error {
-        Some(error) => Err(error),
-        None => read.map_err(unusable),
+    if let Some(error) = visit_error {
+        return Err(error);
     }
+    if let Some(why) = read.map_err(unusable)? {
+        note(&format!("salvaging the snapshot on standard input: {why}"));
+    }
+    Ok(())
 }
 
 impl<'a> Saved<'a> {
@@ -98,5 +107,11 @@ impl<'a> Saved<'a> {
 }
 
 fn unusable(why: Rejection) -> CommandError {
-    usage(format!("cannot use the snapshot on standard input: {why}"))
+    let way_out = match why {
+        Rejection::DamagedJournal | Rejection::NewerJournal | Rejection::LoneJournal => {
+            "; import --salvage takes all that is whole"
+        }
+        _ => "",
+    };
+    usage(format!("cannot use the snapshot on standard input: {why}{way_out}"))
 }

@@ -14,10 +14,24 @@ pub(super) enum Part {
     Seen(Vec<NodeRevision>),
     /// The state of the writer after the records that precede this part.
     Progress(Progress),
+    /// A batch is missing here. Later records are real, but nothing later proves what the writer had.
+    Gap,
 }
 
 /// Is given the parts of a file in order. An error stops the reading.
 pub(super) type Visitor<'a> = &'a mut dyn FnMut(Part) -> Result<(), Rejection>;
+
+/// A visitor that looks at nothing but the records.
+pub(super) fn only_records(
+    mut visit: impl FnMut(&Entry),
+) -> impl FnMut(Part) -> Result<(), Rejection> {
+    move |part| {
+        if let Part::Record(record) = part {
+            visit(&record);
+        }
+        Ok(())
+    }
+}
 
 /// What has ended a run of records.
 #[derive(Clone, Copy, PartialEq, Eq)]

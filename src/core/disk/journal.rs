@@ -5,6 +5,9 @@
 //!
 //! One *save* appends one or more batches of records. Its last batch goes on, after an empty line,
 //! with the writer's [`Progress`].
+//!
+//! A bad batch at the very end is *torn*: its save never ended, so nothing is lost with it. A bad
+//! batch that something follows is *damage*.
 
 use super::Rejection;
 use super::contents::{Ending, Part, Visitor, read_line, read_messages};
@@ -15,35 +18,32 @@ use crate::core::wire::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use siphasher::sip::SipHasher13;
 use std::io::{self, BufRead, Read, Write};
 
+/// The first line is this, and the checksum of the snapshot.
+const SIGNATURE: &str = "gossip-sidecar journal 1 ";
+
+const FIRST_LINE_BYTES: u64 = (SIGNATURE.len() + CHECKSUM_DIGITS + 1) as u64;
+
+/// Enough for any `batch` line.
+const MAX_BATCH_LINE_BYTES: usize = 40;
+
 /// A batch ends once it is this long, since a reader holds a whole batch in memory to verify it.
 pub(super) const FULL_BATCH_BYTES: usize = 32 * 1024;
 
 /// Allows for an almost full batch, the longest possible record, and the progress lines.
 const MAX_BATCH_BYTES: usize = 4 * FULL_BATCH_BYTES + MAX_KEY_BYTES + MAX_VALUE_BYTES;
 
+/// Whether a file that begins with these bytes is meant as a journal.
+pub fn is_journal(start: &[u8]) -> bool {
+    start.starts_with(SIGNATURE.as_bytes())
+}
+
 /// The end of the valid part of a journal, where the next batch goes.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct JournalEnd {
     /// The length of the valid part; 0 if the journal has no batch yet.
     pub bytes: u64,
     /// The checksum of the last batch, or of the snapshot if there is no batch.
     checksum: u64,
-}
-
-/// A batch that has been read and verified.
-struct Batch {
-    content: Vec<u8>,
-    checksum: u64,
-    /// What the batch takes up in the file, with its `batch` line.
-    file_bytes: u64,
-}
-
-/// The process that wrote the previous save. A process names its predecessors only in its first
-/// save, so the reader remembers them for the later saves.
-#[derive(Default)]
-struct Writer {
-    node: u32,
-    former_ids: Vec<NodeRevision>,
 }
 
 impl JournalEnd {
@@ -57,8 +57,11 @@ impl JournalEnd {
     }
 
     pub fn append(&mut self, file: &mut dyn Write, batch: &[u8]) -> io::Result<()> {
-        let mut head = if self.is_empty() { self.first_line() + "\n" } else { String::new() };
-        let checksum = self.checksum_of(batch);
+        let mut head = String::new();
+        if self.is_empty() {
+            head += &format!("{SIGNATURE}{:016x}\n", self.checksum);
+        }
+        let checksum = checksum_of(batch, self.checksum);
         head += &format!("batch {} {checksum:016x}\n", batch.len());
 
         self.checksum = checksum;
@@ -66,55 +69,182 @@ impl JournalEnd {
         file.write_all(head.as_bytes())?;
         file.write_all(batch)
     }
+}
 
-    /// Reads a journal from its start, visits the parts of its valid batches, and moves this end
-    /// behind them. A journal that belongs to another snapshot has no valid batch.
-    pub fn replay(&mut self, input: &mut dyn BufRead, visit: Visitor<'_>) -> Result<(), Rejection> {
-        let first_line = read_line(input)?;
-        if first_line != self.first_line() {
-            return Ok(());
-        }
+/// What reading a journal has found.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Condition {
+    /// All batches are valid, except perhaps for a torn one.
+    Whole,
+    Damaged,
+}
 
-        let mut valid_bytes = first_line.len() as u64 + 1;
+/// Reads a journal.
+pub(super) struct JournalReader<'a> {
+    input: &'a mut dyn BufRead,
+    /// The checksum of the snapshot that the first line names, if that line was read and is valid.
+    pub snapshot: Option<u64>,
+    next: Piece,
+}
+
+/// What stands where a batch should.
+enum Piece {
+    Batch(Batch),
+    /// The bytes that were read instead of a batch. There are none at the end of the file.
+    Rest(Vec<u8>),
+}
+
+/// A batch that has its stated length, and is not verified yet.
+struct Batch {
+    content: Vec<u8>,
+    stated_checksum: u64,
+    /// What the batch takes up in the file, with its `batch` line.
+    file_bytes: u64,
+}
+
+/// The process that wrote the previous save. A process names its predecessors only in its first
+/// save, so the reader remembers them for the later saves.
+#[derive(Default)]
+struct Writer {
+    node: u32,
+    former_ids: Vec<NodeRevision>,
+}
+
+impl<'a> JournalReader<'a> {
+    /// For an input that is at the start of the journal.
+    pub fn at_start(input: &'a mut dyn BufRead) -> io::Result<Self> {
+        // By its length and not by its line feed, so that damage does not shift the batches.
+        let mut line = Vec::new();
+        input.take(FIRST_LINE_BYTES).read_to_end(&mut line)?;
+
+        let digits =
+            line.strip_prefix(SIGNATURE.as_bytes()).and_then(|rest| rest.strip_suffix(b"\n"));
+        let snapshot = digits.and_then(|digits| parse_hex(digits, CHECKSUM_DIGITS));
+        Ok(Self { snapshot, ..Self::at_batch(input)? })
+    }
+
+    /// For an input that is at the start of a batch.
+    pub fn at_batch(input: &'a mut dyn BufRead) -> io::Result<Self> {
+        let next = read_piece(input)?;
+        Ok(Self { input, snapshot: None, next })
+    }
+
+    /// Whether the journal goes on from this end of an empty one. The first batch shows that even if
+    /// the first line is damaged.
+    pub fn continues(&self, end: JournalEnd) -> bool {
+        self.snapshot == Some(end.checksum)
+            || matches!(&self.next, Piece::Batch(first) if first.is_valid_after(end.checksum))
+    }
+
+    /// Visits the parts of the valid batches that follow `end`, and moves `end` behind them.
+    ///
+    /// After damage it visits a [`Part::Gap`], and then the valid batches to which the stated lengths
+    /// lead. It does not search for further ones, since a value may look like a batch.
+    pub fn replay(self, end: &mut JournalEnd, visit: Visitor<'_>) -> Result<Condition, Rejection> {
+        let Self { input, snapshot, mut next } = self;
+        let has_bad_first_line = end.is_empty() && snapshot != Some(end.checksum);
+        let mut condition = Condition::Whole;
         let mut writer = Writer::default();
-        while let Some(batch) = self.read_batch(input)? {
-            visit_batch(&batch.content, &mut writer, visit)?;
 
-            valid_bytes += batch.file_bytes;
-            *self = Self { bytes: valid_bytes, checksum: batch.checksum };
+        // After a bad batch, either its stated checksum or its content may be right.
+        let mut keys = vec![end.checksum];
+        let mut has_gap = false;
+        loop {
+            let batch = match next {
+                Piece::Batch(batch) => batch,
+                Piece::Rest(rest) => {
+                    let rest = &mut rest.as_slice().chain(input);
+                    let is_damaged = if has_gap { holds_data(rest)? } else { holds_batch(rest)? };
+                    return Ok(if is_damaged { Condition::Damaged } else { condition });
+                }
+            };
+
+            let is_valid = keys.iter().any(|&key| batch.is_valid_after(key));
+            let hides_batch = !is_valid && holds_batch(&mut batch.content.as_slice())?;
+            if has_gap || hides_batch || (is_valid && has_bad_first_line) {
+                condition = Condition::Damaged;
+            }
+
+            if is_valid {
+                visit_batch(&batch.content, &mut writer, visit)?;
+                keys = vec![batch.stated_checksum];
+            } else {
+                visit(Part::Gap)?;
+                keys = vec![batch.stated_checksum, checksum_of(&batch.content, keys[0])];
+                has_gap = true;
+            }
+
+            if !has_gap {
+                let bytes = end.bytes.max(FIRST_LINE_BYTES) + batch.file_bytes;
+                *end = JournalEnd { bytes, checksum: batch.stated_checksum };
+            }
+            drop(batch);
+            next = read_piece(input)?;
         }
-        Ok(())
-    }
-
-    /// Returns `None` at the end of the file, and for a batch that was written only in part.
-    fn read_batch(&self, input: &mut dyn BufRead) -> io::Result<Option<Batch>> {
-        let line = read_line(input)?;
-        let Some((length, checksum)) = parse_batch_line(&line) else { return Ok(None) };
-
-        let mut content = Vec::new();
-        input.take(length).read_to_end(&mut content)?;
-        if content.len() as u64 != length || self.checksum_of(&content) != checksum {
-            return Ok(None);
-        }
-
-        let file_bytes = line.len() as u64 + 1 + length;
-        Ok(Some(Batch { content, checksum, file_bytes }))
-    }
-
-    fn first_line(&self) -> String {
-        format!("gossip-sidecar journal 1 {:016x}", self.checksum)
-    }
-
-    fn checksum_of(&self, batch: &[u8]) -> u64 {
-        SipHasher13::new_with_keys(self.checksum, 0).hash(batch)
     }
 }
 
-/// Parses `batch LENGTH CHECKSUM`.
-fn parse_batch_line(line: &str) -> Option<(u64, u64)> {
-    let (length, checksum) = line.strip_prefix("batch ")?.split_once(' ')?;
+impl Batch {
+    fn is_valid_after(&self, previous_checksum: u64) -> bool {
+        checksum_of(&self.content, previous_checksum) == self.stated_checksum
+    }
+}
+
+fn checksum_of(batch: &[u8], previous_checksum: u64) -> u64 {
+    SipHasher13::new_with_keys(previous_checksum, 0).hash(batch)
+}
+
+fn read_piece(input: &mut dyn BufRead) -> io::Result<Piece> {
+    let mut line = Vec::new();
+    input.take(MAX_BATCH_LINE_BYTES as u64).read_until(b'\n', &mut line)?;
+    let Some((length, stated_checksum)) = parse_batch_line(&line) else {
+        return Ok(Piece::Rest(line));
+    };
+
+    let mut content = Vec::new();
+    input.take(length).read_to_end(&mut content)?;
+    if content.len() as u64 != length {
+        // A line feed shows that there was a `batch` line, which must not pass for a further one.
+        content.insert(0, b'\n');
+        return Ok(Piece::Rest(content));
+    }
+
+    let file_bytes = line.len() as u64 + length;
+    Ok(Piece::Batch(Batch { content, stated_checksum, file_bytes }))
+}
+
+/// Parses `batch LENGTH CHECKSUM` and its line feed.
+fn parse_batch_line(line: &[u8]) -> Option<(u64, u64)> {
+    let words = std::str::from_utf8(line.strip_prefix(b"batch ")?.strip_suffix(b"\n")?).ok()?;
+    let (length, checksum) = words.split_once(' ')?;
     let length = parse_number(length).filter(|&length| length <= MAX_BATCH_BYTES as u64)?;
     Some((length, parse_hex(checksum, CHECKSUM_DIGITS)?))
+}
+
+/// Whether a `batch` line stands anywhere in the input.
+fn holds_batch(input: &mut dyn BufRead) -> io::Result<bool> {
+    let mut line_end = Vec::new();
+    for byte in input.bytes() {
+        let byte = byte?;
+        if line_end.len() == 2 * MAX_BATCH_LINE_BYTES {
+            line_end.drain(..MAX_BATCH_LINE_BYTES);
+        }
+        line_end.push(byte);
+
+        if byte == b'\n' {
+            if (0..line_end.len()).any(|start| parse_batch_line(&line_end[start..]).is_some()) {
+                return Ok(true);
+            }
+            line_end.clear();
+        }
+    }
+    Ok(false)
+}
+
+/// Whether the input has more than zeros, with which a file system may pad a torn write.
+fn holds_data(input: &mut dyn BufRead) -> io::Result<bool> {
+    let first_data = input.bytes().find(|byte| !matches!(byte, Ok(0)));
+    Ok(first_data.transpose()?.is_some())
 }
 
 fn visit_batch(

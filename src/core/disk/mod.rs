@@ -12,19 +12,23 @@ mod snapshot;
 mod snapshot_writer;
 mod checksum_reader;
 mod journal;
-
-// Reading them at the start, and keeping them up to date.
-mod sources;
-mod restore;
-mod loader;
+mod history;
 mod aside;
+
+// Reading them, and keeping them up to date.
+mod sources;
+mod loader;
+mod restore;
+mod backup;
 mod saver;
 
+pub use crate::core::store::SaveInterval;
+pub use backup::{BadJournal, read_records};
 pub use checksum_reader::SNAPSHOT_BUFFER_BYTES;
-pub use loader::Restored;
+pub use journal::is_journal;
 pub use rejection::Rejection;
-pub use restore::{read_records, read_snapshot, restore};
-pub use saver::{Host, Occasion, SaveInterval, SaveOutcome, Saver};
+pub use restore::{Restored, read_snapshot, restore};
+pub use saver::{Host, Notice, Occasion, SaveOutcome, Saver, VolumeLock};
 pub use snapshot::is_snapshot;
 pub use snapshot_writer::{SNAPSHOT_STEP_BYTES, SnapshotWriter};
 pub use sources::Sources;

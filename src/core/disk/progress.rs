@@ -38,6 +38,12 @@ pub(super) struct Progress {
 }
 
 impl Progress {
+    /// The writer and its predecessors, newest first, each with its last revision.
+    pub fn writers(&self) -> Vec<NodeRevision> {
+        let writer = NodeRevision { node: self.node, revision: self.revision };
+        [&[writer], self.former_ids.as_slice()].concat()
+    }
+
     /// Takes in a line that both kinds of files have. Returns `None` if the line is invalid.
     pub fn apply_line(&mut self, verb: &str, arguments: &str) -> Option<()> {
         let (first, second) = arguments.split_once(' ')?;

@@ -10,15 +10,21 @@ pub enum Rejection {
     OtherCluster,
     TooLarge,
     Unreadable(io::Error),
-    /// Another pod has written the file, and this pod has never received that pod's changes.
+    /// Another pod has written the file, and this pod has not received all of its changes.
     Unmerged,
+    /// The snapshot is usable, and so are some batches of its journal.
+    DamagedJournal,
+    /// The journal may hold changes that the snapshot lacks, but was not written for it.
+    NewerJournal,
+    /// There is a journal, but no snapshot.
+    LoneJournal,
 }
 
 impl Rejection {
     /// Whether the file itself may be good, so that it is worth another try once the pod's settings
     /// or surroundings have changed.
     pub fn is_worth_retrying(&self) -> bool {
-        !matches!(self, Self::Damaged | Self::UnknownFormat)
+        matches!(self, Self::OtherCluster | Self::TooLarge | Self::Unreadable(_) | Self::Unmerged)
     }
 }
 
@@ -29,7 +35,10 @@ impl fmt::Display for Rejection {
             Self::UnknownFormat => "it is not a snapshot in a format that this version knows",
             Self::OtherCluster => "it belongs to another CLUSTER",
             Self::TooLarge => "it does not fit into MAX_STORE_BYTES",
-            Self::Unmerged => "a pod that this one never met has changed it",
+            Self::Unmerged => "it has changes that have not reached this pod",
+            Self::DamagedJournal => "the journal is damaged, so some changes are missing",
+            Self::NewerJournal => "the journal belongs to a newer snapshot, or to another map",
+            Self::LoneJournal => "it is missing, although its journal is there",
             Self::Unreadable(error) => return error.fmt(f),
         })
     }

@@ -1,52 +1,153 @@
-//! Reads the files on the volume when the process starts, or single files for an import.
+//! Reads the files on the volume when the process starts.
 //!
-//! Besides the current snapshot there may be older ones that an earlier start could not use and has
-//! set aside. All that can be read now are merged into one store.
+//! Besides the current snapshot there may be others: an earlier start has set them aside, or a pod
+//! could not leave the saving to another. All that can be read now are merged into one store.
 
-use super::aside::ASIDE;
+use super::aside::UNTOLD_DAMAGE;
 use super::checksum_reader::ChecksumReader;
-use super::contents::{Part, Visitor};
-use super::journal::JournalEnd;
-use super::loader::{Loader, Restored};
-use super::volume::{CURRENT, Volume};
-use super::{Rejection, Sources, snapshot};
-use crate::core::store::{Entry, Store};
-use std::io::{self, Read};
+use super::contents::only_records;
+use super::history::{Had, History};
+use super::loader::Loader;
+use super::sources::{Rejected, Source, Sources};
+use super::volume::{ASIDE, CURRENT, Volume, journal_of};
+use super::{Rejection, snapshot};
+use crate::core::gossip::Recovery;
+use crate::core::store::{EntryState, Store};
+use std::io::Read;
 
-/// Reads all usable snapshots and their journals into one store, if there are any. Changes nothing
-/// on the volume.
+/// Runs one step on the store that is being filled. The volume is never touched within a step, so
+/// the caller can free that store while the volume hangs, and skip all further steps.
+pub type WithStore<'a> = &'a mut dyn FnMut(&mut dyn FnMut(&mut Store));
+
+/// A store that was read from disk, and what it needs to rejoin its cluster safely.
+pub struct Restored {
+    pub store: Store,
+    pub recovery: Recovery,
+}
+
+/// Reads all usable snapshots and their journals into a store that is empty at first. Returns a
+/// recovery if there were any. Changes nothing on the volume.
 pub fn restore(
     volume: &mut dyn Volume,
     cluster: &str,
+    with_store: WithStore<'_>,
     empty_store: &dyn Fn() -> Store,
     wall_ms: u64,
-) -> (Option<Restored>, Sources) {
+) -> (Option<Recovery>, Sources) {
+    // The current files come last. Should their writer take over other files meanwhile, and remove
+    // those, then the current ones have their entries.
     let mut names = ASIDE.to_vec();
-    names.push(CURRENT);
-    names.retain(|name| volume.identify(name).is_some());
+    names.retain(|name| volume.may_exist(name));
+    if volume.may_exist(CURRENT) || volume.may_exist(&journal_of(CURRENT)) {
+        names.push(CURRENT);
+    }
 
     // A file's checksum comes last, so the store may hold a part of the file by the time the file
     // is rejected. Each rejection therefore starts over, with an empty store and without that file.
-    let mut sources = Sources::default();
-    'attempt: loop {
-        let mut loader = Loader::new(empty_store(), wall_ms);
-        sources.read.clear();
-
-        for (index, &name) in names.iter().enumerate() {
-            match loader.load(volume, name, cluster) {
-                Ok(source) => sources.read.push(source),
-                Err(rejection) => {
-                    // If the files do not fit into the store together, the oldest (at index 0) is
-                    // left for a later start, whichever file has hit the limit.
-                    let left_out = if matches!(rejection, Rejection::TooLarge) { 0 } else { index };
-                    sources.rejected.push((names.remove(left_out), rejection));
-                    continue 'attempt;
-                }
+    let mut rejected = Vec::new();
+    let (loader, files) = loop {
+        let ids: Vec<_> = names.iter().map(|name| volume.identify(name)).collect();
+        match load(volume, &names, cluster, with_store, wall_ms) {
+            Ok(loaded) => break loaded,
+            Err((index, why)) => {
+                // If the files do not fit into the store together, the first is left
+                // for a later start, whichever file has hit the limit.
+                let left_out = if matches!(why, Rejection::TooLarge) { 0 } else { index };
+                let name = names.remove(left_out);
+                rejected.push(Rejected { name, snapshot: ids[left_out], why });
+                with_store(&mut |store| *store = empty_store());
             }
         }
+    };
 
-        let restored = if names.is_empty() { None } else { Some(loader.finish()) };
-        return (restored, sources);
+    let mut recovery = None;
+    if files.len() > 1 {
+        drop_deleted_keys(volume, &files, cluster, with_store);
+    }
+    if !files.is_empty() {
+        with_store(&mut |store| recovery = Some(loader.finish(store)));
+    }
+
+    let read = files.into_iter().map(|(source, _)| source).collect();
+    let has_untold_damage = volume.identify(UNTOLD_DAMAGE).is_some();
+    (recovery, Sources { read, rejected, has_untold_damage })
+}
+
+type Files = Vec<(Source, History)>;
+
+/// Merges the files with these names. An error comes with the index of the name.
+fn load(
+    volume: &mut dyn Volume,
+    names: &[&'static str],
+    cluster: &str,
+    with_store: WithStore<'_>,
+    wall_ms: u64,
+) -> Result<(Loader, Files), (usize, Rejection)> {
+    let mut loader = Loader::new(wall_ms);
+    let mut files = Vec::new();
+    for (index, &name) in names.iter().enumerate() {
+        let read = Source::read(volume, name, cluster, &mut |part| {
+            let mut part = Some(part);
+            let mut merged = Ok(());
+            with_store(&mut |store| {
+                merged = part.take().map_or(Ok(()), |part| loader.merge(store, part));
+            });
+            merged
+        });
+
+        // Another pod may have removed the files since they were listed.
+        if let Some(found) = read.map_err(|rejection| (index, rejection))? {
+            files.push(found);
+            loader.end_files();
+        }
+    }
+    Ok((loader, files))
+}
+
+/// Drops what one file has brought back although the writer of another, the *witness*, had deleted
+/// it. If all pods start from these files, no peer is left who could tell.
+fn drop_deleted_keys(
+    volume: &mut dyn Volume,
+    files: &Files,
+    cluster: &str,
+    with_store: WithStore<'_>,
+) {
+    for (witness, witness_history) in files {
+        let seen = witness_history.seen();
+        let mut are_files_the_same = true;
+
+        for (other, history) in files.iter().filter(|(other, _)| other.name != witness.name) {
+            let had = history.had_by(&seen);
+            if had == Had::Nothing {
+                continue;
+            }
+
+            are_files_the_same &= other.read_again(
+                volume,
+                cluster,
+                &mut only_records(|record| {
+                    // A value with a TTL may also be missing because the witness's clock was wrong.
+                    if record.state() == EntryState::Lasting && had.covers(record.version) {
+                        let doom_this = |stored| (stored == record.version).then_some(true);
+                        with_store(&mut |store| store.doom(record, doom_this));
+                    }
+                }),
+            );
+        }
+
+        // The witness's last record for a key decides. If that is newer than the stored entry, it
+        // was a tombstone whose time is over.
+        are_files_the_same &= witness.read_again(
+            volume,
+            cluster,
+            &mut only_records(|record| {
+                let doom_older =
+                    |stored| (stored <= record.version).then_some(stored < record.version);
+                with_store(&mut |store| store.doom(record, doom_older));
+            }),
+        );
+
+        with_store(&mut if are_files_the_same { Store::drop_doomed } else { Store::spare_doomed });
     }
 }
 
@@ -54,26 +155,13 @@ pub fn restore(
 pub fn read_snapshot(
     file: &mut dyn Read,
     cluster: &str,
-    store: Store,
+    mut store: Store,
     wall_ms: u64,
 ) -> Result<Restored, Rejection> {
-    let mut loader = Loader::new(store, wall_ms);
-    loader.load_snapshot(file, cluster)?;
-    Ok(loader.finish())
-}
+    let mut loader = Loader::new(wall_ms);
+    let input = &mut ChecksumReader::new(file);
+    snapshot::read_file(input, cluster, &mut |part| loader.merge(&mut store, part))?;
 
-/// Visits the records of a snapshot of any cluster, and those of its journal if the journal follows
-/// in the same input. If a key has several records, the last is the newest.
-pub fn read_records(
-    input: &mut dyn Read,
-    visit: &mut dyn FnMut(Entry) -> io::Result<()>,
-) -> Result<(), Rejection> {
-    let visit_part: Visitor<'_> = &mut |part| match part {
-        Part::Record(entry) => visit(entry).map_err(Rejection::Unreadable),
-        Part::Seen(_) | Part::Progress(_) => Ok(()),
-    };
-
-    let mut input = ChecksumReader::new(input);
-    let checksum = snapshot::read(&mut input, None, visit_part)?;
-    JournalEnd::after_snapshot(checksum).replay(&mut input, visit_part)
+    let recovery = loader.finish(&mut store);
+    Ok(Restored { store, recovery })
 }

@@ -22,6 +22,17 @@ pub fn is_snapshot(start: &[u8]) -> bool {
     start.starts_with(b"gossip-sidecar snapshot ")
 }
 
+/// Like [`read`], for an input that has nothing but the snapshot.
+pub(super) fn read_file(
+    input: &mut ChecksumReader<'_>,
+    cluster: &str,
+    visit: Visitor<'_>,
+) -> Result<u64, Rejection> {
+    let checksum = read(input, Some(cluster), visit)?;
+    let is_at_end = input.fill_buf()?.is_empty();
+    if is_at_end { Ok(checksum) } else { Err(Rejection::Damaged) }
+}
+
 /// Visits the parts of a snapshot, and returns its checksum. The checksum comes last, so after an
 /// error the caller must discard the parts. With no `cluster`, any cluster's snapshot is accepted.
 pub(super) fn read(
@@ -46,7 +57,7 @@ pub(super) fn read(
 }
 
 /// Checks the head of a snapshot, and returns the id of the process that wrote the file.
-pub(super) fn read_head(input: &mut dyn BufRead, cluster: Option<&str>) -> Result<u32, Rejection> {
+fn read_head(input: &mut dyn BufRead, cluster: Option<&str>) -> Result<u32, Rejection> {
     if read_line(input)? != FIRST_LINE {
         return Err(Rejection::UnknownFormat);
     }

@@ -8,24 +8,44 @@ use std::io::{self, ErrorKind, Read, Write};
 /// A power cut may undo any write to a file since that file was last synced. It may also undo any
 /// creation, renaming or removal since the folder was last synced.
 pub trait Volume {
-    fn open(&mut self, name: &str) -> io::Result<(Box<dyn Read>, FileId)>;
+    /// Opens a file for reading, from the byte at `offset` on.
+    fn open(&mut self, name: &str, offset: u64) -> io::Result<(Box<dyn Read>, FileId)>;
 
-    /// Creates an empty file, which replaces any file of that name.
+    /// Creates an empty file. Fails with [`ErrorKind::AlreadyExists`] if the name is taken.
     fn create(&mut self, name: &str) -> io::Result<Box<dyn WrittenFile>>;
 
-    /// Cuts a file to its first `length` bytes, and opens it for appending.
-    fn extend(&mut self, name: &str, length: u64) -> io::Result<Box<dyn WrittenFile>>;
+    /// Opens a file so that each write goes to its end, wherever that is by then.
+    fn append(&mut self, name: &str) -> io::Result<Box<dyn WrittenFile>>;
+
+    /// Cuts a file to its first `length` bytes.
+    fn truncate(&mut self, name: &str, length: u64) -> io::Result<()>;
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()>;
 
+    /// Like [`Self::rename`], but fails with [`ErrorKind::AlreadyExists`] if `to` is taken.
+    fn rename_to_new(&mut self, from: &str, to: &str) -> io::Result<()>;
+
     fn remove(&mut self, name: &str) -> io::Result<()>;
+
+    /// Returns once everything is on the disk that any process has written to the file.
+    fn sync(&mut self, name: &str) -> io::Result<()>;
 
     fn sync_folder(&mut self) -> io::Result<()>;
 
     /// `None` if there is no such file.
-    fn identify(&mut self, name: &str) -> Option<FileId>;
+    fn look_up(&mut self, name: &str) -> io::Result<Option<FileId>>;
 
     fn free_bytes(&mut self) -> u64;
+
+    /// `None` also after an error, so this must not decide that a name can be overwritten.
+    fn identify(&mut self, name: &str) -> Option<FileId> {
+        self.look_up(name).ok().flatten()
+    }
+
+    /// False only if there certainly is no such file.
+    fn may_exist(&mut self, name: &str) -> bool {
+        !matches!(self.look_up(name), Ok(None))
+    }
 }
 
 /// A file that is open for writing.
@@ -42,21 +62,31 @@ pub struct FileId {
     pub modified_ns: u64,
 }
 
-/// The name of the snapshot that is in use.
+/// The name of the snapshot that the holder of the volume's lock writes.
 pub const CURRENT: &str = "";
 
-/// The journal of a new snapshot is begun under this name. It replaces the old journal once the new
-/// snapshot is in place.
-pub(super) const NEXT_JOURNAL: &str = ".journal-next";
+/// The names of the other snapshots that a start reads, in the order in which they are given to files
+/// that are [set aside](super::aside).
+pub(super) const ASIDE: [&str; 4] = [".aside-1", ".aside-2", ".aside-3", ".aside-4"];
+
+/// The names that a pod may save to, in the order in which it tries them. They are taken from the
+/// other end, so that it does not race for a name with a pod that sets files aside.
+pub(super) const PLACES: [&str; 5] = [CURRENT, ASIDE[3], ASIDE[2], ASIDE[1], ASIDE[0]];
 
 /// The name of the journal beside a snapshot.
 pub(super) fn journal_of(snapshot: &str) -> String {
     format!("{snapshot}.journal")
 }
 
-/// Renames [`NEXT_JOURNAL`] to the current journal.
-pub(super) fn put_new_journal_in_place(volume: &mut dyn Volume) -> io::Result<()> {
-    volume.rename(NEXT_JOURNAL, &journal_of(CURRENT))?;
+/// The journal of a new snapshot is begun under this name. It replaces the old journal once the new
+/// snapshot is in place.
+pub(super) fn next_journal_of(snapshot: &str) -> String {
+    format!("{snapshot}.journal-next")
+}
+
+/// Renames the next journal of a snapshot to its journal.
+pub(super) fn put_new_journal_in_place(volume: &mut dyn Volume, snapshot: &str) -> io::Result<()> {
+    volume.rename(&next_journal_of(snapshot), &journal_of(snapshot))?;
 
     // Without this sync a power cut could undo the renaming. Later batches would then be in a file
     // that the next rewrite overwrites.
@@ -69,4 +99,13 @@ pub(super) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         result => result.map(Some),
     }
+}
+
+/// The error for finding that another pod has been quicker to write a file.
+pub(super) fn overtaken() -> io::Error {
+    ErrorKind::AlreadyExists.into()
+}
+
+pub(super) fn is_overtaken(error: &io::Error) -> bool {
+    error.kind() == ErrorKind::AlreadyExists
 }

@@ -19,6 +19,7 @@ mod confirmations;
 
 // The life of this node.
 mod lifecycle;
+mod first_save;
 mod drain;
 mod recovery;
 mod profile;

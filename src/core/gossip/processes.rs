@@ -101,10 +101,6 @@ pub(super) struct Processes {
 }
 
 impl Processes {
-    pub fn is_empty(&self) -> bool {
-        self.sorted.is_empty()
-    }
-
     pub fn get(&self, node: u32) -> Option<&Process> {
         let index = self.sorted.binary_search_by_key(&node, |process| process.node).ok()?;
         Some(&self.sorted[index])

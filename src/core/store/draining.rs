@@ -4,6 +4,7 @@
 //! refuse anything itself: its callers ask before they write or merge.
 
 use super::map::{Intake, Store};
+use super::unsaved::Duty;
 
 impl Store {
     /// Begins the drain. Exchanges announce it, so that no peer counts on this node any more.
@@ -38,7 +39,7 @@ impl Store {
     /// This keeps values that no peer has confirmed out of the last snapshot. After a restore, they
     /// could come back although they were deleted in the meantime.
     pub fn close_to_peers(&mut self) {
-        if self.unsaved.is_tracked && !self.is_closed_to_peers() {
+        if self.unsaved.duty != Duty::Nothing && !self.is_closed_to_peers() {
             self.intake = Intake::ClosedToPeers;
             self.hand_over = Some(self.revision);
         }

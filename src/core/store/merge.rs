@@ -86,6 +86,15 @@ impl Store {
         Merged::Taken
     }
 
+    /// Whether merging the record would change anything that has not expired.
+    pub fn lacks(&self, record: &Entry, wall_ms: u64) -> bool {
+        match self.entry(record.key()) {
+            Some(ours) => ours.version < record.version,
+            None if record.is_tombstone() => !self.is_due_tombstone(record, wall_ms),
+            None => record.has_value(self.peer_clocks.purge_horizon_ms(wall_ms)),
+        }
+    }
+
     /// Whether the record is a tombstone whose time is over.
     fn is_due_tombstone(&self, record: &Entry, wall_ms: u64) -> bool {
         let purge_horizon_ms = self.peer_clocks.purge_horizon_ms(wall_ms);

@@ -7,6 +7,7 @@ use super::isolation::Checkpoint;
 use super::map::Store;
 use super::merge::Merged;
 use super::recent_updates::RecentUpdates;
+use super::shards::{SHARDS, shard_of};
 use super::version::Version;
 
 impl Store {
@@ -36,16 +37,38 @@ impl Store {
 
     /// Continues the revisions and checkpoints of the process whose records have just been
     /// restored.
-    ///
-    /// Most batches of a journal come without checkpoints. The earlier ones then stay, since
-    /// restoring the batch's records has kept them up to date.
-    pub(crate) fn resume_history(&mut self, revision: u64, checkpoints: Vec<Checkpoint>) {
-        if !checkpoints.is_empty() {
-            self.checkpoints.restore(checkpoints);
-        }
+    pub(crate) fn resume_history(&mut self, revision: u64, checkpoints: &[Checkpoint]) {
+        self.revision = self.checkpoints.resume(revision, checkpoints);
+    }
 
-        self.revision = revision.max(self.checkpoints.last_revision().unwrap_or(0));
-        self.set_checkpoint();
+    /// Marks the entry for the record's key as one to drop, or takes that mark off, if `decide`
+    /// says so for the entry's version. Nothing is being saved yet, so the mark of saves is free.
+    pub(crate) fn doom(&mut self, record: &Entry, decide: impl Fn(Version) -> Option<bool>) {
+        let hash = record.hash();
+        let Some(entry) = self.shards[shard_of(hash)].get_mut(hash, record.key_bytes()) else {
+            return;
+        };
+        if let Some(is_doomed) = decide(entry.version) {
+            entry.set_taken(is_doomed);
+        }
+    }
+
+    /// Purges the entries that [`Store::doom`] has marked.
+    pub(crate) fn drop_doomed(&mut self) {
+        for shard in 0..SHARDS {
+            let doomed = self.shards[shard].taken();
+            let keys: Vec<String> = doomed.map(|entry| entry.key().to_owned()).collect();
+            for key in keys {
+                self.purge(&key);
+            }
+        }
+    }
+
+    /// Takes the marks of [`Store::doom`] off.
+    pub(crate) fn spare_doomed(&mut self) {
+        for shard in &mut self.shards {
+            shard.taken().for_each(|entry| entry.set_taken(false));
+        }
     }
 
     /// Ends a restore, and moves the clock past the `newest` restored version. The writer's clock

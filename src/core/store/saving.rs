@@ -2,12 +2,14 @@
 //! [unsaved](super::unsaved), in short steps between which the store can be unlocked.
 //!
 //! The walk *takes* each entry: it marks the entry as saved before the disk has it, so that a later
-//! change shows. If the save fails, the entries are put back.
+//! change shows. If the save fails, the entries are put back. A process that leaves the writing to
+//! another takes its entries too, and then ticks them off as it finds them in the other's files.
 
 use super::entry::Entry;
 use super::map::Store;
-use super::shards::{Cursor, SHARDS};
-use super::unsaved::{NOT_ON_DISK_BYTES, Urgency, unsaved_bytes};
+use super::shards::{Cursor, SHARDS, shard_of};
+use super::unsaved::{Duty, NOT_ON_DISK_BYTES, Urgency, urgency_beside};
+use super::version::Version;
 
 /// A position in the walk over all unsaved entries.
 #[derive(Default)]
@@ -19,6 +21,8 @@ pub struct UnsavedCursor {
     entered: Vec<usize>,
     /// How urgent the changes were when the walk began.
     urgency: Urgency,
+    /// The newest version among the entries that the walk has taken.
+    newest: Option<Version>,
 }
 
 impl Store {
@@ -29,7 +33,7 @@ impl Store {
 
     /// How soon the store should be saved.
     pub fn urgency(&self) -> Urgency {
-        if self.unsaved.is_tracked && self.has_unsaved_proof() {
+        if self.unsaved.duty == Duty::Everything && self.has_unsaved_proof() {
             self.unsaved.urgency.max(Urgency::Eventually)
         } else {
             self.unsaved.urgency
@@ -39,10 +43,7 @@ impl Store {
     /// Begins a walk that meets every entry which is unsaved now, unless the entry is purged first.
     pub fn begin_saving(&mut self) -> UnsavedCursor {
         let cursor = UnsavedCursor { urgency: self.urgency(), ..UnsavedCursor::default() };
-
-        // The walk saves only entries that exist. A purge that needs a new snapshot stays urgent.
-        self.unsaved.urgency =
-            if self.unsaved.has_lost_entry { Urgency::Soon } else { Urgency::Never };
+        self.unsaved.note_taken();
         self.mark_proof_saved();
         cursor
     }
@@ -71,9 +72,9 @@ impl Store {
 
         let within = cursor.within.get_or_insert_default();
         while let Some(entry) = self.shards[cursor.shard].next_unsaved(within) {
-            self.unsaved.bytes -= unsaved_bytes(entry);
-            entry.set_unsaved(false);
+            self.unsaved.set_mark(cursor.shard, entry, false);
             entry.set_taken(true);
+            cursor.newest = cursor.newest.max(Some(entry.version));
 
             let wants_more = visit(entry);
             if !wants_more {
@@ -92,12 +93,57 @@ impl Store {
         self.unsaved.urgency = self.unsaved.urgency.max(cursor.urgency);
         let Some(shard) = cursor.entered.pop() else { return false };
 
+        // The walk may have ended in the middle of this shard.
         self.unsaved.marked_shards[shard] = true;
-        for entry in self.shards[shard].taken().filter(|entry| !entry.is_unsaved()) {
-            entry.set_unsaved(true);
-            self.unsaved.bytes += unsaved_bytes(entry);
+        for entry in self.shards[shard].taken() {
+            self.unsaved.set_mark(shard, entry, true);
         }
         true
+    }
+
+    /// Notes that another process has saved this record, after the walk `taken` has ended.
+    pub fn tick_off(&mut self, record: &Entry, taken: &UnsavedCursor, wall_ms: u64) {
+        let now_ms = self.cluster_time_ms(wall_ms);
+        let hash = record.hash();
+        let shard = shard_of(hash);
+        let Some(entry) = self.shards[shard].get_mut(hash, record.key_bytes()) else { return };
+
+        let is_saved = record.version >= entry.version
+            || urgency_beside(entry, Some(record), now_ms) < Urgency::Soon;
+        if is_saved {
+            self.unsaved.set_mark(shard, entry, false);
+        }
+
+        // A key that keeps changing is never on disk as it is now, but soon newer than it was.
+        if is_saved || Some(record.version) >= taken.newest {
+            entry.set_taken(false);
+        }
+    }
+
+    /// Takes one step of finding out whether all entries of a walk are ticked off, and drops a
+    /// shard from the walk once its entries are. Returns the answer, or `None` for another step.
+    pub fn is_all_ticked_off(&mut self, taken: &mut UnsavedCursor) -> Option<bool> {
+        let Some(&shard) = taken.entered.last() else { return Some(true) };
+        if self.shards[shard].taken().next().is_some() {
+            return Some(false);
+        }
+
+        taken.entered.pop();
+        None
+    }
+
+    /// Leaves only those marks in a shard that a narrower [`Duty`] calls for. What the last save took
+    /// is marked again, since the pod that saves from now on may have missed that.
+    pub fn narrow_marks(&mut self, shard: usize, wall_ms: u64) {
+        let now_ms = self.cluster_time_ms(wall_ms);
+        for entry in self.shards[shard].entries_mut() {
+            let is_open = entry.is_unsaved() || entry.was_taken();
+            if is_open {
+                let is_our_duty =
+                    self.unsaved.duty.covers(entry, urgency_beside(entry, None, now_ms));
+                self.unsaved.set_mark(shard, entry, is_our_duty);
+            }
+        }
     }
 
     /// Whether we have learned more about who has had which entries; see

@@ -75,6 +75,11 @@ impl Shard {
         self.entries.find(self.hasher.of(hash), |entry| entry.key_bytes() == key)
     }
 
+    /// For changing an entry's marks.
+    pub fn get_mut(&mut self, hash: u64, key: &[u8]) -> Option<&mut Entry> {
+        self.entries.find_mut(self.hasher.of(hash), |entry| entry.key_bytes() == key)
+    }
+
     /// The entries whose keys have this hash.
     pub fn with_hash(&self, hash: u64) -> impl Iterator<Item = &Entry> {
         let candidates = self.entries.iter_hash(self.hasher.of(hash));
@@ -124,6 +129,11 @@ impl Shard {
     /// All entries, in no order.
     pub fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.entries.iter()
+    }
+
+    /// For changing the marks of all entries.
+    pub fn entries_mut(&mut self) -> impl Iterator<Item = &mut Entry> {
+        self.entries.iter_mut()
     }
 
     /// The next entry in the table. A walk meets each entry that stays in the table exactly once,

@@ -13,6 +13,7 @@ impl Store {
     /// Records the wall clock and the uptime. Call it before anything that depends on the time.
     pub fn note_time(&mut self, wall_ms: u64, uptime_ms: u64) {
         self.peer_clocks.note_time(wall_ms, uptime_ms);
+        self.unsaved.now_ms = uptime_ms;
     }
 
     /// The uptime at this wall clock reading. Before the first [`Store::note_time`] the wall clock

@@ -29,10 +29,32 @@ pub enum Urgency {
     Soon,
 }
 
-/// The summary of all unsaved changes.
+/// The pause between two saves: `SNAPSHOT_INTERVAL`.
+#[derive(Clone, Copy)]
+pub enum SaveInterval {
+    /// The user has not set it. Urgent changes are saved sooner.
+    Default { ms: u64 },
+    /// The user has set it, so urgent changes wait that long too.
+    Chosen { ms: u64 },
+}
+
+/// Which changes a store marks, because its process has to see them onto the disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Duty {
+    /// None: there is no disk.
+    Nothing,
+    /// All: the process writes the files.
+    Everything,
+    /// The urgent ones, although another process writes the files.
+    UrgentChanges,
+    /// The urgent writes of this process, while another process writes the files.
+    UrgentWritesOf(u32),
+}
+
+/// The summary of all unsaved changes. All times are uptimes.
 pub struct Unsaved {
-    /// False for a store without a disk, in which nothing is marked.
-    pub(super) is_tracked: bool,
+    pub duty: Duty,
+    interval: SaveInterval,
     pub(super) urgency: Urgency,
     /// Whether an entry was *lost*: purged here, while a restore would bring a value of its key
     /// back. The journal cannot express a purge, so a new snapshot is needed.
@@ -41,29 +63,103 @@ pub struct Unsaved {
     pub bytes: u64,
     /// For each shard, whether it may hold unsaved entries.
     pub(super) marked_shards: [bool; SHARDS],
+    pub(super) now_ms: u64,
+    /// When the first of the changes is due that no save has [taken](super::saving) yet.
+    due_ms: Option<u64>,
+    /// The same for the changes that were taken, until a save succeeds.
+    taken_due_ms: Option<u64>,
 }
 
 impl Default for Unsaved {
     fn default() -> Self {
         Self {
-            is_tracked: false,
+            duty: Duty::Nothing,
+            interval: SaveInterval::Default { ms: 0 },
             urgency: Urgency::Never,
             has_lost_entry: false,
             bytes: 0,
             marked_shards: [false; SHARDS],
+            now_ms: 0,
+            due_ms: None,
+            taken_due_ms: None,
+        }
+    }
+}
+
+impl Duty {
+    pub(super) fn covers(self, entry: &Entry, urgency: Urgency) -> bool {
+        match self {
+            Self::Nothing => false,
+            Self::Everything => true,
+            Self::UrgentChanges => urgency == Urgency::Soon,
+            Self::UrgentWritesOf(node) => urgency == Urgency::Soon && entry.version.node() == node,
         }
     }
 }
 
 impl Unsaved {
-    /// Marks changes from now on.
-    pub fn track(&mut self) {
-        self.is_tracked = true;
+    /// Marks all changes from now on.
+    pub fn track(&mut self, interval: SaveInterval) {
+        self.duty = Duty::Everything;
+        self.interval = interval;
     }
 
     /// Whether an entry was lost since the last call, so that a new snapshot is needed.
     pub fn take_lost_entry(&mut self) -> bool {
         std::mem::take(&mut self.has_lost_entry)
+    }
+
+    /// For how long the oldest change that is not on disk has been due; 0 if none is.
+    pub fn overdue_ms(&self) -> u64 {
+        let due_ms = earlier(self.due_ms, self.taken_due_ms);
+        due_ms.map_or(0, |due_ms| self.now_ms.saturating_sub(due_ms))
+    }
+
+    /// Notes that there is something to save as of now.
+    pub(crate) fn note_change(&mut self, urgency: Urgency) {
+        let wait_ms = match (self.interval, urgency) {
+            (SaveInterval::Default { .. }, Urgency::Soon) => 0,
+            (SaveInterval::Default { ms } | SaveInterval::Chosen { ms }, _) => ms,
+        };
+        self.due_ms = earlier(self.due_ms, Some(self.now_ms.saturating_add(wait_ms)));
+        self.urgency = self.urgency.max(urgency);
+    }
+
+    /// Notes that a save takes the changes so far.
+    pub(super) fn note_taken(&mut self) {
+        self.taken_due_ms = earlier(self.taken_due_ms, self.due_ms.take());
+
+        // A save takes only entries that exist. A purge that needs a new snapshot stays urgent.
+        self.urgency = Urgency::Never;
+        if self.has_lost_entry {
+            self.note_change(Urgency::Soon);
+        }
+    }
+
+    /// Notes that all changes which were taken are on the disk.
+    pub(crate) fn note_saved(&mut self) {
+        self.taken_due_ms = None;
+    }
+
+    /// Counts the entries that are marked now as urgent changes of this moment, and forgets all
+    /// earlier ones, lost entries too. For a store whose marks another process's saves take off.
+    pub(crate) fn restart_wait(&mut self) {
+        self.due_ms = None;
+        self.taken_due_ms = None;
+        self.has_lost_entry = false;
+        self.urgency = Urgency::Never;
+        if self.bytes > 0 {
+            self.note_change(Urgency::Soon);
+        }
+    }
+
+    /// Like [`Self::restart_wait`], but the changes that were not taken get at most so much younger.
+    pub(crate) fn shorten_wait(&mut self, by_ms: u64) {
+        let waited_ms = self.due_ms.map_or(0, |due_ms| self.now_ms.saturating_sub(due_ms));
+        let still_counted_ms = waited_ms.saturating_sub(by_ms);
+
+        self.restart_wait();
+        self.due_ms = self.due_ms.map(|due_ms| due_ms.saturating_sub(still_counted_ms));
     }
 
     /// Marks an entry that is about to replace `old`, if it has to be saved.
@@ -74,7 +170,7 @@ impl Unsaved {
         old: Option<&Entry>,
         now_ms: u64,
     ) {
-        if !self.is_tracked {
+        if self.duty == Duty::Nothing {
             entry.set_unsaved(false);
             return;
         }
@@ -83,12 +179,15 @@ impl Unsaved {
         let has_merely_expired = old.is_some_and(|old| old.version == entry.version);
         let can_wait = has_merely_expired || is_short_lived(entry, old, now_ms);
         let urgency = if can_wait { Urgency::Eventually } else { Urgency::Soon };
-        self.urgency = self.urgency.max(urgency);
+        let is_our_duty = self.duty.covers(entry, urgency);
+        if is_our_duty {
+            self.note_change(urgency);
+        }
 
         // An expiry needs saving only if the value itself is still unsaved. A value on disk has its
         // expiry time with it, so a restore turns it into the same tombstone.
         let is_old_unsaved = old.is_some_and(Entry::is_unsaved);
-        let needs_saving = !has_merely_expired || is_old_unsaved;
+        let needs_saving = (is_our_duty && !has_merely_expired) || is_old_unsaved;
         entry.set_unsaved(needs_saving);
         if needs_saving {
             self.marked_shards[shard] = true;
@@ -99,6 +198,14 @@ impl Unsaved {
 
         self.bytes += unsaved_bytes(entry);
         self.bytes -= old.map_or(0, unsaved_bytes);
+    }
+
+    /// Puts the mark on a stored entry of this shard, or takes it off.
+    pub(super) fn set_mark(&mut self, shard: usize, entry: &mut Entry, is_unsaved: bool) {
+        self.bytes -= unsaved_bytes(entry);
+        entry.set_unsaved(is_unsaved);
+        self.bytes += unsaved_bytes(entry);
+        self.marked_shards[shard] |= is_unsaved;
     }
 
     /// Notes that an entry was removed without a tombstone.
@@ -112,11 +219,26 @@ impl Unsaved {
             // These follow only values with an expiry, so a value on disk ends by itself.
             EntryState::EphemeralTombstone { .. } | EntryState::EarlyTombstone { .. } => false,
         };
-        if self.is_tracked && restore_could_revive_key {
+        if self.duty == Duty::Everything && restore_could_revive_key {
             self.has_lost_entry = true;
-            self.urgency = Urgency::Soon;
+            self.note_change(Urgency::Soon);
         }
     }
+}
+
+fn earlier(one_ms: Option<u64>, other_ms: Option<u64>) -> Option<u64> {
+    one_ms.into_iter().chain(other_ms).min()
+}
+
+/// How soon an entry has to reach a disk that holds the older `record` of its key, or none.
+pub(super) fn urgency_beside(entry: &Entry, record: Option<&Entry>, now_ms: u64) -> Urgency {
+    let can_wait = match entry.state() {
+        EntryState::Expired { .. } | EntryState::EphemeralTombstone { .. } => {
+            record.is_none_or(|record| !record.has_value(now_ms))
+        }
+        _ => is_short_lived(entry, record, now_ms),
+    };
+    if can_wait { Urgency::Eventually } else { Urgency::Soon }
 }
 
 /// Whether the entry is a value that expires soon, and either is new or renews an expiring value.
@@ -134,6 +256,6 @@ fn is_short_lived(entry: &Entry, old: Option<&Entry>, now_ms: u64) -> bool {
 }
 
 /// The entry's share of [`Unsaved::bytes`].
-pub(super) fn unsaved_bytes(entry: &Entry) -> u64 {
+fn unsaved_bytes(entry: &Entry) -> u64 {
     if entry.is_unsaved() { entry.cost() - NOT_ON_DISK_BYTES } else { 0 }
 }

@@ -31,7 +31,7 @@ pub fn gauges(node: &Node) -> Vec<Gauge> {
     groups.concat()
 }
 
-fn store_gauges(node: &Node) -> [Gauge; 10] {
+fn store_gauges(node: &Node) -> [Gauge; 11] {
     let store = node.store();
     let keys = store.live();
     let tombstones = store.tombstones();
@@ -39,6 +39,7 @@ fn store_gauges(node: &Node) -> [Gauge; 10] {
     let store_bytes = store.bytes();
     let is_full = store.is_full();
     let defaults = store.defaults().count();
+    let unsaved_s = store.unsaved.overdue_ms() / 1000;
     drop(store);
 
     [
@@ -88,6 +89,13 @@ fn store_gauges(node: &Node) -> [Gauge; 10] {
             help: "1 if this pod has refused a peer's record for lack of room; 0 again once an \
                    exchange shows that nothing is missing",
             value: u64::from(is_full),
+        },
+        Gauge {
+            stat: "unsavedSecs",
+            series: "unsaved_seconds",
+            help: "seconds for which the oldest change has been due that is not in SNAPSHOT_FILE \
+                   yet; 0 if there is none",
+            value: unsaved_s,
         },
         Gauge {
             stat: "defaults",

@@ -4,35 +4,27 @@
 //! name `.lock` stands for `/data/map.lock`, and the empty name for the snapshot itself.
 
 use crate::core::disk::{FileId, Volume, WrittenFile};
-use rustix::fs::{FlockOperation, flock, statvfs};
+use crate::sys::clock;
+use rustix::fs::{CWD, RenameFlags, renameat_with, statvfs};
 use rustix::io::Errno;
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// The longest chain of symbolic links that is followed, as in Linux.
 const MAX_LINKS: usize = 40;
 
-const LOCK_FILE: &str = ".lock";
 const TEST_FILE: &str = ".tmp-probe";
 
 /// The free space that is assumed if it is unknown: huge, but sums with it do not overflow.
 const UNKNOWN_FREE_BYTES: u64 = u64::MAX / 2;
 
+#[derive(Clone)]
 pub struct Folder {
     /// The path of the snapshot, after following symbolic links.
     snapshot: PathBuf,
-}
-
-/// The lock that lets only one of the pods on a volume write the files.
-pub enum FileLock {
-    /// This process may write until the file is dropped. The kernel releases the lock when the
-    /// process ends, however that happens.
-    Held {
-        _file: File,
-    },
-    HeldByAnother,
 }
 
 impl Folder {
@@ -57,43 +49,22 @@ impl Folder {
         self.snapshot.with_file_name(".")
     }
 
-    pub fn try_lock(&self) -> io::Result<FileLock> {
-        self.lock(FlockOperation::NonBlockingLockExclusive)
-    }
-
-    pub fn wait_for_lock(&self) -> io::Result<FileLock> {
-        self.lock(FlockOperation::LockExclusive)
-    }
-
-    fn lock(&self, operation: FlockOperation) -> io::Result<FileLock> {
-        let path = self.path(LOCK_FILE);
-        let file = match File::options().append(true).create(true).mode(0o644).open(&path) {
-            Ok(file) => file,
-            // The file may belong to another user. Except over NFS, reading is enough to lock it.
-            Err(write_error) => File::open(&path).map_err(|_| write_error)?,
-        };
-
-        loop {
-            match flock(&file, operation) {
-                Err(Errno::INTR) => continue,
-                Err(Errno::WOULDBLOCK) => return Ok(FileLock::HeldByAnother),
-                Ok(()) => return Ok(FileLock::Held { _file: file }),
-                // The file system has no locks, so every pod acts as the holder. The pods replace
-                // each other's files, but each file is whole.
-                Err(_) => return Ok(FileLock::Held { _file: file }),
-            }
-        }
-    }
-
-    /// Removes the unfinished snapshots that crashes have left.
-    pub fn remove_leftovers(&self) {
+    /// Removes the unfinished snapshots that crashes have left, if nobody has written to them for
+    /// this long.
+    pub fn remove_leftovers(&self, untouched_for: Duration) {
         let Some(snapshot_name) = self.snapshot.file_name() else { return };
         let Ok(entries) = fs::read_dir(self.directory()) else { return };
 
         for entry in entries.flatten() {
             let name = entry.file_name();
             let suffix = name.as_encoded_bytes().strip_prefix(snapshot_name.as_encoded_bytes());
-            if suffix.is_some_and(|suffix| suffix == b".tmp" || suffix.starts_with(b".tmp-")) {
+            if !suffix.is_some_and(|suffix| suffix == b".tmp" || suffix.starts_with(b".tmp-")) {
+                continue;
+            }
+
+            let modified = entry.metadata().and_then(|metadata| metadata.modified());
+            let age = modified.ok().and_then(|modified| clock::now().duration_since(modified).ok());
+            if age.unwrap_or_default() >= untouched_for {
                 let _ = fs::remove_file(entry.path());
             }
         }
@@ -102,8 +73,11 @@ impl Folder {
     /// Tests whether a snapshot could be put in place, without writing one.
     pub fn test_writing(&mut self) -> io::Result<()> {
         refuse_special_file(&self.snapshot)?;
-        self.create(TEST_FILE)?;
-        self.remove(TEST_FILE)?;
+        // Without working locks, another pod may be making the same test.
+        match self.create(TEST_FILE) {
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
+            _ => drop(self.remove(TEST_FILE)),
+        }
 
         // A snapshot that is itself a mount point cannot be replaced. A hard link to it fails too,
         // so trying one detects that case without touching the snapshot.
@@ -142,31 +116,28 @@ impl Folder {
 }
 
 impl Volume for Folder {
-    fn open(&mut self, name: &str) -> io::Result<(Box<dyn Read>, FileId)> {
+    fn open(&mut self, name: &str, offset: u64) -> io::Result<(Box<dyn Read>, FileId)> {
         let path = self.path(name);
         refuse_special_file(&path)?;
 
-        let file = File::open(path)?;
+        let mut file = File::open(path)?;
+        file.seek(SeekFrom::Start(offset))?;
         let id = file_id(&file.metadata()?);
         Ok((Box::new(file), id))
     }
 
     fn create(&mut self, name: &str) -> io::Result<Box<dyn WrittenFile>> {
-        // Only a new file is sure to have our permissions, and not to be a symbolic link.
-        let _ = self.remove(name);
         let file =
             File::options().write(true).create_new(true).mode(0o600).open(self.path(name))?;
         Ok(Box::new(file))
     }
 
-    fn extend(&mut self, name: &str, length: u64) -> io::Result<Box<dyn WrittenFile>> {
-        let mut file = File::options().write(true).open(self.path(name))?;
-        if file.metadata()?.len() != length {
-            file.set_len(length)?;
-        }
+    fn append(&mut self, name: &str) -> io::Result<Box<dyn WrittenFile>> {
+        Ok(Box::new(File::options().append(true).open(self.path(name))?))
+    }
 
-        file.seek(SeekFrom::Start(length))?;
-        Ok(Box::new(file))
+    fn truncate(&mut self, name: &str, length: u64) -> io::Result<()> {
+        File::options().write(true).open(self.path(name))?.set_len(length)
     }
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
@@ -178,8 +149,23 @@ impl Volume for Folder {
         fs::rename(from, to)
     }
 
+    fn rename_to_new(&mut self, from: &str, to: &str) -> io::Result<()> {
+        match renameat_with(CWD, self.path(from), CWD, self.path(to), RenameFlags::NOREPLACE) {
+            Ok(()) => Ok(()),
+            // NFS cannot do that in one step, and neither can old kernels or some sandboxes.
+            Err(_) if self.look_up(to)?.is_none() => self.rename(from, to),
+            Err(_) => Err(ErrorKind::AlreadyExists.into()),
+        }
+    }
+
     fn remove(&mut self, name: &str) -> io::Result<()> {
         fs::remove_file(self.path(name))
+    }
+
+    fn sync(&mut self, name: &str) -> io::Result<()> {
+        let path = self.path(name);
+        refuse_special_file(&path)?;
+        File::open(path)?.sync_data()
     }
 
     fn sync_folder(&mut self) -> io::Result<()> {
@@ -191,9 +177,17 @@ impl Volume for Folder {
         }
     }
 
-    fn identify(&mut self, name: &str) -> Option<FileId> {
-        let metadata = fs::metadata(self.path(name)).ok()?;
-        Some(file_id(&metadata))
+    fn look_up(&mut self, name: &str) -> io::Result<Option<FileId>> {
+        match fs::metadata(self.path(name)) {
+            Ok(metadata) => Ok(Some(file_id(&metadata))),
+            Err(error) => match error.kind() {
+                // A folder that cannot be entered shows when the pod tries to write.
+                ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::PermissionDenied => {
+                    Ok(None)
+                }
+                _ => Err(error),
+            },
+        }
     }
 
     fn free_bytes(&mut self) -> u64 {

@@ -1,47 +1,117 @@
-//! Restores the map from the snapshot files when the node starts, and logs what was found.
+//! Restores the map from the snapshot files when the node starts, and notices if the volume hangs.
+//!
+//! The files are read into a store of their own, which the node adopts at the end. If the reading
+//! *stalls*, that store is freed, so that there is room for the map that a peer may send instead.
 
 use super::folder::Folder;
-use crate::core::disk::{CURRENT, Rejection, Sources, restore};
-use crate::node::metrics::Counter;
+use crate::config::Config;
+use crate::core::disk::{SaveInterval, Sources, restore};
+use crate::core::store::Store;
 use crate::node::state::{Node, empty_store, wall_ms};
 use crate::sys::sync::lock;
+use std::sync::Mutex;
 
-/// Reads the files into the node's store, which from then on tracks its unsaved changes. Returns
-/// which files were read, and which were rejected.
-pub fn load_into_store(node: &Node, folder: &mut Folder) -> Sources {
-    let now_ms = wall_ms();
-    let new_store = || {
-        let mut store = empty_store(&node.config, node.store().node());
-        store.note_time(now_ms, node.uptime_ms());
-        store
-    };
-    let (restored, sources) = restore(folder, &node.config.cluster, &new_store, now_ms);
+/// How long the reading may stand still. The rest of a startup probe's 30 s is for the peers.
+const STALL_MS: u64 = 5_000;
 
-    for (name, rejection) in &sources.rejected {
-        if *name == CURRENT {
-            // The caller logs this rejection, once it knows whether the file could be set aside.
-            node.metrics.count(Counter::SnapshotsRejected);
-        } else {
-            log::warn!("{}", describe_rejection(folder, name, rejection));
-        }
-    }
-
-    if let Some(restored) = restored {
-        let keys = restored.store.live();
-        let paths: Vec<String> =
-            sources.names().map(|name| folder.path(name).display().to_string()).collect();
-        log::info!("restored {keys} keys from the snapshot {}", paths.join(" and "));
-
-        node.store().adopt(restored.store);
-        *lock(&node.recovery) = restored.recovery;
-    } else if sources.rejected.is_empty() {
-        log::info!("no snapshot at {} yet", folder.path(CURRENT).display());
-    }
-
-    node.store().unsaved.track();
-    sources
+/// The store that is being filled, shared between the snapshot thread and the main thread.
+#[derive(Default)]
+pub struct Loading {
+    state: Mutex<State>,
 }
 
-pub fn describe_rejection(folder: &Folder, name: &str, rejection: &Rejection) -> String {
-    format!("cannot use the snapshot {}: {rejection}", folder.path(name).display())
+#[derive(Default)]
+struct State {
+    /// `None` while no files are being read, and once the reading was given up.
+    store: Option<Store>,
+    has_advanced: bool,
+    /// The uptime at which the main thread last saw the reading advance.
+    advanced_ms: u64,
+}
+
+impl Loading {
+    /// Call this before touching the volume. From now on, standing still counts as a stall.
+    pub fn begin(&self, node: &Node) {
+        let id = node.store().node();
+        let store = Some(new_store(node, id));
+        *lock(&self.state) = State { store, has_advanced: false, advanced_ms: node.uptime_ms() };
+    }
+
+    /// Reads the files into the node's store. Returns `None` if peers have filled that store first.
+    /// The saver then keeps the files for the next start, should they have more.
+    pub fn finish(&self, node: &Node, folder: &mut Folder) -> Option<Sources> {
+        while is_untouched(&node.store()) {
+            if let Some(sources) = self.read(node, folder) {
+                return Some(sources);
+            }
+            self.begin(node);
+        }
+
+        lock(&self.state).store = None;
+        None
+    }
+
+    /// Returns `None` if the attempt was given up.
+    fn read(&self, node: &Node, folder: &mut Folder) -> Option<Sources> {
+        lock(&self.state).store.as_ref()?;
+
+        let with_store = &mut |step: &mut dyn FnMut(&mut Store)| {
+            let mut state = lock(&self.state);
+            state.has_advanced = true;
+            state.store.as_mut().map(step);
+        };
+        let id = node.store().node();
+        let empty = || new_store(node, id);
+        let (recovery, sources) =
+            restore(folder, &node.config.cluster, with_store, &empty, wall_ms());
+
+        let mut restored = lock(&self.state).store.take()?;
+        let mut store = Some(node.store()).filter(|store| is_untouched(store))?;
+        if let Some(recovery) = recovery {
+            restored.unsaved.track(save_interval(&node.config));
+            store.adopt(restored);
+            *lock(&node.recovery) = recovery;
+        }
+        Some(sources)
+    }
+
+    /// Frees the store if the reading stands still, or if peers have been quicker. In the first case
+    /// it calls `report_stall`, before the snapshot thread can go on.
+    pub fn give_up_if_stalled(&self, node: &Node, report_stall: impl FnOnce()) {
+        let has_other_entries = !is_untouched(&node.store());
+        let now_ms = node.uptime_ms();
+
+        let mut state = lock(&self.state);
+        if std::mem::take(&mut state.has_advanced) {
+            state.advanced_ms = now_ms;
+        }
+        let is_stalled = now_ms >= state.advanced_ms + STALL_MS;
+        if is_stalled && state.store.is_some() {
+            report_stall();
+        }
+        if is_stalled || has_other_entries {
+            state.store = None;
+        }
+    }
+}
+
+/// Whether the store can still be replaced. Peers know the revisions of one that has changed, so it
+/// could not go on with the revisions of the files.
+fn is_untouched(store: &Store) -> bool {
+    store.revision() == 0 && !store.is_draining()
+}
+
+fn new_store(node: &Node, id: u32) -> Store {
+    let mut store = empty_store(&node.config, id);
+    store.note_time(wall_ms(), node.uptime_ms());
+    store
+}
+
+pub fn save_interval(config: &Config) -> SaveInterval {
+    let ms = config.snapshot_interval.as_millis() as u64;
+    if config.is_snapshot_interval_set {
+        SaveInterval::Chosen { ms }
+    } else {
+        SaveInterval::Default { ms }
+    }
 }

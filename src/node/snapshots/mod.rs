@@ -4,20 +4,28 @@
 //! stall requests, gossip or the exit. `core::disk` decides what is written and when; this folder
 //! supplies the thread, the real files and the clock.
 
-mod requests;
-mod worker;
-mod load;
-mod pacer;
 mod folder;
+mod file_lock;
+mod pacer;
+mod load;
+mod requests;
+mod report;
+mod worker;
 
 pub use requests::SaveStatus;
 
+use super::metrics::Counter;
+use super::problems::describe_overdue_save;
 use super::state::Node;
+use crate::api::problems::ProblemKind;
 use crate::core::disk::Occasion;
 use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
+use load::{Loading, save_interval};
+use report::NEVER_MS;
 use requests::Requests;
 use std::io;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use worker::Worker;
 
@@ -25,6 +33,7 @@ use worker::Worker;
 pub struct Snapshots {
     node: Arc<Node>,
     requests: Mutex<Requests>,
+    loading: Loading,
 }
 
 impl Snapshots {
@@ -33,25 +42,48 @@ impl Snapshots {
     pub fn start(node: &Arc<Node>) -> io::Result<Option<Arc<Self>>> {
         let Some(path) = node.config.snapshot_file.clone() else { return Ok(None) };
         node.lifecycle().begin_loading();
+        node.store().unsaved.track(save_interval(&node.config));
 
-        let requests = Mutex::new(Requests { pending: None, latest_save: SaveStatus::Done });
-        let snapshots = Arc::new(Self { node: node.clone(), requests });
+        let snapshots = Arc::new(Self {
+            node: node.clone(),
+            requests: Mutex::default(),
+            loading: Loading::default(),
+        });
 
         let shared = snapshots.clone();
         supervise("snapshot", move || {
-            Worker::start(&shared.node, &shared.requests, &path).keep_saving();
+            Worker::start(&shared.node, &shared.requests, &shared.loading, &path).keep_saving();
         })?;
         Ok(Some(snapshots))
     }
 
+    /// Call this regularly. It speaks for the snapshot thread while a hanging volume holds that up.
+    pub fn watch(&self) {
+        let node = &*self.node;
+        self.loading.give_up_if_stalled(node, || {
+            let message = "SNAPSHOT_FILE cannot be read, since its volume hangs";
+            log::warn!("{message}; this pod waits for the volume, or for the map of a ready peer");
+            node.metrics.count(Counter::SnapshotsFailed);
+            node.incidents.note(ProblemKind::SnapshotFailing, message.to_owned(), NEVER_MS);
+            node.lifecycle().note_stalled_loading();
+        });
+
+        let overdue = describe_overdue_save(node);
+        if let Some(message) = overdue.as_ref().filter(|_| !node.is_save_overdue.load(Relaxed)) {
+            log::warn!("{message}");
+            node.metrics.count(Counter::SnapshotsFailed);
+        }
+        node.is_save_overdue.store(overdue.is_some(), Relaxed);
+    }
+
     /// Asks the thread to save all changes now, even those that are not due yet.
     pub fn save_now(&self, occasion: Occasion) {
-        lock(&self.requests).pending = Some(occasion);
+        lock(&self.requests).request(occasion);
         self.node.shared_store.wake_snapshot_thread();
     }
 
     /// What has become of the last [`Self::save_now`].
     pub fn save_status(&self) -> SaveStatus {
-        lock(&self.requests).status()
+        lock(&self.requests).status
     }
 }

@@ -53,6 +53,10 @@ impl Host for Pacer<'_> {
         self.node.uptime_ms()
     }
 
+    fn is_ready(&self) -> bool {
+        self.node.lifecycle().is_ready()
+    }
+
     fn pause(&mut self, ms: u64) {
         std::thread::sleep(Duration::from_millis(ms));
         *self = Self::new(self.node);

@@ -2,31 +2,49 @@
 
 use crate::core::disk::Occasion;
 
-/// The status of a save.
+/// The status of a requested save.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum SaveStatus {
     Unfinished,
-    Done,
-    Failed,
-    /// Another pod holds the lock on the files, and saves the same map.
+    /// The snapshot has everything.
+    InSnapshot,
+    /// There was no room for a snapshot, so the latest changes are in the journal.
+    InJournal,
+    /// This pod's writes are in the files of another pod.
     LeftToAnother,
+    Failed,
 }
 
+/// The latest request.
 pub struct Requests {
-    /// A requested save that the snapshot thread has not begun yet.
-    pub pending: Option<Occasion>,
-    /// The status of the save that was begun last, whether it was requested or simply due.
-    pub latest_save: SaveStatus,
+    occasion: Occasion,
+    /// Whether the snapshot thread has yet to take it up. It then stays unfinished for as long as
+    /// that thread waits for another pod.
+    pub is_new: bool,
+    pub status: SaveStatus,
+}
+
+impl Default for Requests {
+    fn default() -> Self {
+        Self { occasion: Occasion::Running, is_new: false, status: SaveStatus::InSnapshot }
+    }
 }
 
 impl Requests {
-    /// The status of the last request.
-    pub fn status(&self) -> SaveStatus {
-        match self.latest_save {
-            // The thread is waiting for the lock, and will not get to a pending request.
-            SaveStatus::LeftToAnother => SaveStatus::LeftToAnother,
-            _ if self.pending.is_some() => SaveStatus::Unfinished,
-            status => status,
+    pub fn request(&mut self, occasion: Occasion) {
+        *self = Self { occasion, is_new: true, status: SaveStatus::Unfinished };
+    }
+
+    /// Call this as a save begins. Returns the request that the save answers, if there is one.
+    pub fn take_up(&mut self) -> Option<Occasion> {
+        self.is_new = false;
+        (self.status == SaveStatus::Unfinished).then_some(self.occasion)
+    }
+
+    /// Notes how that save has ended, unless another request has come meanwhile.
+    pub fn answer(&mut self, status: SaveStatus) {
+        if !self.is_new {
+            self.status = status;
         }
     }
 }

@@ -85,6 +85,8 @@ pub struct Node {
     pub incidents: Incidents,
     /// Whether the last attempt to read `DEFAULTS_DIR` failed.
     pub defaults_unreadable: AtomicBool,
+    /// Whether changes were waiting too long for the disk at the main thread's last heartbeat.
+    pub is_save_overdue: AtomicBool,
     /// Idle connections that we have opened, kept for news and the next exchange.
     pub kept_connections: AtomicUsize,
     /// Connections that peers have opened.
@@ -126,6 +128,7 @@ impl Node {
             metrics: Metrics::default(),
             incidents: Incidents::default(),
             defaults_unreadable: AtomicBool::new(false),
+            is_save_overdue: AtomicBool::new(false),
             kept_connections: AtomicUsize::new(0),
             accepted_connections: AtomicUsize::new(0),
 

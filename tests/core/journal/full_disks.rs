@@ -218,8 +218,9 @@ fn a_passing_fault_does_not_make_the_journal_take_the_room_of_the_snapshot() {
     pod.save();
 
     pod.fill(90, 1_000);
-    pod.disk.fail_once();
+    pod.disk.cut_after(0);
     assert!(!pod.try_save(Occasion::Running));
+    pod.disk.resume();
 
     pod.save();
     pod.assert_is_on_disk();

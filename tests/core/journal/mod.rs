@@ -7,11 +7,16 @@ mod power_cuts;
 mod full_disks;
 mod set_aside;
 mod proof;
+mod damage;
+mod volume_sharers;
+mod sharing;
+mod sharing_at_random;
+mod races;
 
 use crate::support::{WALL_MS, exchange, exchange_as, member, store};
-use gossip_sidecar::disk::{Occasion, SaveInterval, Saver, read_snapshot};
-use gossip_sidecar::{Store, Urgency};
-use pod::{INTERVAL_MS, JOURNAL, Pod, ROOMY, SNAPSHOT};
+use gossip_sidecar::Store;
+use gossip_sidecar::disk::{Occasion, SaveInterval, read_snapshot};
+use pod::{INTERVAL_MS, JOURNAL, Pod, ROOMY, SNAPSHOT, Start, USUAL};
 
 /// Has the witness call the pod until it has all entries and has seen the pod's latest revision.
 fn let_witness_see_all(witness: &mut Store, pod: &mut Pod) {
@@ -24,25 +29,6 @@ fn let_witness_see_all(witness: &mut Store, pod: &mut Pod) {
 fn rejoin(pod: &mut Pod, peer: &mut Store) -> u64 {
     let identity = pod.process.recovery.amend_identity(member());
     exchange_as((&mut pod.process.store, identity), (peer, member()), WALL_MS).initiator.purged
-}
-
-#[test]
-fn a_journal_counts_only_beside_its_own_snapshot() {
-    let mut pod = Pod::new();
-    pod.save();
-    pod.put("key", "value", None);
-    pod.save();
-
-    let mut older_release = Pod::new();
-    older_release.put("other", "value", None);
-    older_release.save();
-    pod.disk.replace(SNAPSHOT, &older_release.disk.read(SNAPSHOT));
-    assert_eq!(Pod::start(&pod.disk, 2).values(), older_release.values());
-
-    // The pod notices the foreign snapshot, and stops appending to the useless journal.
-    pod.put("next", "value", None);
-    pod.save();
-    pod.assert_is_on_disk();
 }
 
 #[test]
@@ -89,9 +75,39 @@ fn what_lasts_is_due_within_a_second_and_renewals_within_the_interval() {
         assert_eq!(pod.due_in_ms(), soon);
     }
 
-    let explicit =
-        Saver::new("default", SaveInterval::Chosen { ms: 5_000 }, &store(1), Default::default());
-    assert_eq!(explicit.due_ms(Urgency::Soon), Some(5_000));
+    let chosen = Start { interval: SaveInterval::Chosen { ms: 5_000 }, ..USUAL };
+    let mut pod = Pod::start_as(&Default::default(), 1, chosen);
+    pod.save();
+    pod.put("key", "value", None);
+    assert_eq!(pod.due_in_ms(), Some(5_000));
+}
+
+#[test]
+fn a_change_is_overdue_from_when_it_is_due_until_a_save_succeeds() {
+    let chosen = SaveInterval::Chosen { ms: 40_000 };
+    for (interval, ttl_ms, overdue_ms) in [
+        (USUAL.interval, None, 50_000),
+        (USUAL.interval, Some(6_000), 20_000),
+        (chosen, None, 10_000),
+    ] {
+        let mut pod = Pod::start_as(&Default::default(), 1, Start { interval, ..USUAL });
+        pod.save();
+        pod.process.uptime_ms += 100_000;
+        assert_eq!(pod.store().unsaved.overdue_ms(), 0, "an idle pod has nothing to save");
+
+        // Neither later writes nor failed saves make the change any younger.
+        for _ in 0..50 {
+            pod.put("key", "value", ttl_ms);
+            pod.disk.cut_after(0);
+            assert!(!pod.try_save(Occasion::Running));
+            pod.disk.resume();
+            pod.process.uptime_ms += 1_000;
+        }
+        assert_eq!(pod.store().unsaved.overdue_ms(), overdue_ms);
+
+        pod.save();
+        assert_eq!(pod.store().unsaved.overdue_ms(), 0);
+    }
 }
 
 #[test]
@@ -191,7 +207,7 @@ fn a_clock_at_1970_brings_no_expired_value_of_the_journal_back() {
     }
 
     assert!(pod.disk.read(JOURNAL).len() > 5_000 && pod.due_in_ms().is_none());
-    assert_eq!(Pod::start_as(&pod.disk, 2, "default", ROOMY, 0).values().len(), 0);
+    assert_eq!(Pod::start_as(&pod.disk, 2, Start { wall_ms: 0, ..USUAL }).values().len(), 0);
 }
 
 #[test]
@@ -207,7 +223,7 @@ fn a_deletion_that_no_peer_has_had_outlasts_its_time_and_a_power_cut() {
     pod.tick();
     assert!(!pod.disk.read(JOURNAL).is_empty() && pod.due_in_ms().is_none());
 
-    let next = Pod::start_as(&pod.disk, 2, "default", ROOMY, pod.process.wall_ms());
+    let next = Pod::start_as(&pod.disk, 2, Start { wall_ms: pod.process.wall_ms(), ..USUAL });
     assert_eq!(next.process.store.tombstones(), 1);
 }
 

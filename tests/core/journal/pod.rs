@@ -3,7 +3,9 @@
 use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{WALL_MS, assert_consistent};
 use fastrand::Rng;
-use gossip_sidecar::disk::{Host, Occasion, SaveInterval, SaveOutcome, Saver, restore};
+use gossip_sidecar::disk::{
+    Host, Notice, Occasion, SaveInterval, SaveOutcome, Saver, VolumeLock, restore,
+};
 use gossip_sidecar::{Limits, Recovery, SHARDS, Store};
 use std::collections::BTreeMap;
 use std::io;
@@ -24,6 +26,7 @@ pub struct Process {
     pub recovery: Recovery,
     started_ms: u64,
     pub uptime_ms: u64,
+    pub is_ready: bool,
     pub meanwhile: Option<Meanwhile>,
 }
 
@@ -40,6 +43,7 @@ impl Host for Process {
             self.uptime_ms += 1;
             meanwhile(&mut self.store, wall_ms);
         }
+        self.store.note_time(self.wall_ms(), self.uptime_ms);
         step(&mut self.store, wall_ms);
     }
 
@@ -51,6 +55,10 @@ impl Host for Process {
         self.uptime_ms
     }
 
+    fn is_ready(&self) -> bool {
+        self.is_ready
+    }
+
     fn pause(&mut self, ms: u64) {
         self.uptime_ms += ms;
     }
@@ -60,9 +68,27 @@ pub struct Pod {
     pub process: Process,
     pub saver: Saver,
     pub disk: ForgetfulDisk,
-    /// The files that could not be restored, each with the reason.
+    /// What the start has found wrong with the files.
     pub rejected: Vec<String>,
 }
+
+/// How a pod is started.
+#[derive(Clone, Copy)]
+pub struct Start {
+    pub cluster: &'static str,
+    pub limits: Limits,
+    pub wall_ms: u64,
+    pub interval: SaveInterval,
+    pub lock: VolumeLock,
+}
+
+pub const USUAL: Start = Start {
+    cluster: "default",
+    limits: ROOMY,
+    wall_ms: WALL_MS,
+    interval: SaveInterval::Default { ms: INTERVAL_MS },
+    lock: VolumeLock::Ours,
+};
 
 impl Pod {
     pub fn new() -> Self {
@@ -70,37 +96,60 @@ impl Pod {
     }
 
     pub fn start(disk: &ForgetfulDisk, id: u32) -> Self {
-        Self::start_as(disk, id, "default", ROOMY, WALL_MS)
+        Self::start_as(disk, id, USUAL)
     }
 
-    pub fn start_as(
-        disk: &ForgetfulDisk,
-        id: u32,
-        cluster: &str,
-        limits: Limits,
-        wall_ms: u64,
-    ) -> Self {
+    pub fn start_as(disk: &ForgetfulDisk, id: u32, start: Start) -> Self {
+        let Start { cluster, limits, wall_ms, interval, lock } = start;
         let mut disk = disk.clone();
         let empty = || Store::new(id, id.into(), limits);
-        let (restored, sources) = restore(&mut disk, cluster, &empty, wall_ms);
-        let rejected =
-            sources.rejected.iter().map(|(name, why)| format!("{name}: {why}")).collect();
-        let (mut store, recovery) = match restored {
-            Some(restored) => (restored.store, restored.recovery),
-            None => (empty(), Recovery::default()),
-        };
+        let mut store = empty();
+        let with_store = &mut |step: &mut dyn FnMut(&mut Store)| step(&mut store);
+        let (recovery, sources) = restore(&mut disk, cluster, with_store, &empty, wall_ms);
         assert_consistent(&store);
 
-        store.unsaved.track();
-        let saver = Saver::new(cluster, SaveInterval::Default { ms: INTERVAL_MS }, &store, sources);
-        let process =
-            Process { store, recovery, started_ms: wall_ms, uptime_ms: 0, meanwhile: None };
+        let mut rejected = Vec::new();
+        sources.for_each_fault(|name, why| rejected.push(format!("{name}: {why}")));
+        if sources.has_untold_damage {
+            rejected.push("untold damage".to_owned());
+        }
+
+        let recovery = recovery.unwrap_or_default();
+        let mut process = Process {
+            store,
+            recovery,
+            started_ms: wall_ms,
+            uptime_ms: 0,
+            is_ready: true,
+            meanwhile: None,
+        };
+        let saver = Saver::new(cluster, interval, sources, lock, &mut process);
         Self { process, saver, disk, rejected }
+    }
+
+    /// The store, which knows the time.
+    pub fn store(&mut self) -> &mut Store {
+        self.process.store.note_time(self.process.wall_ms(), self.process.uptime_ms);
+        &mut self.process.store
     }
 
     pub fn put(&mut self, key: &str, value: impl Into<Vec<u8>>, ttl_ms: Option<u64>) {
         let wall_ms = self.process.wall_ms();
-        let _ = self.process.store.put(key, value.into(), ttl_ms, wall_ms);
+        let _ = self.store().put(key, value.into(), ttl_ms, wall_ms);
+    }
+
+    pub fn delete(&mut self, key: &str) {
+        let wall_ms = self.process.wall_ms();
+        self.store().delete(key, wall_ms);
+    }
+
+    /// The files that the saves have moved since this was last asked, by their new names.
+    pub fn moved_files(&mut self) -> Vec<String> {
+        let new_name = |notice| match notice {
+            Notice::Moved { to, .. } => Some(to),
+            _ => None,
+        };
+        self.saver.take_notices().into_iter().filter_map(new_name).collect()
     }
 
     pub fn fill(&mut self, keys: usize, value_bytes: usize) {
@@ -150,7 +199,7 @@ impl Pod {
     pub fn assert_is_on_disk(&self) {
         self.disk.reboot(&mut Rng::with_seed(0));
         let next = Self::start(&self.disk, u32::MAX);
-        assert_eq!(next.rejected, [""; 0]);
+        assert!(next.rejected.iter().all(|why| why == "untold damage"), "{:?}", next.rejected);
         assert!(next.values() == self.values());
     }
 }

@@ -1,12 +1,12 @@
-//! Files that a pod cannot use, because of a wrong setting or because another pod has changed them,
-//! are set aside under another name. They come back once the mistake is corrected.
+//! Files that a pod cannot use, because of a wrong setting, are set aside under another name. They
+//! come back once the mistake is corrected.
 
-use super::pod::{Pod, ROOMY, SNAPSHOT};
+use super::pod::{Pod, ROOMY, SNAPSHOT, Start, USUAL};
 use super::{let_witness_see_all, rejoin};
 use crate::support::{WALL_MS, store};
 use fastrand::Rng;
 use gossip_sidecar::Limits;
-use gossip_sidecar::disk::{Occasion, Volume};
+use gossip_sidecar::disk::Occasion;
 
 /// Leaves a snapshot, and a journal with one more key.
 fn good_files() -> Pod {
@@ -18,14 +18,15 @@ fn good_files() -> Pod {
     pod
 }
 
-/// Limits that are too small for [`good_files`].
-const TINY: Limits = Limits { max_store_bytes: 2_000, ..ROOMY };
+/// A later start, with limits that are too small for [`good_files`].
+const TOO_SMALL: Start =
+    Start { limits: Limits { max_store_bytes: 2_000, ..ROOMY }, wall_ms: WALL_MS + 1_000, ..USUAL };
 
 #[test]
 fn files_that_were_set_aside_come_back_with_what_was_saved_meanwhile_whenever_the_power_fails() {
     for steps in 0.. {
         let good = good_files();
-        let mut mistaken = Pod::start_as(&good.disk, 2, "default", TINY, WALL_MS + 1_000);
+        let mut mistaken = Pod::start_as(&good.disk, 2, TOO_SMALL);
         assert_eq!(mistaken.rejected, [": it does not fit into MAX_STORE_BYTES"]);
         mistaken.put("key 0", "meanwhile", None);
         mistaken.save();
@@ -52,7 +53,8 @@ fn a_power_cut_while_files_are_set_aside_loses_neither() {
         for seed in 0..20 {
             let good = good_files();
             good.disk.cut_after(steps);
-            Pod::start_as(&good.disk, 2, "typo", ROOMY, WALL_MS).try_save(Occasion::Running);
+            Pod::start_as(&good.disk, 2, Start { cluster: "typo", ..USUAL })
+                .try_save(Occasion::Running);
 
             good.disk.reboot(&mut Rng::with_seed(seed));
             let restored = Pod::start(&good.disk, 3).values();
@@ -68,7 +70,7 @@ fn a_file_that_comes_back_loses_what_peers_have_deleted_meanwhile() {
     let_witness_see_all(&mut witness, &mut good);
     witness.purge("key 0");
 
-    let mut mistaken = Pod::start_as(&good.disk, 2, "default", TINY, WALL_MS + 1_000);
+    let mut mistaken = Pod::start_as(&good.disk, 2, TOO_SMALL);
     mistaken.put("meanwhile", "", None);
     mistaken.save();
 
@@ -83,8 +85,8 @@ fn many_mistakes_in_a_row_keep_the_first_file_and_leave_older_rejects_alone() {
     let snapshot = good.disk.read(SNAPSHOT);
     good.disk.replace(".rejected", &snapshot);
 
-    for id in 2..10 {
-        Pod::start_as(&good.disk, id, &format!("typo-{id}"), ROOMY, WALL_MS).save();
+    for (id, cluster) in (2..).zip(["a", "b", "c", "d", "e", "f", "g", "h"]) {
+        Pod::start_as(&good.disk, id, Start { cluster, ..USUAL }).save();
     }
 
     let mut corrected = Pod::start(&good.disk, 10);
@@ -94,24 +96,17 @@ fn many_mistakes_in_a_row_keep_the_first_file_and_leave_older_rejects_alone() {
 }
 
 #[test]
-fn a_pod_that_takes_over_replaces_only_a_file_whose_changes_it_has() {
-    for (cluster, has_changed, has_met_peers, is_set_aside) in [
-        ("default", false, false, false),
-        ("default", true, true, false),
-        ("default", true, false, true),
-        ("other", true, true, true),
-    ] {
-        let mut holder = good_files();
-        let mut next = Pod::start_as(&holder.disk, 2, cluster, ROOMY, WALL_MS);
-        if has_changed {
-            holder.put("last", "word", None);
-            assert!(holder.try_save(Occasion::Exit));
-        }
-
-        next.saver.take_over(&mut next.disk, has_met_peers);
-        next.put("first", "word", None);
-        next.save();
-
-        assert_eq!(next.disk.identify(".aside-1").is_some(), is_set_aside);
+fn files_of_this_cluster_are_not_overwritten_when_all_names_are_taken() {
+    let mut good = good_files();
+    let snapshot = good.disk.read(SNAPSHOT);
+    for name in [".aside-1", ".aside-2", ".aside-3", ".aside-4"] {
+        good.disk.replace(name, &snapshot);
     }
+    let names = good.disk.names();
+
+    let mut mistaken = Pod::start_as(&good.disk, 2, TOO_SMALL);
+    let error = mistaken.save_as(Occasion::Running).err().expect("there is no place to save to");
+    assert!(error.to_string().contains("all four .aside files"));
+    assert_eq!(good.disk.names(), names);
+    good.assert_is_on_disk();
 }

@@ -26,11 +26,14 @@ struct State {
     unsynced: Vec<NameChange>,
     /// How many steps succeed before the power is cut, if a cut is planned.
     steps_left: Option<u64>,
-    /// Whether the next step fails, without the power being cut.
-    fails_once: bool,
+    /// How many operations succeed before one fails, without the power being cut.
+    fault_in: Option<u64>,
+    /// How many steps pass before the next has to wait for something else, and what that is.
+    pause: Option<(u64, Box<dyn FnOnce()>)>,
     /// The size of the disk in bytes, if it can run full.
     capacity: Option<u64>,
     written_bytes: u64,
+    read_bytes: u64,
     peak_bytes: u64,
 }
 
@@ -48,15 +51,41 @@ type NameChange = Vec<(String, Option<usize>)>;
 /// The capacity of a disk that was given none.
 const AMPLE_BYTES: u64 = 1 << 60;
 
+const EIO: i32 = 5;
+
 impl ForgetfulDisk {
     /// Cuts the power after this many more operations that change the disk.
     pub fn cut_after(&self, steps: u64) {
         self.state.borrow_mut().steps_left = Some(steps);
     }
 
-    /// Makes the next operation that changes the disk fail.
-    pub fn fail_once(&self) {
-        self.state.borrow_mut().fails_once = true;
+    /// Makes one operation fail, after this many more. Those that only read count too.
+    pub fn fail_after(&self, operations: u64) {
+        self.state.borrow_mut().fault_in = Some(operations);
+    }
+
+    /// Calls off what [`Self::fail_after`] has planned. Returns whether that was yet to happen.
+    pub fn call_off_fault(&self) -> bool {
+        self.state.borrow_mut().fault_in.take().is_some()
+    }
+
+    /// Halts whoever makes the next change after this many more, until `meanwhile` has run.
+    pub fn pause_after(&self, steps: u64, meanwhile: Box<dyn FnOnce()>) {
+        self.state.borrow_mut().pause = Some((steps, meanwhile));
+    }
+
+    /// Calls off what [`Self::pause_after`] has planned. Returns whether that was yet to happen.
+    pub fn call_off_pause(&self) -> bool {
+        self.state.borrow_mut().pause.take().is_some()
+    }
+
+    /// Another disk with the same files, all of them synced.
+    pub fn copy(&self) -> Self {
+        let mut copy = Self::default();
+        for name in self.names() {
+            copy.replace(&name, &self.read(&name));
+        }
+        copy
     }
 
     pub fn is_cut(&self) -> bool {
@@ -98,6 +127,10 @@ impl ForgetfulDisk {
         self.state.borrow().written_bytes
     }
 
+    pub fn read_bytes(&self) -> u64 {
+        self.state.borrow().read_bytes
+    }
+
     /// The most bytes that all files together have ever taken.
     pub fn peak_bytes(&self) -> u64 {
         self.state.borrow().peak_bytes
@@ -117,6 +150,7 @@ impl ForgetfulDisk {
 
     /// Writes a whole file and makes it durable.
     pub fn replace(&mut self, name: &str, bytes: &[u8]) {
+        let _ = self.remove(name);
         let mut file = self.create(name).expect("the disk works");
         file.write_all(bytes).and_then(|()| file.sync()).expect("the disk works");
         self.sync_folder().expect("the disk works");
@@ -124,10 +158,22 @@ impl ForgetfulDisk {
 
     /// Begins an operation that changes the disk, unless the power is cut.
     fn take_step(&self) -> io::Result<std::cell::RefMut<'_, State>> {
-        let mut state = self.state.borrow_mut();
-        if std::mem::take(&mut state.fails_once) {
-            return Err(io::Error::other("a passing fault"));
+        self.pause_if_planned();
+        self.take_step_at_once()
+    }
+
+    fn pause_if_planned(&self) {
+        let planned = self.state.borrow_mut().pause.take();
+        match planned {
+            Some((0, meanwhile)) => meanwhile(),
+            Some((steps, meanwhile)) => self.pause_after(steps - 1, meanwhile),
+            None => {}
         }
+    }
+
+    fn take_step_at_once(&self) -> io::Result<std::cell::RefMut<'_, State>> {
+        let mut state = self.state.borrow_mut();
+        state.count_to_fault()?;
 
         match &mut state.steps_left {
             Some(0) => return Err(io::Error::other("the power is cut")),
@@ -139,6 +185,12 @@ impl ForgetfulDisk {
 }
 
 impl State {
+    fn count_to_fault(&mut self) -> io::Result<()> {
+        let fails = self.fault_in == Some(0);
+        self.fault_in = self.fault_in.and_then(|left| left.checked_sub(1));
+        if fails { Err(io::Error::from_raw_os_error(EIO)) } else { Ok(()) }
+    }
+
     fn find(&self, name: &str) -> io::Result<usize> {
         self.names.get(name).copied().ok_or(ErrorKind::NotFound.into())
     }
@@ -196,25 +248,50 @@ impl Inode {
 }
 
 impl Volume for ForgetfulDisk {
-    fn open(&mut self, name: &str) -> io::Result<(Box<dyn Read>, FileId)> {
-        let state = self.state.borrow();
+    fn open(&mut self, name: &str, offset: u64) -> io::Result<(Box<dyn Read>, FileId)> {
+        let mut state = self.state.borrow_mut();
         let inode = state.find(name)?;
-        Ok((Box::new(Cursor::new(state.inodes[inode].bytes.clone())), state.id(inode)))
+        state.count_to_fault()?;
+
+        let unread = state.inodes[inode].bytes.get(offset as usize..).unwrap_or_default().to_vec();
+        state.read_bytes += unread.len() as u64;
+        Ok((Box::new(Cursor::new(unread)), state.id(inode)))
     }
 
     fn create(&mut self, name: &str) -> io::Result<Box<dyn WrittenFile>> {
         let mut state = self.take_step()?;
+        if state.find(name).is_ok() {
+            return Err(ErrorKind::AlreadyExists.into());
+        }
+
         let inode = state.inodes.len();
         state.inodes.push(Inode::default());
         state.change(vec![(name.into(), Some(inode))]);
         Ok(Box::new(File { disk: self.clone(), inode }))
     }
 
-    fn extend(&mut self, name: &str, length: u64) -> io::Result<Box<dyn WrittenFile>> {
+    fn append(&mut self, name: &str) -> io::Result<Box<dyn WrittenFile>> {
+        let inode = self.take_step()?.find(name)?;
+        Ok(Box::new(File { disk: self.clone(), inode }))
+    }
+
+    fn truncate(&mut self, name: &str, length: u64) -> io::Result<()> {
         let mut state = self.take_step()?;
         let inode = state.find(name)?;
         state.inodes[inode].bytes.resize(length as usize, 0);
-        Ok(Box::new(File { disk: self.clone(), inode }))
+        Ok(())
+    }
+
+    fn rename_to_new(&mut self, from: &str, to: &str) -> io::Result<()> {
+        self.pause_if_planned();
+        if self.state.borrow().find(to).is_ok() {
+            return Err(ErrorKind::AlreadyExists.into());
+        }
+
+        let mut state = self.take_step_at_once()?;
+        let inode = state.find(from)?;
+        state.change(vec![(from.into(), None), (to.into(), Some(inode))]);
+        Ok(())
     }
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
@@ -231,6 +308,11 @@ impl Volume for ForgetfulDisk {
         Ok(())
     }
 
+    fn sync(&mut self, name: &str) -> io::Result<()> {
+        let inode = self.state.borrow().find(name)?;
+        File { disk: self.clone(), inode }.sync().map(drop)
+    }
+
     fn sync_folder(&mut self) -> io::Result<()> {
         let mut state = self.take_step()?;
         state.synced_names = state.names.clone();
@@ -238,9 +320,10 @@ impl Volume for ForgetfulDisk {
         Ok(())
     }
 
-    fn identify(&mut self, name: &str) -> Option<FileId> {
-        let state = self.state.borrow();
-        state.find(name).ok().map(|inode| state.id(inode))
+    fn look_up(&mut self, name: &str) -> io::Result<Option<FileId>> {
+        let mut state = self.state.borrow_mut();
+        state.count_to_fault()?;
+        Ok(state.find(name).ok().map(|inode| state.id(inode)))
     }
 
     fn free_bytes(&mut self) -> u64 {

@@ -1,6 +1,6 @@
 //! Restoring a backup: `import` reads a copy of a node's snapshot and journal.
 
-use super::{Volume, fill, start_alone, status};
+use super::{Volume, fill, start_alone, status, stop};
 use crate::support::{Node, eventually, run_with_input, same};
 use std::process::Output;
 
@@ -11,9 +11,13 @@ fn import(node: &Node, input: &[u8]) -> Output {
 /// The files of a running node, with keys that have several records.
 fn backup() -> Vec<u8> {
     let volume = Volume::new();
-    let node = start_alone(&volume, &[("CLUSTER", "elsewhere")]);
+    let mut node = start_alone(&volume, &[("CLUSTER", "elsewhere")]);
     fill(&node, 1_500);
-    volume.wait_for_map_of(&node);
+
+    // After a clean stop the snapshot has all of these, so that the journal has room for the rest.
+    stop(&mut node);
+    node.start_again(&[]);
+    node.wait_until_ready();
 
     node.write("key-1", b"two\nlines \xff");
     assert_eq!(status(&node, "DELETE", "/map/key-2"), 204);
@@ -58,4 +62,29 @@ fn a_damaged_backup_changes_nothing() {
         assert!(message.contains("damaged or truncated"), "{message}");
         assert_eq!(node.count("keys"), 0);
     }
+}
+
+#[test]
+fn a_damaged_journal_is_refused_and_the_message_names_the_way_to_its_whole_batches() {
+    let backup = backup();
+    let position = backup.windows(9).position(|bytes| bytes == b"two\nlines").unwrap();
+    let mut damaged = backup.clone();
+    damaged[position] ^= 1;
+
+    let node = Node::alone(&[]);
+    let output = import(&node, &damaged);
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(2), "{message}");
+    assert!(
+        message.contains("the journal is damaged") && message.contains("--salvage"),
+        "{message}"
+    );
+    assert_eq!(node.count("keys"), 0);
+
+    let output =
+        run_with_input(&["import", "--salvage", "--server", &node.http.to_string()], &[], &damaged);
+    assert_eq!(output.status.code(), Some(0));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("some changes are missing"));
+    assert_eq!(node.read("key-1"), format!("{:0100}", 1));
+    assert_eq!(node.read("key-3"), "(absent)", "the last batch is used");
 }

@@ -73,7 +73,42 @@ fn an_unusable_file_is_moved_aside_and_none_of_it_is_served() {
         assert!(fs::read_to_string(volume.path(aside)).unwrap() == file);
 
         fs::remove_file(volume.path(aside)).unwrap();
+        let _ = fs::remove_file(volume.path("map.damage"));
     }
+}
+
+#[test]
+fn a_damaged_journal_is_a_problem_and_is_kept_while_its_whole_batches_are_used() {
+    let volume = Volume::new();
+    let mut node = start_alone(&volume, &[]);
+    for key in ["first", "second", "third"] {
+        node.write(key, key);
+        volume.wait_for(key);
+    }
+    node.kill();
+
+    let damaged =
+        fs::read_to_string(volume.path("map.journal")).unwrap().replace("second", "secant");
+    fs::write(volume.path("map.journal"), &damaged).unwrap();
+
+    // The problem outlasts a crash, but not a clean stop.
+    for told in ["the journal is damaged", "an earlier process has moved damaged files"] {
+        let mut node = start_alone(&volume, &[]);
+        assert_eq!(
+            ["first", "second", "third"].map(|key| node.read(key)),
+            ["first", "(absent)", "third"]
+        );
+        let problems = node.client().get("/problems").text();
+        assert!(
+            problems.starts_with("snapshot_set_aside: ") && problems.contains(told),
+            "{problems}"
+        );
+
+        let kept = || fs::read_to_string(volume.path("map.rejected.journal")).ok();
+        eventually("the file is kept", || same(kept(), Some(damaged.clone())));
+        if told.contains("earlier") { stop(&mut node) } else { node.kill() }
+    }
+    assert_eq!(start_alone(&volume, &[]).client().get("/problems").text(), "");
 }
 
 #[test]

@@ -1,9 +1,14 @@
 // Preloaded into a node to fake bad hardware. A fault is on while a file of its name exists in $FAULTS.
 #define _GNU_SOURCE
 #include <errno.h>
+#include <linux/filter.h>
+#include <linux/seccomp.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -42,6 +47,24 @@ int fsync(int fd) {
     if (readlink(link, path, sizeof path - 1) < 0) abort();
     dprintf(2, "fsync of %.8s\n", is_on_disk(fd) ? strrchr(path, '/') + 1 : "folder");
     return syscall(SYS_fsync, fd);
+}
+
+// The node calls flock without the C library, so these two faults are set up once, in the kernel.
+__attribute__((constructor)) static void fake_locks(void) {
+    if (!is_on("nolocks") && !is_on("smb")) return;
+
+    int error = is_on("smb") ? EACCES : ENOLCK;
+    int failing_operations = is_on("smb") ? LOCK_NB : LOCK_EX;
+    struct sock_filter steps[] = {
+        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_flock, 0, 3),
+        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, args[1])),
+        BPF_JUMP(BPF_JMP | BPF_JSET | BPF_K, failing_operations, 0, 1),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | error),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+    };
+    struct sock_fprog filter = {sizeof steps / sizeof *steps, steps};
+    if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) || prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter)) abort();
 }
 
 int clock_gettime(clockid_t clock, struct timespec *time) {

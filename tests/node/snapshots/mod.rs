@@ -6,12 +6,14 @@
 
 mod files;
 mod volumes;
+mod sharing;
+mod hangs;
 mod backups;
 mod power_cuts;
 mod random_cuts;
 
 use crate::support::{Addresses, Cluster, FORM, Node, eventually, same};
-use gossip_sidecar::disk::read_records;
+use gossip_sidecar::disk::{BadJournal, read_records};
 use gossip_sidecar::{Limits, Store};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -26,6 +28,10 @@ enum Fault {
     FullDisk,
     /// The wall clock stands still at its beginning.
     ClockAt1970,
+    /// In a node that starts meanwhile, every attempt at a lock fails as unsupported.
+    NoLocks,
+    /// In a node that starts meanwhile, a lock that is not waited for gives `EACCES`, as on SMB.
+    LocksLikeSmb,
 }
 
 impl Fault {
@@ -34,6 +40,8 @@ impl Fault {
             Self::HangingDisk => "hang",
             Self::FullDisk => "full",
             Self::ClockAt1970 => "1970",
+            Self::NoLocks => "nolocks",
+            Self::LocksLikeSmb => "smb",
         }
     }
 }
@@ -127,7 +135,8 @@ impl Volume {
                 let _ = store.merge(entry, 0);
                 Ok(())
             };
-            read_records(&mut &self.saved()[..], merge).map_err(|why| why.to_string())?;
+            read_records(&mut &self.saved()[..], BadJournal::Refuse, merge)
+                .map_err(|why| why.to_string())?;
 
             same(format!("{:016x}", store.root().xor), node.stats()["digest"].clone())
         });

@@ -1,72 +1,10 @@
-//! Volumes as people mount them: shared, linked, unusable, and nearly full.
+//! Volumes as people mount them: linked, unusable, and nearly full.
 
 use super::{Volume, prepare_snapshot, start_alone, stop};
-use crate::support::{Cluster, Node, eventually, same, skip};
-use gossip_sidecar::disk::read_records;
+use crate::support::{Node, eventually, same, skip};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
-
-#[test]
-fn one_pod_writes_a_shared_file_and_another_takes_over_when_it_goes() {
-    let volume = Volume::new();
-    prepare_snapshot(&volume);
-
-    let addresses = Cluster::addresses(3);
-    let mut nodes: Vec<Node> = (0..3).map(|index| volume.start(&addresses, index, &[])).collect();
-    for node in &nodes {
-        node.wait_until_ready();
-        node.wait_for_log("restored 1001 keys");
-    }
-
-    while !nodes.is_empty() {
-        let value = format!("with {} pods", nodes.len());
-        nodes[nodes.len() - 1].write("key", &value);
-        volume.wait_for(&value);
-
-        let writer = eventually("exactly one node writes the file", || {
-            let has_written = |&index: &usize| nodes[index].count("nSnapshotsWritten") > 0;
-            let writers: Vec<usize> = (0..nodes.len()).filter(has_written).collect();
-            same(writers.len(), 1)?;
-            Ok(writers[0])
-        });
-        assert!(nodes.iter().all(|node| node.count("nSnapshotsFailed") == 0));
-        nodes.remove(writer).kill();
-    }
-
-    let node = start_alone(&volume, &[]);
-    assert_eq!(node.read("key"), "with 1 pods");
-    assert_eq!(node.count("keys"), 1_001);
-    assert!(volume.names().iter().all(|name| !name.contains("aside")));
-}
-
-#[test]
-fn pods_whose_locks_do_not_exclude_each_other_tear_no_file() {
-    let volume = Volume::new();
-    prepare_snapshot(&volume);
-
-    let addresses = Cluster::addresses(3);
-    let start = |index| {
-        let node = volume.start(&addresses, index, &[("SNAPSHOT_INTERVAL", "10ms")]);
-        node.wait_for_log("restored");
-
-        // With the lock file gone, the next node locks a new one.
-        fs::remove_file(volume.path("map.lock")).unwrap();
-        node
-    };
-    let nodes: Vec<Node> = (0..3).map(start).collect();
-    nodes.iter().for_each(Node::wait_until_ready);
-
-    eventually("all of them have written many times", || {
-        nodes[0].write("key", "changed");
-        let snapshot = fs::read(volume.path("map")).unwrap();
-        read_records(&mut &snapshot[..], &mut |_| Ok(())).expect("the snapshot is whole");
-        same(nodes.iter().all(|node| node.count("nSnapshotsWritten") > 20), true)
-    });
-
-    drop(nodes);
-    assert_eq!(start_alone(&volume, &[]).count("keys"), 1_001);
-}
 
 #[test]
 fn a_link_stays_a_link_even_if_it_leads_to_no_file_yet() {
@@ -177,7 +115,9 @@ fn without_room_for_a_snapshot_the_journal_goes_on_and_the_pod_has_a_problem() {
 
     node.write("last", "word");
     stop(&mut node);
-    assert!(node.log().contains("exiting without a peer: the snapshot has everything"));
+    assert!(
+        node.log().contains("exiting without a peer: the snapshot and its journal have everything")
+    );
     node.start_again(&[]);
     node.wait_until_ready();
     assert_eq!(node.count("keys"), 6);

@@ -9,7 +9,8 @@ use super::host::Host;
 use crate::core::disk::journal::{FULL_BATCH_BYTES, JournalEnd};
 use crate::core::disk::progress::{checkpoint_lines, mark_revision, node_lines, receipt_line};
 use crate::core::disk::sources::Source;
-use crate::core::disk::{SNAPSHOT_STEP_BYTES, SnapshotWriter, Volume};
+use crate::core::disk::volume::{if_found, is_overtaken};
+use crate::core::disk::{SNAPSHOT_STEP_BYTES, SnapshotWriter, Volume, WrittenFile};
 use crate::core::store::{NodeRevision, Receipt, UnsavedCursor};
 use crate::core::wire::{write_record, write_seen};
 use std::io::{self, Write};
@@ -36,6 +37,7 @@ pub(super) struct OpenSnapshot<'a> {
 /// A save between its first record and its progress lines.
 #[derive(Default)]
 struct OpenSave {
+    node: u32,
     cursor: UnsavedCursor,
     /// The store's `seen` revisions before the first record.
     seen: Vec<NodeRevision>,
@@ -63,14 +65,37 @@ impl Base {
         let mut save = OpenSave::begin(host);
         let appended = self.write_save(&mut save, name, volume, host, snapshot);
 
-        if appended.is_err() {
-            put_back(host, save.cursor);
+        if let Err(error) = &appended {
+            host.put_back(save.cursor);
 
             // The next append would cut the torn batch off too, but its room may be needed sooner.
-            let _ = volume.extend(name, self.files.journal_end.bytes);
-            self.files.journal = volume.identify(name);
+            if !is_overtaken(error) {
+                let _ = volume.truncate(name, self.files.journal_end.bytes);
+                self.files.journal = volume.identify(name);
+            }
         }
         appended
+    }
+
+    /// Opens the journal at its valid end. Without working locks, another pod may have appended since
+    /// this one looked, so nothing is cut off that was not there then.
+    fn open_journal(
+        &self,
+        name: &str,
+        volume: &mut dyn Volume,
+    ) -> io::Result<Box<dyn WrittenFile>> {
+        let Source { journal, journal_end, .. } = self.files;
+        if journal_end.is_empty() {
+            if journal.is_some() {
+                if_found(volume.remove(name))?;
+            }
+            return volume.create(name);
+        }
+
+        if journal.is_some_and(|journal| journal.bytes > journal_end.bytes) {
+            volume.truncate(name, journal_end.bytes)?;
+        }
+        volume.append(name)
     }
 
     /// Changes `self` only once the journal is synced.
@@ -83,16 +108,18 @@ impl Base {
         snapshot: Option<OpenSnapshot<'_>>,
     ) -> io::Result<()> {
         let mut end = self.files.journal_end;
-        let mut file =
-            if end.is_empty() { volume.create(name)? } else { volume.extend(name, end.bytes)? };
+        let mut file = self.open_journal(name, volume)?;
 
         write_records(save, host, &mut end, &mut file, snapshot)?;
         save.add_seen(self);
         let receipts = save.add_progress(host, self);
         end.append(&mut file, &save.batch)?;
 
-        self.files.journal = Some(file.sync()?);
+        // Without working locks, another pod may have appended at the same time. The file then counts
+        // as changed by that pod.
+        self.files.journal = Some(file.sync()?).filter(|journal| journal.bytes == end.bytes);
         self.files.journal_end = end;
+        self.files.writer = Some(save.node);
         self.seen = std::mem::take(&mut save.seen);
         self.receipts = receipts;
 
@@ -103,15 +130,6 @@ impl Base {
         }
         self.has_own_batch = true;
         Ok(())
-    }
-}
-
-/// Marks the entries that a failed save has taken as unsaved again, one shard for each lock of the
-/// store.
-pub(super) fn put_back(host: &mut dyn Host, mut taken: UnsavedCursor) {
-    let mut has_more = true;
-    while has_more {
-        host.with_store(&mut |store, _| has_more = store.put_back(&mut taken));
     }
 }
 
@@ -152,6 +170,7 @@ impl OpenSave {
     fn begin(host: &mut dyn Host) -> Self {
         let mut save = Self::default();
         host.with_store(&mut |store, wall_ms| {
+            save.node = store.node();
             save.seen = store.seen_including_self();
             save.node_lines = node_lines(store, wall_ms);
             save.cursor = store.begin_saving();

@@ -10,46 +10,82 @@
 mod host;
 mod backlog;
 mod append;
+mod follower;
+mod survey;
+mod places;
 mod rewrite;
 
-pub use host::Host;
+pub use host::{Host, Occasion};
 
-use super::aside::set_aside;
-use super::checksum_reader::ChecksumReader;
-use super::sources::{Source, Sources};
-use super::volume::{
-    CURRENT, NEXT_JOURNAL, Volume, if_found, journal_of, put_new_journal_in_place,
-};
-use super::{Rejection, snapshot};
-use crate::core::store::{Store, Urgency};
+use super::Rejection;
+use super::sources::{Source, Sources, Stray};
+use super::volume::{CURRENT, Volume, is_overtaken, journal_of};
+use crate::core::store::{SaveInterval, Urgency};
 use append::{Base, OpenSnapshot};
 use backlog::{Backlog, Method, Pace};
+use follower::Follower;
 use std::io::{self, ErrorKind};
+use std::ops::ControlFlow;
+use survey::Survey;
 
 /// The least time between two saves, unless `SNAPSHOT_INTERVAL` is set. A write is to be on the
 /// disk within a second, and this leaves the disk a quarter of that second.
 const SOON_MS: u64 = 750;
 
-/// Writes the files. Only the process that holds the volume's lock uses its saver.
+/// The pause before a pod looks again at files that another pod is working on.
+const LOOK_AGAIN_MS: u64 = 250;
+
+/// For how long a process must have shown a problem before that counts as told.
+const TOLD_AFTER_MS: u64 = 60_000;
+
+/// Sees this pod's changes onto the disk. All times are uptimes.
 pub struct Saver {
     cluster: Box<str>,
     /// The pause between saves for changes that can wait: `SNAPSHOT_INTERVAL`.
     interval_ms: u64,
     /// The pause between saves for urgent changes.
     soon_ms: u64,
-    /// The uptime at which the last save began.
+    /// When the last save began.
     saved_at_ms: u64,
     /// Set from a failure until a new snapshot has been written.
     retry: Option<Retry>,
-    /// The files that the next changes are appended to. Without them, a new snapshot is due.
+    /// When to look at the files again, even if nothing changes.
+    look_again_ms: Option<u64>,
+    claim: Claim,
+    /// The files that the next changes are appended to.
     base: Option<Base>,
-    /// The current snapshot and journal as they were at the start, if they could be read.
-    files_at_start: Option<Source>,
-    /// Set if the current snapshot must not be overwritten, but has to be set aside first.
-    reason_to_set_aside: Option<Rejection>,
-    /// Files that were once [set aside](super::aside) and are now part of the map. They are removed
-    /// once a new snapshot holds their entries.
-    merged: Vec<Source>,
+    /// Set while other pods save. With neither a base nor a follower, a new snapshot is due.
+    follower: Option<Follower>,
+    survey: Survey,
+    /// When this process will have told of the damage that an empty file on the volume records.
+    told_at_ms: Option<u64>,
+    notices: Vec<Notice>,
+}
+
+/// Who holds the lock of the volume.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum VolumeLock {
+    Ours,
+    Theirs,
+}
+
+/// This pod's claim to the current files.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Claim {
+    /// It holds the lock.
+    Holder { since_ms: u64 },
+    /// It holds the lock, but another pod has written all the same. So locks do not work here.
+    Rival,
+    /// It does not hold the lock.
+    Guest,
+}
+
+/// Where a new snapshot would go.
+#[derive(Clone, Copy)]
+struct Place {
+    name: &'static str,
+    /// The files that it would replace, unless they are this pod's base.
+    files: Option<Source>,
 }
 
 /// The next attempt at a snapshot after a failure.
@@ -62,77 +98,119 @@ struct Retry {
     appends_meanwhile: bool,
 }
 
-/// The pause between two saves: `SNAPSHOT_INTERVAL`.
-#[derive(Clone, Copy)]
-pub enum SaveInterval {
-    /// The user has not set it. Urgent changes are saved sooner.
-    Default { ms: u64 },
-    /// The user has set it, so urgent changes wait that long too.
-    Chosen { ms: u64 },
-}
-
-/// How a save has got all unsaved entries onto the disk.
+/// How a save has ended that has not failed.
 pub enum SaveOutcome {
     NothingToWrite,
     Written,
-    /// They went to the journal, because a new snapshot failed with this error.
+    /// The changes went to the journal, because a new snapshot failed with this error.
     AppendedInstead(io::Error),
     /// They went to the journal, while an earlier snapshot that failed waits for its next attempt.
     AppendedMeanwhile,
+    /// Another pod has saved them.
+    LeftToAnother,
+    /// They are not on disk yet, and the saver waits for another pod.
+    Awaited,
 }
 
-/// Why the map is being saved.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Occasion {
-    Running,
-    /// The last save leaves everything in the snapshot, since release 0.2.0 reads no journal.
-    Exit,
+/// Something that a save has done to the files, and that people should hear of.
+pub enum Notice {
+    /// The snapshot with this name or its journal has been moved, so that it is not overwritten.
+    Moved { name: &'static str, to: String, why: Rejection },
+    /// This pod writes the files with this name from now on.
+    Claimed(&'static str),
+    /// Another pod has replaced or removed the files that this pod wrote, and saves in its place.
+    Displaced(&'static str),
+    /// These files are removed, since this pod has saved all that they held.
+    Absorbed(&'static str),
+    /// These files of another cluster are removed, since their name was needed.
+    Discarded(&'static str),
 }
 
 impl Saver {
-    /// `store` is what was restored from `sources`, or empty.
-    pub fn new(cluster: &str, interval: SaveInterval, store: &Store, sources: Sources) -> Self {
-        let Sources { read: mut merged, rejected } = sources;
-        let files_at_start = merged.iter().copied().find(|source| source.name == CURRENT);
-        merged.retain(|source| source.name != CURRENT);
-
-        // If other files were merged in, the current files do not hold the whole map.
-        let base = match files_at_start {
-            Some(files) if merged.is_empty() => {
-                let seen = store.seen_revisions.all().collect();
-                Some(Base::new(files, seen, store.receipts.all().to_vec()))
-            }
-            _ => None,
-        };
-
+    /// The host's store was restored from `sources`, and has tracked its changes since.
+    pub fn new(
+        cluster: &str,
+        interval: SaveInterval,
+        sources: Sources,
+        lock: VolumeLock,
+        host: &mut dyn Host,
+    ) -> Self {
         let (interval_ms, soon_ms) = match interval {
             SaveInterval::Default { ms } => (ms, SOON_MS),
             SaveInterval::Chosen { ms } => (ms, ms),
         };
 
-        let rejected_current = rejected.into_iter().find(|(name, _)| *name == CURRENT);
-        Self {
+        host.with_store(&mut |store, _| store.unsaved.track(interval));
+
+        let now_ms = host.uptime_ms();
+        let read = sources.read.clone();
+        let mut saver = Self {
             cluster: cluster.into(),
             interval_ms,
             soon_ms,
             saved_at_ms: 0,
             retry: None,
-            base,
-            files_at_start,
-            reason_to_set_aside: rejected_current.map(|(_, rejection)| rejection),
-            merged,
+            look_again_ms: None,
+            claim: Claim::Holder { since_ms: now_ms },
+            base: None,
+            follower: None,
+            told_at_ms: sources.has_untold_damage.then_some(now_ms + TOLD_AFTER_MS),
+            survey: Survey::new(cluster, sources, now_ms),
+            notices: Vec::new(),
+        };
+
+        if lock == VolumeLock::Theirs {
+            saver.claim = Claim::Guest;
+            saver.follow(read, host);
+            host.with_store(&mut |store, _| store.unsaved.restart_wait());
+        } else if let [files] = read[..] {
+            // If other files were merged in, the current files would not hold the whole map.
+            let is_sound = files.flaw.is_none() && files.stray != Some(Stray::Elsewhere);
+            saver.base = (files.name == CURRENT && is_sound).then(|| {
+                host.ask(|store, _| {
+                    let seen = store.seen_revisions.all().collect();
+                    Base::new(files, seen, store.receipts.all().to_vec())
+                })
+            });
         }
+        saver
+    }
+
+    /// Call this once the volume's lock has passed to this pod.
+    pub fn take_over(&mut self, host: &mut dyn Host) {
+        let now_ms = host.uptime_ms();
+        self.claim = Claim::Holder { since_ms: now_ms };
+        self.look_again_ms = Some(now_ms);
+        self.retry = None;
+        self.stop_following(host);
+    }
+
+    fn stop_following(&mut self, host: &mut dyn Host) {
+        if let Some(follower) = self.follower.take() {
+            follower.end(host);
+        }
+    }
+
+    /// What the saves have done since this was last asked.
+    pub fn take_notices(&mut self) -> Vec<Notice> {
+        std::mem::take(&mut self.notices)
     }
 
     /// The uptime at which to save next, if there is anything to save.
     pub fn due_ms(&self, urgency: Urgency) -> Option<u64> {
-        match self.retry {
-            Some(Retry { at_ms, appends_meanwhile: true, .. }) => {
-                Some(at_ms.min(self.append_due_ms(urgency).unwrap_or(u64::MAX)))
-            }
-            Some(Retry { at_ms, .. }) => Some(at_ms),
-            None if self.base.is_none() => Some(self.saved_at_ms + self.soon_ms),
-            None => self.append_due_ms(urgency),
+        let retry_ms = self.retry.map(|retry| retry.at_ms);
+        if self.retry.is_some_and(|retry| !retry.appends_meanwhile) {
+            return retry_ms;
+        }
+
+        if self.base.is_some() {
+            let times_ms =
+                [retry_ms, self.append_due_ms(urgency), self.look_again_ms, self.told_at_ms];
+            times_ms.into_iter().flatten().min()
+        } else if self.follower.is_some() {
+            self.look_again_ms.or((urgency == Urgency::Soon).then_some(0))
+        } else {
+            self.look_again_ms.or(Some(self.saved_at_ms + self.soon_ms))
         }
     }
 
@@ -152,12 +230,17 @@ impl Saver {
         occasion: Occasion,
     ) -> io::Result<SaveOutcome> {
         let began_ms = host.uptime_ms();
-        let outcome = self.write(volume, host, occasion);
+        self.look_again_ms = None;
+        let outcome = self.write_or_follow(volume, host, occasion);
 
         // A pause counts from the end of the attempt, which may have taken longer than the pause.
         let ended_ms = host.uptime_ms();
         match outcome {
             Ok(SaveOutcome::NothingToWrite) => return outcome,
+            Ok(SaveOutcome::LeftToAnother | SaveOutcome::Awaited) => {
+                self.retry = None;
+                return outcome;
+            }
             Ok(SaveOutcome::Written) => self.retry = None,
             Ok(SaveOutcome::AppendedMeanwhile) => {}
             Ok(SaveOutcome::AppendedInstead(_)) => {
@@ -184,20 +267,65 @@ impl Saver {
         Retry { at_ms: uptime_ms + pause_ms, pause_ms, appends_meanwhile: false }
     }
 
-    fn write(
+    fn write_or_follow(
         &mut self,
         volume: &mut dyn Volume,
         host: &mut dyn Host,
         occasion: Occasion,
     ) -> io::Result<SaveOutcome> {
-        self.check_base(volume)?;
+        self.check_base(volume, host)?;
+        let place = match self.choose_place(volume, host, occasion)? {
+            ControlFlow::Continue(place) => place,
+            ControlFlow::Break(outcome) => return Ok(outcome),
+        };
+        let superfluous = self.find_superfluous(place.name, volume, host)?;
+
+        self.stop_following(host);
+        let written = self.write(place, volume, host, occasion);
+        let checked = self.check_base(volume, host);
+
+        // Should the lock's holder recover, a pod that cannot save has to notice that.
+        let is_holder = matches!(self.claim, Claim::Holder { .. });
+        let is_displaced = self.follower.is_some();
+        if self.base.is_none() && !is_holder && !is_displaced {
+            self.follow(Vec::new(), host);
+        }
+
+        if is_displaced || written.as_ref().is_err_and(is_overtaken) {
+            self.look_again_ms = Some(host.uptime_ms() + LOOK_AGAIN_MS);
+            return Ok(SaveOutcome::Awaited);
+        }
+        let outcome = written?;
+        checked?;
+
+        // No lock protects these files, so another pod may remove or replace them at any time.
+        if place.name != CURRENT {
+            self.look_again_ms.get_or_insert(host.uptime_ms() + self.soon_ms);
+        }
+        if self.base.is_some() {
+            self.remove_superfluous(superfluous, volume, host)?;
+            self.note_damage_as_told(volume, host.uptime_ms(), occasion);
+        }
+        Ok(outcome)
+    }
+
+    fn write(
+        &mut self,
+        place: Place,
+        volume: &mut dyn Volume,
+        host: &mut dyn Host,
+        occasion: Occasion,
+    ) -> io::Result<SaveOutcome> {
         let mut backlog = Backlog::take(host);
 
         let Some(Base { files, .. }) = &self.base else {
-            self.rewrite(Pace::InOneGo, volume, host)?;
+            // The store may hold changes that it did not mark while it followed.
+            host.with_store(&mut |store, _| store.unsaved.note_change(Urgency::Soon));
+            self.rewrite(place, Pace::InOneGo, volume, host)?;
             return Ok(SaveOutcome::Written);
         };
 
+        backlog.needs_snapshot |= place.name != files.name;
         if let Some(retry) = self.retry {
             let is_early = retry.appends_meanwhile && host.uptime_ms() < retry.at_ms;
             if is_early && occasion == Occasion::Running {
@@ -219,47 +347,26 @@ impl Saver {
         };
         match method {
             Method::Append => self.append(volume, host, None).map(|()| SaveOutcome::Written),
-            Method::Rewrite(pace) => self.rewrite_or_append(pace, occasion, volume, host),
+            Method::Rewrite(pace) => match self.rewrite(place, pace, volume, host) {
+                Ok(()) => Ok(SaveOutcome::Written),
+                Err(error) => self.append_instead(error, occasion, volume, host),
+            },
         }
     }
 
-    /// Gives up the files if nothing can be appended to them.
-    fn check_base(&mut self, volume: &mut dyn Volume) -> io::Result<()> {
-        let Some(Base { files, .. }) = &self.base else { return Ok(()) };
-        if files.is_unchanged(volume) {
-            return Ok(());
-        }
-
-        // A crash in the middle of a rewrite leaves the journal under the name that the next
-        // rewrite would overwrite.
-        if files.journal.is_some() && files.journal == volume.identify(NEXT_JOURNAL) {
-            // Its snapshot must be in place for good before the previous journal goes.
-            volume.sync_folder()?;
-            put_new_journal_in_place(volume)?;
-        }
-
-        // An older release, a pod on a file system without locks, or a person may have changed the
-        // files.
-        if !files.is_unchanged(volume) {
-            self.base = None;
-        }
-        Ok(())
-    }
-
-    fn rewrite_or_append(
+    /// Saves the changes although a new snapshot has failed with this error, if that is wise.
+    fn append_instead(
         &mut self,
-        pace: Pace,
+        error: io::Error,
         occasion: Occasion,
         volume: &mut dyn Volume,
         host: &mut dyn Host,
     ) -> io::Result<SaveOutcome> {
-        let Err(error) = self.rewrite(pace, volume, host) else { return Ok(SaveOutcome::Written) };
-
         // An append may take the snapshot's room for good. So after an error that may pass, the
         // snapshot is tried again instead, if there is still time for that.
         let lacks_room = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
         let is_only_way = lacks_room || occasion == Occasion::Exit;
-        if !is_only_way || self.base.is_none() {
+        if !is_only_way || self.base.is_none() || is_overtaken(&error) {
             return Err(error);
         }
 
@@ -272,8 +379,7 @@ impl Saver {
         volume: &mut dyn Volume,
         host: &mut dyn Host,
     ) -> io::Result<()> {
-        let mut urgency = Urgency::Never;
-        host.with_store(&mut |store, _| urgency = store.urgency());
+        let urgency = host.ask(|store, _| store.urgency());
         if urgency == Urgency::Never { Ok(()) } else { self.append(volume, host, None) }
     }
 
@@ -285,50 +391,9 @@ impl Saver {
     ) -> io::Result<()> {
         let base = self.base.as_mut().expect("appending is chosen only where there is a base");
         self.saved_at_ms = host.uptime_ms();
-        base.append(&journal_of(CURRENT), volume, host, snapshot)
-    }
+        base.append(&journal_of(base.files.name), volume, host, snapshot)?;
 
-    /// Call this on getting the volume's lock from another pod, which may have written anything
-    /// since our start. It decides anew whether the current snapshot may be overwritten.
-    pub fn take_over(&mut self, volume: &mut dyn Volume, has_met_peers: bool) {
-        // The check below reads only the file's head, and cannot tell whether the file would fit
-        // into the store now. So a rejection for its size stays.
-        let is_too_large = matches!(self.reason_to_set_aside, Some(Rejection::TooLarge));
-        if is_too_large || self.files_at_start.is_some_and(|files| files.is_unchanged(volume)) {
-            return;
-        }
-
-        self.reason_to_set_aside = self.check_other_pods_snapshot(volume, has_met_peers).err();
-    }
-
-    /// Fails if overwriting the current snapshot could lose entries that this pod does not have.
-    fn check_other_pods_snapshot(
-        &self,
-        volume: &mut dyn Volume,
-        has_met_peers: bool,
-    ) -> Result<(), Rejection> {
-        let opened = if_found(volume.open(CURRENT)).map_err(Rejection::Unreadable)?;
-        let Some((mut file, _)) = opened else { return Ok(()) };
-
-        snapshot::read_head(&mut ChecksumReader::new(&mut *file), Some(&self.cluster))?;
-        if has_met_peers { Ok(()) } else { Err(Rejection::Unmerged) }
-    }
-
-    /// Why the current snapshot is still to be set aside, if it is.
-    pub fn reason_to_set_aside(&self) -> Option<&Rejection> {
-        self.reason_to_set_aside.as_ref()
-    }
-
-    /// Sets the current snapshot aside if it must not be overwritten. Returns its new name and the
-    /// reason, if it was moved.
-    pub fn set_aside_if_needed(
-        &mut self,
-        volume: &mut dyn Volume,
-    ) -> io::Result<Option<(&'static str, Rejection)>> {
-        let Some(rejection) = &self.reason_to_set_aside else { return Ok(None) };
-
-        let new_name = if_found(set_aside(volume, rejection))?;
-        let rejection = self.reason_to_set_aside.take();
-        Ok(new_name.zip(rejection))
+        host.with_store(&mut |store, _| store.unsaved.note_saved());
+        Ok(())
     }
 }

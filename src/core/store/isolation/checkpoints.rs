@@ -13,6 +13,7 @@ pub const MAX_CHECKPOINTS: usize = 64;
 /// Ratios are compared as integers, in parts of this number.
 const RATIO_SCALE: u64 = 1 << 16;
 
+#[derive(Clone, Copy)]
 pub struct Checkpoint {
     pub revision: u64,
     /// The oldest version that was stored after that revision, if any was.
@@ -45,9 +46,18 @@ impl Checkpoints {
         self.all().last().map(|checkpoint| checkpoint.revision)
     }
 
-    /// Replaces the checkpoints with those read from disk.
-    pub fn restore(&mut self, saved: Vec<Checkpoint>) {
-        self.by_revision = saved;
+    /// Follows a save on disk at this revision, and returns the revision from which to count on.
+    ///
+    /// Most saves come without checkpoints. The earlier ones then stay, since noting the save's
+    /// records has kept them up to date.
+    pub fn resume(&mut self, revision: u64, saved: &[Checkpoint]) -> u64 {
+        if !saved.is_empty() {
+            self.by_revision = saved.to_vec();
+        }
+
+        let revision = revision.max(self.last_revision().unwrap_or(0));
+        self.set(revision);
+        revision
     }
 
     /// Records that an entry with this version was written or merged.

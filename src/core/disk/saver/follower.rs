@@ -1,0 +1,175 @@
+//! Watches this pod's writes reach the disk through the pod that saves.
+//!
+//! A follower's save takes the unsaved entries like any other. But instead of writing them, it reads
+//! what the other pods add to their files, until it has found them all. So it relies neither on a
+//! lock nor on gossip, and works beside any release.
+
+use super::host::{Host, Occasion};
+use crate::core::disk::contents::only_records;
+use crate::core::disk::sources::Source;
+use crate::core::disk::volume::{PLACES, Volume, if_found, journal_of};
+use crate::core::store::{Duty, SHARDS, UnsavedCursor};
+use std::io;
+
+/// How long a change may be due before the follower gives up. A slow card takes up to 1.5 s.
+pub(super) const PATIENCE_MS: u64 = 2_500;
+
+/// Each process waits up to this much longer. The first to give up then often saves for all.
+const MAX_STAGGER_MS: u32 = 500;
+
+/// How long it usually takes until a write is seen on disk. Of the writes that came meanwhile, only
+/// the age of the first is known, which may be on disk by now. So they count as this much younger.
+const USUAL_WAIT_MS: u64 = 1_250;
+
+/// How long an exit waits, whatever `SNAPSHOT_INTERVAL` is. It should leave time for a whole snapshot.
+const EXIT_PATIENCE_MS: u64 = 1_500;
+
+/// The pause between two looks at the files.
+const LOOK_EVERY_MS: u64 = 500;
+const EXIT_LOOK_EVERY_MS: u64 = 20;
+
+pub(super) struct Follower {
+    /// How far the files have been read.
+    read: Vec<Source>,
+    /// The entries that are being waited for. Later ones wait for their turn.
+    taken: Option<UnsavedCursor>,
+    /// Whether the files have been read from their start for those entries.
+    has_started_over: bool,
+    exit_began_ms: Option<u64>,
+}
+
+/// What a look at the files has shown.
+pub(super) enum Sight {
+    AllSaved,
+    LookAgainAt(u64),
+    Overdue,
+}
+
+impl Follower {
+    /// From now on the store marks only what this `duty` covers. None of that is in `read`.
+    pub fn begin(host: &mut dyn Host, duty: Duty, read: Vec<Source>) -> Self {
+        host.with_store(&mut |store, _| store.unsaved.duty = duty);
+        for shard in 0..SHARDS {
+            host.with_store(&mut |store, wall_ms| store.narrow_marks(shard, wall_ms));
+        }
+        Self { read, taken: None, has_started_over: false, exit_began_ms: None }
+    }
+
+    /// From now on the store marks everything. It takes a whole snapshot to save what it did not.
+    pub fn end(self, host: &mut dyn Host) {
+        host.with_store(&mut |store, _| store.unsaved.duty = Duty::Everything);
+        host.put_back(self.taken.unwrap_or_default());
+    }
+
+    pub fn look(
+        &mut self,
+        cluster: &str,
+        volume: &mut dyn Volume,
+        host: &mut dyn Host,
+        occasion: Occasion,
+    ) -> Sight {
+        let now_ms = host.uptime_ms();
+        if occasion == Occasion::Exit {
+            self.exit_began_ms.get_or_insert(now_ms);
+        }
+
+        let mut taken = self.taken.take().unwrap_or_else(|| host.take_all());
+        let mut is_saved = is_all_ticked_off(&mut taken, host);
+        for name in PLACES {
+            if is_saved {
+                break;
+            }
+            // Files that cannot be read save nothing, and the follower will give up in time.
+            let _ = self.read_news(name, cluster, &taken, volume, host);
+            is_saved = is_all_ticked_off(&mut taken, host);
+        }
+
+        if !is_saved {
+            self.taken = Some(taken);
+            return self.wait(now_ms, host);
+        }
+
+        self.has_started_over = false;
+        let has_later_writes = host.ask(|store, _| {
+            store.unsaved.shorten_wait(USUAL_WAIT_MS);
+            store.unsaved.bytes > 0
+        });
+        if has_later_writes { Sight::LookAgainAt(now_ms) } else { Sight::AllSaved }
+    }
+
+    /// Decides after a look that began at `looked_ms`, and has not found everything.
+    fn wait(&mut self, looked_ms: u64, host: &mut dyn Host) -> Sight {
+        let (node, overdue_ms) = host.ask(|store, _| (store.node(), store.unsaved.overdue_ms()));
+        let now_ms = host.uptime_ms();
+
+        // What was saved during a long look, or a halt of this process, is yet to be seen.
+        let overdue_at_look_ms = overdue_ms.saturating_sub(now_ms - looked_ms);
+        let stagger_ms = u64::from(node % MAX_STAGGER_MS);
+        let patience_ms = PATIENCE_MS + stagger_ms;
+        let exit_ends_ms =
+            self.exit_began_ms.map(|began_ms| began_ms + EXIT_PATIENCE_MS + stagger_ms);
+
+        if overdue_at_look_ms >= patience_ms || exit_ends_ms.is_some_and(|ms| looked_ms >= ms) {
+            if std::mem::replace(&mut self.has_started_over, true) {
+                return Sight::Overdue;
+            }
+
+            // The record that settles an entry may have been read before the entry was stored.
+            self.read.clear();
+            return Sight::LookAgainAt(now_ms);
+        }
+
+        let pause_ms =
+            if self.exit_began_ms.is_some() { EXIT_LOOK_EVERY_MS } else { LOOK_EVERY_MS };
+        Sight::LookAgainAt(now_ms + pause_ms.min(patience_ms.saturating_sub(overdue_ms)))
+    }
+
+    /// Ticks off the records that the files with this name have gained. It syncs them first, since
+    /// their writer may hang before it has done so.
+    fn read_news(
+        &mut self,
+        name: &'static str,
+        cluster: &str,
+        taken: &UnsavedCursor,
+        volume: &mut dyn Volume,
+        host: &mut dyn Host,
+    ) -> io::Result<()> {
+        let index = self.read.iter().position(|source| source.name == name);
+        if index.is_some_and(|index| self.read[index].is_unchanged(volume)) {
+            return Ok(());
+        }
+        let known = index.map(|index| self.read.remove(index));
+        let Some(snapshot) = volume.identify(name) else { return Ok(()) };
+        let known = known.filter(|known| known.snapshot == snapshot);
+
+        let journal = journal_of(name);
+        let synced = volume.identify(&journal);
+        if_found(volume.sync(&journal))?;
+        if known.is_none_or(|known| known.journal_end.is_empty()) {
+            // A snapshot is synced before it gets its name.
+            volume.sync_folder()?;
+        }
+
+        let tick_off = &mut only_records(|record| {
+            host.with_store(&mut |store, wall_ms| store.tick_off(record, taken, wall_ms));
+        });
+        let source = known.and_then(|known| known.read_on(volume, tick_off)).or_else(|| {
+            let (source, _) = Source::read(volume, name, cluster, tick_off).ok()??;
+            Some(source)
+        });
+        self.read.extend(source);
+
+        if volume.identify(&journal) != synced {
+            volume.sync(&journal)?;
+        }
+        Ok(())
+    }
+}
+
+fn is_all_ticked_off(taken: &mut UnsavedCursor, host: &mut dyn Host) -> bool {
+    loop {
+        if let Some(answer) = host.ask(|store, _| store.is_all_ticked_off(taken)) {
+            return answer;
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! One pod is halted at each step of a save in turn, while the others go on and save.
+
+use super::sharing::FEW_SECONDS_MS;
+use super::volume_sharers::{Health, Locks, Sharers};
+use gossip_sidecar::disk::{Occasion, SaveOutcome};
+use std::cell::RefCell;
+use std::rc::Rc;
+
+/// Halts the pod `slow` within its next save that writes, while the pod `quick` saves a write. Both
+/// writes have to be on disk soon afterwards, although the two pods cannot reach each other.
+fn race(prepare: fn() -> Sharers, slow: u32, quick: u32) {
+    for steps in 0.. {
+        let mut group = prepare();
+        group.sharer(quick).health = Health::CutOff;
+        let mut halted = group.pods.remove(&slow).expect("the pod runs");
+        let disk = group.disk.clone();
+
+        let group = Rc::new(RefCell::new(group));
+        let others = group.clone();
+        let meanwhile = move || {
+            let group = &mut *others.borrow_mut();
+            group.pod(quick).put("quick", "value", None);
+            group.run_for(FEW_SECONDS_MS);
+        };
+
+        halted.pod.put("slow", "value", None);
+        disk.pause_after(steps, Box::new(meanwhile));
+        for _ in 0..FEW_SECONDS_MS / 250 {
+            if matches!(halted.pod.save_as(Occasion::Running), Ok(SaveOutcome::Written)) {
+                break;
+            }
+            halted.pod.process.uptime_ms += 250;
+        }
+        if disk.call_off_pause() {
+            return assert!(steps > 3, "the save has only {steps} steps");
+        }
+
+        let group = &mut *group.borrow_mut();
+        group.pods.insert(slow, halted);
+        group.run_for(2 * FEW_SECONDS_MS);
+
+        let saved = group.after_power_cut();
+        assert!(
+            saved.contains_key("slow") && saved.contains_key("quick"),
+            "halted at step {steps}"
+        );
+    }
+}
+
+fn with_a_halted_holder() -> Sharers {
+    let mut group = Sharers::new(3, Locks::Work);
+    group.sharer(1).health = Health::Halted;
+    group
+}
+
+#[test]
+fn two_pods_race_for_a_free_name() {
+    race(with_a_halted_holder, 2, 3);
+}
+
+#[test]
+fn two_pods_race_to_replace_the_files_of_a_dead_one() {
+    let prepare = || {
+        let mut group = with_a_halted_holder();
+        let dead = group.start_pod();
+        group.pod(dead).put("last", "word", None);
+        group.run_for(FEW_SECONDS_MS);
+        group.kill(dead);
+        group
+    };
+    race(prepare, 2, 3);
+}
+
+#[test]
+fn the_holder_removes_files_while_their_writer_appends() {
+    let prepare = || {
+        let mut group = with_a_halted_holder();
+        group.pod(2).put("first", "value", None);
+        group.run_for(FEW_SECONDS_MS);
+
+        let record = group.pod(2).store().entry("first").expect("it was written").clone();
+        let now_ms = group.now_ms();
+        let _ = group.pod(1).store().merge(record, now_ms);
+        group.sharer(1).health = Health::Well;
+        group
+    };
+    race(prepare, 1, 2);
+}
+
+#[test]
+fn two_pods_without_locks_append_to_one_journal() {
+    let prepare = || {
+        let mut group = Sharers::new(1, Locks::Missing);
+        group.pod(1).put("first", "value", None);
+        group.run_for(1_000);
+        group.start_pod();
+        group
+    };
+    race(prepare, 1, 2);
+}
+
+#[test]
+fn two_pods_without_locks_begin_one_journal() {
+    let prepare = || {
+        let mut group = Sharers::new(1, Locks::Missing);
+        group.start_pod();
+        group
+    };
+    race(prepare, 1, 2);
+}

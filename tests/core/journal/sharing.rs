@@ -1,0 +1,331 @@
+//! Pods that share a volume: one saves for all, and each answers for its own writes.
+
+use super::pod::{ROOMY, SNAPSHOT, Start, USUAL};
+use super::volume_sharers::{Health, Locks, Sharers, TICK_MS};
+use gossip_sidecar::Limits;
+use gossip_sidecar::disk::{Occasion, SaveInterval, SaveOutcome};
+
+/// By then a pod has saved its write itself.
+pub const FEW_SECONDS_MS: u64 = 4_500;
+
+/// The first name that a pod saves to by itself.
+const OWN: &str = ".aside-4";
+
+/// Tombstones last for ten seconds.
+const FORGETFUL: Start = Start { limits: Limits { tombstone_ttl_ms: 10_000, ..ROOMY }, ..USUAL };
+
+fn writers(group: &Sharers) -> Vec<u32> {
+    group.pods.iter().filter(|(_, sharer)| sharer.writes > 0).map(|(&id, _)| id).collect()
+}
+
+fn forget_writes(group: &mut Sharers) {
+    group.pods.values_mut().for_each(|sharer| sharer.writes = 0);
+}
+
+#[test]
+fn while_all_is_well_one_pod_writes_and_nothing_is_overdue() {
+    let chosen = Start { interval: SaveInterval::Chosen { ms: 40_000 }, ..USUAL };
+    for (locks, start) in [(Locks::Work, USUAL), (Locks::Work, chosen), (Locks::Missing, USUAL)] {
+        let mut group = Sharers::started_as(3, locks, start);
+        group.pod(2).fill(200, 100);
+        group.run_for(50_000);
+        group.disk.set_capacity(2 * group.pods[&1].pod.process.store.bytes() + 100_000);
+        forget_writes(&mut group);
+
+        for tick in 0..2_400_u32 {
+            let pod = group.pod(1 + tick % 3);
+            match tick / 400 {
+                0 => pod.put("hot", tick.to_string(), None),
+                1 => pod.put("heartbeat", "", Some(60_000)),
+                2 if tick % 7 == 0 => pod.put(&format!("brief {tick}"), "", Some(2_000)),
+                3 if tick % 2 == 0 => pod.put("lease", "", Some(5_000)),
+                3 => pod.delete("lease"),
+                4 if tick % 37 == 0 => pod.put(&format!("key {tick}"), "", None),
+                _ => {}
+            }
+            group.run_for(TICK_MS);
+
+            for sharer in group.pods.values_mut() {
+                assert!(sharer.pod.store().unsaved.overdue_ms() <= 1_500, "{locks:?}, tick {tick}");
+                assert_eq!(sharer.failures, 0);
+            }
+        }
+
+        assert_eq!(writers(&group).len(), 1, "{locks:?}");
+        assert_eq!(group.snapshots(), [SNAPSHOT]);
+    }
+}
+
+#[test]
+fn a_follower_reads_only_what_is_new_and_only_for_its_own_writes() {
+    let mut group = Sharers::new(2, Locks::Work);
+    group.pod(1).fill(1_000, 1_000);
+    group.run_for(2_000);
+    assert_eq!((group.disk.read_bytes(), group.pod(2).due_in_ms()), (0, None));
+
+    for round in 0..20 {
+        let read_before = group.disk.read_bytes();
+        group.pod(2).put("key", round.to_string(), None);
+        group.run_for(2_000);
+        assert!(round == 0 || group.disk.read_bytes() - read_before < 1_000);
+    }
+}
+
+#[test]
+fn a_pod_saves_itself_what_the_holder_does_not_and_stops_when_that_is_back() {
+    for (health, ttl_ms) in
+        [(Health::Halted, None), (Health::CutOff, None), (Health::Halted, Some(60_000))]
+    {
+        let mut group = Sharers::new(3, Locks::Work);
+        group.sharer(1).health = health;
+
+        group.pod(2).put("first", "value", ttl_ms);
+        group.run_for(FEW_SECONDS_MS);
+        assert!(group.after_power_cut().contains_key("first"), "{health:?}");
+
+        // From then on it takes a second, also for the writes of the third pod.
+        for id in [2, 3, 2, 3] {
+            let key = format!("at {}", group.now_ms());
+            group.pod(id).put(&key, "value", None);
+            group.run_for(1_000);
+            assert!(group.after_power_cut().contains_key(&key), "{health:?}");
+        }
+        assert_eq!(group.snapshots(), [SNAPSHOT, OWN]);
+
+        group.sharer(1).health = Health::Well;
+        group.run_for(2_000);
+        forget_writes(&mut group);
+        group.pod(2).put("last", "value", None);
+        group.run_for(10_000);
+        assert_eq!((writers(&group), group.snapshots()), (vec![1], vec![SNAPSHOT.to_owned()]));
+        assert_eq!(group.after_power_cut(), group.pod(2).values());
+    }
+}
+
+#[test]
+fn a_key_that_keeps_changing_is_not_waited_for_without_end() {
+    let mut group = Sharers::new(2, Locks::Work);
+    group.sharer(1).health = Health::Halted;
+    for tick in 0..FEW_SECONDS_MS / TICK_MS {
+        group.pod(2).put("hot", tick.to_string(), None);
+        group.run_for(TICK_MS);
+    }
+    assert!(group.after_power_cut().contains_key("hot"));
+}
+
+#[test]
+fn a_write_that_the_holder_has_not_synced_does_not_count_as_saved() {
+    for steps in 0..6 {
+        let mut group = Sharers::new(2, Locks::Work);
+        group.pod(2).put("key", "value", None);
+        let record = group.pod(2).store().entry("key").expect("just written").clone();
+        let now_ms = group.now_ms();
+        let _ = group.pod(1).store().merge(record, now_ms);
+
+        // The holder hangs in the middle of its save, and never gets to undo it.
+        group.disk.cut_after(steps);
+        group.pod(1).try_save(Occasion::Running);
+        group.disk.resume();
+        group.sharer(1).health = Health::Halted;
+
+        group.run_for(FEW_SECONDS_MS);
+        for _ in 0..5 {
+            group.run_for(TICK_MS);
+            assert!(group.after_power_cut().contains_key("key"), "hangs after {steps} steps");
+        }
+    }
+}
+
+#[test]
+fn what_a_cut_off_holder_has_saved_is_kept_until_it_has_reached_the_next() {
+    let mut group = Sharers::new(2, Locks::Work);
+    group.sharer(1).health = Health::CutOff;
+    group.pod(1).put("theirs", "value", None);
+    group.stop(1);
+
+    group.pod(2).put("ours", "value", None);
+    group.run_for(FEW_SECONDS_MS);
+    assert_eq!(group.pod(2).moved_files(), [".aside-1"]);
+    assert_eq!(group.after_power_cut().len(), 2);
+
+    group.start_pod();
+    group.run_for(2_000);
+    assert_eq!((group.pod(2).values().len(), group.snapshots().len()), (2, 1));
+    assert_eq!(group.after_power_cut().len(), 2);
+}
+
+#[test]
+fn a_write_that_has_waited_for_the_old_holder_does_not_wait_again_at_the_take_over() {
+    let mut group = Sharers::new(2, Locks::Work);
+    group.sharer(1).health = Health::CutOff;
+    group.pod(1).put("theirs", "value", None);
+    group.pod(2).put("ours", "value", None);
+    group.run_for(2_000);
+
+    group.kill(1);
+    group.run_for(1_000);
+    assert_eq!(group.after_power_cut().len(), 2);
+}
+
+#[test]
+fn a_slow_holder_makes_no_second_writer() {
+    let mut group = Sharers::new(2, Locks::Work);
+    forget_writes(&mut group);
+
+    // The holder gets to save every 1.5 s, as on a slow card.
+    for tick in 0..1_200 {
+        let is_saving = (tick * TICK_MS) % 1_500 == 0;
+        group.sharer(1).health = if is_saving { Health::Well } else { Health::Halted };
+        group.pod(2).put(&format!("key {tick}"), "", None);
+        group.run_for(TICK_MS);
+    }
+    assert_eq!(writers(&group), [1]);
+}
+
+#[test]
+fn a_pod_that_gets_the_lock_before_it_has_met_its_peers_leaves_the_files_alone() {
+    let mut group = Sharers::new(3, Locks::Work);
+    group.sharer(2).health = Health::CutOff;
+    group.pod(2).process.is_ready = false;
+    group.pod(1).put("key", "value", None);
+    group.run_for(TICK_MS);
+    group.stop(1);
+
+    group.run_for(40_000);
+    assert_eq!(group.pod(2).store().unsaved.overdue_ms(), 0);
+    group.sharer(2).health = Health::Well;
+    group.run_for(1_000);
+    assert_eq!((group.pod(2).moved_files().len(), group.sharer(2).writes), (0, 1));
+}
+
+#[test]
+fn a_write_that_looks_like_a_renewal_to_the_holder_makes_no_second_writer() {
+    let mut group = Sharers::new(2, Locks::Work);
+    for _ in 0..2 {
+        // Of these two, only the second reaches the holder.
+        group.pod(2).delete("lease");
+        group.pod(2).put("lease", "", Some(60_000));
+        group.run_for(10_000);
+    }
+    assert_eq!(group.sharer(2).writes, 0);
+}
+
+#[test]
+fn a_deletion_that_only_the_old_holder_has_saved_is_kept() {
+    let mut group = Sharers::new(2, Locks::Work);
+    group.pod(1).put("key", "value", None);
+    group.run_for(2_000);
+    group.sharer(1).health = Health::CutOff;
+    group.pod(1).delete("key");
+    group.stop(1);
+
+    group.run_for(FEW_SECONDS_MS);
+    assert_eq!(group.after_power_cut().len(), 0);
+}
+
+#[test]
+fn a_roll_out_sets_nothing_aside() {
+    for locks in [Locks::Work, Locks::Missing] {
+        let mut group = Sharers::started_as(2, locks, FORGETFUL);
+        for old in 1..10 {
+            let new = group.start_pod();
+            group.pod(new).put(&format!("by {new}"), "", None);
+            group.pod(old).delete(&format!("by {old}"));
+            group.run_for(3_000);
+
+            group.pod(old).put("last word", old.to_string(), None);
+            group.run_for(TICK_MS);
+            assert!(group.stop(old) <= 2_100);
+            group.run_for(FEW_SECONDS_MS);
+
+            assert_eq!(group.snapshots(), [SNAPSHOT], "{locks:?}");
+            assert_eq!(group.after_power_cut(), group.pod(new).values());
+        }
+    }
+}
+
+#[test]
+fn a_follower_exits_only_once_its_writes_are_on_disk() {
+    let chosen = Start { interval: SaveInterval::Chosen { ms: 3_600_000 }, ..USUAL };
+    for (health, start) in [(Health::Well, USUAL), (Health::Halted, USUAL), (Health::Well, chosen)]
+    {
+        let mut group = Sharers::started_as(2, Locks::Work, start);
+        group.sharer(1).health = health;
+        group.pod(2).put("key", "value", None);
+
+        assert!(group.stop(2) <= 2_100);
+        assert!(group.after_power_cut().contains_key("key"), "{health:?}");
+    }
+}
+
+#[test]
+fn a_stale_file_brings_no_deleted_key_back() {
+    // The stale files are the current ones if their writer hangs, and others if theirs does.
+    for (stale, fresh) in [(1, 2), (2, 1)] {
+        let mut group = Sharers::started_as(2, Locks::Work, FORGETFUL);
+        group.pod(1).put("deleted", "value", None);
+        group.pod(1).put("kept", "value", None);
+        group.run_for(2_000);
+
+        group.sharer(stale).health = Health::CutOff;
+        group.pod(stale).put("only in the stale file", "value", None);
+        group.run_for(FEW_SECONDS_MS);
+        group.sharer(stale).health = Health::Halted;
+
+        group.pod(fresh).delete("deleted");
+        for is_rewritten in [false, true] {
+            group.pod(fresh).store().note_alone();
+            group.run_for(45_000);
+            assert_eq!(group.pod(fresh).store().tombstones(), 0);
+            group.pod(fresh).put("later", "value", None);
+            let occasion = if is_rewritten { Occasion::Exit } else { Occasion::Running };
+            assert!(matches!(group.pod(fresh).save_as(occasion), Ok(SaveOutcome::Written)));
+
+            let keys = Vec::from_iter(group.after_power_cut().into_keys());
+            assert_eq!(keys, ["kept", "later", "only in the stale file"], "pod {stale} is stale");
+        }
+    }
+}
+
+#[test]
+fn files_that_hold_only_deleted_keys_are_replaced() {
+    let mut group = Sharers::started_as(2, Locks::Work, FORGETFUL);
+    group.pod(1).put("deleted", "value", None);
+    group.run_for(2_000);
+
+    group.sharer(1).health = Health::Halted;
+    group.pod(2).delete("deleted");
+    group.pod(2).store().note_alone();
+    group.run_for(45_000);
+    assert_eq!(group.pod(2).store().root().count, 0);
+
+    group.kill(1);
+    group.run_for(FEW_SECONDS_MS);
+    assert_eq!((group.snapshots().len(), group.after_power_cut().len()), (1, 0));
+}
+
+#[test]
+fn a_pod_without_a_place_or_room_fails_until_the_holder_is_back() {
+    for has_room in [false, true] {
+        let mut group = Sharers::new(6, Locks::Work);
+        if !has_room {
+            group.disk.fill_up_to(0);
+        }
+        for id in 1..=6 {
+            group.sharer(id).health = Health::CutOff;
+            group.pod(id).put(&format!("by {id}"), "value", None);
+        }
+        group.run_for(40_000);
+
+        assert_eq!(group.after_power_cut().len(), if has_room { 5 } else { 0 });
+        assert!(group.sharer(6).failures > 0);
+        assert_eq!(group.pod(6).store().unsaved.overdue_ms(), 40_000);
+
+        group.disk.set_capacity(1 << 20);
+        group.pods.values_mut().for_each(|sharer| sharer.health = Health::Well);
+        group.run_for(65_000);
+        assert_eq!(group.after_power_cut().len(), 6);
+        assert_eq!(group.pod(6).store().unsaved.overdue_ms(), 0);
+        assert_eq!(group.snapshots(), [SNAPSHOT]);
+    }
+}

@@ -1,0 +1,190 @@
+//! Several pods on one volume, with a lock and with gossip that can both fail.
+
+use super::pod::{Pod, Start, USUAL};
+use crate::simulator::forgetful::ForgetfulDisk;
+use crate::support::{exchange_as, member};
+use fastrand::Rng;
+use gossip_sidecar::Identity;
+use gossip_sidecar::disk::{Occasion, SaveOutcome, VolumeLock};
+use std::collections::BTreeMap;
+
+pub const TICK_MS: u64 = 50;
+
+/// How the file system treats the lock.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Locks {
+    Work,
+    /// A process on a node that has died holds it for ever.
+    HeldByTheDead,
+    /// Everybody gets it.
+    Missing,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Health {
+    Well,
+    /// It neither saves nor gossips, and keeps the lock.
+    Halted,
+    /// It saves, but reaches no peer.
+    CutOff,
+}
+
+pub struct Sharer {
+    pub pod: Pod,
+    pub health: Health,
+    /// How many of its saves have written something, and how many have failed.
+    pub writes: u64,
+    pub failures: u64,
+}
+
+pub struct Sharers {
+    pub disk: ForgetfulDisk,
+    /// The running pods by their ids.
+    pub pods: BTreeMap<u32, Sharer>,
+    pub holder: Option<u32>,
+    pub start: Start,
+    pub locks: Locks,
+    next_id: u32,
+}
+
+impl Sharers {
+    /// Pods with the ids 1, 2, …, which have made their first saves.
+    pub fn new(pods: usize, locks: Locks) -> Self {
+        Self::started_as(pods, locks, USUAL)
+    }
+
+    pub fn started_as(pods: usize, locks: Locks, start: Start) -> Self {
+        let disk = ForgetfulDisk::default();
+        let mut group =
+            Self { disk, pods: BTreeMap::new(), holder: None, start, locks, next_id: 1 };
+        for _ in 0..pods {
+            group.start_pod();
+        }
+        group.run_for(5_000);
+        group
+    }
+
+    pub fn now_ms(&self) -> u64 {
+        self.start.wall_ms
+    }
+
+    pub fn start_pod(&mut self) -> u32 {
+        let id = self.next_id;
+        self.next_id += 1;
+
+        if self.locks == Locks::Work {
+            self.holder.get_or_insert(id);
+        }
+        let has_lock = self.locks == Locks::Missing || self.holder == Some(id);
+        let lock = if has_lock { VolumeLock::Ours } else { VolumeLock::Theirs };
+
+        let pod = Pod::start_as(&self.disk, id, Start { lock, ..self.start });
+        self.pods.insert(id, Sharer { pod, health: Health::Well, writes: 0, failures: 0 });
+        id
+    }
+
+    pub fn sharer(&mut self, id: u32) -> &mut Sharer {
+        self.pods.get_mut(&id).expect("the pod runs")
+    }
+
+    pub fn pod(&mut self, id: u32) -> &mut Pod {
+        &mut self.sharer(id).pod
+    }
+
+    pub fn kill(&mut self, id: u32) {
+        self.pods.remove(&id);
+        if self.holder != Some(id) {
+            return;
+        }
+
+        self.holder = self.pods.keys().next().copied();
+        if let Some(next) = self.holder {
+            let Pod { saver, process, .. } = self.pod(next);
+            saver.take_over(process);
+        }
+    }
+
+    /// Lets a pod make its last save and exit. Returns how long that has taken.
+    pub fn stop(&mut self, id: u32) -> u64 {
+        let began_ms = self.now_ms();
+        while matches!(
+            self.pod(id).save_as(Occasion::Exit).expect("it works"),
+            SaveOutcome::Awaited
+        ) {
+            self.run_for(TICK_MS);
+        }
+        self.kill(id);
+        self.now_ms() - began_ms
+    }
+
+    pub fn run_for(&mut self, ms: u64) {
+        for _ in 0..ms.div_ceil(TICK_MS) {
+            self.gossip();
+            self.pods.values_mut().for_each(Sharer::save_if_due);
+
+            self.start.wall_ms += TICK_MS;
+            self.pods.values_mut().for_each(|sharer| sharer.pod.process.uptime_ms += TICK_MS);
+        }
+    }
+
+    /// Each pod that is well calls each other.
+    fn gossip(&mut self) {
+        let now_ms = self.now_ms();
+        let identity =
+            || Identity { tombstone_ttl_ms: self.start.limits.tombstone_ttl_ms, ..member() };
+        let is_well = |sharer: &&mut Sharer| sharer.health == Health::Well;
+        let mut well: Vec<&mut Sharer> = self.pods.values_mut().filter(is_well).collect();
+
+        for _ in 0..well.len() {
+            well.rotate_left(1);
+            let (caller, others) = well.split_first_mut().expect("there is one");
+            for other in others {
+                exchange_as(
+                    (caller.pod.store(), identity()),
+                    (other.pod.store(), identity()),
+                    now_ms,
+                );
+            }
+        }
+    }
+
+    /// What a pod would restore if the power failed now. Only the disk is affected.
+    #[track_caller]
+    pub fn after_power_cut(&self) -> BTreeMap<String, Vec<u8>> {
+        self.disk.reboot(&mut Rng::with_seed(self.now_ms()));
+        let next = Pod::start_as(&self.disk, u32::MAX, self.start);
+        assert_eq!(next.rejected, [""; 0]);
+        next.values()
+    }
+
+    /// The names of the snapshots on the volume.
+    pub fn snapshots(&self) -> Vec<String> {
+        self.disk.names().into_iter().filter(|name| !name.contains(".journal")).collect()
+    }
+}
+
+impl Sharer {
+    fn save_if_due(&mut self) {
+        if self.health == Health::Halted {
+            return;
+        }
+
+        let wall_ms = self.pod.process.wall_ms();
+        self.pod.store().purge_expired(wall_ms);
+
+        // A follower may read on and start over for the writes that it has taken, and for later ones.
+        for _ in 0..4 {
+            if self.pod.due_in_ms() != Some(0) {
+                return;
+            }
+            match self.pod.save_as(Occasion::Running) {
+                Ok(
+                    SaveOutcome::NothingToWrite | SaveOutcome::LeftToAnother | SaveOutcome::Awaited,
+                ) => {}
+                Ok(_) => self.writes += 1,
+                Err(_) => self.failures += 1,
+            }
+        }
+        assert_ne!(self.pod.due_in_ms(), Some(0), "the saver spins");
+    }
+}

@@ -1,0 +1,84 @@
+//! A volume that hangs, and so gives no error that could be reported.
+
+use super::{Fault, Volume, prepare_snapshot, start_alone, status, stop};
+use crate::support::{Cluster, Node, eventually, same};
+use std::fs;
+
+fn problems(node: &Node) -> String {
+    node.client().get("/problems").text()
+}
+
+#[test]
+fn changes_that_wait_for_half_a_minute_are_a_problem_and_a_chosen_interval_is_none() {
+    let [hanging, patient] = [Volume::faulty(), Volume::new()];
+    let patient = start_alone(&patient, &[("SNAPSHOT_INTERVAL", "1h")]);
+    patient.write("key", "value");
+
+    let node = start_alone(&hanging, &[("SNAPSHOT_INTERVAL", "")]);
+    hanging.begin_fault(Fault::HangingDisk);
+    node.write("key", "value");
+    node.wait_for_log("the disk hangs");
+
+    let start = "snapshot_failing: changes have been waiting";
+    eventually("it is a problem", || same(problems(&node).starts_with(start), true));
+    node.wait_for_log("hangs, or is very slow");
+    assert!(node.count("unsavedSecs") >= 30);
+    assert_eq!(node.count("nSnapshotsFailed"), 1);
+    assert_eq!((patient.count("unsavedSecs"), problems(&patient)), (0, String::new()));
+
+    hanging.end_fault(Fault::HangingDisk);
+    eventually("all is saved", || {
+        same((node.count("unsavedSecs"), problems(&node)), (0, "".into()))
+    });
+}
+
+#[test]
+fn a_pod_whose_volume_hangs_at_the_start_takes_the_map_of_a_ready_peer_and_keeps_its_files() {
+    let addresses = Cluster::addresses(2);
+    let peer = addresses.start(0, &[("READY_TIMEOUT", "0s")]);
+    peer.write("theirs", "fetched");
+
+    let volume = Volume::faulty();
+    prepare_snapshot(&volume);
+    let unread = fs::read(volume.path("map")).unwrap();
+    volume.begin_fault(Fault::HangingDisk);
+
+    let mut node = volume.start(&addresses, 1, &[]);
+    node.wait_until_ready();
+    assert_eq!(node.read("theirs"), "fetched");
+    assert!(problems(&node).starts_with("snapshot_failing: SNAPSHOT_FILE cannot be read"));
+    node.write("ours", "written");
+
+    volume.end_fault(Fault::HangingDisk);
+    volume.wait_for("written");
+    assert_eq!(fs::read(volume.path("map.aside-1")).unwrap(), unread);
+    eventually("it says what is left", || {
+        same(problems(&node).starts_with("snapshot_set_aside"), true)
+    });
+
+    stop(&mut node);
+    assert_eq!(start_alone(&volume, &[]).count("keys"), 1_003);
+}
+
+#[test]
+fn without_a_ready_peer_it_waits_for_the_volume() {
+    let volume = Volume::faulty();
+    prepare_snapshot(&volume);
+    volume.begin_fault(Fault::HangingDisk);
+
+    let start = || volume.start(&Cluster::addresses(1), 0, &[("READY_TIMEOUT", "0s")]);
+    let [mut stopped, node] = [start(), start()];
+    for node in [&stopped, &node] {
+        eventually("it has the problem", || same(problems(node).contains("volume hangs"), true));
+        let up_secs = node.count("upTimeSecs");
+        eventually("its gossip has run", || same(node.count("upTimeSecs") > up_secs + 1, true));
+        assert_eq!([status(node, "GET", "/readyz"), node.put("key", "early").status], [503; 2]);
+    }
+
+    stop(&mut stopped);
+    assert!(!stopped.log().contains("the last snapshot is unfinished"));
+
+    volume.end_fault(Fault::HangingDisk);
+    node.wait_until_ready();
+    assert_eq!((node.read("key"), problems(&node)), ("saved".into(), String::new()));
+}

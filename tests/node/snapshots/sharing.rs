@@ -1,0 +1,166 @@
+//! Nodes that share a volume.
+
+use super::{Fault, Volume, prepare_snapshot, start_alone, stop};
+use crate::support::{Cluster, Node, eventually, same};
+use gossip_sidecar::disk::{BadJournal, read_records};
+use std::fs;
+
+/// Starts nodes one after the other, so that the first gets the lock.
+fn start_group(volume: &Volume, nodes: usize, settings: &[(&str, &str)]) -> Vec<Node> {
+    let addresses = Cluster::addresses(nodes as u32);
+    let start = |index| {
+        let node = volume.start(&addresses, index, settings);
+        node.wait_for_log("restored");
+        node
+    };
+
+    let nodes: Vec<Node> = (0..nodes).map(start).collect();
+    nodes.iter().for_each(Node::wait_until_ready);
+    nodes
+}
+
+/// Whether any file on the volume contains this text.
+fn is_anywhere(volume: &Volume, text: &str) -> bool {
+    let read = |name: &String| fs::read(volume.path(name)).unwrap_or_default();
+    let names = volume.names().into_iter().filter(|name| !name.contains(".tmp"));
+    names.map(|name| read(&name)).any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
+}
+
+/// Writes through each node until a whole round of writes is saved by one node alone.
+fn wait_for_one_writer(volume: &Volume, nodes: &[Node]) {
+    let counts = || nodes.iter().map(|node| node.count("nSnapshotsWritten")).collect::<Vec<_>>();
+    eventually("one node saves for all", || {
+        let before = counts();
+        for node in nodes {
+            let value = format!("value {:016x}", fastrand::u64(..));
+            node.write("key", &value);
+            eventually("the write is saved", || same(is_anywhere(volume, &value), true));
+        }
+
+        let writers =
+            counts().iter().zip(before).filter(|&(&after, before)| after > before).count();
+        same((writers, volume.names().iter().any(|name| name.contains("aside"))), (1, false))
+    });
+}
+
+#[test]
+fn one_pod_writes_a_shared_file_and_another_takes_over_when_it_goes() {
+    for fault in [None, Some(Fault::LocksLikeSmb), Some(Fault::NoLocks)] {
+        let volume = Volume::faulty();
+        prepare_snapshot(&volume);
+        fault.into_iter().for_each(|fault| volume.begin_fault(fault));
+
+        let mut nodes = start_group(&volume, 3, &[]);
+        let has_locks = !matches!(fault, Some(Fault::NoLocks));
+        assert_eq!(nodes[2].log().contains("another pod writes"), has_locks);
+        let is_smb = matches!(fault, Some(Fault::LocksLikeSmb));
+        assert_eq!(nodes[0].log().contains("another pod writes"), is_smb, "the fault is on");
+
+        while !nodes.is_empty() {
+            wait_for_one_writer(&volume, &nodes);
+            nodes[0].write("pods", nodes.len().to_string() + " are left");
+            volume.wait_for(&format!("{} are left", nodes.len()));
+            assert!(!has_locks || nodes.iter().all(|node| node.count("nSnapshotsFailed") == 0));
+
+            let writer =
+                (0..nodes.len()).max_by_key(|&index| nodes[index].count("nSnapshotsWritten"));
+            nodes.remove(writer.unwrap()).kill();
+        }
+
+        let node = start_alone(&volume, &[]);
+        assert_eq!(node.read("pods"), "1 are left");
+        assert_eq!(node.count("keys"), 1_002);
+    }
+}
+
+#[test]
+fn pods_without_locks_that_never_meet_lose_nothing_and_tear_no_file() {
+    let volume = Volume::faulty();
+    prepare_snapshot(&volume);
+    volume.begin_fault(Fault::NoLocks);
+    let nodes: Vec<Node> =
+        (0..3).map(|_| start_alone(&volume, &[("SNAPSHOT_INTERVAL", "10ms")])).collect();
+
+    assert!(!nodes[2].log().contains("another pod writes"), "each has got the lock");
+
+    let mut rounds = 0;
+    eventually("all of them have saved many times", || {
+        rounds += 1;
+        for (index, node) in nodes.iter().enumerate() {
+            node.write(&format!("node-{index}"), format!("node {index} in round {rounds}."));
+        }
+
+        // The snapshot may be about to be set aside.
+        let snapshot = fs::read(volume.path("map")).map_err(|error| error.to_string())?;
+        read_records(&mut &snapshot[..], BadJournal::Refuse, &mut |_| Ok(())).expect("it is whole");
+        same(nodes.iter().all(|node| node.count("nSnapshotsWritten") > 20), true)
+    });
+
+    let last_value = |index| format!("node {index} in round {rounds}.");
+    for index in 0..nodes.len() {
+        eventually("the write is saved", || same(is_anywhere(&volume, &last_value(index)), true));
+    }
+    drop(nodes);
+
+    let node = start_alone(&volume, &[]);
+    for index in 0..3 {
+        assert_eq!(node.read(&format!("node-{index}")), last_value(index));
+    }
+}
+
+#[test]
+fn a_pod_saves_for_itself_while_the_holder_is_halted() {
+    let volume = Volume::new();
+    prepare_snapshot(&volume);
+    let nodes = start_group(&volume, 2, &[("SNAPSHOT_INTERVAL", "")]);
+
+    nodes[0].signal("STOP");
+    eventually("the follower gives up", || {
+        nodes[1].write("key", "meanwhile");
+        same(nodes[1].log().contains("so it saves the map to"), true)
+    });
+    assert!(is_anywhere(&volume, "meanwhile"));
+
+    nodes[0].signal("CONT");
+    wait_for_one_writer(&volume, &nodes);
+    nodes[0].wait_for_log("this pod has saved all that it held");
+    nodes[1].wait_for_log("saves for this one");
+    assert!(!nodes[1].client().get("/problems").text().contains("snapshot"));
+}
+
+#[test]
+fn a_follower_that_exits_leaves_its_writes_on_a_volume_whose_lock_is_never_released() {
+    let volume = Volume::new();
+    prepare_snapshot(&volume);
+    let holder = start_alone(&volume, &[]);
+    holder.signal("STOP");
+
+    for round in 0..6 {
+        let mut node = start_alone(&volume, &[]);
+        node.wait_for_log("another pod writes");
+        assert_eq!(node.count("keys"), 1_001 + round);
+
+        node.write(&format!("round-{round}"), "value");
+        stop(&mut node);
+    }
+}
+
+#[test]
+fn what_the_last_holder_alone_has_saved_is_kept_and_is_a_problem_until_a_start_merges_it() {
+    let volume = Volume::new();
+    let mut holder = start_alone(&volume, &[]);
+    let addresses = Cluster::addresses(2);
+    let next = volume.start(&addresses, 0, &[("READY_TIMEOUT", "0s")]);
+    next.wait_for_log("another pod writes");
+
+    holder.write("theirs", "value");
+    stop(&mut holder);
+    next.wait_for_log(&volume.path("map.aside-1"));
+    let has_problem = || next.client().get("/problems").text().contains("snapshot_set_aside: ");
+    eventually("it is a problem", || same(has_problem(), true));
+
+    let _newcomer = volume.start(&addresses, 1, &[]);
+    eventually("the key arrives", || same(next.read("theirs"), "value".into()));
+    eventually("the problem is gone", || same(has_problem(), false));
+    assert!(volume.holds("theirs") && !volume.names().contains(&"map.aside-1".into()));
+}
