@@ -175,7 +175,7 @@ impl Cluster {
     /// Starts a node with more variables in its environment.
     pub fn start_with(&mut self, index: usize, more: &[(&str, &str)]) -> Result<(), String> {
         if self.setup.has_snapshots() {
-            let volume = volume(index);
+            let volume = self.volume(index);
             fs::create_dir_all(&volume).map_err(|error| format!("{volume}: {error}"))?;
         }
 
@@ -200,9 +200,9 @@ impl Cluster {
         }
 
         if self.setup.has_snapshots() {
-            settings.push(("SNAPSHOT_FILE", format!("{}/map", volume(index))));
-            // Absences test the journal, and so keep the default interval.
-            if self.setup != Setup::Absences {
+            settings.push(("SNAPSHOT_FILE", format!("{}/map", self.volume(index))));
+            // These test the journal, and so keep the default interval.
+            if !matches!(self.setup, Setup::Absences | Setup::SharedVolume) {
                 settings.push(("SNAPSHOT_INTERVAL", "1s".into()));
             }
         }
@@ -212,9 +212,15 @@ impl Cluster {
         settings
     }
 
+    /// The folder in which a node saves its map.
+    pub fn volume(&self, index: usize) -> String {
+        let owner = if self.setup == Setup::SharedVolume { 0 } else { index };
+        format!("{}/{owner}", machine::snapshot_dir())
+    }
+
     /// Deletes what a node that has ended had saved.
     pub fn delete_volume(&self, index: usize) -> Result<(), String> {
-        let volume = volume(index);
+        let volume = self.volume(index);
         fs::remove_dir_all(&volume).map_err(|error| format!("{volume}: {error}"))
     }
 
@@ -492,11 +498,6 @@ fn parse_pairs(index: usize, response: &Response) -> Result<Vec<(String, String)
         None => Err(format!("node {index} says {line:?}")),
     };
     String::from_utf8_lossy(&response.body).lines().map(parse).collect()
-}
-
-/// The folder in which a node saves its map.
-fn volume(index: usize) -> String {
-    format!("{}/{index}", machine::snapshot_dir())
 }
 
 fn empty_all_volumes() -> Result<(), String> {

@@ -26,8 +26,8 @@ pub struct History {
     /// Whether clocks jump. What a node writes right after a jump, before it has learned of other
     /// clocks, expires too early or too late.
     pub clocks_jump: bool,
-    /// Whether a process restores what its predecessor had saved.
-    pub has_snapshots: bool,
+    /// How long it takes at most until a write is saved, if processes restore what was saved.
+    pub saved_after: Option<Micros>,
     /// How long DNS may take to list a new process, if that is longer than `READY_TIMEOUT`.
     pub dns_wait: Micros,
 }

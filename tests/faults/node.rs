@@ -247,6 +247,15 @@ impl Node {
         self.proc_dir().and_then(|dir| dir.descriptors()).unwrap_or(0)
     }
 
+    /// Whether the process holds a lock on some file.
+    pub fn holds_file_lock(&self) -> bool {
+        let Ok(pid) = self.pid() else { return false };
+        let descriptors = fs::read_dir(ProcDir::of(pid).path.join("fdinfo")).into_iter().flatten();
+        let mut infos =
+            descriptors.flatten().filter_map(|info| fs::read_to_string(info.path()).ok());
+        infos.any(|info| info.contains("FLOCK"))
+    }
+
     /// The regular files that the process has open for writing.
     pub fn files_written(&self) -> Result<Vec<String>, String> {
         let proc_dir = ProcDir::of(self.pid()?).path;

@@ -242,7 +242,7 @@ fn history_of(load: &Load, setup: Setup) -> History {
     let targets = load.clients.targets.iter();
     History {
         processes: targets.flat_map(|target| target.processes(recorder)).collect(),
-        has_snapshots: setup.has_snapshots(),
+        saved_after: setup.saved_after().map(|time| time.as_micros() as u64),
         tombstone_ttl: setup.tombstone_ttl().map(|ttl| ttl.as_micros() as u64),
         ..recorder.snapshot()
     }

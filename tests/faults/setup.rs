@@ -36,6 +36,8 @@ pub enum Setup {
     Snapshots,
     SnapshotsAndShortTombstones,
     SnapshotsAndClocks,
+    /// All nodes have the same `SNAPSHOT_FILE`.
+    SharedVolume,
     /// One new pod, to which the scenario adds others. They have volumes, and keep tombstones for
     /// [`ABSENCES_TOMBSTONE_TTL`].
     Absences,
@@ -61,8 +63,15 @@ impl Setup {
             Self::Snapshots
                 | Self::SnapshotsAndShortTombstones
                 | Self::SnapshotsAndClocks
+                | Self::SharedVolume
                 | Self::Absences
         )
+    }
+
+    /// When a write is on disk at the latest: after the time promised, and 2 s more for the disk.
+    pub fn saved_after(self) -> Option<Duration> {
+        let promised_s = if self == Self::SharedVolume { 5 } else { 1 };
+        self.has_snapshots().then(|| Duration::from_secs(promised_s + 2))
     }
 
     pub fn has_wrong_clocks(self) -> bool {

@@ -100,9 +100,10 @@ impl Target {
         }
     }
 
+    /// Only the first call for a process counts, since one that is halted for good has ended then.
     pub fn record_end(&self, fate: Fate) {
         if let Some(life) = self.lives().last_mut() {
-            life.end = Some((Instant::now(), fate));
+            life.end.get_or_insert((Instant::now(), fate));
         }
     }
 

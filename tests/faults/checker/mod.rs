@@ -17,7 +17,6 @@ mod survival;
 mod excuses;
 
 pub use excuses::{Excuse, JOURNAL_DELAY, SEEN_AFTER};
-pub use survival::SAVED_AFTER;
 pub use verdict::{Broken, Verdict};
 
 use crate::history::{Contents, History};

@@ -8,9 +8,6 @@ use std::ops::RangeInclusive;
 /// A write gets from one process to all others that it can reach within this time.
 pub const SPREAD: Micros = 5_000_000;
 
-/// A write is in a snapshot after this time: the interval of 1 s, and some more for the disk.
-pub const SAVED_AFTER: Micros = 3_000_000;
-
 /// Whether some process that had this acknowledged write lived long enough to pass it on.
 pub fn must_survive(history: &History, key: &Key, write: &Operation) -> bool {
     if passes_on(history, write.process(), write.ended) {
@@ -47,7 +44,7 @@ fn passes_on(history: &History, id: ProcessId, since: Micros) -> bool {
     let Some(exit) = process.and_then(|process| process.exit) else { return true };
 
     let had_time_to_spread = exit.ended > spread_by(history, since);
-    let had_time_to_save = history.has_snapshots && exit.ended > since + SAVED_AFTER;
+    let had_time_to_save = history.saved_after.is_some_and(|after| exit.ended > since + after);
     if had_time_to_spread || had_time_to_save {
         return true;
     }

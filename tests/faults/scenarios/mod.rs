@@ -5,6 +5,7 @@ mod look_ups;
 mod dns_cache;
 mod processes;
 mod power;
+mod shared_volume;
 mod absences;
 mod roll_outs;
 mod resources;
@@ -18,7 +19,7 @@ pub use episodes::Episodes;
 use crate::scenario::Scenario;
 
 /// The short run: faults that the simulator cannot cause, since they involve the kernel or libc.
-pub const SHORT: [&str; 11] = [
+pub const SHORT: [&str; 13] = [
     "one-way",
     "small-mtu",
     "all-alone",
@@ -29,6 +30,8 @@ pub const SHORT: [&str; 11] = [
     "dns-cache",
     "power-cut",
     "power-cut-isolated",
+    "saver-hangs",
+    "saver-cut-off",
     "strangers",
 ];
 
@@ -39,6 +42,7 @@ pub fn all() -> Vec<Scenario> {
         &[dns_cache::ROLL_OUTS],
         processes::SCENARIOS,
         power::SCENARIOS,
+        shared_volume::SCENARIOS,
         absences::SCENARIOS,
         &[absences::CROWD],
         roll_outs::SCENARIOS,

@@ -7,7 +7,7 @@ use super::look_ups::{BAD_ANSWERS, one_name};
 use super::power::{self, DnsAtStart};
 use super::processes::HALT_LIMIT;
 use super::steps::{pin_keys, write_before_leaving};
-use super::{dns_cache, links};
+use super::{dns_cache, links, shared_volume};
 use crate::clock::Clock;
 use crate::cluster::{LOOK_UP_LIMIT, START_LIMIT};
 use crate::dns::Answer;
@@ -31,12 +31,15 @@ const CLOCKS: Scenario =
         .with(Setup::Clocks);
 const POWER: Scenario =
     scenario("episode-power", "the power fails, too", episode).with(Setup::Snapshots);
+const SHARED: Scenario =
+    scenario("episode-shared", "the node that saves for all fails, too", episode)
+        .with(Setup::SharedVolume);
 const NAMES: Scenario =
     scenario("episode-names", "one of two names fails, too", episode).with(Setup::TwoNames);
 
 /// In the order in which a history runs them. A short history gets only the first ones.
-pub static EPISODES: [Scenario; 8] =
-    [PLAIN, POWER, NAMES, FORGETS, FORGETS, CLOCKS, dns_cache::ROLL_OUTS, PLAIN];
+pub static EPISODES: [Scenario; 9] =
+    [PLAIN, POWER, SHARED, NAMES, FORGETS, FORGETS, CLOCKS, dns_cache::ROLL_OUTS, PLAIN];
 
 /// One fault, and its name in the report.
 type Act = (&'static str, fn(&mut Run) -> Result<(), String>);
@@ -104,6 +107,13 @@ fn draw_acts(run: &mut Run) -> [Act; ACTS_AN_EPISODE] {
     // A setup that exists for one fault always gets that fault.
     let special: Act = match run.cluster.setup {
         Setup::Snapshots => ("power cut", power_cut),
+        Setup::SharedVolume if run.random.bool() => {
+            ("hanging saver", |run| shared_volume::halt_saver(run).map(drop))
+        }
+        Setup::SharedVolume => ("cut-off saver", |run| {
+            let exits = run.random.bool();
+            shared_volume::cut_off_saver(run, exits).map(drop)
+        }),
         Setup::TwoNames => ("one name", |run| one_name(run).map(drop)),
         _ => return acts,
     };

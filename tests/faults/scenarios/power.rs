@@ -1,7 +1,7 @@
 //! Scenarios: the power fails for all nodes, and they restart from their snapshots.
 
 use super::steps::pin_keys;
-use crate::checker::{SAVED_AFTER, SEEN_AFTER};
+use crate::checker::SEEN_AFTER;
 use crate::clock::Clock;
 use crate::cluster::START_LIMIT;
 use crate::dns::Answer;
@@ -26,6 +26,11 @@ pub enum DnsAtStart {
     Failing,
 }
 
+/// Waits for as long as it may take until the writes so far are on disk.
+pub fn wait_until_saved(run: &Run) -> Result<(), String> {
+    run.cluster.endure(run.cluster.setup.saved_after().ok_or("the nodes have no volumes")?)
+}
+
 /// Kills all nodes at random moments and starts them together, node 0 with `environment`. Returns
 /// how long they took to become ready.
 pub fn cut(
@@ -34,14 +39,16 @@ pub fn cut(
     environment: &[(&str, &str)],
 ) -> Result<Duration, String> {
     // The checker expects pinned keys on every ready node, so they have to be on disk.
-    run.cluster.endure(Duration::from_micros(SAVED_AFTER))?;
+    wait_until_saved(run)?;
 
     run.disturbed(|run| {
         let mut order: Vec<usize> = (0..run.cluster.nodes.len()).collect();
         run.random.shuffle(&mut order);
         for &index in &order {
             run.pause_ms(..50)?;
-            run.cluster.nodes[index].kill()?;
+            if run.cluster.nodes[index].is_started() {
+                run.cluster.nodes[index].kill()?;
+            }
         }
 
         run.cluster.wire.heal();

@@ -5,7 +5,7 @@ mod absences;
 
 use super::contents::TTL_SLACK;
 use super::survival::SPREAD;
-use super::{Broken, SAVED_AFTER, check};
+use super::{Broken, check};
 use crate::history::{Fate, Kind, Micros, Outcome, Span};
 use crate::load::WATCH_FOR;
 use story::{GOOD, MAY_BE_LOST, STEP, Story, broken, story};
@@ -384,9 +384,10 @@ fn a_process_without_a_key_that_all_had_is_early() {
 
 #[test]
 fn a_power_cut_may_lose_only_what_was_not_saved_yet() {
-    let cut_after = |us, has_snapshots| {
+    const SAVED_AFTER: u64 = 3_000_000;
+    let cut_after = |us, has_snapshots: bool| {
         let mut cut = story().put(0, "a").later(us).kill(0).kill(1).has_at_end(1, None);
-        cut.history.has_snapshots = has_snapshots;
+        cut.history.saved_after = has_snapshots.then_some(SAVED_AFTER);
         cut.findings()
     };
     assert_eq!(cut_after(SAVED_AFTER - 2 * STEP, true), MAY_BE_LOST);

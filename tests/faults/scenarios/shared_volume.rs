@@ -1,0 +1,97 @@
+//! Scenarios: all nodes share one volume, and the node that saves for all of them fails.
+//!
+//! Each ends with a power cut, so that the checker finds what only the volume had to keep.
+
+use super::power::{self, DnsAtStart};
+use super::processes::HALT_LIMIT;
+use super::steps::pin_keys;
+use crate::cluster::START_LIMIT;
+use crate::history::{Departure, Fate};
+use crate::scenario::{Proof, Run, Scenario, Unfinished, ensure, scenario};
+use crate::setup::Setup;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+pub const SCENARIOS: &[Scenario] = &[
+    scenario("saver-hangs", "the node that saves for all is halted, and the power fails", hangs)
+        .with(Setup::SharedVolume),
+    scenario("saver-cut-off", "it is cut off and exits, and the power fails", cut_off)
+        .with(Setup::SharedVolume),
+];
+
+fn hangs(run: &mut Run) -> Result<Proof, Unfinished> {
+    pin_keys(run)?;
+    Ok(halt_saver(run)?)
+}
+
+fn cut_off(run: &mut Run) -> Result<Proof, Unfinished> {
+    pin_keys(run)?;
+    Ok(cut_off_saver(run, true)?)
+}
+
+/// The saver is halted with its lock, until the power fails.
+pub fn halt_saver(run: &mut Run) -> Result<Proof, String> {
+    let saver = find_saver(run)?;
+
+    run.disturbed(|run| {
+        run.cluster.nodes[saver].halt()?;
+        run.cluster.wait("the saver is halted", HALT_LIMIT, |cluster| {
+            cluster.nodes[saver].check_halted()
+        })?;
+        run.cluster.nodes[saver].target.record_end(Fate::Lost);
+        run.cluster.tally.fault("hanging saver");
+
+        let took = wait_for_second_snapshot(run)?;
+        power::cut(run, DnsAtStart::Working, &[])?;
+        Ok(format!("node {saver} was halted, and another saved after {took:.1?}"))
+    })
+}
+
+/// The saver reaches no other node until the power fails. If it `exits` meanwhile, its successor has
+/// to keep what it has saved.
+pub fn cut_off_saver(run: &mut Run, exits: bool) -> Result<Proof, String> {
+    let saver = find_saver(run)?;
+
+    run.disturbed(|run| {
+        run.cluster.connect_only(|from, to| from != saver && to != saver);
+        let left = Instant::now();
+        run.cluster.tally.fault("cut-off saver");
+        let took = wait_for_second_snapshot(run)?;
+
+        if exits {
+            power::wait_until_saved(run)?;
+            run.cluster.nodes[saver].leave()?;
+            run.cluster.wait("another node has kept the files", START_LIMIT, |cluster| {
+                let has_kept =
+                    cluster.running().any(|node| node.problems().contains("moved it to"));
+                ensure(has_kept, || "none says so".into())
+            })?;
+        }
+
+        power::cut(run, DnsAtStart::Working, &[])?;
+        run.record_absence(&[saver], Departure::CutOff, left);
+        Ok(format!("node {saver} was cut off, and another saved after {took:.1?}"))
+    })
+}
+
+/// Waits until one node saves for all, and returns its index.
+fn find_saver(run: &Run) -> Result<usize, String> {
+    run.cluster.wait_until_ready()?;
+    run.cluster.wait("there is one snapshot", START_LIMIT, |_| {
+        ensure(!has_second_snapshot(run), || "there are several".into())
+    })?;
+
+    let saver = run.cluster.running().find(|node| node.holds_file_lock());
+    Ok(saver.ok_or("no node holds the lock")?.target.index)
+}
+
+fn wait_for_second_snapshot(run: &Run) -> Result<Duration, String> {
+    run.cluster.wait("another node saves", START_LIMIT, |_| {
+        ensure(has_second_snapshot(run), || "there is one snapshot".into())
+    })
+}
+
+fn has_second_snapshot(run: &Run) -> bool {
+    let volume = run.cluster.volume(0);
+    (1..=4).any(|number| Path::new(&format!("{volume}/map.aside-{number}")).exists())
+}
