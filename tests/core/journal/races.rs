@@ -71,20 +71,37 @@ fn two_pods_race_to_replace_the_files_of_a_dead_one() {
     race(prepare, 2, 3);
 }
 
+/// The holder is back, and has all that the second pod has saved by itself meanwhile.
+fn with_superfluous_files() -> Sharers {
+    let mut group = with_a_halted_holder();
+    group.pod(2).put("first", "value", None);
+    group.run_for(FEW_SECONDS_MS);
+
+    let record = group.pod(2).store().entry("first").expect("it was written").clone();
+    let now_ms = group.now_ms();
+    let _ = group.pod(1).store().merge(record, now_ms);
+    group.sharer(1).health = Health::Well;
+    group
+}
+
 #[test]
 fn the_holder_removes_files_while_their_writer_appends() {
-    let prepare = || {
-        let mut group = with_a_halted_holder();
-        group.pod(2).put("first", "value", None);
-        group.run_for(FEW_SECONDS_MS);
+    race(with_superfluous_files, 1, 2);
+}
 
-        let record = group.pod(2).store().entry("first").expect("it was written").clone();
-        let now_ms = group.now_ms();
-        let _ = group.pod(1).store().merge(record, now_ms);
-        group.sharer(1).health = Health::Well;
-        group
+#[test]
+fn files_that_grow_during_the_holders_save_stay_though_their_writer_is_gone() {
+    let mut group = with_superfluous_files();
+    let mut writer = group.pods.remove(&2).expect("the pod runs").pod;
+    let last_save = move || {
+        writer.put("last", "word", None);
+        writer.save();
     };
-    race(prepare, 1, 2);
+
+    group.disk.pause_after(0, Box::new(last_save));
+    group.pod(1).save();
+    assert!(!group.disk.call_off_pause(), "the writer has not saved");
+    assert!(group.after_power_cut().contains_key("last"));
 }
 
 #[test]
