@@ -117,5 +117,5 @@ counters! {
         "saves to SNAPSHOT_FILE, by whether they succeeded";
     SnapshotsFailed: "nSnapshotsFailed", r#"snapshots_total{outcome="failed"}"#;
     SnapshotsRejected: "nSnapshotsRejected", "snapshots_rejected_total",
-        "1 if SNAPSHOT_FILE existed at startup but could not be used";
+        "1 if SNAPSHOT_FILE existed at startup but could not be used, or only in part";
 }
