@@ -33,7 +33,7 @@ impl Loading {
     /// Call this before touching the volume. From now on, standing still counts as a stall.
     pub fn begin(&self, node: &Node) {
         let id = node.store().node();
-        let store = Some(new_store(node, id));
+        let store = Some(empty_store(&node.config, id));
         *lock(&self.state) = State { store, has_advanced: false, advanced_ms: node.uptime_ms() };
     }
 
@@ -53,17 +53,22 @@ impl Loading {
 
     /// Returns `None` if the attempt was given up.
     fn read(&self, node: &Node, folder: &mut Folder) -> Option<Sources> {
-        lock(&self.state).store.as_ref()?;
+        // The clock is read once. To a store that knew a later time, this one would precede its start.
+        let now_ms = wall_ms();
+        let id = node.store().node();
+        let empty = || {
+            let mut store = empty_store(&node.config, id);
+            store.note_time(now_ms, node.uptime_ms());
+            store
+        };
+        *lock(&self.state).store.as_mut()? = empty();
 
         let with_store = &mut |step: &mut dyn FnMut(&mut Store)| {
             let mut state = lock(&self.state);
             state.has_advanced = true;
             state.store.as_mut().map(step);
         };
-        let id = node.store().node();
-        let empty = || new_store(node, id);
-        let (recovery, sources) =
-            restore(folder, &node.config.cluster, with_store, &empty, wall_ms());
+        let (recovery, sources) = restore(folder, &node.config.cluster, with_store, &empty, now_ms);
 
         let mut restored = lock(&self.state).store.take()?;
         let mut store = Some(node.store()).filter(|store| is_untouched(store))?;
@@ -99,12 +104,6 @@ impl Loading {
 /// could not go on with the revisions of the files.
 fn is_untouched(store: &Store) -> bool {
     store.revision() == 0 && !store.is_draining()
-}
-
-fn new_store(node: &Node, id: u32) -> Store {
-    let mut store = empty_store(&node.config, id);
-    store.note_time(wall_ms(), node.uptime_ms());
-    store
 }
 
 pub fn save_interval(config: &Config) -> SaveInterval {
