@@ -65,6 +65,7 @@ __attribute__((constructor)) static void fake_locks(void) {
     };
     struct sock_fprog filter = {sizeof steps / sizeof *steps, steps};
     if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) || prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter)) abort();
+    dprintf(2, "locks are faked\n");
 }
 
 int clock_gettime(clockid_t clock, struct timespec *time) {

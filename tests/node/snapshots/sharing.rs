@@ -52,9 +52,10 @@ fn one_pod_writes_a_shared_file_and_another_takes_over_when_it_goes() {
 
         let mut nodes = start_group(&volume, 3, &[]);
         let has_locks = !matches!(fault, Some(Fault::NoLocks));
-        assert_eq!(nodes[2].log().contains("another pod writes"), has_locks);
-        let is_smb = matches!(fault, Some(Fault::LocksLikeSmb));
-        assert_eq!(nodes[0].log().contains("another pod writes"), is_smb, "the fault is on");
+        assert_eq!(nodes[2].log().contains("locks are faked"), fault.is_some());
+        eventually("the last node knows whether another has the lock", || {
+            same(nodes[2].log().contains("another pod writes"), has_locks)
+        });
 
         while !nodes.is_empty() {
             wait_for_one_writer(&volume, &nodes);
