@@ -62,18 +62,18 @@ impl Snapshots {
         let node = &*self.node;
         self.loading.give_up_if_stalled(node, || {
             let message = "SNAPSHOT_FILE cannot be read, since its volume hangs";
-            log::warn!("{message}; this pod waits for the volume, or for the map of a ready peer");
             node.metrics.count(Counter::SnapshotsFailed);
             node.incidents.note(ProblemKind::SnapshotFailing, message.to_owned(), NEVER_MS);
             node.lifecycle().note_stalled_loading();
+            log::warn!("{message}; this pod waits for the volume, or for the map of a ready peer");
         });
 
         let overdue = describe_overdue_save(node);
-        if let Some(message) = overdue.as_ref().filter(|_| !node.is_save_overdue.load(Relaxed)) {
-            log::warn!("{message}");
+        let was_overdue = node.is_save_overdue.swap(overdue.is_some(), Relaxed);
+        if let Some(message) = overdue.filter(|_| !was_overdue) {
             node.metrics.count(Counter::SnapshotsFailed);
+            log::warn!("{message}");
         }
-        node.is_save_overdue.store(overdue.is_some(), Relaxed);
     }
 
     /// Asks the thread to save all changes now, even those that are not due yet.

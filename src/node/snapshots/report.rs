@@ -1,4 +1,6 @@
 //! Tells people what happens on the volume: in the log, in the metrics and among the problems.
+//!
+//! The log comes last, so that whoever reads of a problem there also finds it in the list.
 
 use super::folder::Folder;
 use crate::api::problems::ProblemKind;
@@ -94,11 +96,11 @@ impl<'a> Reporter<'a> {
                 log::warn!("removed {} of another CLUSTER, to free its name", self.path(name));
             }
             Notice::Absorbed(name) => {
-                log::info!("removed {}: this pod has saved all that it held", self.path(name));
                 if self.set_aside == SetAside::Unmerged(name.to_owned()) {
                     self.set_aside = SetAside::Nothing;
                     self.node.incidents.withdraw(ProblemKind::SnapshotSetAside);
                 }
+                log::info!("removed {}: this pod has saved all that it held", self.path(name));
             }
         }
     }
@@ -117,9 +119,9 @@ impl<'a> Reporter<'a> {
     }
 
     fn complain(&mut self, message: String) {
-        log::warn!("{message}");
-        self.node.incidents.note(ProblemKind::SnapshotSetAside, message, NEVER_MS);
         self.set_aside = SetAside::Unusable;
+        self.node.incidents.note(ProblemKind::SnapshotSetAside, message.clone(), NEVER_MS);
+        log::warn!("{message}");
     }
 
     pub fn report_written(&self, is_requested: bool) {
@@ -139,15 +141,15 @@ impl<'a> Reporter<'a> {
         let message =
             format!("cannot write the snapshot {}: {error}; {advice}", self.path(self.own_name));
 
+        self.node.metrics.count(Counter::SnapshotsFailed);
+        self.node.incidents.note(ProblemKind::SnapshotFailing, message.clone(), NEVER_MS);
+
         match self.warnings.admit_line() {
             Some(suppressed_note) => log::warn!("{message}{suppressed_note}"),
             // No save follows the one at the exit, so its failure is never suppressed.
             None if occasion == Occasion::Exit => log::warn!("{message}"),
             None => {}
         }
-
-        self.node.metrics.count(Counter::SnapshotsFailed);
-        self.node.incidents.note(ProblemKind::SnapshotFailing, message, NEVER_MS);
     }
 
     fn describe(&self, name: &str, why: &Rejection) -> String {

@@ -211,9 +211,7 @@ fn a_full_disk_keeps_the_old_file_and_is_tried_again() {
     let node = start_alone(&volume, &[]);
     node.write("key", "changed");
     node.wait_for_log("No space left");
-
-    // The node counts the failure only after it has logged it.
-    eventually("a save fails", || same(node.count("nSnapshotsFailed") > 0, true));
+    assert!(node.count("nSnapshotsFailed") > 0);
     assert!(node.is_ready());
     assert!(volume.holds("saved"));
 
