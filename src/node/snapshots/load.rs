@@ -61,7 +61,7 @@ impl Loading {
             store.note_time(now_ms, node.uptime_ms());
             store
         };
-        *lock(&self.state).store.as_mut()? = empty();
+        lock(&self.state).store.as_mut()?.note_time(now_ms, node.uptime_ms());
 
         let with_store = &mut |step: &mut dyn FnMut(&mut Store)| {
             let mut state = lock(&self.state);
