@@ -163,6 +163,8 @@ journal "a damaged one is overwritten" disk/saver/rewrite.rs 'if flaw == Some(Fl
 journal "a newer one passes for an older one" disk/sources.rs '&& history.precedes(snapshot)' ''
 journal "a crash hides that damage was found" disk/aside.rs 'volume.create(UNTOLD_DAMAGE)?;' ''
 journal "a follower waits for ever" disk/saver/follower.rs 'overdue_at_look_ms >= patience_ms ||' ''
+journal "a follower forgets its renewals" store/unsaved.rs 'self.defer(entry, now_ms);' ''
+journal "a follower never finds its renewals" store/saving.rs 'self.unsaved.deferred.settle(record);' ''
 journal "a follower believes what is not synced" disk/saver/follower.rs 'if_found(volume.sync(&journal))?;' ''
 journal "files with news are replaced" disk/saver/survey.rs 'Some(example) => Finding::News { example, writer: source.writer },' \
     'Some(_) => Finding::Known(source),'

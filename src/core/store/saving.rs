@@ -33,7 +33,8 @@ impl Store {
 
     /// How soon the store should be saved.
     pub fn urgency(&self) -> Urgency {
-        if self.unsaved.duty == Duty::Everything && self.has_unsaved_proof() {
+        let must_save_proof = self.unsaved.duty == Duty::Everything && self.has_unsaved_proof();
+        if must_save_proof || self.unsaved.deferred.due_ms().is_some() {
             self.unsaved.urgency.max(Urgency::Eventually)
         } else {
             self.unsaved.urgency
@@ -103,6 +104,8 @@ impl Store {
 
     /// Notes that another process has saved this record, after the walk `taken` has ended.
     pub fn tick_off(&mut self, record: &Entry, taken: &UnsavedCursor, wall_ms: u64) {
+        self.unsaved.deferred.settle(record);
+
         let now_ms = self.cluster_time_ms(wall_ms);
         let hash = record.hash();
         let shard = shard_of(hash);
@@ -140,7 +143,7 @@ impl Store {
             let is_open = entry.is_unsaved() || entry.was_taken();
             if is_open {
                 let is_our_duty =
-                    self.unsaved.duty.covers(entry, urgency_beside(entry, None, now_ms));
+                    self.unsaved.duty.calls_for_mark(entry, urgency_beside(entry, None, now_ms));
                 self.unsaved.set_mark(shard, entry, is_our_duty);
             }
         }

@@ -3,6 +3,7 @@
 //! Each unsaved entry carries a mark in a spare bit, and its shard is marked too. That costs no
 //! memory however many changes pile up, and a key that changes a thousand times is written once.
 
+use super::deferred::DeferredWrites;
 use super::entry::{Entry, EntryState};
 use super::shards::SHARDS;
 
@@ -38,17 +39,17 @@ pub enum SaveInterval {
     Chosen { ms: u64 },
 }
 
-/// Which changes a store marks, because its process has to see them onto the disk.
+/// Which changes a process has to see onto the disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Duty {
     /// None: there is no disk.
     Nothing,
     /// All: the process writes the files.
     Everything,
-    /// The urgent ones, although another process writes the files.
-    UrgentChanges,
-    /// The urgent writes of this process, while another process writes the files.
-    UrgentWritesOf(u32),
+    /// All, although another process writes the files.
+    WatchAll,
+    /// The writes of this process, while another process writes the files.
+    WatchWritesOf(u32),
 }
 
 /// The summary of all unsaved changes. All times are uptimes.
@@ -68,6 +69,7 @@ pub struct Unsaved {
     due_ms: Option<u64>,
     /// The same for the changes that were taken, until a save succeeds.
     taken_due_ms: Option<u64>,
+    pub(super) deferred: DeferredWrites,
 }
 
 impl Default for Unsaved {
@@ -82,18 +84,32 @@ impl Default for Unsaved {
             now_ms: 0,
             due_ms: None,
             taken_due_ms: None,
+            deferred: DeferredWrites::default(),
+        }
+    }
+}
+
+impl SaveInterval {
+    /// How long a change may wait before it is due.
+    fn wait_ms(self, urgency: Urgency) -> u64 {
+        match self {
+            Self::Default { .. } if urgency == Urgency::Soon => 0,
+            Self::Default { ms } | Self::Chosen { ms } => ms,
         }
     }
 }
 
 impl Duty {
-    pub(super) fn covers(self, entry: &Entry, urgency: Urgency) -> bool {
+    fn covers(self, entry: &Entry) -> bool {
         match self {
             Self::Nothing => false,
-            Self::Everything => true,
-            Self::UrgentChanges => urgency == Urgency::Soon,
-            Self::UrgentWritesOf(node) => urgency == Urgency::Soon && entry.version.node() == node,
+            Self::Everything | Self::WatchAll => true,
+            Self::WatchWritesOf(node) => entry.version.node() == node,
         }
+    }
+
+    pub(super) fn calls_for_mark(self, entry: &Entry, urgency: Urgency) -> bool {
+        self.covers(entry) && (self == Self::Everything || urgency == Urgency::Soon)
     }
 }
 
@@ -111,16 +127,19 @@ impl Unsaved {
 
     /// For how long the oldest change that is not on disk has been due; 0 if none is.
     pub fn overdue_ms(&self) -> u64 {
-        let due_ms = earlier(self.due_ms, self.taken_due_ms);
+        let marked_due_ms = earlier(self.due_ms, self.taken_due_ms);
+        let due_ms = earlier(marked_due_ms, self.deferred.due_ms());
         due_ms.map_or(0, |due_ms| self.now_ms.saturating_sub(due_ms))
+    }
+
+    /// When another process should have saved the oldest [deferred](super::deferred) write.
+    pub(crate) fn deferred_due_ms(&self) -> Option<u64> {
+        self.deferred.due_ms()
     }
 
     /// Notes that there is something to save as of now.
     pub(crate) fn note_change(&mut self, urgency: Urgency) {
-        let wait_ms = match (self.interval, urgency) {
-            (SaveInterval::Default { .. }, Urgency::Soon) => 0,
-            (SaveInterval::Default { ms } | SaveInterval::Chosen { ms }, _) => ms,
-        };
+        let wait_ms = self.interval.wait_ms(urgency);
         self.due_ms = earlier(self.due_ms, Some(self.now_ms.saturating_add(wait_ms)));
         self.urgency = self.urgency.max(urgency);
     }
@@ -136,9 +155,12 @@ impl Unsaved {
         }
     }
 
-    /// Notes that all changes which were taken are on the disk.
+    /// Notes that this process has brought all changes which it took onto the disk.
     pub(crate) fn note_saved(&mut self) {
         self.taken_due_ms = None;
+
+        // After leaving the saving to another, a process begins with a whole snapshot.
+        self.deferred.clear();
     }
 
     /// Counts the entries that are marked now as urgent changes of this moment, and forgets all
@@ -179,15 +201,17 @@ impl Unsaved {
         let has_merely_expired = old.is_some_and(|old| old.version == entry.version);
         let can_wait = has_merely_expired || is_short_lived(entry, old, now_ms);
         let urgency = if can_wait { Urgency::Eventually } else { Urgency::Soon };
-        let is_our_duty = self.duty.covers(entry, urgency);
-        if is_our_duty {
+        let calls_for_mark = self.duty.calls_for_mark(entry, urgency);
+        if calls_for_mark {
             self.note_change(urgency);
+        } else if self.duty.covers(entry) {
+            self.defer(entry, now_ms);
         }
 
         // An expiry needs saving only if the value itself is still unsaved. A value on disk has its
         // expiry time with it, so a restore turns it into the same tombstone.
         let is_old_unsaved = old.is_some_and(Entry::is_unsaved);
-        let needs_saving = (is_our_duty && !has_merely_expired) || is_old_unsaved;
+        let needs_saving = (calls_for_mark && !has_merely_expired) || is_old_unsaved;
         entry.set_unsaved(needs_saving);
         if needs_saving {
             self.marked_shards[shard] = true;
@@ -198,6 +222,14 @@ impl Unsaved {
 
         self.bytes += unsaved_bytes(entry);
         self.bytes -= old.map_or(0, unsaved_bytes);
+    }
+
+    /// Expects another process to save an entry in time, unless the entry expires before it is due.
+    fn defer(&mut self, entry: &Entry, cluster_time_ms: u64) {
+        let wait_ms = self.interval.wait_ms(Urgency::Eventually);
+        if entry.has_value(cluster_time_ms.saturating_add(wait_ms)) {
+            self.deferred.note(entry, self.now_ms.saturating_add(wait_ms));
+        }
     }
 
     /// Puts the mark on a stored entry of this shard, or takes it off.
@@ -211,6 +243,7 @@ impl Unsaved {
     /// Notes that an entry was removed without a tombstone.
     pub(super) fn note_purged(&mut self, entry: &Entry) {
         self.bytes -= unsaved_bytes(entry);
+        self.deferred.settle(entry);
 
         let restore_could_revive_key = match entry.state() {
             EntryState::Lasting | EntryState::Expiring { .. } => true,

@@ -119,7 +119,7 @@ impl<'a> Worker<'a> {
                 return;
             }
 
-            let due_ms = self.saver.due_ms(self.node.store().urgency());
+            let due_ms = self.saver.due_ms(&self.node.store());
             match due_ms.map(|due_ms| due_ms.saturating_sub(self.node.uptime_ms())) {
                 Some(0) => return,
                 Some(left_ms) => std::thread::park_timeout(Duration::from_millis(left_ms)),

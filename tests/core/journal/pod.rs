@@ -175,7 +175,7 @@ impl Pod {
     }
 
     pub fn due_in_ms(&self) -> Option<u64> {
-        let due_ms = self.saver.due_ms(self.process.store.urgency())?;
+        let due_ms = self.saver.due_ms(&self.process.store)?;
         Some(due_ms.saturating_sub(self.process.uptime_ms))
     }
 

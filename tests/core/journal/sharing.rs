@@ -2,6 +2,7 @@
 
 use super::pod::{ROOMY, SNAPSHOT, Start, USUAL};
 use super::volume_sharers::{Health, Locks, Sharers, TICK_MS};
+use fastrand::Rng;
 use gossip_sidecar::Limits;
 use gossip_sidecar::disk::{Occasion, SaveInterval, SaveOutcome};
 
@@ -111,6 +112,65 @@ fn a_key_that_keeps_changing_is_not_waited_for_without_end() {
         group.run_for(TICK_MS);
     }
     assert!(group.after_power_cut().contains_key("hot"));
+}
+
+#[test]
+fn renewals_reach_the_disk_whenever_the_holder_fails() {
+    for health in [Health::Halted, Health::CutOff] {
+        for fails_after_s in (0..70).step_by(7) {
+            let mut group = Sharers::new(2, Locks::Work);
+            for _ in 0..=fails_after_s {
+                group.pod(2).put("session", "old", Some(300_000));
+                group.run_for(1_000);
+            }
+            assert_eq!(writers(&group), [1]);
+
+            group.sharer(1).health = health;
+            group.pod(2).put("session", "new", Some(300_000));
+            group.pod(2).put("brief", "", Some(2_000));
+            group.run_for(30_000 + FEW_SECONDS_MS);
+
+            assert_eq!(group.after_power_cut()["session"], b"new", "after {fails_after_s} s");
+            assert_eq!(group.pod(2).store().unsaved.overdue_ms(), 0);
+        }
+    }
+}
+
+#[test]
+fn a_renewal_that_nobody_can_save_is_overdue() {
+    let mut group = Sharers::new(2, Locks::Work);
+    group.pod(2).put("session", "old", Some(300_000));
+    group.run_for(2_000);
+
+    group.sharer(1).health = Health::Halted;
+    group.disk.fill_up_to(0);
+    group.pod(2).put("session", "new", Some(300_000));
+    group.run_for(70_000);
+
+    assert!(group.sharer(2).failures > 0);
+    assert_eq!(group.pod(2).store().unsaved.overdue_ms(), 40_000);
+}
+
+#[test]
+fn renewals_make_no_second_writer_whatever_becomes_of_their_keys() {
+    let intervals = [100, 5_000, 40_000].map(|ms| SaveInterval::Chosen { ms });
+    for (seed, interval) in (0..16).zip([&intervals[..], &[USUAL.interval]].concat().repeat(4)) {
+        let mut rng = Rng::with_seed(seed);
+        let mut group = Sharers::started_as(3, Locks::Work, Start { interval, ..FORGETFUL });
+
+        for _ in 0..60 {
+            let key = format!("key {}", rng.u8(..3));
+            let ttl_ms = rng.choice([2_000, 31_000, 60_000, 300_000]);
+            match rng.u8(..8) {
+                0 => group.pod(1).delete(&key),
+                // This replaces the journal by a snapshot.
+                1 => assert!(group.pod(1).try_save(Occasion::Exit)),
+                _ => group.pod(rng.u32(1..=3)).put(&key, "", ttl_ms),
+            }
+            group.run_for(rng.u64(1..10_000));
+        }
+        assert_eq!(writers(&group), [1], "seed {seed}");
+    }
 }
 
 #[test]

@@ -76,7 +76,7 @@ impl Follower {
         let mut taken = self.taken.take().unwrap_or_else(|| host.take_all());
         let mut is_saved = is_all_ticked_off(&mut taken, host);
         for name in PLACES {
-            if is_saved {
+            if is_saved && !is_deferred_write_due(now_ms, host) {
                 break;
             }
             // Files that cannot be read save nothing, and the follower will give up in time.
@@ -89,11 +89,15 @@ impl Follower {
             return self.wait(now_ms, host);
         }
 
-        self.has_started_over = false;
         let has_later_writes = host.ask(|store, _| {
             store.unsaved.shorten_wait(USUAL_WAIT_MS);
             store.unsaved.bytes > 0
         });
+        if is_deferred_write_due(now_ms, host) {
+            return self.wait(now_ms, host);
+        }
+
+        self.has_started_over = false;
         if has_later_writes { Sight::LookAgainAt(now_ms) } else { Sight::AllSaved }
     }
 
@@ -164,6 +168,11 @@ impl Follower {
         }
         Ok(())
     }
+}
+
+fn is_deferred_write_due(uptime_ms: u64, host: &mut dyn Host) -> bool {
+    let due_ms = host.ask(|store, _| store.unsaved.deferred_due_ms());
+    due_ms.is_some_and(|due_ms| due_ms <= uptime_ms)
 }
 
 fn is_all_ticked_off(taken: &mut UnsavedCursor, host: &mut dyn Host) -> bool {

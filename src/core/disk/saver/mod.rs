@@ -20,7 +20,7 @@ pub use host::{Host, Occasion};
 use super::Rejection;
 use super::sources::{Source, Sources, Stray};
 use super::volume::{CURRENT, Volume, is_overtaken, journal_of};
-use crate::core::store::{SaveInterval, Urgency};
+use crate::core::store::{SaveInterval, Store, Urgency};
 use append::{Base, OpenSnapshot};
 use backlog::{Backlog, Method, Pace};
 use follower::Follower;
@@ -197,7 +197,8 @@ impl Saver {
     }
 
     /// The uptime at which to save next, if there is anything to save.
-    pub fn due_ms(&self, urgency: Urgency) -> Option<u64> {
+    pub fn due_ms(&self, store: &Store) -> Option<u64> {
+        let urgency = store.urgency();
         let retry_ms = self.retry.map(|retry| retry.at_ms);
         if self.retry.is_some_and(|retry| !retry.appends_meanwhile) {
             return retry_ms;
@@ -208,7 +209,8 @@ impl Saver {
                 [retry_ms, self.append_due_ms(urgency), self.look_again_ms, self.told_at_ms];
             times_ms.into_iter().flatten().min()
         } else if self.follower.is_some() {
-            self.look_again_ms.or((urgency == Urgency::Soon).then_some(0))
+            let at_once_ms = (urgency == Urgency::Soon).then_some(0);
+            self.look_again_ms.or(at_once_ms).or(store.unsaved.deferred_due_ms())
         } else {
             self.look_again_ms.or(Some(self.saved_at_ms + self.soon_ms))
         }

@@ -215,9 +215,9 @@ impl Saver {
     /// Leaves the saving to other pods. None of this pod's unsaved writes are in `read`.
     pub(super) fn follow(&mut self, read: Vec<Source>, host: &mut dyn Host) {
         let duty = match self.claim {
-            Claim::Guest => Duty::UrgentWritesOf(host.ask(|store, _| store.node())),
+            Claim::Guest => Duty::WatchWritesOf(host.ask(|store, _| store.node())),
             // No other pod may feel responsible for writes that come from pods without this volume.
-            Claim::Holder { .. } | Claim::Rival => Duty::UrgentChanges,
+            Claim::Holder { .. } | Claim::Rival => Duty::WatchAll,
         };
         self.follower = Some(Follower::begin(host, duty, read));
     }
