@@ -7,7 +7,7 @@
 //! with the writer's [`Progress`].
 //!
 //! A bad batch at the very end is *torn*: its save never ended, so nothing is lost with it. A bad
-//! batch that something follows is *damage*.
+//! batch that something follows is *damage*, and so is a file that does not begin like a journal.
 
 use super::Rejection;
 use super::contents::{Ending, Part, Visitor, read_line, read_messages};
@@ -84,6 +84,7 @@ pub(super) struct JournalReader<'a> {
     input: &'a mut dyn BufRead,
     /// The checksum of the snapshot that the first line names, if that line was read and is valid.
     pub snapshot: Option<u64>,
+    condition: Condition,
     next: Piece,
 }
 
@@ -120,13 +121,14 @@ impl<'a> JournalReader<'a> {
         let digits =
             line.strip_prefix(SIGNATURE.as_bytes()).and_then(|rest| rest.strip_suffix(b"\n"));
         let snapshot = digits.and_then(|digits| parse_hex(digits, CHECKSUM_DIGITS));
-        Ok(Self { snapshot, ..Self::at_batch(input)? })
+        let condition = if is_garbled(&line) { Condition::Damaged } else { Condition::Whole };
+        Ok(Self { snapshot, condition, ..Self::at_batch(input)? })
     }
 
     /// For an input that is at the start of a batch.
     pub fn at_batch(input: &'a mut dyn BufRead) -> io::Result<Self> {
         let next = read_piece(input)?;
-        Ok(Self { input, snapshot: None, next })
+        Ok(Self { input, snapshot: None, condition: Condition::Whole, next })
     }
 
     /// Whether the journal goes on from this end of an empty one. The first batch shows that even if
@@ -141,9 +143,8 @@ impl<'a> JournalReader<'a> {
     /// After damage it visits a [`Part::Gap`], and then the valid batches to which the stated lengths
     /// lead. It does not search for further ones, since a value may look like a batch.
     pub fn replay(self, end: &mut JournalEnd, visit: Visitor<'_>) -> Result<Condition, Rejection> {
-        let Self { input, snapshot, mut next } = self;
+        let Self { input, snapshot, mut condition, mut next } = self;
         let has_bad_first_line = end.is_empty() && snapshot != Some(end.checksum);
-        let mut condition = Condition::Whole;
         let mut writer = Writer::default();
 
         // After a bad batch, either its stated checksum or its content may be right.
@@ -192,6 +193,14 @@ impl Batch {
 
 fn checksum_of(batch: &[u8], previous_checksum: u64) -> u64 {
     SipHasher13::new_with_keys(previous_checksum, 0).hash(batch)
+}
+
+/// Whether no torn write explains this first line. That would leave it short, or with zeros in it.
+fn is_garbled(line: &[u8]) -> bool {
+    let Some(last_byte) = line.get(FIRST_LINE_BYTES as usize - 1) else { return false };
+
+    let mut fixed_bytes = line.iter().zip(SIGNATURE.bytes()).chain([(last_byte, b'\n')]);
+    fixed_bytes.any(|(&found, written)| found != written && found != 0)
 }
 
 fn read_piece(input: &mut dyn BufRead) -> io::Result<Piece> {

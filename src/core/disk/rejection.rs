@@ -37,7 +37,7 @@ impl fmt::Display for Rejection {
             Self::TooLarge => "it does not fit into MAX_STORE_BYTES",
             Self::Unmerged => "it has changes that have not reached this pod",
             Self::DamagedJournal => "the journal is damaged, so some changes are missing",
-            Self::NewerJournal => "the journal belongs to a newer snapshot, or to another map",
+            Self::NewerJournal => "the journal belongs to a newer snapshot or to another map, or its beginning is damaged",
             Self::LoneJournal => "it is missing, although its journal is there",
             Self::Unreadable(error) => return error.fmt(f),
         })

@@ -145,6 +145,25 @@ fn damage_at_any_byte_before_the_last_batch_is_told_and_the_file_is_kept() {
 }
 
 #[test]
+fn a_journal_in_which_no_batch_can_be_made_out_is_no_torn_write() {
+    let (pod, _) = with_four_saves();
+    let snapshot = pod.disk.read(SNAPSHOT);
+    let journal = String::from_utf8(pod.disk.read(JOURNAL)).expect("all values are text");
+
+    for (what, garbled) in [
+        ("erased flash", vec![0xff; journal.len()]),
+        ("copied as text", journal.replace('\n', "\r\n").into()),
+        ("later format", journal.replace("journal 1", "journal 2").replace("batch", "save").into()),
+    ] {
+        let input = [&snapshot[..], &garbled].concat();
+        assert!(import(&input, BadJournal::Refuse).1.is_err(), "{what}");
+
+        let disk = disk_with(&[(SNAPSHOT, &snapshot), (JOURNAL, &garbled)]);
+        check_recoveries(&disk, &pod.values(), &[garbled], what);
+    }
+}
+
+#[test]
 fn whatever_goes_wrong_in_the_recovery_every_write_is_back_or_its_loss_is_told() {
     let (pod, last_batch) = with_four_saves();
     let saved = pod.values();
