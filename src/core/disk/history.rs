@@ -13,7 +13,7 @@ pub(super) struct History {
     /// The last writer and its predecessors, newest first, each with its last revision.
     writers: Vec<NodeRevision>,
     /// The latest time that the last writer knew of.
-    clock_ms: u64,
+    pub clock_ms: u64,
     seen: SeenRevisions,
     checkpoints: Checkpoints,
     receipts: Receipts,

@@ -9,6 +9,8 @@ pub enum Rejection {
     UnknownFormat,
     OtherCluster,
     TooLarge,
+    /// The files do not fit into the store together, and these are the older ones.
+    CrowdedOut,
     Unreadable(io::Error),
     /// Another pod has written the file, and this pod has not received all of its changes.
     Unmerged,
@@ -24,7 +26,14 @@ impl Rejection {
     /// Whether the file itself may be good, so that it is worth another try once the pod's settings
     /// or surroundings have changed.
     pub fn is_worth_retrying(&self) -> bool {
-        matches!(self, Self::OtherCluster | Self::TooLarge | Self::Unreadable(_) | Self::Unmerged)
+        matches!(
+            self,
+            Self::OtherCluster
+                | Self::TooLarge
+                | Self::CrowdedOut
+                | Self::Unreadable(_)
+                | Self::Unmerged
+        )
     }
 }
 
@@ -35,6 +44,7 @@ impl fmt::Display for Rejection {
             Self::UnknownFormat => "it is not a snapshot in a format that this version knows",
             Self::OtherCluster => "it belongs to another CLUSTER",
             Self::TooLarge => "it does not fit into MAX_STORE_BYTES",
+            Self::CrowdedOut => "it does not fit into MAX_STORE_BYTES beside the newer files",
             Self::Unmerged => "it has changes that have not reached this pod",
             Self::DamagedJournal => "the journal is damaged, so some changes are missing",
             Self::NewerJournal => "the journal belongs to a newer snapshot or to another map, or its beginning is damaged",

@@ -47,17 +47,17 @@ pub fn restore(
     let mut rejected = Vec::new();
     let (loader, files) = loop {
         let ids: Vec<_> = names.iter().map(|name| volume.identify(name)).collect();
-        match load(volume, &names, cluster, with_store, wall_ms) {
+        let (left_out, why) = match load(volume, &names, cluster, with_store, wall_ms) {
             Ok(loaded) => break loaded,
-            Err((index, why)) => {
-                // If the files do not fit into the store together, the first is left
-                // for a later start, whichever file has hit the limit.
-                let left_out = if matches!(why, Rejection::TooLarge) { 0 } else { index };
-                let name = names.remove(left_out);
-                rejected.push(Rejected { name, snapshot: ids[left_out], why });
-                with_store(&mut |store| *store = empty_store());
+            Err((index @ 1.., Rejection::TooLarge)) => {
+                let oldest = find_oldest(volume, &names[..=index], cluster, with_store);
+                (oldest, Rejection::CrowdedOut)
             }
-        }
+            Err(failure) => failure,
+        };
+
+        rejected.push(Rejected { name: names.remove(left_out), snapshot: ids[left_out], why });
+        with_store(&mut |store| *store = empty_store());
     };
 
     let mut recovery = None;
@@ -102,6 +102,23 @@ fn load(
         }
     }
     Ok((loader, files))
+}
+
+/// The index of the files that were last written longest ago. That may be the current ones, if the
+/// lock's holder hangs.
+fn find_oldest(
+    volume: &mut dyn Volume,
+    names: &[&'static str],
+    cluster: &str,
+    with_store: WithStore<'_>,
+) -> usize {
+    let written_ms = |&index: &usize| {
+        // The empty steps show the caller that the volume does not hang.
+        let visit = &mut only_records(|_| with_store(&mut |_| {}));
+        let (_, history) = Source::read(volume, names[index], cluster, visit).ok()??;
+        Some(history.clock_ms)
+    };
+    (0..names.len()).min_by_key(written_ms).unwrap_or_default()
 }
 
 /// Drops what one file has brought back although the writer of another, the *witness*, had deleted

@@ -1,10 +1,10 @@
 //! Pods that share a volume: one saves for all, and each answers for its own writes.
 
-use super::pod::{ROOMY, SNAPSHOT, Start, USUAL};
+use super::pod::{Pod, ROOMY, SNAPSHOT, Start, USUAL};
 use super::volume_sharers::{Health, Locks, Sharers, TICK_MS};
 use fastrand::Rng;
 use gossip_sidecar::Limits;
-use gossip_sidecar::disk::{Occasion, SaveInterval, SaveOutcome};
+use gossip_sidecar::disk::{Occasion, Rejection, SaveInterval, SaveOutcome};
 
 /// By then a pod has saved its write itself.
 pub const FEW_SECONDS_MS: u64 = 4_500;
@@ -344,6 +344,27 @@ fn a_stale_file_brings_no_deleted_key_back() {
             let keys = Vec::from_iter(group.after_power_cut().into_keys());
             assert_eq!(keys, ["kept", "later", "only in the stale file"], "pod {stale} is stale");
         }
+    }
+}
+
+#[test]
+fn of_files_that_do_not_fit_together_the_newer_are_restored_and_the_older_kept() {
+    let tight = Start { limits: Limits { max_store_bytes: 100_000, ..ROOMY }, ..USUAL };
+    for (older, newer, left_out) in [(1, 2, SNAPSHOT), (2, 1, OWN)] {
+        let mut group = Sharers::started_as(2, Locks::Work, tight);
+        group.sharer(1).health = Health::CutOff;
+        for id in [older, newer] {
+            group.pod(id).put(&format!("by {id}"), [0; 99_000], None);
+            group.run_for(FEW_SECONDS_MS);
+        }
+
+        let mut next = Pod::start_as(&group.disk, 3, group.start);
+        assert_eq!(Vec::from_iter(next.values().into_keys()), [format!("by {newer}")]);
+        assert_eq!(next.rejected, [format!("{left_out}: {}", Rejection::CrowdedOut)]);
+
+        next.put("next", "", None);
+        next.save();
+        assert_eq!(Pod::start(&group.disk, 4).values().len(), 3);
     }
 }
 

@@ -147,6 +147,25 @@ fn a_follower_that_exits_leaves_its_writes_on_a_volume_whose_lock_is_never_relea
 }
 
 #[test]
+fn saved_writes_that_do_not_fit_beside_the_others_are_a_problem() {
+    let volume = Volume::new();
+    let small = [("MAX_STORE_BYTES", "65536"), ("MAX_VALUE_BYTES", "1024")];
+    let holder = start_alone(&volume, &small);
+    let follower = start_alone(&volume, &small);
+    for (mut node, name) in [(follower, "follower"), (holder, "holder")] {
+        for number in 0..58 {
+            node.write(&format!("{name}-{number}"), "v".repeat(1_000));
+        }
+        stop(&mut node);
+    }
+
+    let node = start_alone(&volume, &small);
+    let problems = node.client().get("/problems").text();
+    assert!(problems.starts_with("snapshot_set_aside: ") && problems.contains("map.aside-4"));
+    assert_eq!(node.count("keys"), 58);
+}
+
+#[test]
 fn what_the_last_holder_alone_has_saved_is_kept_and_is_a_problem_until_a_start_merges_it() {
     let volume = Volume::new();
     let mut holder = start_alone(&volume, &[]);
