@@ -169,6 +169,9 @@ journal "a follower believes what is not synced" disk/saver/follower.rs 'if_foun
 journal "files with news are replaced" disk/saver/survey.rs 'Some(example) => Finding::News { example, writer: source.writer },' \
     'Some(_) => Finding::Known(source),'
 journal "files are removed though they have grown" disk/saver/places.rs 'if !files.is_unchanged(volume) {' 'if false {'
+journal "a garbled journal passes for a torn write" disk/journal.rs 'if is_garbled(&line)' 'if false'
+journal "an aside journal without its snapshot is overlooked" disk/restore.rs 'if !is_current_rejected &&' 'if false &&'
+journal "the newer files are left out for lack of room" disk/restore.rs 'min_by_key(written_ms)' 'max_by_key(written_ms)'
 journal "a stale file brings deleted keys back" disk/restore.rs 'if files.len() > 1 {' 'if false {'
 journal "a change is not overdue while a save hangs" store/unsaved.rs 'earlier(self.due_ms, self.taken_due_ms);' 'self.due_ms;'
 waits() {

@@ -8,11 +8,11 @@ use super::checksum_reader::ChecksumReader;
 use super::contents::only_records;
 use super::history::{Had, History};
 use super::loader::Loader;
-use super::sources::{Rejected, Source, Sources};
+use super::sources::{Rejected, Source, Sources, read_lone_journal};
 use super::volume::{ASIDE, CURRENT, Volume, journal_of};
 use super::{Rejection, snapshot};
 use crate::core::gossip::Recovery;
-use crate::core::store::{EntryState, Store};
+use crate::core::store::{Entry, EntryState, Store};
 use std::io::Read;
 
 /// Runs one step on the store that is being filled. The volume is never touched within a step, so
@@ -68,6 +68,14 @@ pub fn restore(
         with_store(&mut |store| recovery = Some(loader.finish(store)));
     }
 
+    // After a crash while the current files were set aside, such a journal is the current snapshot's.
+    let is_current_rejected = rejected.iter().any(|files| files.name == CURRENT);
+    for name in ASIDE {
+        if !is_current_rejected && has_lost_its_snapshot(volume, name, with_store, wall_ms) {
+            rejected.push(Rejected { name, snapshot: None, why: Rejection::LoneJournal });
+        }
+    }
+
     let read = files.into_iter().map(|(source, _)| source).collect();
     let has_untold_damage = volume.identify(UNTOLD_DAMAGE).is_some();
     (recovery, Sources { read, rejected, has_untold_damage })
@@ -119,6 +127,33 @@ fn find_oldest(
         Some(history.clock_ms)
     };
     (0..names.len()).min_by_key(written_ms).unwrap_or_default()
+}
+
+/// Whether there is only a journal under this name, with records that the store has never had. One
+/// without such records is what a crash leaves in the middle of removing both files.
+fn has_lost_its_snapshot(
+    volume: &mut dyn Volume,
+    name: &str,
+    with_store: WithStore<'_>,
+    wall_ms: u64,
+) -> bool {
+    if volume.may_exist(name) {
+        return false;
+    }
+
+    let mut newest_lacking = None;
+    let compare = |record: &Entry| {
+        with_store(&mut |store| {
+            if store.lacks(record, wall_ms) {
+                newest_lacking = newest_lacking.max(Some(record.version));
+            }
+        });
+    };
+    let history = read_lone_journal(volume, name, &mut only_records(compare)).unwrap_or_default();
+
+    let mut had = Had::Nothing;
+    with_store(&mut |store| had = history.had_by(&store.seen_including_self()));
+    newest_lacking.is_some_and(|version| !had.covers(version))
 }
 
 /// Drops what one file has brought back although the writer of another, the *witness*, had deleted

@@ -127,7 +127,7 @@ impl Source {
         let journal = open_journal(volume, &journal_of(name), 0);
         let Some((mut file, id)) = if_found(volume.open(name, 0)).map_err(Rejection::Unreadable)?
         else {
-            // Other places have a lone journal after a crash in the middle of their removal.
+            // In other places a lone journal may be harmless, which only a start looks into.
             let is_lone = name == CURRENT && may_hold_saves(journal);
 
             // Another pod may just have set both files aside.
@@ -254,15 +254,35 @@ pub(super) fn judge_foreign_journal(
     snapshot: &History,
     visit: Visitor<'_>,
 ) -> Result<Option<Flaw>, Rejection> {
+    let (history, condition) = replay_by_itself(reader, visit)?;
+    let is_outdated = condition == Condition::Whole && history.precedes(snapshot);
+    Ok((!is_outdated).then_some(Flaw::Foreign))
+}
+
+/// Visits the valid batches of the journal for this name, without a snapshot.
+pub(super) fn read_lone_journal(
+    volume: &mut dyn Volume,
+    name: &str,
+    visit: Visitor<'_>,
+) -> Result<History, Rejection> {
+    let Some((mut file, _)) = open_journal(volume, &journal_of(name), 0)? else {
+        return Ok(History::default());
+    };
+    let (history, _) = replay_by_itself(JournalReader::at_start(&mut file)?, visit)?;
+    Ok(history)
+}
+
+fn replay_by_itself(
+    reader: JournalReader<'_>,
+    visit: Visitor<'_>,
+) -> Result<(History, Condition), Rejection> {
     let mut history = History::default();
     let mut end = JournalEnd::after_snapshot(reader.snapshot.unwrap_or_default());
     let condition = reader.replay(&mut end, &mut |part| {
         history.note(&part);
         visit(part)
     })?;
-
-    let is_outdated = condition == Condition::Whole && history.precedes(snapshot);
-    Ok((!is_outdated).then_some(Flaw::Foreign))
+    Ok((history, condition))
 }
 
 /// False only if there is no such journal, or if it was read and has no finished save.

@@ -416,6 +416,26 @@ fn a_journal_that_is_newer_than_its_snapshot_or_has_none_is_told_and_kept() {
 }
 
 #[test]
+fn a_journal_without_its_aside_snapshot_is_told_and_kept_unless_the_map_has_all_of_it() {
+    let (mut pod, _) = with_four_saves();
+    let journal = pod.disk.read(JOURNAL);
+    let beside_snapshot_of = |pod: &Pod| {
+        disk_with(&[(SNAPSHOT, &pod.disk.read(SNAPSHOT)), (".aside-4.journal", &journal)])
+    };
+
+    let disk = beside_snapshot_of(&pod);
+    check_recoveries(&disk, &pod.values(), &[pod.disk.read(JOURNAL)], "a lone journal");
+    let mut next = Pod::start(&disk, 2);
+    next.put("next", "value", None);
+    next.save();
+    assert_eq!(next.moved_files(), [".rejected.journal"]);
+
+    pod.store().purge("first");
+    assert!(pod.try_save(Occasion::Exit));
+    assert_eq!(Pod::start(&beside_snapshot_of(&pod), 3).rejected, [""; 0]);
+}
+
+#[test]
 fn an_import_refuses_damage_at_any_byte_before_the_last_batch() {
     let (pod, last_batch) = with_four_saves();
     for position in 0..last_batch {

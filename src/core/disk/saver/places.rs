@@ -232,7 +232,7 @@ impl Saver {
     ) -> io::Result<Vec<Source>> {
         let mut superfluous = Vec::new();
         for name in PLACES.into_iter().skip_while(|&name| name != own).skip(1) {
-            if volume.identify(name).is_none() {
+            if volume.identify(name).is_none() && volume.identify(&journal_of(name)).is_none() {
                 continue;
             }
 

@@ -7,6 +7,7 @@
 use super::host::Host;
 use crate::core::disk::contents::only_records;
 use crate::core::disk::sources::{Rejected, Source, Sources};
+use crate::core::disk::volume::journal_of;
 use crate::core::disk::{FileId, Rejection, Volume};
 use crate::core::store::{Entry, Item};
 
@@ -111,6 +112,9 @@ impl Examined {
                     store.with_hash(example.hash).any(|entry| entry.version >= example.version)
                 });
                 (is_recent && !has_arrived).then_some(self)
+            }
+            Finding::Unusable(Rejection::LoneJournal) => {
+                volume.may_exist(&journal_of(self.name)).then_some(self)
             }
             Finding::Unusable(_) => is_recent.then_some(self),
         }
