@@ -193,8 +193,9 @@ impl Group<'_> {
 
     /// Starts a pod that reaches only the present ones.
     fn join(&mut self) -> usize {
-        let node = self.simulator.join_with_disk(&mut self.disks);
+        let node = self.simulator.join();
         self.cut_off();
+        self.simulator.attach_disk(node, &mut self.disks);
         node
     }
 
