@@ -1,15 +1,15 @@
 //! The digest of a list of values, from which the API makes the list's `ETag`.
 //!
-//! It is the XOR of a hash of each value's version. Versions are unique, so the keys need not be
-//! hashed. Clients compare `ETag`s between releases, so the hash must never change.
+//! It is the XOR of a hash of each value's key and version. The version alone would not do: writes
+//! over versions from a fast clock can give two keys the same one, and the two would cancel out.
 
 use crate::core::store::digest::Digest;
 use crate::core::store::entry::Entry;
-use crate::core::store::version::Version;
 
 /// What one value adds to the digest of a list.
 pub fn list_digest(entry: &Entry) -> Digest {
-    Digest { xor: hash_version(entry.version), count: 1 }
+    let writer = u64::from(entry.version.node).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    Digest { xor: mix(entry.hash() ^ entry.version.time ^ writer), count: 1 }
 }
 
 /// The digest of several disjoint lists together.
@@ -22,8 +22,7 @@ pub fn sum(digests: impl Iterator<Item = Digest>) -> Digest {
 }
 
 /// The finalizer of SplitMix64.
-fn hash_version(version: Version) -> u64 {
-    let mut mixed = version.time ^ u64::from(version.node).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+fn mix(mut mixed: u64) -> u64 {
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     mixed ^ (mixed >> 31)
