@@ -78,6 +78,7 @@ fn identity(is_isolated: bool) -> Identity {
         cluster: "default".into(),
         uptime_ms: 0,
         is_isolated,
+        confirmed_up_to: Some(Version::new(gossip_sidecar::END_OF_TIME_MS, 0, 0)),
         tombstone_ttl_ms: TOMBSTONE_TTL_MS,
         has_map: !is_isolated,
         trust: ResponderTrust::Trusted,

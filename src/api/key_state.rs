@@ -66,7 +66,7 @@ impl<'a> KeyState<'a> {
 }
 
 fn write_metadata(out: &mut dyn Sink, entry: &Entry, now_ms: u64) {
-    let version = entry.version;
+    let version = entry.written_version();
     write!(out, ",\"version\":\"{version}\"");
 
     if entry.is_default() {

@@ -47,7 +47,7 @@ impl Exchange {
 
     /// Says our revision now, which the initiator keeps as a receipt for its entries, and then our
     /// revision at the hello. Older releases heed only the last of these lines.
-    fn say_revisions(&mut self, store: &Store) {
+    fn say_revisions(&mut self, store: &mut Store) {
         // After an exchange of several round trips that brought us records, another exchange
         // follows and says the revisions, unless the peer is about to exit.
         let is_last_chance = self.summary.peer_is_draining;
@@ -59,6 +59,9 @@ impl Exchange {
         // A connection's first exchange, which is in version 1, leaves the receipt to the next.
         if self.protocol_version > 1 || is_last_chance {
             self.say(Message::At(store.revision()));
+            if !self.we_will_lack {
+                store.receipts.last_given = store.revision();
+            }
         }
         self.say(Message::At(self.summary.revision));
     }

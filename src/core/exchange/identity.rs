@@ -24,6 +24,9 @@ pub struct Identity {
     /// Values up to this version are neither sent nor stored, because they may have been deleted
     /// while the node was isolated. See [`Recovery`](crate::core::gossip::Recovery).
     pub withholds_up_to: Option<Version>,
+    /// A peer had confirmed our values up to this version before the node became isolated. Later
+    /// ones are never taken for deleted.
+    pub confirmed_up_to: Option<Version>,
     pub tombstone_ttl_ms: u64,
     /// Whether the node has caught up with its cluster. If not, it says `starting`.
     pub has_map: bool,

@@ -10,7 +10,7 @@
 
 use super::claims::SeenRequested;
 use super::{Exchange, Role};
-use crate::core::store::{MAX_RECEIPTS, MAX_SEEN, NodeRevision, Store, Version};
+use crate::core::store::{Entry, EntryState, MAX_RECEIPTS, MAX_SEEN, NodeRevision, Store, Version};
 use crate::core::wire::{Message, write_seen};
 
 impl Exchange {
@@ -40,7 +40,7 @@ impl Exchange {
             SeenRequested::Nothing | SeenRequested::OneProcess => SeenRequested::All,
         };
 
-        let mut seen = store.seen_including_self();
+        let mut seen = store.seen_for_peer();
         if self.peer.seen_requested == SeenRequested::OneProcess {
             seen.retain(|item| item.node == node);
         }
@@ -62,7 +62,10 @@ impl Exchange {
             }
 
             if item.node == store.node() {
-                self.note_peer_saw_us_at(item.revision);
+                // A revision that we have not reached is from before this process was reverted.
+                if item.revision <= store.revision() {
+                    self.note_peer_saw_us_at(item.revision);
+                }
             } else if self.trusts_peer() && self.peer.saw_others_at.len() < MAX_SEEN {
                 self.peer.saw_others_at.push(item);
             }
@@ -73,9 +76,11 @@ impl Exchange {
         self.peer.saw_us_at = self.peer.saw_us_at.max(Some(revision));
     }
 
-    /// Whether a value of ours that the peer lacks was deleted while we were isolated.
-    pub(super) fn was_deleted_at_peer(&self, store: &Store, version: Version) -> bool {
-        self.identity.is_isolated && self.peer_once_had(store, version)
+    /// Whether an entry that the peer lacks is a value that was deleted while we were isolated.
+    pub(super) fn was_deleted_at_peer(&self, store: &Store, entry: &Entry) -> bool {
+        let was_confirmed = Some(entry.version) <= self.identity.confirmed_up_to;
+        let may_be_dropped = entry.state() == EntryState::Lasting && was_confirmed;
+        self.identity.is_isolated && may_be_dropped && self.peer_once_had(store, entry.version)
     }
 
     /// Whether the peer provably had our entry with this version, from us or through a witness.
@@ -102,14 +107,16 @@ mod tests {
         let mut store = Store::new(1, 1, limits);
         let _ = store.put("key", vec![1], None, 1_000);
         let revision = store.set_checkpoint();
-        let version = store.entry("key").expect("it was just written").version;
+        let entry = store.entry("key").expect("it was just written");
+        let confirmed_up_to = Some(entry.version);
 
         for is_isolated in [true, false] {
-            let mut exchange = Exchange::respond(Identity { is_isolated, ..Identity::default() });
-            assert!(!exchange.was_deleted_at_peer(&store, version), "it may never have had it");
+            let identity = Identity { is_isolated, confirmed_up_to, ..Identity::default() };
+            let mut exchange = Exchange::respond(identity);
+            assert!(!exchange.was_deleted_at_peer(&store, entry), "it may never have had it");
 
             exchange.peer.saw_us_at = Some(revision);
-            assert_eq!(exchange.was_deleted_at_peer(&store, version), is_isolated);
+            assert_eq!(exchange.was_deleted_at_peer(&store, entry), is_isolated);
         }
     }
 }

@@ -59,6 +59,13 @@ impl Exchange {
         self.turn.sends_large_next
     }
 
+    /// Leaves the rest of the turn's records, which are the longest, to a later exchange.
+    pub fn withhold_deferred(&mut self) {
+        self.turn.sends_large_next = false;
+        self.turn.deferred.clear();
+        self.say_withheld();
+    }
+
     fn perform(&mut self, store: &mut Store, task: Task) {
         match task {
             Task::Ask(bucket) => {

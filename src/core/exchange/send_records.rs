@@ -26,8 +26,7 @@ impl Exchange {
 
         let mut deleted_keys: Vec<Box<str>> = Vec::new();
         for entry in store.with_hash(hash) {
-            let peer_lacks_value = at_peer == KeyAtPeer::Absent && !entry.is_tombstone();
-            if peer_lacks_value && self.was_deleted_at_peer(store, entry.version) {
+            if at_peer == KeyAtPeer::Absent && self.was_deleted_at_peer(store, entry) {
                 deleted_keys.push(entry.key().into());
             } else {
                 self.send_entry(store, hash, entry, at_peer);
@@ -116,8 +115,7 @@ impl Exchange {
 
         let overrun_bytes = if is_large { 0 } else { MAX_TURN_OVERRUN_BYTES };
         if self.turn.written_bytes() >= FULL_TURN_BYTES + overrun_bytes {
-            self.turn.deferred.clear();
-            self.say_withheld();
+            self.withhold_deferred();
             return;
         }
 

@@ -8,7 +8,7 @@ use super::events::Event;
 use super::members::Members;
 use super::recovery::Recovery;
 use crate::core::exchange::Summary;
-use crate::core::store::{LastComplete, Store};
+use crate::core::store::{LastComplete, MAX_CLOCKS, Store};
 use std::ops::DerefMut;
 
 /// An exchange that has succeeded.
@@ -25,6 +25,8 @@ pub struct ClockReading<P> {
     offset_ms: i64,
     /// How many members there are, and so how many clocks to expect.
     member_count: usize,
+    /// The members' process ids, in a group so small that each clock has a vote.
+    voters: Option<Vec<u32>>,
 }
 
 impl<P: Copy + Ord> FinishedExchange<'_, P> {
@@ -56,11 +58,14 @@ impl<P: Copy + Ord> FinishedExchange<'_, P> {
         let is_trusted = self.contacted.is_some_and(|address| members.is_listed(address));
         lock_recovery().record_exchange(members, is_trusted, self.summary);
 
+        let member_count = members.all().len();
+        let ids = members.all().iter().filter_map(|member| member.node);
         Some(ClockReading {
             address: self.contacted?,
             node: self.summary.peer?,
             offset_ms: self.summary.clock_offset_ms?,
-            member_count: members.all().len(),
+            member_count,
+            voters: (member_count <= MAX_CLOCKS).then(|| ids.collect()),
         })
     }
 }
@@ -69,6 +74,10 @@ impl<P> ClockReading<P> {
     /// Adds the reading to the store's peer clocks, which know an address only by its hash. Returns
     /// the event for the scheduler if a clock has jumped.
     pub fn update_store(&self, store: &mut Store, hash: fn(&P) -> u64) -> Option<Event<P>> {
+        if let Some(voters) = &self.voters {
+            store.peer_clocks.keep_only(voters);
+        }
+
         let address = hash(&self.address);
         let was_set =
             store.peer_clocks.record(address, self.node, self.offset_ms, self.member_count);

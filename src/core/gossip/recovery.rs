@@ -32,6 +32,8 @@ pub struct Recovery {
     /// The node id and the last revision of each process whose store this one continues, newest
     /// first. After two crashes in a row, peers may know only an earlier process.
     former_ids: Vec<NodeRevision>,
+    /// The newest version that the node had when a peer last confirmed all its entries.
+    confirmed_up_to: Option<Version>,
     state: State,
 }
 
@@ -59,6 +61,9 @@ enum State {
 struct Return {
     /// The newest version from before the absence; `None` once the verdicts are in.
     withholds_up_to: Option<Version>,
+    /// What was confirmed before the absence. One peer's confirmation during the return must not
+    /// lend weight to what another remembers from before it.
+    confirmed_up_to: Option<Version>,
     is_from_file: bool,
     first_exchange_ms: Option<u64>,
     /// When an exchange first stayed incomplete. From then on a peer waits for what we withhold.
@@ -84,9 +89,14 @@ struct Verdict {
 impl Recovery {
     pub fn after_restore(former_ids: Vec<NodeRevision>, store: &Store) -> Self {
         let has_entries = store.root().count > 0;
-        let withholds_up_to = has_entries.then(|| store.newest_version());
-        let from_file = Return { withholds_up_to, is_from_file: true, ..Return::default() };
-        Self { former_ids, state: State::Returning(from_file) }
+        let newest = store.newest_version();
+        let withholds_up_to = has_entries.then_some(newest);
+        // A snapshot without a journal has no receipts.
+        let confirmed_up_to = store.receipts.confirmed_up_to(newest).or(Some(newest));
+
+        let from_file =
+            Return { withholds_up_to, confirmed_up_to, is_from_file: true, ..Return::default() };
+        Self { former_ids, confirmed_up_to, state: State::Returning(from_file) }
     }
 
     /// Adds the node's past to the identity that it presents in an exchange. If that identity is
@@ -95,13 +105,14 @@ impl Recovery {
         if identity.is_isolated {
             self.begin_return();
         }
+        identity.confirmed_up_to = self.confirmed_up_to;
         let State::Returning(returning) = &mut self.state else { return identity };
 
         let uptime_ms = identity.uptime_ms;
         let silence_ms = uptime_ms.saturating_sub(returning.last_exchange_ms);
         if silence_ms > identity.tombstone_ttl_ms / 2 {
             // The node was cut off again before its return was over.
-            returning.start_over();
+            returning.start_over(self.confirmed_up_to);
         }
 
         if returning.is_overdue(uptime_ms) && !identity.is_isolated {
@@ -110,6 +121,7 @@ impl Recovery {
         }
 
         identity.withholds_up_to = returning.withheld_at(uptime_ms);
+        identity.confirmed_up_to = returning.confirmed_up_to;
         identity.is_isolated = true;
         identity.former_ids.clone_from(&self.former_ids);
         identity
@@ -117,7 +129,11 @@ impl Recovery {
 
     fn begin_return(&mut self) {
         if let State::Present { newest } = self.state {
-            let returning = Return { withholds_up_to: Some(newest), ..Return::default() };
+            let returning = Return {
+                withholds_up_to: Some(newest),
+                confirmed_up_to: self.confirmed_up_to,
+                ..Return::default()
+            };
             self.state = State::Returning(returning);
         }
     }
@@ -130,6 +146,10 @@ impl Recovery {
         is_trusted: bool,
         summary: &Summary,
     ) {
+        if summary.is_confirmed_by_peer {
+            self.confirmed_up_to = self.confirmed_up_to.max(summary.newest_version);
+        }
+
         let is_present = match &mut self.state {
             State::Returning(returning) => {
                 returning.record_exchange(members, is_trusted, summary) == ReturnStatus::Over
@@ -166,6 +186,12 @@ impl Recovery {
         is_withholding.then_some(Outreach::LastChance)
     }
 
+    /// Whether the node still waits for peers to show which of its entries to drop.
+    pub fn awaits_verdicts(&self, uptime_ms: u64) -> bool {
+        let State::Returning(returning) = &self.state else { return false };
+        returning.withheld_at(uptime_ms).is_some()
+    }
+
     /// The predecessors that the node names in its own snapshots.
     pub fn ids_to_save(&self) -> Vec<NodeRevision> {
         let mut former_ids = self.former_ids.clone();
@@ -185,7 +211,8 @@ impl Recovery {
 }
 
 impl Return {
-    fn start_over(&mut self) {
+    fn start_over(&mut self, confirmed_up_to: Option<Version>) {
+        self.confirmed_up_to = confirmed_up_to;
         self.first_exchange_ms = None;
         self.first_incomplete_ms = None;
         self.verdicts.clear();

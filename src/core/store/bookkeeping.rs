@@ -6,7 +6,7 @@
 use super::changes::ChangeKind;
 use super::countdown::countdowns;
 use super::digest::key_hash;
-use super::entry::Entry;
+use super::entry::{Entry, EntryState};
 use super::map::Store;
 use super::recent_updates::{TO_NOBODY, Update};
 use super::shards::{Shard, shard_of};
@@ -25,8 +25,8 @@ impl Store {
             self.changes.note(entry.key(), kind);
         }
 
-        // Only an expiry keeps the version. Each node sees it for itself, so peers are not told.
-        let has_merely_expired = old_version == Some(entry.version);
+        // Only an expiry brings no newer version. Each node sees it for itself, so no peer is told.
+        let has_merely_expired = old_version >= Some(entry.version);
         if !has_merely_expired {
             self.begin_revision(hash, &entry, old_version);
         }
@@ -70,7 +70,7 @@ impl Store {
         }
 
         let Some(old) = old else { return Some(ChangeKind::Changed) };
-        if old.version == new.version {
+        if old.version >= new.version {
             return Some(ChangeKind::Expired);
         }
 
@@ -92,6 +92,9 @@ impl Store {
         let needs_confirmation = !entry.is_tombstone() || entry.is_early_tombstone();
         if needs_confirmation {
             self.note_unconfirmed(entry.version);
+        }
+        if entry.state() == EntryState::Lasting {
+            self.receipts.await_for(entry.version);
         }
 
         self.recent_updates.push(Update {

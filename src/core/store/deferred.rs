@@ -26,7 +26,8 @@ impl DeferredWrites {
 
     /// Ends the wait for this entry and for older ones of its key: it is on disk, or was purged.
     pub fn settle(&mut self, entry: &Entry) {
-        let is_settled = |item: Item| item.version <= entry.version && item.hash == entry.hash();
+        let is_settled =
+            |item: Item| item.version <= entry.written_version() && item.hash == entry.hash();
         self.awaited.retain(|write| !is_settled(write.item));
     }
 

@@ -28,7 +28,7 @@ impl Store {
     ///
     /// Merging is commutative, associative and idempotent: in whatever order a set of records
     /// arrives, and however often, the outcome is the greatest version of each key. A value that
-    /// has expired counts as a tombstone of the same version, here as on all other nodes.
+    /// has expired counts as its tombstone.
     pub fn merge(&mut self, record: Entry, wall_ms: u64) -> Merged {
         let mut record = self.note_arrival(record, wall_ms);
 
@@ -52,7 +52,7 @@ impl Store {
         let purge_horizon_ms = self.peer_clocks.purge_horizon_ms(wall_ms);
         match record.state() {
             EntryState::Expiring { expires_ms } if expires_ms <= purge_horizon_ms => {
-                record.to_tombstone_from(expires_ms)
+                self.tombstone_of_expired(&record, expires_ms)
             }
             _ => record,
         }
@@ -88,10 +88,13 @@ impl Store {
 
     /// Whether merging the record would change anything that has not expired.
     pub fn lacks(&self, record: &Entry, wall_ms: u64) -> bool {
+        let has_value = record.has_value(self.peer_clocks.purge_horizon_ms(wall_ms));
         match self.entry(record.key()) {
-            Some(ours) => ours.version < record.version,
+            Some(ours) if has_value => ours.version < record.version,
+            // A revocable tombstone is as good as the value that has expired.
+            Some(ours) => ours.version < record.version.just_below(),
             None if record.is_tombstone() => !self.is_due_tombstone(record, wall_ms),
-            None => record.has_value(self.peer_clocks.purge_horizon_ms(wall_ms)),
+            None => has_value,
         }
     }
 

@@ -48,6 +48,15 @@ impl Store {
         })
     }
 
+    /// What an expired value leaves behind.
+    ///
+    /// Normally all nodes make the same tombstone, so no digest changes. But a node that goes by its
+    /// own clock may be early, and a tombstone of the value's version would hide that for good.
+    pub(super) fn tombstone_of_expired(&self, value: &Entry, expires_ms: u64) -> Entry {
+        let tombstone = value.to_tombstone_from(expires_ms);
+        if self.peer_clocks.may_be_fast() { tombstone.into_revocable() } else { tombstone }
+    }
+
     /// Ends a batch of the countdowns that are over by `horizon_ms`; returns how many entries
     /// changed.
     pub(super) fn purge_due(&mut self, waits: &[Wait], horizon_ms: u64) -> usize {
@@ -82,7 +91,7 @@ impl Store {
             }
 
             if let EntryState::Expiring { expires_ms } = entry.state() {
-                self.replace(hash, entry.to_tombstone_from(expires_ms), now_ms);
+                self.replace(hash, self.tombstone_of_expired(entry, expires_ms), now_ms);
             } else {
                 self.purge(&key);
             }

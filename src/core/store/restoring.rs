@@ -41,7 +41,7 @@ impl Store {
         self.revision = self.checkpoints.resume(revision, checkpoints);
     }
 
-    /// Marks the entry for the record's key as one to drop, or takes that mark off, if `decide`
+    /// Marks the value for the record's key as one to drop, or takes that mark off, if `decide`
     /// says so for the entry's version. Nothing is being saved yet, so the mark of saves is free.
     pub(crate) fn doom(&mut self, record: &Entry, decide: impl Fn(Version) -> Option<bool>) {
         let hash = record.hash();
@@ -49,7 +49,7 @@ impl Store {
             return;
         };
         if let Some(is_doomed) = decide(entry.version) {
-            entry.set_taken(is_doomed);
+            entry.set_taken(is_doomed && !entry.is_tombstone());
         }
     }
 

@@ -33,12 +33,14 @@ impl Store {
 
     /// How soon the store should be saved.
     pub fn urgency(&self) -> Urgency {
-        let must_save_proof = self.unsaved.duty == Duty::Everything && self.has_unsaved_proof();
-        if must_save_proof || self.unsaved.deferred.due_ms().is_some() {
-            self.unsaved.urgency.max(Urgency::Eventually)
-        } else {
-            self.unsaved.urgency
+        let mut urgency = self.unsaved.urgency;
+        if self.unsaved.duty == Duty::Everything {
+            urgency = urgency.max(self.urgency_of_proof());
         }
+        if self.unsaved.deferred.due_ms().is_some() {
+            urgency = urgency.max(Urgency::Eventually);
+        }
+        urgency
     }
 
     /// Begins a walk that meets every entry which is unsaved now, unless the entry is purged first.
@@ -149,14 +151,16 @@ impl Store {
         }
     }
 
-    /// Whether we have learned more about who has had which entries; see
+    /// How soon to save what we have learned about who has had which entries; see
     /// [`isolation`](super::isolation).
-    fn has_unsaved_proof(&self) -> bool {
-        self.seen_revisions.is_unsaved || self.receipts.is_unsaved
+    fn urgency_of_proof(&self) -> Urgency {
+        let of_seen =
+            if self.seen_revisions.is_unsaved { Urgency::Eventually } else { Urgency::Never };
+        of_seen.max(self.receipts.urgency)
     }
 
     pub(super) fn mark_proof_saved(&mut self) {
         self.seen_revisions.is_unsaved = false;
-        self.receipts.is_unsaved = false;
+        self.receipts.urgency = Urgency::Never;
     }
 }

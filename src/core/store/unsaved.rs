@@ -26,6 +26,8 @@ pub enum Urgency {
     Never,
     /// Losing the changes would cost little: they are renewals, expiries, or knowledge about peers.
     Eventually,
+    /// A peer's first receipt for a lasting write is among the changes.
+    Shortly,
     /// A lasting write or a deletion is among the changes.
     Soon,
 }
@@ -197,8 +199,8 @@ impl Unsaved {
             return;
         }
 
-        // Every write has a new version. Only an expiry replaces an entry and keeps the version.
-        let has_merely_expired = old.is_some_and(|old| old.version == entry.version);
+        // Only an expiry replaces an entry without a newer version.
+        let has_merely_expired = old.is_some_and(|old| old.version >= entry.version);
         let can_wait = has_merely_expired || is_short_lived(entry, old, now_ms);
         let urgency = if can_wait { Urgency::Eventually } else { Urgency::Soon };
         let calls_for_mark = self.duty.calls_for_mark(entry, urgency);

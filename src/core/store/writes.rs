@@ -60,7 +60,9 @@ impl Store {
             return Put::EndOfTime;
         };
         let now_ms = self.cluster_time_ms(wall.ms);
-        let expires_ms = ttl_ms.map(|ttl_ms| now_ms.saturating_add(ttl_ms).min(END_OF_TIME_MS - 1));
+        let start_ms = self.peer_clocks.ttl_start_ms(wall.ms);
+        let expires_ms =
+            ttl_ms.map(|ttl_ms| start_ms.saturating_add(ttl_ms).min(END_OF_TIME_MS - 1));
         let is_ephemeral = self.is_ephemeral_write(version, expires_ms, current);
         let entry = Entry::new(key, version, value, expires_ms).with_ephemeral(is_ephemeral);
 

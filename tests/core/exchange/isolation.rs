@@ -231,12 +231,12 @@ fn said(responder: &mut Exchange, store: &mut Store) -> Vec<Message> {
 #[test]
 fn whoever_contacts_an_isolated_node_cannot_make_it_drop_anything() {
     let mut ours = store_with(1, &[before("old"), before("older")]);
-    let _ = ours.set_checkpoint();
+    let revision = ours.set_checkpoint();
     let mut responder = Exchange::respond(isolated_member());
 
     for message in [
         hello(2),
-        Message::Seen(vec![NodeRevision { node: 1, revision: u64::MAX }]),
+        Message::Seen(vec![NodeRevision { node: 1, revision }]),
         Message::List(Bucket::ROOT, vec![]),
     ] {
         assert_eq!(responder.receive(&mut ours, message, WALL_MS), Ok(Next::Listen));

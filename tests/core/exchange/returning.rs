@@ -72,6 +72,17 @@ fn a_receipt_covers_nothing_that_came_later_however_old() {
 }
 
 #[test]
+fn a_peer_that_has_seen_more_of_us_than_there_is_proves_nothing() {
+    for (seen_revision, dropped) in [(3, 3), (4, 0)] {
+        let mut node = store_with(1, &values("old", 3));
+        let mut peer = store(2);
+        peer.seen_revisions.record(1, seen_revision);
+
+        assert_eq!(return_to(&mut node, &mut peer), dropped, "seen at {seen_revision}");
+    }
+}
+
+#[test]
 fn a_peer_that_still_lacks_something_gives_no_receipt() {
     let mut writer = store_with(1, &values("old", 3));
     let mut full = Store::new(2, 2, Limits { max_store_bytes: 0, tombstone_ttl_ms: TTL_MS });

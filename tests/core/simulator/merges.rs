@@ -27,11 +27,20 @@ impl Simulator {
         Some(Arrival { record: record.clone(), version_before, summary_before: *summary })
     }
 
+    /// The tombstone that stands for an expired value at a node that knows too few clocks.
+    fn expire_revocably(&mut self, node: usize, record: &Entry) -> Option<Entry> {
+        let clocks = &self.nodes[node].store.peer_clocks;
+        let has_expired = record.value_expires_ms()? <= clocks.purge_horizon_ms(self.wall_ms(node));
+        (has_expired && clocks.may_be_fast())
+            .then(|| self.oracle.record_revocable_expiry(record.key(), record.version))
+    }
+
     /// Asserts that the node's store has done with a record what its `summary` now says.
     pub(super) fn check_merge(&mut self, node: usize, arrival: Option<Arrival>, summary: &Summary) {
         let Some(Arrival { record, version_before: before, summary_before }) = arrival else {
             return;
         };
+        let record = self.expire_revocably(node, &record).unwrap_or(record);
         let key = record.key();
         let version = record.version;
         let after = self.nodes[node].version_of(key);

@@ -48,7 +48,11 @@ impl Simulator {
             if held.is_value && !is_value {
                 assert!(has_expired, "node {node}, {key} {version}: expired before its time");
                 self.counters.expired += 1;
-                self.oracle.record_expiry(key, version);
+                if process.store.peer_clocks.may_be_fast() {
+                    held.version = self.oracle.record_revocable_expiry(key, version).version;
+                } else {
+                    self.oracle.record_expiry(key, version);
+                }
             }
             held.is_value = is_value;
         }
@@ -84,14 +88,15 @@ impl Simulator {
     }
 
     /// Asserts that each value which a node has dropped on its return from an isolation was deleted
-    /// meanwhile, or had a TTL.
+    /// meanwhile, or overwritten by one with a TTL.
     pub(super) fn check_dropped_after_isolation(&mut self, node: usize) {
         let ends_the_key =
             |entry: &Entry| entry.is_tombstone() || entry.value_expires_ms().is_some();
 
         for (key, Held { version, is_value }) in self.take_missing(node) {
             assert!(
-                !is_value || self.oracle.written_since(&key, version).any(ends_the_key),
+                !is_value
+                    || self.oracle.written_since(&key, version.just_above()).any(ends_the_key),
                 "node {node} has dropped {key} {version}, which nobody has deleted"
             );
             self.oracle.record_purge(&key, version);

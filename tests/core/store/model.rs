@@ -241,7 +241,11 @@ impl Model {
 
     fn tombstone_if_expired(&self, entry: &Entry) -> Option<Entry> {
         let expires_ms = entry.value_expires_ms()?;
-        (expires_ms <= self.wall_ms).then(|| entry.to_tombstone_from(expires_ms))
+
+        // The store has heard no other clock, so its expiries are revocable.
+        let mut tombstone = entry.to_tombstone_from(expires_ms);
+        tombstone.version = entry.version.just_below();
+        (expires_ms <= self.wall_ms).then_some(tombstone)
     }
 
     fn is_due_tombstone(&self, entry: &Entry) -> bool {

@@ -26,7 +26,8 @@ fn backup() -> Vec<u8> {
 
     assert_eq!(status(&node, "PUT", "/map/key-3?ttl=1ms"), 204);
     eventually("the value has expired", || same(node.get("key-3"), None));
-    volume.wait_for_map_of(&node);
+    let records_of_key = || String::from_utf8_lossy(&volume.saved()).matches("\nkey-3\n").count();
+    eventually("the expiry is saved", || same(records_of_key(), 1));
     volume.saved()
 }
 

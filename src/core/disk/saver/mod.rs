@@ -28,6 +28,9 @@ use std::io::{self, ErrorKind};
 use std::ops::ControlFlow;
 use survey::Survey;
 
+/// A receipt waits this long after a save, so that under steady writes it needs no save of its own.
+const SHORTLY_MS: u64 = 1_200;
+
 /// The least time between two saves, unless `SNAPSHOT_INTERVAL` is set. A write is to be on the
 /// disk within a second, and this leaves the disk a quarter of that second.
 const SOON_MS: u64 = 750;
@@ -219,6 +222,9 @@ impl Saver {
     fn append_due_ms(&self, urgency: Urgency) -> Option<u64> {
         match urgency {
             Urgency::Soon => Some(self.saved_at_ms + self.soon_ms),
+            Urgency::Shortly => {
+                Some(self.saved_at_ms + SHORTLY_MS.max(self.soon_ms).min(self.interval_ms))
+            }
             Urgency::Eventually => Some(self.saved_at_ms + self.interval_ms),
             Urgency::Never => None,
         }

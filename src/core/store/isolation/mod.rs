@@ -10,6 +10,15 @@
 //!    - the node itself, with a revision at which the value existed ([`Checkpoints`]), or
 //!    - another process, with a revision at which that process had the value ([`Receipts`]).
 //!
+//! Two things can make such a proof false, so they limit it:
+//!
+//! - A peer with a fast clock lacks values that it has expired early. So a value with a TTL is
+//!   never dropped.
+//! - A process whose virtual machine is reverted to a snapshot counts its revisions a second time,
+//!   for other changes. So what a process has counted on its own proves nothing: it drops only
+//!   values that were confirmed before its absence, and vouches only for receipts that it remembers
+//!   giving.
+//!
 //! Without this proof the two merge as usual: a deleted key may return, but no live key is lost.
 //!
 //! Anybody can open an exchange with us. So only the exchanges that we opened record revisions,

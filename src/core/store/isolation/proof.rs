@@ -26,6 +26,14 @@ impl Store {
         seen
     }
 
+    /// The same list for a peer. Its first revision has only to match the receipts that we have
+    /// given. Any later one is from before this process was reverted, and must not match.
+    pub fn seen_for_peer(&self) -> Vec<NodeRevision> {
+        let mut seen = self.seen_including_self();
+        seen[0].revision = self.receipts.last_given;
+        seen
+    }
+
     /// Records that we have everything that the peer `node`, which we called, had at `revision`.
     pub fn record_seen(&mut self, node: u32, revision: u64, wall_ms: u64) {
         self.seen_revisions.record(node, revision);

@@ -5,6 +5,7 @@
 //! if it never met us. If it lacks one of them now, the key was deleted.
 
 use super::node_revision::NodeRevision;
+use crate::core::store::unsaved::Urgency;
 use crate::core::store::version::Version;
 
 /// The most receipts kept, each from another process.
@@ -33,8 +34,12 @@ impl Receipt {
 pub struct Receipts {
     /// The least recent first.
     receipts: Vec<Receipt>,
-    /// Whether a receipt was recorded that is worth writing to disk.
-    pub(crate) is_unsaved: bool,
+    /// How soon the latest receipts should be on disk.
+    pub(crate) urgency: Urgency,
+    /// The newest value without a TTL that no receipt covers yet.
+    unconfirmed: Option<Version>,
+    /// Our revision in the last receipt that we have given to a peer.
+    pub(crate) last_given: u64,
 }
 
 impl Receipts {
@@ -51,8 +56,24 @@ impl Receipts {
         // the replaced receipt still covered all our entries, the new one is not worth a write.
         let replaced_covered_all = replaced.is_some_and(|old| old.oldest_since.is_none());
         if !replaced_covered_all {
-            self.is_unsaved = true;
+            self.urgency = self.urgency.max(Urgency::Eventually);
         }
+
+        // After a crash, a value can be proved deleted only if a receipt for it was saved.
+        if self.unconfirmed.take_if(|version| receipt.covers(*version)).is_some() {
+            self.urgency = Urgency::Shortly;
+        }
+    }
+
+    /// Records that a value without a TTL was written or merged.
+    pub fn await_for(&mut self, version: Version) {
+        self.unconfirmed = self.unconfirmed.max(Some(version));
+    }
+
+    /// The version up to which any receipt covers our entries, of which none exceeds `newest`.
+    pub fn confirmed_up_to(&self, newest: Version) -> Option<Version> {
+        let bound = |receipt: &Receipt| receipt.oldest_since.map_or(newest, Version::just_below);
+        self.receipts.iter().map(bound).max()
     }
 
     /// Records that an entry with this version was written or merged.
