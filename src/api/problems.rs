@@ -56,6 +56,10 @@ problem_kinds! {
         remedy: "open PEER_PORT in network policies and meshes, and check that the Service \
                  selects only pods with a running sidecar",
     }
+    SlowLink {
+        name: "slow_link",
+        remedy: "a transfer fills a slow link; wait until it has ended, or write less",
+    }
     SnapshotFailing {
         name: "snapshot_failing",
         remedy: "until then, what is not saved is lost when all pods stop",

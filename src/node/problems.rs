@@ -69,7 +69,8 @@ impl Inspection<'_> {
             ProblemKind::DnsFailing => self.dns_failing(),
             ProblemKind::NotHeadless => self.not_headless(),
             ProblemKind::Refused => self.refused(),
-            ProblemKind::PeersUnreachable => self.peers_unreachable(),
+            ProblemKind::PeersUnreachable if !self.is_link_slow() => self.peers_unreachable(),
+            ProblemKind::SlowLink if self.is_link_slow() => self.peers_unreachable(),
             ProblemKind::ClockOffset => self.clock_offset(),
             ProblemKind::SnapshotFailing => self.overdue_save.clone().map(Finding::Problem),
             ProblemKind::Full => self.full(),
@@ -141,6 +142,10 @@ impl Inspection<'_> {
 
     fn peers_unreachable(&self) -> Option<Finding> {
         self.failing_peers("no exchange with", |member| !is_refusing(member))
+    }
+
+    fn is_link_slow(&self) -> bool {
+        self.node.transfers.is_link_slow(self.uptime_ms)
     }
 
     fn clock_offset(&self) -> Option<Finding> {

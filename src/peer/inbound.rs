@@ -14,16 +14,15 @@ use crate::peer::first_turn::is_from_ready_member;
 use crate::peer::news::NewsSink;
 use crate::peer::sealed_stream::REFUSE_BUSY;
 use crate::peer::sealing::begins_frame;
-use crate::peer::socket::FIRST_LINE_TIMEOUT;
+use crate::peer::socket::FIRST_LINE_TIMEOUT_MS;
 use crate::peer::turn_reader::TurnReader;
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use std::io::{BufRead, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// How long a connection may be silent. Initiators give theirs up sooner.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
+const IDLE_TIMEOUT_MS: u64 = 75_000;
 
 /// An exchange begins with `hello`, and no line of news begins with the same letter.
 const FIRST_BYTE_OF_EXCHANGE: u8 = b'h';
@@ -93,8 +92,9 @@ impl Inbound {
         let node = &self.sink.node;
         let mut connection = Connection::new(node, self.tcp.clone(), self.peer)?;
         connection.socket.resumed_at_ms = self.resumed_at_ms;
+        connection.socket.is_unproven_caller = true;
 
-        let first_byte = connection.socket.peek(FIRST_LINE_TIMEOUT)?;
+        let first_byte = connection.socket.peek(FIRST_LINE_TIMEOUT_MS)?;
         let first_byte = first_byte.ok_or(ExchangeError::Closed)?;
         if connection.socket.is_stale() {
             // This process was halted while the call waited, so the call may be out of date. A
@@ -118,7 +118,7 @@ impl Inbound {
         news: &mut Option<NewsReader>,
     ) -> Result<bool, ExchangeError> {
         let secrets = &self.sink.node.secrets;
-        while reader.wait_for_more(IDLE_TIMEOUT)
+        while reader.wait_for_more(IDLE_TIMEOUT_MS)
             && reader.connection.is_reusable(&secrets.key_ring())
         {
             // Unless news has been agreed on, whatever arrives begins an exchange.

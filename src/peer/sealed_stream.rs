@@ -100,7 +100,7 @@ impl SealedStream {
 
         // The proof is a message without a payload.
         self.send_frame(socket, &[])?;
-        socket.progress.restart_first_line_timeout();
+        socket.restart_first_line_timeout();
         Ok(length)
     }
 }
@@ -188,7 +188,7 @@ impl SealedStream {
         self.frame.resize(self.frame.len().max(frame_bytes), 0);
 
         if let Answering(_) = self.session.state() {
-            socket.progress.restart_first_line_timeout();
+            socket.restart_first_line_timeout();
         }
 
         // A peer without a key reads our call as a line, and refuses it only at a line feed.

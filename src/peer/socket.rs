@@ -1,11 +1,13 @@
 //! The TCP socket under a connection to a peer. It puts a deadline on every wait, and counts the
 //! traffic.
 //!
-//! Three limits apply: the peer's first line must come soon, each later read or write must make
-//! progress, and a whole exchange has a time that grows with its traffic.
+//! A caller's first line must come soon. After that, the exchange's [`Pace`] sets the deadlines.
 
-use crate::core::exchange::SMALL_SEGMENT_BYTES;
+use crate::core::exchange::{
+    EXCHANGE_GRACE_MS, MAX_SILENCE_MS, ONE_PACKET_BYTES, Pace, SMALL_SEGMENT_BYTES,
+};
 use crate::node::{Counter, Node};
+use crate::sys::send_queue::unacknowledged_bytes;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::{RecvFlags, SendFlags, recv, send};
 use socket2::SockRef;
@@ -13,26 +15,20 @@ use std::io::{self, ErrorKind, Read};
 use std::mem::MaybeUninit;
 use std::net::TcpStream;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-/// The peer's first line must arrive within this time.
-pub const FIRST_LINE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a peer may be silent before its first line.
+pub const FIRST_LINE_TIMEOUT_MS: u64 = 1_000;
 
-/// After the first line, each read and write must make progress within this time.
-const STALL_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// An exchange gets the minimum, plus a second for every `MIN_BYTES_PER_S` of its traffic, up to
-/// the maximum.
-const MIN_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
-const MAX_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(30);
-const MIN_BYTES_PER_S: u64 = 64 * 1024;
+/// The most that the kernel queues unsent on a socket. It reports room only while less than half of
+/// this is queued, so a whole batch of news then fits.
+const MAX_UNSENT_BYTES: u32 = 128 * 1024;
 
 /// How long [`PeerSocket::is_still_stalled`] waits for a peer that may only be slow.
 const STALL_GRACE: Timespec = Timespec { tv_sec: 0, tv_nsec: 200_000_000 };
 
-/// Reads and writes wait in slices of this length. It equals the timeout with which an exchange
-/// begins, so the socket's timeout rarely has to be changed.
-const WAIT_SLICE: Duration = FIRST_LINE_TIMEOUT;
+/// Reads and writes wait in slices of this length, between which the send queue is looked at.
+const WAIT_SLICE_MS: u64 = 250;
 
 /// Socket timeouts are rounded up to this, so that the value that is already set usually fits.
 const TIMEOUT_STEP_MS: u64 = 50;
@@ -50,46 +46,45 @@ pub struct PeerSocket {
     /// When the latest halt of this process had ended, as of opening the connection. A further halt
     /// makes the socket [stale](Self::is_stale).
     pub resumed_at_ms: u64,
-    pub stall_timeout: Duration,
+    /// How long the peer may be silent after its first line.
+    pub stall_ms: u64,
+    /// Whether the peer has called us, and has yet to send its very first line. Until then it earns
+    /// no time.
+    pub is_unproven_caller: bool,
     /// The timeouts that are set on the socket; 0 for none.
     read_timeout_ms: u64,
-    write_timeout_ms: u64,
+    delivery_timeout_ms: u64,
+    /// What we have sent since the peer last spoke.
+    unanswered_bytes: u64,
+    /// How much of that had arrived at the last look at the send queue, if there was one.
+    delivered_bytes: Option<u64>,
     /// How many bytes a peek has found waiting. Reading them cannot block, so needs no timeout.
     peeked_bytes: usize,
     /// The segment size, if either side has asked for small segments.
     small_segment_bytes: Option<usize>,
     /// What the last wait that timed out was waiting for.
-    stalled_direction: Direction,
+    stalled_on: PollFlags,
     pub progress: Progress,
-}
-
-#[derive(Clone, Copy, PartialEq)]
-enum Direction {
-    In,
-    Out,
 }
 
 /// How far the current exchange has come.
 pub struct Progress {
-    began: Instant,
-    first_line_deadline: Instant,
-    /// The traffic in both directions.
-    pub bytes: u64,
+    pub pace: Pace,
+    first_line_awaited_since_ms: u64,
     /// Whether the peer has sent a byte.
     pub has_heard: bool,
     /// Whether the peer has sent a whole line that cannot be a replay.
-    pub has_first_line: bool,
+    has_first_line: bool,
 }
 
 impl Progress {
-    pub fn new() -> Self {
-        let began = Instant::now();
-        let first_line_deadline = began + FIRST_LINE_TIMEOUT;
-        Self { began, first_line_deadline, bytes: 0, has_heard: false, has_first_line: false }
-    }
-
-    pub fn restart_first_line_timeout(&mut self) {
-        self.first_line_deadline = Instant::now() + FIRST_LINE_TIMEOUT;
+    pub fn new(now_ms: u64) -> Self {
+        Self {
+            pace: Pace::new(now_ms),
+            first_line_awaited_since_ms: now_ms,
+            has_heard: false,
+            has_first_line: false,
+        }
     }
 }
 
@@ -104,57 +99,91 @@ impl PeerSocket {
     /// The deadlines of the first exchange run from now.
     pub fn new(node: &Arc<Node>, tcp: Arc<TcpStream>) -> io::Result<Self> {
         tcp.set_nodelay(true)?;
-        // Without this timeout the kernel goes on sending for minutes, even after a close, and may
-        // deliver a key that was deleted long ago. Not every system supports it.
-        let _ = SockRef::from(&*tcp).set_tcp_user_timeout(Some(STALL_TIMEOUT));
+        // Not every system supports this.
+        let _ = SockRef::from(&*tcp).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
 
         let segment_bytes = SockRef::from(&*tcp).tcp_mss().ok().map(|bytes| bytes as usize);
         let is_small = |bytes: &usize| (1..=SMALL_SEGMENT_BYTES).contains(bytes);
         Ok(Self {
-            progress: Progress::new(),
+            progress: Progress::new(node.uptime_ms()),
             node: node.clone(),
             tcp,
             resumed_at_ms: node.observe_halt(),
-            stall_timeout: STALL_TIMEOUT,
+            stall_ms: EXCHANGE_GRACE_MS,
+            is_unproven_caller: false,
             read_timeout_ms: 0,
-            write_timeout_ms: 0,
+            delivery_timeout_ms: 0,
+            unanswered_bytes: 0,
+            delivered_bytes: None,
             peeked_bytes: 0,
             small_segment_bytes: segment_bytes.filter(is_small),
-            stalled_direction: Direction::In,
+            stalled_on: PollFlags::IN,
         })
     }
 
     /// Waits for the peer's next byte without consuming it; `None` if the peer has closed.
-    pub fn peek(&mut self, timeout: Duration) -> io::Result<Option<u8>> {
-        let deadline = Instant::now() + timeout;
+    pub fn peek(&mut self, timeout_ms: u64) -> io::Result<Option<u8>> {
+        self.set_read_timeout(timeout_ms)?;
+
         let mut bytes = [0; PEEK_BYTES];
-        self.peeked_bytes =
-            self.retry(Direction::In, deadline, timeout, &mut |tcp| tcp.peek(&mut bytes))?;
+        self.peeked_bytes = loop {
+            match self.tcp.peek(&mut bytes) {
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                    return Err(timed_out("no answer within", timeout_ms));
+                }
+                result => break result?,
+            }
+        };
         Ok(bytes[..self.peeked_bytes].first().copied())
     }
 
     pub fn send(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        let small_segment_bytes = self.small_segment_bytes;
         while !bytes.is_empty() {
-            let write = &mut |tcp: &TcpStream| {
-                send_some(tcp, bytes, small_segment_bytes, SendFlags::empty())
-            };
-            let sent = self.retry(Direction::Out, self.deadline(), WAIT_SLICE, write)?;
+            match self.send_some(bytes) {
+                Ok(sent) => {
+                    self.record_progress(sent as u64);
+                    bytes = &bytes[sent..];
+                }
+                Err(error) if error.kind() == ErrorKind::WouldBlock => self.wait_for_room()?,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
 
-            self.progress.bytes += sent as u64;
-            self.node.metrics.add(Counter::BytesSent, sent as u64);
+    /// Waits until all that was written has left this machine.
+    pub fn wait_until_sent(&mut self) -> io::Result<()> {
+        let _ = SockRef::from(&*self.tcp).set_tcp_notsent_lowat(1);
+        self.wait_for_room()?;
+        let _ = SockRef::from(&*self.tcp).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
+
+        self.tcp.take_error()?.map_or(Ok(()), Err)
+    }
+
+    pub fn send_without_waiting(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            let sent = self.send_some(bytes)?;
             bytes = &bytes[sent..];
         }
         Ok(())
     }
 
-    pub fn send_without_waiting(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        while !bytes.is_empty() {
-            let sent = send_some(&self.tcp, bytes, self.small_segment_bytes, SendFlags::DONTWAIT)?;
-            self.node.metrics.add(Counter::BytesSent, sent as u64);
-            bytes = &bytes[sent..];
-        }
-        Ok(())
+    /// One write that does not wait; returns how many bytes the socket took.
+    fn send_some(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
+        let sent = match self.small_segment_bytes {
+            None => send(&*self.tcp, bytes, flags)?,
+            // Without `EOR`, segmentation offload merges writes into large packets, which a filter
+            // on this host may drop.
+            Some(most) => {
+                send(&*self.tcp, &bytes[..most.min(bytes.len())], flags | SendFlags::EOR)?
+            }
+        };
+
+        self.unanswered_bytes += sent as u64;
+        self.node.metrics.add(Counter::BytesSent, sent as u64);
+        Ok(sent)
     }
 
     pub fn receive_without_waiting(&mut self) -> io::Result<Polled> {
@@ -180,11 +209,8 @@ impl PeerSocket {
 
     /// Whether the read or write that timed out would still block, even after a short wait.
     pub fn is_still_stalled(&self) -> bool {
-        let flags = match self.stalled_direction {
-            Direction::In => PollFlags::IN,
-            Direction::Out => PollFlags::OUT,
-        };
-        let ready_sockets = poll(&mut [PollFd::new(&*self.tcp, flags)], Some(&STALL_GRACE));
+        let ready_sockets =
+            poll(&mut [PollFd::new(&*self.tcp, self.stalled_on)], Some(&STALL_GRACE));
         ready_sockets == Ok(0)
     }
 
@@ -193,111 +219,160 @@ impl PeerSocket {
     pub fn is_stale(&self) -> bool {
         self.node.observe_halt() != self.resumed_at_ms
     }
+}
 
-    /// The deadline of a wait that begins now.
-    pub fn deadline(&self) -> Instant {
-        let progress = &self.progress;
-        if !progress.has_first_line {
-            return progress.first_line_deadline;
-        }
-
-        let earned = Duration::from_millis(progress.bytes * 1000 / MIN_BYTES_PER_S);
-        let exchange_timeout = MAX_EXCHANGE_TIMEOUT.min(MIN_EXCHANGE_TIMEOUT + earned);
-        let stall_deadline = Instant::now() + self.stall_timeout;
-        stall_deadline.min(progress.began + exchange_timeout)
+/// Deadlines.
+impl PeerSocket {
+    pub fn restart_first_line_timeout(&mut self) {
+        self.progress.first_line_awaited_since_ms = self.node.uptime_ms();
     }
 
-    /// Repeats a blocking `operation` until it succeeds, fails or reaches `deadline`. It waits in
-    /// equal slices, so that the socket's timeout changes only just before a deadline.
+    pub fn note_first_line(&mut self) {
+        self.progress.has_first_line = true;
+        self.is_unproven_caller = false;
+    }
+
+    /// The uptime at which a wait that began at `since_ms` is given up.
+    pub fn deadline_ms(&self, since_ms: u64) -> u64 {
+        let stall_ms = if self.node.is_link_slow() {
+            EXCHANGE_GRACE_MS
+        } else if self.progress.has_first_line {
+            self.stall_ms
+        } else {
+            FIRST_LINE_TIMEOUT_MS
+        };
+
+        if self.is_unproven_caller {
+            self.progress.first_line_awaited_since_ms + stall_ms
+        } else {
+            self.progress.pace.deadline_ms(since_ms, stall_ms)
+        }
+    }
+
+    fn wait_for_room(&mut self) -> io::Result<()> {
+        let wait = &mut |socket: &mut Self, timeout_ms: u64| {
+            let timeout = Timespec { tv_sec: 0, tv_nsec: (timeout_ms * 1_000_000) as _ };
+            match poll(&mut [PollFd::new(&*socket.tcp, PollFlags::OUT)], Some(&timeout))? {
+                0 => Err(ErrorKind::WouldBlock.into()),
+                ready => Ok(ready),
+            }
+        };
+        self.retry(PollFlags::OUT, wait).map(drop)
+    }
+
+    /// Repeats an `operation`, which waits for at most the given milliseconds, until it succeeds,
+    /// fails or reaches the deadline.
     fn retry(
         &mut self,
-        direction: Direction,
-        deadline: Instant,
-        slice: Duration,
-        operation: &mut dyn FnMut(&TcpStream) -> io::Result<usize>,
+        awaited: PollFlags,
+        operation: &mut dyn FnMut(&mut Self, u64) -> io::Result<usize>,
     ) -> io::Result<usize> {
         use ErrorKind::{Interrupted, WouldBlock};
 
-        let may_block = direction == Direction::Out || self.peeked_bytes == 0;
-        while let Some(time_left) = deadline.checked_duration_since(Instant::now()) {
-            if may_block {
-                self.set_timeout(direction, time_left.min(slice))?;
-            }
-            match operation(&self.tcp) {
+        let since_ms = self.node.uptime_ms();
+        let mut now_ms = since_ms;
+        while let left_ms @ 1.. = self.deadline_ms(since_ms).saturating_sub(now_ms) {
+            match operation(self, left_ms.min(WAIT_SLICE_MS)) {
                 Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => {}
                 result => return result,
             }
+            self.look_at_send_queue();
+            now_ms = self.node.uptime_ms();
         }
 
-        self.stalled_direction = direction;
-        Err(self.deadline_error())
+        self.stalled_on = awaited;
+        Err(self.deadline_error(since_ms, now_ms))
+    }
+
+    /// On a slow link, what we have written takes long to arrive, and the peer is silent meanwhile.
+    /// Only the shrinking queue shows that the transfer moves.
+    fn look_at_send_queue(&mut self) {
+        let has_all_arrived = self.delivered_bytes == Some(self.unanswered_bytes);
+        if has_all_arrived || self.unanswered_bytes <= ONE_PACKET_BYTES as u64 {
+            return;
+        }
+        let Some(queued) = unacknowledged_bytes(&self.tcp) else { return };
+
+        // The first look cannot tell when the bytes have arrived.
+        let delivered = self.unanswered_bytes.saturating_sub(queued);
+        let before = self.delivered_bytes.replace(delivered).unwrap_or(delivered);
+        if delivered > before {
+            self.record_progress(delivered - before);
+        }
+    }
+
+    fn record_progress(&mut self, bytes: u64) {
+        let now_ms = self.node.uptime_ms();
+        self.progress.pace.record_progress(bytes, now_ms);
+
+        let is_slow = self.progress.pace.is_slow();
+        if is_slow && self.is_with_member() {
+            self.node.transfers.note_slow_progress(now_ms);
+        }
+
+        // Without this timeout the kernel goes on sending for minutes, even after a close, and may
+        // deliver a key that was deleted long ago. Not every system supports it.
+        let timeout_ms = if is_slow { MAX_SILENCE_MS } else { EXCHANGE_GRACE_MS };
+        if self.delivery_timeout_ms != timeout_ms {
+            self.delivery_timeout_ms = timeout_ms;
+            let timeout = Duration::from_millis(timeout_ms);
+            let _ = SockRef::from(&*self.tcp).set_tcp_user_timeout(Some(timeout));
+        }
+    }
+
+    fn is_with_member(&self) -> bool {
+        self.tcp.peer_addr().is_ok_and(|peer| self.node.is_member(peer.ip().to_canonical()))
     }
 
     /// Saves the system call if the rounded timeout is set already.
-    fn set_timeout(&mut self, direction: Direction, timeout: Duration) -> io::Result<()> {
-        let timeout_ms = (timeout.as_millis() as u64).max(1).next_multiple_of(TIMEOUT_STEP_MS);
-        let rounded = Some(Duration::from_millis(timeout_ms));
-
-        match direction {
-            Direction::In if self.read_timeout_ms != timeout_ms => {
-                self.read_timeout_ms = timeout_ms;
-                self.tcp.set_read_timeout(rounded)
-            }
-            Direction::Out if self.write_timeout_ms != timeout_ms => {
-                self.write_timeout_ms = timeout_ms;
-                self.tcp.set_write_timeout(rounded)
-            }
-            _ => Ok(()),
+    fn set_read_timeout(&mut self, timeout_ms: u64) -> io::Result<()> {
+        let timeout_ms = timeout_ms.next_multiple_of(TIMEOUT_STEP_MS);
+        if self.read_timeout_ms != timeout_ms {
+            self.tcp.set_read_timeout(Some(Duration::from_millis(timeout_ms)))?;
+            self.read_timeout_ms = timeout_ms;
         }
+        Ok(())
     }
 
-    /// Says which of the three limits was reached. Only silence counts as [`ErrorKind::TimedOut`].
-    fn deadline_error(&self) -> io::Error {
-        let Progress { began, bytes, has_first_line, .. } = self.progress;
+    /// Says which limit was reached. Only silence counts as [`ErrorKind::TimedOut`].
+    fn deadline_error(&self, since_ms: u64, now_ms: u64) -> io::Error {
+        let Progress { pace, has_first_line, first_line_awaited_since_ms, .. } = self.progress;
+        let deadline_ms = self.deadline_ms(since_ms);
+
         if !has_first_line {
-            let reason = format!("no answer within {} s", FIRST_LINE_TIMEOUT.as_secs());
-            return io::Error::new(ErrorKind::TimedOut, reason);
+            timed_out("no answer within", deadline_ms.saturating_sub(first_line_awaited_since_ms))
+        } else if pace.is_trickling(now_ms) {
+            io::Error::other(format!("too slow: only a trickle after {} bytes", pace.bytes()))
+        } else {
+            timed_out("stalled for", deadline_ms.saturating_sub(since_ms))
         }
-
-        let has_exchange_time_left = Instant::now() < self.deadline();
-        if has_exchange_time_left {
-            let reason = format!("stalled for {} s", self.stall_timeout.as_secs());
-            return io::Error::new(ErrorKind::TimedOut, reason);
-        }
-
-        let seconds = began.elapsed().as_secs();
-        io::Error::other(format!("too slow: {bytes} bytes in {seconds} s"))
     }
 }
 
 impl Read for PeerSocket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = &mut |mut tcp: &TcpStream| tcp.read(buffer);
-        let received = self.retry(Direction::In, self.deadline(), WAIT_SLICE, read)?;
+        let received = self.retry(PollFlags::IN, &mut |socket, timeout_ms| {
+            if socket.peeked_bytes == 0 {
+                socket.set_read_timeout(timeout_ms)?;
+            }
+            (&*socket.tcp).read(buffer)
+        })?;
         if self.is_stale() {
             return Err(io::Error::other("this process was halted meanwhile"));
         }
 
         self.peeked_bytes = self.peeked_bytes.saturating_sub(received);
         self.progress.has_heard |= received > 0;
-        self.progress.bytes += received as u64;
+        self.record_progress(received as u64);
+        if std::mem::take(&mut self.unanswered_bytes) > 0 {
+            self.delivered_bytes = None;
+            self.progress.pace.record_answer();
+        }
         self.node.metrics.add(Counter::BytesReceived, received as u64);
         Ok(received)
     }
 }
 
-/// One write to the socket; returns how many bytes it took.
-fn send_some(
-    tcp: &TcpStream,
-    bytes: &[u8],
-    small_segment_bytes: Option<usize>,
-    flags: SendFlags,
-) -> io::Result<usize> {
-    let flags = flags | SendFlags::NOSIGNAL;
-    let Some(segment_bytes) = small_segment_bytes else { return Ok(send(tcp, bytes, flags)?) };
-
-    // Without `EOR`, segmentation offload merges writes into large packets, which a filter on this
-    // host may drop.
-    let segment = &bytes[..segment_bytes.min(bytes.len())];
-    Ok(send(tcp, segment, flags | SendFlags::EOR)?)
+fn timed_out(lead_in: &str, after_ms: u64) -> io::Error {
+    io::Error::new(ErrorKind::TimedOut, format!("{lead_in} {} s", after_ms / 1000))
 }

@@ -14,7 +14,7 @@ use crate::peer::sealing::MAX_MESSAGE_BYTES;
 use crate::sys::sync::Permit;
 use std::io::{self, BufRead, ErrorKind, Read};
 use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The longest turn that a peer may send: twice a full turn, plus the largest possible record,
 /// since a turn ends only after the record that fills it.
@@ -106,7 +106,7 @@ impl<'a> TurnReader<'a> {
     }
 
     /// Frees large buffers, and waits on the idle connection. Returns whether the peer sends more.
-    pub fn wait_for_more(&mut self, timeout: Duration) -> bool {
+    pub fn wait_for_more(&mut self, timeout_ms: u64) -> bool {
         if self.input.len() > SMALL_BUFFER_BYTES {
             self.input = vec![0; SMALL_BUFFER_BYTES];
         } else {
@@ -115,7 +115,7 @@ impl<'a> TurnReader<'a> {
         self.unread = 0..0;
         self.connection.free_large_buffer();
 
-        let has_more = matches!(self.connection.socket.peek(timeout), Ok(Some(_)));
+        let has_more = matches!(self.connection.socket.peek(timeout_ms), Ok(Some(_)));
         self.restart_limits();
         has_more
     }
@@ -132,12 +132,27 @@ impl<'a> TurnReader<'a> {
     }
 
     /// Waits for a permit for one large record. Members and strangers have separate permits.
-    pub fn acquire_permit(&self, permits: &LargeRecordPermits) -> io::Result<Permit> {
+    pub fn acquire_permit(
+        &self,
+        permits: &LargeRecordPermits,
+        timeout: Duration,
+    ) -> Option<Permit> {
         let is_member = self.node.is_member(self.connection.peer.ip().to_canonical());
         let semaphore = if is_member { &permits.members } else { &permits.strangers };
+        semaphore.acquire_many(1, timeout)
+    }
 
-        let timeout = self.connection.socket.deadline().saturating_duration_since(Instant::now());
-        let permit = semaphore.acquire_many(1, timeout);
+    /// A slow transfer does not wait. Its sender would go on filling the socket's buffer, at the
+    /// expense of the transfers that hold the permits.
+    fn acquire_permit_to_receive(&mut self) -> io::Result<Permit> {
+        let socket = &self.connection.socket;
+        let now_ms = self.node.uptime_ms();
+        let left_ms = socket.deadline_ms(now_ms).saturating_sub(now_ms);
+        let timeout =
+            Duration::from_millis(if socket.progress.pace.is_slow() { 0 } else { left_ms });
+
+        let permit = self.acquire_permit(&self.node.memory.received_records, timeout);
+        self.connection.socket.progress.pace.record_own_delay(self.node.uptime_ms() - now_ms);
         permit.ok_or_else(|| io::Error::other("too many large records at a time"))
     }
 
@@ -150,7 +165,7 @@ impl<'a> TurnReader<'a> {
         self.unread = 0..0;
 
         if self.message_bytes >= LARGE_VALUE_BYTES && self.large_record.is_none() {
-            self.large_record = Some(self.acquire_permit(&self.node.memory.received_records)?);
+            self.large_record = Some(self.acquire_permit_to_receive()?);
         }
 
         let allowed_bytes = MAX_TURN_BYTES.saturating_sub(self.turn_bytes);

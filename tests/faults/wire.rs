@@ -28,6 +28,10 @@ const STOP_POLL_EVERY: Duration = Duration::from_millis(100);
 /// How long a packet is held back so that later ones overtake it.
 const REORDER_DELAY: Duration = Duration::from_millis(15);
 
+/// How long a byte takes on the slow link, and the longest queue before it.
+pub const SLOW_BYTE: Duration = Duration::from_micros(125);
+const SLOW_QUEUE: Duration = Duration::from_secs(1);
+
 pub struct Wire {
     state: Arc<Mutex<State>>,
     should_stop: Arc<AtomicBool>,
@@ -50,6 +54,8 @@ pub struct Faults {
     pub reorder: f64,
     /// Longer IP packets are dropped without an ICMP message, as by an overlay with a wrong MTU.
     pub mtu: Option<usize>,
+    /// The node whose incoming packets queue for a link of 64 kbit/s.
+    pub slow_receiver: Option<Ipv4Addr>,
     /// Links on which all packets are dropped.
     pub blocked: HashSet<Link>,
 }
@@ -114,6 +120,7 @@ impl Wire {
             random: Rng::with_seed(seed),
             in_flight: BTreeMap::new(),
             packets_seen: 0,
+            slow_link_free_at: Instant::now(),
             latest_delivered: HashMap::new(),
         };
         let stops_reader = should_stop.clone();
@@ -203,6 +210,7 @@ struct Forwarder {
     random: Rng,
     in_flight: BTreeMap<Slot, Packet>,
     packets_seen: u64,
+    slow_link_free_at: Instant,
     /// The highest [`Slot::number`] that was delivered on each link.
     latest_delivered: HashMap<Link, u64>,
 }
@@ -253,6 +261,17 @@ impl Forwarder {
             return;
         }
 
+        let mut leaves_at = packet.sent_at;
+        if faults.slow_receiver == Some(packet.link.to) {
+            if self.slow_link_free_at > leaves_at + SLOW_QUEUE {
+                counts.lost += 1;
+                return;
+            }
+            let on_the_link = SLOW_BYTE * (packet.bytes.len() - IP_START) as u32;
+            leaves_at = leaves_at.max(self.slow_link_free_at) + on_the_link;
+            self.slow_link_free_at = leaves_at;
+        }
+
         let mut copies = 1;
         if happens(random, faults.duplicate) {
             counts.duplicated += 1;
@@ -261,7 +280,7 @@ impl Forwarder {
 
         self.packets_seen += 1;
         for copy in 0..copies {
-            let due = packet.sent_at + draw_delay(random, faults);
+            let due = leaves_at + draw_delay(random, faults);
             self.in_flight.insert(Slot { due, number: self.packets_seen, copy }, packet.clone());
         }
     }

@@ -73,7 +73,7 @@ impl<P: Copy + PartialEq> Flights<P> {
 
     /// Records how long a successful exchange took.
     pub fn record_duration(&mut self, duration_ms: u64) {
-        let sample_ms = duration_ms as f64;
+        let sample_ms = duration_ms.min(MAX_TIMEOUT_MS) as f64;
         match &mut self.usual_duration {
             Some(usual) => usual.add(sample_ms),
             None => self.usual_duration = Some(SmoothedDuration::new(sample_ms)),

@@ -1,10 +1,11 @@
 //! How the node presents itself in an exchange with a peer, and what it records afterwards.
 
-use super::{CLOCK_WARNING_MS, Node, wall_ms};
-use crate::core::exchange::{Identity, Summary};
+use super::{CLOCK_WARNING_MS, DroppedKeys, Node, wall_ms};
+use crate::core::exchange::{Completeness, Identity, Summary};
 use crate::core::gossip::{Condition, Event, FinishedExchange, Profile};
 use crate::core::store::key_hash;
 use crate::core::wire::WIRE_VERSIONS;
+use crate::node::members::join_abridged;
 use crate::node::metrics::Counter;
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use crate::sys::sync::lock;
@@ -50,6 +51,9 @@ impl Node {
         self.recheck_confirmations();
         self.count_records(summary);
         self.warn_of_clock(summary);
+        if contacted.is_some() && summary.completeness != Completeness::CutShort {
+            self.log_dropped_keys();
+        }
 
         // The gossip thread is woken only once, by the event that follows when the exchange ends.
         for event in Event::of_exchange(summary) {
@@ -89,11 +93,37 @@ impl Node {
         self.note_news();
     }
 
+    /// Records that keys were dropped because this peer has proved them deleted.
+    pub fn record_dropped_keys(&self, peer: SocketAddr, count: u64) {
+        self.metrics.add(Counter::EntriesPurged, count);
+
+        let mut dropped = lock(&self.dropped_keys);
+        dropped.count += count;
+        if !dropped.peers.contains(&peer) {
+            dropped.peers.push(peer);
+        }
+    }
+
+    /// Writes one line for a whole return, which may take many exchanges.
+    fn log_dropped_keys(&self) {
+        if lock(&self.recovery).awaits_verdicts(self.uptime_ms()) {
+            return;
+        }
+
+        let DroppedKeys { count, peers } = std::mem::take(&mut *lock(&self.dropped_keys));
+        if count > 0 {
+            let peers = join_abridged(peers.iter().map(SocketAddr::to_string));
+            let keys = if count == 1 { "key" } else { "keys" };
+            log::warn!(
+                "dropped {count} {keys} deleted while this pod was away, as proved by peer {peers}"
+            );
+        }
+    }
+
     fn count_records(&self, summary: &Summary) {
         self.metrics.add(Counter::RecordsSent, summary.sent);
         self.metrics.add(Counter::RecordsTaken, summary.taken);
         lock(&self.metrics.propagation_delays).add(&summary.delays);
-        self.metrics.add(Counter::EntriesPurged, summary.purged);
         self.metrics.add(Counter::RecordsRefused, summary.refused);
 
         if summary.refused > 0 {

@@ -19,6 +19,7 @@ use crate::core::gossip::{
     Discovery, Environment, Event, Lifecycle, Members, NameKind, ReadyTimeout, Recovery,
 };
 use crate::core::store::{Halts, LastComplete, Limits, MAX_PURGED_AT_ONCE, Store, WallTime};
+use crate::node::transfers::Transfers;
 use crate::sys::clock;
 use crate::sys::signals::Waker;
 use crate::sys::sync::{EventQueue, lock};
@@ -57,6 +58,7 @@ pub struct Node {
     is_searching: AtomicBool,
     /// The state of a return from isolation.
     pub recovery: Mutex<Recovery>,
+    dropped_keys: Mutex<DroppedKeys>,
     /// When the last complete exchange began, which tells whether the node is isolated.
     last_complete: Mutex<LastComplete>,
     /// Notices when the whole process was frozen for a while.
@@ -71,6 +73,7 @@ pub struct Node {
     /// The address at which others reach us, once it is known.
     pub advertise_address: OnceLock<SocketAddr>,
     pub pod_names: Mutex<PodNames>,
+    pub transfers: Transfers,
 
     // The gossip thread.
     pub events: EventQueue<Event<SocketAddr>>,
@@ -93,6 +96,13 @@ pub struct Node {
     pub accepted_connections: AtomicUsize,
 }
 
+/// The keys that a return from isolation has dropped so far, and the peers that gave the proof.
+#[derive(Default)]
+struct DroppedKeys {
+    count: u64,
+    peers: Vec<SocketAddr>,
+}
+
 impl Node {
     pub fn new(config: Config, secrets: Secrets, main_thread: Waker) -> Self {
         let store = empty_store(&config, fastrand::u32(..));
@@ -112,6 +122,7 @@ impl Node {
             lifecycle: Mutex::new(Lifecycle::new(ready_timeout(&config))),
             is_searching: AtomicBool::new(true),
             recovery: Mutex::default(),
+            dropped_keys: Mutex::default(),
             last_complete: Mutex::default(),
             halts: Mutex::default(),
             main_thread,
@@ -120,6 +131,7 @@ impl Node {
             look_up_rescheduled: Condvar::new(),
             advertise_address,
             pod_names: Mutex::default(),
+            transfers: Transfers::default(),
 
             events: EventQueue::new(),
             has_sent_news_event: AtomicBool::new(false),
@@ -235,6 +247,11 @@ impl Node {
     pub fn is_member(&self, ip: IpAddr) -> bool {
         ip.is_loopback()
             || self.members().all().binary_search_by_key(&ip, |member| member.address.ip()).is_ok()
+    }
+
+    /// See [`Transfers::is_link_slow`].
+    pub fn is_link_slow(&self) -> bool {
+        self.transfers.is_link_slow(self.uptime_ms())
     }
 
     /// Puts something that has just happened on the list of problems for a while.

@@ -3,7 +3,7 @@
 use crate::history::Departure;
 use crate::scenario::{Proof, Run, Scenario, Unfinished, ensure, scenario};
 use crate::setup::{SHORT_TOMBSTONE_TTL, Setup};
-use crate::wire::{Counts, Faults};
+use crate::wire::{Counts, Faults, Link, SLOW_BYTE};
 use std::time::{Duration, Instant};
 
 /// A write must cross a bad network within this time.
@@ -21,6 +21,8 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("loss", "20 % of all packets are lost", loss),
     scenario("latency", "each packet takes 100 ± 50 ms", latency),
     scenario("small-mtu", "packets above 600 to 1400 bytes vanish", small_mtu)
+        .with(Setup::FreshPaths),
+    scenario("slow-link", "a large value has to cross 64 kbit/s", slow_link)
         .with(Setup::FreshPaths),
     scenario("duplicated", "30 % of all packets are duplicated", duplicated),
     scenario("reordered", "25 % of all packets are overtaken", reordered),
@@ -181,6 +183,36 @@ pub fn drop_large_packets(run: &mut Run) -> Result<(u64, Proof), String> {
         );
         Ok((dropped, proof))
     })
+}
+
+/// Only the writer reaches the slow node, so that the clients' other writes leave room on the link.
+fn slow_link(run: &mut Run) -> Result<Proof, Unfinished> {
+    const VALUE_BYTES: u32 = 100_000;
+    let least_time = SLOW_BYTE * VALUE_BYTES;
+
+    run.cluster.wait_until_ready()?;
+    run.cluster.restart_before_next();
+    let clients = run.clients();
+    let key = clients.unique_key("large");
+
+    let took = run.disturbed(|run| {
+        let [writer, slow, others @ ..] = &run.cluster.nodes[..] else {
+            return Err("it takes two nodes".into());
+        };
+        let to = slow.namespace.data;
+        let blocked = others.iter().map(|other| Link { from: other.namespace.data, to }).collect();
+        run.cluster.wire.set(Faults { slow_receiver: Some(to), blocked, ..Faults::default() });
+
+        clients.put(&writer.target, &key, &"x".repeat(VALUE_BYTES as usize));
+        run.cluster.wait("the value arrives", 10 * least_time, |_| {
+            ensure(clients.get(&slow.target, &key).value.is_some(), || "it has not".into())
+        })
+    })?;
+    ensure(took >= least_time / 2, || format!("the link was not slow: {took:.1?}"))?;
+
+    let problems = run.cluster.nodes[1].problems();
+    ensure(problems.contains("slow_link") && !problems.contains("peers_unreachable"), || problems)?;
+    Ok(format!("{VALUE_BYTES} bytes arrived after {took:.1?}"))
 }
 
 fn all_alone(run: &mut Run) -> Result<Proof, Unfinished> {

@@ -19,9 +19,10 @@ pub use episodes::Episodes;
 use crate::scenario::Scenario;
 
 /// The short run: faults that the simulator cannot cause, since they involve the kernel or libc.
-pub const SHORT: [&str; 13] = [
+pub const SHORT: [&str; 14] = [
     "one-way",
     "small-mtu",
+    "slow-link",
     "all-alone",
     "sigstop-long",
     "dns-aaaa",

@@ -26,7 +26,7 @@ fn dribble(mut stream: TcpStream, at_once: usize, text: &str) -> Duration {
 }
 
 #[test]
-fn an_initiator_that_dribbles_is_disconnected_after_a_time_that_goes_by_its_size() {
+fn an_initiator_that_dribbles_is_disconnected_whatever_it_has_sent_before() {
     let node = node();
     let greeting = hello("default", "00000001");
     let version = format!("{:012x}0000-00000001", clock_ms());
@@ -38,8 +38,7 @@ fn an_initiator_that_dribbles_is_disconnected_after_a_time_that_goes_by_its_size
         (1, greeting.clone(), 1),
         (greeting.len(), greeting.clone() + &"want\n".repeat(1000), 5),
         (value.len() - 10_000, value, 5),
-        // Each 64 KiB that has arrived earns another second.
-        (larger.len() - 10_000, larger, 5 + 190_000 / (64 * 1024)),
+        (larger.len() - 10_000, larger, 5),
     ];
 
     std::thread::scope(|scope| {

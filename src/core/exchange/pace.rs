@@ -1,0 +1,134 @@
+//! When an exchange is given up. Only a lack of progress counts, never how long the exchange takes,
+//! so a large value crosses a slow link.
+//!
+//! There are two limits. The peer must not be silent for too long. And each byte *earns* a little
+//! time, which ends an exchange that is only kept alive by a trickle. All times are uptimes.
+
+use super::limits::ONE_PACKET_BYTES;
+
+/// The time that an exchange has before it has earned any, and the usual limit on silence.
+pub const EXCHANGE_GRACE_MS: u64 = 5_000;
+
+/// The longest silence of any transfer.
+pub const MAX_SILENCE_MS: u64 = 30_000;
+
+/// A sixteenth of 64 kbit/s, since several connections may share such a link unevenly.
+const MIN_BYTES_PER_S: u64 = 500;
+
+/// A transfer may be silent for this multiple of the time for which it has moved. On a full link a
+/// lost packet costs seconds, while a fast link still shows at once that its peer is gone.
+const SILENCE_FACTOR: u64 = 4;
+
+/// A transfer is *slow* if it has lasted this long, and stays below [`SLOW_BYTES_PER_S`].
+const SLOW_AFTER_MS: u64 = 1_000;
+const SLOW_BYTES_PER_S: u64 = 256 * 1024;
+
+/// An exchange with less traffic is no transfer, but a conversation.
+const MIN_TRANSFER_BYTES: u64 = 3 * ONE_PACKET_BYTES as u64;
+
+/// The progress of one exchange, seen from one side.
+#[derive(Clone, Copy)]
+pub struct Pace {
+    began_ms: u64,
+    moved_at_ms: u64,
+    earned_until_ms: u64,
+    bytes: u64,
+}
+
+impl Pace {
+    pub fn new(now_ms: u64) -> Self {
+        let earned_until_ms = now_ms + EXCHANGE_GRACE_MS;
+        Self { began_ms: now_ms, moved_at_ms: now_ms, earned_until_ms, bytes: 0 }
+    }
+
+    /// Records that bytes have moved, in either direction.
+    pub fn record_progress(&mut self, bytes: u64, now_ms: u64) {
+        self.bytes += bytes;
+        self.moved_at_ms = now_ms;
+
+        self.earn(bytes * 1000 / MIN_BYTES_PER_S);
+    }
+
+    /// Records that the latest bytes begin the peer's answer to ours. On a full link a round trip
+    /// takes long however little it carries, and an exchange has only so many.
+    pub fn record_answer(&mut self) {
+        self.earn(EXCHANGE_GRACE_MS);
+    }
+
+    /// Records a wait of our own, which says nothing about the link.
+    pub fn record_own_delay(&mut self, delay_ms: u64) {
+        self.began_ms += delay_ms;
+        self.moved_at_ms += delay_ms;
+    }
+
+    /// No more can be saved up than the longest silence, so a burst does not pay for a trickle.
+    fn earn(&mut self, earned_ms: u64) {
+        let most_ms = self.moved_at_ms + self.silence_ms(EXCHANGE_GRACE_MS);
+        self.earned_until_ms = most_ms.min(self.earned_until_ms + earned_ms);
+    }
+
+    fn silence_ms(&self, stall_ms: u64) -> u64 {
+        MAX_SILENCE_MS.min(stall_ms + SILENCE_FACTOR * self.transfer_ms())
+    }
+
+    /// When to give up a wait that began at `since_ms`. A conversation may be silent for `stall_ms`.
+    pub fn deadline_ms(&self, since_ms: u64, stall_ms: u64) -> u64 {
+        let silent_since_ms = since_ms.max(self.moved_at_ms);
+        self.earned_until_ms.min(silent_since_ms + self.silence_ms(stall_ms))
+    }
+
+    /// Whether the exchange has run out of time although it still moves.
+    pub fn is_trickling(&self, now_ms: u64) -> bool {
+        now_ms >= self.earned_until_ms && now_ms < self.moved_at_ms + EXCHANGE_GRACE_MS
+    }
+
+    /// Whether this is a transfer that a slow link holds up.
+    pub fn is_slow(&self) -> bool {
+        let transfer_ms = self.transfer_ms();
+        transfer_ms >= SLOW_AFTER_MS && self.bytes * 1000 / transfer_ms < SLOW_BYTES_PER_S
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// For how long a transfer has moved; 0 for a conversation.
+    fn transfer_ms(&self) -> u64 {
+        if self.bytes < MIN_TRANSFER_BYTES { 0 } else { self.moved_at_ms - self.began_ms }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// After how many seconds a burst and then a steady flow is given up, if within an hour.
+    fn given_up_after_s(burst_bytes: u64, bytes_per_s: u64) -> Option<u64> {
+        let mut pace = Pace::new(0);
+        pace.record_progress(burst_bytes, 0);
+
+        (1..3_600).find(|second| {
+            let is_over = pace.deadline_ms(0, EXCHANGE_GRACE_MS) <= second * 1000;
+            pace.record_progress(bytes_per_s, second * 1000);
+            is_over
+        })
+    }
+
+    #[test]
+    fn a_steady_transfer_goes_on_and_a_trickle_ends_whatever_came_before() {
+        assert_eq!(given_up_after_s(0, 1_000), None);
+        assert_eq!(given_up_after_s(0, 1), Some(6));
+        assert_eq!(given_up_after_s(1 << 24, 1), Some(6));
+    }
+
+    #[test]
+    fn only_a_slow_transfer_may_be_silent_for_long() {
+        for (took_ms, silence_ms, is_slow) in [(10, 1_040, false), (60_000, MAX_SILENCE_MS, true)] {
+            let mut pace = Pace::new(0);
+            pace.record_progress(500_000, took_ms);
+
+            assert_eq!(pace.deadline_ms(took_ms, 1_000), took_ms + silence_ms);
+            assert_eq!(pace.is_slow(), is_slow);
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Keeps large records from crowding a slow link.
+//!
+//! A node and its peer each call the other, and both exchanges would carry the same record at half
+//! the speed. So a peer is sent one large record at a time, which also leaves the other connection
+//! to small ones. All times are uptimes.
+
+use crate::sys::sync::lock;
+use std::net::IpAddr;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Condvar, Mutex, PoisonError};
+use std::time::Duration;
+
+/// After a slow transfer has failed, the peer is sent no large record for this long. Most likely it
+/// is getting the record from others, which need the link.
+const PAUSE_MS: u64 = 30_000;
+
+/// For this long after a slow transfer has last moved, the link counts as slow. It spans a pause.
+const SLOW_FOR_MS: u64 = PAUSE_MS + 15_000;
+
+#[derive(Default)]
+pub struct Transfers {
+    /// The peers that are sent no further large record, each until the given time.
+    occupied: Mutex<Vec<(IpAddr, u64)>>,
+    ended: Condvar,
+    slow_until_ms: AtomicU64,
+}
+
+/// The right to send a large record to a peer, given back on drop.
+pub struct Transfer<'a> {
+    transfers: &'a Transfers,
+    peer: IpAddr,
+    pause_until_ms: u64,
+}
+
+impl Transfers {
+    /// Waits up to `timeout` until the peer may be sent a large record.
+    pub fn begin(&self, peer: IpAddr, now_ms: u64, timeout: Duration) -> Option<Transfer<'_>> {
+        let is_occupied = |occupied: &mut Vec<(IpAddr, u64)>| {
+            occupied.retain(|&(_, until_ms)| now_ms < until_ms);
+            occupied.iter().any(|&(other, _)| other == peer)
+        };
+        let waited = self.ended.wait_timeout_while(lock(&self.occupied), timeout, is_occupied);
+        let (mut occupied, wait) = waited.unwrap_or_else(PoisonError::into_inner);
+        if wait.timed_out() {
+            return None;
+        }
+
+        // Nodes on one machine all call from the same loopback address.
+        if !peer.is_loopback() {
+            occupied.push((peer, u64::MAX));
+        }
+        Some(Transfer { transfers: self, peer, pause_until_ms: 0 })
+    }
+
+    /// Notes that a slow transfer with a member has moved, in either direction.
+    pub fn note_slow_progress(&self, now_ms: u64) {
+        self.slow_until_ms.store(now_ms + SLOW_FOR_MS, Relaxed);
+    }
+
+    /// Whether other traffic may be queueing behind a transfer, and so take seconds.
+    pub fn is_link_slow(&self, now_ms: u64) -> bool {
+        now_ms < self.slow_until_ms.load(Relaxed)
+    }
+}
+
+impl Transfer<'_> {
+    pub fn end_with_pause(mut self, now_ms: u64) {
+        self.pause_until_ms = now_ms + PAUSE_MS;
+    }
+}
+
+impl Drop for Transfer<'_> {
+    fn drop(&mut self) {
+        let mut occupied = lock(&self.transfers.occupied);
+        if let Some((_, until_ms)) = occupied.iter_mut().find(|(peer, _)| *peer == self.peer) {
+            *until_ms = self.pause_until_ms;
+        }
+        self.transfers.ended.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_gets_one_record_at_a_time_and_none_during_a_pause() {
+        let transfers = Transfers::default();
+        let begin = |peer, now_ms| transfers.begin([10, 0, 0, peer].into(), now_ms, Duration::ZERO);
+
+        let first = begin(1, 0).unwrap();
+        assert!(begin(1, 0).is_none() && begin(2, 0).is_some());
+
+        drop(first);
+        begin(1, 0).unwrap().end_with_pause(0);
+        assert!(begin(1, PAUSE_MS - 1).is_none() && begin(1, PAUSE_MS).is_some());
+    }
+}
