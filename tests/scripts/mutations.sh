@@ -41,6 +41,24 @@ mutation "a value that expired on its way is merged as a value" src/core/store/m
 mutation "a value that expires gets a new version" src/core/store/entry.rs \
     'Self::new(self.key(), self.version, []' \
     'Self::new(self.key(), Version::new(start_ms, 0, 0), []' --test core_tests scenarios::swarm
+mishap() {
+    mutation "mishaps: $1" "${@:2}" --test core_tests scenarios::mishaps
+}
+mishap "a value that a fast clock has expired counts as deleted" src/core/exchange/isolation.rs \
+    'entry.state() == EntryState::Lasting' '(entry.state() == EntryState::Lasting || !entry.is_tombstone())'
+mishap "an expiry by one clock alone is final" src/core/store/peer_clocks.rs \
+    '!self.least_ahead_ms.is_some_and(is_close)' 'self.least_ahead_ms.is_some_and(is_close) && false'
+mishap "a TTL counts from the one slow clock that was heard" src/core/store/peer_clocks.rs 'if is_undecided {' 'if is_undecided && false {'
+mishap "a pod that was replaced goes on voting" src/core/store/peer_clocks.rs \
+    'nodes.contains(&clock.node)' 'nodes.contains(&clock.node) || true'
+mishap "a reverted process drops what nobody has confirmed" src/core/exchange/isolation.rs '&& was_confirmed;' '&& (was_confirmed || true);'
+mishap "a reverted process forgets over a restart what was confirmed" src/core/gossip/recovery.rs '.or(Some(newest))' '.max(Some(newest))'
+mishap "a reverted process vouches for receipts that it has forgotten" src/core/store/isolation/proof.rs \
+    '= self.receipts.last_given;' '= self.receipts.last_given.max(self.revision);'
+mishap "the ETag of a list ignores the keys" src/core/store/order/list_digest.rs 'entry.hash() ^ ' ''
+mishap "progress earns no time" src/core/exchange/pace.rs 'bytes * 1000 / MIN_BYTES_PER_S' 'bytes / MIN_BYTES_PER_S'
+mutation "a revision that we have not reached is believed" src/core/exchange/isolation.rs \
+    'item.revision <= store.revision()' 'true' --test core_tests exchange::returning
 expiry() {
     mutation "expiry: $1" "${@:2}" --test core_tests scenarios::expiry
 }
@@ -104,9 +122,9 @@ mutation "digests are truncated without the salt" src/core/store/digest.rs \
 mutation "digests are truncated to their lower half" src/core/store/digest.rs \
     '((sum >> 32) as u32)' '((self.xor ^ salt ^ sum & 0) as u32)' --test core_tests digest::
 mutation "an isolated node brings deleted keys back" src/core/exchange/isolation.rs \
-    '&& self.peer_once_had(store, version)' '&& self.peer_once_had(store, version) && false' --test core_tests exchange::isolation
+    '&& self.peer_once_had(store, entry.version)' '&& self.peer_once_had(store, entry.version) && false' --test core_tests exchange::isolation
 mutation "a node that was not isolated drops what a peer lacks" src/core/exchange/isolation.rs \
-    'self.identity.is_isolated && self.peer_once_had' 'self.peer_once_had' --lib exchange::
+    'self.identity.is_isolated && may_be_dropped' 'may_be_dropped' --lib exchange::
 mutation "a peer that never had an entry makes an isolated node drop it" src/core/exchange/isolation.rs \
     'saw_us_at.is_some_and(we_had_it_at)' 'saw_us_at.or(Some(u64::MAX)).is_some_and(we_had_it_at)' \
     --test core_tests isolation::

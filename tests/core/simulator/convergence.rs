@@ -3,13 +3,25 @@
 use super::Simulator;
 use super::node::Held;
 use super::oracle::end_of_life_ms;
-use gossip_sidecar::{EPHEMERAL_GRACE_MS, Entry, Version};
+use gossip_sidecar::{EPHEMERAL_GRACE_MS, Entry, SHARDS, Version};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A clock or an expiry that is further than this from the true time is *absurd*.
 const PLAUSIBLE_MS: u64 = 12 * 3_600_000;
 
+/// The keys and values that a node's readers get.
+pub type Visible = BTreeMap<String, Vec<u8>>;
+
 impl Simulator {
+    pub fn visible(&self, node: usize) -> Visible {
+        let store = &self.nodes[node].store;
+        let read = |key: &str| Some((key.to_owned(), store.get(key, self.wall_ms(node))?.to_vec()));
+        (0..SHARDS)
+            .flat_map(|shard| store.entries(shard))
+            .filter_map(|entry| read(entry.key()))
+            .collect()
+    }
+
     /// The greatest version of each key that any live node holds.
     pub fn expected(&self) -> BTreeMap<String, Version> {
         let mut expected = BTreeMap::new();
@@ -140,31 +152,22 @@ impl Simulator {
         }
     }
 
-    /// The keys on which the live nodes differ, and those that still have a value with a TTL.
-    ///
-    /// Values that an absurd clock wrote to last for years are left out. Each node may have either
-    /// the value or, if its own clock was ever that absurd, the tombstone.
-    pub fn unsettled(&self) -> BTreeSet<&str> {
-        let mut unsettled = BTreeSet::new();
-        let Some(first) = self.live().next() else { return unsettled };
+    /// The keys that readers do not see alike on all live nodes, and those that still have a value
+    /// with a TTL, unless an absurd clock wrote it to last for years.
+    pub fn unsettled(&self) -> BTreeSet<String> {
+        let maps: Vec<Visible> = self.live().map(|node| self.visible(node)).collect();
+        let differs = |key: &str| maps.iter().any(|map| map.get(key) != maps[0].get(key));
+        let latest_plausible_ms = self.true_time_ms() + PLAUSIBLE_MS;
 
-        for node in self.live() {
-            let process = &self.nodes[node];
-            for (key, held) in &process.held {
+        let mut unsettled = BTreeSet::new();
+        for process in self.live().map(|node| &self.nodes[node]) {
+            for key in process.held.keys() {
                 let expires_ms = process.store.entry(key).and_then(Entry::value_expires_ms);
-                let has_yet_to_expire = held.is_value && expires_ms.is_some();
-                let differs = self.nodes[first].held.get(key) != Some(held);
-                let is_unsettled = has_yet_to_expire || differs;
-                if is_unsettled && !self.expires_absurdly_late(key, held.version) {
-                    unsettled.insert(key.as_str());
+                if differs(key) || expires_ms.is_some_and(|ms| ms <= latest_plausible_ms) {
+                    unsettled.insert(key.clone());
                 }
             }
         }
         unsettled
-    }
-
-    fn expires_absurdly_late(&self, key: &str, version: Version) -> bool {
-        let expires_ms = self.oracle.written(key, version).and_then(Entry::value_expires_ms);
-        expires_ms.is_some_and(|expires_ms| expires_ms > self.true_time_ms() + PLAUSIBLE_MS)
     }
 }

@@ -1,7 +1,7 @@
 //! The faults that can be done to processes, clocks and the network.
 
 use super::{Event, Simulator};
-use gossip_sidecar::{HEARTBEAT_MS, Halts};
+use gossip_sidecar::{HEARTBEAT_MS, Halts, Outcome};
 
 /// The longest time for which a random restart keeps a node down.
 pub(super) const MAX_DOWN_US: u64 = 3_000_000;
@@ -105,6 +105,31 @@ impl Simulator {
         assert!(self.nodes[node].is_halted(self.now_us), "node {node} has run meanwhile");
         self.nodes[node].started_us += halted_for_us;
         self.run_for(self.nodes[node].halted_until_us - self.now_us);
+    }
+
+    /// Reverts a node that is down to a snapshot of its machine, memory included. The snapshot is
+    /// a `twin`: a simulation of the same seed that was stopped at that moment.
+    pub fn revert(&mut self, node: usize, mut twin: Self) {
+        let cut_calls = twin.peers_called_by(node);
+        let mut process = twin.nodes.swap_remove(node);
+        assert_eq!(process.store.node(), self.nodes[node].store.node(), "it is another process");
+
+        // Its clocks go on from the snapshot.
+        let lost_us = self.now_us - twin.now_us;
+        process.started_us += lost_us;
+        process.wall.ahead_ms -= (lost_us / 1000) as i64;
+
+        // Its peers have closed the connections of that time.
+        process.incarnation = self.nodes[node].incarnation + 1;
+        process.resumed_us = self.now_us;
+        process.answering = 0;
+        self.nodes[node] = process;
+        for peer in cut_calls {
+            self.notify_of_end(node, peer, Outcome::Failed);
+        }
+
+        self.schedule_look_up(node);
+        self.run_gossip(node);
     }
 
     /// Returns the event to handle now. If a halted process would have to handle it, returns `None`
