@@ -208,6 +208,13 @@ fn record_failure(node: &Node, peer: SocketAddr, error: &ExchangeError) {
         node.send_event(Event::Refused(SocketAddr::new(peer.ip().to_canonical(), port)));
     }
 
+    // A pod of ours that cannot finish its handshake in time is behind a full link.
+    let ip = peer.ip().to_canonical();
+    let is_unproven = matches!(error, ExchangeError::Seal(SealFailure::Unproven));
+    if is_unproven && !ip.is_loopback() && node.is_member(ip) {
+        node.transfers.note_slow_progress(node.uptime_ms());
+    }
+
     match error {
         ExchangeError::Closed => {
             log::debug!("exchange from {peer} {error}");

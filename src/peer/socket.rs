@@ -306,7 +306,8 @@ impl PeerSocket {
         self.progress.pace.record_progress(bytes, now_ms);
 
         let is_slow = self.progress.pace.is_slow();
-        if is_slow && self.is_with_member() {
+        let is_trickle = bytes < SMALL_SEGMENT_BYTES as u64 / 2;
+        if is_slow && !is_trickle && self.is_with_member() {
             self.node.transfers.note_slow_progress(now_ms);
         }
 
