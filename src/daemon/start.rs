@@ -4,7 +4,7 @@ use crate::config::{Config, VERSION};
 use crate::core::store::HEARTBEAT_MS;
 use crate::daemon::reload;
 use crate::http::server::{self, Server};
-use crate::node::{DefaultsDir, Node, Secrets, Snapshots, Watchers};
+use crate::node::{DefaultsDir, Node, Secrets, Snapshots};
 use crate::peer::admission::Admission;
 use crate::peer::links::Links;
 use crate::peer::news::NewsSink;
@@ -35,11 +35,10 @@ pub fn start(config: Config, secrets: Secrets, signals: &Signals) -> io::Result<
     let snapshots = Snapshots::start(&node)?;
     node.poll_readiness(&node.members());
 
-    let watchers = Arc::new(Watchers::new(node.clone()));
     let links = Arc::new(Links::new(node.clone()));
     let mut clients: Vec<Socket> = listeners.clients.into_iter().map(Socket::from).collect();
     clients.extend(listeners.unix_clients);
-    server::start(http_server(&node, &watchers, &links), clients, listeners.metrics)?;
+    server::start(http_server(&node, &links), clients, listeners.metrics)?;
 
     reload::start(&node, defaults)?;
     log_encryption(&node);
@@ -50,7 +49,7 @@ pub fn start(config: Config, secrets: Secrets, signals: &Signals) -> io::Result<
         return Ok(None);
     }
 
-    accept_peers(listeners.peers, NewsSink { node: node.clone(), links: links.clone(), watchers })?;
+    accept_peers(listeners.peers, NewsSink { node: node.clone(), links: links.clone() })?;
     gossip::start(&node, &links)?;
     dns::start(&node)?;
     Ok(Some(Running { node, snapshots }))
@@ -78,13 +77,9 @@ impl Listeners {
     }
 }
 
-fn http_server(node: &Arc<Node>, watchers: &Arc<Watchers>, links: &Arc<Links>) -> Server {
+fn http_server(node: &Arc<Node>, links: &Arc<Links>) -> Server {
     let links = links.clone();
-    Server {
-        node: node.clone(),
-        watchers: watchers.clone(),
-        send_writes: Box::new(move || links.send_writes()),
-    }
+    Server::new(node.clone(), Box::new(move || links.send_writes()))
 }
 
 /// Waits until the snapshot has been read or its volume hangs. Fails with a signal that comes first.
@@ -110,6 +105,7 @@ pub fn wait_a_heartbeat(
 ) -> Option<Signal> {
     node.observe_halt();
     let signal = signals.wait(Duration::from_millis(HEARTBEAT_MS));
+    node.tend_memory();
     if let Some(snapshots) = snapshots {
         snapshots.watch();
     }

@@ -1,107 +1,130 @@
-//! The listeners for clients.
+//! One worker's view of the listeners for clients.
 //!
-//! The dispatcher accepts connections only while it has room for them. Otherwise it *postpones* a
-//! listener: its clients then wait in the kernel's accept queue, where they cost the container no
-//! memory.
+//! The kernel wakes the first idle worker for a new connection, so a light load stays on one thread.
+//! A worker accepts only while there is room. Otherwise it *postpones* the listener, whose clients
+//! then wait in the kernel's accept queue, where they cost the container no memory.
 
+use crate::http::connection::{SMALL_RECEIVE_BUFFER_BYTES, Transport};
+use crate::http::context::Server;
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use crate::sys::poller::Poller;
+use rustix::event::epoll::EventFlags;
 use socket2::Socket;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
-/// A listener is known by its index, which is also its token in the poller.
+/// A listener's token in the poller is this plus its index.
+pub const FIRST_LISTENER_TOKEN: u64 = 1 << 32;
+
+const LISTENER_EVENTS: EventFlags = EventFlags::IN.union(EventFlags::EXCLUSIVE);
+
+static ERROR_LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
+
 pub struct Acceptor {
     poller: Arc<Poller>,
     listeners: Vec<Listener>,
-    error_log: Limiter,
-}
-
-/// How a client is connected.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Transport {
-    Tcp,
-    Unix,
+    /// The listeners take turns, so that a crowd at one does not keep the others' clients out.
+    next_index: usize,
 }
 
 struct Listener {
-    socket: Socket,
+    socket: Arc<Socket>,
     transport: Transport,
-    /// Set until the accept queue is empty again. Meanwhile the listener is not in the poller,
-    /// which would report it all the time.
-    postponed_since: Option<Instant>,
+    state: State,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Empty,
+    Reported,
+    /// Until its queue is empty, the listener is not in the poller, which would keep reporting it.
+    Postponed,
 }
 
 impl Acceptor {
-    pub fn new(poller: Arc<Poller>, sockets: Vec<Socket>) -> io::Result<Self> {
+    pub fn new(poller: Arc<Poller>, sockets: &[Arc<Socket>]) -> io::Result<Self> {
         let mut listeners = Vec::new();
-        for (token, socket) in (0..).zip(sockets) {
+        for (token, socket) in (FIRST_LISTENER_TOKEN..).zip(sockets) {
             socket.set_nonblocking(true)?;
-            poller.add(&socket, token)?;
+            poller.add(socket, token, LISTENER_EVENTS)?;
 
-            let has_ip_address = socket.local_addr()?.as_socket().is_some();
-            let transport = if has_ip_address { Transport::Tcp } else { Transport::Unix };
-            listeners.push(Listener { socket, transport, postponed_since: None });
+            let transport = Transport::of(socket)?;
+            listeners.push(Listener { socket: socket.clone(), transport, state: State::Empty });
         }
-        Ok(Self { poller, listeners, error_log: Limiter::new(MAX_LINES_A_MINUTE) })
+        Ok(Self { poller, listeners, next_index: 0 })
     }
 
-    /// The lowest token in the poller that no listener uses.
-    pub fn first_free_token(&self) -> u64 {
-        self.listeners.len() as u64
+    /// A connection announces its window in the handshake, so it must inherit its small buffer.
+    pub fn shrink_receive_buffers(&self) {
+        for listener in &self.listeners {
+            let _ = listener.socket.set_recv_buffer_size(SMALL_RECEIVE_BUFFER_BYTES);
+        }
     }
 
-    /// The listeners that may have a connection: postponed ones, and those the poller has reported.
-    pub fn pending(&self, ready_tokens: &[u64]) -> Vec<usize> {
-        let is_pending = |&index: &usize| {
-            let is_postponed = self.listeners[index].postponed_since.is_some();
-            is_postponed || ready_tokens.contains(&(index as u64))
-        };
-        (0..self.listeners.len()).filter(is_pending).collect()
+    pub fn note_reported(&mut self, token: u64) {
+        self.listeners[(token - FIRST_LISTENER_TOKEN) as usize].state = State::Reported;
     }
 
-    pub fn transport(&self, index: usize) -> Transport {
-        self.listeners[index].transport
+    /// Whether clients may be waiting that the poller will not report.
+    pub fn is_postponed(&self) -> bool {
+        self.listeners.iter().any(|listener| listener.state == State::Postponed)
     }
 
-    /// Takes the next connection from a listener's queue, without blocking.
-    pub fn accept(&mut self, index: usize) -> Option<Socket> {
-        match self.listeners[index].socket.accept() {
-            Ok((socket, _)) => return Some(socket),
-            Err(error) if error.kind() == ErrorKind::WouldBlock => self.end_postponement(index),
+    /// The next connection, if one waits and there is room for it.
+    pub fn accept(&mut self, server: &Server) -> Option<(Socket, Transport)> {
+        (0..self.listeners.len()).find_map(|_| {
+            self.next_index = (self.next_index + 1) % self.listeners.len();
+            self.accept_from(self.next_index, server)
+        })
+    }
+
+    fn accept_from(&mut self, index: usize, server: &Server) -> Option<(Socket, Transport)> {
+        let Listener { ref socket, transport, state } = self.listeners[index];
+        if state == State::Empty {
+            return None;
+        }
+
+        let memory = &server.node.memory;
+        if transport == Transport::Unix && memory.is_exhausted_by_unix_sockets() {
+            self.postpone(index);
+            return None;
+        }
+        if !memory.connections.may_open_another() {
+            server.admission.set_has_backlog(true);
+            self.postpone(index);
+            return None;
+        }
+
+        match socket.accept() {
+            Ok((accepted, _)) => return Some((accepted, transport)),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => self.note_empty(index, server),
             Err(error) => {
-                self.error_log.warn(format_args!("cannot accept HTTP connections: {error}"));
+                ERROR_LOG.warn(format_args!("cannot accept HTTP connections: {error}"));
                 self.postpone(index);
             }
         }
         None
     }
 
-    /// Leaves a listener's connections in its queue for now.
-    pub fn postpone(&mut self, index: usize) {
+    fn postpone(&mut self, index: usize) {
         let listener = &mut self.listeners[index];
-        if listener.postponed_since.is_none() {
+        if listener.state != State::Postponed {
             self.poller.remove(&listener.socket);
-            listener.postponed_since = Some(Instant::now());
+            listener.state = State::Postponed;
         }
     }
 
-    fn end_postponement(&mut self, index: usize) {
+    fn note_empty(&mut self, index: usize, server: &Server) {
         let listener = &mut self.listeners[index];
-        if listener.postponed_since.is_none() {
-            return;
+        let token = FIRST_LISTENER_TOKEN + index as u64;
+        if listener.state == State::Reported
+            || self.poller.add(&listener.socket, token, LISTENER_EVENTS).is_ok()
+        {
+            listener.state = State::Empty;
         }
 
-        if self.poller.add(&listener.socket, index as u64).is_ok() {
-            listener.postponed_since = None;
+        if !self.is_postponed() {
+            server.admission.set_has_backlog(false);
         }
-    }
-
-    /// The longest time for which a listener has been postponed; `None` if no listener is.
-    pub fn postponed_for(&self) -> Option<Duration> {
-        let earliest =
-            self.listeners.iter().filter_map(|listener| listener.postponed_since).min()?;
-        Some(earliest.elapsed())
     }
 }

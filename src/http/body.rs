@@ -7,12 +7,12 @@ use crate::api::{Operation, Response};
 use crate::core::store::room_behind_value;
 use crate::http::connection::{HttpConnection, MAX_DISCARDED_BYTES, Unfinished};
 use crate::http::head::Framing;
-use crate::http::pause::Pause;
 use crate::http::request_memory::{Need, Reservation};
+use crate::http::waiting::Pause;
 use crate::node::Node;
 
 /// This much of a body needs no reservation: it is part of what a connection costs.
-pub const SMALL_BODY_BYTES: usize = 1024;
+const SMALL_BODY_BYTES: usize = 1024;
 
 /// The size of a read, for a body that is chunked or discarded.
 const READ_STEP_BYTES: usize = 8 * 1024;
@@ -55,9 +55,19 @@ impl Body {
         }
     }
 
+    pub fn is_absent(&self) -> bool {
+        matches!(self, Self::Discarded { bytes: 0 })
+    }
+
+    /// Takes the value or the form that the client has sent.
+    pub fn take(&mut self) -> Vec<u8> {
+        let Self::Kept(upload) = self else { return Vec::new() };
+        upload.buffer.truncate(upload.filled);
+        std::mem::take(&mut upload.buffer)
+    }
+
     /// Reads the body to its end, unless it is unwanted and not worth discarding. If the body is
     /// too long or malformed, the refusal replaces the operation in `routed`.
-    #[inline(never)]
     pub fn read(
         &mut self,
         node: &Node,
@@ -87,15 +97,11 @@ impl Body {
 }
 
 impl Upload {
-    pub fn into_bytes(mut self) -> Vec<u8> {
-        self.buffer.truncate(self.filled);
-        self.buffer
-    }
-
     fn read(&mut self, node: &Node, connection: &mut HttpConnection) -> Result<(), Unfinished> {
         while connection.has_unread_body() {
             if self.filled == self.room {
                 self.make_room(node, connection)?;
+                connection.widen_for(&node.memory, self.room);
             }
 
             // Memory costs nothing until it is touched. A chunked body may end at any byte, so its
@@ -159,7 +165,7 @@ impl Upload {
 
         let paid = self.cost_of(self.room);
         let need = Need { now: self.cost_of(room) - paid, in_all: self.cost_of(final_room) - paid };
-        reservation.take(need).map_err(|need| Unfinished::Paused(Pause::Memory(need)))
+        reservation.take(need).map_err(Unfinished::Paused)
     }
 
     /// The bytes that have to be reserved for this much room.
@@ -199,7 +205,6 @@ fn is_worth_discarding(connection: &HttpConnection, routed: &Routed) -> bool {
     }
 }
 
-#[inline(never)]
 fn discard(connection: &mut HttpConnection, discarded_bytes: &mut usize) -> Result<(), Pause> {
     // Allocated in the loop, since most requests have no body.
     let mut buffer = Vec::new();

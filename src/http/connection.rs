@@ -1,21 +1,26 @@
 //! One client connection: reading heads and bodies, sending responses, and closing in stages.
 //!
-//! A *head* is the request line with its header fields. No read waits long for the client: it
-//! returns a [`Pause`] instead, and the same call is made again later.
+//! A *head* is the request line with its header fields. No call waits for the client: it returns a
+//! [`Pause`] instead, and is made again later.
+//!
+//! Where the container is charged for them, the kernel's buffers are memory like any other: small by
+//! default, and larger only against a reservation.
 
 use crate::api::{Head, Response};
 use crate::http::framing::PendingBody;
 use crate::http::head::{self, Persistence, Transfer, bad_request};
 use crate::http::input::{CRLF, Input, InputError, MAX_FIELDS};
-use crate::http::output::{ALWAYS_URGENT, CutShort, WRITE_CHECK_INTERVAL, send};
-use crate::http::pause::Pause;
+use crate::http::output::{Output, Unsent};
 use crate::http::request_memory::Reservation;
 use crate::http::response::encode_head;
+use crate::http::waiting::Pause;
+use crate::node::Memory;
+use crate::sys::sync::Permit;
 use socket2::Socket;
 use std::io;
 use std::net::Shutdown;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The most that is read and thrown away, of an unwanted body or before closing.
 pub const MAX_DISCARDED_BYTES: usize = 16 * 1024 * 1024;
@@ -24,24 +29,55 @@ pub const MAX_DISCARDED_BYTES: usize = 16 * 1024 * 1024;
 const MAX_HEAD_TIME: Duration = Duration::from_secs(100);
 
 /// The time for a whole body.
-pub const MAX_BODY_TIME: Duration = Duration::from_secs(30);
+const MAX_BODY_TIME: Duration = Duration::from_secs(30);
 
 /// How long a client has to close its side after the last response.
 const MAX_LINGER: Duration = Duration::from_secs(2);
 
-/// How long a thread may block on a silent client. Parking the connection at once would be slower,
-/// since handing it to the dispatcher and back costs more than a request.
-const BLOCKING_TIME: Duration = Duration::from_millis(250);
+/// The receive buffers that we ask for; the kernel may hold twice as much. The tiny one is for the
+/// connections beyond those of the budget, which bring less memory with them.
+pub const SMALL_RECEIVE_BUFFER_BYTES: usize = 8 * 1024;
+const TINY_RECEIVE_BUFFER_BYTES: usize = 2 * 1024;
+const WIDE_RECEIVE_BUFFER_BYTES: usize = 64 * 1024;
+
+/// The send buffer of a Unix socket while memory is short.
+const SHORT_UNIX_QUEUE_BYTES: usize = 2 * 1024;
+
+/// The memory that the kernel takes to queue a write, besides the data.
+const WRITE_OVERHEAD_BYTES: usize = 1024;
 
 pub struct HttpConnection {
-    /// Shared with the thread that checks whether the client of a blocked request has left.
     pub socket: Arc<Socket>,
+    pub transport: Transport,
     pub input: Input,
+    pub output: Output,
     /// Describes the current request.
     pub transfer: Transfer,
     pending_body: PendingBody,
-    /// A buffer that each response reuses.
-    response_head: String,
+    receive_buffer: ReceiveBuffer,
+}
+
+/// How a client is connected.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Transport {
+    Tcp,
+    Unix,
+}
+
+impl Transport {
+    pub fn of(socket: &Socket) -> io::Result<Self> {
+        Ok(if socket.local_addr()?.is_unix() { Self::Unix } else { Self::Tcp })
+    }
+}
+
+enum ReceiveBuffer {
+    /// It costs the container nothing, and grows as the kernel likes.
+    Free,
+    Small,
+    /// TCP cannot take back a window, so the reservation lasts as long as the connection.
+    Wide {
+        _permit: Permit,
+    },
 }
 
 /// Why a head or a body was not read to its end.
@@ -65,37 +101,76 @@ struct BufferedHead {
     field_count: usize,
 }
 
+/// The kernel's buffers.
 impl HttpConnection {
-    pub fn new(socket: Socket, reservation: Reservation) -> io::Result<Self> {
-        // Unix sockets, and all sockets under gVisor, do not inherit timeouts from their listener.
-        socket.set_read_timeout(Some(BLOCKING_TIME))?;
-        socket.set_write_timeout(Some(WRITE_CHECK_INTERVAL))?;
+    pub fn shrink_kernel_buffers(&mut self, memory: &Memory) {
+        if self.transport == Transport::Unix {
+            return;
+        }
+
+        let is_in_budget =
+            memory.connections.open_count() as u64 <= memory.budget.buffered_sockets();
+        let bytes =
+            if is_in_budget { SMALL_RECEIVE_BUFFER_BYTES } else { TINY_RECEIVE_BUFFER_BYTES };
+        let _ = self.socket.set_recv_buffer_size(bytes);
+        self.receive_buffer = ReceiveBuffer::Small;
+        self.output.shorten_queue();
+    }
+
+    /// Lets a body of this length arrive faster, if memory is plentiful.
+    pub fn widen_for(&mut self, memory: &Memory, body_bytes: usize) {
+        let is_small = matches!(self.receive_buffer, ReceiveBuffer::Small);
+        if !is_small || body_bytes <= SMALL_RECEIVE_BUFFER_BYTES {
+            return;
+        }
+
+        if let Some(_permit) = memory.take_spare_for_speed(2 * WIDE_RECEIVE_BUFFER_BYTES) {
+            let _ = self.socket.set_recv_buffer_size(WIDE_RECEIVE_BUFFER_BYTES);
+            self.receive_buffer = ReceiveBuffer::Wide { _permit };
+        }
+    }
+
+    /// Call this before writing `bytes`. What the client of a Unix socket leaves unread stays charged
+    /// to us even after we have closed, so no reservation can cover it. When that has made memory
+    /// short, the kernel gets little more, and the connection ends with this response.
+    pub fn guard_unix_queue(&mut self, memory: &Memory, bytes: usize) {
+        if self.transport == Transport::Unix
+            && !memory.has_room_on_unix_sockets(bytes + WRITE_OVERHEAD_BYTES)
+        {
+            let _ = self.socket.set_send_buffer_size(SHORT_UNIX_QUEUE_BYTES);
+            self.transfer.persistence = Persistence::Close;
+        }
+    }
+}
+
+/// Requests and responses.
+impl HttpConnection {
+    pub fn new(socket: Socket, transport: Transport, reservation: Reservation) -> Self {
+        if transport == Transport::Tcp {
+            let _ = socket.set_tcp_nodelay(true);
+        }
 
         let socket = Arc::new(socket);
-        Ok(Self {
-            input: Input::new(socket.clone(), reservation, Instant::now() + MAX_HEAD_TIME),
+        Self {
+            input: Input::new(socket.clone(), reservation, MAX_HEAD_TIME),
+            output: Output::new(socket.clone()),
             socket,
+            transport,
             transfer: Transfer::UNKNOWN,
             pending_body: PendingBody::Done,
-            response_head: String::new(),
-        })
+            receive_buffer: ReceiveBuffer::Free,
+        }
     }
 
-    /// Lets the next reads wait a moment for the client before they pause.
-    pub fn allow_blocking(&mut self) {
-        self.input.blocks_until = Instant::now() + BLOCKING_TIME;
-    }
-
-    /// Frees the buffers that are not in use, before a long wait.
-    pub fn release_buffers(&mut self) {
-        self.input.shrink();
-        self.response_head = String::new();
+    /// The time for the part of the request that is being read.
+    pub fn time_limit(&self) -> Duration {
+        if self.has_unread_body() { MAX_BODY_TIME } else { MAX_HEAD_TIME }
     }
 
     /// Forgets the previous request, and starts the time limit for the next head.
     pub fn expect_head(&mut self) {
         self.transfer = Transfer::UNKNOWN;
-        self.input.deadline = Instant::now() + MAX_HEAD_TIME;
+        self.input.allow(MAX_HEAD_TIME);
     }
 
     /// Reads the next head and lends it to `visit`. After a refusal, the connection is good only
@@ -143,7 +218,7 @@ impl HttpConnection {
         self.transfer = transfer;
         self.pending_body = PendingBody::new(transfer.framing);
         if self.has_unread_body() {
-            self.input.deadline = Instant::now() + MAX_BODY_TIME;
+            self.input.allow(MAX_BODY_TIME);
         }
     }
 
@@ -180,9 +255,17 @@ impl HttpConnection {
             return Ok(());
         }
 
-        self.transfer.awaits_continue = false;
-        let sent = send(&self.socket, [b"HTTP/1.1 100 Continue\r\n\r\n", b""], ALWAYS_URGENT);
-        sent.map_err(|_| self.interrupt_body(InputError::Ended))
+        if self.output.is_empty() {
+            self.output.head.push_str("HTTP/1.1 100 Continue\r\n\r\n");
+        }
+        match self.output.send() {
+            Ok(_) => self.transfer.awaits_continue = false,
+            Err(Unsent::Blocked) if !self.output.is_too_slow(None) => {
+                return Err(Unfinished::Paused(Pause::Output));
+            }
+            Err(_) => return Err(self.interrupt_body(InputError::Ended)),
+        }
+        Ok(())
     }
 
     /// Passes a pause on. Any other error gives up on the body, and refuses the request.
@@ -215,25 +298,20 @@ impl HttpConnection {
         if self.has_unread_body() { Persistence::Close } else { self.transfer.persistence }
     }
 
-    /// Sends a response. For `is_urgent`, see [`send`].
-    pub fn respond(
-        &mut self,
-        response: &Response,
-        is_urgent: &dyn Fn() -> bool,
-    ) -> Result<(), CutShort> {
+    /// Puts a response into the output.
+    pub fn set_response(&mut self, response: Response) {
         let persistence = self.persistence();
-        self.response_head.clear();
-        encode_head(&mut self.response_head, response, persistence);
-
-        let body: &[u8] = if self.transfer.omits_body { &[] } else { &response.body };
-        send(&self.socket, [self.response_head.as_bytes(), body], is_urgent)
+        encode_head(&mut self.output.head, &response, persistence);
+        if !self.transfer.omits_body {
+            self.output.body = response.body;
+        }
     }
 
-    /// Sends the first and only response of a connection. It fits into the socket's empty buffer,
-    /// so this does not block.
-    pub fn respond_once(&mut self, response: &Response) {
+    /// Sends the first and only response of a connection. It fits into the socket's empty buffer.
+    pub fn respond_once(&mut self, response: Response) {
         self.transfer.persistence = Persistence::Close;
-        let _ = self.respond(response, ALWAYS_URGENT);
+        self.set_response(response);
+        let _ = self.output.send();
     }
 
     /// Begins to close in stages (RFC 9112, section 9.6); [`HttpConnection::linger`] comes next.
@@ -242,13 +320,12 @@ impl HttpConnection {
         let _ = self.socket.shutdown(Shutdown::Write);
         self.abandon_request();
 
-        self.input.deadline = Instant::now() + MAX_LINGER;
+        self.input.allow(MAX_LINGER);
         // From here on, the count tells `linger` how much it has discarded.
         self.input.received_bytes = 0;
     }
 
     /// Discards input until the client closes its side; `None` once the connection may be dropped.
-    #[inline(never)]
     pub fn linger(&mut self) -> Option<Pause> {
         while self.input.received_bytes < MAX_DISCARDED_BYTES as u64 {
             match self.input.buffer_more() {
@@ -312,8 +389,11 @@ mod tests {
     fn parse(pieces: &[&[u8]], step: usize) -> Vec<String> {
         let (client, server) = UnixStream::pair().unwrap();
         let mut pieces = Pieces { client, unsent: pieces.iter() };
-        let mut connection =
-            HttpConnection::new(OwnedFd::from(server).into(), Reservation::unmetered()).unwrap();
+        let mut connection = HttpConnection::new(
+            OwnedFd::from(server).into(),
+            Transport::Unix,
+            Reservation::unmetered(),
+        );
 
         let next_request = || {
             let mut text = String::new();
@@ -322,13 +402,16 @@ mod tests {
                 Ok(())
             };
             pieces.finish(|| {
-                connection.release_buffers();
+                connection.input.note_event(false);
                 connection.read_head(100, &mut visit)
             })?;
 
             let mut buffer = vec![0; step];
             while connection.has_unread_body() {
-                let count = pieces.finish(|| connection.read_body(&mut buffer))?;
+                let count = pieces.finish(|| {
+                    connection.input.note_event(false);
+                    connection.read_body(&mut buffer)
+                })?;
                 text += std::str::from_utf8(&buffer[..count]).unwrap();
             }
             Some(text)

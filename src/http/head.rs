@@ -75,7 +75,6 @@ impl Transfer {
 }
 
 /// Parses a complete head that has `field_count` header fields, and lends it to `visit`.
-#[inline(never)]
 pub fn parse(
     bytes: &[u8],
     field_count: usize,

@@ -7,14 +7,6 @@ use crate::api::{Head, Response};
 use crate::node::Node;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// The result of trying to answer a connection's only request without blocking.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum ProbeOutcome {
-    /// The response has been sent, or the client has left: the connection can be dropped.
-    Finished,
-    Unanswered,
-}
-
 /// The response to this head if it is a probe, and otherwise `None`.
 pub fn probe_response(node: &Node, head: &Head<'_>) -> Option<Response> {
     let path = head.split_target().path;

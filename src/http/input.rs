@@ -3,13 +3,13 @@
 //! Bytes are first *buffered*, so that they can be examined, and then *consumed*. A call that ends
 //! in a [`Pause`] consumes nothing, so it can simply be repeated later.
 
-use crate::http::pause::Pause;
 use crate::http::request_memory::{Need, Reservation, UNKNOWN_BYTES};
+use crate::http::waiting::Pause;
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
 use socket2::Socket;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The usual size of the buffer, enough for a typical head and a short body. For a longer head it
 /// grows in steps of this size.
@@ -17,6 +17,9 @@ pub const INPUT_BYTES: usize = 1536;
 
 /// The most header fields in a head, or trailer fields after a body.
 pub const MAX_FIELDS: usize = 256;
+
+/// A connection that is silent for this long is closed, even in the middle of a head.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 
 pub const CRLF: &[u8] = b"\r\n";
 
@@ -30,11 +33,19 @@ pub struct Input {
     /// Pays for the growth of the buffer, and for all other memory of the current request.
     pub reservation: Reservation,
     /// After this time, reads fail.
-    pub deadline: Instant,
-    /// Reads that begin before this time are blocking, with the socket's usual timeout. Later reads
-    /// are non-blocking. Either kind pauses the request if it gets no input.
-    pub blocks_until: Instant,
+    deadline: Instant,
+    pub silent_since: Instant,
+    pending: Pending,
     pub received_bytes: u64,
+}
+
+/// What the kernel has for us, by the events on the socket. Knowing that saves a futile read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pending {
+    Nothing,
+    Unknown,
+    /// The end of the input, perhaps after further bytes.
+    End,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,12 +59,6 @@ pub enum InputError {
     Malformed,
 }
 
-impl From<Need> for InputError {
-    fn from(need: Need) -> Self {
-        Self::Paused(Pause::Memory(need))
-    }
-}
-
 /// Header or trailer fields that are in the buffer.
 pub struct BufferedFields {
     pub count: usize,
@@ -62,17 +67,44 @@ pub struct BufferedFields {
 }
 
 impl Input {
-    pub fn new(socket: Arc<Socket>, reservation: Reservation, deadline: Instant) -> Self {
+    pub fn new(socket: Arc<Socket>, reservation: Reservation, time_limit: Duration) -> Self {
+        let now = Instant::now();
         Self {
             socket,
             buffer: Vec::new(),
             start: 0,
             end: 0,
             reservation,
-            deadline,
-            blocks_until: Instant::now(),
+            deadline: now + time_limit,
+            silent_since: now,
+            pending: Pending::Unknown,
             received_bytes: 0,
         }
+    }
+
+    /// Records that something has happened on the socket.
+    pub fn note_event(&mut self, has_client_closed: bool) {
+        self.pending = if has_client_closed { Pending::End } else { Pending::Unknown };
+    }
+
+    pub fn has_client_closed(&self) -> bool {
+        self.pending == Pending::End
+    }
+
+    /// Whether there is nothing to read until the next event.
+    pub fn is_exhausted(&self) -> bool {
+        self.pending == Pending::Nothing && self.buffered() == 0
+    }
+
+    /// Gives the client this much time from now.
+    pub fn allow(&mut self, time: Duration) {
+        self.silent_since = Instant::now();
+        self.deadline = self.silent_since + time;
+    }
+
+    /// When reads begin to fail.
+    pub fn late_at(&self) -> Instant {
+        self.deadline.min(self.silent_since + IDLE_TIMEOUT)
     }
 
     /// The number of unconsumed bytes.
@@ -140,7 +172,8 @@ impl Input {
             self.grow_to(INPUT_BYTES);
         } else if self.end == self.buffer.len() {
             // The head is incomplete, so the size of the whole request is still unknown.
-            self.reservation.take(Need { now: INPUT_BYTES, in_all: UNKNOWN_BYTES })?;
+            let need = Need { now: INPUT_BYTES, in_all: UNKNOWN_BYTES };
+            self.reservation.take(need).map_err(InputError::Paused)?;
             self.grow_to(self.end + INPUT_BYTES);
         }
 
@@ -167,24 +200,41 @@ impl Input {
     }
 
     fn receive(&mut self, into: &mut [u8]) -> Result<usize, InputError> {
-        loop {
-            let now = Instant::now();
-            if now > self.deadline {
-                return Err(InputError::Late);
-            }
+        let now = Instant::now();
+        if now >= self.late_at() {
+            return Err(InputError::Late);
+        }
+        if self.pending == Pending::Nothing {
+            return Err(InputError::Paused(Pause::Input));
+        }
 
-            let may_block = now < self.blocks_until;
-            let flags = if may_block { RecvFlags::empty() } else { RecvFlags::DONTWAIT };
-            match recv(&*self.socket, &mut *into, flags) {
-                Ok((0, _)) => return Err(InputError::Ended),
-                Ok((count, _)) => {
-                    self.received_bytes += count as u64;
-                    return Ok(count);
-                }
-                Err(Errno::INTR) => {}
-                Err(Errno::AGAIN) => return Err(InputError::Paused(Pause::Input)),
-                Err(_) => return Err(InputError::Ended),
-            }
+        let count = match recv(&*self.socket, &mut *into, RecvFlags::DONTWAIT) {
+            Ok((count @ 1.., _)) => count,
+            Err(Errno::AGAIN) => return Err(InputError::Paused(Pause::Input)),
+            _ => return Err(InputError::Ended),
+        };
+        if count < into.len() && self.pending == Pending::Unknown {
+            self.pending = Pending::Nothing;
+        }
+
+        self.silent_since = now;
+        self.received_bytes += count as u64;
+        Ok(count)
+    }
+
+    /// Takes the `spare` buffer, unless this input has kept one.
+    pub fn borrow_buffer(&mut self, spare: &mut Vec<u8>) {
+        if self.buffer.is_empty() {
+            self.buffer = std::mem::take(spare);
+        }
+    }
+
+    /// Makes a buffer of the usual size the `spare` one, if all its bytes are consumed.
+    pub fn return_buffer(&mut self, spare: &mut Vec<u8>) {
+        if self.buffered() == 0 && self.buffer.len() <= INPUT_BYTES {
+            *spare = std::mem::take(&mut self.buffer);
+            self.start = 0;
+            self.end = 0;
         }
     }
 
@@ -197,7 +247,7 @@ impl Input {
     }
 
     /// Shrinks the buffer to its unconsumed bytes, except in the middle of a long head.
-    pub fn shrink(&mut self) {
+    fn shrink(&mut self) {
         if self.buffered() < INPUT_BYTES {
             self.buffer = self.buffer[self.start..self.end].to_vec();
             self.start = 0;

@@ -1,115 +1,122 @@
 //! Writing to a client that may be slow.
 //!
-//! A write is *urgent* while other requests wait for the memory or the thread that it holds. The
-//! client then has to keep up a minimum rate. Otherwise it only has to make some progress.
+//! Left to itself, the kernel queues megabytes for a client that does not read, and keeps them even
+//! after we have closed. With a *short queue* it takes only one packet more than the client has room
+//! for, and a large response counts as sent only when that packet has left too. So the response's
+//! reservation pays for all that the kernel holds.
 
+use crate::http::response_memory::SMALL_RESPONSE_BYTES;
+use crate::http::waiting::Queue;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::Socket;
-use std::io::{ErrorKind, IoSlice, Write};
+use std::io::{ErrorKind, IoSlice};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// A client that reads nothing for this long is disconnected.
-pub const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How often a blocked write checks whether it has become urgent.
-pub const WRITE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// Without `MSG_EOR`, the kernel would add further responses to the packet that waits.
+const SEND_FLAGS: i32 = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL | libc::MSG_EOR;
 
-/// A client that reads or sends more slowly loses its memory when other requests wait for it.
-const MIN_BYTES_PER_SECOND: u64 = 256 * 1024;
-
-/// No transfer counts as slow before this time: a client in a burst has much else to do.
-const GRACE_PERIOD: Duration = Duration::from_secs(2);
-
-/// How much the kernel still queues for a client while memory is short.
-const SHORT_QUEUE_BYTES: u32 = 4096;
-
-pub const ALWAYS_URGENT: &dyn Fn() -> bool = &|| true;
-pub const NEVER_URGENT: &dyn Fn() -> bool = &|| false;
-
-/// Why a response was cut short. Nothing more may be written to the connection.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CutShort {
-    ClientLeft,
-    TooSlow,
+/// What is being sent: a response, or a piece of a feed.
+pub struct Output {
+    socket: Arc<Socket>,
+    pub head: String,
+    pub body: Vec<u8>,
+    sent_bytes: usize,
+    /// Set only after an incomplete write, so that the usual response reads no clock here.
+    delay: Option<Delay>,
+    has_short_queue: bool,
 }
 
-/// The kernel's queue of data that the client has yet to read.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum SendQueue {
-    Normal,
-    /// See [`shorten_send_queue`].
-    Shortened,
-}
-
-/// Sends both parts, usually in one system call.
-pub fn send(
-    mut socket: &Socket,
-    parts: [&[u8]; 2],
-    is_urgent: &dyn Fn() -> bool,
-) -> Result<(), CutShort> {
-    let mut unsent = &mut parts.map(IoSlice::new)[..];
-    // Set only after an incomplete write, so that the usual response reads no clock here.
-    let mut progress = None;
-    loop {
-        let count = match socket.write_vectored(unsent).map_err(|error| error.kind()) {
-            Ok(0) => return Err(CutShort::ClientLeft),
-            Ok(count) => count,
-            Err(ErrorKind::Interrupted | ErrorKind::WouldBlock) => 0,
-            Err(_) => return Err(CutShort::ClientLeft),
-        };
-        IoSlice::advance_slices(&mut unsent, count);
-        if unsent.is_empty() {
-            return Ok(());
-        }
-
-        let now = Instant::now();
-        let progress = progress.get_or_insert(Progress { began: now, advanced_at: now, bytes: 0 });
-        if count > 0 {
-            progress.bytes += count as u64;
-            progress.advanced_at = now;
-        }
-
-        let is_slow = rate_if_too_slow(progress.bytes, now - progress.began).is_some();
-        let is_stalled = now - progress.advanced_at >= WRITE_TIMEOUT;
-        if (is_slow && is_urgent()) || is_stalled {
-            return Err(CutShort::TooSlow);
-        }
-    }
-}
-
-/// The progress of a response that takes several writes.
-struct Progress {
+struct Delay {
     began: Instant,
     advanced_at: Instant,
-    bytes: u64,
 }
 
-/// The bytes per second of a transfer, if it is past its grace period and below the minimum rate.
-pub fn rate_if_too_slow(bytes: u64, elapsed: Duration) -> Option<u64> {
-    if elapsed < GRACE_PERIOD {
-        return None;
+/// Why something was not sent to its end.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Unsent {
+    /// The client has to read first.
+    Blocked,
+    ClientLeft,
+}
+
+impl Output {
+    pub fn new(socket: Arc<Socket>) -> Self {
+        Self {
+            socket,
+            head: String::new(),
+            body: Vec::new(),
+            sent_bytes: 0,
+            delay: None,
+            has_short_queue: false,
+        }
     }
 
-    let rate = bytes * 1000 / elapsed.as_millis() as u64;
-    (rate < MIN_BYTES_PER_SECOND).then_some(rate)
+    pub fn shorten_queue(&mut self) {
+        // For TCP only the unsent data is limited. Its send buffer also holds what is sent but not
+        // acknowledged, so with a small buffer writes would wait for each delayed acknowledgement.
+        self.has_short_queue = self.socket.set_tcp_notsent_lowat(1).is_ok();
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.head.is_empty() && self.body.is_empty()
+    }
+
+    /// Sends as much as the client takes, usually all in one system call. In the end it returns the
+    /// body's buffer.
+    pub fn send(&mut self) -> Result<Vec<u8>, Unsent> {
+        while self.sent_bytes < self.head.len() + self.body.len() {
+            let mut unsent = &mut [self.head.as_bytes(), &self.body].map(IoSlice::new)[..];
+            IoSlice::advance_slices(&mut unsent, self.sent_bytes);
+
+            match self.socket.send_vectored_with_flags(unsent, SEND_FLAGS) {
+                Ok(count) => self.sent_bytes += count,
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return Err(self.block()),
+                Err(_) => return Err(Unsent::ClientLeft),
+            }
+            if let Some(delay) = &mut self.delay {
+                delay.advanced_at = Instant::now();
+            }
+        }
+        if self.body.len() > SMALL_RESPONSE_BYTES {
+            self.flush()?;
+        }
+
+        self.head.clear();
+        self.sent_bytes = 0;
+        self.delay = None;
+        Ok(std::mem::take(&mut self.body))
+    }
+
+    /// Succeeds once a short queue is empty.
+    pub fn flush(&mut self) -> Result<(), Unsent> {
+        let socket = &mut [PollFd::new(&*self.socket, PollFlags::OUT)];
+        let is_full = self.has_short_queue && poll(socket, Some(&Timespec::default())) == Ok(0);
+        if is_full { Err(self.block()) } else { Ok(()) }
+    }
+
+    fn block(&mut self) -> Unsent {
+        let now = Instant::now();
+        self.delay.get_or_insert(Delay { began: now, advanced_at: now });
+        Unsent::Blocked
+    }
+
+    /// Whether the client has stopped reading, or holds up the `rivals` for the response's memory.
+    pub fn is_too_slow(&self, rivals: Option<&Queue>) -> bool {
+        let Some(Delay { began, advanced_at }) = self.delay else { return false };
+        advanced_at.elapsed() >= WRITE_TIMEOUT
+            || rivals.is_some_and(|queue| queue.evicts(self.sent_bytes as u64, began.elapsed()))
+    }
 }
 
-/// Waits until a write would not block, because the socket's queue has room or the connection has
-/// broken. Returns false if `timeout` passes first.
-pub fn wait_for_room(socket: &Socket, timeout: Duration) -> bool {
-    let timeout = Timespec::try_from(timeout).ok();
-    let ready_count = poll(&mut [PollFd::new(socket, PollFlags::OUT)], timeout.as_ref());
-    ready_count.is_ok_and(|count| count > 0)
-}
-
-/// Makes writes wait for the client. Otherwise the kernel queues up to megabytes for each client
-/// that does not read, and charges them to the container.
-pub fn shorten_send_queue(socket: &Socket) {
-    // For TCP only the unsent data is limited. Its send buffer also holds what is sent but not
-    // acknowledged, so with a small buffer writes would wait for each delayed acknowledgement.
-    let limited = socket.set_tcp_notsent_lowat(SHORT_QUEUE_BYTES);
-    if limited.is_err() {
-        // A Unix socket lacks that option, and has no acknowledgements.
-        let _ = socket.set_send_buffer_size(SHORT_QUEUE_BYTES as usize);
+impl Drop for Output {
+    /// Resets a connection that is given up with data unsent, so that the kernel frees that at once.
+    fn drop(&mut self) {
+        if !self.is_empty() || self.flush().is_err() {
+            let _ = self.socket.set_linger(Some(Duration::ZERO));
+        }
     }
 }

@@ -6,9 +6,8 @@
 //! and short: each carries one request, and a new one displaces the oldest.
 
 use crate::api::{self, Head, Operation, Response, TextFormat};
-use crate::http::connection::{HttpConnection, Unfinished};
-use crate::http::context::Server;
-use crate::http::health::{self, ProbeOutcome};
+use crate::http::connection::{HttpConnection, Transport, Unfinished};
+use crate::http::health;
 use crate::http::reports;
 use crate::http::request_memory::Reservation;
 use crate::node::Node;
@@ -34,17 +33,24 @@ static ACCEPT_ERROR_LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
 pub struct ProbeListener {
     /// In non-blocking mode.
     pub socket: Socket,
-    pub serves_metrics: bool,
+    /// Only `METRICS_BIND` uses TCP.
+    pub transport: Transport,
 }
 
 struct Client {
     connection: HttpConnection,
-    serves_metrics: bool,
     accepted_at: Instant,
 }
 
+/// The result of trying to answer a connection's only request without blocking.
+enum ProbeOutcome {
+    /// The response has been sent, or the client has left: the connection can be dropped.
+    Finished,
+    Unanswered,
+}
+
 /// Serves the listeners until the process ends.
-pub fn serve(server: &Server, listeners: &[ProbeListener]) {
+pub fn serve(node: &Node, listeners: &[ProbeListener]) {
     // Oldest first.
     let mut clients = VecDeque::new();
     loop {
@@ -52,7 +58,7 @@ pub fn serve(server: &Server, listeners: &[ProbeListener]) {
         for listener in listeners {
             accept(listener, &mut clients);
         }
-        clients.retain_mut(|client| match client.answer(server) {
+        clients.retain_mut(|client| match client.answer(node) {
             ProbeOutcome::Finished => false,
             ProbeOutcome::Unanswered => client.age() < MAX_AGE,
         });
@@ -91,14 +97,14 @@ fn accept(listener: &ProbeListener, clients: &mut VecDeque<Client>) {
         return;
     }
 
-    let accepted = listener.socket.accept();
-    match accepted.and_then(|(socket, _)| HttpConnection::new(socket, Reservation::unmetered())) {
-        Ok(connection) => {
+    match listener.socket.accept() {
+        Ok((socket, _)) => {
             if clients.len() == MAX_CLIENTS {
                 clients.pop_front();
             }
-            let serves_metrics = listener.serves_metrics;
-            clients.push_back(Client { connection, serves_metrics, accepted_at: Instant::now() });
+            let connection =
+                HttpConnection::new(socket, listener.transport, Reservation::unmetered());
+            clients.push_back(Client { connection, accepted_at: Instant::now() });
         }
         Err(error) if error.kind() == ErrorKind::WouldBlock => {}
         Err(error) => {
@@ -114,10 +120,13 @@ impl Client {
     }
 
     /// Responds if the head of the request has arrived.
-    fn answer(&mut self, server: &Server) -> ProbeOutcome {
+    fn answer(&mut self, node: &Node) -> ProbeOutcome {
+        let serves_metrics = self.connection.transport == Transport::Tcp;
+        self.connection.input.note_event(false);
+
         let mut response = None;
         let read = self.connection.read_head(MAX_HEAD_BYTES, &mut |head, _| {
-            response = Some(route(server, head, self.serves_metrics));
+            response = Some(route(node, head, serves_metrics));
             Ok(())
         });
         match read {
@@ -127,25 +136,25 @@ impl Client {
         }
 
         if let Some(response) = response {
-            self.connection.respond_once(&response);
+            self.connection.respond_once(response);
         }
         ProbeOutcome::Finished
     }
 }
 
-fn route(server: &Server, head: &Head<'_>, serves_metrics: bool) -> Response {
+fn route(node: &Node, head: &Head<'_>, serves_metrics: bool) -> Response {
     if !matches!(head.method, "GET" | "HEAD") {
         let refusal = Response::problem(405, "only GET and HEAD are served here");
         return Response { allow: Some("GET, HEAD"), ..refusal };
     }
-    if let Some(response) = health::probe_response(&server.node, head) {
+    if let Some(response) = health::probe_response(node, head) {
         return response;
     }
 
     let path = head.split_target().path;
     match path {
-        "/metrics" if serves_metrics => reports::metrics(server),
-        "/problems" => list_problems(&server.node, head),
+        "/metrics" if serves_metrics => reports::metrics(node),
+        "/problems" => list_problems(node, head),
         _ => {
             let reason = "only /metrics, /healthz and /readyz are served here, and /problems";
             Response::problem(404, reason)

@@ -1,7 +1,7 @@
 //! The operations that read the store.
 //!
 //! A read must not wait while it has the store locked, so it is made of *attempts*. Each attempt
-//! locks the store once. Between attempts the request waits, either for the memory that its
+//! locks the store once. Between attempts the request pauses, either for the memory that its
 //! response needs or, if it is a *blocking query* (`?wait=`), for a change.
 
 use crate::api::listing::MAX_PAGE_BYTES;
@@ -10,20 +10,16 @@ use crate::api::{
     Response, SizeLimits, TextFormat, flags,
 };
 use crate::http::arrival::{StoreForKeys, lock_for_keys};
-use crate::http::context::RequestContext;
-use crate::node::{LockedStore, Observed, Watched, wall_ms};
-use std::time::{Duration, Instant};
+use crate::http::context::{Interrupt, RequestContext};
+use crate::http::waiting::Pause;
+use crate::http::watch::{Finding, Observed, Watched};
+use crate::node::{LockedStore, wall_ms};
 
 /// What a blocking query waits for, and for how long.
-struct Blocking {
-    watched: Watched,
-    until: Instant,
-}
-
-impl Blocking {
-    fn new(watched: Watched, wait_ms: u64) -> Self {
-        Self { watched, until: Instant::now() + Duration::from_millis(wait_ms) }
-    }
+struct Blocking<'a> {
+    watched: &'a dyn Fn() -> Watched,
+    preconditions: &'a Preconditions,
+    wait_ms: u64,
 }
 
 /// The outcome of reading the store once.
@@ -34,9 +30,13 @@ struct Attempt {
     changes: u64,
 }
 
-/// Makes an attempt. After a wait, the second argument is the number of changes up to which the
-/// client's copy is known to be current.
-type MakeAttempt<'a> = &'a dyn Fn(&mut RequestContext<'_>, Option<u64>) -> Attempt;
+impl Attempt {
+    fn without_wait(result: Result<Response, NeedsMemory>) -> Self {
+        Self { result, changes: 0 }
+    }
+}
+
+type MakeAttempt<'a> = &'a dyn Fn(&mut RequestContext<'_>) -> Result<Attempt, Interrupt>;
 
 /// Reads one key or several. `labels` are the media types that the client accepts for a value, if
 /// it does not accept raw bytes.
@@ -47,20 +47,21 @@ pub fn get(
     preconditions: &Preconditions,
     labels: &[&'static str],
     wait_ms: Option<u64>,
-) -> Result<Response, Response> {
+) -> Result<Response, Interrupt> {
     let node = context.node();
     // Only a request for a single key can block, so `concat` yields that key.
-    let blocking = wait_ms.map(|ms| Blocking::new(Watched::Key(keys.concat()), ms));
+    let watched = &|| Watched::Key(keys.concat());
+    let blocking = wait_ms.map(|wait_ms| Blocking { watched, preconditions, wait_ms });
 
     // A single raw value is always readable, even if a peer with a higher limit wrote it.
     let is_raw = keys.len() == 1 && !representation.is_object();
     let max_bytes = if is_raw { usize::MAX } else { node.config.max_response_bytes() };
 
-    let response = read(context, blocking, preconditions, &|context, _| {
+    let response = read(context, blocking, &|context| {
         let StoreForKeys { mut store, may_lack_key } = lock_for_keys(node, keys);
         let changes = watch_if_blocking(&mut store, wait_ms);
         if may_lack_key {
-            return Attempt { result: Ok(Response::starting()), changes };
+            return Ok(Attempt { result: Ok(Response::starting()), changes });
         }
 
         let allocate =
@@ -70,7 +71,7 @@ pub fn get(
             Err(NeedsMemory { bytes }) if bytes > max_bytes => Ok(too_large(bytes, max_bytes)),
             other => other,
         };
-        Attempt { result, changes }
+        Ok(Attempt { result, changes })
     })?;
 
     Ok(if labels.is_empty() { response } else { api::with_fitting_media_type(response, labels) })
@@ -88,22 +89,23 @@ pub fn list(
     format: TextFormat,
     preconditions: &Preconditions,
     wait_ms: Option<u64>,
-) -> Result<Response, Response> {
+) -> Result<Response, Interrupt> {
     let node = context.node();
-    let blocking = wait_ms.map(|ms| Blocking::new(Watched::Prefix(listing.prefix.clone()), ms));
+    let watched = &|| Watched::Prefix(listing.prefix.clone());
+    let blocking = wait_ms.map(|wait_ms| Blocking { watched, preconditions, wait_ms });
 
-    read(context, blocking, preconditions, &|context, _| {
+    read(context, blocking, &|context| {
         let hides_keys = node.lifecycle().hides_restored_keys();
-        let mut store = node.store_in_order();
+        let mut store = context.store_in_order()?;
         let changes = watch_if_blocking(&mut store, wait_ms);
         if hides_keys {
-            return Attempt { result: Ok(Response::starting()), changes };
+            return Ok(Attempt { result: Ok(Response::starting()), changes });
         }
 
         let allocate = &mut |bytes| context.try_allocate(bytes);
         let result =
             api::list(store.in_order(), listing, format, preconditions, allocate, wall_ms());
-        Attempt { result, changes }
+        Ok(Attempt { result, changes })
     })
 }
 
@@ -114,14 +116,13 @@ pub fn get_values(
     query: &PrefixQuery,
     preconditions: &Preconditions,
     wait_ms: Option<u64>,
-) -> Result<Response, Response> {
+) -> Result<Response, Interrupt> {
     let prefix = &query.listing.prefix;
-    let blocking = wait_ms.map(|ms| Blocking::new(Watched::Prefix(prefix.clone()), ms));
+    let watched = &|| Watched::Prefix(prefix.clone());
+    let blocking = wait_ms.map(|wait_ms| Blocking { watched, preconditions, wait_ms });
     let is_blocking = blocking.is_some();
 
-    read(context, blocking, preconditions, &|context, current_up_to| {
-        attempt_values(context, query, preconditions, is_blocking, current_up_to)
-    })
+    read(context, blocking, &|context| attempt_values(context, query, preconditions, is_blocking))
 }
 
 fn attempt_values(
@@ -129,8 +130,11 @@ fn attempt_values(
     query: &PrefixQuery,
     preconditions: &Preconditions,
     is_blocking: bool,
-    current_up_to: Option<u64>,
-) -> Attempt {
+) -> Result<Attempt, Interrupt> {
+    // After a wait: the number of changes up to which the client's copy is known to be current.
+    let seen = context.watch.as_ref().map(|watch| watch.seen).unwrap_or_default();
+    let current_up_to = (seen.finding == Finding::Current).then_some(seen.changes);
+
     let node = context.node();
     let limits = SizeLimits {
         page_bytes: MAX_PAGE_BYTES.min(node.config.max_response_bytes() / 2),
@@ -139,17 +143,17 @@ fn attempt_values(
 
     // While the map is still arriving from peers, keeping its keys sorted would slow that down.
     let may_lack_keys = node.may_lack_keys();
-    let mut store = if may_lack_keys { node.store() } else { node.store_in_order() };
+    let mut store = if may_lack_keys { node.store() } else { context.store_in_order()? };
     node.keep_changes(&mut store);
     let position = Position::now(&store);
     let changes = position.count;
     if may_lack_keys {
-        return Attempt { result: Ok(Response::starting()), changes };
+        return Ok(Attempt { result: Ok(Response::starting()), changes });
     }
 
     let etag = Some(ETag::Position(position));
     if query.client_has_all(&store, current_up_to) || preconditions.client_has(etag) {
-        return Attempt { result: Ok(Response::not_modified(etag)), changes };
+        return Ok(Attempt { result: Ok(Response::not_modified(etag)), changes });
     }
 
     let allocate = &mut |bytes| context.try_allocate(bytes);
@@ -158,26 +162,27 @@ fn attempt_values(
         // changes since then. The client gets a page instead.
         let delta = query.changes(&store, current_up_to, limits, allocate, wall_ms());
         if let Some(result) = delta.transpose() {
-            return Attempt { result, changes };
+            return Ok(Attempt { result, changes });
         }
     }
-    Attempt { result: query.page(store.in_order(), limits, allocate, wall_ms()), changes }
+    Ok(Attempt { result: query.page(store.in_order(), limits, allocate, wall_ms()), changes })
 }
 
 /// Evaluates one feature flag.
-pub fn flag(context: &mut RequestContext<'_>, name: &str) -> Result<Response, Response> {
+pub fn flag(context: &mut RequestContext<'_>, name: &str) -> Result<Response, Interrupt> {
     let node = context.node();
     let key = node.config.flags_prefix.clone() + name;
     let max_bytes = node.config.max_response_bytes();
 
-    read_without_blocking(context, &|context| {
+    read(context, None, &|context| {
         let StoreForKeys { store, may_lack_key } = lock_for_keys(node, std::slice::from_ref(&key));
         if may_lack_key {
-            return Ok(flags::starting());
+            return Err(flags::starting().into());
         }
 
         let allocate = &mut |bytes| context.try_allocate(bytes);
-        flags::evaluate(&store, &key, name, max_bytes, allocate, wall_ms())
+        let result = flags::evaluate(&store, &key, name, max_bytes, allocate, wall_ms());
+        Ok(Attempt::without_wait(result))
     })
 }
 
@@ -185,65 +190,62 @@ pub fn flag(context: &mut RequestContext<'_>, name: &str) -> Result<Response, Re
 pub fn all_flags(
     context: &mut RequestContext<'_>,
     preconditions: &Preconditions,
-) -> Result<Response, Response> {
+) -> Result<Response, Interrupt> {
     let node = context.node();
     let prefix = &node.config.flags_prefix;
     let max_bytes = node.config.max_response_bytes();
 
-    read_without_blocking(context, &|context| {
+    read(context, None, &|context| {
         if node.may_lack_keys() {
-            return Ok(flags::starting());
+            return Err(flags::starting().into());
         }
 
-        let mut store = node.store_in_order();
+        let mut store = context.store_in_order()?;
         let allocate = &mut |bytes| context.try_allocate(bytes);
-        flags::evaluate_all(store.in_order(), prefix, preconditions, max_bytes, allocate, wall_ms())
+        let result = flags::evaluate_all(
+            store.in_order(),
+            prefix,
+            preconditions,
+            max_bytes,
+            allocate,
+            wall_ms(),
+        );
+        Ok(Attempt::without_wait(result))
     })
 }
 
-/// Makes attempts until the response has its memory and, for a blocking query, until the response
-/// is new to the client or the time is up.
+/// Makes attempts until the response has its memory. A blocking query then pauses, unless the
+/// response is new to the client or the time is up.
 fn read(
     context: &mut RequestContext<'_>,
-    blocking: Option<Blocking>,
-    preconditions: &Preconditions,
+    blocking: Option<Blocking<'_>>,
     attempt: MakeAttempt<'_>,
-) -> Result<Response, Response> {
-    let mut current_up_to = None;
-    loop {
-        let Attempt { result, changes } = attempt(context, current_up_to);
-        let response = match result {
-            Ok(response) => response,
-            Err(NeedsMemory { bytes }) => {
-                context.reserve(bytes)?;
-                continue;
-            }
-        };
-
-        let Some(Blocking { watched, until }) = &blocking else { return Ok(response) };
-        let keeps_waiting = response.keeps_query_waiting(preconditions) && Instant::now() < *until;
-        if !keeps_waiting {
-            return Ok(response);
+) -> Result<Response, Interrupt> {
+    let memory = &context.node().memory;
+    let (response, changes) = loop {
+        let Attempt { result, changes } = attempt(context)?;
+        match result {
+            Ok(response) => break (response, changes),
+            Err(NeedsMemory { bytes }) => context.response_memory.reserve(memory, bytes)?,
         }
+    };
 
-        let seen = Observed { changes, was_starting: response.status == 503 };
-        let unchanged_up_to = context.wait(watched, seen, *until)?;
-        let client_was_current = response.status == 304;
-        current_up_to = client_was_current.then_some(unchanged_up_to);
+    let Some(Blocking { watched, preconditions, wait_ms }) = blocking else { return Ok(response) };
+    if !response.keeps_query_waiting(preconditions) || !context.may_wait(wait_ms) {
+        return Ok(response);
     }
-}
 
-/// Makes attempts until the response has its memory.
-fn read_without_blocking(
-    context: &mut RequestContext<'_>,
-    attempt: &dyn Fn(&mut RequestContext<'_>) -> Result<Response, NeedsMemory>,
-) -> Result<Response, Response> {
-    loop {
-        match attempt(context) {
-            Ok(response) => return Ok(response),
-            Err(NeedsMemory { bytes }) => context.reserve(bytes)?,
-        }
-    }
+    context.forbid_body("a blocking query")?;
+    let Some(watch) = context.keep_watching(watched, wait_ms) else {
+        return Ok(Response::problem(503, "too many blocked requests: try again later"));
+    };
+    let finding = match response.status {
+        304 => Finding::Current,
+        503 => Finding::Starting,
+        _ => Finding::Nothing,
+    };
+    watch.seen = Observed { changes, finding };
+    Err(Interrupt::Paused(Pause::Watch))
 }
 
 /// For a blocking query, has the store log its changes from now on, and returns their number so

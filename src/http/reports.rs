@@ -4,19 +4,18 @@
 use crate::api::response::HTML;
 use crate::api::status_page::MAX_HTML_BYTES;
 use crate::api::{Response, TextFormat};
-use crate::http::context::{RequestContext, Server};
+use crate::http::context::{Interrupt, RequestContext};
 use crate::node::{self, Node};
 
 const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-pub fn status_page(context: &mut RequestContext<'_>) -> Result<Response, Response> {
-    context.reserve(MAX_HTML_BYTES)?;
+pub fn status_page(context: &mut RequestContext<'_>) -> Result<Response, Interrupt> {
+    context.response_memory.reserve(&context.node().memory, MAX_HTML_BYTES)?;
     Ok(Response::ok(HTML, node::status_page(context.node()).into_bytes()))
 }
 
-pub fn stats(server: &Server, format: TextFormat) -> Response {
-    update_waiting_counts(server);
-    Response::text(node::stats(&server.node, format), format)
+pub fn stats(node: &Node, format: TextFormat) -> Response {
+    Response::text(node::stats(node, format), format)
 }
 
 pub fn peers(node: &Node, format: TextFormat) -> Response {
@@ -32,12 +31,19 @@ pub fn list_problems(node: &Node, format: TextFormat) -> Response {
     Response::text(body, format)
 }
 
-pub fn metrics(server: &Server) -> Response {
-    update_waiting_counts(server);
-    Response::ok(PROMETHEUS_TEXT, node::prometheus(&server.node).into_bytes())
+pub fn metrics(node: &Node) -> Response {
+    Response::ok(PROMETHEUS_TEXT, node::prometheus(node).into_bytes())
 }
 
-/// A blocked request does not notice that its client has left, and would still count as waiting.
-fn update_waiting_counts(server: &Server) {
-    server.watchers.mark_abandoned();
+/// Reserves the memory of a report, whose length is known only once it is written.
+pub fn reserve_for(
+    context: &mut RequestContext<'_>,
+    report: Response,
+) -> Result<Response, Interrupt> {
+    if report.body.len() > context.response_memory.room() {
+        context
+            .response_memory
+            .reserve_spare_first(&context.node().memory, report.body.capacity())?;
+    }
+    Ok(report)
 }

@@ -1,12 +1,12 @@
-//! A request between its head and its execution: authorised, routed to an operation, and perhaps
+//! A request between its head and its response: authorised, routed to an operation, and perhaps
 //! still receiving its body.
 
 use crate::api::request::{Routed, operation_bytes};
 use crate::api::{self, Head, Response, access};
-use crate::http::acceptor::Transport;
 use crate::http::body::Body;
-use crate::http::pause::Pause;
+use crate::http::connection::Transport;
 use crate::http::request_memory::{Need, Reservation, UNKNOWN_BYTES};
+use crate::http::waiting::Pause;
 use crate::node::{Node, RequestKind};
 use std::time::Instant;
 
@@ -22,6 +22,8 @@ pub struct Request {
     /// The memory that the operation takes with its keys and preconditions.
     pub operation_bytes: usize,
     pub began: Instant,
+    /// The response to a write that has been made, and waits for replicas.
+    pub unconfirmed: Option<Box<Response>>,
 }
 
 impl Request {
@@ -36,7 +38,7 @@ impl Request {
         if bytes > SMALL_OPERATION_BYTES {
             let may_keep_body = matches!(head.method, "PUT" | "POST");
             let in_all = if may_keep_body { UNKNOWN_BYTES } else { bytes };
-            reservation.take(Need { now: bytes, in_all }).map_err(Pause::Memory)?;
+            reservation.take(Need { now: bytes, in_all })?;
         }
 
         Ok(Self::new(route(node, head, transport), bytes))
@@ -54,6 +56,7 @@ impl Request {
             routed,
             operation_bytes,
             began: Instant::now(),
+            unconfirmed: None,
         }
     }
 }

@@ -8,10 +8,11 @@
 //!
 //! Another small part is left to short bodies of known length, so that long ones never delay them.
 
-use crate::sys::poller::Poller;
+use crate::http::waiting::{Pause, Queue, Ticket};
 use crate::sys::sync::lock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 /// The most that growing requests hold together.
 const MAX_GROWING_BYTES: usize = 64 * 1024;
@@ -26,19 +27,11 @@ pub struct RequestMemory {
     max_bytes: usize,
     max_growing_bytes: usize,
     short_bytes: usize,
-    /// The sum of all reservations. Changed only while `demand` is locked; the metrics read it.
+    /// The sum of all reservations. Changed only while `growing_bytes` is locked; the metrics read it.
     reserved_bytes: Arc<AtomicUsize>,
-    demand: Mutex<Demand>,
-    /// Wakes the dispatcher when memory is released that a request waits for.
-    poller: Arc<Poller>,
-}
-
-#[derive(Default)]
-struct Demand {
     /// The part of all reservations that growing requests hold.
-    growing_bytes: usize,
-    /// Whether a reservation has failed since memory was last released.
-    is_awaited: bool,
+    growing_bytes: Mutex<usize>,
+    queue: Arc<Queue>,
 }
 
 /// The bytes that a request needs beyond those it has.
@@ -55,28 +48,26 @@ pub struct Reservation {
     /// `None` if the connection does not count against the budget.
     memory: Option<Arc<RequestMemory>>,
     held: Held,
+    pub ticket: Option<Ticket>,
+    /// When the measurement of the client's rate began, and how much it had sent by then.
+    measured_from: Option<(Instant, u64)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Held {
-    /// Part of the share for growing requests. Of its `bytes`, `prepared` were reserved ahead by
-    /// [`Reservation::prepare`], and are not in use yet.
-    Growing { bytes: usize, prepared: usize },
+    /// Part of the share for growing requests.
+    Growing { bytes: usize },
     /// The request may finish without asking again. It holds all that it can need or, if that is
     /// unknown or too much for the budget, the most that one request can get.
     Final { bytes: usize },
 }
 
 impl Held {
-    const NOTHING: Self = Self::Growing { bytes: 0, prepared: 0 };
+    const NOTHING: Self = Self::Growing { bytes: 0 };
 }
 
 impl RequestMemory {
-    pub fn new(
-        max_bytes: usize,
-        reserved_bytes: Arc<AtomicUsize>,
-        poller: Arc<Poller>,
-    ) -> Arc<Self> {
+    pub fn new(max_bytes: usize, reserved_bytes: Arc<AtomicUsize>, queue: Arc<Queue>) -> Arc<Self> {
         // The two small parts leave at least two thirds of the budget. A request that is larger
         // than the budget takes all of that, so two such requests never run at once.
         let max_part_bytes = max_bytes / 6;
@@ -85,25 +76,30 @@ impl RequestMemory {
             max_growing_bytes: MAX_GROWING_BYTES.min(max_part_bytes),
             short_bytes: SHORT_BYTES.min(max_part_bytes),
             reserved_bytes,
-            demand: Mutex::default(),
-            poller,
+            growing_bytes: Mutex::default(),
+            queue,
         })
     }
 
-    /// Adds to the `held_bytes` of a growing request. Returns what the request holds then, or
-    /// `None` if it has to wait.
-    fn extend(&self, held_bytes: usize, need: Need) -> Option<Held> {
-        let mut demand = lock(&self.demand);
+    /// Adds to the `held_bytes` of a growing request. Returns what the request holds then.
+    fn extend(
+        &self,
+        held_bytes: usize,
+        need: Need,
+        ticket: &mut Option<Ticket>,
+    ) -> Result<Held, Pause> {
+        let mut growing_bytes = lock(&self.growing_bytes);
         let is_short = need.in_all <= self.short_bytes;
         let usable = if is_short { self.max_bytes } else { self.max_bytes - self.short_bytes };
         let free = usable.saturating_sub(self.reserved_bytes.load(Relaxed));
 
         let may_ask_again = need.now < need.in_all;
-        let free_to_grow = free.min(self.max_growing_bytes - demand.growing_bytes);
+        let free_to_grow = free.min(self.max_growing_bytes - *growing_bytes);
         if may_ask_again && need.now <= free_to_grow {
-            demand.growing_bytes += need.now;
+            *growing_bytes += need.now;
             self.reserved_bytes.fetch_add(need.now, Relaxed);
-            return Some(Held::Growing { bytes: held_bytes + need.now, prepared: need.now });
+            *ticket = None;
+            return Ok(Held::Growing { bytes: held_bytes + need.now });
         }
 
         // A final reservation is capped, so that it fits even while growing requests hold their
@@ -111,72 +107,64 @@ impl RequestMemory {
         // wait for ever. It then uses more memory than it has reserved.
         let max_final_bytes = usable - self.max_growing_bytes;
         let added_bytes = need.in_all.min(max_final_bytes - held_bytes);
-        if added_bytes > free {
-            demand.is_awaited = true;
-            return None;
-        }
+        self.queue.acquire_in_turn(ticket, need.in_all, || (added_bytes <= free).then_some(()))?;
 
         // What the request held before now counts as final too.
-        demand.growing_bytes -= held_bytes;
+        *growing_bytes -= held_bytes;
         self.reserved_bytes.fetch_add(added_bytes, Relaxed);
-        Some(Held::Final { bytes: held_bytes + added_bytes })
+        Ok(Held::Final { bytes: held_bytes + added_bytes })
     }
 
     fn release(&self, held: Held) {
-        let mut demand = lock(&self.demand);
+        let mut growing_bytes = lock(&self.growing_bytes);
         let bytes = match held {
             Held::Final { bytes } => bytes,
-            Held::Growing { bytes, .. } => {
-                demand.growing_bytes -= bytes;
+            Held::Growing { bytes } => {
+                *growing_bytes -= bytes;
                 bytes
             }
         };
         self.reserved_bytes.fetch_sub(bytes, Relaxed);
-
-        let was_awaited = std::mem::take(&mut demand.is_awaited);
-        drop(demand);
-        if was_awaited {
-            self.poller.wake();
-        }
+        self.queue.note_release();
     }
 }
 
 impl Reservation {
     pub fn new(memory: Arc<RequestMemory>) -> Self {
-        Self { memory: Some(memory), held: Held::NOTHING }
+        Self { memory: Some(memory), held: Held::NOTHING, ticket: None, measured_from: None }
     }
 
     /// A reservation that always succeeds, for a connection that allows only short requests.
     pub fn unmetered() -> Self {
-        Self { memory: None, held: Held::NOTHING }
+        Self { memory: None, held: Held::NOTHING, ticket: None, measured_from: None }
     }
 
     pub fn is_empty(&self) -> bool {
         self.held == Held::NOTHING
     }
 
-    /// Reserves memory for use now. If it is not free, returns the need to wait for.
-    pub fn take(&mut self, need: Need) -> Result<(), Need> {
-        self.prepare(need)?;
-        if let Held::Growing { prepared, .. } = &mut self.held {
-            *prepared = 0;
+    /// Reserves memory, or queues for it.
+    pub fn take(&mut self, need: Need) -> Result<(), Pause> {
+        if let (Some(memory), Held::Growing { bytes }) = (&self.memory, self.held) {
+            let extended = memory.extend(bytes, need, &mut self.ticket);
+            self.held = extended.inspect_err(|_| self.measured_from = None)?;
         }
         Ok(())
     }
 
-    /// Reserves memory ahead, so that the next [`Reservation::take`] of the same need succeeds.
-    pub fn prepare(&mut self, need: Need) -> Result<(), Need> {
-        let Some(memory) = &self.memory else { return Ok(()) };
-        match self.held {
-            Held::Growing { bytes, prepared } if prepared < need.now => {
-                self.held = memory.extend(bytes, need).ok_or(need)?;
-            }
-            Held::Growing { .. } | Held::Final { .. } => {}
-        }
-        Ok(())
+    /// Whether the client sends too slowly to keep its memory, having sent this much on its
+    /// connection. The first call for a request starts the measurement.
+    pub fn is_evicted(&mut self, received_bytes: u64) -> bool {
+        let Some(memory) = self.memory.as_ref().filter(|_| !self.is_empty()) else { return false };
+
+        let (began, bytes_before) =
+            *self.measured_from.get_or_insert((Instant::now(), received_bytes));
+        memory.queue.evicts(received_bytes - bytes_before, began.elapsed())
     }
 
     pub fn release(&mut self) {
+        self.ticket = None;
+        self.measured_from = None;
         if self.is_empty() {
             return;
         }
@@ -202,7 +190,7 @@ mod tests {
     const BUDGET_BYTES: usize = 3000;
 
     fn memory() -> Arc<RequestMemory> {
-        RequestMemory::new(BUDGET_BYTES, Arc::default(), Arc::new(Poller::new().unwrap()))
+        RequestMemory::new(BUDGET_BYTES, Arc::default(), Queue::new(Arc::default()))
     }
 
     #[test]
@@ -211,9 +199,8 @@ mod tests {
         let mut reservation = Reservation::new(memory.clone());
         let need = Need { now: 10, in_all: 2000 };
 
-        assert_eq!(reservation.prepare(need), Ok(()));
         assert_eq!(reservation.take(need), Ok(()));
-        assert_eq!(memory.reserved_bytes.load(Relaxed), 10, "what was prepared is not taken twice");
+        assert_eq!(memory.reserved_bytes.load(Relaxed), 10);
 
         assert_eq!(reservation.take(need), Ok(()));
         assert_eq!(memory.reserved_bytes.load(Relaxed), 20);
@@ -227,7 +214,7 @@ mod tests {
         let need = Need { now: 3 * BUDGET_BYTES, in_all: 3 * BUDGET_BYTES };
 
         assert_eq!(first.take(need), Ok(()));
-        assert_eq!(second.take(need), Err(need));
+        assert_eq!(second.take(need), Err(Pause::Queue));
 
         drop(first);
         assert_eq!(second.take(need), Ok(()));
@@ -260,7 +247,7 @@ mod tests {
     }
 
     impl GrowingRequest {
-        fn try_grow(&mut self) -> Result<(), Need> {
+        fn try_grow(&mut self) -> Result<(), Pause> {
             let in_all = self.max_bytes - self.bytes;
             let now = in_all.min(self.step_bytes);
             self.reservation.take(Need { now, in_all })?;
@@ -302,7 +289,7 @@ mod tests {
             }
 
             prop_assert_eq!(memory.reserved_bytes.load(Relaxed), 0);
-            prop_assert_eq!(lock(&memory.demand).growing_bytes, 0);
+            prop_assert_eq!(*lock(&memory.growing_bytes), 0);
         }
     }
 }

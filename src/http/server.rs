@@ -1,9 +1,12 @@
 //! Starts the threads that serve HTTP.
 
+use crate::http::connection::Transport;
 pub use crate::http::context::Server;
-use crate::http::dispatcher::Dispatcher;
 use crate::http::probes::{self, ProbeListener};
+use crate::http::worker::Worker;
+use crate::node::MAX_WORKERS;
 use crate::sys::health_socket;
+use crate::sys::poller::Poller;
 use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
 use socket2::Socket;
@@ -15,19 +18,27 @@ use std::sync::{Arc, Mutex};
 pub fn start(server: Server, clients: Vec<Socket>, metrics: Vec<TcpListener>) -> io::Result<()> {
     let server = Arc::new(server);
     let probe_listeners = probe_listeners(&clients, metrics)?;
+    let clients: Vec<Arc<Socket>> = clients.into_iter().map(Arc::new).collect();
 
-    // The dispatcher is created outside its loop, so that its connections survive a panic there.
-    let dispatcher = Mutex::new(Dispatcher::new(server.clone(), clients)?);
-    supervise("dispatcher", move || {
-        let mut dispatcher = lock(&dispatcher);
-        loop {
-            dispatcher.step();
-        }
-    })?;
+    let processors = std::thread::available_parallelism().map_or(1, usize::from);
+    let pollers = (0..processors.min(MAX_WORKERS)).map(|_| Poller::new().map(Arc::new));
+    let pollers = pollers.collect::<io::Result<Vec<_>>>()?;
+    server.node.workers().register(pollers.clone());
 
-    let probed_server = server.clone();
-    supervise("probes", move || probes::serve(&probed_server, &probe_listeners))?;
-    supervise("watchers", move || server.watchers.keep_waking())
+    let descriptors = pollers.last().map_or(0, |poller| poller.descriptors_at_creation());
+    server.node.memory.connections.set_other_descriptors(descriptors);
+
+    for (index, poller) in pollers.into_iter().enumerate() {
+        // A worker is created outside its loop, so that its connections survive a panic there.
+        let worker = Mutex::new(Worker::new(index, server.clone(), poller, &clients)?);
+        supervise("http", move || {
+            let mut worker = lock(&worker);
+            loop {
+                worker.step();
+            }
+        })?;
+    }
+    supervise("probes", move || probes::serve(&server.node, &probe_listeners))
 }
 
 /// A socket for the `health` command beside each client listener, and the metrics listeners.
@@ -38,14 +49,14 @@ fn probe_listeners(
     let mut listeners = Vec::new();
     for client in clients {
         match health_socket::listen_beside(client) {
-            Ok(socket) => listeners.push(ProbeListener { socket, serves_metrics: false }),
+            Ok(socket) => listeners.push(ProbeListener { socket, transport: Transport::Unix }),
             Err(error) => log::debug!("`health` has to queue with other clients: {error}"),
         }
     }
 
     for listener in metrics {
         listener.set_nonblocking(true)?;
-        listeners.push(ProbeListener { socket: listener.into(), serves_metrics: true });
+        listeners.push(ProbeListener { socket: listener.into(), transport: Transport::Tcp });
     }
     Ok(listeners)
 }

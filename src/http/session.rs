@@ -1,280 +1,322 @@
 //! A session: one connection, and the stage that its current request has reached.
 //!
-//! A session runs on any thread of the pool and serves its requests in order. When it has to wait
-//! for its client or for memory it *pauses*: it frees the thread and returns to the dispatcher.
+//! It serves its requests in order, until it has to *pause*. Its worker runs it again later.
 
 use crate::api::{Head, Response};
-use crate::http::acceptor::Transport;
-use crate::http::connection::{HttpConnection, MAX_BODY_TIME, Unfinished};
-use crate::http::context::{RequestContext, Server};
-use crate::http::handler;
-use crate::http::head::Persistence;
-use crate::http::health::{self, ProbeOutcome};
+use crate::http::admission::Place;
+use crate::http::connection::{HttpConnection, Transport, Unfinished};
+use crate::http::context::{Buffers, RequestContext, Server};
+use crate::http::feed::Stream;
+use crate::http::handler::{self, Answer};
+use crate::http::head::{Framing, Persistence};
+use crate::http::health;
 use crate::http::input::INPUT_BYTES;
-use crate::http::output::rate_if_too_slow;
-use crate::http::pause::Pause;
+use crate::http::output::Unsent;
 use crate::http::request::Request;
-use crate::http::request_memory::{Need, Reservation};
-use crate::node::{ConnectionSlot, Node};
-use crate::sys::pool::{Load, Pool};
-use std::sync::Arc;
-use std::time::Instant;
+use crate::http::request_memory::Reservation;
+use crate::http::response_memory::ResponseReservation;
+use crate::http::waiting::{Pause, Ticket};
+use crate::http::watch::Watch;
+use crate::node::{Counter, Node};
+use socket2::Socket;
+use std::time::{Duration, Instant};
 
 /// Leaves 64 KiB for headers beside the longest target.
 const MAX_HEAD_BYTES: usize = 320 * 1024;
 
-/// With fewer spare threads than this, no thread blocks on a silent client.
-const MIN_SPARE_THREADS: usize = 16;
+/// How often a session that holds memory or waits for it checks whether it has to give up.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The threads that run sessions.
-pub type SessionPool = Arc<Pool<Box<Session>>>;
+/// A client that pipelines its requests gets this many steps before the others get theirs.
+const MAX_STEPS_AT_ONCE: usize = 16;
 
 pub struct Session {
     pub connection: HttpConnection,
-    transport: Transport,
     stage: Stage,
-    /// Where the measurement of the client's sending rate began; `None` while there is none.
-    rate_baseline: Option<RateBaseline>,
-    /// The session's place within `MAX_CONNECTIONS`. Without one, only a health probe is answered.
-    pub admission: Option<ConnectionSlot>,
-    /// Counts the connection as open until the session is dropped.
-    _open: ConnectionSlot,
+    place: Place,
+    response_memory: ResponseReservation,
+    pub watch: Option<Watch>,
 }
 
 enum Stage {
+    /// The connection has no place within `MAX_CONNECTIONS` yet.
+    Admission,
     /// The next head has not arrived completely.
     Head,
-    /// The session has paused after the head of this request.
+    /// Nor has the body of this request.
     Body(Box<Request>),
-    /// The last response has been sent, and the client has yet to close its side.
-    Closing,
-}
-
-/// The point from which a client's sending rate is measured.
-#[derive(Clone, Copy)]
-struct RateBaseline {
-    time: Instant,
-    received_bytes: u64,
+    /// The request waits for memory, a change or replicas, or takes several steps.
+    Handling(Box<Request>),
+    Feed(Box<Stream>),
+    Sending,
+    /// The last response has been written, but the kernel may still hold some of it.
+    Flushing,
+    /// The client has yet to close its side.
+    Lingering,
 }
 
 /// What the session does after a step.
 enum Next {
-    Continue,
-    Pause(Pause),
+    Continue(Stage),
+    Pause(Stage, Pause),
     End,
 }
 
-/// Whether a thread can afford to block on a silent client for a moment, instead of parking it.
-pub fn has_threads_to_spare(load: &Load) -> bool {
-    load.spare_threads() >= MIN_SPARE_THREADS
-}
-
-// What a thread of the pool does with a session.
 impl Session {
+    pub fn new(server: &Server, socket: Socket, transport: Transport) -> Self {
+        let reservation = Reservation::new(server.request_memory.clone());
+        Self {
+            connection: HttpConnection::new(socket, transport, reservation),
+            stage: Stage::Admission,
+            place: server.admission.open(&server.node),
+            response_memory: ResponseReservation::new(server.response_queue.clone()),
+            watch: None,
+        }
+    }
+
     /// Serves requests until the session has to pause. Returns `None` once it has ended.
-    pub fn serve(&mut self, server: &Server, load: &Load) -> Option<Pause> {
-        let mut scratch = Vec::new();
-        loop {
-            // A step that leads to any stage other than `Head` sets that stage itself.
+    pub fn run(&mut self, server: &Server, buffers: &mut Buffers) -> Option<Pause> {
+        buffers.lend_to(&mut self.connection);
+        let pause = self.take_steps(server, buffers);
+        buffers.take_back_from(&mut self.connection);
+
+        if self.connection.input.has_client_closed() {
+            self.watch.iter_mut().for_each(Watch::note_client_closed);
+        }
+        pause
+    }
+
+    /// When the session has to run again even if its pause is not over.
+    pub fn due_at(&self, pause: Pause) -> Instant {
+        let input = &self.connection.input;
+        match (pause, &self.watch) {
+            (Pause::Watch, Some(watch)) => watch.until,
+            (Pause::Input, _) if input.reservation.is_empty() => input.late_at(),
+            _ => Instant::now() + CHECK_INTERVAL,
+        }
+    }
+
+    /// Whether the session is next in the queue in which it waits.
+    pub fn has_turn(&self) -> bool {
+        let tickets = [
+            &self.place.ticket,
+            &self.connection.input.reservation.ticket,
+            &self.response_memory.ticket,
+        ];
+        tickets.into_iter().flatten().any(Ticket::has_turn)
+    }
+
+    fn take_steps(&mut self, server: &Server, buffers: &mut Buffers) -> Option<Pause> {
+        for _ in 0..MAX_STEPS_AT_ONCE {
             let next = match std::mem::replace(&mut self.stage, Stage::Head) {
-                Stage::Head => match self.read_head(&server.node, load) {
-                    Ok(request) => self.complete(request, server, load, &mut scratch),
-                    Err(next) => next,
-                },
-                Stage::Body(request) => self.complete(*request, server, load, &mut scratch),
-                Stage::Closing => self.linger(),
+                Stage::Admission => self.seek_admission(&server.node),
+                Stage::Head => self.read_head(server, buffers),
+                Stage::Body(request) => self.read_body(*request, server, buffers),
+                Stage::Handling(request) => self.handle(*request, server, buffers),
+                Stage::Feed(stream) => self.stream(stream, server, buffers),
+                Stage::Sending => self.send(&server.node, buffers),
+                Stage::Flushing => self.flush(&server.node),
+                Stage::Lingering => self.linger(),
             };
 
             match next {
-                Next::Continue => {}
-                Next::Pause(pause) => {
-                    self.connection.release_buffers();
+                Next::Continue(stage) => self.stage = stage,
+                Next::Pause(stage, pause) => {
+                    self.stage = stage;
                     return Some(pause);
                 }
                 Next::End => return None,
             }
         }
+        Some(Pause::Step)
     }
 
-    #[inline(never)]
-    fn read_head(&mut self, node: &Node, load: &Load) -> Result<Request, Next> {
+    /// A health probe needs no place. Any other request stays in the input until it has one.
+    fn seek_admission(&mut self, node: &Node) -> Next {
+        let Err(pause) = self.place.admit(node) else {
+            self.connection.expect_head();
+            return Next::Continue(Stage::Head);
+        };
+
+        let mut response = None;
+        let read = self.connection.read_head(INPUT_BYTES / 2, &mut |head, _| {
+            response = Some(health::probe_response(node, head).ok_or(pause)?);
+            Ok(())
+        });
+        match (response, read) {
+            (Some(response), _) => self.connection.respond_once(response),
+            (None, Err(Unfinished::Gone)) => {}
+            (None, _) => return Next::Pause(Stage::Admission, pause),
+        }
+        Next::End
+    }
+
+    fn read_head(&mut self, server: &Server, buffers: &mut Buffers) -> Next {
+        let transport = self.connection.transport;
         let mut request = None;
         let mut visit = |head: &Head<'_>, reservation: &mut Reservation| {
-            request = Some(Request::from_head(node, head, self.transport, reservation)?);
+            request = Some(Request::from_head(&server.node, head, transport, reservation)?);
             Ok(())
         };
 
-        match self.connection.read_head(MAX_HEAD_BYTES, &mut visit) {
-            Ok(()) => {}
-            Err(Unfinished::Refused(refusal)) => {
-                self.connection.abandon_request();
-                return Ok(Request::refused(refusal));
-            }
-            Err(Unfinished::Paused(pause)) => return Err(Next::Pause(pause)),
-            // No response is under way, so the connection can close without lingering.
-            Err(Unfinished::Gone) => return Err(Next::End),
-        }
-
-        if self.connection.has_unread_body() {
-            self.allow_blocking_if_affordable(load);
-        }
-        // A head that was read has been visited, so there always is a request here.
-        request.ok_or(Next::End)
-    }
-
-    /// Reads the body of a request, carries it out and responds.
-    fn complete(
-        &mut self,
-        mut request: Request,
-        server: &Server,
-        load: &Load,
-        scratch: &mut Vec<u8>,
-    ) -> Next {
-        let read = request.body.read(&server.node, &mut self.connection, &mut request.routed);
-        if let Err(pause) = read {
-            self.stage = Stage::Body(Box::new(request));
-            return Next::Pause(pause);
-        }
-        self.rate_baseline = None;
-
-        let context = RequestContext {
-            server,
-            load,
-            connection: &mut self.connection,
-            body: request.body,
-            operation_bytes: request.operation_bytes,
-            scratch,
-            began: Some(request.began),
-            reserved: None,
+        let refusal = match (self.connection.read_head(MAX_HEAD_BYTES, &mut visit), request) {
+            (Ok(()), Some(request)) => return self.read_body(request, server, buffers),
+            (Err(Unfinished::Refused(refusal)), _) => refusal,
+            (Err(Unfinished::Paused(pause)), _) => match self.check_reading_pause() {
+                Ok(()) => return Next::Pause(Stage::Head, pause),
+                Err(refusal) => refusal,
+            },
+            // A client that has only stopped sending may have yet to read an earlier response.
+            _ => return Next::Continue(Stage::Flushing),
         };
-        match handler::answer(context, request.kind, request.routed) {
-            Persistence::KeepAlive => self.expect_next_request(load),
-            Persistence::Close => self.begin_closing(&server.node, load),
+
+        self.connection.abandon_request();
+        self.handle(Request::refused(refusal), server, buffers)
+    }
+
+    fn read_body(&mut self, mut request: Request, server: &Server, buffers: &mut Buffers) -> Next {
+        let read = request.body.read(&server.node, &mut self.connection, &mut request.routed);
+        let Err(pause) = read else { return self.handle(request, server, buffers) };
+        let Err(refusal) = self.check_reading_pause() else {
+            return Next::Pause(Stage::Body(Box::new(request)), pause);
+        };
+
+        self.connection.abandon_request();
+        self.respond(&server.node, request, refusal)
+    }
+
+    /// Refuses a request that has waited too long for memory, or keeps it from others.
+    fn check_reading_pause(&mut self) -> Result<(), Response> {
+        let time_limit = self.connection.time_limit();
+        let input = &mut self.connection.input;
+        if let Some(ticket) = &input.reservation.ticket {
+            if ticket.has_waited() >= time_limit {
+                let reason = "too many long requests are being read: try again later";
+                return Err(Response::problem(503, reason));
+            }
+            // The wait must not count against the client.
+            input.allow(time_limit);
+        } else if input.reservation.is_evicted(input.received_bytes) {
+            let reason = "the request came too slowly while others were waiting";
+            return Err(Response::problem(408, reason));
+        }
+        Ok(())
+    }
+
+    fn handle(&mut self, mut request: Request, server: &Server, buffers: &mut Buffers) -> Next {
+        match handler::answer(&mut self.context(server, buffers), &mut request) {
+            Answer::Response(response) => self.respond(&server.node, request, response),
+            Answer::Feed(stream) => Next::Continue(Stage::Feed(stream)),
+            Answer::Paused(pause) => Next::Pause(Stage::Handling(Box::new(request)), pause),
         }
     }
 
-    fn expect_next_request(&mut self, load: &Load) -> Next {
-        self.connection.expect_head();
-
-        // Another session waits for a thread, so this one gives way.
-        if load.is_awaited() {
-            let has_next_request = self.connection.input.buffered() > 0;
-            return Next::Pause(if has_next_request { Pause::Turn } else { Pause::Input });
-        }
-
-        self.allow_blocking_if_affordable(load);
-        Next::Continue
-    }
-
-    fn begin_closing(&mut self, node: &Node, load: &Load) -> Next {
-        let may_be_sending =
-            self.connection.has_unread_body() || self.connection.input.buffered() > 0;
-        self.connection.stop_sending();
-        self.stage = Stage::Closing;
-
-        // A client that leaks connections never closes its side, so near the limit the session
-        // frees its place at once. The exception is a shortage of memory: the kernel holds each
-        // response until it is read, and admitting more clients would add to that.
-        let memory = &node.memory;
-        let should_free_place = memory.connections.is_near_limit() && !may_be_sending;
-        let has_memory_left = || memory.has_room_in_kernel(1);
-        if should_free_place && has_memory_left() {
-            return Next::End;
-        }
-
-        self.allow_blocking_if_affordable(load);
-        Next::Continue
-    }
-
-    fn linger(&mut self) -> Next {
-        self.stage = Stage::Closing;
-        match self.connection.linger() {
-            Some(pause) => Next::Pause(pause),
+    fn stream(&mut self, mut stream: Box<Stream>, server: &Server, buffers: &mut Buffers) -> Next {
+        match stream.run(&mut self.context(server, buffers)) {
+            Some(pause) => Next::Pause(Stage::Feed(stream), pause),
+            None if self.connection.output.is_empty() => Next::Continue(Stage::Flushing),
             None => Next::End,
         }
     }
 
-    fn allow_blocking_if_affordable(&mut self, load: &Load) {
-        if has_threads_to_spare(load) {
-            self.connection.allow_blocking();
-        }
-    }
-}
-
-// What the dispatcher does with a session that has no thread.
-impl Session {
-    pub fn new(connection: HttpConnection, transport: Transport, open: ConnectionSlot) -> Self {
-        Self {
-            connection,
-            transport,
-            stage: Stage::Head,
-            rate_baseline: None,
-            admission: None,
-            _open: open,
+    fn context<'a>(
+        &'a mut self,
+        server: &'a Server,
+        buffers: &'a mut Buffers,
+    ) -> RequestContext<'a> {
+        RequestContext {
+            server,
+            buffers,
+            connection: &mut self.connection,
+            response_memory: &mut self.response_memory,
+            watch: &mut self.watch,
+            operation_bytes: 0,
+            has_body: false,
         }
     }
 
-    /// Answers the connection's first request if it is a health probe, without blocking. Any other
-    /// request stays in the input buffer.
-    pub fn answer_probe(&mut self, node: &Node) -> ProbeOutcome {
-        // Only a first response is sure to fit into the socket's buffer.
-        let is_first_request = self.connection.input.received_bytes == 0;
-        if !is_first_request {
-            return ProbeOutcome::Unanswered;
+    /// Frees all that the request has held, and begins to send its response.
+    fn respond(&mut self, node: &Node, request: Request, response: Response) -> Next {
+        self.record_metrics(node, &request, response.status);
+        drop(request);
+        self.watch = None;
+        self.response_memory.ticket = None;
+        self.connection.input.release_memory();
+
+        // Under pressure the response announces that the connection closes. That is safer than
+        // closing it later, when the client may just have sent its next request.
+        self.connection.guard_unix_queue(&node.memory, response.body.len());
+        if node.memory.connections.is_near_limit() {
+            self.connection.transfer.persistence = Persistence::Close;
         }
 
-        let mut response = None;
-        let mut visit = |head: &Head<'_>, _: &mut Reservation| {
-            response = health::probe_response(node, head);
-            // A pause of any kind leaves the head in the input, for a thread of the pool to read.
-            if response.is_some() { Ok(()) } else { Err(Pause::Turn) }
+        self.connection.set_response(response);
+        Next::Continue(Stage::Sending)
+    }
+
+    fn record_metrics(&self, node: &Node, request: &Request, status: u16) {
+        let has_body = self.connection.transfer.framing != Framing::Length(0);
+        if has_body && self.connection.has_unread_body() {
+            node.metrics.count(Counter::HttpAbandoned);
+        }
+
+        node.metrics.count(if status < 400 { Counter::GoodHttp } else { Counter::BadHttp });
+        // The latency of a request that has waited for an event says nothing about this node.
+        if self.watch.is_none() {
+            node.metrics.record_request(request.kind, status, request.began.elapsed());
+        }
+    }
+
+    fn send(&mut self, node: &Node, buffers: &mut Buffers) -> Next {
+        let body = match self.connection.output.send() {
+            Ok(body) => body,
+            Err(unsent) => return self.wait_for_reader(node, Stage::Sending, unsent),
         };
-        if let Err(Unfinished::Gone) = self.connection.read_head(INPUT_BYTES, &mut visit) {
-            return ProbeOutcome::Finished;
+        self.response_memory.release();
+        buffers.recycle(node, body);
+
+        if self.connection.persistence() == Persistence::Close {
+            return Next::Continue(Stage::Flushing);
+        }
+        self.connection.expect_head();
+        if self.connection.input.is_exhausted() {
+            return Next::Pause(Stage::Head, Pause::Input);
+        }
+        Next::Continue(Stage::Head)
+    }
+
+    fn wait_for_reader(&self, node: &Node, stage: Stage, unsent: Unsent) -> Next {
+        let is_too_slow = || self.connection.output.is_too_slow(self.response_memory.rivals());
+        if unsent == Unsent::ClientLeft || is_too_slow() {
+            node.metrics.count(Counter::HttpTruncated);
+            return Next::End;
+        }
+        Next::Pause(stage, Pause::Output)
+    }
+
+    fn flush(&mut self, node: &Node) -> Next {
+        let connection = &mut self.connection;
+        let may_be_sending = connection.has_unread_body() || connection.input.buffered() > 0;
+        if let Err(unsent) = connection.output.flush() {
+            return self.wait_for_reader(node, Stage::Flushing, unsent);
         }
 
-        let Some(response) = response else { return ProbeOutcome::Unanswered };
-        self.connection.respond_once(&response);
-        ProbeOutcome::Finished
-    }
-
-    /// Whether a request is under way, so that running out of time needs a response.
-    pub fn has_request(&self) -> bool {
-        matches!(self.stage, Stage::Body(_))
-    }
-
-    /// The client's bytes per second, if its request holds memory and arrives too slowly. The first
-    /// call for a request starts the measurement.
-    pub fn measure_slow_rate(&mut self, now: Instant) -> Option<u64> {
-        let input = &self.connection.input;
-        if input.reservation.is_empty() {
-            return None;
+        // A client that leaks connections never closes its side, so near the limit the session
+        // frees its place at once.
+        let is_needless =
+            connection.input.has_client_closed() || node.memory.connections.is_near_limit();
+        if is_needless && !may_be_sending {
+            return Next::End;
         }
 
-        let received_bytes = input.received_bytes;
-        let baseline = self.rate_baseline.get_or_insert(RateBaseline { time: now, received_bytes });
-        rate_if_too_slow(received_bytes - baseline.received_bytes, now - baseline.time)
+        connection.stop_sending();
+        Next::Continue(Stage::Lingering)
     }
 
-    /// Reserves the memory that the session has paused for. Fails if that is not free yet.
-    pub fn reserve(&mut self, need: Need) -> Result<(), Need> {
-        let input = &mut self.connection.input;
-        input.reservation.prepare(need)?;
-
-        // The wait for memory must not count against the client.
-        self.rate_baseline = None;
-        input.deadline = input.deadline.max(Instant::now() + MAX_BODY_TIME);
-        Ok(())
-    }
-
-    /// Frees the memory of the unfinished request. The refusal is sent when the session next runs.
-    pub fn refuse(&mut self, refusal: Response) {
-        let mut request = Request::refused(refusal);
-        if let Stage::Body(unfinished) = &self.stage {
-            request.kind = unfinished.kind;
+    fn linger(&mut self) -> Next {
+        match self.connection.linger() {
+            Some(pause) => Next::Pause(Stage::Lingering, pause),
+            None => Next::End,
         }
-
-        self.stage = Stage::Body(Box::new(request));
-        self.connection.abandon_request();
     }
 }

@@ -4,32 +4,34 @@
 //! response waits for as many of them as the client has asked for (`?replicas=`).
 
 use crate::api::problems::ProblemKind;
-use crate::api::{self, PairsFormat, Preconditions, Replicas, Response, TextFormat};
+use crate::api::{self, PairsFormat, Preconditions, ReplicaCount, Replicas, Response, TextFormat};
 use crate::core::store::reserve_behind_value;
 use crate::http::arrival::{StoreForKeys, lock_for_keys};
-use crate::http::context::RequestContext;
-use crate::node::{LockedStore, Node, Observed, Watched, wall_time};
-use std::time::{Duration, Instant};
+use crate::http::context::{Interrupt, RequestContext};
+use crate::http::waiting::Pause;
+use crate::http::watch::{Watch, Watched};
+use crate::node::{LockedStore, Node, wall_time};
+use std::time::Instant;
 
 /// Writes the body as the value of one key.
 pub fn put(
     context: &mut RequestContext<'_>,
     key: &String,
+    mut value: Vec<u8>,
     ttl_ms: Option<u64>,
     preconditions: &Preconditions,
     sends_etag: bool,
     replicas: Option<Replicas>,
-) -> Result<Response, Response> {
+) -> Result<Response, Interrupt> {
     let node = context.node();
     refuse_while_loading(node)?;
 
-    let mut value = context.take_body();
     reserve_behind_value(&mut value, key, ttl_ms.is_some());
 
     // Preconditions cannot be checked against a key that may still be on its way from a peer.
     let StoreForKeys { mut store, may_lack_key } = lock_for_keys(node, std::slice::from_ref(key));
     if may_lack_key && !preconditions.is_empty() {
-        return Err(Response::starting());
+        return Ok(Response::starting());
     }
 
     let mut response = api::put(&mut store, key, value, ttl_ms, preconditions, wall_time());
@@ -42,14 +44,16 @@ pub fn put(
 /// Writes all keys and values of the body.
 pub fn put_form(
     context: &mut RequestContext<'_>,
+    body: Vec<u8>,
     format: PairsFormat,
     ttl_ms: Option<u64>,
     replicas: Option<Replicas>,
-) -> Result<Response, Response> {
+) -> Result<Response, Interrupt> {
     let node = context.node();
     refuse_while_loading(node)?;
 
-    let mut pairs = format.read(&context.take_body(), node.config.max_key_bytes)?;
+    let mut pairs = format.read(&body, node.config.max_key_bytes)?;
+    drop(body);
     for (key, value) in &mut pairs {
         reserve_behind_value(value, key, ttl_ms.is_some());
     }
@@ -64,12 +68,12 @@ pub fn delete(
     keys: &[String],
     preconditions: &Preconditions,
     replicas: Option<Replicas>,
-) -> Result<Response, Response> {
+) -> Result<Response, Interrupt> {
     context.forbid_body("a DELETE")?;
 
     let StoreForKeys { mut store, may_lack_key } = lock_for_keys(context.node(), keys);
     if may_lack_key {
-        return Err(Response::starting());
+        return Ok(Response::starting());
     }
 
     let response = api::delete(&mut store, keys, preconditions, wall_time());
@@ -81,14 +85,14 @@ pub fn delete_prefix(
     prefix: &str,
     format: TextFormat,
     replicas: Option<Replicas>,
-) -> Result<Response, Response> {
+) -> Result<Response, Interrupt> {
     let node = context.node();
     context.forbid_body("a DELETE")?;
     if node.may_lack_keys() {
-        return Err(Response::starting());
+        return Ok(Response::starting());
     }
 
-    let mut store = node.store_in_order();
+    let mut store = context.store_in_order()?;
     let response = api::delete_prefix(&mut store, prefix, format, wall_time());
     Ok(replicate(context, store, response, replicas))
 }
@@ -102,8 +106,8 @@ fn refuse_while_loading(node: &Node) -> Result<(), Response> {
     Ok(())
 }
 
-/// Unlocks the store after a write. If the write has succeeded, sends it to the peers and waits
-/// for the replicas that the client has asked for.
+/// Unlocks the store after a write. If the write has succeeded, sends it to the peers and begins to
+/// watch for the replicas that the client has asked for.
 fn replicate(
     context: &mut RequestContext<'_>,
     mut store: LockedStore<'_>,
@@ -113,7 +117,7 @@ fn replicate(
     let revision = store.revision();
     let replaced_value = std::mem::take(&mut store.replaced_buffer);
     drop(store);
-    context.recycle(replaced_value);
+    context.buffers.recycle(context.node(), replaced_value);
 
     if response.status == 507 {
         let incident = "a write was refused with 507 in the last minute";
@@ -124,40 +128,39 @@ fn replicate(
     }
 
     (context.server.send_writes)();
-    match replicas {
-        Some(replicas) => await_replicas(context, replicas, revision, response),
-        None => response,
+    let Some(Replicas { wanted, wait_ms }) = replicas else { return response };
+    let node = context.node();
+    if node.is_replicated(wanted, revision) {
+        return response;
+    }
+
+    // A refused wait ends like a timeout, since the write has been made either way.
+    match context.keep_watching(&|| Watched::Replicas { wanted, revision }, wait_ms) {
+        Some(_) => response,
+        None => unconfirmed(node, wanted, revision, &response),
     }
 }
 
-/// Returns `response` once enough peers hold the store's `revision`, or a 504 if they do not in
-/// time.
-fn await_replicas(
-    context: &mut RequestContext<'_>,
-    replicas: Replicas,
-    revision: u64,
-    response: Response,
-) -> Response {
-    let node = context.node();
-    let watched = Watched::Replicas { replicas, revision };
-    let until = Instant::now() + Duration::from_millis(replicas.wait_ms);
-
-    loop {
-        if node.is_replicated(replicas.wanted, revision) {
-            return response;
-        }
-        if Instant::now() >= until {
-            break;
-        }
-
-        // A refused wait ends like a timeout, since the write has been made either way.
-        let waited = context.wait(&watched, Observed::default(), until);
-        if waited.is_err() {
-            break;
-        }
+/// Pauses while the request watches for replicas. If too few confirm in time, a 504 replaces the
+/// `response`.
+pub fn await_replicas(context: &RequestContext<'_>, response: &mut Response) -> Result<(), Pause> {
+    let Some(Watch { watched: Watched::Replicas { wanted, revision }, until, .. }) = *context.watch
+    else {
+        return Ok(());
+    };
+    if context.node().is_replicated(wanted, revision) {
+        return Ok(());
+    }
+    if Instant::now() < until {
+        return Err(Pause::Watch);
     }
 
-    let missing = node.missing_replicas(replicas.wanted, revision);
+    *response = unconfirmed(context.node(), wanted, revision, response);
+    Ok(())
+}
+
+fn unconfirmed(node: &Node, wanted: ReplicaCount, revision: u64, written: &Response) -> Response {
+    let missing = node.missing_replicas(wanted, revision);
     let reason = format!("{missing}; it is kept here, and still goes to all others");
-    Response { etag: response.etag, deleted: response.deleted, ..Response::problem(504, reason) }
+    Response { etag: written.etag, deleted: written.deleted, ..Response::problem(504, reason) }
 }

@@ -6,11 +6,11 @@
 //! The others, the *sleepers*, wait on a condition variable, and the front waiter wakes them all at
 //! once when it has had its turn.
 
+use super::workers::Workers;
 use crate::core::store::{Store, Urgency};
 use crate::sys::sync::lock;
 use std::ops::{Deref, DerefMut};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::Thread;
 
 pub struct SharedStore {
@@ -18,11 +18,7 @@ pub struct SharedStore {
     waiters: Mutex<Waiters>,
     /// Signals to the sleepers that the front waiter has had its turn.
     front_waiter_done: Condvar,
-    /// The thread that wakes blocked requests and feeds after a change.
-    watch_thread: OnceLock<Thread>,
-    /// Whether any request or feed is blocked. If none is, changes do not wake the watch thread.
-    /// Still no change is missed, since the first request that blocks wakes the watch thread.
-    has_watchers: AtomicBool,
+    pub workers: Arc<Workers>,
     /// The thread that saves changes to `SNAPSHOT_FILE`.
     snapshot_thread: OnceLock<Thread>,
 }
@@ -39,8 +35,7 @@ impl SharedStore {
             store: Mutex::new(store),
             waiters: Mutex::default(),
             front_waiter_done: Condvar::new(),
-            watch_thread: OnceLock::new(),
-            has_watchers: AtomicBool::new(false),
+            workers: Arc::default(),
             snapshot_thread: OnceLock::new(),
         }
     }
@@ -80,25 +75,6 @@ impl SharedStore {
         store
     }
 
-    /// Makes the calling thread the watch thread: from now on, changes unpark it.
-    pub fn register_watch_thread(&self) {
-        let _ = self.watch_thread.set(std::thread::current());
-    }
-
-    pub fn wake_watch_thread(&self) {
-        if let Some(thread) = self.watch_thread.get() {
-            thread.unpark();
-        }
-    }
-
-    pub fn set_has_watchers(&self, has_watchers: bool) {
-        self.has_watchers.store(has_watchers, Relaxed);
-    }
-
-    pub fn has_watchers(&self) -> bool {
-        self.has_watchers.load(Relaxed)
-    }
-
     /// Makes the calling thread the snapshot thread: from now on, it is unparked whenever saving
     /// becomes more urgent.
     pub fn register_snapshot_thread(&self) {
@@ -130,14 +106,14 @@ impl<'a> LockedStore<'a> {
             wake_ups: WakeUps {
                 shared,
                 wakes_sleepers: false,
-                wakes_watch_thread: false,
+                wakes_watchers: false,
                 wakes_snapshot_thread: false,
             },
         }
     }
 
-    /// Unlocks the store without waking the watch thread. Returns whether there are changes for
-    /// watchers, in which case the caller has to wake the watchers itself.
+    /// Unlocks the store without waking the watchers. Returns whether there are changes for them,
+    /// in which case the caller has to wake them itself.
     pub fn unlock_without_waking(mut self) -> bool {
         let has_changed = self.has_changed_for_watchers();
 
@@ -147,7 +123,7 @@ impl<'a> LockedStore<'a> {
     }
 
     fn has_changed_for_watchers(&self) -> bool {
-        self.wake_ups.shared.has_watchers() && self.store.changes.count() != self.changes_before
+        self.store.changes.count() != self.changes_before
     }
 }
 
@@ -167,7 +143,7 @@ impl DerefMut for LockedStore<'_> {
 
 impl Drop for LockedStore<'_> {
     fn drop(&mut self) {
-        self.wake_ups.wakes_watch_thread = self.has_changed_for_watchers();
+        self.wake_ups.wakes_watchers = self.has_changed_for_watchers();
         self.wake_ups.wakes_snapshot_thread = self.store.urgency() > self.urgency_before;
     }
 }
@@ -176,7 +152,7 @@ impl Drop for LockedStore<'_> {
 struct WakeUps<'a> {
     shared: &'a SharedStore,
     wakes_sleepers: bool,
-    wakes_watch_thread: bool,
+    wakes_watchers: bool,
     wakes_snapshot_thread: bool,
 }
 
@@ -185,8 +161,8 @@ impl Drop for WakeUps<'_> {
         if self.wakes_sleepers {
             self.shared.front_waiter_done.notify_all();
         }
-        if self.wakes_watch_thread {
-            self.shared.wake_watch_thread();
+        if self.wakes_watchers {
+            self.shared.workers.wake_watchers();
         }
         if self.wakes_snapshot_thread {
             self.shared.wake_snapshot_thread();

@@ -4,7 +4,7 @@
 use crate::core::exchange::Summary;
 use crate::core::news::NewsReader;
 use crate::core::wire::{Message, Refusal};
-use crate::node::{Node, Watchers, wall_ms};
+use crate::node::{Node, wall_ms};
 use crate::peer::error::ExchangeError;
 use crate::peer::links::Links;
 use crate::peer::turn_reader::TurnReader;
@@ -17,7 +17,6 @@ const CANNOT_PASS_ON: &str = "this pod has not taken news that it should pass on
 pub struct NewsSink {
     pub node: Arc<Node>,
     pub links: Arc<Links>,
-    pub watchers: Arc<Watchers>,
 }
 
 impl NewsSink {
@@ -75,7 +74,7 @@ impl NewsSink {
             self.links.pass_on();
         }
         if has_changed_for_watchers {
-            self.watchers.wake_concerned();
+            self.node.workers().wake_watchers();
         }
         self.node.record_news(&summary);
         reply

@@ -4,7 +4,6 @@ use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind};
-use std::mem::MaybeUninit;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::Path;
@@ -147,12 +146,6 @@ fn is_left_behind(address: &SockAddr) -> io::Result<bool> {
         Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(error),
         Err(error) => Ok(error.kind() == ErrorKind::ConnectionRefused),
     }
-}
-
-/// Looks at an accepted socket without blocking or consuming. Returns 1 if input is pending, 0 if
-/// the other side has closed, and `WouldBlock` if it is merely silent.
-pub fn peek(socket: &Socket) -> io::Result<usize> {
-    socket.recv_with_flags(&mut [MaybeUninit::uninit()], libc::MSG_PEEK | libc::MSG_DONTWAIT)
 }
 
 /// Calls `accept` forever, pausing after errors. `what` names the connections in the log.

@@ -1,10 +1,11 @@
-//! Waiting for input on many sockets in one thread, with epoll.
+//! Waiting for many sockets in one thread, with epoll.
 
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 use rustix::event::{EventfdFlags, Timespec, eventfd};
 use std::io;
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 /// The most sockets that one wait reports. The next one reports the others.
@@ -17,48 +18,63 @@ const WAKE_UP: u64 = u64::MAX;
 pub struct Poller {
     epoll: OwnedFd,
     wake_up: OwnedFd,
+    is_woken: AtomicBool,
+    /// Whether a wake-up needs a system call.
+    is_waiting: AtomicBool,
 }
 
 impl Poller {
     pub fn new() -> io::Result<Self> {
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
         let wake_up = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
+        let poller = Self { epoll, wake_up, is_woken: false.into(), is_waiting: false.into() };
 
-        let poller = Self { epoll, wake_up };
-        poller.add(&poller.wake_up, WAKE_UP)?;
+        // Edge-triggered, each write is reported once, and the descriptor need never be read.
+        poller.add(&poller.wake_up, WAKE_UP, EventFlags::IN | EventFlags::ET)?;
         Ok(poller)
     }
 
-    pub fn add(&self, socket: impl AsFd, token: u64) -> io::Result<()> {
-        Ok(epoll::add(&self.epoll, socket, EventData::new_u64(token), EventFlags::IN)?)
+    pub fn add(&self, socket: impl AsFd, token: u64, flags: EventFlags) -> io::Result<()> {
+        Ok(epoll::add(&self.epoll, socket, EventData::new_u64(token), flags)?)
+    }
+
+    pub fn modify(&self, socket: impl AsFd, token: u64, flags: EventFlags) {
+        // Like `remove`, it fails only for a socket that is not in the set.
+        let _ = epoll::modify(&self.epoll, socket, EventData::new_u64(token), flags);
     }
 
     pub fn remove(&self, socket: impl AsFd) {
-        // It fails only for a socket that is not in the set.
         let _ = epoll::delete(&self.epoll, socket);
     }
 
-    /// Waits until sockets have input or have ended, and returns their tokens. The timeout, a
-    /// signal or [`Poller::wake`] may end the wait with no tokens.
-    pub fn wait(&self, timeout: Option<Duration>) -> Vec<u64> {
-        let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
+    /// Waits until sockets are ready, and visits each with its token. The timeout, a signal or
+    /// [`Poller::wake`] may end the wait with none.
+    pub fn wait(&self, timeout: Option<Duration>, mut visit: impl FnMut(u64, EventFlags)) {
         let mut buffer = [MaybeUninit::uninit(); MAX_EVENTS];
-        let Ok((events, _)) = epoll::wait(&self.epoll, &mut buffer, timeout.as_ref()) else {
-            return Vec::new();
-        };
 
-        let mut tokens: Vec<u64> = events.iter().map(|event| event.data.u64()).collect();
-        if tokens.contains(&WAKE_UP) {
-            // Reading the eventfd's counter resets it.
-            let _ = rustix::io::read(&self.wake_up, &mut [0; size_of::<u64>()]);
-            tokens.retain(|token| *token != WAKE_UP);
+        self.is_waiting.store(true, SeqCst);
+        let timeout = if self.is_woken.load(SeqCst) { Some(Duration::ZERO) } else { timeout };
+        let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
+        let waited = epoll::wait(&self.epoll, &mut buffer, timeout.as_ref());
+        self.is_waiting.store(false, SeqCst);
+
+        let Ok((events, _)) = waited else { return };
+        for event in events.iter().filter(|event| event.data.u64() != WAKE_UP) {
+            visit(event.data.u64(), event.flags);
         }
-        tokens
     }
 
-    /// Ends the current or the next wait, from any thread.
+    /// Ends all waits until [`Poller::take_wake_up`] is called. Any thread may call this.
     pub fn wake(&self) {
-        let _ = rustix::io::write(&self.wake_up, &1_u64.to_ne_bytes());
+        let was_woken = self.is_woken.swap(true, SeqCst);
+        if !was_woken && self.is_waiting.load(SeqCst) {
+            let _ = rustix::io::write(&self.wake_up, &1_u64.to_ne_bytes());
+        }
+    }
+
+    /// Whether [`Poller::wake`] was called since the last time.
+    pub fn take_wake_up(&self) -> bool {
+        self.is_woken.swap(false, SeqCst)
     }
 
     /// How many file descriptors the process had open once this poller was created. Each new

@@ -3,22 +3,21 @@
 //! Its last thread never exits. So a process that may start no more threads still gets through its
 //! tasks, one after the other.
 //!
-//! The pool limits its threads, but not the tasks that wait for one. Its users do that: HTTP has at
-//! most one task for each admitted connection, and gossip one for each exchange in flight.
+//! The pool limits its threads, but not the tasks that wait for one. Its user does that: gossip has
+//! one task for each exchange in flight.
 
 use crate::sys::sync::lock;
 use crate::sys::threads::spawn;
 use std::collections::VecDeque;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicIsize, Ordering::Relaxed};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// A thread exits after being idle for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-type Work<T> = Box<dyn Fn(T, &Load) + Send + Sync>;
+type Work<T> = Box<dyn Fn(T) + Send + Sync>;
 
 /// Calls the same function, `work`, for each task of the type `T`.
 pub struct Pool<T> {
@@ -27,7 +26,6 @@ pub struct Pool<T> {
     work: Work<T>,
     queue: Mutex<Queue<T>>,
     task_arrived: Condvar,
-    pub load: Load,
 }
 
 struct Queue<T> {
@@ -39,27 +37,6 @@ struct Queue<T> {
     idle_timeout: Duration,
     /// When the pool last started a thread.
     grown_at: Instant,
-    /// Whether the system refused the last thread that the pool asked for.
-    was_refused: bool,
-}
-
-/// How busy a pool is. Reading it takes no lock.
-pub struct Load {
-    /// Idle threads and those that may still be started, less the queued tasks. Negative while
-    /// tasks wait for a thread.
-    spare_threads: AtomicIsize,
-}
-
-impl Load {
-    /// How many more tasks could start without waiting for a thread.
-    pub fn spare_threads(&self) -> usize {
-        self.spare_threads.load(Relaxed).max(0) as usize
-    }
-
-    /// Whether a task waits for a thread.
-    pub fn is_awaited(&self) -> bool {
-        self.spare_threads.load(Relaxed) < 0
-    }
 }
 
 impl<T: Send + 'static> Pool<T> {
@@ -67,7 +44,7 @@ impl<T: Send + 'static> Pool<T> {
     pub fn start(
         name: &'static str,
         max_threads: usize,
-        work: impl Fn(T, &Load) + Send + Sync + 'static,
+        work: impl Fn(T) + Send + Sync + 'static,
     ) -> io::Result<Arc<Self>> {
         let queue = Queue {
             tasks: VecDeque::new(),
@@ -75,7 +52,6 @@ impl<T: Send + 'static> Pool<T> {
             idle: 0,
             idle_timeout: IDLE_TIMEOUT,
             grown_at: Instant::now(),
-            was_refused: false,
         };
         let pool = Arc::new(Self {
             name,
@@ -83,7 +59,6 @@ impl<T: Send + 'static> Pool<T> {
             work: Box::new(work),
             queue: Mutex::new(queue),
             task_arrived: Condvar::new(),
-            load: Load { spare_threads: AtomicIsize::new(max_threads as isize) },
         });
 
         pool.add_thread(lock(&pool.queue))?;
@@ -95,32 +70,14 @@ impl<T: Send + 'static> Pool<T> {
         // No thread exits while a task is queued. So the task is queued before threads are counted.
         let mut queue = lock(&self.queue);
         queue.tasks.push_back(task);
-        self.publish_load(&queue);
 
-        self.start_threads(queue, 0);
-        self.task_arrived.notify_one();
-    }
-
-    /// Starts a thread for one more task, unless one is idle. Returns false if that task would have
-    /// to wait its turn.
-    pub fn prepare_thread(self: &Arc<Self>) -> bool {
-        self.start_threads(lock(&self.queue), 1)
-    }
-
-    /// Starts threads until `spare` are idle beyond those that the queued tasks will take. Returns
-    /// false if the pool's limit or the system does not allow that.
-    fn start_threads<'a>(
-        self: &'a Arc<Self>,
-        mut queue: MutexGuard<'a, Queue<T>>,
-        spare: usize,
-    ) -> bool {
-        while queue.idle < queue.tasks.len() + spare {
-            if queue.threads == self.max_threads || self.add_thread(queue).is_err() {
-                return false;
-            }
-            queue = lock(&self.queue);
+        if queue.idle < queue.tasks.len() && queue.threads < self.max_threads {
+            // If the system refuses the thread, the task waits for another.
+            let _ = self.add_thread(queue);
+        } else {
+            drop(queue);
         }
-        true
+        self.task_arrived.notify_one();
     }
 
     /// Counts the thread in advance, so that the queue need not stay locked while it is started.
@@ -134,12 +91,10 @@ impl<T: Send + 'static> Pool<T> {
         let started = spawn(self.name, move || pool.keep_working());
 
         let mut queue = lock(&self.queue);
-        queue.was_refused = started.is_err();
         if started.is_err() {
             queue.threads -= 1;
             queue.idle -= 1;
         }
-        self.publish_load(&queue);
         started
     }
 
@@ -147,11 +102,10 @@ impl<T: Send + 'static> Pool<T> {
         let mut queue = lock(&self.queue);
         while let Some(task) = self.next_task(queue) {
             // A panic costs only its task, and the panic hook has logged it.
-            let _ = catch_unwind(AssertUnwindSafe(|| (self.work)(task, &self.load)));
+            let _ = catch_unwind(AssertUnwindSafe(|| (self.work)(task)));
 
             queue = lock(&self.queue);
             queue.idle += 1;
-            self.publish_load(&queue);
         }
     }
 
@@ -182,12 +136,6 @@ impl<T: Send + 'static> Pool<T> {
         }
         task
     }
-
-    fn publish_load(&self, queue: &Queue<T>) {
-        let startable = if queue.was_refused { 0 } else { self.max_threads - queue.threads };
-        let spare = (queue.idle + startable) as isize - queue.tasks.len() as isize;
-        self.load.spare_threads.store(spare, Relaxed);
-    }
 }
 
 #[cfg(test)]
@@ -212,7 +160,7 @@ mod tests {
             let (begin, begun) = channel();
             let (end, may_end) = channel();
             let may_end = Mutex::new(may_end);
-            let work = move |number, _: &Load| {
+            let work = move |number| {
                 begin.send((number, current().id())).unwrap();
                 lock(&may_end).recv().unwrap();
                 assert_ne!(number, PANICKING_TASK, "on purpose");
@@ -234,7 +182,8 @@ mod tests {
 
             self.end.send(()).unwrap();
             self.end.send(()).unwrap();
-            while self.pool.load.spare_threads() < self.pool.max_threads {
+            let is_busy = |queue: &Queue<_>| queue.idle < queue.threads;
+            while is_busy(&lock(&self.pool.queue)) {
                 std::thread::sleep(Duration::from_millis(1));
             }
             [first_thread, second_thread]
@@ -285,14 +234,13 @@ mod tests {
         for number in tasks {
             test.pool.run(number);
         }
-        assert!(test.pool.load.is_awaited());
-        assert!(!test.pool.prepare_thread());
+        assert!(!lock(&test.pool.queue).tasks.is_empty());
 
         let mut threads = HashSet::new();
         for number in tasks {
             let (begun, thread) = test.next_begun();
             assert_eq!(begun, number);
-            assert_eq!(test.pool.load.is_awaited(), number != last_task);
+            assert_eq!(lock(&test.pool.queue).tasks.is_empty(), number == last_task);
             threads.insert(thread);
             test.end.send(()).unwrap();
         }

@@ -1,11 +1,9 @@
 //! The memory budget: a limit, derived from the settings, for everything that clients and peers can
 //! make grow. `gossip-sidecar sizing` prints it.
 //!
-//! The *quota* is `MAX_STORE_BYTES`. A *blocked* request keeps its thread while it waits for a
-//! change or for replicas. A *parked* connection is open, but has no thread at the moment.
+//! The *quota* is `MAX_STORE_BYTES`. A *blocked* request waits for a change or for replicas.
 //!
-//! The costs of threads and connections were measured on the static binary, as a container's cgroup
-//! counts them. Two thirds of these costs are kernel memory, mostly stacks.
+//! The costs were measured on the static binary, as a container's cgroup counts them.
 
 use super::connections::MAX_UNADMITTED;
 use crate::config::Config;
@@ -43,29 +41,28 @@ pub const STRANGERS_LARGE_RECORDS: usize = 1;
 /// What encryption adds to all exchanges together: each buffers one encrypted message.
 const ENCRYPTION_BYTES: u64 = MIB + 128 * KIB;
 
-/// A blocked request with its thread and connection. Measured: 47 KiB.
-pub const BLOCKED_REQUEST_BYTES: u64 = 48 * KIB;
-
-/// The number of blocked requests grows with the quota, within these bounds.
-const QUOTA_PER_BLOCKED_REQUEST: u64 = 64 * KIB;
-const MIN_BLOCKED_REQUESTS: u64 = 64;
-const MAX_BLOCKED_REQUESTS: u64 = 512;
-
-/// The number of threads for requests that are not blocked.
-const REQUEST_THREADS: u64 = 64;
-
-/// A request thread with its connection. Measured: 38 to 45 KiB.
-pub const THREAD_BYTES: u64 = 45 * KIB;
-
-/// A parked connection. Its socket was measured at 1.5 KiB. The remainder is for an unfinished
-/// short request.
+/// A connection: its socket, its session, and an unfinished short request.
 pub const CONNECTION_BYTES: u64 = 4 * KIB;
 
-/// The number of parked connections grows with the quota in steps, within these bounds.
+/// Spare memory for feeds, reports and wide receive buffers.
+pub const SPARE_BYTES: u64 = 2 * MIB;
+
+/// The number of connections grows with the quota in steps, within these bounds.
 const QUOTA_PER_STEP: u64 = 256 * KIB;
 const CONNECTIONS_PER_STEP: u64 = 30;
 const MIN_STEPS: u64 = 16;
 const MAX_STEPS: u64 = 64;
+
+/// So does the memory for what waits: blocked requests, and bytes in the kernel's buffers. It comes
+/// in *shares*, each with a connection of its own.
+const QUOTA_PER_SHARE: u64 = 64 * KIB;
+const SHARE_BYTES: u64 = 44 * KIB;
+const MIN_SHARES: u64 = 64;
+const MAX_SHARES: u64 = 512;
+
+/// The connections that blocked requests leave to others, and the memory for what waits on those.
+const UNBLOCKED_CONNECTIONS: u64 = 64;
+const UNBLOCKED_BYTES: u64 = 576 * KIB;
 
 /// How much memory each kind of work may use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -80,7 +77,9 @@ pub struct MemoryBudget {
     /// The part of a snapshot that is being written.
     snapshot_bytes: u64,
     exchange_bytes: u64,
-    parked_connections: u64,
+    waiting_bytes: u64,
+    /// How many connections may be open, admitted or not.
+    sockets: u64,
     /// How many requests may be blocked at a time, including feeds.
     pub blocked_requests: u64,
 }
@@ -88,8 +87,11 @@ pub struct MemoryBudget {
 impl MemoryBudget {
     pub fn of(config: &Config) -> Self {
         let body_bytes = 2 * config.max_value_bytes as u64 + EXTRA_BODY_BYTES;
-        let blocked_requests = (config.max_store_bytes / QUOTA_PER_BLOCKED_REQUEST)
-            .clamp(MIN_BLOCKED_REQUESTS, MAX_BLOCKED_REQUESTS);
+        let steps = (config.max_store_bytes / QUOTA_PER_STEP).clamp(MIN_STEPS, MAX_STEPS);
+        let shares = (config.max_store_bytes / QUOTA_PER_SHARE).clamp(MIN_SHARES, MAX_SHARES);
+        let blocked_requests = steps * CONNECTIONS_PER_STEP + shares - MAX_UNADMITTED as u64;
+        let connections =
+            config.max_connections.unwrap_or(blocked_requests + UNBLOCKED_CONNECTIONS);
 
         Self {
             store_bytes: ceiling(config.max_store_bytes) * STORED_PERCENT / 100,
@@ -98,7 +100,8 @@ impl MemoryBudget {
             defaults_bytes: defaults_bytes(config),
             snapshot_bytes: snapshot_bytes(config),
             exchange_bytes: exchange_bytes(config),
-            parked_connections: parked_connections(config, REQUEST_THREADS + blocked_requests),
+            waiting_bytes: shares * SHARE_BYTES + UNBLOCKED_BYTES,
+            sockets: connections + MAX_UNADMITTED as u64,
             blocked_requests,
         }
     }
@@ -108,14 +111,14 @@ impl MemoryBudget {
         self.blocked_requests / 2
     }
 
-    /// How many threads may serve clients.
-    pub(super) fn threads(&self) -> u64 {
-        REQUEST_THREADS + self.blocked_requests
+    /// How many sockets get a receive buffer of the usual size: as many as are open by default.
+    pub fn buffered_sockets(&self) -> u64 {
+        self.blocked_requests + UNBLOCKED_CONNECTIONS + MAX_UNADMITTED as u64
     }
 
     /// The `MAX_CONNECTIONS` that the budget has room for.
     pub(super) fn connections(&self) -> u64 {
-        self.threads() + self.parked_connections - MAX_UNADMITTED as u64
+        self.sockets - MAX_UNADMITTED as u64
     }
 
     pub(super) fn total_bytes(&self) -> u64 {
@@ -136,10 +139,6 @@ impl MemoryBudget {
 
     /// Each purpose, with the bytes that are set aside for it.
     fn rows(&self) -> [(&'static str, u64); 10] {
-        let blocked_bytes = self.blocked_requests * BLOCKED_REQUEST_BYTES;
-        let served_bytes = REQUEST_THREADS * THREAD_BYTES;
-        let parked_bytes = self.parked_connections * CONNECTION_BYTES;
-
         [
             ("the process at rest", IDLE_BYTES),
             ("the map at 1.25 times MAX_STORE_BYTES, and the allocator's share", self.store_bytes),
@@ -151,9 +150,9 @@ impl MemoryBudget {
             ("defaults from DEFAULTS_DIR, and those that replace them", self.defaults_bytes),
             ("writing SNAPSHOT_FILE", self.snapshot_bytes),
             ("exchanges with peers, and six times MAX_VALUE_BYTES", self.exchange_bytes),
-            ("blocked requests and feeds", blocked_bytes),
-            ("64 other connections of the application, while they are served", served_bytes),
-            ("connections that are idle or wait for their turn", parked_bytes),
+            ("connections of the application", self.sockets * CONNECTION_BYTES),
+            ("blocked requests, and what waits in the buffers of sockets", self.waiting_bytes),
+            ("events of feeds, reports, and wide buffers for uploads", SPARE_BYTES),
         ]
     }
 }
@@ -182,13 +181,4 @@ fn exchange_bytes(config: &Config) -> u64 {
     let encryption_bytes = if config.key_file.is_some() { ENCRYPTION_BYTES } else { 0 };
 
     MAX_EXCHANGES * EXCHANGE_BYTES + large_record_bytes + encryption_bytes
-}
-
-fn parked_connections(config: &Config, threads: u64) -> u64 {
-    if let Some(max_connections) = config.max_connections {
-        return (max_connections + MAX_UNADMITTED as u64).saturating_sub(threads);
-    }
-
-    let steps = (config.max_store_bytes / QUOTA_PER_STEP).clamp(MIN_STEPS, MAX_STEPS);
-    steps * CONNECTIONS_PER_STEP
 }

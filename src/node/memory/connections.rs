@@ -17,10 +17,13 @@ const RESERVED_DESCRIPTORS: usize = 160;
 /// The last sixteenth of the limit counts as near it: see [`Connections::is_near_limit`].
 const NEAR_LIMIT_DIVISOR: usize = 16;
 
-/// The counts and their limit. Only the thread that accepts connections adds to the counts.
+/// The counts and their limit.
+#[derive(Default)]
 pub struct Connections {
     /// `MAX_CONNECTIONS`, or else what memory allows.
-    wanted_limit: usize,
+    wanted_limit: AtomicUsize,
+    /// The descriptors that are taken apart from client connections.
+    other_descriptors: AtomicUsize,
     /// `wanted_limit`, or less if descriptors are short.
     limit: AtomicUsize,
     open: Arc<AtomicUsize>,
@@ -28,27 +31,35 @@ pub struct Connections {
 }
 
 impl Connections {
-    pub fn new(limit: usize) -> Self {
-        Self {
-            wanted_limit: limit,
-            limit: limit.into(),
-            open: Arc::default(),
-            admitted: Arc::default(),
-        }
+    pub fn set_wanted_limit(&self, limit: usize) {
+        self.wanted_limit.store(limit, Relaxed);
+        self.raise_descriptor_limit();
+    }
+
+    pub fn set_other_descriptors(&self, count: usize) {
+        self.other_descriptors.store(count, Relaxed);
+        self.raise_descriptor_limit();
+    }
+
+    pub fn may_open_another(&self) -> bool {
+        self.open_count() < self.fit_limit_to_descriptors()
+    }
+
+    /// Whether some open connections have no place.
+    pub fn is_over_limit(&self) -> bool {
+        self.open_count() > self.limit()
     }
 
     /// Counts a new connection as open.
-    pub fn register_open(&self) -> ConnectionSlot {
-        ConnectionSlot::add_to(&self.open)
+    pub fn register_open(&self) -> Counted {
+        Counted::add_to(&self.open)
     }
 
     /// Counts a connection as admitted, unless the limit is reached.
-    pub fn admit(&self) -> Option<ConnectionSlot> {
-        if self.admitted_count() >= self.limit() {
-            return None;
-        }
-
-        Some(ConnectionSlot::add_to(&self.admitted))
+    pub fn admit(&self) -> Option<Counted> {
+        let add_one = |count: usize| (count < self.limit()).then_some(count + 1);
+        self.admitted.fetch_update(Relaxed, Relaxed, add_one).ok()?;
+        Some(Counted { count: self.admitted.clone() })
     }
 
     pub fn open_count(&self) -> usize {
@@ -72,13 +83,13 @@ impl Connections {
     }
 
     pub fn is_limited_by_descriptors(&self) -> bool {
-        self.limit() < self.wanted_limit
+        self.limit() < self.wanted_limit.load(Relaxed)
     }
 
     /// Raises the process's soft limit on descriptors, often 1024, as far as is needed and allowed.
-    /// `in_use` counts the descriptors that are taken apart from client connections.
-    pub fn raise_descriptor_limit(&self, in_use: usize) {
-        let needed = (in_use + RESERVED_DESCRIPTORS + self.wanted_limit + MAX_UNADMITTED) as u64;
+    fn raise_descriptor_limit(&self) {
+        let for_others = self.other_descriptors.load(Relaxed) + RESERVED_DESCRIPTORS;
+        let needed = (for_others + self.wanted_limit.load(Relaxed) + MAX_UNADMITTED) as u64;
 
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
         if current.is_some_and(|current| current < needed) {
@@ -86,12 +97,13 @@ impl Connections {
             let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(raised), maximum });
         }
 
-        self.fit_limit_to_descriptors(in_use);
+        self.fit_limit_to_descriptors();
     }
 
     /// Fits the limit on connections to the limit on descriptors, which may change while the
     /// process runs. Returns how many connections may be open, whether admitted or not.
-    pub fn fit_limit_to_descriptors(&self, in_use: usize) -> usize {
+    fn fit_limit_to_descriptors(&self) -> usize {
+        let in_use = self.other_descriptors.load(Relaxed);
         let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let unused = usize::try_from(allowed).unwrap_or(usize::MAX).saturating_sub(in_use);
 
@@ -99,25 +111,25 @@ impl Connections {
         let for_clients = unused - RESERVED_DESCRIPTORS.min(unused / 2);
         let unadmitted = MAX_UNADMITTED.min(for_clients / 4);
 
-        let limit = self.wanted_limit.min(for_clients - unadmitted).max(1);
+        let limit = self.wanted_limit.load(Relaxed).min(for_clients - unadmitted).max(1);
         self.limit.store(limit, Relaxed);
         limit + unadmitted
     }
 }
 
-/// Keeps one connection counted, as open or as admitted, until it is dropped.
-pub struct ConnectionSlot {
+/// Keeps one connection or request counted, until it is dropped.
+pub struct Counted {
     count: Arc<AtomicUsize>,
 }
 
-impl ConnectionSlot {
-    fn add_to(count: &Arc<AtomicUsize>) -> Self {
+impl Counted {
+    pub fn add_to(count: &Arc<AtomicUsize>) -> Self {
         count.fetch_add(1, Relaxed);
         Self { count: count.clone() }
     }
 }
 
-impl Drop for ConnectionSlot {
+impl Drop for Counted {
     fn drop(&mut self) {
         self.count.fetch_sub(1, Relaxed);
     }

@@ -8,41 +8,41 @@ mod connections;
 mod responses;
 
 pub use budget::MemoryBudget;
-pub use connections::ConnectionSlot;
+pub use connections::Counted;
 
 use crate::config::Config;
 use crate::sys::container::Container;
-use crate::sys::sync::Semaphore;
+use crate::sys::sync::{Permit, Semaphore};
 use budget::{
-    BLOCKED_REQUEST_BYTES, CONNECTION_BYTES, KIB, MEMBERS_LARGE_RECORDS, MIB,
-    STRANGERS_LARGE_RECORDS, THREAD_BYTES,
+    CONNECTION_BYTES, KIB, MEMBERS_LARGE_RECORDS, MIB, SPARE_BYTES, STRANGERS_LARGE_RECORDS,
 };
 use connections::Connections;
 use responses::ResponseMemory;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-/// Memory beyond the budget is used for more connections and threads. These two caps are needed
-/// because a container without a limit has endless memory to spare.
+/// Memory beyond the budget is used for more connections, up to this many in all.
 const MAX_DEFAULT_CONNECTIONS: u64 = 16_384;
-const MAX_EXTRA_THREADS: u64 = 512;
 
-/// A blocked request keeps its parsed operation, with keys and preconditions, in memory. One permit
-/// covers an operation of up to this size.
-const BLOCKED_OPERATION_BYTES: u64 = 10 * KIB;
+/// What such a connection takes, with the kernel's buffers.
+const EXTRA_CONNECTION_BYTES: u64 = 2 * CONNECTION_BYTES;
+
+/// A blocked request keeps its parsed operation, with keys and preconditions, in memory. It takes a
+/// further permit for each time that the operation has this size.
+const BLOCKED_OPERATION_BYTES: usize = 6 * 1024;
 
 /// The budget, and how much of each of its parts is in use.
 pub struct Memory {
     pub budget: MemoryBudget,
-    /// `None` if the process has no memory limit.
+    /// `None` if the process is in no control group that can have a memory limit.
     container: Option<Container>,
 
     pub connections: Connections,
-    /// The most threads that serve clients, including those of blocked requests.
-    pub max_threads: usize,
     /// The bytes in use for the bodies and long heads of requests.
     pub bodies: Arc<AtomicUsize>,
     pub responses: ResponseMemory,
+    /// A permit for each byte of [`SPARE_BYTES`].
+    pub spare: Semaphore,
 
     /// A permit for each large record that is being received.
     pub received_records: LargeRecordPermits,
@@ -55,9 +55,7 @@ pub struct Memory {
     /// all of `blocked_requests`.
     pub feeds: Semaphore,
     /// The number of blocked requests whose clients are still connected, not counting feeds.
-    pub waiting_clients: AtomicUsize,
-    /// The number of feeds that still hold a permit although their clients have left.
-    pub abandoned_feeds: AtomicUsize,
+    pub waiting_clients: Arc<AtomicUsize>,
 }
 
 /// A container whose memory limit is below the budget.
@@ -69,44 +67,55 @@ pub struct Shortage {
 impl Memory {
     pub fn new(config: &Config) -> Self {
         let budget = MemoryBudget::of(config);
-        let container = Container::find();
-
-        // Half of what the container has beyond the budget goes to threads, half to connections.
-        let free_bytes = container.as_ref().map_or(u64::MAX, Container::free_bytes);
-        let half_surplus_bytes = free_bytes.saturating_sub(budget.total_bytes()) / 2;
-        let extra_threads = (half_surplus_bytes / THREAD_BYTES).min(MAX_EXTRA_THREADS);
-        let extra_connections = half_surplus_bytes / CONNECTION_BYTES;
-
-        let max_connections = match config.max_connections {
-            Some(configured) => configured,
-            None => (budget.connections() + extra_connections).min(MAX_DEFAULT_CONNECTIONS),
-        };
-
-        Self {
+        let memory = Self {
             budget,
-            container,
-            connections: Connections::new(max_connections as usize),
-            max_threads: (budget.threads() + extra_threads) as usize,
+            container: Container::find(),
+            connections: Connections::default(),
             bodies: Arc::default(),
             responses: ResponseMemory::new(budget.response_bytes as usize),
+            spare: Semaphore::new(SPARE_BYTES as usize),
             received_records: LargeRecordPermits::new(),
             sent_records: LargeRecordPermits::new(),
             blocked_requests: Semaphore::new(budget.blocked_requests as usize),
             feeds: Semaphore::new(budget.feeds() as usize),
-            waiting_clients: AtomicUsize::new(0),
-            abandoned_feeds: AtomicUsize::new(0),
+            waiting_clients: Arc::default(),
+        };
+        memory.fit_connections(config);
+        memory
+    }
+
+    /// Reads the container's limit again. Returns whether it has changed.
+    pub fn follow_limit(&self, config: &Config) -> bool {
+        let has_changed = self.container.as_ref().is_some_and(Container::read_limit_again);
+        if has_changed {
+            self.fit_connections(config);
         }
+        has_changed
+    }
+
+    fn fit_connections(&self, config: &Config) {
+        let available_bytes = self.container.as_ref().map_or(u64::MAX, Container::available_bytes);
+        let surplus_bytes = available_bytes.saturating_sub(self.budget.total_bytes());
+        let affordable = self.budget.connections() + surplus_bytes / EXTRA_CONNECTION_BYTES;
+
+        let limit = config.max_connections.unwrap_or(affordable.min(MAX_DEFAULT_CONNECTIONS));
+        self.connections.set_wanted_limit(limit as usize);
+    }
+
+    /// Takes spare memory that only makes something faster. Half is left to those who need it.
+    pub fn take_spare_for_speed(&self, bytes: usize) -> Option<Permit> {
+        let is_plentiful = self.spare.taken() + bytes <= SPARE_BYTES as usize / 2;
+        if is_plentiful { self.spare.try_acquire(bytes) } else { None }
     }
 
     /// How many permits of `blocked_requests` a request takes while it holds an operation of this
     /// size.
     pub fn blocked_permits(operation_bytes: usize) -> usize {
-        let excess_bytes = (operation_bytes as u64).saturating_sub(BLOCKED_OPERATION_BYTES);
-        1 + excess_bytes.div_ceil(BLOCKED_REQUEST_BYTES) as usize
+        1 + operation_bytes / BLOCKED_OPERATION_BYTES
     }
 
     pub fn shortage(&self) -> Option<Shortage> {
-        let limit_bytes = self.container.as_ref()?.limit_bytes;
+        let limit_bytes = self.container.as_ref()?.limit_bytes();
         let needed_bytes = self.budget.total_bytes();
         if limit_bytes >= needed_bytes {
             return None;
@@ -115,14 +124,18 @@ impl Memory {
         Some(Shortage { limit_kib: limit_bytes / KIB, needed_mib: needed_bytes.div_ceil(MIB) })
     }
 
-    /// Whether kernel memory, such as the queues of sockets, has brought the container close to
-    /// being killed.
-    pub fn is_exhausted_by_kernel(&self) -> bool {
+    /// Whether the buffers of TCP sockets count against a limit.
+    pub fn is_charged_for_tcp(&self) -> bool {
+        self.container.as_ref().is_some_and(Container::is_charged_for_tcp)
+    }
+
+    /// Whether what is unread on Unix sockets leaves no more than the rest of the process may need.
+    pub fn is_exhausted_by_unix_sockets(&self) -> bool {
         self.container.as_ref().is_some_and(Container::is_exhausted)
     }
 
-    /// Whether the container has room for a socket's queue to grow by `bytes`.
-    pub fn has_room_in_kernel(&self, bytes: usize) -> bool {
+    /// Whether the container has room for a Unix socket's queue to grow by `bytes`.
+    pub fn has_room_on_unix_sockets(&self, bytes: usize) -> bool {
         self.container.as_ref().is_none_or(|container| container.has_room_for(bytes))
     }
 }

@@ -6,15 +6,7 @@
 
 use crate::sys::sync::{Permit, Semaphore, lock};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
-
-/// How often a thread that waits for memory empties the cache again. Another thread may have
-/// cached a buffer just as the wait began.
-const RECHECK_INTERVAL: Duration = Duration::from_millis(20);
-
-/// Smaller buffers are not cached, since the allocator reuses them by itself.
-const MIN_CACHED_BYTES: usize = 4 * 1024;
 
 /// A cached buffer is freed after being unused for this long.
 const MAX_IDLE: Duration = Duration::from_secs(1);
@@ -23,8 +15,6 @@ pub struct ResponseMemory {
     /// One permit for each byte.
     permits: Semaphore,
     cache: Mutex<Vec<CachedBuffer>>,
-    /// Whether a *sweep*, which is a call of [`Self::free_idle`], has been scheduled.
-    is_sweep_scheduled: AtomicBool,
 }
 
 struct CachedBuffer {
@@ -35,44 +25,23 @@ struct CachedBuffer {
 
 impl ResponseMemory {
     pub fn new(bytes: usize) -> Self {
-        Self {
-            permits: Semaphore::new(bytes),
-            cache: Mutex::default(),
-            is_sweep_scheduled: AtomicBool::new(false),
-        }
+        Self { permits: Semaphore::new(bytes), cache: Mutex::default() }
     }
 
-    /// Reserves memory if it is free at once.
-    pub fn try_acquire(&self, bytes: usize) -> Option<Permit> {
-        self.permits.acquire_many(bytes, Duration::ZERO)
+    /// A cached buffer or, if memory is free, a new one.
+    pub fn allocate(&self, bytes: usize) -> Option<(Vec<u8>, Permit)> {
+        self.take_buffer(bytes).or_else(|| {
+            let permit = self.permits.try_acquire(bytes)?;
+            Some((Vec::with_capacity(bytes), permit))
+        })
     }
 
-    /// Reserves memory, waiting for it until the timeout.
-    pub fn acquire(&self, bytes: usize, timeout: Duration) -> Option<Permit> {
-        let deadline = Instant::now() + timeout;
-        if let Some(permit) = self.try_acquire(bytes) {
-            return Some(permit);
-        }
-
-        loop {
-            self.empty_cache();
-
-            let time_left = deadline.saturating_duration_since(Instant::now());
-            let permit = self.permits.acquire_many(bytes, time_left.min(RECHECK_INTERVAL));
-            if permit.is_some() || time_left.is_zero() {
-                return permit;
-            }
-        }
-    }
-
-    /// Reserves memory only if as much again stays free.
-    pub fn acquire_if_plentiful(&self, bytes: usize) -> Option<Permit> {
-        if let Some(permit) = self.permits.acquire_spare(bytes) {
-            return Some(permit);
-        }
-
-        self.empty_cache();
-        self.permits.acquire_spare(bytes)
+    /// Reserves memory, if necessary at the expense of the cache.
+    pub fn acquire(&self, bytes: usize) -> Option<Permit> {
+        self.permits.try_acquire(bytes).or_else(|| {
+            self.free_buffers_older_than(Duration::ZERO);
+            self.permits.try_acquire(bytes)
+        })
     }
 
     /// The bytes in use, not counting cached buffers.
@@ -82,15 +51,10 @@ impl ResponseMemory {
         self.permits.taken() - cached_bytes
     }
 
-    /// Whether a request is waiting for memory.
-    pub fn is_awaited(&self) -> bool {
-        self.permits.is_awaited()
-    }
-
     /// Takes a cached buffer that `bytes` would nearly fill, with its permit. The buffer still
     /// holds its old contents.
     pub fn take_buffer(&self, bytes: usize) -> Option<(Vec<u8>, Permit)> {
-        let fitting = bytes.max(MIN_CACHED_BYTES)..=bytes + bytes / 8;
+        let fitting = bytes..=bytes + bytes / 8;
 
         let mut cache = lock(&self.cache);
         let index = cache.iter().rposition(|cached| fitting.contains(&cached.buffer.capacity()))?;
@@ -100,33 +64,16 @@ impl ResponseMemory {
 
     /// Caches a large buffer if memory is plentiful. Its contents stay, so that it need not be
     /// zeroed before something is read into it.
-    ///
-    /// Returns whether the caller has to schedule a call of [`Self::free_idle`].
-    pub fn keep_buffer(&self, buffer: Vec<u8>) -> bool {
-        if buffer.capacity() < MIN_CACHED_BYTES || self.is_awaited() {
-            return false;
-        }
-        let Some(permit) = self.permits.acquire_spare(buffer.capacity()) else { return false };
-
+    pub fn keep_buffer(&self, buffer: Vec<u8>) {
         let mut cache = lock(&self.cache);
-        cache.push(CachedBuffer { buffer, permit, cached_at: Instant::now() });
-        let was_sweep_scheduled = self.is_sweep_scheduled.swap(true, Relaxed);
-        !was_sweep_scheduled
+        if let Some(permit) = self.permits.acquire_spare(buffer.capacity()) {
+            cache.push(CachedBuffer { buffer, permit, cached_at: Instant::now() });
+        }
     }
 
-    /// Frees the buffers that have been idle for too long. Returns the time until the next call is
-    /// due, or `None` if the cache is empty.
-    pub fn free_idle(&self) -> Option<Duration> {
+    /// Frees the buffers that have been idle for too long.
+    pub fn free_idle(&self) {
         self.free_buffers_older_than(MAX_IDLE);
-
-        let cache = lock(&self.cache);
-        let has_buffers = !cache.is_empty();
-        self.is_sweep_scheduled.store(has_buffers, Relaxed);
-        has_buffers.then_some(MAX_IDLE)
-    }
-
-    fn empty_cache(&self) {
-        self.free_buffers_older_than(Duration::ZERO);
     }
 
     fn free_buffers_older_than(&self, min_idle: Duration) {
@@ -157,7 +104,6 @@ mod tests {
     fn a_buffer_is_used_again_for_what_nearly_fills_it() {
         let memory = ResponseMemory::new(100_000);
         memory.keep_buffer(vec![1; 10_000]);
-        memory.keep_buffer(vec![1; MIN_CACHED_BYTES - 1]);
         assert_eq!(memory.permits.taken(), 10_000);
         assert_eq!(memory.used_bytes(), 0);
 
@@ -179,26 +125,20 @@ mod tests {
 
         fill_cache(&memory);
         assert_eq!(memory.permits.free(), 10_000);
-        assert!(memory.acquire(100_000, Duration::ZERO).is_some());
-
-        fill_cache(&memory);
-        assert!(memory.acquire_if_plentiful(50_000).is_some());
+        assert!(memory.acquire(100_000).is_some());
     }
 
     #[test]
     fn cached_buffers_are_freed_once_they_are_idle() {
         let memory = ResponseMemory::new(100_000);
         fill_cache(&memory);
-        assert_eq!(memory.free_idle(), Some(MAX_IDLE));
+        memory.free_idle();
         assert_eq!(memory.permits.free(), 10_000, "fresh buffers stay");
 
         for cached in lock(&memory.cache).iter_mut() {
             cached.cached_at -= MAX_IDLE;
         }
-        assert_eq!(memory.free_idle(), None);
+        memory.free_idle();
         assert_eq!(memory.permits.taken(), 0);
-
-        assert!(memory.keep_buffer(vec![1; 10_000]), "the first buffer asks for a sweep");
-        assert!(!memory.keep_buffer(vec![1; 10_000]), "the second one does not");
     }
 }

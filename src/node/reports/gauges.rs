@@ -197,7 +197,7 @@ fn peer_gauges(node: &Node) -> [Gauge; 4] {
 
 fn blocked_request_gauges(node: &Node) -> [Gauge; 4] {
     let memory = &node.memory;
-    let feeds = memory.feeds.taken().saturating_sub(memory.abandoned_feeds.load(Relaxed));
+    let feeds = memory.feeds.taken();
 
     [
         Gauge {

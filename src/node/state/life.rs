@@ -30,7 +30,7 @@ impl Node {
         let was_searching = self.is_searching.swap(self.lifecycle().is_searching(), AcqRel);
         if was_searching {
             // Requests may be waiting for the node to catch up.
-            self.shared_store.wake_watch_thread();
+            self.workers().wake_watchers();
         }
 
         if let Some(ready) = ready {
@@ -87,8 +87,8 @@ impl Node {
             self.lifecycle().begin_drain(&store, self.uptime_ms(), timeout_ms);
         }
 
-        // The watch thread ends the clients' feeds.
-        self.shared_store.wake_watch_thread();
+        // This ends the clients' feeds.
+        self.workers().wake_watchers();
     }
 
     /// Advances the drain, which at some point closes the store to writes. Returns the reason to

@@ -20,13 +20,14 @@ use crate::core::gossip::{
 };
 use crate::core::store::{Halts, LastComplete, Limits, MAX_PURGED_AT_ONCE, Store, WallTime};
 use crate::node::transfers::Transfers;
+use crate::node::workers::Workers;
 use crate::sys::clock;
 use crate::sys::signals::Waker;
 use crate::sys::sync::{EventQueue, lock};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Condvar, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// A peer whose clock is off by this much is counted and logged.
@@ -46,7 +47,7 @@ pub struct Node {
     /// The uptime at which a client was last given a position in the change log; 0 for never.
     position_given_at_ms: AtomicU64,
     /// How many writes wait for replicas.
-    pub blocked_writes: AtomicUsize,
+    pub blocked_writes: Arc<AtomicUsize>,
 
     // The life of the process.
     started: Instant,
@@ -115,7 +116,7 @@ impl Node {
             shared_store: SharedStore::new(store),
             memory: Memory::new(&config),
             position_given_at_ms: AtomicU64::new(0),
-            blocked_writes: AtomicUsize::new(0),
+            blocked_writes: Arc::default(),
 
             started: Instant::now(),
             started_at: clock::now(),
@@ -178,26 +179,24 @@ impl Node {
     }
 
     /// The store, locked, with its keys sorted and its expired entries purged. Getting there may
-    /// take many steps, and other threads have their turn between them.
-    pub fn store_in_order(&self) -> LockedStore<'_> {
-        loop {
-            let mut store = self.purge_expired();
-            let is_in_order = store.extend_order();
-            if is_in_order {
-                return store;
-            }
-
-            drop(store);
-            self.finish_order_in_steps();
-        }
+    /// take many calls, each of which is one short step and returns `None`.
+    pub fn try_store_in_order(&self) -> Option<LockedStore<'_>> {
+        let mut store = self.store_after_others();
+        let has_purged_all = store.purge_expired(wall_ms()) < MAX_PURGED_AT_ONCE;
+        (has_purged_all && store.extend_order()).then_some(store)
     }
 
-    fn finish_order_in_steps(&self) {
-        loop {
-            let is_in_order = self.store_after_others().extend_order();
-            if is_in_order {
-                return;
-            }
+    pub fn workers(&self) -> &Arc<Workers> {
+        &self.shared_store.workers
+    }
+
+    /// Call this every second. It frees idle buffers, and notices that the pod was resized.
+    pub fn tend_memory(&self) {
+        self.memory.responses.free_idle();
+
+        let has_changed = self.memory.follow_limit(&self.config);
+        if has_changed {
+            self.workers().wake_all();
         }
     }
 
@@ -214,7 +213,7 @@ impl Node {
         let may_be_resumed = is_recent && given_at_ms > 0;
 
         // A watcher that is registering right now notices that the log is gone, and reads again.
-        if !may_be_resumed && self.memory.feeds.taken() == 0 && !self.shared_store.has_watchers() {
+        if !may_be_resumed && self.memory.feeds.taken() == 0 && !self.workers().have_watchers() {
             store.changes.unwatch();
         }
     }

@@ -24,7 +24,7 @@ impl Node {
     /// current list of pods.
     pub fn recheck_confirmations(&self) {
         if self.blocked_writes.load(Relaxed) > 0 {
-            self.shared_store.wake_watch_thread();
+            self.workers().wake_watchers();
         }
         if self.lifecycle().is_draining() {
             self.main_thread.wake();

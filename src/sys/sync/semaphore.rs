@@ -52,12 +52,16 @@ impl Semaphore {
         Some(Permit { shared: self.shared.clone(), count })
     }
 
+    pub fn try_acquire(&self, count: usize) -> Option<Permit> {
+        self.acquire_many(count, Duration::ZERO)
+    }
+
     /// Takes `count` permits without waiting, but only if at least as many remain free.
     pub fn acquire_spare(&self, count: usize) -> Option<Permit> {
         if self.free() < 2 * count {
             return None;
         }
-        self.acquire_many(count, Duration::ZERO)
+        self.try_acquire(count)
     }
 
     pub fn taken(&self) -> usize {
@@ -67,10 +71,11 @@ impl Semaphore {
     pub fn free(&self) -> usize {
         lock(&self.shared.counts).free_permits
     }
+}
 
-    /// Whether a thread waits for permits.
-    pub fn is_awaited(&self) -> bool {
-        lock(&self.shared.counts).waiting_threads > 0
+impl Permit {
+    pub fn count(&self) -> usize {
+        self.count
     }
 }
 
@@ -118,7 +123,6 @@ mod tests {
 
         assert!(semaphore.acquire_many(3, Duration::from_millis(1)).is_none());
         assert_eq!(semaphore.free(), 2);
-        assert!(!semaphore.is_awaited());
 
         drop(most);
         let all = semaphore.acquire_many(11, Duration::ZERO);

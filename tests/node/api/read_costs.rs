@@ -1,4 +1,4 @@
-//! What readers cost a running node: entries visited, wake-ups, and slow feeds.
+//! What readers cost a running node: entries visited, and slow feeds.
 
 use super::etag;
 use crate::support::{FORM, Feed, HANG_LIMIT, Node, eventually, same};
@@ -47,32 +47,15 @@ fn blocked_lists_and_the_status_page_do_not_scan_the_map_after_a_write() {
     assert_eq!(node.count(VISITED), after);
 }
 
-/// How often the thread that wakes blocked requests has gone to sleep.
-fn sleeps_of_watch_thread(node: &Node) -> u64 {
-    // A thread names itself, so on a busy machine the node may be ready before that.
-    let status = eventually("the thread runs", || {
-        let threads = std::fs::read_dir(format!("/proc/{}/task", node.pid())).unwrap();
-        let mut statuses = threads
-            .filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("status")).ok());
-        statuses.find(|status| status.starts_with("Name:\twatchers\n")).ok_or("not yet".into())
-    });
-
-    let count = status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
-    count.unwrap().trim().parse().unwrap()
-}
-
 #[test]
-fn with_nobody_waiting_a_write_wakes_nobody_and_is_still_kept_for_a_poller() {
+fn with_nobody_waiting_a_write_is_still_kept_for_a_poller() {
     let node = Node::alone(&[]);
     let mut client = node.client();
     let page = client.get("/map?prefix=k");
 
-    let before = sleeps_of_watch_thread(&node);
     for _ in 0..500 {
         assert!(client.put("/map/k", b"v").status < 300);
     }
-    // A few are allowed, since the thread may not have gone to sleep yet after its start.
-    assert!(sleeps_of_watch_thread(&node) - before < 5);
 
     let known = etag(&page);
     let delta = client.request("GET", "/map?prefix=k&wait=1m", &[("If-None-Match", &known)], b"");

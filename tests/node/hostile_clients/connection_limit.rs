@@ -65,6 +65,7 @@ fn at_the_limit_requests_wait_their_turn_and_probes_do_not() {
     let node = Node::alone(&[("MAX_CONNECTIONS", "8"), ("CLIENT_SOCKET", path)]);
     node.write("a", "1");
     let mut writer = only_client(&node);
+    let descriptors_before = node.descriptors();
     writer.send("PUT /map/awaited HTTP/1.1\r\nContent-Length: 1\r\n\r\n");
     let mut queries = blocking_queries(&node, 7);
 
@@ -76,7 +77,7 @@ fn at_the_limit_requests_wait_their_turn_and_probes_do_not() {
     let on_socket: Vec<_> = (0..300).map(|_| UnixStream::connect(path).unwrap()).collect();
     assert_health_succeeds(&node.http.to_string());
     assert_health_succeeds(path);
-    assert!(node.descriptors() < 8 + 32 + 20, "the others are in the accept queue");
+    assert!(node.descriptors() <= descriptors_before + 8 + 32 + 4, "the others are in the accept queue");
 
     drop(on_socket);
     assert_eq!(writer.send("x").response().status, 201);
@@ -101,6 +102,18 @@ fn at_the_limit_only_a_long_silence_makes_room() {
 }
 
 #[test]
+fn a_client_that_has_left_its_query_makes_room_at_once() {
+    let node = Node::alone(&[("MAX_CONNECTIONS", "4")]);
+    let mut stays = only_client(&node);
+    stays.send("GET /map/awaited?wait=60s HTTP/1.1\r\n\r\n");
+    drop(blocking_queries(&node, 3));
+
+    // The oldest query would time out first, so no timeout explains the room.
+    assert_eq!(node.client().put("/map/awaited", b"x").status, 201);
+    assert_eq!(stays.response().body, b"x");
+}
+
+#[test]
 fn five_thousand_connections_are_kept_without_a_thread_each() {
     allow_thousands_of_connections();
     // The usual soft limit, which the sidecar has to raise.
@@ -112,7 +125,7 @@ fn five_thousand_connections_are_kept_without_a_thread_each() {
             assert_eq!(client.get("/healthz").header("Connection"), None);
         }
     }
-    assert!(node.threads() < 1200, "{} threads", node.threads());
+    assert!(node.threads() < 20, "{} threads", node.threads());
 }
 
 #[test]

@@ -330,12 +330,15 @@ fn after_a_truncated_response_nothing_more_is_written_to_the_connection() {
 
     let mut truncated = 0;
     for client in stuck {
-        client.stream.shutdown(std::net::Shutdown::Write).unwrap();
+        // A connection that was cut off is reset, so that the kernel frees what it had queued.
+        let _ = client.stream.shutdown(std::net::Shutdown::Write);
         client.stream.set_read_timeout(Some(*HANG_LIMIT)).unwrap();
-        let rest = client.rest();
+        let mut rest = Vec::new();
+        let is_reset = std::io::Read::read_to_end(&mut &client.stream, &mut rest).is_err();
+
         let is_whole = find(&rest[rest.len().saturating_sub(KIB)..], b"smuggled").is_some();
         assert_eq!(is_whole, rest.len() > 32 * MIB, "{} bytes", rest.len());
-        if !is_whole {
+        if is_reset && !is_whole {
             truncated += 1;
         }
     }

@@ -10,7 +10,7 @@ const REQUESTS: usize = 100;
 const IGNORED: &str = "trace=!futex,clock_gettime";
 
 #[test]
-fn a_request_costs_one_read_and_one_write_and_a_large_body_one_more_read() {
+fn a_request_costs_one_wait_one_read_and_one_write_and_a_large_body_two_more_reads() {
     let node = Node::alone(&[]);
     let mut client = node.client();
     assert_eq!(client.get("/healthz").status, 200);
@@ -26,7 +26,7 @@ fn a_request_costs_one_read_and_one_write_and_a_large_body_one_more_read() {
     let trace = std::thread::spawn(|| lines.collect::<Vec<_>>());
 
     // The method, the length of the body, and the system calls that each such request may cost.
-    let cases = [("PUT", 100, 2), ("GET", 0, 2), ("PUT", 10 * KIB, 3), ("GET", 0, 2)];
+    let cases = [("PUT", 100, 3), ("GET", 0, 3), ("PUT", 10 * KIB, 5), ("GET", 0, 3)];
     // The read that was under way when strace attached may be missing from the trace.
     client.get("/healthz");
     client.get("/marker");

@@ -1,0 +1,178 @@
+//! What a connection can wait for, and the queue in which it waits for what is scarce: a place
+//! among the connections, or memory.
+//!
+//! All workers share a queue, which holds only *tickets*. A request may pass those that need more
+//! than it does, and no others.
+
+use crate::node::Workers;
+use crate::sys::sync::lock;
+use std::cmp::Reverse;
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+/// A client that reads or sends more slowly loses its memory while other requests wait for that.
+const MIN_BYTES_PER_SECOND: u64 = 256 * 1024;
+
+/// No transfer counts as slow before this time: a client in a burst has much else to do.
+const GRACE_PERIOD: Duration = Duration::from_secs(2);
+
+/// Why a call cannot go on. Repeating it too early does no harm.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Pause {
+    /// For more bytes from the client.
+    Input,
+    /// For the client to read.
+    Output,
+    /// For its turn in a [`Queue`].
+    Queue,
+    /// For what its [`Watch`](super::watch::Watch) names.
+    Watch,
+    /// For nothing: it has taken one step of many, and lets the other connections take theirs.
+    Step,
+}
+
+pub struct Queue {
+    waiters: Mutex<VecDeque<Waiter>>,
+    /// The length of `waiters`, so that requests take no lock while nobody waits.
+    length: AtomicUsize,
+    next_id: AtomicU64,
+    workers: Arc<Workers>,
+}
+
+#[derive(Clone, Copy)]
+struct Waiter {
+    id: u64,
+    amount: usize,
+    since: Instant,
+}
+
+/// A place in a queue, given up on drop.
+pub struct Ticket {
+    queue: Arc<Queue>,
+    waiter: Waiter,
+}
+
+impl Queue {
+    pub fn new(workers: Arc<Workers>) -> Arc<Self> {
+        Arc::new(Self { waiters: Mutex::default(), length: 0.into(), next_id: 0.into(), workers })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.length.load(SeqCst) == 0
+    }
+
+    /// For how long the first in the queue has waited.
+    pub fn first_has_waited(&self) -> Option<Duration> {
+        lock(&self.waiters).front().map(|first| first.since.elapsed())
+    }
+
+    /// Calls `acquire` if it is the caller's turn. The caller has a `ticket` until that succeeds.
+    pub fn acquire_in_turn<T>(
+        self: &Arc<Self>,
+        ticket: &mut Option<Ticket>,
+        amount: usize,
+        acquire: impl FnOnce() -> Option<T>,
+    ) -> Result<T, Pause> {
+        let has_turn = match ticket {
+            Some(ticket) => ticket.has_turn(),
+            None => self.is_empty() || self.first_within(amount).is_none(),
+        };
+        if let Some(acquired) = has_turn.then(acquire).flatten() {
+            *ticket = None;
+            return Ok(acquired);
+        }
+
+        ticket.get_or_insert_with(|| self.join(amount));
+        Err(Pause::Queue)
+    }
+
+    /// Call this after giving back what the queue waits for.
+    pub fn note_release(&self) {
+        if !self.is_empty() {
+            self.workers.wake_all();
+        }
+    }
+
+    /// Whether a client that has moved `bytes` in this time must give its memory to the queue.
+    ///
+    /// If so, the smallest request goes first, and among equal ones the newest. The older ones are
+    /// likely to have come with the slow client, and to be just as slow.
+    pub fn evicts(&self, bytes: u64, elapsed: Duration) -> bool {
+        let expected_bytes = MIN_BYTES_PER_SECOND * elapsed.as_millis() as u64 / 1000;
+        if elapsed < GRACE_PERIOD || bytes >= expected_bytes {
+            return false;
+        }
+
+        let mut waiters = lock(&self.waiters);
+        let rank = |&index: &usize| (waiters[index].amount, Reverse(waiters[index].id));
+        let Some(favoured) = (0..waiters.len()).min_by_key(rank) else { return false };
+        waiters.make_contiguous()[..=favoured].rotate_right(1);
+        true
+    }
+
+    /// The id of the first waiter that needs no more than this.
+    fn first_within(&self, amount: usize) -> Option<u64> {
+        lock(&self.waiters).iter().find(|waiter| waiter.amount <= amount).map(|waiter| waiter.id)
+    }
+
+    fn join(self: &Arc<Self>, amount: usize) -> Ticket {
+        let waiter =
+            Waiter { id: self.next_id.fetch_add(1, SeqCst), amount, since: Instant::now() };
+        lock(&self.waiters).push_back(waiter);
+        self.length.fetch_add(1, SeqCst);
+
+        // A release since the failed attempt may have found the queue empty.
+        self.note_release();
+        Ticket { queue: self.clone(), waiter }
+    }
+}
+
+impl Ticket {
+    pub fn has_turn(&self) -> bool {
+        self.queue.first_within(self.waiter.amount) == Some(self.waiter.id)
+    }
+
+    pub fn has_waited(&self) -> Duration {
+        self.waiter.since.elapsed()
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        lock(&self.queue.waiters).retain(|waiter| waiter.id != self.waiter.id);
+        self.queue.length.fetch_sub(1, SeqCst);
+        self.queue.note_release();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_passes_only_those_that_need_more() {
+        let queue = Queue::new(Arc::default());
+        let [first, second] = [10, 10].map(|amount| queue.join(amount));
+        assert!(first.has_turn() && !second.has_turn());
+
+        assert_eq!(queue.acquire_in_turn(&mut None, 9, || Some(())), Ok(()));
+        assert_eq!(queue.acquire_in_turn(&mut None, 10, || Some(())), Err(Pause::Queue));
+
+        drop(first);
+        assert!(second.has_turn());
+    }
+
+    #[test]
+    fn a_slow_client_gives_way_to_the_newest_of_the_smallest_requests() {
+        let queue = Queue::new(Arc::default());
+        assert!(!queue.evicts(0, GRACE_PERIOD), "nobody waits");
+
+        let tickets = [20, 10, 10, 20].map(|amount| queue.join(amount));
+        assert!(!queue.evicts(0, GRACE_PERIOD / 2) && !queue.evicts(1 << 20, GRACE_PERIOD));
+
+        assert!(queue.evicts(0, GRACE_PERIOD));
+        assert_eq!(tickets.each_ref().map(Ticket::has_turn), [false, false, true, false]);
+    }
+}
