@@ -7,11 +7,13 @@
 use crate::http::connection::{SMALL_RECEIVE_BUFFER_BYTES, Transport};
 use crate::http::context::Server;
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
+use crate::sys::listeners::RETRY_PAUSE;
 use crate::sys::poller::Poller;
 use rustix::event::epoll::EventFlags;
 use socket2::Socket;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
+use std::time::Instant;
 
 /// A listener's token in the poller is this plus its index.
 pub const FIRST_LISTENER_TOKEN: u64 = 1 << 32;
@@ -38,7 +40,9 @@ enum State {
     Empty,
     Reported,
     /// Until its queue is empty, the listener is not in the poller, which would keep reporting it.
-    Postponed,
+    Postponed {
+        until: Instant,
+    },
 }
 
 impl Acceptor {
@@ -67,7 +71,7 @@ impl Acceptor {
 
     /// Whether clients may be waiting that the poller will not report.
     pub fn is_postponed(&self) -> bool {
-        self.listeners.iter().any(|listener| listener.state == State::Postponed)
+        self.listeners.iter().any(|listener| matches!(listener.state, State::Postponed { .. }))
     }
 
     /// The next connection, if one waits and there is room for it.
@@ -80,18 +84,20 @@ impl Acceptor {
 
     fn accept_from(&mut self, index: usize, server: &Server) -> Option<(Socket, Transport)> {
         let Listener { ref socket, transport, state } = self.listeners[index];
-        if state == State::Empty {
-            return None;
+        match state {
+            State::Empty => return None,
+            State::Postponed { until } if Instant::now() < until => return None,
+            _ => {}
         }
 
         let memory = &server.node.memory;
         if transport == Transport::Unix && memory.is_exhausted_by_unix_sockets() {
-            self.postpone(index);
+            self.postpone(index, Instant::now() + RETRY_PAUSE);
             return None;
         }
         if !memory.connections.may_open_another() {
             server.admission.set_has_backlog(true);
-            self.postpone(index);
+            self.postpone(index, Instant::now());
             return None;
         }
 
@@ -100,18 +106,18 @@ impl Acceptor {
             Err(error) if error.kind() == ErrorKind::WouldBlock => self.note_empty(index, server),
             Err(error) => {
                 ERROR_LOG.warn(format_args!("cannot accept HTTP connections: {error}"));
-                self.postpone(index);
+                self.postpone(index, Instant::now() + RETRY_PAUSE);
             }
         }
         None
     }
 
-    fn postpone(&mut self, index: usize) {
+    fn postpone(&mut self, index: usize, until: Instant) {
         let listener = &mut self.listeners[index];
-        if listener.state != State::Postponed {
+        if listener.state == State::Reported {
             self.poller.remove(&listener.socket);
-            listener.state = State::Postponed;
         }
+        listener.state = State::Postponed { until };
     }
 
     fn note_empty(&mut self, index: usize, server: &Server) {
@@ -122,9 +128,6 @@ impl Acceptor {
         {
             listener.state = State::Empty;
         }
-
-        if !self.is_postponed() {
-            server.admission.set_has_backlog(false);
-        }
+        server.admission.set_has_backlog(false);
     }
 }

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 /// The queue is *stuck* if its first connection has waited for this long.
 const STUCK_AFTER: Duration = Duration::from_secs(2);
 
-/// It stays so until it has been empty for this long. Else a steady leak would hold up each client.
+/// It stays so for this long after an idle connection was closed, which does not count as moving.
 const STUCK_FOR: Duration = Duration::from_secs(2);
 
 /// While the queue is stuck, a connection that has been silent for this long is closed.
@@ -37,7 +37,7 @@ pub struct Admission {
 #[derive(Default)]
 struct Crowding {
     last_near_limit: Option<Instant>,
-    last_stuck: Option<Instant>,
+    last_idle_closed: Option<Instant>,
     backlog_since: Option<Instant>,
 }
 
@@ -67,17 +67,21 @@ impl Admission {
 
     /// While more connections are open than the limit: after which silence one is closed, if any.
     pub fn tolerated_silence(&self) -> Option<Duration> {
-        let mut crowding = lock(&self.crowding);
-        if crowding.backlog_since.is_some_and(|since| since.elapsed() > LONG_SILENCE) {
-            return Some(SHORT_SILENCE);
-        }
+        let crowding = lock(&self.crowding);
+        let was_stuck = crowding.last_idle_closed.is_some_and(|last| last.elapsed() < STUCK_FOR);
+        let backlog_for = crowding.backlog_since.map(|since| since.elapsed());
 
-        let was_stuck = crowding.last_stuck.is_some_and(|last| last.elapsed() < STUCK_FOR);
-        if !was_stuck && self.queue.first_has_waited() < Some(STUCK_AFTER) {
+        // After the limit was lowered, there may be a backlog and no room for a queue.
+        let waited = self.queue.first_has_waited().or(backlog_for);
+        if !was_stuck && waited < Some(STUCK_AFTER) {
             return None;
         }
-        crowding.last_stuck = Some(Instant::now());
-        Some(LONG_SILENCE)
+        Some(if backlog_for > Some(LONG_SILENCE) { SHORT_SILENCE } else { LONG_SILENCE })
+    }
+
+    pub fn note_idle_closed(&self, node: &Node) {
+        node.metrics.count(Counter::SilentClosed);
+        lock(&self.crowding).last_idle_closed = Some(Instant::now());
     }
 
     /// Notes that connections are near their limit, and warns when such a period begins.

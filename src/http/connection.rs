@@ -298,19 +298,19 @@ impl HttpConnection {
         if self.has_unread_body() { Persistence::Close } else { self.transfer.persistence }
     }
 
-    /// Puts a response into the output.
-    pub fn set_response(&mut self, response: Response) {
+    /// Puts a response into the output, which takes its body.
+    pub fn set_response(&mut self, response: &mut Response) {
         let persistence = self.persistence();
-        encode_head(&mut self.output.head, &response, persistence);
+        encode_head(&mut self.output.head, response, persistence);
         if !self.transfer.omits_body {
-            self.output.body = response.body;
+            self.output.body = std::mem::take(&mut response.body);
         }
     }
 
     /// Sends the first and only response of a connection. It fits into the socket's empty buffer.
-    pub fn respond_once(&mut self, response: Response) {
+    pub fn respond_once(&mut self, mut response: Response) {
         self.transfer.persistence = Persistence::Close;
-        self.set_response(response);
+        self.set_response(&mut response);
         let _ = self.output.send();
     }
 

@@ -21,6 +21,9 @@ pub const MAX_FIELDS: usize = 256;
 /// A connection that is silent for this long is closed, even in the middle of a head.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 
+/// A client that sends as fast as we read gets this many reads before the others get theirs.
+const MAX_READS_AT_ONCE: u32 = 32;
+
 pub const CRLF: &[u8] = b"\r\n";
 
 /// All offsets in arguments and results are relative to the first unconsumed byte.
@@ -36,6 +39,7 @@ pub struct Input {
     deadline: Instant,
     pub silent_since: Instant,
     pending: Pending,
+    reads_in_a_row: u32,
     pub received_bytes: u64,
 }
 
@@ -78,6 +82,7 @@ impl Input {
             deadline: now + time_limit,
             silent_since: now,
             pending: Pending::Unknown,
+            reads_in_a_row: 0,
             received_bytes: 0,
         }
     }
@@ -85,6 +90,7 @@ impl Input {
     /// Records that something has happened on the socket.
     pub fn note_event(&mut self, has_client_closed: bool) {
         self.pending = if has_client_closed { Pending::End } else { Pending::Unknown };
+        self.reads_in_a_row = 0;
     }
 
     pub fn has_client_closed(&self) -> bool {
@@ -207,7 +213,12 @@ impl Input {
         if self.pending == Pending::Nothing {
             return Err(InputError::Paused(Pause::Input));
         }
+        if self.reads_in_a_row == MAX_READS_AT_ONCE {
+            self.reads_in_a_row = 0;
+            return Err(InputError::Paused(Pause::Step));
+        }
 
+        self.reads_in_a_row += 1;
         let count = match recv(&*self.socket, &mut *into, RecvFlags::DONTWAIT) {
             Ok((count @ 1.., _)) => count,
             Err(Errno::AGAIN) => return Err(InputError::Paused(Pause::Input)),

@@ -49,6 +49,11 @@ impl Request {
         Self::new(Err(refusal), 0)
     }
 
+    /// Only a request that pauses is moved to the heap. Most never leave their place on the stack.
+    pub fn take_for_pause(&mut self) -> Box<Self> {
+        Box::new(std::mem::replace(self, Self::refused(Response::default())))
+    }
+
     fn new(routed: Routed, operation_bytes: usize) -> Self {
         Self {
             kind: routed.as_ref().map_or(RequestKind::Unknown, RequestKind::of),

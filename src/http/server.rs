@@ -20,8 +20,12 @@ pub fn start(server: Server, clients: Vec<Socket>, metrics: Vec<TcpListener>) ->
     let probe_listeners = probe_listeners(&clients, metrics)?;
     let clients: Vec<Arc<Socket>> = clients.into_iter().map(Arc::new).collect();
 
+    // One processor is left to the application. A worker that took turns with it there would keep
+    // its connections waiting for a time slice.
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    let pollers = (0..processors.min(MAX_WORKERS)).map(|_| Poller::new().map(Arc::new));
+    let workers = (processors - 1).clamp(1, MAX_WORKERS);
+
+    let pollers = (0..workers).map(|_| Poller::new().map(Arc::new));
     let pollers = pollers.collect::<io::Result<Vec<_>>>()?;
     server.node.workers().register(pollers.clone());
 

@@ -10,7 +10,7 @@ use crate::http::feed::Stream;
 use crate::http::handler::{self, Answer};
 use crate::http::head::{Framing, Persistence};
 use crate::http::health;
-use crate::http::input::INPUT_BYTES;
+use crate::http::input::{CRLF, INPUT_BYTES};
 use crate::http::output::Unsent;
 use crate::http::request::Request;
 use crate::http::request_memory::Reservation;
@@ -80,8 +80,14 @@ impl Session {
         let pause = self.take_steps(server, buffers);
         buffers.take_back_from(&mut self.connection);
 
-        if self.connection.input.has_client_closed() {
-            self.watch.iter_mut().for_each(Watch::note_client_closed);
+        if let Some(watch) =
+            self.watch.as_mut().filter(|_| self.connection.input.has_client_closed())
+        {
+            // The client has most likely left, and such connections must not crowd out others.
+            if server.node.memory.connections.is_half_taken() {
+                return None;
+            }
+            watch.note_client_closed();
         }
         pause
     }
@@ -111,8 +117,8 @@ impl Session {
             let next = match std::mem::replace(&mut self.stage, Stage::Head) {
                 Stage::Admission => self.seek_admission(&server.node),
                 Stage::Head => self.read_head(server, buffers),
-                Stage::Body(request) => self.read_body(*request, server, buffers),
-                Stage::Handling(request) => self.handle(*request, server, buffers),
+                Stage::Body(mut request) => self.read_body(&mut request, server, buffers),
+                Stage::Handling(mut request) => self.handle(&mut request, server, buffers),
                 Stage::Feed(stream) => self.stream(stream, server, buffers),
                 Stage::Sending => self.send(&server.node, buffers),
                 Stage::Flushing => self.flush(&server.node),
@@ -139,7 +145,7 @@ impl Session {
         };
 
         let mut response = None;
-        let read = self.connection.read_head(INPUT_BYTES / 2, &mut |head, _| {
+        let read = self.connection.read_head(INPUT_BYTES - CRLF.len(), &mut |head, _| {
             response = Some(health::probe_response(node, head).ok_or(pause)?);
             Ok(())
         });
@@ -159,7 +165,7 @@ impl Session {
             Ok(())
         };
 
-        let refusal = match (self.connection.read_head(MAX_HEAD_BYTES, &mut visit), request) {
+        let refusal = match (self.connection.read_head(MAX_HEAD_BYTES, &mut visit), &mut request) {
             (Ok(()), Some(request)) => return self.read_body(request, server, buffers),
             (Err(Unfinished::Refused(refusal)), _) => refusal,
             (Err(Unfinished::Paused(pause)), _) => match self.check_reading_pause() {
@@ -171,18 +177,18 @@ impl Session {
         };
 
         self.connection.abandon_request();
-        self.handle(Request::refused(refusal), server, buffers)
+        self.handle(&mut Request::refused(refusal), server, buffers)
     }
 
-    fn read_body(&mut self, mut request: Request, server: &Server, buffers: &mut Buffers) -> Next {
+    fn read_body(&mut self, request: &mut Request, server: &Server, buffers: &mut Buffers) -> Next {
         let read = request.body.read(&server.node, &mut self.connection, &mut request.routed);
         let Err(pause) = read else { return self.handle(request, server, buffers) };
-        let Err(refusal) = self.check_reading_pause() else {
-            return Next::Pause(Stage::Body(Box::new(request)), pause);
+        let Err(mut refusal) = self.check_reading_pause() else {
+            return Next::Pause(Stage::Body(request.take_for_pause()), pause);
         };
 
         self.connection.abandon_request();
-        self.respond(&server.node, request, refusal)
+        self.respond(&server.node, request, &mut refusal)
     }
 
     /// Refuses a request that has waited too long for memory, or keeps it from others.
@@ -203,11 +209,11 @@ impl Session {
         Ok(())
     }
 
-    fn handle(&mut self, mut request: Request, server: &Server, buffers: &mut Buffers) -> Next {
-        match handler::answer(&mut self.context(server, buffers), &mut request) {
-            Answer::Response(response) => self.respond(&server.node, request, response),
+    fn handle(&mut self, request: &mut Request, server: &Server, buffers: &mut Buffers) -> Next {
+        match handler::answer(&mut self.context(server, buffers), request) {
+            Answer::Response(ref mut response) => self.respond(&server.node, request, response),
             Answer::Feed(stream) => Next::Continue(Stage::Feed(stream)),
-            Answer::Paused(pause) => Next::Pause(Stage::Handling(Box::new(request)), pause),
+            Answer::Paused(pause) => Next::Pause(Stage::Handling(request.take_for_pause()), pause),
         }
     }
 
@@ -235,10 +241,9 @@ impl Session {
         }
     }
 
-    /// Frees all that the request has held, and begins to send its response.
-    fn respond(&mut self, node: &Node, request: Request, response: Response) -> Next {
-        self.record_metrics(node, &request, response.status);
-        drop(request);
+    /// Frees the request's reservations, and begins to send its response.
+    fn respond(&mut self, node: &Node, request: &Request, response: &mut Response) -> Next {
+        self.record_metrics(node, request, response.status);
         self.watch = None;
         self.response_memory.ticket = None;
         self.connection.input.release_memory();

@@ -8,7 +8,7 @@ use crate::http::admission::SHORT_SILENCE;
 use crate::http::context::{Buffers, Server};
 use crate::http::session::Session;
 use crate::http::waiting::Pause;
-use crate::node::{Counter, wall_ms};
+use crate::node::wall_ms;
 use crate::sys::poller::Poller;
 use rustix::event::epoll::EventFlags;
 use socket2::Socket;
@@ -297,7 +297,7 @@ impl Worker {
         let Some(silence) = server.admission.tolerated_silence() else { return };
         for (_, token) in self.silent_for(silence) {
             if connections.is_over_limit() {
-                server.node.metrics.count(Counter::SilentClosed);
+                server.admission.note_idle_closed(&server.node);
                 self.close(token);
             }
         }
