@@ -51,7 +51,7 @@ def cost(options: argparse.Namespace) -> Iterator[Sample]:
 
 def flood(options: argparse.Namespace) -> Iterator[Sample]:
     """As many PUTs as one sidecar takes, with and without two peers on the same cores."""
-    for kind, connections in itertools.product(load.WRITES, options.connections):
+    for kind, connections in itertools.product(load.WRITES, options.connections[:3]):
         with Processes() as processes:
             servers = []
             for name, start in sidecar_systems(options).items():

@@ -220,7 +220,8 @@ def start_etcd(processes):
 def start_nginx(processes, port, directives):
     config = processes.file(
         f"nginx-{port}.conf",
-        f"daemon off; user root; worker_processes 2; pid {processes.folder}/pid-{port}; error_log /dev/null crit; events {{}}"
+        f"daemon off; user root; worker_processes 2; pid {processes.folder}/pid-{port}; error_log /dev/null crit;"
+        " events { worker_connections 2000; }"
         " http { access_log off; client_body_buffer_size 64k; keepalive_requests 1000000000;"
         f" server {{ listen 127.0.0.1:{port}; {directives} }} }}")
     return start_http(processes, ["nginx", "-p", processes.folder, "-c", config], port, "/map")

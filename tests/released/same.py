@@ -258,7 +258,12 @@ def serve(place, name, value):
         settings |= {"SERVICE_DNS_NAME": f"{NET}.{place},{ABSENT_PEER}", "DRAIN_TIMEOUT": "0s"}
     if run(OLD, ["sizing"], settings)[0] != 0:
         return  # `parse` has compared how it is refused.
-    compare(f"{name}={value[:60]} has the same effect", served(OLD, place, settings), served(NEW, place, settings))
+    old, new = served(OLD, place, settings), served(NEW, place, settings)
+    for limit in ["maxBlockedRequests", "maxFeeds"]:
+        # These limits may grow.
+        if limit in old.get("/stats", {}) and int(new["/stats"][limit]) > int(old["/stats"][limit]):
+            new["/stats"][limit] = old["/stats"][limit]
+    compare(f"{name}={value[:60]} has the same effect", old, new)
 
 
 # --- the command line -------------------------------------------------------------------------------------------------

@@ -463,7 +463,7 @@ mutation "one nameserver's denial outweighs another's failure" src/peer/dns/reso
 mutation "a connection is kept for ever" src/peer/kept.rs \
     'now < idle.used_at + IDLE_TIMEOUT' 'now >= idle.used_at' --lib kept::
 mutation "a job waits for the one before" src/sys/pool.rs \
-    'queue.idle < queue.tasks.len() + spare' 'queue.threads < spare' --lib pool::
+    'queue.idle < queue.tasks.len()' 'queue.threads == 0' --lib pool::
 mutation "growing requests take all memory and wait for each other" src/http/request_memory.rs \
     'need.now <= free_to_grow' 'need.now <= free.max(free_to_grow)' --lib request_memory::
 mutation "a table never shrinks" src/core/store/shards.rs \

@@ -57,7 +57,7 @@ changed() { rule "$1" "${@:4}" "^not ok - .*$3" released "$2"; }
 planted "a node exits before others have its writes" '^   FAILED: Lost:' src/core/gossip/drain.rs \
     'members.have_taken_over(revision)' '(members.have_taken_over(revision) || true)'
 planted "a write is acknowledged before others have it" '^   FAILED: Lost:' src/http/writes.rs \
-    'if node.is_replicated(replicas.wanted, revision) {' 'if node.is_replicated(replicas.wanted, revision) || true {'
+    'if node.is_replicated(wanted, revision) {' 'if node.is_replicated(wanted, revision) || true {'
 planted "a node that has just started is ready" '^   FAILED: Early: it was ready' src/core/gossip/lifecycle.rs \
     'uptime_ms >= self.ready_at_ms(members)' 'uptime_ms * 0 == 0'
 planted "a node that starts says that a key is absent" '^   FAILED: Early: it did not say' src/core/gossip/lifecycle.rs \
@@ -80,7 +80,7 @@ planted "If-Match is ignored" '^   FAILED: Condition:' src/api/preconditions.rs 
 planted "a blocking query sleeps through a change" '^   FAILED: Wait:' src/http/reads.rs \
     'Watched::Key(keys.concat())' 'Watched::Key(keys.concat() + "x")'
 planted "a blocking query returns at once" '^   FAILED: Wait:' src/http/reads.rs \
-    'response.keeps_query_waiting(preconditions) && ' 'response.keeps_query_waiting(preconditions) && false && '
+    '!context.may_wait(wait_ms)' '!context.may_wait(wait_ms) || true'
 planted "a feed goes on behind what its client has" 'the feed of node [0-9]+ shows its map' src/api/feed/mod.rs \
     '(Stage::Synced, position.count)' '(Stage::Synced, store.changes.count())'
 

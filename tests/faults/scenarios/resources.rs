@@ -156,9 +156,11 @@ fn no_threads(run: &mut Run) -> Result<Proof, Unfinished> {
     let victim = run.cluster.nodes.len() - 1;
     let group = restart_in_cgroup(run, victim, "pids")?;
     let threads = group.threads()?;
-    group.limit_threads(Some(threads))?;
+    group.limit_threads(Some(1))?;
 
+    // Clients need no thread, but the new connection of a peer does.
     let held = hold_connections(run, victim, 20);
+    restart_in(run, 0, Surroundings::default())?;
     run.cluster.wait("the node is refused a thread", FAULT_LIMIT, |_| {
         ensure(group.refused_threads() > 0, || format!("{threads} threads, none refused"))
     })?;
