@@ -1,0 +1,175 @@
+//! Two HTTP clients: a `Client` reads its responses, and a `Careless` one does not.
+
+use crate::checks::HANG_LIMIT;
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::os::unix::net::UnixStream;
+
+/// The ports of `k8s-deploy.yaml`.
+pub const CLIENT_PORT: u16 = 80;
+pub const METRICS_PORT: u16 = 46748;
+
+pub const SOCKET_PATH: &str = "/tmp/http.sock";
+
+/// Each of the `headers` ends with its line break.
+pub fn request(method: &str, target: &str, headers: &str, body: &str) -> String {
+    let head = format!("{method} {target} HTTP/1.1\r\nHost: localhost\r\n{headers}");
+    format!("{head}Content-Length: {}\r\n\r\n{body}", body.len())
+}
+
+pub fn get(target: &str) -> String {
+    request("GET", target, "", "")
+}
+
+pub fn put(key: &str, value: &str) -> String {
+    request("PUT", &format!("/map/{key}"), "", value)
+}
+
+pub fn delete(key: &str) -> String {
+    request("DELETE", &format!("/map/{key}"), "", "")
+}
+
+pub fn feed(prefix: &str) -> String {
+    request("GET", &format!("/map?prefix={prefix}"), "Accept: text/event-stream\r\n", "")
+}
+
+/// Sends one request on a new connection to the client port.
+#[track_caller]
+pub fn ask(request: &str) -> Response {
+    ask_at(CLIENT_PORT, request).expect("the sidecar answers")
+}
+
+pub fn ask_at(port: u16, request: &str) -> io::Result<Response> {
+    Client::connect(port)?.ask(request)
+}
+
+#[derive(Debug)]
+pub struct Response {
+    pub status: u16,
+    pub body: String,
+}
+
+pub struct Client(BufReader<TcpStream>);
+
+impl Client {
+    pub fn connect(port: u16) -> io::Result<Self> {
+        let stream = TcpStream::connect(("127.0.0.1", port))?;
+        stream.set_nodelay(true)?;
+        stream.set_read_timeout(Some(HANG_LIMIT))?;
+        stream.set_write_timeout(Some(HANG_LIMIT))?;
+        Ok(Self(BufReader::new(stream)))
+    }
+
+    pub fn ask(&mut self, request: &str) -> io::Result<Response> {
+        self.send(request)?;
+        self.receive()
+    }
+
+    pub fn send(&mut self, request: &str) -> io::Result<()> {
+        self.0.get_mut().write_all(request.as_bytes())
+    }
+
+    pub fn receive(&mut self) -> io::Result<Response> {
+        let status = status_in(self.line()?.as_bytes());
+
+        let mut length = 0;
+        loop {
+            match self.line()?.to_ascii_lowercase().split_once(':') {
+                Some(("content-length", value)) => length = value.trim().parse().unwrap(),
+                Some(_) => {}
+                None => break,
+            }
+        }
+
+        let mut body = vec![0; length];
+        self.0.read_exact(&mut body)?;
+        Ok(Response { status, body: String::from_utf8(body).unwrap() })
+    }
+
+    /// Reads a feed up to a line that contains the text.
+    pub fn skip_to(&mut self, text: &str) -> io::Result<()> {
+        while !self.line()?.contains(text) {}
+        Ok(())
+    }
+
+    fn line(&mut self) -> io::Result<String> {
+        let mut line = String::new();
+        match self.0.read_line(&mut line)? {
+            0 => Err(ErrorKind::UnexpectedEof.into()),
+            _ => Ok(line),
+        }
+    }
+}
+
+fn status_in(line: &[u8]) -> u16 {
+    let line = String::from_utf8_lossy(line);
+    let status = line.split(' ').nth(1).and_then(|status| status.parse().ok());
+    status.unwrap_or_else(|| panic!("{line:?} is no status line"))
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Transport {
+    Port,
+    Socket,
+}
+
+/// What the sidecar has done with a careless client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fate {
+    Answered(u16),
+    Closed,
+    Waiting,
+}
+
+trait Stream: Read + Write {}
+impl<T: Read + Write> Stream for T {}
+
+/// A connection that sends some bytes, without ever blocking, and then just stays open.
+pub struct Careless<'a> {
+    stream: Box<dyn Stream>,
+    unsent: &'a [u8],
+}
+
+impl<'a> Careless<'a> {
+    pub fn open(transport: Transport, bytes: &'a str) -> Self {
+        let stream = Self::connect(transport).expect("the sidecar listens");
+        let mut client = Self { stream, unsent: bytes.as_bytes() };
+        client.send_more();
+        client
+    }
+
+    fn connect(transport: Transport) -> io::Result<Box<dyn Stream>> {
+        match transport {
+            Transport::Port => {
+                let stream = TcpStream::connect(("127.0.0.1", CLIENT_PORT))?;
+                stream.set_nonblocking(true)?;
+                Ok(Box::new(stream))
+            }
+            Transport::Socket => {
+                let stream = UnixStream::connect(SOCKET_PATH)?;
+                stream.set_nonblocking(true)?;
+                Ok(Box::new(stream))
+            }
+        }
+    }
+
+    pub fn send_more(&mut self) {
+        while !self.unsent.is_empty() {
+            match self.stream.write(self.unsent) {
+                Ok(length) => self.unsent = &self.unsent[length..],
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return,
+                Err(_) => self.unsent = &[],
+            }
+        }
+    }
+
+    /// Linux keeps what has arrived readable, even after a reset.
+    pub fn close(mut self) -> Fate {
+        let mut start = [0; "HTTP/1.1 200".len()];
+        match self.stream.read_exact(&mut start) {
+            Ok(()) => Fate::Answered(status_in(&start)),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Fate::Waiting,
+            Err(_) => Fate::Closed,
+        }
+    }
+}

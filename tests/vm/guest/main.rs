@@ -1,0 +1,37 @@
+//! The test cases that run inside the virtual machine; `../run.sh` builds and starts this program.
+//!
+//! It plays both the kubelet and the application, and prints "ok - …" or "not ok - …" for each
+//! check. The machine's clock counts instructions, so a check may have a deadline. The machine ends
+//! with the case, so nothing is cleaned up.
+
+mod checks;
+mod http;
+mod sidecar;
+mod witnesses;
+mod memory;
+mod habits;
+mod power;
+
+use std::time::Duration;
+
+fn main() {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let number = |text: &str| text.parse().expect("run.sh passes a number");
+
+    match arguments[..] {
+        ["list"] => memory::CASES.iter().for_each(|(name, _)| println!("{name}")),
+        ["enter", ref arguments @ ..] => sidecar::enter_container(arguments),
+        ["bad-habits", seconds] => habits::all_at_once(Duration::from_secs(number(seconds))),
+        ["restore", file_system, cuts] => drop(power::restore(file_system, number(cuts))),
+        ["restore-and-write", file_system, cuts] => {
+            let _sidecar = power::restore(file_system, number(cuts));
+            power::write_until_cut(number(cuts));
+        }
+        _ => {
+            let case = memory::CASES.iter().find(|(name, _)| arguments == [*name]);
+            let (_, run) = case.expect("run.sh passes a name from the list");
+            run();
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! Cases with one kind of load each. Control groups of version 2 charge a container for the buffers
+//! of its sockets, so clients can make it use memory that its process never allocates.
+
+use crate::checks::{check, eventually, tally};
+use crate::http::{CLIENT_PORT, Careless, Client, Fate, Transport, ask, feed, get, put};
+use crate::sidecar::{
+    MIB, Sidecar, command, fill_map, manifest_limit_bytes, metric, problems, set_limit,
+};
+use crate::witnesses;
+use std::sync::Barrier;
+use std::thread::{self, sleep};
+use std::time::{Duration, Instant};
+
+pub const CASES: &[(&str, fn())] = &[
+    ("unread-responses", unread_responses),
+    ("small-beside-unread", small_beside_unread),
+    ("leaked-connections", leaked_connections),
+    ("many-uploads", || uploads(400, "100kB")),
+    ("large-uploads", || uploads(300, "1MiB")),
+    ("limit-lowered", limit_lowered),
+    ("limit-raised", limit_raised),
+    ("waiting-clients", waiting_clients),
+];
+
+/// A socket that is closed in the orderly way lives on in the kernel, with all that it has not sent.
+fn unread_responses() {
+    let _sidecar = Sidecar::full();
+    let request = get("/map/200kB");
+
+    let mut clients = open_careless(500, &request, Duration::from_millis(500));
+    clients.extend(open_careless(500, &request, Duration::from_millis(100)));
+
+    let enough_to_kill = manifest_limit_bytes() / 200_000;
+    check_left_unread(clients, enough_to_kill);
+}
+
+fn small_beside_unread() {
+    let _sidecar = Sidecar::full();
+    let request = get("/map/1MiB");
+    let clients = open_careless(300, &request, Duration::ZERO);
+
+    let mut slowest = Duration::ZERO;
+    for _ in 0..60 {
+        let began = Instant::now();
+        assert_eq!(ask(&get("/map/20B")).status, 200);
+        slowest = slowest.max(began.elapsed());
+        sleep(Duration::from_millis(250));
+    }
+
+    // No slow reader is given up within 2 s, so this has not waited for that.
+    let text = format!("small reads do not wait: the slowest takes {slowest:.1?}");
+    check(slowest < Duration::from_secs(1), text);
+    check_left_unread(clients, 1);
+}
+
+/// Connections that are never used, or used once and never read.
+fn leaked_connections() {
+    let sidecar = Sidecar::full();
+    let requests = [String::new(), get("/map/1kB"), put("1kB", &"v".repeat(1000))];
+
+    let leak = |number: usize| {
+        sleep(Duration::from_millis(20));
+        let transport = [Transport::Socket, Transport::Port, Transport::Port, Transport::Port];
+        Careless::open(transport[number % transport.len()], &requests[number % requests.len()])
+    };
+    let _leaked: Vec<_> = witnesses::watch(|| (0..1000).map(leak).collect());
+
+    let lines = sidecar.log_lines_with("client connections are at their limit");
+    let names_the_cause = matches!(&lines[..], [line] if line.contains("leaks them"));
+    check(names_the_cause, format!("the limit is logged once, with its cause: {lines:?}"));
+    check(metric("connection_limit_reached_total") == 1, "it is counted once");
+}
+
+/// The bodies that the sidecar has no room for yet wait in its receive buffers.
+fn uploads(count: usize, key: &str) {
+    let _sidecar = Sidecar::full();
+    let request = put(key, &ask(&get(&format!("/map/{key}"))).body);
+
+    let mut pool = open_clients(count, &get("/map/20B"));
+    for client in &mut pool {
+        assert_eq!(client.receive().unwrap().status, 200);
+    }
+    check(metric("connections") >= count, format!("a pool of {count} connections is kept"));
+
+    let began = Instant::now();
+    let start = Barrier::new(count);
+    let upload = |client: &mut Client| {
+        start.wait();
+        client.ask(&request).map(|response| response.status).map_err(|error| error.kind())
+    };
+    let statuses = thread::scope(|scope| {
+        let threads: Vec<_> = pool.iter_mut().map(|it| scope.spawn(|| upload(it))).collect();
+        tally(threads.into_iter().map(|thread| thread.join().unwrap()))
+    });
+
+    let text = format!("all upload {key} at once: {statuses:?} in {:.1?}", began.elapsed());
+    check(statuses.keys().eq([&Ok(204)]), text);
+}
+
+/// As when a pod is resized in place.
+fn limit_lowered() {
+    let _sidecar = Sidecar::start(64 * MIB, &[]);
+    fill_map();
+
+    // A limit that suffices shows nowhere, so there is no condition to wait for.
+    set_limit(manifest_limit_bytes());
+    sleep(Duration::from_secs(70));
+
+    let request = get("/map/1MiB");
+    check_left_unread(open_careless(60, &request, Duration::from_millis(5)), 1);
+}
+
+fn limit_raised() {
+    let _sidecar = Sidecar::start(16 * MIB, &[]);
+    fill_map();
+    let is_named = || problems().contains("memory_limit: the container has 16384 KiB");
+    let check_names_it = || {
+        let output = command(&["check"]).output().unwrap();
+        String::from_utf8_lossy(&output.stdout).contains("memory_limit")
+    };
+    check(eventually(is_named) && check_names_it(), "/problems and check name a low limit");
+
+    set_limit(manifest_limit_bytes());
+    let has_ended = eventually(|| !problems().contains("memory_limit"));
+    check(has_ended && !check_names_it(), "that ends once it is raised to the manifest's");
+}
+
+fn waiting_clients() {
+    let sidecar = Sidecar::full();
+    let threads_before = sidecar.threads();
+
+    let queries = open_clients(400, &get("/map/awaited?wait=60s"));
+    let feeds = open_clients(100, &feed("awaited"));
+    let all_wait = eventually(|| (metric("blocked_requests"), metric("feeds")) == (400, 100));
+    assert!(all_wait, "400 blocking queries and 100 feeds do not wait at once");
+    let threads_meanwhile = sidecar.threads();
+
+    assert_eq!(ask(&put("awaited", "come")).status, 201);
+    let began = Instant::now();
+    let bodies = tally(queries.into_iter().map(|mut query| query.receive().unwrap().body));
+    check(bodies.keys().eq(["come"]), format!("all blocking queries hear a write: {bodies:?}"));
+
+    let heard = feeds.into_iter().filter_map(|mut feed| feed.skip_to("\"come\"").ok()).count();
+    check(heard == 100, format!("{heard} of 100 feeds hear it"));
+    let took = began.elapsed();
+    check(took < Duration::from_secs(1), format!("none waits for a timer: it takes {took:.1?}"));
+
+    let threads = [threads_before, threads_meanwhile, sidecar.threads()];
+    check(threads == [threads_before; 3], format!("the number of threads stays: {threads:?}"));
+}
+
+fn open_clients(count: usize, request: &str) -> Vec<Client> {
+    let open = |_| {
+        let mut client = Client::connect(CLIENT_PORT).unwrap();
+        client.send(request).unwrap();
+        client
+    };
+    (0..count).map(open).collect()
+}
+
+fn open_careless(count: usize, request: &str, pause: Duration) -> Vec<Careless<'_>> {
+    let open = |_| {
+        sleep(pause);
+        Careless::open(Transport::Port, request)
+    };
+    (0..count).map(open).collect()
+}
+
+/// Holds the connections until the sidecar has given all of them up, and checks that it had begun
+/// to send the value on at least `least_begun`.
+fn check_left_unread(clients: Vec<Careless>, least_begun: usize) {
+    check(eventually(|| metric("connections") == 0), "the sidecar gives the clients up");
+
+    let fates = tally(clients.into_iter().map(Careless::close));
+    let begun = fates.get(&Fate::Answered(200)).copied().unwrap_or(0);
+    check(begun >= least_begun, format!("responses were left unread: {fates:?}"));
+    check(ask(&get("/map/1MiB")).body.len() == MIB, "a large value is served afterwards");
+}

@@ -1,0 +1,172 @@
+//! The sidecar of `k8s-deploy.yaml`: its settings, its user, and a control group with its limit.
+
+use crate::checks::{check, eventually, has_failed};
+use crate::http::{METRICS_PORT, SOCKET_PATH, ask, ask_at, delete, get, put, request};
+use std::io::{BufRead, BufReader};
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::{fs, thread};
+
+pub const MIB: usize = 1 << 20;
+
+const GROUP: &str = "/sys/fs/cgroup/sidecar";
+
+/// Keys of a full map, with the lengths of their values. They can be overwritten at that length.
+const VALUES: [(&str, usize); 6] = [
+    ("20B", 20),
+    ("1kB", 1000),
+    ("4kB", 4000),
+    ("100kB", 100_000),
+    ("200kB", 200_000),
+    ("1MiB", MIB),
+];
+
+/// Dropping it checks that it has survived, so that is reported even if the case panics.
+pub struct Sidecar {
+    process: Child,
+    log: Arc<Mutex<Vec<String>>>,
+}
+
+impl Sidecar {
+    /// With the manifest's limit and a full map.
+    pub fn full() -> Self {
+        let sidecar = Self::start(manifest_limit_bytes(), &[]);
+        fill_map();
+        sidecar
+    }
+
+    pub fn start(limit_bytes: usize, flags: &[&str]) -> Self {
+        for sysctl in manifest("--sysctl=") {
+            let (name, value) = sysctl.split_once('=').unwrap();
+            fs::write(format!("/proc/sys/{}", name.replace('.', "/")), value).unwrap();
+        }
+        set_limit(limit_bytes);
+
+        // A log file would be in memory, and charged to the container.
+        let mut process = command(flags).stderr(Stdio::piped()).spawn().unwrap();
+        let lines = BufReader::new(process.stderr.take().unwrap()).lines().map_while(Result::ok);
+        let log = Arc::<Mutex<Vec<String>>>::default();
+        let sidecar = Self { process, log: log.clone() };
+        thread::spawn(move || lines.for_each(|line| log.lock().unwrap().push(line)));
+
+        let is_ready = || ask_at(METRICS_PORT, &get("/readyz")).is_ok_and(|it| it.status == 200);
+        assert!(eventually(is_ready), "the sidecar does not turn ready");
+        sidecar
+    }
+
+    pub fn threads(&self) -> usize {
+        fs::read_dir(format!("/proc/{}/task", self.process.id())).unwrap().count()
+    }
+
+    pub fn log_lines_with(&self, text: &str) -> Vec<String> {
+        self.log.lock().unwrap().iter().filter(|line| line.contains(text)).cloned().collect()
+    }
+
+    fn print_evidence(&self) {
+        let log = self.log.lock().unwrap();
+        for line in &log[log.len().saturating_sub(10)..] {
+            println!("# {line}");
+        }
+
+        // The kernel logs `memory.stat` as it was at a kill.
+        let lines = "(anon|file|kernel|sock|slab) ";
+        let script = format!(
+            "echo '# memory.stat now:' $(grep -E '^{lines}' {GROUP}/memory.stat)
+             dmesg | grep -E '] {lines}|Killed process' | head -n 6 | sed 's/^/# at the kill: /'"
+        );
+        Command::new("sh").args(["-c", &script]).status().unwrap();
+    }
+}
+
+impl Drop for Sidecar {
+    fn drop(&mut self) {
+        let read = |file| fs::read_to_string(format!("{GROUP}/{file}")).unwrap();
+        let kib = |file| read(file).trim().parse::<usize>().unwrap() / 1024;
+
+        let kills = number_after("oom_kill", &read("memory.events"));
+        let is_alive = self.process.try_wait().unwrap().is_none();
+        let peak = format!("peak {} of {} KiB", kib("memory.peak"), kib("memory.max"));
+        check(kills == 0 && is_alive, format!("the sidecar survives: {kills} kills, {peak}"));
+
+        let panics = self.log_lines_with("panic");
+        check(panics.is_empty(), format!("it logs no panic: {panics:?}"));
+        if has_failed() {
+            self.print_evidence();
+        }
+    }
+}
+
+/// Leaves room for a few short keys only.
+pub fn fill_map() {
+    for (key, length) in VALUES.into_iter().chain([("room", 2000)]) {
+        assert_eq!(ask(&put(key, &"v".repeat(length))).status, 201);
+    }
+
+    let value = "v".repeat(100);
+    let mut fields = (0..).map(|number| format!("item/{number}={value}"));
+    let header = "Content-Type: application/x-www-form-urlencoded\r\n";
+    loop {
+        let form = fields.by_ref().take(100).collect::<Vec<_>>().join("&");
+        match ask(&request("POST", "/map", header, &form)).status {
+            204 => {}
+            507 => break,
+            status => panic!("filling the map gets {status}"),
+        }
+    }
+    assert_eq!(ask(&delete("room")).status, 204);
+}
+
+/// Asks the port for metrics, which answers even while clients have to queue.
+pub fn metric(name: &str) -> usize {
+    let response = ask_at(METRICS_PORT, &get("/metrics")).expect("the sidecar answers");
+    number_after(&format!("gossip_sidecar_{name}"), &response.body)
+}
+
+pub fn problems() -> String {
+    ask(&get("/problems")).body
+}
+
+fn number_after(name: &str, text: &str) -> usize {
+    let number = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    number.unwrap_or_else(|| panic!("there is no {name}")).parse().unwrap()
+}
+
+pub fn manifest_limit_bytes() -> usize {
+    manifest("--memory=")[0].parse().unwrap()
+}
+
+pub fn set_limit(bytes: usize) {
+    fs::create_dir_all(GROUP).unwrap();
+    fs::write(format!("{GROUP}/memory.max"), bytes.to_string()).unwrap();
+}
+
+/// Runs `gossip-sidecar` in the container, as `kubectl exec` would, by way of `enter_container`.
+pub fn command(arguments: &[&str]) -> Command {
+    let mut command = Command::new("/bin/guest");
+    command.arg("enter").args(arguments);
+    command
+}
+
+/// Turns this process into a `gossip-sidecar` in the container.
+pub fn enter_container(arguments: &[&str]) -> ! {
+    let ids: Vec<u32> = manifest("--user=")[0].split(':').map(|id| id.parse().unwrap()).collect();
+    let settings = manifest("--env=");
+    fs::write(format!("{GROUP}/cgroup.procs"), "0").unwrap();
+
+    let error = Command::new("/bin/gossip-sidecar")
+        .args(arguments)
+        .env_clear()
+        .envs(settings.iter().map(|setting| setting.split_once('=').unwrap()))
+        .envs([("SERVICE_DNS_NAME", "127.0.0.1"), ("CLIENT_SOCKET", SOCKET_PATH)])
+        .uid(ids[0])
+        .gid(ids[1])
+        .exec();
+    panic!("cannot run the sidecar: {error}");
+}
+
+/// The values of one flag, among those that `tests/scripts/lib/pod.py` has made of the manifest.
+fn manifest(flag: &str) -> Vec<String> {
+    let flags = fs::read_to_string("/bin/manifest").expect("this runs in the virtual machine");
+    flags.lines().filter_map(|line| line.strip_prefix(flag)).map(String::from).collect()
+}
