@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Fills containers that have the memory limit which `gossip-sidecar sizing` prints, as hard as their applications can, and
-# checks that none is killed for memory and that none loses its map.
+# checks that none is killed for memory and that none loses its map to the writes of its peers. tests/vm has the single pod.
 # Usage: tests/scripts/memory.sh IMAGE-TAG    Needs curl and a local docker engine. Pulls nothing.
 # shellcheck source=tests/scripts/lib/checks.sh
 source "$(dirname "${BASH_SOURCE[0]}")/lib/checks.sh"
@@ -117,24 +117,5 @@ same "$(taken)" 189 "of 3 × 70 writes of 1 MiB those are taken that fit into 64
 settled
 check $((full == 0)) "they do not all fit, and some node says so"
 survived 63
-remove_nodes
-
-# One application sends 16 values at once, again and again, to a map that is nearly full.
-start 4MiB 1
-: >"$scratch/statuses"
-for round in 1 2 3; do
-    writers=()
-    for value in {1..16}; do write 1 "key-$((value % 3))" & writers+=($!); done
-    wait "${writers[@]}"
-done
-same "$(taken)" 48 "all of 48 values of 1 MiB are taken, 16 at a time"
-survived 3
-
-# The limit that `sizing` prints is no problem, and a lower one is.
-same "$(docker exec "$run-1" /gossip-sidecar check 2>&1 | grep -c memory_limit)" 0 "check has nothing to say about that limit"
-nodes+=(small)
-docker run --detach --name "$run-small" --network none --memory 16m --env MAX_STORE_BYTES=4MiB "$image" >/dev/null
-names_the_limit() { [[ $(docker exec "$run-small" /gossip-sidecar check) == "memory_limit: the container has 16384 KiB"* ]]; }
-eventually "check names a limit that is too low" names_the_limit
 
 verdict memory

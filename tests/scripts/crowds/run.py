@@ -1,6 +1,8 @@
 """Whatever its application does, a sidecar with the manifest's memory limit and a full map survives, and serves those who behave.
 
-Usage: tests/scripts/crowds/run.py IMAGE [LEAK-SECONDS [PATTERN]]
+What needs control groups of version 2, or minutes of waiting, is in tests/vm.
+
+Usage: tests/scripts/crowds/run.py IMAGE [PATTERN]
 Needs root, a local docker engine, PyYAML, node and go. Pulls nothing. The last line is the verdict: "crowds: N passed, N failed".
 """
 
@@ -12,19 +14,16 @@ import select
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 from pod import HANG_LIMIT_SECS, Pod, docker, until
 from witnesses import Witnesses
 
 IMAGE = sys.argv[1]
-LEAK_SECS = int(sys.argv[2]) if len(sys.argv) > 2 else 20
-PATTERN = sys.argv[3] if len(sys.argv) > 3 else ""
+PATTERN = sys.argv[2] if len(sys.argv) > 2 else ""
 HERE = Path(__file__).resolve().parent
 
 BURST = 3000
-LEAKS_A_SECOND = 50
 VALUES = {"witness": 20, "tiny": 2, "small": 500, "large": 100_000}
 LIMIT_LINE = "client connections are at their limit"
 
@@ -52,12 +51,6 @@ def full_pod(name):
         check(pod.has_survived(), f"{name}: the container is not killed", pod.log())
 
 
-def check_limit_was_reported(pod, name, cause):
-    lines = [line for line in pod.log().splitlines() if LIMIT_LINE in line]
-    is_reported = len(lines) == 1 and cause in lines[0] and pod.stat("nConnectionLimitReached") == 1
-    check(is_reported, f"{name}: the limit is logged and counted once", lines)
-
-
 def has_input_within(connection, seconds):
     poller = select.poll()
     poller.register(connection, select.POLLIN)
@@ -81,22 +74,6 @@ def bursts():
                 text = f"{name}: {BURST} times {method} of {VALUES[key]} bytes at once"
                 check(not errors, text, collections.Counter(errors))
         check(LIMIT_LINE in pod.log(), "bursts: the limit was reached")
-
-
-def leaks():
-    """Connections that are never used, or used once and never read; on the port and on the socket."""
-    requests = [b"", b"GET /map/small HTTP/1.1\r\n\r\n", b"PUT /map/tiny HTTP/1.1\r\nContent-Length: 2\r\n\r\nvv"]
-    leaked = collections.deque()
-    with full_pod("leaks") as pod:
-        began = time.monotonic()
-        for number in range(LEAK_SECS * LEAKS_A_SECOND):
-            time.sleep(max(0, began + number / LEAKS_A_SECOND - time.monotonic()))
-            leaked.append(pod.connect(over_tcp=number % 4 > 0))
-            leaked[-1].sendall(requests[number % 3])
-            # This process has a limit too. The sidecar has closed these long ago.
-            if len(leaked) > 2 * BURST:
-                leaked.popleft().close()
-        check_limit_was_reported(pod, "leaks", "leaks them or keeps too large a pool")
 
 
 def kept_connections():
@@ -143,16 +120,6 @@ def costly_requests():
             connection.sendall(requests[number % len(requests)].encode())
         statuses = collections.Counter(connection.recv(12)[9:].decode() for connection in connections)
         check(statuses.keys() <= {"200", "404", "412", "503"}, "costly requests: all are answered", statuses)
-
-
-def unread_responses():
-    """The kernel holds them, at the container's cost. Version 1 of control groups counts that only for the socket."""
-    with full_pod("unread responses") as pod:
-        connections = [pod.connect(over_tcp=number % 4 == 0) for number in range(480)]
-        for connection in connections:
-            connection.sendall(b"GET /map/large HTTP/1.1\r\n\r\n")
-        starts = {connection.recv(12) for connection in connections}
-        check(b"HTTP/1.1 200" in starts and pod.stat("nHttpTruncated") > 0, "unread responses: some are cut off", starts)
 
 
 def leaks_on_the_socket():
@@ -215,13 +182,12 @@ def no_threads():
         threads = pod.process_status("Threads")
         check(pod.request("PUT", "/map/from-pod", "1")[0] == 201, "no threads: requests are served")
 
-        # They take whatever threads there are.
         queries = [pod.connect() for _ in range(20)]
         for query in queries:
             query.sendall(b"GET /map/from-peer?wait=60s HTTP/1.1\r\n\r\n")
+        check(until(lambda: pod.stat("blockedRequests") == len(queries)), "no threads: all blocking queries wait at once")
         for port in [80, 46748]:
-            is_answered = until(lambda port=port: pod.request("GET", "/healthz", port=port, timeout=2)[0] == 200)
-            check(is_answered, f"no threads: a probe on port {port} is answered")
+            check(pod.request("GET", "/healthz", port=port)[0] == 200, f"no threads: a probe on port {port} is answered")
 
         settings = {"SERVICE_DNS_NAME": service, "PEER_BIND": "127.0.0.2", "PEER_PORT": "46000", "CLIENT_PORT": "81"}
         with subprocess.Popen([f"/proc/{pod.pid}/exe"], env=settings | {"CLUSTER": "your-app", "LOG_LEVEL": "off"}) as peer:
@@ -253,11 +219,9 @@ _, max_descriptors = resource.getrlimit(resource.RLIMIT_NOFILE)
 resource.setrlimit(resource.RLIMIT_NOFILE, (max_descriptors, max_descriptors))
 for scenario in [
     bursts,
-    leaks,
     kept_connections,
     unfinished_requests,
     costly_requests,
-    unread_responses,
     leaks_on_the_socket,
     commands,
     huge_files,
