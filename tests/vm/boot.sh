@@ -48,10 +48,10 @@ if ! command -v qemu-system-x86_64 >/dev/null; then
         -L "$usr/share/qemu" -L "$usr/share/seabios" -L /usr/share/qemu -L /usr/share/seabios)
 fi
 
-# The guest's clock counts instructions, as at 1 GHz, so its deadlines hold however busy this machine is. It skips idle time,
-# unless there is a disk, which would then seem to hang.
+# The guest's clock counts instructions, as at 1 GHz, so its deadlines hold however busy this machine is. It also skips idle time.
+# A disk would then seem to hang, so with one the clock is real, which is faster to emulate too.
 if [ -n "$disk" ]; then
-    qemu+=(-icount 'shift=0,sleep=on' -drive "file=$disk,format=raw,if=virtio,cache=unsafe,werror=report,rerror=report")
+    qemu+=(-drive "file=$disk,format=raw,if=virtio,cache=unsafe,werror=report,rerror=report")
 else
     qemu+=(-icount 'shift=0,sleep=off')
 fi

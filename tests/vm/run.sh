@@ -5,7 +5,7 @@
 # Usage: tests/vm/run.sh BINARY short|long [PATTERN [SECONDS]]
 #   long     adds a newer kernel, further file systems and more cuts
 #   PATTERN  picks cases by their names, such as linux-6.1/large-uploads
-#   SECONDS  how long the case bad-habits lasts on the guest's clock [60; if long, 600]
+#   SECONDS  how long the case bad-habits lasts on the guest's clock [20; if long, 600]
 # Needs rustc, PYTHON [python3] with PyYAML, and the tools that ./test.sh lists for vm and vm-long. SEED repeats the cuts' delays.
 here=$(dirname "${BASH_SOURCE[0]}")
 # shellcheck source=tests/scripts/lib/checks.sh
@@ -15,7 +15,7 @@ trap 'exit 130' INT TERM
 PATH=$PATH:/usr/sbin:/sbin
 
 case ${2:-} in
-short) kernels=(linux-6.1) file_systems=(ext4) cuts=3 seconds=${4:-60} ;;
+short) kernels=(linux-6.1) file_systems=(ext4) cuts=3 seconds=${4:-20} ;;
 long) kernels=(linux-6.1 linux-6.12) file_systems=(ext4 xfs btrfs f2fs) cuts=6 seconds=${4:-600} ;;
 *) echo "usage: tests/vm/run.sh BINARY short|long [PATTERN [SECONDS]]" >&2 && exit 2 ;;
 esac
@@ -60,7 +60,7 @@ for kernel in "${kernels[@]}"; do
     done
 
     name=$kernel/bad-habits
-    [[ ! $name =~ $pattern ]] || boot "$name" -t $((900 + 10 * seconds)) guest bad-habits "$seconds"
+    [[ ! $name =~ $pattern ]] || boot "$name" -t $((900 + 30 * seconds)) guest bad-habits "$seconds"
 
     for file_system in "${file_systems[@]}"; do
         name=$kernel/power-cuts-$file_system

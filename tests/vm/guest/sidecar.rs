@@ -84,6 +84,9 @@ impl Drop for Sidecar {
         let read = |file| fs::read_to_string(format!("{GROUP}/{file}")).unwrap();
         let kib = |file| read(file).trim().parse::<usize>().unwrap() / 1024;
 
+        let busy_ms = number_after("usage_usec", &read("cpu.stat")) / 1000;
+        println!("# the container has used {busy_ms} ms of processor time");
+
         let kills = number_after("oom_kill", &read("memory.events"));
         let is_alive = self.process.try_wait().unwrap().is_none();
         let peak = format!("peak {} of {} KiB", kib("memory.peak"), kib("memory.max"));
