@@ -185,9 +185,16 @@ fn read_news(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry> {
 
 /// Whether `entry` is `source` or its tombstone after expiry, ignoring the ephemeral flag.
 fn stems_from(entry: &Entry, source: &Entry) -> bool {
-    let source = source.clone().with_ephemeral(entry.is_ephemeral());
-    *entry == source
-        || source.value_expires_ms().is_some_and(|ms| *entry == source.to_tombstone_from(ms))
+    let mut source = source.clone().with_ephemeral(entry.is_ephemeral());
+    if *entry == source {
+        return true;
+    }
+
+    // An expiry that no peer's clock backs leaves a tombstone just below the value.
+    if entry.written_version() == source.version {
+        source.version = entry.version;
+    }
+    source.value_expires_ms().is_some_and(|ms| *entry == source.to_tombstone_from(ms))
 }
 
 fn assert_nothing_lost_or_invented(

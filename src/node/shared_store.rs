@@ -174,7 +174,7 @@ impl Drop for WakeUps<'_> {
 mod tests {
     use super::*;
     use crate::core::store::Limits;
-    use std::sync::atomic::Ordering::SeqCst;
+    use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
     use std::time::Duration;
 
     fn shared() -> SharedStore {

@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn a_task_gets_a_thread_even_if_the_idle_one_exits_just_then() {
         let (end, ended) = channel();
-        let pool = Pool::start("test", 8, move |hold: Option<Receiver<()>>, _| match hold {
+        let pool = Pool::start("test", 8, move |hold: Option<Receiver<()>>| match hold {
             Some(hold) => while hold.recv().is_ok() {},
             None => end.send(current().id()).unwrap(),
         });
