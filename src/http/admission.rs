@@ -79,6 +79,11 @@ impl Admission {
         Some(if backlog_for > Some(LONG_SILENCE) { SHORT_SILENCE } else { LONG_SILENCE })
     }
 
+    /// Whether a request that has waited this long for memory must leave its place to the queue.
+    pub fn needs_place_after(&self, waited: Duration) -> bool {
+        waited >= LONG_SILENCE && self.tolerated_silence().is_some()
+    }
+
     pub fn note_idle_closed(&self, node: &Node) {
         node.metrics.count(Counter::SilentClosed);
         lock(&self.crowding).last_idle_closed = Some(Instant::now());

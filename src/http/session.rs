@@ -168,7 +168,7 @@ impl Session {
         let refusal = match (self.connection.read_head(MAX_HEAD_BYTES, &mut visit), &mut request) {
             (Ok(()), Some(request)) => return self.read_body(request, server, buffers),
             (Err(Unfinished::Refused(refusal)), _) => refusal,
-            (Err(Unfinished::Paused(pause)), _) => match self.check_reading_pause() {
+            (Err(Unfinished::Paused(pause)), _) => match self.check_reading_pause(server) {
                 Ok(()) => return Next::Pause(Stage::Head, pause),
                 Err(refusal) => refusal,
             },
@@ -183,7 +183,7 @@ impl Session {
     fn read_body(&mut self, request: &mut Request, server: &Server, buffers: &mut Buffers) -> Next {
         let read = request.body.read(&server.node, &mut self.connection, &mut request.routed);
         let Err(pause) = read else { return self.handle(request, server, buffers) };
-        let Err(mut refusal) = self.check_reading_pause() else {
+        let Err(mut refusal) = self.check_reading_pause(server) else {
             return Next::Pause(Stage::Body(request.take_for_pause()), pause);
         };
 
@@ -192,11 +192,12 @@ impl Session {
     }
 
     /// Refuses a request that has waited too long for memory, or keeps it from others.
-    fn check_reading_pause(&mut self) -> Result<(), Response> {
+    fn check_reading_pause(&mut self, server: &Server) -> Result<(), Response> {
         let time_limit = self.connection.time_limit();
         let input = &mut self.connection.input;
         if let Some(ticket) = &input.reservation.ticket {
-            if ticket.has_waited() >= time_limit {
+            let waited = ticket.has_waited();
+            if waited >= time_limit || server.admission.needs_place_after(waited) {
                 let reason = "too many long requests are being read: try again later";
                 return Err(Response::problem(503, reason));
             }

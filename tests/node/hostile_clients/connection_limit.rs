@@ -77,7 +77,10 @@ fn at_the_limit_requests_wait_their_turn_and_probes_do_not() {
     let on_socket: Vec<_> = (0..300).map(|_| UnixStream::connect(path).unwrap()).collect();
     assert_health_succeeds(&node.http.to_string());
     assert_health_succeeds(path);
-    assert!(node.descriptors() <= descriptors_before + 8 + 32 + 4, "the others are in the accept queue");
+    assert!(
+        node.descriptors() <= descriptors_before + 8 + 32 + 4,
+        "the others are in the accept queue"
+    );
 
     drop(on_socket);
     assert_eq!(writer.send("x").response().status, 201);
@@ -99,6 +102,22 @@ fn at_the_limit_only_a_long_silence_makes_room() {
     assert_eq!(silent.rest(), b"");
     assert!(queries.iter_mut().all(|client| client.response().body == b"x"));
     assert!(node.count("nSilentClosed") > 0);
+}
+
+#[test]
+fn requests_that_wait_for_memory_give_their_places_to_a_queue_that_stands_still() {
+    let node = Node::alone(&[("MAX_CONNECTIONS", "32")]);
+    let unfinished = format!("GET /map/a HTTP/1.1\r\nCookie: {}", "c".repeat(20_000));
+    let mut crowd: Vec<Client> = (0..62).map(|_| node.client()).collect();
+    for client in &mut crowd {
+        client.send(&unfinished);
+    }
+
+    assert_eq!(node.client().put("/map/a", b"x").status, 201);
+
+    // By their own time limit, they would have waited for longer than this test may take.
+    let metrics = node.client().get("/metrics").text();
+    assert!(metrics.contains(r#"code="5xx""#), "none was refused: {metrics}");
 }
 
 #[test]
