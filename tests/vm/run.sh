@@ -59,6 +59,10 @@ for kernel in "${kernels[@]}"; do
         [[ ! $kernel/$name =~ $pattern ]] || boot "$kernel/$name" guest "$name"
     done
 
+    # On a machine with two processors, all other tests see a single worker.
+    name=$kernel/several-workers
+    [[ ! $name =~ $pattern ]] || boot "$name" -p 5 guest waiting-clients
+
     name=$kernel/bad-habits
     [[ ! $name =~ $pattern ]] || boot "$name" -t $((900 + 30 * seconds)) guest bad-habits "$seconds"
 

@@ -1,8 +1,8 @@
 //! The test cases that run inside the virtual machine; `../run.sh` builds and starts this program.
 //!
 //! It plays both the kubelet and the application, and prints "ok - …" or "not ok - …" for each
-//! check. Without a disk, the machine's clock counts instructions, so a check may have a deadline.
-//! The machine ends with the case, so nothing is cleaned up.
+//! check. With one processor and no disk, the clock counts instructions, so a check may have a
+//! deadline. The machine ends with the case, so nothing is cleaned up.
 
 mod checks;
 mod http;

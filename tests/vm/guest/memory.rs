@@ -135,6 +135,11 @@ fn waiting_clients() {
     assert!(all_wait, "400 blocking queries and 100 feeds do not wait at once");
     let threads_meanwhile = sidecar.threads();
 
+    let workers = sidecar.workers_with_clients();
+    let processors = thread::available_parallelism().unwrap().get();
+    let text = format!("they wait in {workers} workers, on {processors} processors");
+    check((workers > 1) == (processors > 2), text);
+
     assert_eq!(ask(&put("awaited", "come")).status, 201);
     let began = Instant::now();
     let bodies = tally(queries.into_iter().map(|mut query| query.receive().unwrap().body));
@@ -142,8 +147,11 @@ fn waiting_clients() {
 
     let heard = feeds.into_iter().filter_map(|mut feed| feed.skip_to("\"come\"").ok()).count();
     check(heard == 100, format!("{heard} of 100 feeds hear it"));
+
+    // With several processors the clock is real, so this only rules out the queries' own timer.
+    let limit = Duration::from_secs(if processors == 1 { 1 } else { 40 });
     let took = began.elapsed();
-    check(took < Duration::from_secs(1), format!("none waits for a timer: it takes {took:.1?}"));
+    check(took < limit, format!("none waits for a timer: it takes {took:.1?}"));
 
     let threads = [threads_before, threads_meanwhile, sidecar.threads()];
     check(threads == [threads_before; 3], format!("the number of threads stays: {threads:?}"));

@@ -59,6 +59,13 @@ impl Sidecar {
         fs::read_dir(format!("/proc/{}/task", self.process.id())).unwrap().count()
     }
 
+    /// How many of its epoll sets hold more than listeners and a few probes.
+    pub fn workers_with_clients(&self) -> usize {
+        let descriptors = fs::read_dir(format!("/proc/{}/fdinfo", self.process.id())).unwrap();
+        let infos = descriptors.filter_map(|entry| fs::read_to_string(entry.ok()?.path()).ok());
+        infos.filter(|info| info.matches("tfd:").count() > 10).count()
+    }
+
     pub fn log_lines_with(&self, text: &str) -> Vec<String> {
         self.log.lock().unwrap().iter().filter(|line| line.contains(text)).cloned().collect()
     }
