@@ -260,7 +260,7 @@ impl HttpConnection {
         }
         match self.output.send() {
             Ok(_) => self.transfer.awaits_continue = false,
-            Err(Unsent::Blocked) if !self.output.is_too_slow(None) => {
+            Err(Unsent::Blocked) if !self.output.is_too_slow(|| false) => {
                 return Err(Unfinished::Paused(Pause::Output));
             }
             Err(_) => return Err(self.interrupt_body(InputError::Ended)),

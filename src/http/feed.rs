@@ -250,12 +250,15 @@ impl Stream {
     /// unsent changes. A fixed time limit would cut off healthy clients: the buffers on the way can
     /// hide for minutes that a client is reading.
     fn may_wait_for_client(&mut self, context: &RequestContext<'_>) -> bool {
-        let rivals = context.response_memory.rivals();
         let keep_position =
             |feed: &mut Feed| feed.try_skip_irrelevant_changes(&context.node().store());
         let has_position = self.feed.as_mut().is_none_or(keep_position);
+        if has_position && !context.response_memory.is_scarce() {
+            return true;
+        }
 
-        (has_position && rivals.is_none()) || !context.connection.output.is_too_slow(rivals)
+        let must_give_way = || context.response_memory.must_give_way(&context.node().memory);
+        !context.connection.output.is_too_slow(must_give_way)
     }
 }
 

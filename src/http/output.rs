@@ -6,7 +6,7 @@
 //! reservation pays for all that the kernel holds.
 
 use crate::http::response_memory::SMALL_RESPONSE_BYTES;
-use crate::http::waiting::Queue;
+use crate::http::waiting::is_slow;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::Socket;
 use std::io::{ErrorKind, IoSlice};
@@ -104,11 +104,11 @@ impl Output {
         Unsent::Blocked
     }
 
-    /// Whether the client has stopped reading, or holds up the `rivals` for the response's memory.
-    pub fn is_too_slow(&self, rivals: Option<&Queue>) -> bool {
+    /// Whether the client has stopped reading, or is slow while others need the response's memory.
+    pub fn is_too_slow(&self, must_give_way: impl FnOnce() -> bool) -> bool {
         let Some(Delay { began, advanced_at }) = self.delay else { return false };
         advanced_at.elapsed() >= WRITE_TIMEOUT
-            || rivals.is_some_and(|queue| queue.evicts(self.sent_bytes as u64, began.elapsed()))
+            || (is_slow(self.sent_bytes as u64, began.elapsed()) && must_give_way())
     }
 }
 

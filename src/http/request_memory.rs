@@ -8,7 +8,7 @@
 //!
 //! Another small part is left to short bodies of known length, so that long ones never delay them.
 
-use crate::http::waiting::{Pause, Queue, Ticket};
+use crate::http::waiting::{Pause, Queue, Ticket, is_slow};
 use crate::sys::sync::lock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -115,6 +115,10 @@ impl RequestMemory {
         Ok(Held::Final { bytes: held_bytes + added_bytes })
     }
 
+    fn free_for_long_bytes(&self) -> usize {
+        (self.max_bytes - self.short_bytes).saturating_sub(self.reserved_bytes.load(Relaxed))
+    }
+
     fn release(&self, held: Held) {
         let mut growing_bytes = lock(&self.growing_bytes);
         let bytes = match held {
@@ -159,7 +163,8 @@ impl Reservation {
 
         let (began, bytes_before) =
             *self.measured_from.get_or_insert((Instant::now(), received_bytes));
-        memory.queue.evicts(received_bytes - bytes_before, began.elapsed())
+        is_slow(received_bytes - bytes_before, began.elapsed())
+            && memory.queue.evicts(memory.free_for_long_bytes())
     }
 
     pub fn release(&mut self) {

@@ -48,9 +48,14 @@ impl ResponseReservation {
         self.held.as_ref().map_or(SMALL_RESPONSE_BYTES, |held| held.bytes)
     }
 
-    /// The queue of those who wait for the memory that is held, if any can.
-    pub fn rivals(&self) -> Option<&Queue> {
-        self.held.as_ref().filter(|held| !held.is_spare).map(|_| &*self.queue)
+    /// Whether the memory that is held is of the kind that others may wait for.
+    pub fn is_scarce(&self) -> bool {
+        self.held.as_ref().is_some_and(|held| !held.is_spare)
+    }
+
+    /// Whether a slow client must give the memory up.
+    pub fn must_give_way(&self, memory: &Memory) -> bool {
+        self.is_scarce() && self.queue.evicts(memory.responses.free_bytes())
     }
 
     /// A buffer for the response, if memory is free. This is quick, so the store may be locked.

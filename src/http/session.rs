@@ -292,8 +292,8 @@ impl Session {
     }
 
     fn wait_for_reader(&self, node: &Node, stage: Stage, unsent: Unsent) -> Next {
-        let is_too_slow = || self.connection.output.is_too_slow(self.response_memory.rivals());
-        if unsent == Unsent::ClientLeft || is_too_slow() {
+        let must_give_way = || self.response_memory.must_give_way(&node.memory);
+        if unsent == Unsent::ClientLeft || self.connection.output.is_too_slow(must_give_way) {
             node.metrics.count(Counter::HttpTruncated);
             return Next::End;
         }

@@ -18,6 +18,12 @@ const MIN_BYTES_PER_SECOND: u64 = 256 * 1024;
 /// No transfer counts as slow before this time: a client in a burst has much else to do.
 const GRACE_PERIOD: Duration = Duration::from_secs(2);
 
+/// Whether a client that has moved `bytes` in this time may lose its memory to others.
+pub fn is_slow(bytes: u64, elapsed: Duration) -> bool {
+    let expected_bytes = MIN_BYTES_PER_SECOND * elapsed.as_millis() as u64 / 1000;
+    elapsed >= GRACE_PERIOD && bytes < expected_bytes
+}
+
 /// Why a call cannot go on. Repeating it too early does no harm.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Pause {
@@ -95,17 +101,19 @@ impl Queue {
         }
     }
 
-    /// Whether a client that has moved `bytes` in this time must give its memory to the queue.
+    /// Whether a [slow](is_slow) client must give its memory to the queue. It need not if the
+    /// `free_bytes` suffice, as when another client has just given way.
     ///
-    /// If so, the smallest request goes first, and among equal ones the newest. The older ones are
-    /// likely to have come with the slow client, and to be just as slow.
-    pub fn evicts(&self, bytes: u64, elapsed: Duration) -> bool {
-        let expected_bytes = MIN_BYTES_PER_SECOND * elapsed.as_millis() as u64 / 1000;
-        if elapsed < GRACE_PERIOD || bytes >= expected_bytes {
+    /// If it must, the smallest request goes first, and among equal ones the newest. The older ones
+    /// are likely to have come with the slow client, and to be just as slow.
+    pub fn evicts(&self, free_bytes: usize) -> bool {
+        let mut waiters = lock(&self.waiters);
+        let wanted_bytes =
+            waiters.iter().map(|waiter| waiter.amount).fold(0, usize::saturating_add);
+        if wanted_bytes <= free_bytes {
             return false;
         }
 
-        let mut waiters = lock(&self.waiters);
         let rank = |&index: &usize| (waiters[index].amount, Reverse(waiters[index].id));
         let Some(favoured) = (0..waiters.len()).min_by_key(rank) else { return false };
         waiters.make_contiguous()[..=favoured].rotate_right(1);
@@ -167,12 +175,19 @@ mod tests {
     #[test]
     fn a_slow_client_gives_way_to_the_newest_of_the_smallest_requests() {
         let queue = Queue::new(Arc::default());
-        assert!(!queue.evicts(0, GRACE_PERIOD), "nobody waits");
+        assert!(!queue.evicts(0), "nobody waits");
 
         let tickets = [20, 10, 10, 20].map(|amount| queue.join(amount));
-        assert!(!queue.evicts(0, GRACE_PERIOD / 2) && !queue.evicts(1 << 20, GRACE_PERIOD));
+        assert!(!queue.evicts(60), "there is enough for all");
 
-        assert!(queue.evicts(0, GRACE_PERIOD));
+        assert!(queue.evicts(59));
         assert_eq!(tickets.each_ref().map(Ticket::has_turn), [false, false, true, false]);
+    }
+
+    #[test]
+    fn a_client_is_slow_only_after_the_grace_period_and_below_the_rate() {
+        assert!(is_slow(0, GRACE_PERIOD));
+        assert!(!is_slow(0, GRACE_PERIOD / 2));
+        assert!(!is_slow(1 << 20, GRACE_PERIOD));
     }
 }

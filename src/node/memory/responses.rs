@@ -47,8 +47,13 @@ impl ResponseMemory {
     /// The bytes in use, not counting cached buffers.
     pub fn used_bytes(&self) -> usize {
         let cache = lock(&self.cache);
-        let cached_bytes: usize = cache.iter().map(|cached| cached.buffer.capacity()).sum();
-        self.permits.taken() - cached_bytes
+        self.permits.taken() - bytes_in(&cache)
+    }
+
+    /// The most that [`Self::acquire`] can get now.
+    pub fn free_bytes(&self) -> usize {
+        let cache = lock(&self.cache);
+        self.permits.free() + bytes_in(&cache)
     }
 
     /// Takes a cached buffer that `bytes` would nearly fill, with its permit. The buffer still
@@ -90,6 +95,10 @@ impl ResponseMemory {
     }
 }
 
+fn bytes_in(cache: &[CachedBuffer]) -> usize {
+    cache.iter().map(|cached| cached.buffer.capacity()).sum()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -125,6 +134,7 @@ mod tests {
 
         fill_cache(&memory);
         assert_eq!(memory.permits.free(), 10_000);
+        assert_eq!(memory.free_bytes(), 100_000);
         assert!(memory.acquire(100_000).is_some());
     }
 

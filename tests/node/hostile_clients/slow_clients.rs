@@ -226,27 +226,28 @@ fn stuck_clients_leave_room_for_the_short_responses_of_others() {
 }
 
 #[test]
-fn a_stalled_upload_is_evicted_for_a_new_one_and_told_so() {
+fn a_new_upload_evicts_no_more_stalled_ones_than_it_needs_and_they_are_told_so() {
+    const BODY_BYTES: usize = 256 * KIB;
     let node = Node::alone(&[]);
 
-    let mut stalled = [1, 2].map(|_| node.client());
+    // They stall together, so all become too slow in the same moment.
+    let mut stalled = [(); 8].map(|()| node.client());
     for client in &mut stalled {
         client
-            .send("PUT /map/slow HTTP/1.1\r\nContent-Length: 1048576\r\n\r\n")
+            .send(format!("PUT /map/slow HTTP/1.1\r\nContent-Length: {BODY_BYTES}\r\n\r\n"))
             .send([b'x'; 2 * KIB]);
     }
-    eventually("both hold memory", || same(node.count("bodyBytes") >= 2 * MIB as u64, true));
+    eventually("all hold memory", || same(node.count("bodyBytes") >= 2 * MIB as u64, true));
 
-    assert_eq!(node.put("quick", vec![b'x'; MIB]).status, 201);
-    let mut responses = stalled.map(|mut client| {
+    assert_eq!(node.put("quick", vec![b'x'; BODY_BYTES]).status, 201);
+    let responses = stalled.map(|mut client| {
         // The evicted one may be closed already.
-        let _ = client.stream.write_all(&vec![b'x'; MIB - 2 * KIB]);
+        let _ = client.stream.write_all(&vec![b'x'; BODY_BYTES - 2 * KIB]);
         client.response()
     });
 
-    responses.sort_by_key(|response| response.status);
-    let [stored, evicted] = responses;
-    assert_eq!(stored.status, 201);
+    let refusals = Vec::from_iter(responses.iter().filter(|response| response.status >= 300));
+    let [evicted] = refusals[..] else { panic!("not exactly one was refused: {refusals:?}") };
     assert!(evicted.status == 408 && evicted.text().contains("others were waiting"), "{evicted:?}");
 }
 
