@@ -153,7 +153,7 @@ impl Stream {
         }
 
         let now = Instant::now();
-        let interval = INTERVAL_PER_FEED * node.memory.feeds.taken().max(1) as u32;
+        let interval = INTERVAL_PER_FEED * node.memory.feed_count().max(1) as u32;
         let burst_end = now + interval * BURST_WRITES;
         if self.paced_until > burst_end && node.store().changes.has_headroom(watch.seen.changes) {
             watch.seen.finding = Finding::Collecting;

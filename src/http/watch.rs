@@ -6,7 +6,7 @@
 use crate::api::ReplicaCount;
 use crate::core::gossip::Event;
 use crate::core::store::{Scope, Store};
-use crate::node::{Counted, Memory, Node};
+use crate::node::{Counted, Node};
 use crate::sys::sync::Permit;
 use std::time::Instant;
 
@@ -68,10 +68,9 @@ impl Watch {
         until: Instant,
     ) -> Option<Self> {
         let memory = &node.memory;
-        let blocked =
-            memory.blocked_requests.try_acquire(Memory::blocked_permits(operation_bytes))?;
+        let blocked = memory.admit_blocked(operation_bytes)?;
         let permits = match watched {
-            Watched::Feed(_) => Permits::Feed { blocked, _feed: memory.feeds.try_acquire(1)? },
+            Watched::Feed(_) => Permits::Feed { blocked, _feed: memory.admit_feed()? },
             _ => Permits::Request { blocked, _client: Counted::add_to(&memory.waiting_clients) },
         };
 

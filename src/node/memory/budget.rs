@@ -80,8 +80,9 @@ pub struct MemoryBudget {
     waiting_bytes: u64,
     /// How many connections may be open, admitted or not.
     sockets: u64,
-    /// How many requests may be blocked at a time, including feeds.
-    pub blocked_requests: u64,
+    shares: u64,
+    /// How many blocked requests and feeds there is memory for.
+    pub(super) blocked_requests: u64,
 }
 
 impl MemoryBudget {
@@ -102,13 +103,15 @@ impl MemoryBudget {
             exchange_bytes: exchange_bytes(config),
             waiting_bytes: shares * SHARE_BYTES + UNBLOCKED_BYTES,
             sockets: connections + MAX_UNADMITTED as u64,
+            shares,
             blocked_requests,
         }
     }
 
-    /// How many of the blocked requests may be feeds.
-    pub fn feeds(&self) -> u64 {
-        self.blocked_requests / 2
+    /// How many requests may be blocked beside a limit of `connections`. They must leave room for
+    /// the write that they wait for, but no limit takes away the one for each share.
+    pub(super) fn blocked_among(&self, connections: u64) -> u64 {
+        connections.saturating_sub(UNBLOCKED_CONNECTIONS).clamp(self.shares, self.blocked_requests)
     }
 
     /// How many sockets get a receive buffer of the usual size: as many as are open by default.

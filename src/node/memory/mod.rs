@@ -50,10 +50,10 @@ pub struct Memory {
     pub sent_records: LargeRecordPermits,
 
     /// A permit for each blocked request and each feed.
-    pub blocked_requests: Semaphore,
+    blocked_requests: Semaphore,
     /// A second permit for each feed. Feeds may last for ever, so they must not be able to take
     /// all of `blocked_requests`.
-    pub feeds: Semaphore,
+    feeds: Semaphore,
     /// The number of blocked requests whose clients are still connected, not counting feeds.
     pub waiting_clients: Arc<AtomicUsize>,
 }
@@ -77,7 +77,7 @@ impl Memory {
             received_records: LargeRecordPermits::new(),
             sent_records: LargeRecordPermits::new(),
             blocked_requests: Semaphore::new(budget.blocked_requests as usize),
-            feeds: Semaphore::new(budget.feeds() as usize),
+            feeds: Semaphore::new(budget.blocked_requests as usize),
             waiting_clients: Arc::default(),
         };
         memory.fit_connections(config);
@@ -104,14 +104,31 @@ impl Memory {
 
     /// Takes spare memory that only makes something faster. Half is left to those who need it.
     pub fn take_spare_for_speed(&self, bytes: usize) -> Option<Permit> {
-        let is_plentiful = self.spare.taken() + bytes <= SPARE_BYTES as usize / 2;
-        if is_plentiful { self.spare.try_acquire(bytes) } else { None }
+        self.spare.try_acquire_within(bytes, SPARE_BYTES as usize / 2)
     }
 
-    /// How many permits of `blocked_requests` a request takes while it holds an operation of this
-    /// size.
-    pub fn blocked_permits(operation_bytes: usize) -> usize {
-        1 + operation_bytes / BLOCKED_OPERATION_BYTES
+    /// How many requests may be blocked at a time, including feeds.
+    pub fn max_blocked(&self) -> usize {
+        self.budget.blocked_among(self.connections.limit() as u64) as usize
+    }
+
+    pub fn max_feeds(&self) -> usize {
+        self.max_blocked() / 2
+    }
+
+    /// Admits a blocked request or a feed, which holds an operation of this size meanwhile.
+    pub fn admit_blocked(&self, operation_bytes: usize) -> Option<Permit> {
+        let count = 1 + operation_bytes / BLOCKED_OPERATION_BYTES;
+        let limit = self.max_blocked();
+        self.blocked_requests.try_acquire_within(count.min(limit), limit)
+    }
+
+    pub fn admit_feed(&self) -> Option<Permit> {
+        self.feeds.try_acquire_within(1, self.max_feeds())
+    }
+
+    pub fn feed_count(&self) -> usize {
+        self.feeds.taken()
     }
 
     pub fn shortage(&self) -> Option<Shortage> {

@@ -197,7 +197,7 @@ fn peer_gauges(node: &Node) -> [Gauge; 4] {
 
 fn blocked_request_gauges(node: &Node) -> [Gauge; 4] {
     let memory = &node.memory;
-    let feeds = memory.feeds.taken();
+    let feeds = memory.feed_count();
 
     [
         Gauge {
@@ -210,7 +210,7 @@ fn blocked_request_gauges(node: &Node) -> [Gauge; 4] {
             stat: "maxBlockedRequests",
             series: "blocked_requests_max",
             help: "limit on blocked requests and feeds together",
-            value: memory.budget.blocked_requests,
+            value: memory.max_blocked() as u64,
         },
         Gauge {
             stat: "feeds",
@@ -222,7 +222,7 @@ fn blocked_request_gauges(node: &Node) -> [Gauge; 4] {
             stat: "maxFeeds",
             series: "feeds_max",
             help: "limit on open feeds",
-            value: memory.budget.feeds(),
+            value: memory.max_feeds() as u64,
         },
     ]
 }

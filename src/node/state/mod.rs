@@ -213,7 +213,7 @@ impl Node {
         let may_be_resumed = is_recent && given_at_ms > 0;
 
         // A watcher that is registering right now notices that the log is gone, and reads again.
-        if !may_be_resumed && self.memory.feeds.taken() == 0 && !self.workers().have_watchers() {
+        if !may_be_resumed && self.memory.feed_count() == 0 && !self.workers().have_watchers() {
             store.changes.unwatch();
         }
     }

@@ -56,6 +56,18 @@ impl Semaphore {
         self.acquire_many(count, Duration::ZERO)
     }
 
+    /// Takes `count` permits without waiting, unless more than `limit` would be taken then.
+    pub fn try_acquire_within(&self, count: usize, limit: usize) -> Option<Permit> {
+        let mut counts = lock(&self.shared.counts);
+        let taken = self.shared.total - counts.free_permits;
+        if taken + count > limit.min(self.shared.total) {
+            return None;
+        }
+
+        counts.free_permits -= count;
+        Some(Permit { shared: self.shared.clone(), count })
+    }
+
     /// Takes `count` permits without waiting, but only if at least as many remain free.
     pub fn acquire_spare(&self, count: usize) -> Option<Permit> {
         if self.free() < 2 * count {

@@ -105,6 +105,21 @@ fn at_the_limit_only_a_long_silence_makes_room() {
 }
 
 #[test]
+fn waiting_clients_leave_connections_to_the_write_that_they_wait_for() {
+    let node = Node::alone(&[("MAX_STORE_BYTES", "4MiB"), ("MAX_CONNECTIONS", "160")]);
+    assert_eq!([node.count("maxBlockedRequests"), node.count("maxFeeds")], [96, 48]);
+
+    let mut admitted = blocking_queries(&node, 96);
+    eventually("they wait", || same(node.count("blockedRequests"), 96));
+    for mut refused in blocking_queries(&node, 64) {
+        assert_eq!(refused.response().status, 503);
+    }
+
+    node.write("awaited", "x");
+    assert!(admitted.iter_mut().all(|client| client.response().body == b"x"));
+}
+
+#[test]
 fn requests_that_wait_for_memory_give_their_places_to_a_queue_that_stands_still() {
     let node = Node::alone(&[("MAX_CONNECTIONS", "32")]);
     let unfinished = format!("GET /map/a HTTP/1.1\r\nCookie: {}", "c".repeat(20_000));
