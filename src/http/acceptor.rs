@@ -128,6 +128,8 @@ impl Acceptor {
         {
             listener.state = State::Empty;
         }
-        server.admission.set_has_backlog(false);
+        if !self.is_postponed() {
+            server.admission.set_has_backlog(false);
+        }
     }
 }

@@ -83,10 +83,6 @@ impl Session {
         if let Some(watch) =
             self.watch.as_mut().filter(|_| self.connection.input.has_client_closed())
         {
-            // The client has most likely left, and such connections must not crowd out others.
-            if server.node.memory.connections.is_half_taken() {
-                return None;
-            }
             watch.note_client_closed();
         }
         pause

@@ -251,6 +251,7 @@ impl Worker {
         for _ in 0..MAX_ACCEPTED_AT_ONCE {
             let Some((socket, transport)) = self.acceptor.accept(&self.server) else { return };
             self.insert(Session::new(&self.server, socket, transport));
+            self.close_abandoned();
 
             let node = &self.server.node;
             if node.memory.connections.is_near_limit() {
@@ -282,16 +283,12 @@ impl Worker {
     /// Closes the connections whose clients have left and, if need be, those silent for longest.
     fn make_room(&mut self) {
         self.make_room_at = None;
+        self.close_abandoned();
+
         let server = self.server.clone();
         let connections = &server.node.memory.connections;
         if !connections.is_over_limit() {
             return;
-        }
-
-        for token in 0..self.slots.len() {
-            if self.slots[token].as_ref().is_some_and(|slot| slot.is_abandoned()) {
-                self.close(token);
-            }
         }
 
         let Some(silence) = server.admission.tolerated_silence() else { return };
@@ -300,6 +297,21 @@ impl Worker {
                 server.admission.note_idle_closed(&server.node);
                 self.close(token);
             }
+        }
+    }
+
+    /// A waiting client that has closed its side may still expect its response, so it is given up
+    /// only once connections are short.
+    fn close_abandoned(&mut self) {
+        if !self.server.node.memory.connections.is_near_limit() {
+            return;
+        }
+
+        let is_abandoned =
+            |&token: &usize| self.slots[token].as_deref().is_some_and(Slot::is_abandoned);
+        let abandoned: Vec<usize> = self.waiting.iter().copied().filter(is_abandoned).collect();
+        for token in abandoned {
+            self.close(token);
         }
     }
 

@@ -45,10 +45,6 @@ impl Connections {
         self.open_count() < self.fit_limit_to_descriptors()
     }
 
-    pub fn is_half_taken(&self) -> bool {
-        self.open_count() > self.limit() / 2
-    }
-
     /// Whether some open connections have no place.
     pub fn is_over_limit(&self) -> bool {
         self.open_count() > self.limit()

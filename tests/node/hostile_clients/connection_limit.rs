@@ -6,6 +6,7 @@ use crate::support::{
 };
 use std::net::IpAddr;
 use std::os::unix::net::UnixStream;
+use std::time::{Duration, Instant};
 
 const LIMIT_LINE: &str = "client connections are at their limit";
 const GET: &str = "GET /map/a HTTP/1.1\r\n\r\n";
@@ -92,7 +93,7 @@ fn at_the_limit_requests_wait_their_turn_and_probes_do_not() {
 #[test]
 fn at_the_limit_only_a_long_silence_makes_room() {
     let node = Node::alone(&[("MAX_CONNECTIONS", "4")]);
-    let began = std::time::Instant::now();
+    let began = Instant::now();
     let silent = only_client(&node);
     let mut queries = blocking_queries(&node, 3);
 
@@ -102,6 +103,29 @@ fn at_the_limit_only_a_long_silence_makes_room() {
     assert_eq!(silent.rest(), b"");
     assert!(queries.iter_mut().all(|client| client.response().body == b"x"));
     assert!(node.count("nSilentClosed") > 0);
+}
+
+#[test]
+fn a_pool_keeps_its_idle_connections_while_the_queue_moves() {
+    // The queue counts as stuck after 2 s, which a busy machine may need for one attempt.
+    eventually("a burst passes without closing a pooled connection", || {
+        let node = Node::alone(&[("MAX_CONNECTIONS", "4")]);
+        let mut busy = only_client(&node);
+        let mut pool = [(); 3].map(|()| node.client());
+        // The silence after which a stuck queue would take their places.
+        std::thread::sleep(Duration::from_secs(11));
+
+        let mut queued = node.client();
+        queued.send("GET /stats HTTP/1.1\r\n\r\n");
+        // The node looks for room many times meanwhile.
+        std::thread::sleep(Duration::from_millis(300));
+        assert_eq!(busy.get("/healthz").header("Connection"), Some("close"));
+
+        let stats = queued.response().text();
+        same(stats.contains("\nnSilentClosed=0\n"), true)?;
+        assert!(pool.iter_mut().all(|client| client.get("/healthz").status == 200));
+        Ok(())
+    });
 }
 
 #[test]

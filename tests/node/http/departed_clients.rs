@@ -37,7 +37,8 @@ fn departed_clients_are_not_counted_and_their_permits_go_to_others() {
 
 #[test]
 fn a_client_that_only_stops_sending_still_gets_its_response() {
-    let node = Node::alone(&[]);
+    let node = Node::alone(&[("MAX_CONNECTIONS", "100")]);
+    let _pool: Vec<Client> = (0..70).map(|_| node.client()).collect();
     let mut client = send_blocking(&node, QUERY);
     eventually("the query waits", || same(node.count("blockedRequests"), 1));
 
