@@ -5,13 +5,19 @@ use crate::api::response::HTML;
 use crate::api::status_page::MAX_HTML_BYTES;
 use crate::api::{Response, TextFormat};
 use crate::http::context::{Interrupt, RequestContext};
+use crate::http::waiting::Pause;
 use crate::node::{self, Node};
 
 const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 pub fn status_page(context: &mut RequestContext<'_>) -> Result<Response, Interrupt> {
-    context.response_memory.reserve(&context.node().memory, MAX_HTML_BYTES)?;
-    Ok(Response::ok(HTML, node::status_page(context.node()).into_bytes()))
+    // The reservation is kept from one step to the next.
+    if context.response_memory.room() < MAX_HTML_BYTES {
+        context.response_memory.reserve(&context.node().memory, MAX_HTML_BYTES)?;
+    }
+
+    let page = node::try_status_page(context.node()).ok_or(Interrupt::Paused(Pause::Step))?;
+    Ok(Response::ok(HTML, page.into_bytes()))
 }
 
 pub fn stats(node: &Node, format: TextFormat) -> Response {

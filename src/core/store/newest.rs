@@ -17,6 +17,8 @@ pub struct Newest {
     items: Vec<Item>,
     /// Values up to this version are left out of the index. `None` if no value is.
     dropped_up_to: Option<Version>,
+    /// How many shards the current search has yet to read.
+    unsearched_shards: usize,
     /// How many entries all searches have read.
     visited: u64,
 }
@@ -39,24 +41,25 @@ impl Newest {
         }
     }
 
-    /// Begins a search if deletions have left fewer values than `wanted`, and returns whether it
-    /// did. Each shard must then be passed to [`Newest::search`].
-    pub fn begin_search(&mut self, wanted: usize) -> bool {
-        let has_too_few = self.items.len() < wanted;
-        if has_too_few {
+    /// If deletions have left fewer values than `wanted`, refills the index from one more shard.
+    /// Returns whether nothing is left to search.
+    pub fn refill(&mut self, wanted: usize, shards: &[Shard]) -> bool {
+        if self.unsearched_shards == 0 {
+            if self.items.len() >= wanted {
+                return true;
+            }
             self.dropped_up_to = None;
+            self.unsearched_shards = shards.len();
         }
-        has_too_few
-    }
 
-    /// Refills the index from one shard.
-    pub fn search(&mut self, shard: &Shard) {
-        for entry in shard.entries() {
+        self.unsearched_shards -= 1;
+        for entry in shards[self.unsearched_shards].entries() {
             self.visited += 1;
             if self.belongs(entry) {
                 self.insert(entry.item());
             }
         }
+        self.unsearched_shards == 0
     }
 
     pub fn visited(&self) -> u64 {

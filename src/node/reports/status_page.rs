@@ -2,13 +2,13 @@
 
 use crate::api::status_page::{LatestWrites, MAX_LATEST, Overview, members_section, render};
 use crate::config::VERSION;
-use crate::core::store::SHARDS;
 use crate::node::problems::problems;
 use crate::node::state::{Node, wall_ms};
 use crate::sys::sync::lock;
 
-pub fn status_page(node: &Node) -> String {
-    let latest_writes = latest_writes(node);
+/// Finding the latest writes may take many calls, each of which is one short step and returns `None`.
+pub fn try_status_page(node: &Node) -> Option<String> {
+    let latest_writes = latest_writes(node)?;
     let uptime_ms = node.uptime_ms();
     let problems = problems(node).current;
 
@@ -37,23 +37,15 @@ pub fn status_page(node: &Node) -> String {
     drop(store);
 
     let delays = *lock(&node.metrics.propagation_delays);
-    render(&overview, &member_rows, &delays, &latest_writes)
+    Some(render(&overview, &member_rows, &delays, &latest_writes))
 }
 
-fn latest_writes(node: &Node) -> LatestWrites {
+fn latest_writes(node: &Node) -> Option<LatestWrites> {
     // Keys from a snapshot are not shown yet, since peers may have deleted them.
     if node.lifecycle().hides_restored_keys() {
-        return LatestWrites::default();
+        return Some(LatestWrites::default());
     }
 
-    // The store tracks only a few of its newest entries. If too many of those are gone, it searches
-    // for others one shard at a time, so that requests get their turn in between.
-    let has_to_search = node.purge_expired().begin_newest_search(MAX_LATEST);
-    if has_to_search {
-        for shard in 0..SHARDS {
-            node.store_after_others().search_newest(shard);
-        }
-    }
-
-    LatestWrites::of(&node.store(), wall_ms())
+    let mut store = node.try_purged_store()?;
+    store.find_newest(MAX_LATEST).then(|| LatestWrites::of(&store, wall_ms()))
 }

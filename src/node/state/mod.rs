@@ -178,12 +178,18 @@ impl Node {
         store
     }
 
-    /// The store, locked, with its keys sorted and its expired entries purged. Getting there may
-    /// take many calls, each of which is one short step and returns `None`.
-    pub fn try_store_in_order(&self) -> Option<LockedStore<'_>> {
+    /// The store, locked, with its expired entries purged. Getting there may take many calls, each
+    /// of which is one short step and returns `None`.
+    pub fn try_purged_store(&self) -> Option<LockedStore<'_>> {
         let mut store = self.store_after_others();
         let has_purged_all = store.purge_expired(wall_ms()) < MAX_PURGED_AT_ONCE;
-        (has_purged_all && store.extend_order()).then_some(store)
+        has_purged_all.then_some(store)
+    }
+
+    /// Like [`Self::try_purged_store`], and with its keys sorted.
+    pub fn try_store_in_order(&self) -> Option<LockedStore<'_>> {
+        let mut store = self.try_purged_store()?;
+        store.extend_order().then_some(store)
     }
 
     pub fn workers(&self) -> &Arc<Workers> {

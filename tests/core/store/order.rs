@@ -264,7 +264,7 @@ fn the_newest_values_are_known_without_a_search_until_most_of_them_are_deleted()
     for _ in 0..10_000 {
         let _ = store.put("key/0009999", Vec::new(), None, WALL_MS);
     }
-    assert!(!store.begin_newest_search(SHOWN));
+    assert!(store.find_newest(SHOWN));
     assert_eq!(newest(&store), names(9_976..10_000));
 
     // Old values that arrive late do not take the place of the deleted ones.
@@ -274,10 +274,8 @@ fn the_newest_values_are_known_without_a_search_until_most_of_them_are_deleted()
         let _ = store.merge(old, WALL_MS);
     }
 
-    assert!(store.begin_newest_search(SHOWN));
-    for shard in 0..SHARDS {
-        store.search_newest(shard);
-    }
+    let steps = (1..).find(|_| store.find_newest(SHOWN));
+    assert_eq!(steps, Some(SHARDS));
     assert_eq!(newest(&store), names(8_976..9_000));
-    assert!(!store.begin_newest_search(SHOWN));
+    assert!(store.find_newest(SHOWN));
 }
