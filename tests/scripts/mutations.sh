@@ -55,10 +55,10 @@ mishap "a reverted process drops what nobody has confirmed" src/core/exchange/is
 mishap "a reverted process forgets over a restart what was confirmed" src/core/gossip/recovery.rs '.or(Some(newest))' '.max(Some(newest))'
 mishap "a reverted process vouches for receipts that it has forgotten" src/core/store/isolation/proof.rs \
     '= self.receipts.last_given;' '= self.receipts.last_given.max(self.revision);'
+mishap "the receipts of a reverted process count" src/core/store/isolation/proof.rs 'if was_reverted {' 'if was_reverted && false {'
 mishap "the ETag of a list ignores the keys" src/core/store/order/list_digest.rs 'entry.hash() ^ ' ''
 mishap "progress earns no time" src/core/exchange/pace.rs 'bytes * 1000 / MIN_BYTES_PER_S' 'bytes / MIN_BYTES_PER_S'
-mutation "a revision that we have not reached is believed" src/core/exchange/isolation.rs \
-    'item.revision <= store.revision()' 'true' --test core_tests exchange::returning
+mishap "a revision that we have not reached is believed" src/core/exchange/isolation.rs 'item.revision <= store.revision()' 'true'
 expiry() {
     mutation "expiry: $1" "${@:2}" --test core_tests scenarios::expiry
 }

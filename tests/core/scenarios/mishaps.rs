@@ -262,6 +262,37 @@ fn reverted(seed: u64) -> Tally {
     group.finish()
 }
 
+/// A pod misses the revert, and so knows the victim only at revisions that are then counted again.
+/// Later it meets pods that are returning with new keys.
+fn reverted_while_another_is_away(seed: u64) -> Tally {
+    const AWAY: usize = 2;
+    let [mut group, mut snapshot] =
+        [seed; 2].map(|seed| Group::new(seed, 3, SHORT_TOMBSTONE_TTL_US / 1000));
+    for _ in 0..100 {
+        group.simulator.put_for(VICTIM, "heartbeat", b"", Some(1_000));
+    }
+    group.run_for(2 * SHORT_TOMBSTONE_TTL_US);
+
+    group.simulator.partition(&[AWAY]);
+    group.simulator.kill(VICTIM);
+    group.disks[VICTIM] = snapshot.disks.swap_remove(VICTIM);
+    group.simulator.revert(VICTIM, snapshot.simulator);
+    group.write_some(1);
+    group.run_for(SETTLING_US);
+
+    let victim = &group.simulator.nodes[VICTIM].store;
+    let seen = group.simulator.nodes[AWAY].store.seen_revisions.revision_of(victim.node());
+    assert!(seen > Some(victim.revision()), "the victim was last seen at {seen:?}");
+
+    group.simulator.partition_all();
+    group.run_for(SHORT_TOMBSTONE_TTL_US);
+    if group.happens("a reboot after another's revert") {
+        group.reboot(1);
+    }
+    group.simulator.heal();
+    group.finish()
+}
+
 /// A large value has to cross the victim's link of 64 to 256 kbit/s, in either direction.
 fn slow_link(seed: u64) -> Tally {
     let mut group = Group::new(seed, 2, 24 * HOUR_MS);
@@ -280,7 +311,8 @@ fn any_mishap(seed: u64, tally: &mut Tally) {
         0..3 => wrong_clock_at_boot,
         3 => replaced_under_a_wrong_clock,
         4 => flags_from_the_future,
-        5..9 => reverted,
+        5..8 => reverted,
+        8 => reverted_while_another_is_away,
         _ => slow_link,
     };
     add_counts(tally, mishap(seed));

@@ -17,7 +17,7 @@
 //! - A process whose virtual machine is reverted to a snapshot counts its revisions a second time,
 //!   for other changes. So what a process has counted on its own proves nothing: it drops only
 //!   values that were confirmed before its absence, and vouches only for receipts that it remembers
-//!   giving.
+//!   giving. Its receipts are void for those who have seen its revision go back.
 //!
 //! Without this proof the two merge as usual: a deleted key may return, but no live key is lost.
 //!

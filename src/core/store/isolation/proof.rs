@@ -6,6 +6,9 @@ use super::receipts::Receipt;
 use super::seen::{EVICTION_INDEX, MAX_SEEN};
 use crate::core::store::map::Store;
 
+/// Nobody has seen a process at this revision, yet the journal of every release can hold it.
+const UNREACHABLE_REVISION: u64 = 1 << 62;
+
 impl Store {
     /// Sets a checkpoint at the current revision, and returns the revision.
     pub fn set_checkpoint(&mut self) -> u64 {
@@ -44,8 +47,14 @@ impl Store {
 
     /// Records that the peer `node`, at its `revision`, has had everything up to `our_revision`.
     pub fn record_receipt(&mut self, node: u32, revision: u64, our_revision: u64) {
-        if let Some(checkpoint) = self.checkpoints.at(our_revision) {
-            self.receipts.record(Receipt { node, revision, oldest_since: checkpoint.oldest_since });
-        }
+        let Some(checkpoint) = self.checkpoints.at(our_revision) else { return };
+
+        // A peer whose revision has gone back was reverted. Others may have seen it at any of its
+        // revisions before that, so none of its receipts proves anything from now on.
+        let is_later = |earlier: &Receipt| earlier.node == node && earlier.revision > revision;
+        let was_reverted = self.receipts.all().iter().any(is_later);
+        let revision = if was_reverted { UNREACHABLE_REVISION } else { revision };
+
+        self.receipts.record(Receipt { node, revision, oldest_since: checkpoint.oldest_since });
     }
 }
