@@ -18,6 +18,9 @@ const PAUSE_MS: u64 = 30_000;
 /// For this long after a slow transfer has last moved, the link counts as slow. It spans a pause.
 const SLOW_FOR_MS: u64 = PAUSE_MS + 15_000;
 
+/// The time until which a peer is occupied by a transfer that has not ended.
+const WHILE_SENDING: u64 = u64::MAX;
+
 #[derive(Default)]
 pub struct Transfers {
     /// The peers that are sent no further large record, each until the given time.
@@ -48,9 +51,14 @@ impl Transfers {
 
         // Nodes on one machine all call from the same loopback address.
         if !peer.is_loopback() {
-            occupied.push((peer, u64::MAX));
+            occupied.push((peer, WHILE_SENDING));
         }
         Some(Transfer { transfers: self, peer, pause_until_ms: 0 })
+    }
+
+    /// Lets the peers whose transfers have failed be sent large records again.
+    pub fn end_pauses(&self) {
+        lock(&self.occupied).retain(|&(_, until_ms)| until_ms == WHILE_SENDING);
     }
 
     /// Notes that a slow transfer with a member has moved, in either direction.
@@ -95,5 +103,16 @@ mod tests {
         drop(first);
         begin(1, 0).unwrap().end_with_pause(0);
         assert!(begin(1, PAUSE_MS - 1).is_none() && begin(1, PAUSE_MS).is_some());
+    }
+
+    #[test]
+    fn ending_the_pauses_leaves_a_running_transfer_its_peer() {
+        let transfers = Transfers::default();
+        let begin = |peer| transfers.begin([10, 0, 0, peer].into(), 0, Duration::ZERO);
+        let _running = begin(1).unwrap();
+        begin(2).unwrap().end_with_pause(0);
+
+        transfers.end_pauses();
+        assert!(begin(1).is_none() && begin(2).is_some());
     }
 }
