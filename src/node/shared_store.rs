@@ -1,8 +1,8 @@
 //! The store behind its lock. Unlocking it wakes the threads that wait for changes.
 //!
 //! A plain mutex wakes one waiter, which wakes the next only after it has been scheduled. When the
-//! holder is preempted on a busy processor, all connections queue up, and that convoy takes tens of
-//! milliseconds to clear. So here only one thread, the *front waiter*, waits on the mutex itself.
+//! holder is preempted on a busy processor, workers and exchanges queue up, and that convoy takes
+//! long to clear. So here only one thread, the *front waiter*, waits on the mutex itself.
 //! The others, the *sleepers*, wait on a condition variable, and the front waiter wakes them all at
 //! once when it has had its turn.
 

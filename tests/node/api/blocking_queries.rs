@@ -129,11 +129,11 @@ fn five_hundred_blocking_queries_take_little_memory_and_block_nobody() {
 
     let grown_kib = node.resident_kib().saturating_sub(before_kib);
     println!("{MAX_BLOCKED} blocking queries take {grown_kib} KiB");
-    assert!(grown_kib < 24 * 1024, "{grown_kib} KiB");
+    assert!(grown_kib < 4 * MAX_BLOCKED as u64, "each is budgeted at 4 KiB: {grown_kib} KiB");
     assert_serves(&node);
     assert_refused(&node.client().request("GET", "/map/k?wait=60s", &known, &[]), 503);
 
-    // Clients that have hung up return their permits once others need them.
+    // Clients that have hung up return their permits.
     clients.truncate(500);
     let mut late = node.client();
     eventually("there is room again", || {

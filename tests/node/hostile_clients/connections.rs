@@ -55,9 +55,9 @@ fn a_thousand_idle_connections_block_nobody_and_are_cleaned_up() {
 
     let grown_kib = most_kib.saturating_sub(before_kib);
     println!("1000 idle connections: {most_threads} threads, {grown_kib} KiB more");
-    // A thread stays with each new connection for a moment, if there is memory for it.
-    assert!(most_threads < threads + 1100, "{most_threads} threads");
-    assert!(grown_kib < 50_000, "{grown_kib} KiB");
+    // The threads for gossip and look-ups come and go.
+    assert!(most_threads < threads + 5, "{most_threads} threads");
+    assert!(grown_kib < 4 * 1000, "each is budgeted at 4 KiB: {grown_kib} KiB");
 
     // An idle connection is still served. `assert_healthy` has written the key.
     let response = idle[500].send("p?k=still HTTP/1.1\r\n\r\n").response();

@@ -17,7 +17,7 @@ fn a_connection_serves_a_hundred_requests() {
 #[test]
 fn each_connection_of_a_burst_is_served_while_all_others_stay_open() {
     let node = Node::alone(&[]);
-    // Later bursts meet the idle and the finishing threads of earlier ones.
+    // Later bursts meet the closing connections of earlier ones.
     for count in [16, 1, 2, 3, 64, 7, 64, 100] {
         let mut clients: Vec<_> = (0..count).map(|_| node.client()).collect();
         for client in clients.iter_mut().rev() {
