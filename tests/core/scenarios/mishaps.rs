@@ -177,16 +177,20 @@ fn wrong_clock_at_boot(seed: u64) -> Tally {
     group.finish()
 }
 
-/// The victim's pod is replaced by another on the same machine, whose clock is wrong.
+/// The victim's pod is replaced again and again on the same machine, whose clock is wrong.
 fn replaced_under_a_wrong_clock(seed: u64) -> Tally {
     let mut group = Group::new(seed, 3, 24 * HOUR_MS);
     let error_ms = group.draw_clock_error_ms();
     group.simulator.nodes[VICTIM].wall.ahead_ms = error_ms;
-    group.run_up_to(60 * SECOND_US);
 
-    let successor = group.simulator.replace(VICTIM);
-    group.simulator.nodes[successor].wall.ahead_ms = error_ms;
-    group.simulator.attach_disk(successor, &mut group.disks);
+    // A dead pod's clock only matters to a peer that heard it last, so one replacement rarely tells.
+    let mut victim = VICTIM;
+    for _ in 0..5 {
+        group.run_up_to(60 * SECOND_US);
+        victim = group.simulator.replace(victim);
+        group.simulator.nodes[victim].wall.ahead_ms = error_ms;
+        group.simulator.attach_disk(victim, &mut group.disks);
+    }
     group.finish()
 }
 
