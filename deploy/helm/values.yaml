@@ -22,7 +22,13 @@ cpu:
   # None, since throttling would delay responses. A Guaranteed pod or a quota needs one.
   limit: ""
 
-# How long the sidecar may take to get the map. It is raised to 30 more than DNS_CACHE_TIME and READY_TIMEOUT.
+readyService:
+  # A second Service, GROUP-ready. With it, a roll-out stalls instead of deleting the last copy of the map: docs/KUBERNETES.md.
+  # Turn it on, except for a DaemonSet.
+  enabled: false
+
+# How long the sidecar may take to get the map. It is raised to 30 more than DNS_CACHE_TIME and READY_TIMEOUT, and to 960 with
+# readyService or READY_DNS_NAME.
 startupSeconds: 60
 
 ports:

@@ -26,6 +26,11 @@ What the other templates share. All templates take the context of the chart that
 {{- include "gossip-sidecar.name" . }}.$(MY_POD_NAMESPACE).svc.{{ (index .Values "gossip-sidecar").clusterDomain }}.
 {{- end -}}
 
+{{/* The name of the second Service, which lists only the pods that are serving. It is no longer than the first's. */}}
+{{- define "gossip-sidecar.readyName" -}}
+{{- include "gossip-sidecar.group" . }}-ready
+{{- end -}}
+
 {{/* The image and the privileges of the sidecar, and of the test. */}}
 {{- define "gossip-sidecar.program" -}}
 {{- $image := (index .Values "gossip-sidecar").image -}}

@@ -1,11 +1,15 @@
 {{/*
-The objects beside the workload. The files in deploy/component give the reasons for their fields.
+The objects beside the workload. The files in deploy/component and deploy/ready give the reasons for their fields.
 */}}
 
 {{/* All of them, for a template file of its own. */}}
 {{- define "gossip-sidecar.objects" -}}
 {{- $values := index .Values "gossip-sidecar" -}}
 {{ include "gossip-sidecar.service" . }}
+{{- if $values.readyService.enabled }}
+---
+{{ include "gossip-sidecar.readyService" . }}
+{{- end }}
 {{- if $values.podDisruptionBudget.enabled }}
 ---
 {{ include "gossip-sidecar.budget" . }}
@@ -43,6 +47,22 @@ metadata:
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
+  selector:
+    {{- include "gossip-sidecar.labels" . | nindent 4 }}
+  ports:
+    - {name: gossip, protocol: TCP, port: {{ $port }}, targetPort: {{ $port }}, appProtocol: tcp}
+{{- end -}}
+
+{{- define "gossip-sidecar.readyService" -}}
+{{- $port := (index .Values "gossip-sidecar").ports.peer -}}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "gossip-sidecar.readyName" . }}
+  labels:
+    gossip-sidecar/ready-of: {{ include "gossip-sidecar.group" . | quote }}
+spec:
+  clusterIP: None
   selector:
     {{- include "gossip-sidecar.labels" . | nindent 4 }}
   ports:

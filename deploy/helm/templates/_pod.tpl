@@ -139,6 +139,9 @@ config.linkerd.io/skip-outbound-ports: {{ $outbound }}
 {{- define "gossip-sidecar.settings" -}}
 {{- $values := index .Values "gossip-sidecar" -}}
 SERVICE_DNS_NAME: {{ include "gossip-sidecar.dnsName" . | quote }}
+{{- if $values.readyService.enabled }}
+READY_DNS_NAME: "{{ include "gossip-sidecar.readyName" . }}.$(MY_POD_NAMESPACE).svc.{{ $values.clusterDomain }}."
+{{- end }}
 DNS_CACHE_TIME: 30s
 PEER_PORT: {{ $values.ports.peer }}
 METRICS_BIND: "[::]:{{ $values.ports.health }},0.0.0.0:{{ $values.ports.health }}"
@@ -168,6 +171,10 @@ DEFAULTS_DIR: /defaults
 {{- define "gossip-sidecar.startupSeconds" -}}
 {{- $values := index .Values "gossip-sidecar" -}}
 {{- $seconds := int $values.startupSeconds -}}
+{{- if or $values.readyService.enabled $values.settings.READY_DNS_NAME -}}
+{{- /* The 15 minutes for which the sidecar waits for pods that are serving, and one more. */ -}}
+{{- $seconds = max $seconds 960 -}}
+{{- end -}}
 {{- $epoch := toDate "2006-01-02Z07" "1970-01-01Z" -}}
 {{- range list ($values.settings.DNS_CACHE_TIME | default "30s") ($values.settings.READY_TIMEOUT | default "0s") -}}
 {{- $seconds = dateModify . $epoch | unixEpoch | add 30 | max $seconds -}}

@@ -1,0 +1,7 @@
+# The field that refers to the second Service by name, as in ../component/names.yaml.
+nameReference:
+  - kind: Service
+    version: v1
+    fieldSpecs:
+      - {kind: Deployment, path: spec/template/metadata/labels/gossip-sidecar\/ready-service}
+      - {kind: StatefulSet, path: spec/template/metadata/labels/gossip-sidecar\/ready-service}
