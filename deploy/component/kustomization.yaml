@@ -4,6 +4,7 @@
 #     - deployment.yaml
 #   components:
 #     - ../gossip-sidecar/deploy/component   # the path to this folder from your kustomization.yaml, or a git URL
+#     - ../gossip-sidecar/deploy/ready       # recommended: keeps a roll-out from deleting the last copy of the map
 #     - ../gossip-sidecar/deploy/encryption  # recommended for a new group; create its Secret first
 #
 # ../example is a complete example; docs/KUBERNETES.md shows how to change settings. Then, for a Deployment `shop`:

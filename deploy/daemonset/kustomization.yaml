@@ -10,6 +10,9 @@
 # the other nodes keep the map meanwhile. A single node needs that setting to keep its map. There is no disruption budget:
 # draining a node leaves DaemonSets alone.
 #
+# There is no variant of ../ready: it would hold up the pod of each node that starts while it is cut off, or before the cluster's DNS
+# does, for 15 minutes.
+#
 # The DaemonSet is turned into a Deployment for the component, and then turned back.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component

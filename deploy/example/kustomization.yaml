@@ -9,6 +9,7 @@ resources:
   - deployment.yaml
 components:
   - ../component
+  - ../ready
   # - ../encryption   # recommended; create its Secret first
 images:
   - name: gossip-sidecar

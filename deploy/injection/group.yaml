@@ -1,9 +1,12 @@
-# What the injected sidecars of one group need besides the container: a headless Service, a disruption budget and a network
+# What the injected sidecars of one group need besides the container: two headless Services, a disruption budget and a network
 # policy. Put the group's name, which is the value of the label gossip-sidecar/group, in place of GROUP:
 #
 #   sed s/GROUP/my-shop/ deploy/injection/group.yaml | kubectl apply -n NAMESPACE -f -
 #
-# They outlive the Deployment. To delete them: kubectl delete service,pdb,networkpolicy -l gossip-sidecar/group=my-shop
+# They outlive the Deployment. To delete them:
+#
+#   kubectl delete service,pdb,networkpolicy -l gossip-sidecar/group=my-shop
+#   kubectl delete service -l gossip-sidecar/ready-of=my-shop
 ---
 # A headless Service: its name resolves to the address of every pod of the group. publishNotReadyAddresses lists pods before
 # they are ready. Without it the first pods would not find each other, and would give up waiting, each with a map of its own.
@@ -27,6 +30,27 @@ spec:
       port: 46747
       targetPort: 46747
       # Tells a service mesh not to guess the protocol.
+      appProtocol: tcp
+---
+# A second headless Service, without publishNotReadyAddresses: its name lists only the pods that are serving. So a new pod that
+# reaches nobody can tell whether somebody has the map.
+apiVersion: v1
+kind: Service
+metadata:
+  # No longer than GROUP-gossip, so it fits wherever that does.
+  name: GROUP-ready
+  labels:
+    # Not the group's label: overlays rename the first Service by that one.
+    gossip-sidecar/ready-of: GROUP
+spec:
+  clusterIP: None
+  selector:
+    gossip-sidecar/group: GROUP
+  ports:
+    - name: gossip
+      protocol: TCP
+      port: 46747
+      targetPort: 46747
       appProtocol: tcp
 ---
 # While nodes are drained, pods stop one at a time, so that each can hand its writes to others.

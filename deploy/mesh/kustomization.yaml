@@ -2,6 +2,7 @@
 #
 #   components:
 #     - ../gossip-sidecar/deploy/component
+#     - ../gossip-sidecar/deploy/ready
 #     - ../gossip-sidecar/deploy/mesh
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check

@@ -2,6 +2,7 @@
 #
 #   components:
 #     - ../gossip-sidecar/deploy/statefulset
+#     - ../gossip-sidecar/deploy/statefulset/ready
 #     - ../gossip-sidecar/deploy/statefulset/encryption
 #
 # After the roll-out: kubectl exec statefulset/NAME -c gossip-sidecar -- /gossip-sidecar check

@@ -30,6 +30,9 @@ OWN_SETTINGS = {
     "GOSSIP_KEY_FILE", "GOSSIP_KEY_MODE", "MAX_STORE_BYTES", "DEFAULTS_DIR", "SNAPSHOT_FILE",
 }
 
+# Variables that only Kubernetes reads, to put the names in DNS together.
+PARTS_OF_NAMES = {"MY_POD_NAMESPACE", "MY_POD_SERVICE", "MY_POD_READY_SERVICE", "GOSSIP_SERVICE"}
+
 # Each with what the error has to name.
 MISTAKES = [
     ({"snapshot": {"enabled": True}}, "snapshot"),
@@ -38,6 +41,8 @@ MISTAKES = [
     ({"encryption": {"enabled": False, "existingSecret": "keys"}}, "existingSecret"),
     ({"image": {"repository": "gossip-sidecar:1"}}, "repository"),
     ({"image": {"tag": 0.3}}, "tag"),
+    ({"readyService": {"enable": True}}, "enable"),
+    ({"readyService": True}, "readyService"),
     ({"group": "My.Shop"}, "group"),
     ({"maxStoreBytes": "16MB", "memory": "64Mi"}, "maxStoreBytes"),
     ({"maxStoreBytes": "16MiB"}, "memory"),
@@ -75,10 +80,11 @@ def run(*command, **options):
 
 
 def by_kind(text):
-    """The objects, without those of the application that have the same kind as one of ours."""
+    """The objects, without those of the application that have the same kind as one of ours. The second Service is "ready"."""
     documents = [it for it in yaml.safe_load_all(text) if it]
+    is_second = lambda it: it["kind"] == "Service" and it["metadata"]["name"].endswith("-ready")
     is_ours = lambda it: it["kind"] not in ["Service", "Pod"] or "gossip" in it["metadata"]["name"]
-    return {it["kind"]: it for it in filter(is_ours, documents)}
+    return {"ready" if is_second(it) else it["kind"]: it for it in documents if is_ours(it) or is_second(it)}
 
 
 def pod_of(objects):
@@ -100,7 +106,7 @@ def settings_of(objects):
         path = variable.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath")
         value = fields.get(path, path) if path else re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], variable["value"])
         variables[variable["name"]] = value
-    return {name: value for name, value in variables.items() if name not in ["MY_POD_NAMESPACE", "MY_POD_SERVICE", "GOSSIP_SERVICE"]}
+    return {name: value for name, value in variables.items() if name not in PARTS_OF_NAMES}
 
 
 def needed_memory(objects):
@@ -170,7 +176,7 @@ def check_against_component(chart, top):
             container = sidecar_of(objects) | {"env": settings_of(objects), "args": None}
             container["volumeMounts"] = sorted(container.get("volumeMounts", []), key=lambda it: it["name"])
             volumes = {it["name"]: it for it in pod_of(objects)["spec"].get("volumes") or []}
-            kinds = ["Service", "PodDisruptionBudget", "NetworkPolicy", "PersistentVolumeClaim"]
+            kinds = ["Service", "ready", "PodDisruptionBudget", "NetworkPolicy", "PersistentVolumeClaim"]
             return container, volumes, [(objects[it]["metadata"]["name"], objects[it]["spec"]) for it in kinds if it in objects]
 
         chart.same(f"container, volumes and objects are those of the component with {components}", comparable(ours), comparable(theirs))
@@ -184,7 +190,7 @@ def check_against_plain_manifests(chart):
         differences = list(differences_from(sidecar_of(ours), sidecar_of(theirs) | {"env": None, "ports": None, "image": None}))
         chart.same(f"the container of {path} says nothing else", differences, [])
 
-        own = ["SERVICE_DNS_NAME", "CLUSTER", *(["CLIENT_PORT"] if path == "k8s-deploy.yaml" else [])]
+        own = ["SERVICE_DNS_NAME", "CLUSTER", *(["CLIENT_PORT", "READY_DNS_NAME"] if path == "k8s-deploy.yaml" else [])]
         settings = settings_of(theirs) | dict.fromkeys(own)
         chart.same(f"nor do the settings of {path}", list(differences_from(settings_of(ours), settings)), [])
 
@@ -195,6 +201,29 @@ def differences_from(whole, part):
             yield from differences_from(whole.get(name, {}), value)
         elif value is not None and whole.get(name) != value:
             yield name, value
+
+
+def check_ready_service(chart):
+    def outcome(values):
+        objects = chart.render(values)
+        return "ready" in objects, settings_of(objects).get("READY_DNS_NAME"), sidecar_of(objects)["startupProbe"]["failureThreshold"]
+
+    name = "my-shop-ready.shop.svc.cluster.local."
+    chart.same("the example has the second Service", outcome({}), (True, name, 960))
+    chart.same("a longer startup stays", outcome({"startupSeconds": 2000}), (True, name, 2000))
+    chart.same("a longer READY_TIMEOUT is outlasted", outcome({"settings": {"READY_TIMEOUT": "20m"}}), (True, name, 1230))
+
+    off = {"readyService": {"enabled": False}}
+    chart.same("without the second Service nothing of it is left", outcome(off), (False, None, 60))
+    chart.same("the probe allows for a Service of the user's", outcome(off | {"settings": {"READY_DNS_NAME": "a"}}), (False, "a", 960))
+
+    edge = chart.render({"clusterDomain": "edge.example", "ports": {"peer": 7000}})
+    chart.same("its name is in the cluster's domain", settings_of(edge)["READY_DNS_NAME"], "my-shop-ready.shop.svc.edge.example.")
+    chart.same("its port is the first one's", edge["ready"]["spec"]["ports"], edge["Service"]["spec"]["ports"])
+
+    longest = chart.render({"group": "x" * 56})["ready"]["metadata"]
+    chart.same("its name fits with the longest group", len(longest["name"]) <= 63, True)
+    chart.same("it is labelled as in the component", longest["labels"], {"gossip-sidecar/ready-of": "x" * 56})
 
 
 def check_memory(chart):
@@ -213,6 +242,7 @@ def check_all_values(chart):
 
     values = {
         "group": "shop",
+        "readyService": {"enabled": False},
         "image": {"tag": "1", "digest": "sha256:" + "0" * 64},
         "maxStoreBytes": 16777216, "memory": "64Mi", "cpu": {"request": 1, "limit": 1},
         "ports": {"peer": 9090, "health": 7001},
@@ -277,6 +307,9 @@ def check_files():
     changed = re.findall(r"^[-+](?![-+]{2} )", PATCH.read_text(), re.MULTILINE)
     same("the example changes at most ten lines", len(changed) <= 10, True)
 
+    values = yaml.safe_load((ROOT / "deploy/helm/values.yaml").read_text())
+    same("the second Service is off unless it is asked for", values["readyService"], {"enabled": False})
+
     schema = json.loads((ROOT / "deploy/helm/values.schema.json").read_text())
     documented = set(re.findall(r"^\| `([A-Z_]+)` \|", (ROOT / "docs/SETTINGS.md").read_text(), re.MULTILINE))
     same("the schema knows every other setting", set(schema["properties"]["settings"]["properties"]), documented - OWN_SETTINGS)
@@ -294,6 +327,7 @@ def main():
             check_defaults(chart)
             check_against_component(chart, top)
             check_against_plain_manifests(chart)
+            check_ready_service(chart)
             check_memory(chart)
             check_all_values(chart)
             check_names(chart)

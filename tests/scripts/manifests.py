@@ -66,6 +66,13 @@ def one(documents, kind):
     return found
 
 
+def services(documents):
+    """The Service that lists all pods, and a list with the one that lists the serving pods, if there is one."""
+    found = [document for document in documents if document["kind"] == "Service"]
+    [first] = [it for it in found if it["spec"].get("publishNotReadyAddresses")]
+    return first, [it for it in found if it is not first]
+
+
 def sidecar(pod_spec):
     [found] = [c for c in pod_spec["initContainers"] if c["name"] == "gossip-sidecar"]
     return found
@@ -102,12 +109,13 @@ def group_of(documents, name, kind="Deployment"):
     """Whether the objects of a group select its pods, and are found by its DNS name; and whether Prometheus finds the pods.
     Also checks the sidecar's memory, ports and files, and returns its settings."""
     labels = one(documents, kind)["spec"]["template"]["metadata"]["labels"]
-    service, policy = one(documents, "Service"), one(documents, "NetworkPolicy")
+    (service, ready_services), policy = services(documents), one(documents, "NetworkPolicy")
+    same(f"{name}: second Services", len(ready_services), 0 if kind == "DaemonSet" else 1)
     budgets = [document for document in documents if document["kind"] == "PodDisruptionBudget"]
     # Draining a node leaves DaemonSets alone.
     same(f"{name}: disruption budgets", len(budgets), 0 if kind == "DaemonSet" else 1)
     selectors = [
-        service["spec"]["selector"],
+        *[it["spec"]["selector"] for it in [service, *ready_services]],
         *[budget["spec"]["selector"]["matchLabels"] for budget in budgets],
         policy["spec"]["podSelector"]["matchLabels"],
         policy["spec"]["ingress"][0]["from"][0]["podSelector"]["matchLabels"],
@@ -136,6 +144,10 @@ def group_of(documents, name, kind="Deployment"):
             variables[variable["name"]] = re.sub(r"\$\((\w+)\)", expand, variable["value"])
     host = variables["SERVICE_DNS_NAME"].split(".")[0]
     same(f"{name}: SERVICE_DNS_NAME is the Service", host, service["metadata"]["name"])
+    ready_names = [f"{it['metadata']['name']}.shop.svc.cluster.local." for it in ready_services]
+    same(f"{name}: READY_DNS_NAME is the second Service, in full", variables.get("READY_DNS_NAME", "").split(), ready_names)
+    for it in ready_services:
+        same(f"{name}: nothing else tells them apart", it["spec"] | {"publishNotReadyAddresses": True}, service["spec"])
     memory = [container["resources"][of]["memory"] for of in ["requests", "limits"]]
     same(f"{name}: the memory is what sizing prints", memory, [f"{sizing(variables)}Mi"] * 2)
     for argument in container.get("args", []):
@@ -146,7 +158,8 @@ def group_of(documents, name, kind="Deployment"):
     same(f"{name}: the sidecar listens where it is probed", probed - served, set())
     startup = container["startupProbe"]
     same(f"{name}: a DNS cache is outwaited", variables["DNS_CACHE_TIME"], "30s")
-    same(f"{name}: the startup probe allows for that", startup["periodSeconds"] * startup["failureThreshold"], 60)
+    window = 16 * 60 if ready_services else 60
+    same(f"{name}: the startup probe allows for the longest wait", startup["periodSeconds"] * startup["failureThreshold"], window)
     pod = one(documents, kind)["spec"]["template"]["spec"]
     rival = {"name": "rival", "ports": [{"name": "metrics", "containerPort": 9090}, {"name": "health", "containerPort": 8081}]}
     same(f"{name}: only the sidecar is scraped", scraped(monitor, pod | {"containers": [rival]}), [("gossip-sidecar", 46748)])
@@ -164,7 +177,11 @@ def group_of(documents, name, kind="Deployment"):
 
 
 def evaluate(expression, pod):
-    """The JSON patch that a CEL expression of the policy's form gives: a conditional list, and a list after it."""
+    """The JSON patch that a CEL expression of the policy's forms gives: a list for the pods with a label; or a conditional list, and a
+    list after it."""
+    for label, patch in re.findall(r'^"(.*?)" in object\.metadata\.labels \? (\[.*\]) : \[\]$', expression.strip(), re.DOTALL):
+        return literal(patch) if label in pod["metadata"]["labels"] else []
+
     [(condition, if_true, if_false, then)] = re.findall(
         r"^\((has\([\w.]+\)) \? (\[.*?\]) : (\[.*?\}\s*\])\) \+ (\[.*\])$", expression.strip(), re.DOTALL
     )
@@ -201,9 +218,9 @@ def apply(pod, patch):
         *path, last = operation["path"].strip("/").split("/")
         target = pod
         for field in path:
-            target = target[field]
+            target = target[int(field) if isinstance(target, list) else field]
         if isinstance(target, list):
-            target.insert(int(last), operation["value"])
+            target.insert(len(target) if last == "-" else int(last), operation["value"])
         else:
             target[last] = operation["value"]
     return pod
@@ -281,7 +298,7 @@ if merged:
         renamed, problem = kustomize(folder)
         check("deploy/example: kustomize renames it", problem)
         if renamed:
-            same("the Service is renamed", one(renamed, "Service")["metadata"]["name"], "new-my-shop-gossip-v2")
+            same("the Service is renamed", services(renamed)[0]["metadata"]["name"], "new-my-shop-gossip-v2")
             validate("deploy/example, renamed", renamed)
             group_of(renamed, "deploy/example, renamed")
 
@@ -313,7 +330,8 @@ if merged:
 
 # `check` reports a limit that is too low, so a setting that the manual suggests has to come with its memory.
 for block in re.findall(r"^```yaml\n(patches:.*?)^```", (ROOT / "docs/KUBERNETES.md").read_text(), re.DOTALL | re.MULTILINE):
-    if "initContainers" in block:
+    # overlays.py checks the patch for another domain.
+    if "initContainers" in block and "READY_DNS_NAME" not in block:
         with tempfile.TemporaryDirectory(dir=ROOT / "deploy") as folder:
             Path(folder, "kustomization.yaml").write_text(f"resources: [../example]\ncomponents: [../encryption]\n{block}")
             group_of(kustomize(folder)[0], "the manual's patch of " + re.search(r"name: ([A-Z_]+)", block)[1])
@@ -375,7 +393,7 @@ def check_snapshots(kind, example, components):
     pod = one(documents, kind)["spec"]["template"]["spec"]
     same(f"{name}: the application's volumes keep their group", pod.get("securityContext", {}).get("fsGroup"), None)
 
-    claim_names = [one(documents, "Service")["metadata"]["name"]] if "claim" in name else []
+    claim_names = [services(documents)[0]["metadata"]["name"]] if "claim" in name else []
     same(f"{name}: the claims that it adds", [it["metadata"]["name"] for it in claims], claim_names)
 
     source = {"persistentVolumeClaim": {"claimName": claim_names[0]}} if claim_names else {"emptyDir": {}}
@@ -390,7 +408,14 @@ for kind, folder in [("Deployment", ""), ("StatefulSet", "statefulset/"), ("Daem
             check_snapshots(kind, f"example/{folder}", components)
 
 policy = one(load("deploy/injection/policy.yaml"), "MutatingAdmissionPolicy")["spec"]
-[mutation] = policy["mutations"]
+
+
+def inject(pod):
+    for mutation in policy["mutations"]:
+        pod = apply(pod, evaluate(mutation["jsonPatch"]["expression"], pod))
+    return pod
+
+
 expected = sidecar(one(load("deploy/component/sidecar.yaml"), "Deployment")["spec"]["template"]["spec"])
 expected["image"] = IMAGE
 # No overlay can change an injected container.
@@ -406,14 +431,27 @@ without_init = copy.deepcopy(template)
 del without_init["spec"]["initContainers"]
 for name, pod in [("a pod with init containers", template), ("a pod without", without_init)]:
     pod = {"apiVersion": "v1", "kind": "Pod", **pod}
-    injected = apply(pod, evaluate(mutation["jsonPatch"]["expression"], pod))
+    injected = inject(pod)
     validate(f"{name}, injected", [injected])
     same(f"{name}: the component's container comes first", injected["spec"]["initContainers"][0], expected)
     others = pod["spec"].get("initContainers", [])
     same(f"{name}: the others follow", injected["spec"]["initContainers"][1:], others)
 
-component = [one(load(f"deploy/component/{name}.yaml"), kind)
-             for name, kind in [("service", "Service"), ("pdb", "PodDisruptionBudget"), ("networkpolicy", "NetworkPolicy")]]
+if merged:
+    by_component = one(merged, "Deployment")["spec"]["template"]
+    # The command in the policy's opening comment.
+    [labels] = re.findall(r'\{"gossip-sidecar/group".*?\}', (ROOT / "deploy/injection/policy.yaml").read_text())
+    labels = yaml.safe_load(labels)
+    same("the labels for injection are the component's", labels.items() <= by_component["metadata"]["labels"].items(), True)
+
+    injected = inject({"apiVersion": "v1", "kind": "Pod", **template, "metadata": {"name": "pod", "labels": labels}})
+    validate("a pod that names its second Service, injected", [injected])
+    ready = sidecar(by_component["spec"])
+    expected |= {"env": expected["env"] + ready["env"][-2:], "startupProbe": ready["startupProbe"]}
+    same("it also gets what deploy/ready adds", sidecar(injected["spec"]), expected)
+
+files = ["component/service", "ready/service", "component/pdb", "component/networkpolicy"]
+component = [document for name in files for document in load(f"deploy/{name}.yaml")]
 same("a group needs the same objects by component and by injection", load("deploy/injection/group.yaml"), component)
 
 text = (ROOT / "deploy/plain.yaml").read_text()

@@ -36,14 +36,16 @@ create_network() {
     return 1
 }
 
-# create NODE: the headless Service is an alias that all three share.
+# create NODE: each headless Service is an alias that all three share. So the second one lists pods that are still starting, as it
+# does when it is out of date.
 create() {
-    local flags
-    "$python" "$here/lib/pod.py" flags "$run-$1" default "$subnet.$((10 + $1))" >"$scratch/flags" || return 1
+    local flags ready_service
+    "$python" "$here/lib/pod.py" flags "$run-$1" default "$subnet.$((10 + $1))" --ready-service >"$scratch/flags" || return 1
     mapfile -t flags <"$scratch/flags"
     service=$(sed -n 's/^--env=SERVICE_DNS_NAME=//p' "$scratch/flags")
+    ready_service=$(sed -n 's/^--env=READY_DNS_NAME=//p' "$scratch/flags")
     docker create --name "$run-$1" --no-healthcheck --network "$run" --ip "$subnet.$((10 + $1))" \
-        --network-alias "${service%.}" "${flags[@]}" "$image" >/dev/null
+        --network-alias "${service%.}" --network-alias "${ready_service%.}" "${flags[@]}" "$image" >/dev/null
 }
 
 # probe NODE KIND: runs a probe once, as the kubelet does.

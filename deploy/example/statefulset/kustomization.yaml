@@ -7,6 +7,7 @@ resources:
   - statefulset.yaml
 components:
   - ../../statefulset
+  - ../../statefulset/ready
   # - ../../statefulset/encryption   # recommended; create its Secret first
 images:
   - name: gossip-sidecar

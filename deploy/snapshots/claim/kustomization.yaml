@@ -3,6 +3,7 @@
 #
 #   components:
 #     - ../gossip-sidecar/deploy/component
+#     - ../gossip-sidecar/deploy/ready
 #     - ../gossip-sidecar/deploy/snapshots/claim   # before or after ../../encryption
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check

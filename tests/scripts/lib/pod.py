@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """Prints what docker needs to run the sidecar of k8s-deploy.yaml as the kubelet would, for tests/scripts/pods.sh.
 
-Usage: tests/scripts/lib/pod.py flags NAME NAMESPACE IP     the flags of docker create, one a line
+Usage: tests/scripts/lib/pod.py flags NAME NAMESPACE IP [--ready-service]
+                                                        the flags of docker create, one a line; READY_DNS_NAME only with that
+                                                        option, since a pod waits 15 minutes if no DNS answers for it
        tests/scripts/lib/pod.py probe startup|readiness|liveness
                                                         timeout, period and threshold, then `exec` and the command, or `http`, the
                                                         port and the path, one word a line
@@ -87,12 +89,13 @@ def main(what, *arguments):
         words = ["exec", *execute["command"]] if execute else ["http", *take(http, "port", "path")]
         print(timeout, period, threshold, *words, sep="\n")
         return
-    name, namespace, ip = arguments
+    name, namespace, ip, *options = arguments
     fields = {"status.podIP": ip, "metadata.name": name, "metadata.namespace": namespace}
     print(*security_flags(pod["securityContext"], sidecar["securityContext"]), sep="\n")
     print(*resource_flags(sidecar["resources"]), sep="\n")
     for variable, value in environment(sidecar["env"], fields).items():
-        print(f"--env={variable}={value}")
+        if variable != "READY_DNS_NAME" or "--ready-service" in options:
+            print(f"--env={variable}={value}")
 
 
 main(*sys.argv[1:])
