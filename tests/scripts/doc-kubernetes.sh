@@ -60,7 +60,7 @@ render() {
     local line
     cat >kustomization.yaml
     for line in 'resources: [deployment.yaml]' \
-        'components: [../gossip-sidecar/deploy/component, ../gossip-sidecar/deploy/encryption]' \
+        'components: [../gossip-sidecar/deploy/component, ../gossip-sidecar/deploy/ready, ../gossip-sidecar/deploy/encryption]' \
         'images: [{name: gossip-sidecar, newName: registry.example.com/gossip-sidecar}]'; do
         grep -q "^${line%% *}" kustomization.yaml || echo "$line" >>kustomization.yaml
     done
@@ -101,6 +101,17 @@ for block in "$scratch"/blocks/*.yaml; do
 done
 kubernetes-validate --strict --quiet "$scratch"/blocks/*.out.yml
 check $? "the results are valid"
+
+# Each kustomization that begins with the component is a new installation.
+for block in $(grep -l 'deploy/component' "$scratch"/blocks/*.yaml); do
+    grep -q 'name: READY_DNS_NAME' "$block.out.yml"
+    check $? "$(basename "$block" .yaml) has the second Service"
+done
+
+(source "$scratch/blocks/README.md.sh") </dev/null >/dev/null 2>&1
+key_bytes=$(sed -n 's/^  gossip.keys: //p' secret.yaml | base64 --decode | wc -c)
+same "$key_bytes" "$("$binary" keygen | wc -c)" "the README puts a key into its Secret"
+same "$(find . -name '*.keys')" '' "and leaves no key file"
 
 for script in "$scratch"/blocks/*.sh; do
     # `set -e` ignores failures before && and in the head of a loop, but they write to standard error.

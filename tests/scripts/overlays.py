@@ -4,6 +4,7 @@ Usage: tests/scripts/overlays.py    Needs PyYAML, and kubectl or kustomize. The 
 """
 
 import collections
+import itertools
 import re
 import shutil
 import subprocess
@@ -17,6 +18,8 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 KUSTOMIZE = ["kustomize", "build"] if shutil.which("kustomize") else ["kubectl", "kustomize"]
 COMPONENT_FOR = {"Deployment": "component", "StatefulSet": "statefulset", "DaemonSet": "daemonset"}
 GROUP_LABEL = "gossip-sidecar/group"
+READY_LABEL = "gossip-sidecar/ready-of"
+READY_COMPONENTS_FOR = {"Deployment": ["component", "ready"], "StatefulSet": ["statefulset", "statefulset/ready"]}
 MESH_ANNOTATIONS = [
     "traffic.sidecar.istio.io/excludeInboundPorts",
     "traffic.sidecar.istio.io/excludeOutboundPorts",
@@ -208,10 +211,104 @@ def the_mesh_leaves_our_ports_alone():
             same(f"{name} keeps {ports}", pod["metadata"]["annotations"][name], f"46747,46748,{ports}")
 
 
-def documented_patches_apply_to_every_kind():
+def documented_patches(words):
+    """The patches of each block in the documents that has these words."""
     pages = "".join(page.read_text() for page in sorted(ROOT.glob("docs/*.md")))
     blocks = re.findall(r"^```yaml\n(patches:.*?)^```", pages, re.DOTALL | re.MULTILINE)
-    patches = [yaml.safe_load(block)["patches"] for block in blocks if "initContainers" in block]
+    return [yaml.safe_load(block)["patches"] for block in blocks if words in block]
+
+
+def ready_service(documents):
+    [found] = [it for it in documents if READY_LABEL in it["metadata"].get("labels", {})]
+    return found
+
+
+def check_ready_service(text, documents, kind, name):
+    """The second Service has this name, selects the workload's pods, and is what their sidecar asks and its probe waits for."""
+    service, owner = ready_service(documents), one(documents, kind)
+    group = owner["spec"]["template"]["metadata"]["labels"][GROUP_LABEL]
+    place = {key: value for key, value in owner["metadata"].items() if key == "namespace"}
+    same(f"{text}: the second Service", service["metadata"], {"name": name, "labels": {READY_LABEL: group}, **place})
+    same(f"{text}: it selects the group", service["spec"]["selector"], {GROUP_LABEL: group})
+    same(f"{text}: the sidecar looks it up", settings_of(owner)["READY_DNS_NAME"], f"{name}.prod.svc.cluster.local.")
+
+    probe = init_container(owner, "gossip-sidecar")["startupProbe"]
+    same(f"{text}: the probe allows 16 minutes", ("exec" in probe, probe["periodSeconds"] * probe["failureThreshold"]), (True, 960))
+
+
+def the_second_service_follows_the_workload():
+    for kind, components in READY_COMPONENTS_FOR.items():
+        for metadata, fields, name in [
+            ({}, {}, "shop-ready"),
+            ({"namespace": "2024"}, {}, "shop-ready"),
+            ({"namespace": "prod"}, {"namespace": "staging"}, "shop-ready"),
+            ({"namespace": "prod"}, {"namePrefix": "new-", "nameSuffix": "-v2"}, "new-shop-ready-v2"),
+        ]:
+            text = f"a {kind} with {metadata} and {fields}"
+            given = [workload(kind, **metadata), *yaml.safe_load(NEIGHBOURS)]
+            documents, without = render(given, components, **fields), render(given, components[:1], **fields)
+            check_ready_service(text, documents, kind, name)
+
+            others = [it for it in documents if it["kind"] != kind and it != ready_service(documents)]
+            same(f"{text}: the other objects stay", others, [it for it in without if it["kind"] != kind])
+
+            before, after = (init_container(one(it, kind), "gossip-sidecar")["env"] for it in [without, documents])
+            same(f"{text}: the other variables keep their positions", after[: len(before)], before)
+
+    documents = render([workload(name="x" * 56)], ["component", "ready"])
+    same("the second Service fits with the longest name", len(ready_service(documents)["metadata"]["name"]) <= 63, True)
+
+
+def the_second_service_goes_with_the_other_components():
+    for kind, (component, ready) in READY_COMPONENTS_FOR.items():
+        folder = ready.removesuffix("ready")
+        for others in [["encryption", "snapshots"], ["mesh", "snapshots/claim"]]:
+            for order in itertools.permutations([ready, *(folder + it for it in others)]):
+                documents = render([workload(kind, namespace="prod")], [component, *order], namePrefix="new-")
+                check_ready_service(" and ".join(order), documents, kind, "new-shop-ready")
+
+
+def the_second_service_is_added_to_a_base():
+    base = render([workload()], ["component"], namePrefix="new-")
+    pod = one(base, "Deployment")["spec"]["template"]
+    pod["metadata"]["labels"][GROUP_LABEL] = "shared"
+    pod["spec"]["initContainers"].reverse()
+    init_container(one(base, "Deployment"), "gossip-sidecar")["startupProbe"] |= {"periodSeconds": 5, "failureThreshold": 20}
+
+    documents = render(base, ["ready"])
+    check_ready_service("a base with another name, group, order and probe", documents, "Deployment", "new-shop-ready")
+
+    migrate = init_container(one(documents, "Deployment"), "migrate")
+    same("the base's init container stays", migrate, init_container(workload(), "migrate"))
+
+
+def the_second_service_goes_with_patches():
+    def names(documents, kind="Deployment"):
+        settings = settings_of(one(documents, kind))
+        return [settings["SERVICE_DNS_NAME"], settings["READY_DNS_NAME"]]
+
+    # As version 0.3 documents it.
+    rename = json_patch("Service", "replace", "/metadata/name", "other")
+    rename["target"]["labelSelector"] = GROUP_LABEL
+    by_position = json_patch("Deployment", "replace", "/spec/template/spec/initContainers/0/env/6/value", "other")
+    for text, patch in [("every Service with the group's label is renamed", rename), ("GOSSIP_SERVICE is patched", by_position)]:
+        documents = render([workload()], ["component", "ready"], patches=[patch])
+        check_ready_service(text, documents, "Deployment", "shop-ready")
+        same(f"{text}: the patch has its effect", names(documents)[0], "other.prod.svc.cluster.local.")
+
+    [for_names], [for_domain] = documented_patches("my-shop-v2-ready"), documented_patches("READY_DNS_NAME")
+    for kind, components in READY_COMPONENTS_FOR.items():
+        documents = render([workload(kind, "my-shop.v2")], components, patches=for_names)
+        check_ready_service(f"the documented patch for a {kind} with a dot", documents, kind, "my-shop-v2-ready")
+        same("it renames the first Service too", names(documents, kind)[0], "my-shop-v2-gossip.prod.svc.cluster.local.")
+
+        documents = render([workload(kind)], components, patches=for_domain, namePrefix="new-")
+        expected = ["new-shop-gossip.prod.svc.edge.example.", "new-shop-ready.prod.svc.edge.example."]
+        same(f"the documented patch for another domain applies to a {kind}", names(documents, kind), expected)
+
+
+def documented_patches_apply_to_every_kind():
+    patches = [it for it in documented_patches("initContainers") if it not in documented_patches("READY_DNS_NAME")]
     same("the documents have patches for the sidecar", len(patches) >= 3, True)
 
     for kind, component in COMPONENT_FOR.items():
@@ -229,6 +326,10 @@ nothing_of_the_users_changes()
 the_claim_lands_beside_the_workload()
 patches_for_released_versions_apply()
 the_mesh_leaves_our_ports_alone()
+the_second_service_follows_the_workload()
+the_second_service_goes_with_the_other_components()
+the_second_service_is_added_to_a_base()
+the_second_service_goes_with_patches()
 documented_patches_apply_to_every_kind()
 
 print(f"overlays: {counts['passed']} passed, {counts['failed']} failed")
