@@ -13,6 +13,8 @@ class Case:
     function: Callable
     is_in_ci: bool
     has_dns_cache: bool
+    own_nodes: int
+    runs_alone: bool
 
     lines: list = dataclasses.field(default_factory=list)
     counts: collections.Counter = dataclasses.field(default_factory=collections.Counter)
@@ -27,11 +29,14 @@ class Case:
         self.lines.append(f"ok - {self.name}: {text}" if holds else f"not ok - {self.name}: {text}: {details}")
 
 
-def case(name, *arguments, ci=False, dns_cache=False):
-    """Adds a function to the suite. It is called with a Group in a namespace of this name, and with these arguments."""
+def case(name, *arguments, ci=False, dns_cache=False, nodes=0, alone=False):
+    """Adds a function to the suite. It is called with a Group in a namespace of this name, and with these arguments.
+
+    A case that breaks nodes or DNS asks for nodes, and gets a Rack of its own. One that stops the API server must run alone.
+    """
 
     def add(function):
-        CASES.append(Case(name, lambda group: function(group, *arguments), ci, dns_cache))
+        CASES.append(Case(name, lambda group: function(group, *arguments), ci, dns_cache, nodes, alone))
         return function
 
     return add

@@ -1,12 +1,17 @@
 """A user's namespace and working folder, and the group of pods that a case installs there."""
 
+import contextlib
 import json
 import os
+import re
 import shutil
 import tempfile
+import time
+from datetime import datetime
 from pathlib import Path
 
 import cluster
+import logs
 import writes
 import yaml
 from commands import Failure, attempt, run, until
@@ -19,6 +24,25 @@ def is_ready(pod):
     return any(it["type"] == "Ready" and it["status"] == "True" for it in pod["status"].get("conditions", []))
 
 
+def sidecar_status(pod):
+    """Empty until the kubelet has reported on the pod."""
+    return next((it for it in pod["status"].get("initContainerStatuses", []) if it["name"] == "gossip-sidecar"), {})
+
+
+def secs_since(timestamp):
+    return time.time() - datetime.strptime(timestamp, "%Y-%m-%dT%H:%M:%S%z").timestamp()
+
+
+def sidecar_age_secs(pod):
+    """Zero unless the sidecar is running."""
+    running = sidecar_status(pod).get("state", {}).get("running")
+    return secs_since(running["startedAt"]) if running else 0
+
+
+def addresses(pods):
+    return {pod["status"]["podIP"] for pod in pods}
+
+
 def readme_kustomization():
     return yaml.safe_load(block("README.md", "components:"))
 
@@ -26,12 +50,14 @@ def readme_kustomization():
 class Group:
     """The folder holds the example's deployment.yaml and the README's kustomization.yaml, without encryption. This repository lies beside it."""
 
-    def __init__(self, case, namespace):
+    def __init__(self, case, namespace, rack):
         self.case = case
+        self.rack = rack
         self.check = case.check
         self.namespace = namespace
         self.workload = "deployment/my-shop"
         self.service = "my-shop-gossip"
+        self.ready_service = "my-shop-ready"
 
         # Those who started before the landmark was written need not have found it.
         self.founders = None
@@ -47,6 +73,7 @@ class Group:
         self.folder.mkdir()
         shutil.copy(ROOT / "deploy/example/deployment.yaml", self.folder)
         self.write("kustomization.yaml", readme_kustomization() | {"components": ["../gossip-sidecar/deploy/component"]})
+        self.edit(lambda _, pod: pod.update(rack.placement))
 
         kubeconfig = top / "kubeconfig.yaml"
         kubeconfig.write_text(cluster.KUBECONFIG.read_text().replace("namespace: default", f"namespace: {namespace}"))
@@ -77,6 +104,9 @@ class Group:
 
     def customize(self, **fields):
         self.write("kustomization.yaml", self.read("kustomization.yaml") | fields)
+
+    def add_component(self, folder):
+        self.customize(components=[*self.read("kustomization.yaml")["components"], f"../gossip-sidecar/deploy/{folder}"])
 
     def edit(self, change):
         """Calls a function that changes the Deployment in deployment.yaml, and its pod's spec."""
@@ -120,12 +150,21 @@ class Group:
         return cluster.request("GET", f"/{api}/namespaces/{self.namespace}/{resource}")[1]["items"]
 
     def pods(self):
-        """All but those of Jobs and of `helm test`."""
+        """All but those of Jobs, of `helm test`, and on nodes without power."""
+        dead_nodes = {node.name for node in self.rack.nodes if not node.has_power}
         pods = self.get("pods?labelSelector=!batch.kubernetes.io/job-name")
+        pods = [pod for pod in pods if pod["spec"].get("nodeName") not in dead_nodes]
         return [pod for pod in pods if "helm.sh/hook" not in pod["metadata"].get("annotations", {})]
 
+    def pods_on(self, node):
+        return self.get(f"pods?fieldSelector=spec.nodeName={node.name}")
+
     def dns_answer(self):
-        return cluster.look_up(f"{self.service}.{self.namespace}.svc.cluster.local")
+        return self.rack.dns.look_up(f"{self.service}.{self.namespace}.svc.cluster.local")
+
+    def listed_as_ready(self):
+        """The addresses that DNS gives for the Service of deploy/ready."""
+        return self.rack.dns.look_up(f"{self.ready_service}.{self.namespace}.svc.cluster.local").addresses
 
     # --- steps ---
 
@@ -136,6 +175,13 @@ class Group:
     def install(self, *flags):
         self.apply(*flags)
         self.set_landmark()
+
+    def install_with_ready_service(self):
+        self.add_component("ready")
+        self.install()
+
+        # A cache may still hold the answer from before the pods were ready.
+        until("DNS to list the pods as ready", lambda: self.listed_as_ready() == addresses(self.pods()))
 
     def await_roll_out(self):
         """Until the new pods are ready, and the old ones have stopped."""
@@ -177,6 +223,11 @@ class Group:
         """The applications that started after the landmark was written, and whether each found it."""
         return {writer: found for writer, found in writes.writers(self.namespace).items() if writer not in self.founders}
 
+    def longest_wait_secs(self):
+        """The longest that a sidecar has taken to become ready."""
+        waits = re.findall(r"ready after (\d+) ms", "\n".join(logs.lines(self.namespace)))
+        return max(map(int, waits)) / 1000
+
     def check_writes(self, when):
         """Every pod has every write that was ever acknowledged in this namespace, and none from another."""
         self.await_further_writes()
@@ -202,15 +253,24 @@ class Group:
         if latecomers := self.latecomers():
             self.check(all(latecomers.values()), f"{when}: {len(latecomers)} new applications had the map at their start", latecomers)
 
+    def problems(self):
+        """What `check` says in each pod in which it fails."""
+        results = [self.try_sidecar("check", pod=pod) for pod in self.pods()]
+        return [done.stdout + done.stderr for done in results if done.returncode != 0]
+
+    def check_recovery(self, when):
+        """As check_health, but the problems that a fault has caused may take their time to end."""
+        with contextlib.suppress(Failure):
+            until("the problems to end", lambda: not self.problems())
+        self.check_health(when)
+
     def check_health(self, when):
         """The writes are all there, no sidecar has a problem, and no container was restarted."""
         self.check_writes(when)
 
-        pods = self.pods()
-        results = [self.try_sidecar("check", pod=pod) for pod in pods]
-        problems = [done.stdout + done.stderr for done in results if done.returncode != 0]
+        problems = self.problems()
         self.check(not problems, f"{when}: `check` finds no problem", problems)
 
-        statuses = [it for pod in pods for it in pod["status"]["initContainerStatuses"] + pod["status"]["containerStatuses"]]
+        statuses = [it for pod in self.pods() for it in pod["status"]["initContainerStatuses"] + pod["status"]["containerStatuses"]]
         restarted = [it["name"] for it in statuses if it["restartCount"] > 0]
         self.check(not restarted, f"{when}: no container was restarted", restarted)

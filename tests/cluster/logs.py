@@ -5,17 +5,17 @@ import threading
 import time
 from pathlib import Path
 
-from cluster import LOGS
+from daemons import LOGS
 
-# The kubelet writes NAMESPACE_POD_UID/CONTAINER/RESTARTS.log.
-LIVE = Path("/var/log/pods")
+# Each node's /var/log, where its kubelet writes pods/NAMESPACE_POD_UID/CONTAINER/RESTARTS.log.
+LIVE = Path("/var/log/nodes")
 LINK_INTERVAL_SECS = 0.2
 
 
 def link_new_logs():
     """A hard link sees all that is still written, and outlives the deletion."""
     with contextlib.suppress(FileNotFoundError):
-        for log in LIVE.glob("*/*/*.log"):
+        for log in LIVE.glob("*/pods/*/*/*.log"):
             namespace, pod, uid = log.parent.parent.name.split("_")
             link = LOGS / namespace / f"{pod}_{uid}_{log.parent.name}_{log.name}"
             if not link.exists():

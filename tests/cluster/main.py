@@ -2,6 +2,7 @@
 
 import collections
 import concurrent.futures
+import contextlib
 import re
 import subprocess
 import sys
@@ -9,7 +10,7 @@ import time
 import traceback
 from pathlib import Path
 
-# Importing these registers their cases, which start in this order: the slowest first.
+# Importing these registers their cases, which start in this order.
 import cases.changes
 import cases.helm
 import cases.installations
@@ -17,11 +18,13 @@ import cases.snapshots
 import cases.surroundings
 import cases.upgrades  # noqa: F401
 import cluster
+import images
 import logs
 from case import CASES
-from commands import Failure, attempt
+from commands import Failure
 from group import Group
 from project import RELEASES
+from rack import Rack
 
 # With more, a roll-out on two cores outlasts the DNS cache that it is meant to race.
 CASES_AT_A_TIME = 5
@@ -29,34 +32,68 @@ CASES_AT_A_TIME = 5
 
 def describe(namespace):
     """What helps to understand a failure."""
-    kubectl = ["kubectl", f"--kubeconfig={cluster.KUBECONFIG}", f"--namespace={namespace}"]
-    pods = attempt(*kubectl, "get", "pods", "--output=wide").stdout
-    warnings = attempt(*kubectl, "events", "--types=Warning").stdout
+    pods = cluster.try_kubectl(f"--namespace={namespace}", "get", "pods", "--output=wide").stdout
+    warnings = cluster.try_kubectl(f"--namespace={namespace}", "events", "--types=Warning").stdout
     sidecars = [line for line in logs.lines(namespace) if "level=warn" in line or "level=error" in line]
     return [f"# {line}" for line in pods.splitlines() + warnings.splitlines()[-10:] + sidecars[-20:]]
 
 
 def stop_pods(namespace):
-    workloads = "deployments,statefulsets,daemonsets,jobs"
-    attempt("kubectl", f"--kubeconfig={cluster.KUBECONFIG}", f"--namespace={namespace}", "delete", workloads, "--all", "--wait=false")
+    cluster.try_kubectl(f"--namespace={namespace}", "delete", "deployments,statefulsets,daemonsets,jobs", "--all", "--wait=false")
 
 
-def run_case(case):
-    began = time.monotonic()
+def cached_namespaces(cases):
+    return [namespace for case in cases if case.has_dns_cache for namespace in case.namespaces]
+
+
+@contextlib.contextmanager
+def failing_on_error(case, text):
     try:
-        case.function(Group(case, case.name))
+        yield
     except (Failure, subprocess.TimeoutExpired) as failure:
-        case.check(False, "comes to its end", failure)
+        case.check(False, text, failure)
     except Exception:  # noqa: BLE001 - a bug in one case must not hide the results of the others
-        case.check(False, "comes to its end", traceback.format_exc())
+        case.check(False, text, traceback.format_exc())
+
+
+def clean_up_after(case, rack):
+    if case.runs_alone:
+        cluster.start_control_plane()
 
     for namespace in case.namespaces:
         if case.counts["failed"]:
             case.lines += describe(namespace)
         stop_pods(namespace)
 
+    if case.own_nodes:
+        rack.remove()
+
+
+def run_case(case, shared_rack):
+    began = time.monotonic()
+    rack = Rack(case.name, case.own_nodes, cached_namespaces([case]), is_reserved=True) if case.own_nodes else shared_rack
+
+    with failing_on_error(case, "comes to its end"):
+        if case.own_nodes:
+            rack.power_on()
+        case.function(Group(case, case.name, rack))
+
+    with failing_on_error(case, "is cleaned up"):
+        clean_up_after(case, rack)
+
     print("\n".join([*case.lines, f"# {case.name} took {time.monotonic() - began:.0f} s"]), flush=True)
-    return case.counts
+
+
+def start_cluster(binary, chosen):
+    """Returns the rack that the cases share."""
+    cluster.make_certificate()
+    images.make_all(binary, RELEASES)
+    cluster.start_control_plane()
+    logs.keep()
+
+    rack = Rack("shared", 1, cached_namespaces(chosen), is_reserved=False)
+    rack.power_on()
+    return rack
 
 
 def main(binary, pattern):
@@ -65,17 +102,20 @@ def main(binary, pattern):
         sys.exit(f"cluster: no case matches {pattern!r}; there are {', '.join(case.name for case in CASES)}")
 
     began = time.monotonic()
-    cached_namespaces = [namespace for case in chosen if case.has_dns_cache for namespace in case.namespaces]
     try:
-        cluster.start(binary, RELEASES, cached_namespaces)
+        shared_rack = start_cluster(binary, chosen)
     except Failure as failure:
         sys.exit(f"error: the cluster does not start: {failure}")
-    logs.keep()
     print(f"# the cluster is up after {time.monotonic() - began:.0f} s; {len(chosen)} cases follow", flush=True)
 
     with concurrent.futures.ThreadPoolExecutor(CASES_AT_A_TIME) as pool:
-        counts = sum(pool.map(run_case, chosen), collections.Counter())
+        list(pool.map(lambda case: run_case(case, shared_rack), [case for case in chosen if not case.runs_alone]))
 
+    for case in chosen:
+        if case.runs_alone:
+            run_case(case, shared_rack)
+
+    counts = sum((case.counts for case in chosen), collections.Counter())
     print(f"cluster: {counts['passed']} passed, {counts['failed']} failed")
     sys.exit(counts["failed"] > 0)
 

@@ -1,41 +1,26 @@
 #!/usr/bin/env bash
-# Process 1 in the namespaces that run.sh makes: turns them into an empty machine, and runs a command on it.
-# Usage: tests/cluster/node.sh LOG-FOLDER COMMAND...
+# Process 1 of a node: gives it its own /run, /var/lib and /var/log, prints "up", and stays. Ending it ends all processes and mounts
+# of the node, as a power cut does. nodes.py starts it in new namespaces.
+# Usage: tests/cluster/node.sh LIB-FOLDER LOG-FOLDER
 set -euo pipefail
 [ $$ = 1 ] || { echo "node.sh would cover this machine's /run and /var/lib; use run.sh" >&2 && exit 2; }
 
-tools=$PWD/target/tools/kubernetes
-export PATH=$tools/conda/bin:$tools/debian/usr/bin:$tools/debian/usr/sbin:$tools/debian/bin:$PATH:/usr/sbin:/sbin
-export HOME=/var/lib/cluster/home TMPDIR=/var/lib/cluster/tmp
-
-# The file may be a link into /run, so its target is made anew below.
-resolv_conf=$(realpath --canonicalize-missing /etc/resolv.conf)
-
-# The node's state is in memory, and the machine's own container runtime is out of sight.
-for folder in /run /var/lib /var/log; do mount -t tmpfs -o mode=755 tmpfs "$folder"; done
-mkdir -p "$HOME" "$TMPDIR" /var/log/cluster
-cp -r tests/cluster/etc /var/lib/cluster/
-ln -s "$tools/debian/usr/lib/cni" /var/lib/cluster/cni-plugins
-
-# The node knows no DNS server.
-touch /var/lib/cluster/etc/resolv.conf
+# /etc/resolv.conf may be a link into /run.
+resolv_conf=$(realpath /etc/resolv.conf)
+mount -t tmpfs -o mode=755 tmpfs /run
 [[ $resolv_conf != /run/* ]] || install -D /dev/null "$resolv_conf"
-mount --bind /var/lib/cluster/etc/resolv.conf "$resolv_conf"
 
-# The kubelet would set these for the whole machine. It gets plain files to write to instead.
-for setting in /proc/sys/{vm/{overcommit_memory,panic_on_oom},kernel/{panic,panic_on_oops,keys/root_max{keys,bytes}}}; do
-    [ -e "$setting" ] || continue
-    cat "$setting" >"/run/${setting##*/}"
-    mount --bind "/run/${setting##*/}" "$setting"
-done
+# The configuration and the images stay in sight.
+mkdir -p "$1/cluster"
+mount --bind /var/lib/cluster "$1/cluster"
+mount --rbind "$1" /var/lib
+mount --bind "$2" /var/log
 mount --make-rshared /
 
-# The addresses of the node and of the cluster's DNS.
 ip link set lo up
-ip address add 10.200.0.1/32 dev lo
-ip address add 10.96.0.10/32 dev lo
+echo 1 >/proc/sys/net/ipv4/ip_forward
+echo up
 
-status=0
-"${@:2}" || status=$?
-cp -r /var/log/cluster/. "$1"
-exit $status
+# While the shell waits, it reaps the orphans that containerd leaves.
+sleep infinity &
+wait

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Starts a one-node Kubernetes, and runs the cases of tests/cluster/cases on it.
+# Starts a Kubernetes of several nodes, and runs the cases of tests/cluster/cases on it.
 #
 #   tests/cluster/run.sh STATIC-BINARY [PATTERN]    all cases, those whose name matches, or with "ci" the selection for CI
 #   tests/cluster/run.sh --check                    nothing, but fails with the reason if this machine cannot run the cluster
@@ -25,20 +25,22 @@ fi
 print_obstacles() {
     [ "$(id -u)" = 0 ] || echo "it must run as root"
     [ "$(uname -sm)" = "Linux x86_64" ] || echo "Kubernetes is installed for Linux x86_64 only"
-    [[ ! $(pwd -P) =~ ^/(run|var/lib|var/log)/ ]] || echo "the node covers /run, /var/lib and /var/log, where this checkout lies"
+    [[ ! $(pwd -P) =~ ^/(run|var/lib|var/log)/ ]] || echo "the cluster covers /run, /var/lib and /var/log, where this checkout lies"
     [ -w "${hierarchies[0]}" ] || echo "the kubelet needs cgroups, and /sys/fs/cgroup is read-only"
     [ -e target/tools/kubernetes/complete ] || echo "Kubernetes is not installed; run .ci/install kubernetes"
     unshare "${namespaces[@]}" true 2>/dev/null || echo "this machine does not allow new network, mount and process namespaces"
     unshare --net ip link add pods type bridge 2>/dev/null || echo "the kernel makes no network bridges"
 }
 
-# A cgroup can be removed only once it is empty, so this also waits for the containers to end.
+# Each node has a cgroup. It can be removed only once it is empty, so this also waits for the containers to end.
 remove_cgroups() {
-    local deadline=$((SECONDS + 60)) hierarchy
+    local deadline=$((SECONDS + 60)) hierarchy folder
     for hierarchy in "${hierarchies[@]}"; do
-        while [ -d "$hierarchy$cgroup" ] && ! find "$hierarchy$cgroup" -depth -type d -delete 2>/dev/null; do
-            [ $SECONDS -lt $deadline ] || { echo "cluster: processes remain in $hierarchy$cgroup" >&2 && exit 1; }
-            sleep 0.2
+        for folder in "$hierarchy$cgroup"-*; do
+            while [ -d "$folder" ] && ! find "$folder" -depth -type d -delete 2>/dev/null; do
+                [ $SECONDS -lt $deadline ] || { echo "cluster: processes remain in $folder" >&2 && exit 1; }
+                sleep 0.2
+            done
         done
     done
 }
@@ -65,9 +67,9 @@ trap 'exit 130' INT TERM
 
 rm -rf "$logs"
 mkdir -p "$logs"
-for hierarchy in "${hierarchies[@]}"; do mkdir -p "$hierarchy$cgroup" || exit 1; done
 
 # In the background, since a trap has to wait for a command in the foreground.
-env --ignore-environment PATH="$PATH" LANG=C.UTF-8 HANG_LIMIT="${HANG_LIMIT:-300s}" CGROUP="$cgroup" RELEASES="$releases" \
-    unshare "${namespaces[@]}" tests/cluster/node.sh "$logs" "$python" -B tests/cluster/main.py "$binary" "${2:-}" &
+env --ignore-environment PATH="$PATH" LANG=C.UTF-8 HANG_LIMIT="${HANG_LIMIT:-300s}" RELEASES="$releases" \
+    CGROUP="$cgroup" CGROUP_HIERARCHIES="${hierarchies[*]}" \
+    unshare "${namespaces[@]}" tests/cluster/hub.sh "$logs" "$python" -B tests/cluster/main.py "$binary" "${2:-}" &
 wait $!

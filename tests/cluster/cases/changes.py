@@ -4,8 +4,8 @@ import concurrent.futures
 import json
 
 from case import case
-from cluster import DNS_CACHE_SECS
 from commands import POLL_SECS, until
+from dns import DNS_CACHE_SECS
 from group import Group, is_ready
 
 # On a busy machine, the cache can expire before a change has had its effect.
@@ -129,7 +129,7 @@ def roll_out_another_kind(group, workload):
 
 @case("equal-names", dns_cache=True)
 def equal_names_in_two_namespaces(group):
-    groups = [group, Group(group.case, group.case.namespaces[1])]
+    groups = [group, Group(group.case, group.case.namespaces[1], group.rack)]
 
     def live(one):
         set_replicas(one, 2)

@@ -9,14 +9,16 @@ from commands import until
 from group import readme_kustomization
 from project import block, commands_in_head
 
-# The documents run the image only to make a key.
-DOCKER = """
-docker() { ctr --namespace=k8s.io run --rm --cgroup="/$CGROUP/docker-$$" "$3" "docker-$$" /gossip-sidecar "${@:4}"; }
-"""
+
+def mock_docker(group):
+    """A shell function in its place. The documents run the image only to make a key."""
+    node = group.rack.nodes[0]
+    ctr = " ".join([*node.entrance, "ctr", "--namespace=k8s.io"])
+    return f'docker() {{ {ctr} run --rm --cgroup="/{node.cgroup}/docker-$$" "$3" "docker-$$" /gossip-sidecar "${{@:4}}"; }}\n'
 
 
 def create_key(group):
-    group.shell(DOCKER + block("README.md", "keygen > gossip.keys"))
+    group.shell(mock_docker(group) + block("README.md", "key=$(docker run"))
 
 
 @case("readme", ci=True, dns_cache=True)
@@ -37,7 +39,7 @@ def the_manual_for_a_running_deployment(group):
     group.await_roll_out()
 
     group.write("kustomization.yaml", yaml.safe_load(block("docs/KUBERNETES.md", "resources: [deployment.yaml]")))
-    group.shell(DOCKER + block("docs/ENCRYPTION.md", "keygen > gossip.keys"))
+    group.shell(mock_docker(group) + block("docs/ENCRYPTION.md", "key=$(docker run"))
     group.shell(block("docs/KUBERNETES.md", "put greeting"))
     group.await_roll_out()
     group.set_landmark()

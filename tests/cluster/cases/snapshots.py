@@ -4,14 +4,13 @@ import contextlib
 import os
 import signal
 import time
-from datetime import datetime
 from pathlib import Path
 
 import logs
 import writes
 from case import case
 from commands import until
-from group import is_ready
+from group import is_ready, sidecar_age_secs, sidecar_status
 
 # A write that was acknowledged this long before a power cut is promised to survive it.
 SAFE_AGE_SECS = 2
@@ -25,20 +24,6 @@ MAX_TRIES = 4
 SIDECAR_GID = 65532
 
 
-def add_component(group, folder):
-    group.customize(components=[*group.read("kustomization.yaml")["components"], f"../gossip-sidecar/deploy/{folder}"])
-
-
-def sidecar_status(pod):
-    [status] = [it for it in pod["status"]["initContainerStatuses"] if it["name"] == "gossip-sidecar"]
-    return status
-
-
-def sidecar_age_secs(pod):
-    started = sidecar_status(pod)["state"]["running"]["startedAt"]
-    return time.time() - datetime.strptime(started, "%Y-%m-%dT%H:%M:%S%z").timestamp()
-
-
 def processes_of(pods):
     """The kubelet names a pod's cgroup after its UID. /proc shows only the processes of this cluster."""
     found = []
@@ -50,7 +35,7 @@ def processes_of(pods):
     return found
 
 
-def reboot(group, pods):
+def kill_processes(pods):
     """Does to these pods what a reboot of their node does: containers and sandboxes die, and the kubelet makes new ones.
 
     The node itself stays up for the other cases. So does its page cache, which is why this cannot show a missing fsync.
@@ -63,6 +48,9 @@ def reboot(group, pods):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(process, number)
 
+
+def reboot(group, pods):
+    kill_processes(pods)
     until("the pods to run again", lambda: all(is_ready(pod) and sidecar_status(pod)["restartCount"] > 0 for pod in group.pods()))
 
 
@@ -73,7 +61,7 @@ def check_deleted(group, when, keys):
 
 @case("reboot")
 def reboot_straight_after_a_roll_out(group):
-    add_component(group, "snapshots")
+    group.add_component("snapshots")
     group.edit(lambda deployment, _: deployment["spec"].update(strategy={"rollingUpdate": {"maxSurge": "100%"}}))
     group.install()
 
@@ -115,10 +103,11 @@ def reboot_straight_after_a_roll_out(group):
 
 def provide_volume(group):
     """A `local` volume that belongs to root, as a new disk does. The cluster provisions none."""
+    [node] = group.rack.nodes
     folder = Path("/var/lib/volumes", group.namespace)
-    folder.mkdir(mode=0o755, parents=True)
+    node.run("mkdir", "--parents", "--mode=755", folder)
 
-    on_the_node = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node"]}
+    on_the_node = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node.name]}
     spec = {
         "capacity": {"storage": "1Gi"},
         "accessModes": ["ReadWriteOnce"],
@@ -142,7 +131,7 @@ def scale_to_zero(group):
 
 @case("claim")
 def scale_to_zero_on_a_claim(group):
-    add_component(group, "snapshots/claim")
+    group.add_component("snapshots/claim")
     provide_volume(group)
     group.apply()
 

@@ -9,6 +9,7 @@ import yaml
 from case import case
 from cases.installations import create_key
 from commands import until
+from daemons import Daemon
 from project import block, commands_in_head, cure
 
 # The annotations by which a mesh learns which inbound and outbound ports to skip.
@@ -151,7 +152,8 @@ def prometheus_finds_only_the_sidecar(group):
     group.write("prometheus.yaml", {"scrape_configs": jobs})
 
     storage = f"--storage.tsdb.path={group.folder}/series"
-    cluster.launch("prometheus", f"--config.file={group.folder}/prometheus.yaml", f"--web.listen-address={PROMETHEUS}", storage)
+    flags = [f"--config.file={group.folder}/prometheus.yaml", f"--web.listen-address={PROMETHEUS}", storage]
+    Daemon("prometheus", "prometheus", *flags).start()
     until("Prometheus to scrape", lambda: any(it["health"] == "up" for it in prometheus_targets()["activeTargets"]))
 
     targets = prometheus_targets()

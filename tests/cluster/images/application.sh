@@ -1,5 +1,6 @@
 #!/bin/sh
 # The application of the test pods. It writes new keys until it is stopped, and a last one after that. writes.py reads its output.
+# With REPLICAS, each write waits for so many other pods.
 
 # The manifests serve the map on one of two ports.
 server=localhost:4747
@@ -11,7 +12,7 @@ count=0
 
 write() {
     count=$((count + 1))
-    /client --server $server put "$writer/$count" "$count" && echo "acknowledged $writer/$count"
+    /client --server $server put "$writer/$count" "$count" ${REPLICAS:+--replicas "$REPLICAS"} && echo "acknowledged $writer/$count"
 }
 
 is_stopped=false

@@ -1,0 +1,45 @@
+"""Nodes and the DNS server of their pods. Most cases share one rack; a case that breaks nodes or DNS has its own."""
+
+import cluster
+from dns import Dns
+from nodes import Node
+
+# Kubernetes stops evicting pods in a zone of which most nodes are dead, so the dead nodes of different racks must not add up.
+ZONE = "topology.kubernetes.io/zone"
+TAINT = "rack"
+
+
+class Rack:
+    def __init__(self, name, node_count, cached_namespaces, is_reserved):
+        self.dns = Dns(name, cached_namespaces)
+
+        taints = [{"key": TAINT, "value": name, "effect": "NoSchedule"}] if is_reserved else []
+        self.nodes = [Node({ZONE: name}, taints, self.dns.address) for _ in range(node_count)]
+
+        # What a pod's spec needs to run here. Any other pod ends up in the rack that is not reserved.
+        self.placement = {"nodeSelector": {ZONE: name}, "tolerations": taints} if is_reserved else {}
+
+    def power_on(self):
+        self.dns.start()
+        for node in self.nodes:
+            node.power_on()
+
+        self.dns.await_start(self.dns.answers)
+        for node in self.nodes:
+            node.kubelet.await_start(node.is_ready)
+
+    def power_off(self):
+        powered = [node for node in self.nodes if node.has_power]
+
+        # No pod is to see another one die.
+        for node in powered:
+            node.unplug()
+
+        self.dns.kill()
+        for node in powered:
+            node.power_off()
+
+    def remove(self):
+        self.power_off()
+        for node in self.nodes:
+            cluster.request("DELETE", f"/api/v1/nodes/{node.name}")
