@@ -8,7 +8,8 @@
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
 # An emptyDir goes with its pod. So the map does not survive scaling to zero, a graceful shutdown of all nodes, or their being off for
-# so long that Kubernetes evicts the pods: use ./claim for that. `kubectl drain` asks for --delete-emptydir-data. More is in docs/SNAPSHOTS.md.
+# so long that Kubernetes evicts the pods: use ./claim for that. `kubectl drain` asks for --delete-emptydir-data.
+# More is in docs/SNAPSHOTS.md.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:
