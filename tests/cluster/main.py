@@ -12,8 +12,10 @@ from pathlib import Path
 
 # Importing these registers their cases, which start in this order.
 import cases.changes
+import cases.dead_nodes
 import cases.helm
 import cases.installations
+import cases.outages
 import cases.snapshots
 import cases.surroundings
 import cases.upgrades  # noqa: F401

@@ -141,3 +141,25 @@ def equal_names_in_two_namespaces(group):
 
     for one in groups:
         one.check_writes(f"in the end, in {one.namespace}")
+
+
+@case("ready-after-roll-out", dns_cache=True)
+def confirmed_writes_while_dns_lists_drained_pods_as_ready(group):
+    """Not with one replica: a write gets 504 while others are listed and none confirms it."""
+    group.edit(lambda deployment, _: deployment["spec"].update(strategy={"rollingUpdate": {"maxSurge": "100%"}}))
+    group.install_with_ready_service()
+
+    for _ in range(MAX_TRIES):
+        await_fresh_answer(group)
+        old_pods = ready_addresses(group)
+        group.roll_out()
+
+        results = [group.try_sidecar("put", "after", "roll-out", "--replicas", "ready", pod=pod) for pod in group.pods()]
+        refusals = [done.stderr for done in results if done.returncode != 0]
+        group.check(not refusals, f"replicas=ready succeeds in each of {len(results)} new pods", refusals)
+
+        if drained := old_pods & group.listed_as_ready() & group.dns_answer().addresses:
+            break
+
+    group.check(drained, f"meanwhile both Services listed {len(drained)} pods that had drained", "the cache was never met")
+    group.check_health("a roll-out")

@@ -1,0 +1,187 @@
+"""Pods are replaced while the new ones cannot reach the old ones. With deploy/ready that stalls; without, `check` owns up to the loss."""
+
+import concurrent.futures
+
+import writes
+from case import case
+from commands import until
+from group import Group, addresses, is_ready, sidecar_age_secs
+
+# Longer than a pod waits without deploy/ready, and than the startup probe allows for without it.
+STALL_SECS = 70
+
+# By how much two first starts may differ: the look-ups of a starting pod, and the pods themselves, do not come at the same moment.
+START_TOLERANCE_SECS = 5
+
+
+def uids(pods):
+    return {pod["metadata"]["uid"] for pod in pods}
+
+
+def await_stall(group, old_pods):
+    """Returns the new pod, once it has waited for long enough or has become ready."""
+
+    def tried_pod():
+        new_pods = [pod for pod in group.pods() if pod["metadata"]["uid"] not in uids(old_pods)]
+        return next((pod for pod in new_pods if is_ready(pod) or sidecar_age_secs(pod) > STALL_SECS), None)
+
+    pod = until("a new pod to wait", tried_pod)
+    group.check(not is_ready(pod), f"the new pod is not ready after {STALL_SECS} s", "it is")
+    return pod
+
+
+def check_serving(group, old_pods, count):
+    serving = [pod for pod in group.pods() if is_ready(pod) and "deletionTimestamp" not in pod["metadata"]]
+    group.check(len(uids(serving) & uids(old_pods)) == count, f"{count} old pods are still serving", addresses(serving))
+
+
+def check_replaced(group, old_pods):
+    remaining = uids(group.pods()) & uids(old_pods)
+    group.check(not remaining, "all pods have been replaced", remaining)
+
+
+# --- DNS is down ---
+
+
+def kill_dns(group):
+    group.rack.dns.kill()
+    group.check(not group.rack.dns.answers(), "DNS does not answer")
+
+
+def revive_dns(group):
+    group.rack.dns.start()
+    group.rack.dns.await_start(group.rack.dns.answers)
+
+
+@case("dns-outage", [], ci=True, dns_cache=True, nodes=2)
+@case("dns-outage-snapshots", ["snapshots"], dns_cache=True, nodes=2)
+def a_roll_out_while_dns_is_down(group, components):
+    for component in components:
+        group.add_component(component)
+    group.install_with_ready_service()
+    old_pods = group.pods()
+
+    kill_dns(group)
+    group.kubectl("rollout", "restart", group.workload)
+    await_stall(group, old_pods)
+    check_serving(group, old_pods, 3)
+
+    revive_dns(group)
+    group.await_roll_out()
+    check_replaced(group, old_pods)
+    group.check_recovery("DNS is back")
+
+
+# --- the network between two nodes is down ---
+
+
+def drain(group, node):
+    group.kubectl("drain", node.name, "--timeout=4m")
+
+
+def install_on_first_node(group, install):
+    """Leaves the second node empty, and without a route to the first."""
+    first, second = group.rack.nodes
+    group.kubectl("cordon", second.name)
+    install()
+
+    second.lose_route_to(first)
+    group.kubectl("uncordon", second.name)
+
+
+def can_reach(group, pod, other):
+    return group.try_sidecar("--server", f"{other['status']['podIP']}:46748", "health", pod=pod).returncode == 0
+
+
+@case("blocked-drain", ci=True, dns_cache=True, nodes=2)
+def a_drain_onto_a_node_that_is_cut_off(group):
+    first, second = group.rack.nodes
+    install_on_first_node(group, group.install_with_ready_service)
+    old_pods = group.pods()
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        draining = pool.submit(drain, group, first)
+        new_pod = await_stall(group, old_pods)
+        check_serving(group, old_pods, 2)
+
+        if remaining := group.pods_on(first):
+            group.check(can_reach(group, remaining[0], remaining[-1]), "the old pods reach one another")
+            group.check(not can_reach(group, new_pod, remaining[-1]), "the new pod does not reach them")
+            group.check(not group.evict(remaining[0]) and not draining.done(), "the budget holds up the drain")
+
+        second.regain_route_to(first)
+        draining.result()
+
+    group.await_roll_out()
+    check_replaced(group, old_pods)
+    group.check_recovery("the route is back")
+
+
+# --- the same without deploy/ready ---
+
+
+def check_loss_is_reported(group, old_pods):
+    check_replaced(group, old_pods)
+
+    old_writes = {key for pod in old_pods for key in writes.acknowledged(group.namespace, pod["metadata"]["name"])}
+    lost = old_writes.difference(*map(group.map_of, group.pods()))
+    group.check(lost, f"{len(lost)} of the {len(old_writes)} writes of the old pods are lost", "the fault has done no harm")
+
+    # Until then, `check` also reports the addresses of the old pods.
+    until("DNS to list the new pods", lambda: group.dns_answer().addresses == addresses(group.pods()))
+
+    # The pods write on. Their new map must be whole, and must not make them forget the loss.
+    group.forfeited = lost
+    group.set_landmark()
+    group.check_writes("not counting the lost writes")
+
+    reports = [it for it in group.problems() if "keys_missing" in it and "may be missing" in it]
+    group.check(reports, f"`check` fails in {len(reports)} pods, and says that keys may be missing", group.problems())
+
+    done = group.try_sidecar("check", "--service", group.service)
+    group.check(done.returncode == 1 and "keys_missing" in done.stdout, "so does `check --service`", done.stdout + done.stderr)
+
+
+@case("afterwards-dns", dns_cache=True, nodes=2)
+def check_reports_a_roll_out_without_dns(group):
+    group.install()
+    old_pods = group.pods()
+
+    kill_dns(group)
+    group.roll_out()
+    revive_dns(group)
+
+    check_loss_is_reported(group, old_pods)
+
+
+@case("afterwards-drain", dns_cache=True, nodes=2)
+def check_reports_a_drain_without_a_route(group):
+    first, second = group.rack.nodes
+    install_on_first_node(group, group.install)
+    old_pods = group.pods()
+
+    drain(group, first)
+    group.await_roll_out()
+    second.regain_route_to(first)
+
+    check_loss_is_reported(group, old_pods)
+
+
+# --- no fault, although a first pod reaches no ready peer either ---
+
+
+@case("first-start")
+@case("first-start-cached", dns_cache=True)
+def a_first_start_is_no_slower_and_no_problem(group):
+    plain = Group(group.case, group.case.namespaces[1], group.rack)
+    group.add_component("ready")
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        list(pool.map(Group.install, [group, plain]))
+
+    group.check_health("with deploy/ready")
+    plain.check_health("without it")
+
+    waited, usual = group.longest_wait_secs(), plain.longest_wait_secs()
+    text = f"the sidecars waited {waited:.1f} s with deploy/ready, and {usual:.1f} s without"
+    group.check(waited <= usual + START_TOLERANCE_SECS, text, "that is slower")
