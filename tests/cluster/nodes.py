@@ -150,6 +150,14 @@ class Node:
 
     # --- as Kubernetes sees it ---
 
+    def await_ready(self):
+        def is_up():
+            # Now and then a kubelet crashes from a race in its own start, and systemd would start it again.
+            self.kubelet.start()
+            return self.is_ready()
+
+        until(f"{self.name} to be ready", is_up)
+
     def is_ready(self):
         """The node has registered, and bears none of the taints by which Kubernetes keeps pods off an unfit one."""
         status, node = cluster.request("GET", f"/api/v1/nodes/{self.name}")

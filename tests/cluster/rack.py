@@ -26,7 +26,7 @@ class Rack:
 
         self.dns.await_start(self.dns.answers)
         for node in self.nodes:
-            node.kubelet.await_start(node.is_ready)
+            node.await_ready()
 
     def power_off(self):
         powered = [node for node in self.nodes if node.has_power]
