@@ -58,13 +58,13 @@ impl Simulator {
         }
     }
 
-    /// Asserts that no node still has an older version of a key whose tombstone was just purged.
-    /// That version would come back.
+    /// Asserts that no node still has an older value of a key whose tombstone was just purged.
+    /// That value would come back.
     fn check_stays_deleted(&self, key: &str, version: Version) {
         for node in self.live() {
             let held = self.nodes[node].held.get(key);
             assert!(
-                held.is_none_or(|held| held.version >= version),
+                held.is_none_or(|held| !held.is_value || held.version >= version),
                 "{key} was deleted with {version}, and comes back from node {node}: {held:?}"
             );
         }
