@@ -7,6 +7,7 @@ use crate::api::preconditions::Preconditions;
 use crate::api::prefix::PrefixQuery;
 use crate::api::representation::Representation;
 use crate::api::response::{Response, TextFormat};
+use crate::core::gossip::ReplicaCount;
 use crate::core::store::Scope;
 
 /// The longest wait of a blocking query or for replicas, in milliseconds.
@@ -110,13 +111,4 @@ pub struct Replicas {
     pub wanted: ReplicaCount,
     /// How long to wait for their confirmations.
     pub wait_ms: u64,
-}
-
-/// The value of the `replicas` parameter.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ReplicaCount {
-    /// This many nodes, no matter which.
-    AtLeast(usize),
-    /// Every member that DNS lists.
-    All,
 }

@@ -51,10 +51,16 @@ problem_kinds! {
         remedy: "give all pods the same CLUSTER and gossip key, or undo the roll-out that changed \
                  them",
     }
+    KeysMissing {
+        name: "keys_missing",
+        remedy: "let this pod reach the older ones before they are deleted; if they are gone, \
+                 write the keys again or import a backup",
+    }
     PeersUnreachable {
         name: "peers_unreachable",
         remedy: "open PEER_PORT in network policies and meshes, and check that the Service \
-                 selects only pods with a running sidecar",
+                 selects only pods with a running sidecar; if the peer's node is dead, remove its \
+                 pod with kubectl delete pod --force",
     }
     SlowLink {
         name: "slow_link",

@@ -13,7 +13,12 @@ pub const OPTIONS: &[CommandOption] = &[
     switch("changed", &["watch"], "leave out a write of the value that the key already had"),
     with_value("until", "VALUE", &["watch"], "exit once the key has this value"),
     with_value("ttl", "DURATION", &["put", "import"], "the value expires after that time"),
-    with_value("replicas", "N|all", WRITING_COMMANDS, "wait until so many other pods have it"),
+    with_value(
+        "replicas",
+        "N|ready|all",
+        WRITING_COMMANDS,
+        "wait until so many other pods have it",
+    ),
     with_value("wait", "DURATION", WAITING_COMMANDS, "how long to wait for them, or for a value"),
     switch("expect-keys", &["import"], "fail if the input is empty"),
     switch("salvage", &["import"], "take what is whole of a damaged or mismatched journal"),

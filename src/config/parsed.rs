@@ -41,6 +41,8 @@ pub struct Config {
     /// Where to look for peers: `SERVICE_DNS_NAME`.
     pub service: Vec<Host>,
     pub is_service_set: bool,
+    /// Where to look for the pods that are serving: `READY_DNS_NAME`. Empty if it is unset.
+    pub ready_service: Vec<Host>,
     /// How long DNS caches an answer, if the user has said so. If unset, a pod waits for its DNS
     /// record a little less than the default implies, since older startup probes allow only 30 s.
     pub dns_cache_time: Option<Duration>,
@@ -68,7 +70,7 @@ pub struct Config {
 
     pub tombstone_ttl: Duration,
     pub ready_timeout: Duration,
-    /// If unset, a pod waits longer while its peers refuse it or DNS omits it.
+    /// If unset, a pod waits longer while its peers refuse it, DNS omits it or others serve.
     pub is_ready_timeout_set: bool,
     pub drain_timeout: Duration,
     pub log_level: log::LevelFilter,
@@ -98,6 +100,7 @@ impl Config {
             peer_bind_addresses: setting("PEER_BIND").ips_with_port(peer_port)?,
             service: setting("SERVICE_DNS_NAME").hosts(peer_port)?,
             is_service_set: setting("SERVICE_DNS_NAME").is_set,
+            ready_service: setting("READY_DNS_NAME").hosts(peer_port)?,
             dns_cache_time: setting("DNS_CACHE_TIME").optional_duration(Duration::ZERO, HOUR)?,
             pod_ip: setting("MY_POD_IP").optional_ip()?,
             pod_name: setting("MY_POD_NAME").optional_text(),

@@ -11,7 +11,7 @@ pub struct Setting {
 }
 
 /// All settings, in the order in which `--help` lists them.
-pub const SETTINGS: [Setting; 30] = [
+pub const SETTINGS: [Setting; 31] = [
     // The application's side: the HTTP API.
     Setting {
         name: "CLIENT_PORT",
@@ -72,6 +72,12 @@ pub const SETTINGS: [Setting; 30] = [
         name: "SERVICE_DNS_NAME",
         default: "gossip-sidecar",
         help: "where to find peers: a headless Service, IP address or HOST:PORT; comma-separated",
+    },
+    Setting {
+        name: "READY_DNS_NAME",
+        default: "",
+        help: "a headless Service of only the ready pods; a new pod stays unready while they have \
+               the map",
     },
     Setting {
         name: "DNS_CACHE_TIME",

@@ -3,7 +3,7 @@
 use crate::config::{Config, VERSION};
 use crate::core::store::HEARTBEAT_MS;
 use crate::daemon::reload;
-use crate::http::server::{self, Server};
+use crate::http::server::{self, Replication, Server};
 use crate::node::{DefaultsDir, Node, Secrets, Snapshots};
 use crate::peer::admission::Admission;
 use crate::peer::links::Links;
@@ -33,12 +33,12 @@ pub fn start(config: Config, secrets: Secrets, signals: &Signals) -> io::Result<
     let defaults = node.config.defaults_dir.as_ref().map(|dir| DefaultsDir::load(&node, dir));
     warn_if_exposed(&node.config);
     let snapshots = Snapshots::start(&node)?;
-    node.poll_readiness(&node.members());
+    node.poll_readiness();
 
     let links = Arc::new(Links::new(node.clone()));
     let mut clients: Vec<Socket> = listeners.clients.into_iter().map(Socket::from).collect();
     clients.extend(listeners.unix_clients);
-    server::start(http_server(&node, &links), clients, listeners.metrics)?;
+    server::start(Server::new(node.clone(), replication(&links)), clients, listeners.metrics)?;
 
     reload::start(&node, defaults)?;
     log_encryption(&node);
@@ -77,9 +77,13 @@ impl Listeners {
     }
 }
 
-fn http_server(node: &Arc<Node>, links: &Arc<Links>) -> Server {
-    let links = links.clone();
-    Server::new(node.clone(), Box::new(move || links.send_writes()))
+fn replication(links: &Arc<Links>) -> Replication {
+    let for_writes = links.clone();
+    let for_confirmations = links.clone();
+    Replication {
+        send_writes: Box::new(move || for_writes.send_writes()),
+        ask_for_confirmations: Box::new(move || for_confirmations.ask_for_confirmations()),
+    }
 }
 
 /// Waits until the snapshot has been read or its volume hangs. Fails with a signal that comes first.

@@ -15,19 +15,24 @@ use std::time::{Duration, Instant};
 /// What all connections share.
 pub struct Server {
     pub node: Arc<Node>,
-    /// Sends the latest writes to the peers, without waiting for them.
-    pub send_writes: Box<dyn Fn() + Send + Sync>,
+    pub replication: Replication,
     pub admission: Admission,
     pub request_memory: Arc<RequestMemory>,
     pub response_queue: Arc<Queue>,
 }
 
+/// What a write has done about the peers. Neither function waits for them.
+pub struct Replication {
+    pub send_writes: Box<dyn Fn() + Send + Sync>,
+    pub ask_for_confirmations: Box<dyn Fn() + Send + Sync>,
+}
+
 impl Server {
-    pub fn new(node: Arc<Node>, send_writes: Box<dyn Fn() + Send + Sync>) -> Self {
+    pub fn new(node: Arc<Node>, replication: Replication) -> Self {
         let memory = &node.memory;
         let new_queue = || Queue::new(node.workers().clone());
         Self {
-            send_writes,
+            replication,
             admission: Admission::new(&node),
             request_memory: RequestMemory::new(
                 memory.budget.body_bytes as usize,

@@ -4,10 +4,10 @@
 //! requests that the change concerns.
 
 use crate::api::ReplicaCount;
-use crate::core::gossip::Event;
 use crate::core::store::{Scope, Store};
 use crate::node::{Counted, Node};
 use crate::sys::sync::Permit;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 pub struct Watch {
@@ -18,7 +18,7 @@ pub struct Watch {
     pub until: Instant,
     /// `None` once the client has closed its side.
     permits: Option<Permits>,
-    /// Keeps the gossip thread asking peers for confirmations.
+    /// Keeps the scheduler asking peers for confirmations.
     _blocked_write: Option<Counted>,
 }
 
@@ -77,7 +77,7 @@ impl Watch {
         let mut _blocked_write = None;
         if let Watched::Replicas { revision, .. } = watched {
             _blocked_write = Some(Counted::add_to(&node.blocked_writes));
-            node.send_event(Event::Awaited(revision));
+            node.awaited_revision.fetch_max(revision, Relaxed);
         }
         Some(Self {
             watched,

@@ -2,7 +2,7 @@
 //! `/peers`, and abridged for messages.
 
 use crate::api::{TextFormat, json};
-use crate::core::gossip::{Member, Members, Process};
+use crate::core::gossip::{Member, Members};
 use std::net::SocketAddr;
 
 /// The most peers that a message names.
@@ -10,7 +10,7 @@ const MAX_NAMED_PEERS: usize = 10;
 
 /// The body of `/peers`: one line for each member, or JSON.
 pub fn peers_text(members: &Members<SocketAddr>, format: TextFormat, uptime_ms: u64) -> String {
-    let fields_of = |member| fields(member, members.process(member), uptime_ms);
+    let fields_of = |member| fields(member, uptime_ms);
     let all = members.all().iter();
 
     match format {
@@ -40,8 +40,8 @@ struct Field {
 
 type Fields = [Field; 5];
 
-/// `process` is the node that has last answered at the member's address.
-fn fields(member: &Member<SocketAddr>, process: Option<&Process>, uptime_ms: u64) -> Fields {
+fn fields(member: &Member<SocketAddr>, uptime_ms: u64) -> Fields {
+    let process = member.process.as_deref();
     let text = |name, value| Field { name, value, is_number: false };
     let number = |name, value| Field { name, value, is_number: true };
 
@@ -50,7 +50,7 @@ fn fields(member: &Member<SocketAddr>, process: Option<&Process>, uptime_ms: u64
     let offset_ms = process.and_then(|process| process.clock_offset_ms);
 
     [
-        text("node", member.node.map(|node| format!("{node:08x}"))),
+        text("node", member.node().map(|node| format!("{node:08x}"))),
         number("lastExchangeMs", elapsed_ms.map(|ms| ms.to_string())),
         text("state", state.map(str::to_owned)),
         number("clockOffsetMs", offset_ms.map(|ms| ms.to_string())),
@@ -97,7 +97,7 @@ mod tests {
     fn members_are_written_for_people_and_as_json() {
         let [first, second] = [1, 2].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
         let mut members = Members::default();
-        members.set_addresses(&[first, second]);
+        members.set_listed(&[first, second], 0);
         members.record_failed_exchange(second, Failure::default(), 0);
 
         let summary = Summary {

@@ -7,7 +7,7 @@ use super::members::join_abridged;
 use super::memory::Shortage;
 use super::state::{CLOCK_WARNING_MS, Node};
 use crate::api::problems::{Problem, ProblemKind, ProblemList};
-use crate::core::gossip::{Member, Members};
+use crate::core::gossip::{Doubt, Member, Members};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -69,6 +69,7 @@ impl Inspection<'_> {
             ProblemKind::DnsFailing => self.dns_failing(),
             ProblemKind::NotHeadless => self.not_headless(),
             ProblemKind::Refused => self.refused(),
+            ProblemKind::KeysMissing => self.keys_missing(),
             ProblemKind::PeersUnreachable if !self.is_link_slow() => self.peers_unreachable(),
             ProblemKind::SlowLink if self.is_link_slow() => self.peers_unreachable(),
             ProblemKind::ClockOffset => self.clock_offset(),
@@ -140,6 +141,16 @@ impl Inspection<'_> {
         Some(Finding::Problem(format!("not ready, since refused by {}", describe(refusing))))
     }
 
+    fn keys_missing(&self) -> Option<Finding> {
+        let circumstance = match self.node.lifecycle().doubt()? {
+            Doubt::UnreachedPod => "another pod was listed but had not sent the map",
+            Doubt::SilentDns => "DNS did not answer",
+        };
+        Some(Finding::Problem(format!(
+            "keys may be missing: this pod became ready by a timeout while {circumstance}"
+        )))
+    }
+
     fn peers_unreachable(&self) -> Option<Finding> {
         self.failing_peers("no exchange with", |member| !is_refusing(member))
     }
@@ -199,7 +210,7 @@ impl Inspection<'_> {
         is_selected: fn(&Member<SocketAddr>) -> bool,
     ) -> Option<Finding> {
         let selected = self.members.listed().filter(|peer| is_selected(peer));
-        let failing = selected.filter_map(|peer| Some((peer, peer.failing?.since_ms)));
+        let failing = selected.filter_map(|peer| Some((peer, peer.failing()?.since_ms)));
         let earliest_ms = failing.clone().map(|(_, since_ms)| since_ms).min()?;
 
         let is_pending = self.grace_left_ms(earliest_ms) > 0;
@@ -227,7 +238,7 @@ impl Inspection<'_> {
 
 fn is_refusing(member: &Member<SocketAddr>) -> bool {
     let is_incompatible = member.refused_at_ms.is_some();
-    let has_refused_last_exchange = member.is_failing() && member.last_failure.is_refusal;
+    let has_refused_last_exchange = member.failing().is_some_and(|streak| streak.latest.is_refusal);
     is_incompatible || has_refused_last_exchange
 }
 
@@ -236,8 +247,8 @@ fn describe<'a>(peers: impl Iterator<Item = &'a Member<SocketAddr>>) -> String {
     let peers: Vec<_> = peers.collect();
     let addresses = join_abridged(peers.iter().map(|peer| peer.address.to_string()));
 
-    match peers.iter().find(|peer| peer.is_failing()) {
-        Some(peer) => format!("{addresses} ({})", peer.last_failure.reason),
+    match peers.iter().find_map(|peer| peer.failing()) {
+        Some(streak) => format!("{addresses} ({})", streak.latest.reason),
         None => addresses,
     }
 }

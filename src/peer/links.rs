@@ -1,111 +1,176 @@
-//! Decides which thread sends the news, and guards the connections that it is sent on.
+//! The lock around the core's [`GossipLoop`] and the kept connections, and what each thread does
+//! under it.
 //!
 //! *News* is a change of the map that is pushed to peers at once, and a *link* is a kept connection
-//! that may carry it: see [`crate::core::news`]. Sending never waits for a peer, so whichever
-//! thread has news sends it itself: one that has served a write, or one that has read news to pass
-//! on. The gossip thread sends what is left.
+//! that may carry it: see [`crate::core::news`]. The loop never waits for a peer, so whichever
+//! thread has news or has ended a call runs it. The gossip thread does what is left.
 
-use crate::core::gossip::{Event, MIN_TIMEOUT_MS};
-use crate::core::news::{Batch, Batching, NewsSender, Outbox};
+use crate::core::exchange::Errand;
+use crate::core::gossip::{Event, Failure, GossipLoop, Orders, Outcome, Scheduler};
+use crate::core::news::Outbox;
 use crate::node::Node;
 use crate::peer::kept::KeptConnections;
 use crate::peer::outbound::Outbound;
 use crate::peer::tcp_links::TcpLinks;
-use crate::sys::sync::lock;
+use crate::sys::pool::Pool;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Instant;
+
+/// An exchange to open.
+pub type Call = (SocketAddr, Errand);
+
+/// One of the things that the loop can do.
+type Pass = fn(&mut GossipLoop<SocketAddr>, &mut TcpLinks<'_>) -> Orders<SocketAddr>;
 
 pub struct Links {
     node: Arc<Node>,
     state: Mutex<LinkState>,
+    /// The threads that run the exchanges that we open. There are no members before these exist.
+    callers: OnceLock<Arc<Pool<Call>>>,
     /// Whether the gossip thread is about to send the latest writes, so that the threads of the
     /// requests need not.
     is_left_to_gossip: AtomicBool,
 }
 
-/// What is behind the lock of the [`Links`].
-pub struct LinkState {
-    pub outbox: Outbox<SocketAddr>,
+struct LinkState {
+    gossip: GossipLoop<SocketAddr>,
+    outbox: Outbox<SocketAddr>,
     kept: KeptConnections<Outbound>,
-    batching: Batching,
-    /// The batch being sent. It is reused, since allocating costs more than sending.
-    batch: Batch,
-    /// The same batch encrypted.
+    /// Scratch space for encrypting a batch.
     frame: Vec<u8>,
-    /// When the gossip thread wakes up by itself.
-    gossip_wakes_at_ms: u64,
-    /// How many peers needed an exchange for their news when the gossip thread went to sleep. If
-    /// there are more now, that thread has to be woken.
-    known_peers_to_call: usize,
 }
 
 impl Links {
     pub fn new(node: Arc<Node>) -> Self {
-        let state = LinkState {
-            outbox: Outbox::default(),
-            kept: KeptConnections::new(),
-            batching: Batching::default(),
-            batch: Batch::default(),
-            frame: Vec::new(),
-            gossip_wakes_at_ms: 0,
-            known_peers_to_call: 0,
-        };
-        Self { node, state: Mutex::new(state), is_left_to_gossip: AtomicBool::new(false) }
+        Self {
+            state: Mutex::new(LinkState::new(&node)),
+            node,
+            callers: OnceLock::new(),
+            is_left_to_gossip: AtomicBool::new(false),
+        }
+    }
+
+    /// Begins to gossip. The timers count from now, however long the snapshot took to read.
+    pub fn start(&self, callers: Arc<Pool<Call>>) {
+        let _ = self.callers.set(callers);
+        *self.lock() = LinkState::new(&self.node);
     }
 
     /// Sends the local writes, unless they come so fast that they had better travel together.
     pub fn send_writes(&self) {
         self.node.note_news();
-        if self.is_left_to_gossip.load(Relaxed) {
-            return;
+        if !self.is_left_to_gossip.load(Relaxed) {
+            self.run_for_request(|gossip, host| gossip.send_writes(host));
         }
+    }
 
-        // A request never waits for this lock, whose holder may have been preempted.
-        let Ok(mut state) = self.state.try_lock() else {
-            self.is_left_to_gossip.store(true, Relaxed);
-            self.node.send_event(Event::Changed);
-            return;
-        };
+    /// Calls the peers that have yet to confirm what writes are waiting for.
+    pub fn ask_for_confirmations(&self) {
+        self.run_for_request(|gossip, host| gossip.run(host));
+    }
 
-        self.send_unless_held(&mut state);
-        self.wake_gossip_if_needed(&mut state);
+    /// A request never waits for the lock, whose holder may have been preempted.
+    fn run_for_request(&self, pass: Pass) {
+        match self.state.try_lock() {
+            Ok(state) => self.start_calls(self.run_beside_gossip(state, pass)),
+            Err(_) => {
+                self.is_left_to_gossip.store(true, Relaxed);
+                self.node.send_event(Event::Changed);
+            }
+        }
     }
 
     /// Passes on the news that has just been read.
     pub fn pass_on(&self) {
-        let mut state = lock(&self.state);
-        state.sender(&self.node).send_to_all();
-        self.wake_gossip_if_needed(&mut state);
+        self.start_calls(self.run_beside_gossip(self.lock(), |gossip, host| gossip.pass_on(host)));
     }
 
-    /// Locks the state for the gossip thread. The peers' answers are read first, since that thread
-    /// decides which of them are overdue.
-    pub fn lock_for_gossip(&self) -> MutexGuard<'_, LinkState> {
-        let mut state = lock(&self.state);
-        let unanswered: Vec<_> = state.outbox.unanswered().map(|(peer, _)| peer).collect();
-        for peer in unanswered {
-            state.sender(&self.node).collect_answers(peer);
+    /// Records how a call has ended. Returns a call for the same thread to make next, if any is due.
+    pub fn end_call(&self, peer: SocketAddr, outcome: Result<Outcome, Failure>) -> Option<Call> {
+        let has_failed = outcome.is_err();
+        self.node.events.push_without_waking(Event::Ended(peer, outcome));
+        let mut calls = self.run_beside_gossip(self.lock(), |gossip, host| gossip.run(host));
+
+        // Nobody waits for an unlisted pod that fails, and one may stand in for a listed pod.
+        if has_failed {
+            self.node.recheck_confirmations();
         }
-        state
+
+        let own_call = calls.pop();
+        self.start_calls(calls);
+        own_call
     }
 
-    /// Sends whatever the other threads have left to the gossip thread.
-    pub fn send_rest(&self, state: &mut LinkState) {
-        // `Relaxed` is enough. If a write comes too late for the batches below, its thread has
-        // locked the store after us. So it sees the cleared flag, and sends the write itself.
+    /// The gossip thread's pass. Returns the uptime at which the next one is due.
+    pub fn run_before_sleep(&self) -> u64 {
+        let mut state = self.lock();
+
+        // `Relaxed` is enough. If a write comes too late for this pass, its thread has locked the
+        // store after us. So it sees the cleared flag, and sends the write itself.
         self.is_left_to_gossip.store(false, Relaxed);
-        self.send_unless_held(state);
+        let orders = self.run(&mut state, |gossip, host| gossip.run(host));
+        let wake_at_ms = state.gossip.plan_sleep(&orders, self.node.uptime_ms());
+        drop(state);
+
+        self.start_calls(orders.calls);
+        wake_at_ms
     }
 
-    /// Takes the connection to a peer for an exchange. Our news for that peer is sent first, so
-    /// that the exchange finds the maps equal.
+    /// Runs a pass in another thread than the gossip thread, and unlocks the state.
+    fn run_beside_gossip(&self, mut state: MutexGuard<'_, LinkState>, pass: Pass) -> Vec<Call> {
+        let orders = self.run(&mut state, pass);
+        let must_wake_gossip = state.gossip.must_wake_gossip(&orders);
+        drop(state);
+
+        if must_wake_gossip {
+            self.node.send_event(Event::Changed);
+        }
+        orders.calls
+    }
+
+    /// Runs a pass, and carries out its orders but for the calls.
+    fn run(&self, state: &mut LinkState, pass: Pass) -> Orders<SocketAddr> {
+        let node = &*self.node;
+        let (gossip, mut host) = state.split(node);
+        let orders = pass(gossip, &mut host);
+
+        node.publish_readiness(orders.ready);
+        node.is_resting.store(state.gossip.is_resting(), Relaxed);
+        if state.gossip.holds_writes() {
+            self.is_left_to_gossip.store(true, Relaxed);
+        }
+        if orders.needs_news_event {
+            node.has_sent_news_event.store(false, Relaxed);
+        }
+        if orders.are_look_ups_due {
+            node.look_up_rescheduled.notify_all();
+        }
+
+        if orders.have_members_changed {
+            // An address that DNS has dropped may be given to another pod.
+            let addresses = node.members().addresses();
+            state.kept.set_peers(&addresses);
+            self.publish_count(state);
+            node.recheck_confirmations();
+        }
+        orders
+    }
+
+    fn start_calls(&self, calls: Vec<Call>) {
+        let Some(callers) = self.callers.get() else { return };
+        for call in calls {
+            callers.run(call);
+        }
+    }
+
+    /// Takes the connection to a peer for an exchange.
     pub fn take(&self, peer: SocketAddr) -> Option<Outbound> {
-        let mut state = lock(&self.state);
-        state.sender(&self.node).send_before_exchange(peer);
-        state.outbox.lend_link(peer);
+        let mut state = self.lock();
+        let (gossip, mut host) = state.split(&self.node);
+        gossip.lend_link(&mut host, peer);
 
         let outbound = state.kept.take(peer, Instant::now());
         self.publish_count(&state);
@@ -114,16 +179,9 @@ impl Links {
 
     /// Keeps a connection after its exchange.
     pub fn keep(&self, peer: SocketAddr, outbound: Outbound) {
-        let state = &mut *lock(&self.state);
+        let state = &mut *self.lock();
         let is_in_tree = |peer| state.outbox.has_branch(peer);
         state.kept.keep(peer, outbound, &is_in_tree, Instant::now());
-        self.publish_count(state);
-    }
-
-    /// Closes the connections to all but `peers`, which is sorted. An address that DNS has dropped
-    /// may be given to another pod.
-    pub fn set_peers(&self, state: &mut LinkState, peers: &[SocketAddr]) {
-        state.kept.set_peers(peers);
         self.publish_count(state);
     }
 
@@ -131,57 +189,43 @@ impl Links {
         self.node.kept_connections.store(state.kept.count(), Relaxed);
     }
 
-    /// Sends the news, unless it is being held back so that a flood of writes travels in batches.
-    fn send_unless_held(&self, state: &mut LinkState) {
-        let total_updates = self.node.store().recent_updates().end();
-        let sends_now = state.batching.poll_send(total_updates, self.node.uptime_ms());
-
-        if state.batching.holds_until_ms().is_some() {
-            self.is_left_to_gossip.store(true, Relaxed);
-        }
-        if sends_now {
-            state.sender(&self.node).send_to_all();
-        }
-    }
-
-    /// Wakes the gossip thread only if it would otherwise sleep past its next task. Waking it costs
-    /// as much as sending the news.
-    fn wake_gossip_if_needed(&self, state: &mut LinkState) {
-        let Some(due_ms) = state.next_task_at_ms(self.node.uptime_ms()) else { return };
-
-        if due_ms < state.gossip_wakes_at_ms {
-            state.gossip_wakes_at_ms = due_ms;
-            self.node.send_event(Event::Changed);
-        }
+    /// After a panic the loop starts over, since it may wait for calls that were never made.
+    fn lock(&self) -> MutexGuard<'_, LinkState> {
+        self.state.lock().unwrap_or_else(|poisoned| {
+            let mut state = poisoned.into_inner();
+            *state = LinkState::new(&self.node);
+            self.state.clear_poison();
+            state
+        })
     }
 }
 
 impl LinkState {
-    /// Records and returns when the gossip thread wakes up next: at `scheduled_ms`, when the
-    /// scheduler has to run, or earlier to send news.
-    pub fn plan_wake_up(&mut self, scheduled_ms: u64) -> u64 {
-        self.known_peers_to_call = self.outbox.peers_to_call().count();
-        self.gossip_wakes_at_ms = scheduled_ms.min(self.send_at_ms().unwrap_or(u64::MAX));
-        self.gossip_wakes_at_ms
+    fn new(node: &Node) -> Self {
+        let config = &node.config;
+        let now_ms = node.uptime_ms();
+        let interval_ms = config.sync_interval.as_millis() as u64;
+
+        let mut scheduler = Scheduler::new(interval_ms, now_ms, fastrand::Rng::new());
+        scheduler.announce(now_ms);
+        if !config.is_sync_interval_set {
+            scheduler.allow_rest(config.tombstone_ttl.as_millis() as u64);
+        }
+
+        // The new loop has to be run, and to be told of the next write.
+        node.has_sent_news_event.store(false, Relaxed);
+        node.send_event(Event::Changed);
+
+        Self {
+            gossip: GossipLoop::new(scheduler, &mut node.members()),
+            outbox: Outbox::default(),
+            kept: KeptConnections::new(),
+            frame: Vec::new(),
+        }
     }
 
-    /// When the gossip thread has to call a peer, look for answers or send news.
-    fn next_task_at_ms(&self, now_ms: u64) -> Option<u64> {
-        let has_new_peer_to_call = self.outbox.peers_to_call().count() > self.known_peers_to_call;
-        let awaits_answer = self.outbox.unanswered().next().is_some();
-
-        let call_at_ms = has_new_peer_to_call.then_some(now_ms);
-        let check_at_ms = awaits_answer.then_some(now_ms + MIN_TIMEOUT_MS);
-        [call_at_ms, check_at_ms, self.send_at_ms()].into_iter().flatten().min()
-    }
-
-    /// When to send the news that is being held back.
-    fn send_at_ms(&self) -> Option<u64> {
-        self.batching.holds_until_ms().or_else(|| self.outbox.next_batch_at_ms())
-    }
-
-    fn sender<'a>(&'a mut self, node: &'a Node) -> NewsSender<'a, TcpLinks<'a>> {
-        let Self { outbox, kept, batch, frame, .. } = self;
-        NewsSender::new(TcpLinks { node, outbox, kept, frame }, batch)
+    fn split<'a>(&'a mut self, node: &'a Node) -> (&'a mut GossipLoop<SocketAddr>, TcpLinks<'a>) {
+        let Self { gossip, outbox, kept, frame } = self;
+        (gossip, TcpLinks { node, outbox, kept, frame })
     }
 }

@@ -1,7 +1,7 @@
 //! Logs what changes about the peers: which have joined, left or keep failing, and what is wrong
 //! with the DNS name that lists them.
 
-use crate::core::gossip::{SETTLED_MS, Scheduler, Transition};
+use crate::core::gossip::{SETTLED_MS, Transition, Transitions};
 use crate::node::{Node, ProblemKind, join_abridged};
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use std::net::SocketAddr;
@@ -16,26 +16,44 @@ const REPORT_EVERY_MS: u64 = 1_000;
 #[derive(Default)]
 pub struct PeerLog {
     next_report_at_ms: u64,
+    transitions: Transitions<SocketAddr>,
     /// The address at which several pods answered, as of the last report.
     load_balanced: Option<SocketAddr>,
     /// Whether DNS omitted this pod, as of the last report.
     is_omitted: bool,
+    has_reported_hold: bool,
 }
 
 impl PeerLog {
     /// Logs what has changed since the last report, unless that was only a moment ago.
-    pub fn report(&mut self, node: &Node, scheduler: &mut Scheduler<SocketAddr>) {
+    pub fn report(&mut self, node: &Node) {
         let now_ms = node.uptime_ms();
         if now_ms < self.next_report_at_ms {
             return;
         }
         self.next_report_at_ms = now_ms + REPORT_EVERY_MS;
 
-        let transitions = scheduler.take_transitions(now_ms);
+        let transitions = self.transitions.take(&node.members(), now_ms);
         report_changes(node, &transitions);
         report_failing(node, &transitions);
         self.report_load_balancer(node);
         self.report_omission(node, now_ms);
+        self.report_hold(node, now_ms);
+    }
+
+    /// Says once why a pod goes on waiting where it would otherwise be ready by now.
+    fn report_hold(&mut self, node: &Node, now_ms: u64) {
+        if self.has_reported_hold || now_ms < SETTLED_MS {
+            return;
+        }
+
+        let members = node.members();
+        let lifecycle = node.lifecycle();
+        if lifecycle.is_held_back(&members) {
+            let reason = lifecycle.not_ready_reason(&members, now_ms).unwrap_or_default();
+            log::warn!("not ready, so that no pod with the map is deleted: {reason}");
+            self.has_reported_hold = true;
+        }
     }
 
     fn report_load_balancer(&mut self, node: &Node) {
@@ -92,10 +110,11 @@ fn report_failing(node: &Node, transitions: &[(Transition, SocketAddr)]) {
     static LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
 
     let members = node.members();
-    let peers = list_peers(transitions, Transition::Failing, &|peer| match members.get(peer) {
-        Some(member) => format!("{peer} ({})", member.last_failure.reason),
+    let describe = |peer| match members.get(peer).and_then(|member| member.failing()) {
+        Some(streak) => format!("{peer} ({})", streak.latest.reason),
         None => peer.to_string(),
-    });
+    };
+    let peers = list_peers(transitions, Transition::Failing, &describe);
     drop(members);
     if peers.is_empty() {
         return;

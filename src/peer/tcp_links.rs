@@ -1,11 +1,13 @@
-//! Gives the core's sender of news access to this node and to its kept TCP connections.
+//! Gives the core's gossip loop access to this node and to its kept TCP connections.
 
 use crate::core::exchange::STALL_MS;
+use crate::core::gossip::{Event, GossipHost, GossipState};
 use crate::core::news::{Batch, LinkHost, LinkStatus, Outbox};
 use crate::core::store::Store;
 use crate::node::{Counter, Node};
 use crate::peer::kept::KeptConnections;
 use crate::peer::outbound::Outbound;
+use crate::sys::sync::lock;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
@@ -17,6 +19,24 @@ pub struct TcpLinks<'a> {
     pub kept: &'a mut KeptConnections<Outbound>,
     /// Scratch space for encrypting a batch.
     pub frame: &'a mut Vec<u8>,
+}
+
+impl GossipHost for TcpLinks<'_> {
+    fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_, SocketAddr>) -> T) -> T {
+        let members = &mut *self.node.members();
+        let lifecycle = &mut *self.node.lifecycle();
+        let recovery = &mut *lock(&self.node.recovery);
+        action(GossipState { outbox: self.outbox, members, lifecycle, recovery })
+    }
+
+    fn take_events(&mut self) -> Vec<Event<SocketAddr>> {
+        self.node.events.take()
+    }
+
+    fn awaited_revision(&self) -> Option<u64> {
+        let is_any_blocked = self.node.blocked_writes.load(Relaxed) > 0;
+        is_any_blocked.then(|| self.node.awaited_revision.load(Relaxed))
+    }
 }
 
 impl LinkHost for TcpLinks<'_> {

@@ -39,7 +39,7 @@ impl Restored {
 
     /// Records an exchange that this node opened. DNS lists the nodes 2 and 4.
     fn record(&mut self, members: &mut Members<u32>, summary: &Summary) {
-        members.set_addresses(&[2, 4]);
+        members.set_listed(&[2, 4], 0);
         members.record_exchange(summary.peer, summary, 0);
         self.recovery.record_exchange(members, true, summary);
     }
@@ -382,7 +382,7 @@ fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minute
     let (mut node, mut witness) = node_and_witness(3);
     let Restored { store: mut restored, mut recovery } = restore(&save(&mut node), 3);
     let mut members = Members::default();
-    members.set_addresses(&[4, 5]);
+    members.set_listed(&[4, 5], 0);
     let mut newcomer = store(4);
 
     for (uptime_ms, keys_sent) in [(60_000, 0), (64_000, 0), (65_000, 3)] {

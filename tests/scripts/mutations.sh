@@ -195,10 +195,19 @@ journal "a change is not overdue while a save hangs" store/unsaved.rs 'earlier(s
 waits() {
     mutation "waits: $1" "src/core/gossip/$2" "${@:3}" --test core_tests waits::
 }
-waits "a write sits out the timer" scheduler.rs 'revision > self.awaited_revision' 'false'
-waits "holders sit out the timer after a newcomer" members.rs 'self.has_met_newcomer = true;' ''
-waits "a busy peer is left out of the round" rounds.rs '!peers.is_backed_off(peer, now_ms));' \
-    '!peers.is_backed_off(peer, now_ms) && !flights.is_occupied(peer));'
+waits "a write sits out the timer" wanted.rs ' || asked.revision < self.mark.revision' ''
+waits "holders sit out the timer after a newcomer" scheduler.rs '(is_outdated || self' '(is_outdated && false || self'
+serving() {
+    mutation "serving pods: $1" "src/core/gossip/$2" "${@:3}" --test core_tests scenarios::serving_pods
+}
+serving "they hold nobody back" lifecycle.rs 'members.are_others_serving() || (is_dns' '(is_dns'
+serving "silent DNS holds nobody back" lifecycle.rs '(is_dns_silent && self' '(is_dns_silent && false && self'
+serving "the wait never ends" lifecycle.rs 'self.loaded_at_ms + MAX_HELD_BACK_MS' 'self.loaded_at_ms + 99 * MAX_HELD_BACK_MS'
+serving "a starting pod counts as one" members.rs ' && !is_starting(address))' ' && (!is_starting(address) || true))'
+serving "one out of reach is not waited for" confirmations.rs 'is_vouched_for && !may_have_left' 'is_vouched_for && false && !may_have_left'
+serving "a write needs no holder" confirmations.rs '(is_alone || has_holder)' '(is_alone || has_holder || true)'
+serving "one leaves without a word" drain.rs 'if has_time_for_farewell &&' 'if has_time_for_farewell && false &&'
+serving "any pod ends the doubt" missing_keys.rs '(was_unreached || process' '(true || was_unreached || process'
 journal "a later file decides what was deleted" disk/loader.rs 'if self.stage == Stage::LaterFiles {' 'if false {'
 mutation "a snapshot forgets what its node has seen" src/core/disk/loader.rs \
     'store.seen_revisions.restore(&seen)' 'drop(seen)' --test core_tests power_cuts::
@@ -283,7 +292,7 @@ mutation "a node is ready after a while though its peers refuse it" src/core/gos
 mutation "a newcomer that could not hear the others lets more of them become ready" src/core/gossip/lifecycle.rs \
     'if !self.timeout.is_extensible() {' 'if true {' --test core_tests scenarios::roll_outs
 mutation "two newcomers that let each other in are ready though the others refuse them" src/core/gossip/members.rs \
-    'if !summary.peer_is_starting {' 'if true {' --test core_tests scenarios::roll_outs
+    '&& !summary.peer_is_starting &&' '&&' --test core_tests scenarios::roll_outs
 mutation "a look-up that finds nothing says that a node is alone" src/core/gossip/members.rs \
     'self.discovery.lists_us() && self.members.is_empty()' 'self.members.is_empty()' --test core_tests scheduler::discovery
 mutation "DNS: a failed look-up means that there is nobody" src/core/gossip/service_name.rs \
@@ -303,10 +312,11 @@ cache() {
 }
 cache "callers are not remembered" members.rs 'self.acquaintances.note(address, Source::Meeting, now_ms);' ''
 cache "what a peer names is ignored" members.rs 'self.acquaintances.note(address, Source::Hearsay, now_ms);' ''
-cache "an old answer removes the pods of a fresh one" members.rs 'if self.discovery.omits_us() {' 'if false {'
+cache "an old answer removes the pods of a fresh one" members.rs '&& may_be_there {' '&& may_be_there && false {'
 cache "an omitted pod takes no introductions" members.rs 'self.discovery.omits_us() || self.listed()' 'self.listed()'
-cache "a pod whose peers are gone takes none" members.rs 'self.listed().all(|member| self.is_gone(member))' 'false'
-cache "every pod takes them" members.rs 'self.listed().all(|member| self.is_gone(member))' 'true'
+cache "a pod whose peers are gone takes none" members.rs 'self.listed().all(Member::is_gone)' 'false'
+cache "every pod takes them" members.rs 'self.listed().all(Member::is_gone)' 'true'
+cache "a new pod that is listed asks for none" members.rs 'if is_new || self.takes' 'if is_new && false || self.takes'
 cache "contact prolongs an acquaintance" acquaintances.rs 'now_ms < acquaintance.expires_ms' 'now_ms < acquaintance.forgotten_ms'
 cache "the next contact counts as the first" acquaintances.rs 'acquaintance.forgotten_ms = now_ms + lifetime_ms;' ''
 cache "an unlisted pod counts like a listed one" confirmations.rs 'wanted.saturating_sub(listed_able)' 'wanted'
@@ -318,11 +328,9 @@ cache "a pod that is ready by the clock denies keys" lifecycle.rs 'self.phase <=
 cache "peers that DNS reveals late get no time" lifecycle.rs 'hidden_at_ms + self.timeout.ms()' 'hidden_at_ms + 1'
 cache "the only pod exits at once" drain.rs '&& !awaits_successor' ''
 mutation "a node that starts says that a key is absent" src/core/gossip/lifecycle.rs \
-    'self.is_searching() && !members.is_nobody_else()' 'false && !members.is_nobody_else()' --test core_tests scheduler::discovery
-mutation "a node that drains contacts only those that respond" src/core/gossip/lifecycle.rs \
-    'Outreach::LastChance
-        } else if' 'Outreach::Reachable
-        } else if' --lib lifecycle::
+    'self.is_searching() && may_have_peers' 'false && may_have_peers' --test core_tests scheduler::discovery
+mutation "a node that drains contacts only those that respond" src/core/gossip/scheduler.rs \
+    'members.end_back_offs(now_ms);' '' --test core_tests scheduler::waiting
 mutation "a node exits before others have everything" src/core/gossip/drain.rs \
     'members.have_taken_over(revision)' '(members.have_taken_over(revision) || elapsed_ms > 0)' --lib lifecycle::
 mutation "writes are taken until the drain ends" src/core/gossip/drain.rs \
@@ -340,21 +348,21 @@ mutation "a signal that comes twice at once ends the drain" src/sys/signals.rs \
     'first.name == name && now' 'first.name != name && now' --lib signals::
 mutation "a node counts once for each of its addresses" src/core/gossip/confirmations.rs 'nodes.dedup();' '' --test core_tests scheduler::members
 mutation "a holder that no longer responds counts" src/core/gossip/member.rs \
-    'self.responded_in_call = None;' '' --test core_tests scheduler::members
+    'self.health = Health::Failing(Box::new(streak));' 'if !self.is_responsive() { self.health = Health::Failing(Box::new(streak)); }' --test core_tests scheduler::members
 mutation "a holder need not respond again after a newcomer" src/core/gossip/confirmations.rs \
-    'call >= self.last_newcomer_call' 'call >= self.last_newcomer_call.min(0)' --test core_tests scheduler::members
+    'has_responded_since(self.newcomer_response)' 'has_responded_since(0)' --test core_tests scheduler::members
 mutation "nodes that all drain let each other go" src/core/gossip/confirmations.rs '0 => false,' '0 => self.all().iter().all(needs_no_more),' --test core_tests scheduler::members
-mutation "the drain counts on what was confirmed before it" src/core/gossip/processes.rs 'process.confirmed_revision = 0;' '' --test core_tests scheduler::members
+mutation "the drain counts on what was confirmed before it" src/core/gossip/members.rs 'process.confirmed_revision = 0;' '' --test core_tests scheduler::members
 mutation "replicas=all counts who has not confirmed" src/core/gossip/confirmations.rs \
     '!self.holds(member, revision)' '!self.holds(member, revision * 0)' --test core_tests scheduler::members
-mutation "a pod that is gone is said to be out of reach at once" src/core/gossip/peer.rs \
-    'last_ms >= first_ms + SETTLED_MS' 'last_ms >= first_ms' --test core_tests scheduler::transitions
-mutation "an address that is missing from one answer has left" src/core/gossip/peers.rs \
-    'unlisted_for_ms >= SETTLED_MS' 'unlisted_for_ms + SETTLED_MS >= SETTLED_MS' --test core_tests scheduler::transitions
-mutation "what never responded is said to be back" src/core/gossip/peer.rs \
-    '(Reported::FailingFromTheStart, Transition::Failing)' '(Reported::FailingAfterJoining, Transition::Failing)' --test core_tests scheduler::transitions
+mutation "a pod that is gone is said to be out of reach at once" src/core/gossip/member.rs \
+    'streak.since_ms + SETTLED_MS' 'streak.since_ms' --test core_tests scheduler::transitions
+mutation "an address that is missing from one answer has left" src/core/gossip/transitions.rs \
+    'get_or_insert(now_ms) + SETTLED_MS' 'get_or_insert(now_ms) + 0 * SETTLED_MS' --test core_tests scheduler::transitions
+mutation "what never responded is said to be back" src/core/gossip/transitions.rs \
+    '(FailingFromTheStart, Transition::Failing)' '(FailingAfterJoining, Transition::Failing)' --test core_tests scheduler::transitions
 mutation "a peer that has failed once waits for its round" src/core/gossip/scheduler.rs \
-    'self.peers.suspects()' 'self.peers.suspects().take(0)' --test core_tests scheduler::transitions
+    '!member.keeps_failing()' 'false' --test core_tests scheduler::transitions
 mutation "the peer may want more than was offered" src/core/exchange/receive.rs \
     'still_offered.ok_or(Refusal::Grammar)?' 'still_offered.unwrap_or(0)' \
     --test core_tests exchange::turns
@@ -395,8 +403,8 @@ promise() {
 }
 promise "nodes that drain count on each other" src/core/gossip/confirmations.rs '0 => false,' '0 => self.all().iter().all(needs_no_more),'
 promise "a node is counted once for each of its addresses" src/core/gossip/confirmations.rs 'nodes.dedup();' ''
-promise "a holder that was replaced still counts" src/core/gossip/confirmations.rs 'call >= self.last_newcomer_call' 'call >= self.last_newcomer_call.min(0)'
-promise "a holder that is gone still counts" src/core/gossip/member.rs 'self.responded_in_call = None;' ''
+promise "a holder that was replaced still counts" src/core/gossip/confirmations.rs 'has_responded_since(self.newcomer_response)' 'has_responded_since(0)'
+promise "a holder that is gone still counts" src/core/gossip/member.rs 'self.health = Health::Failing(Box::new(streak));' 'if !self.is_responsive() { self.health = Health::Failing(Box::new(streak)); }'
 promise "a node exits before others have everything, as the swarm sees it" src/core/gossip/drain.rs \
     'members.have_taken_over(revision)' '(members.have_taken_over(revision) || elapsed_ms > 0)'
 promise "nodes take writes until their drain ends" src/core/store/draining.rs 'self.intake = self.intake.max(Intake::ClosedToWrites);' ''
@@ -472,25 +480,25 @@ mutation "a second exchange is opened with a peer" src/core/gossip/flights.rs \
     'self.open.iter().any(|flight| flight.peer == *peer)' 'self.open.iter().all(|flight| flight.peer != *peer) && false' \
     --test core_tests scheduler::
 mutation "a head that does not respond is waited for" src/core/gossip/flights.rs \
-    'now_ms + self.timeout_ms(last_duration_ms)' 'now_ms + 100 * self.timeout_ms(last_duration_ms)' --test core_tests scheduler::
+    'now_ms + self.timeout_ms(' 'now_ms + 100 * self.timeout_ms(' --test core_tests scheduler::
 mutation "exchanges that take long leave no room" src/core/gossip/flights.rs \
     'late.min(MAX_LATE)' 'late.min(0)' --test core_tests scheduler::
-mutation "a busy peer has failed" src/core/gossip/peer.rs \
+mutation "a busy peer has failed" src/core/gossip/scheduler.rs \
     'now_ms + BUSY_BACK_OFF_MS' 'now_ms + 1_000' --test core_tests scheduler::back_off
-mutation "what a busy peer has left is forgotten until the next round" src/core/gossip/peer.rs \
-    'self.back_off.retry_at(now_ms + BUSY_BACK_OFF_MS)' '{ self.incomplete_exchanges = 0; self.back_off.retry_at(now_ms + BUSY_BACK_OFF_MS) }' --test core_tests scheduler::rounds
-mutation "a peer that always has more is asked for ever" src/core/gossip/peer.rs \
-    'self.futile_exchanges <= MAX_FUTILE' 'self.incomplete_exchanges > 0' --test core_tests scheduler::pacing
-mutation "a large map is fetched by rounds" src/core/gossip/peer.rs \
-    'self.futile_exchanges <= MAX_FUTILE' 'self.incomplete_exchanges <= MAX_FUTILE' --test core_tests scheduler::pacing
+mutation "what a busy peer has left is forgotten until the next round" src/core/gossip/scheduler.rs \
+    'member.wanted = member.wanted.max(flight.wanted);' '' --test core_tests scheduler::rounds
+mutation "a peer that always has more is asked for ever" src/core/gossip/scheduler.rs \
+    'member.futile_calls <= MAX_FUTILE_CALLS' 'true' --test core_tests scheduler::pacing
+mutation "a large map is fetched by rounds" src/core/gossip/scheduler.rs \
+    'if was_news { 0 }' 'if was_news && false { 0 }' --test core_tests scheduler::pacing
 mutation "a refused caller is not looked up" src/core/gossip/scheduler.rs \
     'Event::Refused(_) => members.discovery.hurry(LOOK_UP_EVERY_MS, now_ms),' 'Event::Refused(_) => {}' --test core_tests scenarios::roll_outs
 mutation "truncated answers do not add up" src/core/gossip/service_name.rs \
     'if coverage != Coverage::Complete {' 'if coverage == Coverage::Empty {' --test core_tests scenarios::convergence::shuffled
 mutation "rest: a node rests although nobody calls it" src/core/gossip/rounds.rs \
-    'self.rest.was_called_lately(now_ms) && members' 'members' --test core_tests scenarios::rest
+    'is_called && members' '(is_called || true) && members' --test core_tests scenarios::rest
 mutation "rest: rounds form no ring" src/core/gossip/rounds.rs \
-    'self.cycle.extend(peers.ring().next());' '' --test core_tests scenarios::rest
+    'self.cycle.extend(members.ring().next());' '' --test core_tests scenarios::rest
 mutation "rest: the interval outgrows the tombstones" src/core/gossip/rest.rs \
     'tombstone_ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL' 'tombstone_ttl_ms' --test core_tests scenarios::rest
 mutation "an address that a peer has told proves something" src/core/exchange/mod.rs \
@@ -544,7 +552,7 @@ news "a peer that falls behind goes unnoticed" store/recent_updates.rs 'position
 news "what an exchange has brought is not passed on" news/reader.rs 'store.pass_on_again(item, self.height);' 'let _ = item;'
 news "a full head acknowledges" news/reader.rs '!is_stored && self.is_passing_on()' '!is_stored && false'
 news "a returning node takes old values" news/reader.rs 'if identity.postpones(' 'if false && identity.postpones('
-news "a late head stays" gossip/peer.rs ' && !self.is_late' ''
+news "a late head stays" gossip/member.rs ' && !self.is_late' ''
 news "a flood is not batched" news/batching.rs '> limit' '> 1_000 * limit'
 news "a lag is compared key by key" store/explain.rs 'undone == difference' 'undone == difference && false'
 news "version 1 is offered it" exchange/first_turn.rs 'is_needed && self.allows_extensions()' 'is_needed'
@@ -553,7 +561,7 @@ mutation "only the first slice of a large shard is sent" src/core/exchange/send_
     'bucket.contains(next.first())' 'bucket.contains(next.first()) && false' --test core_tests exchange::turns
 mutation "a snapshot walks on through a rebuilt table" src/core/disk/snapshot_writer.rs \
     '(&self.cursor) {' '(&self.cursor) && false {' --test core_tests snapshot::
-mutation "a node rests before it has seen every peer" src/core/gossip/processes.rs \
+mutation "a node rests before it has seen every peer" src/core/gossip/process.rs \
     'self.agreed_revision == revision' 'self.agreed_revision <= revision' --test core_tests scenarios::rest
 
 absence() {

@@ -61,11 +61,11 @@ planted "a write is acknowledged before others have it" '^   FAILED: Lost:' src/
 planted "a node that has just started is ready" '^   FAILED: Early: it was ready' src/core/gossip/lifecycle.rs \
     'uptime_ms >= self.ready_at_ms(members)' 'uptime_ms * 0 == 0'
 planted "a node that starts says that a key is absent" '^   FAILED: Early: it did not say' src/core/gossip/lifecycle.rs \
-    'self.is_searching() && !members.is_nobody_else()' 'false && !members.is_nobody_else()'
+    'self.is_searching() && may_have_peers' 'false && may_have_peers'
 cached "a DNS answer without the pod is believed" '^   FAILED: Early' src/core/gossip/lifecycle.rs \
     'self.hidden_at_ms = Some(uptime_ms);' ''
 cached "pods that have met do not stay in touch" 'reaches node|handed over to nobody' src/core/gossip/members.rs \
-    'self.acquaintances.contact_candidates();' ''
+    'self.acquaintances.contact_candidates(is_needed);' ''
 planted "the version that came last wins" '^   FAILED: (Stale|Lost)|same map' src/core/store/merge.rs \
     'Some(ours) if ours.version >= record.version =>' 'Some(ours) if ours.version == record.version =>'
 planted "one version names the values of two nodes" '^   FAILED: (Ambiguous|Misordered)|same map' src/core/store/clock.rs \

@@ -4,12 +4,11 @@
 use super::headers::{all_preconditions, text_format_or_plain};
 use super::target::named_keys;
 use crate::api::head::Head;
-use crate::api::operation::{
-    MAX_REPLICAS, MAX_TTL_MS, MAX_WAIT_MS, Operation, ReplicaCount, Replicas, Routed,
-};
+use crate::api::operation::{MAX_REPLICAS, MAX_TTL_MS, MAX_WAIT_MS, Operation, Replicas, Routed};
 use crate::api::pairs::PairsFormat;
 use crate::api::parameters::{Parameters, checked_key, invalid};
 use crate::api::response::{FORM, JSON, Response};
+use crate::core::gossip::ReplicaCount;
 use crate::core::wire::MAX_KEY_BYTES;
 
 const DEFAULT_REPLICAS_WAIT_MS: u64 = 2_000;
@@ -122,13 +121,14 @@ fn replicas(parameters: &mut Parameters<'_>) -> Result<Option<Replicas>, Respons
 }
 
 fn parse_replica_count(text: &str) -> Result<ReplicaCount, Response> {
-    if text == "all" {
-        return Ok(ReplicaCount::All);
+    match (text, text.parse()) {
+        ("all", _) => Ok(ReplicaCount::All),
+        ("ready", _) => Ok(ReplicaCount::Ready),
+        (_, Ok(number @ 1..=MAX_REPLICAS)) => Ok(ReplicaCount::AtLeast(number)),
+        _ => Err(invalid(format_args!(
+            "replicas must be a number from 1 to {MAX_REPLICAS}, ready or all"
+        ))),
     }
-    if let Ok(number @ 1..=MAX_REPLICAS) = text.parse() {
-        return Ok(ReplicaCount::AtLeast(number));
-    }
-    Err(invalid(format_args!("replicas must be a number from 1 to {MAX_REPLICAS}, or all")))
 }
 
 fn body_format(head: &Head<'_>) -> Result<PairsFormat, Response> {

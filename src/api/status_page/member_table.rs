@@ -24,8 +24,11 @@ pub fn members_section(
     names: PodNames<'_>,
     uptime_ms: u64,
 ) -> String {
-    let row_of = |member| Row { member, process: members.process(member) };
-    let rows: Vec<Row<'_>> = members.all().iter().map(row_of).collect();
+    let rows: Vec<Row<'_>> = members
+        .all()
+        .iter()
+        .map(|member| Row { member, process: member.process.as_deref() })
+        .collect();
     if rows.is_empty() {
         return "<p>No other pod is listed in DNS.</p>\n".to_owned();
     }
@@ -59,7 +62,7 @@ impl Row<'_> {
     }
 
     fn write(&self, out: &mut String, names: PodNames<'_>, uptime_ms: u64) {
-        let node = self.member.node.map(|node| pod_name_or_id(node, names));
+        let node = self.member.node().map(|node| pod_name_or_id(node, names));
         let last_exchange = self.last_exchange(uptime_ms);
         let clock_offset = self.clock_offset();
 

@@ -139,7 +139,7 @@ mod tests {
         let address = |number| SocketAddr::from((([0xfd00, 1, 2, 3, 4, 5, 6, number]), 46747));
         let addresses: Vec<SocketAddr> = (0..count).map(address).collect();
         let mut members = Members::default();
-        members.set_addresses(&addresses);
+        members.set_listed(&addresses, 0);
 
         for (number, &address) in addresses.iter().enumerate() {
             let summary = Summary {
@@ -277,7 +277,7 @@ mod tests {
             "<p>No other pod is listed in DNS.</p>\n"
         );
 
-        known.set_addresses(&[SocketAddr::from(([127, 0, 0, 1], 1))]);
+        known.set_listed(&[SocketAddr::from(([127, 0, 0, 1], 1))], 0);
         assert!(
             members_section(&known, &|_| None, 0).contains("<td class=w>–<td>unknown<td class=n>–")
         );

@@ -25,6 +25,7 @@ impl Exchange {
             // Only an initiator asks its peer to call further nodes.
             let height = 0;
             self.say_news(height);
+            self.say(Message::Uptime(self.identity.uptime_ms));
         }
         self.say_revisions(store);
 

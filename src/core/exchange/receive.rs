@@ -59,6 +59,9 @@ impl Exchange {
             Message::Keeps(ms) => self.hear_keeps(ms, mark),
             Message::Legacy(ms) if self.allows_extensions() => self.peer.legacy_until_ms = Some(ms),
             Message::Name(name) if self.allows_extensions() => self.peer.name = Some(name),
+            Message::Uptime(ms) if self.allows_extensions() => {
+                self.summary.peer_uptime_ms = Some(ms)
+            }
 
             // Other pods, and news.
             Message::Peers(addresses) if self.peer_turns == 0 => self.hear_peers(addresses)?,

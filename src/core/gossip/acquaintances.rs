@@ -5,6 +5,8 @@
 //! limited time. Further contact does not prolong that time: staging and production often share a
 //! `CLUSTER` name, and one reused address must not join the two groups for good.
 
+use super::back_off::BackOff;
+
 /// The most addresses remembered. The oldest makes room.
 const MAX_ACQUAINTANCES: usize = 64;
 
@@ -12,13 +14,16 @@ const MAX_ACQUAINTANCES: usize = 64;
 pub(super) struct Acquaintances<P> {
     /// Oldest first.
     known: Vec<Acquaintance<P>>,
-    lifetime_ms: u64,
+    pub lifetime_ms: u64,
 }
 
 struct Acquaintance<P> {
     address: P,
     source: Source,
     standing: Standing,
+    /// A proxy keeps calling us, but never answers a call. This keeps it from becoming a member
+    /// again with each of its calls.
+    back_off: BackOff,
     /// One lifetime after the first contact. From then on the address is neither called nor named
     /// to others.
     expires_ms: u64,
@@ -39,7 +44,8 @@ pub(super) enum Source {
 /// Whether we call an address, or why we do not.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Standing {
-    /// To be called if DNS turns out to list no usable peers, or to omit this pod.
+    /// To be called if DNS turns out to omit this pod or to list no usable peers, if Kubernetes
+    /// takes the pod for ready, or if this node drains.
     Candidate,
     Contacted,
     /// Our calls have failed. A call from the address makes it a candidate again.
@@ -86,15 +92,16 @@ impl<P: Copy + Ord> Acquaintances<P> {
         }
     }
 
-    pub fn mark_silent(&mut self, address: P) {
+    pub fn mark_silent(&mut self, address: P, now_ms: u64) {
         if let Some(acquaintance) = self.find(address) {
             acquaintance.standing = Standing::Silent;
+            acquaintance.back_off.escalate(now_ms);
         }
     }
 
-    pub fn contact_candidates(&mut self) {
+    pub fn contact_candidates(&mut self, is_needed: impl Fn(P) -> bool) {
         for acquaintance in &mut self.known {
-            if acquaintance.standing == Standing::Candidate {
+            if acquaintance.standing == Standing::Candidate && is_needed(acquaintance.address) {
                 acquaintance.standing = Standing::Contacted;
             }
         }
@@ -108,6 +115,7 @@ impl<P: Copy + Ord> Acquaintances<P> {
     pub fn contacted(&self, now_ms: u64) -> impl Iterator<Item = P> + '_ {
         self.unexpired(now_ms)
             .filter(|acquaintance| acquaintance.standing == Standing::Contacted)
+            .filter(move |acquaintance| now_ms >= acquaintance.back_off.until_ms())
             .map(|acquaintance| acquaintance.address)
     }
 
@@ -146,6 +154,7 @@ impl<P: Copy + Ord> Acquaintances<P> {
             address,
             source: Source::Hearsay,
             standing: Standing::Candidate,
+            back_off: BackOff::default(),
             expires_ms,
             forgotten_ms: expires_ms,
         });

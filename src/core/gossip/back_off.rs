@@ -37,6 +37,11 @@ impl BackOff {
         self.until_ms
     }
 
+    /// Whether a call has failed, and nothing has been heard of the peer since.
+    pub fn has_begun(&self) -> bool {
+        self.pause_ms > 0
+    }
+
     /// Whether the peer is left alone for so long that news should not wait for it.
     pub fn is_long(&self) -> bool {
         self.pause_ms >= GIVE_UP_AT_PAUSE_MS

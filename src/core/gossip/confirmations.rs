@@ -11,6 +11,17 @@ use crate::core::store::Store;
 /// How many other nodes must hold everything before a draining node exits, if that many exist.
 const DRAIN_CONFIRMATIONS: usize = 2;
 
+/// How many other pods must hold a write: the value of the `replicas` parameter.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReplicaCount {
+    /// This many, no matter which.
+    AtLeast(usize),
+    /// Every pod that DNS lists.
+    All,
+    /// The pods that are serving, and those that answer, unless they have drained.
+    Ready,
+}
+
 impl<P: Copy + Ord> Members<P> {
     /// How many other nodes count as holders of this revision, if `wanted` are needed.
     ///
@@ -30,28 +41,70 @@ impl<P: Copy + Ord> Members<P> {
         all_holders.min(listed_holders + places_for_unlisted)
     }
 
-    /// The members that are not known to hold this revision. An unlisted member is waited for only
-    /// while it responds.
-    pub fn lacking(&self, revision: u64) -> impl Iterator<Item = P> + '_ {
+    /// Whether the wanted pods hold this revision. `all` and `ready` go by a current list of pods.
+    pub fn is_replicated(&self, wanted: ReplicaCount, revision: u64, now_ms: u64) -> bool {
+        if let ReplicaCount::AtLeast(wanted) = wanted {
+            return self.confirmations(revision, wanted) >= wanted;
+        }
+        if self.lacking(wanted, revision, now_ms).next().is_some() {
+            return false;
+        }
+
+        // A pod that reaches nobody cannot tell whether the others are dead or it is cut off.
+        let is_alone = self.discovery.lists_us() && self.listed().next().is_none();
+        let has_holder = self.all().iter().any(|member| self.holds(member, revision));
+        let is_anybody_listed = self.discovery.lists_us() || self.listed().next().is_some();
+
+        let is_list_known = self.why_incomplete().is_none() && self.discovery.is_fresh(now_ms);
+        is_list_known && is_anybody_listed && (is_alone || has_holder)
+    }
+
+    /// The members for which a write waits that wants all pods, or all ready ones.
+    pub fn lacking(
+        &self,
+        wanted: ReplicaCount,
+        revision: u64,
+        now_ms: u64,
+    ) -> impl Iterator<Item = P> + '_ {
         self.all()
             .iter()
-            .filter(|member| member.is_listed || self.staying_process(member).is_some())
             .filter(move |member| !self.holds(member, revision) || self.needs_probe(member))
+            .filter(move |member| match wanted {
+                ReplicaCount::Ready => self.may_be_serving(member, now_ms),
+                // An unlisted member is waited for only while it responds.
+                _ => member.is_listed || member.staying_process().is_some(),
+            })
             .map(|member| member.address)
     }
 
-    /// Whether every other pod holds this revision, going by a current list of pods.
-    pub fn all_hold(&self, revision: u64, now_ms: u64) -> bool {
-        let is_list_known = self.why_incomplete().is_none() && self.discovery.is_fresh(now_ms);
-        let lists_anybody = self.discovery.lists_us() || self.listed().next().is_some();
-        is_list_known && lists_anybody && self.lacking(revision).next().is_none()
+    /// Whether the member answers, or else may be serving its application out of our reach.
+    fn may_be_serving(&self, member: &Member<P>, now_ms: u64) -> bool {
+        if member.is_draining() {
+            return false;
+        }
+        if !member.is_silent() {
+            return true;
+        }
+
+        // After a roll-out, a cache lists pods that had left before this one could meet them.
+        let may_have_left = member.process.is_none() && self.may_ready_list_predate_us(now_ms);
+        let is_vouched_for = member.is_listed || self.discovery.lists_as_ready(member.address);
+        is_vouched_for && !may_have_left && !self.is_known_not_to_serve(member, now_ms)
+    }
+
+    /// Whether every member that answers promptly has been told that this node is draining.
+    pub(super) fn know_of_our_drain(&self) -> bool {
+        self.all().iter().all(|member| {
+            let knows = member.process.as_ref().is_some_and(|process| process.knows_of_our_drain);
+            knows || member.is_draining() || member.is_silent() || member.is_late
+        })
     }
 
     /// Whether enough nodes hold this revision for us to exit: two, or else all that stay and have
     /// room. At least one holder is needed, even if all members are draining too.
     pub fn have_taken_over(&self, revision: u64) -> bool {
         let needs_no_more = |member: &Member<P>| {
-            self.process(member).is_some_and(|process| process.is_draining)
+            member.is_draining()
                 || self.has_taken_what_fits(member, revision)
                 || self.holds(member, revision)
         };
@@ -63,10 +116,14 @@ impl<P: Copy + Ord> Members<P> {
 
     /// Tells the store which of its tombstones need not wait for peers any more.
     pub fn release_tombstones(&self, store: &mut Store) {
+        if self.is_alone() {
+            store.peer_clocks.stop_waiting();
+        }
+
         if self.is_nobody_else() {
             store.note_alone();
         } else if store.awaits_confirmation() {
-            let revisions = self.listed().map(|member| match self.process(member) {
+            let revisions = self.listed().map(|member| match &member.process {
                 Some(process) => process.confirmed_revision,
                 None => 0,
             });
@@ -76,30 +133,29 @@ impl<P: Copy + Ord> Members<P> {
 
     /// How many changes up to this revision no other node is known to hold.
     pub fn unconfirmed(&self, revision: u64) -> u64 {
-        let staying = self.all().iter().filter_map(|member| self.staying_process(member));
+        let staying = self.all().iter().filter_map(Member::staying_process);
         let confirmed = staying.map(|process| process.confirmed_revision).max();
         revision.saturating_sub(confirmed.unwrap_or(0))
     }
 
     fn holds(&self, member: &Member<P>, revision: u64) -> bool {
-        let Some(process) = self.staying_process(member) else { return false };
+        let Some(process) = member.staying_process() else { return false };
 
         // A process that responds for the first time may be the replacement of a holder that was
         // killed. So a holder counts only if it has responded since the last newcomer appeared.
-        let is_still_there =
-            member.responded_in_call.is_some_and(|call| call >= self.last_newcomer_call);
+        let is_still_there = member.has_responded_since(self.newcomer_response);
         is_still_there && process.confirmed_revision >= revision
     }
 
     /// Whether the member holds this revision, or can be expected to confirm it.
     fn can_hold(&self, member: &Member<P>, revision: u64) -> bool {
-        let may_confirm = !self.is_gone(member) && !self.has_taken_what_fits(member, revision);
+        let may_confirm = !member.is_gone() && !self.has_taken_what_fits(member, revision);
         may_confirm || self.holds(member, revision)
     }
 
     /// Whether the member is full, and has taken all of this revision that it has room for.
     fn has_taken_what_fits(&self, member: &Member<P>, revision: u64) -> bool {
-        self.staying_process(member).is_some_and(|process| process.filled_revision >= revision)
+        member.staying_process().is_some_and(|process| process.filled_revision >= revision)
     }
 
     /// How many different processes the matching members are. A member that has never responded
@@ -108,7 +164,7 @@ impl<P: Copy + Ord> Members<P> {
         let mut nodes: Vec<u64> = Vec::new();
         let mut unknown = 0;
         for member in self.all().iter().filter(|member| matches(member)) {
-            match member.node {
+            match member.node() {
                 Some(node) => nodes.push(node.into()),
                 None => unknown += 1,
             }

@@ -1,4 +1,8 @@
-//! What DNS says about the names in `SERVICE_DNS_NAME`, and when to ask again.
+//! What DNS says about the pods, and when to ask again.
+//!
+//! The names in `SERVICE_DNS_NAME` list every pod, dead or alive. Those in `READY_DNS_NAME`, the
+//! *ready names*, list the pods that Kubernetes takes for serving. They add no peers, and are looked
+//! up only while somebody waits for the peers.
 //!
 //! Look-ups are rare while nothing changes. Any hint that the list of pods is out of date *hurries*
 //! them: the next look-up is brought forward, and for a while the pauses stay short.
@@ -18,6 +22,9 @@ const OVERDUE_MS: u64 = 500;
 /// The first pause between look-ups while DNS does not list us yet. It grows with the uptime.
 const FIRST_PAUSE_MS: u64 = 200;
 
+/// The pause after a look-up of a ready name, unless somebody waits.
+const UNNEEDED_PAUSE_MS: u64 = 24 * 3_600_000;
+
 /// How long DNS is assumed to cache an answer, or "no such name", unless `DNS_CACHE_TIME` is set.
 const USUAL_CACHE_MS: u64 = 30_000;
 
@@ -32,6 +39,8 @@ const USUAL_WAIT_MS: u64 = 28_000;
 /// The state of all names.
 pub struct Discovery<P> {
     names: Vec<ServiceName<P>>,
+    /// Their indices follow those of `names`.
+    ready_names: Vec<ServiceName<P>>,
     environment: Environment,
     /// `SYNC_INTERVAL`.
     interval_ms: u64,
@@ -42,8 +51,6 @@ pub struct Discovery<P> {
     own_listing: OwnListing,
     /// Until then the pauses between look-ups stay short.
     hurry_until_ms: u64,
-    /// Whether the scheduler has yet to pick up a change of the answers.
-    has_changed: bool,
     /// Whether the resolver threads have yet to learn that a look-up was brought forward.
     is_rescheduled: bool,
 }
@@ -68,13 +75,13 @@ impl<P: Copy + Ord> Discovery<P> {
     pub fn new(names: &[NameKind], interval_ms: u64, environment: Environment) -> Self {
         Self {
             names: names.iter().map(|&kind| ServiceName::new(kind)).collect(),
+            ready_names: Vec::new(),
             environment,
             interval_ms,
             round_ms: interval_ms,
             declared_cache_ms: None,
             own_listing: OwnListing::Unlisted { since_ms: 0 },
             hurry_until_ms: 0,
-            has_changed: false,
             is_rescheduled: false,
         }
     }
@@ -84,24 +91,34 @@ impl<P: Copy + Ord> Discovery<P> {
         Self { declared_cache_ms, ..self }
     }
 
-    /// Records a look-up of the name with this index, and schedules the next one.
+    pub fn with_ready_names(self, names: &[NameKind]) -> Self {
+        Self { ready_names: names.iter().map(|&kind| ServiceName::new(kind)).collect(), ..self }
+    }
+
+    /// Records a look-up of the name with this index, and schedules the next one. Returns whether
+    /// the answer has changed.
     pub(super) fn record(
         &mut self,
         index: usize,
         resolution: Resolution<P>,
         is_dead: impl Fn(&P) -> bool,
         now_ms: u64,
-    ) {
-        if let Some(answer) = resolution.into_answer() {
-            self.names[index].failing_since_ms = None;
-            self.record_answer(index, answer, is_dead, now_ms);
-        } else {
-            self.names[index].failing_since_ms.get_or_insert(now_ms);
+    ) -> bool {
+        if let Some(index) = index.checked_sub(self.names.len()) {
+            let name = &mut self.ready_names[index];
+            name.due_ms = now_ms + UNNEEDED_PAUSE_MS;
+
+            // An empty answer is as good as any: it says that no pod is ready.
+            let answer = name.note_look_up(resolution, now_ms);
+            return answer.is_some_and(|answer| name.replace_answer(answer));
         }
 
-        let pause_ms = self.pause_ms(&self.names[index], now_ms);
-        self.names[index].looked_up_ms = now_ms;
-        self.names[index].due_ms = now_ms + pause_ms;
+        let answer = self.names[index].note_look_up(resolution, now_ms);
+        let has_changed =
+            answer.is_some_and(|answer| self.record_answer(index, answer, is_dead, now_ms));
+
+        self.names[index].due_ms = now_ms + self.pause_ms(&self.names[index], now_ms);
+        has_changed
     }
 
     fn record_answer(
@@ -110,7 +127,7 @@ impl<P: Copy + Ord> Discovery<P> {
         answer: Answer<P>,
         is_dead: impl Fn(&P) -> bool,
         now_ms: u64,
-    ) {
+    ) -> bool {
         let coverage = answer.coverage;
         let previous_coverage = self.names[index].coverage.replace(coverage);
 
@@ -120,11 +137,11 @@ impl<P: Copy + Ord> Discovery<P> {
         let may_drop = |address: &P| is_credible && is_dead(address);
         let have_addresses_changed = self.names[index].update_addresses(answer, may_drop);
 
-        self.has_changed |= have_addresses_changed || previous_coverage != Some(coverage);
         if have_addresses_changed && coverage == Coverage::Truncated {
             // A server that shuffles its records reveals more of them with each answer.
             self.hurry_until_ms = now_ms + LOOK_UP_EVERY_MS;
         }
+        have_addresses_changed || previous_coverage != Some(coverage)
     }
 
     /// The time until the next look-up of a name that has just been looked up.
@@ -155,59 +172,62 @@ impl<P: Copy + Ord> Discovery<P> {
         self.interval_ms.min(FRESH_FOR_MS)
     }
 
-    /// Looks up all names once, as soon as the rate limit allows.
+    /// Looks up all names once, the ready names too, as soon as the rate limit allows.
+    pub(super) fn hurry_all(&mut self, now_ms: u64) {
+        self.hurry_once(now_ms);
+
+        let pause_ms = self.hurried_pause_ms();
+        for name in &mut self.ready_names {
+            self.is_rescheduled |= name.bring_forward(pause_ms, now_ms);
+        }
+    }
+
+    /// Looks up the pods once, as soon as the rate limit allows.
     pub(super) fn hurry_once(&mut self, now_ms: u64) {
         let for_ms = 0;
         self.hurry(for_ms, now_ms);
     }
 
-    /// Looks up all names as soon as the rate limit allows, and keeps doing so for `for_ms`.
+    /// Looks up the pods as soon as the rate limit allows, and keeps doing so for `for_ms`.
     pub(super) fn hurry(&mut self, for_ms: u64, now_ms: u64) {
         self.hurry_until_ms = self.hurry_until_ms.max(now_ms + for_ms);
 
         let pause_ms = self.hurried_pause_ms();
         for name in &mut self.names {
-            let earliest_ms = now_ms.max(name.looked_up_ms + pause_ms);
-            if earliest_ms < name.due_ms {
-                name.due_ms = earliest_ms;
-                self.is_rescheduled = true;
-            }
+            self.is_rescheduled |= name.bring_forward(pause_ms, now_ms);
         }
+    }
+
+    fn name(&self, index: usize) -> &ServiceName<P> {
+        self.names.get(index).unwrap_or_else(|| &self.ready_names[index - self.names.len()])
     }
 
     /// When to look up the name with this index next.
     pub fn due_ms(&self, index: usize) -> u64 {
-        self.names[index].due_ms
+        self.name(index).due_ms
     }
 
     /// Whether a look-up was brought forward since the last call, so that resolvers must be woken.
-    pub fn take_rescheduled(&mut self) -> bool {
+    pub(super) fn take_rescheduled(&mut self) -> bool {
         std::mem::take(&mut self.is_rescheduled)
     }
 
-    /// Makes the scheduler pick up the current answers, even if they have not changed.
-    pub fn mark_changed(&mut self) {
-        self.has_changed = true;
+    /// The addresses of all pods, sorted.
+    pub(super) fn addresses(&self) -> Vec<P> {
+        let mut addresses: Vec<P> =
+            self.names.iter().flat_map(|name| &name.addresses).copied().collect();
+        addresses.sort_unstable();
+        addresses
     }
 
-    /// Whether the scheduler has yet to pick up a change of the answers.
-    pub(super) fn has_changed(&self) -> bool {
-        self.has_changed
-    }
-
-    /// The addresses of all names, if anything has changed since the last call.
-    pub(super) fn take_change(&mut self) -> Option<Vec<P>> {
-        if !self.has_changed {
-            return None;
-        }
-
-        self.has_changed = false;
-        Some(self.names.iter().flat_map(|name| &name.addresses).copied().collect())
-    }
-
-    /// Whether every name has been answered at some time, and the members reflect the answers.
+    /// Whether every name of the pods has been answered at some time.
     pub fn is_answered(&self) -> bool {
-        !self.has_changed && self.names.iter().all(|name| name.coverage.is_some())
+        self.names.iter().all(|name| name.coverage.is_some())
+    }
+
+    /// Whether a name of the pods has no answer yet, or had none at its last look-up.
+    pub(super) fn is_silent(&self) -> bool {
+        self.names.iter().any(ServiceName::is_silent)
     }
 
     /// Whether no newer answer is worth waiting for.
@@ -229,7 +249,7 @@ impl<P: Copy + Ord> Discovery<P> {
 
     /// Since when the look-ups of the name with this index have had no result.
     pub fn failing_since_ms(&self, index: usize) -> Option<u64> {
-        self.names[index].failing_since_ms
+        self.name(index).failing_since_ms
     }
 
     pub fn lists_us(&self) -> bool {
@@ -267,6 +287,11 @@ impl<P: Copy + Ord> Discovery<P> {
         self.names.iter().all(|name| name.kind == NameKind::Literal)
     }
 
+    /// Whether the pods are known only through DNS, whose answers may be out of date.
+    pub(super) fn may_lag(&self) -> bool {
+        self.is_pod() && !self.has_only_literals()
+    }
+
     /// For how long DNS caches an answer.
     pub(super) fn cache_ms(&self) -> u64 {
         self.declared_cache_ms.unwrap_or(USUAL_CACHE_MS)
@@ -280,5 +305,35 @@ impl<P: Copy + Ord> Discovery<P> {
     /// The uptime up to which a starting pod waits for DNS to list it.
     pub(super) fn longest_wait_ms(&self) -> u64 {
         if self.declared_cache_ms.is_some() { self.lag_ms() } else { USUAL_WAIT_MS }
+    }
+}
+
+// The ready names.
+impl<P: Copy + Ord> Discovery<P> {
+    pub(super) fn has_ready_names(&self) -> bool {
+        !self.ready_names.is_empty()
+    }
+
+    /// The addresses in the latest answers, our own included.
+    pub(super) fn ready_addresses(&self) -> impl Iterator<Item = P> + '_ {
+        self.ready_names.iter().flat_map(|name| &name.addresses).copied()
+    }
+
+    pub(super) fn lists_as_ready(&self, address: P) -> bool {
+        self.ready_names.iter().any(|name| name.addresses.binary_search(&address).is_ok())
+    }
+
+    pub(super) fn is_ready_name_silent(&self) -> bool {
+        self.ready_names.iter().any(ServiceName::is_silent)
+    }
+
+    /// Whether there are ready names, and each has just been answered in full.
+    pub(super) fn is_ready_list_current(&self, now_ms: u64) -> bool {
+        let is_current = |name: &ServiceName<P>| {
+            let is_recent = now_ms <= name.looked_up_ms + FRESH_FOR_MS + OVERDUE_MS;
+            let is_whole = !name.is_silent() && name.coverage != Some(Coverage::Truncated);
+            is_whole && (is_recent || name.kind == NameKind::Literal)
+        };
+        self.has_ready_names() && self.ready_names.iter().all(is_current)
     }
 }

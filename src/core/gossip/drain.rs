@@ -7,6 +7,10 @@ use crate::core::store::Store;
 /// eviction, the replacement starts only once the old pod has been told to exit.
 const SUCCESSOR_WAIT_MS: u64 = 5_000;
 
+/// How long a node that could exit goes on telling its members that it is leaving. Those that
+/// know do not take it for a serving pod out of reach, and turn to the pods that it has named.
+const FAREWELL_MS: u64 = 1_000;
+
 /// A drain in progress.
 pub(super) struct Drain {
     began_ms: u64,
@@ -72,7 +76,10 @@ impl Drain {
             && store.live() > 0
             && elapsed_ms < SUCCESSOR_WAIT_MS.min(self.timeout_ms);
 
-        if revision == 0 {
+        let has_time_for_farewell = elapsed_ms < FAREWELL_MS.min(self.timeout_ms / 2);
+        if has_time_for_farewell && !members.know_of_our_drain() {
+            None
+        } else if revision == 0 {
             Some(Exit::NothingToHandOver)
         } else if members.have_taken_over(revision) {
             Some(Exit::HandedOver)

@@ -8,14 +8,12 @@ use crate::core::wire::Subtree;
 
 #[derive(Debug)]
 pub enum Event<P> {
-    /// The map has changed, by a write or by news. Further changes need no event as long as
-    /// [`Scheduler::knows_of_news`](super::Scheduler::knows_of_news) returns true.
+    /// The map has changed, by a write or by news. Further changes need no event until
+    /// [`Orders::needs_news_event`](super::Orders::needs_news_event) says so.
     News,
-    /// Only wakes the scheduler, since one of its inputs has changed: a DNS answer, the outreach,
-    /// or the outbox.
+    /// Only wakes the scheduler, since one of its inputs has changed: the members, who waits for
+    /// them, or the outbox.
     Changed,
-    /// A write with `replicas`, or the drain, waits for peers to confirm this revision.
-    Awaited(u64),
     /// An exchange has brought records that news should have brought earlier.
     MissedNews,
     /// A peer has asked us to repair our levels of the tree up to this height.
@@ -26,10 +24,6 @@ pub enum Event<P> {
     Ended(P, Result<Outcome, Failure>),
     /// Our wall clock or a peer's has jumped.
     ClockWasSet,
-    /// Others reach us at this address.
-    AdvertiseAddress(P),
-    /// A peer with this address and node id has called us.
-    Heard(P, u32),
     /// We have refused a call from this address. The caller may be a new pod with another key.
     Refused(P),
 }

@@ -5,6 +5,7 @@
 //! takes a function that acquires the lock.
 
 use super::events::Event;
+use super::member::Member;
 use super::members::Members;
 use super::recovery::Recovery;
 use crate::core::exchange::Summary;
@@ -59,7 +60,7 @@ impl<P: Copy + Ord> FinishedExchange<'_, P> {
         lock_recovery().record_exchange(members, is_trusted, self.summary);
 
         let member_count = members.all().len();
-        let ids = members.all().iter().filter_map(|member| member.node);
+        let ids = members.all().iter().filter_map(Member::node);
         Some(ClockReading {
             address: self.contacted?,
             node: self.summary.peer?,

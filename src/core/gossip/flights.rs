@@ -3,6 +3,9 @@
 //! An exchange is *late* once it has taken much longer than usual. It goes on, but gives up its
 //! slot, so that a few dead peers do not delay the exchanges with the others.
 
+use super::member::Member;
+use super::wanted::Urgency;
+
 /// The most exchanges in flight, not counting late ones.
 const MAX_IN_FLIGHT: usize = 4;
 
@@ -35,6 +38,8 @@ pub(super) struct Flights<P> {
 pub(super) struct Flight<P> {
     peer: P,
     pub purpose: Purpose,
+    /// What was wanted of this peer alone when the exchange began.
+    pub wanted: Option<Urgency>,
     pub began_ms: u64,
     late_at_ms: u64,
     pub is_late: bool,
@@ -45,14 +50,7 @@ pub(super) struct Flight<P> {
 pub(super) enum Purpose {
     /// The timer has fired.
     Round,
-    /// The outbox has news for the peer, and no link to send it on.
-    Delivery,
-    /// The scheduler itself has queued the peer for a call: see [`super::deliveries`].
-    FollowUp,
-    /// The last exchange with the peer was incomplete.
-    Continuation,
-    /// The peer is new, has begun to fail, or may be a load balancer.
-    Check,
+    Wanted(Urgency),
 }
 
 impl<P: Copy + PartialEq> Flights<P> {
@@ -60,10 +58,15 @@ impl<P: Copy + PartialEq> Flights<P> {
         Self { open: Vec::new(), usual_duration: None }
     }
 
-    /// `last_duration_ms` is how long the previous exchange with this peer took.
-    pub fn begin(&mut self, peer: P, purpose: Purpose, last_duration_ms: u64, now_ms: u64) {
-        let late_at_ms = now_ms + self.timeout_ms(last_duration_ms);
-        self.open.push(Flight { peer, purpose, began_ms: now_ms, late_at_ms, is_late: false });
+    pub fn begin(&mut self, member: &Member<P>, purpose: Purpose, now_ms: u64) {
+        self.open.push(Flight {
+            peer: member.address,
+            purpose,
+            wanted: member.wanted,
+            began_ms: now_ms,
+            late_at_ms: now_ms + self.timeout_ms(member.last_call_ms()),
+            is_late: false,
+        });
     }
 
     pub fn end(&mut self, peer: P) -> Option<Flight<P>> {
@@ -88,12 +91,9 @@ impl<P: Copy + PartialEq> Flights<P> {
         MIN_TIMEOUT_MS.max(for_any_peer_ms).max(for_this_peer_ms)
     }
 
-    pub fn count(&self) -> usize {
-        self.open.len()
-    }
-
-    pub fn purpose(&self, peer: &P) -> Option<Purpose> {
-        self.open.iter().find(|flight| flight.peer == *peer).map(|flight| flight.purpose)
+    /// Whether no exchange is in flight, except for at most one that is late.
+    pub fn are_idle(&self) -> bool {
+        self.open.len() <= 1 && self.on_time().next().is_none()
     }
 
     pub fn is_occupied(&self, peer: &P) -> bool {

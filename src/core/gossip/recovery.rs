@@ -9,7 +9,6 @@
 //! wrote the file. The file's age is never used: clocks are often wrong after a power cut, and a
 //! fresh file may come from a node that was cut off for days.
 
-use super::lifecycle::Outreach;
 use super::members::Members;
 use crate::core::exchange::{Completeness, Identity, Summary};
 use crate::core::store::{NodeRevision, Store, Version};
@@ -175,15 +174,13 @@ impl Recovery {
         }
     }
 
-    /// While peers wait for entries that the node withholds, the node calls even failing peers.
-    /// All peers have failed during the absence, and their back-off may outlast the wait.
-    pub fn outreach(&self, uptime_ms: u64) -> Option<Outreach> {
-        let State::Returning(returning) = &self.state else { return None };
-        let waiting_since_ms = returning.first_incomplete_ms?;
+    /// Whether peers wait for entries that the node withholds. It then calls even failing peers:
+    /// all have failed during the absence, and their back-off may outlast the wait.
+    pub(super) fn keeps_peers_waiting(&self, uptime_ms: u64) -> bool {
+        let State::Returning(returning) = &self.state else { return false };
+        let Some(since_ms) = returning.first_incomplete_ms else { return false };
 
-        let is_withholding = returning.withholds_up_to.is_some()
-            && uptime_ms < waiting_since_ms + MAX_WITHHOLDING_MS;
-        is_withholding.then_some(Outreach::LastChance)
+        returning.withholds_up_to.is_some() && uptime_ms < since_ms + MAX_WITHHOLDING_MS
     }
 
     /// Whether the node still waits for peers to show which of its entries to drop.
@@ -263,7 +260,7 @@ impl Return {
             members,
             Verdict { node: peer, was_exchange_complete: summary.is_complete() },
         );
-        let has_all_verdicts = members.listed().all(|member| self.has_verdict_of(member.node));
+        let has_all_verdicts = members.listed().all(|member| self.has_verdict_of(member.node()));
         let is_peer_established = !summary.peer_is_starting && !summary.peer_is_isolated;
         let is_vouched_for = summary.is_complete_except_postponed() && is_peer_established;
         if is_vouched_for || has_all_verdicts {
@@ -280,7 +277,7 @@ impl Return {
 
     /// Keeps only the latest verdict of each process, and none of processes that are gone.
     fn add_verdict<P: Copy + Ord>(&mut self, members: &Members<P>, verdict: Verdict) {
-        let is_listed = |node| members.listed().any(|member| member.node == Some(node));
+        let is_listed = |node| members.listed().any(|member| member.node() == Some(node));
         self.verdicts.retain(|earlier| earlier.node != verdict.node && is_listed(earlier.node));
         self.verdicts.push(verdict);
     }

@@ -22,8 +22,6 @@ pub(super) struct Rest {
     max_interval_ms: u64,
     /// Rounds since the last news, failure or change of peers.
     pub quiet_rounds: u32,
-    /// When a peer last called us.
-    called_ms: Option<u64>,
 }
 
 impl Rest {
@@ -34,7 +32,6 @@ impl Rest {
             interval_ms,
             max_interval_ms: interval_ms,
             quiet_rounds: 0,
-            called_ms: None,
         }
     }
 
@@ -56,14 +53,9 @@ impl Rest {
         self.max_interval_ms > self.base_interval_ms && self.quiet_rounds > QUIET_ROUNDS
     }
 
-    pub fn note_incoming_call(&mut self, now_ms: u64) {
-        self.called_ms = Some(now_ms);
-    }
-
-    /// Whether a peer has called us within one and a half of the longest intervals.
-    pub fn was_called_lately(&self, now_ms: u64) -> bool {
-        let lately_ms = 3 * self.max_interval_ms / 2;
-        self.called_ms.is_some_and(|called_ms| now_ms < called_ms + lately_ms)
+    /// Whether this time lies within the last one and a half of the longest intervals.
+    pub fn is_recent(&self, time_ms: u64, now_ms: u64) -> bool {
+        now_ms < time_ms + 3 * self.max_interval_ms / 2
     }
 
     pub fn double_interval(&mut self) {

@@ -7,14 +7,10 @@
 //! The successors form a *ring*, so one interval still reveals any difference or dead node, on
 //! connections that stay open and rarely cross between sites. A large group also keeps to the ring
 //! while news is flowing and the rounds find nothing to repair.
-//!
-//! While somebody waits for the peers (see [`Outreach`]), each round contacts everyone, and the
-//! cycle is a queue. Whatever outdates the peers' last answers begins such a round at once.
 
 use super::flights::{Flights, Purpose};
-use super::lifecycle::Outreach;
+use super::member::Member;
 use super::members::Members;
-use super::peers::Peers;
 use super::rest::Rest;
 use crate::core::news::MAX_DIRECT_PEERS;
 use fastrand::Rng;
@@ -26,17 +22,12 @@ const MAX_TRIES: u32 = 3;
 /// out, since it is not closed if their lists of peers differ.
 const CYCLE_EVERY_ROUNDS: u32 = 8;
 
-/// The longest time between rounds that contact everyone. These repeat failed calls, and notice
-/// peers that have died since they answered.
-const EVERYONE_AGAIN_MS: u64 = 200;
-
 pub(super) struct Rounds<P> {
     rng: Rng,
     pub rest: Rest,
-    outreach: Outreach,
     /// When the next round begins.
     due_ms: u64,
-    /// How many exchanges the current normal round may still open.
+    /// How many exchanges the current round may still open.
     tries_left: u32,
     /// The peers left in this cycle; the last is next.
     cycle: Vec<P>,
@@ -61,7 +52,6 @@ impl<P: Copy + Ord> Rounds<P> {
             due_ms: now_ms + rng.u64(0..=interval_ms),
             rng,
             rest: Rest::new(interval_ms),
-            outreach: Outreach::Normal,
             tries_left: 0,
             cycle: Vec::new(),
             ring_rounds: 0,
@@ -71,27 +61,17 @@ impl<P: Copy + Ord> Rounds<P> {
     }
 
     /// The peer to call now, if a round is due or has tries left.
-    pub fn next_peer(&mut self, peers: &Peers<P>, flights: &Flights<P>, now_ms: u64) -> Option<P> {
-        if !flights.has_unreserved_room() {
-            return None;
-        }
-        match self.outreach {
-            Outreach::Normal => self.next_of_normal_round(peers, flights, now_ms),
-            Outreach::Reachable | Outreach::LastChance => {
-                self.next_of_everyone(peers, flights, now_ms)
-            }
-        }
-    }
-
-    fn next_of_normal_round(
+    pub fn next_peer(
         &mut self,
-        peers: &Peers<P>,
+        members: &Members<P>,
         flights: &Flights<P>,
         now_ms: u64,
     ) -> Option<P> {
+        if !flights.has_unreserved_room() {
+            return None;
+        }
         if now_ms >= self.due_ms {
-            self.due_ms = now_ms + self.jittered_interval_ms();
-            self.tries_left = MAX_TRIES;
+            self.begin(members, now_ms);
         }
 
         // The round tries its next peer only when the previous try has failed or is late.
@@ -99,43 +79,13 @@ impl<P: Copy + Ord> Rounds<P> {
         if self.tries_left == 0 || is_trying {
             return None;
         }
-        self.use_try(peers, flights, now_ms)
+        self.use_try(members, flights, now_ms)
     }
 
-    fn next_of_everyone(
-        &mut self,
-        peers: &Peers<P>,
-        flights: &Flights<P>,
-        now_ms: u64,
-    ) -> Option<P> {
-        if now_ms >= self.due_ms {
-            self.due_ms = now_ms + EVERYONE_AGAIN_MS;
-            self.queue_everyone(peers);
-        }
-        if self.outreach != Outreach::LastChance {
-            self.cycle.retain(|peer| !peers.is_backed_off(peer, now_ms));
-        }
-
-        // An exchange in flight began too early to answer for this round, so its peer stays queued.
-        let next = self.cycle.iter().rposition(|peer| !flights.is_occupied(peer))?;
-        Some(self.cycle.remove(next))
-    }
-
-    /// Queues the peers behind those that earlier rounds have yet to call, so that everyone is
-    /// called however fast the rounds follow one another.
-    fn queue_everyone(&mut self, peers: &Peers<P>) {
-        let mut queued = self.cycle.clone();
-        queued.sort_unstable();
-
-        let mut others = peers.active.clone();
-        others.retain(|peer| queued.binary_search(peer).is_err());
-        self.rng.shuffle(&mut others);
-
-        // Responsive peers are called first. Others may take long to fail, and before a newcomer
-        // confirms a write we should know whether its earlier holders are still there.
-        let (responsive, unresponsive): (Vec<P>, Vec<P>) =
-            others.into_iter().partition(|peer| peers.is_responsive(peer));
-        self.cycle = [&unresponsive[..], &responsive, &self.cycle].concat();
+    fn begin(&mut self, members: &Members<P>, now_ms: u64) {
+        let next_in_ms = self.plan(members, now_ms);
+        self.due_ms = now_ms + next_in_ms;
+        self.tries_left = MAX_TRIES;
     }
 
     /// The interval, give or take a tenth, so that nodes which started together fall out of step.
@@ -145,65 +95,62 @@ impl<P: Copy + Ord> Rounds<P> {
     }
 
     /// Takes the next free peer from the cycle. If no peer is free, the round ends.
-    fn use_try(&mut self, peers: &Peers<P>, flights: &Flights<P>, now_ms: u64) -> Option<P> {
-        let mut peer = self.pop_free_peer(peers, flights, now_ms);
+    fn use_try(&mut self, members: &Members<P>, flights: &Flights<P>, now_ms: u64) -> Option<P> {
+        let is_free = |peer: &P| {
+            let is_rested = |member: &Member<P>| now_ms >= member.back_off.until_ms();
+            members.get(*peer).is_some_and(is_rested) && !flights.is_occupied(peer)
+        };
+
+        let mut peer = std::iter::from_fn(|| self.cycle.pop()).find(is_free);
         if peer.is_none() {
-            self.begin_cycle(peers);
-            peer = self.pop_free_peer(peers, flights, now_ms);
+            self.begin_cycle(members);
+            peer = std::iter::from_fn(|| self.cycle.pop()).find(is_free);
         }
 
         self.tries_left = if peer.is_some() { self.tries_left - 1 } else { 0 };
         peer
     }
 
-    fn pop_free_peer(&mut self, peers: &Peers<P>, flights: &Flights<P>, now_ms: u64) -> Option<P> {
-        while let Some(peer) = self.cycle.pop() {
-            if !peers.is_backed_off(&peer, now_ms) && !flights.is_occupied(&peer) {
-                return Some(peer);
-            }
-        }
-        None
-    }
-
     /// Shuffles all peers. Independent random draws would leave some peers out for long.
-    fn begin_cycle(&mut self, peers: &Peers<P>) {
-        self.cycle.clone_from(&peers.active);
+    fn begin_cycle(&mut self, members: &Members<P>) {
+        self.cycle = members.addresses();
         self.rng.shuffle(&mut self.cycle);
     }
 
-    /// Before a normal round that is due: decides whether the node rests, and whom the round
-    /// contacts first.
-    pub fn plan(&mut self, peers: &Peers<P>, members: &Members<P>, now_ms: u64) {
+    /// Decides whether the node rests, and whom the round contacts first. Returns the time until
+    /// the next round.
+    fn plan(&mut self, members: &Members<P>, now_ms: u64) -> u64 {
         let news_flows_smoothly = self.has_news && self.is_in_order;
         self.has_news = false;
         self.is_in_order = true;
-        if news_flows_smoothly && peers.active.len() > MAX_DIRECT_PEERS {
-            self.route_along_ring(peers);
+        if news_flows_smoothly && members.all().len() > MAX_DIRECT_PEERS {
+            self.route_along_ring(members);
         }
 
         self.rest.count_round();
         if !self.rest.is_quiet_enough() {
-            return;
+            return self.jittered_interval_ms();
         }
 
         // A node that nobody calls gets news only through its own rounds.
-        let gets_news = self.rest.was_called_lately(now_ms) && members.why_incomplete().is_none();
+        let is_called = members.called_ms.is_some_and(|ms| self.rest.is_recent(ms, now_ms));
+        let gets_news = is_called && members.why_incomplete().is_none();
         let unsettled: Vec<P> = members.unsettled().collect();
-        if peers.active.is_empty() || (gets_news && unsettled.is_empty()) {
-            self.plan_resting_round(peers, now_ms);
-        } else {
-            self.plan_settling_round(unsettled);
+        if members.all().is_empty() || (gets_news && unsettled.is_empty()) {
+            return self.plan_resting_round(members);
         }
+
+        self.plan_settling_round(unsettled);
+        self.jittered_interval_ms()
     }
 
-    fn plan_resting_round(&mut self, peers: &Peers<P>, now_ms: u64) {
+    fn plan_resting_round(&mut self, members: &Members<P>) -> u64 {
         self.rest.double_interval();
 
-        if self.route_along_ring(peers) == Route::Cycle {
-            // This round skips our successor. So it is begun here, with the next round due after
-            // the base interval: the successor must not go uncalled for two long intervals.
-            self.tries_left = MAX_TRIES;
-            self.due_ms = now_ms + self.rest.base_interval_ms;
+        match self.route_along_ring(members) {
+            Route::Ring => self.jittered_interval_ms(),
+            // This round skips our successor, which must not go uncalled for two long intervals.
+            Route::Cycle => self.rest.base_interval_ms,
         }
     }
 
@@ -219,15 +166,14 @@ impl<P: Copy + Ord> Rounds<P> {
 
     /// Makes our successor the next peer by pushing it onto `cycle`, except in the rounds that are
     /// left to the shuffled order.
-    fn route_along_ring(&mut self, peers: &Peers<P>) -> Route {
+    fn route_along_ring(&mut self, members: &Members<P>) -> Route {
         self.ring_rounds = self.ring_rounds.wrapping_add(1);
         if self.ring_rounds % CYCLE_EVERY_ROUNDS == 0 {
             return Route::Cycle;
         }
 
-        let knows_own_place = !peers.own.is_empty();
-        if knows_own_place {
-            self.cycle.extend(peers.ring().next());
+        if members.own_place().is_some() {
+            self.cycle.extend(members.ring().next());
         }
         Route::Ring
     }
@@ -236,40 +182,11 @@ impl<P: Copy + Ord> Rounds<P> {
         self.due_ms
     }
 
-    pub fn begin_now(&mut self, now_ms: u64) {
-        self.due_ms = now_ms;
-    }
-
     pub fn begin_no_later_than(&mut self, latest_ms: u64) {
         self.due_ms = self.due_ms.min(latest_ms);
     }
 
-    pub fn outreach(&self) -> Outreach {
-        self.outreach
-    }
-
-    /// A change of the outreach ends the current round.
-    pub fn set_outreach(&mut self, outreach: Outreach, now_ms: u64) {
-        if outreach == self.outreach {
-            return;
-        }
-
-        self.outreach = outreach;
-        self.tries_left = 0;
-        if outreach != Outreach::Normal {
-            self.cycle.clear();
-            self.begin_now(now_ms);
-        }
-    }
-
-    /// The peers' last answers no longer suffice. If somebody waits for them, a round begins.
-    pub fn ask_again(&mut self, now_ms: u64) {
-        if self.outreach != Outreach::Normal {
-            self.begin_now(now_ms);
-        }
-    }
-
-    /// An exchange of the current round has succeeded, so a normal round needs no further try.
+    /// An exchange of the current round has succeeded, so the round needs no further try.
     pub fn note_success(&mut self) {
         self.tries_left = 0;
     }
@@ -298,9 +215,5 @@ impl<P: Copy + Ord> Rounds<P> {
         self.rest.reset_interval();
         let delay_ms = self.rng.u64(1..=self.rest.interval_ms);
         self.begin_no_later_than(now_ms + delay_ms);
-    }
-
-    pub fn drop_inactive(&mut self, peers: &Peers<P>) {
-        self.cycle.retain(|peer| peers.is_active(peer));
     }
 }

@@ -1,4 +1,4 @@
-//! One of the names in `SERVICE_DNS_NAME`, and the addresses that DNS has given for it.
+//! One name of a Service, and the addresses that DNS has given for it.
 //!
 //! Only a complete answer removes an address that works. An answer that is truncated or empty adds
 //! to the earlier ones.
@@ -62,7 +62,7 @@ pub(super) struct Answer<P> {
 }
 
 impl<P> Resolution<P> {
-    pub(super) fn into_answer(self) -> Option<Answer<P>> {
+    fn into_answer(self) -> Option<Answer<P>> {
         let can_list_us = matches!(self, Self::Complete(_) | Self::NotYet);
         let (coverage, addresses) = match self {
             Self::Complete(addresses) | Self::Foreign(addresses) => (Coverage::Complete, addresses),
@@ -85,6 +85,36 @@ impl<P: Copy + Ord> ServiceName<P> {
             looked_up_ms: 0,
             due_ms: 0,
         }
+    }
+
+    /// Notes that a look-up has ended, and returns its answer if it has had one.
+    pub fn note_look_up(&mut self, resolution: Resolution<P>, now_ms: u64) -> Option<Answer<P>> {
+        let answer = resolution.into_answer();
+        self.looked_up_ms = now_ms;
+        self.failing_since_ms = match answer {
+            Some(_) => None,
+            None => self.failing_since_ms.or(Some(now_ms)),
+        };
+        answer
+    }
+
+    pub fn is_silent(&self) -> bool {
+        self.coverage.is_none() || self.failing_since_ms.is_some()
+    }
+
+    /// Makes a look-up due once `pause_ms` have passed since the last. Returns whether that is
+    /// sooner than planned.
+    pub fn bring_forward(&mut self, pause_ms: u64, now_ms: u64) -> bool {
+        let earliest_ms = now_ms.max(self.looked_up_ms + pause_ms);
+        let is_sooner = earliest_ms < self.due_ms;
+        self.due_ms = self.due_ms.min(earliest_ms);
+        is_sooner
+    }
+
+    /// Takes an answer in the place of all earlier ones, and returns whether it differs.
+    pub fn replace_answer(&mut self, answer: Answer<P>) -> bool {
+        let is_first = self.coverage.replace(answer.coverage).is_none();
+        self.update_addresses(answer, |_| true) || is_first
     }
 
     /// Takes the addresses of an answer, and returns whether they have changed. If the answer is

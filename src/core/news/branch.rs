@@ -45,7 +45,10 @@ pub(super) struct Branch<P> {
     last_batch: Option<Mark>,
     /// The latest unanswered `ack`, and since when we have been waiting for any answer.
     pub awaited: Option<Mark>,
-    pub need: Need,
+    /// Whether the peer lacks news that no link can carry, and the scheduler has yet to learn that.
+    pub is_unserved: bool,
+    /// Whether the next exchange is a repair, after which a head repairs the levels below it.
+    needs_repair: bool,
     /// The exchange that is under way.
     pub attempt: Option<Attempt>,
     /// Exchanges since the peer last acknowledged news or took over a repair.
@@ -59,34 +62,14 @@ pub(super) struct Mark {
     pub since_ms: u64,
 }
 
-/// Why a branch needs an exchange, the weakest reason first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Need {
-    Nothing,
-    /// A repair was incomplete. The scheduler continues it at its own pace.
-    Continuation,
-    /// There is news, and no link.
-    Link,
-    /// A link cannot carry what the peer lacks. A head has to repair the levels below it in turn.
-    Repair,
-}
-
-impl Need {
-    pub fn is_urgent(self) -> bool {
-        self >= Self::Link
-    }
-
-    fn is_repair(self) -> bool {
-        matches!(self, Self::Repair | Self::Continuation)
-    }
-}
-
 /// How things stood when an exchange with the peer began.
 #[derive(Clone, Copy)]
 pub(super) struct Attempt {
     /// The end of the list of updates.
     position: u64,
-    need: Need,
+    /// Whether news was waiting for a link.
+    had_news: bool,
+    is_repair: bool,
 }
 
 /// What came of an exchange with a peer.
@@ -117,14 +100,15 @@ pub enum Backlog {
 }
 
 impl<P> Branch<P> {
-    pub fn new(fork: Fork<P>, position: u64, need: Need) -> Self {
+    pub fn new(fork: Fork<P>, position: u64) -> Self {
         Self {
             fork,
             sent: position,
             delivered: position,
             last_batch: None,
             awaited: None,
-            need,
+            is_unserved: false,
+            needs_repair: false,
             attempt: None,
             futile_exchanges: 0,
         }
@@ -138,7 +122,7 @@ impl<P> Branch<P> {
     pub fn skip_to_next_news(&mut self, store: &Store) {
         let updates = store.recent_updates();
         if updates.has_dropped_news_since(self.sent) {
-            self.need = Need::Repair;
+            self.ask_for_repair();
             self.skip_to(updates.end());
         }
 
@@ -152,9 +136,7 @@ impl<P> Branch<P> {
     pub fn write_batch(&mut self, store: &Store, now_ms: u64, out: &mut Batch) -> Backlog {
         let updates = store.recent_updates();
         if updates.has_dropped_news_since(self.sent) {
-            self.need = Need::Repair;
-        } else if self.need == Need::Link {
-            self.need = Need::Nothing;
+            self.ask_for_repair();
         }
 
         let end = self.write_records(store, out);
@@ -177,7 +159,7 @@ impl<P> Branch<P> {
         for (position, update) in updates.to_pass_on(self.sent, self.fork.level) {
             let Some(entry) = store.entry_stored_by(update) else { continue };
             if entry.size() > MAX_NEWS_RECORD_BYTES {
-                self.need = Need::Repair;
+                self.ask_for_repair();
                 continue;
             }
             if out.bytes.len() + entry.size() + LINES_BYTES > FULL_PIECE_BYTES {
@@ -203,8 +185,7 @@ impl<P> Branch<P> {
     /// When to ask whether the last batch has arrived.
     pub fn check_at_ms(&self) -> Option<u64> {
         let last_batch = self.last_batch?;
-        let will_learn_anyway =
-            self.awaited.is_some() || self.attempt.is_some() || self.need.is_urgent();
+        let will_learn_anyway = self.awaited.is_some() || self.attempt.is_some();
         if will_learn_anyway { None } else { Some(last_batch.since_ms + CHECK_AFTER_MS) }
     }
 
@@ -259,45 +240,51 @@ impl<P> Branch<P> {
             return;
         }
 
+        self.rewind();
+        self.is_unserved = true;
+
         let is_link_unlikely = self.futile_exchanges >= EXCHANGES_FOR_LINK;
-        let need = if is_link_unlikely { Need::Repair } else { Need::Link };
-        self.need = self.need.max(need);
+        self.needs_repair |= is_link_unlikely;
+    }
+
+    pub fn ask_for_repair(&mut self) {
+        self.is_unserved = true;
+        self.needs_repair = true;
     }
 
     pub fn is_being_repaired(&self) -> bool {
-        self.need.is_repair() || self.attempt.is_some_and(|attempt| attempt.need.is_repair())
+        self.needs_repair || self.attempt.is_some_and(|attempt| attempt.is_repair)
     }
 
     pub fn begin_attempt(&mut self, position: u64) {
-        self.attempt = Some(Attempt { position, need: self.need });
-        self.need = Need::Nothing;
+        let is_repair = std::mem::take(&mut self.needs_repair);
+        self.attempt = Some(Attempt { position, had_news: self.sent < position, is_repair });
+        self.is_unserved = false;
     }
 
     pub fn end_attempt(&mut self, attempt: Attempt, delivery: Delivery, news: NewsAgreement) {
         // A head passes on what an exchange has brought only if it has accepted a repair.
-        let has_accepted_repair = attempt.need.is_repair() && news == NewsAgreement::Agreed;
+        let has_accepted_repair = attempt.is_repair && news == NewsAgreement::Agreed;
         let serves_whole_level = self.is_leaf() || has_accepted_repair;
 
         match delivery {
-            Delivery::Failed => {
-                self.rewind();
-                self.need = self.need.max(attempt.need);
-            }
+            Delivery::Failed => self.rewind(),
             Delivery::Whole | Delivery::Partial if !serves_whole_level => {
-                if attempt.need != Need::Nothing {
-                    self.futile_exchanges += 1;
-                }
-                if attempt.need.is_repair() {
-                    self.need = Need::Repair;
+                if attempt.had_news || attempt.is_repair {
+                    self.futile_exchanges = self.futile_exchanges.saturating_add(1);
                 }
             }
             Delivery::Whole | Delivery::Partial | Delivery::GivenUp => {
                 self.futile_exchanges = 0;
                 self.confirm(attempt.position);
-                if delivery == Delivery::Partial {
-                    self.need = self.need.max(Need::Continuation);
-                }
+                // The scheduler continues an incomplete exchange at its own pace.
+                self.needs_repair |= delivery == Delivery::Partial;
+                return;
             }
+        }
+
+        if attempt.is_repair {
+            self.ask_for_repair();
         }
     }
 

@@ -5,7 +5,7 @@
 //! list of recent updates, so a slow peer costs no memory. If that list drops updates before they
 //! were sent, the peer gets a *repair*: an exchange, which a head repeats with the levels below it.
 
-use super::branch::{Backlog, Batch, Branch, Delivery, Need};
+use super::branch::{Backlog, Batch, Branch, Delivery};
 use super::tree::Fork;
 use crate::core::exchange::NewsAgreement;
 use crate::core::store::Store;
@@ -44,14 +44,22 @@ impl<P: Copy + PartialEq> Outbox<P> {
     fn successor(&self, fork: Fork<P>) -> Branch<P> {
         let on_level = || self.branches.iter().filter(|old| old.fork.level == fork.level);
         let delivered = on_level().map(|old| old.delivered).min();
-        let needs_repair = on_level().any(Branch::is_being_repaired);
 
-        let need = if needs_repair { Need::Repair } else { Need::Nothing };
-        Branch::new(fork, delivered.unwrap_or(self.position), need)
+        let mut branch = Branch::new(fork, delivered.unwrap_or(self.position));
+        if on_level().any(Branch::is_being_repaired) {
+            branch.ask_for_repair();
+        }
+        branch
     }
 
     pub fn has_branch(&self, peer: P) -> bool {
         self.branches.iter().any(|branch| branch.fork.peer == peer)
+    }
+
+    /// A peer's place in the order of sending. The highest level comes first, since it has the most
+    /// nodes behind it, and peers without a branch last.
+    pub fn place(&self, peer: P) -> u64 {
+        self.branches.iter().take_while(|branch| branch.fork.peer != peer).count() as u64
     }
 
     fn branch(&mut self, peer: P) -> Option<&mut Branch<P>> {
@@ -140,14 +148,20 @@ impl<P: Copy + PartialEq> Outbox<P> {
     /// Asks for a repair of the levels up to `height`.
     pub fn repair(&mut self, height: u8) {
         for branch in self.branches.iter_mut().filter(|branch| branch.fork.level <= height) {
-            branch.need = Need::Repair;
+            branch.ask_for_repair();
         }
     }
 
-    /// The peers that need an exchange, the highest level first.
-    pub fn peers_to_call(&self) -> impl Iterator<Item = P> + '_ {
-        let due = self.branches.iter().filter(|branch| branch.need.is_urgent());
-        due.map(|branch| branch.fork.peer)
+    pub fn has_unserved(&self) -> bool {
+        self.branches.iter().any(|branch| branch.is_unserved)
+    }
+
+    /// The peers that have been found, since the last call, to lack news that no link can carry.
+    pub fn take_unserved(&mut self) -> impl Iterator<Item = P> + '_ {
+        let take = |branch: &mut Branch<P>| {
+            std::mem::take(&mut branch.is_unserved).then_some(branch.fork.peer)
+        };
+        self.branches.iter_mut().filter_map(take)
     }
 
     /// Notes that an exchange with the peer begins, for whatever reason. Returns the height up to

@@ -13,7 +13,7 @@ const MAX_BATCHES_AT_ONCE: usize = 16;
 
 /// Sends the news of one node. It never waits for a peer.
 pub struct NewsSender<'a, H> {
-    host: H,
+    host: &'a mut H,
     /// Scratch space.
     batch: &'a mut Batch,
 }
@@ -63,7 +63,7 @@ pub struct LinkStatus {
 }
 
 impl<'a, H: LinkHost> NewsSender<'a, H> {
-    pub fn new(host: H, batch: &'a mut Batch) -> Self {
+    pub fn new(host: &'a mut H, batch: &'a mut Batch) -> Self {
         Self { host, batch }
     }
 
@@ -91,10 +91,13 @@ impl<'a, H: LinkHost> NewsSender<'a, H> {
         }
     }
 
-    /// Hands the outbox the peer's answers, and drops the link if it is broken.
-    pub fn collect_answers(&mut self, peer: H::Peer) {
-        if self.poll(peer).is_err() {
-            self.drop_link(peer);
+    /// Hands the outbox the answers that it waits for, and drops the links that are broken.
+    pub fn collect_answers(&mut self) {
+        let unanswered: Vec<_> = self.host.outbox().unanswered().collect();
+        for (peer, _) in unanswered {
+            if self.poll(peer).is_err() {
+                self.drop_link(peer);
+            }
         }
     }
 

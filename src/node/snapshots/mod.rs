@@ -10,6 +10,7 @@ mod pacer;
 mod load;
 mod requests;
 mod report;
+mod unready_mark;
 mod worker;
 
 pub use requests::SaveStatus;

@@ -6,8 +6,8 @@ use super::load::{Loading, save_interval};
 use super::pacer::Pacer;
 use super::report::Reporter;
 use super::requests::{Requests, SaveStatus};
+use super::unready_mark::UnreadyMark;
 use crate::core::disk::{CURRENT, Notice, Occasion, SaveOutcome, Saver, VolumeLock};
-use crate::core::gossip::Loaded;
 use crate::node::state::Node;
 use crate::sys::sync::lock;
 use std::io;
@@ -29,6 +29,7 @@ pub struct Worker<'a> {
     /// What the saver knows of the lock.
     known_lock: VolumeLock,
     saver: Saver,
+    unready_mark: UnreadyMark,
     reporter: Reporter<'a>,
 }
 
@@ -65,7 +66,7 @@ impl<'a> Worker<'a> {
         reporter.report_working();
         sources.iter().for_each(|sources| reporter.report_sources(sources));
         let sources = sources.unwrap_or_default();
-        let loaded = if sources.names().count() > 0 { Loaded::Snapshot } else { Loaded::Nothing };
+        let (unready_mark, loaded) = UnreadyMark::find(&mut folder, sources.names().count() > 0);
 
         let interval = save_interval(&node.config);
         let host = &mut Pacer::new(node);
@@ -86,7 +87,7 @@ impl<'a> Worker<'a> {
             node.lifecycle().end_loading(loaded, node.uptime_ms());
             node.main_thread.wake();
         }
-        Self { node, requests, folder, file_lock, known_lock: lock, saver, reporter }
+        Self { node, requests, folder, file_lock, known_lock: lock, saver, unready_mark, reporter }
     }
 
     /// Returns after the last save, so that the exit interrupts no other.
@@ -96,7 +97,7 @@ impl<'a> Worker<'a> {
 
             let readiness_awaits_save = self.node.lifecycle().awaits_save();
             let request = lock(self.requests).take_up();
-            let status = self.save(request);
+            let status = self.save_and_mark(request);
 
             if readiness_awaits_save {
                 self.node.lifecycle().end_first_save();
@@ -130,6 +131,20 @@ impl<'a> Worker<'a> {
 
     fn has_new_lock(&self) -> bool {
         self.file_lock.as_ref().is_some_and(|file_lock| file_lock.state() != self.known_lock)
+    }
+
+    /// Saves, and keeps the mark on the files that a pod saves before it is ready.
+    fn save_and_mark(&mut self, request: Option<Occasion>) -> SaveStatus {
+        let is_ready = self.node.lifecycle().is_ready();
+        if !is_ready {
+            self.unready_mark.set(&mut self.folder);
+        }
+
+        let status = self.save(request);
+        if is_ready && status != SaveStatus::Failed {
+            self.unready_mark.clear(&mut self.folder);
+        }
+        status
     }
 
     /// Saves and reports the outcome. A failure to open the lock file counts as a failed save.

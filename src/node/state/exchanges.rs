@@ -55,9 +55,13 @@ impl Node {
             self.log_dropped_keys();
         }
 
-        // The gossip thread is woken only once, by the event that follows when the exchange ends.
         for event in Event::of_exchange(summary) {
-            self.events.push_without_waking(event);
+            match event {
+                Event::News => self.note_news(),
+                // The thread that has made a call runs the loop itself afterwards.
+                _ if contacted.is_some() => self.events.push_without_waking(event),
+                _ => self.send_event(event),
+            }
         }
 
         // This comes last, so that a ready node has already taken the peer's clock into account.
@@ -77,14 +81,17 @@ impl Node {
         let own = SocketAddr::new(own.ip().to_canonical(), own.port());
         let was_unknown = self.advertise_address.set(own).is_ok();
         if was_unknown {
-            self.send_event(Event::AdvertiseAddress(own));
+            self.members().add_own_address(own, self.uptime_ms());
         }
 
         self.record_exchange(None, summary);
 
         // All pods of a Service listen on the same port.
         let initiator = SocketAddr::new(initiator.ip().to_canonical(), own.port());
-        self.send_event(Event::Heard(initiator, summary.peer.unwrap_or_default()));
+        let concerns_scheduler = self.members().record_caller(initiator, summary, self.uptime_ms());
+        if concerns_scheduler || was_unknown {
+            self.send_event(Event::Changed);
+        }
     }
 
     /// Records news that a peer has sent between exchanges.

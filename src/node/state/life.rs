@@ -2,17 +2,17 @@
 //! [`Lifecycle`](crate::core::gossip::Lifecycle); this file adds the locks and the log lines.
 
 use super::Node;
-use crate::core::gossip::{Event, Exit, Members, Ready};
+use crate::core::gossip::{Event, Exit, Ready};
 use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::{AcqRel, Acquire};
 
 impl Node {
     /// Makes the node ready if there is no reason to wait for the map any longer.
-    pub fn poll_readiness(&self, members: &Members<SocketAddr>) {
-        let uptime_ms = self.uptime_ms();
-        let ready = self.lifecycle().poll_readiness(members, uptime_ms);
-        self.publish_readiness(ready, uptime_ms);
+    pub fn poll_readiness(&self) {
+        let members = self.members();
+        let ready = self.lifecycle().poll_readiness(&members, self.uptime_ms());
+        self.publish_readiness(ready);
     }
 
     /// Makes the node ready, since an exchange has just brought everything that a ready peer had.
@@ -20,22 +20,21 @@ impl Node {
         // As in `poll_readiness`, the members stay locked while the node becomes ready.
         let _members = self.members();
 
-        let uptime_ms = self.uptime_ms();
-        let ready = self.lifecycle().catch_up(uptime_ms);
-        self.publish_readiness(ready, uptime_ms);
+        let ready = self.lifecycle().catch_up(self.uptime_ms());
+        self.publish_readiness(ready);
     }
 
     /// Tells the other threads and the log. `ready` is set if the node has only now become ready.
-    fn publish_readiness(&self, ready: Option<Ready>, uptime_ms: u64) {
-        let was_searching = self.is_searching.swap(self.lifecycle().is_searching(), AcqRel);
-        if was_searching {
+    pub fn publish_readiness(&self, ready: Option<Ready>) {
+        if self.is_searching.load(Acquire) {
+            self.is_searching.fetch_and(self.lifecycle().is_searching(), AcqRel);
             // Requests may be waiting for the node to catch up.
             self.workers().wake_watchers();
         }
 
         if let Some(ready) = ready {
             self.shared_store.wake_snapshot_thread();
-            log_readiness(ready, uptime_ms);
+            log_readiness(ready, self.uptime_ms());
         }
     }
 
@@ -99,7 +98,7 @@ impl Node {
         let exit = self.lifecycle().poll_drain(&mut store, &members, self.uptime_ms());
 
         // This begins the hand-over, and extends it to the writes that have come since.
-        self.send_event(Event::Awaited(store.hand_over_revision()));
+        self.send_event(Event::Changed);
         exit
     }
 }

@@ -1,7 +1,7 @@
 //! The state that all threads share.
 //!
 //! Each part of a [`Node`] has a lock of its own. Locks nest in this order: the store, the members,
-//! then the lifecycle or the recovery. The files of this folder connect the parts with the core.
+//! the lifecycle, the recovery. The files of this folder connect the parts with the core.
 
 mod exchanges;
 mod life;
@@ -14,7 +14,7 @@ use super::pod_names::PodNames;
 use super::secrets::Secrets;
 use super::shared_store::{LockedStore, SharedStore};
 use crate::api::problems::ProblemKind;
-use crate::config::Config;
+use crate::config::{Config, Host};
 use crate::core::gossip::{
     Discovery, Environment, Event, Lifecycle, Members, NameKind, ReadyTimeout, Recovery,
 };
@@ -48,6 +48,8 @@ pub struct Node {
     position_given_at_ms: AtomicU64,
     /// How many writes wait for replicas.
     pub blocked_writes: Arc<AtomicUsize>,
+    /// The latest revision that such a write has waited for.
+    pub awaited_revision: AtomicU64,
 
     // The life of the process.
     started: Instant,
@@ -117,6 +119,7 @@ impl Node {
             memory: Memory::new(&config),
             position_given_at_ms: AtomicU64::new(0),
             blocked_writes: Arc::default(),
+            awaited_revision: AtomicU64::new(0),
 
             started: Instant::now(),
             started_at: clock::now(),
@@ -128,7 +131,7 @@ impl Node {
             halts: Mutex::default(),
             main_thread,
 
-            members: Mutex::new(Members::new(discovery(&config))),
+            members: Mutex::new(members(&config)),
             look_up_rescheduled: Condvar::new(),
             advertise_address,
             pod_names: Mutex::default(),
@@ -307,12 +310,22 @@ fn ready_timeout(config: &Config) -> ReadyTimeout {
     }
 }
 
+fn members(config: &Config) -> Members<SocketAddr> {
+    let mut members = Members::new(discovery(config));
+    let uptime_ms = 0;
+    for own in config.own_addresses() {
+        members.add_own_address(own, uptime_ms);
+    }
+    members
+}
+
 fn discovery(config: &Config) -> Discovery<SocketAddr> {
-    let kind_of = |name: &str| match name.parse::<IpAddr>() {
+    let kind_of = |host: &Host| match host.name.parse::<IpAddr>() {
         Ok(_) => NameKind::Literal,
         Err(_) => NameKind::Dns,
     };
-    let names: Vec<NameKind> = config.service.iter().map(|host| kind_of(&host.name)).collect();
+    let names: Vec<NameKind> = config.service.iter().map(kind_of).collect();
+    let ready_names: Vec<NameKind> = config.ready_service.iter().map(kind_of).collect();
 
     let environment = match config.pod_ip {
         Some(_) => Environment::Pod,
@@ -320,7 +333,9 @@ fn discovery(config: &Config) -> Discovery<SocketAddr> {
     };
     let interval_ms = config.sync_interval.as_millis() as u64;
     let cache_ms = config.dns_cache_time.map(|time| time.as_millis() as u64);
-    Discovery::new(&names, interval_ms, environment).with_cache_time(cache_ms)
+    Discovery::new(&names, interval_ms, environment)
+        .with_cache_time(cache_ms)
+        .with_ready_names(&ready_names)
 }
 
 /// The wall clock. A time before 1970 counts as 1970.

@@ -4,8 +4,7 @@
 //! all writes up to that one.
 
 use super::Node;
-use crate::api::ReplicaCount;
-use crate::core::gossip::Members;
+use crate::core::gossip::{Members, ReplicaCount};
 use crate::node::members::join_abridged;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,11 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 impl Node {
     /// Whether the wanted number of other pods have confirmed this revision.
     pub fn is_replicated(&self, wanted: ReplicaCount, revision: u64) -> bool {
-        let members = self.members();
-        match wanted {
-            ReplicaCount::AtLeast(wanted) => members.confirmations(revision, wanted) >= wanted,
-            ReplicaCount::All => members.all_hold(revision, self.uptime_ms()),
-        }
+        self.members().is_replicated(wanted, revision, self.uptime_ms())
     }
 
     /// Call this when a waiting write or the drain may have got what it needs: a confirmation, or a
@@ -39,12 +34,19 @@ impl Node {
                 let confirmed = members.confirmations(revision, wanted);
                 format!("{confirmed} of {wanted} other pods have confirmed the write so far")
             }
-            ReplicaCount::All => why_not_all_hold(&members, revision),
+            ReplicaCount::All | ReplicaCount::Ready => {
+                let lacking = members.lacking(wanted, revision, self.uptime_ms());
+                why_not_all_hold(&members, &lacking.collect::<Vec<_>>(), revision)
+            }
         }
     }
 }
 
-fn why_not_all_hold(members: &Members<SocketAddr>, revision: u64) -> String {
+fn why_not_all_hold(
+    members: &Members<SocketAddr>,
+    lacking: &[SocketAddr],
+    revision: u64,
+) -> String {
     if members.listed().next().is_none() {
         return "no other pod is known so far".to_owned();
     }
@@ -52,9 +54,13 @@ fn why_not_all_hold(members: &Members<SocketAddr>, revision: u64) -> String {
         return format!("cannot know all pods: {reason}");
     }
 
-    let lacking: Vec<SocketAddr> = members.lacking(revision).collect();
     let pods = members.all().len();
-    let confirmed = pods - lacking.len();
+    let confirmed = members.confirmations(revision, pods);
+    let count = format!("{confirmed} of {pods} other pods have confirmed the write so far");
+    if lacking.is_empty() {
+        return count;
+    }
+
     let addresses = join_abridged(lacking.iter().map(SocketAddr::to_string));
-    format!("{confirmed} of {pods} other pods have confirmed the write so far, and not {addresses}")
+    format!("{count}, and not {addresses}")
 }

@@ -1,5 +1,5 @@
-//! The threads that look up the names of `SERVICE_DNS_NAME` again and again, and hand the results
-//! to the node's list of members. A name is identified by its index in `config.service`.
+//! The threads that look up the names of `SERVICE_DNS_NAME` and `READY_DNS_NAME` again and again,
+//! and hand the results to the node's members. A name is identified by its index among them all.
 
 use crate::config::Host;
 use crate::core::gossip::{Event, Resolution};
@@ -18,12 +18,14 @@ const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// Starts a thread for each name, so that a look-up that hangs delays no other name.
 pub fn start(node: &Arc<Node>) -> io::Result<()> {
-    for (name_index, host) in node.config.service.iter().enumerate() {
+    let hosts = node.config.service.iter().chain(&node.config.ready_service);
+    for (name_index, host) in hosts.enumerate() {
         if let Some(address) = literal_address(host) {
             record_look_up(node, name_index, Resolution::Complete(vec![address]));
         } else {
             let node = node.clone();
-            supervise("resolve", move || keep_resolving(&node, name_index))?;
+            let host = host.clone();
+            supervise("resolve", move || keep_resolving(&node, name_index, &host))?;
         }
     }
     Ok(())
@@ -51,8 +53,8 @@ fn literal_address(host: &Host) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip, host.port))
 }
 
-fn keep_resolving(node: &Node, name_index: usize) {
-    let host = &node.config.service[name_index];
+fn keep_resolving(node: &Node, name_index: usize, host: &Host) {
+    let is_ready_name = name_index >= node.config.service.len();
     let mut resolver = Resolver::new(&host.name, host.port, Arc::new(OperatingSystem));
     let mut log = LookUpLog { name: &host.name, warned_at: None, has_worked: false };
 
@@ -60,6 +62,8 @@ fn keep_resolving(node: &Node, name_index: usize) {
         let own_ip = node.advertise_address.get().map(SocketAddr::ip);
         let record = &mut |resolution| record_look_up(node, name_index, resolution);
         match resolver.look_up(own_ip, record) {
+            // It is normal that no pod is ready. An outage of DNS shows in the other names too.
+            _ if is_ready_name => {}
             Ok(address_count) => log.note_success(address_count),
             Err(reason) => {
                 log.note_failure(node, reason);
@@ -87,9 +91,8 @@ fn record_look_up(node: &Node, name_index: usize, resolution: Resolution<SocketA
     let has_changed = node.members().record_look_up(name_index, resolution, node.uptime_ms());
     if has_changed {
         node.send_event(Event::Changed);
-    } else {
-        node.recheck_confirmations();
     }
+    node.recheck_confirmations();
 }
 
 /// Whether any of the addresses has the IP family and the port of this pod.

@@ -1,4 +1,4 @@
-//! A queue that carries events from any thread to one consumer.
+//! A queue of events that any thread may add to or empty, and for which one thread waits.
 //!
 //! `std::sync::mpsc` would spin and yield under contention.
 
@@ -8,39 +8,55 @@ use std::thread::Thread;
 use std::time::Duration;
 
 pub struct EventQueue<T> {
-    events: Mutex<Vec<T>>,
-    /// The thread to wake for an event. Unknown until it first asks for events.
-    consumer: OnceLock<Thread>,
+    queue: Mutex<Queue<T>>,
+    /// Unknown until it first waits.
+    waiter: OnceLock<Thread>,
+}
+
+struct Queue<T> {
+    events: Vec<T>,
+    /// Stays set if another thread takes the event that has woken the waiter.
+    is_woken: bool,
 }
 
 impl<T> EventQueue<T> {
     pub const fn new() -> Self {
-        Self { events: Mutex::new(Vec::new()), consumer: OnceLock::new() }
+        let queue = Queue { events: Vec::new(), is_woken: false };
+        Self { queue: Mutex::new(queue), waiter: OnceLock::new() }
     }
 
-    /// Adds an event, and wakes the consumer.
+    /// Adds an event, and wakes the waiter.
     pub fn push(&self, event: T) {
-        self.push_without_waking(event);
+        let mut queue = lock(&self.queue);
+        queue.events.push(event);
+        queue.is_woken = true;
+        drop(queue);
 
-        // Unlike a condition variable, unparking needs no system call while the consumer is awake.
-        if let Some(consumer) = self.consumer.get() {
-            consumer.unpark();
+        // Unlike a condition variable, unparking needs no system call while the waiter is awake.
+        if let Some(waiter) = self.waiter.get() {
+            waiter.unpark();
         }
     }
 
-    /// Adds an event that can wait until the consumer wakes for another reason.
+    /// Adds an event that can wait until the queue is emptied for another reason.
     pub fn push_without_waking(&self, event: T) {
-        lock(&self.events).push(event);
+        lock(&self.queue).events.push(event);
     }
 
-    /// Moves all events to `batch`, waiting up to `timeout` for the first. May return early with
-    /// none.
-    pub fn receive_into(&self, batch: &mut Vec<T>, timeout: Duration) {
-        self.consumer.get_or_init(std::thread::current);
-        if lock(&self.events).is_empty() {
+    pub fn take(&self) -> Vec<T> {
+        std::mem::take(&mut lock(&self.queue).events)
+    }
+
+    /// Waits up to `timeout` for an event. May return early.
+    pub fn wait(&self, timeout: Duration) {
+        self.waiter.get_or_init(std::thread::current);
+
+        let queue = lock(&self.queue);
+        let is_quiet = queue.events.is_empty() && !queue.is_woken;
+        drop(queue);
+        if is_quiet {
             std::thread::park_timeout(timeout);
         }
-
-        batch.append(&mut lock(&self.events));
+        lock(&self.queue).is_woken = false;
     }
 }

@@ -264,7 +264,7 @@ fn a_return_that_is_cut_off_again_begins_anew() {
     let identity_at = |uptime_ms| with_ttl(Identity { uptime_ms, ..isolated_member() });
     let incomplete = Summary { peer: Some(2), ..Summary::default() };
     let mut members = Members::default();
-    members.set_addresses(&[2, 3]);
+    members.set_listed(&[2, 3], 0);
     recovery.record_exchange(&members, true, &incomplete);
 
     assert!(recovery.amend_identity(identity_at(TTL_MS / 2)).withholds_up_to.is_none());

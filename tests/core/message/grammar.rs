@@ -25,7 +25,7 @@ fn the_text_of_each_message_is_pinned() {
     children[15] = Some(u32::MAX);
     let leaf = 0x00a1_c0ff_ee01_2345;
     let bucket = Bucket::of(leaf, 3);
-    let pins: [(Message, &[u8]); 43] = [
+    let pins: [(Message, &[u8]); 44] = [
         (Message::Hello(hello), b"hello 1 default 1a2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n"),
         (Message::Starting, b"starting\n"),
         (Message::Draining, b"draining\n"),
@@ -50,6 +50,7 @@ fn the_text_of_each_message_is_pinned() {
         (Message::Relay(Subtree { tree: 1, size: 48 }), b"relay 1 48\n"),
         (Message::News(0), b"?news 0\n"),
         (Message::Name("shop-1".into()), b"?name shop-1\n"),
+        (Message::Uptime(61_000), b"?uptime 61000\n"),
         (Message::Pass(21), b"pass 21\n"),
         (Message::Ack(7), b"ack 7\n"),
         (

@@ -54,9 +54,10 @@ impl Sender {
         messages(&batch.bytes).into_iter().map(text).collect()
     }
 
-    fn peers_to_call(&mut self) -> Vec<u32> {
+    /// The peers that have come to need an exchange since the last call.
+    fn newly_unserved(&mut self) -> Vec<u32> {
         self.peers_with_news();
-        self.outbox.peers_to_call().collect()
+        self.outbox.take_unserved().collect()
     }
 
     /// Runs an exchange that ends as given. Returns the height that the peer was asked to repair.
@@ -77,7 +78,7 @@ fn a_leaf_gets_the_bare_record_once_and_a_head_is_asked_to_answer() {
     assert_eq!(sender.peers_with_news(), [HEAD, LEAF]);
     assert_eq!(sender.batch(LEAF), ["a"]);
     assert_eq!(sender.batch(HEAD), ["Pass(3)", "a", "Ack(1)"]);
-    assert!(sender.peers_with_news().is_empty() && sender.peers_to_call().is_empty());
+    assert!(sender.peers_with_news().is_empty() && sender.newly_unserved().is_empty());
 
     assert_eq!(sender.outbox.unanswered().collect::<Vec<_>>(), [(HEAD, 0)]);
     sender.outbox.note_ack(HEAD, 1, 5);
@@ -149,9 +150,9 @@ fn a_large_record_goes_by_exchange_and_delays_no_small_one() {
     sender.put("b", 1);
 
     assert_eq!(sender.batch(HEAD), ["Pass(3)", "b", "Ack(2)"]);
-    assert_eq!(sender.peers_to_call(), [HEAD]);
+    assert_eq!(sender.newly_unserved(), [HEAD]);
     assert_eq!(sender.exchange(HEAD, Delivery::Whole, Agreed), 3);
-    assert!(sender.peers_to_call().is_empty());
+    assert!(sender.newly_unserved().is_empty());
 
     sender.put("c", MAX_NEWS_RECORD_BYTES - 1);
     assert_eq!(sender.batch(HEAD), ["Pass(3)", "c", "Ack(3)"]);
@@ -161,12 +162,12 @@ fn a_large_record_goes_by_exchange_and_delays_no_small_one() {
 fn a_peer_that_falls_off_the_list_is_repaired_and_the_others_do_not_notice() {
     let mut sender = Sender::new();
     for index in 0..=KEPT_UPDATES {
-        assert!(sender.peers_to_call().is_empty(), "after {index} writes");
+        assert!(sender.newly_unserved().is_empty(), "after {index} writes");
         sender.put(&format!("key-{index}"), 1);
         assert_eq!(sender.batch(LEAF).len(), 1);
     }
 
-    assert_eq!(sender.peers_to_call(), [HEAD]);
+    assert_eq!(sender.newly_unserved(), [HEAD]);
     assert_eq!(sender.exchange(HEAD, Delivery::Whole, Agreed), 3);
     assert!(sender.peers_with_news().is_empty());
 }
@@ -178,7 +179,7 @@ fn any_number_of_records_that_need_not_be_passed_on_causes_no_repair() {
         let _ = sender.store.merge(record, WALL_MS);
     }
 
-    assert!(sender.peers_to_call().is_empty());
+    assert!(sender.newly_unserved().is_empty());
 }
 
 #[test]
@@ -188,7 +189,7 @@ fn an_exchange_serves_a_leaf_and_only_opens_the_link_to_a_head() {
     for peer in sender.peers_with_news() {
         sender.outbox.note_missing_link(peer);
     }
-    assert_eq!(sender.peers_to_call(), [HEAD, LEAF]);
+    assert_eq!(sender.newly_unserved(), [HEAD, LEAF]);
 
     assert_eq!(sender.exchange(LEAF, Delivery::Whole, Declined), 0);
     assert_eq!(sender.exchange(HEAD, Delivery::Whole, Agreed), 0);
@@ -234,14 +235,14 @@ fn a_failed_exchange_is_repeated_until_the_peer_counts_as_dead() {
 fn a_repair_is_asked_for_until_a_head_has_had_all_of_it() {
     let mut sender = Sender::new();
     sender.outbox.repair(3);
-    assert_eq!(sender.peers_to_call(), [LEAF], "the head's level is above that");
+    assert_eq!(sender.newly_unserved(), [LEAF], "the head's level is above that");
 
     sender.outbox.repair(4);
 
     assert_eq!(sender.exchange(HEAD, Delivery::Failed, Declined), 3);
     assert_eq!(sender.exchange(HEAD, Delivery::Whole, Declined), 3, "the head has not accepted it");
     assert_eq!(sender.exchange(HEAD, Delivery::Partial, Agreed), 3);
-    assert_eq!(sender.peers_to_call(), [LEAF], "the scheduler paces continuations");
+    assert_eq!(sender.newly_unserved(), [LEAF], "the scheduler paces continuations");
 
     assert_eq!(sender.exchange(HEAD, Delivery::Whole, Agreed), 3);
     assert_eq!(sender.exchange(HEAD, Delivery::Whole, Agreed), 0);

@@ -3,6 +3,7 @@
 use super::SECOND_US;
 use crate::simulator::dns::DnsFault;
 use crate::simulator::{Settings, Simulator};
+use gossip_sidecar::api::ReplicaCount;
 
 /// Three nodes with a key. Node 1 is the only one under the second name.
 fn two_names() -> Simulator {
@@ -17,7 +18,7 @@ fn two_names() -> Simulator {
 fn write_to_all(simulator: &mut Simulator, node: usize, seconds: u64) -> bool {
     let before = simulator.counters.confirmed_by_all;
     simulator.put(node, "key", b"value");
-    simulator.await_replicas(node, "key", Simulator::ALL_REPLICAS);
+    simulator.await_replicas(node, "key", ReplicaCount::All);
     let end_us = simulator.now_us() + seconds * SECOND_US;
     simulator.run_while(end_us, |simulator| simulator.counters.confirmed_by_all == before);
     simulator.counters.confirmed_by_all > before

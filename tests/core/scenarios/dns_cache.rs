@@ -5,6 +5,7 @@ use super::{SECOND_US, Tally, add_counts, swarm, swarm_from_env};
 use crate::simulator::{Settings, Simulator};
 use crate::support::seeds;
 use fastrand::Rng;
+use gossip_sidecar::api::ReplicaCount;
 
 const CACHE_US: u64 = 30 * SECOND_US;
 const DRAIN_US: u64 = 5 * SECOND_US;
@@ -318,7 +319,7 @@ fn an_unlisted_pod_is_a_replica_only_in_the_place_of_a_listed_one() {
 
     workload.simulator.halt(0, 10 * SECOND_US);
     let key = workload.write(writer);
-    workload.simulator.await_replicas(writer, &key, 1);
+    workload.simulator.await_replicas(writer, &key, ReplicaCount::AtLeast(1));
     workload.run_for(SECOND_US / 2);
     assert!(workload.has(unlisted, &key));
     assert_eq!(workload.simulator.counters.replicas_confirmed, 0, "the listed pod may be slow");
@@ -336,5 +337,35 @@ fn the_only_listed_pod_sends_its_writes_to_a_newcomer_at_once() {
         let key = workload.write(0);
         workload.run_for(STEP_US);
         assert!(workload.has(newcomer, &key));
+    }
+}
+
+#[test]
+fn a_pod_that_leaves_has_introduced_two_new_ones_whose_caches_each_list_them() {
+    for (seed, is_killed) in seeds(20).zip([false, true].into_iter().cycle()) {
+        let mut workload = Workload::new(Settings { seed, nodes: 2, ..Settings::default() });
+        let [reused, old] = [0, 1];
+        workload.run_for(3 * CACHE_US);
+        workload.stop_pod(reused);
+
+        // Each machine has a cache of its own.
+        let new = workload.simulator.join();
+        workload.simulator.nodes[new].cached_answer = Some(vec![old as u32, new as u32]);
+        workload.pause();
+
+        workload.simulator.nodes[reused].cached_answer = Some(vec![reused as u32, old as u32]);
+        workload.simulator.restart(reused, 0);
+        workload.pause();
+
+        if is_killed {
+            workload.simulator.kill(old);
+            workload.run_for(3 * SECOND_US);
+        } else {
+            workload.stop_pod(old);
+        }
+        workload.stop_pod(new);
+
+        let last_write = workload.acknowledged.last().expect("each pod writes before it stops");
+        assert!(workload.has(reused, last_write), "seed {seed}");
     }
 }

@@ -7,6 +7,7 @@ use super::{HOUR_MS, SECOND_US};
 use crate::simulator::{Node, Settings, Simulator};
 use crate::support::seeds;
 use fastrand::Rng;
+use gossip_sidecar::api::ReplicaCount;
 
 const ROUND_TRIP_US: u64 = 400;
 
@@ -50,7 +51,7 @@ fn write_with_replicas(simulator: &mut Simulator, rng: &mut Rng, writers: usize)
     for _ in 0..50 {
         let node = rng.usize(..writers);
         let key = format!("at {}", simulator.now_us());
-        let replicas = [1, 2, Simulator::ALL_REPLICAS][rng.usize(..3)];
+        let replicas = Simulator::REPLICA_COUNTS[rng.usize(..Simulator::REPLICA_COUNTS.len())];
         simulator.put(node, &key, b"value");
         simulator.await_replicas(node, &key, replicas);
         simulator.run_for(rng.u64(1..2 * ROUND_TRIP_US));
@@ -84,7 +85,7 @@ fn a_write_that_cannot_be_confirmed_delays_no_other_and_keeps_nobody_busy() {
         let (mut simulator, mut rng) = healthy(seed);
         let nodes = simulator.nodes.len();
         simulator.put(0, "hopeless", b"value");
-        simulator.await_replicas(0, "hopeless", nodes);
+        simulator.await_replicas(0, "hopeless", ReplicaCount::AtLeast(nodes));
         simulator.counters.replicas_awaited -= 1;
 
         let calls_before = simulator.counters.calls;
@@ -106,7 +107,7 @@ fn a_write_is_confirmed_by_peers_that_have_only_just_been_met() {
 
         let peers = newcomer;
         simulator.put(newcomer, "key", b"value");
-        simulator.await_replicas(newcomer, "key", peers);
+        simulator.await_replicas(newcomer, "key", ReplicaCount::AtLeast(peers));
         assert_all_confirmed_within(&mut simulator, 20);
     }
 }

@@ -5,10 +5,11 @@
 //! 0, so its heads are at the powers of two.
 
 use super::pod::Pod;
+use super::sorted;
 use crate::support::{WALL_MS, store};
 use gossip_sidecar::news::Batch;
 use gossip_sidecar::{
-    Action, Errand, Event, NewsAgreement, Outcome, Outreach, Store, Subtree, Summary,
+    Action, Errand, Event, NewsAgreement, Outcome, Store, Subtree, Summary, Waiting,
 };
 
 /// A pod that writes, and whose only links are those that a test gives it.
@@ -52,8 +53,7 @@ impl Writer {
     fn step(&mut self) -> Action<u32> {
         self.pod.update_members();
         let now_ms = self.pod.now_ms;
-        let Pod { scheduler, members, outbox, .. } = &mut self.pod;
-        scheduler.update_tree(members, outbox, now_ms);
+        let outbox = &mut self.pod.outbox;
 
         for peer in outbox.poll_peers_with_news(&self.store, now_ms) {
             if self.links.contains(&peer) {
@@ -62,7 +62,7 @@ impl Writer {
                 outbox.note_missing_link(peer);
             }
         }
-        scheduler.step(members, outbox, Outreach::Normal, now_ms)
+        self.pod.next(now_ms)
     }
 
     /// Opens as many exchanges as the scheduler asks for, and returns their peers. None ends.
@@ -219,7 +219,8 @@ fn a_leaf_that_has_failed_is_tried_after_its_back_off_three_times_in_all() {
 
         writer.pod.fails(1);
     }
-    assert_eq!(writer.pod.outbox.peers_to_call().count(), 0);
+
+    assert!(writer.pod.outbox.poll_peers_with_news(&writer.store, 3_001).is_empty());
 }
 
 #[test]
@@ -287,7 +288,7 @@ fn the_peers_that_an_older_release_delegates_are_called() {
     ] {
         let mut writer = Writer::with_peers(peer_count);
         writer.pod.handle(Event::Relay(subtree));
-        assert_eq!(writer.finish_calls(), Vec::from_iter(1..=called_count), "{subtree:?}");
+        assert_eq!(sorted(writer.finish_calls()), Vec::from_iter(1..=called_count), "{subtree:?}");
     }
 }
 
@@ -295,14 +296,14 @@ fn the_peers_that_an_older_release_delegates_are_called() {
 fn other_exchanges_leave_room_for_deliveries() {
     let count_opened = |pod: &mut Pod| {
         let mut opened = 0;
-        while let Action::Exchange { .. } = pod.scheduler.next(&mut pod.outbox, 0) {
+        while let Action::Exchange { .. } = pod.next(0) {
             opened += 1;
         }
         opened
     };
     let mut pod = Writer::with_peers(127).pod;
 
-    pod.scheduler.set_outreach(Outreach::LastChance, 0);
+    pod.waiting = Waiting::LastChance;
     assert_eq!(count_opened(&mut pod), 2);
 
     pod.handle(Event::Repair(u8::MAX));

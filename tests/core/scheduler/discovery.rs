@@ -1,11 +1,12 @@
 //! What each kind of DNS answer means, and when the next look-up is due.
 
-use super::{OWN, scheduler};
+use super::OWN;
+use super::pod::Pod;
 use gossip_sidecar::Resolution::{self, Complete, Foreign, NotYet, Truncated, Unknown};
-use gossip_sidecar::news::Outbox;
+use gossip_sidecar::api::ReplicaCount::All;
 use gossip_sidecar::{
-    Discovery, Environment, Event, Exit, Failure, Lifecycle, Limits, Loaded, Members, NameKind,
-    Outreach, ReadyTimeout, Store, Summary,
+    Discovery, Environment, Exit, Lifecycle, Limits, Loaded, Members, NameKind, ReadyTimeout,
+    Store, Summary,
 };
 
 const DEFAULT_TIMEOUT: ReadyTimeout = ReadyTimeout::Extensible(10_000);
@@ -14,13 +15,15 @@ const DEFAULT_TIMEOUT: ReadyTimeout = ReadyTimeout::Extensible(10_000);
 fn members_after(answers: &[Resolution<u32>]) -> Members<u32> {
     let mut members =
         Members::new(Discovery::new(&vec![NameKind::Dns; answers.len()], 1_000, Environment::Pod));
+    members.add_own_address(OWN, 0);
     for (name, answer) in answers.iter().enumerate() {
         members.record_look_up(name, answer.clone(), 0);
     }
-    let mut scheduler = scheduler(1_000, 1);
-    scheduler.set_advertise_address(OWN);
-    scheduler.update_members(&mut members, 0);
     members
+}
+
+fn pod_after(answer: Resolution<u32>) -> Pod {
+    Pod { members: members_after(&[answer]), ..Pod::new(1_000, 1) }
 }
 
 /// The process `node` confirms revision 1 at address 1.
@@ -41,15 +44,18 @@ fn only_an_answer_with_our_address_and_no_other_means_alone() {
         (vec![Complete(vec![OWN]), Unknown], false, true),
         (vec![Complete(vec![OWN, 1])], false, true),
     ] {
-        let members = members_after(&answers);
+        let mut members = members_after(&answers);
         let mut life = Lifecycle::new(DEFAULT_TIMEOUT);
         assert_eq!(life.may_lack_keys(&members), may_have_peers, "{answers:?}");
         assert_eq!(life.poll_readiness(&members, 0).is_some(), is_alone, "{answers:?}");
-        assert_eq!(members.all_hold(1, 0), is_alone, "{answers:?}");
+        assert_eq!(members.is_replicated(All, 1, 0), is_alone, "{answers:?}");
 
         let mut store = Store::new(1, 1, Limits { max_store_bytes: 4096, tombstone_ttl_ms: 1_000 });
         let _ = store.put("key", [1].into(), None, 1_000);
         life.begin_drain(&store, 0, 60_000);
+        for (name, answer) in answers.iter().enumerate() {
+            members.record_look_up(name, answer.clone(), 4_999);
+        }
         assert_eq!(
             life.poll_drain(&mut store, &members, 4_999),
             None,
@@ -68,33 +74,32 @@ fn a_truncated_answer_does_not_tell_who_all_are() {
         let mut members = members_after(&[answer]);
         confirm(&mut members, 7);
         assert_eq!(members.confirmations(1, 2), 1);
-        assert_eq!(members.all_hold(1, 0), is_all);
+        assert_eq!(members.is_replicated(All, 1, 0), is_all);
     }
 }
 
 #[test]
 fn a_failure_or_a_new_unlisted_caller_brings_the_look_up_forward_within_the_rate_limit() {
-    let mut members = members_after(&[Complete(vec![OWN, 1])]);
-    let mut scheduler = scheduler(1_000, 1);
+    let mut pod = pod_after(Complete(vec![OWN, 1]));
 
     // Each row: a look-up, a later event, and when the next look-up is then due.
-    for (looked_up_ms, event, event_ms, due_ms) in [
-        (10_000, Event::Heard(1, 7), 13_000, 20_000),
-        (20_000, Event::Ended(1, Err(Failure::default())), 23_000, 23_000),
-        (23_000, Event::Ended(1, Err(Failure::default())), 23_001, 24_000),
-        (24_000, Event::Heard(2, 8), 26_000, 26_000),
+    let rows: [(u64, fn(&mut Pod), u64, u64); 6] = [
+        (10_000, |pod| pod.is_called_by(1), 13_000, 20_000),
+        (20_000, |pod| pod.fails(1), 23_000, 23_000),
+        (23_000, |pod| pod.fails(1), 23_001, 24_000),
+        (24_000, |pod| pod.is_called_by(2), 26_000, 26_000),
         // The caller's record may take a while.
-        (35_000, Event::Changed, 35_000, 36_000),
+        (35_000, |_| {}, 35_000, 36_000),
         // This caller is behind a proxy, and will never be listed.
-        (36_000, Event::Heard(2, 8), 38_000, 46_000),
-    ] {
-        assert!(
-            !members.record_look_up(0, Complete(vec![1, OWN]), looked_up_ms),
-            "nothing has changed"
-        );
+        (36_000, |pod| pod.is_called_by(2), 38_000, 46_000),
+    ];
+    for (looked_up_ms, happen, event_ms, due_ms) in rows {
+        let has_changed = pod.members.record_look_up(0, Complete(vec![1, OWN]), looked_up_ms);
+        assert!(!has_changed);
 
-        scheduler.handle(event, &mut members, &mut Outbox::default(), event_ms);
-        assert_eq!(members.discovery.due_ms(0), due_ms);
+        pod.now_ms = event_ms;
+        happen(&mut pod);
+        assert_eq!(pod.members.discovery.due_ms(0), due_ms);
     }
 }
 
@@ -107,18 +112,18 @@ fn a_lone_foreign_address_counts_as_all_pods_only_if_one_process_keeps_answering
         assert!(members.load_balanced().is_none());
 
         confirm(&mut members, restart);
-        assert!(!members.all_hold(1, 0) && !members.may_reuse_connection(1));
+        assert!(!members.is_replicated(All, 1, 0) && !members.may_reuse_connection(1));
 
         for _ in 0..8 {
             confirm(&mut members, restart);
         }
-        assert!(members.all_hold(1, 0) && members.may_reuse_connection(1));
+        assert!(members.is_replicated(All, 1, 0) && members.may_reuse_connection(1));
     }
 
     // Two pods that take turns are behind one.
     for turn in 0..20 {
         confirm(&mut members, 10 + turn % 2);
-        assert!(!members.all_hold(1, 0) && !members.may_reuse_connection(1));
+        assert!(!members.is_replicated(All, 1, 0) && !members.may_reuse_connection(1));
     }
     assert_eq!(members.load_balanced(), Some(1));
 }
@@ -128,30 +133,31 @@ fn an_old_answer_does_not_tell_who_all_are() {
     let mut members = members_after(&[Complete(vec![OWN, 1])]);
     confirm(&mut members, 7);
     members.record_look_up(0, Complete(vec![OWN, 1]), 200);
-    assert!(!members.all_hold(1, 5_000));
+    assert!(!members.is_replicated(All, 1, 5_000));
 
     members.record_look_up(0, Complete(vec![OWN, 1]), 5_000);
-    assert!(members.all_hold(1, 5_000));
+    assert!(members.is_replicated(All, 1, 5_000));
 }
 
 #[test]
 fn look_ups_slow_down_at_rest_only_if_nothing_is_in_doubt() {
-    for (answer, event, pause_ms) in [
-        (Complete(vec![OWN]), Event::Changed, 30_000),
-        (Complete(vec![OWN]), Event::Heard(2, 8), 10_000),
-        (NotYet, Event::Changed, 10_000),
-        (Unknown, Event::Changed, 10_000),
+    for (answer, caller, pause_ms) in [
+        (Complete(vec![OWN]), None, 30_000),
+        (Complete(vec![OWN]), Some(2), 10_000),
+        (NotYet, None, 10_000),
+        (Unknown, None, 10_000),
     ] {
-        let mut members = members_after(std::slice::from_ref(&answer));
-        let mut scheduler = scheduler(1_000, 1);
-        scheduler.allow_rest(86_400_000);
-        for now_ms in (0..300_000).step_by(1_000) {
-            scheduler.step(&mut members, &mut Outbox::default(), Outreach::Normal, now_ms);
+        let mut pod = pod_after(answer.clone());
+        pod.scheduler.allow_rest(86_400_000);
+        for now_ms in (0..=300_000).step_by(1_000) {
+            pod.next(now_ms);
         }
 
-        scheduler.handle(event, &mut members, &mut Outbox::default(), 300_000);
-        members.record_look_up(0, answer, 320_000);
-        assert_eq!(members.discovery.due_ms(0), 320_000 + pause_ms);
+        if let Some(caller) = caller {
+            pod.is_called_by(caller);
+        }
+        pod.members.record_look_up(0, answer, 320_000);
+        assert_eq!(pod.members.discovery.due_ms(0), 320_000 + pause_ms);
     }
 }
 
@@ -186,7 +192,6 @@ fn only_an_answer_that_should_list_the_pod_prolongs_its_wait() {
     {
         let mut members = Members::new(Discovery::new(&[name], 1_000, environment));
         members.record_look_up(0, Complete(vec![1]), 0);
-        scheduler(1_000, 1).update_members(&mut members, 0);
         assert_eq!(time_to_ready_ms(&members, DEFAULT_TIMEOUT), 10_000);
     }
 }
@@ -195,4 +200,23 @@ fn time_to_ready_ms(members: &Members<u32>, timeout: ReadyTimeout) -> u64 {
     let mut life = Lifecycle::new(timeout);
     let is_ready_at = |&uptime_ms: &u64| life.poll_readiness(members, uptime_ms).is_some();
     (0..60_000).step_by(200).find(is_ready_at).expect("time always ends the wait")
+}
+
+#[test]
+fn silent_dns_holds_a_pod_back_unless_it_has_restored_the_map_or_its_timeout_is_set() {
+    let discovery = Discovery::new(&[NameKind::Dns], 1_000, Environment::Pod);
+    let members = Members::<u32>::new(discovery.with_ready_names(&[NameKind::Dns]));
+
+    for (timeout, loaded, wait_ms) in [
+        (DEFAULT_TIMEOUT, Loaded::Nothing, 900_000),
+        (DEFAULT_TIMEOUT, Loaded::UnreadySnapshot, 900_000),
+        (DEFAULT_TIMEOUT, Loaded::Snapshot, 10_000),
+        (ReadyTimeout::Fixed(10_000), Loaded::Nothing, 10_000),
+    ] {
+        let mut life = Lifecycle::new(timeout);
+        life.end_loading(loaded, 0);
+
+        let is_ready_at = |&now_ms: &u64| life.poll_readiness(&members, now_ms).is_some();
+        assert_eq!((0..1_000_000).step_by(200).find(is_ready_at), Some(wait_ms));
+    }
 }

@@ -2,14 +2,9 @@
 
 use super::OWN;
 use super::pod::Pod;
-use gossip_sidecar::{Event, Summary};
+use gossip_sidecar::Summary;
 
 impl Pod {
-    fn is_called_by(&mut self, address: u32) {
-        let node_id = address;
-        self.handle(Event::Heard(address, node_id));
-    }
-
     fn reaches(&mut self, address: u32) {
         self.update_members();
         self.succeeds_with(address, Summary::default());
@@ -18,12 +13,6 @@ impl Pod {
     fn fails_to_reach(&mut self, address: u32) {
         self.update_members();
         self.fails(address);
-    }
-
-    /// The addresses that the pod contacts now.
-    fn peers(&mut self) -> Vec<u32> {
-        self.update_members();
-        self.scheduler.peers().to_vec()
     }
 
     /// The addresses that the pod names to a peer that asks.

@@ -2,11 +2,12 @@
 //!
 //! In these tests, addresses are numbered from 1 and the node ids of processes from 7.
 
+use gossip_sidecar::api::ReplicaCount::All;
 use gossip_sidecar::{Completeness, Failure, Members, Summary};
 
 fn listing(addresses: &[u16]) -> Members<u16> {
     let mut members = Members::default();
-    members.set_addresses(addresses);
+    members.set_listed(addresses, 0);
     members
 }
 
@@ -87,14 +88,15 @@ fn one_process_counts_once_at_several_addresses() {
 fn who_lacks_a_write_is_named() {
     let mut members =
         after_calls(listing(&[1, 2, 3]), &[(1, confirming(7, 5)), (2, confirming(8, 4))]);
-    let lacking = |members: &Members<u16>, revision| members.lacking(revision).collect::<Vec<_>>();
+    let lacking =
+        |members: &Members<u16>, revision| members.lacking(All, revision, 0).collect::<Vec<_>>();
     assert_eq!(lacking(&members, 5), [2, 3]);
     assert_eq!(lacking(&members, 4), [3]);
 
     call(&mut members, 1, draining(7, 5));
     assert_eq!(lacking(&members, 4), [1, 3], "whoever leaves is not counted on");
 
-    members.set_addresses(&[2]);
+    members.set_listed(&[2], 0);
     assert!(lacking(&members, 4).is_empty());
 }
 
@@ -120,7 +122,7 @@ fn a_process_counts_only_while_it_responds_at_a_listed_address() {
     call(&mut members, 1, confirming(7, 0));
     assert_eq!(holders(&members, 5), 2, "it was merely slow");
 
-    members.set_addresses(&[1, 3]);
+    members.set_listed(&[1, 3], 0);
     assert_eq!(holders(&members, 0), 1);
     assert_eq!(members.all().len(), 2);
 }
@@ -234,11 +236,11 @@ fn nodes_that_all_drain_do_not_take_over_from_each_other() {
     assert!(!members.have_taken_over(0) && !members.have_taken_over(5));
     assert_eq!(members.unconfirmed(5), 5);
 
-    members.set_addresses(&[]);
+    members.set_listed(&[], 0);
     assert!(!members.have_taken_over(0), "nobody is left");
     assert!(!members.has_always_been_alone());
 
-    members.set_addresses(&[3]);
+    members.set_listed(&[3], 0);
     call(&mut members, 3, confirming(9, 5));
     assert!(members.have_taken_over(5), "a node that replaces them");
 }
@@ -271,7 +273,7 @@ fn what_nobody_holds_is_counted() {
 #[test]
 fn a_node_is_alone_until_another_is_listed_or_met() {
     let mut members = Members::<u16>::default();
-    members.set_addresses(&[]);
+    members.set_listed(&[], 0);
     assert!(members.has_always_been_alone());
 
     be_called(&mut members, confirming(7, 0));
@@ -308,7 +310,7 @@ fn all_are_starting_once_each_listed_address_has_said_so() {
 #[test]
 fn what_is_known_of_an_address_stays_while_it_is_listed() {
     let mut members = after_calls(listing(&[1, 2]), &[(2, confirming(7, 5))]);
-    members.set_addresses(&[2, 3]);
+    members.set_listed(&[2, 3], 0);
     assert_eq!(holders(&members, 5), 1);
 }
 
@@ -329,13 +331,11 @@ fn failures_in_a_row_are_counted_for_listed_addresses() {
 }
 
 #[test]
-fn the_oldest_process_is_dropped_for_lack_of_room() {
+fn any_number_of_callers_costs_no_confirmation() {
     let mut members = after_calls(listing(&[1]), &[(1, confirming(0, 5))]);
-    for node in 1..1024 {
-        members.record_exchange(None, &confirming(node, 1), u64::from(node));
+    for node in 1..2_000 {
+        be_called(&mut members, confirming(node, 1));
+        members.record_caller(9, &confirming(node, 1), 0);
     }
     assert_eq!(holders(&members, 5), 1);
-
-    members.record_exchange(None, &confirming(u32::MAX, 1), 2_000);
-    assert_eq!(holders(&members, 5), 0);
 }

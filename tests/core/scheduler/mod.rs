@@ -12,11 +12,11 @@ mod members;
 mod introductions;
 mod discovery;
 mod transitions;
-mod outreach;
+mod waiting;
 
 use fastrand::Rng;
-use gossip_sidecar::news::Outbox;
-use gossip_sidecar::{Action, Outcome, Scheduler, Subtree};
+use gossip_sidecar::{Action, Outcome};
+use pod::Pod;
 
 /// An interval so long that the timer does not interfere.
 const HOUR_MS: u64 = 3_600_000;
@@ -43,22 +43,18 @@ struct Call {
     peer: u32,
 }
 
-fn scheduler(interval_ms: u64, seed: u64) -> Scheduler<u32> {
-    Scheduler::new(interval_ms, 0, Rng::with_seed(seed))
-}
-
 /// A scheduler that knows its own address and `count` peers, and has finished its first round.
-fn idle_scheduler(count: u32) -> Scheduler<u32> {
-    let mut scheduler = scheduler(HOUR_MS, 1);
-    scheduler.set_advertise_address(OWN);
-    scheduler.set_peers((1..=count).collect(), 0);
-    assert_eq!(calls_at(&mut scheduler, 0, |_| KNEW_IT).len(), 1, "the first round");
-    scheduler
+fn idle_pod(count: u32) -> Pod {
+    let mut pod = Pod::new(HOUR_MS, 1);
+    pod.set_own_address(OWN);
+    pod.set_peers((1..=count).collect(), 0);
+    assert_eq!(calls_at(&mut pod, 0, |_| KNEW_IT).len(), 1, "the first round");
+    pod
 }
 
 /// Makes all calls that are due from `from_ms` to `end_ms`. Each ends at once, as `outcome` says.
 fn calls_until(
-    scheduler: &mut Scheduler<u32>,
+    pod: &mut Pod,
     from_ms: u64,
     end_ms: u64,
     mut outcome: impl FnMut(Call) -> Outcome,
@@ -66,12 +62,12 @@ fn calls_until(
     let mut now_ms = from_ms;
     let mut calls = Vec::new();
     loop {
-        match scheduler.next(&mut Outbox::default(), now_ms) {
+        match pod.next(now_ms) {
             Action::Exchange { peer, .. } => {
                 let call = Call { at_ms: now_ms, peer };
                 calls.push(call);
                 assert!(calls.len() < 100_000, "it calls for ever");
-                scheduler.exchange_ended(peer, outcome(call), now_ms);
+                pod.exchange_ended(peer, outcome(call), now_ms);
             }
             Action::WaitUntil(ms) => {
                 assert!(ms > now_ms, "waiting for {ms} at {now_ms} is a busy loop");
@@ -85,18 +81,14 @@ fn calls_until(
 }
 
 /// Makes all calls that are due now.
-fn calls_at(
-    scheduler: &mut Scheduler<u32>,
-    now_ms: u64,
-    outcome: impl FnMut(Call) -> Outcome,
-) -> Vec<Call> {
-    calls_until(scheduler, now_ms, now_ms, outcome)
+fn calls_at(pod: &mut Pod, now_ms: u64, outcome: impl FnMut(Call) -> Outcome) -> Vec<Call> {
+    calls_until(pod, now_ms, now_ms, outcome)
 }
 
 /// Opens the exchange that is due, and returns its peer.
 #[track_caller]
-fn open_next(scheduler: &mut Scheduler<u32>, now_ms: u64) -> u32 {
-    match scheduler.next(&mut Outbox::default(), now_ms) {
+fn open_next(pod: &mut Pod, now_ms: u64) -> u32 {
+    match pod.next(now_ms) {
         Action::Exchange { peer, .. } => peer,
         Action::WaitUntil(ms) => panic!("nothing is due from {now_ms} until {ms} ms"),
     }
@@ -104,8 +96,8 @@ fn open_next(scheduler: &mut Scheduler<u32>, now_ms: u64) -> u32 {
 
 /// When a scheduler that has nothing to do at time 0 wakes up.
 #[track_caller]
-fn wakes_at_ms(scheduler: &mut Scheduler<u32>) -> u64 {
-    match scheduler.next(&mut Outbox::default(), 0) {
+fn wakes_at_ms(pod: &mut Pod) -> u64 {
+    match pod.next(0) {
         Action::WaitUntil(ms) => ms,
         Action::Exchange { peer, .. } => panic!("a call to {peer} is due"),
     }
@@ -128,9 +120,9 @@ fn gaps_ms(calls: &[Call]) -> Vec<u64> {
 #[test]
 fn the_same_seed_leads_to_the_same_actions() {
     let run = |seed| {
-        let mut scheduler = scheduler(1_000, seed);
-        scheduler.set_advertise_address(OWN);
-        scheduler.set_peers((1..=20).collect(), 0);
+        let mut pod = Pod::new(1_000, seed);
+        pod.set_own_address(OWN);
+        pod.set_peers((1..=20).collect(), 0);
 
         let mut rng = Rng::with_seed(5);
         let mut random_outcome = |_| match rng.u32(..4) {
@@ -142,10 +134,10 @@ fn the_same_seed_leads_to_the_same_actions() {
         let mut calls = Vec::new();
         for step in 0..50 {
             if step % 5 == 0 {
-                scheduler.relay_known_update(Subtree { tree: 0, size: 20 });
+                pod.relay(20);
             }
             let from_ms = step * 700;
-            calls.extend(calls_until(&mut scheduler, from_ms, from_ms + 699, &mut random_outcome));
+            calls.extend(calls_until(&mut pod, from_ms, from_ms + 699, &mut random_outcome));
         }
         calls
     };

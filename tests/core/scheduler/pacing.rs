@@ -1,40 +1,39 @@
 //! The limits on continued exchanges: a peer that always has more must not crowd out the others.
 
+use super::pod::Pod;
 use super::{
-    HOUR_MS, KNEW_IT, MOVED_NOTHING, MOVED_SOME, calls_at, calls_until, idle_scheduler, peers,
-    scheduler,
+    HOUR_MS, KNEW_IT, MOVED_NOTHING, MOVED_SOME, calls_at, calls_until, idle_pod, peers, sorted,
 };
-use gossip_sidecar::Subtree;
 
 #[test]
 fn a_peer_that_always_has_more_is_not_asked_for_ever() {
-    let mut scheduler = scheduler(1_000, 1);
-    scheduler.set_advertise_address(0);
-    scheduler.set_peers(vec![1, 2], 0);
+    let mut pod = Pod::new(1_000, 1);
+    pod.set_own_address(0);
+    pod.set_peers(vec![1, 2], 0);
 
     let outcome_at = |peer: u32| if peer == 1 { MOVED_NOTHING } else { KNEW_IT };
-    let calls = calls_until(&mut scheduler, 0, 20_000, |call| outcome_at(call.peer));
+    let calls = calls_until(&mut pod, 0, 20_000, |call| outcome_at(call.peer));
     let asked = calls.iter().filter(|call| call.peer == 1).count();
     assert!((32..32 + 20).contains(&asked), "{asked} calls: 32 continuations, and its rounds");
 
     // A complete exchange renews the peer's allowance.
-    calls_until(&mut scheduler, 20_000, 25_000, |_| KNEW_IT);
-    let calls = calls_until(&mut scheduler, 25_000, 35_000, |call| outcome_at(call.peer));
+    calls_until(&mut pod, 20_000, 25_000, |_| KNEW_IT);
+    let calls = calls_until(&mut pod, 25_000, 35_000, |call| outcome_at(call.peer));
     assert!(calls.iter().filter(|call| call.peer == 1).count() > 32);
 }
 
 #[test]
 fn a_large_map_is_fetched_without_a_wait_for_rounds() {
     const EXCHANGES: usize = 300;
-    let mut scheduler = idle_scheduler(20);
-    scheduler.exchange_ended(7, MOVED_SOME, 1_000);
+    let mut pod = idle_pod(20);
+    pod.relay(1);
 
     let mut left = EXCHANGES;
-    let calls = calls_until(&mut scheduler, 1_000, HOUR_MS / 2, |_| {
+    let calls = calls_until(&mut pod, 1_000, HOUR_MS / 2, |_| {
         left -= 1;
         if left > 0 { MOVED_SOME } else { KNEW_IT }
     });
-    assert_eq!(peers(&calls), [7; EXCHANGES]);
+    assert_eq!(peers(&calls), [1; EXCHANGES]);
 
     // The first 32 exchanges follow each other at once, and then there are ten a second.
     let took_ms = calls[EXCHANGES - 1].at_ms - 1_000;
@@ -43,19 +42,19 @@ fn a_large_map_is_fetched_without_a_wait_for_rounds() {
 
 #[test]
 fn deliveries_come_before_a_peer_that_has_more() {
-    let mut scheduler = idle_scheduler(7);
-    scheduler.relay_known_update(Subtree { tree: 0, size: 7 });
-    let calls = calls_at(&mut scheduler, 1, |call| match call.peer {
+    let mut pod = idle_pod(7);
+    pod.relay(7);
+    let calls = calls_at(&mut pod, 1, |call| match call.peer {
         4 => MOVED_NOTHING,
         _ => KNEW_IT,
     });
 
-    assert_eq!(peers(&calls[..7]), [1, 2, 3, 4, 5, 6, 7]);
+    assert_eq!(sorted(peers(&calls[..7])), [1, 2, 3, 4, 5, 6, 7]);
     assert_eq!(peers(&calls[7..]), [4; 32]);
 }
 
 #[test]
 fn an_hour_without_news_costs_nothing_but_rounds() {
-    let mut scheduler = idle_scheduler(100);
-    assert!(calls_until(&mut scheduler, 1, HOUR_MS / 2, |_| KNEW_IT).is_empty());
+    let mut pod = idle_pod(100);
+    assert!(calls_until(&mut pod, 1, HOUR_MS / 2, |_| KNEW_IT).is_empty());
 }

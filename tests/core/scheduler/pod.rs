@@ -1,31 +1,46 @@
-//! A scheduler together with the state that it works on, as a pod's gossip thread has them.
+//! A scheduler together with the state that it works on, as a pod's gossip loop has them.
 
-use super::{HOUR_MS, KNEW_IT, OWN, scheduler};
+use super::{HOUR_MS, KNEW_IT, OWN};
+use fastrand::Rng;
 use gossip_sidecar::news::Outbox;
 use gossip_sidecar::{
-    Completeness, Discovery, Environment, Event, Failure, Members, NameKind, Resolution, Scheduler,
-    Summary,
+    Action, Completeness, Discovery, Environment, Event, Failure, Members, NameKind, NewsAgreement,
+    Outcome, Resolution, Scheduler, Subtree, Summary, Waiting,
 };
 
 pub struct Pod {
     pub scheduler: Scheduler<u32>,
     pub members: Members<u32>,
     pub outbox: Outbox<u32>,
+    pub waiting: Waiting,
+    pub awaited_revision: u64,
     pub now_ms: u64,
 }
 
 impl Pod {
+    /// A pod that knows no address yet, not even its own.
+    pub fn new(interval_ms: u64, seed: u64) -> Self {
+        Self {
+            scheduler: Scheduler::new(interval_ms, 0, Rng::with_seed(seed)),
+            members: Members::default(),
+            outbox: Outbox::default(),
+            waiting: Waiting::Nobody,
+            awaited_revision: 0,
+            now_ms: 0,
+        }
+    }
+
     /// A pod at the address [`OWN`], for which DNS has listed these addresses.
     pub fn listing(addresses: &[u32]) -> Self {
-        let mut pod = Self {
-            scheduler: scheduler(HOUR_MS, 1),
-            members: Members::new(Discovery::new(&[NameKind::Dns], 1_000, Environment::Pod)),
-            outbox: Outbox::default(),
-            now_ms: 0,
-        };
-        pod.scheduler.set_advertise_address(OWN);
+        let members = Members::new(Discovery::new(&[NameKind::Dns], 1_000, Environment::Pod));
+        let mut pod = Self { members, ..Self::new(HOUR_MS, 1) };
+        pod.set_own_address(OWN);
         pod.look_up(addresses);
         pod
+    }
+
+    pub fn set_own_address(&mut self, address: u32) {
+        self.members.add_own_address(address, self.now_ms);
     }
 
     /// DNS answers with these addresses.
@@ -34,12 +49,62 @@ impl Pod {
         self.update_members();
     }
 
+    /// Makes these addresses the listed ones.
+    pub fn set_peers(&mut self, mut addresses: Vec<u32>, now_ms: u64) {
+        addresses.sort_unstable();
+        self.now_ms = now_ms;
+        self.members.set_listed(&addresses, now_ms);
+        self.update_members();
+    }
+
     pub fn update_members(&mut self) {
-        self.scheduler.update_members(&mut self.members, self.now_ms);
+        self.scheduler.follow_members(&mut self.members, &mut self.outbox, self.now_ms);
+    }
+
+    /// The addresses that the pod contacts now.
+    pub fn peers(&mut self) -> Vec<u32> {
+        self.update_members();
+        self.members.addresses()
     }
 
     pub fn handle(&mut self, event: Event<u32>) {
         self.scheduler.handle(event, &mut self.members, &mut self.outbox, self.now_ms);
+    }
+
+    /// What the scheduler says to do at this time.
+    pub fn next(&mut self, now_ms: u64) -> Action<u32> {
+        self.now_ms = now_ms;
+        self.update_members();
+
+        let Self { scheduler, members, outbox, .. } = self;
+        scheduler.follow_waiting(self.waiting, self.awaited_revision, members, now_ms);
+        scheduler.step(members, outbox, now_ms)
+    }
+
+    /// An older release asks the pod to pass a write on to this many peers.
+    pub fn relay(&mut self, size: u32) {
+        self.handle(Event::Relay(Subtree { tree: 0, size }));
+    }
+
+    /// The process with the same id as its address calls the pod.
+    pub fn is_called_by(&mut self, address: u32) {
+        let summary = Summary { peer: Some(address), ..Summary::default() };
+        self.members.record_caller(address, &summary, self.now_ms);
+    }
+
+    /// A call to this address ends. If it has succeeded, its connection is a link.
+    pub fn exchange_ended(&mut self, address: u32, outcome: Outcome, now_ms: u64) {
+        self.now_ms = now_ms;
+        if outcome == Outcome::Failed {
+            return self.fails(address);
+        }
+
+        if outcome.is_success() {
+            let summary =
+                Summary { peer: Some(address), news: NewsAgreement::Agreed, ..Summary::default() };
+            self.members.record_exchange(Some(address), &summary, now_ms);
+        }
+        self.handle(Event::Ended(address, Ok(outcome)));
     }
 
     /// A call to this address ends in a complete exchange. The responder's node id is the same as

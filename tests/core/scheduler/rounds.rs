@@ -1,17 +1,17 @@
 //! Rounds of the timer: when one starts, and which peers it calls.
 
+use super::pod::Pod;
 use super::{
-    HOUR_MS, KNEW_IT, MOVED_SOME, calls_at, calls_until, gaps_ms, open_next, peers, scheduler,
-    sorted, wakes_at_ms,
+    HOUR_MS, KNEW_IT, MOVED_SOME, calls_at, calls_until, gaps_ms, open_next, peers, sorted,
+    wakes_at_ms,
 };
-use gossip_sidecar::news::Outbox;
-use gossip_sidecar::{Action, Outcome, Scheduler};
+use gossip_sidecar::{Action, Outcome};
 
 #[test]
 fn the_timer_fires_after_the_interval_give_or_take_ten_percent() {
-    let mut scheduler = scheduler(1_000, 3);
-    scheduler.set_peers(vec![1], 0);
-    let gaps = gaps_ms(&calls_until(&mut scheduler, 0, 2_000_000, |_| KNEW_IT));
+    let mut pod = Pod::new(1_000, 3);
+    pod.set_peers(vec![1], 0);
+    let gaps = gaps_ms(&calls_until(&mut pod, 0, 2_000_000, |_| KNEW_IT));
     assert!(gaps.len() > 1_800);
     assert!(gaps.iter().all(|gap| (900..=1_100).contains(gap)), "{gaps:?}");
 
@@ -23,7 +23,7 @@ fn the_timer_fires_after_the_interval_give_or_take_ten_percent() {
 
 #[test]
 fn the_first_round_comes_at_a_random_time_within_the_first_interval() {
-    let phases: Vec<u64> = (0..500).map(|seed| wakes_at_ms(&mut scheduler(1_000, seed))).collect();
+    let phases: Vec<u64> = (0..500).map(|seed| wakes_at_ms(&mut Pod::new(1_000, seed))).collect();
 
     // A round that falls on time 0 finds no peer, so the wait is for the round after it.
     assert!(phases.iter().all(|ms| (1..=1_100).contains(ms)), "{phases:?}");
@@ -37,28 +37,28 @@ fn the_first_round_comes_at_a_random_time_within_the_first_interval() {
 
 #[test]
 fn the_first_peers_start_a_round_at_once_and_later_ones_do_not() {
-    let mut scheduler = scheduler(HOUR_MS, 2);
-    assert!(calls_at(&mut scheduler, 7, |_| KNEW_IT).is_empty());
+    let mut pod = Pod::new(HOUR_MS, 2);
+    assert!(calls_at(&mut pod, 7, |_| KNEW_IT).is_empty());
 
-    scheduler.set_peers(vec![4], 7);
-    assert_eq!(peers(&calls_at(&mut scheduler, 7, |_| KNEW_IT)), [4]);
+    pod.set_peers(vec![4], 7);
+    assert_eq!(peers(&calls_at(&mut pod, 7, |_| KNEW_IT)), [4]);
 
-    scheduler.set_peers(vec![4, 5], 8);
-    assert!(calls_at(&mut scheduler, 8, |_| KNEW_IT).is_empty());
+    pod.set_peers(vec![4, 5], 8);
+    assert!(calls_at(&mut pod, 8, |_| KNEW_IT).is_empty());
 
     // Once all peers were gone, the next peer counts as the first again.
-    scheduler.set_peers(vec![], 9);
-    scheduler.set_peers(vec![6], 10);
-    assert_eq!(peers(&calls_at(&mut scheduler, 10, |_| KNEW_IT)), [6]);
+    pod.set_peers(vec![], 9);
+    pod.set_peers(vec![6], 10);
+    assert_eq!(peers(&calls_at(&mut pod, 10, |_| KNEW_IT)), [6]);
 }
 
 #[test]
 fn a_shuffled_cycle_reaches_every_peer_once() {
-    let mut scheduler = scheduler(1_000, 4);
+    let mut pod = Pod::new(1_000, 4);
     let everyone: Vec<u32> = (1..=20).collect();
-    scheduler.set_peers(everyone.clone(), 0);
+    pod.set_peers(everyone.clone(), 0);
 
-    let called = peers(&calls_until(&mut scheduler, 0, 200_000, |_| KNEW_IT));
+    let called = peers(&calls_until(&mut pod, 0, 200_000, |_| KNEW_IT));
     let cycles: Vec<&[u32]> = called.chunks_exact(20).collect();
     assert!(cycles.len() > 8);
 
@@ -70,27 +70,26 @@ fn a_shuffled_cycle_reaches_every_peer_once() {
 
 #[test]
 fn a_peer_that_is_no_longer_listed_is_not_called() {
-    let mut scheduler = scheduler(1_000, 4);
-    scheduler.set_peers((1..=20).collect(), 0);
-    assert!(!calls_until(&mut scheduler, 0, 3_000, |_| KNEW_IT).is_empty());
+    let mut pod = Pod::new(1_000, 4);
+    pod.set_peers((1..=20).collect(), 0);
+    assert!(!calls_until(&mut pod, 0, 3_000, |_| KNEW_IT).is_empty());
 
-    scheduler.set_peers(vec![9, 3, 9, 5], 3_000);
-    assert_eq!(scheduler.peers(), [3, 5, 9]);
+    pod.set_peers(vec![9, 3, 9, 5], 3_000);
+    assert_eq!(pod.peers(), [3, 5, 9]);
 
-    let called = peers(&calls_until(&mut scheduler, 3_000, 30_000, |_| KNEW_IT));
+    let called = peers(&calls_until(&mut pod, 3_000, 30_000, |_| KNEW_IT));
     assert!(called.len() > 20 && called.iter().all(|peer| [3, 5, 9].contains(peer)), "{called:?}");
 }
 
 #[test]
 fn a_round_tries_three_peers_until_one_answers() {
-    let mut scheduler = scheduler(1_000, 5);
-    scheduler.set_peers((1..=50).collect(), 0);
-
     // In one round the first call succeeds, in the next the second, then the third, then none.
-    for (round, successful_try) in (1..=4).cycle().take(12).enumerate() {
-        let round_ms = if round == 0 { 0 } else { wakes_at_ms(&mut scheduler) };
+    for (seed, successful_try) in (0..12).zip((1..=4).cycle()) {
+        let mut pod = Pod::new(1_000, seed);
+        pod.set_peers((1..=50).collect(), 0);
+
         let mut tries = 0;
-        let calls = calls_at(&mut scheduler, round_ms, |_| {
+        let calls = calls_at(&mut pod, 0, |_| {
             tries += 1;
             if tries == successful_try { KNEW_IT } else { Outcome::Failed }
         });
@@ -105,52 +104,52 @@ fn a_round_tries_three_peers_until_one_answers() {
 
 #[test]
 fn an_incomplete_exchange_is_continued_with_the_same_peer_at_once() {
-    let mut scheduler = scheduler(HOUR_MS, 6);
-    scheduler.set_peers((1..=20).collect(), 0);
+    let mut pod = Pod::new(HOUR_MS, 6);
+    pod.set_peers((1..=20).collect(), 0);
 
     let mut left = 4;
-    let calls = calls_at(&mut scheduler, 0, |_| {
+    let calls = calls_at(&mut pod, 0, |_| {
         left -= 1;
         if left > 0 { MOVED_SOME } else { KNEW_IT }
     });
     assert_eq!(peers(&calls), [calls[0].peer; 4]);
-    assert!(calls_at(&mut scheduler, 1, |_| KNEW_IT).is_empty());
+    assert!(calls_at(&mut pod, 1, |_| KNEW_IT).is_empty());
 }
 
 #[test]
 fn an_incomplete_exchange_is_not_continued_with_a_peer_that_failed_or_left() {
     let after_incomplete_exchange = || {
-        let mut scheduler = scheduler(HOUR_MS, 6);
-        scheduler.set_peers((1..=2).collect(), 0);
-        let peer = open_next(&mut scheduler, 0);
-        scheduler.exchange_ended(peer, MOVED_SOME, 0);
-        (scheduler, peer)
+        let mut pod = Pod::new(HOUR_MS, 6);
+        pod.set_peers((1..=2).collect(), 0);
+        let peer = open_next(&mut pod, 0);
+        pod.exchange_ended(peer, MOVED_SOME, 0);
+        (pod, peer)
     };
 
-    let (mut scheduler, peer) = after_incomplete_exchange();
-    assert_eq!(peers(&calls_at(&mut scheduler, 0, |_| Outcome::Failed)), [peer]);
+    let (mut pod, peer) = after_incomplete_exchange();
+    assert_eq!(peers(&calls_at(&mut pod, 0, |_| Outcome::Failed)), [peer]);
 
-    let (mut scheduler, peer) = after_incomplete_exchange();
+    let (mut pod, peer) = after_incomplete_exchange();
     let other_peer = if peer == 1 { 2 } else { 1 };
-    scheduler.set_peers(vec![other_peer], 0);
-    assert!(calls_at(&mut scheduler, 0, |_| KNEW_IT).is_empty());
+    pod.set_peers(vec![other_peer], 0);
+    assert!(calls_at(&mut pod, 0, |_| KNEW_IT).is_empty());
 }
 
 #[test]
 fn a_peer_that_is_too_busy_to_continue_is_asked_again_soon() {
-    let mut scheduler = scheduler(HOUR_MS, 6);
-    scheduler.set_peers((1..=20).collect(), 0);
+    let mut pod = Pod::new(HOUR_MS, 6);
+    pod.set_peers((1..=20).collect(), 0);
 
     let mut outcomes = [MOVED_SOME, Outcome::Busy, Outcome::Busy].into_iter();
-    let calls = calls_until(&mut scheduler, 0, 1_000, |_| outcomes.next().unwrap_or(KNEW_IT));
+    let calls = calls_until(&mut pod, 0, 1_000, |_| outcomes.next().unwrap_or(KNEW_IT));
     assert_eq!(peers(&calls), [calls[0].peer; 4]);
     assert!(gaps_ms(&calls)[1..].iter().all(|gap_ms| (20..=100).contains(gap_ms)), "{calls:?}");
 }
 
 /// Opens all exchanges that are due, and returns their peers. None of them ends.
-fn open_all(scheduler: &mut Scheduler<u32>, now_ms: u64) -> Vec<u32> {
+fn open_all(pod: &mut Pod, now_ms: u64) -> Vec<u32> {
     let mut peers = Vec::new();
-    while let Action::Exchange { peer, .. } = scheduler.next(&mut Outbox::default(), now_ms) {
+    while let Action::Exchange { peer, .. } = pod.next(now_ms) {
         peers.push(peer);
     }
     peers
@@ -158,13 +157,13 @@ fn open_all(scheduler: &mut Scheduler<u32>, now_ms: u64) -> Vec<u32> {
 
 #[test]
 fn a_round_goes_on_with_the_next_peer_while_one_does_not_respond() {
-    let mut scheduler = scheduler(HOUR_MS, 1);
-    scheduler.set_peers((1..=9).collect(), 0);
-    let mut opened = open_all(&mut scheduler, 0);
+    let mut pod = Pod::new(HOUR_MS, 1);
+    pod.set_peers((1..=9).collect(), 0);
+    let mut opened = open_all(&mut pod, 0);
     assert_eq!(opened.len(), 1);
 
     for (now_ms, count) in [(49, 0), (50, 1), (100, 1), (150, 0)] {
-        let more = open_all(&mut scheduler, now_ms);
+        let more = open_all(&mut pod, now_ms);
         assert_eq!(more.len(), count, "at {now_ms} ms");
 
         opened.extend(more);
@@ -175,19 +174,19 @@ fn a_round_goes_on_with_the_next_peer_while_one_does_not_respond() {
     assert_eq!(opened.len(), 3, "three different ones are tried");
 
     for peer in opened {
-        scheduler.exchange_ended(peer, Outcome::Failed, 500);
+        pod.exchange_ended(peer, Outcome::Failed, 500);
     }
-    assert!(calls_at(&mut scheduler, 500, |_| KNEW_IT).is_empty());
+    assert!(calls_at(&mut pod, 500, |_| KNEW_IT).is_empty());
 }
 
 #[test]
 fn a_round_does_not_call_a_peer_whose_exchange_is_still_open() {
-    let mut scheduler = scheduler(1_000, 1);
-    scheduler.set_peers(vec![1], 0);
-    assert_eq!(open_next(&mut scheduler, 0), 1);
+    let mut pod = Pod::new(1_000, 1);
+    pod.set_peers(vec![1], 0);
+    assert_eq!(open_next(&mut pod, 0), 1);
 
-    assert!(calls_until(&mut scheduler, 0, 3_000, |_| KNEW_IT).is_empty());
+    assert!(calls_until(&mut pod, 0, 3_000, |_| KNEW_IT).is_empty());
 
-    scheduler.exchange_ended(1, KNEW_IT, 3_000);
-    assert!(!calls_until(&mut scheduler, 3_000, 5_000, |_| KNEW_IT).is_empty());
+    pod.exchange_ended(1, KNEW_IT, 3_000);
+    assert!(!calls_until(&mut pod, 3_000, 5_000, |_| KNEW_IT).is_empty());
 }

@@ -6,8 +6,12 @@ use siphasher::sip::SipHasher13;
 use std::collections::BTreeMap;
 use std::hash::Hasher;
 
-/// The greatest number of DNS names under which the nodes can be listed.
-pub(super) const MAX_NAMES: usize = 3;
+/// The greatest number of DNS names under which the nodes can be listed, that of the serving
+/// pods included.
+pub(super) const MAX_NAMES: usize = 4;
+
+/// How long Kubernetes takes a dead pod for serving.
+const DEATH_NOTICED_US: u64 = 45_000_000;
 
 /// How long a resolver waits for a silent server.
 const SILENCE_US: u64 = 3_000_000;
@@ -37,14 +41,13 @@ pub(super) struct Resolver {
 /// The answers that the servers repeat.
 pub(super) type Caches = BTreeMap<CacheKey, Cached>;
 
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct CacheKey {
     server: usize,
     service: u32,
     name: usize,
 }
 
-#[derive(Default)]
 pub(super) struct Cached {
     addresses: Vec<u32>,
     until_us: u64,
@@ -82,7 +85,7 @@ impl Simulator {
     /// Breaks a random name in a random way.
     pub(super) fn break_a_name(&mut self) {
         let fault = self.rng.choice([DnsFault::Error, DnsFault::Silence, DnsFault::Denial]);
-        self.dns_faults[self.rng.usize(..self.settings.names)] = fault;
+        self.dns_faults[self.rng.usize(..self.settings.all_names())] = fault;
     }
 
     /// Runs the look-ups of a node that are due.
@@ -93,7 +96,7 @@ impl Simulator {
 
         let uptime_ms = self.uptime_ms(node);
         let mut has_changed = false;
-        for name in 0..self.settings.names {
+        for name in 0..self.settings.all_names() {
             if self.now_us < self.look_up_due_us(node, name) {
                 continue;
             }
@@ -106,16 +109,12 @@ impl Simulator {
         }
         self.schedule_look_up(node);
 
-        if has_changed {
+        // The gossip thread starts along with the resolvers.
+        let is_first_look_up = self.nodes[node].wait == 0;
+        if has_changed || is_first_look_up {
             self.run_gossip(node);
-            return;
         }
-
-        // A drain or a write may have been waiting only for a current answer.
-        let has_exited = self.exit_if_drained(node);
-        if !has_exited {
-            self.confirm_replicas(node);
-        }
+        self.recheck_confirmations(node);
     }
 
     fn look_up_due_us(&self, node: usize, name: usize) -> u64 {
@@ -125,7 +124,7 @@ impl Simulator {
     }
 
     pub(super) fn schedule_look_up(&mut self, node: usize) {
-        let due_times = (0..self.settings.names).map(|name| self.look_up_due_us(node, name));
+        let due_times = (0..self.settings.all_names()).map(|name| self.look_up_due_us(node, name));
         let at_us = due_times.min().expect("there is a name");
         self.nodes[node].look_up_at_us = at_us;
 
@@ -135,7 +134,11 @@ impl Simulator {
 
     /// Looks up one name. Returns `None` while the resolver waits for a silent server.
     fn resolve(&mut self, node: usize, name: usize) -> Option<Resolution<u32>> {
-        let all_addresses = self.ask_a_server(self.nodes[node].service, name);
+        let is_ready_name = name == self.settings.names;
+        let all_addresses = match self.nodes[node].cached_answer.clone() {
+            Some(addresses) if !is_ready_name => addresses,
+            _ => self.ask_a_server(self.nodes[node].service, name),
+        };
         let total = all_addresses.len();
         let mut answer = self.apply_view(node, all_addresses);
         let is_truncated = answer.len() < total;
@@ -160,7 +163,8 @@ impl Simulator {
         }
 
         resolver.answer = Some(answer.clone());
-        self.counters.omitting_answers += u64::from(!answer.contains(&(node as u32)));
+        self.counters.omitting_answers +=
+            u64::from(!is_ready_name && !answer.contains(&(node as u32)));
         if answer.is_empty() {
             Some(Resolution::NotYet)
         } else if is_truncated {
@@ -174,17 +178,39 @@ impl Simulator {
     fn ask_a_server(&mut self, service: u32, name: usize) -> Vec<u32> {
         let servers = self.settings.dns_servers;
         let server = if servers > 1 { self.rng.usize(..servers) } else { 0 };
-        let cached = self.dns_caches.entry(CacheKey { server, service, name }).or_default();
+        let key = CacheKey { server, service, name };
 
-        if self.now_us >= cached.until_us {
-            let is_selected = |&address: &u32| {
-                let node = node_at(address);
-                node % self.settings.names == name && self.nodes[node].service == service
-            };
-            cached.addresses = self.listed.iter().copied().filter(is_selected).collect();
-            cached.until_us = self.now_us + self.settings.dns_cache_us;
+        if self.dns_caches.get(&key).is_none_or(|cached| self.now_us >= cached.until_us) {
+            let mut addresses = self.addresses_of_name(name);
+            addresses.retain(|&address| self.nodes[node_at(address)].service == service);
+            let until_us = self.now_us + self.settings.dns_cache_us;
+            self.dns_caches.insert(key, Cached { addresses, until_us });
         }
-        cached.addresses.clone()
+        self.dns_caches[&key].addresses.clone()
+    }
+
+    /// What Kubernetes lists under a name, in any Service.
+    fn addresses_of_name(&self, name: usize) -> Vec<u32> {
+        let names = self.settings.names;
+        if name == names {
+            return self.frozen_serving.clone().unwrap_or_else(|| self.serving());
+        }
+        self.listed.iter().copied().filter(|&address| node_at(address) % names == name).collect()
+    }
+
+    /// The addresses of the pods that Kubernetes takes for serving.
+    fn serving(&self) -> Vec<u32> {
+        let seems_to_serve = |&address: &u32| {
+            let process = &self.nodes[node_at(address)];
+            let is_unnoticed = |died_us| self.now_us < died_us + DEATH_NOTICED_US;
+            process.is_serving() || process.died_serving_us.is_some_and(is_unnoticed)
+        };
+        self.listed.iter().copied().filter(seems_to_serve).collect()
+    }
+
+    /// Keeps the list of serving pods as it is now, for ever.
+    pub fn freeze_serving_pods(&mut self) {
+        self.frozen_serving = Some(self.serving());
     }
 
     /// The part of the addresses that a node gets to see.

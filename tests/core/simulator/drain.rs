@@ -29,9 +29,6 @@ impl Simulator {
         let uptime_ms = self.uptime_ms(node);
         let process = &mut self.nodes[node];
         let exit = process.lifecycle.poll_drain(&mut process.store, &process.members, uptime_ms);
-        if process.lifecycle.is_draining() {
-            process.scheduler.note_awaited(process.store.hand_over_revision(), uptime_ms);
-        }
 
         match exit {
             None => return false,

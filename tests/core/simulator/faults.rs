@@ -40,7 +40,9 @@ impl Simulator {
     /// Kills a node, which DNS continues to list.
     pub fn kill(&mut self, node: usize) {
         self.hang_up(node);
-        self.nodes[node].is_up = false;
+        let process = &mut self.nodes[node];
+        process.died_serving_us = process.is_serving().then_some(self.now_us);
+        process.is_up = false;
         self.note_death(node);
     }
 
@@ -125,7 +127,7 @@ impl Simulator {
         process.answering = 0;
         self.nodes[node] = process;
         for peer in cut_calls {
-            self.notify_of_end(node, peer, Outcome::Failed);
+            self.end_call(node, peer, Outcome::Failed);
         }
 
         self.schedule_look_up(node);

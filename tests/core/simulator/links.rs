@@ -1,15 +1,17 @@
 //! News on the simulated connections: sending it, losing it on the way, and reading it.
 //!
-//! A *link* is a kept connection that may carry news. The core's [`NewsSender`] and [`NewsReader`]
-//! run here as they do in the sidecar; this file stands in for the sockets and the threads.
+//! A *link* is a kept connection that may carry news. The core's gossip loop and [`NewsReader`]
+//! run here as they do in the sidecar; this file stands in for the sockets.
 
 use super::connections::Fate;
 use super::event::LinkAnswer;
 use super::node::Notice;
 use super::session::BYTE_TIMEOUT_US;
-use super::{Event, Simulator, node_at};
-use gossip_sidecar::news::{Batch, LinkHost, LinkStatus, NewsReader, NewsSender, Outbox};
-use gossip_sidecar::{Message, NewsSupport, SMALL_SEGMENT_BYTES, Store, Summary};
+use super::{Event, Node, Simulator, node_at};
+use gossip_sidecar::news::{Batch, LinkHost, LinkStatus, NewsReader, Outbox};
+use gossip_sidecar::{
+    GossipHost, GossipState, Message, NewsSupport, SMALL_SEGMENT_BYTES, Store, Summary,
+};
 
 /// A batch on its way.
 #[derive(Debug)]
@@ -27,82 +29,32 @@ pub(super) struct Parcel {
     pub(super) bytes: Vec<u8>,
 }
 
-/// What the threads of a node do to send news.
-impl Simulator {
-    /// Tells the gossip thread, once per round, that the map has changed.
-    pub(super) fn note_news(&mut self, node: usize) {
-        if !self.nodes[node].has_sent_news_notice {
-            self.nodes[node].has_sent_news_notice = true;
-            self.notify(node, Notice::News);
-        }
-    }
-
-    /// What the thread of a request does after a write.
-    pub(super) fn send_writes(&mut self, node: usize) {
-        if self.nodes[node].batching.holds_until_ms().is_none() {
-            self.send_unless_held(node);
-            self.run_gossip_if_needed(node);
-        }
-        self.note_news(node);
-    }
-
-    fn run_gossip_if_needed(&mut self, node: usize) {
-        let process = &self.nodes[node];
-        let has_work = process.outbox.peers_to_call().next().is_some()
-            || process.outbox.unanswered().next().is_some()
-            || process.batching.holds_until_ms().is_some()
-            || process.outbox.next_batch_at_ms().is_some()
-            || process.sending_until_us > self.now_us;
-
-        if has_work {
-            self.run_gossip(node);
-        }
-    }
-
-    /// Sends the pending news, unless it is held back for a batch or another thread is sending.
-    pub(super) fn send_unless_held(&mut self, node: usize) {
-        let process = &mut self.nodes[node];
-        let is_other_thread_sending = process.sending_until_us > self.now_us;
-        if !self.settings.eager || is_other_thread_sending {
-            return;
-        }
-
-        let total_updates = process.store.recent_updates().end();
-        let uptime_ms = process.uptime_ms(self.now_us);
-        if process.batching.poll_send(total_updates, uptime_ms) {
-            self.sender(node, &mut Batch::default()).send_to_all();
-        }
-    }
-
-    /// Sends a peer its news, ahead of an exchange with it.
-    pub(super) fn send_news_to(&mut self, node: usize, peer: u32) {
-        self.sender(node, &mut Batch::default()).send_before_exchange(peer);
-    }
-
-    /// Reads what has arrived on a link, and drops the link if it is broken.
-    pub(super) fn read_answers(&mut self, node: usize, peer: u32) {
-        self.sender(node, &mut Batch::default()).collect_answers(peer);
-    }
-
-    fn sender<'a>(
-        &'a mut self,
-        node: usize,
-        batch: &'a mut Batch,
-    ) -> NewsSender<'a, NodeLinks<'a>> {
-        NewsSender::new(NodeLinks { simulator: self, node }, batch)
-    }
+/// One node, as its gossip loop sees it.
+pub(super) struct Host<'a> {
+    pub simulator: &'a mut Simulator,
+    pub node: usize,
 }
 
-/// The links of one node.
-struct NodeLinks<'a> {
-    simulator: &'a mut Simulator,
-    node: usize,
+impl GossipHost for Host<'_> {
+    fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_, u32>) -> T) -> T {
+        let Node { outbox, members, lifecycle, recovery, .. } =
+            &mut self.simulator.nodes[self.node];
+        action(GossipState { outbox, members, lifecycle, recovery })
+    }
+
+    fn take_events(&mut self) -> Vec<Notice> {
+        std::mem::take(&mut self.simulator.nodes[self.node].inbox)
+    }
+
+    fn awaited_revision(&self) -> Option<u64> {
+        self.simulator.nodes[self.node].life.awaited.last().map(|write| write.revision)
+    }
 }
 
 /// A link has been reset, or is no longer kept.
-struct LinkClosed;
+pub(super) struct LinkClosed;
 
-impl LinkHost for NodeLinks<'_> {
+impl LinkHost for Host<'_> {
     type Peer = u32;
     type Error = LinkClosed;
 
@@ -116,7 +68,12 @@ impl LinkHost for NodeLinks<'_> {
 
     fn with_store<T>(&mut self, action: impl FnOnce(&mut Outbox<u32>, &Store) -> T) -> T {
         let process = &mut self.simulator.nodes[self.node];
-        action(&mut process.outbox, &process.store)
+        if self.simulator.settings.eager {
+            action(&mut process.outbox, &process.store)
+        } else {
+            // An outbox without branches has no news for anybody.
+            action(&mut Outbox::default(), &process.store)
+        }
     }
 
     fn is_isolated(&self) -> bool {
@@ -265,8 +222,7 @@ impl Simulator {
         self.take_step(node);
         let has_to_pass_on = self.merge_parcel(parcel);
         if has_to_pass_on {
-            self.sender(node, &mut Batch::default()).send_to_all();
-            self.run_gossip_if_needed(node);
+            self.run_beside_gossip(node, |gossip, host| gossip.pass_on(host));
         }
         self.note_news(node);
     }

@@ -73,18 +73,19 @@ impl Simulator {
     ) {
         self.record_exchange(node, None, summary);
 
+        let uptime_ms = self.uptime_ms(node);
         let process = &mut self.nodes[node];
-        if let Some(caller_id) = summary.peer {
-            process.inbox.push_back(Notice::Heard(caller, caller_id));
-        }
-        if !process.has_advertise_address {
-            process.has_advertise_address = true;
-            process.inbox.push_back(Notice::AdvertiseAddress(own_address));
+        let has_learned_address = !std::mem::replace(&mut process.has_advertise_address, true);
+        if has_learned_address {
+            process.members.add_own_address(own_address, uptime_ms);
         }
 
-        if !process.inbox.is_empty() {
+        let concerns_scheduler = process.members.record_caller(caller, summary, uptime_ms);
+        let has_urgent_notice = process.inbox.iter().any(|notice| !matches!(notice, Notice::News));
+        if has_learned_address || concerns_scheduler || has_urgent_notice {
             self.run_gossip(node);
         }
+        self.recheck_confirmations(node);
     }
 
     /// A turn, or the part of it that was not lost, reaches one side. `is_reset` says that a reset
@@ -191,7 +192,7 @@ impl Simulator {
         self.take_introductions(node, exchange);
         let member = self.nodes[node].has_member(peer).then_some(peer);
         self.record_exchange(node, member, &summary);
-        self.notify_of_end(node, peer, Outcome::of(&summary));
+        self.end_call(node, peer, Outcome::of(&summary));
     }
 
     fn take_introductions(&mut self, node: usize, exchange: &Exchange) {
@@ -232,7 +233,7 @@ impl Simulator {
             Outcome::Failed => self.note_refusal(node, node_at(peer)),
             _ => {}
         }
-        self.notify_of_end(node, peer, outcome);
+        self.end_call(node, peer, outcome);
     }
 
     /// Accounts for one step under the store's lock. Steps queue for the node's one processor, and

@@ -119,3 +119,22 @@ fn a_write_for_all_succeeds_on_a_lone_node_only_once_dns_has_answered() {
     assert_refused(&response, 504);
     assert!(response.text().starts_with("no other pod is known so far;"), "{response:?}");
 }
+
+#[test]
+fn a_write_for_the_ready_nodes_does_without_a_dead_one_only_if_that_is_not_listed_as_ready() {
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.nodes[2].kill();
+    let write = |node: &Node, wait| {
+        node.request("PUT", &format!("/map?k=key&replicas=ready&wait={wait}"), b"v")
+    };
+
+    let late = write(&cluster.nodes[0], "1s");
+    assert_refused(&late, 504);
+    assert!(late.text().contains(&format!("and not {};", cluster.nodes[2].peer)), "{late:?}");
+
+    let all: Vec<String> = cluster.nodes.iter().map(|node| node.peer.to_string()).collect();
+    let (listed, ready) = (all.join(","), all[..2].join(","));
+    cluster.nodes[0].kill();
+    cluster.nodes[0].start_again(&[("SERVICE_DNS_NAME", &listed), ("READY_DNS_NAME", &ready)]);
+    assert!(write(&cluster.nodes[0], "60s").status < 300);
+}

@@ -6,7 +6,7 @@ use gossip_sidecar::SETTINGS;
 use std::net::{IpAddr, TcpListener};
 
 /// For each setting: its name, invalid values, and the valid example that the error must show.
-const BAD_SETTINGS: [(&str, &[&str], &str); 23] = [
+const BAD_SETTINGS: [(&str, &[&str], &str); 24] = [
     ("CLIENT_PORT", &["0", "65536", "-1", "http", "off", "80 ", "8080,8081"], "8080"),
     (
         "CLIENT_BIND",
@@ -22,6 +22,7 @@ const BAD_SETTINGS: [(&str, &[&str], &str); 23] = [
         &["a b", "name:0", "name:x", "name:65536", ",", "a,,b", "http://name", "a/b", "[::1]", "ä"],
         "gossip-sidecar",
     ),
+    ("READY_DNS_NAME", &["a b", "name:0", ",", "http://name"], "gossip-sidecar"),
     (
         "METRICS_BIND",
         &["9464", "0.0.0.0", "host:9464", "::1:9464", "0.0.0.0:0", "127.0.0.1:1,2"],

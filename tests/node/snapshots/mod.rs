@@ -8,6 +8,7 @@ mod files;
 mod volumes;
 mod sharing;
 mod hangs;
+mod unready;
 mod backups;
 mod power_cuts;
 mod random_cuts;

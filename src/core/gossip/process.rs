@@ -1,18 +1,19 @@
-//! What is known about the processes that this node has met, whatever their addresses.
+//! What is known about the process that responds at a member's address.
 //!
 //! A process is identified by its node id, which it draws when it starts. The revisions in the
 //! fields below are those of our own store: one number says how much of it a process holds.
 
-use crate::core::exchange::Summary;
+use crate::core::exchange::{NewsAgreement, Summary};
 use crate::core::store::KnownToHave;
 
-/// The most processes remembered. Each restart of a peer adds one.
-const MAX_PROCESSES: usize = 1024;
-
 /// What is known about a process, and how the last exchange with it went, whoever opened it.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Process {
-    node: u32,
+    pub(super) node: u32,
+    /// When the process first responded.
+    pub(super) met_ms: u64,
+    /// How long our last successful call took.
+    pub(super) last_call_ms: u64,
     /// When the last exchange ended.
     pub exchanged_at_ms: u64,
     /// Whether the last exchange found that neither side had anything that the other lacked.
@@ -20,8 +21,13 @@ pub struct Process {
     /// How far its clock is ahead of ours, once a prompt response has shown that.
     pub clock_offset_ms: Option<i64>,
     /// Whether a clock has jumped since we last called the process.
-    is_clock_stale: bool,
-    pub(super) contact: Contact,
+    pub(super) is_clock_stale: bool,
+    /// Whether the process started before ours, once that is known.
+    pub(super) is_older: Option<bool>,
+    /// Whether a call has brought us everything that the process had as a ready node.
+    pub(super) has_given_map: bool,
+    /// Whether we have told the process that we are draining.
+    pub(super) knows_of_our_drain: bool,
     /// Whether our last call was a complete exchange and found the process starting.
     pub(super) is_starting: bool,
     /// A drain is never cancelled, so this is never reset.
@@ -38,17 +44,11 @@ pub struct Process {
     agreed_revision: u64,
 }
 
-/// The closest contact that this node has had with a process.
-#[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum Contact {
-    #[default]
-    None,
-    /// It has called us, but has never responded to a call of ours.
-    Called,
-    Responded,
-}
-
 impl Process {
+    pub(super) fn new(node: u32, now_ms: u64) -> Self {
+        Self { node, met_ms: now_ms, ..Self::default() }
+    }
+
     /// Records what any exchange shows, whoever opened it.
     pub(super) fn record_exchange(&mut self, summary: &Summary, now_ms: u64) {
         let has_moved_nothing = summary.given == 0 && summary.taken == 0 && summary.purged == 0;
@@ -67,9 +67,17 @@ impl Process {
 
     /// Records what only an exchange that we opened can show.
     pub(super) fn record_response(&mut self, summary: &Summary) {
-        self.contact = Contact::Responded;
         self.is_clock_stale = false;
         self.is_starting = summary.is_complete() && summary.peer_is_starting;
+        self.has_given_map |= summary.has_caught_up;
+        self.knows_of_our_drain |= summary.has_said_draining;
+
+        if let Some(uptime_ms) = summary.peer_uptime_ms {
+            self.is_older = Some(uptime_ms > summary.began_at_uptime_ms);
+        } else if summary.news != NewsAgreement::Undecided {
+            // Only an older release leaves its uptime out, and that is what a roll-out replaces.
+            self.is_older.get_or_insert(true);
+        }
 
         if summary.is_confirmed_by_peer {
             self.confirmed_revision = self.confirmed_revision.max(summary.revision);
@@ -91,51 +99,5 @@ impl Process {
         let is_full = self.filled_revision > self.confirmed_revision;
 
         !self.is_draining && !self.is_clock_stale && (is_up_to_date || is_full)
-    }
-}
-
-/// The processes, sorted by node id.
-#[derive(Default)]
-pub(super) struct Processes {
-    sorted: Vec<Process>,
-}
-
-impl Processes {
-    pub fn get(&self, node: u32) -> Option<&Process> {
-        let index = self.sorted.binary_search_by_key(&node, |process| process.node).ok()?;
-        Some(&self.sorted[index])
-    }
-
-    pub fn get_or_add(&mut self, node: u32) -> &mut Process {
-        if let Ok(index) = self.sorted.binary_search_by_key(&node, |process| process.node) {
-            return &mut self.sorted[index];
-        }
-
-        if self.sorted.len() == MAX_PROCESSES {
-            let oldest = (0..MAX_PROCESSES).min_by_key(|&index| self.sorted[index].exchanged_at_ms);
-            self.sorted.remove(oldest.unwrap_or_default());
-        }
-
-        let index = self.sorted.partition_point(|process| process.node < node);
-        self.sorted.insert(index, Process { node, ..Process::default() });
-        &mut self.sorted[index]
-    }
-
-    /// Whether a process has called us that none of our own calls has reached.
-    pub fn has_unreached_caller(&self) -> bool {
-        self.sorted.iter().any(|process| process.contact == Contact::Called)
-    }
-
-    pub fn mark_clocks_stale(&mut self) {
-        for process in &mut self.sorted {
-            process.is_clock_stale = true;
-        }
-    }
-
-    pub fn void_confirmations(&mut self) {
-        for process in &mut self.sorted {
-            process.confirmed_revision = 0;
-            process.filled_revision = 0;
-        }
     }
 }

@@ -1,0 +1,104 @@
+//! What the log has said about each peer, and what it has yet to say.
+
+use super::member::{Member, SETTLED_MS};
+use super::members::Members;
+
+/// A change in the membership that is worth a log line.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Transition {
+    /// The address has responded for the first time.
+    Joined,
+    /// DNS no longer lists an address that was reported before.
+    Left,
+    /// Exchanges with a listed address keep failing.
+    Failing,
+    /// A peer that had joined and was reported as failing responds again.
+    Back,
+}
+
+pub struct Transitions<P> {
+    /// The peers that the log has mentioned, sorted by address.
+    mentions: Vec<Mention<P>>,
+}
+
+struct Mention<P> {
+    address: P,
+    reported: Reported,
+    /// Since when the address is no member.
+    missing_since_ms: Option<u64>,
+}
+
+/// What the log has last said about a peer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reported {
+    /// That it has joined, or is back.
+    Responding,
+    FailingAfterJoining,
+    FailingFromTheStart,
+}
+
+impl<P> Default for Transitions<P> {
+    fn default() -> Self {
+        Self { mentions: Vec::new() }
+    }
+}
+
+impl<P: Copy + Ord> Transitions<P> {
+    /// Who has joined, left, kept failing or come back since the last call.
+    pub fn take(&mut self, members: &Members<P>, now_ms: u64) -> Vec<(Transition, P)> {
+        let mut transitions = Vec::new();
+        for member in members.all() {
+            transitions.extend(self.follow(member).map(|transition| (transition, member.address)));
+        }
+
+        self.mentions.retain_mut(|mention| {
+            if members.get(mention.address).is_some() {
+                mention.missing_since_ms = None;
+                return true;
+            }
+
+            let has_left = now_ms >= *mention.missing_since_ms.get_or_insert(now_ms) + SETTLED_MS;
+            if has_left {
+                transitions.push((Transition::Left, mention.address));
+            }
+            !has_left
+        });
+        transitions
+    }
+
+    /// Returns what the log has yet to say about a member, and counts that as said.
+    fn follow(&mut self, member: &Member<P>) -> Option<Transition> {
+        let address = member.address;
+        let found = self.mentions.binary_search_by_key(&address, |mention| mention.address);
+        let earlier = found.ok().map(|index| self.mentions[index].reported);
+        let (reported, transition) = next_report(member, earlier)?;
+
+        match found {
+            Ok(index) => self.mentions[index].reported = reported,
+            Err(index) => {
+                self.mentions.insert(index, Mention { address, reported, missing_since_ms: None });
+            }
+        }
+        Some(transition)
+    }
+}
+
+fn next_report<P>(member: &Member<P>, earlier: Option<Reported>) -> Option<(Reported, Transition)> {
+    use Reported::{FailingAfterJoining, FailingFromTheStart, Responding};
+
+    if member.is_responsive() {
+        match earlier {
+            Some(Responding) => None,
+            Some(FailingAfterJoining) => Some((Responding, Transition::Back)),
+            None | Some(FailingFromTheStart) => Some((Responding, Transition::Joined)),
+        }
+    } else if member.keeps_failing() {
+        match earlier {
+            None => Some((FailingFromTheStart, Transition::Failing)),
+            Some(Responding) => Some((FailingAfterJoining, Transition::Failing)),
+            Some(FailingAfterJoining | FailingFromTheStart) => None,
+        }
+    } else {
+        None
+    }
+}

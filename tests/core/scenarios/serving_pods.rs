@@ -1,0 +1,278 @@
+//! Roll-outs whose new pods cannot reach the old ones, and pods on machines that die. A second
+//! Service, which lists the pods that Kubernetes takes for serving, tells the two apart.
+
+use super::{SECOND_US, Tally, draw_event, swarm, swarm_from_env};
+use crate::simulator::{Settings, Simulator};
+use crate::support::seeds;
+use fastrand::Rng;
+use gossip_sidecar::Doubt;
+use gossip_sidecar::api::ReplicaCount;
+
+const MINUTE_US: u64 = 60 * SECOND_US;
+const CACHE_US: u64 = 30 * SECOND_US;
+const DRAIN_US: u64 = 5 * SECOND_US;
+
+/// How long a client waits for replicas, unless it says otherwise.
+const WAIT_US: u64 = 2 * SECOND_US;
+
+/// As with the manifests.
+fn settings(seed: u64, has_ready_service: bool) -> Settings {
+    Settings {
+        seed,
+        has_ready_service,
+        starts_ready: false,
+        dns_cache_us: CACHE_US,
+        declares_dns_cache: true,
+        ..Settings::default()
+    }
+}
+
+/// Pods that have long been serving a key.
+fn serving(settings: Settings) -> Simulator {
+    let mut simulator = Simulator::new(settings);
+    simulator.run_for(2 * SECOND_US);
+    simulator.check_ready();
+
+    simulator.put(0, "key", b"value");
+    simulator.run_for(2 * CACHE_US);
+    simulator
+}
+
+/// Runs until the pod is ready, and returns how long that took. `None` if it takes too long.
+fn time_to_ready_us(simulator: &mut Simulator, pod: usize, limit_us: u64) -> Option<u64> {
+    let began_us = simulator.now_us();
+    simulator.run_while(began_us + limit_us, |cluster| !cluster.nodes[pod].is_ready());
+    simulator.nodes[pod].is_ready().then(|| simulator.now_us() - began_us)
+}
+
+/// Whether a write in this pod gets its replicas in time.
+fn is_confirmed(simulator: &mut Simulator, pod: usize, replicas: ReplicaCount) -> bool {
+    let key = format!("at {}", simulator.now_us());
+    let confirmed_before = simulator.counters.replicas_confirmed;
+
+    simulator.put(pod, &key, b"value");
+    simulator.await_replicas(pod, &key, replicas);
+    simulator.run_for(WAIT_US);
+    simulator.give_up_waiting(pod);
+    simulator.counters.replicas_confirmed > confirmed_before
+}
+
+/// A roll-out meets an outage of up to 14 minutes. It requires:
+///
+/// - No new pod becomes ready without the map, so no old pod is ended.
+/// - Once the outage is over, the roll-out completes, and no pod says that it may lack keys.
+/// - `replicas=ready` succeeds in every pod straight afterwards, while caches list the old pods.
+fn hindered_roll_out(seed: u64, tally: &mut Tally) {
+    let mut draw = Rng::with_seed(!seed);
+    let old_pods = draw.usize(1..=4);
+    let mut simulator = serving(Settings {
+        nodes: old_pods,
+        latency_us: [500, 5_000][draw.usize(..2)],
+        dns_lag_us: draw.u64(..SECOND_US),
+        dns_servers: draw.usize(1..=2),
+        ..settings(seed, true)
+    });
+
+    let surge: Vec<usize> = (0..draw.usize(1..=old_pods)).map(|_| simulator.join()).collect();
+    if draw_event(&mut draw, tally, "outages of DNS", 2) {
+        simulator.break_dns();
+    } else {
+        simulator.partition(&surge);
+    }
+
+    // Short outages are the common ones, and are quick to simulate.
+    let is_long = draw_event(&mut draw, tally, "outages of many minutes", 20);
+    simulator.run_for(draw.u64(..if is_long { 14 * MINUTE_US } else { MINUTE_US }));
+    for &pod in &surge {
+        assert!(!simulator.nodes[pod].is_ready(), "an old pod would be ended for {pod}");
+    }
+
+    simulator.end_faults();
+    for old in 0..old_pods {
+        let new = surge.get(old).copied().unwrap_or_else(|| simulator.join());
+        assert!(time_to_ready_us(&mut simulator, new, MINUTE_US).is_some(), "{new} is not ready");
+        assert!(simulator.nodes[new].has_value("key"), "{new} is ready, and empty");
+        assert_eq!(simulator.nodes[new].doubt(), None);
+
+        simulator.run_for(draw.u64(SECOND_US..3 * SECOND_US));
+        simulator.drain(old, DRAIN_US);
+    }
+
+    // A single pod has no replica.
+    simulator.run_for(SECOND_US);
+    for pod in (old_pods..2 * old_pods).filter(|_| old_pods > 1) {
+        assert!(is_confirmed(&mut simulator, pod, ReplicaCount::Ready), "in pod {pod}");
+    }
+}
+
+#[test]
+fn hindered_roll_outs_stall_and_lose_nothing() {
+    let tally = swarm("hindered roll-outs", seeds(100), hindered_roll_out);
+    assert!(tally.values().all(|&count| count > 0), "{tally:?}");
+}
+
+#[test]
+#[ignore = "run by ./test.sh swarm"]
+fn a_swarm_of_hindered_roll_outs_loses_nothing() {
+    swarm_from_env("hindered roll-outs", hindered_roll_out);
+}
+
+#[test]
+fn a_first_start_is_as_quick_with_the_second_service_and_raises_no_doubt() {
+    for (nodes, dns_lag_us) in [(1, 0), (3, 0), (1, SECOND_US), (3, SECOND_US)] {
+        let [without_us, with_us] = [false, true].map(|has_ready_service| {
+            let settings = Settings { nodes: 0, dns_lag_us, ..settings(1, has_ready_service) };
+            let mut simulator = Simulator::new(settings);
+            let pods: Vec<usize> = (0..nodes).map(|_| simulator.join()).collect();
+
+            for &pod in &pods {
+                time_to_ready_us(&mut simulator, pod, MINUTE_US).expect("it becomes ready");
+            }
+            let all_ready_us = simulator.now_us();
+
+            simulator.run_for(SECOND_US);
+            assert!(simulator.nodes.iter().all(|pod| pod.doubt().is_none()));
+            all_ready_us
+        });
+        assert!(with_us <= without_us + 10_000, "{with_us} µs instead of {without_us}");
+    }
+}
+
+#[test]
+fn the_replacements_of_dead_pods_serve_once_kubernetes_has_noticed_and_admit_their_loss() {
+    for seed in seeds(20) {
+        let mut simulator = serving(settings(seed, true));
+        (0..3).for_each(|pod| simulator.kill(pod));
+        let replacements = [(); 3].map(|()| simulator.join());
+
+        assert_eq!(time_to_ready_us(&mut simulator, replacements[0], 45 * SECOND_US), None);
+        simulator.run_for(75 * SECOND_US);
+        simulator.check_ready();
+        assert!(replacements.iter().any(|&pod| simulator.nodes[pod].doubt().is_some()));
+    }
+}
+
+#[test]
+fn pods_that_all_restart_do_not_wait_for_one_another_though_they_are_listed_as_serving() {
+    let mut simulator = serving(settings(1, true));
+    simulator.freeze_serving_pods();
+    (0..3).for_each(|pod| simulator.restart(pod, 0));
+
+    simulator.run_for(SECOND_US);
+    simulator.check_ready();
+    assert!(simulator.nodes.iter().all(|pod| pod.doubt().is_none()));
+}
+
+#[test]
+fn nobody_waits_for_longer_than_15_minutes() {
+    let outages: [(fn(&mut Simulator), Doubt); 2] = [
+        (Simulator::freeze_serving_pods, Doubt::UnreachedPod),
+        (Simulator::break_dns, Doubt::SilentDns),
+    ];
+
+    for (begin_outage, doubt) in outages {
+        let mut simulator = serving(settings(1, true));
+        begin_outage(&mut simulator);
+        (0..3).for_each(|pod| simulator.kill(pod));
+
+        let pod = simulator.join();
+        let waited_us = time_to_ready_us(&mut simulator, pod, 20 * MINUTE_US);
+        assert_eq!(waited_us.map(|us| us / SECOND_US), Some(15 * 60));
+
+        simulator.run_for(59 * MINUTE_US);
+        assert_eq!(simulator.nodes[pod].doubt(), Some(doubt));
+
+        simulator.run_for(2 * MINUTE_US);
+        assert_eq!(simulator.nodes[pod].doubt(), None, "an hour has passed");
+    }
+}
+
+#[test]
+fn without_the_second_service_a_pod_doubts_until_it_has_reached_an_old_one() {
+    for is_dns_silent in [false, true] {
+        let mut simulator = serving(settings(1, false));
+        let pods = [(); 2].map(|()| simulator.join());
+        if is_dns_silent {
+            simulator.break_dns();
+        } else {
+            simulator.partition(&pods);
+        }
+
+        simulator.run_for(3 * MINUTE_US);
+        simulator.check_ready();
+        for pod in pods {
+            let doubt = if is_dns_silent { Doubt::SilentDns } else { Doubt::UnreachedPod };
+            assert_eq!(simulator.nodes[pod].doubt(), Some(doubt), "the other is as new");
+        }
+
+        simulator.end_faults();
+        simulator.run_for(MINUTE_US);
+        for pod in pods {
+            assert!(simulator.nodes[pod].has_value("key"));
+            assert_eq!(simulator.nodes[pod].doubt(), None);
+        }
+    }
+}
+
+#[test]
+fn after_a_roll_out_that_has_lost_the_map_the_oldest_pod_keeps_saying_so() {
+    let mut simulator = serving(settings(1, false));
+    simulator.break_dns();
+    for old in 0..3 {
+        let new = simulator.join();
+        time_to_ready_us(&mut simulator, new, MINUTE_US).expect("the timeout passes");
+        simulator.drain(old, DRAIN_US);
+    }
+    simulator.run_for(DRAIN_US);
+
+    simulator.end_faults();
+    simulator.run_for(5 * MINUTE_US);
+    let doubts: Vec<_> = simulator.live().map(|pod| simulator.nodes[pod].doubt()).collect();
+    assert_eq!(doubts, [Some(Doubt::SilentDns), None, None]);
+}
+
+#[test]
+fn replicas_ready_does_without_a_dead_pod_once_kubernetes_has_noticed() {
+    for has_ready_service in [false, true] {
+        let mut simulator = serving(settings(1, has_ready_service));
+        simulator.kill(2);
+        assert!(!is_confirmed(&mut simulator, 0, ReplicaCount::Ready), "it may be cut off");
+
+        simulator.run_for(75 * SECOND_US);
+        assert_eq!(is_confirmed(&mut simulator, 0, ReplicaCount::Ready), has_ready_service);
+        assert!(!is_confirmed(&mut simulator, 0, ReplicaCount::All));
+
+        simulator.break_dns();
+        simulator.run_for(2 * SECOND_US);
+        assert!(!is_confirmed(&mut simulator, 0, ReplicaCount::Ready), "it may be back");
+    }
+}
+
+#[test]
+fn replicas_ready_waits_for_a_serving_pod_out_of_reach_and_for_one_pod_at_least() {
+    let mut simulator = serving(settings(1, true));
+    simulator.partition(&[2]);
+    simulator.run_for(2 * MINUTE_US);
+    assert!(!is_confirmed(&mut simulator, 0, ReplicaCount::Ready));
+
+    (1..3).for_each(|pod| simulator.kill(pod));
+    simulator.run_for(2 * MINUTE_US);
+    assert!(!is_confirmed(&mut simulator, 0, ReplicaCount::Ready), "nobody has confirmed it");
+}
+
+#[test]
+fn replicas_ready_does_without_a_pod_that_has_drained_however_large_the_group() {
+    for has_ready_service in [false, true] {
+        let mut simulator = serving(Settings { nodes: 8, ..settings(1, has_ready_service) });
+        simulator.freeze_serving_pods();
+        simulator.poison_dns_cache(&Vec::from_iter(0..8));
+        simulator.drain(7, DRAIN_US);
+        simulator.run_for(SECOND_US);
+        assert!(!simulator.nodes[7].is_up);
+
+        for pod in 0..7 {
+            assert!(is_confirmed(&mut simulator, pod, ReplicaCount::Ready), "in pod {pod}");
+        }
+        assert!(!is_confirmed(&mut simulator, 0, ReplicaCount::All));
+    }
+}
