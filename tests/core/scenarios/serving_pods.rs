@@ -165,7 +165,8 @@ fn pods_that_all_restart_do_not_wait_for_one_another_though_they_are_listed_as_s
 
 #[test]
 fn nobody_waits_for_longer_than_15_minutes() {
-    let outages: [(fn(&mut Simulator), Doubt); 2] = [
+    type Outage = fn(&mut Simulator);
+    let outages: [(Outage, Doubt); 2] = [
         (Simulator::freeze_serving_pods, Doubt::UnreachedPod),
         (Simulator::break_dns, Doubt::SilentDns),
     ];

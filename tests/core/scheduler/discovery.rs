@@ -83,7 +83,8 @@ fn a_failure_or_a_new_unlisted_caller_brings_the_look_up_forward_within_the_rate
     let mut pod = pod_after(Complete(vec![OWN, 1]));
 
     // Each row: a look-up, a later event, and when the next look-up is then due.
-    let rows: [(u64, fn(&mut Pod), u64, u64); 6] = [
+    type Happening = fn(&mut Pod);
+    let rows: [(u64, Happening, u64, u64); 6] = [
         (10_000, |pod| pod.is_called_by(1), 13_000, 20_000),
         (20_000, |pod| pod.fails(1), 23_000, 23_000),
         (23_000, |pod| pod.fails(1), 23_001, 24_000),
