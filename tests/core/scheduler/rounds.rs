@@ -88,6 +88,9 @@ fn a_round_tries_three_peers_until_one_answers() {
         let mut pod = Pod::new(1_000, seed);
         pod.set_peers((1..=50).collect(), 0);
 
+        // The very first answer would have the pod call again those that have failed.
+        pod.exchange_ended(1, KNEW_IT, 0);
+
         let mut tries = 0;
         let calls = calls_at(&mut pod, 0, |_| {
             tries += 1;
