@@ -1,8 +1,14 @@
 //! The mark on files that a pod has saved before it was ever ready.
 
 use super::Volume;
-use crate::support::{Cluster, eventually, same};
+use crate::support::{Cluster, Node, eventually, same};
 use std::path::Path;
+
+/// A node takes no write while it is still looking at its files.
+fn write_and_await_save(node: &Node, volume: &Volume, key: &str) {
+    eventually("a write is taken", || same(node.put(key, "value").status, 201));
+    volume.wait_for(key);
+}
 
 #[test]
 fn files_are_marked_until_a_ready_node_has_saved_them() {
@@ -11,8 +17,7 @@ fn files_are_marked_until_a_ready_node_has_saved_them() {
     let is_marked = || Path::new(&volume.path("map.unready")).exists();
 
     let mut node = volume.start(&addresses, 0, &[]);
-    node.write("early", "value");
-    volume.wait_for("early");
+    write_and_await_save(&node, &volume, "early");
     assert!(!node.is_ready() && is_marked());
     node.kill();
 
@@ -23,7 +28,6 @@ fn files_are_marked_until_a_ready_node_has_saved_them() {
     node.kill();
 
     let node = volume.start(&addresses, 0, &[]);
-    eventually("a write is taken", || same(node.put("late", "value").status, 201));
-    volume.wait_for("late");
+    write_and_await_save(&node, &volume, "late");
     assert!(!node.is_ready() && !is_marked(), "the files still hold the map");
 }
