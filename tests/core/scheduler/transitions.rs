@@ -76,6 +76,9 @@ fn pods_that_refuse_connections_in_their_first_moments_are_retried_soon() {
     let mut pod = Pod::new(1_000, 1);
     pod.set_peers((1..40).collect(), 0);
 
+    // The very first answer would have the pod call them all again anyway.
+    pod.exchange_ended(1, KNEW_IT, 0);
+
     pod.waiting = Waiting::Somebody;
     assert_eq!(calls_until(&mut pod, 0, 100, |_| Outcome::Failed).len(), 39);
 
