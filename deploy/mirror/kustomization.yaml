@@ -1,0 +1,38 @@
+# Keeps the keys under files/ as files in the volume gossip-mirror, for a program that only reads files. In the kustomization.yaml of
+# your application:
+#
+#   components:
+#     - ../gossip-sidecar/deploy/component
+#     - ../gossip-sidecar/deploy/ready
+#     - ../gossip-sidecar/deploy/mirror   # before or after the other additions
+#
+# After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
+#
+# Mount the volume in your own container. docs/KUBERNETES.md shows that, and has the patch for another prefix.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+patches:
+  - path: containers.yaml
+    target:
+      kind: Deployment
+# Copied and not repeated, since a base may have changed them. The patch has put the sidecar first, and the mirror's containers next.
+replacements:
+  - source: {kind: Deployment, fieldPath: spec.template.spec.initContainers.0.image}
+    targets:
+      - select: {kind: Deployment}
+        fieldPaths: [spec.template.spec.initContainers.1.image, spec.template.spec.initContainers.2.image]
+        options: {create: true}
+  - source: {kind: Deployment, fieldPath: spec.template.spec.initContainers.0.imagePullPolicy}
+    targets:
+      - select: {kind: Deployment}
+        fieldPaths: [spec.template.spec.initContainers.1.imagePullPolicy, spec.template.spec.initContainers.2.imagePullPolicy]
+        options: {create: true}
+  - source: {kind: Deployment, fieldPath: spec.template.spec.initContainers.0.securityContext}
+    targets:
+      - select: {kind: Deployment}
+        fieldPaths: [spec.template.spec.initContainers.1.securityContext, spec.template.spec.initContainers.2.securityContext]
+        options: {create: true}
+  - source: {kind: Deployment, fieldPath: "spec.template.spec.initContainers.0.env.[name=CLIENT_PORT]"}
+    targets:
+      - select: {kind: Deployment}
+        fieldPaths: [spec.template.spec.initContainers.1.env.0, spec.template.spec.initContainers.2.env.0]
