@@ -2,19 +2,43 @@
 
 use crate::api::encoding::base64;
 use crate::api::head::Head;
+use crate::api::operation::Operation;
 use crate::api::response::Response;
 use std::net::{IpAddr, SocketAddr};
 
-/// Requires one of the `tokens` as a bearer token (RFC 6750). Health probes need none.
+/// What a client may do.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Rights {
+    Read,
+    ReadAndWrite,
+}
+
+impl Rights {
+    /// Goes by the operation and not by the method: flags are read with POST.
+    pub fn check(self, operation: &Operation) -> Result<(), Response> {
+        if self == Self::ReadAndWrite || operation.only_reads() {
+            return Ok(());
+        }
+
+        let reason = "this token can only read: writing needs one that is in API_TOKEN_FILE \
+                      and not in API_READ_TOKEN_FILE";
+        Err(Response::problem(403, reason))
+    }
+}
+
+/// Requires a bearer token (RFC 6750) from one of the two lists. Health probes need none.
+///
+/// A token in both lists can only read, so that one which was handed out for reading never writes.
 ///
 /// The status page also takes a token as a Basic password (RFC 7617). No other route does, because
 /// a browser attaches a remembered password even to requests made by other sites.
-pub fn check_token<'a>(
+pub fn check_token(
     head: &Head<'_>,
-    tokens: impl IntoIterator<Item = &'a [u8]>,
-) -> Result<(), Response> {
+    tokens: &[String],
+    read_tokens: &[String],
+) -> Result<Rights, Response> {
     if matches!(head.target, "/healthz" | "/readyz") {
-        return Ok(());
+        return Ok(Rights::Read);
     }
 
     let Some(presented) = presented_token(head) else {
@@ -22,15 +46,23 @@ pub fn check_token<'a>(
         return Err(unauthorized(head, reason));
     };
 
+    match (is_among(&presented, tokens), is_among(&presented, read_tokens)) {
+        (_, true) => Ok(Rights::Read),
+        (true, false) => Ok(Rights::ReadAndWrite),
+        (false, false) => {
+            let reason = "wrong token: it must be a line of API_TOKEN_FILE or API_READ_TOKEN_FILE";
+            Err(unauthorized(head, reason))
+        }
+    }
+}
+
+fn is_among(presented: &[u8], tokens: &[String]) -> bool {
     // No early exit, so that timing does not reveal which token matched.
-    let mut is_accepted = false;
+    let mut is_found = false;
     for token in tokens {
-        is_accepted |= constant_time_eq(&presented, token);
+        is_found |= constant_time_eq(presented, token.as_bytes());
     }
-    if !is_accepted {
-        return Err(unauthorized(head, "wrong token: it must be a line of API_TOKEN_FILE"));
-    }
-    Ok(())
+    is_found
 }
 
 fn presented_token(head: &Head<'_>) -> Option<Vec<u8>> {
@@ -264,7 +296,7 @@ mod tests {
         }
     }
 
-    const TOKENS: [&[u8]; 2] = [b"0123456789abcdef", b"another token of it"];
+    const TOKENS: [&str; 2] = ["0123456789abcdef", "another token of it"];
 
     fn token_status(target: &str, authorization: Option<&str>) -> u16 {
         let header = |name: &'static str| {
@@ -272,7 +304,8 @@ mod tests {
         };
 
         let head = Head { method: "GET", target, header: &header };
-        check_token(&head, TOKENS).map_or_else(|refusal| refusal.status, |()| 200)
+        let tokens = TOKENS.map(String::from);
+        check_token(&head, &tokens, &[]).map_or_else(|refusal| refusal.status, |_| 200)
     }
 
     #[test]

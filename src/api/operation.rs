@@ -91,6 +91,30 @@ pub enum Operation {
 }
 
 impl Operation {
+    /// Whether the operation leaves the map as it is. A new operation has to be listed on one side.
+    pub(crate) fn only_reads(&self) -> bool {
+        match self {
+            Self::Put { .. }
+            | Self::PutForm { .. }
+            | Self::Delete { .. }
+            | Self::DeletePrefix { .. } => false,
+
+            Self::StatusPage
+            | Self::Get { .. }
+            | Self::GetValues { .. }
+            | Self::Feed { .. }
+            | Self::List { .. }
+            | Self::Flag { .. }
+            | Self::Flags { .. }
+            | Self::Stats { .. }
+            | Self::Peers { .. }
+            | Self::Problems { .. }
+            | Self::Metrics
+            | Self::Healthz
+            | Self::Readyz => true,
+        }
+    }
+
     /// Whether this is a read whose body depends on `Accept`.
     pub(crate) fn is_negotiated(&self) -> bool {
         matches!(

@@ -25,6 +25,22 @@ impl Config {
             .find(|address| !address.ip().to_canonical().is_loopback())
     }
 
+    /// Rejects files of tokens that would leave the map open to all, or closed to every writer.
+    pub fn check_token_files(&self) -> Result<(), ConfigError> {
+        let Some(read_token_file) = &self.read_token_file else { return Ok(()) };
+
+        let mistake = match &self.token_file {
+            None => "API_READ_TOKEN_FILE without API_TOKEN_FILE: writing would need no token",
+            Some(file) if file == read_token_file => {
+                "API_READ_TOKEN_FILE and API_TOKEN_FILE are the same file: no token could write"
+            }
+            Some(_) => return Ok(()),
+        };
+        Err(ConfigError::new(format!(
+            "{mistake}; set API_TOKEN_FILE to another file, with a token for the writers"
+        )))
+    }
+
     fn check_key_mode(&self) -> Result<(), ConfigError> {
         if self.is_key_mode_set && self.key_file.is_none() {
             let mode = self.key_mode.name();

@@ -31,6 +31,7 @@ pub struct Config {
     pub client_socket: Option<PathBuf>,
     pub client_socket_mode: u32,
     pub token_file: Option<PathBuf>,
+    pub read_token_file: Option<PathBuf>,
     pub client_insecure: bool,
     pub allowed_hosts: Vec<String>,
     /// Further listeners, for metrics and probes only: `METRICS_BIND`.
@@ -93,6 +94,7 @@ impl Config {
             client_socket: setting("CLIENT_SOCKET").optional_path(),
             client_socket_mode: setting("CLIENT_SOCKET_MODE").permissions()?,
             token_file: setting("API_TOKEN_FILE").optional_path(),
+            read_token_file: setting("API_READ_TOKEN_FILE").optional_path(),
             client_insecure: setting("CLIENT_INSECURE").boolean()?,
             allowed_hosts: setting("ALLOWED_HOSTS").dns_names()?,
             metrics_addresses: setting("METRICS_BIND").socket_addresses()?,

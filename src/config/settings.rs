@@ -11,7 +11,7 @@ pub struct Setting {
 }
 
 /// All settings, in the order in which `--help` lists them.
-pub const SETTINGS: [Setting; 31] = [
+pub const SETTINGS: [Setting; 32] = [
     // The application's side: the HTTP API.
     Setting {
         name: "CLIENT_PORT",
@@ -39,6 +39,11 @@ pub const SETTINGS: [Setting; 31] = [
         default: "",
         help: "file of tokens, one per line, at least 16 characters each; clients must send one of \
                them",
+    },
+    Setting {
+        name: "API_READ_TOKEN_FILE",
+        default: "",
+        help: "file of further tokens, which can only read; the sidecar needs API_TOKEN_FILE too",
     },
     Setting {
         name: "CLIENT_INSECURE",

@@ -46,10 +46,16 @@ pub fn sizing(config: &Config) -> String {
     MemoryBudget::of(config).text()
 }
 
-/// The token that the command line sends: the first in the file.
-pub fn client_token(file: &Path) -> Result<String, String> {
-    let tokens = SecretFile::load(SecretKind::Token, file)?;
-    Ok(tokens.secrets()[0].clone())
+/// The token that the command line sends: the first of `API_TOKEN_FILE` or, if that is unset, of
+/// `API_READ_TOKEN_FILE`.
+pub fn client_token(setting: &dyn Fn(&str) -> Option<String>) -> Result<Option<String>, String> {
+    for kind in [SecretKind::Token, SecretKind::ReadToken] {
+        if let Some(file) = setting(kind.setting()).filter(|file| !file.is_empty()) {
+            let tokens = SecretFile::load(kind, Path::new(&file))?;
+            return Ok(Some(tokens.secrets()[0].clone()));
+        }
+    }
+    Ok(None)
 }
 
 /// A fresh gossip key, as a line of a key file.

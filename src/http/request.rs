@@ -7,7 +7,7 @@ use crate::http::body::Body;
 use crate::http::connection::Transport;
 use crate::http::request_memory::{Need, Reservation, UNKNOWN_BYTES};
 use crate::http::waiting::Pause;
-use crate::node::{Node, RequestKind};
+use crate::node::{Node, RequestKind, SecretFile};
 use std::time::Instant;
 
 /// An operation up to this size needs no reservation.
@@ -74,9 +74,14 @@ fn route(node: &Node, head: &Head<'_>, transport: Transport) -> Routed {
     };
     access::check_origin(head, allowed_hosts.map(Vec::as_slice))?;
 
-    if let Some(tokens) = &node.secrets.tokens {
-        access::check_token(head, tokens.secrets().iter().map(String::as_bytes))?;
-    }
+    let Some(tokens) = &node.secrets.tokens else {
+        return api::parse(head, node.config.max_key_bytes);
+    };
+    let read_tokens = node.secrets.read_tokens.as_ref().map(SecretFile::secrets);
+    let read_tokens = read_tokens.as_deref().map_or(&[][..], Vec::as_slice);
+    let rights = access::check_token(head, &tokens.secrets(), read_tokens)?;
 
-    api::parse(head, node.config.max_key_bytes)
+    let operation = api::parse(head, node.config.max_key_bytes)?;
+    rights.check(&operation)?;
+    Ok(operation)
 }

@@ -156,13 +156,12 @@ fn authorization(line: &CommandLine) -> CommandResult<Option<String>> {
         "check" => line.has("server"),
         _ => true,
     };
-    let file = line.setting("API_TOKEN_FILE").unwrap_or_default();
-    if !needs_token || file.is_empty() {
+    if !needs_token {
         return Ok(None);
     }
 
-    let token = daemon::client_token(file.as_ref()).map_err(usage)?;
-    Ok(Some(format!("Bearer {token}")))
+    let token = daemon::client_token(&|name| line.setting(name)).map_err(usage)?;
+    Ok(token.map(|token| format!("Bearer {token}")))
 }
 
 /// The user may give a version with or without quotes, or `*`.

@@ -20,19 +20,26 @@ pub struct Secrets {
     pub keys: Option<SecretFile>,
     /// `API_TOKEN_FILE`, if it is set.
     pub tokens: Option<SecretFile>,
+    /// `API_READ_TOKEN_FILE`, if it is set. Then `tokens` is set too.
+    pub read_tokens: Option<SecretFile>,
     key_mode: KeyMode,
 }
 
 impl Secrets {
     /// Reads the files that the settings name.
     pub fn load(config: &Config) -> Result<Self, ConfigError> {
-        let keys = load_if_set(SecretKind::Key, config.key_file.as_deref());
-        let tokens = load_if_set(SecretKind::Token, config.token_file.as_deref());
-        Ok(Self { keys: keys?, tokens: tokens?, key_mode: config.key_mode })
+        config.check_token_files()?;
+
+        Ok(Self {
+            keys: load_if_set(SecretKind::Key, config.key_file.as_deref())?,
+            tokens: load_if_set(SecretKind::Token, config.token_file.as_deref())?,
+            read_tokens: load_if_set(SecretKind::ReadToken, config.read_token_file.as_deref())?,
+            key_mode: config.key_mode,
+        })
     }
 
     pub fn files(&self) -> impl Iterator<Item = &SecretFile> {
-        self.keys.iter().chain(&self.tokens)
+        self.keys.iter().chain(&self.tokens).chain(&self.read_tokens)
     }
 
     /// The current keys, in the order of the file.

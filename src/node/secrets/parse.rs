@@ -24,20 +24,25 @@ pub enum SecretKind {
     Key,
     /// Admits a client to the HTTP API.
     Token,
+    /// Admits a client to the routes that only read.
+    ReadToken,
 }
 
 impl SecretKind {
-    pub(super) fn setting(self) -> &'static str {
+    pub fn setting(self) -> &'static str {
         match self {
             Self::Key => "GOSSIP_KEY_FILE",
             Self::Token => "API_TOKEN_FILE",
+            Self::ReadToken => "API_READ_TOKEN_FILE",
         }
     }
 
     fn expected(self) -> &'static str {
         match self {
             Self::Key => "a key of 44 characters, as `gossip-sidecar keygen` prints it",
-            Self::Token => "a token of at least 16 ASCII characters, such as 32 hex digits",
+            Self::Token | Self::ReadToken => {
+                "a token of at least 16 ASCII characters, such as 32 hex digits"
+            }
         }
     }
 }
@@ -65,7 +70,7 @@ pub fn read_secrets(kind: SecretKind, path: &Path) -> Result<Contents, InvalidFi
 
         let secret = match kind {
             SecretKind::Key => parse_key(&line),
-            SecretKind::Token => parse_token(&line),
+            SecretKind::Token | SecretKind::ReadToken => parse_token(&line),
         };
         let Some(secret) = secret else {
             let mistake = likely_mistake(kind, &line);

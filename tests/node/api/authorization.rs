@@ -1,9 +1,11 @@
 //! Bearer tokens: with `API_TOKEN_FILE`, every request but a probe needs a token from that file.
+//! Those from `API_READ_TOKEN_FILE` can only read.
 
 use crate::support::{Node, assert_refused, eventually, run, same};
 use std::path::PathBuf;
 
 const TOKEN: &str = "0123456789abcdef";
+const READ_TOKEN: &str = "a-token-for-reading";
 
 /// A token file, removed when dropped.
 struct TokenFile {
@@ -156,4 +158,102 @@ fn the_command_line_takes_the_token_from_the_same_file_and_probes_need_none() {
 
     assert_eq!(command(&["get", "a"], "/nowhere/tokens").status.code(), Some(2));
     assert_eq!(command(&["health", "--ready"], "/nowhere/tokens").status.code(), Some(0));
+}
+
+/// A node with the key `flags/a`, and its files of tokens for writing and for reading.
+fn node_with_read_token(name: &str) -> (Node, TokenFile, TokenFile) {
+    let writers = TokenFile::new(&format!("{name}-writers"), TOKEN);
+    let readers = TokenFile::new(&format!("{name}-readers"), READ_TOKEN);
+    let node = Node::alone(&[
+        ("API_TOKEN_FILE", writers.path()),
+        ("API_READ_TOKEN_FILE", readers.path()),
+        ("READY_TIMEOUT", "0s"),
+    ]);
+
+    eventually("the node is ready", || same(node.client().get("/readyz").status, 200));
+    assert_eq!(put_status(&node, TOKEN), 201);
+    (node, writers, readers)
+}
+
+fn put_status(node: &Node, token: &str) -> u16 {
+    let authorization = format!("Bearer {token}");
+    node.client().request("PUT", "/map/flags/a", &[("Authorization", &authorization)], b"on").status
+}
+
+#[test]
+fn a_read_token_reads_everything_and_writes_nothing() {
+    let (node, _writers, _readers) = node_with_read_token("rights");
+    let bearer = format!("Bearer {READ_TOKEN}");
+    let authorized = ("Authorization", &*bearer);
+    let mut client = node.client();
+
+    for (method, target, body) in [
+        ("PUT", "/map/flags/a", "off"),
+        ("PUT", "/map?k=flags/a", "off"),
+        ("POST", "/map", "flags/a=off"),
+        ("DELETE", "/map/flags/a", ""),
+        ("DELETE", "/map?k=flags/a&k=b", ""),
+        ("DELETE", "/map?prefix=&all=true", ""),
+    ] {
+        let headers = [authorized, ("Content-Type", "application/x-www-form-urlencoded")];
+        let response = client.request(method, target, &headers, body.as_bytes());
+        assert_refused(&response, 403);
+        assert!(response.text().starts_with("this token can only read"), "{method} {target}");
+    }
+    assert_eq!(client.request("GET", "/map/flags/a", &[authorized], &[]).body, b"on");
+
+    for target in ["/", "/map?prefix=", "/keys", "/peers", "/problems", "/stats", "/metrics"] {
+        assert_eq!(get_status(&node, target, &bearer), 200, "{target}");
+    }
+    for target in ["/ofrep/v1/evaluate/flags", "/ofrep/v1/evaluate/flags/a"] {
+        assert_eq!(client.request("POST", target, &[authorized], b"{}").status, 200, "{target}");
+    }
+    let feed = [authorized, ("Accept", "text/event-stream")];
+    assert_eq!(client.request("HEAD", "/map?prefix=", &feed, &[]).status, 200);
+
+    // Decoded: ":a-token-for-reading".
+    assert_eq!(get_status(&node, "/", "Basic OmEtdG9rZW4tZm9yLXJlYWRpbmc="), 200);
+}
+
+#[test]
+fn read_tokens_are_reloaded_and_a_token_in_both_files_can_only_read() {
+    let (node, _writers, readers) = node_with_read_token("both");
+
+    readers.overwrite(TOKEN);
+
+    eventually("the token no longer writes", || same(put_status(&node, TOKEN), 403));
+    assert_eq!(get_status(&node, "/keys", &format!("Bearer {TOKEN}")), 200);
+    assert_eq!(get_status(&node, "/keys", &format!("Bearer {READ_TOKEN}")), 401);
+}
+
+#[test]
+fn read_tokens_need_a_valid_file_and_another_for_the_writers() {
+    let file = TokenFile::new("tokens-contradiction", TOKEN);
+
+    for (writers, readers, mistake) in [
+        ("", file.path(), "API_READ_TOKEN_FILE without API_TOKEN_FILE"),
+        (file.path(), file.path(), "are the same file"),
+        (file.path(), "/nowhere", "API_READ_TOKEN_FILE=\"/nowhere\" is invalid"),
+    ] {
+        let output = run(&[], &[("API_TOKEN_FILE", writers), ("API_READ_TOKEN_FILE", readers)]);
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(2) && error.contains(mistake), "{error}");
+    }
+}
+
+#[test]
+fn the_command_line_sends_a_read_token_if_it_has_no_other() {
+    let (node, writers, readers) = node_with_read_token("client");
+    let server = node.http.to_string();
+    let command = |words: &[&str], token_file: &str| {
+        let settings = [("API_TOKEN_FILE", token_file), ("API_READ_TOKEN_FILE", readers.path())];
+        run(&[words, &["--server", &server]].concat(), &settings)
+    };
+
+    assert_eq!(command(&["get", "flags/a"], "").status.code(), Some(0));
+    assert_eq!(command(&["put", "b", "1"], writers.path()).status.code(), Some(0));
+
+    let refused = command(&["put", "b", "2"], "");
+    let error = String::from_utf8_lossy(&refused.stderr);
+    assert!(refused.status.code() == Some(1) && error.contains("can only read"), "{error}");
 }

@@ -54,10 +54,11 @@ const BAD_SETTINGS: [(&str, &[&str], &str); 24] = [
 ];
 
 /// The settings that have no invalid values: names and paths.
-const FREE_TEXT_SETTINGS: [&str; 7] = [
+const FREE_TEXT_SETTINGS: [&str; 8] = [
     "MY_POD_NAME",
     "GOSSIP_KEY_FILE",
     "API_TOKEN_FILE",
+    "API_READ_TOKEN_FILE",
     "DEFAULTS_DIR",
     "FLAGS_PREFIX",
     "CLIENT_SOCKET",
