@@ -98,8 +98,40 @@ fn respond(
     Ok(Response { status, ..Response::ok(JSON, body) })
 }
 
+/// The cure, `on` or `off`, for a value that looks like a boolean but is served as a string. An
+/// application that asks for a boolean gets its own default instead, so a kill switch does nothing.
+pub fn boolean_meant_by(value: &[u8]) -> Option<&'static str> {
+    let word = without_byte_order_mark(value).trim_ascii();
+    let is_boolean = matches!(word, b"on" | b"off" | b"true" | b"false");
+    let is_like = |spelling: &str| word.eq_ignore_ascii_case(spelling.as_bytes());
+
+    if is_boolean {
+        None
+    } else if ["on", "true", "yes"].into_iter().any(is_like) {
+        Some("on")
+    } else if ["off", "false", "no"].into_iter().any(is_like) {
+        Some("off")
+    } else {
+        None
+    }
+}
+
 fn value_as_text(entry: &Entry) -> Option<&str> {
-    std::str::from_utf8(entry.value()?).ok()
+    std::str::from_utf8(without_byte_order_mark(entry.value()?)).ok()
+}
+
+/// Editors on Windows begin a file with this mark.
+fn without_byte_order_mark(value: &[u8]) -> &[u8] {
+    value.strip_prefix("\u{feff}".as_bytes()).unwrap_or(value)
+}
+
+/// Text of several lines is a document, and keeps its last newline.
+fn without_newline_of_single_line(text: &str) -> &str {
+    let mut lines = text.lines();
+    match (lines.next(), lines.next()) {
+        (Some(line), None) => line,
+        _ => text,
+    }
 }
 
 fn write_flag(out: &mut BodyWriter, name: &str, entry: &Entry) {
@@ -133,7 +165,7 @@ fn write_value_member(out: &mut BodyWriter, text: &str) {
         Ok(json) if providers_can_parse(json) => write!(out, ",\"value\":{}", json.text()),
         _ => {
             out.push_str(",\"value\":");
-            json::string(out, text);
+            json::string(out, without_newline_of_single_line(text));
         }
     }
 }

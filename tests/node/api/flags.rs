@@ -26,7 +26,13 @@ fn a_value_has_the_type_that_it_is_written_in() {
         ("On", r#""On""#),
         ("12e4567", r#""12e4567""#),
         ("007", r#""007""#),
-        ("{\"cut\n", r#""{\"cut\n""#),
+        ("{\"cut", r#""{\"cut""#),
+        ("\u{feff}off\r\n", "false"),
+        ("\u{feff}[1]", "[1]"),
+        ("\u{feff}blue\r\n", r#""blue""#),
+        (" blue \n", r#"" blue ""#),
+        ("two\nlines\n", r#""two\nlines\n""#),
+        (r#""blue\n""#, r#""blue\n""#),
         ("", r#""""#),
     ] {
         node.write("flags/a/b c", value);
