@@ -6,6 +6,7 @@ use crate::core::gossip::Exit;
 use crate::node::{Node, SaveStatus, Snapshots};
 use crate::sys::logger;
 use crate::sys::signals::Signals;
+use crate::sys::sync::lock;
 use std::time::{Duration, Instant};
 
 /// How often to look at the deadlines. Peers' answers and the end of a save wake this thread.
@@ -33,6 +34,7 @@ pub fn drain(node: &Node, snapshots: Option<&Snapshots>, signals: &Signals) {
     node.store().close_to_writes();
     let saving = snapshots.map(|snapshots| save_last_snapshot(snapshots, exit, signals));
 
+    lock(&node.deletion_log).end_minute();
     logger::silence_other_threads();
     log_exit(node, exit, saving);
 }

@@ -11,6 +11,7 @@ use crate::peer::news::NewsSink;
 use crate::peer::{dns, gossip, responder};
 use crate::sys::listeners::{CLIENT_BACKLOG, SHORT_BACKLOG, bind_all, bind_unix};
 use crate::sys::signals::{Signal, Signals};
+use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
 use socket2::Socket;
 use std::io;
@@ -110,6 +111,7 @@ pub fn wait_a_heartbeat(
     node.observe_halt();
     let signal = signals.wait(Duration::from_millis(HEARTBEAT_MS));
     node.tend_memory();
+    lock(&node.deletion_log).tend(node.uptime_ms());
     if let Some(snapshots) = snapshots {
         snapshots.watch();
     }

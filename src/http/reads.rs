@@ -180,6 +180,10 @@ pub fn flag(context: &mut RequestContext<'_>, name: &str) -> Result<Response, In
             return Err(flags::starting().into());
         }
 
+        if let Some(flag) = store.find(&key, wall_ms()) {
+            node.flag_warnings.check(flag);
+        }
+
         let allocate = &mut |bytes| context.try_allocate(bytes);
         let result = flags::evaluate(&store, &key, name, max_bytes, allocate, wall_ms());
         Ok(Attempt::without_wait(result))
@@ -210,6 +214,13 @@ pub fn all_flags(
             allocate,
             wall_ms(),
         );
+
+        // Most polls end with 304, and need not read the flags.
+        if result.as_ref().is_ok_and(|response| response.status == 200) {
+            for flag in store.in_order().values(prefix, None, wall_ms()) {
+                node.flag_warnings.check(flag);
+            }
+        }
         Ok(Attempt::without_wait(result))
     })
 }

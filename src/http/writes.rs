@@ -11,6 +11,7 @@ use crate::http::context::{Interrupt, RequestContext};
 use crate::http::waiting::Pause;
 use crate::http::watch::{Watch, Watched};
 use crate::node::{LockedStore, Node, wall_time};
+use crate::sys::sync::lock;
 use std::time::Instant;
 
 /// Writes the body as the value of one key.
@@ -94,6 +95,9 @@ pub fn delete_prefix(
 
     let mut store = context.store_in_order()?;
     let response = api::delete_prefix(&mut store, prefix, format, wall_time());
+    if let Some(keys) = response.deleted {
+        lock(&node.deletion_log).note(prefix, keys, node.uptime_ms());
+    }
     Ok(replicate(context, store, response, replicas))
 }
 

@@ -25,6 +25,9 @@ pub static LOST_LINES: AtomicU64 = AtomicU64::new(0);
 /// A full backlog drops its oldest line, since the newest may say why the process ended.
 const MAX_QUEUED_LINES: usize = 64;
 
+/// How much of a key or prefix a line shows.
+const MAX_QUOTED_CHARS: usize = 100;
+
 /// How long an exiting process waits for its last lines to be written.
 const MAX_WAIT_AT_EXIT: Duration = Duration::from_secs(1);
 
@@ -55,6 +58,14 @@ pub fn print(line: String) {
 /// Drops the lines of all other threads from now on, so that the caller writes the last line.
 pub fn silence_other_threads() {
     lock(&BACKLOG).only_thread = Some(std::thread::current().id());
+}
+
+/// A client's text for a log line: in quotes, escaped, and of bounded length.
+pub fn abridged(text: &str) -> String {
+    match text.char_indices().nth(MAX_QUOTED_CHARS) {
+        Some((end, _)) => format!("{:?}...", &text[..end]),
+        None => format!("{text:?}"),
+    }
 }
 
 struct Logger;

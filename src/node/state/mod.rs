@@ -7,6 +7,8 @@ mod exchanges;
 mod life;
 mod replicas;
 
+use super::deletion_log::DeletionLog;
+use super::flag_warnings::FlagWarnings;
 use super::incidents::{INCIDENT_LASTS_MS, Incidents};
 use super::memory::Memory;
 use super::metrics::Metrics;
@@ -89,6 +91,8 @@ pub struct Node {
     // What the node reports about itself.
     pub metrics: Metrics,
     pub incidents: Incidents,
+    pub deletion_log: Mutex<DeletionLog>,
+    pub flag_warnings: FlagWarnings,
     /// Whether the last attempt to read `DEFAULTS_DIR` failed.
     pub defaults_unreadable: AtomicBool,
     /// Whether changes were waiting too long for the disk at the main thread's last heartbeat.
@@ -143,6 +147,8 @@ impl Node {
 
             metrics: Metrics::default(),
             incidents: Incidents::default(),
+            deletion_log: Mutex::default(),
+            flag_warnings: FlagWarnings::default(),
             defaults_unreadable: AtomicBool::new(false),
             is_save_overdue: AtomicBool::new(false),
             kept_connections: AtomicUsize::new(0),

@@ -46,6 +46,31 @@ fn a_value_has_the_type_that_it_is_written_in() {
 }
 
 #[test]
+fn the_log_warns_once_of_each_string_that_looks_like_a_boolean() {
+    let node = Node::alone(&[]);
+    for (name, value) in
+        [("a", "False\n"), ("b", "\u{feff}ON"), ("c", "off"), ("d", "\"no\""), ("e", "none")]
+    {
+        node.write(&format!("flags/{name}"), value);
+    }
+
+    assert!(evaluate(&node, "/a", &[]).text().ends_with(r#""value":"False"}"#));
+    node.wait_for_log(r#"the flag \"flags/a\" is a string"#);
+
+    // The last flag's line shows that all earlier ones have been written.
+    node.write("flags/z", "no");
+    assert_eq!(evaluate(&node, "", &[]).status, 200);
+    node.wait_for_log("flags/z");
+
+    let log = node.log();
+    let lines: Vec<&str> = log.lines().filter(|line| line.contains("is a string")).collect();
+    assert_eq!(lines.len(), 3, "{log}");
+    for (line, (key, cure)) in lines.iter().zip([("/a", "off"), ("/b", "on"), ("/z", "off")]) {
+        assert!(line.contains(key) && line.contains(&format!("write {cure} ")), "{line}");
+    }
+}
+
+#[test]
 fn all_flags_have_one_etag_on_every_pod_until_one_changes() {
     let cluster = Cluster::start(2, &[("FLAGS_PREFIX", "shop.")]);
     let [near, far] = [&cluster.nodes[0], &cluster.nodes[1]];

@@ -1,6 +1,6 @@
 //! `DELETE /map?prefix=P`.
 
-use crate::support::{FORM, Node, assert_refused, fresh_ips};
+use crate::support::{FORM, Node, assert_refused, encode, fresh_ips};
 
 #[test]
 fn exactly_the_keys_with_the_prefix_are_deleted_and_counted() {
@@ -59,4 +59,35 @@ fn a_node_that_may_lack_keys_deletes_none() {
 
     assert_refused(&node.request("DELETE", "/map?prefix=a", b""), 503);
     assert_eq!(node.read("a"), "1");
+}
+
+#[test]
+fn the_log_names_the_first_deletions_and_sums_up_the_others() {
+    let mut node = Node::alone(&[]);
+    let delete_keys = |prefix: &str, keys: usize| {
+        for number in 0..keys {
+            node.write(&format!("{prefix}{number}"), "1");
+        }
+        let target = format!("/map?prefix={}", encode(prefix.as_bytes()));
+        assert_eq!(node.request("DELETE", &target, b"").text(), format!("{keys}\n"));
+    };
+
+    delete_keys("absent/", 0);
+    delete_keys("shop/", 3);
+    delete_keys(&format!("\nlevel=error \u{1b}{}", "é".repeat(400)), 1);
+    for (prefix, keys) in [("a", 1), ("b", 1), ("c", 1), ("d", 2), ("e", 4), ("f", 1)] {
+        delete_keys(prefix, keys);
+    }
+
+    // The exit ends the minute.
+    node.signal("TERM");
+    node.wait_for_end();
+    node.wait_for_log(r#"3, of 7 keys in all; the largest was of 4 keys with the prefix \"e\""#);
+
+    let log = node.log();
+    let lines: Vec<&str> = log.lines().filter(|line| line.contains("a client deleted")).collect();
+    assert_eq!(lines.len(), 5, "{log}");
+    assert!(lines[0].ends_with(r#"deleted 3 keys with the prefix \"shop/\"""#), "{log}");
+    assert!(lines[1].contains(r#"1 key with the prefix \"\\nlevel=error \\u{1b}é"#), "{log}");
+    assert!(lines[1].ends_with(r#"é\"...""#) && lines[1].len() < 400, "{log}");
 }
