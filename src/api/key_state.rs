@@ -2,6 +2,7 @@
 
 use crate::api::encoding::Sink;
 use crate::api::json;
+use crate::api::pod_names::PodNames;
 use crate::core::store::{Change, ChangeKind, Entry, Store};
 
 /// A key that is present, deleted or expired.
@@ -34,22 +35,22 @@ impl<'a> KeyState<'a> {
     }
 
     /// Writes `{"key":…,"value":…,"version":…}` and a newline.
-    pub fn write_json_line(&self, out: &mut dyn Sink, now_ms: u64) {
+    pub fn write_json_line(&self, out: &mut dyn Sink, names: &PodNames, now_ms: u64) {
         out.push_str("{\"key\":");
         json::string(out, self.key);
         out.push_str(",");
-        self.write_value_and_metadata(out, now_ms);
+        self.write_value_and_metadata(out, names, now_ms);
         out.push_str("}\n");
     }
 
     /// Writes `{"value":…,"version":…}`, without the key.
-    pub fn write_json_record(&self, out: &mut dyn Sink, now_ms: u64) {
+    pub fn write_json_record(&self, out: &mut dyn Sink, names: &PodNames, now_ms: u64) {
         out.push_str("{");
-        self.write_value_and_metadata(out, now_ms);
+        self.write_value_and_metadata(out, names, now_ms);
         out.push_str("}");
     }
 
-    fn write_value_and_metadata(&self, out: &mut dyn Sink, now_ms: u64) {
+    fn write_value_and_metadata(&self, out: &mut dyn Sink, names: &PodNames, now_ms: u64) {
         match self.value() {
             Some(value) => {
                 out.push_str("\"value\":");
@@ -60,19 +61,25 @@ impl<'a> KeyState<'a> {
         }
 
         if let Some(entry) = self.entry {
-            write_metadata(out, entry, now_ms);
+            write_metadata(out, entry, names, now_ms);
         }
     }
 }
 
-fn write_metadata(out: &mut dyn Sink, entry: &Entry, now_ms: u64) {
+fn write_metadata(out: &mut dyn Sink, entry: &Entry, names: &PodNames, now_ms: u64) {
     let version = entry.written_version();
     write!(out, ",\"version\":\"{version}\"");
 
     if entry.is_default() {
         out.push_str(",\"default\":true");
     } else {
-        write!(out, ",\"modifiedMs\":{},\"origin\":\"{:08x}\"", version.ms(), version.node());
+        write!(out, ",\"modifiedMs\":{}", version.ms());
+        if let Some(pod) = names.get(version.node()) {
+            out.push_str(",\"pod\":\"");
+            out.push_str(pod);
+            out.push_str("\"");
+        }
+        write!(out, ",\"origin\":\"{:08x}\"", version.node());
     }
 
     // A tombstone has no time to live to report.

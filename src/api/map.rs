@@ -7,6 +7,7 @@ use crate::api::body::{self, Allocate, BodyWriter, NeedsMemory};
 use crate::api::etag::ETag;
 use crate::api::json_input::Json;
 use crate::api::key_state::KeyState;
+use crate::api::pod_names::PodNames;
 use crate::api::preconditions::Preconditions;
 use crate::api::representation::Representation;
 use crate::api::response::{JSON, OCTET_STREAM, Response, TextFormat};
@@ -26,6 +27,7 @@ pub fn get(
     keys: &[String],
     representation: Representation,
     preconditions: &Preconditions,
+    names: &PodNames,
     allocate: Allocate<'_>,
     wall_ms: u64,
 ) -> Result<Response, NeedsMemory> {
@@ -53,12 +55,12 @@ pub fn get(
     }
 
     let now_ms = store.cluster_time_ms(wall_ms);
-    let write = |out: &mut BodyWriter| representation.write(out, found, now_ms);
+    let write = |out: &mut BodyWriter| representation.write(out, found, names, now_ms);
     let body = body::build(body::measure(&write), allocate, &write)?;
 
     let mut response = Response::ok(representation.media_type(), body);
     if let Some(entry) = single_entry {
-        add_metadata(&mut response, entry, now_ms);
+        add_metadata(&mut response, entry, names, now_ms);
     }
     Ok(response)
 }
@@ -83,7 +85,7 @@ fn find_several<'a>(
     found
 }
 
-fn add_metadata(response: &mut Response, entry: &Entry, now_ms: u64) {
+fn add_metadata(response: &mut Response, entry: &Entry, names: &PodNames, now_ms: u64) {
     response.etag = Some(ETag::Version(entry.version));
     response.ttl_ms = entry.value_expires_ms().map(|expires_ms| expires_ms.saturating_sub(now_ms));
 
@@ -92,6 +94,7 @@ fn add_metadata(response: &mut Response, entry: &Entry, now_ms: u64) {
     } else {
         response.modified_ms = Some(entry.version.ms());
         response.written_by = Some(entry.version.node());
+        response.written_by_pod = names.get(entry.version.node()).cloned();
     }
 }
 

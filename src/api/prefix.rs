@@ -10,6 +10,7 @@ use crate::api::etag::ETag;
 use crate::api::feed::{NumberedChange, latest_change_per_key};
 use crate::api::key_state::KeyState;
 use crate::api::listing::Listing;
+use crate::api::pod_names::PodNames;
 use crate::api::position::Position;
 use crate::api::representation::Representation;
 use crate::api::response::Response;
@@ -50,6 +51,7 @@ impl PrefixQuery {
         &self,
         in_order: InOrder<'_>,
         limits: SizeLimits,
+        names: &PodNames,
         allocate: Allocate<'_>,
         wall_ms: u64,
     ) -> Result<Response, NeedsMemory> {
@@ -57,7 +59,7 @@ impl PrefixQuery {
         let position = Position::now(store);
 
         let bytes_of = |entry: &Entry| {
-            self.representation.max_item_bytes(&KeyState::present(entry.key(), entry))
+            self.representation.max_item_bytes(&KeyState::present(entry.key(), entry), names)
         };
         let page = self.listing.page(in_order, limits.for_several_keys(), &bytes_of, wall_ms);
         if page.bytes > limits.response_bytes {
@@ -76,7 +78,13 @@ impl PrefixQuery {
             etag: Some(ETag::Position(position)),
             has_more: Some(page.has_more),
             next,
-            ..self.response_with(&items, page.bytes, allocate, store.cluster_time_ms(wall_ms))?
+            ..self.response_with(
+                &items,
+                page.bytes,
+                names,
+                allocate,
+                store.cluster_time_ms(wall_ms),
+            )?
         })
     }
 
@@ -101,6 +109,7 @@ impl PrefixQuery {
         store: &Store,
         checked_up_to: Option<u64>,
         limits: SizeLimits,
+        names: &PodNames,
         allocate: Allocate<'_>,
         wall_ms: u64,
     ) -> Result<Option<Response>, NeedsMemory> {
@@ -116,7 +125,7 @@ impl PrefixQuery {
         let mut has_more = false;
         for NumberedChange { number, change } in changes {
             let item = KeyState::of_changed(change, store);
-            let item_bytes = self.representation.max_item_bytes(&item);
+            let item_bytes = self.representation.max_item_bytes(&item, names);
             if items.is_empty() && item_bytes > limits.response_bytes {
                 // With this position, the client's next poll skips the key.
                 position.count = number;
@@ -144,7 +153,7 @@ impl PrefixQuery {
             etag: Some(ETag::Position(position)),
             has_more: Some(has_more),
             delta_base: Some(base),
-            ..self.response_with(&items, bytes, allocate, store.cluster_time_ms(wall_ms))?
+            ..self.response_with(&items, bytes, names, allocate, store.cluster_time_ms(wall_ms))?
         }))
     }
 
@@ -161,12 +170,14 @@ impl PrefixQuery {
         &self,
         items: &[KeyState<'_>],
         item_bytes: usize,
+        names: &PodNames,
         allocate: Allocate<'_>,
         now_ms: u64,
     ) -> Result<Response, NeedsMemory> {
         let bytes = item_bytes + "{}\n".len();
-        let body =
-            body::build(bytes, allocate, &|out| self.representation.write(out, items, now_ms))?;
+        let body = body::build(bytes, allocate, &|out| {
+            self.representation.write(out, items, names, now_ms)
+        })?;
         Ok(Response::ok(self.representation.media_type(), body))
     }
 
@@ -217,8 +228,12 @@ mod tests {
             changed_only: false,
         };
         let limits = SizeLimits { page_bytes: 50, response_bytes: 50 };
+        let names = PodNames::default();
         let poll = |query: &PrefixQuery| {
-            query.changes(&store, None, limits, &mut |_| Some(Vec::new()), WALL_MS).ok().flatten()
+            query
+                .changes(&store, None, limits, &names, &mut |_| Some(Vec::new()), WALL_MS)
+                .ok()
+                .flatten()
         };
 
         let refused = poll(&query).expect("the changes are known");

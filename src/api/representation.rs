@@ -4,6 +4,7 @@ use crate::api::body::{BodyWriter, measure};
 use crate::api::encoding::Sink;
 use crate::api::json;
 use crate::api::key_state::KeyState;
+use crate::api::pod_names::PodNames;
 use crate::api::response::{JSON, NDJSON, OCTET_STREAM};
 
 /// How a response represents keys and values (RFC 9110, section 8).
@@ -35,10 +36,16 @@ impl Representation {
         matches!(self, Self::Json | Self::Records)
     }
 
-    pub(crate) fn write(self, out: &mut BodyWriter, items: &[KeyState<'_>], now_ms: u64) {
+    pub(crate) fn write(
+        self,
+        out: &mut BodyWriter,
+        items: &[KeyState<'_>],
+        names: &PodNames,
+        now_ms: u64,
+    ) {
         if !self.is_object() {
             for item in items {
-                self.write_item(out, item, now_ms);
+                self.write_item(out, item, names, now_ms);
             }
             return;
         }
@@ -48,20 +55,20 @@ impl Representation {
             if index > 0 {
                 out.push_str(",");
             }
-            self.write_item(out, item, now_ms);
+            self.write_item(out, item, names, now_ms);
         }
         out.push_str("}\n");
     }
 
     /// An upper bound on what an item adds to a body.
-    pub(crate) fn max_item_bytes(self, item: &KeyState<'_>) -> usize {
+    pub(crate) fn max_item_bytes(self, item: &KeyState<'_>, names: &PodNames) -> usize {
         // The earlier the time, the more digits the item's `ttlMs` has.
         let earliest_ms = 0;
         let separator = if self.is_object() { "," } else { "" };
-        separator.len() + measure(&|out| self.write_item(out, item, earliest_ms))
+        separator.len() + measure(&|out| self.write_item(out, item, names, earliest_ms))
     }
 
-    fn write_item(self, out: &mut BodyWriter, item: &KeyState<'_>, now_ms: u64) {
+    fn write_item(self, out: &mut BodyWriter, item: &KeyState<'_>, names: &PodNames, now_ms: u64) {
         if self.is_object() {
             json::string(out, item.key);
             out.push_str(":");
@@ -74,8 +81,8 @@ impl Representation {
                 Some(value) => json::value(out, value),
                 None => out.push_str("null"),
             },
-            Self::Records => item.write_json_record(out, now_ms),
-            Self::Lines => item.write_json_line(out, now_ms),
+            Self::Records => item.write_json_record(out, names, now_ms),
+            Self::Lines => item.write_json_line(out, names, now_ms),
         }
     }
 }
@@ -100,6 +107,7 @@ mod tests {
         use Representation::{Json, Lines, Pairs, Records, Value};
 
         let version = Version::new(1, 2, 3);
+        let names = PodNames::new(version.node(), Some("pod-1"));
         let mut entries = vec![None, Some(Entry::tombstone("", version))];
         for value in [&b""[..], b"text\n\t\0", "é\u{2029}€".as_bytes(), b"\xff\0a", &[1; 1000]] {
             for expires_ms in [None, Some(1005)] {
@@ -111,12 +119,15 @@ mod tests {
             let key = "a\"b\\c\nd\u{1}\u{7f}é🦀\u{2028}";
             let item = KeyState { key, entry: entry.as_ref(), has_expired: true };
             for form in [Value, Pairs, Json, Records, Lines] {
-                let write = |out: &mut BodyWriter| form.write(out, &[item, item], 1000);
+                let write = |out: &mut BodyWriter| form.write(out, &[item, item], &names, 1000);
                 let measured = measure(&write);
                 let body = build(measured, &mut |_| Some(Vec::new()), &write).unwrap();
 
                 assert_eq!(body.len(), measured, "{form:?}");
-                assert!(body.len() <= 2 * form.max_item_bytes(&item) + "{}\n".len(), "{form:?}");
+                assert!(
+                    body.len() <= 2 * form.max_item_bytes(&item, &names) + "{}\n".len(),
+                    "{form:?}"
+                );
             }
         }
     }

@@ -98,7 +98,7 @@ pub const SETTINGS: [Setting; 32] = [
     Setting {
         name: "MY_POD_NAME",
         default: "",
-        help: "name of this pod, shown in /stats and on the status page",
+        help: "name of this pod, shown in /stats, on the status page and as the writer of its values",
     },
     Setting {
         name: "CLUSTER",

@@ -216,7 +216,9 @@ impl Stream {
 
         node.keep_changes(&mut store);
         let step = match &mut self.feed {
-            Some(feed) => feed.write_next(&mut store, events, room, wall_ms())?,
+            Some(feed) => {
+                feed.write_next(&mut store, &node.pod_names(), events, room, wall_ms())?
+            }
             None => FeedStep::UpToDate { seen: store.changes.count() },
         };
 

@@ -66,7 +66,9 @@ pub fn get(
 
         let allocate =
             &mut |bytes| if bytes <= max_bytes { context.try_allocate(bytes) } else { None };
-        let result = api::get(&store, keys, representation, preconditions, allocate, wall_ms());
+        let names = node.pod_names();
+        let result =
+            api::get(&store, keys, representation, preconditions, &names, allocate, wall_ms());
         let result = match result {
             Err(NeedsMemory { bytes }) if bytes > max_bytes => Ok(too_large(bytes, max_bytes)),
             other => other,
@@ -157,15 +159,17 @@ fn attempt_values(
     }
 
     let allocate = &mut |bytes| context.try_allocate(bytes);
+    let names = node.pod_names();
     if is_blocking {
         // There is no delta if the client has no position, or if the store has forgotten the
         // changes since then. The client gets a page instead.
-        let delta = query.changes(&store, current_up_to, limits, allocate, wall_ms());
+        let delta = query.changes(&store, current_up_to, limits, &names, allocate, wall_ms());
         if let Some(result) = delta.transpose() {
             return Ok(Attempt { result, changes });
         }
     }
-    Ok(Attempt { result: query.page(store.in_order(), limits, allocate, wall_ms()), changes })
+    let result = query.page(store.in_order(), limits, &names, allocate, wall_ms());
+    Ok(Attempt { result, changes })
 }
 
 /// Evaluates one feature flag.

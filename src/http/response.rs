@@ -131,6 +131,9 @@ fn encode_map_fields(head: &mut String, response: &Response) {
     if let Some(node) = response.written_by {
         write!(head, "Written-By: {node:08x}\r\n");
     }
+    if let Some(pod) = &response.written_by_pod {
+        head.extend(["Written-By-Pod: ", pod, "\r\n"]);
+    }
     if let Some(ttl_ms) = response.ttl_ms {
         write!(head, "Ttl: {ttl_ms}ms\r\n");
     }

@@ -177,7 +177,14 @@ impl Poller {
         }
 
         let changes = query
-            .changes(&cluster.store, None, sizes, &mut unlimited, cluster.wall_ms)
+            .changes(
+                &cluster.store,
+                None,
+                sizes,
+                &Default::default(),
+                &mut unlimited,
+                cluster.wall_ms,
+            )
             .expect("there is room");
         let Some(response) = changes else {
             self.read_all(cluster, limit, sizes);
@@ -199,8 +206,13 @@ impl Poller {
         let mut after = None;
         loop {
             let query = self.query(after.take(), limit);
-            let response =
-                query.page(cluster.store.in_order(), sizes, &mut unlimited, cluster.wall_ms);
+            let response = query.page(
+                cluster.store.in_order(),
+                sizes,
+                &Default::default(),
+                &mut unlimited,
+                cluster.wall_ms,
+            );
             let response = response.expect("there is room");
             fold_lines(&mut self.map, &response);
 
@@ -321,7 +333,7 @@ fn a_state_is_told_to_its_end_while_more_changes_than_are_kept() {
     let mut room = ROOM;
     while !events.contains("event: synced") {
         let mut out = String::new();
-        let step = feed.write_next(&mut store, &mut out, room, START_MS);
+        let step = feed.write_next(&mut store, &Default::default(), &mut out, room, START_MS);
         events += &out;
 
         // A long value gets the room that it needs only in the next step, after more changes.
@@ -340,7 +352,9 @@ fn a_state_is_told_to_its_end_while_more_changes_than_are_kept() {
 
     assert!(steps > KEYS);
 
-    while feed.write_next(&mut store, &mut events, usize::MAX, START_MS) == Ok(FeedStep::GoOn) {}
+    while feed.write_next(&mut store, &Default::default(), &mut events, usize::MAX, START_MS)
+        == Ok(FeedStep::GoOn)
+    {}
     let mut map = Map::new();
     let data = events.lines().filter_map(|line| line.strip_prefix("data: "));
     for line in data.filter(|line| *line != "{}") {
@@ -366,7 +380,9 @@ fn a_state_ends_although_more_keys_change_at_each_step_than_a_piece_holds() {
     let mut feed = Feed::new(Scope { prefix: String::new(), changed_only: false }, None, &store);
     let is_synced = (0..200).any(|_| {
         let mut out = String::new();
-        let _ = feed.write_next(&mut store, &mut out, 2_000, START_MS).expect("there is room");
+        let _ = feed
+            .write_next(&mut store, &Default::default(), &mut out, 2_000, START_MS)
+            .expect("there is room");
         write(&mut store, 0..20);
         out.contains("event: synced")
     });

@@ -3,6 +3,7 @@
 use crate::api::body::NeedsMemory;
 use crate::api::encoding::Sink;
 use crate::api::key_state::KeyState;
+use crate::api::pod_names::PodNames;
 use crate::api::position::Position;
 use crate::api::representation::Representation;
 
@@ -13,6 +14,7 @@ pub struct EventWriter<'a> {
     pub out: &'a mut String,
     /// The length that `out` may reach.
     pub room: usize,
+    pub names: &'a PodNames,
     /// The time from which a key's remaining time to live is counted.
     pub now_ms: u64,
 }
@@ -29,7 +31,7 @@ impl EventWriter<'_> {
     /// Writes a `put`, `delete` or `expire` event. Fails if the event would not even fit alone.
     pub fn write(&mut self, item: &KeyState<'_>, id: Option<Position>) -> Result<Fit, NeedsMemory> {
         let out = &mut *self.out;
-        let bytes = EVENT_OVERHEAD_BYTES + Representation::Lines.max_item_bytes(item);
+        let bytes = EVENT_OVERHEAD_BYTES + Representation::Lines.max_item_bytes(item, self.names);
         if out.len() + bytes > self.room {
             return if out.is_empty() { Err(NeedsMemory { bytes }) } else { Ok(Fit::OutOfRoom) };
         }
@@ -43,7 +45,7 @@ impl EventWriter<'_> {
             writeln!(out, "id: {id}");
         }
         out.push_str("data: ");
-        item.write_json_line(out, self.now_ms);
+        item.write_json_line(out, self.names, self.now_ms);
         out.push('\n');
         Ok(Fit::Written)
     }

@@ -22,6 +22,7 @@ use self::event_writer::{EventWriter, Fit};
 use crate::api::body::NeedsMemory;
 use crate::api::encoding::Sink;
 use crate::api::key_state::KeyState;
+use crate::api::pod_names::PodNames;
 use crate::api::position::Position;
 use crate::core::store::{Change, Scope, Store};
 
@@ -89,11 +90,12 @@ impl Feed {
     pub fn write_next(
         &mut self,
         store: &mut Store,
+        names: &PodNames,
         out: &mut String,
         room: usize,
         wall_ms: u64,
     ) -> Result<FeedStep, NeedsMemory> {
-        let events = &mut EventWriter { out, room, now_ms: store.cluster_time_ms(wall_ms) };
+        let events = &mut EventWriter { out, room, names, now_ms: store.cluster_time_ms(wall_ms) };
 
         let has_lost_changes = store.changes.since(self.seen).is_none();
         if self.is_reset() || has_lost_changes {

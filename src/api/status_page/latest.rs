@@ -81,7 +81,7 @@ impl RecentWrite {
 
     fn writer(&self, overview: &Overview<'_>) -> String {
         let node = self.version.node();
-        if node == overview.node && (overview.names)(node).is_none() {
+        if node == overview.node && overview.names.get(node).is_none() {
             "this node".to_owned()
         } else {
             pod_name_or_id(node, overview.names)

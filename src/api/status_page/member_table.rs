@@ -3,9 +3,10 @@
 //! A *member* is an address at which this node contacts a peer. Its *process* is the sidecar that
 //! last answered there. A member *agrees* if the last exchange with it found both maps equal.
 
-use super::overview::{PodNames, pod_name_or_id};
+use super::overview::pod_name_or_id;
 use super::units::readable_duration;
 use crate::api::encoding::Sink;
+use crate::api::pod_names::PodNames;
 use crate::core::gossip::{Member, Members, Process};
 use std::net::SocketAddr;
 
@@ -19,11 +20,7 @@ const TABLE_HEAD: &str =
 const UNKNOWN: &str = "–";
 
 /// The section about the members, as HTML.
-pub fn members_section(
-    members: &Members<SocketAddr>,
-    names: PodNames<'_>,
-    uptime_ms: u64,
-) -> String {
+pub fn members_section(members: &Members<SocketAddr>, names: &PodNames, uptime_ms: u64) -> String {
     let rows: Vec<Row<'_>> = members
         .all()
         .iter()
@@ -61,7 +58,7 @@ impl Row<'_> {
         !self.member.is_failing() && self.process.is_some_and(|process| process.agreed)
     }
 
-    fn write(&self, out: &mut String, names: PodNames<'_>, uptime_ms: u64) {
+    fn write(&self, out: &mut String, names: &PodNames, uptime_ms: u64) {
         let node = self.member.node().map(|node| pod_name_or_id(node, names));
         let last_exchange = self.last_exchange(uptime_ms);
         let clock_offset = self.clock_offset();

@@ -3,6 +3,7 @@
 use super::units::{readable_duration, readable_size};
 use crate::api::encoding::Sink;
 use crate::api::html::escape;
+use crate::api::pod_names::PodNames;
 use crate::api::problems::Problem;
 
 /// The longest name, reason for not being ready, and observation of a problem that are shown.
@@ -13,14 +14,11 @@ const OBSERVATION_COLUMNS: usize = 200;
 /// Problems are explained until their section has this size. Any further ones are only named.
 const MAX_PROBLEM_DETAILS_BYTES: usize = 1_200;
 
-/// Looks up the name of a node's pod by the node's id.
-pub type PodNames<'a> = &'a dyn Fn(u32) -> Option<String>;
-
 pub struct Overview<'a> {
     /// The name of this pod; empty if it is unknown.
     pub pod: &'a str,
     pub node: u32,
-    pub names: PodNames<'a>,
+    pub names: &'a PodNames,
     pub cluster: &'a str,
     pub version: &'a str,
     pub uptime_ms: u64,
@@ -107,10 +105,9 @@ fn problems_section(problems: &[Problem]) -> String {
 }
 
 /// A node as HTML: the name of its pod if that is known, and otherwise its id.
-pub fn pod_name_or_id(node: u32, names: PodNames<'_>) -> String {
-    let Some(name) = names(node) else { return format!("{node:08x}") };
-
-    let mut html = "<span>".to_owned();
-    escape(&mut html, &name, NAME_COLUMNS);
-    html + "</span>"
+pub fn pod_name_or_id(node: u32, names: &PodNames) -> String {
+    match names.get(node) {
+        Some(name) => format!("<span>{name}</span>"),
+        None => format!("{node:08x}"),
+    }
 }

@@ -12,17 +12,14 @@ pub fn try_status_page(node: &Node) -> Option<String> {
     let uptime_ms = node.uptime_ms();
     let problems = problems(node).current;
 
-    let own_id = node.store().node();
-    let pod_name_of = |id| {
-        if id == own_id { node.config.pod_name.clone() } else { lock(&node.pod_names).get(id) }
-    };
-    let member_rows = members_section(&node.members(), &pod_name_of, uptime_ms);
+    let names = node.pod_names().clone();
+    let member_rows = members_section(&node.members(), &names, uptime_ms);
 
     let store = node.store();
     let overview = Overview {
         pod: node.config.pod_name.as_deref().unwrap_or_default(),
-        node: own_id,
-        names: &pod_name_of,
+        node: store.node(),
+        names: &names,
         cluster: &node.config.cluster,
         version: VERSION,
         uptime_ms,

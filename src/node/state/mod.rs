@@ -1,7 +1,8 @@
 //! The state that all threads share.
 //!
 //! Each part of a [`Node`] has a lock of its own. Locks nest in this order: the store, the members,
-//! the lifecycle, the recovery. The files of this folder connect the parts with the core.
+//! the lifecycle, the recovery, the pods' names. The files of this folder connect the parts with the
+//! core.
 
 mod exchanges;
 mod life;
@@ -12,9 +13,9 @@ use super::flag_warnings::FlagWarnings;
 use super::incidents::{INCIDENT_LASTS_MS, Incidents};
 use super::memory::Memory;
 use super::metrics::Metrics;
-use super::pod_names::PodNames;
 use super::secrets::Secrets;
 use super::shared_store::{LockedStore, SharedStore};
+use crate::api::PodNames;
 use crate::api::problems::ProblemKind;
 use crate::config::{Config, Host};
 use crate::core::gossip::{
@@ -77,7 +78,7 @@ pub struct Node {
     pub look_up_rescheduled: Condvar,
     /// The address at which others reach us, once it is known.
     pub advertise_address: OnceLock<SocketAddr>,
-    pub pod_names: Mutex<PodNames>,
+    pod_names: Mutex<PodNames>,
     pub transfers: Transfers,
 
     // The gossip thread.
@@ -113,6 +114,7 @@ struct DroppedKeys {
 impl Node {
     pub fn new(config: Config, secrets: Secrets, main_thread: Waker) -> Self {
         let store = empty_store(&config, fastrand::u32(..));
+        let pod_names = PodNames::new(store.node(), config.pod_name.as_deref());
         let advertise_address = match config.own_addresses().first() {
             Some(&own) => OnceLock::from(own),
             None => OnceLock::new(),
@@ -138,7 +140,7 @@ impl Node {
             members: Mutex::new(members(&config)),
             look_up_rescheduled: Condvar::new(),
             advertise_address,
-            pod_names: Mutex::default(),
+            pod_names: Mutex::new(pod_names),
             transfers: Transfers::default(),
 
             events: EventQueue::new(),
@@ -254,6 +256,11 @@ impl Node {
 
     pub fn members(&self) -> MutexGuard<'_, Members<SocketAddr>> {
         lock(&self.members)
+    }
+
+    /// Readers lock the store first, so they never wait for each other here. Take no further lock.
+    pub fn pod_names(&self) -> MutexGuard<'_, PodNames> {
+        lock(&self.pod_names)
     }
 
     /// Whether a member has this IP address. Loopback counts too, since nodes on one machine all

@@ -73,7 +73,7 @@ impl Subscriber {
         let mut room = rng.usize(100..most_room);
         let mut text = String::new();
         let step = loop {
-            match self.feed.write_next(store, &mut text, room, wall_ms) {
+            match self.feed.write_next(store, &Default::default(), &mut text, room, wall_ms) {
                 Ok(step) => break step,
                 Err(needed) => {
                     assert!(text.is_empty() && needed.bytes > room);

@@ -148,7 +148,8 @@ fn follow_until_synced(store: &mut Store, prefix: &str) -> usize {
     let mut puts = 0;
     loop {
         let mut out = String::new();
-        let step = feed.write_next(store, &mut out, 64 * 1024, WALL_MS).unwrap();
+        let step =
+            feed.write_next(store, &Default::default(), &mut out, 64 * 1024, WALL_MS).unwrap();
         puts += out.matches("event: put").count();
         if matches!(step, FeedStep::UpToDate { .. }) {
             return puts;

@@ -14,6 +14,7 @@ mod read_costs;
 mod replicas;
 mod waits;
 mod peers;
+mod writers;
 mod page;
 mod prefixes;
 mod feeds;
