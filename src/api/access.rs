@@ -102,7 +102,7 @@ fn unauthorized(head: &Head<'_>, reason: &str) -> Response {
 }
 
 fn is_for_status_page(head: &Head<'_>) -> bool {
-    head.target == "/"
+    head.target == "/" || head.target.starts_with("/?")
 }
 
 /// Refuses requests that another site may have made through a browser and a forwarded port.
@@ -161,9 +161,10 @@ fn has_foreign_origin(head: &Head<'_>, host: Option<&str>) -> bool {
 }
 
 /// Any site may link to the status page, since a site cannot read the page that its link opens.
+/// It may not link to a search, whose duration would tell it something about the keys.
 fn is_link_to_status_page(head: &Head<'_>) -> bool {
     head.method == "GET"
-        && is_for_status_page(head)
+        && head.target == "/"
         && has_header(head, "Sec-Fetch-Mode", "navigate")
         && has_header(head, "Sec-Fetch-Dest", "document")
 }
@@ -284,7 +285,7 @@ mod tests {
 
         for (target, mode, destination, origin) in [
             ("/map?k=a", "navigate", "document", None),
-            ("/?k=a", "navigate", "document", None),
+            ("/?prefix=a", "navigate", "document", None),
             ("/", "navigate", "iframe", None),
             ("/", "no-cors", "image", None),
             ("/", "cors", "empty", None),
@@ -346,6 +347,7 @@ mod tests {
             ("Bearer 0123456789abcdef", 200),
         ] {
             assert_eq!(token_status("/", Some(header)), wanted, "{header}");
+            assert_eq!(token_status("/?prefix=a", Some(header)), wanted, "{header}");
 
             let elsewhere = if header.starts_with("Bearer") { 200 } else { 401 };
             assert_eq!(token_status("/map/a", Some(header)), elsewhere, "{header}");

@@ -30,6 +30,8 @@ pub type Routed = Result<Operation, Response>;
 pub enum Operation {
     /// Show the status page, for a browser.
     StatusPage,
+    /// Show the keys that have a prefix and sort after `after`, for a browser.
+    SearchPage { prefix: String, after: Option<String> },
     /// Read these keys, in this order.
     Get {
         keys: Vec<String>,
@@ -100,6 +102,7 @@ impl Operation {
             | Self::DeletePrefix { .. } => false,
 
             Self::StatusPage
+            | Self::SearchPage { .. }
             | Self::Get { .. }
             | Self::GetValues { .. }
             | Self::Feed { .. }

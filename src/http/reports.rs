@@ -10,13 +10,17 @@ use crate::node::{self, Node};
 
 const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-pub fn status_page(context: &mut RequestContext<'_>) -> Result<Response, Interrupt> {
+/// `try_render` returns `None` after each step but the last.
+pub fn page(
+    context: &mut RequestContext<'_>,
+    try_render: &dyn Fn(&Node) -> Option<String>,
+) -> Result<Response, Interrupt> {
     // The reservation is kept from one step to the next.
     if context.response_memory.room() < MAX_HTML_BYTES {
         context.response_memory.reserve(&context.node().memory, MAX_HTML_BYTES)?;
     }
 
-    let page = node::try_status_page(context.node()).ok_or(Interrupt::Paused(Pause::Step))?;
+    let page = try_render(context.node()).ok_or(Interrupt::Paused(Pause::Step))?;
     Ok(Response::ok(HTML, page.into_bytes()))
 }
 

@@ -15,10 +15,10 @@ dom() { browse --dump-dom --virtual-time-budget=2000 "$1"; }
 
 # The value of preferredColorScheme in Chromium.
 declare -A scheme=([dark]=0 [light]=1)
-# shoot NAME SCHEME WIDTH HEIGHT
+# shoot NAME SCHEME WIDTH HEIGHT [QUERY]
 shoot() {
     browse --screenshot="$shots/$1.png" --window-size="$3,$4" --virtual-time-budget=2000 \
-        --blink-settings=preferredColorScheme="${scheme[$2]}" "${url[1]}/"
+        --blink-settings=preferredColorScheme="${scheme[$2]}" "${url[1]}/${5:-}"
 }
 # brightness FILE: of the first pixel of a PNG, from 0 to 255. No filter changes the first pixel.
 brightness() {
@@ -64,6 +64,10 @@ same $? 1 "nothing that was planted is an element"
 grep -qF '&lt;script&gt;document.title="owned"&lt;/script&gt;' "$scratch/dom"
 check $? "it is text"
 
+dom "${url[1]}/?prefix=%22%3E%3Cimg" >"$scratch/dom"
+grep -qF 'onerror=document.title' "$scratch/dom" && ! grep -qE '<img( |>)' "$scratch/dom"
+check $? "a search finds a hostile key, and its prefix stays inside the form"
+
 # The same without escapes, to see that these checks can fail, and that the second fence holds alone.
 hostile=$scratch/hostile.html
 echo "<title>mine</title>$plain" >"$hostile"
@@ -91,6 +95,7 @@ for scheme in light dark; do
     shoot "$scheme" "$scheme" 1400 1000
     shoot "$scheme-phone" "$scheme" 500 1200
 done
+shoot search light 1400 600 '?prefix=flags/'
 same "$(($(brightness "$shots/light.png") > 200)) $(($(brightness "$shots/dark.png") < 60))" '1 1' "light is light, and dark is dark"
 [ $failed -eq 0 ] || sed 's/^/# browser: /' <(grep -v dbus "$scratch/browser")
 finish

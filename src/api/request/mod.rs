@@ -125,7 +125,7 @@ fn route_flags(head: &Head<'_>, encoded_name: &str) -> Routed {
 /// The routes that support only GET and HEAD.
 fn route_read_only(head: &Head<'_>, route: &str, mut parameters: Parameters<'_>) -> Routed {
     let routed = match route {
-        "" => Ok(Operation::StatusPage),
+        "" => reads::get_page(&mut parameters),
         "keys" => reads::list_keys(head, &mut parameters),
         "stats" => Ok(Operation::Stats { format: text_format_or_plain(head) }),
         "peers" => negotiate_text_format(head).map(|format| Operation::Peers { format }),

@@ -142,12 +142,26 @@ pub fn list_keys(head: &Head<'_>, parameters: &mut Parameters<'_>) -> Routed {
     Ok(Operation::List { listing, format, preconditions, wait_ms })
 }
 
+/// `GET /`.
+pub fn get_page(parameters: &mut Parameters<'_>) -> Routed {
+    let prefix = parameters.text("prefix")?;
+    let after = after(parameters)?;
+    parameters.refuse_unread("the page takes only the parameters prefix and after")?;
+
+    if prefix.is_none() && after.is_none() {
+        return Ok(Operation::StatusPage);
+    }
+    let prefix = checked_key(prefix.unwrap_or_default(), MAX_KEY_BYTES)?;
+    Ok(Operation::SearchPage { prefix, after })
+}
+
 fn listing(prefix: Cow<'_, str>, parameters: &mut Parameters<'_>) -> Result<Listing, Response> {
     let prefix = checked_key(prefix, MAX_KEY_BYTES)?;
-    let after = match parameters.text("after")? {
-        Some(key) => Some(checked_key(key, MAX_KEY_BYTES)?),
-        None => None,
-    };
+    let after = after(parameters)?;
     let limit = parameters.number("limit", MAX_PAGE_KEYS)?.unwrap_or(DEFAULT_PAGE_KEYS);
     Ok(Listing { prefix, after, limit })
+}
+
+fn after(parameters: &mut Parameters<'_>) -> Result<Option<String>, Response> {
+    parameters.text("after")?.map(|key| checked_key(key, MAX_KEY_BYTES)).transpose()
 }

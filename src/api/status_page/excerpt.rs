@@ -5,7 +5,7 @@ use crate::api::encoding::Sink;
 use crate::api::html::{Extent, escape};
 
 /// How much of a key or value an [`Excerpt`] keeps.
-const MAX_KEPT_BYTES: usize = 256;
+pub const MAX_KEPT_BYTES: usize = 256;
 
 /// How many bytes of binary data are shown.
 const MAX_HEX_BYTES: usize = 12;
@@ -19,6 +19,11 @@ impl Excerpt {
     pub fn of(whole: &[u8]) -> Self {
         let beginning = &whole[..whole.len().min(MAX_KEPT_BYTES)];
         Self { beginning: beginning.into(), whole_len: whole.len() }
+    }
+
+    /// All the bytes, if none were left out.
+    pub fn whole(&self) -> Option<&[u8]> {
+        (!self.is_partial()).then_some(&self.beginning)
     }
 
     /// Appends the excerpt as HTML, followed by the full size if anything is left out. The page's

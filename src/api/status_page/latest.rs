@@ -1,90 +1,48 @@
-//! The most recently written keys, and their table on the status page.
+//! The most recently written keys, and their section of the status page.
 
-use super::excerpt::Excerpt;
-use super::overview::{Overview, pod_name_or_id};
-use super::units::readable_duration;
+use super::key_table::{KeyRow, write_table};
+use super::overview::Overview;
 use crate::api::encoding::Sink;
-use crate::core::store::{Store, Version};
+use crate::core::store::Store;
 
 /// The most keys that are shown.
 pub const MAX_LATEST: usize = 24;
 
-/// The longest key and value that are shown.
-const KEY_COLUMNS: usize = 48;
-const VALUE_COLUMNS: usize = 40;
-
-/// A copy of the latest writes, so that the store need not stay locked while the page is rendered.
 #[derive(Default)]
 pub struct LatestWrites {
-    newest_first: Vec<RecentWrite>,
-}
-
-struct RecentWrite {
-    version: Version,
-    key: Excerpt,
-    value: Excerpt,
-    expires_ms: Option<u64>,
+    newest_first: Vec<KeyRow>,
+    /// How many keys have only a default.
+    defaults: usize,
 }
 
 impl LatestWrites {
     pub fn of(store: &Store, wall_ms: u64) -> Self {
-        let writes = store.newest_values(wall_ms).map(|entry| RecentWrite {
-            version: entry.version,
-            key: Excerpt::of(entry.key_bytes()),
-            value: Excerpt::of(entry.value().unwrap_or_default()),
-            expires_ms: entry.value_expires_ms(),
-        });
-        Self { newest_first: writes.take(MAX_LATEST).collect() }
+        let writes = store.newest_values(wall_ms).take(MAX_LATEST);
+        Self { newest_first: writes.map(|entry| KeyRow::of(entry, store)).collect(), defaults: 0 }
     }
 
-    /// Appends the table to the page. Rows that would take the page past `max_len` are left out.
-    pub(super) fn write_table(&self, page: &mut String, overview: &Overview<'_>, max_len: usize) {
-        if self.newest_first.is_empty() {
-            return page.push_str("<p>There are none.</p>\n");
-        }
-
-        page.push_str("<table><tr><th>Key<th>Value<th class=n>Age<th class=n>Written by</tr>\n");
-        let mut shown = 0;
-        for write in &self.newest_first {
-            let row = write.row(overview);
-            if page.len() + row.len() > max_len {
-                break;
+    /// Fills the remaining rows with the defaults that no value hides. They count as older than any
+    /// write.
+    pub fn add_defaults(&mut self, store: &Store, wall_ms: u64) {
+        for default in store.defaults().sorted() {
+            if store.has_stored_value(default.key(), wall_ms) {
+                continue;
             }
-            page.push_str(&row);
-            shown += 1;
-        }
-        page.push_str("</table>\n");
 
-        let omitted = overview.keys.saturating_sub(shown);
-        if omitted > 0 {
+            self.defaults += 1;
+            if self.newest_first.len() < MAX_LATEST {
+                self.newest_first.push(KeyRow::of(default, store));
+            }
+        }
+    }
+
+    /// Rows that would take the page past `max_len` are left out.
+    pub(super) fn write(&self, page: &mut String, overview: &Overview<'_>, max_len: usize) {
+        let shown = write_table(page, &self.newest_first, overview, max_len);
+
+        let omitted = overview.keys.saturating_add(self.defaults).saturating_sub(shown);
+        if shown > 0 && omitted > 0 {
             writeln!(page, "<p>The latest {shown} are shown, and not {omitted} more.</p>");
-        }
-    }
-}
-
-impl RecentWrite {
-    fn row(&self, overview: &Overview<'_>) -> String {
-        let mut row = "<tr><td class=k>".to_owned();
-        self.key.write(&mut row, KEY_COLUMNS);
-
-        row.push_str("<td class=k>");
-        self.value.write(&mut row, VALUE_COLUMNS);
-        if let Some(expires_ms) = self.expires_ms {
-            let time_left = readable_duration(expires_ms.saturating_sub(overview.now_ms));
-            write!(row, " <i>expires in {time_left}</i>");
-        }
-
-        let age = readable_duration(overview.now_ms.saturating_sub(self.version.ms()));
-        writeln!(row, "<td class=n>{age}<td class=\"n w\">{}</tr>", self.writer(overview));
-        row
-    }
-
-    fn writer(&self, overview: &Overview<'_>) -> String {
-        let node = self.version.node();
-        if node == overview.node && overview.names.get(node).is_none() {
-            "this node".to_owned()
-        } else {
-            pod_name_or_id(node, overview.names)
         }
     }
 }
@@ -106,11 +64,10 @@ mod tests {
 
         let latest = LatestWrites::of(&store, wall_ms);
 
-        let found: Vec<Version> = latest.newest_first.iter().map(|write| write.version).collect();
-        let wanted: Vec<Version> = (9..MAX_LATEST + 9)
-            .rev()
-            .map(|number| store.find(&format!("key {number}"), wall_ms).unwrap().version)
-            .collect();
+        let found: Vec<_> =
+            latest.newest_first.iter().map(|row| row.key.whole().unwrap()).collect();
+        let wanted: Vec<_> =
+            (9..MAX_LATEST + 9).rev().map(|number| format!("key {number}").into_bytes()).collect();
         assert_eq!(found, wanted);
     }
 }

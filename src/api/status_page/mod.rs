@@ -1,6 +1,7 @@
 //! The status page at `/`: this node, its members, propagation delays and the latest writes.
+//! With `?prefix=`, it shows the keys that have this prefix instead.
 //!
-//! It is a single self-refreshing HTML document without scripts or external resources, meant for
+//! It is a single HTML document without scripts or external resources, meant for
 //! `kubectl port-forward`. Its size is bounded, so it lists only some members and keys. To fit
 //! in more of them, the HTML omits optional quotes and end tags, and has one-letter class
 //! names, which `style.css` explains.
@@ -9,12 +10,15 @@ mod overview;
 mod member_table;
 mod delays;
 mod latest;
+mod search;
+mod key_table;
 mod excerpt;
 mod units;
 
 pub use self::latest::{LatestWrites, MAX_LATEST};
 pub use self::member_table::members_section;
 pub use self::overview::Overview;
+pub use self::search::Search;
 
 use self::delays::write_delays;
 use crate::api::encoding::Sink;
@@ -29,10 +33,10 @@ const REFRESH_S: u32 = 5;
 
 const STYLESHEET: &str = include_str!("style.css");
 
-const FOOTER: &str = "<p><a href=keys>all keys</a> · <a href=peers>peers</a> · \
-                      <a href=stats>stats</a> · <a href=metrics>metrics</a></p>\n";
+const END: &str = "<p><a href=keys>all keys</a> · <a href=peers>peers</a> · \
+                      <a href=stats>stats</a> · <a href=metrics>metrics</a></p>\n</body></html>\n";
 
-/// The whole page. `members_html` comes from [`members_section`], which the caller runs separately
+/// The page at `/`. `members_html` comes from [`members_section`], which the caller runs separately
 /// because the members have a lock of their own.
 pub fn render(
     overview: &Overview<'_>,
@@ -40,11 +44,7 @@ pub fn render(
     delays: &Histogram,
     latest: &LatestWrites,
 ) -> String {
-    let mut page = "<!DOCTYPE html><html lang=en>".to_owned();
-    write_head(&mut page, overview);
-
-    page.push_str("<body>\n");
-    overview.write(&mut page);
+    let mut page = begin_page(overview, Reloading::BySelf);
 
     page.push_str("<h2>Members</h2>\n");
     page.push_str(members_html);
@@ -52,25 +52,45 @@ pub fn render(
     page.push_str("<h2>Propagation delay</h2>\n");
     write_delays(&mut page, delays);
 
-    page.push_str("<h2>Keys</h2>\n");
-    latest.write_table(&mut page, overview, MAX_HTML_BYTES - MAX_END_BYTES);
-
-    page.push_str(FOOTER);
-    page.push_str("</body></html>\n");
-    page
+    page.push_str("<h2>Keys</h2>\n<p><a href=\"?prefix=\">Search by prefix</a></p>\n");
+    latest.write(&mut page, overview, MAX_HTML_BYTES - MAX_END_BYTES);
+    page + END
 }
 
-fn write_head(out: &mut String, overview: &Overview<'_>) {
-    out.push_str("<head><meta charset=utf-8><meta name=viewport content=\"width=device-width\">");
-    write!(out, "<meta http-equiv=refresh content={REFRESH_S}>");
-    // An empty icon keeps the browser from asking for `/favicon.ico`.
-    out.push_str("<link rel=icon href=data:,>");
+/// The page at `/?prefix=PREFIX`. It leaves the room of members and delays to the keys.
+pub fn render_search(overview: &Overview<'_>, search: &Search<'_>) -> String {
+    // A reload would wipe what somebody is typing into the form.
+    let mut page = begin_page(overview, Reloading::ByHand);
 
-    out.push_str("<title>");
-    overview.write_title(out);
-    out.push_str("</title><style>");
-    write_minified(out, STYLESHEET);
-    out.push_str("</style></head>");
+    page.push_str("<h2>Keys by prefix</h2>\n<p><a href=.>Back to the live view</a></p>\n");
+    search.write(&mut page, overview, MAX_HTML_BYTES - MAX_END_BYTES);
+    page + END
+}
+
+#[derive(PartialEq, Eq)]
+enum Reloading {
+    BySelf,
+    ByHand,
+}
+
+/// Everything up to the problems.
+fn begin_page(overview: &Overview<'_>, reloading: Reloading) -> String {
+    let mut page = "<!DOCTYPE html><html lang=en>".to_owned();
+    page.push_str("<head><meta charset=utf-8><meta name=viewport content=\"width=device-width\">");
+    if reloading == Reloading::BySelf {
+        write!(page, "<meta http-equiv=refresh content={REFRESH_S}>");
+    }
+    // An empty icon keeps the browser from asking for `/favicon.ico`.
+    page.push_str("<link rel=icon href=data:,>");
+
+    page.push_str("<title>");
+    overview.write_title(&mut page);
+    page.push_str("</title><style>");
+    write_minified(&mut page, STYLESHEET);
+    page.push_str("</style></head><body>\n");
+
+    overview.write(&mut page);
+    page
 }
 
 /// Appends CSS without its comments and layout, which would take the room of a dozen keys.
@@ -130,13 +150,17 @@ mod tests {
     }
 
     fn latest(pairs: &[(&str, &[u8])]) -> LatestWrites {
+        LatestWrites::of(&store_with(pairs), NOW_MS)
+    }
+
+    fn store_with(pairs: &[(&str, &[u8])]) -> Store {
         let limits = Limits { max_store_bytes: u64::MAX / 2, tombstone_ttl_ms: 1_000_000 };
         let mut store = Store::new(0x1a, 1, limits);
         for (number, (key, value)) in pairs.iter().enumerate() {
             let ttl_ms = (number % 2 == 1).then_some(90_000);
             let _ = store.put(key, (*value).into(), ttl_ms, NOW_MS - 2_000);
         }
-        LatestWrites::of(&store, NOW_MS)
+        store
     }
 
     fn many_members(count: u16) -> Members<SocketAddr> {
@@ -244,6 +268,30 @@ mod tests {
         let few = members_section(&many_members(5), &NO_NAMES, 0);
         let page = render(&Overview { keys: 30, ..healthy() }, &few, &delays, &latest(&pairs));
         assert!(page.contains("The latest 24 are shown, and not 6 more"), "{page}");
+    }
+
+    #[test]
+    fn the_worst_search_is_bounded_and_still_leads_on() {
+        let worst = "&".repeat(1000);
+        let problem = |&kind| Problem { kind, seen: worst.clone() };
+        let problems: Vec<Problem> = ProblemKind::ALL.iter().map(problem).collect();
+        let overview = Overview {
+            pod: &worst,
+            not_ready: Some(&worst),
+            cluster: &worst,
+            problems: &problems,
+            ..healthy()
+        };
+
+        for (prefix_bytes, way_on) in [(254, "More keys with"), (1000, "try a longer prefix")] {
+            let prefix = &worst[..prefix_bytes];
+            let keys: Vec<String> = (0..30).map(|number| format!("{prefix}{number:02}")).collect();
+            let pairs: Vec<_> = keys.iter().map(|key| (&**key, worst.as_bytes())).collect();
+
+            let search = Search::of(store_with(&pairs).in_order(), prefix, None, NOW_MS);
+            let page = render_search(&overview, &search);
+            assert!(page.len() <= MAX_HTML_BYTES && page.contains(way_on), "{page}");
+        }
     }
 
     #[test]

@@ -42,28 +42,37 @@ impl Overview<'_> {
         escape(out, title, NAME_COLUMNS);
     }
 
-    /// Appends the heading, the readiness, the facts and the problems.
+    /// Appends the heading, the headline, the facts and the problems.
     pub(super) fn write(&self, out: &mut String) {
         out.push_str("<h1>");
         self.write_title(out);
         out.push_str("</h1>\n");
 
-        self.write_readiness(out);
+        self.write_headline(out);
         self.write_facts(out);
         if !self.problems.is_empty() {
             out.push_str(&problems_section(self.problems));
         }
     }
 
-    fn write_readiness(&self, out: &mut String) {
+    /// The headline is green only if all is well.
+    fn write_headline(&self, out: &mut String) {
         out.push_str("<p>");
+        match self.problems.len() {
+            0 => {}
+            1 => out.push_str("<b class=r>1 problem</b> · "),
+            count => write!(out, "<b class=r>{count} problems</b> · "),
+        }
+
         if let Some(reason) = self.not_ready {
             out.push_str("<b class=a>not ready</b> – ");
             escape(out, reason, REASON_COLUMNS);
         } else if self.is_full {
             out.push_str("<b class=a>full</b> – this pod lacks what others have");
-        } else {
+        } else if self.problems.is_empty() {
             out.push_str("<b class=g>ready</b>");
+        } else {
+            out.push_str("ready");
         }
         out.push_str("</p>\n");
     }

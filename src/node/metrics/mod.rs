@@ -125,7 +125,7 @@ impl RequestKind {
             Delete { .. } | DeletePrefix { .. } => Self::Delete,
             List { .. } => Self::Keys,
             StatusPage | Stats { .. } | Peers { .. } | Problems { .. } => Self::State,
-            Metrics | Healthz | Readyz => Self::State,
+            SearchPage { .. } | Metrics | Healthz | Readyz => Self::State,
         }
     }
 }

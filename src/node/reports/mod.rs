@@ -8,4 +8,4 @@ mod status_page;
 
 pub use prometheus::prometheus;
 pub use stats::stats;
-pub use status_page::try_status_page;
+pub use status_page::{try_search_page, try_status_page};

@@ -352,3 +352,34 @@ fn a_folder_that_cannot_be_read_leaves_the_defaults_as_they_are() {
 
     fs::rename(&hidden, &folder.path).expect("the folder is writable");
 }
+
+#[test]
+fn the_page_marks_defaults_and_the_values_that_hide_one() {
+    let folder = ConfigMap::new(&[("flags/a", b"off"), ("flags/b", b"<b>")]);
+    let node = Node::alone(&folder.setting());
+    node.write("flags/b", "on");
+    node.write("flags/c", "on");
+
+    for target in ["/", "/?prefix=flags/"] {
+        let page = node.request("GET", target, &[]).text();
+        assert_eq!(page.matches("<tr><td class=k>").count(), 3, "{page}");
+        for row in [
+            r#"flags/a<td class=k>off<td class=n>–<td class="n w"><i>default</i>"#,
+            "flags/b<td class=k>on <i class=a>hides the default</i> &lt;b&gt;<td",
+            "flags/c<td class=k>on<td",
+        ] {
+            assert!(page.contains(row), "{row} in {page}");
+        }
+    }
+}
+
+#[test]
+fn the_page_of_a_starting_pod_shows_no_default() {
+    let folder = ConfigMap::new(&[("flags/a", b"off")]);
+    let node = Cluster::addresses(2).start(0, &[folder.setting()[0], ("READY_TIMEOUT", "1h")]);
+
+    for target in ["/", "/?prefix="] {
+        let page = node.request("GET", target, &[]).text();
+        assert!(page.contains("not ready") && !page.contains("flags/a"), "{page}");
+    }
+}

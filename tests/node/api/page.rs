@@ -26,7 +26,10 @@ fn the_page_shows_members_and_keys_and_may_load_and_run_nothing() {
     let page = near.request("GET", "/", &[]);
     for (name, value) in [
         ("Content-Type", "text/html; charset=utf-8"),
-        ("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'"),
+        (
+            "Content-Security-Policy",
+            "default-src 'none'; style-src 'unsafe-inline'; form-action 'self'",
+        ),
         ("X-Content-Type-Options", "nosniff"),
         ("Referrer-Policy", "no-referrer"),
         ("Cache-Control", "no-store"),
@@ -57,9 +60,42 @@ fn the_page_stays_small_however_much_there_is() {
 }
 
 #[test]
-fn the_page_takes_no_parameters() {
+fn a_search_leads_through_all_keys_with_a_prefix_and_does_not_reload() {
     let node = Node::alone(&[]);
-    assert_refused(&node.request("GET", "/?k=a", &[]), 422);
+    let keys: Vec<String> = (0..250).map(|number| format!("a\" b/{number:03}")).collect();
+    for key in keys.iter().map(String::as_str).chain(["a", "b"]) {
+        node.write(key, "");
+    }
+
+    let mut shown = Vec::new();
+    let mut next = Some("?prefix=a%22+b%2F".to_owned());
+    while let Some(query) = next {
+        let page = node.request("GET", &format!("/{query}"), &[]).text();
+        assert!(page.len() < 10_000 && !page.contains("refresh"), "{page}");
+        assert!(page.contains(r#"value="a&#34; b/""#), "{page}");
+
+        let rows = page.lines().filter_map(|line| line.strip_prefix("<tr><td class=k>"));
+        shown.extend(rows.map(|row| row.split('<').next().unwrap().replace("&#34;", "\"")));
+
+        let link = page.lines().find(|line| line.contains("More keys"));
+        next = link.map(|link| link.split('"').nth(1).unwrap().replace("&amp;", "&"));
+    }
+    assert_eq!(shown, keys);
+}
+
+#[test]
+fn the_headline_is_not_green_above_a_problem() {
+    let page = Node::alone(&[("DEFAULTS_DIR", "/nowhere")]).request("GET", "/", &[]).text();
+
+    assert!(page.contains("</h1>\n<p><b class=r>1 problem</b> · ready</p>"), "{page}");
+}
+
+#[test]
+fn the_page_takes_no_other_parameters() {
+    let node = Node::alone(&[]);
+    for target in ["/?k=a", "/?prefix=a&limit=1"] {
+        assert_refused(&node.request("GET", target, &[]), 422);
+    }
     assert_refused(&node.request("GET", "/index.html", &[]), 404);
 }
 
