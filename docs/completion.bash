@@ -5,14 +5,14 @@ _gossip_sidecar() {
     COMPREPLY=()
     if [ "$COMP_CWORD" = 1 ]; then
         # shellcheck disable=SC2207 # no command has a blank in it
-        COMPREPLY=($(compgen -W 'serve demo get put del list watch export import stats peers check health sizing keygen help version' -- "$word"))
+        COMPREPLY=($(compgen -W 'serve demo get put del list watch mirror export import stats peers check health sizing keygen help version' -- "$word"))
     elif [[ $word == -* ]]; then
         # shellcheck disable=SC2207
         COMPREPLY=($(compgen -W '--server --keys --prefix --all --encoded --null --json --values --changed --until
-            --expect-keys --salvage --from --ttl --replicas --wait --if-match --empty --exec --service --ready' -- "$word"))
+            --expect-keys --salvage --from --ttl --replicas --wait --if-match --empty --exec --once --settle --service --ready' -- "$word"))
     else
         case $command in
-        get | put | del | list | ls | watch | export) ;;
+        get | put | del | list | ls | watch | mirror | export) ;;
         *) return ;;
         esac
         # Keys are listed percent-encoded. In zsh a bare % would only match at the end.

@@ -6,6 +6,8 @@
 
 use super::error::{CommandResult, usage};
 use super::options::OPTIONS;
+use crate::config::parse_duration;
+use std::time::Duration;
 
 /// Names and values, in the order given.
 pub type Flags = Vec<(&'static str, String)>;
@@ -37,6 +39,16 @@ impl CommandLine {
     /// Whether the option was given.
     pub fn has(&self, name: &str) -> bool {
         self.option(name).is_some()
+    }
+
+    /// The option's value as a duration; `None` if the option was not given, or has no value.
+    pub fn duration(&self, name: &str) -> CommandResult<Option<Duration>> {
+        let Some(text) = self.option(name).filter(|text| !text.is_empty()) else { return Ok(None) };
+
+        match parse_duration(text) {
+            Some(duration) => Ok(Some(duration)),
+            None => Err(usage(format!("--{name} is invalid: expected a duration, such as 30s"))),
+        }
     }
 
     /// A setting from its flag, or else from the environment.

@@ -119,6 +119,11 @@ const COMMANDS: &[Command] = &[
         example: "watch --prefix flags/",
     },
     Command {
+        synopsis: "mirror PREFIX DIR",
+        summary: "keep a folder equal to the keys with a prefix, a file for each",
+        example: "mirror nginx/ /etc/nginx/live --exec 'nginx -s reload'",
+    },
+    Command {
         synopsis: "export [PREFIX]",
         summary: "print keys and values, a JSON object a line",
         example: "export flags/ >flags.ndjson",

@@ -93,6 +93,8 @@ fn dispatch_to_sidecar(line: &CommandLine, arguments: &[&str]) -> CommandResult 
         ("watch", [], Some(prefix)) => commands::watch_prefix(&client()?, prefix),
         ("watch", [key], None) => commands::watch_key(&client()?, key),
 
+        ("mirror", [prefix, folder], _) => commands::mirror(&client()?, prefix, folder.as_ref()),
+
         ("export", [] | [_], _) => commands::export(&client()?, prefix_argument),
         ("import", [], _) => import::run(&client()?),
 

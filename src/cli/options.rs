@@ -39,9 +39,11 @@ pub const OPTIONS: &[CommandOption] = &[
     with_value(
         "exec",
         "COMMAND",
-        &["watch"],
-        "run it by sh for each change, with KEY and VALUE set",
+        &["watch", "mirror"],
+        "run it by sh for each change, with KEY and VALUE set, or each batch",
     ),
+    switch("once", &["mirror"], "write the folder and exit"),
+    with_value("settle", "DURATION", &["mirror"], "the quiet that ends a batch of changes [50ms]"),
     with_value(
         "service",
         "NAME[:PORT]",
@@ -53,8 +55,8 @@ pub const OPTIONS: &[CommandOption] = &[
 
 /// The commands that talk to a sidecar.
 pub const CLIENT_COMMANDS: &[&str] = &[
-    "get", "put", "del", "list", "ls", "watch", "export", "import", "stats", "peers", "check",
-    "health",
+    "get", "put", "del", "list", "ls", "watch", "mirror", "export", "import", "stats", "peers",
+    "check", "health",
 ];
 
 const WRITING_COMMANDS: &[&str] = &["put", "del", "import"];

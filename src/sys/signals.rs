@@ -124,6 +124,15 @@ impl Signals {
     }
 }
 
+/// Makes SIGTERM and SIGINT end the process at once, with this code, even if it has PID 1.
+pub fn exit_on_signal(exit_code: i32) -> io::Result<()> {
+    for signal in [SIGTERM, SIGINT] {
+        let always = Arc::new(AtomicBool::new(true));
+        signal_hook::flag::register_conditional_shutdown(signal, exit_code, always)?;
+    }
+    Ok(())
+}
+
 /// Tells a second signal from the first, which it records in `first_signal`. Returns `None` for a
 /// duplicate of the first.
 fn classify(

@@ -131,6 +131,7 @@ fn parse_head(bytes: &[u8]) -> io::Result<Option<ResponseHead>> {
         is_delta: header("Delta-Base").is_some(),
         body: Vec::new(),
         is_default: header("Default") == Some("true"),
+        ttl: header("Ttl").map(str::to_owned),
         deleted: header("Deleted").and_then(|count| count.parse().ok()),
         closes: header("Connection") == Some("close"),
     };

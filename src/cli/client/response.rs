@@ -17,6 +17,8 @@ pub struct ClientResponse {
     pub body: Vec<u8>,
     /// Whether the value comes from `DEFAULTS_DIR`, not from a write.
     pub(crate) is_default: bool,
+    /// The value's remaining time to live, such as `1500ms`.
+    pub(crate) ttl: Option<String>,
     /// The number of deleted keys. Version 0.1 does not send it.
     pub(crate) deleted: Option<usize>,
     /// Whether the sidecar closes the connection after this response.

@@ -1,10 +1,10 @@
 //! The commands that go through all keys with a prefix, page by page: `list` and `export`.
 
 use super::report::report_key;
+use super::scan::scan;
 use crate::api::decoding::decode_path;
 use crate::cli::client::{ApiClient, with_parameter};
 use crate::cli::error::{CommandResult, failed, succeed_if};
-use crate::cli::ndjson::{ACCEPT_NDJSON, VisitLine, visit_lines};
 use crate::cli::output::print;
 
 /// Prints the keys, and fails if there are none.
@@ -57,25 +57,4 @@ pub fn list_values(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
 
 pub fn export(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
     scan(client, prefix, &mut |_, line| print(line.to_export_line().as_bytes()))
-}
-
-/// Visits every key with the prefix. Pages have the sidecar's default size, because larger ones
-/// would keep other requests waiting.
-pub fn scan(client: &ApiClient<'_>, prefix: &str, visit: VisitLine<'_>) -> CommandResult {
-    let first_page = with_parameter("/map", "prefix", prefix);
-    let mut target = first_page.clone();
-    loop {
-        let response = client.get_with_headers(&target, &[ACCEPT_NDJSON])?.require_success()?;
-
-        let mut last_key = String::new();
-        visit_lines(&response.body, &mut |text, line| {
-            last_key.clone_from(&line.key);
-            visit(text, line)
-        })?;
-
-        if !response.has_more {
-            return Ok(());
-        }
-        target = with_parameter(&first_page, "after", &last_key);
-    }
 }

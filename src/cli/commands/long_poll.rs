@@ -1,102 +1,140 @@
-//! Waiting for changes. In a *long poll* the client sends the ETag that it has, and the sidecar
-//! holds back its response until there is something newer or the time is up.
+//! Waiting for changes, across restarts of the sidecar.
+//!
+//! In a *long poll* the client sends the ETag that it has, and the sidecar holds back its response
+//! until there is something newer or the time is up. So a client that has lost its connection only
+//! has to ask again to learn what it has missed.
 
 use crate::api::MAX_WAIT_MS;
-use crate::cli::client::{ApiClient, ClientResponse, map_target};
-use crate::cli::command_line::CommandLine;
-use crate::cli::error::{CommandResult, failed, usage};
+use crate::cli::client::{ApiClient, ClientResponse};
+use crate::cli::error::{CommandError, CommandResult, failed};
 use crate::cli::ndjson::ACCEPT_NDJSON;
-use crate::config::parse_duration;
-use std::ops::ControlFlow;
+use crate::cli::output::note;
+use std::cell::Cell;
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-/// The pause before a waiting command asks a starting or busy sidecar again.
+/// The pause before an absent, starting or busy sidecar is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// A sidecar that was started together with the command gets this long to begin listening.
 const STARTUP_GRACE: Duration = Duration::from_secs(1);
 
-/// Takes the value of a key, or `None` if the key is absent, and decides whether to go on.
-type VisitValue<'a> = &'a mut dyn FnMut(Option<&[u8]>) -> CommandResult<ControlFlow<()>>;
+/// How long a sidecar that has answered before may be absent.
+const MAX_ABSENCE: Duration = Duration::from_secs(60);
 
-/// Returns once the key is present, or fails when `--wait` runs out.
-pub fn wait_for_value(client: &ApiClient<'_>, key: &str) -> CommandResult {
-    follow_key(client, key, &mut |value| match value {
-        Some(_) => Ok(ControlFlow::Break(())),
-        None => Ok(ControlFlow::Continue(())),
-    })
+/// What a command puts up with. All outlast [`MAX_ABSENCE`] once they have had an answer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Patience {
+    /// The first request has to succeed.
+    OnceConnected,
+    /// The sidecar may also be starting when the command begins.
+    FromTheStart,
+    /// The sidecar may be absent at any time, and for any time.
+    Endless,
 }
 
-/// Visits the key's current value and each later one, until `visit` breaks or `--wait` runs out.
-pub fn follow_key(client: &ApiClient<'_>, key: &str, visit: VisitValue<'_>) -> CommandResult {
-    let time_limit = time_limit(client.command_line)?;
-    // A command that waits for a value also waits for the sidecar.
-    let waits_for_sidecar = client.command_line.has("wait") || client.command_line.has("until");
-    let grace = if waits_for_sidecar { time_limit.min(STARTUP_GRACE) } else { Duration::ZERO };
+#[derive(Clone, Copy)]
+enum Contact {
+    NotYet,
+    Made,
+    Lost { since: Instant },
+}
 
-    let target = map_target([key]);
-    let mut response = get_with_retries(client, &target, grace)?;
-    let mut etag = None;
-    loop {
-        match response.status {
-            200 | 404 => {
-                let value = (response.status == 200).then(|| response.value_of(key));
-                if visit(value)?.is_break() {
-                    return Ok(());
-                }
-                etag = response.etag;
+/// Reads from a sidecar that may come and go.
+pub struct Poller<'a> {
+    pub client: &'a ApiClient<'a>,
+    patience: Patience,
+    contact: Cell<Contact>,
+}
+
+impl<'a> Poller<'a> {
+    pub fn new(client: &'a ApiClient<'a>, patience: Patience) -> Self {
+        Self { client, patience, contact: Cell::new(Contact::NotYet) }
+    }
+
+    /// A GET that is repeated until the sidecar can serve it.
+    pub fn get(&self, target: &str) -> CommandResult<ClientResponse> {
+        loop {
+            if let Some(response) = self.poll(target, None, Duration::ZERO)? {
+                return Ok(response);
             }
-            304 => {}
-            503 if waits_for_sidecar => sleep(RETRY_PAUSE),
-            _ => return Err(failed(response.reason())),
+        }
+    }
+
+    /// One long poll of up to `wait`, or as long as the sidecar allows. `target` has a query.
+    ///
+    /// Returns `None`, after a pause, if the sidecar is absent, starting or busy.
+    pub fn poll(
+        &self,
+        target: &str,
+        etag: Option<&str>,
+        wait: Duration,
+    ) -> CommandResult<Option<ClientResponse>> {
+        let contact = self.contact.get();
+        // A request that is held back would not show that the sidecar is there.
+        let wait = if matches!(contact, Contact::Made) { wait } else { Duration::ZERO };
+
+        match self.send(target, etag, wait) {
+            Ok(response) => {
+                self.note_answer();
+                if response.status != 503 {
+                    return Ok(Some(response));
+                }
+                if let (Contact::NotYet, Patience::OnceConnected) = (contact, self.patience) {
+                    return Err(failed(response.reason()));
+                }
+            }
+            Err(error) => self.bear_absence(error)?,
         }
 
-        let Some(time_left) = time_limit.checked_sub(client.started_at.elapsed()) else {
-            return Err(failed(format!("timed out waiting for {key:?}")));
+        sleep(RETRY_PAUSE);
+        Ok(None)
+    }
+
+    fn send(
+        &self,
+        target: &str,
+        etag: Option<&str>,
+        wait: Duration,
+    ) -> CommandResult<ClientResponse> {
+        let mut target = target.to_owned();
+        if !wait.is_zero() {
+            // Rounded up, so that the time has passed when the response arrives.
+            let wait_ms = (wait.as_millis() + 1).min(MAX_WAIT_MS.into()) as u64;
+            target += &format!("&wait={wait_ms}ms");
+        }
+
+        // The sidecar heeds this only in reads by prefix.
+        let mut headers = vec![ACCEPT_NDJSON];
+        let quoted_etag = etag.map(|etag| format!("\"{etag}\""));
+        if let Some(quoted_etag) = &quoted_etag {
+            headers.push(("If-None-Match", quoted_etag));
+        }
+        self.client.get_with_headers(&target, &headers)
+    }
+
+    fn note_answer(&self) {
+        if let Contact::Lost { .. } = self.contact.replace(Contact::Made) {
+            note("the sidecar answers");
+        }
+    }
+
+    /// Passes the error on if the command has waited long enough.
+    fn bear_absence(&self, error: CommandError) -> CommandResult {
+        let may_wait = match (self.contact.get(), self.patience) {
+            (Contact::NotYet, Patience::OnceConnected) => false,
+            (Contact::NotYet, Patience::FromTheStart) => {
+                self.client.started_at.elapsed() < STARTUP_GRACE
+            }
+            (Contact::NotYet | Contact::Made, _) => {
+                note(&format!("{}; trying again", error.message.as_deref().unwrap_or_default()));
+                self.contact.set(Contact::Lost { since: Instant::now() });
+                true
+            }
+            (Contact::Lost { .. }, Patience::Endless) => true,
+            (Contact::Lost { since }, _) => since.elapsed() < MAX_ABSENCE,
         };
-        response = long_poll(client, &target, etag.as_deref(), time_left)?;
-    }
-}
 
-/// One long poll of up to `time_limit`, or as long as the sidecar allows. `target` has a query.
-pub fn long_poll(
-    client: &ApiClient<'_>,
-    target: &str,
-    etag: Option<&str>,
-    time_limit: Duration,
-) -> CommandResult<ClientResponse> {
-    // Rounded up, so that the limit has passed when the response arrives.
-    let limit_ms = time_limit.as_millis() + 1;
-    let wait_ms = limit_ms.min(MAX_WAIT_MS.into()) as u64;
-
-    let mut headers = vec![ACCEPT_NDJSON];
-    let quoted_etag = etag.map(|etag| format!("\"{etag}\""));
-    if let Some(quoted_etag) = &quoted_etag {
-        headers.push(("If-None-Match", quoted_etag));
-    }
-    client.get_with_headers(&format!("{target}&wait={wait_ms}ms"), &headers)
-}
-
-/// Without `--wait`, or with a `--wait` that has no duration, there is no limit.
-fn time_limit(line: &CommandLine) -> CommandResult<Duration> {
-    match line.option("wait") {
-        None | Some("") => Ok(Duration::MAX),
-        Some(text) => parse_duration(text)
-            .ok_or_else(|| usage("--wait is invalid: expected a duration, such as 30s")),
-    }
-}
-
-/// A GET that is repeated if there is no response, until the command has run for `grace`.
-fn get_with_retries(
-    client: &ApiClient<'_>,
-    target: &str,
-    grace: Duration,
-) -> CommandResult<ClientResponse> {
-    loop {
-        match client.get(target) {
-            Err(_) if client.started_at.elapsed() < grace => sleep(RETRY_PAUSE),
-            result => return result,
-        }
+        if may_wait { Ok(()) } else { Err(error) }
     }
 }

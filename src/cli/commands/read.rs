@@ -1,6 +1,7 @@
 //! `get KEY…`, and the commands that print a response as it is: `health`, `stats` and `peers`.
 
-use super::long_poll::wait_for_value;
+use super::follow_key::wait_for_value;
+use super::long_poll::{Patience, Poller};
 use super::report::report_key;
 use crate::api::decoding::decode_path;
 use crate::cli::client::{ApiClient, map_target};
@@ -9,19 +10,21 @@ use crate::cli::output::{note, print};
 use crate::cli::terminal::stdout_is_terminal;
 
 pub fn get(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
-    if client.command_line.has("wait") {
-        for key in keys {
-            wait_for_value(client, key)?;
-        }
-    }
-
     let is_json = client.command_line.has("json");
     let mut target = map_target(keys.iter().copied());
     if is_json {
         target.push_str("&meta=true");
     }
 
-    let response = client.get(&target)?;
+    let response = if client.command_line.has("wait") {
+        let poller = Poller::new(client, Patience::FromTheStart);
+        for key in keys {
+            wait_for_value(&poller, key)?;
+        }
+        poller.get(&target)?
+    } else {
+        client.get(&target)?
+    };
     if response.status == 404 {
         suggest_decoding(client, keys);
     }

@@ -9,7 +9,7 @@ use crate::cli::terminal::{escape, stdout_is_terminal};
 pub fn report_key(line: &CommandLine, key: &str, value: Option<&[u8]>) -> CommandResult {
     match line.option("exec") {
         #[cfg(feature = "processes")]
-        Some(command) => super::exec::run(command, key, value),
+        Some(command) => super::exec::run_for_key(command, key, value),
         _ => print_pair(key, value),
     }
 }
