@@ -8,8 +8,9 @@ _gossip_sidecar() {
         COMPREPLY=($(compgen -W 'serve demo get put del list watch mirror export import stats peers check health sizing keygen help version' -- "$word"))
     elif [[ $word == -* ]]; then
         # shellcheck disable=SC2207
-        COMPREPLY=($(compgen -W '--server --keys --prefix --all --encoded --null --json --values --changed --until
-            --expect-keys --salvage --from --ttl --replicas --wait --if-match --empty --exec --once --settle --service --ready' -- "$word"))
+        COMPREPLY=($(compgen -W '--server --keys --prefix --all --dry-run --encoded --null --json --values --changed --until
+            --no-defaults --expect-keys --salvage --from --ttl --replicas --wait --if-match --if-absent --empty
+            --exec --once --settle --service --ready' -- "$word"))
     else
         case $command in
         get | put | del | list | ls | watch | mirror | export) ;;

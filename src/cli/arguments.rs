@@ -2,6 +2,7 @@
 
 use super::command_line::CommandLine;
 use super::error::{CommandResult, usage};
+use super::help::{command_names, find_command};
 use super::options::find_option;
 use super::output::note;
 use crate::api::decoding::decode_path;
@@ -14,6 +15,11 @@ const MAX_OPTION_NAME_BYTES: usize = 24;
 
 pub fn parse(parser: Parser) -> CommandResult<CommandLine> {
     let mut line = read_arguments(parser).map_err(|error| usage(describe(error)))?;
+    match line.command() {
+        // These work behind an alias that names a server, and behind any mistake.
+        "help" | "version" => return Ok(line),
+        command => check_command(command)?,
+    }
     line.check_options()?;
 
     if line.has("encoded") {
@@ -37,7 +43,7 @@ fn read_arguments(mut parser: Parser) -> Result<CommandLine, lexopt::Error> {
         let Some(argument) = parser.next()? else { return Ok(line) };
         match argument {
             Value(word) => line.words.push(word.string()?),
-            Short('h') | Long("help") => return Ok(bare_command("help")),
+            Short('h') | Long("help") => return Ok(help_for(line)),
             Short('V') | Long("version") => return Ok(bare_command("version")),
             Short('0') => line.options.push(("null", String::new())),
             Short(_) => return Err(argument.unexpected()),
@@ -58,6 +64,22 @@ fn read_arguments(mut parser: Parser) -> Result<CommandLine, lexopt::Error> {
             }
         }
     }
+}
+
+fn check_command(command: &str) -> CommandResult {
+    if find_command(command).is_some() {
+        return Ok(());
+    }
+
+    let listed = command_names().join(", ");
+    Err(usage(format!("unknown command {command:?}; the commands are {listed}")))
+}
+
+/// `put --help` means `help put`.
+fn help_for(line: CommandLine) -> CommandLine {
+    let mut help = bare_command("help");
+    help.words.extend(line.words.into_iter().take(1));
+    help
 }
 
 fn bare_command(command: &str) -> CommandLine {
@@ -122,7 +144,7 @@ fn is_known_flag(word: &str) -> bool {
     long_name(word).is_some_and(|name| find_option(name).is_some() || find_setting(name).is_some())
 }
 
-/// Whether a word has the shape of a long option, such as `--dry-run`.
+/// Whether a word has the shape of a long option, such as `--no-cache`.
 fn looks_like_option(word: &str) -> bool {
     let Some(name) = long_name(word) else { return false };
 

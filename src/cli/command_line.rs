@@ -5,7 +5,7 @@
 //! environment variable (`CLIENT_PORT`).
 
 use super::error::{CommandResult, usage};
-use super::options::OPTIONS;
+use super::options::{DURATION, OPTIONS};
 use crate::config::parse_duration;
 use std::time::Duration;
 
@@ -41,12 +41,14 @@ impl CommandLine {
         self.option(name).is_some()
     }
 
-    /// The option's value as a duration; `None` if the option was not given, or has no value.
+    /// The option's value as a duration; `None` if the option was not given.
     pub fn duration(&self, name: &str) -> CommandResult<Option<Duration>> {
-        let Some(text) = self.option(name).filter(|text| !text.is_empty()) else { return Ok(None) };
+        let Some(text) = self.option(name) else { return Ok(None) };
 
         match parse_duration(text) {
             Some(duration) => Ok(Some(duration)),
+            // Waiting for a value needs no limit.
+            None if text.is_empty() && matches!(self.command(), "get" | "watch") => Ok(None),
             None => Err(usage(format!("--{name} is invalid: expected a duration, such as 30s"))),
         }
     }
@@ -65,12 +67,16 @@ impl CommandLine {
         if wanted.contains(&name) { self.setting(name) } else { None }
     }
 
-    /// Rejects options that do not apply to the command, or that do not go together.
+    /// Rejects options that do not apply to the command, are no duration although they have to be
+    /// one, or do not go together.
     pub fn check_options(&self) -> CommandResult {
-        for option in OPTIONS {
-            if self.has(option.name) && !option.commands.contains(&self.command()) {
+        for option in OPTIONS.iter().filter(|option| self.has(option.name)) {
+            if !option.commands.contains(&self.command()) {
                 let commands = option.commands.join(", ");
                 return Err(usage(format!("--{} is an option of {commands} only", option.name)));
+            }
+            if option.placeholder == Some(DURATION) {
+                self.duration(option.name)?;
             }
         }
 
@@ -88,6 +94,12 @@ impl CommandLine {
         let message = match self.command() {
             "put" if has("empty") && has_value_argument => {
                 "--empty is for a value from standard input"
+            }
+            "put" if has("if-absent") && has("if-match") => {
+                "--if-absent cannot be used with --if-match"
+            }
+            "del" if has("dry-run") && has("if-match") => {
+                "--dry-run cannot be used with --if-match"
             }
             "ls" | "list" if has("json") && !has("values") => "list --json needs --values",
             "ls" | "list" if has("null") && has("values") => "-0 cannot be used with --values",

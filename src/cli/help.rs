@@ -1,10 +1,32 @@
 //! The texts of `--help` and `--version`.
 
-use super::options::{CLIENT_COMMANDS, OPTIONS};
+use super::options::{CLIENT_COMMANDS, CommandOption, OPTIONS};
 use crate::api::encoding::Sink;
 use crate::config::{COMMIT, SETTINGS, VERSION, WIRE_VERSIONS};
 
-pub fn help() -> String {
+/// The help of one command, or of the whole program.
+pub fn help(command: Option<&str>) -> String {
+    match command.and_then(find_command) {
+        // All that `serve` takes are the settings, which the whole help lists.
+        Some(command) if command.name() != "serve" => help_of(command),
+        _ => whole_help(),
+    }
+}
+
+fn help_of(command: &Command) -> String {
+    let Command { synopsis, summary, example } = command;
+    let mut text = format!("Usage: gossip-sidecar {synopsis}\n  {summary}\n");
+    writeln!(text, "\nExample: gossip-sidecar {example}");
+
+    let mut heading = "\nOptions:\n";
+    for option in OPTIONS.iter().filter(|option| option.commands.contains(&command.name())) {
+        writeln!(text, "{heading}{}", describe_option(option));
+        heading = "";
+    }
+    text + "\n`gossip-sidecar help` has all commands, the exit codes and the settings.\n"
+}
+
+fn whole_help() -> String {
     let commands = describe_commands();
     let options = describe_options();
     let settings = describe_settings();
@@ -13,7 +35,7 @@ pub fn help() -> String {
         "gossip-sidecar replicates one in-memory key-value map to every pod.
 
 Usage: gossip-sidecar [COMMAND] [--SETTING VALUE]…
-       gossip-sidecar help | version
+       gossip-sidecar help [COMMAND] | version
 
 Commands:
 {commands}
@@ -43,7 +65,12 @@ pub fn version() -> String {
 
 /// The commands that the help lists.
 pub fn command_names() -> Vec<&'static str> {
-    COMMANDS.iter().filter_map(|command| command.synopsis.split(' ').next()).collect()
+    COMMANDS.iter().map(Command::name).collect()
+}
+
+pub fn find_command(name: &str) -> Option<&'static Command> {
+    let name = if name == "ls" { "list" } else { name };
+    COMMANDS.iter().find(|command| command.name() == name)
 }
 
 fn describe_commands() -> String {
@@ -58,8 +85,7 @@ fn describe_commands() -> String {
 fn describe_options() -> String {
     let mut text = String::new();
     for option in OPTIONS {
-        let synopsis = format!("--{} {}", option.name, option.placeholder.unwrap_or_default());
-        write!(text, "  {synopsis:<21} {}", option.help);
+        text += &describe_option(option);
 
         // The client commands are too many for a line. The paragraph below the options names them.
         if option.commands != CLIENT_COMMANDS {
@@ -68,6 +94,11 @@ fn describe_options() -> String {
         text.push('\n');
     }
     text
+}
+
+fn describe_option(option: &CommandOption) -> String {
+    let synopsis = format!("--{} {}", option.name, option.placeholder.unwrap_or_default());
+    format!("  {synopsis:<21} {}", option.help)
 }
 
 fn describe_settings() -> String {
@@ -79,12 +110,18 @@ fn describe_settings() -> String {
     text
 }
 
-struct Command {
+pub struct Command {
     /// The name of the command, followed by its arguments.
     synopsis: &'static str,
     summary: &'static str,
     /// The arguments of an example call.
     example: &'static str,
+}
+
+impl Command {
+    fn name(&self) -> &'static str {
+        self.synopsis.split(' ').next().unwrap_or_default()
+    }
 }
 
 const COMMANDS: &[Command] = &[

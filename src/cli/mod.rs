@@ -16,6 +16,7 @@ mod input;
 #[warn(missing_docs)]
 pub mod client;
 mod ndjson;
+mod flag_check;
 
 // The commands.
 mod commands;
@@ -51,7 +52,7 @@ fn dispatch(line: &CommandLine) -> CommandResult {
 
     let arguments = line.arguments();
     match (line.command(), arguments.as_slice()) {
-        ("help", _) => print(help::help().as_bytes()),
+        ("help", topic) => print(help::help(topic.first().copied()).as_bytes()),
         ("version", []) => print(help::version().as_bytes()),
         ("serve", []) => serve(line),
         #[cfg(feature = "processes")]
@@ -98,18 +99,9 @@ fn dispatch_to_sidecar(line: &CommandLine, arguments: &[&str]) -> CommandResult 
         ("export", [] | [_], _) => commands::export(&client()?, prefix_argument),
         ("import", [], _) => import::run(&client()?),
 
-        (command, ..) => Err(no_matching_command(command)),
-    }
-}
-
-fn no_matching_command(command: &str) -> CommandError {
-    let listed = help::command_names();
-    let exists = listed.contains(&command) || matches!(command, "ls" | "version");
-
-    if exists {
-        usage(format!("wrong number of arguments for {command}; see `gossip-sidecar --help`"))
-    } else {
-        usage(format!("unknown command {command:?}; the commands are {}", listed.join(", ")))
+        (command, ..) => Err(usage(format!(
+            "wrong number of arguments for {command}; see `gossip-sidecar help {command}`"
+        ))),
     }
 }
 

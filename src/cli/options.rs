@@ -4,22 +4,33 @@
 pub const OPTIONS: &[CommandOption] = &[
     with_value("server", "HOST:PORT", CLIENT_COMMANDS, "the sidecar to talk to"),
     switch("keys", &["get"], "print KEY=VALUE for a single key too"),
-    with_value("prefix", "PREFIX", &["get", "watch", "del"], "all keys that start with it"),
+    with_value(
+        "prefix",
+        "PREFIX",
+        &["get", "watch", "del", "import"],
+        "all keys that start with it, or what import puts before each",
+    ),
     switch("all", &["del"], "delete every key"),
+    switch("dry-run", &["del"], "only list the keys that would be deleted"),
     switch("encoded", &["get", "del"], "the keys are percent-encoded, as list prints them"),
     switch("null", &["list", "ls"], "or -0: print keys unencoded and NUL-terminated, for xargs -0"),
     switch("json", &["get", "list", "ls"], "JSON, with version, time and origin of each value"),
     switch("values", &["list", "ls"], "print the values too"),
     switch("changed", &["watch"], "leave out a write of the value that the key already had"),
     with_value("until", "VALUE", &["watch"], "exit once the key has this value"),
-    with_value("ttl", "DURATION", &["put", "import"], "the value expires after that time"),
+    with_value("ttl", DURATION, &["put", "import"], "the value expires after that time"),
     with_value(
         "replicas",
         "N|ready|all",
         WRITING_COMMANDS,
         "wait until so many other pods have it",
     ),
-    with_value("wait", "DURATION", WAITING_COMMANDS, "how long to wait for them, or for a value"),
+    with_value("wait", DURATION, WAITING_COMMANDS, "how long to wait for them, or for a value"),
+    switch(
+        "no-defaults",
+        &["export"],
+        "leave out the values from DEFAULTS_DIR, as a backup should",
+    ),
     switch("expect-keys", &["import"], "fail if the input is empty"),
     switch("salvage", &["import"], "take what is whole of a damaged or mismatched journal"),
     with_value(
@@ -34,6 +45,7 @@ pub const OPTIONS: &[CommandOption] = &[
         &["put", "del"],
         "only if the key has this version, or any",
     ),
+    switch("if-absent", &["put"], "only if the key has no value"),
     switch("empty", &["put"], "confirm that an empty value from standard input is meant"),
     #[cfg(feature = "processes")]
     with_value(
@@ -43,7 +55,7 @@ pub const OPTIONS: &[CommandOption] = &[
         "run it by sh for each change, with KEY and VALUE set, or each batch",
     ),
     switch("once", &["mirror"], "write the folder and exit"),
-    with_value("settle", "DURATION", &["mirror"], "the quiet that ends a batch of changes [50ms]"),
+    with_value("settle", DURATION, &["mirror"], "the quiet that ends a batch of changes [50ms]"),
     with_value(
         "service",
         "NAME[:PORT]",
@@ -58,6 +70,9 @@ pub const CLIENT_COMMANDS: &[&str] = &[
     "get", "put", "del", "list", "ls", "watch", "mirror", "export", "import", "stats", "peers",
     "check", "health",
 ];
+
+/// The placeholder of the options whose value is a duration.
+pub const DURATION: &str = "DURATION";
 
 const WRITING_COMMANDS: &[&str] = &["put", "del", "import"];
 const WAITING_COMMANDS: &[&str] = &["put", "del", "import", "get", "watch"];

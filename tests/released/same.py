@@ -368,6 +368,8 @@ def command_line(binary, place, on_socket=False):
             words = [word for word in command if isinstance(word, str)]
             code, out, err = run(binary, [*words, *server], stdin=stdin)
             out = re.sub(rb"[0-9a-f]{16}-[0-9a-f]{8}|(?<=\"origin\":\")[0-9a-f]{8}|(?<=Ms\":)\d+", b"X", out)
+            # Corrected since 0.3.0: a default that becomes an ordinary value is named.
+            err = re.sub(rb'.*"g" was a default.*\n|; 1 key had only a default.*', b"", err)
             err = re.sub(rb"gossip-sidecar: (imported|deleted) \d+ keys?\n", b"", err)  # a count is no complaint
             out = re.sub(rb'(?<="ttl":")\d+', b"X", out)
             seen[f"{number} {command}"[:200]] = {"exit code": code, "prints": out, "complains": bool(err)}

@@ -11,7 +11,7 @@ use crate::cli::error::{CommandResult, failed, usage};
 use crate::config::MAX_VALUE_BYTES;
 use crate::daemon;
 use socket2::Socket;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -29,7 +29,7 @@ pub struct ApiClient<'a> {
     pub started_at: Instant,
     server: ServerAddress,
     /// The value of the `Authorization` header.
-    authorization: Option<String>,
+    authorization: RefCell<Option<String>>,
     idle: Cell<Option<IdleConnection>>,
 }
 
@@ -40,7 +40,7 @@ struct IdleConnection {
 
 impl<'a> ApiClient<'a> {
     pub fn new(line: &'a CommandLine) -> CommandResult<Self> {
-        let authorization = authorization(line)?;
+        let authorization = RefCell::new(authorization(line)?);
         let started_at = Instant::now();
         let server = ServerAddress::of(line)?;
         Ok(Self { command_line: line, started_at, server, authorization, idle: Cell::new(None) })
@@ -85,7 +85,7 @@ impl<'a> ApiClient<'a> {
         Ok(reported.unwrap_or(MAX_VALUE_BYTES).min(MAX_VALUE_BYTES))
     }
 
-    /// Sends a write with the command's `--replicas`, `--wait` and `--if-match`.
+    /// Sends a write with the command's `--replicas`, `--wait`, `--if-match` and `--if-absent`.
     fn write(
         &self,
         method: &str,
@@ -106,6 +106,9 @@ impl<'a> ApiClient<'a> {
         if let Some(etag) = &if_match {
             headers.push(("If-Match", etag.as_str()));
         }
+        if self.command_line.has("if-absent") {
+            headers.push(("If-None-Match", "*"));
+        }
         if method == "POST" {
             headers.push(("Content-Type", FORM));
         }
@@ -113,12 +116,25 @@ impl<'a> ApiClient<'a> {
         self.send(Request { method, target: &target, headers: &headers, body })
     }
 
-    /// Sends a request with `Host` and `Authorization` added.
+    /// A command that runs for long outlives its token, so after a 401 the file is read again.
     fn send(&self, request: Request<'_>) -> CommandResult<ClientResponse> {
+        let response = self.send_once(request)?;
+        if response.status != 401 {
+            return Ok(response);
+        }
+
+        let refused = self.authorization.replace(authorization(self.command_line)?);
+        let has_new_token = refused != *self.authorization.borrow();
+        if has_new_token { self.send_once(request) } else { Ok(response) }
+    }
+
+    /// Sends a request with `Host` and `Authorization` added.
+    fn send_once(&self, request: Request<'_>) -> CommandResult<ClientResponse> {
         let host = self.server.host();
+        let authorization = self.authorization.borrow();
         let mut headers = vec![("Host", host.as_str())];
         headers.extend(request.headers);
-        if let Some(authorization) = &self.authorization {
+        if let Some(authorization) = &*authorization {
             headers.push(("Authorization", authorization));
         }
         let request = Request { headers: &headers, ..request };

@@ -15,6 +15,7 @@ const MAX_HEAD_BYTES: usize = 16 * 1024;
 /// A name and a value.
 pub type Header<'a> = (&'a str, &'a str);
 
+#[derive(Clone, Copy)]
 pub struct Request<'a> {
     pub method: &'a str,
     pub target: &'a str,

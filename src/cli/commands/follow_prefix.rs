@@ -22,7 +22,7 @@ pub enum Rewrites {
 }
 
 /// Where the follower stands after a step.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub enum Progress {
     /// Nothing has changed while it waited.
     Quiet,
@@ -30,6 +30,8 @@ pub enum Progress {
     CaughtUp,
     /// The sidecar may have more changes.
     Behind,
+    /// The sidecar is absent, starting or busy.
+    Unanswered,
 }
 
 pub struct PrefixFollower<'a> {
@@ -71,7 +73,7 @@ impl<'a> PrefixFollower<'a> {
             // between is missed.
             None => Some(self.poller.get(&format!("{}&limit=1", self.target))?),
         };
-        let Some(response) = response else { return Ok(Progress::Behind) };
+        let Some(response) = response else { return Ok(Progress::Unanswered) };
 
         let progress = match response.status {
             304 => Progress::Quiet,

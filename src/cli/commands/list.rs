@@ -56,5 +56,11 @@ pub fn list_values(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
 }
 
 pub fn export(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
-    scan(client, prefix, &mut |_, line| print(line.to_export_line().as_bytes()))
+    let skips_defaults = client.command_line.has("no-defaults");
+    scan(client, prefix, &mut |_, line| {
+        if line.is_default && skips_defaults {
+            return Ok(());
+        }
+        print(line.to_export_line().as_bytes())
+    })
 }

@@ -2,6 +2,7 @@
 
 mod read;
 mod write;
+mod dry_run;
 mod list;
 mod watch;
 mod mirror;

@@ -1,14 +1,25 @@
 //! `put` and `del`.
 
+use super::dry_run;
 use super::read::suggest_decoding;
 use crate::api::request::MAX_KEYS_TARGET_BYTES;
 use crate::cli::client::{ApiClient, ClientResponse, map_target, with_parameter};
 use crate::cli::error::{CommandResult, failed, succeed_if, usage};
+use crate::cli::flag_check::FlagCheck;
 use crate::cli::input::read_value;
 use crate::cli::output::{format_key_count, note};
 
 pub fn put(client: &ApiClient<'_>, key: &str, value: &[u8]) -> CommandResult {
-    client.put(map_target([key]), client.command_line.option("ttl"), value)?.require_success()?;
+    let line = client.command_line;
+    let response = client.put(map_target([key]), line.option("ttl"), value)?;
+    if response.status == 412 && line.has("if-absent") {
+        return Err(failed(format!("{key:?} has a value already (412)")));
+    }
+    response.require_success()?;
+
+    if let Some(warning) = FlagCheck::new(line).warning(key, value) {
+        note(&warning);
+    }
     Ok(())
 }
 
@@ -25,6 +36,10 @@ pub fn put_from_stdin(client: &ApiClient<'_>, key: &str) -> CommandResult {
 
 /// Succeeds if at least one of the keys was present.
 pub fn delete(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
+    if client.command_line.has("dry-run") {
+        return dry_run::delete(client, keys);
+    }
+
     let mut counts = Vec::new();
     let mut not_found_reason = String::new();
     for batch in split_into_requests(keys) {
@@ -86,6 +101,10 @@ pub fn delete_prefix(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
         "" => return Err(usage("an empty --prefix deletes every key; confirm with --all")),
         _ => with_parameter("/map", "prefix", prefix),
     };
+
+    if client.command_line.has("dry-run") {
+        return dry_run::delete_prefix(client, prefix);
+    }
 
     let response = client.delete(target)?.require_success()?;
     let count = response.deleted.unwrap_or(0);

@@ -84,7 +84,7 @@ fn import_record(
     let Record { key, value, ttl, is_default } = record;
     let ttl = ttl.and_then(|text| parse_ttl(&text, line_number, &mut writer.notes));
 
-    let item = Item { line_number, key, value, ttl };
+    let item = Item { line_number, key: writer.with_prefix(&key), value, ttl };
     if is_default { writer.add_default(item) } else { writer.add(item) }
 }
 

@@ -20,10 +20,8 @@ use super::command_line::CommandLine;
 use super::error::{CommandError, CommandResult, failed, usage};
 use super::input::{report_and_discard_input, unreadable};
 use super::output::{format_key_count, note};
-use crate::config::parse_duration;
 use crate::daemon::{BadJournal, is_journal, is_snapshot};
 use std::io::{self, BufRead, BufReader};
-use std::time::Duration;
 
 pub fn run(client: &ApiClient<'_>) -> CommandResult {
     let mut writer = BatchWriter::new(client);
@@ -43,6 +41,12 @@ pub fn run(client: &ApiClient<'_>) -> CommandResult {
     if tally.is_empty() {
         summary += ": standard input is empty (kubectl exec needs -i), or has no keys";
     }
+    // etcd leaves out an empty value, so only the whole input tells that from a missing one.
+    if client.command_line.option("from") == Some("etcd") && tally.written > 0 && !tally.has_content
+    {
+        summary +=
+            "; warning: all values are empty; get them without --keys-only, and import again";
+    }
     if tally.rejected > 0 || lacks_expected_keys {
         return Err(failed(summary));
     }
@@ -52,7 +56,7 @@ pub fn run(client: &ApiClient<'_>) -> CommandResult {
 }
 
 fn read_input(client: &ApiClient<'_>, writer: &mut BatchWriter<'_>) -> CommandResult {
-    writer.max_ttl = ttl_option(client.command_line)?;
+    writer.max_ttl = client.command_line.duration("ttl")?;
     let source = source_option(client.command_line)?;
 
     let mut stdin = BufReader::with_capacity(BATCH_BYTES, io::stdin());
@@ -63,15 +67,6 @@ fn read_input(client: &ApiClient<'_>, writer: &mut BatchWriter<'_>) -> CommandRe
         snapshot::import(&mut stdin, bad_journal, writer)
     } else {
         json::import(&mut stdin, source, client, writer)
-    }
-}
-
-fn ttl_option(line: &CommandLine) -> CommandResult<Option<Duration>> {
-    let Some(text) = line.option("ttl") else { return Ok(None) };
-
-    match parse_duration(text) {
-        Some(ttl) => Ok(Some(ttl)),
-        None => Err(failed("--ttl is invalid: expected a duration, such as 30s")),
     }
 }
 
@@ -90,6 +85,10 @@ fn summarize(tally: Tally) -> String {
     if tally.same_defaults > 0 {
         let skipped = format_key_count(tally.same_defaults);
         summary += &format!("; skipped {skipped} with the same default here");
+    }
+    if tally.former_defaults > 0 {
+        let former = format_key_count(tally.former_defaults);
+        summary += &format!("; {former} had only a default, which export --no-defaults leaves out");
     }
     if tally.rejected > 0 {
         summary += &format!("; {} did not fit", format_key_count(tally.rejected));

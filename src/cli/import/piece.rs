@@ -37,7 +37,8 @@ impl Piece {
             Some(error) if !error.is_eof() => self.explain(&error),
             _ => format!(
                 "begins more than {MAX_HELD_MIB} MiB of JSON: give one record a line, as \
-                 jq -c '.[]' does"
+                 jq -c '{}' does",
+                jq_filter_for(&self.text)
             ),
         };
         invalid_line(self.first_line_number, &why)
@@ -68,6 +69,14 @@ impl Piece {
         let advice = "JSON has no comments, single quotes or trailing commas";
         format!("begins invalid JSON: {cause} in line {line}, column {} ({advice})", error.column())
     }
+}
+
+/// The filter with which jq turns a document that begins like this into records.
+fn jq_filter_for(text: &str) -> &'static str {
+    let Some(members) = text.trim_start().strip_prefix('{') else { return ".[]" };
+
+    let is_of_etcd = members.trim_start().starts_with("\"header\"") && members.contains("\"kvs\"");
+    if is_of_etcd { ".kvs[]" } else { "to_entries[]" }
 }
 
 /// Guesses what the input is from a first line that does not begin like JSON.

@@ -35,6 +35,7 @@ pub fn import(
 
     visit_records(input, bad_journal, &mut |key, saved| {
         record_number += 1;
+        let key = &writer.with_prefix(key);
         let hash = hasher.hash_one(key);
         let was_imported = imported.remove(&hash);
         if was_imported {

@@ -5,6 +5,7 @@ use crate::api::encoding::percent_encode;
 use crate::api::pairs::MAX_FORM_KEYS;
 use crate::cli::client::{ApiClient, ClientResponse, map_target};
 use crate::cli::error::CommandResult;
+use crate::cli::flag_check::FlagCheck;
 use crate::cli::output::format_key_count;
 use std::time::Duration;
 
@@ -31,8 +32,12 @@ pub struct Tally {
     pub written: usize,
     /// Exported defaults that were skipped, because the sidecar has the same default.
     pub same_defaults: usize,
+    /// Exported defaults that have become ordinary values.
+    pub former_defaults: usize,
     /// Keys that were too large, or for which the map had no room.
     pub rejected: usize,
+    /// Whether any value was not empty.
+    pub has_content: bool,
 }
 
 impl Tally {
@@ -47,6 +52,7 @@ pub struct BatchWriter<'a> {
     pub tally: Tally,
     pub notes: Notes,
     client: &'a ApiClient<'a>,
+    flag_check: FlagCheck,
     /// The items not yet sent, sorted by key. No key occurs twice.
     batch: Vec<Item>,
     batch_bytes: usize,
@@ -59,13 +65,24 @@ impl<'a> BatchWriter<'a> {
             tally: Tally::default(),
             notes: Notes::default(),
             client,
+            flag_check: FlagCheck::new(client.command_line),
             batch: Vec::new(),
             batch_bytes: 0,
         }
     }
 
+    /// The key in the sidecar for a key of the input.
+    pub fn with_prefix(&self, key: &str) -> String {
+        [self.client.command_line.option("prefix").unwrap_or_default(), key].concat()
+    }
+
     /// Adds an item to the batch. The batch is sent first if it is full, or has the key already.
     pub fn add(&mut self, mut item: Item) -> CommandResult {
+        if let Some(warning) = self.flag_check.warning(&item.key, &item.value) {
+            self.notes.note(item.line_number, &warning);
+        }
+
+        self.tally.has_content |= !item.value.is_empty();
         item.ttl = match (item.ttl, self.max_ttl) {
             (Some(own), Some(max)) => Some(own.min(max)),
             (own, max) => own.or(max),
@@ -99,6 +116,10 @@ impl<'a> BatchWriter<'a> {
             self.tally.same_defaults += 1;
             return Ok(());
         }
+
+        self.tally.former_defaults += 1;
+        let change = "was a default, and now hides any default until it is deleted";
+        self.notes.note(item.line_number, &format!("{:?} {change}", item.key));
         self.add(item)
     }
 

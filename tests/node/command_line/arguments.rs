@@ -6,7 +6,7 @@ use gossip_sidecar::SETTINGS;
 
 #[test]
 fn help_lists_every_command_and_every_setting_with_its_default() {
-    for arguments in [&["--help"][..], &["-h"], &["serve", "--help"], &["put", "-h"]] {
+    for arguments in [&["--help"][..], &["-h"], &["serve", "--help"]] {
         // Help is shown even if the environment is invalid.
         let output = run(arguments, &[("CLIENT_PORT", "bad")]);
         assert_eq!((output.status.code(), stderr(&output)), (Some(0), String::new()));
@@ -29,6 +29,7 @@ fn help_lists_every_command_and_every_setting_with_its_default() {
             "export [PREFIX]",
             "import",
             "watch KEY",
+            "mirror PREFIX DIR",
             "stats",
             "peers",
             "check",
@@ -43,6 +44,20 @@ fn help_lists_every_command_and_every_setting_with_its_default() {
         }
         assert!(help.lines().all(|line| line.chars().count() <= 120), "{help}");
     }
+}
+
+#[test]
+fn the_help_of_a_command_has_only_its_own_options() {
+    let help = stdout(&run(&["help", "put"], &[]));
+    assert!(help.starts_with("Usage: gossip-sidecar put KEY"), "{help}");
+    assert!(help.contains("--if-absent") && help.contains("--server"), "{help}");
+    assert!(!help.contains("--prefix") && !help.contains("CLIENT_PORT"), "{help}");
+
+    for arguments in [&["put", "-h"][..], &["put", "--help"], &["--server", "a:1", "help", "put"]] {
+        let output = run(arguments, &[]);
+        assert_eq!((output.status.code(), stdout(&output)), (Some(0), help.clone()));
+    }
+    assert_eq!(run(&["help", "ls"], &[]), run(&["help", "list"], &[]));
 }
 
 #[test]
@@ -71,6 +86,14 @@ fn an_invalid_argument_is_named_in_the_error() {
         (&["--client-port"], "--client-port"),
         (&["start"], "start"),
         (&["Serve"], "Serve"),
+        (&["--server", "127.0.0.1:1", "set", "a", "b"], "unknown command \"set\""),
+        (&["put", "a", "b", "--ttl", "30"], "--ttl"),
+        (&["put", "a", "b", "--ttl", ""], "--ttl"),
+        (&["del", "a", "--replicas", "1", "--wait", "5"], "--wait"),
+        (&["import", "--ttl", "soon"], "--ttl"),
+        (&["put", "a", "b", "--if-absent", "--if-match", "*"], "--if-absent"),
+        (&["mirror", "prefix/"], "mirror"),
+        (&["mirror", "prefix/", "folder", "--settle", "1h"], "--settle"),
         (&[""], "\"\""),
         (&["serve", "now"], "serve"),
         (&["demo", "3"], "demo"),

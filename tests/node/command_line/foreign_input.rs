@@ -181,6 +181,33 @@ fn a_document_may_be_longer_than_any_value_but_not_endless() {
         assert_eq!(stdout_of(&node, &["get", "999"]), format!("{:01000}", 999));
 
         let nine_megabytes = import(&node, "", object(9_000, separator).as_bytes());
-        assert_fails(&nine_megabytes.output, 2, &["line 1", "8 MiB", "jq"]);
+        assert_fails(&nine_megabytes.output, 2, &["line 1", "8 MiB", "jq -c 'to_entries[]'"]);
     }
+
+    let records = [ETCD_LINE].repeat(9 * MIB / ETCD_LINE.len()).join(",");
+    for (document, advice) in [
+        (format!("[{records}]"), "jq -c '.[]'"),
+        (format!(r#"{{"header":{{}},"kvs":[{records}]}}"#), "jq -c '.kvs[]'"),
+    ] {
+        assert_fails(&import(&node, "etcd", document.as_bytes()).output, 2, &[advice]);
+    }
+}
+
+#[test]
+fn a_config_map_becomes_flags_with_a_prefix() {
+    let node = Node::alone(&[]);
+    let output = run_client(&node, &["import", "--prefix", "flags/"], CONFIG_MAP.as_bytes());
+
+    assert_notes(&output, &["imported 2 keys"]);
+    assert_eq!(node.client().get("/map?prefix=").text(), "flags/a=1\nflags/b=on\n");
+}
+
+#[test]
+fn keys_of_etcd_without_any_value_get_a_warning() {
+    let node = Node::alone(&[]);
+    let keys_only = br#"{"header":{},"kvs":[{"key":"YQ==","create_revision":2}]}"#;
+    assert_notes(&import(&node, "etcd", keys_only).output, &["--keys-only"]);
+
+    let with_one_empty_value = import(&node, "etcd", ETCD.as_bytes());
+    assert!(!stderr(&with_one_empty_value.output).contains("--keys-only"));
 }

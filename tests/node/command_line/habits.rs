@@ -106,7 +106,6 @@ fn del_takes_as_many_keys_as_xargs_passes() {
 #[test]
 fn help_and_version_are_also_commands() {
     assert_eq!(run(&["help"], &[]), run(&["--help"], &[]));
-    assert_eq!(run(&["help", "put"], &[]), run(&["--help"], &[]));
     assert_eq!(run(&["version"], &[]), run(&["--version"], &[]));
 }
 

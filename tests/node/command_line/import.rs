@@ -46,14 +46,18 @@ fn ttls_and_defaults_survive() {
     let exported = stdout_of(&from, &["export"]);
     assert!(exported.contains(&line_with("same", "1", ",\"default\":true")), "{exported}");
 
-    import(&to, &exported, "imported 4 keys; skipped 1 key with the same default");
+    let said = stderr(&run_client(&to, &["import"], exported.as_bytes()));
+    assert!(said.contains("imported 4 keys; skipped 1 key with the same default"), "{said}");
+    let is_named = |key| said.contains(&format!("{key:?} was a default"));
+    assert_eq!(["same", "other", "missing"].map(is_named), [false, true, true], "{said}");
+
     let hours = |key| ttl_secs(&to, key).map(|secs| secs.div_ceil(3600));
     assert_eq!(["hour", "day", "other"].map(hours), [Some(1), Some(24), None]);
     assert_eq!(to.client().get("/map/same").header("Default"), Some("true"));
     assert_eq!([to.read("other"), to.read("missing")], ["1", "1"]);
 
     // `--ttl` is an upper limit: the shorter TTL stays.
-    assert_notes(&run_client(&to, &["import", "--ttl", "2h"], exported.as_bytes()), &["4 keys"]);
+    assert!(run_client(&to, &["import", "--ttl", "2h"], exported.as_bytes()).status.success());
     assert_eq!(["hour", "day", "other"].map(hours), [Some(1), Some(2), Some(2)]);
 
     let output = run_client(&to, &["import"], line_with("day", "v", ",\"ttl\":0").as_bytes());

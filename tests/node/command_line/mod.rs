@@ -3,12 +3,17 @@
 //! The tests run the real binary. It exits with 1 if what it was asked to do has failed, and with 2
 //! if its arguments, settings or input are invalid.
 
+mod running;
+
 mod settings;
 mod arguments;
 mod client;
 mod check;
 mod values;
 mod habits;
+mod mistakes;
+mod reconnecting;
+mod mirror;
 mod import;
 mod foreign_input;
 mod terminal;

@@ -1,45 +1,11 @@
 //! The commands that read, write and follow values, their exit codes, and shell completion.
 
+use super::running::Running;
 use super::{assert_fails, assert_notes, run_client, stderr, stdout, stdout_of};
-use crate::support::{FORM, Node, binary, binary_path, eventually, run, same};
+use crate::support::{FORM, Node, binary_path, eventually, run, same};
 use std::fs;
-use std::io::Read;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-
-/// A running `watch` command, killed when dropped.
-struct Watch {
-    child: Child,
-}
-
-impl Watch {
-    fn start(node: &Node, arguments: &[&str]) -> Self {
-        let mut command = binary();
-        command.args(["watch", "--server", &node.http.to_string()]).args(arguments);
-        Self { child: command.stdout(Stdio::piped()).spawn().expect("the binary was built") }
-    }
-
-    /// Asserts that the command prints this text next.
-    #[track_caller]
-    fn assert_prints(&mut self, wanted: &str) {
-        assert_eq!(String::from_utf8_lossy(&self.read(wanted.len())), wanted);
-    }
-
-    #[track_caller]
-    fn read(&mut self, length: usize) -> Vec<u8> {
-        let mut bytes = vec![0; length];
-        let out = self.child.stdout.as_mut().expect("it is piped");
-        out.read_exact(&mut bytes).expect("the command keeps printing");
-        bytes
-    }
-}
-
-impl Drop for Watch {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
+use std::process::Command;
 
 #[test]
 fn values_are_printed_by_prefix_and_as_json() {
@@ -91,7 +57,10 @@ fn invalid_combinations_of_arguments_are_named() {
         (&["list", "--json"], "--values"),
         (&["list", "a", "b"], "list"),
         (&["ls", "a", "b"], "ls"),
-        (&["put", "a", "b", "--prefix", "c"], "--prefix is an option of get, watch, del only"),
+        (
+            &["put", "a", "b", "--prefix", "c"],
+            "--prefix is an option of get, watch, del, import only",
+        ),
         (&["get", "a", "--exec", "true"], "--exec is an option of watch only"),
         (&["get", "a", "--changed"], "--changed is an option of watch only"),
         (&["get", "--prefix"], "--prefix"),
@@ -131,7 +100,7 @@ fn watch_prints_each_change_of_a_prefix() {
     node.write("w/1", "a");
     node.write("other", "x");
 
-    let mut watch = Watch::start(&node, &["--prefix", "w/"]);
+    let mut watch = Running::start(&node, &["watch", "--prefix", "w/"]);
     watch.assert_prints("w/1=a\n");
 
     node.write("w/2", "b");
@@ -144,7 +113,7 @@ fn watch_prints_each_change_of_a_prefix() {
     assert_eq!(node.request("DELETE", "/map/w%2F2", b"").status, 204);
     watch.assert_prints("w/2\n");
 
-    let mut single_key = Watch::start(&node, &["w/1"]);
+    let mut single_key = Running::start(&node, &["watch", "w/1"]);
     single_key.assert_prints("w/1=c\n");
     node.write("w/1", "d");
     single_key.assert_prints("w/1=d\n");
@@ -156,10 +125,10 @@ fn watch_leaves_out_a_write_of_the_same_value_if_asked_to() {
     let node = Node::alone(&[]);
     node.write("w/1", "a");
 
-    let mut plain = Watch::start(&node, &["--prefix", "w/"]);
+    let mut plain = Running::start(&node, &["watch", "--prefix", "w/"]);
     plain.assert_prints("w/1=a\n");
-    let mut changed_prefix = Watch::start(&node, &["--prefix", "w/", "--changed"]);
-    let mut changed_key = Watch::start(&node, &["w/1", "--changed"]);
+    let mut changed_prefix = Running::start(&node, &["watch", "--prefix", "w/", "--changed"]);
+    let mut changed_key = Running::start(&node, &["watch", "w/1", "--changed"]);
     changed_prefix.assert_prints("w/1=a\n");
     changed_key.assert_prints("w/1=a\n");
 
@@ -192,7 +161,7 @@ fn watch_runs_a_command_for_each_change() {
     let node = Node::alone(&[]);
     node.write("k", "a b");
     let command = "echo \"$EVENT $KEY=${VALUE-unset} $(cat)\"";
-    let mut watch = Watch::start(&node, &["k", "--exec", command]);
+    let mut watch = Running::start(&node, &["watch", "k", "--exec", command]);
     watch.assert_prints("put k=a b a b\n");
 
     // A value that is not UTF-8 comes on standard input only. Its byte and a line feed are skipped.
@@ -204,7 +173,8 @@ fn watch_runs_a_command_for_each_change() {
     watch.assert_prints("delete k=unset \n");
 
     // A command that fails does not end the watch.
-    let mut failing = Watch::start(&node, &["--prefix", "f", "--exec", "echo $KEY; exit 3"]);
+    let mut failing =
+        Running::start(&node, &["watch", "--prefix", "f", "--exec", "echo $KEY; exit 3"]);
     node.write("f1", "");
     failing.assert_prints("f1\n");
     node.write("f2", "");

@@ -84,13 +84,17 @@ fn stage_batch(
     let settle = settle.max(Duration::from_millis(1));
     let longest = settle * MAX_SETTLES_IN_A_BATCH;
 
-    let mut progress = advance(Duration::MAX)?;
+    let mut progress = Progress::Quiet;
+    while matches!(progress, Progress::Quiet | Progress::Unanswered) {
+        progress = advance(Duration::MAX)?;
+    }
+
     let began_at = Instant::now();
     loop {
         let has_ended = match progress {
             Progress::Quiet => true,
             Progress::CaughtUp => began_at.elapsed() >= longest,
-            Progress::Behind => began_at.elapsed() >= longest + MAX_CATCH_UP,
+            Progress::Behind | Progress::Unanswered => began_at.elapsed() >= longest + MAX_CATCH_UP,
         };
         if has_ended {
             return Ok(());

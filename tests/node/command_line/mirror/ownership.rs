@@ -1,0 +1,87 @@
+//! The mirror stays within its folder, and within what it has made there.
+
+use super::{PREFIX, contents, delete, read_folder, start_mirror, wait_for_files, write_together};
+use crate::command_line::{Scratch, assert_fails, run_client, stderr};
+use crate::support::Node;
+use std::fs;
+use std::os::unix::fs::symlink;
+
+#[test]
+fn each_key_that_cannot_be_a_file_is_named_and_stops_no_other() {
+    let node = Node::alone(&[("MAX_KEY_BYTES", "8KiB")]);
+    let outside = Scratch::new();
+    let folder = format!("{}/folder", outside.path);
+    let absolute = format!("{}/escaped", outside.path);
+    let long = ["x".repeat(256), [&*"x".repeat(200); 25].join("/"), ["d"; 33].join("/")];
+    let mut awkward = vec!["", ".", "..", "../escaped", "a/../../../escaped", &absolute, "nul\0"];
+    awkward.extend(["..data", "..data/x", "..unfinished", "b/", "b//c", "a"]);
+    awkward.extend(long.iter().map(String::as_str));
+
+    let longest = "x".repeat(255);
+    let fine = contents(&[
+        ("a/b", "1"),
+        (".hidden", "2"),
+        ("-é\n *", "3"),
+        ("c/..d", "4"),
+        (&longest, "5"),
+    ]);
+    write_together(&node, &fine);
+    for name in &awkward {
+        node.write(&format!("{PREFIX}{name}"), "awkward");
+    }
+
+    let output = run_client(&node, &["mirror", PREFIX, &folder, "--once"], b"");
+    let said = stderr(&output);
+    assert_eq!(output.status.code(), Some(0), "{said}");
+    assert_eq!(said.lines().count(), awkward.len(), "{said}");
+    for name in awkward {
+        assert!(
+            said.contains(&format!("{:?} gets no file", format!("{PREFIX}{name}"))),
+            "{name:?}"
+        );
+    }
+    assert_eq!(read_folder(folder.as_ref()).unwrap(), fine);
+    assert_eq!(fs::read_dir(&outside.path).unwrap().count(), 1);
+}
+
+#[test]
+fn what_others_have_put_into_the_folder_stays_as_it_is() {
+    let node = Node::alone(&[]);
+    let [folder, outside] = [Scratch::new(), Scratch::new()];
+    outside.file("theirs", "outside");
+    folder.file("file", "theirs");
+    fs::create_dir(format!("{}/empty", folder.path)).unwrap();
+    symlink(&outside.path, format!("{}/link", folder.path)).unwrap();
+    let theirs = read_folder(folder.path.as_ref()).unwrap();
+
+    let keys = contents(&[("file", "1"), ("empty/a", "2"), ("link/theirs", "3"), ("ours", "4")]);
+    write_together(&node, &keys);
+    let mirror = start_mirror(&node, &folder, &[]);
+    wait_for_files(
+        &folder,
+        &theirs.clone().into_iter().chain(contents(&[("ours", "4")])).collect(),
+    );
+    for name in ["file", "empty", "link"] {
+        mirror.wait_until_it_says(&format!("/{name}\" is not the mirror's"));
+    }
+
+    for name in keys.keys() {
+        delete(&node, name);
+    }
+    wait_for_files(&folder, &theirs);
+}
+
+#[test]
+fn the_folder_of_another_mirror_or_of_a_config_map_is_refused() {
+    let node = Node::alone(&[]);
+    let [taken, config_map] = [Scratch::new(), Scratch::new()];
+    let mut first = start_mirror(&node, &taken, &["--exec", "echo"]);
+    first.assert_prints("\n");
+    symlink("..2026_01_01", format!("{}/..data", config_map.path)).unwrap();
+
+    for (folder, why) in [(&taken, "another mirror"), (&config_map, "ConfigMap")] {
+        let output = run_client(&node, &["mirror", PREFIX, &folder.path], b"");
+        assert_fails(&output, 1, &[&folder.path, why]);
+    }
+    assert_eq!(fs::read_dir(&config_map.path).unwrap().count(), 1);
+}

@@ -1,0 +1,72 @@
+//! What keeps a user from a mistake, or points one out.
+
+use super::{Scratch, assert_fails, assert_notes, run_client, stderr, stdout, stdout_of};
+use crate::support::Node;
+
+/// A node with a default for `flags/plain` and for `flags/hidden`, and a value over the latter.
+fn node_with_defaults(defaults: &Scratch) -> Node {
+    std::fs::create_dir(format!("{}/flags", defaults.path)).unwrap();
+    defaults.file("flags/plain", "on");
+    defaults.file("flags/hidden", "on");
+
+    let node = Node::alone(&[("DEFAULTS_DIR", &defaults.path)]);
+    node.write("flags/hidden", "off");
+    node
+}
+
+#[test]
+fn a_dry_run_lists_what_del_then_deletes() {
+    let defaults = Scratch::new();
+    let node = node_with_defaults(&defaults);
+    node.write("other", "1");
+    let before = stdout_of(&node, &["export"]);
+
+    for (selection, listed) in [
+        (&["--prefix", "flags/"][..], "flags%2Fhidden\n"),
+        (&["--all"], "flags%2Fhidden\nother\n"),
+        (&["other", "absent", "flags/plain", "other"], "other\n"),
+    ] {
+        let output = run_client(&node, &[&["del", "--dry-run"], selection].concat(), b"");
+        assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(0), listed));
+        assert!(stderr(&output).contains(&format!("would delete {} key", listed.lines().count())));
+    }
+    assert_fails(&run_client(&node, &["del", "--dry-run", "absent"], b""), 1, &["0 keys"]);
+    assert_eq!(stdout_of(&node, &["export"]), before);
+
+    assert_notes(&run_client(&node, &["del", "--all"], b""), &["deleted 2 keys"]);
+}
+
+#[test]
+fn a_backup_can_leave_defaults_out() {
+    let defaults = Scratch::new();
+    let node = node_with_defaults(&defaults);
+
+    let backup = stdout_of(&node, &["export", "--no-defaults"]);
+    assert_eq!(backup, "{\"key\":\"flags/hidden\",\"value\":\"off\"}\n");
+}
+
+#[test]
+fn a_flag_that_only_looks_like_a_boolean_is_written_with_a_warning() {
+    let node = Node::alone(&[]);
+    let output = run_client(&node, &["put", "flags/x", "False"], b"");
+    assert_notes(&output, &["\"flags/x\" is a string", "write off"]);
+    assert_eq!(node.read("flags/x"), "False");
+
+    let output = run_client(&node, &["import", "--prefix", "flags/"], br#"{"y": "ON"}"#);
+    assert!(stderr(&output).contains("line 1: the flag \"flags/y\" is a string"));
+
+    let output = run_client(&node, &["put", "on/x", "OFF", "--flags-prefix", "on/"], b"");
+    assert_notes(&output, &["write off"]);
+    stdout_of(&node, &["put", "flags/x", "false"]);
+    stdout_of(&node, &["put", "no-flag", "False"]);
+}
+
+#[test]
+fn put_can_leave_an_existing_value_alone() {
+    let node = Node::alone(&[]);
+    stdout_of(&node, &["put", "leader", "first", "--if-absent"]);
+
+    let second = run_client(&node, &["put", "leader", "second", "--if-absent"], b"");
+    assert_fails(&second, 1, &["\"leader\" has a value already"]);
+    assert_eq!(node.read("leader"), "first");
+}
