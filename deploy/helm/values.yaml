@@ -1,8 +1,17 @@
 # In your own values, all of this goes under the key `gossip-sidecar`. docs/HELM.md has the lines for your templates.
 
+# If false, the includes give nothing.
+enabled: true
+
 # The pods with one group share a map. It names the Service (GROUP-gossip), and everything selects by it. If empty, it is made
 # of the names of the release and of your chart: `helm install eu ./my-shop` gives eu-my-shop. Changing it starts an empty map.
 group: ""
+
+# The namespace of your pods, if it is not the release's. If empty, your chart's own namespaceOverride.
+namespaceOverride: ""
+
+# For a subchart that you cannot edit: the paths of its values that take labels, container, volumes and, in a mesh, annotations.
+copyTo: {}
 
 image:
   repository: gossip-sidecar
@@ -21,6 +30,23 @@ cpu:
   request: 5m
   # None, since throttling would delay responses. A Guaranteed pod or a quota needs one.
   limit: ""
+
+# Of the sidecar, the mirrors and the test. A field that is "" is left out, as OpenShift needs for both ids. Do not use null: Helm
+# may ignore that, depending on its version and on the file that says it.
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+  seccompProfile:
+    type: RuntimeDefault
+
+livenessProbe:
+  # Turn it off where Istio's proxy is an ordinary container: docs/KUBERNETES.md.
+  enabled: true
 
 readyService:
   # A second Service, GROUP-ready. With it, a roll-out stalls instead of deleting the last copy of the map: docs/KUBERNETES.md.
@@ -49,6 +75,8 @@ encryption:
 token:
   # A Secret with the entry `tokens`. With it, the application has to send one of them.
   existingSecret: ""
+  # A second such Secret, whose tokens can only read. The mirrors then get no other.
+  existingReadSecret: ""
 
 snapshots:
   # An emptyDir in each pod, unless there is a claim: docs/SNAPSHOTS.md says which survives what.
@@ -66,6 +94,11 @@ snapshots:
 # ConfigMaps whose entries are the defaults of keys. Here its entry new-shop is that of flags/new-shop:
 #   - {configMap: my-shop-flags, prefix: flags/}
 defaults: []
+
+# Folders that hold the keys under a prefix as files. Your container mounts the volume gossip-mirror, or gossip-mirror-NAME:
+#   - {prefix: nginx/}
+#   - {prefix: tls/, name: tls, memory: 32Mi, settle: 50ms}    # these are the defaults of memory and of --settle
+mirror: []
 
 socket:
   # Serves the map at /run/gossip/http.sock instead of the client port. Your container mounts the volume gossip-socket, and the

@@ -22,12 +22,13 @@ import yaml
 ROOT = Path(__file__).resolve().parent.parent.parent
 BINARY = Path(sys.argv[1]).resolve()
 PATCH = ROOT / "deploy/example/helm.patch"
+PAGE = (ROOT / "docs/HELM.md").read_text()
 ANNOTATIONS = '      annotations: {{- include "gossip-sidecar.annotations" . | nindent 8 }}\n'
 
 # The settings that have values of their own, or that the chart derives.
 OWN_SETTINGS = {
-    "CLIENT_PORT", "CLIENT_SOCKET", "API_TOKEN_FILE", "METRICS_BIND", "PEER_PORT", "MY_POD_IP", "MY_POD_NAME", "CLUSTER",
-    "GOSSIP_KEY_FILE", "GOSSIP_KEY_MODE", "MAX_STORE_BYTES", "DEFAULTS_DIR", "SNAPSHOT_FILE",
+    "CLIENT_PORT", "CLIENT_SOCKET", "API_TOKEN_FILE", "API_READ_TOKEN_FILE", "METRICS_BIND", "PEER_PORT", "MY_POD_IP", "MY_POD_NAME",
+    "CLUSTER", "GOSSIP_KEY_FILE", "GOSSIP_KEY_MODE", "MAX_STORE_BYTES", "DEFAULTS_DIR", "SNAPSHOT_FILE",
 }
 
 # Variables that only Kubernetes reads, to put the names in DNS together.
@@ -62,7 +63,28 @@ MISTAKES = [
     ({"snapshots": {"enabled": True, "claim": {"create": True, "existing": "mine"}}}, "choose one"),
     ({"defaults": [{"configMap": "flags", "prefix": "flags"}]}, "prefix"),
     ({"defaults": [{"configMap": "all"}, {"configMap": "flags", "prefix": "flags/"}]}, "overlap"),
+    ({"securityContext": {"runAsUsr": 1000}}, "runAsUsr"),
+    ({"securityContext": {"runAsUser": "nobody"}}, "runAsUser"),
+    ({"token": {"existingReadSecret": "readers"}}, "token.existingSecret"),
+    ({"mirror": [{"name": "tls"}]}, "prefix"),
+    ({"mirror": [{"prefix": "a/"}, {"prefix": "b/"}]}, "another name"),
+    ({"mirror": [{"prefix": "a/"}, {"prefix": "b/", "name": "once"}]}, "another name"),
+    ({"copyTo": {"labels": "web.podLabels"}}, "container"),
 ]
+
+# A chart that knows nothing of the sidecar. It takes one list as a string, as some do.
+FOREIGN_TEMPLATE = """
+kind: Deployment
+metadata: {name: web}
+spec:
+  template:
+    metadata:
+      labels: {{ toJson .Values.podLabels }}
+      annotations: {{ toJson .Values.podAnnotations }}
+    spec:
+      initContainers: {{- tpl (.Values.extraInitContainers | default "") . | nindent 8 }}
+      volumes: {{ toJson .Values.extraVolumes }}
+"""
 
 counts: collections.Counter = collections.Counter()
 
@@ -79,6 +101,22 @@ def run(*command, **options):
     return done.stdout
 
 
+def blocks(language):
+    return re.findall(rf"^```{language}\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)
+
+
+def values_on_page(words):
+    """The one block of values that has these words."""
+    [found] = [it for it in blocks("yaml") if words in it]
+    return yaml.safe_load(found)
+
+
+def advice(words):
+    """The values in the one row of the page's table that has these words."""
+    [found] = re.findall(rf"^\| .*{words}.* \| `(.*)` \|$", PAGE, re.MULTILINE)
+    return yaml.safe_load(found)
+
+
 def by_kind(text):
     """The objects, without those of the application that have the same kind as one of ours. The second Service is "ready"."""
     documents = [it for it in yaml.safe_load_all(text) if it]
@@ -91,9 +129,13 @@ def pod_of(objects):
     return objects["Deployment"]["spec"]["template"]
 
 
+def containers_of(objects):
+    """The init containers by name, in their order."""
+    return {it["name"]: it for it in pod_of(objects)["spec"]["initContainers"]}
+
+
 def sidecar_of(objects):
-    [container] = [it for it in pod_of(objects)["spec"]["initContainers"] if it["name"] == "gossip-sidecar"]
-    return container
+    return containers_of(objects)["gossip-sidecar"]
 
 
 def settings_of(objects):
@@ -115,16 +157,38 @@ def needed_memory(objects):
 
 
 class Chart:
-    """The example, as the README makes it."""
+    """A user's chart, and the Helm that renders it."""
 
-    def __init__(self, helm, top):
+    def __init__(self, helm, folder):
         self.helm = helm
-        self.folder = top / helm / "my-shop"
-        self.folder.parent.mkdir()
+        self.folder = folder
 
-        run(helm, "create", self.folder)
-        run("patch", "--fuzz=0", "-d", self.folder, "-p1", "--input", PATCH)
-        run(helm, "dependency", "update", self.folder)
+    @classmethod
+    def example(cls, helm, top):
+        """As the README makes it."""
+        folder = top / helm / "my-shop"
+        folder.parent.mkdir()
+
+        run(helm, "create", folder)
+        run("patch", "--fuzz=0", "-d", folder, "-p1", "--input", PATCH)
+        run(helm, "dependency", "update", folder)
+        return cls(helm, folder)
+
+    def another(self, name, template, subcharts=(ROOT / "deploy/helm",), values=None, **dependency):
+        """A chart of one template. Further arguments are fields of each dependency."""
+        folder = Path(tempfile.mkdtemp(dir=self.folder.parent)) / name
+        (folder / "templates").mkdir(parents=True)
+        (folder / "templates/all.yaml").write_text(template)
+        (folder / "values.yaml").write_text(json.dumps(values or {}))
+
+        dependencies = []
+        for source in subcharts:
+            about = yaml.safe_load((source / "Chart.yaml").read_text())
+            shutil.copytree(source, folder / "charts" / about["name"])
+            dependencies.append({"name": about["name"], "version": about["version"]} | dependency)
+
+        (folder / "Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": name, "version": "1.0.0", "dependencies": dependencies}))
+        return Chart(self.helm, folder)
 
     def text(self, values, release="my-shop", **other_values):
         values = json.dumps({"gossip-sidecar": values} | other_values)
@@ -163,7 +227,7 @@ def check_defaults(chart):
 def check_against_component(chart, top):
     for components, values in [
         ([], {"encryption": {"enabled": False}}),
-        (["encryption"], {}),
+        (["encryption", "mirror"], {"mirror": [{"prefix": "files/"}]}),
         (["encryption", "snapshots/claim"], {"snapshots": {"enabled": True, "claim": {"create": True}}}),
     ]:
         overlay = Path(tempfile.mkdtemp(dir=top / "gossip-sidecar/deploy"))
@@ -176,8 +240,14 @@ def check_against_component(chart, top):
             container = sidecar_of(objects) | {"env": settings_of(objects), "args": None}
             container["volumeMounts"] = sorted(container.get("volumeMounts", []), key=lambda it: it["name"])
             volumes = {it["name"]: it for it in pod_of(objects)["spec"].get("volumes") or []}
+            mirrors = [it | {"args": set(it["args"]) - {"--"}} for name, it in containers_of(objects).items() if "mirror" in name]
             kinds = ["Service", "ready", "PodDisruptionBudget", "NetworkPolicy", "PersistentVolumeClaim"]
-            return container, volumes, [(objects[it]["metadata"]["name"], objects[it]["spec"]) for it in kinds if it in objects]
+            return container, mirrors, volumes, [(objects[it]["metadata"]["name"], objects[it]["spec"]) for it in kinds if it in objects]
+
+        # Only kustomize makes variants of a group, and adds labels to selectors. Two of the component's selectors allow for that.
+        del theirs["PodDisruptionBudget"]["spec"]["selector"]["matchLabels"]["gossip-sidecar/service"]
+        guests = theirs["NetworkPolicy"]["spec"]["ingress"][0]["from"][1]
+        guests["podSelector"] = {"matchLabels": {it["key"]: it["values"][0] for it in guests["podSelector"]["matchExpressions"]}}
 
         chart.same(f"container, volumes and objects are those of the component with {components}", comparable(ours), comparable(theirs))
 
@@ -212,6 +282,7 @@ def check_ready_service(chart):
     chart.same("the example has the second Service", outcome({}), (True, name, 960))
     chart.same("a longer startup stays", outcome({"startupSeconds": 2000}), (True, name, 2000))
     chart.same("a longer READY_TIMEOUT is outlasted", outcome({"settings": {"READY_TIMEOUT": "20m"}}), (True, name, 1230))
+    chart.same("also one in days", outcome({"settings": {"READY_TIMEOUT": "1d2h08m4s5000ms"}}), (True, name, 86400 + 7200 + 480 + 4 + 5 + 30))
 
     off = {"readyService": {"enabled": False}}
     chart.same("without the second Service nothing of it is left", outcome(off), (False, None, 60))
@@ -247,7 +318,7 @@ def check_all_values(chart):
         "maxStoreBytes": 16777216, "memory": "64Mi", "cpu": {"request": 1, "limit": 1},
         "ports": {"peer": 9090, "health": 7001},
         "encryption": {"existingSecret": "keys", "mode": "send"},
-        "token": {"existingSecret": "tokens"},
+        "token": {"existingSecret": "tokens", "existingReadSecret": "readers"},
         "snapshots": {"enabled": True, "claim": {"existing": "mine"}},
         "defaults": [{"configMap": "flags", "prefix": "flags/"}, {"configMap": "limits", "prefix": "a/b/", "optional": True}],
         "socket": {"enabled": True},
@@ -297,10 +368,161 @@ def check_names(chart):
     chart.same("their names fit a Service", [it for it in names if not re.fullmatch("[a-z][-a-z0-9]{0,62}", it)], [])
 
 
+def check_namespaces(chart):
+    everything = {"snapshots": {"enabled": True, "claim": {"create": True}}, "monitoring": {"podMonitor": True}}
+
+    def namespaces(values, **other_values):
+        objects = chart.render(everything | values, **other_values)
+        return [it["metadata"].get("namespace") for kind, it in objects.items() if kind not in ["Deployment", "ServiceAccount"]]
+
+    chart.same("the objects name no namespace", namespaces({}), [None] * 7)
+    chart.same("they follow the chart's namespaceOverride", namespaces({}, namespaceOverride="123"), ["123"] * 7)
+    chart.same("ours takes precedence", namespaces(advice("namespaceOverride"), namespaceOverride="other"), ["shop"] * 7)
+
+
+def check_advice(chart):
+    chart.same("the budget can be left out", "PodDisruptionBudget" in chart.render(advice("disruption budget")), False)
+
+    probes = {it for it in sidecar_of(chart.render(advice("Istio"))) if it.endswith("Probe")}
+    chart.same("the liveness probe can be left out", probes, {"startupProbe", "readinessProbe"})
+
+    claim = chart.render({"snapshots": {"enabled": True, "claim": {"create": True}}})["PersistentVolumeClaim"]
+    chart.same("Argo CD does not prune the claim", claim["metadata"]["annotations"]["argocd.argoproj.io/sync-options"], "Prune=false")
+
+
+def check_security_context(chart):
+    def contexts(objects):
+        return [it["securityContext"] for it in [*containers_of(objects).values(), *objects["Pod"]["spec"]["containers"]]]
+
+    usual = sidecar_of(chart.render({}))["securityContext"]
+    without_ids = {name: value for name, value in usual.items() if name not in ["runAsUser", "runAsGroup"]}
+    values = advice("OpenShift") | {"mirror": [{"prefix": ""}]}
+    chart.same("the ids can be left out of all containers", contexts(chart.render(values)), [without_ids] * 4)
+
+    # Helm treats an empty value differently in each of these places.
+    own = chart.another("my-shop", (chart.folder / "templates/gossip.yaml").read_text(), values={"gossip-sidecar": values})
+    for place, other in [("the chart's own values", own), ("those of a subchart", chart.another("all", "", [own.folder]))]:
+        chart.same(f"also in {place}", other.render({})["Pod"]["spec"]["containers"][0]["securityContext"], without_ids)
+
+    changed = {"runAsUser": 1000, "readOnlyRootFilesystem": False}
+    chart.same("fields can be changed", contexts(chart.render({"securityContext": changed})), [usual | changed] * 2)
+
+
+def check_empty_values(chart):
+    empty = {
+        "settings": None, "defaults": None, "mirror": None, "copyTo": None, "helmTest": {"podSpec": None},
+        "networkPolicy": {"extraPorts": None}, "monitoring": {"labels": None, "podMonitor": True},
+        "mesh": {"enabled": True, "otherInboundPorts": None, "otherOutboundPorts": None},
+    }
+    template = deployment_of(blocks("diff")[0], "+") + '---\n{{ include "gossip-sidecar.objects" . }}'
+    plain = chart.another("my-shop", template)
+    expected = plain.text({"monitoring": {"podMonitor": True}, "mesh": {"enabled": True}})
+
+    chart.same("empty keys change nothing", plain.text(empty), expected)
+    chart.same("nor in the chart's own values", chart.another("my-shop", template, values={"gossip-sidecar": empty}).text({}), expected)
+
+
+def check_switch(chart):
+    off = advice("no sidecar")
+    chart.same("turned off, nothing is left", "gossip-" in chart.text(off | {"mesh": {"enabled": True}}), False)
+
+    [condition] = re.findall(r"`condition: (.*?)`", PAGE)
+    [guard] = re.findall(r"`({{- if .*?)`", PAGE)
+    optional = chart.another("my-shop", guard + '{{ include "gossip-sidecar.objects" . }}{{ end }}', condition=condition)
+    chart.same("it can be a condition", ["Service" in optional.render(it) for it in [{}, {"enabled": True}, off]], [True, True, False])
+
+
+def deployment_of(diff, side):
+    """A Deployment around the lines of a diff before ("-") or after ("+") the change."""
+    lines = "".join(line[1:] for line in diff.splitlines(keepends=True) if line[0] in [" ", side])
+    opening = "" if "spec:" in lines else "    spec:\n"
+    return "kind: Deployment\nmetadata: {name: my-shop}\nspec:\n  template:\n" + opening + lines
+
+
+def check_shapes(chart):
+    """Each of the page's diffs puts ours first, and keeps what the chart had."""
+    ours = pod_of(chart.render({}))["spec"]
+    chart.same("the page shows four shapes", len(blocks("diff")), 4)
+
+    for number, diff in enumerate(blocks("diff"), 1):
+        charts = [chart.another("my-shop", deployment_of(diff, side)) for side in "-+"]
+        keys = [key for key in ["initContainers", "volumes"] if f"{key}:" in diff]
+
+        for extra in [[], [{"name": "extra", "emptyDir": {}}]]:
+            before, after = (pod_of(by_kind(it.text({}, extraVolumes=extra)))["spec"] or {} for it in charts)
+            expected = [[it["name"] for it in ours[key] + before.get(key, [])] for key in keys]
+            chart.same(f"shape {number} with {len(extra)} extra volumes", [[it["name"] for it in after[key]] for key in keys], expected)
+
+
+def check_mirrors(chart):
+    objects = chart.render({"mirror": [{"prefix": "-$(HOME)/"}, {"prefix": "tls/", "name": "tls", "memory": "64Mi", "settle": "1s"}]})
+    containers = containers_of(objects)
+    names = ["gossip-sidecar", "gossip-mirror-once", "gossip-mirror", "gossip-mirror-tls-once", "gossip-mirror-tls"]
+    chart.same("the mirrors follow the sidecar", list(containers), names)
+    chart.same("a prefix stays text", containers["gossip-mirror"]["args"], ["mirror", "--", "-$$(HOME)/", "/mirror"])
+
+    second = containers["gossip-mirror-tls"]
+    found = second["args"][1], second["resources"]["limits"], second["volumeMounts"][0]["name"], pod_of(objects)["spec"]["volumes"][-1]["name"]
+    chart.same("a second mirror has its own values and volume", found, ("--settle=1s", {"memory": "64Mi"}, *["gossip-mirror-tls"] * 2))
+
+    def access(values):
+        mirror = containers_of(chart.render(values | {"mirror": [{"prefix": "a/"}]}))["gossip-mirror"]
+        return {it["name"]: it.get("value") for it in mirror["env"]}, [it["mountPath"] for it in mirror["volumeMounts"][1:]]
+
+    exposed = {"ports": {"client": 7000}, "token": {"existingSecret": "writers"}, "settings": {"CLIENT_BIND": "$(MY_POD_IP)"}}
+    settings = {"MY_POD_IP": None, "CLIENT_BIND": "$(MY_POD_IP)", "CLIENT_PORT": "7000", "API_TOKEN_FILE": "/etc/gossip-token/tokens"}
+    chart.same("a mirror gets address, port and token", access(exposed), (settings, ["/etc/gossip-token"]))
+
+    settings = {"CLIENT_PORT": "off", "CLIENT_SOCKET": "/run/gossip/http.sock", "API_READ_TOKEN_FILE": "/etc/gossip-read-token/tokens"}
+    found = access(advice("tokens") | {"socket": {"enabled": True}})
+    chart.same("or the socket, and only the token that reads", found, (settings, ["/etc/gossip-read-token", "/run/gossip"]))
+
+
+def check_groups_under_umbrella(chart):
+    template = '{{ include "gossip-sidecar.objects" . }}'
+    umbrella = chart.another("all", "", [chart.another(name, template).folder for name in ["shop", "cart"]])
+
+    def groups(**values):
+        return set(re.findall(r'gossip-sidecar/group: "(.*)"', umbrella.text({}, release="shop-and-cart", **values)))
+
+    chart.same("subcharts that the release is named after keep their one group", groups(), {"shop-and-cart"})
+    chart.same("`group` parts them", groups(**{it: {"gossip-sidecar": {"group": it}} for it in ["shop", "cart"]}), {"shop", "cart"})
+
+
+def check_foreign_subchart(chart):
+    web = chart.another("web", FOREIGN_TEMPLATE, [])
+    umbrella = chart.another("all", '{{ include "gossip-sidecar.objects" . }}', [web.folder, ROOT / "deploy/helm"])
+
+    said = umbrella.refusal({}, web={"extraInitContainers": '{{ include "gossip-sidecar.container" . }}'})
+    chart.same("an include in a subchart's values is told what it needs", ["the chart web needs" in said, "copyTo" in said], [True, True])
+
+    def corrections(values, copies):
+        printed = umbrella.refusal(values, web=copies).partition("earlier copy:\n\n")[2].partition("\n\nUse --debug")[0]
+        return yaml.safe_load(printed)["web"]
+
+    values = values_on_page("copyTo")["gossip-sidecar"] | {"mirror": [{"prefix": "a/"}], "mesh": {"enabled": True}}
+    values["copyTo"]["annotations"] = "web.podAnnotations"
+    copies = corrections(values, {})
+    copies["podLabels"]["mine"] = "stays"
+    copies["extraInitContainers"] = yaml.safe_dump([*copies["extraInitContainers"], {"name": "mine"}])
+
+    edited = chart.another("web", deployment_of(blocks("diff")[0], "+"))
+    expected = pod_of(by_kind(edited.text(values | {"copyTo": {}})))
+    expected["metadata"]["labels"] = {"gossip-sidecar/group": "web", "mine": "stays"}
+    expected["spec"]["initContainers"].append({"name": "mine"})
+    chart.same("with the printed values it has what the includes give", pod_of(by_kind(umbrella.text(values, web=copies))), expected)
+
+    chart.same("an old copy is refused", list(corrections(values | {"memory": "64Mi"}, copies)), ["extraInitContainers"])
+    chart.same("so is one that is left over", corrections(values | {"enabled": False}, copies), {"extraInitContainers": [], "extraVolumes": []})
+
+
 def check_mistakes(chart):
     for values, words in MISTAKES:
         chart.same(f"{json.dumps(values)} is refused with {words!r}", words in chart.refusal(values), True)
     chart.same("values under another name are refused", "gossipSidecar" in chart.refusal({}, gossipSidecar={"memory": "1Gi"}), True)
+
+    aliased = chart.another("my-shop", deployment_of(blocks("diff")[0], "+"), alias="map")
+    chart.same("so is an alias", "without an alias" in aliased.refusal({}), True)
 
 
 def check_files():
@@ -323,7 +545,7 @@ def main():
         os.environ |= {"HELM_CACHE_HOME": name, "HELM_CONFIG_HOME": name, "KUBECONFIG": f"{name}/none"}
 
         for helm in ["helm", "helm3"]:
-            chart = Chart(helm, top)
+            chart = Chart.example(helm, top)
             check_defaults(chart)
             check_against_component(chart, top)
             check_against_plain_manifests(chart)
@@ -331,6 +553,15 @@ def main():
             check_memory(chart)
             check_all_values(chart)
             check_names(chart)
+            check_namespaces(chart)
+            check_advice(chart)
+            check_security_context(chart)
+            check_empty_values(chart)
+            check_switch(chart)
+            check_shapes(chart)
+            check_mirrors(chart)
+            check_groups_under_umbrella(chart)
+            check_foreign_subchart(chart)
             check_mistakes(chart)
 
     print(f"chart: {counts[True]} passed, {counts[False]} failed")

@@ -2,9 +2,14 @@
 What the other templates share. All templates take the context of the chart that depends on this one.
 */}}
 
+{{/* Empty if the sidecar is turned off. Each include for users begins with this, so none goes on with wrong values. */}}
+{{- define "gossip-sidecar.isOn" -}}
+{{- include "gossip-sidecar.validate" . -}}
+{{- if ne (toString (index .Values "gossip-sidecar").enabled) "false" }}true{{ end -}}
+{{- end -}}
+
 {{/* The group's name. Every label, selector and name comes from here. */}}
 {{- define "gossip-sidecar.group" -}}
-{{- include "gossip-sidecar.validate" . -}}
 {{- $name := ternary .Release.Name (printf "%s-%s" .Release.Name .Chart.Name) (contains .Chart.Name .Release.Name) -}}
 
 {{- /* It must fit a Service's name. The hash keeps releases apart whose names differ only in what is lost. */ -}}
@@ -31,22 +36,19 @@ What the other templates share. All templates take the context of the chart that
 {{- include "gossip-sidecar.group" . }}-ready
 {{- end -}}
 
-{{/* The image and the privileges of the sidecar, and of the test. */}}
+{{/* The image and the privileges of the sidecar, the mirrors and the test. */}}
 {{- define "gossip-sidecar.program" -}}
-{{- $image := (index .Values "gossip-sidecar").image -}}
+{{- $values := index .Values "gossip-sidecar" -}}
+{{- $image := $values.image -}}
 {{- $tag := $image.tag | default (index .Subcharts "gossip-sidecar").Chart.AppVersion -}}
 image: {{ printf "%s:%s%s" $image.repository $tag (ternary "" (printf "@%s" $image.digest) (empty $image.digest)) | quote }}
 imagePullPolicy: {{ $image.pullPolicy }}
 securityContext:
-  runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities:
-    drop: [ALL]
-  seccompProfile:
-    type: RuntimeDefault
+  {{- range $field, $value := $values.securityContext }}
+  {{- if not (has $value (list "" nil)) }}
+  {{- dict $field $value | toYaml | nindent 2 }}
+  {{- end }}
+  {{- end }}
 {{- end -}}
 
 {{/* Refuses what values.schema.json cannot see: values in the wrong place, and those that contradict each other. */}}
@@ -57,9 +59,13 @@ securityContext:
 {{- end -}}
 {{- end -}}
 {{- if not (hasKey .Subcharts "gossip-sidecar") -}}
-{{- fail "the dependency gossip-sidecar must have no alias" -}}
+{{- $need := printf "the chart %s needs gossip-sidecar among its own dependencies, without an alias" .Chart.Name -}}
+{{- fail (printf "%s. If you cannot edit that chart, use gossip-sidecar.copyTo instead of this include: docs/HELM.md" $need) -}}
 {{- end -}}
 {{- $values := index .Values "gossip-sidecar" -}}
+
+{{- /* Helm removes a key that is left empty. */ -}}
+{{- $_ := set $values "settings" ($values.settings | default dict) -}}
 
 {{- $sized := pick $values.settings "MAX_VALUE_BYTES" "MAX_CONNECTIONS" | keys | sortAlpha -}}
 {{- if ne (toString $values.maxStoreBytes) "4MiB" -}}
@@ -74,6 +80,10 @@ securityContext:
 {{- end -}}
 {{- if and $values.encryption.existingSecret (not $values.encryption.enabled) -}}
 {{- fail "gossip-sidecar.encryption.existingSecret would be ignored: set encryption.enabled" -}}
+{{- end -}}
+
+{{- if and $values.token.existingReadSecret (not $values.token.existingSecret) -}}
+{{- fail "gossip-sidecar.token.existingReadSecret needs token.existingSecret, or anybody could write without a token" -}}
 {{- end -}}
 
 {{- $mayExpose := or $values.token.existingSecret (eq (toString $values.settings.CLIENT_INSECURE) "true") -}}
@@ -105,5 +115,14 @@ securityContext:
 {{- end -}}
 {{- end -}}
 {{- $prefixes = append $prefixes $prefix -}}
+{{- end -}}
+
+{{- $containers := list -}}
+{{- range $values.mirror -}}
+{{- $name := include "gossip-sidecar.mirrorName" . -}}
+{{- $containers = concat $containers (list $name (printf "%s-once" $name)) -}}
+{{- if ne (len (uniq $containers)) (len $containers) -}}
+{{- fail (printf "gossip-sidecar.mirror: give the entry for %q another name, such as `name: certificates`" .prefix) -}}
+{{- end -}}
 {{- end -}}
 {{- end -}}

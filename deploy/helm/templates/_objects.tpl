@@ -4,6 +4,8 @@ The objects beside the workload. The files in deploy/component and deploy/ready 
 
 {{/* All of them, for a template file of its own. */}}
 {{- define "gossip-sidecar.objects" -}}
+{{- include "gossip-sidecar.checkCopies" . -}}
+{{- if include "gossip-sidecar.isOn" . -}}
 {{- $values := index .Values "gossip-sidecar" -}}
 {{ include "gossip-sidecar.service" . }}
 {{- if $values.readyService.enabled }}
@@ -31,9 +33,18 @@ The objects beside the workload. The files in deploy/component and deploy/ready 
 {{ include "gossip-sidecar.test" . }}
 {{- end }}
 {{- end -}}
+{{- end -}}
+
+{{/* A line for the metadata, if the pods are not in the release's namespace. Sidecars look for the Services in their own. */}}
+{{- define "gossip-sidecar.namespace" -}}
+{{- with (index .Values "gossip-sidecar").namespaceOverride | default .Values.namespaceOverride -}}
+namespace: {{ quote . }}
+{{- end -}}
+{{- end -}}
 
 {{- define "gossip-sidecar.metadata" -}}
 name: {{ include "gossip-sidecar.name" . }}
+{{- with include "gossip-sidecar.namespace" . }}{{ nindent 0 . }}{{ end }}
 labels:
   {{- include "gossip-sidecar.labels" . | nindent 2 }}
 {{- end -}}
@@ -59,6 +70,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "gossip-sidecar.readyName" . }}
+  {{- with include "gossip-sidecar.namespace" . }}{{ nindent 2 . }}{{ end }}
   labels:
     gossip-sidecar/ready-of: {{ include "gossip-sidecar.group" . | quote }}
 spec:
@@ -105,7 +117,7 @@ spec:
       ports:
         - {protocol: TCP, port: {{ $values.ports.peer }}}
     - ports:
-        {{- range concat (list 80 443 3000 5000 8000 8080 8443 9090 9464 $values.ports.health) $values.networkPolicy.extraPorts }}
+        {{- range concat (list 80 443 3000 5000 8000 8080 8443 9090 9464 $values.ports.health) ($values.networkPolicy.extraPorts | default list) }}
         {{- if ne (int .) (int $values.ports.peer) }}
         - {protocol: TCP, port: {{ . }}}
         {{- end }}
@@ -123,8 +135,9 @@ kind: PersistentVolumeClaim
 metadata:
   {{- include "gossip-sidecar.metadata" . | nindent 2 }}
   annotations:
-    # Neither a roll-back nor `helm uninstall` may delete the map.
+    # Neither a roll-back, nor `helm uninstall`, nor Argo CD's pruning may delete the map.
     helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false
 spec:
   accessModes: [{{ $claim.accessMode }}]
   {{- with $claim.storageClassName }}
@@ -162,6 +175,7 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ include "gossip-sidecar.name" . }}-check
+  {{- with include "gossip-sidecar.namespace" . }}{{ nindent 2 . }}{{ end }}
   # A proxy would never end, and neither would the test.
   labels:
     sidecar.istio.io/inject: "false"
@@ -175,7 +189,7 @@ spec:
   {{- with .Values.imagePullSecrets }}
   {{- $_ := set $spec "imagePullSecrets" . }}
   {{- end }}
-  {{- mergeOverwrite $spec (deepCopy $values.helmTest.podSpec) | toYaml | nindent 2 }}
+  {{- mergeOverwrite $spec ($values.helmTest.podSpec | default dict | deepCopy) | toYaml | nindent 2 }}
   containers:
     - name: check
       {{- include "gossip-sidecar.program" . | nindent 6 }}

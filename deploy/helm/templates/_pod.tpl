@@ -5,18 +5,20 @@ each field of the container.
 
 {{/* For the pod's labels, and not for the workload's selector. */}}
 {{- define "gossip-sidecar.labels" -}}
+{{- if include "gossip-sidecar.isOn" . -}}
 gossip-sidecar/group: {{ include "gossip-sidecar.group" . | quote }}
+{{- end -}}
 {{- end -}}
 
 {{/* For the pod's annotations. Only a mesh needs them. */}}
 {{- define "gossip-sidecar.annotations" -}}
 {{- $values := index .Values "gossip-sidecar" -}}
-{{- if $values.mesh.enabled -}}
+{{- if and (include "gossip-sidecar.isOn" .) $values.mesh.enabled -}}
 {{- /* Tells the container's template, which comes later in the same file. */ -}}
 {{- $_ := set $values.mesh "isAnnotated" true -}}
 {{- $own := list $values.ports.peer $values.ports.health -}}
-{{- $inbound := concat $own $values.mesh.otherInboundPorts | join "," | quote -}}
-{{- $outbound := concat $own $values.mesh.otherOutboundPorts | join "," | quote -}}
+{{- $inbound := concat $own ($values.mesh.otherInboundPorts | default list) | join "," | quote -}}
+{{- $outbound := concat $own ($values.mesh.otherOutboundPorts | default list) | join "," | quote -}}
 traffic.sidecar.istio.io/excludeInboundPorts: {{ $inbound }}
 traffic.sidecar.istio.io/excludeOutboundPorts: {{ $outbound }}
 config.linkerd.io/skip-inbound-ports: {{ $inbound }}
@@ -24,9 +26,16 @@ config.linkerd.io/skip-outbound-ports: {{ $outbound }}
 {{- end -}}
 {{- end -}}
 
-{{/* The first of the pod's initContainers: a native sidecar, which needs Kubernetes 1.29 or later. */}}
+{{/* The first of the pod's initContainers. */}}
 {{- define "gossip-sidecar.container" -}}
-{{- include "gossip-sidecar.validate" . -}}
+{{- if include "gossip-sidecar.isOn" . -}}
+{{- include "gossip-sidecar.sidecar" . -}}
+{{- include "gossip-sidecar.mirrors" . -}}
+{{- end -}}
+{{- end -}}
+
+{{/* A native sidecar, which needs Kubernetes 1.29 or later. */}}
+{{- define "gossip-sidecar.sidecar" -}}
 {{- $values := index .Values "gossip-sidecar" -}}
 {{- if and $values.mesh.enabled (not $values.mesh.isAnnotated) -}}
 {{- fail "gossip-sidecar.mesh.enabled needs the include of gossip-sidecar.annotations in the pod's annotations" -}}
@@ -51,17 +60,7 @@ config.linkerd.io/skip-outbound-ports: {{ $outbound }}
   volumeMounts:
     {{- trim . | nindent 4 }}
   {{- end }}
-  resources:
-    requests:
-      {{- with $values.cpu.request }}
-      cpu: {{ quote . }}
-      {{- end }}
-      memory: {{ $memory }}
-    limits:
-      {{- with $values.cpu.limit }}
-      cpu: {{ quote . }}
-      {{- end }}
-      memory: {{ $memory }}
+  {{- include "gossip-sidecar.resources" (dict "cpu" $values.cpu "memory" $memory) | nindent 2 }}
   startupProbe:
     exec:
       command: [/gossip-sidecar, health, --ready]
@@ -73,15 +72,33 @@ config.linkerd.io/skip-outbound-ports: {{ $outbound }}
     periodSeconds: 5
     timeoutSeconds: 2
     failureThreshold: 2
+  {{- if $values.livenessProbe.enabled }}
   livenessProbe:
     httpGet: {path: /healthz, port: {{ $values.ports.health }}}
     periodSeconds: 10
     timeoutSeconds: 3
     failureThreshold: 3
+  {{- end }}
+{{- end -}}
+
+{{/* Takes a dict of cpu and memory. */}}
+{{- define "gossip-sidecar.resources" -}}
+resources:
+  requests:
+    {{- with .cpu.request }}
+    cpu: {{ quote . }}
+    {{- end }}
+    memory: {{ .memory }}
+  limits:
+    {{- with .cpu.limit }}
+    cpu: {{ quote . }}
+    {{- end }}
+    memory: {{ .memory }}
 {{- end -}}
 
 {{/* For the pod's volumes. */}}
 {{- define "gossip-sidecar.volumes" -}}
+{{- if include "gossip-sidecar.isOn" . -}}
 {{- $values := index .Values "gossip-sidecar" -}}
 {{- $name := include "gossip-sidecar.name" . -}}
 {{- if $values.encryption.enabled }}
@@ -91,6 +108,11 @@ config.linkerd.io/skip-outbound-ports: {{ $outbound }}
 {{- end }}
 {{- with $values.token.existingSecret }}
 - name: gossip-token
+  secret:
+    secretName: {{ quote . }}
+{{- end }}
+{{- with $values.token.existingReadSecret }}
+- name: gossip-read-token
   secret:
     secretName: {{ quote . }}
 {{- end }}
@@ -113,6 +135,11 @@ config.linkerd.io/skip-outbound-ports: {{ $outbound }}
 - name: gossip-socket
   emptyDir: {}
 {{- end }}
+{{- range $values.mirror }}
+- name: {{ include "gossip-sidecar.mirrorName" . }}
+  emptyDir: {}
+{{- end }}
+{{- end -}}
 {{- end -}}
 
 {{/* Whole folders, since a subPath would not follow a change. */}}
@@ -123,6 +150,9 @@ config.linkerd.io/skip-outbound-ports: {{ $outbound }}
 {{- end }}
 {{- if $values.token.existingSecret }}
 - {name: gossip-token, mountPath: /etc/gossip-token, readOnly: true}
+{{- end }}
+{{- if $values.token.existingReadSecret }}
+- {name: gossip-read-token, mountPath: /etc/gossip-read-token, readOnly: true}
 {{- end }}
 {{- if $values.snapshots.enabled }}
 - {name: gossip-snapshot, mountPath: /snapshot}
@@ -159,6 +189,9 @@ GOSSIP_KEY_MODE: {{ $values.encryption.mode }}
 {{- if $values.token.existingSecret }}
 API_TOKEN_FILE: /etc/gossip-token/tokens
 {{- end }}
+{{- if $values.token.existingReadSecret }}
+API_READ_TOKEN_FILE: /etc/gossip-read-token/tokens
+{{- end }}
 {{- if $values.snapshots.enabled }}
 SNAPSHOT_FILE: /snapshot/map
 {{- end }}
@@ -167,7 +200,7 @@ DEFAULTS_DIR: /defaults
 {{- end }}
 {{- end -}}
 
-{{/* The startup probe must outlast the sidecar's wait for peers. Helm can read a duration only by adding it to a date. */}}
+{{/* The startup probe must outlast the sidecar's wait for peers. */}}
 {{- define "gossip-sidecar.startupSeconds" -}}
 {{- $values := index .Values "gossip-sidecar" -}}
 {{- $seconds := int $values.startupSeconds -}}
@@ -175,11 +208,20 @@ DEFAULTS_DIR: /defaults
 {{- /* The 15 minutes for which the sidecar waits for pods that are serving, and one more. */ -}}
 {{- $seconds = max $seconds 960 -}}
 {{- end -}}
-{{- $epoch := toDate "2006-01-02Z07" "1970-01-01Z" -}}
 {{- range list ($values.settings.DNS_CACHE_TIME | default "30s") ($values.settings.READY_TIMEOUT | default "0s") -}}
-{{- $seconds = dateModify . $epoch | unixEpoch | add 30 | max $seconds -}}
+{{- $seconds = include "gossip-sidecar.seconds" . | add 30 | max $seconds -}}
 {{- end -}}
 {{- $seconds -}}
+{{- end -}}
+
+{{/* Takes a duration such as 1d12h. Helm's own functions know no days. */}}
+{{- define "gossip-sidecar.seconds" -}}
+{{- $units := dict "ms" 1 "s" 1000 "m" 60000 "h" 3600000 "d" 86400000 -}}
+{{- $milliseconds := 0 -}}
+{{- range regexFindAll "[0-9]+[a-z]+" . -1 -}}
+{{- $milliseconds = mul (regexFind "[0-9]+" . | atoi) (regexFind "[a-z]+" . | get $units) | add $milliseconds -}}
+{{- end -}}
+{{- div $milliseconds 1000 -}}
 {{- end -}}
 
 {{/* What `gossip-sidecar sizing` prints for a 4MiB map, from its parts in KiB. */}}
