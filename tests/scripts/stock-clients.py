@@ -1,25 +1,21 @@
 """Clients that people already have, against real nodes: OpenFeature's providers and schema, a client that is generated from
-docs/openapi.yaml, feeds in requests and httpx, and the recipes for flags.
+docs/openapi.yaml, and feeds in requests and httpx.
 
 Usage: tests/scripts/stock-clients.py BINARY RUST-PROVIDER    Needs the Python of `.ci/install python-clients`.
 
 The last line is the verdict: "stock-clients: N passed, N failed".
 """
 
-import collections
 import contextlib
 import importlib
 import io
 import json
 import logging
 import os
-import queue
 import random
-import re
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 import httpx
@@ -27,51 +23,13 @@ import httpx_sse
 import jsonschema
 import requests
 import yaml
+from lib.nodes import HANG_LIMIT_SECS, NET, ROOT, Node, finish, put, same
 from openfeature import api
 from openfeature.contrib.provider.ofrep import OFREPProvider
 
-ROOT = Path(__file__).resolve().parent.parent.parent
-BINARY, RUST_PROVIDER = sys.argv[1:]
-HANG_LIMIT_SECS = int(os.environ.get("HANG_LIMIT", "120s").removesuffix("s"))
+RUST_PROVIDER = sys.argv[2]
 TOKEN = "0123456789abcdef"
 FLAGS = {"shop": "on", "percent": "10", "ratio": "0.5", "colour": "grün", "limits": '{"rate": 5}', "bytes": b"\xff", "unset": "null"}
-
-counts: collections.Counter = collections.Counter()
-
-
-def same(text, found, expected):
-    counts[found == expected] += 1
-    print(f"ok - {text}" if found == expected else f"not ok - {text}: {found!r} is not {expected!r}", flush=True)
-
-
-def until(what, condition):
-    deadline = time.monotonic() + HANG_LIMIT_SECS
-    while time.monotonic() < deadline:
-        with contextlib.suppress(requests.ConnectionError):
-            if condition():
-                return
-        time.sleep(0.05)
-    raise TimeoutError(what)
-
-
-def start(stack, ip, peers, probe="/readyz", **settings):
-    """Returns the URL of a new node."""
-    settings |= {"CLIENT_BIND": ip, "CLIENT_PORT": "4747", "PEER_BIND": ip, "SERVICE_DNS_NAME": ",".join(peers), "LOG_LEVEL": "error"}
-    process = stack.enter_context(subprocess.Popen([BINARY], env=settings))
-    stack.callback(process.kill)
-
-    url = f"http://{ip}:4747"
-    until(f"{url}{probe}", lambda: requests.get(url + probe).ok)
-    return url
-
-
-def put(url, key, value):
-    value = value.encode() if isinstance(value, str) else value
-    requests.put(f"{url}/map/{key}?replicas=all&wait=60s", value).raise_for_status()
-
-
-def recipe(name):
-    return re.search(rf"```python\n(# {name}\n.*?)```", (ROOT / "docs/RECIPES.md").read_text(), re.DOTALL)[1]
 
 
 def provider_for(url, **options):
@@ -133,46 +91,6 @@ def check_schema(reader, starting):
     same("the schema: each status was met", statuses, {200, 400, 404, 500})
 
 
-def check_openfeature_recipe(writer, reader):
-    text = recipe("shop.py")
-    same("the recipe has fewer than ten lines", len(text.splitlines()) < 10, True)
-
-    application = {}
-    exec(text.replace("http://localhost:4747", reader), application)  # noqa: S102 - our own document
-    before = application["page"]()
-    put(writer, "flags/new-shop", "on")
-    same("a flag that is set on one pod changes the application on another", [before, application["page"]()], ["old shop", "new shop"])
-
-
-def check_feed_recipe(writer, reader):
-    module, changes = {}, queue.Queue()
-    exec(recipe("flags.py"), module)  # noqa: S102 - our own document
-
-    def on_change(key, value):
-        changes.put((key, value))
-        raise TypeError("the application's own bug")
-
-    flags = module["Flags"](reader, on_change)
-    flags.ready.wait(HANG_LIMIT_SECS)
-    put(writer, "flags/kill-switch", "on")
-    until("the change", lambda: changes.get(timeout=HANG_LIMIT_SECS) == ("flags/kill-switch", "on"))
-    same("the feed's recipe survives a callback that raises", flags.values.get("flags/kill-switch"), "on")
-
-
-def check_cache_recipe(writer, reader):
-    module, cache = {}, {"kept": 1}
-    exec(recipe("stale.py"), module)  # noqa: S102 - our own document
-
-    etag = module["evict"](reader, cache, None)
-    same("the cache's recipe starts anew without a position", cache, {})
-
-    cache |= {"kept": 1, "product": 2}
-    etag = module["evict"](reader, cache, etag, wait="10ms")
-    put(writer, "stale/product", "1")
-    module["evict"](reader, cache, etag)
-    same("it keeps the cache after a 304, and evicts what is named", cache, {"kept": 1})
-
-
 def check_feeds(writer, reader):
     text = "Größe Åre a\x85b\u2028c\x1cd\x0be"
     put(writer, "text", text)
@@ -223,32 +141,27 @@ def check_generated_client(url, folder):
 
 def main():
     logging.disable()
-    net = f"127.{random.randrange(2, 250)}.{random.randrange(250)}"
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         (folder / "defaults/flags").mkdir(parents=True)
         (folder / "defaults/flags/colour").write_text("blue")
         (folder / "tokens").write_text(TOKEN)
 
-        pair = [f"{net}.1", f"{net}.2"]
-        writer = start(stack, pair[0], pair, probe="/healthz")
-        reader = start(stack, pair[1], pair)
-        starting = start(stack, f"{net}.3", [f"{net}.4"], probe="/healthz", READY_TIMEOUT="1h")
-        guarded = start(stack, f"{net}.5", [f"{net}.5"], API_TOKEN_FILE=str(folder / "tokens"), DEFAULTS_DIR=str(folder / "defaults"))
+        pair = [f"{NET}.1", f"{NET}.2"]
+        writer = Node(stack, pair[0], pair, probe="/healthz").url
+        reader = Node(stack, pair[1], pair).url
+        starting = Node(stack, f"{NET}.3", [f"{NET}.4"], probe="/healthz", READY_TIMEOUT="1h").url
+        guarded = Node(stack, f"{NET}.5", [f"{NET}.5"], API_TOKEN_FILE=str(folder / "tokens"), DEFAULTS_DIR=str(folder / "defaults")).url
         for name, value in FLAGS.items():
             put(writer, f"flags/{name}", value)
 
         check_python_provider(reader, starting, guarded)
         check_rust_provider(reader, starting)
         check_schema(reader, starting)
-        check_openfeature_recipe(writer, reader)
-        check_feed_recipe(writer, reader)
-        check_cache_recipe(writer, reader)
         check_feeds(writer, reader)
         check_generated_client(reader, folder)
 
-    print(f"stock-clients: {counts[True]} passed, {counts[False]} failed")
-    sys.exit(counts[False] > 0)
+    finish("stock-clients")
 
 
 main()

@@ -1,0 +1,304 @@
+"""The code in docs/RECIPES.md, taken from the page: under contention, and with the programs that it is written for.
+
+Usage: tests/scripts/recipes.py BINARY    Needs the Python of `.ci/install python-clients`, and nginx and traefik on the PATH.
+
+The last line is the verdict: "recipes: N passed, N failed".
+"""
+
+import collections
+import contextlib
+import http.client
+import http.server
+import logging
+import multiprocessing
+import os
+import queue
+import re
+import shutil
+import signal
+import subprocess
+import tempfile
+import threading
+import time
+import urllib.request
+from pathlib import Path
+
+import requests
+from lib.nodes import BINARY, HANG_LIMIT_SECS, NET, ROOT, Node, finish, put, same, until
+
+PAGE = (ROOT / "docs/RECIPES.md").read_text()
+PODS = [f"{NET}.{place}" for place in (1, 2, 3)]
+
+
+def recipe(name, replacements=None):
+    """The block that begins with the comment "# NAME", with the test's addresses and paths in place of the page's."""
+    text = re.search(rf"```\w+\n(# {re.escape(name)}\n.*?)```", PAGE, re.DOTALL)[1]
+    for old, new in (replacements or {}).items():
+        assert old in text, f"{name} lacks {old}"
+        text = text.replace(old, str(new))
+    return text
+
+
+def module(name, replacements=None):
+    names = {}
+    exec(recipe(name, replacements), names)  # noqa: S102 - our own document
+    return names
+
+
+def eventually(text, condition):
+    until(text, condition)
+    same(text, True, True)
+
+
+class Group:
+    """Three pods and a folder. Everything that is started through it ends when the stack is closed."""
+
+    def __init__(self, stack, **settings):
+        self.stack = stack
+        self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        (self.folder / "gossip-sidecar").symlink_to(BINARY)
+
+        self.pods = [Node(stack, ip, PODS, probe="/healthz", **settings) for ip in PODS]
+        until("all pods are ready", lambda: all(requests.get(f"{pod.url}/readyz").ok for pod in self.pods))
+
+    def shell(self, pod, script, *arguments, **options):
+        """The arguments of subprocess for a script in the application's container of this pod."""
+        variables = {"PATH": f"{self.folder}:{os.environ['PATH']}", "HOSTNAME": pod.ip, "CLIENT_BIND": pod.ip, "CLIENT_PORT": "4747"}
+        return {"args": ["sh", "-c", script, "sh", *arguments], "env": variables, "cwd": self.folder, "text": True, **options}
+
+    def run(self, pod, script):
+        subprocess.run(**self.shell(pod, script), check=True, timeout=HANG_LIMIT_SECS)
+
+    def start(self, pod, script):
+        process = self.stack.enter_context(subprocess.Popen(**self.shell(pod, script)))
+        self.stack.callback(process.terminate)
+
+    def application(self, name):
+        """Returns the address of a server that answers with this name."""
+
+        class Handler(http.server.BaseHTTPRequestHandler):
+            def do_GET(self):
+                self.wfile.write(f"HTTP/1.0 200 OK\r\n\r\n{name}".encode())
+
+        server = self.stack.enter_context(http.server.ThreadingHTTPServer((PODS[0], 0), Handler))
+        threading.Thread(target=server.serve_forever, args=[0.01]).start()
+        self.stack.callback(server.shutdown)
+        return f"{PODS[0]}:{server.server_port}"
+
+
+def check_openfeature(group):
+    writer, reader, _ = group.pods
+    same("the recipe for flags has fewer than ten lines", len(recipe("shop.py").splitlines()) < 10, True)
+
+    page = module("shop.py", {"http://localhost:4747": reader.url})["page"]
+    before = page()
+    put(writer.url, "flags/new-shop", "on")
+    same("a flag that is set on one pod changes the application on another", [before, page()], ["old shop", "new shop"])
+
+
+def check_feed(group):
+    writer, reader, _ = group.pods
+    changes = queue.Queue()
+
+    def on_change(key, value):
+        changes.put((key, value))
+        raise TypeError("the application's own bug")
+
+    flags = module("flags.py")["Flags"](reader.url, on_change)
+    flags.ready.wait(HANG_LIMIT_SECS)
+    put(writer.url, "flags/kill-switch", "on")
+    until("the change", lambda: changes.get(timeout=HANG_LIMIT_SECS) == ("flags/kill-switch", "on"))
+    same("the feed's recipe survives a callback that raises", flags.values.get("flags/kill-switch"), "on")
+
+
+def check_cache(group):
+    writer, reader, _ = group.pods
+    evict, cache = module("stale.py")["evict"], {"kept": 1}
+
+    etag = evict(reader.url, cache, None)
+    same("the cache's recipe starts anew without a position", cache, {})
+
+    cache |= {"kept": 1, "product": 2}
+    etag = evict(reader.url, cache, etag, wait="10ms")
+    put(writer.url, "stale/product", "1")
+    evict(reader.url, cache, etag)
+    same("it keeps the cache after a 304, and evicts what is named", cache, {"kept": 1})
+
+
+def offer_requests(url, all_started):
+    """One worker process. Returns how many requests it has admitted, and how often another worker was first."""
+    outcomes = collections.Counter()
+
+    class Collisions(urllib.request.BaseHandler):
+        def http_error_412(self, *_):
+            outcomes["collisions"] += 1
+
+    urllib.request.install_opener(urllib.request.build_opener(Collisions))
+    allow = module("limit.py")["allow"]
+
+    # A window that has just begun, and does not end during the test.
+    time.time = lambda: 0
+
+    all_started.wait()
+    outcomes["admitted"] = sum(allow(url, "pod-1", "acme", limit=100, seconds=3600) for _ in range(100))
+    return outcomes
+
+
+def check_rate_limit(group):
+    workers = 4
+    processes = multiprocessing.get_context("fork")
+    with processes.Manager() as manager, processes.Pool(workers) as pool:
+        outcomes = pool.starmap(offer_requests, [(group.pods[0].url, manager.Barrier(workers))] * workers)
+
+    total = sum(outcomes, collections.Counter())
+    same("rate limit: the workers have collided", total["collisions"] > 0, True)
+    same("rate limit: four processes of a pod together admit the limit", total["admitted"], 100)
+
+
+def elect(group, pods, name):
+    """Lets the pods contend at the same moment. Returns how many have created the key, and how many have won."""
+    script = "echo; read -r go\n" + recipe("leads.sh")
+    pipes = dict.fromkeys(["stdin", "stdout", "stderr"], subprocess.PIPE)
+    contenders = [subprocess.Popen(**group.shell(pod, script, name, **pipes)) for pod in pods]
+    for contender in contenders:
+        contender.stdout.readline()
+    for contender in contenders:
+        print("go", file=contender.stdin, flush=True)
+
+    errors = [contender.communicate(timeout=HANG_LIMIT_SECS)[1] for contender in contenders]
+    return errors.count(""), [contender.returncode for contender in contenders].count(0)
+
+
+def winners_of_close_races(group, pods):
+    """Holds elections until ten were so close that several pods created the key. Returns the numbers of winners that occurred."""
+    results = []
+
+    def elect_again():
+        results.append(elect(group, pods, f"{len(pods)}-pods-{len(results)}"))
+        return sum(creators > 1 for creators, _ in results) >= 10
+
+    until("ten close races", elect_again)
+    return {winners for _, winners in results}
+
+
+def check_leader(group):
+    same("leader: one of three pods wins each time", winners_of_close_races(group, group.pods), {1})
+
+    *serving, dead = group.pods
+    dead.kill()
+    same("leader: also beside a dead pod that no longer counts as serving", winners_of_close_races(group, serving), {1})
+
+
+def check_rollout(group):
+    writer, reader, _ = group.pods
+    files = group.folder / "shop"
+    group.run(writer, recipe("offer.sh"))
+    group.start(reader, f"exec gossip-sidecar mirror files/ {files}")
+    until("the file", (files / "flagd.json").exists)
+
+    has_new_shop = module("rollout.py", {"/etc/shop": files})["has_new_shop"]
+
+    def chosen():
+        return {user for user in range(1000) if has_new_shop(f"user-{user}")}
+
+    first = chosen()
+    same("flagd: about a tenth of the users are chosen", round(len(first), -2), 100)
+
+    group.run(writer, recipe("offer.sh", {'["on", 10], ["off", 90]': '["on", 50], ["off", 50]'}))
+    eventually("flagd: a write on another pod raises that to half", lambda: round(len(chosen()), -2) == 500)
+    same("flagd: the first users stay chosen", first - chosen(), set())
+
+
+def start_nginx(group, pod):
+    """Starts the recipe's container. Returns a function that counts the reloads so far."""
+    folder = group.folder
+    replacements = {"8080": f"{pod.ip}:8080", "/run/allow": folder / "allow", "127.0.0.1:3000": group.application("shop")}
+    temporary = "".join(f"{kind}_temp_path {folder};" for kind in ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"])
+    site = recipe("site.conf", replacements)
+    (folder / "nginx.conf").write_text(f"pid nginx.pid; error_log nginx.log; events {{}} http {{ access_log off; {temporary}\n{site} }}")
+
+    # Stands first on the PATH, to keep nginx away from the machine's own configuration.
+    (folder / "nginx").write_text(f'#!/bin/sh\necho "$*" >>calls\nexec {shutil.which("nginx")} -p {folder} -c nginx.conf "$@"\n')
+    (folder / "nginx").chmod(0o755)
+    (folder / "calls").touch()
+
+    group.stack.callback(lambda: os.kill(int((folder / "nginx.pid").read_text()), signal.SIGTERM))
+    group.start(pod, recipe("start.sh", {"/run/allow": folder / "allow"}))
+    return lambda: (folder / "calls").read_text().count("reload")
+
+
+def check_nginx(group):
+    writer, reader, _ = group.pods
+    office, stranger, *branches = (f"{NET}.{place}" for place in range(100, 152))
+    admit, revoke = (re.search(rf"`(gossip-sidecar {verb} allow/.*?)`", PAGE)[1] for verb in ["put", "del"])
+
+    def status_for(client):
+        with contextlib.closing(http.client.HTTPConnection(reader.ip, 8080, HANG_LIMIT_SECS, (client, 0))) as connection:
+            connection.request("GET", "/")
+            return connection.getresponse().status
+
+    group.run(writer, admit.replace("192.0.2.7", office) + " --replicas all --wait 60s")
+    reloads = start_nginx(group, reader)
+    until("the reload after the first sync", lambda: reloads() == 1)
+    same("nginx: it admits the listed address and no other", [status_for(office), status_for(stranger)], [200, 403])
+
+    requests.post(f"{writer.url}/map", {f"allow/{branch}.conf": f"allow {branch};" for branch in branches}).raise_for_status()
+    eventually("nginx: it admits 50 more", lambda: all(status_for(branch) == 200 for branch in branches))
+
+    reader.kill()
+    group.run(writer, revoke)
+    same("nginx: it keeps the list while the sidecar is away", status_for(office), 200)
+
+    Node(group.stack, reader.ip, PODS)
+    eventually("nginx: it then refuses the address that was revoked meanwhile", lambda: status_for(office) == 403)
+    same("nginx: it still admits the others", {status_for(branch) for branch in branches}, {200})
+    same("nginx: one reload each for the start, the 50 keys and the revocation", reloads(), 3)
+
+
+def check_traefik(group):
+    writer, reader, _ = group.pods
+    log = group.folder / "traefik.log"
+
+    def route_to(name):
+        group.run(writer, recipe("route.sh", {"10.0.0.17:9000": group.application(name)}))
+
+    def response():
+        return requests.get(f"http://{reader.ip}:8080")
+
+    # Traefik would otherwise ask its makers for a newer version, and pause for 2 s after each change.
+    static = recipe("traefik.yaml", {"localhost": reader.ip, "providers:": "providers:\n  providersThrottleDuration: 1ms"})
+    static += f"global: {{checkNewVersion: false}}\nentryPoints: {{web: {{address: '{reader.ip}:8080'}}}}\n"
+    (group.folder / "traefik.yaml").write_text(static)
+
+    route_to("blue")
+    group.start(reader, f"exec traefik --configFile=traefik.yaml >{log}")
+    eventually("Traefik: it routes as the key says", lambda: response().text == "blue")
+
+    route_to("green")
+    eventually("Traefik: it follows a write on another pod", lambda: response().text == "green")
+
+    log_length = len(log.read_text())
+    group.run(writer, "gossip-sidecar del traefik")
+    until("Traefik misses the key", lambda: "code: 404" in log.read_text()[log_length:])
+    same("Traefik: it keeps the routes of a deleted key", response().text, "green")
+
+    put(writer.url, "traefik", "{}")
+    eventually("Traefik: {} removes them", lambda: response().status_code == 404)
+
+
+def main():
+    logging.disable()
+
+    # The rate limit is first, since it forks, and the others leave threads behind.
+    for check in [check_rate_limit, check_openfeature, check_feed, check_cache, check_rollout, check_nginx, check_traefik]:
+        with contextlib.ExitStack() as stack:
+            check(Group(stack))
+
+    with contextlib.ExitStack() as stack:
+        check_leader(Group(stack, READY_DNS_NAME=",".join(PODS[:2])))
+
+    finish("recipes")
+
+
+if __name__ == "__main__":
+    main()
