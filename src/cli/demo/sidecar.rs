@@ -56,6 +56,7 @@ impl Sidecar {
             .envs(settings.iter().map(|(setting, value)| (setting, value)))
             // The demo's curl commands send no token.
             .env_remove("API_TOKEN_FILE")
+            .env_remove("API_READ_TOKEN_FILE")
             // Three sidecars cannot share these.
             .env_remove("METRICS_BIND")
             .env_remove("CLIENT_SOCKET")

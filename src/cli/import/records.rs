@@ -46,8 +46,9 @@ pub fn parse_record(json: Json<'_>, source: Source) -> Result<ParsedRecord, Mist
 
 /// A line of `export`, or of a sidecar's NDJSON response.
 fn parse_own_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
-    // The last three are in a sidecar's responses, and are ignored without a warning.
-    let known = ["key", "value", "ttl", "ttlMs", "default", "version", "modifiedMs", "origin"];
+    // The last four are in a sidecar's responses, and are ignored without a warning.
+    let known =
+        ["key", "value", "ttl", "ttlMs", "default", "version", "modifiedMs", "pod", "origin"];
     let ([key, value, ttl, ttl_ms, default, ..], unknown_name) = json.members_and_other(known);
     let key = key.ok_or(Mistake::MissingMember("key"))?;
     let value = value.ok_or(Mistake::MissingMember("value"))?;
