@@ -19,9 +19,9 @@ import signal
 import subprocess
 import tempfile
 import threading
-import time
 import urllib.request
 from pathlib import Path
+from unittest import mock
 
 import requests
 from lib.nodes import BINARY, HANG_LIMIT_SECS, NET, ROOT, Node, finish, put, same, until
@@ -46,6 +46,7 @@ def module(name, replacements=None):
 
 
 def eventually(text, condition):
+    """Counts as a check. If the condition never comes true, the test ends here."""
     until(text, condition)
     same(text, True, True)
 
@@ -136,11 +137,9 @@ def offer_requests(url, all_started):
     urllib.request.install_opener(urllib.request.build_opener(Collisions))
     allow = module("limit.py")["allow"]
 
-    # A window that has just begun, and does not end during the test.
-    time.time = lambda: 0
-
     all_started.wait()
-    outcomes["admitted"] = sum(allow(url, "pod-1", "acme", limit=100, seconds=3600) for _ in range(100))
+    with mock.patch("time.time", return_value=0):  # so that the window does not end during the test
+        outcomes["admitted"] = sum(allow(url, "pod-1", "acme", limit=100, seconds=3600) for _ in range(100))
     return outcomes
 
 
@@ -155,9 +154,9 @@ def check_rate_limit(group):
     same("rate limit: four processes of a pod together admit the limit", total["admitted"], 100)
 
 
-def elect(group, pods, name):
+def elect(group, pods, name, wait="60s"):
     """Lets the pods contend at the same moment. Returns how many have created the key, and how many have won."""
-    script = "echo; read -r go\n" + recipe("leads.sh")
+    script = "echo; read -r go\n" + recipe("leads.sh", {"60s": wait})
     pipes = dict.fromkeys(["stdin", "stdout", "stderr"], subprocess.PIPE)
     contenders = [subprocess.Popen(**group.shell(pod, script, name, **pipes)) for pod in pods]
     for contender in contenders:
@@ -187,6 +186,11 @@ def check_leader(group):
     *serving, dead = group.pods
     dead.kill()
     same("leader: also beside a dead pod that no longer counts as serving", winners_of_close_races(group, serving), {1})
+
+    survivor, missed = serving
+    missed.kill()
+    _, winners = elect(group, [survivor], "alone", wait="100ms")
+    same("leader: nobody wins while a dead pod counts as serving", winners, 0)
 
 
 def check_rollout(group):
