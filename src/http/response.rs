@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Defence in depth for the status page, which shows keys and values.
 const PAGE_HEADERS: &str = "Cache-Control: no-store\r\n\
-    Content-Security-Policy: default-src 'none'; style-src 'unsafe-inline'; form-action 'self'\r\n\
+    Content-Security-Policy: default-src 'none'; style-src 'unsafe-inline'\r\n\
     Referrer-Policy: no-referrer\r\n";
 
 /// The statuses that we send (RFC 9110, section 15), the frequent ones first.

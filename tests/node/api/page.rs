@@ -26,10 +26,7 @@ fn the_page_shows_members_and_keys_and_may_load_and_run_nothing() {
     let page = near.request("GET", "/", &[]);
     for (name, value) in [
         ("Content-Type", "text/html; charset=utf-8"),
-        (
-            "Content-Security-Policy",
-            "default-src 'none'; style-src 'unsafe-inline'; form-action 'self'",
-        ),
+        ("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'"),
         ("X-Content-Type-Options", "nosniff"),
         ("Referrer-Policy", "no-referrer"),
         ("Cache-Control", "no-store"),
