@@ -60,7 +60,7 @@ pub fn get(
 
     let mut response = Response::ok(representation.media_type(), body);
     if let Some(entry) = single_entry {
-        add_metadata(&mut response, entry, names, now_ms);
+        add_metadata(&mut response, entry, now_ms);
     }
     Ok(response)
 }
@@ -85,7 +85,7 @@ fn find_several<'a>(
     found
 }
 
-fn add_metadata(response: &mut Response, entry: &Entry, names: &PodNames, now_ms: u64) {
+fn add_metadata(response: &mut Response, entry: &Entry, now_ms: u64) {
     response.etag = Some(ETag::Version(entry.version));
     response.ttl_ms = entry.value_expires_ms().map(|expires_ms| expires_ms.saturating_sub(now_ms));
 
@@ -94,7 +94,6 @@ fn add_metadata(response: &mut Response, entry: &Entry, names: &PodNames, now_ms
     } else {
         response.modified_ms = Some(entry.version.ms());
         response.written_by = Some(entry.version.node());
-        response.written_by_pod = names.get(entry.version.node()).cloned();
     }
 }
 

@@ -3,7 +3,6 @@
 //! A version carries only the id. The names of other pods are learned in exchanges.
 
 use crate::core::wire::is_cluster_name;
-use std::sync::Arc;
 
 /// Beyond this number the oldest name is forgotten. Until then even the name of a pod that is gone
 /// is kept, since that pod's writes are still there.
@@ -21,8 +20,7 @@ pub struct PodNames {
 struct Pod {
     /// The id of the pod's sidecar process.
     node: u32,
-    /// Shared, so that a response can name the pod without an allocation.
-    name: Arc<str>,
+    name: Box<str>,
 }
 
 impl PodNames {
@@ -39,9 +37,9 @@ impl PodNames {
         self.others.extend(Pod::new(node, name));
     }
 
-    pub fn get(&self, node: u32) -> Option<&Arc<str>> {
+    pub fn get(&self, node: u32) -> Option<&str> {
         let mut likeliest_first = self.own.iter().chain(self.others.iter().rev());
-        likeliest_first.find(|pod| pod.node == node).map(|pod| &pod.name)
+        likeliest_first.find(|pod| pod.node == node).map(|pod| &*pod.name)
     }
 }
 
@@ -62,7 +60,7 @@ mod tests {
             names.insert(node, &format!("pod-{node}"));
         }
 
-        let found = [0, 1, 2].map(|node| names.get(node).map(|name| &**name));
+        let found = [0, 1, 2].map(|node| names.get(node));
         assert_eq!(found, [Some("own"), None, Some("pod-2")]);
     }
 

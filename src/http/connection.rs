@@ -299,9 +299,9 @@ impl HttpConnection {
     }
 
     /// Puts a response into the output, which takes its body.
-    pub fn set_response(&mut self, response: &mut Response) {
+    pub fn set_response(&mut self, response: &mut Response, writing_pod: Option<&str>) {
         let persistence = self.persistence();
-        encode_head(&mut self.output.head, response, persistence);
+        encode_head(&mut self.output.head, response, writing_pod, persistence);
         if !self.transfer.omits_body {
             self.output.body = std::mem::take(&mut response.body);
         }
@@ -310,7 +310,7 @@ impl HttpConnection {
     /// Sends the first and only response of a connection. It fits into the socket's empty buffer.
     pub fn respond_once(&mut self, mut response: Response) {
         self.transfer.persistence = Persistence::Close;
-        self.set_response(&mut response);
+        self.set_response(&mut response, None);
         let _ = self.output.send();
     }
 

@@ -40,9 +40,15 @@ const STATUSES: [(u16, &str); 23] = [
     (507, "507 Insufficient Storage"),
 ];
 
-/// Appends the head of a response whose body is complete.
-pub fn encode_head(head: &mut String, response: &Response, persistence: Persistence) {
-    encode_status_and_fields(head, response);
+/// Appends the head of a response whose body is complete. `writing_pod` is the name that goes with
+/// its `written_by`.
+pub fn encode_head(
+    head: &mut String,
+    response: &Response,
+    writing_pod: Option<&str>,
+    persistence: Persistence,
+) {
+    encode_status_and_fields(head, response, writing_pod);
     if persistence == Persistence::Close {
         head.push_str("Connection: close\r\n");
     }
@@ -58,7 +64,7 @@ pub fn encode_head(head: &mut String, response: &Response, persistence: Persiste
 /// The head of a feed, which ends with its connection and must not be buffered by proxies.
 pub fn feed_head(version: Version) -> String {
     let mut head = String::new();
-    encode_status_and_fields(&mut head, &Response::ok(EVENT_STREAM, Vec::new()));
+    encode_status_and_fields(&mut head, &Response::ok(EVENT_STREAM, Vec::new()), None);
 
     head.push_str("Cache-Control: no-store\r\nX-Accel-Buffering: no\r\n");
     if version == Version::Http11 {
@@ -69,12 +75,12 @@ pub fn feed_head(version: Version) -> String {
 }
 
 /// Everything but the fields that say where the response ends.
-fn encode_status_and_fields(head: &mut String, response: &Response) {
+fn encode_status_and_fields(head: &mut String, response: &Response, writing_pod: Option<&str>) {
     let now = clock::now();
     encode_status_line(head, response.status);
     encode_general_fields(head, response, now);
     encode_caching_fields(head, response, now);
-    encode_map_fields(head, response);
+    encode_map_fields(head, response, writing_pod);
 }
 
 fn encode_status_line(head: &mut String, status: u16) {
@@ -127,11 +133,11 @@ fn encode_caching_fields(head: &mut String, response: &Response, now: SystemTime
 }
 
 /// The fields that describe a value, a page of keys, or a deletion.
-fn encode_map_fields(head: &mut String, response: &Response) {
+fn encode_map_fields(head: &mut String, response: &Response, writing_pod: Option<&str>) {
     if let Some(node) = response.written_by {
         write!(head, "Written-By: {node:08x}\r\n");
     }
-    if let Some(pod) = &response.written_by_pod {
+    if let Some(pod) = writing_pod {
         head.extend(["Written-By-Pod: ", pod, "\r\n"]);
     }
     if let Some(ttl_ms) = response.ttl_ms {

@@ -252,7 +252,10 @@ impl Session {
             self.connection.transfer.persistence = Persistence::Close;
         }
 
-        self.connection.set_response(response);
+        match response.written_by {
+            Some(writer) => self.connection.set_response(response, node.pod_names().get(writer)),
+            None => self.connection.set_response(response, None),
+        }
         Next::Continue(Stage::Sending)
     }
 

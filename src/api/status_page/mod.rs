@@ -124,18 +124,15 @@ mod tests {
     use crate::core::histogram::DELAY_BOUNDS_MS;
     use crate::core::store::{Limits, Store};
     use std::net::SocketAddr;
-    use std::sync::LazyLock;
 
     const NOW_MS: u64 = 1_700_000_000_000;
     const SCRIPT: &str = "\"'><script>alert(1)</script>&amp;<!--\u{202e}\r\n\0";
-
-    static NO_NAMES: LazyLock<PodNames> = LazyLock::new(PodNames::default);
 
     fn healthy() -> Overview<'static> {
         Overview {
             pod: "pod-1",
             node: 0x1a,
-            names: &NO_NAMES,
+            names: Box::leak(Box::default()),
             cluster: "default",
             version: "0.1.0",
             uptime_ms: 3_600_000,
@@ -193,7 +190,7 @@ mod tests {
         let overview = Overview { pod: SCRIPT, not_ready: Some(SCRIPT), keys: 3, ..healthy() };
         let page = render(
             &overview,
-            &members_section(&many_members(1), &NO_NAMES, 2_000),
+            &members_section(&many_members(1), &PodNames::default(), 2_000),
             &Histogram::default(),
             &latest(&pairs),
         );
@@ -265,7 +262,7 @@ mod tests {
 
         // With short keys there is room for all that are collected.
         let pairs: Vec<_> = keys.iter().map(|key| (&key[..2], &b"value"[..])).collect();
-        let few = members_section(&many_members(5), &NO_NAMES, 0);
+        let few = members_section(&many_members(5), &PodNames::default(), 0);
         let page = render(&Overview { keys: 30, ..healthy() }, &few, &delays, &latest(&pairs));
         assert!(page.contains("The latest 24 are shown, and not 6 more"), "{page}");
     }
@@ -308,7 +305,7 @@ mod tests {
         };
         known.record_exchange(Some(differing), &differs, 4_000);
 
-        let shown = members_section(&known, &NO_NAMES, 64_000);
+        let shown = members_section(&known, &PodNames::default(), 64_000);
         assert!(shown.contains("18 of 20 agree"), "{shown}");
 
         let rows: Vec<&str> = shown.lines().filter(|row| row.starts_with("<tr><td")).collect();
@@ -330,13 +327,14 @@ mod tests {
     fn a_node_that_has_met_nobody_says_so() {
         let mut known = Members::default();
         assert_eq!(
-            members_section(&known, &NO_NAMES, 0),
+            members_section(&known, &PodNames::default(), 0),
             "<p>No other pod is listed in DNS.</p>\n"
         );
 
         known.set_listed(&[SocketAddr::from(([127, 0, 0, 1], 1))], 0);
         assert!(
-            members_section(&known, &NO_NAMES, 0).contains("<td class=w>–<td>unknown<td class=n>–")
+            members_section(&known, &PodNames::default(), 0)
+                .contains("<td class=w>–<td>unknown<td class=n>–")
         );
 
         let page = render(

@@ -30,7 +30,7 @@ use crate::sys::sync::{EventQueue, lock};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// A peer whose clock is off by this much is counted and logged.
@@ -78,7 +78,7 @@ pub struct Node {
     pub look_up_rescheduled: Condvar,
     /// The address at which others reach us, once it is known.
     pub advertise_address: OnceLock<SocketAddr>,
-    pod_names: Mutex<PodNames>,
+    pod_names: RwLock<PodNames>,
     pub transfers: Transfers,
 
     // The gossip thread.
@@ -140,7 +140,7 @@ impl Node {
             members: Mutex::new(members(&config)),
             look_up_rescheduled: Condvar::new(),
             advertise_address,
-            pod_names: Mutex::new(pod_names),
+            pod_names: RwLock::new(pod_names),
             transfers: Transfers::default(),
 
             events: EventQueue::new(),
@@ -258,9 +258,13 @@ impl Node {
         lock(&self.members)
     }
 
-    /// Readers lock the store first, so they never wait for each other here. Take no further lock.
-    pub fn pod_names(&self) -> MutexGuard<'_, PodNames> {
-        lock(&self.pod_names)
+    /// Readers do not wait for each other. Take no lock while you hold this one, not even itself.
+    pub fn pod_names(&self) -> RwLockReadGuard<'_, PodNames> {
+        self.pod_names.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn learn_pod_name(&self, node: u32, name: &str) {
+        self.pod_names.write().unwrap_or_else(PoisonError::into_inner).insert(node, name);
     }
 
     /// Whether a member has this IP address. Loopback counts too, since nodes on one machine all
