@@ -5,7 +5,7 @@
 //! environment variable (`CLIENT_PORT`).
 
 use super::error::{CommandResult, usage};
-use super::options::{DURATION, OPTIONS};
+use super::options::{DURATION, OPTIONS, commands_with};
 use crate::config::parse_duration;
 use std::time::Duration;
 
@@ -71,8 +71,9 @@ impl CommandLine {
     /// one, or do not go together.
     pub fn check_options(&self) -> CommandResult {
         for option in OPTIONS.iter().filter(|option| self.has(option.name)) {
-            if !option.commands.contains(&self.command()) {
-                let commands = option.commands.join(", ");
+            let commands = commands_with(option.name);
+            if !commands.contains(&self.command()) {
+                let commands = commands.join(", ");
                 return Err(usage(format!("--{} is an option of {commands} only", option.name)));
             }
             if option.placeholder == Some(DURATION) {

@@ -1,15 +1,11 @@
 //! The options of the commands, such as `--ttl`. Both the parser and `--help` read this table.
 
-/// In the order of `--help`.
+/// In the order of `--help`. An option that means different things has a row for each.
 pub const OPTIONS: &[CommandOption] = &[
     with_value("server", "HOST:PORT", CLIENT_COMMANDS, "the sidecar to talk to"),
     switch("keys", &["get"], "print KEY=VALUE for a single key too"),
-    with_value(
-        "prefix",
-        "PREFIX",
-        &["get", "watch", "del", "import"],
-        "all keys that start with it, or what import puts before each",
-    ),
+    with_value("prefix", "PREFIX", &["get", "watch", "del"], "all keys that start with it"),
+    with_value("prefix", "PREFIX", &["import"], "put it before each key, such as flags/"),
     switch("all", &["del"], "delete every key"),
     switch("dry-run", &["del"], "only list the keys that would be deleted"),
     switch("encoded", &["get", "del"], "the keys are percent-encoded, as list prints them"),
@@ -25,7 +21,12 @@ pub const OPTIONS: &[CommandOption] = &[
         WRITING_COMMANDS,
         "wait until so many other pods have it",
     ),
-    with_value("wait", DURATION, WAITING_COMMANDS, "how long to wait for them, or for a value"),
+    with_value(
+        "wait",
+        DURATION,
+        WAITING_COMMANDS,
+        "how long to wait for them (replicas), or for a value",
+    ),
     switch(
         "no-defaults",
         &["export"],
@@ -51,9 +52,11 @@ pub const OPTIONS: &[CommandOption] = &[
     with_value(
         "exec",
         "COMMAND",
-        &["watch", "mirror"],
-        "run it by sh for each change, with KEY and VALUE set, or each batch",
+        &["watch"],
+        "run it by sh for each change, with KEY and VALUE set",
     ),
+    #[cfg(feature = "processes")]
+    with_value("exec", "COMMAND", &["mirror"], "run it by sh at the start and after each batch"),
     switch("once", &["mirror"], "write the folder and exit"),
     with_value("settle", DURATION, &["mirror"], "the quiet that ends a batch of changes [50ms]"),
     with_value(
@@ -89,6 +92,12 @@ pub struct CommandOption {
 
 pub fn find_option(name: &str) -> Option<&'static CommandOption> {
     OPTIONS.iter().find(|option| option.name == name)
+}
+
+/// The commands that accept an option.
+pub fn commands_with(name: &str) -> Vec<&'static str> {
+    let rows = OPTIONS.iter().filter(|option| option.name == name);
+    rows.flat_map(|option| option.commands).copied().collect()
 }
 
 const fn switch(

@@ -67,6 +67,8 @@ impl<'a> PrefixFollower<'a> {
 
     /// Visits the next changes, for which it waits up to `wait`. The first call visits all keys.
     pub fn advance(&mut self, wait: Duration, visit: VisitState<'_>) -> CommandResult<Progress> {
+        // Only a request that waits gets the changes, instead of a page of all keys.
+        let wait = wait.max(Duration::from_millis(1));
         let response = match &self.etag {
             Some(etag) => self.poller.poll(&self.target, Some(etag), wait)?,
             // Only the ETag is used. Taking it before reading all keys ensures that no change in

@@ -26,9 +26,9 @@ const MAX_ABSENCE: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Patience {
     /// The first request has to succeed.
-    OnceConnected,
+    AfterFirstAnswer,
     /// The sidecar may also be starting when the command begins.
-    FromTheStart,
+    AlsoWhileStarting,
     /// The sidecar may be absent at any time, and for any time.
     Endless,
 }
@@ -80,7 +80,7 @@ impl<'a> Poller<'a> {
                 if response.status != 503 {
                     return Ok(Some(response));
                 }
-                if let (Contact::NotYet, Patience::OnceConnected) = (contact, self.patience) {
+                if let (Contact::NotYet, Patience::AfterFirstAnswer) = (contact, self.patience) {
                     return Err(failed(response.reason()));
                 }
             }
@@ -122,8 +122,8 @@ impl<'a> Poller<'a> {
     /// Passes the error on if the command has waited long enough.
     fn bear_absence(&self, error: CommandError) -> CommandResult {
         let may_wait = match (self.contact.get(), self.patience) {
-            (Contact::NotYet, Patience::OnceConnected) => false,
-            (Contact::NotYet, Patience::FromTheStart) => {
+            (Contact::NotYet, Patience::AfterFirstAnswer) => false,
+            (Contact::NotYet, Patience::AlsoWhileStarting) => {
                 self.client.started_at.elapsed() < STARTUP_GRACE
             }
             (Contact::NotYet | Contact::Made, _) => {

@@ -4,7 +4,7 @@ use super::follow_key::wait_for_value;
 use super::long_poll::{Patience, Poller};
 use super::report::report_key;
 use crate::api::decoding::decode_path;
-use crate::cli::client::{ApiClient, map_target};
+use crate::cli::client::{ApiClient, ClientResponse, map_target};
 use crate::cli::error::{Cause, CommandResult, succeed_if};
 use crate::cli::output::{note, print};
 use crate::cli::terminal::stdout_is_terminal;
@@ -17,11 +17,7 @@ pub fn get(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
     }
 
     let response = if client.command_line.has("wait") {
-        let poller = Poller::new(client, Patience::FromTheStart);
-        for key in keys {
-            wait_for_value(&poller, key)?;
-        }
-        poller.get(&target)?
+        read_when_present(client, keys, &target)?
     } else {
         client.get(&target)?
     };
@@ -35,6 +31,25 @@ pub fn get(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
         [key] if !client.command_line.has("keys") => print_bare_value(response.value_of(key)),
         _ if stdout_is_terminal() => print_one_by_one(client, keys),
         _ => print(&response.body),
+    }
+}
+
+fn read_when_present(
+    client: &ApiClient<'_>,
+    keys: &[&str],
+    target: &str,
+) -> CommandResult<ClientResponse> {
+    let poller = Poller::new(client, Patience::AlsoWhileStarting);
+    loop {
+        for key in keys {
+            wait_for_value(&poller, key)?;
+        }
+
+        // The keys may be gone again by now.
+        let response = poller.get(target)?;
+        if response.status != 404 {
+            return Ok(response);
+        }
     }
 }
 

@@ -22,7 +22,8 @@ pub fn watch_key(client: &ApiClient<'_>, key: &str) -> CommandResult {
 
     // A command that waits for a value also waits for the sidecar.
     let is_waiting = client.command_line.has("wait") || awaited_value.is_some();
-    let patience = if is_waiting { Patience::FromTheStart } else { Patience::OnceConnected };
+    let patience =
+        if is_waiting { Patience::AlsoWhileStarting } else { Patience::AfterFirstAnswer };
 
     let mut is_first = true;
     let mut previous: Option<Vec<u8>> = None;
@@ -47,7 +48,7 @@ pub fn watch_prefix(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
     exit_when_stdout_closes(line)?;
 
     let rewrites = if line.has("changed") { Rewrites::Skip } else { Rewrites::Include };
-    let poller = Poller::new(client, Patience::OnceConnected);
+    let poller = Poller::new(client, Patience::AfterFirstAnswer);
     let mut follower = PrefixFollower::new(&poller, prefix, rewrites, BTreeSet::new());
 
     // The follower may repeat a state, so what was last reported of each present key is kept.

@@ -2,7 +2,7 @@
 
 use super::running::Running;
 use super::{Scratch, assert_fails, run_client};
-use crate::support::{Cluster, Node, eventually, same};
+use crate::support::{Cluster, Node, eventually, same, signal};
 use std::time::{Duration, Instant};
 
 #[test]
@@ -35,6 +35,24 @@ fn waiting_commands_report_what_happened_while_the_sidecar_was_away() {
     of_key.assert_prints("a/deleted\n");
     get.assert_prints("3");
     assert!(get.wait_for_end().success());
+}
+
+#[test]
+fn get_goes_on_waiting_if_the_value_is_gone_before_it_is_read() {
+    let node = Node::alone(&[]);
+    let mut get = Running::start(&node, &["get", "k", "--wait"]);
+    eventually("it waits", || same(node.count("blockedRequests"), 1));
+
+    // The answer to its wait reaches it only after the deletion.
+    signal(get.pid(), "STOP");
+    node.write("k", "brief");
+    eventually("it is answered", || same(node.count("blockedRequests"), 0));
+    node.request("DELETE", "/map/k", b"");
+    signal(get.pid(), "CONT");
+
+    eventually("it waits again", || same(node.count("blockedRequests"), 1));
+    node.write("k", "lasting");
+    get.assert_prints("lasting");
 }
 
 #[test]

@@ -61,7 +61,7 @@ fn invalid_combinations_of_arguments_are_named() {
             &["put", "a", "b", "--prefix", "c"],
             "--prefix is an option of get, watch, del, import only",
         ),
-        (&["get", "a", "--exec", "true"], "--exec is an option of watch only"),
+        (&["get", "a", "--exec", "true"], "--exec is an option of watch, mirror only"),
         (&["get", "a", "--changed"], "--changed is an option of watch only"),
         (&["get", "--prefix"], "--prefix"),
         (&["watch"], "watch"),

@@ -11,14 +11,14 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-const BLOCKED: &str = "other keys need its name for their folder";
-
 pub struct Files<'a> {
     folder: Folder,
     path: &'a Path,
     prefix: &'a str,
-    /// The names of present keys that have no file. The user has been warned of each.
+    /// The names of present keys that have no file.
     skipped: BTreeSet<String>,
+    /// Those of them of which the user has been warned.
+    warned_of: BTreeSet<String>,
 }
 
 impl<'a> Files<'a> {
@@ -28,7 +28,10 @@ impl<'a> Files<'a> {
         let names = folder.staged().names().map_err(|error| unusable(path, error))?;
 
         let keys = names.iter().map(|name| format!("{prefix}{name}")).collect();
-        Ok((Self { folder, path, prefix, skipped: BTreeSet::new() }, keys))
+        Ok((
+            Self { folder, path, prefix, skipped: BTreeSet::new(), warned_of: BTreeSet::new() },
+            keys,
+        ))
     }
 
     /// Stages the key's value, or with `None` its absence.
@@ -41,29 +44,36 @@ impl<'a> Files<'a> {
             Some(value) => self.stage_value(name, value),
             None => self.stage_absence(name),
         };
-        staged.map_err(|error| unusable(self.path, error))
+        staged.map_err(|error| unusable(&self.path.join(name), error))
     }
 
     /// The keys that a folder no longer keeps from being files. The caller has to stage them again.
     pub fn unblocked_keys(&self) -> Vec<String> {
         let names = self.skipped.iter().filter(|name| self.obstacle(name).is_none());
-        names.map(|name| format!("{}{name}", self.prefix)).collect()
+        names.map(|name| self.key_of(name)).collect()
     }
 
     /// Returns whether a file has changed.
     pub fn publish(&mut self) -> CommandResult<bool> {
+        // Only now, since a later change in the batch may have made room for a key.
+        for name in self.skipped.difference(&self.warned_of) {
+            let why = self.obstacle(name).unwrap_or_default();
+            note(&format!("{:?} gets no file: {why}", self.key_of(name)));
+        }
+        self.warned_of.clone_from(&self.skipped);
+
         self.folder.publish().map_err(|error| unusable(self.path, error))
     }
 
     fn stage_value(&mut self, name: &str, value: &[u8]) -> io::Result<()> {
-        if let Some(why) = self.obstacle(name) {
-            self.skip(name, why);
+        if self.obstacle(name).is_some() {
+            self.skipped.insert(name.to_owned());
             return Ok(());
         }
 
         if let Some(file) = parents(name).find(|parent| self.folder.staged().has_file(parent)) {
             self.folder.stage(file, None)?;
-            self.skip(file, BLOCKED);
+            self.skipped.insert(file.to_owned());
         }
 
         self.skipped.remove(name);
@@ -76,14 +86,12 @@ impl<'a> Files<'a> {
     }
 
     fn obstacle(&self, name: &str) -> Option<&'static str> {
-        fault(name).or_else(|| self.folder.staged().has_folder(name).then_some(BLOCKED))
+        let is_folder = || self.folder.staged().has_folder(name);
+        fault(name).or_else(|| is_folder().then_some("other keys need its name for their folder"))
     }
 
-    fn skip(&mut self, name: &str, why: &str) {
-        let is_new = self.skipped.insert(name.to_owned());
-        if is_new {
-            note(&format!("{:?} gets no file: {why}", format!("{}{name}", self.prefix)));
-        }
+    fn key_of(&self, name: &str) -> String {
+        format!("{}{name}", self.prefix)
     }
 }
 

@@ -39,7 +39,7 @@ pub fn mirror(client: &ApiClient<'_>, prefix: &str, path: &Path) -> CommandResul
 
     let (mut files, found_keys) = Files::open(path, prefix)?;
     let poller =
-        Poller::new(client, if is_once { Patience::FromTheStart } else { Patience::Endless });
+        Poller::new(client, if is_once { Patience::AlsoWhileStarting } else { Patience::Endless });
     let mut follower = PrefixFollower::new(&poller, prefix, Rewrites::Skip, found_keys);
 
     let mut is_first = true;
@@ -80,8 +80,6 @@ fn stage_batch(
 ) -> CommandResult {
     let mut advance =
         |wait| follower.advance(wait, &mut |state| files.stage(&state.key, state.value.as_deref()));
-    // Only a request that waits gets the changes, instead of all keys.
-    let settle = settle.max(Duration::from_millis(1));
     let longest = settle * MAX_SETTLES_IN_A_BATCH;
 
     let mut progress = Progress::Quiet;

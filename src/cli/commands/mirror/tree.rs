@@ -51,7 +51,11 @@ impl Tree {
     /// Makes a new file. An old one is never written to, since another tree may share it.
     pub fn write(&self, name: &str, content: &[u8]) -> io::Result<()> {
         let unfinished = self.root.join(UNFINISHED);
-        fs::write(&unfinished, content)?;
+        if let Err(error) = fs::write(&unfinished, content) {
+            // A part of the file would keep a full volume full.
+            let _ = fs::remove_file(&unfinished);
+            return Err(error);
+        }
 
         self.make_parents(name)?;
         fs::rename(unfinished, self.root.join(name))

@@ -54,7 +54,7 @@ fn changes_that_never_pause_are_published_all_the_same() {
 
 fn refused_reads(node: &Node) -> u64 {
     let metrics = node.client().get("/metrics").text();
-    let counts = metrics.lines().filter(|line| line.contains("code=\"5xx\""));
+    let counts = metrics.lines().filter(|line| !line.starts_with('#') && line.contains("5xx"));
     counts.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
 }
 

@@ -1,7 +1,7 @@
 //! The mirror stays within its folder, and within what it has made there.
 
 use super::{PREFIX, contents, delete, read_folder, start_mirror, wait_for_files, write_together};
-use crate::command_line::{Scratch, assert_fails, run_client, stderr};
+use crate::command_line::{Scratch, assert_fails, run_client, stderr, stdout_of};
 use crate::support::Node;
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -42,6 +42,20 @@ fn each_key_that_cannot_be_a_file_is_named_and_stops_no_other() {
     }
     assert_eq!(read_folder(folder.as_ref()).unwrap(), fine);
     assert_eq!(fs::read_dir(&outside.path).unwrap().count(), 1);
+}
+
+#[test]
+fn a_file_takes_the_place_of_a_folder_without_a_warning() {
+    let node = Node::alone(&[]);
+    let folder = Scratch::new();
+    for name in ["a/b", "a", "a/b"] {
+        let files = contents(&[(name, "1")]);
+        write_together(&node, &files);
+
+        stdout_of(&node, &["mirror", PREFIX, &folder.path, "--once"]);
+        assert_eq!(read_folder(folder.path.as_ref()).unwrap(), files);
+        delete(&node, name);
+    }
 }
 
 #[test]
