@@ -1,5 +1,6 @@
 # Alert rules for Prometheus. With the Prometheus operator, put `groups` under the spec of a PrometheusRule.
 # `promtool test rules deploy/monitoring/alerts-test.yaml` shows each of them fire and stay silent.
+# The label `cluster` tells the sites of a central Prometheus apart; series without it count as one site.
 groups:
   - name: gossip-sidecar
     rules:
@@ -14,7 +15,7 @@ groups:
       - alert: GossipSidecarAlone
         expr: >-
           gossip_sidecar_peers == 0
-          and on (namespace, gossip_sidecar_group) count by (namespace, gossip_sidecar_group) (gossip_sidecar_peers) > 1
+          and on (cluster, namespace, gossip_sidecar_group) count by (cluster, namespace, gossip_sidecar_group) (gossip_sidecar_peers) > 1
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -41,7 +42,7 @@ groups:
           description: It serves an old map, and its writes stay with it. Its log names the peers and the reason.
       - alert: GossipSidecarSlowPropagation
         expr: >-
-          histogram_quantile(0.99, sum by (le) (rate(gossip_sidecar_propagation_delay_seconds_bucket[5m]))) > 2.5
+          histogram_quantile(0.99, sum by (cluster, le) (rate(gossip_sidecar_propagation_delay_seconds_bucket[5m]))) > 2.5
         for: 5m
         labels: {severity: warning}
         annotations:

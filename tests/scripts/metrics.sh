@@ -26,6 +26,12 @@ check $? "each alert fires and stays silent as its test says"
 alerts=$(grep -c -- '- alert:' deploy/monitoring/alerts.yaml)
 same "$(grep -c 'name: .* fires$' deploy/monitoring/alerts-test.yaml)" "$alerts" "every alert has a test"
 
+promtool_passes() { python3 tests/scripts/lib/sites.py "$@" >"$scratch/test.yaml" && promtool test rules "$scratch/test.yaml"; }
+promtool_passes alerts
+check $? "and does so for each cluster by itself"
+promtool_passes dashboard "$scratch/metrics"
+check $? "the dashboard shows the chosen cluster, and series without one"
+
 # "NAME TYPE" for each family, from the program and from the docs.
 sed -n 's/^# TYPE //p' "$scratch/metrics" | sort >"$scratch/families"
 awk -F '[`{]' '/^## / { type = tolower(substr($0, 4, length($0) - 4)) } /^- `/ { print $2, type }' docs/METRICS.md | sort >"$scratch/documented"
@@ -40,6 +46,4 @@ cut -d ' ' -f 1 "$scratch/families" >"$scratch/names"
 used=$(cat deploy/monitoring/{alerts.yaml,dashboard.json} | grep -oE 'gossip_sidecar_\w+' | grep -vx gossip_sidecar_group |
     sed -E 's/_(bucket|sum|count)$//' | sort -u)
 same "$(comm -23 <(echo "$used") "$scratch/names")" '' "alerts and dashboard use series that exist"
-python3 -m json.tool deploy/monitoring/dashboard.json >/dev/null
-check $? "the dashboard is valid JSON"
 finish
