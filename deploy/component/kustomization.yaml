@@ -40,7 +40,7 @@ patches:
   - path: sidecar.yaml
     target:
       kind: Deployment
-# namePrefix and nameSuffix change the Service's name, also in the label by which the sidecar finds it.
+# namePrefix and nameSuffix change the Service's name, also in the label by which the sidecar finds it and the budget selects.
 configurations:
   - names.yaml
 replacements:
@@ -63,13 +63,16 @@ replacements:
           - metadata.labels.gossip-sidecar/group
           - spec.podSelector.matchLabels.gossip-sidecar/group
           - spec.ingress.0.from.0.podSelector.matchLabels.gossip-sidecar/group
-          - spec.ingress.0.from.1.podSelector.matchLabels.gossip-sidecar/guest-of
+          - spec.ingress.0.from.1.podSelector.matchExpressions.0.values.0
   - source:
       kind: Deployment
       fieldPath: metadata.name
     targets:
       - select: {kind: Deployment}
         fieldPaths: [spec.template.metadata.labels.gossip-sidecar/service]
+        options: {delimiter: "-", index: 0}
+      - select: {kind: PodDisruptionBudget, name: GROUP-gossip}
+        fieldPaths: [spec.selector.matchLabels.gossip-sidecar/service]
         options: {delimiter: "-", index: 0}
   # For ./namespace, which removes the annotation again.
   - source:

@@ -16,6 +16,8 @@ spec:
   selector:
     matchLabels:
       gossip-sidecar/group: GROUP
+      # Variants by namePrefix or nameSuffix are one group, but each has its own Service and budget.
+      gossip-sidecar/service: GROUP-gossip
     # A Job's pod with the group's label would forbid every eviction for as long as it exists.
     matchExpressions:
       - {key: batch.kubernetes.io/job-name, operator: DoesNotExist}

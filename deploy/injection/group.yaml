@@ -92,10 +92,10 @@ spec:
         - podSelector:
             matchLabels:
               gossip-sidecar/group: GROUP
-        # Jobs that write to the map, as in deploy/job.yaml.
+        # Jobs that write to the map, as in deploy/job.yaml. Not matchLabels, to which kustomize adds labels that the Jobs lack.
         - podSelector:
-            matchLabels:
-              gossip-sidecar/guest-of: GROUP
+            matchExpressions:
+              - {key: gossip-sidecar/guest-of, operator: In, values: [GROUP]}
       ports:
         - protocol: TCP
           port: 46747

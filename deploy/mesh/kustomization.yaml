@@ -8,13 +8,14 @@
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
 # A proxy that is an ordinary container starts after the sidecar and stops before it. Through such a proxy a new pod cannot fetch
-# the map, and an old one cannot hand over its last writes. The port of the probes is left out too, or they would fail, and restart
-# the sidecar, while the application's init containers run.
+# the map, and an old one cannot hand over its last writes. The port of the probes is left out too, but Istio sends the probes through
+# its proxy all the same. Then a slow init container gets the sidecar restarted, unless you remove the liveness probe with the patch
+# in docs/KUBERNETES.md.
 #
 # The mesh no longer encrypts the peer port, so this includes ../encryption: create its Secret first.
 #
-# Ports that the pod template already excludes are kept. Those in Linkerd's annotations of the namespace are not: repeat them in
-# the template. The annotations follow the documentation of both meshes, and were tested with a mock proxy, not with a real mesh.
+# Ports that the pod template already excludes are kept. Those that are excluded for a whole mesh or namespace are not: repeat them
+# in the template. The annotations follow the documentation of both meshes, and were tested with a mock proxy, not with a real mesh.
 #
 # Without kustomize, add "46747,46748" to the four annotations of the pod template that are listed below.
 apiVersion: kustomize.config.k8s.io/v1alpha1

@@ -83,6 +83,10 @@ def selection(document, pod_labels):
         return [spec.get("selector")]
 
     selector = SELECTOR_OF[document["kind"]](spec)
+    # A correction: the budgets of two variants overlapped, so the component's also selects by a label that pods have since 0.3.0.
+    if document["kind"] == "PodDisruptionBudget":
+        pod_labels = {"gossip-sidecar/service": document["metadata"]["name"]} | pod_labels
+
     strangers = dict.fromkeys(pod_labels, "another")
     return {"the released pods": selects(selector, pod_labels), "strangers": selects(selector, strangers)}
 

@@ -33,6 +33,7 @@ kubectl() {
     done
     parses kubectl "${arguments[@]:0:${#arguments[@]}-$#}" || return
     case ${arguments[*]} in
+    'exec '*' --context offline '*) command kubectl "${arguments[@]}" ;;
     'exec '*' -- /gossip-sidecar check --service '*) rendered "name: $5" && "$binary" check --service "$net.1:8081" ;;
     'exec '*' -- /gossip-sidecar '*) CLIENT_BIND=$net.1 CLIENT_PORT=8081 "$binary" "${@:3}" ;;
     'exec '*) false ;;
@@ -123,6 +124,19 @@ for script in "$scratch"/blocks/*.sh; do
     status=$?
     same "$status$(grep -vE '^gossip-sidecar: .*\b1 key' "$scratch/errors")" 0 "the commands of $(basename "$script" .sh)"
 done
+
+# The second site is a port of ours on which nothing listens. kubectl lists contexts by name.
+cat >"$KUBECONFIG" <<END
+contexts: [{name: north, context: {cluster: up}}, {name: offline, context: {cluster: down}}, {name: south, context: {cluster: up}}]
+clusters: [{name: up, cluster: {server: '${url[1]}'}}, {name: down, cluster: {server: 'http://$net.4:8081'}}]
+END
+eval "$(sed -n '/^in_every_cluster() {/,/^}/p' "$root/docs/KUBERNETES.md")"
+same "$(put_text 1 sign open)" 201 "the sites that are online have a key"
+answers=$(in_every_cluster get sign)
+same $? 1 "in_every_cluster fails if a site is offline"
+same "$(grep -E '^(north|south): ' <<<"$answers")" $'north: ok open\nsouth: ok open' "it says what each of the others answered"
+[[ $answers == *'offline: FAILED '*refused* ]]
+check $? "and which one failed, and why"
 
 # A block that waits for a roll-out is the end of an installation.
 for page in "$root/README.md" "$root/deploy/README.md" "$root"/docs/{KUBERNETES,ENCRYPTION}.md; do

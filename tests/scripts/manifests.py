@@ -116,16 +116,18 @@ def group_of(documents, name, kind="Deployment"):
     same(f"{name}: disruption budgets", len(budgets), 0 if kind == "DaemonSet" else 1)
     selectors = [
         *[it["spec"]["selector"] for it in [service, *ready_services]],
-        *[budget["spec"]["selector"]["matchLabels"] for budget in budgets],
         policy["spec"]["podSelector"]["matchLabels"],
         policy["spec"]["ingress"][0]["from"][0]["podSelector"]["matchLabels"],
     ]
     for selector in selectors:
         same(f"{name}: the pods are selected by their group", selector, {"gossip-sidecar/group": labels["gossip-sidecar/group"]})
     same(f"{name}: a mesh is told the protocol", service["spec"]["ports"][0]["appProtocol"], "tcp")
-    guests = policy["spec"]["ingress"][0]["from"][1]["podSelector"]["matchLabels"]
-    same(f"{name}: guests are let in", guests, {"gossip-sidecar/guest-of": labels["gossip-sidecar/group"]})
+    guests = policy["spec"]["ingress"][0]["from"][1]["podSelector"]
+    is_guest = {"key": "gossip-sidecar/guest-of", "operator": "In", "values": [labels["gossip-sidecar/group"]]}
+    same(f"{name}: guests are let in", guests, {"matchExpressions": [is_guest]})
     for budget in budgets:
+        ours = {key: labels[key] for key in ["gossip-sidecar/group", "gossip-sidecar/service"] if key in labels}
+        same(f"{name}: the budget selects the pods", budget["spec"]["selector"]["matchLabels"], ours)
         no_job = {"key": "batch.kubernetes.io/job-name", "operator": "DoesNotExist"}
         same(f"{name}: the budget leaves Jobs out", budget["spec"]["selector"]["matchExpressions"], [no_job])
     [monitor] = load("deploy/monitoring/podmonitor.yaml")
@@ -331,7 +333,7 @@ if merged:
 # `check` reports a limit that is too low, so a setting that the manual suggests has to come with its memory.
 for block in re.findall(r"^```yaml\n(patches:.*?)^```", (ROOT / "docs/KUBERNETES.md").read_text(), re.DOTALL | re.MULTILINE):
     # overlays.py checks the patch for another domain.
-    if "initContainers" in block and "READY_DNS_NAME" not in block:
+    if "env:" in block and "READY_DNS_NAME" not in block:
         with tempfile.TemporaryDirectory(dir=ROOT / "deploy") as folder:
             Path(folder, "kustomization.yaml").write_text(f"resources: [../example]\ncomponents: [../encryption]\n{block}")
             group_of(kustomize(folder)[0], "the manual's patch of " + re.search(r"name: ([A-Z_]+)", block)[1])
@@ -452,6 +454,8 @@ if merged:
 
 files = ["component/service", "ready/service", "component/pdb", "component/networkpolicy"]
 component = [document for name in files for document in load(f"deploy/{name}.yaml")]
+# Injected pods lack the label that tells kustomize's variants apart.
+del one(component, "PodDisruptionBudget")["spec"]["selector"]["matchLabels"]["gossip-sidecar/service"]
 same("a group needs the same objects by component and by injection", load("deploy/injection/group.yaml"), component)
 
 text = (ROOT / "deploy/plain.yaml").read_text()

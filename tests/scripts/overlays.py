@@ -157,6 +157,7 @@ def the_claim_lands_beside_the_workload():
             documents = render(given, [component, f"{folder}snapshots/claim"], **fields)
 
             claim = one(filter(is_added, documents), "PersistentVolumeClaim")["metadata"]
+            same(f"{name}: Argo CD does not prune the claim", claim.pop("annotations"), {"argocd.argoproj.io/sync-options": "Prune=false"})
             same(f"{name}: the claim is named, labelled and placed like the Service", claim, one(documents, "Service")["metadata"])
             same(f"{name}: that is beside the workload", claim.get("namespace"), one(documents, kind)["metadata"].get("namespace"))
 
@@ -211,11 +212,11 @@ def the_mesh_leaves_our_ports_alone():
             same(f"{name} keeps {ports}", pod["metadata"]["annotations"][name], f"46747,46748,{ports}")
 
 
-def documented_patches(words):
+def documented_patches(words, *, uncommented=False):
     """The patches of each block in the documents that has these words."""
     pages = "".join(page.read_text() for page in sorted(ROOT.glob("docs/*.md")))
     blocks = re.findall(r"^```yaml\n(patches:.*?)^```", pages, re.DOTALL | re.MULTILINE)
-    return [yaml.safe_load(block)["patches"] for block in blocks if words in block]
+    return [yaml.safe_load(block.replace("# - ", "- ") if uncommented else block)["patches"] for block in blocks if words in block]
 
 
 def ready_service(documents):
@@ -308,7 +309,7 @@ def the_second_service_goes_with_patches():
 
 
 def documented_patches_apply_to_every_kind():
-    patches = [it for it in documented_patches("initContainers") if it not in documented_patches("READY_DNS_NAME")]
+    patches = [it for it in documented_patches("env:") if it not in documented_patches("READY_DNS_NAME")]
     same("the documents have patches for the sidecar", len(patches) >= 3, True)
 
     for kind, component in COMPONENT_FOR.items():
@@ -321,6 +322,115 @@ def documented_patches_apply_to_every_kind():
             same(f"the documented patch of {variable['name']} applies to a {kind}", settings_of(patched), expected)
 
 
+def selects(selector, owner):
+    """Whether a label selector matches the pods of this workload."""
+    labels = owner["spec"]["template"]["metadata"]["labels"]
+    is_met = {"In": lambda rule: labels.get(rule["key"]) in rule["values"], "DoesNotExist": lambda rule: rule["key"] not in labels}
+
+    has_labels = selector.get("matchLabels", {}).items() <= labels.items()
+    return has_labels and all(is_met[rule["operator"]](rule) for rule in selector.get("matchExpressions", []))
+
+
+def each_variant_has_its_own_budget():
+    for kind, components in READY_COMPONENTS_FOR.items():
+        names = [{}, {"nameSuffix": "-blue"}, {"nameSuffix": "-green"}, {"namePrefix": "canary-"}]
+        variants = [render([workload(kind, namespace="prod")], components, **fields) for fields in names]
+        budgets = [one(it, "PodDisruptionBudget") for it in variants]
+
+        for fields, variant, own_budget in zip(names, variants, budgets, strict=True):
+            selecting = [it for it in budgets if selects(it["spec"]["selector"], one(variant, kind))]
+            same(f"a {kind} with {fields}: only its own budget selects it", selecting, [own_budget])
+            same("and it stays in the group", settings_of(one(variant, kind))["CLUSTER"], "shop")
+
+    [for_names] = documented_patches("my-shop-v2-ready")
+    documents = render([workload(name="my-shop.v2")], ["component", "ready"], patches=for_names)
+    selector = one(documents, "PodDisruptionBudget")["spec"]["selector"]
+    same("the budget follows a Service that is renamed by a patch", selects(selector, one(documents, "Deployment")), True)
+
+
+def a_second_deployment_joins_the_group():
+    components = ["component", "ready", "encryption"]
+    first = render([workload(name="my-shop")], components)
+
+    given = workload(name="worker")
+    given["spec"]["template"]["metadata"]["labels"][GROUP_LABEL] = "my-shop"
+    same("the component overwrites the group's label", settings_of(one(render([given], components), "Deployment"))["CLUSTER"], "worker")
+
+    [patches] = documented_patches("gossip-sidecar/service: my-shop-gossip")
+    documents = render([given, *yaml.safe_load(NEIGHBOURS)], components, patches=patches)
+    same("with the documented patches it adds no object", len(documents), 1 + len(yaml.safe_load(NEIGHBOURS)))
+
+    founder, joiner = one(first, "Deployment"), one(documents, "Deployment")
+    same("it has the group's settings", settings_of(joiner), settings_of(founder))
+    same("and its key", joiner["spec"]["template"]["spec"]["volumes"], founder["spec"]["template"]["spec"]["volumes"])
+    same("the group's budget selects it", selects(one(first, "PodDisruptionBudget")["spec"]["selector"], joiner), True)
+
+
+def labels_in_selectors_lock_out_no_job():
+    job = yaml.safe_load((ROOT / "deploy/job.yaml").read_text())
+    labels = [{"pairs": {"team": "checkout"}, "includeSelectors": True}]
+
+    for group, is_let_in in [("my-shop", True), ("another", False)]:
+        policy = one(render([workload(name=group)], ["component"], labels=labels), "NetworkPolicy")
+        callers = [it["podSelector"] for it in policy["spec"]["ingress"][0]["from"]]
+        same(f"with labels in selectors, whether {group} lets the Job in", any(selects(it, job) for it in callers), is_let_in)
+
+
+def init_containers(documents, kind):
+    return one(documents, kind)["spec"]["template"]["spec"]["initContainers"]
+
+
+def the_mirror_runs_between_sidecar_and_application():
+    expected = [("gossip-sidecar", "Always"), ("gossip-mirror-once", None), ("gossip-mirror", "Always"), ("migrate", None)]
+    [for_prefix] = documented_patches("args: [mirror")
+
+    for kind, component in COMPONENT_FOR.items():
+        folder = "" if kind == "Deployment" else f"{component}/"
+        others = [f"{folder}encryption", f"{folder}snapshots"]
+        for components, patches, prefix in [
+            ([f"{folder}mirror", *others], [], "files/"),
+            ([*others, f"{folder}mirror"], for_prefix, "nginx/"),
+        ]:
+            containers = init_containers(render([workload(kind)], [component, *components], patches=patches), kind)
+            same(f"{components}: the order", [(it["name"], it.get("restartPolicy")) for it in containers], expected)
+
+            command = ["mirror", prefix, "/mirror"]
+            same(f"{components}: both mirror {prefix}", [it["args"] for it in containers[1:3]], [[*command, "--once"], command])
+
+
+def the_mirror_follows_the_sidecar_of_a_base():
+    base = render([workload()], ["component"])
+    changes = {"image": "elsewhere/sidecar:1", "imagePullPolicy": "Always", "securityContext": {"runAsUser": 1000}}
+    port = {"name": "CLIENT_PORT", "value": "5757"}
+
+    sidecar = init_container(one(base, "Deployment"), "gossip-sidecar")
+    sidecar |= changes
+    sidecar["env"][0] = port
+    init_containers(base, "Deployment").reverse()
+
+    mirrored = one(render(base, ["mirror"]), "Deployment")
+    for name in ["gossip-mirror-once", "gossip-mirror"]:
+        container = init_container(mirrored, name)
+        same(f"{name} is as the base's sidecar", container, container | changes | {"env": [port]})
+
+
+def documented_patches_remove_only_what_they_name():
+    [for_istio], [for_openshift] = documented_patches("livenessProbe: null"), documented_patches("runAsUser: null", uncommented=True)
+
+    for kind, component in COMPONENT_FOR.items():
+        folder = "" if kind == "Deployment" else f"{component}/"
+        given = [workload(kind)], [component, f"{folder}mesh", f"{folder}mirror"]
+
+        # This also shows that the component mesh keeps the probe.
+        expected = init_containers(render(*given), kind)
+        del expected[0]["livenessProbe"]
+        same(f"the patch for Istio on a {kind}", init_containers(render(*given, patches=for_istio), kind), expected)
+
+        for container in expected[:3]:
+            del container["securityContext"]["runAsUser"], container["securityContext"]["runAsGroup"]
+        same("and with that for OpenShift", init_containers(render(*given, patches=for_istio + for_openshift), kind), expected)
+
+
 objects_land_beside_the_workload()
 nothing_of_the_users_changes()
 the_claim_lands_beside_the_workload()
@@ -331,6 +441,12 @@ the_second_service_goes_with_the_other_components()
 the_second_service_is_added_to_a_base()
 the_second_service_goes_with_patches()
 documented_patches_apply_to_every_kind()
+each_variant_has_its_own_budget()
+a_second_deployment_joins_the_group()
+labels_in_selectors_lock_out_no_job()
+the_mirror_runs_between_sidecar_and_application()
+the_mirror_follows_the_sidecar_of_a_base()
+documented_patches_remove_only_what_they_name()
 
 print(f"overlays: {counts['passed']} passed, {counts['failed']} failed")
 sys.exit(counts["failed"] > 0)
