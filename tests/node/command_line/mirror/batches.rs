@@ -54,8 +54,10 @@ fn changes_that_never_pause_are_published_all_the_same() {
 
 fn refused_reads(node: &Node) -> u64 {
     let metrics = node.client().get("/metrics").text();
-    let counts = metrics.lines().filter(|line| !line.starts_with('#') && line.contains("5xx"));
-    counts.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
+    let series =
+        r#"gossip_sidecar_http_request_duration_seconds_count{endpoint="get",code="5xx"} "#;
+    let count = metrics.lines().find_map(|line| line.strip_prefix(series));
+    count.map_or(0, |count| count.parse().unwrap())
 }
 
 #[test]
