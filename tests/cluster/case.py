@@ -28,6 +28,10 @@ class Case:
         self.counts["passed" if holds else "failed"] += 1
         self.lines.append(f"ok - {self.name}: {text}" if holds else f"not ok - {self.name}: {text}: {details}")
 
+    def note(self, text):
+        """Reports a measurement, which cannot fail."""
+        self.lines.append(f"# {self.name}: {text}")
+
 
 def case(name, *arguments, ci=False, dns_cache=False, nodes=0, alone=False):
     """Adds a function to the suite. It is called with a Group in a namespace of this name, and with these arguments.

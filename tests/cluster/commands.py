@@ -25,11 +25,11 @@ def run(*command, **options):
     return done.stdout
 
 
-def until(what, condition, limit_secs=HANG_LIMIT_SECS):
+def until(what, condition, limit_secs=HANG_LIMIT_SECS, poll_secs=POLL_SECS):
     """Waits for the condition to return something true, and returns that."""
     deadline = time.monotonic() + limit_secs
     while not (result := condition()):
         if time.monotonic() > deadline:
             raise Failure(f"waited {limit_secs} s for {what}")
-        time.sleep(POLL_SECS)
+        time.sleep(poll_secs)
     return result

@@ -56,7 +56,7 @@ def make_all(binary, releases):
     for release in releases:
         make_sidecar(release.version, release.binary)
 
-    shell = {f"/bin/{tool}": shutil.which("busybox") for tool in ["sh", "sleep", "cut", "tr"]}
+    shell = {f"/bin/{tool}": shutil.which("busybox") for tool in ["sh", "sleep", "cut", "tr", "nc", "wget"]}
     make(["pause:1"], shell, ["sleep", "inf"], user="65535")
     make(["mesh:1"], shell | {"/mesh": SCRIPTS / "mesh.sh"} | with_libraries("/sbin/ip", shutil.which("ip")), ["/mesh"])
 

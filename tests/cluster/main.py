@@ -15,6 +15,7 @@ import cases.changes
 import cases.dead_nodes
 import cases.helm
 import cases.installations
+import cases.mirror
 import cases.outages
 import cases.snapshots
 import cases.surroundings

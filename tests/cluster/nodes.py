@@ -41,6 +41,7 @@ class Node:
         self.lib = Path("/var/lib/nodes", self.name)
         self.log = logs.LIVE / self.name
         self.log.mkdir(parents=True)
+        self.disk = Path(os.environ["DISK"], self.name)
         self.configure(f"{prefix}.0.0/20", {"cgroupRoot": f"/{self.cgroup}", "clusterDNS": [dns_address], "registerWithTaints": taints})
 
         self.init = None
@@ -64,6 +65,11 @@ class Node:
 
     def run(self, *command):
         return run(*self.entrance, *command)
+
+    def keep_volumes_on_disk(self):
+        """Call it before the node has pods. Otherwise an emptyDir is in memory, and its files count against a container's limit."""
+        self.disk.mkdir()
+        self.run("mount", "--bind", self.disk, "/var/lib/kubelet/pods")
 
     # --- power ---
 

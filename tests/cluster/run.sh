@@ -15,6 +15,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 namespaces=(--net --mount --pid --fork --kill-child --mount-proc)
 cgroup=gossip-cluster-$$
 logs=$PWD/target/test-logs/cluster
+disk=$PWD/target/$cgroup
 
 if [ -e /sys/fs/cgroup/cgroup.controllers ]; then
     hierarchies=(/sys/fs/cgroup/)
@@ -49,6 +50,7 @@ clean_up() {
     # unshare ignores other signals, and passes this one on.
     [ -z "$(jobs -pr)" ] || { kill -KILL %1 && wait; } 2>/dev/null
     remove_cgroups
+    rm -rf "$disk"
 }
 
 obstacle=$(print_obstacles | sed -n 1p)
@@ -66,10 +68,10 @@ trap clean_up EXIT
 trap 'exit 130' INT TERM
 
 rm -rf "$logs"
-mkdir -p "$logs"
+mkdir -p "$logs" "$disk"
 
 # In the background, since a trap has to wait for a command in the foreground.
 env --ignore-environment PATH="$PATH" LANG=C.UTF-8 HANG_LIMIT="${HANG_LIMIT:-300s}" RELEASES="$releases" \
-    CGROUP="$cgroup" CGROUP_HIERARCHIES="${hierarchies[*]}" \
+    CGROUP="$cgroup" CGROUP_HIERARCHIES="${hierarchies[*]}" DISK="$disk" \
     unshare "${namespaces[@]}" tests/cluster/hub.sh "$logs" "$python" -B tests/cluster/main.py "$binary" "${2:-}" &
 wait $!

@@ -123,3 +123,44 @@ def a_name_prefix_and_a_variable_that_equals_a_service(group):
     migrations = {line for line in logs.lines(group.namespace) if line.startswith("migrated")}
     group.check(migrations == {"migrated the database shop"}, "the init container's variable is unchanged", migrations)
     group.check_health("installed")
+
+
+def label_pods(deployment, name):
+    deployment["spec"]["selector"]["matchLabels"]["app"] = name
+    deployment["spec"]["template"]["metadata"]["labels"]["app"] = name
+
+
+@case("two-variants")
+def two_variants_share_a_map_and_can_be_drained(group):
+    group.edit(lambda deployment, _: deployment["spec"].update(replicas=2))
+    for colour in ["blue", "green"]:
+        group.edit(lambda deployment, _, colour=colour: label_pods(deployment, colour))
+        group.customize(nameSuffix=f"-{colour}")
+        group.workload = f"deployment/my-shop-{colour}"
+        group.install()
+
+    for colour in ["blue", "green"]:
+        pod = group.get(f"pods?labelSelector=app={colour}")[0]
+        until(f"the eviction of a {colour} pod", lambda pod=pod: group.evict(pod))
+        group.workload = f"deployment/my-shop-{colour}"
+        group.await_roll_out()
+    group.check_health("a pod of each was evicted")
+
+
+@case("two-deployments")
+def a_second_deployment_joins_the_group(group):
+    create_key(group)
+    group.add_component("encryption")
+    group.install_with_ready_service()
+
+    def become_worker(deployment, _):
+        deployment["metadata"]["name"] = "worker"
+        label_pods(deployment, "worker")
+
+    group.edit(become_worker)
+    group.customize(**yaml.safe_load(block("docs/KUBERNETES.md", "gossip-sidecar/service: my-shop-gossip")))
+    group.workload = "deployment/worker"
+    group.apply()
+
+    group.check(len(group.pods()) == 6, "both Deployments run", len(group.pods()))
+    group.check_health("the second has joined")

@@ -8,13 +8,16 @@ import cluster
 import yaml
 from case import case
 from cases.installations import create_key
+from cases.mirror import add_mirror, check_change_arrives
 from commands import until
 from daemons import Daemon
+from group import sidecar_age_secs, sidecar_status
 from project import block, commands_in_head, cure
 
 # The annotations by which a mesh learns which inbound and outbound ports to skip.
 ISTIO = ["traffic.sidecar.istio.io/excludeInboundPorts", "traffic.sidecar.istio.io/excludeOutboundPorts"]
 LINKERD = ["config.linkerd.io/skip-inbound-ports", "config.linkerd.io/skip-outbound-ports"]
+ISTIO_PROBE_PORT = 15020
 
 PROMETHEUS = "127.0.0.1:9090"
 
@@ -83,30 +86,81 @@ def a_job_with_the_groups_label_blocks_no_eviction(group):
     check_eviction(group, "an eviction after the Job")
 
 
+def rewrite_probes(pod):
+    """As Istio does, whichever ports are excluded: points all HTTP probes at the proxy."""
+    for container in pod["initContainers"] + pod["containers"]:
+        for kind in ["startupProbe", "readinessProbe", "livenessProbe"]:
+            if request := container.get(kind, {}).get("httpGet"):
+                request.update(path=f"/app-health/{request['port']}{request['path']}", port=ISTIO_PROBE_PORT)
+
+
 def inject_mock_mesh(group, annotations):
-    """As a mesh's webhook would: the network is closed before the sidecar starts, and the proxy is an ordinary container."""
+    """As a mesh's webhook would: the network is closed before the sidecar starts, and the proxy is an ordinary container.
+
+    A webhook comes after all patches, so call this after the last change to the kustomization.
+    """
+    [deployment] = [it for it in yaml.safe_load_all(group.kubectl("kustomize")) if it["kind"] == "Deployment"]
+    pod = deployment["spec"]["template"]["spec"]
+    if annotations == ISTIO:
+        rewrite_probes(pod)
+
     variables = [
         {"name": name, "valueFrom": {"fieldRef": {"fieldPath": f"metadata.annotations['{annotation}']"}}}
         for name, annotation in zip(["SKIP_INBOUND", "SKIP_OUTBOUND"], annotations, strict=True)
     ]
     container = {"image": "mesh:1", "env": variables, "securityContext": {"capabilities": {"add": ["NET_ADMIN"]}}}
-    operations = [
-        {"op": "add", "path": "/spec/template/spec/initContainers/0", "value": container | {"name": "mesh-init", "args": ["init"]}},
-        {"op": "add", "path": "/spec/template/spec/containers/-", "value": container | {"name": "mesh-proxy", "args": ["proxy"]}},
-    ]
-    group.customize(patches=[{"target": {"kind": "Deployment"}, "patch": json.dumps(operations)}])
+    pod["initContainers"].insert(0, container | {"name": "mesh-init", "args": ["init"]})
+    pod["containers"].append(container | {"name": "mesh-proxy", "args": ["proxy"]})
+
+    injection = json.dumps([{"op": "replace", "path": "/spec/template/spec", "value": pod}])
+    group.customize(patches=[*group.read("kustomization.yaml").get("patches", []), {"target": {"kind": "Deployment"}, "patch": injection}])
+
+
+def add_mesh_component(group):
+    create_key(group)
+    group.customize(**manual_yaml("deploy/mesh"))
 
 
 @case("mesh-istio", ISTIO, ci=True)
 @case("mesh-linkerd", LINKERD)
 def a_roll_out_in_a_mesh(group, annotations):
-    create_key(group)
-    group.customize(**manual_yaml("deploy/mesh"))
+    add_mesh_component(group)
+    if annotations == ISTIO:
+        group.customize(**manual_yaml("livenessProbe: null"))
     inject_mock_mesh(group, annotations)
     group.install()
 
     group.roll_out()
     group.check_health("a roll-out")
+
+
+@case("mesh-slow-init")
+def istio_and_an_init_container_that_takes_its_time(group):
+    def migrate_until_told(deployment, pod):
+        deployment["spec"].update(replicas=1)
+        pod["terminationGracePeriodSeconds"] = 5
+        pod["initContainers"][0]["command"] = ["sh", "-c", "until /client --server localhost:4747 get migrated; do sleep 1; done"]
+
+    group.edit(migrate_until_told)
+    add_mesh_component(group)
+    inject_mock_mesh(group, ISTIO)
+    group.kubectl("apply", "-k", ".")
+
+    until("the sidecar to be restarted", lambda: any(sidecar_status(pod).get("restartCount") for pod in group.pods()))
+    failures = [event["message"] for event in group.get("events") if event["message"].startswith("Liveness probe failed")]
+    group.check(any(f":{ISTIO_PROBE_PORT}/" in it for it in failures), "without the cure the probe of the proxy restarts it", failures)
+
+    group.kubectl("delete", group.workload, "--cascade=foreground")
+    group.customize(**manual_yaml("livenessProbe: null"))
+    inject_mock_mesh(group, ISTIO)
+    group.kubectl("apply", "-k", ".")
+
+    # Three failures, ten seconds apart, would have ended it by then.
+    until("the sidecar to outlive the probe's patience", lambda: any(sidecar_age_secs(pod) > 45 for pod in group.pods()))
+    group.sidecar("put", "migrated", "yes")
+    group.await_roll_out()
+    group.set_landmark()
+    group.check_health("with the cure")
 
 
 @case("mesh-without-component")
@@ -212,6 +266,25 @@ def a_guaranteed_pod_under_a_quota(group):
 
     group.roll_out()
     group.check_health("a roll-out")
+
+
+@case("openshift")
+def a_user_that_the_cluster_assigns(group):
+    """The ids are such as OpenShift gives to a pod that names none. Its admission is not tested."""
+    assigned = {"runAsUser": 1000680000, "runAsGroup": 0, "fsGroup": 1000680000}
+    group.edit(lambda _, pod: pod.update(securityContext=assigned))
+
+    create_key(group)
+    group.add_component("encryption")
+    group.add_component("snapshots")
+    add_mirror(group)
+    group.customize(**yaml.safe_load(block("docs/KUBERNETES.md", "runAsUser: null").replace("# - ", "- ")))
+    group.install()
+
+    contexts = [it.get("securityContext", {}) for it in group.pods()[0]["spec"]["initContainers"]]
+    group.check(not any(it.keys() & assigned.keys() for it in contexts), "no container overrides the assigned ids", contexts)
+    check_change_arrives(group, *group.pods()[:2])
+    group.check_health("installed")
 
 
 @case("dotted-name")

@@ -2,7 +2,8 @@
 # A mock of a service mesh whose proxy is an ordinary container: TCP passes only while the proxy runs, except on the skipped ports.
 #
 #   mesh.sh init     closes the pod's network, except for the comma-separated ports in SKIP_INBOUND and SKIP_OUTBOUND
-#   mesh.sh proxy    opens it until SIGTERM
+#   mesh.sh proxy    opens it until SIGTERM, and answers probes on port 15020
+#   mesh.sh probe    answers one request for /app-health/PORT/PATH by asking that port in the pod
 set -e
 
 # By number, since the image has no list of protocols.
@@ -24,7 +25,16 @@ proxy)
     # A real proxy has to fetch its configuration first.
     sleep 3
     rule delete priority 20
-    sleep inf &
+    nc -ll -p 15020 -e /mesh probe &
     wait
+    ;;
+probe)
+    read -r _ path _
+    status="503 Unhealthy"
+    if wget -q -O /dev/null "http://127.0.0.1:${path#/app-health/}"; then status="200 OK"; fi
+    printf 'HTTP/1.0 %s\r\nContent-Length: 0\r\n\r\n' "$status"
+
+    # Closing with the headers unread would reset the connection.
+    while read -r _; do :; done
     ;;
 esac

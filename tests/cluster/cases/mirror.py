@@ -1,0 +1,98 @@
+"""Keys as files, with the component deploy/mirror."""
+
+import concurrent.futures
+import json
+import re
+import time
+from pathlib import Path
+
+import logs
+import yaml
+from case import case
+from commands import until
+from project import block
+
+KEYS = 10_000
+
+# With this many bytes in each value, the keys take most of the 4 MiB that the manifests allow.
+VALUE_BYTES = 200
+
+
+def add_mirror(group):
+    """Mounts the volume as the manual says. The init container, the first of the application's to run, counts the files."""
+    mount = yaml.safe_load(block("docs/KUBERNETES.md", "mountPath: /etc/shop"))
+
+    def read_files(_, pod):
+        pod["containers"][0].update(mount)
+        pod["initContainers"][0].update(mount, command=["sh", "-c", 'set -- /etc/shop/key-*; [ -e "$1" ] || shift; echo "found $# files"'])
+
+    group.edit(read_files)
+    group.add_component("mirror")
+
+
+def in_application(group, pod, script):
+    return group.try_kubectl("exec", pod["metadata"]["name"], "-c", "my-shop", "--", "sh", "-c", script)
+
+
+def check_change_arrives(group, writer, reader):
+    group.sidecar("put", "files/greeting", "hello", pod=writer)
+    text = until("the file", lambda: in_application(group, reader, 'read -r text </etc/shop/greeting; printf %s "$text"').stdout)
+    group.check(text == "hello", "a put in one pod is a file in another", text)
+
+
+def folder_of(node, pod):
+    return node.disk / pod["metadata"]["uid"] / "volumes/kubernetes.io~empty-dir/gossip-mirror"
+
+
+def time_change_secs(group, writer, file):
+    """From just before a put until its file has changed. The value is the uptime, which the writer and this process share."""
+    old_value = file.read_text()
+
+    def await_change():
+        until("the file to change", lambda: file.read_text() != old_value, poll_secs=0.005)
+        return time.clock_gettime(time.CLOCK_BOOTTIME) - float(file.read_text())
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        delay = pool.submit(await_change)
+        in_application(group, writer, f"read -r now _ </proc/uptime; /client --server localhost:4747 put files/{file.name} $now")
+        return delay.result()
+
+
+def peak_resident_kib(node, pod):
+    """Of the process that mirrors. Its container is also charged for the kernel's caches, which grow up to any limit."""
+    [status] = [it for it in pod["status"]["initContainerStatuses"] if it["name"] == "gossip-mirror"]
+    container = status["containerID"].removeprefix("containerd://")
+
+    processes = next(found for folder in node.cgroup_folders() for found in folder.glob(f"**/{container}/cgroup.procs"))
+    return int(re.search(r"VmHWM:\s+(\d+)", Path("/proc", processes.read_text().split()[0], "status").read_text())[1])
+
+
+@case("mirror", ci=True, nodes=1)
+def many_keys_as_files(group):
+    [node] = group.rack.nodes
+    node.keep_volumes_on_disk()
+
+    add_mirror(group)
+    group.edit(lambda deployment, _: deployment["spec"].update(replicas=1))
+    group.install()
+
+    records = [{"key": f"files/key-{number}", "value": "x" * VALUE_BYTES} for number in range(KEYS)]
+    (group.folder / "keys.ndjson").write_text("".join(json.dumps(it) + "\n" for it in records))
+    group.shell("kubectl exec -i deployment/my-shop -c gossip-sidecar -- /gossip-sidecar import <keys.ndjson")
+
+    [first] = group.pods()
+    until("the running mirror to write all files", lambda: len(list(folder_of(node, first).glob("key-*"))) == KEYS)
+
+    group.kubectl("scale", group.workload, "--replicas=2")
+    group.await_roll_out()
+    [second] = [it for it in group.pods() if it["metadata"]["uid"] != first["metadata"]["uid"]]
+    found = [line for line in logs.lines(group.namespace, second["metadata"]["name"]) if line.startswith("found ")]
+    group.check(found == [f"found {KEYS} files"], "a new pod's application has all files at its start", found)
+
+    check_change_arrives(group, first, second)
+    delays = [time_change_secs(group, first, folder_of(node, second) / f"key-{number}") for number in range(3)]
+    group.case.note(f"with {KEYS} keys, changes took {', '.join(f'{it:.2f}' for it in delays)} s")
+    group.case.note(f"the mirrors held at most {max(peak_resident_kib(node, pod) for pod in [first, second])} KiB")
+
+    # A container that exceeds its memory limit is restarted, and this counts restarts.
+    group.check_health("with all keys mirrored")
