@@ -174,7 +174,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, pod: a}
             exp_annotations:
-              summary: "a cannot use GOSSIP_KEY_FILE or API_TOKEN_FILE as it is now"
+              summary: "a cannot use a file of keys or tokens as it is now"
               description: "It goes on with what the file said before, and would not start again. Its log says what is wrong with the file."
   - interval: 30s
     name: GossipSidecarSecretFileInvalid stays silent

@@ -74,7 +74,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.pod }} cannot use GOSSIP_KEY_FILE or API_TOKEN_FILE as it is now"
+          summary: "{{ $labels.pod }} cannot use a file of keys or tokens as it is now"
           description: It goes on with what the file said before, and would not start again. Its log says what is wrong with the file.
       - alert: GossipSidecarPanicked
         expr: increase(gossip_sidecar_panics_total[15m]) > 0

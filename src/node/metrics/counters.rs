@@ -69,7 +69,7 @@ counters! {
         "completed exchanges, by whether they were encrypted (sealed) or not (plain)";
     SealedSyncs: "nSealedSyncs", r#"exchanges_completed_total{transport="sealed"}"#;
     SecretFileFailures: "nSecretFileFailures", "secret_file_failures_total",
-        "reloads that found GOSSIP_KEY_FILE or API_TOKEN_FILE invalid; the last valid content \
+        "reloads that found a file of keys or tokens invalid; the last valid content \
          stays in use";
 
     // What travels between peers.
