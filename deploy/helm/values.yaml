@@ -82,7 +82,7 @@ snapshots:
   # An emptyDir in each pod, unless there is a claim: docs/SNAPSHOTS.md says which survives what.
   enabled: false
   claim:
-    # One volume for all pods: yours, or a new one called GROUP-gossip, which `helm uninstall` leaves in place.
+    # One volume for all pods: yours, or a new one called GROUP-gossip, which neither `helm uninstall` nor Argo CD deletes.
     # A new volume often needs `fsGroup: 65532` in the pod's securityContext.
     existing: ""
     create: false
@@ -97,7 +97,7 @@ defaults: []
 
 # Folders that hold the keys under a prefix as files. Your container mounts the volume gossip-mirror, or gossip-mirror-NAME:
 #   - {prefix: nginx/}
-#   - {prefix: tls/, name: tls, memory: 32Mi, settle: 50ms}    # these are the defaults of memory and of --settle
+#   - {prefix: tls/, name: tls, memory: 32Mi, settle: 50ms}    # memory and settle (at most 30s) default to these
 mirror: []
 
 socket:

@@ -67,6 +67,7 @@ MISTAKES = [
     ({"securityContext": {"runAsUser": "nobody"}}, "runAsUser"),
     ({"token": {"existingReadSecret": "readers"}}, "token.existingSecret"),
     ({"mirror": [{"name": "tls"}]}, "prefix"),
+    ({"mirror": [{"prefix": "a/", "settle": "31s"}]}, "settle"),
     ({"mirror": [{"prefix": "a/"}, {"prefix": "b/"}]}, "another name"),
     ({"mirror": [{"prefix": "a/"}, {"prefix": "b/", "name": "once"}]}, "another name"),
     ({"copyTo": {"labels": "web.podLabels"}}, "container"),

@@ -3,11 +3,12 @@
 import concurrent.futures
 import json
 
+import yaml
 from case import case
 from cases.installations import create_key
 from cases.snapshots import SIDECAR_GID, provide_volume
-from commands import attempt, run, until
-from group import is_ready
+from commands import Failure, attempt, run, until
+from group import addresses, is_ready
 from project import block
 
 # The example's application is nginx, and this cluster's serves nothing.
@@ -23,10 +24,17 @@ def helm(group, *arguments):
     return run("helm", *arguments, **group.options)
 
 
+def add_values(group, values):
+    """Those under gossip-sidecar are added to the example's."""
+    present = group.read("my-shop/values.yaml")
+    ours = present["gossip-sidecar"] | values.get("gossip-sidecar", {})
+    group.write("my-shop/values.yaml", present | values | {"gossip-sidecar": ours})
+
+
 def create_chart(group, **values):
     """The README's lines, and then those of a user for their own application."""
     group.shell(block("README.md", "helm create"))
-    group.write("my-shop/values.yaml", group.read("my-shop/values.yaml") | APPLICATION | values)
+    add_values(group, APPLICATION | values)
 
     # The test that Helm has made needs kube-proxy, and an image from the internet.
     (group.folder / "my-shop/templates/tests/test-connection.yaml").unlink()
@@ -60,22 +68,42 @@ def change_under_writers(group):
     group.check_health("scaled in")
 
 
+def add_mirror(group):
+    add_values(group, yaml.safe_load(block("docs/HELM.md", "mirror:")))
+
+
+def mirrored_text(group, pod):
+    """What the application sees, or nothing if the file is missing. Its image has no cat."""
+    return group.try_kubectl("exec", pod["metadata"]["name"], "-c", "my-shop", "--", "cut", "-c1-", "/etc/shop/allow.conf").stdout.strip()
+
+
+def check_mirror(group):
+    writer, reader = group.pods()[0], group.pods()[-1]
+    for text in ["allow 10.0.0.1;", "deny all;"]:
+        group.sidecar("put", "nginx/allow.conf", text, pod=writer)
+        until("the file to change", lambda text=text: mirrored_text(group, reader) == text)
+    group.check(writer != reader, "a put in one pod changes a file in another", "there is only one pod")
+
+
 @case("helm", ci=True)
 def the_life_of_a_release(group):
     create_chart(group)
+    add_mirror(group)
     install_as_in_the_readme(group)
+    check_mirror(group)
 
     stats = group.sidecar("stats").splitlines()
     group.check("nPlainSyncs=0" in stats, "every exchange was encrypted", stats)
     change_under_writers(group)
 
+    found = mirrored_text(group, group.pods()[0])
+    group.check(found == "deny all;", "a later pod has the file", found)
+
 
 @case("helm-snapshots", dns_cache=True)
 def a_release_with_a_claim_behind_a_dns_cache(group):
     create_chart(group, podSecurityContext={"fsGroup": SIDECAR_GID})
-    values = group.read("my-shop/values.yaml")
-    values["gossip-sidecar"]["snapshots"] = {"enabled": True, "claim": {"create": True}}
-    group.write("my-shop/values.yaml", values)
+    add_values(group, {"gossip-sidecar": {"snapshots": {"enabled": True, "claim": {"create": True}}}})
 
     provide_volume(group)
     install_as_in_the_readme(group)
@@ -114,6 +142,79 @@ def two_releases_in_one_namespace(group):
         group.check(found == [[f"release/{release}"]] * 2, f"the pods of {release} have its map, and not the other's", found)
 
 
+@case("helm-elsewhere")
+def another_namespace_an_assigned_user_and_a_budget_of_their_own(group):
+    # OpenShift would assign such ids.
+    create_chart(group, replicaCount=2, namespaceOverride=group.namespace, podSecurityContext={"runAsUser": 1000630000, "fsGroup": 1000630000})
+    add_mirror(group)
+    add_values(group, {"gossip-sidecar": {"securityContext": {"runAsUser": "", "runAsGroup": ""}, "ports": {"peer": 7000, "health": 7001}}})
+
+    for template in (group.folder / "my-shop/templates").glob("*.yaml"):
+        template.write_text(template.read_text().replace("\nmetadata:\n", "\nmetadata:\n  namespace: {{ .Values.namespaceOverride }}\n"))
+
+    create_key(group)
+    elsewhere = f"--namespace={group.case.namespaces[1]}"
+    helm(group, "install", "my-shop", "./my-shop", "--wait", elsewhere, "--create-namespace")
+    group.await_roll_out()
+    helm(group, "test", "my-shop", elsewhere)
+    group.set_landmark()
+    group.check_health("in another namespace than the release")
+    check_mirror(group)
+
+    name = group.pods()[0]["metadata"]["name"]
+    owner = group.kubectl("exec", name, "-c", "my-shop", "--", "sh", "-c", "[ -O /etc/shop/allow.conf ] && echo assigned || echo other")
+    group.check(owner == "assigned\n", "the mirror runs as the assigned user", owner)
+
+    group.kubectl("create", "poddisruptionbudget", "mine", "--selector=app.kubernetes.io/name=my-shop", "--max-unavailable=1")
+    try:
+        refusal = f"the answer was {group.evict(group.pods()[0])}"
+    except Failure as failure:
+        refusal = str(failure)
+    group.check("more than one PodDisruptionBudget" in refusal, "two budgets forbid every eviction", refusal)
+
+    helm(group, "upgrade", "my-shop", "./my-shop", elsewhere, "--set=gossip-sidecar.podDisruptionBudget.enabled=false")
+    until("an eviction", lambda: group.evict(group.pods()[0]))
+
+
+def move(group, when, steps):
+    """Runs the page's steps, after which the group must be whole, and fit for a roll-out."""
+    add_values(group, {"gossip-sidecar": {"group": "my-shop"}})
+    group.shell(block("docs/HELM.md", steps))
+
+    until("the old pods to stop", lambda: len(group.pods()) == 3)
+    group.await_roll_out()
+    group.check_health(when)
+
+    until("DNS to list the new pods as ready", lambda: group.listed_as_ready() == addresses(group.pods()))
+    until("the budget to count the new pods", lambda: group.get("poddisruptionbudgets", "apis/policy/v1")[0]["status"]["expectedPods"] == 3)
+    group.roll_out()
+    group.check_health(f"{when}, and rolled out")
+
+
+@case("helm-from-kustomize")
+def the_move_from_kustomize(group):
+    create_key(group)
+    group.add_component("encryption")
+    group.install_with_ready_service()
+
+    create_chart(group)
+    move(group, "moved to the chart", "--cascade=orphan")
+
+
+@case("helm-renamed", dns_cache=True)
+def the_move_to_another_release(group):
+    create_chart(group)
+    install_as_in_the_readme(group)
+
+    def service_id():
+        return group.kubectl("get", "service", group.service, "--output=jsonpath={.metadata.uid}")
+
+    first = service_id()
+    group.workload = "deployment/store-my-shop"
+    move(group, "renamed", "helm uninstall")
+    group.check(service_id() != first, "the Service was deleted on the way, as the page says", "Helm has kept it")
+
+
 @case("helm-too-small")
 def a_memory_limit_that_does_not_fit_the_map(group):
     create_chart(group, replicaCount=1)
@@ -129,6 +230,7 @@ def a_memory_limit_that_does_not_fit_the_map(group):
 @case("helm-daemonset", "DaemonSet")
 def another_kind_with_token_and_defaults(group, kind):
     create_chart(group)
+    add_mirror(group)
     template = group.folder / "my-shop/templates/deployment.yaml"
     text = template.read_text().replace("kind: Deployment", f"kind: {kind}")
     template.write_text(text.replace("replicas: {{ .Values.replicaCount }}", "serviceName: my-shop\n  replicas: 2" * (kind == "StatefulSet")))
@@ -137,7 +239,12 @@ def another_kind_with_token_and_defaults(group, kind):
     create_key(group)
     group.kubectl("create", "configmap", "flags", "--from-literal=new-shop=on")
     group.kubectl("create", "secret", "generic", "tokens", "--from-literal=tokens=0123456789abcdef")
-    values = {"token": {"existingSecret": "tokens"}, "defaults": [{"configMap": "flags", "prefix": "flags/"}], "socket": {"enabled": True}}
+    group.kubectl("create", "secret", "generic", "read-tokens", "--from-literal=tokens=fedcba9876543210")
+    values = {
+        "token": {"existingSecret": "tokens", "existingReadSecret": "read-tokens"},
+        "defaults": [{"configMap": "flags", "prefix": "flags/"}],
+        "socket": {"enabled": True},
+    }
     helm(group, "install", "my-shop", "./my-shop", "--wait", f"--set-json=gossip-sidecar={json.dumps(values)}")
     group.await_roll_out()
     helm(group, "test", "my-shop")
@@ -148,3 +255,8 @@ def another_kind_with_token_and_defaults(group, kind):
     group.check(found == "on", "the default is read through the socket, with the token", found)
     if kind == "StatefulSet":
         group.check(group.sidecar("get", "kept") == "yes", "the map has survived a roll-out")
+        check_mirror(group)
+
+    name = group.pods()[0]["metadata"]["name"]
+    done = group.try_kubectl("exec", name, "-c", "gossip-mirror", "--", "/gossip-sidecar", "del", "kept")
+    group.check(done.returncode != 0 and "API_READ_TOKEN_FILE" in done.stderr, "the mirror's token cannot write", done.stderr)
