@@ -168,6 +168,8 @@ def group_of(documents, name, kind="Deployment"):
     served |= {port["containerPort"] for it in pod["containers"] for port in it.get("ports", [])}
     allowed = {port["port"] for port in policy["spec"]["ingress"][1]["ports"] if port["protocol"] == "TCP"}
     same(f"{name}: a plugin without endPort blocks no served port", served - allowed, set())
+    open_to_all = [range(it["port"], it.get("endPort", it["port"]) + 1) for it in policy["spec"]["ingress"][1]["ports"] if it["protocol"] == "TCP"]
+    same(f"{name}: the tunnel of Istio's ambient mode passes, as the manual warns", any(15008 in it for it in open_to_all), True)
     volumes = {volume["name"] for volume in pod.get("volumes", [])}
     mounted = {Path(mount["mountPath"]) for mount in container.get("volumeMounts", []) if mount["name"] in volumes}
     needed = {Path(path).parent for setting, path in variables.items() if setting.endswith(("_FILE", "_SOCKET"))}
