@@ -25,10 +25,11 @@ write_all_kinds() {
     same "$(client list "$1/" | wc --lines)" 4 "$1: four kinds of values are written, and a fifth is deleted"
 }
 
-# The digest covers tombstones too. The time that a value has left differs from one reading to the next.
+# The digest covers tombstones too. The time that a value has left differs from one reading to the next. The name of the
+# writer's pod is not stored.
 contents() {
     stat_of 1 digest
-    client list --values --json | sed -E 's/("ttlMs":)[0-9]+/\1N/'
+    client list --values --json | sed -E 's/("ttlMs":)[0-9]+/\1N/; s/"pod":"[^"]*",("origin")/\1/'
 }
 
 # check_restored PREFIX CONTENTS: the node has started with what `contents` printed before.
