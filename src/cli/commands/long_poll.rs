@@ -22,15 +22,15 @@ const STARTUP_GRACE: Duration = Duration::from_secs(1);
 /// How long a sidecar that has answered before may be absent.
 const MAX_ABSENCE: Duration = Duration::from_secs(60);
 
-/// What a command puts up with. All outlast [`MAX_ABSENCE`] once they have had an answer.
+/// When a command asks again. All outlast [`MAX_ABSENCE`] once they have had an answer.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Patience {
+pub enum RetryPolicy {
     /// The first request has to succeed.
     AfterFirstAnswer,
     /// The sidecar may also be starting when the command begins.
     AlsoWhileStarting,
     /// The sidecar may be absent at any time, and for any time.
-    Endless,
+    Unlimited,
 }
 
 #[derive(Clone, Copy)]
@@ -43,13 +43,13 @@ enum Contact {
 /// Reads from a sidecar that may come and go.
 pub struct Poller<'a> {
     pub client: &'a ApiClient<'a>,
-    patience: Patience,
+    retry_policy: RetryPolicy,
     contact: Cell<Contact>,
 }
 
 impl<'a> Poller<'a> {
-    pub fn new(client: &'a ApiClient<'a>, patience: Patience) -> Self {
-        Self { client, patience, contact: Cell::new(Contact::NotYet) }
+    pub fn new(client: &'a ApiClient<'a>, retry_policy: RetryPolicy) -> Self {
+        Self { client, retry_policy, contact: Cell::new(Contact::NotYet) }
     }
 
     /// A GET that is repeated until the sidecar can serve it.
@@ -80,11 +80,13 @@ impl<'a> Poller<'a> {
                 if response.status != 503 {
                     return Ok(Some(response));
                 }
-                if let (Contact::NotYet, Patience::AfterFirstAnswer) = (contact, self.patience) {
+                if let (Contact::NotYet, RetryPolicy::AfterFirstAnswer) =
+                    (contact, self.retry_policy)
+                {
                     return Err(failed(response.reason()));
                 }
             }
-            Err(error) => self.bear_absence(error)?,
+            Err(error) => self.retry_or_fail(error)?,
         }
 
         sleep(RETRY_PAUSE);
@@ -120,10 +122,10 @@ impl<'a> Poller<'a> {
     }
 
     /// Passes the error on if the command has waited long enough.
-    fn bear_absence(&self, error: CommandError) -> CommandResult {
-        let may_wait = match (self.contact.get(), self.patience) {
-            (Contact::NotYet, Patience::AfterFirstAnswer) => false,
-            (Contact::NotYet, Patience::AlsoWhileStarting) => {
+    fn retry_or_fail(&self, error: CommandError) -> CommandResult {
+        let may_wait = match (self.contact.get(), self.retry_policy) {
+            (Contact::NotYet, RetryPolicy::AfterFirstAnswer) => false,
+            (Contact::NotYet, RetryPolicy::AlsoWhileStarting) => {
                 self.client.started_at.elapsed() < STARTUP_GRACE
             }
             (Contact::NotYet | Contact::Made, _) => {
@@ -131,7 +133,7 @@ impl<'a> Poller<'a> {
                 self.contact.set(Contact::Lost { since: Instant::now() });
                 true
             }
-            (Contact::Lost { .. }, Patience::Endless) => true,
+            (Contact::Lost { .. }, RetryPolicy::Unlimited) => true,
             (Contact::Lost { since }, _) => since.elapsed() < MAX_ABSENCE,
         };
 

@@ -1,7 +1,7 @@
 //! `get KEY…`, and the commands that print a response as it is: `health`, `stats` and `peers`.
 
 use super::follow_key::wait_for_value;
-use super::long_poll::{Patience, Poller};
+use super::long_poll::{Poller, RetryPolicy};
 use super::report::report_key;
 use crate::api::decoding::decode_path;
 use crate::cli::client::{ApiClient, ClientResponse, map_target};
@@ -39,7 +39,7 @@ fn read_when_present(
     keys: &[&str],
     target: &str,
 ) -> CommandResult<ClientResponse> {
-    let poller = Poller::new(client, Patience::AlsoWhileStarting);
+    let poller = Poller::new(client, RetryPolicy::AlsoWhileStarting);
     loop {
         for key in keys {
             wait_for_value(&poller, key)?;

@@ -2,7 +2,7 @@
 
 use super::follow_key::follow_key;
 use super::follow_prefix::{PrefixFollower, Rewrites};
-use super::long_poll::{Patience, Poller};
+use super::long_poll::{Poller, RetryPolicy};
 use super::report::report_key;
 use crate::cli::client::ApiClient;
 use crate::cli::command_line::CommandLine;
@@ -22,12 +22,12 @@ pub fn watch_key(client: &ApiClient<'_>, key: &str) -> CommandResult {
 
     // A command that waits for a value also waits for the sidecar.
     let is_waiting = client.command_line.has("wait") || awaited_value.is_some();
-    let patience =
-        if is_waiting { Patience::AlsoWhileStarting } else { Patience::AfterFirstAnswer };
+    let retry_policy =
+        if is_waiting { RetryPolicy::AlsoWhileStarting } else { RetryPolicy::AfterFirstAnswer };
 
     let mut is_first = true;
     let mut previous: Option<Vec<u8>> = None;
-    follow_key(&Poller::new(client, patience), key, &mut |value| {
+    follow_key(&Poller::new(client, retry_policy), key, &mut |value| {
         let is_new = is_first || value != previous.as_deref();
         // The same value again means another write. The same absence does not: an absent key has no
         // ETag, so every poll for it ends with another 404.
@@ -48,7 +48,7 @@ pub fn watch_prefix(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
     exit_when_stdout_closes(line)?;
 
     let rewrites = if line.has("changed") { Rewrites::Skip } else { Rewrites::Include };
-    let poller = Poller::new(client, Patience::AfterFirstAnswer);
+    let poller = Poller::new(client, RetryPolicy::AfterFirstAnswer);
     let mut follower = PrefixFollower::new(&poller, prefix, rewrites, BTreeSet::new());
 
     // The follower may repeat a state, so what was last reported of each present key is kept.

@@ -156,7 +156,7 @@ def istio_and_an_init_container_that_takes_its_time(group):
     group.kubectl("apply", "-k", ".")
 
     # Three failures, ten seconds apart, would have ended it by then.
-    until("the sidecar to outlive the probe's patience", lambda: any(sidecar_age_secs(pod) > 45 for pod in group.pods()))
+    until("the sidecar to outlast the probe's failure threshold", lambda: any(sidecar_age_secs(pod) > 45 for pod in group.pods()))
     group.sidecar("put", "migrated", "yes")
     group.await_roll_out()
     group.set_landmark()

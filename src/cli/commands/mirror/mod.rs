@@ -10,7 +10,7 @@ mod files;
 
 use self::files::Files;
 use super::follow_prefix::{PrefixFollower, Progress, Rewrites};
-use super::long_poll::{Patience, Poller};
+use super::long_poll::{Poller, RetryPolicy};
 use super::scan::read_key;
 use crate::cli::client::ApiClient;
 use crate::cli::command_line::CommandLine;
@@ -38,8 +38,10 @@ pub fn mirror(client: &ApiClient<'_>, prefix: &str, path: &Path) -> CommandResul
     exit_on_signal(if is_once { 1 } else { 0 }).map_err(failed)?;
 
     let (mut files, found_keys) = Files::open(path, prefix)?;
-    let poller =
-        Poller::new(client, if is_once { Patience::AlsoWhileStarting } else { Patience::Endless });
+    let poller = Poller::new(
+        client,
+        if is_once { RetryPolicy::AlsoWhileStarting } else { RetryPolicy::Unlimited },
+    );
     let mut follower = PrefixFollower::new(&poller, prefix, Rewrites::Skip, found_keys);
 
     let mut is_first = true;
