@@ -24,14 +24,12 @@ pub struct Files<'a> {
 impl<'a> Files<'a> {
     /// Also returns the keys for which the folder has files already.
     pub fn open(path: &'a Path, prefix: &'a str) -> CommandResult<(Self, BTreeSet<String>)> {
-        let folder = Folder::open(path).map_err(|error| unusable(path, error))?;
-        let names = folder.staged().names().map_err(|error| unusable(path, error))?;
+        let (folder, names) = Folder::open(path).map_err(|error| unusable(path, error))?;
+        let files =
+            Self { folder, path, prefix, skipped: BTreeSet::new(), warned_of: BTreeSet::new() };
 
-        let keys = names.iter().map(|name| format!("{prefix}{name}")).collect();
-        Ok((
-            Self { folder, path, prefix, skipped: BTreeSet::new(), warned_of: BTreeSet::new() },
-            keys,
-        ))
+        let keys = names.iter().map(|name| files.key_of(name)).collect();
+        Ok((files, keys))
     }
 
     /// Stages the key's value, or with `None` its absence.

@@ -49,8 +49,9 @@ pub struct Folder {
 }
 
 impl Folder {
-    /// Creates the folder, or continues what an earlier mirror has published in it.
-    pub fn open(path: &Path) -> io::Result<Self> {
+    /// Creates the folder, or continues what an earlier mirror has published in it. Also returns
+    /// the names of the files that it has.
+    pub fn open(path: &Path) -> io::Result<(Self, Vec<String>)> {
         fs::create_dir_all(path)?;
         let _lock = lock(path)?;
 
@@ -68,8 +69,8 @@ impl Folder {
         for name in &names {
             folder.staged.adopt(name, &folder.published)?;
         }
-        folder.link_staged(names.iter().map(|name| top(name)).collect())?;
-        Ok(folder)
+        folder.link_staged(&tops_of(&names))?;
+        Ok((folder, names))
     }
 
     /// The files as they will be after [`Folder::publish`].
@@ -100,8 +101,8 @@ impl Folder {
 
         // A link leads nowhere until `..data` turns, or from then on. So new and removed files
         // appear and vanish at that instant too.
-        let tops: BTreeSet<&str> = changed.iter().map(|name| top(name)).collect();
-        self.link_staged(tops.clone())?;
+        let tops = tops_of(&changed);
+        self.link_staged(&tops)?;
         let _old_link = self.turn_data_link()?;
         for top in tops {
             self.remove_if_dead_link(top)?;
@@ -118,8 +119,8 @@ impl Folder {
     }
 
     /// Makes the links for those of the top-level names that the staged tree has.
-    fn link_staged(&self, tops: BTreeSet<&str>) -> io::Result<()> {
-        for top in tops.into_iter().filter(|top| self.staged.has(top) && !self.is_our_link(top)) {
+    fn link_staged(&self, tops: &BTreeSet<&str>) -> io::Result<()> {
+        for top in tops.iter().filter(|top| self.staged.has(top) && !self.is_our_link(top)) {
             let link = self.path.join(top);
             match symlink(Path::new(DATA).join(top), &link) {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {
@@ -201,6 +202,10 @@ impl Folder {
     fn is_our_link(&self, top: &str) -> bool {
         fs::read_link(self.path.join(top)).is_ok_and(|target| target == Path::new(DATA).join(top))
     }
+}
+
+fn tops_of<'a>(names: impl IntoIterator<Item = &'a String>) -> BTreeSet<&'a str> {
+    names.into_iter().map(|name| top(name)).collect()
 }
 
 fn tree(folder: &Path, generation: u64) -> Tree {
