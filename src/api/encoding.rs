@@ -1,4 +1,5 @@
-//! Writing text to a [`Sink`], and two encodings of bytes as text: percent-encoding and base64.
+//! Writing text to a [`Sink`], a count of keys as text, and two encodings of bytes as text:
+//! percent-encoding and base64.
 
 use std::fmt;
 
@@ -63,6 +64,11 @@ pub mod base64 {
     pub fn decode(text: &str) -> Option<Vec<u8>> {
         STANDARD.decode(text).ok()
     }
+}
+
+/// "1 key" or "2 keys".
+pub fn format_key_count(count: usize) -> String {
+    format!("{count} {}", if count == 1 { "key" } else { "keys" })
 }
 
 #[cfg(test)]

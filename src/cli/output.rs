@@ -28,8 +28,3 @@ fn write_and_flush(bytes: &[u8]) -> io::Result<()> {
 pub fn note(message: &str) {
     let _ = writeln!(io::stderr(), "gossip-sidecar: {message}");
 }
-
-/// "1 key" or "2 keys".
-pub fn format_key_count(count: usize) -> String {
-    format!("{count} {}", if count == 1 { "key" } else { "keys" })
-}

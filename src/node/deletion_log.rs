@@ -3,6 +3,7 @@
 //! Only a few get a line of their own each minute. The others are summed up when the minute ends, so
 //! that a client which deletes all the time neither floods the log nor hides somebody's mistake.
 
+use crate::api::encoding::format_key_count;
 use crate::sys::limiter::MAX_LINES_A_MINUTE;
 use crate::sys::logger::abridged;
 
@@ -75,8 +76,7 @@ impl Unlogged {
 }
 
 fn describe(keys: usize, abridged_prefix: &str) -> String {
-    let noun = if keys == 1 { "key" } else { "keys" };
-    format!("{keys} {noun} with the prefix {abridged_prefix}")
+    format!("{} with the prefix {abridged_prefix}", format_key_count(keys))
 }
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
 //! `del --dry-run`: lists the keys that `del` would delete, as `ls` prints them.
 
 use super::scan::{read_key, scan};
-use crate::api::encoding::percent_encode;
+use crate::api::encoding::{format_key_count, percent_encode};
 use crate::cli::client::ApiClient;
 use crate::cli::error::{CommandResult, succeed_if};
 use crate::cli::ndjson::JsonLine;
-use crate::cli::output::{format_key_count, note, print};
+use crate::cli::output::{note, print};
 use std::collections::BTreeSet;
 
 pub fn delete(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {

@@ -2,12 +2,13 @@
 
 use super::dry_run;
 use super::read::suggest_decoding;
+use crate::api::encoding::format_key_count;
 use crate::api::request::MAX_KEYS_TARGET_BYTES;
 use crate::cli::client::{ApiClient, ClientResponse, map_target, with_parameter};
 use crate::cli::error::{CommandResult, failed, succeed_if, usage};
 use crate::cli::flag_check::FlagCheck;
 use crate::cli::input::read_value;
-use crate::cli::output::{format_key_count, note};
+use crate::cli::output::note;
 
 pub fn put(client: &ApiClient<'_>, key: &str, value: &[u8]) -> CommandResult {
     let line = client.command_line;

@@ -6,7 +6,7 @@ mod sidecar;
 
 use self::sidecar::{Addresses, Life, MapSummary, RESTART_DELAY, Sidecar};
 use super::command_line::Flags;
-use super::output::format_key_count;
+use crate::api::encoding::format_key_count;
 use crate::sys::signals::Signals;
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, TcpListener};

@@ -19,7 +19,8 @@ use super::client::ApiClient;
 use super::command_line::CommandLine;
 use super::error::{CommandError, CommandResult, failed, usage};
 use super::input::{report_and_discard_input, unreadable};
-use super::output::{format_key_count, note};
+use super::output::note;
+use crate::api::encoding::format_key_count;
 use crate::daemon::{BadJournal, is_journal, is_snapshot};
 use std::io::{self, BufRead, BufReader};
 

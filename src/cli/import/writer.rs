@@ -1,12 +1,11 @@
 //! Writes the keys of an import to the sidecar in batches, and counts what becomes of them.
 
 use super::notes::{Notes, show_progress};
-use crate::api::encoding::percent_encode;
+use crate::api::encoding::{format_key_count, percent_encode};
 use crate::api::pairs::MAX_FORM_KEYS;
 use crate::cli::client::{ApiClient, ClientResponse, map_target};
 use crate::cli::error::CommandResult;
 use crate::cli::flag_check::FlagCheck;
-use crate::cli::output::format_key_count;
 use std::time::Duration;
 
 /// The most bytes of keys and values in a batch. Even percent-encoded, that is a request that a
