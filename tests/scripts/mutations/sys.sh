@@ -1,0 +1,7 @@
+# shellcheck shell=bash
+# The rules of src/sys that ../mutations.sh breaks.
+
+mutation "a signal that comes twice at once ends the drain" src/sys/signals.rs \
+    'first.name == name && now' 'first.name != name && now' --lib signals::
+mutation "a job waits for the one before" src/sys/pool.rs \
+    'queue.idle < queue.tasks.len()' 'queue.threads == 0' --lib pool::
