@@ -148,8 +148,8 @@ fn named_versions(text: &str) -> Vec<&str> {
 
 #[test]
 fn links_lead_to_files_and_headings_that_exist() {
-    let pages = [root().to_owned(), root().join("docs")].into_iter().flat_map(|folder| {
-        let files = fs::read_dir(folder).unwrap().map(|file| file.unwrap().path());
+    let pages = ["", "docs", "docs/internals"].into_iter().flat_map(|folder| {
+        let files = fs::read_dir(root().join(folder)).unwrap().map(|file| file.unwrap().path());
         files.filter(|path| path.extension().is_some_and(|extension| extension == "md"))
     });
 
