@@ -3,7 +3,7 @@
 use crate::config::{Config, VERSION};
 use crate::core::store::HEARTBEAT_MS;
 use crate::daemon::reload;
-use crate::http::server::{self, Replication, Server};
+use crate::http::server::{self, Server};
 use crate::node::{DefaultsDir, Node, Secrets, Snapshots};
 use crate::peer::admission::Admission;
 use crate::peer::links::Links;
@@ -39,7 +39,7 @@ pub fn start(config: Config, secrets: Secrets, signals: &Signals) -> io::Result<
     let links = Arc::new(Links::new(node.clone()));
     let mut clients: Vec<Socket> = listeners.clients.into_iter().map(Socket::from).collect();
     clients.extend(listeners.unix_clients);
-    server::start(Server::new(node.clone(), replication(&links)), clients, listeners.metrics)?;
+    server::start(Server::new(node.clone(), links.clone()), clients, listeners.metrics)?;
 
     reload::start(&node, defaults)?;
     log_encryption(&node);
@@ -75,15 +75,6 @@ impl Listeners {
             None => None,
         };
         Ok(Self { peers, clients, metrics, unix_clients })
-    }
-}
-
-fn replication(links: &Arc<Links>) -> Replication {
-    let for_writes = links.clone();
-    let for_confirmations = links.clone();
-    Replication {
-        send_writes: Box::new(move || for_writes.send_writes()),
-        ask_for_confirmations: Box::new(move || for_confirmations.ask_for_confirmations()),
     }
 }
 

@@ -9,30 +9,25 @@ use crate::http::response_memory::{NoMemory, ResponseReservation, SMALL_RESPONSE
 use crate::http::waiting::{Pause, Queue};
 use crate::http::watch::{Watch, Watched};
 use crate::node::{LockedStore, Node};
+use crate::peer::links::Links;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// What all connections share.
 pub struct Server {
     pub node: Arc<Node>,
-    pub replication: Replication,
+    pub links: Arc<Links>,
     pub admission: Admission,
     pub request_memory: Arc<RequestMemory>,
     pub response_queue: Arc<Queue>,
 }
 
-/// What a write has done about the peers. Neither function waits for them.
-pub struct Replication {
-    pub send_writes: Box<dyn Fn() + Send + Sync>,
-    pub ask_for_confirmations: Box<dyn Fn() + Send + Sync>,
-}
-
 impl Server {
-    pub fn new(node: Arc<Node>, replication: Replication) -> Self {
+    pub fn new(node: Arc<Node>, links: Arc<Links>) -> Self {
         let memory = &node.memory;
         let new_queue = || Queue::new(node.workers().clone());
         Self {
-            replication,
+            links,
             admission: Admission::new(&node),
             request_memory: RequestMemory::new(
                 memory.budget.body_bytes as usize,

@@ -1,7 +1,7 @@
 //! Starts the threads that serve HTTP.
 
 use crate::http::connection::Transport;
-pub use crate::http::context::{Replication, Server};
+pub use crate::http::context::Server;
 use crate::http::probes::{self, ProbeListener};
 use crate::http::worker::Worker;
 use crate::node::MAX_WORKERS;

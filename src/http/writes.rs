@@ -131,7 +131,7 @@ fn replicate(
         return response;
     }
 
-    (context.server.replication.send_writes)();
+    context.server.links.send_writes();
     let Some(Replicas { wanted, wait_ms }) = replicas else { return response };
     let node = context.node();
     if node.is_replicated(wanted, revision) {
@@ -141,7 +141,7 @@ fn replicate(
     // A refused wait ends like a timeout, since the write has been made either way.
     match context.keep_watching(&|| Watched::Replicas { wanted, revision }, wait_ms) {
         Some(_) => {
-            (context.server.replication.ask_for_confirmations)();
+            context.server.links.ask_for_confirmations();
             response
         }
         None => unconfirmed(node, wanted, revision, &response),

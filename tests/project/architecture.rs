@@ -15,7 +15,7 @@ const FOLDERS: [(&str, &[&str]); 10] = [
     ("config", &["core", "sys"]),
     ("node", &["core", "api", "sys", "config"]),
     ("peer", &["core", "sys", "config", "node"]),
-    ("http", &["core", "api", "sys", "config", "node"]),
+    ("http", &["core", "api", "sys", "config", "node", "peer"]),
     ("daemon", &["core", "sys", "config", "node", "peer", "http"]),
     ("cli", &["api", "sys", "config", "daemon"]),
     ("lib", &["core", "api", "sys", "config", "node", "peer", "http", "daemon", "cli"]),
