@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The rules of src/core/wire, src/core/exchange and src/core/news that ../mutations.sh breaks.
+# The rules of src/core/wire and src/core/exchange that ../mutations.sh breaks.
 
 mishap "a value that a fast clock has expired counts as deleted" src/core/exchange/isolation.rs \
     'entry.state() == EntryState::Lasting' '(entry.state() == EntryState::Lasting || !entry.is_tombstone())'
@@ -116,15 +116,6 @@ mutation "recent updates explain any difference" src/core/exchange/opening.rs \
 mutation "an address that a peer has told proves something" src/core/exchange/mod.rs \
     'self.role == Role::Initiator && self.identity.trust != ResponderTrust::Untrusted' 'self.role == Role::Initiator' \
     --test core_tests exchange::addresses
-news "a head passes it on to its own level too" news/tree.rs 'height: level - 1' 'height: level'
-news "any peer may be a head" news/tree.rs 'needs_head && may_forward(peer)' 'needs_head && (may_forward(peer) || true)'
-news "a head is not asked to answer" news/branch.rs '!self.is_leaf() || batch' 'batch'
-news "a lost link has lost nothing" news/branch.rs 'self.sent = self.delivered;' ''
-news "a new head begins where the old one stopped" news/outbox.rs 'map(|old| old.delivered).min()' 'map(|old| old.sent).min()'
-news "what an exchange has brought is not passed on" news/reader.rs 'store.pass_on_again(item, self.height);' 'let _ = item;'
-news "a full head acknowledges" news/reader.rs '!is_stored && self.is_passing_on()' '!is_stored && false'
-news "a returning node takes old values" news/reader.rs 'if identity.postpones(' 'if false && identity.postpones('
-news "a flood is not batched" news/batching.rs '> limit' '> 1_000 * limit'
 news "version 1 is offered it" exchange/first_turn.rs 'is_needed && self.allows_extensions()' 'is_needed'
 mutation "only the first slice of a large shard is sent" src/core/exchange/send_records.rs \
     'bucket.contains(next.first())' 'bucket.contains(next.first()) && false' --test core_tests exchange::turns

@@ -11,9 +11,5 @@ mutation "an idle member makes room before a stranger" src/peer/slots.rs \
     '(is_member(occupant.ip),' '(!is_member(occupant.ip),' --lib slots::
 mutation "a connection with an exchange under way makes room" src/peer/slots.rs \
     'occupant.idle_since.is_some() && is_in_group' 'is_in_group' --lib slots::
-mutation "a DNS reply with another id is believed" src/peer/dns/message.rs \
-    'id != self.id ||' 'id != id ||' --lib dns::
-mutation "one nameserver's denial outweighs another's failure" src/peer/dns/resolver.rs \
-    'if found.addresses.is_empty() => {}' 'if found.addresses.is_empty() => result = Ok(found),' --test node_tests resolver::a_failure
 mutation "a connection is kept for ever" src/peer/kept.rs \
     'now < idle.used_at + IDLE_TIMEOUT' 'now >= idle.used_at' --lib kept::

@@ -1,0 +1,7 @@
+# shellcheck shell=bash
+# The rules of src/peer/dns that ../mutations.sh breaks.
+
+mutation "a DNS reply with another id is believed" src/peer/dns/message.rs \
+    'id != self.id ||' 'id != id ||' --lib dns::
+mutation "one nameserver's denial outweighs another's failure" src/peer/dns/resolver.rs \
+    'if found.addresses.is_empty() => {}' 'if found.addresses.is_empty() => result = Ok(found),' --test node_tests resolver::a_failure
