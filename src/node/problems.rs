@@ -26,8 +26,8 @@ pub fn problems(node: &Node) -> ProblemList {
     let mut list = ProblemList::default();
     for &kind in ProblemKind::ALL {
         match inspection.find_in_state(kind).or_else(|| inspection.find_incident(kind)) {
-            Some(Finding::Problem(seen)) => list.current.push(Problem { kind, seen }),
-            Some(Finding::Pending(seen)) => list.pending.push(Problem { kind, seen }),
+            Some(Symptom::Problem(seen)) => list.current.push(Problem { kind, seen }),
+            Some(Symptom::Pending(seen)) => list.pending.push(Problem { kind, seen }),
             None => {}
         }
     }
@@ -47,7 +47,7 @@ pub fn describe_overdue_save(node: &Node) -> Option<String> {
 }
 
 /// Something that is wrong, with a description of what was seen.
-enum Finding {
+enum Symptom {
     Problem(String),
     /// Normal during a roll-out, and a problem only if it lasts.
     Pending(String),
@@ -63,7 +63,7 @@ struct Inspection<'a> {
 }
 
 impl Inspection<'_> {
-    fn find_in_state(&self, kind: ProblemKind) -> Option<Finding> {
+    fn find_in_state(&self, kind: ProblemKind) -> Option<Symptom> {
         match kind {
             ProblemKind::NotListed => self.not_listed(),
             ProblemKind::DnsFailing => self.dns_failing(),
@@ -73,7 +73,7 @@ impl Inspection<'_> {
             ProblemKind::PeersUnreachable if !self.is_link_slow() => self.peers_unreachable(),
             ProblemKind::SlowLink if self.is_link_slow() => self.peers_unreachable(),
             ProblemKind::ClockOffset => self.clock_offset(),
-            ProblemKind::SnapshotFailing => self.overdue_save.clone().map(Finding::Problem),
+            ProblemKind::SnapshotFailing => self.overdue_save.clone().map(Symptom::Problem),
             ProblemKind::Full => self.full(),
             ProblemKind::MemoryLimit => self.memory_limit(),
             ProblemKind::ConnectionLimit => self.connection_limit(),
@@ -84,11 +84,11 @@ impl Inspection<'_> {
         }
     }
 
-    fn find_incident(&self, kind: ProblemKind) -> Option<Finding> {
-        self.node.incidents.current(kind, self.uptime_ms).map(Finding::Problem)
+    fn find_incident(&self, kind: ProblemKind) -> Option<Symptom> {
+        self.node.incidents.current(kind, self.uptime_ms).map(Symptom::Problem)
     }
 
-    fn not_listed(&self) -> Option<Finding> {
+    fn not_listed(&self) -> Option<Symptom> {
         let config = &self.node.config;
         let discovery = &self.members.discovery;
         let lists_nobody =
@@ -105,7 +105,7 @@ impl Inspection<'_> {
         Some(self.problem_once_lasting(discovery.unlisted_since_ms(), seen))
     }
 
-    fn dns_failing(&self) -> Option<Finding> {
+    fn dns_failing(&self) -> Option<Symptom> {
         let discovery = &self.members.discovery;
         for (index, host) in self.node.config.service.iter().enumerate() {
             if let Some(since_ms) = discovery.failing_since_ms(index) {
@@ -124,12 +124,12 @@ impl Inspection<'_> {
         Some(self.problem_once_lasting(process_start_ms, seen))
     }
 
-    fn not_headless(&self) -> Option<Finding> {
+    fn not_headless(&self) -> Option<Symptom> {
         let address = self.members.load_balanced()?;
-        Some(Finding::Problem(format!("several pods answer at {address}")))
+        Some(Symptom::Problem(format!("several pods answer at {address}")))
     }
 
-    fn refused(&self) -> Option<Finding> {
+    fn refused(&self) -> Option<Symptom> {
         let blocks_readiness = self.node.lifecycle().is_refused(self.members);
         if !blocks_readiness {
             return self.failing_peers("refused by", is_refusing);
@@ -138,20 +138,20 @@ impl Inspection<'_> {
         // A refusal that blocks readiness gets no grace period: the roll-out is stuck, and the
         // startup probe would end the process before that period was over.
         let refusing = self.members.all().iter().filter(|member| is_refusing(member));
-        Some(Finding::Problem(format!("not ready, since refused by {}", describe(refusing))))
+        Some(Symptom::Problem(format!("not ready, since refused by {}", describe(refusing))))
     }
 
-    fn keys_missing(&self) -> Option<Finding> {
+    fn keys_missing(&self) -> Option<Symptom> {
         let circumstance = match self.node.lifecycle().doubt()? {
             Doubt::UnreachedPod => "another pod was listed but had not sent the map",
             Doubt::SilentDns => "DNS did not answer",
         };
-        Some(Finding::Problem(format!(
+        Some(Symptom::Problem(format!(
             "keys may be missing: this pod became ready by a timeout while {circumstance}"
         )))
     }
 
-    fn peers_unreachable(&self) -> Option<Finding> {
+    fn peers_unreachable(&self) -> Option<Symptom> {
         self.failing_peers("no exchange with", |member| !is_refusing(member))
     }
 
@@ -159,47 +159,47 @@ impl Inspection<'_> {
         self.node.transfers.is_link_slow(self.uptime_ms)
     }
 
-    fn clock_offset(&self) -> Option<Finding> {
+    fn clock_offset(&self) -> Option<Symptom> {
         let offset_ms = self.members.listed_clock_offset_ms();
         if offset_ms < CLOCK_WARNING_MS {
             return None;
         }
 
         let offset_s = offset_ms / 1000;
-        Some(Finding::Problem(format!("the clock of a peer is {offset_s} s from this pod's")))
+        Some(Symptom::Problem(format!("the clock of a peer is {offset_s} s from this pod's")))
     }
 
-    fn full(&self) -> Option<Finding> {
+    fn full(&self) -> Option<Symptom> {
         let seen = "records from peers are refused, so this pod lacks what others have";
-        self.is_full.then(|| Finding::Problem(seen.to_owned()))
+        self.is_full.then(|| Symptom::Problem(seen.to_owned()))
     }
 
-    fn memory_limit(&self) -> Option<Finding> {
+    fn memory_limit(&self) -> Option<Symptom> {
         let Shortage { limit_kib, needed_mib } = self.node.memory.shortage()?;
-        Some(Finding::Problem(format!(
+        Some(Symptom::Problem(format!(
             "the container has {limit_kib} KiB, and these settings need {needed_mib} MiB"
         )))
     }
 
-    fn connection_limit(&self) -> Option<Finding> {
+    fn connection_limit(&self) -> Option<Symptom> {
         let connections = &self.node.memory.connections;
         if !connections.is_near_limit() {
             return None;
         }
 
         let limit = connections.limit();
-        Some(Finding::Problem(format!("client connections are at their limit of {limit}")))
+        Some(Symptom::Problem(format!("client connections are at their limit of {limit}")))
     }
 
-    fn defaults_unreadable(&self) -> Option<Finding> {
+    fn defaults_unreadable(&self) -> Option<Symptom> {
         let seen = "DEFAULTS_DIR is missing or cannot be read";
-        self.node.defaults_unreadable.load(Relaxed).then(|| Finding::Problem(seen.to_owned()))
+        self.node.defaults_unreadable.load(Relaxed).then(|| Symptom::Problem(seen.to_owned()))
     }
 
-    fn secret_file_invalid(&self) -> Option<Finding> {
+    fn secret_file_invalid(&self) -> Option<Symptom> {
         let file = self.node.secrets.files().find(|file| file.is_invalid())?;
         let seen = format!("{} is invalid, and what it said before is still used", file.setting());
-        Some(Finding::Problem(seen))
+        Some(Symptom::Problem(seen))
     }
 
     /// Reports the listed peers that match `is_selected` and with which exchanges fail. Once the
@@ -208,7 +208,7 @@ impl Inspection<'_> {
         &self,
         lead_in: &str,
         is_selected: fn(&Member<SocketAddr>) -> bool,
-    ) -> Option<Finding> {
+    ) -> Option<Symptom> {
         let selected = self.members.listed().filter(|peer| is_selected(peer));
         let failing = selected.filter_map(|peer| Some((peer, peer.failing()?.since_ms)));
         let earliest_ms = failing.clone().map(|(_, since_ms)| since_ms).min()?;
@@ -220,15 +220,15 @@ impl Inspection<'_> {
         Some(self.problem_once_lasting(earliest_ms, format!("{lead_in} {}", describe(named))))
     }
 
-    /// A finding that is pending during its grace period, and a problem afterwards.
-    fn problem_once_lasting(&self, since_ms: u64, seen: String) -> Finding {
+    /// A symptom that is pending during its grace period, and a problem afterwards.
+    fn problem_once_lasting(&self, since_ms: u64, seen: String) -> Symptom {
         match self.grace_left_ms(since_ms).div_ceil(1000) {
-            0 => Finding::Problem(seen),
-            left_s => Finding::Pending(format!("{seen}; a problem if it lasts {left_s} s more")),
+            0 => Symptom::Problem(seen),
+            left_s => Symptom::Pending(format!("{seen}; a problem if it lasts {left_s} s more")),
         }
     }
 
-    /// What is left of the grace period of a finding that was first seen at `since_ms`. Every
+    /// What is left of the grace period of a symptom that was first seen at `since_ms`. Every
     /// roll-out makes DNS wrong for a while, so the period lasts as long as DNS may lag behind.
     fn grace_left_ms(&self, since_ms: u64) -> u64 {
         let ends_at_ms = since_ms + self.members.discovery.lag_ms();

@@ -1,6 +1,4 @@
 //! The values that `/stats` and `/metrics` read from the node's state each time they are asked.
-//!
-//! `docs/METRICS.md` repeats every help text, and `tests/scripts/metrics.sh` compares the two.
 
 use crate::core::store::ceiling;
 use crate::node::state::Node;
