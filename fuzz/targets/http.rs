@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 const SILENCE: Duration = Duration::from_millis(20);
 
 /// The longest that the node's start or a valid request may take.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 const MAX_HEADERS: usize = 32;
 fuzz_target!(|bytes: &[u8]| {
@@ -56,7 +56,7 @@ fn node() -> SocketAddr {
 
         let began = Instant::now();
         while TcpStream::connect(http).is_err() {
-            assert!(began.elapsed() < PATIENCE, "the node does not start");
+            assert!(began.elapsed() < TIMEOUT, "the node does not start");
             std::thread::yield_now();
         }
         http
@@ -134,7 +134,7 @@ fn assert_still_serves() {
     let number = NUMBER.fetch_add(1, Relaxed);
     let target = "/map/written-by-the-target-itself";
     let mut stream = TcpStream::connect(node()).expect("the node listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("the time is not zero");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("the time is not zero");
 
     let requests = format!(
         "PUT {target} HTTP/1.1\r\nContent-Length: 8\r\n\r\n{number:08}\

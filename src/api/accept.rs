@@ -1,8 +1,11 @@
 //! Content negotiation: choosing a media type by the `Accept` header (RFC 9110, section 12.5.1).
 //!
-//! The header lists *media ranges*, such as `text/*;q=0.5`. The `q` is the range's *weight*, from
-//! 0 (not acceptable) to 1. Weights are counted in thousandths here.
+//! The header lists media ranges, such as `text/*;q=0.5`. The `q` is the range's weight, from 0 (not
+//! acceptable) to 1.
 
+use crate::api::response::{JSON, OCTET_STREAM, PLAIN_TEXT, Response, TextFormat};
+
+/// Weights are counted in thousandths.
 const FULL_WEIGHT: u32 = 1000;
 
 /// The acceptable media type with the greatest weight. Of equal ones, the first in `available`.
@@ -21,6 +24,42 @@ pub fn preferred<'a>(accept: &str, available: &[&'a str]) -> Option<&'a str> {
         }
     }
     best
+}
+
+/// Whether the client prefers JSON to the route's usual media type. A client that accepts neither
+/// gets the usual one instead of a 406, because k8s-gossipcar, the sidecar that this one can
+/// replace, ignores `Accept`.
+pub fn prefers_json(accept: &str, usual: &str) -> bool {
+    preferred(accept, &[usual, JSON]) == Some(JSON)
+}
+
+/// The format that the client prefers. A client that accepts neither gets plain text.
+pub fn text_format_or_plain(accept: &str) -> TextFormat {
+    if prefers_json(accept, PLAIN_TEXT) { TextFormat::Json } else { TextFormat::Plain }
+}
+
+/// The format that the client prefers. A client that accepts neither gets a 406.
+pub fn negotiate_text_format(accept: &str) -> Result<TextFormat, Response> {
+    match preferred(accept, &[PLAIN_TEXT, JSON]) {
+        Some(JSON) => Ok(TextFormat::Json),
+        Some(_) => Ok(TextFormat::Plain),
+        None => Err(Response::not_acceptable(&format!("{PLAIN_TEXT} and {JSON}"))),
+    }
+}
+
+/// The media types that a value may be labelled with, best first. An empty list means that the
+/// client accepts raw bytes, so that every value will do.
+pub fn acceptable_labels(accept: &str) -> Result<Vec<&'static str>, Response> {
+    if preferred(accept, &[OCTET_STREAM]).is_some() {
+        return Ok(Vec::new());
+    }
+
+    let Some(best) = preferred(accept, &[JSON, PLAIN_TEXT]) else {
+        return Err(Response::not_acceptable(OCTET_STREAM));
+    };
+    // A value that is not valid JSON may still be text.
+    let fallback = preferred(accept, &[PLAIN_TEXT]).unwrap_or(best);
+    Ok(vec![best, fallback])
 }
 
 /// The weight of the most specific range that matches the media type. Malformed ranges are
@@ -102,7 +141,6 @@ fn parse_weight(text: &str) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::response::{JSON, PLAIN_TEXT};
 
     #[test]
     fn the_preferred_representation_is_found() {

@@ -1,9 +1,9 @@
 //! Who may make a request: bearer tokens, and protection from other sites in a browser.
 
 use crate::api::encoding::base64;
-use crate::api::head::Head;
-use crate::api::operation::Operation;
+use crate::api::request::Head;
 use crate::api::response::Response;
+use crate::api::routes::Operation;
 use std::net::{IpAddr, SocketAddr};
 
 /// What a client may do.

@@ -1,6 +1,6 @@
 //! Decoding percent-encoded text (RFC 3986, section 2.1): paths, queries and forms.
 //!
-//! A query or a form consists of *fields*, `NAME=VALUE&NAME=VALUE`. In a field `+` stands for a
+//! A query or a form consists of fields, `NAME=VALUE&NAME=VALUE`. In a field `+` stands for a
 //! space, as it does in k8s-gossipcar, the sidecar that this one can replace. In a path, `+` stands
 //! for itself.
 
@@ -33,6 +33,11 @@ pub fn decode_field(text: &str) -> Result<Cow<'_, str>, Response> {
 /// Decodes the value of a field that need not be UTF-8.
 pub fn decode_binary_field(text: &str) -> Result<Vec<u8>, Response> {
     decode_bytes(text, PlusSign::MeansSpace)
+}
+
+/// Tools on Windows begin a file with a byte order mark.
+pub fn without_byte_order_mark(text: &str) -> &str {
+    text.strip_prefix('\u{feff}').unwrap_or(text)
 }
 
 fn decode_text(text: &str, plus_sign: PlusSign) -> Result<Cow<'_, str>, Response> {

@@ -1,43 +1,45 @@
 //! Feature flags, by the OpenFeature Remote Evaluation Protocol (OFREP).
 //!
 //! A flag is a key under a configured prefix, and has the same value for every user, so the
-//! evaluation context in a request is not read. A *provider* is the OpenFeature library in the
-//! application that sends these requests.
+//! evaluation context in a request is not read. The requests come from the application's
+//! OpenFeature provider.
 
 use crate::api::body::{self, Allocate, BodyWriter, NeedsMemory};
+use crate::api::decoding::without_byte_order_mark;
 use crate::api::encoding::Sink;
-use crate::api::etag::ETag;
 use crate::api::json;
 use crate::api::json_input::Json;
-use crate::api::preconditions::Preconditions;
+use crate::api::preconditions::{ETag, Preconditions};
 use crate::api::response::{JSON, Response};
-use crate::core::store::{Entry, InOrder, Store};
+use crate::core::store::{Entry, InOrder};
 
-/// Evaluates one flag. Its `key` is the prefix followed by its `name`.
+/// Evaluates one flag. Its `key` is the prefix followed by its `name`, and has this `entry`.
 pub fn evaluate(
-    store: &Store,
+    entry: Option<&Entry>,
     key: &str,
     name: &str,
     max_bytes: usize,
     allocate: Allocate<'_>,
-    wall_ms: u64,
 ) -> Result<Response, NeedsMemory> {
-    let Some(entry) = store.find(key, wall_ms) else {
+    let Some(entry) = entry else {
         let details = format!("the map has no key {key}");
         let write = |out: &mut BodyWriter| write_failure(out, name, "FLAG_NOT_FOUND", &details);
         let no_size_limit = usize::MAX;
         return respond(404, &write, no_size_limit, allocate);
     };
 
-    let status = if value_as_text(entry).is_some() { 200 } else { 400 };
+    let status = if entry.value().and_then(as_text).is_some() { 200 } else { 400 };
     respond(status, &|out| write_flag(out, name, entry), max_bytes, allocate)
 }
 
 /// Evaluates all flags. Pods that hold the same flags send the same ETag.
+///
+/// `inspect` sees each flag that is evaluated, perhaps more than once.
 pub fn evaluate_all(
     store: InOrder<'_>,
     prefix: &str,
     preconditions: &Preconditions,
+    inspect: &dyn Fn(&Entry),
     max_bytes: usize,
     allocate: Allocate<'_>,
     wall_ms: u64,
@@ -53,6 +55,7 @@ pub fn evaluate_all(
             if index > 0 {
                 out.push_str(",");
             }
+            inspect(entry);
             write_flag(out, &entry.key()[prefix.len()..], entry);
 
             // The response will be refused, so measuring the rest would only keep the store locked.
@@ -101,9 +104,9 @@ fn respond(
 /// The cure, `on` or `off`, for a value that looks like a boolean but is served as a string. An
 /// application that asks for a boolean gets its own default instead, so a kill switch does nothing.
 pub fn boolean_meant_by(value: &[u8]) -> Option<&'static str> {
-    let word = without_byte_order_mark(value).trim_ascii();
-    let is_boolean = matches!(word, b"on" | b"off" | b"true" | b"false");
-    let is_like = |spelling: &str| word.eq_ignore_ascii_case(spelling.as_bytes());
+    let word = as_text(value)?.trim_ascii();
+    let is_boolean = matches!(word, "on" | "off" | "true" | "false");
+    let is_like = |spelling: &str| word.eq_ignore_ascii_case(spelling);
 
     if is_boolean {
         None
@@ -116,13 +119,8 @@ pub fn boolean_meant_by(value: &[u8]) -> Option<&'static str> {
     }
 }
 
-fn value_as_text(entry: &Entry) -> Option<&str> {
-    std::str::from_utf8(without_byte_order_mark(entry.value()?)).ok()
-}
-
-/// Editors on Windows begin a file with this mark.
-fn without_byte_order_mark(value: &[u8]) -> &[u8] {
-    value.strip_prefix("\u{feff}".as_bytes()).unwrap_or(value)
+fn as_text(value: &[u8]) -> Option<&str> {
+    std::str::from_utf8(value).ok().map(without_byte_order_mark)
 }
 
 /// Text of several lines is a document, and keeps its last newline.
@@ -135,7 +133,7 @@ fn without_newline_of_single_line(text: &str) -> &str {
 }
 
 fn write_flag(out: &mut BodyWriter, name: &str, entry: &Entry) {
-    let Some(text) = value_as_text(entry) else {
+    let Some(text) = entry.value().and_then(as_text) else {
         return write_failure(out, name, "PARSE_ERROR", "the value is not UTF-8");
     };
 

@@ -2,9 +2,8 @@
 
 use crate::api::body::{self, Allocate, BodyWriter, NeedsMemory};
 use crate::api::encoding::{Sink, percent_encode};
-use crate::api::etag::ETag;
 use crate::api::json;
-use crate::api::preconditions::Preconditions;
+use crate::api::preconditions::{ETag, Preconditions};
 use crate::api::response::{Response, TextFormat};
 use crate::core::store::{Entry, InOrder};
 

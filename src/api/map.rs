@@ -1,15 +1,10 @@
 //! Reading, writing and deleting keys. The caller holds the store's lock for the whole of a call.
-//!
-//! Two kinds of entries need care here. A *tombstone* is what a deletion leaves in the store. A
-//! *default* is a value from `DEFAULTS_DIR`, which a key has while nobody has written it.
 
 use crate::api::body::{self, Allocate, BodyWriter, NeedsMemory};
-use crate::api::etag::ETag;
 use crate::api::json_input::Json;
-use crate::api::key_state::KeyState;
 use crate::api::pod_names::PodNames;
-use crate::api::preconditions::Preconditions;
-use crate::api::representation::Representation;
+use crate::api::preconditions::{ETag, Preconditions};
+use crate::api::representation::{KeyState, Representation};
 use crate::api::response::{JSON, OCTET_STREAM, Response, TextFormat};
 use crate::core::store::{Entry, Pairs, Put, Store, WallTime};
 

@@ -1,8 +1,10 @@
 //! The body of `POST /map`: several keys and their values, as a form or as a JSON object.
 
-use crate::api::decoding::{decode_binary_field, decode_field, split_fields};
+use crate::api::decoding::{
+    decode_binary_field, decode_field, split_fields, without_byte_order_mark,
+};
 use crate::api::json_input::Json;
-use crate::api::parameters::{checked_key, invalid};
+use crate::api::request::{checked_key, invalid};
 use crate::api::response::Response;
 use crate::core::store::Pairs;
 use std::borrow::Cow;
@@ -105,11 +107,6 @@ fn begins_like_json(text: &str) -> bool {
 
     let is_bracket_or_blank = |char: char| matches!(char, '{' | '[') || char.is_whitespace();
     inside.trim_start_matches(is_bracket_or_blank).starts_with(['"', '\''])
-}
-
-/// Windows tools begin a file with a byte order mark.
-fn without_byte_order_mark(text: &str) -> &str {
-    text.strip_prefix('\u{feff}').unwrap_or(text)
 }
 
 fn too_many_keys() -> Response {

@@ -1,18 +1,16 @@
 //! `GET /map?prefix=PREFIX`: a page of keys with their values, or only the keys that changed.
 //!
 //! Every response has a [`Position`] as its ETag: the number of changes that the store has had. A
-//! client *polls* by sending the ETag back in `If-None-Match`, together with `wait`, and then gets
+//! client polls by sending the ETag back in `If-None-Match`, together with `wait`, and then gets
 //! the changes since that position.
 
 use crate::api::body::{self, Allocate, NeedsMemory};
 use crate::api::encoding::{Sink, percent_encode};
-use crate::api::etag::ETag;
-use crate::api::feed::{NumberedChange, latest_change_per_key};
-use crate::api::key_state::KeyState;
 use crate::api::listing::Listing;
 use crate::api::pod_names::PodNames;
-use crate::api::position::Position;
-use crate::api::representation::Representation;
+use crate::api::position::{NumberedChange, Position, latest_change_per_key};
+use crate::api::preconditions::ETag;
+use crate::api::representation::{KeyState, Representation};
 use crate::api::response::Response;
 use crate::core::store::{Entry, InOrder, Scope, Store};
 

@@ -3,9 +3,9 @@
 use crate::api::body::{BodyWriter, measure};
 use crate::api::encoding::Sink;
 use crate::api::json;
-use crate::api::key_state::KeyState;
 use crate::api::pod_names::PodNames;
 use crate::api::response::{JSON, NDJSON, OCTET_STREAM};
+use crate::core::store::{Change, ChangeKind, Entry, Store};
 
 /// How a response represents keys and values (RFC 9110, section 8).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -17,7 +17,7 @@ pub enum Representation {
     /// A JSON object that maps keys to values.
     Json,
     /// A JSON object that maps keys to values with their metadata.
-    Records,
+    JsonWithMetadata,
     /// A line of JSON per key, with its value and metadata.
     Lines,
 }
@@ -26,14 +26,14 @@ impl Representation {
     pub(crate) fn media_type(self) -> &'static str {
         match self {
             Self::Value | Self::Pairs => OCTET_STREAM,
-            Self::Json | Self::Records => JSON,
+            Self::Json | Self::JsonWithMetadata => JSON,
             Self::Lines => NDJSON,
         }
     }
 
     /// Whether the whole body is one JSON object.
     pub(crate) fn is_object(self) -> bool {
-        matches!(self, Self::Json | Self::Records)
+        matches!(self, Self::Json | Self::JsonWithMetadata)
     }
 
     pub(crate) fn write(
@@ -81,7 +81,7 @@ impl Representation {
                 Some(value) => json::value(out, value),
                 None => out.push_str("null"),
             },
-            Self::Records => item.write_json_record(out, names, now_ms),
+            Self::JsonWithMetadata => item.write_json_object(out, names, now_ms),
             Self::Lines => item.write_json_line(out, names, now_ms),
         }
     }
@@ -96,15 +96,98 @@ fn write_pair(out: &mut BodyWriter, item: &KeyState<'_>) {
     out.push_str("\n");
 }
 
+/// One key as a client sees it: present, deleted or expired.
+#[derive(Clone, Copy)]
+pub struct KeyState<'a> {
+    pub key: &'a str,
+    /// A value, or the tombstone that a deletion leaves; `None` once the store has purged it.
+    pub entry: Option<&'a Entry>,
+    /// For a key without a value: whether it expired rather than being deleted.
+    pub has_expired: bool,
+}
+
+impl<'a> KeyState<'a> {
+    pub fn present(key: &'a str, entry: &'a Entry) -> Self {
+        Self { key, entry: Some(entry), has_expired: false }
+    }
+
+    /// The state that a changed key has now, which may be later than the change.
+    pub fn of_changed(change: &'a Change, store: &'a Store) -> Self {
+        Self {
+            key: &change.key,
+            entry: store.find_including_expired(&change.key),
+            has_expired: change.kind == ChangeKind::Expired,
+        }
+    }
+
+    /// The value, even if it has expired and only waits to be purged.
+    pub fn value(&self) -> Option<&'a [u8]> {
+        self.entry.and_then(Entry::value)
+    }
+
+    /// Writes `{"key":…,"value":…,"version":…}` and a newline.
+    pub fn write_json_line(&self, out: &mut dyn Sink, names: &PodNames, now_ms: u64) {
+        out.push_str("{\"key\":");
+        json::string(out, self.key);
+        out.push_str(",");
+        self.write_value_and_metadata(out, names, now_ms);
+        out.push_str("}\n");
+    }
+
+    /// Writes `{"value":…,"version":…}`, without the key.
+    fn write_json_object(&self, out: &mut dyn Sink, names: &PodNames, now_ms: u64) {
+        out.push_str("{");
+        self.write_value_and_metadata(out, names, now_ms);
+        out.push_str("}");
+    }
+
+    fn write_value_and_metadata(&self, out: &mut dyn Sink, names: &PodNames, now_ms: u64) {
+        match self.value() {
+            Some(value) => {
+                out.push_str("\"value\":");
+                json::value(out, value);
+            }
+            None if self.has_expired => out.push_str("\"expired\":true"),
+            None => out.push_str("\"deleted\":true"),
+        }
+
+        if let Some(entry) = self.entry {
+            write_metadata(out, entry, names, now_ms);
+        }
+    }
+}
+
+fn write_metadata(out: &mut dyn Sink, entry: &Entry, names: &PodNames, now_ms: u64) {
+    let version = entry.written_version();
+    write!(out, ",\"version\":\"{version}\"");
+
+    if entry.is_default() {
+        out.push_str(",\"default\":true");
+    } else {
+        write!(out, ",\"modifiedMs\":{}", version.ms());
+        if let Some(pod) = names.get(version.node()) {
+            out.push_str(",\"pod\":\"");
+            out.push_str(pod);
+            out.push_str("\"");
+        }
+        write!(out, ",\"origin\":\"{:08x}\"", version.node());
+    }
+
+    // A tombstone has no time to live to report.
+    if let (Some(_value), Some(expires_ms)) = (entry.value(), entry.value_expires_ms()) {
+        write!(out, ",\"ttlMs\":{}", expires_ms.saturating_sub(now_ms));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::api::body::build;
-    use crate::core::store::{Entry, Version};
+    use crate::core::store::Version;
 
     #[test]
     fn bodies_are_measured_exactly_and_items_are_never_underestimated() {
-        use Representation::{Json, Lines, Pairs, Records, Value};
+        use Representation::{Json, JsonWithMetadata, Lines, Pairs, Value};
 
         let version = Version::new(1, 2, 3);
         let names = PodNames::new(version.node(), Some("pod-1"));
@@ -118,7 +201,7 @@ mod tests {
         for entry in &entries {
             let key = "a\"b\\c\nd\u{1}\u{7f}é🦀\u{2028}";
             let item = KeyState { key, entry: entry.as_ref(), has_expired: true };
-            for form in [Value, Pairs, Json, Records, Lines] {
+            for form in [Value, Pairs, Json, JsonWithMetadata, Lines] {
                 let write = |out: &mut BodyWriter| form.write(out, &[item, item], &names, 1000);
                 let measured = measure(&write);
                 let body = build(measured, &mut |_| Some(Vec::new()), &write).unwrap();

@@ -2,7 +2,7 @@
 //!
 //! Reading can pause at any byte, to wait for the client or for memory, and continues later.
 
-use crate::api::request::Routed;
+use crate::api::routes::Routed;
 use crate::api::{Operation, Response};
 use crate::core::store::room_behind_value;
 use crate::http::connection::{HttpConnection, MAX_DISCARDED_BYTES, Unfinished};

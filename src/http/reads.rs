@@ -184,12 +184,13 @@ pub fn flag(context: &mut RequestContext<'_>, name: &str) -> Result<Response, In
             return Err(flags::starting().into());
         }
 
-        if let Some(flag) = store.find(&key, wall_ms()) {
+        let entry = store.find(&key, wall_ms());
+        if let Some(flag) = entry {
             node.flag_warnings.check(flag);
         }
 
         let allocate = &mut |bytes| context.try_allocate(bytes);
-        let result = flags::evaluate(&store, &key, name, max_bytes, allocate, wall_ms());
+        let result = flags::evaluate(entry, &key, name, max_bytes, allocate);
         Ok(Attempt::without_wait(result))
     })
 }
@@ -214,17 +215,11 @@ pub fn all_flags(
             store.in_order(),
             prefix,
             preconditions,
+            &|flag| node.flag_warnings.check(flag),
             max_bytes,
             allocate,
             wall_ms(),
         );
-
-        // Most polls end with 304, and need not read the flags.
-        if result.as_ref().is_ok_and(|response| response.status == 200) {
-            for flag in store.in_order().values(prefix, None, wall_ms()) {
-                node.flag_warnings.check(flag);
-            }
-        }
         Ok(Attempt::without_wait(result))
     })
 }

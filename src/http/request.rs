@@ -1,7 +1,7 @@
 //! A request between its head and its response: authorised, routed to an operation, and perhaps
 //! still receiving its body.
 
-use crate::api::request::{Routed, operation_bytes};
+use crate::api::routes::Routed;
 use crate::api::{self, Head, Response, access};
 use crate::http::body::Body;
 use crate::http::connection::Transport;
@@ -34,7 +34,7 @@ impl Request {
         transport: Transport,
         reservation: &mut Reservation,
     ) -> Result<Self, Pause> {
-        let bytes = operation_bytes(head);
+        let bytes = head.operation_bytes();
         if bytes > SMALL_OPERATION_BYTES {
             let may_keep_body = matches!(head.method, "PUT" | "POST");
             let in_all = if may_keep_body { UNKNOWN_BYTES } else { bytes };

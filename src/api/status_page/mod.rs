@@ -7,18 +7,12 @@
 //! names, which `style.css` explains.
 
 mod overview;
-mod member_table;
 mod delays;
-mod latest;
-mod search;
-mod key_table;
-mod excerpt;
-mod units;
+mod keys;
+mod text;
 
-pub use self::latest::{LatestWrites, MAX_LATEST};
-pub use self::member_table::members_section;
-pub use self::overview::Overview;
-pub use self::search::Search;
+pub use self::keys::{LatestWrites, MAX_LATEST, Search};
+pub use self::overview::{Overview, members_section};
 
 use self::delays::write_delays;
 use crate::api::encoding::Sink;
@@ -115,7 +109,7 @@ fn write_minified(out: &mut String, css: &str) {
 
 #[cfg(test)]
 mod tests {
-    use super::member_table::MAX_SHOWN_MEMBERS;
+    use super::overview::MAX_SHOWN_MEMBERS;
     use super::*;
     use crate::api::pod_names::PodNames;
     use crate::api::problems::{Problem, ProblemKind};

@@ -1,7 +1,7 @@
 //! A feed: the keys with a prefix, then their changes, as Server-Sent Events (WHATWG HTML, section
 //! 9.2).
 //!
-//! A new client gets a `reset` event, then the *state* (a `put` for every key), then a `synced`
+//! A new client gets a `reset` event, then the state (a `put` for every key), then a `synced`
 //! event. From there on it gets a `put`, `delete` or `expire` for each change; pending changes of
 //! one key are coalesced. A client that applies the events has a copy of the prefix whenever the
 //! feed is up to date.
@@ -13,27 +13,24 @@
 //! An expired value stays in the feed until it is purged, which counts as a change. Going by the
 //! clock instead would miss a value that reappears because the clock was set back.
 
-mod event_writer;
-mod coalescing;
-
-pub use self::coalescing::{NumberedChange, latest_change_per_key};
-
-use self::event_writer::{EventWriter, Fit};
 use crate::api::body::NeedsMemory;
 use crate::api::encoding::Sink;
-use crate::api::key_state::KeyState;
 use crate::api::pod_names::PodNames;
-use crate::api::position::Position;
+use crate::api::position::{NumberedChange, Position, latest_change_per_key};
+use crate::api::representation::{KeyState, Representation};
 use crate::core::store::{Change, Scope, Store};
 
 /// An empty comment, which keeps the connection alive. No blank line follows it, because some
 /// clients would then report an empty event.
 pub const KEEP_ALIVE_COMMENT: &str = ":\n";
 
+/// An upper bound on the name, id and framing of an event.
+const EVENT_OVERHEAD_BYTES: usize = 64;
+
 /// One client's progress through the changes of a store.
 pub struct Feed {
     scope: Scope,
-    stage: Stage,
+    stage: FeedStage,
     /// How many of the store's changes the feed has dealt with, by sending or skipping them.
     seen: u64,
     /// The value of `seen` in the last id that was sent.
@@ -42,11 +39,11 @@ pub struct Feed {
     has_foreign_id: bool,
 }
 
-enum Stage {
+enum FeedStage {
     /// The client has to be told to discard its copy.
     Reset,
     /// The state is being sent, in the order of the keys and in several steps.
-    SendingState { last_key_sent: Option<String>, turn: Turn },
+    SendingState { last_key_sent: Option<String>, first: SendFirst },
     /// Only changes are left to send.
     Synced,
 }
@@ -55,9 +52,9 @@ enum Stage {
 ///
 /// Changes of the keys already sent cannot wait until the state is complete, because the store
 /// might forget them by then. Nor can they always go first: a large value may need a whole step,
-/// and the state has to end even if the changes never do. So the two take turns.
+/// and the state has to end even if the changes never do. So the two alternate.
 #[derive(Clone, Copy)]
-enum Turn {
+enum SendFirst {
     State,
     Changes,
 }
@@ -78,8 +75,8 @@ impl Feed {
     /// A feed that resumes at `last_id` if possible, and otherwise starts with a `reset`.
     pub fn new(scope: Scope, last_id: Option<Position>, store: &Store) -> Self {
         let (stage, seen) = match last_id {
-            Some(position) if position.is_resumable(store) => (Stage::Synced, position.count),
-            _ => (Stage::Reset, 0),
+            Some(position) if position.is_resumable(store) => (FeedStage::Synced, position.count),
+            _ => (FeedStage::Reset, 0),
         };
         let has_foreign_id = last_id.is_some_and(|position| position.node != store.node());
         Self { scope, stage, seen, seen_in_last_id: seen, has_foreign_id }
@@ -104,9 +101,9 @@ impl Feed {
             return Ok(FeedStep::Reset);
         }
 
-        if !self.is_turn_of_state() {
+        if !self.sends_state_first() {
             let fit = self.write_changes(store, events)?;
-            self.give_turn_to_state();
+            self.let_state_go_first();
 
             if fit == Fit::OutOfRoom {
                 return Ok(FeedStep::GoOn);
@@ -149,20 +146,20 @@ impl Feed {
 
     /// Whether the next step begins with a `reset`, because the feed could not resume.
     pub fn is_reset(&self) -> bool {
-        matches!(self.stage, Stage::Reset)
+        matches!(self.stage, FeedStage::Reset)
     }
 
     fn is_synced(&self) -> bool {
-        matches!(self.stage, Stage::Synced)
+        matches!(self.stage, FeedStage::Synced)
     }
 
-    fn is_turn_of_state(&self) -> bool {
-        matches!(self.stage, Stage::SendingState { turn: Turn::State, .. })
+    fn sends_state_first(&self) -> bool {
+        matches!(self.stage, FeedStage::SendingState { first: SendFirst::State, .. })
     }
 
-    fn give_turn_to_state(&mut self) {
-        if let Stage::SendingState { turn, .. } = &mut self.stage {
-            *turn = Turn::State;
+    fn let_state_go_first(&mut self) {
+        if let FeedStage::SendingState { first, .. } = &mut self.stage {
+            *first = SendFirst::State;
         }
     }
 
@@ -177,7 +174,7 @@ impl Feed {
         out.push_str("data: {}\n\n");
 
         self.seen = store.changes.count();
-        self.stage = Stage::SendingState { last_key_sent: None, turn: Turn::State };
+        self.stage = FeedStage::SendingState { last_key_sent: None, first: SendFirst::State };
     }
 
     /// Writes as many keys of the state as fit, and `synced` after the last.
@@ -186,12 +183,14 @@ impl Feed {
         store: &mut Store,
         events: &mut EventWriter<'_>,
     ) -> Result<(), NeedsMemory> {
-        let Stage::SendingState { last_key_sent, turn } = &mut self.stage else { return Ok(()) };
+        let FeedStage::SendingState { last_key_sent, first } = &mut self.stage else {
+            return Ok(());
+        };
 
         // The store sorts its keys on demand, a part with each call.
         let is_sorted = store.extend_order();
         if !is_sorted {
-            *turn = Turn::Changes;
+            *first = SendFirst::Changes;
             return Ok(());
         }
 
@@ -205,7 +204,7 @@ impl Feed {
                 // If not even one key has fitted, the state goes first in the next step.
                 if let Some(key) = last_written {
                     *last_key_sent = Some(String::from(key));
-                    *turn = Turn::Changes;
+                    *first = SendFirst::Changes;
                 }
                 return Ok(());
             }
@@ -220,7 +219,7 @@ impl Feed {
         out.push_str("event: synced\n");
         self.write_id(store, out);
         out.push_str("data: {}\n\n");
-        self.stage = Stage::Synced;
+        self.stage = FeedStage::Synced;
     }
 
     /// Writes as many of the pending changes as fit.
@@ -253,11 +252,11 @@ impl Feed {
     /// A change of a key that the state has not reached is left out: the state will include it.
     fn has_to_send(&self, change: &Change) -> bool {
         let has_state_reached_key = match &self.stage {
-            Stage::Reset => false,
-            Stage::SendingState { last_key_sent, .. } => {
+            FeedStage::Reset => false,
+            FeedStage::SendingState { last_key_sent, .. } => {
                 last_key_sent.as_deref().is_some_and(|last_key| &*change.key <= last_key)
             }
-            Stage::Synced => true,
+            FeedStage::Synced => true,
         };
         has_state_reached_key && self.scope.includes(change)
     }
@@ -265,5 +264,47 @@ impl Feed {
     fn write_id(&mut self, store: &Store, out: &mut String) {
         self.seen_in_last_id = self.seen;
         writeln!(out, "id: {}", Position { node: store.node(), count: self.seen });
+    }
+}
+
+/// Formats the states of keys as events, within the room that one step has.
+struct EventWriter<'a> {
+    out: &'a mut String,
+    /// The length that `out` may reach.
+    room: usize,
+    names: &'a PodNames,
+    /// The time from which a key's remaining time to live is counted.
+    now_ms: u64,
+}
+
+#[must_use]
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fit {
+    Written,
+    /// An event did not fit behind the earlier ones, and is left for the next step.
+    OutOfRoom,
+}
+
+impl EventWriter<'_> {
+    /// Writes a `put`, `delete` or `expire` event. Fails if the event would not even fit alone.
+    fn write(&mut self, item: &KeyState<'_>, id: Option<Position>) -> Result<Fit, NeedsMemory> {
+        let out = &mut *self.out;
+        let bytes = EVENT_OVERHEAD_BYTES + Representation::Lines.max_item_bytes(item, self.names);
+        if out.len() + bytes > self.room {
+            return if out.is_empty() { Err(NeedsMemory { bytes }) } else { Ok(Fit::OutOfRoom) };
+        }
+
+        out.push_str(match item.value() {
+            Some(_) => "event: put\n",
+            None if item.has_expired => "event: expire\n",
+            None => "event: delete\n",
+        });
+        if let Some(id) = id {
+            writeln!(out, "id: {id}");
+        }
+        out.push_str("data: ");
+        item.write_json_line(out, self.names, self.now_ms);
+        out.push('\n');
+        Ok(Fit::Written)
     }
 }

@@ -1,0 +1,248 @@
+//! What the head of a request says: its target, its headers, and the parameters in its query, such
+//! as `k=KEY&wait=30s`. Each is checked as it is read.
+
+use crate::api::decoding::{decode_field, split_fields};
+use crate::api::preconditions::Preconditions;
+use crate::api::response::Response;
+use crate::core::duration::parse_duration;
+use crate::core::wire::MAX_KEY_BYTES;
+use std::borrow::Cow;
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+
+/// Enough for the longest key, percent-encoded, and other parameters.
+pub const MAX_TARGET_BYTES: usize = 4 * MAX_KEY_BYTES;
+
+/// The longest target with several keys. Keys may repeat, so only this bounds their number.
+pub const MAX_KEYS_TARGET_BYTES: usize = 64 * 1024;
+
+/// The method, target and headers of a request. They stay in the server's buffer.
+pub struct Head<'a> {
+    pub method: &'a str,
+    /// The request target as it was sent, such as `/map?k=a%2Fb`.
+    pub target: &'a str,
+    /// Looks up a header by its name. Repeated headers are joined with commas.
+    pub header: &'a dyn Fn(&'static str) -> Option<Cow<'a, str>>,
+}
+
+/// The parts of a request target, still percent-encoded.
+pub(crate) struct TargetParts<'a> {
+    /// Only a target in absolute form, such as `http://localhost/map`, has an authority
+    /// (RFC 9112, section 3.2.2).
+    pub authority: Option<&'a str>,
+    pub path: &'a str,
+    pub query: &'a str,
+}
+
+impl<'a> Head<'a> {
+    pub(crate) fn header(&self, name: &'static str) -> Option<Cow<'a, str>> {
+        (self.header)(name)
+    }
+
+    pub(crate) fn is_get_or_head(&self) -> bool {
+        matches!(self.method, "GET" | "HEAD")
+    }
+
+    /// The `Accept` header; empty if there is none.
+    pub(crate) fn accept(&self) -> Cow<'a, str> {
+        self.header("Accept").unwrap_or_default()
+    }
+
+    /// `If-Match` and `If-None-Match`.
+    pub(crate) fn etag_preconditions(&self) -> Result<Preconditions, Response> {
+        let if_match = self.header("If-Match");
+        let if_none_match = self.header("If-None-Match");
+
+        Preconditions::parse(if_match.as_deref(), if_none_match.as_deref()).ok_or_else(|| {
+            let reason = "If-Match and If-None-Match must be * or a comma-separated list of quoted \
+                          versions, as in ETag";
+            Response::problem(400, reason)
+        })
+    }
+
+    /// `If-Match`, `If-None-Match` and `If-Unmodified-Since`.
+    ///
+    /// A read ignores a malformed date, as RFC 9110 says. A write is refused instead, because it
+    /// would otherwise go through without the protection that the client asked for.
+    pub(crate) fn all_preconditions(&self) -> Result<Preconditions, Response> {
+        let mut preconditions = self.etag_preconditions()?;
+        let Some(date) = self.header("If-Unmodified-Since") else { return Ok(preconditions) };
+
+        let is_malformed = preconditions.set_unmodified_since(&date).is_none();
+        if is_malformed && !self.is_get_or_head() {
+            let reason = "If-Unmodified-Since must be a date as in Last-Modified";
+            return Err(Response::problem(400, reason));
+        }
+        Ok(preconditions)
+    }
+
+    /// An upper bound on the memory that the operation for this head takes, including the copies
+    /// that are made to carry it out.
+    pub(crate) fn operation_bytes(&self) -> usize {
+        const COPIES: usize = 3;
+        const OVERHEAD_PER_KEY: usize = 80;
+
+        let header_bytes = |name| self.header(name).map_or(0, |value| value.len());
+        let text_bytes =
+            self.target.len() + header_bytes("If-Match") + header_bytes("If-None-Match");
+        let further_keys = self.target.bytes().filter(|byte| *byte == b'&').count();
+        COPIES * text_bytes + OVERHEAD_PER_KEY * further_keys
+    }
+
+    pub(crate) fn split_target(&self) -> TargetParts<'a> {
+        let (before_query, query) = self.target.split_once('?').unwrap_or((self.target, ""));
+        let Some(after_scheme) = strip_http_scheme(before_query) else {
+            return TargetParts { authority: None, path: before_query, query };
+        };
+
+        let (authority, path) = match after_scheme.find('/') {
+            Some(slash) => after_scheme.split_at(slash),
+            None => (after_scheme, "/"),
+        };
+        TargetParts { authority: Some(authority), path, query }
+    }
+}
+
+fn strip_http_scheme(url: &str) -> Option<&str> {
+    let (scheme, rest) = url.split_at_checked("http://".len())?;
+    scheme.eq_ignore_ascii_case("http://").then_some(rest)
+}
+
+/// A query. A route reads each parameter that it knows exactly once, and then calls
+/// [`Parameters::refuse_unread`] to reject any others.
+///
+/// Every lookup scans the text, because a parsed list could take 24 times as much memory.
+pub struct Parameters<'a> {
+    query: &'a str,
+    /// How many parameters have not been read yet.
+    unread: usize,
+}
+
+impl<'a> Parameters<'a> {
+    /// Checks that all names and values can be decoded.
+    pub fn parse(query: &'a str) -> Result<Self, Response> {
+        let mut unread = 0;
+        for (name, value) in split_fields(query) {
+            decode_field(name)?;
+            decode_field(value)?;
+            unread += 1;
+        }
+        Ok(Self { query, unread })
+    }
+
+    /// Checks the values of all `k` parameters, and returns the first `max_collected` of them.
+    pub fn keys(
+        &mut self,
+        max_key_bytes: usize,
+        max_collected: usize,
+    ) -> Result<Vec<String>, Response> {
+        let mut keys = Vec::new();
+        for encoded in self.encoded_values("k") {
+            let key = checked_key(decode_field(encoded)?, max_key_bytes)?;
+            self.unread -= 1;
+            if keys.len() < max_collected {
+                keys.push(key);
+            }
+        }
+        Ok(keys)
+    }
+
+    /// The keys that a GET or DELETE names in its `k` parameters.
+    pub fn named_keys(&mut self, head: &Head<'_>) -> Result<Vec<String>, Response> {
+        let allows_several = head.target.len() <= MAX_KEYS_TARGET_BYTES;
+
+        // If only one key is allowed, collecting two is enough to notice that there are too many.
+        let max_collected = if allows_several { usize::MAX } else { 2 };
+        let keys = self.keys(MAX_KEY_BYTES, max_collected)?;
+        if keys.len() > 1 && !allows_several {
+            return Err(target_too_long(MAX_KEYS_TARGET_BYTES));
+        }
+        Ok(keys)
+    }
+
+    /// The value of a parameter that may be given only once.
+    pub fn text(&mut self, name: &'static str) -> Result<Option<Cow<'a, str>>, Response> {
+        if self.unread == 0 {
+            return Ok(None);
+        }
+
+        let mut values = self.encoded_values(name);
+        let Some(value) = values.next() else { return Ok(None) };
+        if values.next().is_some() {
+            return Err(invalid(format_args!("{name} is given more than once")));
+        }
+
+        self.unread -= 1;
+        decode_field(value).map(Some)
+    }
+
+    /// A boolean that defaults to `false`. Case is ignored, since Python and .NET write `True`.
+    pub fn flag(&mut self, name: &'static str) -> Result<bool, Response> {
+        let Some(text) = self.text(name)? else { return Ok(false) };
+
+        let flag = text.to_ascii_lowercase().parse();
+        flag.map_err(|_| invalid(format_args!("{name} must be true or false")))
+    }
+
+    pub fn duration_ms(
+        &mut self,
+        name: &'static str,
+        allowed_ms: RangeInclusive<u64>,
+    ) -> Result<Option<u64>, Response> {
+        let Some(text) = self.text(name)? else { return Ok(None) };
+
+        match parse_duration(&text).map(|duration| u64::try_from(duration.as_millis())) {
+            Some(Ok(ms)) if allowed_ms.contains(&ms) => Ok(Some(ms)),
+            _ => Err(invalid(format_args!(
+                "{name} is a duration from {} ms to {} s, such as 250ms or 30s",
+                allowed_ms.start(),
+                allowed_ms.end() / 1000
+            ))),
+        }
+    }
+
+    /// A number from 1 to `max`.
+    pub fn number(&mut self, name: &'static str, max: usize) -> Result<Option<usize>, Response> {
+        let Some(text) = self.text(name)? else { return Ok(None) };
+
+        match text.parse() {
+            Ok(number) if (1..=max).contains(&number) => Ok(Some(number)),
+            _ => Err(invalid(format_args!("{name} must be a number from 1 to {max}"))),
+        }
+    }
+
+    /// Refuses the request with the text `usage` if it has a parameter that the route did not read.
+    pub fn refuse_unread(&self, usage: &str) -> Result<(), Response> {
+        if self.unread == 0 { Ok(()) } else { Err(invalid(usage)) }
+    }
+
+    fn encoded_values(&self, wanted: &'static str) -> impl Iterator<Item = &'a str> + use<'a> {
+        split_fields(self.query)
+            .filter(move |(name, _)| decode_field(name).is_ok_and(|name| name == wanted))
+            .map(|(_, value)| value)
+    }
+}
+
+/// The 422 for a request that is well-formed, but whose parameters or body make no sense.
+pub fn invalid(reason: impl Display) -> Response {
+    Response::problem(422, reason)
+}
+
+/// Refuses a key longer than `max_bytes`, which is the configured limit for a write and the
+/// protocol's limit for anything else.
+pub fn checked_key(key: Cow<'_, str>, max_bytes: usize) -> Result<String, Response> {
+    let length = key.len();
+    if length <= max_bytes {
+        return Ok(key.into_owned());
+    }
+
+    // The setting is named only if raising it would help.
+    let setting = if max_bytes < MAX_KEY_BYTES { " (MAX_KEY_BYTES)" } else { "" };
+    let reason = format!("the key has {length} bytes; the limit is {max_bytes}{setting}");
+    Err(Response::problem(400, reason))
+}
+
+pub fn target_too_long(max_bytes: usize) -> Response {
+    let reason = format!("the URL is longer than {max_bytes} bytes: name fewer keys");
+    Response::problem(414, reason)
+}

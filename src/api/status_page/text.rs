@@ -1,0 +1,231 @@
+//! How the status page shows things to a person: arbitrary text and bytes safely in HTML, and sizes
+//! and durations in the units that read best.
+
+use crate::api::encoding::Sink;
+use crate::api::unprintable::is_invisible;
+
+/// How much of a key or value an [`Excerpt`] keeps.
+pub const MAX_KEPT_BYTES: usize = 256;
+
+/// How many bytes of binary data are shown.
+const MAX_HEX_BYTES: usize = 12;
+
+const KIB: u64 = 1024;
+const MIB: u64 = 1024 * KIB;
+
+const SECOND_MS: u64 = 1_000;
+const MINUTE_MS: u64 = 60 * SECOND_MS;
+const HOUR_MS: u64 = 60 * MINUTE_MS;
+const DAY_MS: u64 = 24 * HOUR_MS;
+const TWO_DAYS_MS: u64 = 2 * DAY_MS;
+
+/// Appends `text`, escaped for the content of an element or for a quoted attribute. Invisible
+/// characters are spelled out, such as `\u{202e}`.
+///
+/// The text is truncated to `columns` characters as displayed. A column takes at most 5 bytes.
+/// Returns whether all of it has fitted.
+pub fn escape(out: &mut String, text: &str, columns: usize) -> bool {
+    let mut columns_left = columns;
+    for char in text.chars() {
+        let width = if is_invisible(char) { char.escape_default().len() } else { 1 };
+        if width > columns_left {
+            return false;
+        }
+        columns_left -= width;
+
+        match char {
+            '&' => out.push_str("&amp;"),
+            '<' => out.push_str("&lt;"),
+            '>' => out.push_str("&gt;"),
+            '"' => out.push_str("&#34;"),
+            '\'' => out.push_str("&#39;"),
+            _ if is_invisible(char) => out.extend(char.escape_default()),
+            _ => out.push(char),
+        }
+    }
+    true
+}
+
+/// The beginning of a key or value, copied out of the store.
+pub struct Excerpt {
+    beginning: Box<[u8]>,
+    whole_len: usize,
+}
+
+impl Excerpt {
+    pub fn of(whole: &[u8]) -> Self {
+        let beginning = &whole[..whole.len().min(MAX_KEPT_BYTES)];
+        Self { beginning: beginning.into(), whole_len: whole.len() }
+    }
+
+    /// All the bytes, if none were left out.
+    pub fn whole(&self) -> Option<&[u8]> {
+        (!self.is_partial()).then_some(&self.beginning)
+    }
+
+    /// Appends the excerpt as HTML, followed by the full size if anything is left out. The page's
+    /// own remarks are set in `<i>`, which escaped text cannot imitate.
+    pub fn write(&self, out: &mut String, columns: usize) {
+        let has_fitted = match self.text() {
+            Some("") => return out.push_str("<i>empty</i>"),
+            Some(text) => escape(out, text, columns),
+            None => self.write_hex(out),
+        };
+
+        if !has_fitted || self.is_partial() {
+            write!(out, "… <i>{}</i>", readable_size(self.whole_len as u64));
+        }
+    }
+
+    /// Returns whether all bytes have fitted.
+    fn write_hex(&self, out: &mut String) -> bool {
+        out.push_str("<i>not UTF-8:</i>");
+        for byte in self.beginning.iter().take(MAX_HEX_BYTES) {
+            write!(out, " {byte:02x}");
+        }
+        self.whole_len <= MAX_HEX_BYTES
+    }
+
+    /// The excerpt as UTF-8, without a last character that was split by taking the excerpt.
+    fn text(&self) -> Option<&str> {
+        let error = match std::str::from_utf8(&self.beginning) {
+            Ok(text) => return Some(text),
+            Err(error) => error,
+        };
+
+        let ends_within_character = error.error_len().is_none();
+        if ends_within_character && self.is_partial() {
+            std::str::from_utf8(&self.beginning[..error.valid_up_to()]).ok()
+        } else {
+            None
+        }
+    }
+
+    fn is_partial(&self) -> bool {
+        self.beginning.len() < self.whole_len
+    }
+}
+
+/// A size such as `2.5 KiB`, rounded to the nearest tenth.
+pub fn readable_size(bytes: u64) -> String {
+    let (unit_bytes, unit) = match bytes {
+        0..KIB => return format!("{bytes} B"),
+        KIB..MIB => (KIB, "KiB"),
+        MIB.. => (MIB, "MiB"),
+    };
+
+    let half_a_tenth = unit_bytes.div_ceil(20);
+    let rounded = bytes.saturating_add(half_a_tenth);
+    let whole_units = rounded / unit_bytes;
+    let tenths = (rounded % unit_bytes) * 10 / unit_bytes;
+    format!("{whole_units}.{tenths} {unit}")
+}
+
+/// A duration such as `3 min`, rounded down.
+pub fn readable_duration(ms: u64) -> String {
+    match ms {
+        0..SECOND_MS => format!("{ms} ms"),
+        SECOND_MS..MINUTE_MS => format!("{} s", ms / SECOND_MS),
+        MINUTE_MS..HOUR_MS => format!("{} min", ms / MINUTE_MS),
+        HOUR_MS..TWO_DAYS_MS => format!("{} h", ms / HOUR_MS),
+        TWO_DAYS_MS.. => format!("{} d", ms / DAY_MS),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn escaped(text: &str) -> String {
+        let mut out = String::new();
+        assert!(escape(&mut out, text, usize::MAX));
+        out
+    }
+
+    #[test]
+    fn markup_is_escaped() {
+        assert_eq!(
+            escaped("<script>alert('1' & \"2\")</script>"),
+            "&lt;script&gt;alert(&#39;1&#39; &amp; &#34;2&#34;)&lt;/script&gt;"
+        );
+        assert_eq!(escaped("é🦀 naïve"), "é🦀 naïve");
+    }
+
+    #[test]
+    fn what_cannot_be_seen_is_escaped() {
+        assert_eq!(escaped("a\r\n\t\0\u{1b}b"), r"a\r\n\t\u{0}\u{1b}b");
+        assert_eq!(escaped("\u{7f}\u{85}\u{9f}\u{2028}"), r"\u{7f}\u{85}\u{9f}\u{2028}");
+        assert_eq!(escaped("evil\u{202e}txt.exe\u{2066}"), r"evil\u{202e}txt.exe\u{2066}");
+        assert_eq!(escaped("\u{feff}\u{200b}\u{e0041}"), r"\u{feff}\u{200b}\u{e0041}");
+    }
+
+    #[test]
+    fn a_text_is_cut_between_characters_and_never_within_an_escape() {
+        for (text, columns, wanted) in [
+            ("abc", 3, ("abc", true)),
+            ("abcd", 3, ("abc", false)),
+            ("ab&&", 3, ("ab&amp;", false)),
+            ("ab\u{1}", 7, (r"ab\u{1}", true)),
+            ("ab\u{1}", 6, ("ab", false)),
+            ("🦀🦀", 1, ("🦀", false)),
+            ("", 0, ("", true)),
+        ] {
+            let mut out = String::new();
+            let has_fitted = escape(&mut out, text, columns);
+            assert_eq!((&*out, has_fitted), wanted, "{text:?} in {columns}");
+        }
+    }
+
+    #[test]
+    fn a_column_takes_five_bytes_at_most() {
+        let mut out = String::new();
+        for char in '\0'..=char::MAX {
+            out.clear();
+            let is_whole = escape(&mut out, char.encode_utf8(&mut [0; 4]), 1);
+
+            assert!(out.len() <= 5 && is_whole != out.is_empty(), "{char:?}: {out}");
+            assert!(is_whole || is_invisible(char));
+        }
+    }
+
+    fn shown(whole: &[u8]) -> String {
+        let mut out = String::new();
+        Excerpt::of(whole).write(&mut out, 20);
+        out
+    }
+
+    #[test]
+    fn any_bytes_are_shown_with_what_is_left_out() {
+        assert_eq!(shown(b""), "<i>empty</i>");
+        assert_eq!(shown(b"<b>"), "&lt;b&gt;");
+        assert_eq!(shown(&[b'x'; 2048]), format!("{}… <i>2.0 KiB</i>", "x".repeat(20)));
+        assert_eq!(shown(b"\xff\0<"), "<i>not UTF-8:</i> ff 00 3c");
+        assert_eq!(
+            shown(&[0xfe; 2 << 20]),
+            format!("<i>not UTF-8:</i>{}… <i>2.0 MiB</i>", " fe".repeat(12))
+        );
+    }
+
+    #[test]
+    fn a_value_is_text_if_only_its_excerpt_ends_within_a_character() {
+        let text = format!("a{}", "é".repeat(200));
+        assert_eq!(shown(text.as_bytes()), format!("a{}… <i>401 B</i>", "é".repeat(19)));
+
+        // Here the value itself ends within a character.
+        assert_eq!(shown(b"a\xc3"), "<i>not UTF-8:</i> 61 c3");
+    }
+
+    #[test]
+    fn durations_are_rounded_down() {
+        for (ms, wanted) in [
+            (0, "0 ms"),
+            (999, "999 ms"),
+            (59_999, "59 s"),
+            (3_599_999, "59 min"),
+            (172_799_999, "47 h"),
+            (172_800_000, "2 d"),
+        ] {
+            assert_eq!(readable_duration(ms), wanted);
+        }
+    }
+}
