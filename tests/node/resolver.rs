@@ -317,6 +317,15 @@ fn aliases_are_followed() {
 }
 
 #[test]
+fn a_nameservers_addresses_replace_those_of_the_system() {
+    let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
+    *pod.machine.system.lock().unwrap() = vec![[192, 0, 2, 1].into()];
+    dns.set(|_| Addresses(v4(3)));
+
+    pod.assert_finds(&v4(3));
+}
+
+#[test]
 fn the_hosts_file_overrides_dns() {
     let (mut pod, [dns]) = Pod::new("gossip", KUBERNETES);
     *pod.machine.system.lock().unwrap() = v4(1);

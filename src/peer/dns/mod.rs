@@ -1,19 +1,169 @@
-//! Looking up the names of `SERVICE_DNS_NAME`, which list the peers.
-//!
-//! The system's resolver comes first, since it knows hosts files and mDNS. But it has no deadline,
-//! cannot tell "no such name" from a failure, and walks the search list every time. With musl it
-//! also drops a good A reply over a bad AAAA reply, and cuts long lists short without saying so.
-//! So the nameservers are asked directly too. Once a question to one of them has worked, later
-//! look-ups repeat only that question.
+//! The threads that look up the names of `SERVICE_DNS_NAME` and `READY_DNS_NAME` again and again,
+//! and hand the results to the node's members. A name is identified by its index among them all.
 
-mod look_ups;
 mod resolver;
-mod platform;
 mod system;
 mod etc_files;
 mod nameservers;
 mod message;
 
-pub use look_ups::{look_up_once, start};
-pub use platform::Platform;
 pub use resolver::Resolver;
+pub use system::Platform;
+
+use crate::config::Host;
+use crate::core::gossip::{Event, Resolution};
+use crate::node::{Counter, Node};
+use crate::sys::threads::supervise;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+use system::OperatingSystem;
+
+/// Failures are not logged right after the start, since the first pods run before DNS lists them.
+const FIRST_WARNING_AFTER: Duration = Duration::from_secs(2);
+const WARN_EVERY: Duration = Duration::from_secs(60);
+
+/// Starts a thread for each name, so that a look-up that hangs delays no other name.
+pub fn start(node: &Arc<Node>) -> io::Result<()> {
+    let hosts = node.config.service.iter().chain(&node.config.ready_service);
+    for (name_index, host) in hosts.enumerate() {
+        if let Some(address) = literal_address(host) {
+            record_look_up(node, name_index, Resolution::Complete(vec![address]));
+        } else {
+            let node = node.clone();
+            let host = host.clone();
+            supervise("resolve", move || keep_resolving(&node, name_index, &host))?;
+        }
+    }
+    Ok(())
+}
+
+/// All addresses of a host, or why they are unknown.
+pub fn look_up_once(host: &Host) -> Result<Vec<SocketAddr>, &'static str> {
+    if let Some(address) = literal_address(host) {
+        return Ok(vec![address]);
+    }
+
+    let mut answer = Resolution::Unknown;
+    let mut resolver = Resolver::new(&host.name, host.port, Arc::new(OperatingSystem));
+    resolver.look_up(None, &mut |resolution| answer = resolution)?;
+    let Resolution::Complete(mut addresses) = answer else { return Err("the answer is truncated") };
+
+    addresses.sort_unstable();
+    addresses.dedup();
+    Ok(addresses)
+}
+
+/// The address of a host whose name is an IP address.
+fn literal_address(host: &Host) -> Option<SocketAddr> {
+    let ip = host.name.parse().ok()?;
+    Some(SocketAddr::new(ip, host.port))
+}
+
+fn keep_resolving(node: &Node, name_index: usize, host: &Host) {
+    let is_ready_name = name_index >= node.config.service.len();
+    let mut resolver = Resolver::new(&host.name, host.port, Arc::new(OperatingSystem));
+    let mut log = LookUpLog { name: &host.name, warned_at: None, has_worked: false };
+
+    loop {
+        let own_ip = node.advertise_address.get().map(SocketAddr::ip);
+        let record = &mut |resolution| record_look_up(node, name_index, resolution);
+        match resolver.look_up(own_ip, record) {
+            // It is normal that no pod is ready. An outage of DNS shows in the other names too.
+            _ if is_ready_name => {}
+            Ok(address_count) => log.note_success(address_count),
+            Err(reason) => {
+                log.note_failure(node, reason);
+                node.metrics.count(Counter::FailedLookUps);
+            }
+        }
+
+        wait_until_due(node, name_index);
+    }
+}
+
+/// Hands a result to the members. Only a change wakes the gossip thread.
+fn record_look_up(node: &Node, name_index: usize, resolution: Resolution<SocketAddr>) {
+    // A sidecar started without any settings has no cluster to miss, and many desktop resolvers
+    // answer its single-label default name with an error. So an error counts as "no such name".
+    let is_standalone = !node.config.is_service_set && node.config.pod_ip.is_none();
+    let resolution = match resolution {
+        Resolution::Unknown if is_standalone => Resolution::NotYet,
+        Resolution::Complete(addresses) if !could_list_this_pod(node, &addresses) => {
+            Resolution::Foreign(addresses)
+        }
+        unchanged => unchanged,
+    };
+
+    let has_changed = node.members().record_look_up(name_index, resolution, node.uptime_ms());
+    if has_changed {
+        node.send_event(Event::Changed);
+    }
+    node.recheck_confirmations();
+}
+
+/// Whether any of the addresses has the IP family and the port of this pod.
+fn could_list_this_pod(node: &Node, addresses: &[SocketAddr]) -> bool {
+    let Some(pod_ip) = node.config.pod_ip else { return false };
+
+    addresses.iter().any(|address| {
+        address.is_ipv4() == pod_ip.is_ipv4()
+            && address.port() == node.config.peer_bind_addresses[0].port()
+    })
+}
+
+fn wait_until_due(node: &Node, name_index: usize) {
+    let mut members = node.members();
+    loop {
+        let wait_ms = members.discovery.due_ms(name_index).saturating_sub(node.uptime_ms());
+        if wait_ms == 0 {
+            return;
+        }
+
+        let woken = node.look_up_rescheduled.wait_timeout(members, Duration::from_millis(wait_ms));
+        (members, _) = woken.unwrap_or_else(PoisonError::into_inner);
+    }
+}
+
+/// Logs that the look-ups of one name fail, and when they work again.
+struct LookUpLog<'a> {
+    name: &'a str,
+    /// The uptime at the latest warning, until a look-up succeeds.
+    warned_at: Option<Duration>,
+    has_worked: bool,
+}
+
+impl LookUpLog<'_> {
+    fn note_success(&mut self, address_count: usize) {
+        if self.warned_at.take().is_some() {
+            let name = self.name;
+            let again = if self.has_worked { " again" } else { "" };
+            log::info!(
+                "look-up of SERVICE_DNS_NAME works{again}: {name}: {address_count} addresses"
+            );
+        }
+        self.has_worked = true;
+    }
+
+    fn note_failure(&mut self, node: &Node, reason: &str) {
+        let next_warning_at = match self.warned_at {
+            Some(warned_at) => warned_at + WARN_EVERY,
+            None => FIRST_WARNING_AFTER,
+        };
+        let uptime = node.uptime();
+        if uptime < next_warning_at {
+            return;
+        }
+        self.warned_at = Some(uptime);
+
+        let effect = if self.has_worked {
+            "keeping the previous addresses"
+        } else if node.members().all().is_empty() {
+            "this pod knows no other, and its writes stay here"
+        } else {
+            "only the other names are in use"
+        };
+        log::warn!("look-up of SERVICE_DNS_NAME fails: {}: {reason}; {effect}", self.name);
+    }
+}

@@ -1,15 +1,18 @@
-//! Looks up one name again and again, and decides between the two ways to do so: the system's
-//! resolver, and direct questions to the nameservers.
+//! Looks up one name again and again, through the system's resolver and the nameservers.
 //!
-//! A *full name* is the name within one search domain of resolv.conf. The *source* is the full name
-//! and the nameserver that last gave addresses; while it works, nothing else is asked.
+//! The system's resolver comes first, since it knows hosts files and mDNS. But it cannot tell "no
+//! such name" from a failure, and walks the search list every time. With musl it also drops a good
+//! A reply over a bad AAAA reply, and cuts long lists short without saying so.
+//!
+//! So the nameservers are asked directly too, and one rule decides: **a nameserver's addresses
+//! replace those of the system, unless the name is in /etc/hosts.** Once a question to a nameserver
+//! has brought addresses, later look-ups repeat only that question.
 
 use crate::core::gossip::Resolution;
 use crate::peer::dns::etc_files::{SearchOrder, is_in_hosts_file};
 use crate::peer::dns::message::DnsReply;
 use crate::peer::dns::nameservers::{self, Family};
-use crate::peer::dns::platform::Platform;
-use crate::peer::dns::system::SystemResolver;
+use crate::peer::dns::system::{Platform, SystemResolver};
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -18,7 +21,7 @@ use std::time::{Duration, Instant};
 /// How long the system's resolver gets before the nameservers are asked.
 const SYSTEM_HEAD_START: Duration = Duration::from_millis(300);
 
-/// How long the system's resolver gets for a name that the nameservers do not know.
+/// How long the system's resolver gets for a name that only it knows.
 const SYSTEM_TIMEOUT: Duration = Duration::from_secs(5);
 
 const IS_MUSL: bool = cfg!(target_env = "musl");
@@ -38,23 +41,30 @@ const KEEP_FAMILY_FOR: Duration = Duration::from_secs(300);
 
 /// Looks up one name repeatedly, and remembers what worked.
 pub struct Resolver {
+    name: String,
+    port: u16,
+    platform: Arc<dyn Platform>,
     system: Arc<SystemResolver>,
     /// What resolv.conf said at the last look-up.
     order: SearchOrder,
-    source: Option<Source>,
-    /// For how many look-ups the source has been a fallback: anything but the first full name at
-    /// the first nameserver. 0 while it is that first choice.
+    answered_by: AnsweredBy,
+    /// For how many look-ups the question has been a fallback: anything but the first search domain
+    /// at the first nameserver. 0 while it is that first choice.
     fallback_uses: u64,
     /// The latest addresses from the nameservers, indexed by [`Family`].
     families: [FamilyAddresses; 2],
-    /// Whether the latest addresses came from the system's resolver alone.
-    is_system_only: bool,
 }
 
+/// Where the latest addresses came from, and so where the next look-up begins.
 #[derive(Clone)]
-struct Source {
-    full_name: Vec<u8>,
-    server: IpAddr,
+enum AnsweredBy {
+    Nobody,
+    System,
+    Nameserver {
+        server: IpAddr,
+        /// The name within the search domain that had addresses.
+        full_name: Vec<u8>,
+    },
 }
 
 struct FamilyAddresses {
@@ -78,12 +88,14 @@ impl Resolver {
     pub fn new(name: &str, port: u16, platform: Arc<dyn Platform>) -> Self {
         let no_addresses = || FamilyAddresses { ips: Vec::new(), updated_at: Instant::now() };
         Self {
-            system: Arc::new(SystemResolver::new(name, port, platform)),
+            name: name.to_owned(),
+            port,
+            system: Arc::new(SystemResolver::new(name, port, platform.clone())),
+            platform,
             order: SearchOrder::default(),
-            source: None,
+            answered_by: AnsweredBy::Nobody,
             fallback_uses: 0,
             families: [no_addresses(), no_addresses()],
-            is_system_only: false,
         }
     }
 
@@ -117,56 +129,61 @@ impl Resolver {
         report: &mut dyn FnMut(Resolution<SocketAddr>),
     ) -> LookUpResult {
         self.follow_resolv_conf();
-        if self.fallback_uses > 0 {
-            self.fallback_uses += 1;
-        }
 
-        if is_in_hosts_file(self.system.platform.open("/etc/hosts"), &self.system.name) {
+        if is_in_hosts_file(self.platform.open("/etc/hosts"), &self.name) {
             return self.find_in_hosts_file();
         }
-        if let Some(found) = self.ask_source(own_ip) {
+        if let Some(found) = self.repeat_question(own_ip) {
             self.system.abandon();
             return Ok(found);
         }
 
-        let from_system = self.ask_system(report);
+        let mut from_system = self.ask_system(report);
         let from_nameservers = self.search(own_ip);
-        if from_nameservers.as_ref().is_ok_and(|found| found.supersedes(&from_system)) {
+        if from_nameservers.as_ref().is_ok_and(|found| !found.addresses.is_empty()) {
             self.system.abandon();
             return from_nameservers;
         }
 
-        match self.settle_for_system(from_system) {
-            Some(addresses) => Ok(Found::from_system_dns(addresses)),
-            None => from_nameservers,
+        // The system's resolver may have finished during the search.
+        from_system.extend(self.system.take_answer(Duration::ZERO));
+        if from_system.is_empty() {
+            return from_nameservers;
         }
+
+        self.answered_by = AnsweredBy::System;
+        Ok(Found::from_system(from_system))
     }
 
-    /// Forgets the source if resolv.conf has changed: the old nameserver may go on answering,
-    /// wrongly.
+    /// Starts afresh if resolv.conf has changed: the old nameserver may go on answering, wrongly.
     fn follow_resolv_conf(&mut self) {
-        let resolv_conf = self.system.platform.open("/etc/resolv.conf");
-        let order = SearchOrder::read(resolv_conf, &self.system.name);
+        let order = SearchOrder::read(self.platform.open("/etc/resolv.conf"), &self.name);
         if order != self.order {
             self.order = order;
-            self.source = None;
+            self.answered_by = AnsweredBy::Nobody;
         }
     }
 
-    /// The hosts file overrides DNS, so only the system's resolver is asked.
     fn find_in_hosts_file(&mut self) -> LookUpResult {
-        self.is_system_only = false;
-        let from_system = self.system.resolve(SYSTEM_TIMEOUT);
-        let addresses = self.settle_for_system(from_system).ok_or("/etc/hosts gives no address")?;
+        let addresses = self.system.resolve(SYSTEM_TIMEOUT);
+        if addresses.is_empty() {
+            return Err("/etc/hosts gives no address");
+        }
 
+        self.answered_by = AnsweredBy::System;
         let is_truncated = IS_MUSL && addresses.len() == MUSL_MAX_ADDRESSES;
         Ok(Found { addresses, is_truncated })
     }
 
     /// Repeats the question that worked last time; `None` if a full search is needed.
-    fn ask_source(&mut self, own_ip: Option<IpAddr>) -> Option<Found> {
-        let source = self.source.clone()?;
-        let found = self.ask(&source.full_name, source.server, own_ip).ok()?;
+    fn repeat_question(&mut self, own_ip: Option<IpAddr>) -> Option<Found> {
+        let AnsweredBy::Nameserver { server, full_name } = self.answered_by.clone() else {
+            return None;
+        };
+        if self.fallback_uses > 0 {
+            self.fallback_uses += 1;
+        }
+        let found = self.ask(&full_name, server, own_ip).ok()?;
 
         // Before our own record existed, the search may have gone on to the same name in a later
         // search domain, which lists other pods. So while a fallback does not list this node, the
@@ -176,38 +193,26 @@ impl Resolver {
         if found.addresses.is_empty() || is_search_due { None } else { Some(found) }
     }
 
-    /// Asks the system's resolver. If the nameservers have not worked yet, its answer is reported
-    /// at once, so that a slow search does not delay the start.
+    /// Asks the system's resolver, and reports its answer at once if there is none yet, so that a
+    /// slow nameserver does not delay the start.
     fn ask_system(&mut self, report: &mut dyn FnMut(Resolution<SocketAddr>)) -> Vec<SocketAddr> {
-        if self.is_system_only {
-            // The nameservers were of no use last time, so the system gets its full timeout.
-            self.is_system_only = false;
+        if matches!(self.answered_by, AnsweredBy::System) {
+            // With a mere head start, a name that it is slow to find would come and go. It gets
+            // this much time again only if it answers again.
+            self.answered_by = AnsweredBy::Nobody;
             return self.system.resolve(SYSTEM_TIMEOUT);
         }
 
         let addresses = self.system.resolve(SYSTEM_HEAD_START);
-        if !addresses.is_empty() && self.source.is_none() {
+        if !addresses.is_empty() && matches!(self.answered_by, AnsweredBy::Nobody) {
             let is_truncated = addresses.len() >= MIN_TRUNCATED_ADDRESSES;
             report(Found { addresses: addresses.clone(), is_truncated }.into_resolution());
         }
         addresses
     }
 
-    /// Returns the `addresses` from the system's resolver, plus any that it has found since. Unless
-    /// there are none, the source is forgotten and that resolver is relied on instead.
-    fn settle_for_system(&mut self, mut addresses: Vec<SocketAddr>) -> Option<Vec<SocketAddr>> {
-        addresses.extend(self.system.take_answer(Duration::ZERO));
-        if addresses.is_empty() {
-            return None;
-        }
-
-        self.source = None;
-        self.is_system_only = true;
-        Some(addresses)
-    }
-
-    /// Tries each full name at each nameserver. The name counts as absent only if all of them say
-    /// so, because a public resolver denies the names of a cluster.
+    /// Tries each search domain at each nameserver. The name counts as absent only if all of them
+    /// say so, because a public resolver denies the names of a cluster.
     fn search(&mut self, own_ip: Option<IpAddr>) -> LookUpResult {
         let SearchOrder { full_names, servers } = self.order.clone();
         let mut result = Ok(Found::default());
@@ -217,7 +222,7 @@ impl Resolver {
                 match self.ask(full_name, server, own_ip) {
                     Ok(found) if found.addresses.is_empty() => {}
                     Ok(found) => {
-                        self.set_source(Source { full_name: full_name.clone(), server });
+                        self.remember_question(full_name, server);
                         return Ok(found);
                     }
                     Err(reason) => result = Err(reason),
@@ -225,7 +230,10 @@ impl Resolver {
             }
 
             // A passing failure of the name that worked is no reason to try the next search domain.
-            let has_worked = self.source.as_ref().is_some_and(|old| old.full_name == *full_name);
+            let has_worked = match &self.answered_by {
+                AnsweredBy::Nameserver { full_name: answered, .. } => answered == full_name,
+                AnsweredBy::Nobody | AnsweredBy::System => false,
+            };
             if has_worked && result.is_err() {
                 break;
             }
@@ -233,17 +241,17 @@ impl Resolver {
         result
     }
 
-    fn set_source(&mut self, source: Source) {
+    fn remember_question(&mut self, full_name: &[u8], server: IpAddr) {
         let is_first_choice =
-            source.full_name == self.order.full_names[0] && source.server == self.order.servers[0];
+            full_name == self.order.full_names[0] && server == self.order.servers[0];
         self.fallback_uses = if is_first_choice { 0 } else { self.fallback_uses.max(1) };
-        self.source = Some(source);
+        self.answered_by = AnsweredBy::Nameserver { server, full_name: full_name.to_vec() };
     }
 
     /// Asks one server for the addresses of both IP families.
     fn ask(&mut self, full_name: &[u8], server: IpAddr, own_ip: Option<IpAddr>) -> LookUpResult {
         let own_family = self.own_family(own_ip);
-        let server = SocketAddr::new(server, self.system.platform.dns_port());
+        let server = SocketAddr::new(server, self.platform.dns_port());
         let replies = nameservers::ask(server, full_name, own_family);
 
         let has_addresses = |reply: &DnsReply| reply.addresses().is_some_and(|ips| !ips.is_empty());
@@ -279,7 +287,7 @@ impl Resolver {
                 family.ips = ips.unwrap_or_default().to_vec();
                 family.updated_at = Instant::now();
             }
-            addresses.extend(family.ips.iter().map(|&ip| SocketAddr::new(ip, self.system.port)));
+            addresses.extend(family.ips.iter().map(|&ip| SocketAddr::new(ip, self.port)));
         }
 
         let is_truncated = replies.iter().any(|reply| matches!(reply, DnsReply::Truncated(_)));
@@ -289,21 +297,10 @@ impl Resolver {
 
 impl Found {
     /// What the system's resolver has found in DNS. Only the count can hint at a truncation.
-    fn from_system_dns(addresses: Vec<SocketAddr>) -> Self {
+    fn from_system(addresses: Vec<SocketAddr>) -> Self {
         let count = addresses.len();
         let is_at_limit = count == MUSL_MAX_ADDRESSES || USUAL_TRUNCATED_ADDRESSES.contains(&count);
         Self { addresses, is_truncated: IS_MUSL && is_at_limit }
-    }
-
-    /// Whether this answer of the nameservers is to be used instead of the system's.
-    fn supersedes(&self, from_system: &[SocketAddr]) -> bool {
-        if IS_MUSL || from_system.is_empty() {
-            return !self.addresses.is_empty();
-        }
-
-        // Unlike musl, other systems have sources besides DNS, and those take precedence. An
-        // address in common shows that the system has used DNS too.
-        self.addresses.iter().any(|address| from_system.contains(address))
     }
 
     fn into_resolution(self) -> Resolution<SocketAddr> {

@@ -1,17 +1,49 @@
-//! The system's resolver, with a deadline. `getaddrinfo` has none and cannot be cancelled, so it
-//! runs in a second thread, one call at a time.
+//! What the operating system offers for a look-up, and its resolver with a deadline.
 
-use crate::peer::dns::platform::Platform;
 use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
-use std::net::SocketAddr;
+use std::fs::File;
+use std::io::{self, Read};
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
+const DNS_PORT: u16 = 53;
+
+/// The default methods use the real machine. Tests replace them.
+pub trait Platform: Send + Sync {
+    /// Asks the system's resolver; empty if that fails.
+    fn resolve(&self, name: &str, port: u16) -> Vec<SocketAddr> {
+        match (name, port).to_socket_addrs() {
+            Ok(addresses) => addresses.collect(),
+            Err(_) => Vec::new(),
+        }
+    }
+
+    /// Opens a file; an empty one if that fails.
+    fn open(&self, path: &str) -> Box<dyn Read> {
+        match File::open(path) {
+            Ok(file) => Box::new(file),
+            Err(_) => Box::new(io::empty()),
+        }
+    }
+
+    /// The port of the nameservers.
+    fn dns_port(&self) -> u16 {
+        DNS_PORT
+    }
+}
+
+pub struct OperatingSystem;
+
+impl Platform for OperatingSystem {}
+
+/// `getaddrinfo` has no deadline and cannot be cancelled, so it runs in a second thread, one call
+/// at a time.
 pub struct SystemResolver {
-    pub name: String,
-    pub port: u16,
-    pub platform: Arc<dyn Platform>,
+    name: String,
+    port: u16,
+    platform: Arc<dyn Platform>,
     call: Mutex<Call>,
     call_ended: Condvar,
 }

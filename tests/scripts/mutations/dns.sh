@@ -5,3 +5,5 @@ mutation "a DNS reply with another id is believed" src/peer/dns/message.rs \
     'id != self.id ||' 'id != id ||' --lib dns::
 mutation "one nameserver's denial outweighs another's failure" src/peer/dns/resolver.rs \
     'if found.addresses.is_empty() => {}' 'if found.addresses.is_empty() => result = Ok(found),' --test node_tests resolver::a_failure
+mutation "the system's addresses outweigh a nameserver's" src/peer/dns/resolver.rs \
+    'if from_nameservers.as_ref()' 'if from_system.is_empty() && from_nameservers.as_ref()' --test node_tests resolver::a_nameservers_addresses
