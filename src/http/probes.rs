@@ -6,11 +6,11 @@
 //! and short: each carries one request, and a new one displaces the oldest.
 
 use crate::api::{self, Head, Operation, Response, TextFormat};
-use crate::http::connection::{HttpConnection, Transport, Unfinished};
-use crate::http::health;
+use crate::http::connection::{Connection, Transport};
+use crate::http::pause::{Interrupt, Pause};
 use crate::http::reports;
-use crate::http::request_memory::Reservation;
 use crate::node::Node;
+use crate::node::memory::RequestMemory;
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use crate::sys::listeners::RETRY_PAUSE;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -21,6 +21,9 @@ use std::time::{Duration, Instant};
 
 const MAX_HEAD_BYTES: usize = 4096;
 const MAX_CLIENTS: usize = 8;
+
+/// Probes have a budget of their own, far above what their few short heads can take.
+const REQUEST_BUDGET_BYTES: usize = 1 << 20;
 
 /// The time that a client has for its request.
 const MAX_AGE: Duration = Duration::from_secs(2);
@@ -38,37 +41,37 @@ pub struct ProbeListener {
 }
 
 struct Client {
-    connection: HttpConnection,
+    connection: Connection,
     accepted_at: Instant,
-}
-
-/// The result of trying to answer a connection's only request without blocking.
-enum ProbeOutcome {
-    /// The response has been sent, or the client has left: the connection can be dropped.
-    Finished,
-    Unanswered,
 }
 
 /// Serves the listeners until the process ends.
 pub fn serve(node: &Node, listeners: &[ProbeListener]) {
+    let requests = RequestMemory::new(REQUEST_BUDGET_BYTES);
+
     // Oldest first.
     let mut clients = VecDeque::new();
     loop {
         wait_for_work(listeners, &clients);
         for listener in listeners {
-            accept(listener, &mut clients);
+            let Some(socket) = accept(listener, &clients) else { continue };
+            if clients.len() == MAX_CLIENTS {
+                clients.pop_front();
+            }
+
+            let connection =
+                Connection::new(socket, listener.transport, &requests, &node.memory.responses);
+            clients.push_back(Client { connection, accepted_at: Instant::now() });
         }
-        clients.retain_mut(|client| match client.answer(node) {
-            ProbeOutcome::Finished => false,
-            ProbeOutcome::Unanswered => client.age() < MAX_AGE,
-        });
+
+        clients.retain_mut(|client| client.answer(node).is_err() && client.age() < MAX_AGE);
     }
 }
 
 /// Waits until a client sends something or runs out of time, or a new one can be accepted.
 fn wait_for_work(listeners: &[ProbeListener], clients: &VecDeque<Client>) {
     let mut sockets: Vec<&Socket> =
-        clients.iter().map(|client| &*client.connection.socket).collect();
+        clients.iter().map(|client| client.connection.socket()).collect();
 
     let until_room = time_until_room(clients);
     let timeout = if until_room.is_zero() {
@@ -92,26 +95,20 @@ fn time_until_room(clients: &VecDeque<Client>) -> Duration {
     }
 }
 
-fn accept(listener: &ProbeListener, clients: &mut VecDeque<Client>) {
+fn accept(listener: &ProbeListener, clients: &VecDeque<Client>) -> Option<Socket> {
     if !time_until_room(clients).is_zero() {
-        return;
+        return None;
     }
 
     match listener.socket.accept() {
-        Ok((socket, _)) => {
-            if clients.len() == MAX_CLIENTS {
-                clients.pop_front();
-            }
-            let connection =
-                HttpConnection::new(socket, listener.transport, Reservation::unmetered());
-            clients.push_back(Client { connection, accepted_at: Instant::now() });
-        }
+        Ok((socket, _)) => return Some(socket),
         Err(error) if error.kind() == ErrorKind::WouldBlock => {}
         Err(error) => {
             ACCEPT_ERROR_LOG.warn(format_args!("cannot accept connections for probes: {error}"));
             std::thread::sleep(RETRY_PAUSE);
         }
     }
+    None
 }
 
 impl Client {
@@ -119,26 +116,26 @@ impl Client {
         self.accepted_at.elapsed()
     }
 
-    /// Responds if the head of the request has arrived.
-    fn answer(&mut self, node: &Node) -> ProbeOutcome {
-        let serves_metrics = self.connection.transport == Transport::Tcp;
-        self.connection.input.note_event(false);
+    /// Responds, or pauses until the head of the request has arrived or the client has left.
+    fn answer(&mut self, node: &Node) -> Result<(), Pause> {
+        let serves_metrics = self.connection.transport() == Transport::Tcp;
+        self.connection.note_event(false);
 
         let mut response = None;
-        let read = self.connection.read_head(MAX_HEAD_BYTES, &mut |head, _| {
+        let read = self.connection.read_head(node, MAX_HEAD_BYTES, &mut |head, _| {
             response = Some(route(node, head, serves_metrics));
             Ok(())
         });
         match read {
-            Err(Unfinished::Paused(_)) => return ProbeOutcome::Unanswered,
-            Err(Unfinished::Refused(refusal)) => response = Some(refusal),
-            Ok(()) | Err(Unfinished::Gone) => {}
+            Err(Interrupt::Paused(pause)) => return Err(pause),
+            Err(Interrupt::Refused(refusal)) => response = Some(refusal),
+            Ok(()) => {}
         }
 
         if let Some(response) = response {
             self.connection.respond_once(response);
         }
-        ProbeOutcome::Finished
+        Ok(())
     }
 }
 
@@ -147,7 +144,7 @@ fn route(node: &Node, head: &Head<'_>, serves_metrics: bool) -> Response {
         let refusal = Response::problem(405, "only GET and HEAD are served here");
         return Response { allow: Some("GET, HEAD"), ..refusal };
     }
-    if let Some(response) = health::probe_response(node, head) {
+    if let Some(response) = reports::probe_response(node, head) {
         return response;
     }
 
@@ -167,8 +164,8 @@ fn list_problems(node: &Node, head: &Head<'_>) -> Response {
     // Any limit will do: it applies only to keys that are written, and this request writes none.
     let max_key_bytes = 0;
     match api::parse(head, max_key_bytes) {
-        Ok(Operation::Problems { format }) => reports::list_problems(node, format),
-        Ok(_) => reports::list_problems(node, TextFormat::Plain),
+        Ok(Operation::Problems { format }) => reports::problems(node, format),
+        Ok(_) => reports::problems(node, TextFormat::Plain),
         Err(refusal) => refusal,
     }
 }

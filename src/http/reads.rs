@@ -1,19 +1,29 @@
 //! The operations that read the store.
 //!
-//! A read must not wait while it has the store locked, so it is made of *attempts*. Each attempt
-//! locks the store once. Between attempts the request pauses, either for the memory that its
-//! response needs or, if it is a *blocking query* (`?wait=`), for a change.
+//! A read must not wait while it has the store locked. If it cannot finish, it unlocks the store,
+//! pauses and later begins again. It pauses for the memory that its response needs or, if it is a
+//! *blocking query* (`?wait=`), for a change.
 
 use crate::api::listing::MAX_PAGE_BYTES;
 use crate::api::{
     self, ETag, Listing, NeedsMemory, Position, Preconditions, PrefixQuery, Representation,
     Response, SizeLimits, TextFormat, flags,
 };
-use crate::http::arrival::{StoreForKeys, lock_for_keys};
-use crate::http::context::{Interrupt, RequestContext};
-use crate::http::waiting::Pause;
-use crate::http::watch::{Finding, Observed, Watched};
-use crate::node::{LockedStore, wall_ms};
+use crate::http::connection::Connection;
+use crate::http::pause::{Interrupt, Pause};
+use crate::http::request::Waiting;
+use crate::http::watch::{Found, Watch, Watched};
+use crate::node::{LockedStore, Node, wall_ms};
+
+/// Carries out one read.
+pub struct Reader<'a> {
+    node: &'a Node,
+    connection: &'a mut Connection,
+    waiting: &'a mut Waiting,
+    /// How many changes the store had counted when a blocking query read it. The wait begins at
+    /// this count, and so misses no change.
+    changes: u64,
+}
 
 /// What a blocking query waits for, and for how long.
 struct Blocking<'a> {
@@ -22,244 +32,273 @@ struct Blocking<'a> {
     wait_ms: u64,
 }
 
-/// The outcome of reading the store once.
-struct Attempt {
-    result: Result<Response, NeedsMemory>,
-    /// How many changes the store had counted during the attempt. A wait begins at this count, and
-    /// so misses no change.
-    changes: u64,
-}
+/// Reads the store under one lock. The inner error asks for another try, with that much memory.
+type ReadOnce<'a, 'r> =
+    &'a dyn Fn(&mut Reader<'r>) -> Result<Result<Response, NeedsMemory>, Interrupt>;
 
-impl Attempt {
-    fn without_wait(result: Result<Response, NeedsMemory>) -> Self {
-        Self { result, changes: 0 }
+impl<'r> Reader<'r> {
+    pub fn new(node: &'r Node, connection: &'r mut Connection, waiting: &'r mut Waiting) -> Self {
+        Self { node, connection, waiting, changes: 0 }
     }
-}
 
-type MakeAttempt<'a> = &'a dyn Fn(&mut RequestContext<'_>) -> Result<Attempt, Interrupt>;
+    /// Reads one key or several. `labels` are the media types that the client accepts for a value,
+    /// if it does not accept raw bytes.
+    pub fn get(
+        &mut self,
+        keys: &[String],
+        representation: Representation,
+        preconditions: &Preconditions,
+        labels: &[&'static str],
+        wait_ms: Option<u64>,
+    ) -> Result<Response, Interrupt> {
+        let node = self.node;
+        // Only a request for a single key can block, so `concat` yields that key.
+        let watched = &|| Watched::Key(keys.concat());
+        let blocking = wait_ms.map(|wait_ms| Blocking { watched, preconditions, wait_ms });
 
-/// Reads one key or several. `labels` are the media types that the client accepts for a value, if
-/// it does not accept raw bytes.
-pub fn get(
-    context: &mut RequestContext<'_>,
-    keys: &[String],
-    representation: Representation,
-    preconditions: &Preconditions,
-    labels: &[&'static str],
-    wait_ms: Option<u64>,
-) -> Result<Response, Interrupt> {
-    let node = context.node();
-    // Only a request for a single key can block, so `concat` yields that key.
-    let watched = &|| Watched::Key(keys.concat());
-    let blocking = wait_ms.map(|wait_ms| Blocking { watched, preconditions, wait_ms });
+        // A single raw value is always readable, even if a peer with a higher limit wrote it.
+        let is_raw = keys.len() == 1 && !representation.is_object();
+        let max_bytes = if is_raw { usize::MAX } else { node.config.max_response_bytes() };
 
-    // A single raw value is always readable, even if a peer with a higher limit wrote it.
-    let is_raw = keys.len() == 1 && !representation.is_object();
-    let max_bytes = if is_raw { usize::MAX } else { node.config.max_response_bytes() };
+        let response = self.read(blocking, &|reader| {
+            let StoreForKeys { mut store, may_lack_key } = lock_for_keys(node, keys);
+            reader.note_changes_if_blocking(&mut store, wait_ms);
+            if may_lack_key {
+                return Ok(Ok(Response::starting()));
+            }
 
-    let response = read(context, blocking, &|context| {
-        let StoreForKeys { mut store, may_lack_key } = lock_for_keys(node, keys);
-        let changes = watch_if_blocking(&mut store, wait_ms);
-        if may_lack_key {
-            return Ok(Attempt { result: Ok(Response::starting()), changes });
+            let allocate =
+                &mut |bytes| if bytes <= max_bytes { reader.try_allocate(bytes) } else { None };
+            let names = node.pod_names();
+            let result =
+                api::get(&store, keys, representation, preconditions, &names, allocate, wall_ms());
+            match result {
+                Err(NeedsMemory { bytes }) if bytes > max_bytes => Err(too_large(bytes, max_bytes)),
+                _ => Ok(result),
+            }
+        })?;
+
+        if labels.is_empty() {
+            return Ok(response);
         }
+        Ok(api::with_fitting_media_type(response, labels))
+    }
 
-        let allocate =
-            &mut |bytes| if bytes <= max_bytes { context.try_allocate(bytes) } else { None };
-        let names = node.pod_names();
-        let result =
-            api::get(&store, keys, representation, preconditions, &names, allocate, wall_ms());
-        let result = match result {
-            Err(NeedsMemory { bytes }) if bytes > max_bytes => Ok(too_large(bytes, max_bytes)),
-            other => other,
+    /// Lists the keys that have a prefix.
+    pub fn list(
+        &mut self,
+        listing: &Listing,
+        format: TextFormat,
+        preconditions: &Preconditions,
+        wait_ms: Option<u64>,
+    ) -> Result<Response, Interrupt> {
+        let node = self.node;
+        let watched = &|| Watched::Prefix(listing.prefix.clone());
+        let blocking = wait_ms.map(|wait_ms| Blocking { watched, preconditions, wait_ms });
+
+        self.read(blocking, &|reader| {
+            let hides_keys = node.lifecycle().hides_restored_keys();
+            let mut store = lock_in_order(node)?;
+            reader.note_changes_if_blocking(&mut store, wait_ms);
+            if hides_keys {
+                return Ok(Ok(Response::starting()));
+            }
+
+            let allocate = &mut |bytes| reader.try_allocate(bytes);
+            Ok(api::list(store.in_order(), listing, format, preconditions, allocate, wall_ms()))
+        })
+    }
+
+    /// Reads a page of the values under a prefix. The ETag is a [`Position`]. A blocking query that
+    /// sends one gets only the changes since then.
+    pub fn get_values(
+        &mut self,
+        query: &PrefixQuery,
+        preconditions: &Preconditions,
+        wait_ms: Option<u64>,
+    ) -> Result<Response, Interrupt> {
+        let watched = &|| Watched::Prefix(query.listing.prefix.clone());
+        let blocking = wait_ms.map(|wait_ms| Blocking { watched, preconditions, wait_ms });
+        let is_blocking = blocking.is_some();
+
+        self.read(blocking, &|reader| reader.read_values_once(query, preconditions, is_blocking))
+    }
+
+    fn read_values_once(
+        &mut self,
+        query: &PrefixQuery,
+        preconditions: &Preconditions,
+        is_blocking: bool,
+    ) -> Result<Result<Response, NeedsMemory>, Interrupt> {
+        let node = self.node;
+        let current_up_to = self.waiting.watch.as_deref().and_then(Watch::current_up_to);
+        let limits = SizeLimits {
+            page_bytes: MAX_PAGE_BYTES.min(node.config.max_response_bytes() / 2),
+            response_bytes: node.memory.budget.response_bytes as usize,
         };
-        Ok(Attempt { result, changes })
-    })?;
 
-    Ok(if labels.is_empty() { response } else { api::with_fitting_media_type(response, labels) })
+        // While the map is still arriving from peers, keeping its keys sorted would slow that down.
+        let may_lack_keys = node.may_lack_keys();
+        let mut store = if may_lack_keys { node.store() } else { lock_in_order(node)? };
+        node.keep_changes(&mut store);
+        let position = Position::now(&store);
+        self.changes = position.count;
+        if may_lack_keys {
+            return Ok(Ok(Response::starting()));
+        }
+
+        let etag = Some(ETag::Position(position));
+        if query.client_has_all(&store, current_up_to) || preconditions.client_has(etag) {
+            return Ok(Ok(Response::not_modified(etag)));
+        }
+
+        let allocate = &mut |bytes| self.try_allocate(bytes);
+        let names = node.pod_names();
+        if is_blocking {
+            // There is no delta if the client has no position, or if the store has forgotten the
+            // changes since then. The client gets a page instead.
+            let delta = query.changes(&store, current_up_to, limits, &names, allocate, wall_ms());
+            if let Some(result) = delta.transpose() {
+                return Ok(result);
+            }
+        }
+        Ok(query.page(store.in_order(), limits, &names, allocate, wall_ms()))
+    }
+
+    /// Evaluates one feature flag.
+    pub fn flag(&mut self, name: &str) -> Result<Response, Interrupt> {
+        let node = self.node;
+        let key = node.config.flags_prefix.clone() + name;
+        let max_bytes = node.config.max_response_bytes();
+
+        self.read(None, &|reader| {
+            let keys = std::slice::from_ref(&key);
+            let store = lock_if_arrived(node, keys).ok_or_else(flags::starting)?;
+
+            let entry = store.find(&key, wall_ms());
+            if let Some(flag) = entry {
+                node.flag_warnings.check(flag);
+            }
+
+            let allocate = &mut |bytes| reader.try_allocate(bytes);
+            Ok(flags::evaluate(entry, &key, name, max_bytes, allocate))
+        })
+    }
+
+    /// Evaluates all feature flags.
+    pub fn all_flags(&mut self, preconditions: &Preconditions) -> Result<Response, Interrupt> {
+        let node = self.node;
+        self.read(None, &|reader| {
+            if node.may_lack_keys() {
+                return Err(flags::starting().into());
+            }
+
+            let mut store = lock_in_order(node)?;
+            Ok(flags::evaluate_all(
+                store.in_order(),
+                &node.config.flags_prefix,
+                preconditions,
+                &|flag| node.flag_warnings.check(flag),
+                node.config.max_response_bytes(),
+                &mut |bytes| reader.try_allocate(bytes),
+                wall_ms(),
+            ))
+        })
+    }
+
+    /// Reads until the response has its memory. A blocking query then pauses, unless the response
+    /// is new to the client or the time is up.
+    fn read(
+        &mut self,
+        blocking: Option<Blocking<'_>>,
+        read_once: ReadOnce<'_, 'r>,
+    ) -> Result<Response, Interrupt> {
+        let response = loop {
+            match read_once(self)? {
+                Ok(response) => break response,
+                Err(NeedsMemory { bytes }) => self.connection.response_memory().reserve(bytes)?,
+            }
+        };
+
+        let Some(Blocking { watched, preconditions, wait_ms }) = blocking else {
+            return Ok(response);
+        };
+        let Waiting { watch, operation_bytes, .. } = self.waiting;
+        let may_wait = watch.as_deref().map_or(wait_ms > 0, Watch::has_time_left);
+        if !response.keeps_query_waiting(preconditions) || !may_wait {
+            return Ok(response);
+        }
+
+        self.connection.forbid_body("a blocking query")?;
+        self.connection.release_memory();
+        if watch.is_none() {
+            *watch = Watch::begin(self.node, watched(), *operation_bytes, wait_ms);
+        }
+        let Some(watch) = watch else {
+            return Ok(Response::problem(503, "too many blocked requests: try again later"));
+        };
+
+        let found = match response.status {
+            304 => Found::Current,
+            503 => Found::Starting,
+            _ => Found::Nothing,
+        };
+        watch.note_found(found, self.changes);
+        Err(Pause::Watch.into())
+    }
+
+    /// A blocking query has the store log its changes from now on. Other reads leave the log off,
+    /// since it makes writes slower.
+    fn note_changes_if_blocking(&mut self, store: &mut LockedStore<'_>, wait_ms: Option<u64>) {
+        if wait_ms.is_some() {
+            self.changes = store.changes.watch();
+        }
+    }
+
+    fn try_allocate(&mut self, bytes: usize) -> Option<Vec<u8>> {
+        self.connection.response_memory().try_allocate(bytes)
+    }
 }
 
-fn too_large(bytes: usize, max_bytes: usize) -> Response {
+fn too_large(bytes: usize, max_bytes: usize) -> Interrupt {
     let limit = format!("the limit is {max_bytes} (twice MAX_VALUE_BYTES): name fewer keys");
-    Response::problem(413, format_args!("the response would have {bytes} bytes; {limit}"))
+    Response::problem(413, format_args!("the response would have {bytes} bytes; {limit}")).into()
 }
 
-/// Lists the keys that have a prefix.
-pub fn list(
-    context: &mut RequestContext<'_>,
-    listing: &Listing,
-    format: TextFormat,
-    preconditions: &Preconditions,
-    wait_ms: Option<u64>,
-) -> Result<Response, Interrupt> {
-    let node = context.node();
-    let watched = &|| Watched::Prefix(listing.prefix.clone());
-    let blocking = wait_ms.map(|wait_ms| Blocking { watched, preconditions, wait_ms });
-
-    read(context, blocking, &|context| {
-        let hides_keys = node.lifecycle().hides_restored_keys();
-        let mut store = context.store_in_order()?;
-        let changes = watch_if_blocking(&mut store, wait_ms);
-        if hides_keys {
-            return Ok(Attempt { result: Ok(Response::starting()), changes });
-        }
-
-        let allocate = &mut |bytes| context.try_allocate(bytes);
-        let result =
-            api::list(store.in_order(), listing, format, preconditions, allocate, wall_ms());
-        Ok(Attempt { result, changes })
-    })
+/// The store with its keys sorted. Sorting many keys takes several calls.
+fn lock_in_order(node: &Node) -> Result<LockedStore<'_>, Pause> {
+    node.try_store_in_order().ok_or(Pause::Others)
 }
 
-/// Reads a page of the values under a prefix. The ETag is a *position*: how many changes this store
-/// has had. A blocking query that sends a position gets only the changes since then.
-pub fn get_values(
-    context: &mut RequestContext<'_>,
-    query: &PrefixQuery,
-    preconditions: &Preconditions,
-    wait_ms: Option<u64>,
-) -> Result<Response, Interrupt> {
-    let prefix = &query.listing.prefix;
-    let watched = &|| Watched::Prefix(prefix.clone());
-    let blocking = wait_ms.map(|wait_ms| Blocking { watched, preconditions, wait_ms });
-    let is_blocking = blocking.is_some();
-
-    read(context, blocking, &|context| attempt_values(context, query, preconditions, is_blocking))
+/// Locks the store, unless one of the keys may still be on its way to a node that is starting. Such
+/// a request is answered with "starting", and not as if the key did not exist.
+pub fn lock_if_arrived<'a>(node: &'a Node, keys: &[String]) -> Option<LockedStore<'a>> {
+    let StoreForKeys { store, may_lack_key } = lock_for_keys(node, keys);
+    (!may_lack_key).then_some(store)
 }
 
-fn attempt_values(
-    context: &mut RequestContext<'_>,
-    query: &PrefixQuery,
-    preconditions: &Preconditions,
-    is_blocking: bool,
-) -> Result<Attempt, Interrupt> {
-    // After a wait: the number of changes up to which the client's copy is known to be current.
-    let seen = context.watch.as_ref().map(|watch| watch.seen).unwrap_or_default();
-    let current_up_to = (seen.finding == Finding::Current).then_some(seen.changes);
+struct StoreForKeys<'a> {
+    store: LockedStore<'a>,
+    /// Whether one of the keys may be absent or out of date only because the node is starting.
+    may_lack_key: bool,
+}
 
-    let node = context.node();
-    let limits = SizeLimits {
-        page_bytes: MAX_PAGE_BYTES.min(node.config.max_response_bytes() / 2),
-        response_bytes: node.memory.budget.response_bytes as usize,
-    };
-
-    // While the map is still arriving from peers, keeping its keys sorted would slow that down.
-    let may_lack_keys = node.may_lack_keys();
-    let mut store = if may_lack_keys { node.store() } else { context.store_in_order()? };
-    node.keep_changes(&mut store);
-    let position = Position::now(&store);
-    let changes = position.count;
-    if may_lack_keys {
-        return Ok(Attempt { result: Ok(Response::starting()), changes });
+/// Locks the store for a request that depends on `keys`.
+fn lock_for_keys<'a>(node: &'a Node, keys: &[String]) -> StoreForKeys<'a> {
+    // Asked before the keys are looked up. In the other order a key could arrive, and make the node
+    // ready, between the two checks.
+    if !node.may_lack_keys() {
+        return StoreForKeys { store: node.store(), may_lack_key: false };
     }
 
-    let etag = Some(ETag::Position(position));
-    if query.client_has_all(&store, current_up_to) || preconditions.client_has(etag) {
-        return Ok(Attempt { result: Ok(Response::not_modified(etag)), changes });
-    }
+    // A key that was restored from the snapshot may have been deleted by peers since. While the
+    // node hides restored keys for that reason, a key has arrived only if this node has written it.
+    let needs_own_write = node.lifecycle().hides_restored_keys();
+    let store = node.store();
+    let is_own = |key| store.entry(key).is_some_and(|entry| entry.version.node() == store.node());
+    let has_arrived =
+        |key| store.has_stored_value(key, wall_ms()) && (!needs_own_write || is_own(key));
 
-    let allocate = &mut |bytes| context.try_allocate(bytes);
-    let names = node.pod_names();
-    if is_blocking {
-        // There is no delta if the client has no position, or if the store has forgotten the
-        // changes since then. The client gets a page instead.
-        let delta = query.changes(&store, current_up_to, limits, &names, allocate, wall_ms());
-        if let Some(result) = delta.transpose() {
-            return Ok(Attempt { result, changes });
-        }
-    }
-    let result = query.page(store.in_order(), limits, &names, allocate, wall_ms());
-    Ok(Attempt { result, changes })
-}
-
-/// Evaluates one feature flag.
-pub fn flag(context: &mut RequestContext<'_>, name: &str) -> Result<Response, Interrupt> {
-    let node = context.node();
-    let key = node.config.flags_prefix.clone() + name;
-    let max_bytes = node.config.max_response_bytes();
-
-    read(context, None, &|context| {
-        let StoreForKeys { store, may_lack_key } = lock_for_keys(node, std::slice::from_ref(&key));
-        if may_lack_key {
-            return Err(flags::starting().into());
-        }
-
-        let entry = store.find(&key, wall_ms());
-        if let Some(flag) = entry {
-            node.flag_warnings.check(flag);
-        }
-
-        let allocate = &mut |bytes| context.try_allocate(bytes);
-        let result = flags::evaluate(entry, &key, name, max_bytes, allocate);
-        Ok(Attempt::without_wait(result))
-    })
-}
-
-/// Evaluates all feature flags.
-pub fn all_flags(
-    context: &mut RequestContext<'_>,
-    preconditions: &Preconditions,
-) -> Result<Response, Interrupt> {
-    let node = context.node();
-    let prefix = &node.config.flags_prefix;
-    let max_bytes = node.config.max_response_bytes();
-
-    read(context, None, &|context| {
-        if node.may_lack_keys() {
-            return Err(flags::starting().into());
-        }
-
-        let mut store = context.store_in_order()?;
-        let allocate = &mut |bytes| context.try_allocate(bytes);
-        let result = flags::evaluate_all(
-            store.in_order(),
-            prefix,
-            preconditions,
-            &|flag| node.flag_warnings.check(flag),
-            max_bytes,
-            allocate,
-            wall_ms(),
-        );
-        Ok(Attempt::without_wait(result))
-    })
-}
-
-/// Makes attempts until the response has its memory. A blocking query then pauses, unless the
-/// response is new to the client or the time is up.
-fn read(
-    context: &mut RequestContext<'_>,
-    blocking: Option<Blocking<'_>>,
-    attempt: MakeAttempt<'_>,
-) -> Result<Response, Interrupt> {
-    let memory = &context.node().memory;
-    let (response, changes) = loop {
-        let Attempt { result, changes } = attempt(context)?;
-        match result {
-            Ok(response) => break (response, changes),
-            Err(NeedsMemory { bytes }) => context.response_memory.reserve(memory, bytes)?,
-        }
-    };
-
-    let Some(Blocking { watched, preconditions, wait_ms }) = blocking else { return Ok(response) };
-    if !response.keeps_query_waiting(preconditions) || !context.may_wait(wait_ms) {
-        return Ok(response);
-    }
-
-    context.forbid_body("a blocking query")?;
-    let Some(watch) = context.keep_watching(watched, wait_ms) else {
-        return Ok(Response::problem(503, "too many blocked requests: try again later"));
-    };
-    let finding = match response.status {
-        304 => Finding::Current,
-        503 => Finding::Starting,
-        _ => Finding::Nothing,
-    };
-    watch.seen = Observed { changes, finding };
-    Err(Interrupt::Paused(Pause::Watch))
-}
-
-/// For a blocking query, has the store log its changes from now on, and returns their number so
-/// far. Other reads leave the log off, since it makes writes slower.
-fn watch_if_blocking(store: &mut LockedStore<'_>, wait_ms: Option<u64>) -> u64 {
-    if wait_ms.is_some() { store.changes.watch() } else { 0 }
+    let may_lack_key = keys.iter().any(|key| !has_arrived(key));
+    StoreForKeys { store, may_lack_key }
 }

@@ -1,27 +1,42 @@
-//! The operations that describe the node to its operators: status page, stats, peers, problems
-//! and metrics.
+//! The responses that describe the node: health, stats, peers, problems and metrics.
+//!
+//! `/healthz` says that the process is alive, `/readyz` that it should get work. These two probes
+//! need no token and next to no memory, so any thread can answer them at any time.
 
-use crate::api::response::HTML;
-use crate::api::status_page::MAX_HTML_BYTES;
-use crate::api::{Response, TextFormat};
-use crate::http::context::{Interrupt, RequestContext};
-use crate::http::waiting::Pause;
+use crate::api::response::PLAIN_TEXT;
+use crate::api::{Head, Response, TextFormat};
 use crate::node::{self, Node};
+use std::sync::atomic::Ordering::Relaxed;
 
 const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// `try_render` returns `None` after each step but the last.
-pub fn page(
-    context: &mut RequestContext<'_>,
-    try_render: &dyn Fn(&Node) -> Option<String>,
-) -> Result<Response, Interrupt> {
-    // The reservation is kept from one step to the next.
-    if context.response_memory.room() < MAX_HTML_BYTES {
-        context.response_memory.reserve(&context.node().memory, MAX_HTML_BYTES)?;
+/// The response to this head if it is a probe, and otherwise `None`.
+pub fn probe_response(node: &Node, head: &Head<'_>) -> Option<Response> {
+    let path = head.split_target().path;
+    match (head.method, path) {
+        ("GET" | "HEAD", "/healthz") => Some(healthz()),
+        ("GET" | "HEAD", "/readyz") => Some(readyz(node)),
+        _ => None,
+    }
+}
+
+pub fn healthz() -> Response {
+    Response::ok(PLAIN_TEXT, "ok\n".into())
+}
+
+pub fn readyz(node: &Node) -> Response {
+    if let Some(reason) = node.not_ready_reason() {
+        return Response::problem(503, reason);
     }
 
-    let page = try_render(context.node()).ok_or(Interrupt::Paused(Pause::Step))?;
-    Ok(Response::ok(HTML, page.into_bytes()))
+    let text = if node.store().is_full() {
+        "ready, but full: this pod lacks what others have (MAX_STORE_BYTES)\n"
+    } else if node.defaults_unreadable.load(Relaxed) {
+        "ready, but DEFAULTS_DIR cannot be read\n"
+    } else {
+        "ready\n"
+    };
+    Response::ok(PLAIN_TEXT, text.into())
 }
 
 pub fn stats(node: &Node, format: TextFormat) -> Response {
@@ -32,7 +47,7 @@ pub fn peers(node: &Node, format: TextFormat) -> Response {
     Response::text(node::peers_text(&node.members(), format, node.uptime_ms()), format)
 }
 
-pub fn list_problems(node: &Node, format: TextFormat) -> Response {
+pub fn problems(node: &Node, format: TextFormat) -> Response {
     let problems = node::problems(node);
     let body = match format {
         TextFormat::Plain => problems.text(),
@@ -43,17 +58,4 @@ pub fn list_problems(node: &Node, format: TextFormat) -> Response {
 
 pub fn metrics(node: &Node) -> Response {
     Response::ok(PROMETHEUS_TEXT, node::prometheus(node).into_bytes())
-}
-
-/// Reserves the memory of a report, whose length is known only once it is written.
-pub fn reserve_for(
-    context: &mut RequestContext<'_>,
-    report: Response,
-) -> Result<Response, Interrupt> {
-    if report.body.len() > context.response_memory.room() {
-        context
-            .response_memory
-            .reserve_spare_first(&context.node().memory, report.body.capacity())?;
-    }
-    Ok(report)
 }

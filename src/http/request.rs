@@ -2,12 +2,13 @@
 //! still receiving its body.
 
 use crate::api::routes::Routed;
-use crate::api::{self, Head, Response, access};
-use crate::http::body::Body;
-use crate::http::connection::Transport;
-use crate::http::request_memory::{Need, Reservation, UNKNOWN_BYTES};
-use crate::http::waiting::Pause;
-use crate::node::{Node, RequestKind, SecretFile};
+use crate::api::{self, Head, Operation, ReplicaCount, Response, access};
+use crate::core::store::room_behind_value;
+use crate::http::connection::{Connection, Transport, Upload};
+use crate::http::pause::{Interrupt, Pause};
+use crate::http::watch::Watch;
+use crate::node::memory::{Need, RequestReservation, UNKNOWN_BYTES};
+use crate::node::{Counter, Node, RequestKind, SecretFile};
 use std::time::Instant;
 
 /// An operation up to this size needs no reservation.
@@ -16,14 +17,28 @@ const SMALL_OPERATION_BYTES: usize = 4 * 1024;
 pub struct Request {
     /// The operation, or the response that refuses the request.
     pub routed: Routed,
+    /// The body, if the operation needs it.
+    pub upload: Option<Upload>,
+    pub waiting: Waiting,
     /// The label of the request in the metrics.
-    pub kind: RequestKind,
-    pub body: Body,
-    /// The memory that the operation takes with its keys and preconditions.
+    kind: RequestKind,
+    began: Instant,
+}
+
+/// What the handler keeps while a request waits for a change or for replicas.
+pub struct Waiting {
+    /// The memory that the operation takes meanwhile, with its keys and preconditions.
     pub operation_bytes: usize,
-    pub began: Instant,
-    /// The response to a write that has been made, and waits for replicas.
-    pub unconfirmed: Option<Box<Response>>,
+    /// Set from the request's first wait until its response.
+    pub watch: Option<Box<Watch>>,
+    pub write: Option<Box<UnconfirmedWrite>>,
+}
+
+/// A write that has been made, and must not be repeated after the pause.
+pub struct UnconfirmedWrite {
+    pub response: Response,
+    pub wanted: ReplicaCount,
+    pub revision: u64,
 }
 
 impl Request {
@@ -32,7 +47,7 @@ impl Request {
         node: &Node,
         head: &Head<'_>,
         transport: Transport,
-        reservation: &mut Reservation,
+        reservation: &mut RequestReservation,
     ) -> Result<Self, Pause> {
         let bytes = head.operation_bytes();
         if bytes > SMALL_OPERATION_BYTES {
@@ -49,19 +64,50 @@ impl Request {
         Self::new(Err(refusal), 0)
     }
 
-    /// Only a request that pauses is moved to the heap. Most never leave their place on the stack.
-    pub fn take_for_pause(&mut self) -> Box<Self> {
-        Box::new(std::mem::replace(self, Self::refused(Response::default())))
-    }
-
     fn new(routed: Routed, operation_bytes: usize) -> Self {
         Self {
             kind: routed.as_ref().map_or(RequestKind::Unknown, RequestKind::of),
-            body: Body::of(&routed),
+            upload: upload_for(&routed),
             routed,
-            operation_bytes,
+            waiting: Waiting { operation_bytes, watch: None, write: None },
             began: Instant::now(),
-            unconfirmed: None,
+        }
+    }
+
+    /// Reads the body, into memory if the operation needs it. If the body is too long, malformed or
+    /// late, the refusal replaces the operation.
+    pub fn read_body(&mut self, node: &Node, connection: &mut Connection) -> Result<(), Pause> {
+        while connection.has_unread_body() {
+            let read = match &mut self.upload {
+                Some(upload) => connection.read_body(node, upload),
+                None => connection.discard_body(node, self.routed.is_ok()),
+            };
+
+            match read {
+                Ok(()) => break,
+                Err(Interrupt::Paused(pause)) => return Err(pause),
+                // The rest of the body is discarded, so that the connection may be kept.
+                Err(Interrupt::Refused(refusal)) => {
+                    self.routed = Err(refusal);
+                    self.upload = None;
+                    connection.release_memory();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves the request to the heap for a pause. Most never leave their place on the stack.
+    pub fn take(&mut self) -> Box<Self> {
+        Box::new(std::mem::replace(self, Self::refused(Response::default())))
+    }
+
+    pub fn record_metrics(&self, node: &Node, status: u16) {
+        node.metrics.count(if status < 400 { Counter::GoodHttp } else { Counter::BadHttp });
+
+        // The latency of a request that has waited for an event says nothing about this node.
+        if self.waiting.watch.is_none() {
+            node.metrics.record_request(self.kind, status, self.began.elapsed());
         }
     }
 }
@@ -84,4 +130,14 @@ fn route(node: &Node, head: &Head<'_>, transport: Transport) -> Routed {
     let operation = api::parse(head, node.config.max_key_bytes)?;
     rights.check(&operation)?;
     Ok(operation)
+}
+
+fn upload_for(routed: &Routed) -> Option<Upload> {
+    match routed {
+        Ok(Operation::Put { key, ttl_ms, .. }) => {
+            Some(Upload::for_value(room_behind_value(key, ttl_ms.is_some())))
+        }
+        Ok(Operation::PutForm { .. }) => Some(Upload::for_form()),
+        _ => None,
+    }
 }

@@ -1,7 +1,7 @@
 //! Starts the threads that serve HTTP.
 
 use crate::http::connection::Transport;
-pub use crate::http::context::Server;
+pub use crate::http::handler::Server;
 use crate::http::probes::{self, ProbeListener};
 use crate::http::worker::Worker;
 use crate::node::MAX_WORKERS;
@@ -28,6 +28,7 @@ pub fn start(server: Server, clients: Vec<Socket>, metrics: Vec<TcpListener>) ->
     let pollers = (0..workers).map(|_| Poller::new().map(Arc::new));
     let pollers = pollers.collect::<io::Result<Vec<_>>>()?;
     server.node.workers().register(pollers.clone());
+    server.node.memory.set_workers(server.node.workers());
 
     let descriptors = pollers.last().map_or(0, |poller| poller.descriptors_at_creation());
     server.node.memory.connections.set_other_descriptors(descriptors);
@@ -38,7 +39,7 @@ pub fn start(server: Server, clients: Vec<Socket>, metrics: Vec<TcpListener>) ->
         supervise("http", move || {
             let mut worker = lock(&worker);
             loop {
-                worker.step();
+                worker.run_once();
             }
         })?;
     }

@@ -8,14 +8,16 @@ use crate::core::store::{Scope, Store};
 use crate::node::{Counted, Node};
 use crate::sys::sync::Permit;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 pub struct Watch {
-    pub watched: Watched,
-    /// The state after which events count. It moves past changes that do not concern the request.
-    pub seen: Observed,
+    watched: Watched,
+    /// The store's count of changes after which events count. It moves past changes that do not
+    /// concern the request.
+    seen: u64,
+    found: Found,
     /// When the request goes on even without an event.
-    pub until: Instant,
+    until: Instant,
     /// `None` once the client has closed its side.
     permits: Option<Permits>,
     /// Keeps the scheduler asking peers for confirmations.
@@ -34,16 +36,8 @@ pub enum Watched {
 }
 
 /// What a request found when it last looked at the store.
-#[derive(Clone, Copy, Default)]
-pub struct Observed {
-    /// How many changes the store had counted.
-    pub changes: u64,
-    pub finding: Finding,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub enum Finding {
-    #[default]
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Found {
     Nothing,
     /// The node had yet to catch up with its peers, and so might lack keys.
     Starting,
@@ -65,8 +59,8 @@ impl Watch {
         node: &Node,
         watched: Watched,
         operation_bytes: usize,
-        until: Instant,
-    ) -> Option<Self> {
+        wait_ms: u64,
+    ) -> Option<Box<Self>> {
         let memory = &node.memory;
         let blocked = memory.admit_blocked(operation_bytes)?;
         let permits = match watched {
@@ -79,13 +73,43 @@ impl Watch {
             _blocked_write = Some(Counted::add_to(&node.blocked_writes));
             node.awaited_revision.fetch_max(revision, Relaxed);
         }
-        Some(Self {
+
+        Some(Box::new(Self {
             watched,
-            seen: Observed::default(),
-            until,
+            seen: 0,
+            found: Found::Nothing,
+            until: Instant::now() + Duration::from_millis(wait_ms),
             permits: Some(permits),
             _blocked_write,
-        })
+        }))
+    }
+
+    /// Records what the request found when the store had counted `changes`. Only later ones count.
+    pub fn note_found(&mut self, found: Found, changes: u64) {
+        self.found = found;
+        self.seen = changes;
+    }
+
+    /// The count of changes up to which none has concerned the request.
+    pub fn seen(&self) -> u64 {
+        self.seen
+    }
+
+    /// The count of changes up to which the client's copy is known to be current.
+    pub fn current_up_to(&self) -> Option<u64> {
+        (self.found == Found::Current).then_some(self.seen)
+    }
+
+    pub fn until(&self) -> Instant {
+        self.until
+    }
+
+    pub fn set_until(&mut self, until: Instant) {
+        self.until = until;
+    }
+
+    pub fn has_time_left(&self) -> bool {
+        Instant::now() < self.until
     }
 
     /// Gives the permits to others, since the client has closed its side. The watch goes on, because
@@ -100,20 +124,20 @@ impl Watch {
 
     /// Returns whether what is watched may have happened. If not, the changes so far count as seen.
     pub fn check(&mut self, node: &Node, store: &Store, is_starting: bool) -> bool {
-        let is_concerned = match self.seen.finding {
-            Finding::Collecting => return !store.changes.has_headroom(self.seen.changes),
-            Finding::Starting if !is_starting => true,
+        let is_concerned = match self.found {
+            Found::Collecting => return !store.changes.has_headroom(self.seen),
+            Found::Starting if !is_starting => true,
             _ => self.is_concerned(node, store),
         };
 
         if !is_concerned {
-            self.seen.changes = store.changes.count();
+            self.seen = store.changes.count();
         }
         is_concerned
     }
 
     fn is_concerned(&self, node: &Node, store: &Store) -> bool {
-        match (&self.watched, store.changes.since(self.seen.changes)) {
+        match (&self.watched, store.changes.since(self.seen)) {
             (Watched::Replicas { wanted, revision }, _) => node.is_replicated(*wanted, *revision),
             // The log no longer reaches back far enough, so any key may have changed.
             (_, None) => true,

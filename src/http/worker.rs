@@ -3,12 +3,13 @@
 //! It runs a [`Session`] until that pauses. Three things make it run the session again: an event on
 //! the socket, the session's timer, and a wake-up from whoever has changed the map or freed memory.
 
-use crate::http::acceptor::{Acceptor, FIRST_LISTENER_TOKEN};
-use crate::http::admission::SHORT_SILENCE;
-use crate::http::context::{Buffers, Server};
+use crate::http::acceptor::{ClientAcceptor, FIRST_LISTENER_TOKEN, report_near_limit};
+use crate::http::connection::Buffers;
+use crate::http::handler::Server;
+use crate::http::pause::Pause;
 use crate::http::session::Session;
-use crate::http::waiting::Pause;
-use crate::node::wall_ms;
+use crate::node::memory::SHORT_SILENCE;
+use crate::node::{Counter, wall_ms};
 use crate::sys::poller::Poller;
 use rustix::event::epoll::EventFlags;
 use socket2::Socket;
@@ -36,7 +37,7 @@ pub struct Worker {
     index: usize,
     server: Arc<Server>,
     poller: Arc<Poller>,
-    acceptor: Acceptor,
+    acceptor: ClientAcceptor,
     buffers: Buffers,
     has_small_buffers: bool,
 
@@ -44,7 +45,7 @@ pub struct Worker {
     slots: Vec<Option<Box<Slot>>>,
     free_tokens: Vec<usize>,
     runnable: Vec<usize>,
-    /// The sessions that have a watch or a ticket, and so may be concerned by a wake-up.
+    /// The sessions that have a watch or are queued, and so may be concerned by a wake-up.
     waiting: BTreeSet<usize>,
     /// At most one for each session. It may be early, since it is not moved when the session goes on.
     timers: BTreeSet<(Instant, usize)>,
@@ -71,7 +72,7 @@ impl Worker {
         let mut worker = Self {
             index,
             server,
-            acceptor: Acceptor::new(poller.clone(), listeners)?,
+            acceptor: ClientAcceptor::new(poller.clone(), listeners)?,
             poller,
             buffers: Buffers::default(),
             has_small_buffers: false,
@@ -88,7 +89,7 @@ impl Worker {
     }
 
     /// Waits until something happens, and deals with it.
-    pub fn step(&mut self) {
+    pub fn run_once(&mut self) {
         self.wait_for_events();
         let now = Instant::now();
         let is_due = |time: Option<Instant>| time.is_some_and(|time| time <= now);
@@ -126,7 +127,7 @@ impl Worker {
             if token >= FIRST_LISTENER_TOKEN {
                 self.acceptor.note_reported(token);
             } else if let Some(slot) = &mut self.slots[token as usize] {
-                slot.session.connection.input.note_event(flags.contains(EventFlags::RDHUP));
+                slot.session.connection.note_event(flags.contains(EventFlags::RDHUP));
                 slot.schedule(token as usize, &mut self.runnable);
             }
         });
@@ -164,7 +165,7 @@ impl Worker {
         let Some(slot) = &mut self.slots[token] else { return };
         slot.pause = Some(pause);
         match pause {
-            Pause::Step => return slot.schedule(token, &mut self.runnable),
+            Pause::Others => return slot.schedule(token, &mut self.runnable),
             Pause::Input | Pause::Output => {}
             Pause::Queue => _ = self.waiting.insert(token),
             Pause::Watch => {
@@ -178,7 +179,7 @@ impl Worker {
             if pause == Pause::Output { USUAL_EVENTS | EventFlags::OUT } else { USUAL_EVENTS };
         if events != slot.events {
             slot.events = events;
-            self.poller.modify(&slot.session.connection.socket, token as u64, events);
+            self.poller.modify(slot.session.connection.socket(), token as u64, events);
         }
 
         let due = slot.session.due_at(pause);
@@ -232,7 +233,7 @@ impl Worker {
 
         for &token in &self.waiting {
             let Some(slot) = &mut self.slots[token] else { continue };
-            let watch = slot.session.watch.as_mut().filter(|_| slot.pause == Some(Pause::Watch));
+            let watch = slot.session.watch_mut().filter(|_| slot.pause == Some(Pause::Watch));
             if watch.is_some_and(|watch| watch.check(node, &store, is_starting)) {
                 slot.schedule(token, &mut self.runnable);
             }
@@ -249,15 +250,15 @@ impl Worker {
 impl Worker {
     fn accept_clients(&mut self) {
         for _ in 0..MAX_ACCEPTED_AT_ONCE {
-            let Some((socket, transport)) = self.acceptor.accept(&self.server) else { return };
-            self.insert(Session::new(&self.server, socket, transport));
+            let Some((socket, transport)) = self.acceptor.accept(&self.server.node) else { return };
+            self.insert(Session::new(&self.server.node, socket, transport));
             self.close_abandoned();
 
             let node = &self.server.node;
             if node.memory.connections.is_near_limit() {
                 let own_count = self.slots.len() - self.free_tokens.len();
                 let are_most_silent = || self.silent_for(SHORT_SILENCE).len() > own_count / 2;
-                self.server.admission.note_near_limit(node, are_most_silent);
+                report_near_limit(node, are_most_silent);
             }
         }
     }
@@ -265,7 +266,7 @@ impl Worker {
     /// Drops the session if the kernel has no memory for watching its socket.
     fn insert(&mut self, mut session: Session) {
         let token = self.free_tokens.last().copied().unwrap_or(self.slots.len());
-        if self.poller.add(&session.connection.socket, token as u64, USUAL_EVENTS).is_err() {
+        if self.poller.add(session.connection.socket(), token as u64, USUAL_EVENTS).is_err() {
             return;
         }
         if self.free_tokens.pop().is_none() {
@@ -291,10 +292,11 @@ impl Worker {
             return;
         }
 
-        let Some(silence) = server.admission.tolerated_silence() else { return };
+        let Some(silence) = connections.tolerated_silence() else { return };
         for (_, token) in self.silent_for(silence) {
             if connections.is_over_limit() {
-                server.admission.note_idle_closed(&server.node);
+                server.node.metrics.count(Counter::SilentClosed);
+                connections.note_idle_closed();
                 self.close(token);
             }
         }
@@ -321,7 +323,7 @@ impl Worker {
         let mut silent = BTreeSet::new();
         for (token, slot) in self.slots.iter().enumerate() {
             let Some(slot) = slot else { continue };
-            let since = slot.session.connection.input.silent_since;
+            let since = slot.session.connection.silent_since();
             if slot.pause == Some(Pause::Input) && since + silence <= now {
                 silent.insert((since, token));
             }
@@ -352,6 +354,6 @@ impl Slot {
     }
 
     fn is_abandoned(&self) -> bool {
-        self.pause == Some(Pause::Watch) && self.session.connection.input.has_client_closed()
+        self.pause == Some(Pause::Watch) && self.session.connection.has_client_closed()
     }
 }

@@ -1,11 +1,19 @@
-//! Counts client connections, and limits them by `MAX_CONNECTIONS`, memory and file descriptors.
+//! The limit on client connections, from `MAX_CONNECTIONS`, memory and file descriptors, and what
+//! happens at it.
 //!
-//! A connection is *open* once it has been accepted, and *admitted* once it may be served. The
-//! limit applies to admitted connections. A few more may be open, and wait for admission.
+//! The limit applies to admitted connections. A few more are accepted and queue for a place, so
+//! that a health probe among them can still be answered. The rest is the backlog, which waits in
+//! the kernel's accept queue.
+//!
+//! Near the limit each response closes its connection, so a burst passes by itself. Idle connections
+//! are closed only if the queue does not move, since their clients may be just about to use them.
 
+use super::queue::{Queued, Ticket, WaitQueue};
+use crate::sys::sync::lock;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 /// How many connections are accepted beyond the limit, so that a health probe among them can still
 /// be answered.
@@ -16,6 +24,21 @@ const RESERVED_DESCRIPTORS: usize = 160;
 
 /// The last sixteenth of the limit counts as near it: see [`Connections::is_near_limit`].
 const NEAR_LIMIT_DIVISOR: usize = 16;
+
+/// The queue is stuck if its first connection has waited for this long.
+const STUCK_AFTER: Duration = Duration::from_secs(2);
+
+/// It stays so for this long after an idle connection was closed, which does not count as moving.
+const STUCK_FOR: Duration = Duration::from_secs(2);
+
+/// While the queue is stuck, a connection that has been silent for this long is closed.
+const LONG_SILENCE: Duration = Duration::from_secs(10);
+
+/// Applies instead if the backlog has outlasted [`LONG_SILENCE`].
+pub const SHORT_SILENCE: Duration = Duration::from_secs(1);
+
+/// The warning is repeated only after connections have stayed clear of the limit for this long.
+const QUIET_PERIOD: Duration = Duration::from_secs(60);
 
 /// The counts and their limit.
 #[derive(Default)]
@@ -28,6 +51,15 @@ pub struct Connections {
     limit: AtomicUsize,
     open: Arc<AtomicUsize>,
     admitted: Arc<AtomicUsize>,
+    pub(super) queue: Arc<WaitQueue>,
+    crowding: Mutex<Crowding>,
+}
+
+#[derive(Default)]
+struct Crowding {
+    last_near_limit: Option<Instant>,
+    last_idle_closed: Option<Instant>,
+    backlog_since: Option<Instant>,
 }
 
 impl Connections {
@@ -50,16 +82,20 @@ impl Connections {
         self.open_count() > self.limit()
     }
 
-    /// Counts a new connection as open.
-    pub fn register_open(&self) -> Counted {
-        Counted::add_to(&self.open)
+    /// Counts a connection that has just been accepted.
+    pub fn open(&self) -> ConnectionPlace {
+        let _open = Counted::add_to(&self.open);
+        ConnectionPlace { queue: self.queue.clone(), ticket: None, admitted: None, _open }
     }
 
-    /// Counts a connection as admitted, unless the limit is reached.
-    pub fn admit(&self) -> Option<Counted> {
+    /// Counts a connection as admitted, or queues it if the limit is reached.
+    pub fn admit(&self, place: &mut ConnectionPlace) -> Result<(), Queued> {
         let add_one = |count: usize| (count < self.limit()).then_some(count + 1);
-        self.admitted.fetch_update(Relaxed, Relaxed, add_one).ok()?;
-        Some(Counted { count: self.admitted.clone() })
+        let acquire = || self.admitted.fetch_update(Relaxed, Relaxed, add_one).ok();
+
+        self.queue.acquire_in_turn(&mut place.ticket, 1, acquire)?;
+        place.admitted = Some(Counted { count: self.admitted.clone() });
+        Ok(())
     }
 
     pub fn open_count(&self) -> usize {
@@ -84,6 +120,40 @@ impl Connections {
 
     pub fn is_limited_by_descriptors(&self) -> bool {
         self.limit() < self.wanted_limit.load(Relaxed)
+    }
+
+    pub fn set_has_backlog(&self, has_backlog: bool) {
+        let since = &mut lock(&self.crowding).backlog_since;
+        *since = has_backlog.then(|| since.unwrap_or_else(Instant::now));
+    }
+
+    /// While more connections are open than the limit: after which silence one is closed, if any.
+    pub fn tolerated_silence(&self) -> Option<Duration> {
+        let crowding = lock(&self.crowding);
+        let was_stuck = crowding.last_idle_closed.is_some_and(|last| last.elapsed() < STUCK_FOR);
+        let backlog_for = crowding.backlog_since.map(|since| since.elapsed());
+
+        // After the limit was lowered, there may be a backlog and no room for a queue.
+        let waited = self.queue.first_has_waited().or(backlog_for);
+        if !was_stuck && waited < Some(STUCK_AFTER) {
+            return None;
+        }
+        Some(if backlog_for > Some(LONG_SILENCE) { SHORT_SILENCE } else { LONG_SILENCE })
+    }
+
+    /// Whether a request that has waited this long for memory must leave its place to the queue.
+    pub fn needs_place_after(&self, waited: Duration) -> bool {
+        waited >= LONG_SILENCE && self.tolerated_silence().is_some()
+    }
+
+    pub fn note_idle_closed(&self) {
+        lock(&self.crowding).last_idle_closed = Some(Instant::now());
+    }
+
+    /// Notes that connections are near their limit. Returns whether a warning is due.
+    pub fn note_near_limit(&self) -> bool {
+        let previous = lock(&self.crowding).last_near_limit.replace(Instant::now());
+        previous.is_none_or(|time| time.elapsed() >= QUIET_PERIOD)
     }
 
     /// Raises the process's soft limit on descriptors, often 1024, as far as is needed and allowed.
@@ -114,6 +184,27 @@ impl Connections {
         let limit = self.wanted_limit.load(Relaxed).min(for_clients - unadmitted).max(1);
         self.limit.store(limit, Relaxed);
         limit + unadmitted
+    }
+}
+
+/// Counts one connection as open and later as admitted, until it is dropped.
+pub struct ConnectionPlace {
+    queue: Arc<WaitQueue>,
+    ticket: Option<Ticket>,
+    admitted: Option<Counted>,
+    _open: Counted,
+}
+
+impl ConnectionPlace {
+    pub fn has_turn(&self) -> bool {
+        self.ticket.as_ref().is_some_and(Ticket::has_turn)
+    }
+}
+
+impl Drop for ConnectionPlace {
+    fn drop(&mut self) {
+        self.admitted = None;
+        self.queue.note_release();
     }
 }
 

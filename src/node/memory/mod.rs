@@ -1,23 +1,26 @@
 //! Keeps the process within its memory limit.
 //!
 //! [`MemoryBudget`] derives from the settings how much each kind of work may use. [`Memory`] holds
-//! the counters and semaphores through which running work takes its share of that budget.
+//! the parts of that budget. A client's connection takes three things from it, and may have to queue
+//! for each: a [`ConnectionPlace`], a [`RequestReservation`] and a [`ResponseReservation`].
 
 mod budget;
+mod queue;
 mod connections;
+mod requests;
 mod responses;
 
 pub use budget::MemoryBudget;
-pub use connections::Counted;
+pub use connections::{ConnectionPlace, Connections, Counted, SHORT_SILENCE};
+pub use queue::{Queued, is_slow};
+pub use requests::{Need, RequestMemory, RequestReservation, UNKNOWN_BYTES};
+pub use responses::{NoMemory, ResponseMemory, ResponseReservation, SMALL_RESPONSE_BYTES};
 
 use crate::config::Config;
+use crate::node::Workers;
 use crate::sys::container::Container;
 use crate::sys::sync::{Permit, Semaphore};
-use budget::{
-    CONNECTION_BYTES, KIB, MEMBERS_LARGE_RECORDS, MIB, SPARE_BYTES, STRANGERS_LARGE_RECORDS,
-};
-use connections::Connections;
-use responses::ResponseMemory;
+use budget::{CONNECTION_BYTES, KIB, MEMBERS_LARGE_RECORDS, MIB, STRANGERS_LARGE_RECORDS};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
@@ -38,11 +41,8 @@ pub struct Memory {
     container: Option<Container>,
 
     pub connections: Connections,
-    /// The bytes in use for the bodies and long heads of requests.
-    pub bodies: Arc<AtomicUsize>,
-    pub responses: ResponseMemory,
-    /// A permit for each byte of [`SPARE_BYTES`].
-    pub spare: Semaphore,
+    pub requests: Arc<RequestMemory>,
+    pub responses: Arc<ResponseMemory>,
 
     /// A permit for each large record that is being received.
     pub received_records: LargeRecordPermits,
@@ -71,9 +71,8 @@ impl Memory {
             budget,
             container: Container::find(),
             connections: Connections::default(),
-            bodies: Arc::default(),
+            requests: RequestMemory::new(budget.body_bytes as usize),
             responses: ResponseMemory::new(budget.response_bytes as usize),
-            spare: Semaphore::new(SPARE_BYTES as usize),
             received_records: LargeRecordPermits::new(),
             sent_records: LargeRecordPermits::new(),
             blocked_requests: Semaphore::new(budget.blocked_requests as usize),
@@ -82,6 +81,13 @@ impl Memory {
         };
         memory.fit_connections(config);
         memory
+    }
+
+    /// From now on, whoever frees what clients queue for wakes these workers.
+    pub fn set_workers(&self, workers: &Arc<Workers>) {
+        for queue in [&self.connections.queue, &self.requests.queue, &self.responses.queue] {
+            queue.set_workers(workers);
+        }
     }
 
     /// Reads the container's limit again. Returns whether it has changed.
@@ -100,11 +106,6 @@ impl Memory {
 
         let limit = config.max_connections.unwrap_or(affordable.min(MAX_DEFAULT_CONNECTIONS));
         self.connections.set_wanted_limit(limit as usize);
-    }
-
-    /// Takes spare memory that only makes something faster. Half is left to those who need it.
-    pub fn take_spare_for_speed(&self, bytes: usize) -> Option<Permit> {
-        self.spare.try_acquire_within(bytes, SPARE_BYTES as usize / 2)
     }
 
     /// How many requests may be blocked at a time, including feeds.

@@ -1,20 +1,167 @@
-//! Limits the memory for the bodies of responses, and caches large buffers for reuse.
+//! The memory for the bodies of responses, from before they are formatted until the kernel has
+//! passed them on.
 //!
-//! The cache exists because musl unmaps a large buffer as soon as it is freed, and mapping a new
-//! one takes longer than all the rest of a request. Cached buffers count against the limit, and
-//! are freed as soon as a request needs their memory.
+//! A slow reader loses its part of the budget to those who wait. Feeds and reports try the spare
+//! memory first, which nobody waits for. So a feed may be slow, and an operator can still see why
+//! requests wait.
+//!
+//! Large buffers are cached, because musl unmaps one as soon as it is freed, and mapping a new one
+//! takes longer than all the rest of a request. Cached buffers count against the budget, and are
+//! freed as soon as a request needs their memory.
 
+use super::budget::SPARE_BYTES;
+use super::queue::{Queued, Ticket, WaitQueue};
 use crate::sys::sync::{Permit, Semaphore, lock};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+
+/// A response up to this size needs no reservation: it is part of what a connection costs.
+pub const SMALL_RESPONSE_BYTES: usize = 4 * 1024;
+
+/// The most spare memory that one connection gets.
+const MAX_SPARE_BYTES: usize = 64 * 1024;
+
+/// How long a response waits for memory.
+const MAX_WAIT: Duration = Duration::from_secs(5);
 
 /// A cached buffer is freed after being unused for this long.
 const MAX_IDLE: Duration = Duration::from_secs(1);
 
+/// The memory of a connection's current response, released on drop.
+pub struct ResponseReservation {
+    memory: Arc<ResponseMemory>,
+    held: Option<HeldPermit>,
+    ticket: Option<Ticket>,
+    /// A buffer for small responses, which the worker lends while it serves the connection.
+    small_buffer: Vec<u8>,
+}
+
+struct HeldPermit {
+    bytes: usize,
+    is_spare: bool,
+    _permit: Permit,
+}
+
+/// Why memory was not reserved.
+pub enum NoMemory {
+    /// The call is to be repeated when it is the response's turn.
+    Queued,
+    TimedOut,
+}
+
+impl ResponseReservation {
+    /// A buffer for the response, if memory is free. This is quick, so the store may be locked.
+    pub fn try_allocate(&mut self, bytes: usize) -> Option<Vec<u8>> {
+        if bytes <= self.small_buffer.capacity() {
+            return Some(std::mem::take(&mut self.small_buffer));
+        }
+        if bytes <= self.room() {
+            return Some(Vec::with_capacity(bytes));
+        }
+        if !self.memory.queue.is_empty() {
+            return None;
+        }
+
+        let (buffer, _permit) = self.memory.allocate(bytes)?;
+        self.held = Some(HeldPermit { bytes, is_spare: false, _permit });
+        Some(buffer)
+    }
+
+    /// Offers a buffer to later requests.
+    pub fn recycle(&mut self, buffer: Vec<u8>) {
+        if buffer.capacity() > SMALL_RESPONSE_BYTES {
+            self.memory.keep_buffer(buffer);
+        } else if buffer.capacity() > self.small_buffer.capacity() {
+            self.small_buffer = buffer;
+        }
+    }
+
+    pub fn swap_small_buffer(&mut self, other: &mut Vec<u8>) {
+        std::mem::swap(&mut self.small_buffer, other);
+    }
+
+    /// Reserves memory in place of any that is held, or queues for it.
+    pub fn reserve(&mut self, bytes: usize) -> Result<(), NoMemory> {
+        if self.ticket.as_ref().is_some_and(|ticket| ticket.has_waited() >= MAX_WAIT) {
+            return Err(NoMemory::TimedOut);
+        }
+        self.give_back();
+
+        let acquire = || self.memory.acquire(bytes);
+        let acquired = self.memory.queue.acquire_in_turn(&mut self.ticket, bytes, acquire);
+        let _permit = acquired.map_err(|Queued| NoMemory::Queued)?;
+        self.held = Some(HeldPermit { bytes, is_spare: false, _permit });
+        Ok(())
+    }
+
+    /// Like [`Self::reserve`], but takes spare memory if there is any.
+    pub fn reserve_spare_first(&mut self, bytes: usize) -> Result<(), NoMemory> {
+        let spare =
+            if bytes <= MAX_SPARE_BYTES { self.memory.spare.try_acquire(bytes) } else { None };
+        let Some(_permit) = spare else { return self.reserve(bytes) };
+
+        self.release();
+        self.held = Some(HeldPermit { bytes, is_spare: true, _permit });
+        Ok(())
+    }
+
+    /// Reserves spare memory that the response could do without, if that is plentiful.
+    pub fn reserve_if_plentiful(&mut self) {
+        if let Some(_permit) = self.memory.take_spare_for_speed(MAX_SPARE_BYTES) {
+            self.held = Some(HeldPermit { bytes: MAX_SPARE_BYTES, is_spare: true, _permit });
+        }
+    }
+
+    /// Gives up the memory, and the place in the queue.
+    pub fn release(&mut self) {
+        self.leave_queue();
+        self.give_back();
+    }
+
+    pub fn leave_queue(&mut self) {
+        self.ticket = None;
+    }
+
+    fn give_back(&mut self) {
+        if self.held.take().is_some() {
+            self.memory.queue.note_release();
+        }
+    }
+
+    /// How many bytes the response may have without a further reservation.
+    pub fn room(&self) -> usize {
+        self.held.as_ref().map_or(SMALL_RESPONSE_BYTES, |held| held.bytes)
+    }
+
+    pub fn has_turn(&self) -> bool {
+        self.ticket.as_ref().is_some_and(Ticket::has_turn)
+    }
+
+    /// Whether the memory that is held is of the kind that others may wait for.
+    pub fn is_scarce(&self) -> bool {
+        self.held.as_ref().is_some_and(|held| !held.is_spare)
+    }
+
+    /// Whether a slow client must give the memory up.
+    pub fn must_give_way(&self) -> bool {
+        self.is_scarce() && self.memory.queue.evicts(self.memory.free_bytes())
+    }
+}
+
+impl Drop for ResponseReservation {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+/// What the responses of all connections share.
 pub struct ResponseMemory {
-    /// One permit for each byte.
+    /// One permit for each byte of the budget.
     permits: Semaphore,
+    /// One permit for each of the [`SPARE_BYTES`].
+    spare: Semaphore,
     cache: Mutex<Vec<CachedBuffer>>,
+    pub(super) queue: Arc<WaitQueue>,
 }
 
 struct CachedBuffer {
@@ -24,12 +171,28 @@ struct CachedBuffer {
 }
 
 impl ResponseMemory {
-    pub fn new(bytes: usize) -> Self {
-        Self { permits: Semaphore::new(bytes), cache: Mutex::default() }
+    pub fn new(bytes: usize) -> Arc<Self> {
+        Arc::new(Self {
+            permits: Semaphore::new(bytes),
+            spare: Semaphore::new(SPARE_BYTES as usize),
+            cache: Mutex::default(),
+            queue: Arc::default(),
+        })
+    }
+
+    /// An empty reservation, for the responses of one connection.
+    pub fn reservation(self: &Arc<Self>) -> ResponseReservation {
+        let memory = self.clone();
+        ResponseReservation { memory, held: None, ticket: None, small_buffer: Vec::new() }
+    }
+
+    /// Takes spare memory that only makes something faster. Half is left to those who need it.
+    pub fn take_spare_for_speed(&self, bytes: usize) -> Option<Permit> {
+        self.spare.try_acquire_within(bytes, SPARE_BYTES as usize / 2)
     }
 
     /// A cached buffer or, if memory is free, a new one.
-    pub fn allocate(&self, bytes: usize) -> Option<(Vec<u8>, Permit)> {
+    fn allocate(&self, bytes: usize) -> Option<(Vec<u8>, Permit)> {
         self.take_buffer(bytes).or_else(|| {
             let permit = self.permits.try_acquire(bytes)?;
             Some((Vec::with_capacity(bytes), permit))
@@ -37,7 +200,7 @@ impl ResponseMemory {
     }
 
     /// Reserves memory, if necessary at the expense of the cache.
-    pub fn acquire(&self, bytes: usize) -> Option<Permit> {
+    fn acquire(&self, bytes: usize) -> Option<Permit> {
         self.permits.try_acquire(bytes).or_else(|| {
             self.free_buffers_older_than(Duration::ZERO);
             self.permits.try_acquire(bytes)
@@ -51,7 +214,7 @@ impl ResponseMemory {
     }
 
     /// The most that [`Self::acquire`] can get now.
-    pub fn free_bytes(&self) -> usize {
+    fn free_bytes(&self) -> usize {
         let cache = lock(&self.cache);
         self.permits.free() + bytes_in(&cache)
     }
@@ -69,7 +232,7 @@ impl ResponseMemory {
 
     /// Caches a large buffer if memory is plentiful. Its contents stay, so that it need not be
     /// zeroed before something is read into it.
-    pub fn keep_buffer(&self, buffer: Vec<u8>) {
+    fn keep_buffer(&self, buffer: Vec<u8>) {
         let mut cache = lock(&self.cache);
         if let Some(permit) = self.permits.acquire_spare(buffer.capacity()) {
             cache.push(CachedBuffer { buffer, permit, cached_at: Instant::now() });

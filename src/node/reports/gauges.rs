@@ -132,7 +132,7 @@ fn client_gauges(node: &Node) -> [Gauge; 6] {
             stat: "bodyBytes",
             series: "body_bytes",
             help: "bytes held for the bodies and long headers of requests in progress",
-            value: memory.bodies.load(Relaxed) as u64,
+            value: memory.requests.used_bytes() as u64,
         },
         Gauge {
             stat: "maxBodyBytes",

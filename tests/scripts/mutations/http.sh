@@ -1,10 +1,10 @@
 # shellcheck shell=bash
-# The rules of src/api and src/http that ../mutations.sh breaks.
+# The rules of src/api, src/http and src/node/memory that ../mutations.sh breaks.
 
 mutation "a deletion by prefix fails halfway" src/api/map.rs \
     'values.max_by_key(|entry| entry.version)' 'values.min_by_key(|entry| entry.version)' --lib api::map::
-mutation "growing requests take all memory and wait for each other" src/http/request_memory.rs \
-    'need.now <= free_to_grow' 'need.now <= free.max(free_to_grow)' --lib request_memory::
+mutation "growing requests take all memory and wait for each other" src/node/memory/requests.rs \
+    'need.now <= free_to_grow' 'need.now <= free.max(free_to_grow)' --lib memory::requests::
 everywhere "a feed resumes one change too late" src/api/feed.rs \
     '(FeedStage::Synced, position.count)' \
     '(FeedStage::Synced, (position.count + 1).min(store.changes.count()))'

@@ -1,11 +1,15 @@
-//! The syntax of a request's *head*: its request line and header fields.
+//! Reads the head of a request: its request line and header fields.
 //!
 //! Anything that a proxy might frame differently is refused, even where httparse would accept it,
 //! because such disagreements are how requests get smuggled.
 
+use super::input::{CRLF, Input, InputError, MAX_FIELDS};
 use crate::api::{Head, Response};
+use crate::http::pause::{Interrupt, Pause};
+use crate::node::memory::RequestReservation;
 use httparse::{EMPTY_HEADER, Error, Header, Status};
 use std::borrow::Cow;
+use std::ops::Range;
 
 /// Up to this many header fields are parsed without allocating.
 const INLINE_FIELDS: usize = 16;
@@ -13,10 +17,62 @@ const INLINE_FIELDS: usize = 16;
 const BAD_REQUEST_LINE: &str = "malformed request line: expected METHOD TARGET HTTP/1.1";
 const BAD_TARGET: &str = "invalid character in the target: encode its bytes as %XX";
 
+/// Looks at a complete head. If the visitor pauses, the head stays in the input for the next call.
+pub type HeadVisitor<'a> =
+    &'a mut dyn FnMut(&Head<'_>, &mut RequestReservation) -> Result<(), Pause>;
+
+/// Reads the next head, and lends it to `visit`. `None` if the client has left or timed out.
+pub fn read(
+    input: &mut Input,
+    max_bytes: usize,
+    visit: HeadVisitor<'_>,
+) -> Result<Option<TransferRules>, Interrupt> {
+    let line = match buffer_request_line(input, max_bytes) {
+        Ok(line) => line,
+        Err(error) => return unfinished(error, max_bytes),
+    };
+
+    // The first line is checked at once, so that a client of another protocol does not wait.
+    let (bytes, _) = input.unconsumed();
+    normalize_version(&mut bytes[line.clone()])?;
+
+    let fields = match input.buffer_fields(line.end, line.start + max_bytes) {
+        Ok(fields) => fields,
+        Err(error) => return unfinished(error, max_bytes),
+    };
+
+    let (bytes, reservation) = input.unconsumed();
+    let rules = parse(&bytes[line.start..fields.end], fields.count, reservation, visit)?;
+    input.consume(fields.end);
+    Ok(Some(rules))
+}
+
+fn buffer_request_line(input: &mut Input, max_bytes: usize) -> Result<Range<usize>, InputError> {
+    let end = input.buffer_line(0, max_bytes)?;
+
+    // One empty line may precede a request (RFC 9112, section 2.2).
+    if end == CRLF.len() {
+        return Ok(end..input.buffer_line(end, end + max_bytes)?);
+    }
+    Ok(0..end)
+}
+
+fn unfinished(error: InputError, max_bytes: usize) -> Result<Option<TransferRules>, Interrupt> {
+    match error {
+        InputError::Paused(pause) => Err(pause.into()),
+        InputError::Ended | InputError::Late => Ok(None),
+        InputError::Malformed => Err(bad_request("lines must end with CRLF").into()),
+        InputError::TooLong => {
+            let reason = format!("the head exceeds {max_bytes} bytes or {MAX_FIELDS} headers");
+            Err(Response::problem(431, reason).into())
+        }
+    }
+}
+
 /// What a head says about how the request and its response are transferred.
 #[derive(Clone, Copy)]
-pub struct Transfer {
-    pub version: Version,
+pub struct TransferRules {
+    pub version: HttpVersion,
     pub framing: Framing,
     pub persistence: Persistence,
     /// The client holds its body back until it is sent `100 Continue`.
@@ -26,7 +82,7 @@ pub struct Transfer {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Version {
+pub enum HttpVersion {
     /// Knows neither chunked responses nor `100 Continue`, and gets one request a connection.
     Http10,
     Http11,
@@ -35,9 +91,13 @@ pub enum Version {
 /// How the end of a request's body is found.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Framing {
-    /// The body has this many bytes. A request without a body has 0.
+    /// The body has this many bytes.
     Length(usize),
     Chunked,
+}
+
+impl Framing {
+    pub const NO_BODY: Self = Self::Length(0);
 }
 
 /// What becomes of the connection after the response.
@@ -47,23 +107,23 @@ pub enum Persistence {
     Close,
 }
 
-impl Transfer {
+impl TransferRules {
     /// Applies until a head has been parsed, and so to the refusal of a malformed one.
     pub const UNKNOWN: Self = Self {
-        version: Version::Http10,
-        framing: Framing::Length(0),
+        version: HttpVersion::Http10,
+        framing: Framing::NO_BODY,
         persistence: Persistence::Close,
         awaits_continue: false,
         omits_body: false,
     };
 
-    fn of(head: &Head<'_>, version: Version) -> Result<Self, Response> {
+    fn of(head: &Head<'_>, version: HttpVersion) -> Result<Self, Response> {
         let framing = framing(head)?;
         let awaits_continue = awaits_continue(head, version)?;
 
         let asks_to_close =
             (head.header)("Connection").is_some_and(|list| has_item(&list, "close"));
-        let persistence = if asks_to_close || version == Version::Http10 {
+        let persistence = if asks_to_close || version == HttpVersion::Http10 {
             Persistence::Close
         } else {
             Persistence::KeepAlive
@@ -75,11 +135,12 @@ impl Transfer {
 }
 
 /// Parses a complete head that has `field_count` header fields, and lends it to `visit`.
-pub fn parse(
+fn parse(
     bytes: &[u8],
     field_count: usize,
-    visit: &mut dyn FnMut(&Head<'_>),
-) -> Result<Transfer, Response> {
+    reservation: &mut RequestReservation,
+    visit: HeadVisitor<'_>,
+) -> Result<TransferRules, Interrupt> {
     let fields: &mut [Header<'_>] = if field_count <= INLINE_FIELDS {
         &mut [EMPTY_HEADER; INLINE_FIELDS]
     } else {
@@ -93,22 +154,22 @@ pub fn parse(
         (Ok(Status::Complete(_)), Some(method), Some(target)) if target.is_ascii() => {
             (method, target)
         }
-        (Ok(_) | Err(Error::Token), Some(_), _) => return Err(bad_request(BAD_TARGET)),
-        _ if request.version.is_none() => return Err(bad_request(BAD_REQUEST_LINE)),
-        _ => return Err(bad_request("malformed header: expected NAME: VALUE")),
+        (Ok(_) | Err(Error::Token), Some(_), _) => return Err(bad_request(BAD_TARGET).into()),
+        _ if request.version.is_none() => return Err(bad_request(BAD_REQUEST_LINE).into()),
+        _ => return Err(bad_request("malformed header: expected NAME: VALUE").into()),
     };
     let minor_version = request.version;
-    let version = if minor_version == Some(1) { Version::Http11 } else { Version::Http10 };
+    let version = if minor_version == Some(1) { HttpVersion::Http11 } else { HttpVersion::Http10 };
 
     let head = Head { method, target, header: &|name| field_value(request.headers, name) };
-    let transfer = Transfer::of(&head, version)?;
-    visit(&head);
-    Ok(transfer)
+    let rules = TransferRules::of(&head, version)?;
+    visit(&head, reservation)?;
+    Ok(rules)
 }
 
 /// Checks the version at the end of a request line. A later minor version is to be served as 1.1
 /// (RFC 9110, section 2.5), and is rewritten because httparse would reject it.
-pub fn normalize_version(line: &mut [u8]) -> Result<(), Response> {
+fn normalize_version(line: &mut [u8]) -> Result<(), Response> {
     let last_word = line.rsplit_mut(|byte| *byte == b' ').next().unwrap_or_default();
     let [b'H', b'T', b'T', b'P', b'/', version @ ..] = last_word else {
         return Err(bad_request(BAD_REQUEST_LINE));
@@ -142,7 +203,7 @@ fn field_value<'a>(fields: &[Header<'a>], name: &str) -> Option<Cow<'a, str>> {
 /// Follows RFC 9112, section 6.3. A repeated field is refused too: its joined value has a comma.
 fn framing(head: &Head<'_>) -> Result<Framing, Response> {
     match ((head.header)("Transfer-Encoding"), (head.header)("Content-Length")) {
-        (None, None) => Ok(Framing::Length(0)),
+        (None, None) => Ok(Framing::NO_BODY),
         (None, Some(digits)) => match parse_digits(digits.as_bytes(), 10) {
             Some(length) => Ok(Framing::Length(length)),
             None => Err(bad_request("Content-Length must be a single number")),
@@ -152,9 +213,9 @@ fn framing(head: &Head<'_>) -> Result<Framing, Response> {
     }
 }
 
-fn awaits_continue(head: &Head<'_>, version: Version) -> Result<bool, Response> {
+fn awaits_continue(head: &Head<'_>, version: HttpVersion) -> Result<bool, Response> {
     // HTTP/1.0 has no interim responses (RFC 9110, section 10.1.1).
-    if version == Version::Http10 {
+    if version == HttpVersion::Http10 {
         return Ok(false);
     }
 

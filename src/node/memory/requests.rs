@@ -1,18 +1,17 @@
-//! The memory budget for long heads and bodies, which requests reserve as their bytes arrive.
+//! The memory for long heads and bodies, which requests reserve as their bytes arrive.
 //!
-//! Requests that hold some memory and wait for more could block each other for ever. So *growing*
-//! requests, which may ask again, share only a small part of the budget. Once that part is used up,
-//! a request has to make a *final* reservation, after which it never asks or waits again. A final
-//! reservation covers all that the request can still need, but is capped at the rest of the budget.
-//! So it always fits once the earlier final ones are released, and some request can always finish.
+//! Requests that hold some memory and wait for more could block each other for ever. So requests
+//! that are still growing, and may ask again, share only a small part of the budget. Once that part
+//! is used up, a request has to make a final reservation, after which it never asks or waits again.
+//! That covers all that the request can still need, but is capped at the rest of the budget. So it
+//! always fits once the earlier final ones are released, and some request can always finish.
 //!
 //! Another small part is left to short bodies of known length, so that long ones never delay them.
 
-use crate::http::waiting::{Pause, Queue, Ticket, is_slow};
+use super::queue::{Queued, Ticket, WaitQueue, is_slow};
 use crate::sys::sync::lock;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The most that growing requests hold together.
 const MAX_GROWING_BYTES: usize = 64 * 1024;
@@ -27,11 +26,16 @@ pub struct RequestMemory {
     max_bytes: usize,
     max_growing_bytes: usize,
     short_bytes: usize,
-    /// The sum of all reservations. Changed only while `growing_bytes` is locked; the metrics read it.
-    reserved_bytes: Arc<AtomicUsize>,
-    /// The part of all reservations that growing requests hold.
-    growing_bytes: Mutex<usize>,
-    queue: Arc<Queue>,
+    reserved: Mutex<Reserved>,
+    pub(super) queue: Arc<WaitQueue>,
+}
+
+/// The sum of all reservations.
+#[derive(Default)]
+struct Reserved {
+    bytes: usize,
+    /// The part of `bytes` that growing requests hold.
+    growing_bytes: usize,
 }
 
 /// The bytes that a request needs beyond those it has.
@@ -44,11 +48,10 @@ pub struct Need {
 }
 
 /// The memory of a connection's current request, released on drop.
-pub struct Reservation {
-    /// `None` if the connection does not count against the budget.
-    memory: Option<Arc<RequestMemory>>,
+pub struct RequestReservation {
+    memory: Arc<RequestMemory>,
     held: Held,
-    pub ticket: Option<Ticket>,
+    ticket: Option<Ticket>,
     /// When the measurement of the client's rate began, and how much it had sent by then.
     measured_from: Option<(Instant, u64)>,
 }
@@ -67,7 +70,7 @@ impl Held {
 }
 
 impl RequestMemory {
-    pub fn new(max_bytes: usize, reserved_bytes: Arc<AtomicUsize>, queue: Arc<Queue>) -> Arc<Self> {
+    pub fn new(max_bytes: usize) -> Arc<Self> {
         // The two small parts leave at least two thirds of the budget. A request that is larger
         // than the budget takes all of that, so two such requests never run at once.
         let max_part_bytes = max_bytes / 6;
@@ -75,10 +78,23 @@ impl RequestMemory {
             max_bytes,
             max_growing_bytes: MAX_GROWING_BYTES.min(max_part_bytes),
             short_bytes: SHORT_BYTES.min(max_part_bytes),
-            reserved_bytes,
-            growing_bytes: Mutex::default(),
-            queue,
+            reserved: Mutex::default(),
+            queue: Arc::default(),
         })
+    }
+
+    /// An empty reservation, for the requests of one connection.
+    pub fn reservation(self: &Arc<Self>) -> RequestReservation {
+        RequestReservation {
+            memory: self.clone(),
+            held: Held::NOTHING,
+            ticket: None,
+            measured_from: None,
+        }
+    }
+
+    pub fn used_bytes(&self) -> usize {
+        lock(&self.reserved).bytes
     }
 
     /// Adds to the `held_bytes` of a growing request. Returns what the request holds then.
@@ -87,17 +103,17 @@ impl RequestMemory {
         held_bytes: usize,
         need: Need,
         ticket: &mut Option<Ticket>,
-    ) -> Result<Held, Pause> {
-        let mut growing_bytes = lock(&self.growing_bytes);
+    ) -> Result<Held, Queued> {
+        let mut reserved = lock(&self.reserved);
         let is_short = need.in_all <= self.short_bytes;
         let usable = if is_short { self.max_bytes } else { self.max_bytes - self.short_bytes };
-        let free = usable.saturating_sub(self.reserved_bytes.load(Relaxed));
+        let free = usable.saturating_sub(reserved.bytes);
 
         let may_ask_again = need.now < need.in_all;
-        let free_to_grow = free.min(self.max_growing_bytes - *growing_bytes);
+        let free_to_grow = free.min(self.max_growing_bytes - reserved.growing_bytes);
         if may_ask_again && need.now <= free_to_grow {
-            *growing_bytes += need.now;
-            self.reserved_bytes.fetch_add(need.now, Relaxed);
+            reserved.growing_bytes += need.now;
+            reserved.bytes += need.now;
             *ticket = None;
             return Ok(Held::Growing { bytes: held_bytes + need.now });
         }
@@ -110,78 +126,78 @@ impl RequestMemory {
         self.queue.acquire_in_turn(ticket, need.in_all, || (added_bytes <= free).then_some(()))?;
 
         // What the request held before now counts as final too.
-        *growing_bytes -= held_bytes;
-        self.reserved_bytes.fetch_add(added_bytes, Relaxed);
+        reserved.growing_bytes -= held_bytes;
+        reserved.bytes += added_bytes;
         Ok(Held::Final { bytes: held_bytes + added_bytes })
     }
 
     fn free_for_long_bytes(&self) -> usize {
-        (self.max_bytes - self.short_bytes).saturating_sub(self.reserved_bytes.load(Relaxed))
+        (self.max_bytes - self.short_bytes).saturating_sub(self.used_bytes())
     }
 
     fn release(&self, held: Held) {
-        let mut growing_bytes = lock(&self.growing_bytes);
+        let mut reserved = lock(&self.reserved);
         let bytes = match held {
             Held::Final { bytes } => bytes,
             Held::Growing { bytes } => {
-                *growing_bytes -= bytes;
+                reserved.growing_bytes -= bytes;
                 bytes
             }
         };
-        self.reserved_bytes.fetch_sub(bytes, Relaxed);
+        reserved.bytes -= bytes;
         self.queue.note_release();
     }
 }
 
-impl Reservation {
-    pub fn new(memory: Arc<RequestMemory>) -> Self {
-        Self { memory: Some(memory), held: Held::NOTHING, ticket: None, measured_from: None }
+impl RequestReservation {
+    /// Reserves memory, or queues for it.
+    pub fn take(&mut self, need: Need) -> Result<(), Queued> {
+        if let Held::Growing { bytes } = self.held {
+            let extended = self.memory.extend(bytes, need, &mut self.ticket);
+            self.held = extended.inspect_err(|_| self.measured_from = None)?;
+        }
+        Ok(())
     }
 
-    /// A reservation that always succeeds, for a connection that allows only short requests.
-    pub fn unmetered() -> Self {
-        Self { memory: None, held: Held::NOTHING, ticket: None, measured_from: None }
+    /// Gives up the memory, and the place in the queue.
+    pub fn release(&mut self) {
+        self.ticket = None;
+        self.measured_from = None;
+
+        if !self.is_empty() {
+            self.memory.release(self.held);
+            self.held = Held::NOTHING;
+        }
     }
 
     pub fn is_empty(&self) -> bool {
         self.held == Held::NOTHING
     }
 
-    /// Reserves memory, or queues for it.
-    pub fn take(&mut self, need: Need) -> Result<(), Pause> {
-        if let (Some(memory), Held::Growing { bytes }) = (&self.memory, self.held) {
-            let extended = memory.extend(bytes, need, &mut self.ticket);
-            self.held = extended.inspect_err(|_| self.measured_from = None)?;
-        }
-        Ok(())
+    /// For how long the request has been in the queue, if it is.
+    pub fn has_waited(&self) -> Option<Duration> {
+        self.ticket.as_ref().map(Ticket::has_waited)
+    }
+
+    pub fn has_turn(&self) -> bool {
+        self.ticket.as_ref().is_some_and(Ticket::has_turn)
     }
 
     /// Whether the client sends too slowly to keep its memory, having sent this much on its
     /// connection. The first call for a request starts the measurement.
-    pub fn is_evicted(&mut self, received_bytes: u64) -> bool {
-        let Some(memory) = self.memory.as_ref().filter(|_| !self.is_empty()) else { return false };
+    pub fn must_give_way(&mut self, received_bytes: u64) -> bool {
+        if self.is_empty() {
+            return false;
+        }
 
         let (began, bytes_before) =
             *self.measured_from.get_or_insert((Instant::now(), received_bytes));
         is_slow(received_bytes - bytes_before, began.elapsed())
-            && memory.queue.evicts(memory.free_for_long_bytes())
-    }
-
-    pub fn release(&mut self) {
-        self.ticket = None;
-        self.measured_from = None;
-        if self.is_empty() {
-            return;
-        }
-
-        if let Some(memory) = &self.memory {
-            memory.release(self.held);
-        }
-        self.held = Held::NOTHING;
+            && self.memory.queue.evicts(self.memory.free_for_long_bytes())
     }
 }
 
-impl Drop for Reservation {
+impl Drop for RequestReservation {
     fn drop(&mut self) {
         self.release();
     }
@@ -194,32 +210,28 @@ mod tests {
 
     const BUDGET_BYTES: usize = 3000;
 
-    fn memory() -> Arc<RequestMemory> {
-        RequestMemory::new(BUDGET_BYTES, Arc::default(), Queue::new(Arc::default()))
-    }
-
     #[test]
     fn a_request_holds_only_what_it_has_needed_so_far() {
-        let memory = memory();
-        let mut reservation = Reservation::new(memory.clone());
+        let memory = RequestMemory::new(BUDGET_BYTES);
+        let mut reservation = memory.reservation();
         let need = Need { now: 10, in_all: 2000 };
 
         assert_eq!(reservation.take(need), Ok(()));
-        assert_eq!(memory.reserved_bytes.load(Relaxed), 10);
+        assert_eq!(memory.used_bytes(), 10);
 
         assert_eq!(reservation.take(need), Ok(()));
-        assert_eq!(memory.reserved_bytes.load(Relaxed), 20);
+        assert_eq!(memory.used_bytes(), 20);
     }
 
     #[test]
     fn a_request_that_is_larger_than_the_budget_runs_alone() {
-        let memory = memory();
-        let mut first = Reservation::new(memory.clone());
-        let mut second = Reservation::new(memory);
+        let memory = RequestMemory::new(BUDGET_BYTES);
+        let mut first = memory.reservation();
+        let mut second = memory.reservation();
         let need = Need { now: 3 * BUDGET_BYTES, in_all: 3 * BUDGET_BYTES };
 
         assert_eq!(first.take(need), Ok(()));
-        assert_eq!(second.take(need), Err(Pause::Queue));
+        assert_eq!(second.take(need), Err(Queued));
 
         drop(first);
         assert_eq!(second.take(need), Ok(()));
@@ -227,9 +239,9 @@ mod tests {
 
     #[test]
     fn a_short_request_passes_when_long_and_growing_ones_have_all_that_they_can_get() {
-        let memory = memory();
+        let memory = RequestMemory::new(BUDGET_BYTES);
         let take = |now, in_all| {
-            let mut reservation = Reservation::new(memory.clone());
+            let mut reservation = memory.reservation();
             reservation.take(Need { now, in_all }).ok()?;
             Some(reservation)
         };
@@ -248,11 +260,11 @@ mod tests {
         final_percent: usize,
         step_bytes: usize,
         bytes: usize,
-        reservation: Reservation,
+        reservation: RequestReservation,
     }
 
     impl GrowingRequest {
-        fn try_grow(&mut self) -> Result<(), Pause> {
+        fn try_grow(&mut self) -> Result<(), Queued> {
             let in_all = self.max_bytes - self.bytes;
             let now = in_all.min(self.step_bytes);
             self.reservation.take(Need { now, in_all })?;
@@ -273,10 +285,10 @@ mod tests {
             requests in prop::collection::vec((1..=2000_usize, 1..=100_usize, 1..700_usize), 1..30),
             seed: u64,
         ) {
-            let memory = memory();
+            let memory = RequestMemory::new(BUDGET_BYTES);
             let mut random = fastrand::Rng::with_seed(seed);
             let begin = |(max_bytes, final_percent, step_bytes)| {
-                let reservation = Reservation::new(memory.clone());
+                let reservation = memory.reservation();
                 GrowingRequest { max_bytes, final_percent, step_bytes, bytes: 0, reservation }
             };
             let mut running: Vec<_> = requests.into_iter().map(begin).collect();
@@ -287,14 +299,14 @@ mod tests {
                 prop_assert!(has_grown, "all wait for each other");
 
                 let used_bytes: usize = running.iter().map(|request| request.bytes).sum();
-                let reserved_bytes = memory.reserved_bytes.load(Relaxed);
+                let reserved_bytes = memory.used_bytes();
                 prop_assert!((used_bytes..=BUDGET_BYTES).contains(&reserved_bytes));
 
                 running.retain(|request| !request.is_finished());
             }
 
-            prop_assert_eq!(memory.reserved_bytes.load(Relaxed), 0);
-            prop_assert_eq!(*lock(&memory.growing_bytes), 0);
+            prop_assert_eq!(memory.used_bytes(), 0);
+            prop_assert_eq!(lock(&memory.reserved).growing_bytes, 0);
         }
     }
 }

@@ -1,15 +1,14 @@
-//! What a connection can wait for, and the queue in which it waits for what is scarce: a place
-//! among the connections, or memory.
+//! The queue in which a client waits for what is scarce: a place among the connections, or memory.
 //!
-//! All workers share a queue, which holds only *tickets*. A request may pass those that need more
-//! than it does, and no others.
+//! Nobody blocks here. A client that cannot be served keeps a [`Ticket`], and its worker asks again
+//! when it is woken. A client may pass those that need more than it does, and no others.
 
 use crate::node::Workers;
 use crate::sys::sync::lock;
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 /// A client that reads or sends more slowly loses its memory while other requests wait for that.
@@ -24,27 +23,18 @@ pub fn is_slow(bytes: u64, elapsed: Duration) -> bool {
     elapsed >= GRACE_PERIOD && bytes < expected_bytes
 }
 
-/// Why a call cannot go on. Repeating it too early does no harm.
+/// The caller has a ticket now, and is to ask again when it is its turn.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Pause {
-    /// For more bytes from the client.
-    Input,
-    /// For the client to read.
-    Output,
-    /// For its turn in a [`Queue`].
-    Queue,
-    /// For what its [`Watch`](super::watch::Watch) names.
-    Watch,
-    /// For nothing: it has taken one step of many, and lets the other connections take theirs.
-    Step,
-}
+pub struct Queued;
 
-pub struct Queue {
+#[derive(Default)]
+pub struct WaitQueue {
     waiters: Mutex<VecDeque<Waiter>>,
     /// The length of `waiters`, so that requests take no lock while nobody waits.
     length: AtomicUsize,
     next_id: AtomicU64,
-    workers: Arc<Workers>,
+    /// Set once the server has started.
+    workers: OnceLock<Arc<Workers>>,
 }
 
 #[derive(Clone, Copy)]
@@ -56,13 +46,13 @@ struct Waiter {
 
 /// A place in a queue, given up on drop.
 pub struct Ticket {
-    queue: Arc<Queue>,
+    queue: Arc<WaitQueue>,
     waiter: Waiter,
 }
 
-impl Queue {
-    pub fn new(workers: Arc<Workers>) -> Arc<Self> {
-        Arc::new(Self { waiters: Mutex::default(), length: 0.into(), next_id: 0.into(), workers })
+impl WaitQueue {
+    pub fn set_workers(&self, workers: &Arc<Workers>) {
+        let _ = self.workers.set(workers.clone());
     }
 
     pub fn is_empty(&self) -> bool {
@@ -80,7 +70,7 @@ impl Queue {
         ticket: &mut Option<Ticket>,
         amount: usize,
         acquire: impl FnOnce() -> Option<T>,
-    ) -> Result<T, Pause> {
+    ) -> Result<T, Queued> {
         let has_turn = match ticket {
             Some(ticket) => ticket.has_turn(),
             None => self.is_empty() || self.first_within(amount).is_none(),
@@ -91,13 +81,16 @@ impl Queue {
         }
 
         ticket.get_or_insert_with(|| self.join(amount));
-        Err(Pause::Queue)
+        Err(Queued)
     }
 
     /// Call this after giving back what the queue waits for.
     pub fn note_release(&self) {
-        if !self.is_empty() {
-            self.workers.wake_all();
+        if self.is_empty() {
+            return;
+        }
+        if let Some(workers) = self.workers.get() {
+            workers.wake_all();
         }
     }
 
@@ -161,12 +154,12 @@ mod tests {
 
     #[test]
     fn a_request_passes_only_those_that_need_more() {
-        let queue = Queue::new(Arc::default());
+        let queue = Arc::<WaitQueue>::default();
         let [first, second] = [10, 10].map(|amount| queue.join(amount));
         assert!(first.has_turn() && !second.has_turn());
 
         assert_eq!(queue.acquire_in_turn(&mut None, 9, || Some(())), Ok(()));
-        assert_eq!(queue.acquire_in_turn(&mut None, 10, || Some(())), Err(Pause::Queue));
+        assert_eq!(queue.acquire_in_turn(&mut None, 10, || Some(())), Err(Queued));
 
         drop(first);
         assert!(second.has_turn());
@@ -174,7 +167,7 @@ mod tests {
 
     #[test]
     fn a_slow_client_gives_way_to_the_newest_of_the_smallest_requests() {
-        let queue = Queue::new(Arc::default());
+        let queue = Arc::<WaitQueue>::default();
         assert!(!queue.evicts(0), "nobody waits");
 
         let tickets = [20, 10, 10, 20].map(|amount| queue.join(amount));

@@ -1,12 +1,11 @@
 //! Writing to a client that may be slow.
 //!
 //! Left to itself, the kernel queues megabytes for a client that does not read, and keeps them even
-//! after we have closed. With a *short queue* it takes only one packet more than the client has room
+//! after we have closed. With a short queue it takes only one packet more than the client has room
 //! for, and a large response counts as sent only when that packet has left too. So the response's
 //! reservation pays for all that the kernel holds.
 
-use crate::http::response_memory::SMALL_RESPONSE_BYTES;
-use crate::http::waiting::is_slow;
+use crate::node::memory::{ResponseReservation, SMALL_RESPONSE_BYTES, is_slow};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::Socket;
 use std::io::{ErrorKind, IoSlice};
@@ -19,11 +18,13 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Without `MSG_EOR`, the kernel would add further responses to the packet that waits.
 const SEND_FLAGS: i32 = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL | libc::MSG_EOR;
 
-/// What is being sent: a response, or a piece of a feed.
+/// What is being sent: a response, or some events of a feed.
 pub struct Output {
     socket: Arc<Socket>,
     pub head: String,
     pub body: Vec<u8>,
+    /// Pays for the body.
+    pub reservation: ResponseReservation,
     sent_bytes: usize,
     /// Set only after an incomplete write, so that the usual response reads no clock here.
     delay: Option<Delay>,
@@ -40,15 +41,18 @@ struct Delay {
 pub enum Unsent {
     /// The client has to read first.
     Blocked,
+    /// The client has stopped reading, or is slow while others need the response's memory.
+    TooSlow,
     ClientLeft,
 }
 
 impl Output {
-    pub fn new(socket: Arc<Socket>) -> Self {
+    pub fn new(socket: Arc<Socket>, reservation: ResponseReservation) -> Self {
         Self {
             socket,
             head: String::new(),
             body: Vec::new(),
+            reservation,
             sent_bytes: 0,
             delay: None,
             has_short_queue: false,
@@ -65,8 +69,8 @@ impl Output {
         self.head.is_empty() && self.body.is_empty()
     }
 
-    /// Sends as much as the client takes, usually all in one system call. In the end it returns the
-    /// body's buffer.
+    /// Sends as much as the client takes, usually all in one system call. In the end it releases the
+    /// reservation, and returns the body's buffer.
     pub fn send(&mut self) -> Result<Vec<u8>, Unsent> {
         while self.sent_bytes < self.head.len() + self.body.len() {
             let mut unsent = &mut [self.head.as_bytes(), &self.body].map(IoSlice::new)[..];
@@ -88,34 +92,52 @@ impl Output {
         self.head.clear();
         self.sent_bytes = 0;
         self.delay = None;
+        self.reservation.release();
         Ok(std::mem::take(&mut self.body))
     }
 
     /// Succeeds once a short queue is empty.
     pub fn flush(&mut self) -> Result<(), Unsent> {
+        if self.is_queue_full() { Err(self.block()) } else { Ok(()) }
+    }
+
+    fn is_queue_full(&self) -> bool {
         let socket = &mut [PollFd::new(&*self.socket, PollFlags::OUT)];
-        let is_full = self.has_short_queue && poll(socket, Some(&Timespec::default())) == Ok(0);
-        if is_full { Err(self.block()) } else { Ok(()) }
+        self.has_short_queue && poll(socket, Some(&Timespec::default())) == Ok(0)
     }
 
     fn block(&mut self) -> Unsent {
         let now = Instant::now();
-        self.delay.get_or_insert(Delay { began: now, advanced_at: now });
+        let delay = self.delay.get_or_insert(Delay { began: now, advanced_at: now });
+
+        let has_stopped = now - delay.advanced_at >= WRITE_TIMEOUT;
+        let is_slow = is_slow(self.sent_bytes as u64, now - delay.began);
+        if has_stopped || (is_slow && self.reservation.must_give_way()) {
+            return Unsent::TooSlow;
+        }
         Unsent::Blocked
     }
 
-    /// Whether the client has stopped reading, or is slow while others need the response's memory.
-    pub fn is_too_slow(&self, must_give_way: impl FnOnce() -> bool) -> bool {
-        let Some(Delay { began, advanced_at }) = self.delay else { return false };
-        advanced_at.elapsed() >= WRITE_TIMEOUT
-            || (is_slow(self.sent_bytes as u64, began.elapsed()) && must_give_way())
+    /// Takes the `spare` buffer for heads, unless one is still being sent.
+    pub fn borrow_buffer(&mut self, spare: &mut String) {
+        if self.head.is_empty() {
+            self.head = std::mem::take(spare);
+        }
+    }
+
+    /// Makes the buffer for heads the `spare` one, unless it is in use.
+    pub fn return_buffer(&mut self, spare: &mut String) {
+        if self.head.is_empty() {
+            *spare = std::mem::take(&mut self.head);
+            spare.shrink_to(SMALL_RESPONSE_BYTES);
+        }
     }
 }
 
 impl Drop for Output {
     /// Resets a connection that is given up with data unsent, so that the kernel frees that at once.
     fn drop(&mut self) {
-        if !self.is_empty() || self.flush().is_err() {
+        if !self.is_empty() || self.is_queue_full() {
             let _ = self.socket.set_linger(Some(Duration::ZERO));
         }
     }

@@ -1,10 +1,12 @@
 //! The buffered input of a connection.
 //!
-//! Bytes are first *buffered*, so that they can be examined, and then *consumed*. A call that ends
+//! Bytes are first buffered, so that they can be examined, and then consumed. A call that ends
 //! in a [`Pause`] consumes nothing, so it can simply be repeated later.
 
-use crate::http::request_memory::{Need, Reservation, UNKNOWN_BYTES};
-use crate::http::waiting::Pause;
+use crate::http::pause::Pause;
+use crate::node::Memory;
+use crate::node::memory::{Need, RequestReservation, UNKNOWN_BYTES};
+use crate::sys::sync::Permit;
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
 use socket2::Socket;
@@ -24,6 +26,12 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// A client that sends as fast as we read gets this many reads before the others get theirs.
 const MAX_READS_AT_ONCE: u32 = 32;
 
+/// The receive buffers that we ask for; the kernel may hold twice as much. The tiny one is for the
+/// connections beyond those of the budget, which bring less memory with them.
+pub const SMALL_RECEIVE_BUFFER_BYTES: usize = 8 * 1024;
+const TINY_RECEIVE_BUFFER_BYTES: usize = 2 * 1024;
+const WIDE_RECEIVE_BUFFER_BYTES: usize = 64 * 1024;
+
 pub const CRLF: &[u8] = b"\r\n";
 
 /// All offsets in arguments and results are relative to the first unconsumed byte.
@@ -34,13 +42,25 @@ pub struct Input {
     start: usize,
     end: usize,
     /// Pays for the growth of the buffer, and for all other memory of the current request.
-    pub reservation: Reservation,
+    pub reservation: RequestReservation,
     /// After this time, reads fail.
     deadline: Instant,
-    pub silent_since: Instant,
+    silent_since: Instant,
     pending: Pending,
     reads_in_a_row: u32,
-    pub received_bytes: u64,
+    received_bytes: u64,
+    receive_buffer: ReceiveBuffer,
+}
+
+/// The kernel's buffer.
+enum ReceiveBuffer {
+    /// It costs the container nothing, and grows as the kernel likes.
+    Free,
+    Small,
+    /// TCP cannot take back a window, so the reservation lasts as long as the connection.
+    Wide {
+        _permit: Permit,
+    },
 }
 
 /// What the kernel has for us, by the events on the socket. Knowing that saves a futile read.
@@ -71,7 +91,7 @@ pub struct BufferedFields {
 }
 
 impl Input {
-    pub fn new(socket: Arc<Socket>, reservation: Reservation, time_limit: Duration) -> Self {
+    pub fn new(socket: Arc<Socket>, reservation: RequestReservation, time_limit: Duration) -> Self {
         let now = Instant::now();
         Self {
             socket,
@@ -84,6 +104,7 @@ impl Input {
             pending: Pending::Unknown,
             reads_in_a_row: 0,
             received_bytes: 0,
+            receive_buffer: ReceiveBuffer::Free,
         }
     }
 
@@ -108,6 +129,15 @@ impl Input {
         self.deadline = self.silent_since + time;
     }
 
+    pub fn silent_since(&self) -> Instant {
+        self.silent_since
+    }
+
+    /// Whether the client sends too slowly to keep the memory that others wait for.
+    pub fn must_give_way(&mut self) -> bool {
+        self.reservation.must_give_way(self.received_bytes)
+    }
+
     /// When reads begin to fail.
     pub fn late_at(&self) -> Instant {
         self.deadline.min(self.silent_since + IDLE_TIMEOUT)
@@ -119,7 +149,7 @@ impl Input {
     }
 
     /// The unconsumed bytes, lent together with the reservation that pays for parsing them.
-    pub fn unconsumed(&mut self) -> (&mut [u8], &mut Reservation) {
+    pub fn unconsumed(&mut self) -> (&mut [u8], &mut RequestReservation) {
         (&mut self.buffer[self.start..self.end], &mut self.reservation)
     }
 
@@ -179,7 +209,7 @@ impl Input {
         } else if self.end == self.buffer.len() {
             // The head is incomplete, so the size of the whole request is still unknown.
             let need = Need { now: INPUT_BYTES, in_all: UNKNOWN_BYTES };
-            self.reservation.take(need).map_err(InputError::Paused)?;
+            self.reservation.take(need).map_err(|queued| InputError::Paused(queued.into()))?;
             self.grow_to(self.end + INPUT_BYTES);
         }
 
@@ -205,6 +235,23 @@ impl Input {
         Ok(count)
     }
 
+    /// Discards input until the client closes its side, or has sent `max_bytes` since
+    /// [`Self::reset_received_bytes`]. Returns the pause if neither has happened yet.
+    pub fn discard_to_end(&mut self, max_bytes: usize) -> Option<Pause> {
+        while self.received_bytes < max_bytes as u64 {
+            match self.buffer_more() {
+                Ok(()) => self.discard_buffered(),
+                Err(InputError::Paused(pause)) => return Some(pause),
+                Err(_) => break,
+            }
+        }
+        None
+    }
+
+    pub fn reset_received_bytes(&mut self) {
+        self.received_bytes = 0;
+    }
+
     fn receive(&mut self, into: &mut [u8]) -> Result<usize, InputError> {
         let now = Instant::now();
         if now >= self.late_at() {
@@ -215,7 +262,7 @@ impl Input {
         }
         if self.reads_in_a_row == MAX_READS_AT_ONCE {
             self.reads_in_a_row = 0;
-            return Err(InputError::Paused(Pause::Step));
+            return Err(InputError::Paused(Pause::Others));
         }
 
         self.reads_in_a_row += 1;
@@ -231,6 +278,29 @@ impl Input {
         self.silent_since = now;
         self.received_bytes += count as u64;
         Ok(count)
+    }
+
+    pub fn shrink_receive_buffer(&mut self, memory: &Memory) {
+        let is_in_budget =
+            memory.connections.open_count() as u64 <= memory.budget.buffered_sockets();
+        let bytes =
+            if is_in_budget { SMALL_RECEIVE_BUFFER_BYTES } else { TINY_RECEIVE_BUFFER_BYTES };
+        let _ = self.socket.set_recv_buffer_size(bytes);
+        self.receive_buffer = ReceiveBuffer::Small;
+    }
+
+    /// Lets a body of this length arrive faster, if memory is plentiful.
+    pub fn widen_receive_buffer(&mut self, memory: &Memory, body_bytes: usize) {
+        let is_small = matches!(self.receive_buffer, ReceiveBuffer::Small);
+        if !is_small || body_bytes <= SMALL_RECEIVE_BUFFER_BYTES {
+            return;
+        }
+
+        if let Some(_permit) = memory.responses.take_spare_for_speed(2 * WIDE_RECEIVE_BUFFER_BYTES)
+        {
+            let _ = self.socket.set_recv_buffer_size(WIDE_RECEIVE_BUFFER_BYTES);
+            self.receive_buffer = ReceiveBuffer::Wide { _permit };
+        }
     }
 
     /// Takes the `spare` buffer, unless this input has kept one.

@@ -1,9 +1,9 @@
 //! Formats the head of a response: its status line and header fields.
 
+use super::request_head::{HttpVersion, Persistence};
 use crate::api::ETag;
 use crate::api::encoding::Sink;
 use crate::api::response::{EVENT_STREAM, HTML, Response};
-use crate::http::head::{Persistence, Version};
 use crate::sys::clock;
 use httpdate::HttpDate;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -42,7 +42,7 @@ const STATUSES: [(u16, &str); 23] = [
 
 /// Appends the head of a response whose body is complete. `writing_pod` is the name that goes with
 /// its `written_by`.
-pub fn encode_head(
+pub fn encode(
     head: &mut String,
     response: &Response,
     writing_pod: Option<&str>,
@@ -62,12 +62,12 @@ pub fn encode_head(
 }
 
 /// The head of a feed, which ends with its connection and must not be buffered by proxies.
-pub fn feed_head(version: Version) -> String {
+pub fn of_feed(version: HttpVersion) -> String {
     let mut head = String::new();
     encode_status_and_fields(&mut head, &Response::ok(EVENT_STREAM, Vec::new()), None);
 
     head.push_str("Cache-Control: no-store\r\nX-Accel-Buffering: no\r\n");
-    if version == Version::Http11 {
+    if version == HttpVersion::Http11 {
         head.push_str("Transfer-Encoding: chunked\r\n");
     }
     head.push_str("Connection: close\r\n\r\n");

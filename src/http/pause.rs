@@ -1,0 +1,56 @@
+//! How a call says that it cannot go on, since no worker may wait for a client.
+
+use crate::api::Response;
+use crate::node::memory::{NoMemory, Queued};
+
+/// What a call waits for. Repeating it too early does no harm.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Pause {
+    /// For more bytes from the client.
+    Input,
+    /// For the client to read.
+    Output,
+    /// For its turn at memory, or at a place among the connections.
+    Queue,
+    /// For what its [`Watch`](super::watch::Watch) names.
+    Watch,
+    /// For the other connections to run once: it has much more to do.
+    Others,
+}
+
+/// Why reading or handling a request has ended early.
+#[derive(Debug)]
+pub enum Interrupt {
+    /// The call is to be repeated after the pause.
+    Paused(Pause),
+    /// The request gets this response.
+    Refused(Response),
+}
+
+impl From<Queued> for Pause {
+    fn from(_: Queued) -> Self {
+        Self::Queue
+    }
+}
+
+impl From<Pause> for Interrupt {
+    fn from(pause: Pause) -> Self {
+        Self::Paused(pause)
+    }
+}
+
+impl From<Response> for Interrupt {
+    fn from(refusal: Response) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<NoMemory> for Interrupt {
+    fn from(no_memory: NoMemory) -> Self {
+        let reason = "too many responses are being written: try again later";
+        match no_memory {
+            NoMemory::Queued => Self::Paused(Pause::Queue),
+            NoMemory::TimedOut => Self::Refused(Response::problem(503, reason)),
+        }
+    }
+}
