@@ -46,8 +46,3 @@ impl Drop for Clock {
         let _ = std::fs::remove_file(&self.file);
     }
 }
-
-/// The environment of a process whose clock is always ahead by this offset.
-pub fn with_fixed_offset(offset: &str) -> Vec<(&str, &str)> {
-    [&PRELOAD[..], &[("FAKETIME", offset)]].concat()
-}

@@ -37,10 +37,7 @@ const KEYS_A_PAGE: usize = 1000;
 
 const DNS_PORT: u16 = 53;
 
-/// The last byte of the first address that [`Cluster::readdress`] gives out.
-const FIRST_SPARE_HOST: u8 = 100;
-
-/// All nodes of a run. In [`Setup::TwoClusters`] they gossip under two different cluster names.
+/// All nodes of a run.
 pub struct Cluster {
     // Declared in the order in which they must be dropped: the nodes first, their network last.
     pub nodes: Vec<Node>,
@@ -56,7 +53,6 @@ pub struct Cluster {
     pub key: Option<Key>,
     /// Whether the next scenario gets new processes even if it has the same setup.
     needs_restart: bool,
-    next_spare_host: u8,
     interrupted: Arc<AtomicBool>,
 }
 
@@ -92,7 +88,6 @@ impl Cluster {
             setup: Setup::Usual,
             key: None,
             needs_restart: true,
-            next_spare_host: FIRST_SPARE_HOST,
             interrupted,
         })
     }
@@ -107,7 +102,6 @@ impl Cluster {
         self.needs_restart = true;
 
         self.kill_all()?;
-        self.assign_cluster_names();
         self.heal_dns();
         empty_all_volumes()?;
         self.key = if setup == Setup::Sealed { Some(write_new_key()?) } else { None };
@@ -136,14 +130,6 @@ impl Cluster {
             }
         }
         Ok(())
-    }
-
-    fn assign_cluster_names(&mut self) {
-        let half = self.nodes.len() / 2;
-        for (index, node) in self.nodes.iter_mut().enumerate() {
-            let is_in_second = self.setup == Setup::TwoClusters && index >= half;
-            node.cluster = if is_in_second { "b" } else { "a" }.into();
-        }
     }
 
     fn start_all(&mut self) -> Result<(), String> {
@@ -223,19 +209,6 @@ impl Cluster {
         let volume = self.volume(index);
         fs::remove_dir_all(&volume).map_err(|error| format!("{volume}: {error}"))
     }
-
-    /// Gives a node that has ended a data address that no node has had before.
-    pub fn readdress(&mut self, index: usize) -> Result<(), String> {
-        let old = self.nodes[index].namespace.data;
-        let new = self.network.data_address(self.next_spare_host);
-        self.next_spare_host += 1;
-
-        self.network.readdress(index, new)?;
-        self.wire.detach(old);
-        self.wire.attach(new, self.network.tunnel(index));
-        self.nodes[index].namespace.data = new;
-        Ok(())
-    }
 }
 
 /// Which nodes there are.
@@ -244,18 +217,14 @@ impl Cluster {
         self.nodes.iter().filter(|node| node.is_started())
     }
 
-    /// The nodes with this cluster name, as clients know them.
-    pub fn targets(&self, name: &str) -> Vec<Arc<Target>> {
-        self.members(name).map(|node| node.target.clone()).collect()
+    /// The nodes as clients know them.
+    pub fn targets(&self) -> Vec<Arc<Target>> {
+        self.nodes.iter().map(|node| node.target.clone()).collect()
     }
 
-    /// The data addresses of the nodes with this cluster name.
-    pub fn addresses(&self, name: &str) -> Vec<Ipv4Addr> {
-        self.members(name).map(|node| node.namespace.data).collect()
-    }
-
-    fn members(&self, name: &str) -> impl Iterator<Item = &Node> {
-        self.nodes.iter().filter(move |node| node.cluster == name)
+    /// The data addresses of the nodes.
+    pub fn addresses(&self) -> Vec<Ipv4Addr> {
+        self.nodes.iter().map(|node| node.namespace.data).collect()
     }
 }
 
@@ -297,11 +266,9 @@ impl Cluster {
         })
     }
 
-    /// Waits until every running node lists all others with its cluster name.
+    /// Waits until every running node lists all others.
     pub fn wait_until_all_are_known(&self) -> Result<(), String> {
-        self.wait_for_each("lists all others", |node| {
-            node.known_nodes() == self.members(&node.cluster).count()
-        })?;
+        self.wait_for_each("lists all others", |node| node.known_nodes() == self.nodes.len())?;
         Ok(())
     }
 
@@ -339,18 +306,16 @@ impl Cluster {
     pub fn override_dns(&self, fault: impl Fn(usize, &Query) -> Option<Answer> + Send + 'static) {
         let askers: Vec<IpAddr> =
             self.nodes.iter().map(|node| node.namespace.control.into()).collect();
-        let members_by_asker: Vec<_> =
-            self.nodes.iter().map(|node| self.addresses(&node.cluster)).collect();
+        let members = self.addresses();
         let has_two_names = self.setup == Setup::TwoNames;
 
         self.dns.set(move |query| {
             let Some(asker) = askers.iter().position(|ip| *ip == query.from) else {
                 return Answer::Refused;
             };
-            let members = &members_by_asker[asker];
             let right = match query.name.as_str() {
                 SERVICE if has_two_names => &members[..1],
-                SERVICE => members,
+                SERVICE => &members[..],
                 OTHER_SERVICE => &members[1..],
                 _ => return Answer::NoSuchName,
             };
@@ -365,7 +330,7 @@ impl Cluster {
         self.override_dns(move |_, _| Some(answer.clone()));
     }
 
-    /// Makes DNS list to each node all nodes with its cluster name.
+    /// Makes DNS list all nodes.
     pub fn heal_dns(&self) {
         self.override_dns(|_, _| None);
     }
@@ -419,21 +384,16 @@ impl Cluster {
         self.nodes.iter().map(|node| node.count(name)).sum()
     }
 
-    /// Checks that all nodes with the same cluster name have the same map.
+    /// Checks that all nodes have the same map.
     pub fn check_agreement(&self) -> Result<(), String> {
-        for name in self.setup.cluster_names() {
-            let mut members = self.members(name);
-            let first = members.next().expect("each cluster has nodes");
-            let expected = digest_and_keys(first)?;
+        let expected = digest_and_keys(&self.nodes[0])?;
 
-            for node in members {
-                let found = digest_and_keys(node)?;
-                if found != expected {
-                    return Err(format!(
-                        "node {} has digest and keys {expected:?}, node {} {found:?}",
-                        first.target.index, node.target.index
-                    ));
-                }
+        for (index, node) in self.nodes.iter().enumerate().skip(1) {
+            let found = digest_and_keys(node)?;
+            if found != expected {
+                return Err(format!(
+                    "node 0 has digest and keys {expected:?}, node {index} {found:?}"
+                ));
             }
         }
         Ok(())

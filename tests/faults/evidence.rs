@@ -5,9 +5,9 @@ use crate::history::History;
 use std::fmt::Write;
 use std::path::Path;
 
-/// Writes the logs of all nodes and the histories into a new folder.
-pub fn keep(folder: &Path, cluster: &Cluster, histories: &[History]) {
-    let mut files = vec![("history".to_owned(), histories.iter().map(describe).collect())];
+/// Writes the logs of all nodes and the history into a new folder.
+pub fn keep(folder: &Path, cluster: &Cluster, history: &History) {
+    let mut files = vec![("history".to_owned(), describe(history))];
     for node in &cluster.nodes {
         let log: String = node.log.tail(usize::MAX).join("\n") + "\n";
         files.push((format!("node-{}.log", node.target.index), log));

@@ -1,8 +1,7 @@
-//! The suite's HTTP clients: those of the harness, with timeouts that suit broken nodes.
+//! The suite's HTTP client: that of the harness, with timeouts that suit broken nodes.
 
-use crate::harness::http::{Connection, Endpoint};
+use crate::harness::http::Endpoint;
 use std::collections::HashMap;
-use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -10,17 +9,9 @@ use std::time::Duration;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const IO_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Both timeouts of a kept connection, whose node may be under attack.
-const PATIENT_TIMEOUT: Duration = Duration::from_secs(20);
-
 /// A client for single requests, which soon gives up on a node that is halted or cut off.
 pub fn client(address: SocketAddr) -> Endpoint {
     Endpoint { address, connect_timeout: CONNECT_TIMEOUT, io_timeout: IO_TIMEOUT }
-}
-
-/// Opens a connection that is kept from one request to the next.
-pub fn open(address: SocketAddr) -> io::Result<Connection> {
-    Endpoint { address, connect_timeout: PATIENT_TIMEOUT, io_timeout: PATIENT_TIMEOUT }.open()
 }
 
 /// The values of `/stats`; empty if the node does not respond.

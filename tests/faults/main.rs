@@ -1,9 +1,6 @@
 //! Fault injection: real sidecars, on a network that can be broken.
 //!
-//! ```sh
-//! cargo build --release
-//! sudo target/release/examples/faults --short
-//! ```
+//! `./test.sh faults` runs each scenario once, and `./test.sh history` runs random episodes.
 //!
 //! Each node is a process in its own network namespace. Clients read and write all the time and
 //! record the results in a *history*. A *scenario* breaks something and proves that it was broken.
@@ -39,13 +36,8 @@ mod network;
 mod wire;
 mod dns;
 mod clock;
-mod cgroup;
 mod neighbours;
 mod machine;
-
-// Hostile clients, and a long run with them.
-mod attacker;
-mod soak;
 
 #[path = "../harness/mod.rs"]
 mod harness;
@@ -59,17 +51,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+const NODES: usize = 8;
+
 /// The exit code if something is missing, or the command line is wrong.
 const CANNOT_RUN: u8 = 2;
 
 fn main() -> ExitCode {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    match arguments.split_first() {
-        Some((first, rest)) if first == "soak" => return soak::main(rest),
-        Some((first, rest)) if first == soak::ATTACK => return soak::attacker_main(rest),
-        _ => {}
-    }
-
     match Task::parse() {
         Ok(Task::Run(options)) => return run(&options).unwrap_or_else(|why| cannot_run(&why)),
         Ok(Task::List) => list_scenarios(),
@@ -82,7 +69,7 @@ fn main() -> ExitCode {
 
 /// Runs what the options ask for. An error means that nothing could be run.
 fn run(options: &Options) -> Result<ExitCode, String> {
-    let chosen = choose_scenarios(options)?;
+    let schedule = schedule(options)?;
     let missing = machine::missing_requirements();
     if !missing.is_empty() {
         return Err(missing.join("\nfaults: "));
@@ -95,31 +82,44 @@ fn run(options: &Options) -> Result<ExitCode, String> {
     fastrand::seed(options.seed);
     let began = Instant::now();
 
-    let mut cluster = Cluster::new(options.nodes, binary, options.seed, interrupted)?;
+    let mut cluster = Cluster::new(NODES, binary, options.seed, interrupted)?;
     cluster.evidence.clone_from(&options.evidence);
-    let Counts { passed, failed, skipped } = run_scenarios(options, &chosen, &mut cluster);
-
-    // A control group can be removed only once its nodes have ended.
-    drop(cluster);
-    cgroup::clean_leftovers(&[std::process::id()]);
+    let Counts { passed, failed, skipped } = run_scenarios(schedule, options.seed, &mut cluster);
 
     println!("seed {}, {} s", options.seed, began.elapsed().as_secs());
     println!("faults: {passed} passed, {failed} failed, {skipped} skipped");
     Ok(if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn choose_scenarios(options: &Options) -> Result<Vec<Scenario>, String> {
+/// Scenarios in the order in which they run, each with a number to add to the seed.
+type Schedule = Box<dyn Iterator<Item = (Scenario, usize)>>;
+
+fn schedule(options: &Options) -> Result<Schedule, String> {
+    let Options { episodes, seed, .. } = *options;
+
+    if !options.is_history {
+        let chosen = choose_scenarios(&options.only)?;
+        return Ok(Box::new(chosen.into_iter().map(|scenario| (scenario, 0))));
+    }
+    let Some(duration) = options.duration else {
+        return Ok(Box::new(episodes.each_once().into_iter().zip(0..)));
+    };
+
+    let began = Instant::now();
+    let numbers = (0..).take_while(move |_| began.elapsed() < duration);
+    Ok(Box::new(numbers.map(move |number| episodes.nth(number, seed))))
+}
+
+fn choose_scenarios(names: &[String]) -> Result<Vec<Scenario>, String> {
     let mut chosen = scenarios::all();
-    for name in &options.only {
+    for name in names {
         if !chosen.iter().any(|scenario| scenario.name == name) {
             return Err(format!("there is no scenario {name:?}; --list shows all"));
         }
     }
 
-    if !options.only.is_empty() {
-        chosen.retain(|scenario| options.only.iter().any(|name| name == scenario.name));
-    } else if options.is_short {
-        chosen.retain(|scenario| scenarios::SHORT.contains(&scenario.name));
+    if !names.is_empty() {
+        chosen.retain(|scenario| names.iter().any(|name| name == scenario.name));
     }
 
     // Scenarios with the same setup follow each other, so that the nodes keep running.
@@ -134,20 +134,18 @@ struct Counts {
     skipped: usize,
 }
 
-fn run_scenarios(options: &Options, chosen: &[Scenario], cluster: &mut Cluster) -> Counts {
+fn run_scenarios(schedule: Schedule, seed: u64, cluster: &mut Cluster) -> Counts {
     let mut counts = Counts::default();
     report::print_heading();
 
-    for (scenario, repetition) in schedule(options, chosen) {
-        let seed = options.seed + repetition as u64;
-        let is_busy = options.is_busy && repetition % 2 == 1;
-        match runner::run(scenario, cluster, options.fault_time(), seed, is_busy) {
+    for (scenario, number) in schedule {
+        match runner::run(&scenario, cluster, seed + number as u64) {
             Ending::Passed => counts.passed += 1,
             Ending::Failed => counts.failed += 1,
             Ending::Skipped => counts.skipped += 1,
         }
 
-        if cluster.is_interrupted() || (options.fails_fast && counts.failed > 0) {
+        if cluster.is_interrupted() {
             break;
         }
     }
@@ -156,30 +154,14 @@ fn run_scenarios(options: &Options, chosen: &[Scenario], cluster: &mut Cluster) 
     counts
 }
 
-/// The scenarios in the order in which they run, each with how many of its kind came before it.
-fn schedule<'a>(
-    options: &'a Options,
-    chosen: &'a [Scenario],
-) -> impl Iterator<Item = (&'a Scenario, usize)> {
-    let began = Instant::now();
-    (0..).map_while(move |number| match options.history {
-        Some(limit) if began.elapsed() >= limit => None,
-        Some(_) => Some(options.episodes.nth(number, options.seed)),
-        // Repetitions follow each other, since a change of setup restarts all nodes.
-        None => Some((chosen.get(number / options.times)?, number % options.times)),
-    })
-}
-
 fn list_scenarios() {
     for Scenario { name, about, .. } in scenarios::all() {
-        let mark = if scenarios::SHORT.contains(&name) { " (short)" } else { "" };
-        println!("{name:<20} {about}{mark}");
+        println!("{name:<20} {about}");
     }
 }
 
 fn clean_leftovers() {
     let pids = machine::clean_leftovers();
-    cgroup::clean_leftovers(&pids);
     println!("faults: cleaned up after {} runs", pids.len());
 }
 

@@ -13,8 +13,6 @@ const LIMIT: Duration = Duration::from_secs(120);
 
 /// Threads that spin until this is dropped. Unlike processes, they cannot outlive this program.
 pub struct Neighbours {
-    began: Instant,
-    processors: usize,
     should_stop: Arc<AtomicBool>,
     /// Each returns the milliseconds of CPU time that it got.
     threads: Vec<JoinHandle<u64>>,
@@ -38,20 +36,18 @@ impl Neighbours {
         };
 
         let threads = (0..processors * THREADS_A_PROCESSOR).map(neighbour).collect();
-        Self { began, processors, should_stop, threads }
+        Self { should_stop, threads }
     }
 
-    /// Ends the threads, and returns the share of all processors that they got. That share is small
-    /// if other programs keep the processors busy too; none at all is an error.
-    pub fn stop(mut self) -> Result<f64, String> {
-        let available_ms = self.began.elapsed().as_millis() as f64 * self.processors as f64;
+    /// Ends the threads. It is an error if they have had no processor time.
+    pub fn stop(mut self) -> Result<(), String> {
         self.should_stop.store(true, Relaxed);
 
         let taken_ms: u64 = self.threads.drain(..).filter_map(|thread| thread.join().ok()).sum();
         if taken_ms == 0 {
             return Err("the busy neighbours have had no processor time".into());
         }
-        Ok(taken_ms as f64 / available_ms)
+        Ok(())
     }
 }
 

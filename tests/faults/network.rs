@@ -118,18 +118,6 @@ impl Network {
         Ok(())
     }
 
-    /// Gives a node another data address, like a pod that is recreated.
-    pub fn readdress(&mut self, index: usize, new: Ipv4Addr) -> Result<(), String> {
-        let namespace = &mut self.namespaces[index];
-        let old = std::mem::replace(&mut namespace.data, new);
-
-        let commands = [
-            format!("address del {old}/{DATA_PREFIX_LENGTH} dev data"),
-            format!("address add {new}/{DATA_PREFIX_LENGTH} dev data"),
-        ];
-        ip_batch(Some(&namespace.name), &commands)
-    }
-
     /// Lets this machine reach a node from `count` addresses that DNS lists nowhere. Returns as
     /// many new addresses of the node: a connection to each comes from a source address of its own.
     pub fn open_to_strangers(&self, index: usize, count: u8) -> Result<Vec<Ipv4Addr>, String> {
@@ -162,7 +150,7 @@ impl Network {
         Ipv4Addr::new(198, 18, self.subnet, host)
     }
 
-    pub fn data_address(&self, host: u8) -> Ipv4Addr {
+    fn data_address(&self, host: u8) -> Ipv4Addr {
         Ipv4Addr::new(198, 19, self.subnet, host)
     }
 
@@ -181,7 +169,7 @@ impl Network {
         Tunnel { end, mac_address: self.mac_address(index) }
     }
 
-    /// The MAC address of a node's data link, which stays the same if its IP address changes.
+    /// The MAC address of a node's data link.
     fn mac_address(&self, index: usize) -> [u8; 6] {
         [2, 0, 0, 0, self.subnet, node_host(index)]
     }

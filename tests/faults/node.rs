@@ -16,9 +16,9 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::sync::Arc;
-
 use std::time::Duration;
 
+pub const CLUSTER: &str = "faults";
 const CLIENT_PORT: u16 = 8080;
 pub const PEER_PORT: u16 = 46747;
 
@@ -39,8 +39,6 @@ const EXIT_LINES: [(&str, Fate); 3] = [
 pub struct Node {
     pub target: Arc<Target>,
     pub namespace: Namespace,
-    /// The name of the cluster that it belongs to.
-    pub cluster: String,
     /// For the next start.
     pub surroundings: Surroundings,
     pub log: Arc<Log>,
@@ -51,8 +49,6 @@ pub struct Node {
 /// Unusual surroundings of a process.
 #[derive(Clone, Default)]
 pub struct Surroundings {
-    /// The file `cgroup.procs` of a control group that the process joins.
-    pub group: Option<String>,
     /// The working directory.
     pub directory: Option<String>,
     /// A file that gets the log in place of [`Node::log`].
@@ -67,7 +63,6 @@ impl Node {
         Self {
             target: Arc::new(Target::new(index, http)),
             namespace,
-            cluster: "default".into(),
             surroundings: Surroundings::default(),
             log: Arc::default(),
             process: None,
@@ -90,7 +85,7 @@ impl Node {
             .env("SERVICE_DNS_NAME", SERVICE)
             .env("MY_POD_IP", peer.ip().to_string())
             .env("MY_POD_NAME", &name)
-            .env("CLUSTER", &self.cluster)
+            .env("CLUSTER", CLUSTER)
             .env("SYNC_INTERVAL", "1s")
             .env("DRAIN_TIMEOUT", "5s")
             .envs(settings.iter().copied())
@@ -111,14 +106,10 @@ impl Node {
     /// A shell script that runs the binary `$0` in the namespace and the surroundings. Each program
     /// in it replaces the one before, so that the sidecar keeps the process id of the shell.
     fn start_script(&self) -> String {
-        let Surroundings { group, directory, log_to } = &self.surroundings;
+        let Surroundings { directory, log_to } = &self.surroundings;
         let namespace = &self.namespace.name;
 
-        let mut script = String::new();
-        if let Some(group) = group {
-            script += &format!("echo $$ >{group} && ");
-        }
-        script += &format!("exec ip netns exec {namespace} setpriv --pdeathsig KILL -- ");
+        let mut script = format!("exec ip netns exec {namespace} setpriv --pdeathsig KILL -- ");
         match directory {
             // The `cd` comes after `ip`, which changes mounts and may lose the working directory.
             Some(directory) => script += &format!("sh -c 'cd {directory} && exec \"$0\"' \"$0\""),

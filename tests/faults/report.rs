@@ -30,14 +30,14 @@ pub fn print_row(
     took: Duration,
     proof: &str,
 ) {
-    let recorders = || run.loads.iter().map(|load| &load.clients.recorder);
+    let recorder = &run.load.clients.recorder;
     println!(
         "{name:<20} {nodes:>5} {operations:>5} {acknowledged:>6} {within:>6} {excused:>7} \
          {lost:>5} {invented:>8} {stale:>5} {resurrected:>11} {early:>5} {other:>5} \
          {equal_after:>9.1} s {took:>4.0} s  {proof}",
         nodes = run.cluster.nodes.len(),
-        operations = recorders().map(|recorder| recorder.operations()).sum::<usize>(),
-        acknowledged = recorders().map(|recorder| recorder.acknowledged_writes()).sum::<usize>(),
+        operations = recorder.operations(),
+        acknowledged = recorder.acknowledged_writes(),
         within = verdict.within_promise.len(),
         excused = verdict.excused.len(),
         lost = verdict.count(Broken::Lost),
@@ -79,10 +79,8 @@ pub fn print_violations(run: &Run, verdict: &Verdict, seed: u64) {
     }
 
     println!("   the seed was {seed}");
-    for load in &run.loads {
-        for absence in load.clients.recorder.snapshot().absences {
-            println!("   absent: {absence}");
-        }
+    for absence in run.load.clients.recorder.snapshot().absences {
+        println!("   absent: {absence}");
     }
 }
 

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 const WARM_UP_WRITES: usize = 60;
 const WARM_UP_LIMIT: Duration = Duration::from_secs(10);
 
-/// All nodes of a cluster must have the same map within this time after all faults have ended.
+/// All nodes must have the same map within this time after all faults have ended.
 const AGREE_LIMIT: Duration = Duration::from_secs(15);
 
 /// A process may log a few warnings of each kind in a scenario, however often something fails.
@@ -28,21 +28,15 @@ pub enum Ending {
 }
 
 /// Runs a scenario and prints how it went.
-pub fn run(
-    scenario: &Scenario,
-    cluster: &mut Cluster,
-    time: Duration,
-    seed: u64,
-    is_busy: bool,
-) -> Ending {
+pub fn run(scenario: &Scenario, cluster: &mut Cluster, seed: u64) -> Ending {
     let began = Instant::now();
     let name = scenario.name;
     if let Err(why) = cluster.set_up(scenario.setup) {
         return fail(cluster, name, seed, &why);
     }
 
-    let mut run = start_clients(scenario, cluster, time, seed);
-    let healed = match cause_and_heal(scenario, &mut run, is_busy) {
+    let mut run = start_clients(scenario, cluster, seed);
+    let healed = match cause_and_heal(scenario, &mut run) {
         Ok(healed) => healed,
         Err(unfinished) => return abandon(run, name, seed, unfinished),
     };
@@ -62,32 +56,20 @@ pub fn run(
     Ending::Failed
 }
 
-fn start_clients<'a>(
-    scenario: &Scenario,
-    cluster: &'a mut Cluster,
-    time: Duration,
-    seed: u64,
-) -> Run<'a> {
+fn start_clients<'a>(scenario: &Scenario, cluster: &'a mut Cluster, seed: u64) -> Run<'a> {
     // Keys of earlier scenarios are still present, and must not be confused with this one's.
     let prefix = format!("{}-{}", scenario.name, fastrand::u32(..));
-    let setup = scenario.setup;
+    let targets = cluster.targets();
 
-    let mut loads = Vec::new();
-    let mut followers = Vec::new();
-    for name in setup.cluster_names() {
-        let targets = cluster.targets(name);
-        loads.push(if setup == Setup::Absences {
-            Load::start_ageing(targets.clone(), &prefix, seed)
-        } else if setup.has_wrong_clocks() {
-            // Of two writes by different clocks, the later one need not win.
-            Load::start(targets.clone(), &prefix, Sharing::OneWriterAKey, seed)
-        } else {
-            Load::start(targets.clone(), &prefix, Sharing::SomeSharedKeys, seed)
-        });
-        followers.push(Followers::start(&targets, &prefix));
-    }
+    let load = match scenario.setup {
+        Setup::Absences => Load::start_ageing(targets.clone(), &prefix, seed),
+        // Of two writes by different clocks, the later one need not win.
+        Setup::Clocks => Load::start(targets.clone(), &prefix, Sharing::OneWriterAKey, seed),
+        _ => Load::start(targets.clone(), &prefix, Sharing::SomeSharedKeys, seed),
+    };
+    let followers = Some(Followers::start(&targets, &prefix));
 
-    Run { cluster, loads, followers, time, random: fastrand::Rng::with_seed(seed) }
+    Run { cluster, load, followers, random: fastrand::Rng::with_seed(seed) }
 }
 
 /// A fault has happened and is over.
@@ -97,16 +79,11 @@ struct Healed {
     equal_after: Duration,
 }
 
-fn cause_and_heal(scenario: &Scenario, run: &mut Run, is_busy: bool) -> Result<Healed, Unfinished> {
+fn cause_and_heal(scenario: &Scenario, run: &mut Run) -> Result<Healed, Unfinished> {
     warm_up(run)?;
     let logs_before: Vec<LogMark> = run.cluster.nodes.iter().map(LogMark::of).collect();
 
-    let proof = if is_busy {
-        let (proof, share) = run.beside_neighbours(scenario.cause_fault)?;
-        format!("{proof}; neighbours had {:.0} % of the processors", share * 100.0)
-    } else {
-        (scenario.cause_fault)(run)?
-    };
+    let proof = (scenario.cause_fault)(run)?;
     let equal_after = heal(run)?;
 
     check_feeds(run)?;
@@ -117,9 +94,8 @@ fn cause_and_heal(scenario: &Scenario, run: &mut Run, is_busy: bool) -> Result<H
 
 fn warm_up(run: &Run) -> Result<(), String> {
     let began = Instant::now();
-    let writes = || run.loads.iter().map(|load| load.clients.recorder.acknowledged_writes());
 
-    while writes().sum::<usize>() < WARM_UP_WRITES {
+    while run.load.clients.recorder.acknowledged_writes() < WARM_UP_WRITES {
         ensure(began.elapsed() <= WARM_UP_LIMIT, || {
             format!("not {WARM_UP_WRITES} writes in {WARM_UP_LIMIT:?}")
         })?;
@@ -135,9 +111,7 @@ fn heal(run: &mut Run) -> Result<Duration, String> {
 
     let healed = Instant::now();
     run.cluster.wait_until_ready()?;
-    for load in &mut run.loads {
-        load.stop();
-    }
+    run.load.stop();
     run.cluster
         .wait("all nodes have the same map", AGREE_LIMIT, |cluster| cluster.check_agreement())?;
     Ok(healed.elapsed())
@@ -145,18 +119,17 @@ fn heal(run: &mut Run) -> Result<Duration, String> {
 
 /// Checks that a client that has followed a node's feed from the beginning has that node's map.
 fn check_feeds(run: &mut Run) -> Result<(), String> {
+    let Some(followers) = run.followers.take() else { return Ok(()) };
     let prefix = run.clients().prefix.clone();
 
-    for followers in std::mem::take(&mut run.followers) {
-        for follower in &followers.followers {
-            let index = follower.target.index;
-            let what = format!("the feed of node {index} shows its map");
-            run.cluster.wait(&what, AGREE_LIMIT, |cluster| {
-                let wanted = cluster.map(index, &prefix)?;
-                check_same_map(&follower.followed().map, &wanted)
-            })?;
-            run.cluster.tally.followed(&follower.followed());
-        }
+    for follower in &followers.followers {
+        let index = follower.target.index;
+        let what = format!("the feed of node {index} shows its map");
+        run.cluster.wait(&what, AGREE_LIMIT, |cluster| {
+            let wanted = cluster.map(index, &prefix)?;
+            check_same_map(&follower.followed().map, &wanted)
+        })?;
+        run.cluster.tally.followed(&follower.followed());
     }
     Ok(())
 }
@@ -213,27 +186,20 @@ fn check_nodes_are_well(cluster: &mut Cluster) -> Result<(), String> {
 
 /// Reads what the nodes have, and checks it against the history.
 fn judge(run: &mut Run) -> Result<Verdict, String> {
-    let setup = run.cluster.setup;
-    let mut total = Verdict::default();
+    let recorder = &run.load.clients.recorder;
+    let operations = recorder.snapshot().operations;
+    let keys: BTreeSet<String> = operations.into_iter().map(|operation| operation.key).collect();
+    let keys = Vec::from_iter(keys);
 
-    for (load, name) in run.loads.iter().zip(setup.cluster_names()) {
-        let recorder = &load.clients.recorder;
-        let operations = recorder.snapshot().operations;
-        let keys: BTreeSet<String> =
-            operations.into_iter().map(|operation| operation.key).collect();
-        let keys = Vec::from_iter(keys);
-
-        let mut contents = Vec::new();
-        for target in run.cluster.targets(name) {
-            contents.push(run.cluster.contents(target.index, &keys, recorder)?);
-        }
-
-        let history = history_of(load, setup);
-        let verdict = checker::check(&history, &contents);
-        run.cluster.tally.checked(&history, &verdict);
-        total.add(verdict);
+    let mut contents = Vec::new();
+    for index in 0..run.cluster.nodes.len() {
+        contents.push(run.cluster.contents(index, &keys, recorder)?);
     }
-    Ok(total)
+
+    let history = history_of(&run.load, run.cluster.setup);
+    let verdict = checker::check(&history, &contents);
+    run.cluster.tally.checked(&history, &verdict);
+    Ok(verdict)
 }
 
 /// What clients have recorded, with the lives and the settings of the processes.
@@ -254,8 +220,8 @@ fn abandon(mut run: Run, name: &str, seed: u64, unfinished: Unfinished) -> Endin
         keep_evidence(&run, name, seed);
     }
 
-    run.loads.clear();
-    run.followers.clear();
+    run.load.stop();
+    run.followers = None;
     let _ = run.cluster.heal();
 
     match unfinished {
@@ -276,7 +242,6 @@ fn fail(cluster: &mut Cluster, name: &str, seed: u64, why: &str) -> Ending {
 fn keep_evidence(run: &Run, name: &str, seed: u64) {
     let Some(folder) = &run.cluster.evidence else { return };
 
-    let histories = run.loads.iter().map(|load| history_of(load, run.cluster.setup));
-    let histories: Vec<History> = histories.collect();
-    evidence::keep(&folder.join(format!("{name}-{seed}")), run.cluster, &histories);
+    let history = history_of(&run.load, run.cluster.setup);
+    evidence::keep(&folder.join(format!("{name}-{seed}")), run.cluster, &history);
 }

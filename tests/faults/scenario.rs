@@ -4,16 +4,15 @@ use crate::cluster::Cluster;
 use crate::history::{Absence, Departure, Outcome};
 use crate::http;
 use crate::load::{Clients, Followers, Load};
-use crate::neighbours::Neighbours;
 use crate::setup::Setup;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+/// How long a fault lasts that has no duration of its own.
+pub const FAULT_TIME: Duration = Duration::from_secs(2);
+
 /// A node calls a peer that has failed again within this time.
 const REJOIN_TIME: Duration = Duration::from_secs(5);
-
-/// How many of a node's latest keys [`Run::witness`] reads.
-const WITNESSED_KEYS: usize = 8;
 
 /// One fault, or several that belong together.
 #[derive(Clone, Copy)]
@@ -67,25 +66,21 @@ pub fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), Str
 /// A running scenario.
 pub struct Run<'a> {
     pub cluster: &'a mut Cluster,
-    /// One for each name in [`Setup::cluster_names`].
-    pub loads: Vec<Load>,
-    /// Clients of the nodes' feeds. A scenario clears this if feeds are not to be checked.
-    pub followers: Vec<Followers>,
-    /// How long a fault lasts that has no duration of its own.
-    pub time: Duration,
+    pub load: Load,
+    /// Clients of the nodes' feeds. A scenario ends them if feeds are not to be checked.
+    pub followers: Option<Followers>,
     /// The source of all the scenario's randomness.
     pub random: fastrand::Rng,
 }
 
 impl Run<'_> {
-    /// The clients of the first cluster, which in most setups is the only one.
     pub fn clients(&self) -> Arc<Clients> {
-        self.loads[0].clients.clone()
+        self.load.clients.clone()
     }
 
-    /// Lets the fault last for [`Self::time`].
+    /// Lets the fault last for [`FAULT_TIME`].
     pub fn endure(&self) -> Result<(), String> {
-        self.cluster.endure(self.time)
+        self.cluster.endure(FAULT_TIME)
     }
 
     /// Lets things go on for a random number of milliseconds in this range.
@@ -103,54 +98,19 @@ impl Run<'_> {
     }
 
     pub fn record_disturbance_since(&self, began: Instant) {
-        for load in &self.loads {
-            load.clients.recorder.record_disturbance_since(began);
-        }
+        self.load.clients.recorder.record_disturbance_since(began);
     }
 
     /// Records that these nodes could reach one another, but no other node, from `left` until now.
     pub fn record_absence(&self, nodes: &[usize], departure: Departure, left: Instant) {
-        for load in &self.loads {
-            let recorder = &load.clients.recorder;
-            recorder.record_absence(Absence {
-                nodes: nodes.to_vec(),
-                departure,
-                left: recorder.at(left),
-                returned: recorder.now(),
-                rejoined: recorder.at(Instant::now() + REJOIN_TIME),
-            });
-        }
-    }
-
-    /// Runs `act` while other threads keep all processors busy. Also returns the share of the
-    /// processors that those threads got.
-    pub fn beside_neighbours<T, E: From<String>>(
-        &mut self,
-        act: impl FnOnce(&mut Self) -> Result<T, E>,
-    ) -> Result<(T, f64), E> {
-        self.disturbed(|run| {
-            let neighbours = Neighbours::start();
-            let result = act(run)?;
-            let share = neighbours.stop()?;
-
-            run.cluster.tally.fault("busy neighbours");
-            Ok((result, share))
-        })
-    }
-
-    /// Reads the victim's latest keys at another node. What that node shows is on record then, and
-    /// must survive the victim.
-    pub fn witness(&self, victim: usize, witness: usize) {
-        let victims_mark = format!("-{victim}-");
-        let witness = &self.cluster.nodes[witness].target;
-
-        for load in &self.loads {
-            let keys = load.clients.keys();
-            let victims_keys = keys.iter().filter(|key| key.contains(&victims_mark));
-            for key in victims_keys.rev().take(WITNESSED_KEYS) {
-                load.clients.get(witness, key);
-            }
-        }
+        let recorder = &self.load.clients.recorder;
+        recorder.record_absence(Absence {
+            nodes: nodes.to_vec(),
+            departure,
+            left: recorder.at(left),
+            returned: recorder.now(),
+            rejoined: recorder.at(Instant::now() + REJOIN_TIME),
+        });
     }
 
     /// Writes at one node, waits until another has the value, and returns how long that took.

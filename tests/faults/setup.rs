@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// `TOMBSTONE_TTL` in the setups with short tombstones.
-pub const SHORT_TOMBSTONE_TTL: Duration = Duration::from_secs(6);
+/// `TOMBSTONE_TTL` in [`Setup::ShortTombstones`].
+const SHORT_TOMBSTONE_TTL: Duration = Duration::from_secs(6);
 
 /// `TOMBSTONE_TTL` in [`Setup::Absences`], where every scenario outlasts it. Half of it still is
 /// two sync intervals.
@@ -15,14 +15,12 @@ pub const DNS_CACHE_TIME: Duration = Duration::from_secs(18);
 /// Nodes keep running from one scenario to the next if both have the same setup.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Setup {
-    /// One cluster with the usual settings.
+    /// The usual settings.
     Usual,
     /// The usual cluster, started anew so that no earlier stall has made nodes use small packets.
     FreshPaths,
     /// Tombstones are kept for [`SHORT_TOMBSTONE_TTL`] only.
     ShortTombstones,
-    /// Two clusters of the same size.
-    TwoClusters,
     /// The scenario will make clocks differ. Versions then stay ahead of time for as long as any
     /// process lives, so that the order of requests no longer tells which write wins.
     Clocks,
@@ -34,8 +32,6 @@ pub enum Setup {
     CachedDns,
     /// Nodes write a snapshot every second.
     Snapshots,
-    SnapshotsAndShortTombstones,
-    SnapshotsAndClocks,
     /// All nodes have the same `SNAPSHOT_FILE`.
     SharedVolume,
     /// One new pod, to which the scenario adds others. They have volumes, and keep tombstones for
@@ -44,37 +40,22 @@ pub enum Setup {
 }
 
 impl Setup {
-    pub fn cluster_names(self) -> &'static [&'static str] {
-        if self == Self::TwoClusters { &["a", "b"] } else { &["a"] }
-    }
-
     /// `TOMBSTONE_TTL`, if tombstones are purged while a fault lasts.
     pub fn tombstone_ttl(self) -> Option<Duration> {
         match self {
-            Self::ShortTombstones | Self::SnapshotsAndShortTombstones => Some(SHORT_TOMBSTONE_TTL),
+            Self::ShortTombstones => Some(SHORT_TOMBSTONE_TTL),
             Self::Absences => Some(ABSENCES_TOMBSTONE_TTL),
             _ => None,
         }
     }
 
     pub fn has_snapshots(self) -> bool {
-        matches!(
-            self,
-            Self::Snapshots
-                | Self::SnapshotsAndShortTombstones
-                | Self::SnapshotsAndClocks
-                | Self::SharedVolume
-                | Self::Absences
-        )
+        matches!(self, Self::Snapshots | Self::SharedVolume | Self::Absences)
     }
 
     /// When a write is on disk at the latest: after the time promised, and 2 s more for the disk.
     pub fn saved_after(self) -> Option<Duration> {
         let promised_s = if self == Self::SharedVolume { 5 } else { 1 };
         self.has_snapshots().then(|| Duration::from_secs(promised_s + 2))
-    }
-
-    pub fn has_wrong_clocks(self) -> bool {
-        matches!(self, Self::Clocks | Self::SnapshotsAndClocks)
     }
 }

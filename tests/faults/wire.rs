@@ -71,12 +71,6 @@ pub struct Counts {
     pub oversized: u64,
     /// Dropped at random.
     pub lost: u64,
-    /// Delivered with at least half of the wanted delay.
-    pub late: u64,
-    /// Delivered a second time.
-    pub duplicated: u64,
-    /// Delivered after one that was sent later on the same link.
-    pub reordered: u64,
 }
 
 /// One direction between two data addresses.
@@ -121,7 +115,6 @@ impl Wire {
             in_flight: BTreeMap::new(),
             packets_seen: 0,
             slow_link_free_at: Instant::now(),
-            latest_delivered: HashMap::new(),
         };
         let stops_reader = should_stop.clone();
         let threads = vec![
@@ -139,10 +132,6 @@ impl Wire {
     /// Delivers packets for this data address through this tunnel.
     pub fn attach(&self, data: Ipv4Addr, tunnel: Tunnel) {
         lock(&self.state).tunnels.insert(data, tunnel);
-    }
-
-    pub fn detach(&self, data: Ipv4Addr) {
-        lock(&self.state).tunnels.remove(&data);
     }
 
     /// Replaces the current faults.
@@ -211,8 +200,6 @@ struct Forwarder {
     in_flight: BTreeMap<Slot, Packet>,
     packets_seen: u64,
     slow_link_free_at: Instant,
-    /// The highest [`Slot::number`] that was delivered on each link.
-    latest_delivered: HashMap<Link, u64>,
 }
 
 /// The place of a packet in the order of delivery.
@@ -272,12 +259,7 @@ impl Forwarder {
             self.slow_link_free_at = leaves_at;
         }
 
-        let mut copies = 1;
-        if happens(random, faults.duplicate) {
-            counts.duplicated += 1;
-            copies = 2;
-        }
-
+        let copies = if happens(random, faults.duplicate) { 2 } else { 1 };
         self.packets_seen += 1;
         for copy in 0..copies {
             let due = leaves_at + draw_delay(random, faults);
@@ -289,27 +271,16 @@ impl Forwarder {
         let now = Instant::now();
         while let Some(first) = self.in_flight.first_entry().filter(|first| first.key().due <= now)
         {
-            let (slot, packet) = first.remove_entry();
-            self.deliver(slot.number, packet);
+            let packet = first.remove();
+            self.deliver(packet);
         }
     }
 
-    fn deliver(&mut self, number: u64, mut packet: Packet) {
+    fn deliver(&mut self, mut packet: Packet) {
         let mut state = lock(&self.state);
         let Some(&tunnel) = state.tunnels.get(&packet.link.to) else { return };
 
         state.counts.delivered += 1;
-        let wanted_delay = state.faults.delay;
-        if !wanted_delay.is_zero() && packet.sent_at.elapsed() >= wanted_delay / 2 {
-            state.counts.late += 1;
-        }
-
-        let latest = self.latest_delivered.entry(packet.link).or_default();
-        if number < *latest {
-            state.counts.reordered += 1;
-        } else {
-            *latest = number;
-        }
         drop(state);
 
         packet.bytes[RECEIVER_MAC].copy_from_slice(&tunnel.mac_address);

@@ -29,6 +29,7 @@ impl ProcDir {
         Some((user_ticks + system_ticks) * TICK_MS)
     }
 
+    #[allow(dead_code, reason = "the fault suite measures no memory")]
     pub fn resident_kib(&self) -> Option<u64> {
         self.status_kib("VmRSS")
     }

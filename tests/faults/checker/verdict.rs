@@ -29,15 +29,6 @@ impl Verdict {
         self.violations.iter().filter(|violation| violation.kind == kind).count()
     }
 
-    /// Takes the findings of another verdict.
-    pub fn add(&mut self, other: Self) {
-        self.violations.extend(other.violations);
-        self.within_promise.extend(other.within_promise);
-        self.excused.extend(other.excused);
-        self.reads += other.reads;
-        self.newcomers += other.newcomers;
-    }
-
     pub(super) fn excuse(&mut self, key: &str, excuse: Excuse) {
         self.excused.insert(key.to_owned(), excuse);
     }

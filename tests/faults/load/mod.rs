@@ -19,7 +19,7 @@ use writer::{WRITERS, Writer};
 /// Clients that wait for changes instead of writing.
 const WATCHERS: u64 = 4;
 
-/// The threads of the clients of one cluster. They end when this is dropped.
+/// The threads of the clients. They end when this is dropped.
 pub struct Load {
     pub clients: Arc<Clients>,
     threads: Vec<JoinHandle<()>>,

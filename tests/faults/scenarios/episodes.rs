@@ -19,15 +19,23 @@ pub enum Episodes {
 }
 
 impl Episodes {
-    /// The episode with this number, and how many of its kind came before it.
-    pub fn nth(self, number: usize, seed: u64) -> (&'static Scenario, usize) {
+    pub fn each_once(self) -> Vec<Scenario> {
         match self {
-            Self::Faults => (&nemesis::EPISODES[number % nemesis::EPISODES.len()], number),
-            Self::Absences if (number + 1) % CROWD_EVERY == 0 => (&absences::CROWD, number),
+            Self::Faults => nemesis::EPISODES.to_vec(),
+            Self::Absences => [absences::SCENARIOS, &[absences::CROWD]].concat(),
+            Self::Both => [Self::Faults.each_once(), Self::Absences.each_once()].concat(),
+        }
+    }
+
+    /// The episode with this number, and how many of its kind came before it.
+    pub fn nth(self, number: usize, seed: u64) -> (Scenario, usize) {
+        match self {
+            Self::Faults => (nemesis::EPISODES[number % nemesis::EPISODES.len()], number),
+            Self::Absences if (number + 1) % CROWD_EVERY == 0 => (absences::CROWD, number),
             // The seed chooses the first, so that short histories differ and long ones have all.
             Self::Absences => {
                 let index = (seed + number as u64) % absences::SCENARIOS.len() as u64;
-                (&absences::SCENARIOS[index as usize], number)
+                (absences::SCENARIOS[index as usize], number)
             }
             Self::Both if number % 2 == 0 => Self::Absences.nth(number / 2, seed),
             Self::Both => Self::Faults.nth(number / 2, seed),

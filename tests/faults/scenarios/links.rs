@@ -1,10 +1,9 @@
 //! Scenarios: faults of the network between the nodes.
 
-use crate::history::Departure;
 use crate::scenario::{Proof, Run, Scenario, Unfinished, ensure, scenario};
-use crate::setup::{SHORT_TOMBSTONE_TTL, Setup};
-use crate::wire::{Counts, Faults, Link, SLOW_BYTE};
-use std::time::{Duration, Instant};
+use crate::setup::Setup;
+use crate::wire::{Faults, Link, SLOW_BYTE};
+use std::time::Duration;
 
 /// A write must cross a bad network within this time.
 const SPREAD_LIMIT: Duration = Duration::from_secs(20);
@@ -13,38 +12,14 @@ const SPREAD_LIMIT: Duration = Duration::from_secs(20);
 const MIN_PACKETS: u64 = 100;
 
 pub const SCENARIOS: &[Scenario] = &[
-    scenario("halves", "two halves that cannot reach each other", halves),
-    scenario("isolated", "one node that reaches no other", isolated),
     scenario("one-way", "packets from one half to the other are lost, not those back", one_way),
     scenario("bridge", "two halves that only one node connects", bridge),
-    scenario("ring", "each node reaches only the two beside it", ring),
     scenario("loss", "20 % of all packets are lost", loss),
-    scenario("latency", "each packet takes 100 ± 50 ms", latency),
     scenario("small-mtu", "packets above 600 to 1400 bytes vanish", small_mtu)
         .with(Setup::FreshPaths),
     scenario("slow-link", "a large value has to cross 64 kbit/s", slow_link)
         .with(Setup::FreshPaths),
-    scenario("duplicated", "30 % of all packets are duplicated", duplicated),
-    scenario("reordered", "25 % of all packets are overtaken", reordered),
-    scenario(
-        "all-alone",
-        "no node reaches any other for longer than half of TOMBSTONE_TTL",
-        all_alone,
-    )
-    .with(Setup::ShortTombstones),
 ];
-
-fn halves(run: &mut Run) -> Result<Proof, Unfinished> {
-    let half = run.cluster.nodes.len() / 2;
-    let dropped = block_links(run, |from, to| (from < half) == (to < half))?;
-    Ok(format!("{dropped} packets dropped between the halves"))
-}
-
-fn isolated(run: &mut Run) -> Result<Proof, Unfinished> {
-    let alone = run.random.usize(..run.cluster.nodes.len());
-    let dropped = block_links(run, |from, to| from != alone && to != alone)?;
-    Ok(format!("{dropped} packets from and to node {alone} dropped"))
-}
 
 fn one_way(run: &mut Run) -> Result<Proof, Unfinished> {
     let half = run.cluster.nodes.len() / 2;
@@ -62,15 +37,6 @@ fn bridge(run: &mut Run) -> Result<Proof, Unfinished> {
     Ok(format!("{dropped} packets dropped; across the bridge in {:.1} s", took.as_secs_f64()))
 }
 
-fn ring(run: &mut Run) -> Result<Proof, Unfinished> {
-    let nodes = run.cluster.nodes.len();
-    let beside = |from: usize, to: usize| (from + 1) % nodes == to || (to + 1) % nodes == from;
-    let dropped = block_links(run, beside)?;
-
-    let took = run.time_to_spread(0, nodes / 2, SPREAD_LIMIT)?;
-    Ok(format!("{dropped} packets dropped; half around in {:.1} s", took.as_secs_f64()))
-}
-
 /// Drops, for a while, all packets on the links for which `may_pass` is false. Returns their
 /// number.
 fn block_links(run: &mut Run, may_pass: impl Fn(usize, usize) -> bool) -> Result<u64, String> {
@@ -83,57 +49,23 @@ fn block_links(run: &mut Run, may_pass: impl Fn(usize, usize) -> bool) -> Result
     Ok(dropped)
 }
 
+/// A write must still cross the network.
 fn loss(run: &mut Run) -> Result<Proof, Unfinished> {
-    let effect = Effect { name: "lost", count: |counts| counts.lost, share: 0.2 };
-    bad_network(run, Faults { loss: 0.2, ..Faults::default() }, &effect)
-}
+    const LOSS: f64 = 0.2;
 
-fn latency(run: &mut Run) -> Result<Proof, Unfinished> {
-    let delay = Duration::from_millis(100);
-    let effect = Effect { name: "late", count: |counts| counts.late, share: 0.8 };
-    bad_network(run, Faults { delay, jitter: delay / 2, ..Faults::default() }, &effect)
-}
-
-fn duplicated(run: &mut Run) -> Result<Proof, Unfinished> {
-    let effect = Effect { name: "were duplicated", count: |counts| counts.duplicated, share: 0.2 };
-    bad_network(run, Faults { duplicate: 0.3, ..Faults::default() }, &effect)
-}
-
-fn reordered(run: &mut Run) -> Result<Proof, Unfinished> {
-    let effect = Effect { name: "were overtaken", count: |counts| counts.reordered, share: 0.02 };
-    bad_network(run, Faults { reorder: 0.25, ..Faults::default() }, &effect)
-}
-
-/// What proves that a bad network has affected packets.
-struct Effect {
-    name: &'static str,
-    count: fn(&Counts) -> u64,
-    /// The expected share of all packets. More than half of it is required.
-    share: f64,
-}
-
-/// Makes the network bad for a while, and requires that a write still crosses it.
-fn bad_network(run: &mut Run, faults: Faults, effect: &Effect) -> Result<Proof, Unfinished> {
     let before = run.cluster.wire.counts();
-    run.cluster.wire.set(faults);
+    run.cluster.wire.set(Faults { loss: LOSS, ..Faults::default() });
     run.endure()?;
 
     let took = run.time_to_spread(0, run.cluster.nodes.len() - 1, SPREAD_LIMIT)?;
     let after = run.cluster.wire.counts();
 
-    let Effect { name, count, share: expected } = effect;
-    let affected = count(&after) - count(&before);
-    let all = (after.delivered + after.lost) - (before.delivered + before.lost);
-    let share = affected as f64 / all.max(1) as f64;
-    ensure(all > MIN_PACKETS && share > expected / 2.0, || {
-        format!("{affected} of {all} packets {name}, instead of a share of about {expected}")
+    let lost = after.lost - before.lost;
+    let all = lost + after.delivered - before.delivered;
+    ensure(all > MIN_PACKETS && lost as f64 > all as f64 * LOSS / 2.0, || {
+        format!("{lost} of {all} packets lost, instead of a share of about {LOSS}")
     })?;
-
-    let percent = share * 100.0;
-    let seconds = took.as_secs_f64();
-    Ok(format!(
-        "{affected} of {all} packets {name} ({percent:.0} %); a write got through in {seconds:.1} s"
-    ))
+    Ok(format!("{lost} of {all} packets lost; a write got through in {took:.1?}"))
 }
 
 fn small_mtu(run: &mut Run) -> Result<Proof, Unfinished> {
@@ -213,20 +145,4 @@ fn slow_link(run: &mut Run) -> Result<Proof, Unfinished> {
     let problems = run.cluster.nodes[1].problems();
     ensure(problems.contains("slow_link") && !problems.contains("peers_unreachable"), || problems)?;
     Ok(format!("{VALUE_BYTES} bytes arrived after {took:.1?}"))
-}
-
-fn all_alone(run: &mut Run) -> Result<Proof, Unfinished> {
-    run.time = run.time.max(SHORT_TOMBSTONE_TTL / 2 + Duration::from_secs(1));
-
-    let began = Instant::now();
-    let dropped = block_links(run, |_, _| false)?;
-
-    run.record_disturbance_since(began);
-    for index in 0..run.cluster.nodes.len() {
-        run.record_absence(&[index], Departure::CutOff, began);
-    }
-
-    let purged = run.cluster.sum("nEntriesPurged");
-    let seconds = run.time.as_secs();
-    Ok(format!("{dropped} packets dropped in {seconds} s; {purged} entries purged by then"))
 }

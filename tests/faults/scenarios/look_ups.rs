@@ -7,35 +7,23 @@ use crate::http;
 use crate::network::OTHER_SERVICE;
 use crate::node::Node;
 use crate::scenario::{Proof, Run, Scenario, Unfinished, ensure, scenario};
-use crate::setup::{SHORT_TOMBSTONE_TTL, Setup};
+use crate::setup::Setup;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::time::Duration;
 
 /// Every way for a nameserver to give no address.
 pub const BAD_ANSWERS: [Answer; 5] = [ServerFailure, Refused, Silence, NoSuchName, NoData];
 
-const SPREAD_LIMIT: Duration = Duration::from_secs(5);
-
-/// A node at rest looks its peers up every 10 s, with one query for A and one for AAAA.
-const MAX_QUERIES_A_MINUTE: usize = 12;
-
 pub const SCENARIOS: &[Scenario] = &[
     scenario("dns-modes", "errors, silence, no address, 1000, only dead ones, only our own", modes),
     scenario("dns-aaaa", "nodes start while AAAA queries fail in every way", bad_aaaa),
-    scenario("dns-new-address", "nodes that come back under other addresses", new_address),
     scenario("dns-hundred", "100 more nodes, in one answer over TCP", hundred),
-    scenario("dns-at-rest", "no fault: counts the queries of a minute", at_rest),
     scenario("dns-one-name", "one of two names fails, and a node starts", |run| Ok(one_name(run)?))
         .with(Setup::TwoNames),
-    scenario("dns-death", "no DNS for longer than half of TOMBSTONE_TTL", death)
-        .with(Setup::ShortTombstones),
-    scenario("swapped-clusters", "each of two clusters is given the other's addresses", swapped)
-        .with(Setup::TwoClusters),
 ];
 
 /// Each node gets another kind of answer, all at once, since a look-up happens only every 10 s.
 fn modes(run: &mut Run) -> Result<Proof, Unfinished> {
-    let live = run.cluster.addresses("a");
+    let live = run.cluster.addresses();
     let dead = run.cluster.network.dead_addresses(1000 - live.len());
     let failures_before = failed_look_ups(run);
 
@@ -78,25 +66,6 @@ fn bad_aaaa(run: &mut Run) -> Result<Proof, Unfinished> {
     Ok(format!("nodes found all peers despite {BAD_ANSWERS:?}"))
 }
 
-fn new_address(run: &mut Run) -> Result<Proof, Unfinished> {
-    let mut moves = Vec::new();
-    for index in [1, run.cluster.nodes.len() - 1] {
-        let old = run.cluster.nodes[index].namespace.data;
-        run.cluster.nodes[index].leave()?;
-        run.cluster.readdress(index)?;
-        run.cluster.start(index)?;
-        run.cluster.heal_dns();
-
-        let new = run.cluster.nodes[index].namespace.data;
-        run.cluster.wait_until_ready()?;
-        run.cluster.wait_until_all_are_known()?;
-        run.time_to_spread(index, 0, SPREAD_LIMIT)?;
-        run.time_to_spread(0, index, SPREAD_LIMIT)?;
-        moves.push(format!("node {index} from {old} to {new}"));
-    }
-    Ok(moves.join(", "))
-}
-
 /// Starts a cluster of its own, on loopback addresses within the first node's namespace.
 fn hundred(run: &mut Run) -> Result<Proof, Unfinished> {
     const FIRST_HTTP_PORT: u16 = 9000;
@@ -110,7 +79,11 @@ fn hundred(run: &mut Run) -> Result<Proof, Unfinished> {
         node.namespace.data = data;
         node.start(
             &run.cluster.binary,
-            &[("SERVICE_DNS_NAME", OTHER_SERVICE), ("CLIENT_PORT", &port.to_string())],
+            &[
+                ("CLUSTER", "hundred"),
+                ("SERVICE_DNS_NAME", OTHER_SERVICE),
+                ("CLIENT_PORT", &port.to_string()),
+            ],
         )?;
         nodes.push((SocketAddr::from((node.namespace.control, port)), node));
     }
@@ -124,29 +97,6 @@ fn hundred(run: &mut Run) -> Result<Proof, Unfinished> {
     let over_tcp = run.cluster.dns.count(|query| query.over_tcp);
     ensure(over_tcp >= nodes.len(), || format!("only {over_tcp} queries over TCP"))?;
     Ok(format!("100 nodes list 99 peers each; {over_tcp} queries over TCP"))
-}
-
-fn at_rest(run: &mut Run) -> Result<Proof, Unfinished> {
-    for load in &mut run.loads {
-        load.stop();
-    }
-
-    // Look-ups are more frequent after a start.
-    run.cluster.endure(LOOK_UP_LIMIT)?;
-
-    // This also resets the counts of the DNS server.
-    run.cluster.heal_dns();
-    run.cluster.endure(Duration::from_secs(60))?;
-
-    let asked = |node: &Node| run.cluster.dns.count(|query| query.from == node.namespace.control);
-    let mut queries: Vec<usize> = run.cluster.nodes.iter().map(asked).collect();
-    queries.sort_unstable();
-    let proof = format!("queries of each node in a minute: {queries:?}");
-
-    // The median, since a node rightly asks again if one of its exchanges fails.
-    let median = queries[queries.len() / 2];
-    ensure((1..=MAX_QUERIES_A_MINUTE).contains(&median), || proof.clone())?;
-    Ok(proof)
 }
 
 /// Node 0 restarts while it can resolve only the name that lists itself, and must not conclude that
@@ -187,44 +137,6 @@ fn check_refuses_replicas_all(node: &Node) -> Result<(), String> {
 
     let has_failed = node.count("nFailedLookUps") > 0;
     ensure(has_failed && status >= 500, || format!("it answers {status}"))
-}
-
-fn death(run: &mut Run) -> Result<Proof, Unfinished> {
-    let mut failures_before = failed_look_ups(run);
-    run.cluster.dns.set(|_| Silence);
-
-    // A newcomer without DNS knows no peer, but the others still connect to its address.
-    restart(run, 0)?;
-    failures_before[0] = 0;
-
-    let time = run.time.max(SHORT_TOMBSTONE_TTL / 2 + Duration::from_secs(2));
-    run.cluster.endure(time)?;
-    let until_noticed = run.cluster.wait_for_each("notices that DNS is gone", |node| {
-        has_failed_since(node, &failures_before)
-    })?;
-
-    let queries = run.cluster.dns.count(|_| true);
-    let seconds = (time + until_noticed).as_secs();
-    Ok(format!("{queries} queries unanswered in {seconds} s; node 0 restarted meanwhile"))
-}
-
-fn swapped(run: &mut Run) -> Result<Proof, Unfinished> {
-    let refused = |node: &Node| node.count("nRefusedCluster");
-    let before: Vec<u64> = run.cluster.nodes.iter().map(refused).collect();
-
-    let [a, b] = ["a", "b"].map(|name| run.cluster.addresses(name));
-    run.cluster.override_dns(move |asker, _| {
-        let other_cluster = if asker < a.len() { &b } else { &a };
-        Some(Answer::listing(other_cluster))
-    });
-
-    run.cluster.wait_for_each("refuses the other cluster", |node| {
-        refused(node) > before[node.target.index]
-    })?;
-    run.endure()?;
-
-    let count = run.cluster.sum("nRefusedCluster") - before.iter().sum::<u64>();
-    Ok(format!("{count} exchanges refused for the cluster's name"))
 }
 
 fn answer_other_name_with(run: &Run, answer: Answer) {

@@ -1,51 +1,35 @@
-//! All scenarios, by what they break.
+//! What is done to the nodes.
+//!
+//! A scenario causes one fault that the simulator cannot, since it involves the kernel or libc.
+//! Partitions, kills, halts, power cuts, wrong clocks and long absences are left to the random
+//! episodes of the history.
 
+// Scenarios, by what they break.
 mod links;
 mod look_ups;
 mod dns_cache;
-mod processes;
-mod power;
 mod shared_volume;
-mod absences;
 mod roll_outs;
 mod resources;
 mod strangers;
-mod steps;
-mod nemesis;
+
+// The history.
 mod episodes;
+mod nemesis;
+mod absences;
+
+mod steps;
 
 pub use episodes::Episodes;
 
 use crate::scenario::Scenario;
-
-/// The short run: faults that the simulator cannot cause, since they involve the kernel or libc.
-pub const SHORT: [&str; 14] = [
-    "one-way",
-    "small-mtu",
-    "slow-link",
-    "all-alone",
-    "sigstop-long",
-    "dns-aaaa",
-    "dns-hundred",
-    "dns-one-name",
-    "dns-cache",
-    "power-cut",
-    "power-cut-isolated",
-    "saver-hangs",
-    "saver-cut-off",
-    "strangers",
-];
 
 pub fn all() -> Vec<Scenario> {
     [
         links::SCENARIOS,
         look_ups::SCENARIOS,
         &[dns_cache::ROLL_OUTS],
-        processes::SCENARIOS,
-        power::SCENARIOS,
         shared_volume::SCENARIOS,
-        absences::SCENARIOS,
-        &[absences::CROWD],
         roll_outs::SCENARIOS,
         resources::SCENARIOS,
         strangers::SCENARIOS,

@@ -4,14 +4,13 @@
 //! nodes that work and agree, and its history is checked by itself. The seed chooses all acts.
 
 use super::look_ups::{BAD_ANSWERS, one_name};
-use super::power::{self, DnsAtStart};
-use super::processes::HALT_LIMIT;
-use super::steps::{pin_keys, write_before_leaving};
+use super::steps::{DnsAtStart, HALT_LIMIT, cut_power, pin_keys, write_before_leaving};
 use super::{dns_cache, links, shared_volume};
 use crate::clock::Clock;
 use crate::cluster::{LOOK_UP_LIMIT, START_LIMIT};
 use crate::dns::Answer;
 use crate::history::{Departure, Kind};
+use crate::neighbours::Neighbours;
 use crate::network::SERVICE;
 use crate::node::LEAVE_LIMIT;
 use crate::scenario::{Proof, Run, Scenario, Unfinished, ensure, scenario};
@@ -107,9 +106,7 @@ fn draw_acts(run: &mut Run) -> [Act; ACTS_AN_EPISODE] {
     // A setup that exists for one fault always gets that fault.
     let special: Act = match run.cluster.setup {
         Setup::Snapshots => ("power cut", power_cut),
-        Setup::SharedVolume if run.random.bool() => {
-            ("hanging saver", |run| shared_volume::halt_saver(run).map(drop))
-        }
+        Setup::SharedVolume if run.random.bool() => ("hanging saver", shared_volume::halt_saver),
         Setup::SharedVolume => ("cut-off saver", |run| {
             let exits = run.random.bool();
             shared_volume::cut_off_saver(run, exits).map(drop)
@@ -167,7 +164,7 @@ fn kill(run: &mut Run) -> Result<(), String> {
 
 fn power_cut(run: &mut Run) -> Result<(), String> {
     let dns = if run.random.bool() { DnsAtStart::Working } else { DnsAtStart::Failing };
-    power::cut(run, dns, &[]).map(drop)
+    cut_power(run, dns)
 }
 
 /// Halts one or two nodes, and sometimes kills another meanwhile.
@@ -245,11 +242,19 @@ fn rolling(run: &mut Run) -> Result<(), String> {
 
 /// Neighbours keep all processors busy, while some nodes leave or are killed.
 fn busy(run: &mut Run) -> Result<(), String> {
-    run.beside_neighbours(|run| {
+    run.disturbed(|run| {
+        let neighbours = Neighbours::start();
         run.pause_ms(500..2000)?;
-        if run.random.bool() { restart(run) } else { kill_some(run, 2) }
-    })?;
-    Ok(())
+        if run.random.bool() {
+            restart(run)?;
+        } else {
+            kill_some(run, 2)?;
+        }
+
+        neighbours.stop()?;
+        run.cluster.tally.fault("busy neighbours");
+        Ok(())
+    })
 }
 
 /// Splits the nodes, and sometimes kills or restarts one meanwhile.
@@ -368,7 +373,7 @@ fn bad_network(run: &mut Run) -> Result<(), String> {
 fn bad_dns(run: &mut Run) -> Result<(), String> {
     run.cluster.wait_until_ready()?;
 
-    let live = run.cluster.addresses("a");
+    let live = run.cluster.addresses();
     let dead = run.cluster.network.dead_addresses(8);
     let too_few = Answer::listing(&live[..=run.random.usize(..live.len())]);
     let too_many = Answer::listing(&[live, dead].concat());

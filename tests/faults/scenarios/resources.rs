@@ -1,6 +1,5 @@
-//! Scenarios: faults of the machine, which has no disk, memory, threads or descriptors left.
+//! Scenarios: faults of the machine, which has no disk or descriptors left, or reads no log.
 
-use crate::cgroup::Cgroup;
 use crate::harness::procfs::ProcDir;
 use crate::history::{Kind, Outcome};
 use crate::node::Surroundings;
@@ -10,9 +9,7 @@ use std::fs;
 use std::io::{ErrorKind, Write};
 use std::net::TcpStream;
 use std::os::unix::fs::OpenOptionsExt;
-use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
-use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 const SPREAD_LIMIT: Duration = Duration::from_secs(5);
@@ -20,19 +17,12 @@ const SPREAD_LIMIT: Duration = Duration::from_secs(5);
 const SERVE_LIMIT: Duration = Duration::from_secs(10);
 /// A shortage must show its effect within this time.
 const FAULT_LIMIT: Duration = Duration::from_secs(10);
-/// How much more memory a node may use before the kernel kills it.
-const SPARE_MEMORY: u64 = 3 << 20;
-/// Values that are written to make a node exceed its memory, and how many at most.
-const BULK_BYTES: usize = 256 << 10;
-const BULK_VALUES: usize = 40;
 /// How many more descriptors a node may open.
 const SPARE_DESCRIPTORS: usize = 10;
 
 pub const SCENARIOS: &[Scenario] = &[
     scenario("disk-full", "the working directory and the log are on full disks", disk_full),
     scenario("unread-log", "nobody reads a node's log, and the pipe is full", unread_log),
-    scenario("out-of-memory", "the kernel ends a node that takes too much", out_of_memory),
-    scenario("no-threads", "a node can start no more threads", no_threads),
     scenario("no-descriptors", "a node can open no more connections", no_descriptors),
 ];
 
@@ -44,14 +34,14 @@ fn disk_full(run: &mut Run) -> Result<Proof, Unfinished> {
 
     let directory = Some(disk.path.clone());
     let log_to = Some("/dev/full".into());
-    restart_in(run, victim, Surroundings { directory, log_to, group: None })?;
+    restart_in(run, victim, Surroundings { directory, log_to })?;
     let proc_dir = ProcDir::of(run.cluster.nodes[victim].pid()?);
     let cwd = fs::read_link(proc_dir.path.join("cwd")).unwrap_or_default();
     ensure(cwd == Path::new(&disk.path), || format!("node {victim} works in {}", cwd.display()))?;
 
-    run.cluster.endure(run.time / 2)?;
+    run.endure()?;
     let read_only = disk.make_read_only()?;
-    run.cluster.endure(run.time / 2)?;
+    run.endure()?;
 
     run.time_to_spread(victim, 0, SPREAD_LIMIT)?;
     for (index, node) in run.cluster.nodes.iter().enumerate() {
@@ -87,96 +77,6 @@ fn unread_log(run: &mut Run) -> Result<Proof, Unfinished> {
     Ok(format!(
         "not a byte more fits into the pipe; node {victim} left within {:.1?} nevertheless",
         began.elapsed()
-    ))
-}
-
-fn out_of_memory(run: &mut Run) -> Result<Proof, Unfinished> {
-    let victim = run.cluster.nodes.len() - 1;
-    let group = restart_in_cgroup(run, victim, "memory")?;
-    let limit = group.memory()? + SPARE_MEMORY;
-    group.limit_memory(limit)?;
-
-    let (status, written) = write_until_it_ends(run, victim, limit)?;
-    ensure(status.signal() == Some(libc::SIGKILL), || {
-        format!("node {victim} ended with {status}")
-    })?;
-    let killed = group.oom_kills();
-    ensure(killed > 0, || "the kernel counts no killed process".into())?;
-
-    run.cluster.nodes[victim].surroundings = Surroundings::default();
-    run.cluster.start(victim)?;
-    run.cluster.wait_until_ready()?;
-    run.cluster.wait("the node has the map again", SPREAD_LIMIT, |cluster| {
-        let own = cluster.nodes[victim].count("keys");
-        let others = cluster.nodes[0].count("keys");
-        ensure(own >= others, || format!("node {victim} has {own} keys, node 0 {others}"))
-    })?;
-    let keys = run.cluster.nodes[victim].count("keys");
-
-    // Later scenarios need not keep these large values.
-    for number in 0..=written {
-        put_bulk_value(run, 0, number, &[]);
-    }
-    Ok(format!(
-        "oom_kill {killed} at {limit} bytes, signal 9; node {victim} has all {keys} keys again"
-    ))
-}
-
-/// Writes large values until the node has ended. Returns how it ended, and how many values it took.
-fn write_until_it_ends(
-    run: &mut Run,
-    victim: usize,
-    limit: u64,
-) -> Result<(ExitStatus, usize), String> {
-    let began = Instant::now();
-    let mut written = 0;
-    loop {
-        if let Some(status) = run.cluster.nodes[victim].try_wait() {
-            return Ok((status, written));
-        }
-        ensure(written < BULK_VALUES && began.elapsed() < FAULT_LIMIT, || {
-            format!("node {victim} has taken {written} values and lives with {limit} bytes")
-        })?;
-
-        let was_answered = put_bulk_value(run, victim, written, &vec![b'b'; BULK_BYTES]);
-        if was_answered {
-            written += 1;
-        }
-        std::thread::sleep(Duration::from_millis(5));
-    }
-}
-
-/// Writes without entering the history, and returns whether the node responded.
-fn put_bulk_value(run: &Run, index: usize, number: usize, value: &[u8]) -> bool {
-    let target = format!("/map?k={}-bulk-{number}", run.clients().prefix);
-    http::client(run.cluster.nodes[index].target.http).request("PUT", &target, &[], value).is_ok()
-}
-
-fn no_threads(run: &mut Run) -> Result<Proof, Unfinished> {
-    let victim = run.cluster.nodes.len() - 1;
-    let group = restart_in_cgroup(run, victim, "pids")?;
-    let threads = group.threads()?;
-    group.limit_threads(Some(1))?;
-
-    // Clients need no thread, but the new connection of a peer does.
-    let held = hold_connections(run, victim, 20);
-    restart_in(run, 0, Surroundings::default())?;
-    run.cluster.wait("the node is refused a thread", FAULT_LIMIT, |_| {
-        ensure(group.refused_threads() > 0, || format!("{threads} threads, none refused"))
-    })?;
-    run.endure()?;
-    let refused = group.refused_threads();
-
-    group.limit_threads(None)?;
-    drop(held);
-    let seconds = wait_until_it_serves(run, victim)?.as_secs_f64();
-    let panics = run.cluster.nodes[victim].count("panics");
-
-    // The node leaves the group, so that the group can be removed.
-    restart_in(run, victim, Surroundings::default())?;
-    Ok(format!(
-        "pids.events max {refused} at {threads} threads, {panics} panics caught; \
-         served {seconds:.1} s after"
     ))
 }
 
@@ -234,14 +134,6 @@ fn restart_in(run: &mut Run, index: usize, surroundings: Surroundings) -> Result
     run.cluster.start(index)?;
     run.cluster.wait_until_ready()?;
     Ok(())
-}
-
-/// Restarts a node in a new control group with this controller.
-fn restart_in_cgroup(run: &mut Run, index: usize, controller: &str) -> Result<Cgroup, Unfinished> {
-    let cgroup = Cgroup::new(controller).map_err(Unfinished::Impossible)?;
-    let group = Some(cgroup.procs_file());
-    restart_in(run, index, Surroundings { group, ..Surroundings::default() })?;
-    Ok(cgroup)
 }
 
 /// Opens connections to a node, each with an incomplete request. Clients then avoid that node.

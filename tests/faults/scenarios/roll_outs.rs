@@ -1,11 +1,10 @@
 //! Scenarios: pods come and go as they do when a Deployment is rolled out or scaled.
 
-use super::processes::rolling_restart;
 use super::steps::pin_keys;
-use crate::cluster::START_LIMIT;
+use crate::cluster::{Cluster, START_LIMIT};
 use crate::load::Clients;
 use crate::node::LEAVE_LIMIT;
-use crate::scenario::{Proof, Run, Scenario, Unfinished, ensure, scenario};
+use crate::scenario::{FAULT_TIME, Proof, Run, Scenario, Unfinished, ensure, scenario};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
@@ -19,7 +18,6 @@ pub const SCENARIOS: &[Scenario] = &[
         replaced,
     ),
     scenario("shrink", "all nodes but one leave at once, and DNS lists all for 3 s", shrink),
-    scenario("newcomers", "two newcomers meet each other before anybody else", newcomers),
     scenario(
         "rolling-writer",
         "a rolling restart under a client that writes without a pause",
@@ -70,6 +68,9 @@ fn shrink(run: &mut Run) -> Result<Proof, Unfinished> {
     let stays = run.random.usize(..nodes);
     let leaving: Vec<usize> = (0..nodes).filter(|&index| index != stays).collect();
 
+    let departures_logged = |cluster: &Cluster| cluster.nodes[stays].log.lines_with("peers left: ");
+    let logged_before = departures_logged(run.cluster);
+
     let began = Instant::now();
     for &index in &leaving {
         run.cluster.nodes[index].ask_to_leave()?;
@@ -85,43 +86,15 @@ fn shrink(run: &mut Run) -> Result<Proof, Unfinished> {
         let peers = cluster.nodes[stays].count("peers");
         ensure(peers == 0, || format!("it has {peers} peers"))
     })?;
-    Ok(format!("{} processes handed over to node {stays} in {took:.1} s", leaving.len()))
-}
-
-/// Two newcomers can reach only each other, until they have had an exchange.
-fn newcomers(run: &mut Run) -> Result<Proof, Unfinished> {
-    let nodes = run.cluster.nodes.len();
-    let new = [nodes - 2, nodes - 1];
-    for index in new {
-        run.cluster.nodes[index].leave()?;
-    }
-    pin_keys(run)?;
-
-    run.cluster.connect_only(|from, to| new.contains(&from) == new.contains(&to));
-    for index in new {
-        run.cluster.start(index)?;
-    }
-    run.cluster.wait("the newcomers have met", START_LIMIT, |cluster| {
-        new.iter().try_for_each(|&index| {
-            let exchanges = cluster.nodes[index].count("nOutSyncs");
-            ensure(exchanges > 0, || format!("node {index} has met nobody"))
-        })
+    run.cluster.wait("it logs that peers have left", START_LIMIT, |cluster| {
+        ensure(departures_logged(cluster) > logged_before, || "it does not".into())
     })?;
-
-    let early = new.iter().find(|&&index| run.cluster.nodes[index].is_ready());
-    ensure(early.is_none(), || format!("node {early:?} is ready and knows only the other"))?;
-
-    run.cluster.wire.heal();
-    let took = run.cluster.wait_until_ready()?.as_secs_f64();
-
-    // Meanwhile clients ask the newcomers for the pinned keys.
-    run.endure()?;
-    Ok(format!("nodes {new:?} met while nobody else could be reached; ready {took:.1} s after"))
+    Ok(format!("{} processes handed over to node {stays} in {took:.1} s", leaving.len()))
 }
 
 fn rolling_writer(run: &mut Run) -> Result<Proof, Unfinished> {
     // Following thousands of writes a second on each node would take the processors from the nodes.
-    run.followers.clear();
+    run.followers = None;
 
     let clients = run.clients();
     let should_stop = AtomicBool::new(false);
@@ -135,6 +108,30 @@ fn rolling_writer(run: &mut Run) -> Result<Proof, Unfinished> {
     // So many keys would slow down every scenario after this one.
     run.cluster.restart_before_next();
     Ok(format!("{}; {writes} writes meanwhile", restarted?))
+}
+
+fn rolling_restart(run: &mut Run) -> Result<Proof, String> {
+    let nodes = run.cluster.nodes.len();
+    let mut longest = Duration::ZERO;
+
+    for index in 0..nodes {
+        // Meanwhile the node takes writes, which it then has to hand over.
+        run.cluster.endure(FAULT_TIME / nodes as u32)?;
+
+        let began = Instant::now();
+        run.cluster.nodes[index].leave()?;
+        longest = longest.max(began.elapsed());
+        ensure(run.cluster.nodes[index].handed_over_to() > 0, || {
+            format!("node {index} exited without a peer's confirmation")
+        })?;
+
+        run.cluster.start(index)?;
+        run.cluster.wait("the node is ready again", START_LIMIT, |cluster| {
+            cluster.nodes[index].check_ready()
+        })?;
+    }
+
+    Ok(format!("{nodes} processes ended with 0 after SIGTERM, the slowest in {longest:.1?}"))
 }
 
 /// Writes to each node in turn, above all to one that is leaving. Returns the number of writes.

@@ -2,9 +2,7 @@
 //!
 //! Each ends with a power cut, so that the checker finds what only the volume had to keep.
 
-use super::power::{self, DnsAtStart};
-use super::processes::HALT_LIMIT;
-use super::steps::pin_keys;
+use super::steps::{DnsAtStart, HALT_LIMIT, cut_power, pin_keys, wait_until_saved};
 use crate::cluster::START_LIMIT;
 use crate::history::{Departure, Fate};
 use crate::scenario::{Proof, Run, Scenario, Unfinished, ensure, scenario};
@@ -12,17 +10,9 @@ use crate::setup::Setup;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-pub const SCENARIOS: &[Scenario] = &[
-    scenario("saver-hangs", "the node that saves for all is halted, and the power fails", hangs)
-        .with(Setup::SharedVolume),
-    scenario("saver-cut-off", "it is cut off and exits, and the power fails", cut_off)
-        .with(Setup::SharedVolume),
-];
-
-fn hangs(run: &mut Run) -> Result<Proof, Unfinished> {
-    pin_keys(run)?;
-    Ok(halt_saver(run)?)
-}
+pub const SCENARIOS: &[Scenario] =
+    &[scenario("saver-cut-off", "the node that saves for all is cut off and exits", cut_off)
+        .with(Setup::SharedVolume)];
 
 fn cut_off(run: &mut Run) -> Result<Proof, Unfinished> {
     pin_keys(run)?;
@@ -30,7 +20,7 @@ fn cut_off(run: &mut Run) -> Result<Proof, Unfinished> {
 }
 
 /// The saver is halted with its lock, until the power fails.
-pub fn halt_saver(run: &mut Run) -> Result<Proof, String> {
+pub fn halt_saver(run: &mut Run) -> Result<(), String> {
     let saver = find_saver(run)?;
 
     run.disturbed(|run| {
@@ -41,9 +31,8 @@ pub fn halt_saver(run: &mut Run) -> Result<Proof, String> {
         run.cluster.nodes[saver].target.record_end(Fate::Lost);
         run.cluster.tally.fault("hanging saver");
 
-        let took = wait_for_second_snapshot(run)?;
-        power::cut(run, DnsAtStart::Working, &[])?;
-        Ok(format!("node {saver} was halted, and another saved after {took:.1?}"))
+        wait_for_second_snapshot(run)?;
+        cut_power(run, DnsAtStart::Working)
     })
 }
 
@@ -59,7 +48,7 @@ pub fn cut_off_saver(run: &mut Run, exits: bool) -> Result<Proof, String> {
         let took = wait_for_second_snapshot(run)?;
 
         if exits {
-            power::wait_until_saved(run)?;
+            wait_until_saved(run)?;
             run.cluster.nodes[saver].leave()?;
             run.cluster.wait("another node has kept the files", START_LIMIT, |cluster| {
                 let has_kept =
@@ -68,7 +57,7 @@ pub fn cut_off_saver(run: &mut Run, exits: bool) -> Result<Proof, String> {
             })?;
         }
 
-        power::cut(run, DnsAtStart::Working, &[])?;
+        cut_power(run, DnsAtStart::Working)?;
         run.record_absence(&[saver], Departure::CutOff, left);
         Ok(format!("node {saver} was cut off, and another saved after {took:.1?}"))
     })

@@ -2,17 +2,19 @@
 //!
 //! They call from addresses that DNS does not list, so that the node can tell them from members.
 
-use crate::attacker::peer_port::{REPLAYED, crowd, openings, recorded_call, say};
+use crate::harness::http::Endpoint;
 use crate::history::Outcome;
 use crate::http;
 use crate::load::Clients;
-use crate::node::{Node, PEER_PORT};
-use crate::scenario::{Proof, Run, Scenario, Unfinished, ensure, scenario};
+use crate::node::{CLUSTER, Node, PEER_PORT};
+use crate::scenario::{FAULT_TIME, Proof, Run, Scenario, Unfinished, ensure, scenario};
 use crate::setup::Setup;
 use crate::target::Target;
-use std::net::SocketAddr;
+use gossip_sidecar::sealing::{Key, MAX_FRAME_BYTES, Session};
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// How many strangers come at a time.
 const STRANGERS: usize = 500;
@@ -35,6 +37,12 @@ const ATTEMPTS: usize = 3;
 const TRIP_LIMIT: Duration = Duration::from_secs(10);
 /// A node has counted a failed call within this time.
 const COUNT_LIMIT: Duration = Duration::from_secs(10);
+/// For connecting and for each read and write. A SYN that finds the queue full is repeated after a
+/// second.
+const SOCKET_LIMIT: Duration = Duration::from_secs(10);
+
+/// The key that the recorded call writes.
+const REPLAYED: &str = "replayed";
 
 pub const SCENARIOS: &[Scenario] =
     &[scenario("strangers", "500 strangers at a time stall, replay and send junk", strangers)
@@ -66,8 +74,8 @@ fn strangers(run: &mut Run) -> Result<Proof, Unfinished> {
         addresses: ips.into_iter().map(|ip| (ip, PEER_PORT).into()).collect(),
     };
 
-    let replays = stage.replay(&recorded_call(key, "a"))?;
-    let siege = stage.siege_without_delay(&openings(key, "a"))?;
+    let replays = stage.replay(&recorded_call(key))?;
+    let siege = stage.siege_without_delay(&openings(key))?;
     check_nothing_was_replayed(run)?;
 
     let Siege { strangers, cpu_ms_each, counters, besieged, quiet } = siege;
@@ -215,7 +223,7 @@ impl Stage<'_> {
         let cpu_ms_before = self.victim.cpu_ms();
 
         let mut trips = Vec::new();
-        while began.elapsed() < self.run.time {
+        while began.elapsed() < FAULT_TIME {
             trips.push(trip(&clients, &self.member.target, &self.victim.target)?);
             self.run.cluster.endure(Duration::from_millis(2))?;
         }
@@ -317,5 +325,77 @@ impl Counters {
             busy: self.busy - before.busy,
             log_lines: self.log_lines - before.log_lines,
         }
+    }
+}
+
+// --- what the strangers send ---------------------------------------------------------------------
+
+fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64)
+}
+
+fn hello() -> String {
+    format!("hello 1 {CLUSTER} 00000bad {:012x} 0 0000000000000000\n", now_ms())
+}
+
+/// The first message of a member's sealed call, as an eavesdropper would record it.
+fn recorded_call(key: &Key) -> Vec<u8> {
+    let record =
+        format!("put {:012x}0000-00000bad {} 1\n{REPLAYED}v\n\n", now_ms(), REPLAYED.len());
+
+    let mut frame = vec![0; MAX_FRAME_BYTES];
+    let mut session = Session::initiate(key, CLUSTER).expect("the key is valid");
+    let length = session.seal((hello() + &record).as_bytes(), &mut frame);
+    frame[..length.expect("the call is short")].to_vec()
+}
+
+/// The first bytes that different strangers send to a sealed node.
+fn openings(key: &Key) -> [Vec<u8>; 8] {
+    let nothing = Vec::new();
+    let replay = recorded_call(key);
+    let half_a_replay = replay[..replay.len() / 2].to_vec();
+    let two_replays = replay.repeat(2);
+    let other_key = recorded_call(&Key::generate().expect("the system has randomness"));
+    let zeros = vec![0; 100];
+    let junk = vec![0xff; 5000];
+    let plain_call = hello().into_bytes();
+
+    [nothing, half_a_replay, replay, two_replays, other_key, zeros, junk, plain_call]
+}
+
+/// Opens `size` connections at once, cycling through addresses and openings. Returns the node's
+/// replies.
+fn crowd(addresses: &[SocketAddr], openings: &[Vec<u8>], size: usize) -> io::Result<Vec<String>> {
+    let calls = addresses.iter().cycle().zip(openings.iter().cycle()).take(size);
+    let streams: io::Result<Vec<_>> =
+        calls.map(|(&address, opening)| call(address, opening)).collect();
+    streams?.into_iter().map(read_until_closed).collect()
+}
+
+/// Sends `bytes` and nothing more, and returns the node's reply.
+fn say(node: SocketAddr, bytes: &[u8]) -> io::Result<String> {
+    let stream = call(node, bytes)?;
+    let _ = stream.shutdown(Shutdown::Write);
+    read_until_closed(stream)
+}
+
+fn call(node: SocketAddr, bytes: &[u8]) -> io::Result<TcpStream> {
+    let endpoint =
+        Endpoint { address: node, connect_timeout: SOCKET_LIMIT, io_timeout: SOCKET_LIMIT };
+    let mut stream = endpoint.connect()?;
+
+    // The node may have refused it already.
+    let _ = stream.write_all(bytes);
+    Ok(stream)
+}
+
+fn read_until_closed(mut stream: TcpStream) -> io::Result<String> {
+    let mut reply = Vec::new();
+    match stream.read_to_end(&mut reply) {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+            Err(io::Error::other("the node does not hang up"))
+        }
+        // A node that has not read everything resets the connection.
+        _ => Ok(String::from_utf8_lossy(&reply).into_owned()),
     }
 }
