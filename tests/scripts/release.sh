@@ -5,14 +5,35 @@
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 # shellcheck source=tests/scripts/lib/checks.sh
 source tests/scripts/lib/checks.sh
-# shellcheck source=tests/scripts/lib/static-binary.sh
-source tests/scripts/lib/static-binary.sh
 clean_up() {
     [ -z "${version:-}" ] || docker image rm "gossip-sidecar:$version" >/dev/null 2>&1
     rm -rf "$scratch"
 }
 trap clean_up EXIT
 trap 'exit 130' INT TERM
+
+limit_binary_bytes=2000000
+
+# check_static_binary FILE NAME
+check_static_binary() {
+    local size
+    size=$(stat -c %s "$1")
+    [ "$size" -le $limit_binary_bytes ]
+    check $? "$2 has $size bytes, at most $limit_binary_bytes"
+
+    # A segment can be mapped with a page size if its address and its offset in the file differ by a multiple of that size.
+    if readelf --file-header "$1" | grep -qE 'Machine: +(ARM|AArch64)$'; then
+        local kind offset address shifts=()
+        while read -r kind offset address _; do
+            [ "$kind" != LOAD ] || shifts+=($(((address - offset) % 65536)))
+        done < <(readelf --program-headers --wide "$1")
+        same "$(printf '%s\n' "${shifts[@]}" | sort -u)" 0 "$2 runs on a kernel with pages of 64 KiB"
+    fi
+
+    # The core does not log, so only the location of a panic can name one of its files.
+    grep -qaE 'src/core/[a-z_/]+\.rs' "$1"
+    check $? "$2 says where a panic began"
+}
 
 .ci/release >"$scratch/out" 2>"$scratch/log"
 check $? "a release is built for all architectures"

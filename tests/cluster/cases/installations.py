@@ -49,7 +49,7 @@ def the_manual_for_a_running_deployment(group):
     group.check("nPlainSyncs=0" in stats, "every exchange was encrypted", stats)
 
 
-@case("k8s-deploy")
+@case("k8s-deploy", ci=True)
 def the_complete_manifest_in_a_restricted_namespace(group):
     group.kubectl("label", "namespace", group.namespace, "pod-security.kubernetes.io/enforce=restricted")
     group.workload = "deployment/your-app"

@@ -1,12 +1,7 @@
 #!/usr/bin/env python3
-"""Prints what docker needs to run the sidecar of k8s-deploy.yaml as the kubelet would, for tests/scripts/pods.sh.
+"""Prints what docker needs to run the sidecar of k8s-deploy.yaml as the kubelet would.
 
-Usage: tests/scripts/lib/pod.py flags NAME NAMESPACE IP [--ready-service]
-                                                        the flags of docker create, one a line; READY_DNS_NAME only with that
-                                                        option, since a pod waits 15 minutes if no DNS answers for it
-       tests/scripts/lib/pod.py probe startup|readiness|liveness
-                                                        timeout, period and threshold, then `exec` and the command, or `http`, the
-                                                        port and the path, one word a line
+Usage: tests/scripts/lib/pod.py NAME NAMESPACE IP    the flags of docker create, one a line
 
 Whatever of security context, resources and environment it does not know is an error, so that nothing is left out unnoticed.
 """
@@ -77,24 +72,16 @@ def environment(variables, fields):
     return known
 
 
-def main(what, *arguments):
+def main(name, namespace, ip):
     documents = yaml.safe_load_all(MANIFEST.read_text())
     (pod,) = (it["spec"]["template"]["spec"] for it in documents if it and it["kind"] == "Deployment")
     (sidecar,) = pod["initContainers"]
-    if what == "probe":
-        probe = sidecar[f"{arguments[0]}Probe"]
-        execute, http, period, timeout, threshold = take(
-            probe, "exec", "httpGet", "periodSeconds", "timeoutSeconds", "failureThreshold"
-        )
-        words = ["exec", *execute["command"]] if execute else ["http", *take(http, "port", "path")]
-        print(timeout, period, threshold, *words, sep="\n")
-        return
-    name, namespace, ip, *options = arguments
     fields = {"status.podIP": ip, "metadata.name": name, "metadata.namespace": namespace}
     print(*security_flags(pod["securityContext"], sidecar["securityContext"]), sep="\n")
     print(*resource_flags(sidecar["resources"]), sep="\n")
     for variable, value in environment(sidecar["env"], fields).items():
-        if variable != "READY_DNS_NAME" or "--ready-service" in options:
+        # A pod waits 15 minutes if no DNS answers for that name.
+        if variable != "READY_DNS_NAME":
             print(f"--env={variable}={value}")
 
 

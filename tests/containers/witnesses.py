@@ -3,7 +3,7 @@
 import threading
 import time
 
-from pod import until
+from checks import until
 
 QUERIES = 20
 FEEDS = 10

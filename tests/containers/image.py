@@ -1,0 +1,98 @@
+"""The image as it is delivered: its size, what it takes at rest, and compose.yaml."""
+
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+from checks import HANG_LIMIT_SECS, check, until
+from pod import IMAGE, Pod, docker, group, request
+
+ROOT = Path(__file__).resolve().parents[2]
+HOST = "127.0.0.1"
+
+MAX_IMAGE_BYTES = 2_000_000
+MAX_IDLE_MIB = 2
+MAX_MIB_WITH_A_MEGABYTE = 4
+
+
+def the_image():
+    size = int(docker("image", "inspect", "--format={{.Size}}", IMAGE))
+    check(size <= MAX_IMAGE_BYTES, f"the image has {size} bytes", f"at most {MAX_IMAGE_BYTES}")
+
+    with Pod("--health-interval=1s") as pod:
+        check(until(lambda: pod.fact(".State.Health.Status") == "healthy"), "its own health check passes", pod.log())
+
+        # The core does not log, so only the location of a panic can name one of its files.
+        binary = Path(f"/proc/{pod.pid}/exe").read_bytes()
+        check(re.search(rb"src/core/[a-z_/]+\.rs", binary), "its binary says where a panic began")
+
+
+def check_resident(pods, limit_mib, when):
+    most_mib = max(pod.resident_mib() for pod in pods)
+    check(most_mib <= limit_mib, f"three pods: {when}, each holds up to {most_mib:.2f} MiB", f"at most {limit_mib}")
+
+
+def three_pods():
+    with group(3) as pods:
+        first, _, last = pods
+        confinement = [first.process_status(name) for name in ["Uid", "CapEff", "NoNewPrivs", "Seccomp"]]
+        check(confinement == [65532, 0, 1, 2], "three pods: they are confined as the manifest says", confinement)
+        check(first.stats()["pod"] == first.name, "three pods: they know their names", first.stats())
+        check_resident(pods, MAX_IDLE_MIB, "when idle")
+
+        value = b"x" * 1_000_000
+        done = first.execute("put", "large", stdin=value)
+        check(done.returncode == 0, "three pods: a command in the container writes a megabyte", done.stderr)
+        check(until(lambda: all(pod.request("GET", "/map/large") == (200, value) for pod in pods)), "three pods: all have it")
+        check_resident(pods, MAX_MIB_WITH_A_MEGABYTE, "with that value")
+
+        results = [pod.execute("check") for pod in pods]
+        check(all(done.returncode == 0 for done in results), "three pods: none has a problem", results)
+
+        # Process 1 has no default handlers. Docker kills one that does not exit by itself, and the exit code shows that.
+        docker("stop", "--time", str(HANG_LIMIT_SECS), last.name)
+        check(last.fact(".State.ExitCode") == "0", "three pods: one exits with 0 on SIGTERM", last.log())
+
+
+def compose():
+    """Starts compose.yaml as it is, and follows a write to the client and to all three sidecars. Takes the ports 8081 to 8083."""
+    project = f"gossip-compose-{os.getpid()}"
+    built = f"{project}:built"
+    has_plugin = subprocess.run(["docker", "compose", "version"], capture_output=True, check=False).returncode == 0
+    program = ["docker", "compose"] if has_plugin else ["docker-compose"]
+
+    with tempfile.TemporaryDirectory() as folder:
+
+        def run(*arguments):
+            command = [*program, "--project-name", project, *arguments]
+            return subprocess.run(command, cwd=folder, env=os.environ | {"IMAGE": built}, capture_output=True, text=True, check=False)
+
+        # The real Dockerfile would pull a compiler. This one only renames the image, which needs no BuildKit.
+        shutil.copy(ROOT / "compose.yaml", folder)
+        Path(folder, "Dockerfile.scratch").write_text(f"FROM {IMAGE}\n")
+        try:
+            check_compose(run)
+        finally:
+            run("down", "--volumes", "--timeout", "10")
+            subprocess.run(["docker", "image", "rm", built], capture_output=True, check=False)
+
+
+def check_compose(run):
+    check(run("config").stdout.count("\n    build:") == 1, "compose: one service builds the image")
+    started = run("up", "--detach")
+    assert started.returncode == 0, started.stderr
+
+    ports = [8081, 8082, 8083]
+    check(until(lambda: all(request(HOST, port, "GET", "/readyz")[0] == 200 for port in ports)), "compose: all are ready")
+    check(request(HOST, ports[0], "PUT", "/map/greeting", "hello")[0] == 201, "compose: one takes a key")
+    check(until(lambda: all(request(HOST, port, "GET", "/map/greeting")[1] == b"hello" for port in ports)), "compose: all have it")
+    check(until(lambda: "greeting=hello\n" in run("logs", "--no-color", "client").stdout), "compose: the client prints it")
+
+    done = run("exec", "-T", "sidecar-1", "/gossip-sidecar", "check")
+    check(done.returncode == 0, "compose: the check finds no problem", done)
+
+
+CASES = [the_image, three_pods, compose]

@@ -1,0 +1,129 @@
+"""The image at the limits of its container: of memory, with maps that are filled to the brim, and of processes."""
+
+import collections
+import concurrent.futures
+import os
+import re
+import subprocess
+import tempfile
+from pathlib import Path
+
+from checks import check, until
+from pod import IMAGE, Pod, docker, group
+
+MIB_VALUE = os.urandom(1 << 20)
+
+
+def with_quota(quota):
+    """The flags for this MAX_STORE_BYTES, and for the memory limit that `sizing` prints for it."""
+    setting = f"--env=MAX_STORE_BYTES={quota}"
+    sizing = docker("run", "--rm", "--network=none", setting, IMAGE, "sizing")
+    limit_mib = re.search(r"(\d+) MiB  limits.memory", sizing)[1]
+    return [setting, f"--memory={limit_mib}m", f"--memory-swap={limit_mib}m"]
+
+
+def write_at_once(pods, values_each):
+    """Writes values of 1 MiB to all these pods. Returns how often each status came."""
+    with concurrent.futures.ThreadPoolExecutor(len(pods) * values_each) as pool:
+        writes = [pool.submit(pod.request, "PUT", f"/map/{pod.ip}-{number}", MIB_VALUE) for pod in pods for number in range(values_each)]
+    return collections.Counter(write.result()[0] for write in writes)
+
+
+def have_settled(pods):
+    """None is past its ceiling, and all that do not say that they are full have the same map."""
+    stats = [pod.stats() for pod in pods]
+    is_within_ceiling = all(int(it["storeBytes"]) <= int(it["storeBytesCeiling"]) for it in stats)
+    digests = {it["digest"] for it in stats if it["full"] != "1"}
+    return is_within_ceiling and len(digests) <= 1
+
+
+def check_survival(name, pods, least_keys):
+    check(until(lambda: have_settled(pods)), f"{name}: each pod has all that others have, or says that it is full")
+    check(all(pod.has_survived() for pod in pods), f"{name}: no container is killed")
+
+    keys = [pod.stat("keys") for pod in pods]
+    check(min(keys) >= least_keys, f"{name}: each has at least {least_keys} keys", keys)
+
+
+def ten_writers():
+    """How many writes are taken depends on how quickly the others' arrive, but no fewer than fill one map."""
+    with group(10, *with_quota("4MiB")) as pods:
+        statuses = write_at_once(pods, 4)
+        check(statuses[201] >= 3, f"ten writers: {statuses[201]} of 40 writes are taken", statuses)
+        check_survival("ten writers", pods, 3)
+
+
+def full_maps_meet():
+    """Three pods take more together than each may have: each is filled while the others stand still."""
+    with group(3, *with_quota("64MiB")) as pods:
+        names = [pod.name for pod in pods]
+        docker("pause", *names)
+        for pod in pods:
+            docker("unpause", pod.name)
+            statuses = write_at_once([pod], 70)
+            check(statuses[201] == 63, "full maps meet: of 70 writes, those are taken that fit into 64 MiB", statuses)
+            docker("pause", pod.name)
+        docker("unpause", *names)
+
+        check(until(lambda: any(pod.stat("full") for pod in pods)), "full maps meet: not all fits, and some pod says so")
+        check_survival("full maps meet", pods, 63)
+
+
+def freed_memory():
+    """What is counted for the map is 92 MiB."""
+    with Pod(*with_quota("64MiB")) as pod:
+        pod.fill(lambda number: f"{number:06x}", 0, "?ttl=10s")
+        full_mib = pod.resident_mib()
+        assert until(lambda: pod.stat("storeBytes") == 0)
+        empty_mib = pod.resident_mib()
+        check(empty_mib < full_mib / 8, f"freed memory: {full_mib:.0f} MiB become {empty_mib:.0f} when all keys have expired")
+
+        for length in [2000, 4000, 8200, 16500]:
+            status = pod.fill(lambda number, length=length: f"{'gone' if number % 16 else 'stays'}/{length}/{number}", length)
+            check(status == 507 and pod.resident_mib() < 92, f"freed memory: values of {length} bytes reuse the gaps", status)
+            pod.request("DELETE", "/map?prefix=gone/")
+
+
+def huge_files():
+    with tempfile.NamedTemporaryFile() as hosts, tempfile.NamedTemporaryFile() as resolv_conf:
+        hosts.write(b"0.0.0.0 advertisements.example\n" * (1 << 20) + b"127.0.0.9 listed.example\n")
+        resolv_conf.write(b"#" * (40 << 20) + b"\nnameserver 127.0.0.1\n")
+        flags = ["--env=SERVICE_DNS_NAME=listed.example,unknown.example", "--env=READY_TIMEOUT=0s"]
+        for file, path in [(hosts, "/etc/hosts"), (resolv_conf, "/etc/resolv.conf")]:
+            file.flush()
+            Path(file.name).chmod(0o644)
+            flags.append(f"--volume={file.name}:{path}:ro")
+
+        with Pod(*flags) as pod:
+            has_read = until(lambda: not pod.has_survived() or "unknown.example" in pod.log())
+            check(has_read and pod.has_survived(), "huge files: hosts and resolv.conf are read", pod.log())
+            check("listed.example" not in pod.log(), "huge files: the last line counts", pod.log())
+
+
+def no_threads():
+    """A peer outside the container starts only when the pod is out of pids, so no connection to it has a thread yet."""
+    service = "127.0.0.1:46747,127.0.0.2:46000"
+    with Pod(f"--env=SERVICE_DNS_NAME={service}", "--env=READY_TIMEOUT=0s") as pod:
+        docker("update", "--pids-limit=1", pod.name)
+        threads = pod.process_status("Threads")
+        check(pod.request("PUT", "/map/from-pod", "1")[0] == 201, "no threads: requests are served")
+
+        queries = [pod.connect() for _ in range(20)]
+        for query in queries:
+            query.sendall(b"GET /map/from-peer?wait=60s HTTP/1.1\r\n\r\n")
+        check(until(lambda: pod.stat("blockedRequests") == len(queries)), "no threads: all blocking queries wait at once")
+        for port in [80, 46748]:
+            check(pod.request("GET", "/healthz", port=port)[0] == 200, f"no threads: a probe on port {port} is answered")
+
+        settings = {"SERVICE_DNS_NAME": service, "PEER_BIND": "127.0.0.2", "PEER_PORT": "46000", "CLIENT_PORT": "81"}
+        with subprocess.Popen([f"/proc/{pod.pid}/exe"], env=settings | {"CLUSTER": "your-app", "LOG_LEVEL": "off"}) as peer:
+            check(until(lambda: pod.request("GET", "/map/from-pod", port=81)[0] == 200), "no threads: a peer gets the map")
+            pod.request("PUT", "/map/from-peer", "2", port=81)
+            check(all(query.recv(12) == b"HTTP/1.1 200" for query in queries), "no threads: the peer's write arrives")
+            has_both = until(lambda: pod.stat("nInSyncs") > 0 and pod.stat("nOutSyncs") > 0)
+            check(has_both, "no threads: both sides open exchanges")
+            peer.kill()
+        check(pod.process_status("Threads") <= threads, "no threads: none was started for all that")
+
+
+CASES = [ten_writers, full_maps_meet, freed_memory, huge_files, no_threads]
