@@ -2,8 +2,7 @@
 # Boots a throw-away virtual machine, runs COMMAND in it as root, prints its output and exits with its status. The machine is
 # emulated, so it needs no privileges. It has x86_64 processors, busybox, cgroups of version 2, no swap, and only loopback.
 #
-# Usage: tests/vm/boot.sh [-k KERNEL] [-p PROCESSORS] [-f FILE]... [-d DISK] [-c SECONDS] [-t SECONDS] COMMAND [ARGUMENT]...
-#   -k  a kernel that .ci/install has unpacked [linux-6.1]
+# Usage: tests/vm/boot.sh [-p PROCESSORS] [-f FILE]... [-d DISK] [-c SECONDS] [-t SECONDS] COMMAND [ARGUMENT]...
 #   -p  the number of processors [1]
 #   -f  copies a static program, or any other file, to /bin
 #   -d  attaches a raw image as /dev/vda
@@ -14,10 +13,10 @@ set -euo pipefail
 
 here=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
 tools=$here/../../target/tools/vm
-kernel=linux-6.1 processors=1 files=() disk='' cut_after='' timeout=900
-while getopts k:p:f:d:c:t: option; do
+kernel=linux-6.1
+processors=1 files=() disk='' cut_after='' timeout=900
+while getopts p:f:d:c:t: option; do
     case $option in
-    k) kernel=$OPTARG ;;
     p) processors=$OPTARG ;;
     f) files+=("$OPTARG") ;;
     d) disk=$OPTARG ;;

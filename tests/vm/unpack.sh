@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Unpacks what boot.sh needs from Debian 12's packages into target/tools/vm, and installs nothing. .ci/install calls this.
-# Usage: tests/vm/unpack.sh qemu|linux-6.1|linux-6.12    Needs current package lists, cpio, kmod, xz and zstd.
+# Usage: tests/vm/unpack.sh qemu|linux-6.1    Needs current package lists, cpio, kmod, xz and zstd.
 set -euo pipefail
 PATH=$PATH:/usr/sbin:/sbin
 
-part=${1:?usage: tests/vm/unpack.sh qemu|linux-6.1|linux-6.12}
+part=${1:?usage: tests/vm/unpack.sh qemu|linux-6.1}
 folder=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")/target/tools/vm/$part
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -37,7 +37,7 @@ uncompress_kernel() {
     if [ "$(od -An -tx1 -N1 "$work/payload")" = ' fd' ]; then xz -dc "$work/payload"; else zstd -dc "$work/payload"; fi
 }
 
-# unpack_kernel META-PACKAGE: the kernel, and an initramfs with busybox and the modules for a disk and its file systems.
+# unpack_kernel META-PACKAGE: the kernel, and an initramfs with busybox and the modules for a disk and its file system.
 unpack_kernel() {
     local tree=$work/tree root=$work/root version
     unpack "$tree" "$(apt-cache depends "$1" | awk '/Depends: linux-image/ { print $2 }')" busybox-static
@@ -49,7 +49,7 @@ unpack_kernel() {
     mkdir -p "$root"/{bin,sbin,dev,proc,sys,tmp,data,etc,"lib/modules/$version"}
     cp "$(find "$tree" -type f -path '*/bin/busybox')" "$root/bin/"
     cp "$tree/lib/modules/$version"/modules.{order,builtin,builtin.modinfo} "$root/lib/modules/$version/"
-    modprobe -d "$tree" -S "$version" --show-depends -a virtio_pci virtio_blk ext4 xfs f2fs btrfs crc32c crc32 |
+    modprobe -d "$tree" -S "$version" --show-depends -a virtio_pci virtio_blk ext4 crc32c crc32 |
         awk '$1 == "insmod" { print $2 }' | sort -u | xargs cp --target-directory "$root/lib/modules/$version"
     find "$root" -name '*.ko.xz' -exec xz -d {} +
     depmod -b "$root" "$version"
@@ -61,7 +61,6 @@ unpack_kernel() {
 case $part in
 qemu) unpack_qemu ;;
 linux-6.1) unpack_kernel linux-image-amd64 ;;
-linux-6.12) unpack_kernel linux-image-6.12-amd64 ;;
-*) echo "unpack: '$part' must be qemu, linux-6.1 or linux-6.12" >&2 && exit 2 ;;
+*) echo "unpack: '$part' must be qemu or linux-6.1" >&2 && exit 2 ;;
 esac
 touch "$folder/complete"

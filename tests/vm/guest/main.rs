@@ -23,9 +23,9 @@ fn main() {
         ["list"] => memory::CASES.iter().for_each(|(name, _)| println!("{name}")),
         ["enter", ref arguments @ ..] => sidecar::enter_container(arguments),
         ["bad-habits", seconds] => habits::all_at_once(Duration::from_secs(number(seconds))),
-        ["restore", file_system, cuts] => drop(power::restore(file_system, number(cuts))),
-        ["restore-and-write", file_system, cuts] => {
-            let _sidecar = power::restore(file_system, number(cuts));
+        ["restore", cuts] => drop(power::restore(number(cuts))),
+        ["restore-and-write", cuts] => {
+            let _sidecar = power::restore(number(cuts));
             power::write_until_cut(number(cuts));
         }
         _ => {

@@ -21,10 +21,9 @@ const SNAPSHOT_MEMORY_BYTES: usize = 2 * MIB;
 const UNSYNCED: &[u8] = &[b'u'; 64 * 1024];
 
 /// Starts the sidecar from a disk that has been through so many cuts.
-pub fn restore(file_system: &str, cuts: u64) -> Sidecar {
-    let script =
-        format!("mount -t {file_system} /dev/vda /data && mkdir -p -m 777 /data/volume && sync");
-    assert!(Command::new("sh").args(["-c", &script]).status().unwrap().success());
+pub fn restore(cuts: u64) -> Sidecar {
+    let script = "mount -t ext4 /dev/vda /data && mkdir -p -m 777 /data/volume && sync";
+    assert!(Command::new("sh").args(["-c", script]).status().unwrap().success());
 
     let limit_bytes = manifest_limit_bytes() + SNAPSHOT_MEMORY_BYTES;
     let sidecar = Sidecar::start(limit_bytes, &["--snapshot-file", "/data/volume/map"]);
