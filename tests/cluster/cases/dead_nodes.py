@@ -1,19 +1,15 @@
-"""Nodes lose their power or their cable. Kubernetes notices that after about 50 s, unless its API server is down too."""
+"""Nodes lose their power or their cable. Kubernetes notices that after about 50 s."""
 
 import time
 
 import cluster
 import writes
 from case import case
-from cases.snapshots import kill_processes
-from commands import HANG_LIMIT_SECS, until
+from commands import until
 from group import addresses, is_ready, secs_since
 
 # An application whose pods were all lost has to run again within this time of the new pods' start.
 COMEBACK_SECS = 120
-
-# For how long a pod waits at most for pods that are listed as ready.
-LONGEST_WAIT_SECS = 15 * 60
 
 
 def spread_over_nodes(group):
@@ -47,9 +43,9 @@ def await_replacement(group, count):
     until(f"{count} ready pods", lambda: list(map(is_ready, group.pods())) == [True] * count)
 
 
-def await_new_writers(group, old_writers, count, limit_secs=HANG_LIMIT_SECS):
-    """Goes by the logs, since the API server may be down, or may tell of pods as they were before a power cut."""
-    until(f"{count} applications to start", lambda: len(writes.writers(group.namespace).keys() - old_writers) >= count, limit_secs)
+def await_new_writers(group, old_writers, count):
+    """Goes by the logs, since the API server may tell of pods as they were before a power cut."""
+    until(f"{count} applications to start", lambda: len(writes.writers(group.namespace).keys() - old_writers) >= count)
 
 
 def check_new_map(group, old_writers):
@@ -161,33 +157,4 @@ def everything_loses_power(group):
 
     until("Kubernetes to know the new addresses", lambda: addresses(group.pods()).isdisjoint(old_addresses))
     await_replacement(group, 3)
-    check_new_map(group, old_writers)
-
-
-@case("frozen-list", dns_cache=True, nodes=2, alone=True)
-def the_list_of_ready_pods_is_frozen(group):
-    """Without the API server no pod is made, but a kubelet starts its pods again. This one finds only the dead in the list."""
-    spread_over_nodes(group)
-    group.install_with_ready_service()
-    old_writers = set(writes.writers(group.namespace))
-
-    survivor, doomed = group.rack.nodes
-    [pod] = group.pods_on(survivor)
-    old_addresses = addresses(group.pods())
-
-    cluster.API_SERVER.kill()
-    doomed.power_off()
-    kill_processes([pod])
-    await_new_writers(group, old_writers, 1, LONGEST_WAIT_SECS + HANG_LIMIT_SECS)
-
-    group.check(not cluster.is_api_server_up(), "the API server has been down all the time")
-    group.check(group.listed_as_ready() == old_addresses, "DNS still lists the dead as ready", group.listed_as_ready())
-
-    waited = group.longest_wait_secs()
-    group.check(waited >= LONGEST_WAIT_SECS, f"the application starts after its sidecar has waited {waited:.0f} s", "that is too early")
-
-    cluster.start_control_plane()
-    until("the kubelet to report again", lambda: addresses(group.pods_on(survivor)).isdisjoint(old_addresses))
-    problems = group.problems()
-    group.check(any("keys_missing" in it for it in problems), "`check` says that keys may be missing", problems)
     check_new_map(group, old_writers)

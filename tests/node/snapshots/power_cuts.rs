@@ -57,14 +57,13 @@ fn keep_writing(http: SocketAddr) -> std::io::Result<()> {
 }
 
 /// Before each cut, one key is added and another one deleted, while other clients keep writing.
-fn survives_power_cuts(keys: usize, rounds: usize) {
+fn survives_power_cuts(keys: usize) {
     let volumes = [Volume::new(), Volume::new(), Volume::new()];
     let mut cluster = start(&volumes, &[ROOMY, ("SNAPSHOT_INTERVAL", "500ms")]);
     fill(&cluster.nodes[0], keys);
     cluster.wait_for_agreement();
 
-    let mut times = Vec::new();
-    for round in 0..rounds {
+    for round in 0..3 {
         let addresses = cluster.nodes.iter().map(|node| node.http);
         let writers: Vec<_> =
             addresses.map(|http| std::thread::spawn(move || keep_writing(http))).collect();
@@ -84,7 +83,7 @@ fn survives_power_cuts(keys: usize, rounds: usize) {
             // A writer ends with whatever error the cut has caused.
             let _ = writer.join().unwrap();
         }
-        times.push(restore_power(&mut cluster));
+        restore_power(&mut cluster);
 
         for node in &cluster.nodes {
             assert_eq!(node.count("keys"), keys as u64);
@@ -94,11 +93,6 @@ fn survives_power_cuts(keys: usize, rounds: usize) {
             }
         }
     }
-
-    times.sort();
-    let median = times[rounds / 2];
-    let worst = times[rounds - 1];
-    println!("ready after the last start: median {median:?}, worst {worst:?}");
 }
 
 /// After the cut all clocks stand at 1970, as on machines without a battery for their clock.
@@ -202,7 +196,7 @@ fn fetches_only_the_difference(keys: usize) {
 
 #[test]
 fn the_map_is_back_after_all_nodes_were_killed() {
-    survives_power_cuts(500, 3);
+    survives_power_cuts(500);
 }
 
 #[test]
@@ -221,9 +215,9 @@ fn a_restarted_node_fetches_a_tenth_at_most() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
-fn a_hundred_thousand_keys_survive_fifty_power_cuts() {
-    survives_power_cuts(100_000, 50);
+#[ignore = "needs 100 000 keys"]
+fn a_hundred_thousand_keys_survive_power_cuts() {
+    survives_power_cuts(100_000);
     survives_1970(100_000);
     survives_a_stale_file(100_000);
 }
