@@ -3,7 +3,7 @@
 use super::procfs::ProcDir;
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{self, BufRead, BufReader};
-use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
+use std::process::{Child, ChildStderr, ChildStdout, Command, ExitStatus, Stdio};
 use std::thread::JoinHandle;
 
 /// A child process. It is killed when dropped.
@@ -20,12 +20,26 @@ impl Process {
         command: &mut Command,
         on_log_line: impl FnMut(&str) + Send + 'static,
     ) -> io::Result<Self> {
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
+        Self::spawn_with_stdout(command, Stdio::null(), on_log_line)
+    }
+
+    pub fn spawn_with_stdout(
+        command: &mut Command,
+        stdout: Stdio,
+        on_log_line: impl FnMut(&str) + Send + 'static,
+    ) -> io::Result<Self> {
+        command.stdin(Stdio::null()).stdout(stdout).stderr(Stdio::piped());
         let mut child = command.spawn()?;
 
         let stderr = child.stderr.take().expect("stderr is piped");
         let log_reader = std::thread::spawn(move || read_log(stderr, on_log_line));
         Ok(Self { child, log_reader: Some(log_reader) })
+    }
+
+    /// What the process prints, if its standard output is piped.
+    #[allow(dead_code, reason = "a sidecar prints nothing; only the commands of the client do")]
+    pub fn stdout(&mut self) -> Option<&mut ChildStdout> {
+        self.child.stdout.as_mut()
     }
 
     pub fn pid(&self) -> u32 {

@@ -1,13 +1,14 @@
 //! A client command that keeps running, such as `watch` or `mirror`.
 
+use crate::harness::process::Process;
 use crate::support::{Node, binary, eventually};
-use std::io::{BufRead, BufReader, Read};
-use std::process::{Child, ExitStatus, Stdio};
+use std::io::Read;
+use std::process::{ExitStatus, Stdio};
 use std::sync::{Arc, Mutex};
 
 /// It is killed when dropped.
 pub struct Running {
-    child: Child,
+    process: Process,
     stderr: Arc<Mutex<String>>,
 }
 
@@ -15,22 +16,17 @@ impl Running {
     pub fn start(node: &Node, arguments: &[&str]) -> Self {
         let mut command = binary();
         command.args(["--server", &node.http.to_string()]).args(arguments);
-        command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().expect("the binary was built");
 
-        let pipe = BufReader::new(child.stderr.take().expect("it is piped"));
         let stderr = Arc::<Mutex<String>>::default();
         let collected = stderr.clone();
-        std::thread::spawn(move || {
-            for line in pipe.lines().map_while(Result::ok) {
-                collected.lock().unwrap().extend([&line, "\n"]);
-            }
-        });
-        Self { child, stderr }
+        let collect = move |line: &str| collected.lock().unwrap().extend([line, "\n"]);
+
+        let process = Process::spawn_with_stdout(&mut command, Stdio::piped(), collect);
+        Self { process: process.expect("the binary was built"), stderr }
     }
 
     pub fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.pid()
     }
 
     /// Asserts that the command prints this text next.
@@ -42,7 +38,7 @@ impl Running {
     #[track_caller]
     pub fn read(&mut self, length: usize) -> Vec<u8> {
         let mut bytes = vec![0; length];
-        let out = self.child.stdout.as_mut().expect("it is piped");
+        let out = self.process.stdout().expect("it is piped");
         out.read_exact(&mut bytes).expect("the command keeps printing");
         bytes
     }
@@ -61,18 +57,16 @@ impl Running {
     }
 
     pub fn is_running(&mut self) -> bool {
-        self.child.try_wait().unwrap().is_none()
+        self.process.try_wait().is_none()
     }
 
     pub fn wait_for_end(&mut self) -> ExitStatus {
-        eventually("the command exits", || self.child.try_wait().unwrap().ok_or(String::new()))
+        eventually("the command exits", || self.process.try_wait().ok_or(String::new()))
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
         if std::thread::panicking() {
             eprintln!("--- the command said:\n{}---", self.said());
         }
