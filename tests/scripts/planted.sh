@@ -1,58 +1,39 @@
 #!/usr/bin/env bash
 # Proof that ./test.sh history and ./test.sh released can fail: breaks one promise of the sidecar at a time, in a copy of the
 # project, and demands that the history of real processes under random faults, or the comparison with the released versions,
-# shows just that.
+# shows just that. Each run ends as soon as it has.
 #
 #   tests/scripts/planted.sh [PATTERN]      all broken promises, or those whose name matches the regular expression
 #   tests/scripts/planted.sh --check        none, but checks that each rule to break is still there
 #
-# Needs what ./test.sh faults needs. The last line is the verdict, "planted: N passed, N failed": a broken promise passes if
+# Needs what ./test.sh history and released need. The last line is the verdict, "planted: N passed, N failed": a broken promise passes if
 # it is found.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 
 pattern=${1:-.}
+# The mutations may run at the same time.
+CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}/planted
 # shellcheck source=tests/scripts/lib/mutant.sh
 source tests/scripts/lib/mutant.sh
-# Most are found in the first episodes; this is for those that take a rare coincidence.
-seconds=600
 
-build() { (cd "$1" && cargo build --quiet --profile long-tests --locked "${@:2}" 2>&1); }
+# Most are found in the first episodes; the limit is for those that take a rare coincidence.
+history='faults --seed 1 --history --seconds 600 --episodes'
 
-history() { "$faults" --history $seconds --episodes faults --fail-fast --seed 1 --binary "$1"; }
-absences() { "$faults" --history $seconds --episodes absences --fail-fast --seed 1 --binary "$1"; }
-dns_cache() { "$faults" --scenario dns-cache --seed 1 --binary "$1"; }
-# released PART BINARY
-released() { tests/released/run.sh "$2" "$1"; }
-
-# try NAME FINDING COMMAND...: FINDING is what the command must show of the binary, as a regular expression: kinds of violations, or
-# the text of a failure.
-try() {
-    local name=$1 finding=$2 log found began=$SECONDS
-    if ! log=$(build "$copy" --bin gossip-sidecar); then
-        fail "$name" "does not compile" "$log"
-    elif log=$("${@:3}" "$CARGO_TARGET_DIR/long-tests/gossip-sidecar" 2>&1); then
-        fail "$name" "is not found in $((SECONDS - began)) s" "$log"
-    elif found=$(grep -m 1 -E "$finding" <<<"$log"); then
-        passed=$((passed + 1))
-        echo "found   $name ($((SECONDS - began)) s): ${found:0:200}"
-    else
-        fail "$name" "something else was found" "$(grep -E 'FAILED|^not ok' <<<"$log")"
-    fi
-}
+# Each rule ends with what must be printed about the broken program, as a regular expression, and with the suite that must do so.
 
 # planted NAME FINDING FILE OLD NEW: a promise to break, and what the history must show then.
-planted() { rule "$1" "${@:3}" "$2" history; }
+planted() { rule "$1" "${@:3}" "$2" "$history faults"; }
 
 # absent NAME FINDING FILE OLD NEW: the same, for the episodes in which pods are away for longer than TOMBSTONE_TTL.
-absent() { rule "$1" "${@:3}" "$2" absences; }
+absent() { rule "$1" "${@:3}" "$2" "$history absences"; }
 
 # cached NAME FINDING FILE OLD NEW: the same, for the episode with a caching DNS server.
-cached() { rule "$1" "${@:3}" "$2" dns_cache; }
+cached() { rule "$1" "${@:3}" "$2" "faults --seed 1 dns-cache"; }
 
 # changed NAME PART FINDING FILE OLD NEW: what users of a released version rely on, the part of tests/released/run.sh that must
 # fail then, and what it must say.
-changed() { rule "$1" "${@:4}" "^not ok - .*$3" released "$2"; }
+changed() { rule "$1" "${@:4}" "^not ok - .*$3" "released ${2@Q}"; }
 
 planted "a node exits before others have its writes" '^   FAILED: Lost:' src/core/gossip/drain.rs \
     'members.have_taken_over(revision)' '(members.have_taken_over(revision) || true)'
@@ -111,12 +92,12 @@ changed "a flag has another reason" '0.3.0 settings' 'the routes answer the same
 
 require_rules planted
 
-# Only the history needs it.
-if [[ ${rules[*]} =~ \ \'(history|absences|dns_cache)\' ]] && ! log=$(build . --example faults); then
-    fail "nothing" "the fault suite does not compile" "$log"
-    verdict planted
-fi
-faults=$CARGO_TARGET_DIR/long-tests/examples/faults
+# Before the runs begin, since they run side by side.
+tests/released/run.sh --build >/dev/null || exit 1
 
-break_rules try
-verdict planted
+project=$PWD
+cd "$copy" || exit 1
+for rule in "${rules[@]}"; do
+    eval "set -- $rule"
+    printf '%s\0' "$@"
+done | python3 tests/scripts/lib/mutate.py --planted "$project"

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # A copy of the project in which one rule at a time is broken. To be sourced from the project's root; the script that does so
-# sets $pattern, names its rules with `rule`, and calls `require_rules`, `break_rules` and `verdict` in this order.
+# sets $pattern, names its rules with `rule`, and calls `require_rules`, and passes $rules to mutate.py.
 
 passed=0
 failed=0
@@ -19,14 +19,13 @@ verdict() {
     exit
 }
 
-# fail NAME REASON [LOG]
+# fail NAME REASON
 fail() {
     failed=$((failed + 1))
     echo "FAILED  $1: $2"
-    [ $# -lt 3 ] || tail -n 20 <<<"$3"
 }
 
-# rule NAME FILE OLD NEW [ARGUMENT]...: notes a rule that `break_rules` is to break, by replacing OLD by NEW in the file. It is a
+# rule NAME FILE OLD NEW [ARGUMENT]...: notes a rule that mutate.py is to break, by replacing OLD by NEW in the file. It is a
 # failure if OLD is not there exactly once, whether or not the name matches $pattern.
 rules=()
 checked=0
@@ -54,16 +53,4 @@ require_rules() {
     mkdir -p "$copy"
     # Tests compare with transcripts in docs, the words and seeds in fuzz, and the manifest.
     cp -r Cargo.toml Cargo.lock src tests bench examples docs fuzz k8s-deploy.yaml "$copy"
-}
-
-# break_rules COMMAND: breaks one rule after the other in the copy, and runs COMMAND NAME [ARGUMENT]... for each of them.
-break_rules() {
-    local rule source
-    for rule in "${rules[@]}"; do
-        eval "set -- $1 $rule"
-        source=$(<"$3")
-        printf '%s%s%s\n' "${source%%"$4"*}" "$5" "${source#*"$4"}" >"$copy/$3"
-        "$1" "$2" "${@:6}"
-        cp "$3" "$copy/$3"
-    done
 }

@@ -1,14 +1,22 @@
-"""Runs the mutations of tests/scripts/mutations.sh in the current directory, which is a copy of the project.
+"""Breaks rules in the current directory, which is a copy of the project, and demands that each break is noticed.
+
+Usage: mutate.py                      for mutations.sh: a Rust test must fail
+       mutate.py --planted PROJECT    for planted.sh: a suite of that project must print a finding about the program
+
+Standard input has the fields of each rule, each followed by a zero byte: NAME, FILE, OLD, NEW, and then the arguments for
+`cargo test`, or else the finding and the suite's command.
 
 Compiling takes far longer than testing, so most mutations share one build: a function gets a mutated copy of its body, which
-runs if the environment variable MUTATION holds that mutation's number. The rest, such as changed constants, are built one by one.
-
-Standard input has NAME, FILE, OLD, NEW and the arguments for `cargo test` of each mutation, each followed by a zero byte.
+runs if the program lies in the folder of that mutation. The rest, such as changed constants, are built one by one meanwhile.
 """
 
+import contextlib
 import json
 import os
 import re
+import shlex
+import shutil
+import signal
 import subprocess
 import sys
 import threading
@@ -16,27 +24,34 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-# A broken rule may make a test run forever.
-HANG_LIMIT_SECS = 600
+# A broken rule may make a test run forever. This allows for a low priority on a busy machine.
+HANG_LIMIT_SECS = 1800
 
+# The programs of mutation N are in the folder N. Those in the folder 0 have no mutation.
+MUTANTS = Path(os.environ["CARGO_TARGET_DIR"], "mutants").resolve()
+
+# An environment variable would not do, since tests start the program with an empty environment.
 SWITCH = """
 fn mutation() -> usize {
-    static NUMBER: std::sync::LazyLock<usize> =
-        std::sync::LazyLock::new(|| std::env::var("MUTATION").map_or(0, |it| it.parse().unwrap()));
+    static NUMBER: std::sync::LazyLock<usize> = std::sync::LazyLock::new(|| {
+        let program = std::env::current_exe().unwrap();
+        let folder = program.parent().and_then(|it| it.file_name()?.to_str());
+        folder.and_then(|it| it.parse().ok()).unwrap_or(0)
+    });
     *NUMBER
 }
 """
 
 # Relies on rustfmt: a function ends with a brace at the indentation of its first line.
-FUNCTION = re.compile(r"^( *)(?:pub\S* )?fn (?P<head>(?:[^{;]|; )*)\{\n(?=(?P<body>.*?)^\1\}$)", re.MULTILINE | re.DOTALL)
+FUNCTION = re.compile(r"^( *)(?:pub\S* )?fn (?P<head>(?:[^;]|; )*?)\{\n(?=(?P<body>.*?)^\1\}$)", re.MULTILINE | re.DOTALL)
 
 
 class Mutation:
-    def __init__(self, number, name, file, old, new, arguments):
+    """A replacement in the source."""
+
+    def __init__(self, number, name, file, old, new):
         self.number, self.name, self.file, self.old, self.new = number, name, Path(file), old, new
         self.source = self.file.read_text()
-        self.target, filters = re.fullmatch(r"(--lib|--test \S+)(.*)", arguments).groups()
-        self.filters = [word for word in filters.split() if word != "--"]
         self.function = next((found for found in FUNCTION.finditer(self.source) if old in found["body"]), None)
 
     def can_share_build(self):
@@ -48,14 +63,65 @@ class Mutation:
         return f"if crate::mutation() == {self.number} {{ return {{\n{body}}}; }}\n"
 
 
+class TestedMutation(Mutation):
+    """One that a Rust test must catch."""
+
+    FIELDS = 5
+    AT_A_TIME = os.cpu_count()
+    VERDICT = "mutations"
+
+    finding = r"^test \S+ .*\.\.\. FAILED"
+
+    def __init__(self, number, *fields):
+        super().__init__(number, *fields[:4])
+        self.target, filters = re.fullmatch(r"(--lib|--test \S+)(.*)", fields[4]).groups()
+        self.filters = [word for word in filters.split() if word != "--"]
+
+    @staticmethod
+    def build_command(mutations):
+        return ["test", "--no-run", *" ".join({mutation.target for mutation in mutations}).split()]
+
+    def start(self):
+        return start_tests(self.number, self.target, self.filters)
+
+
+class PlantedMutation(Mutation):
+    """One that a suite must find in the running program."""
+
+    FIELDS = 6
+    # The suites mostly wait.
+    AT_A_TIME = 3
+    VERDICT = "planted"
+
+    def __init__(self, number, *fields):
+        super().__init__(number, *fields[:4])
+        self.finding = fields[4]
+        self.suite, *self.arguments = shlex.split(fields[5])
+
+    @staticmethod
+    def build_command(mutations):
+        return ["build", "--profile=long-tests", "--bins", "--example=faults"]
+
+    def start(self):
+        binary = MUTANTS / str(self.number) / "gossip-sidecar"
+        if self.suite == "faults":
+            return start([binary.with_name("faults"), "--binary", binary, *self.arguments])
+
+        # A broken program makes these wait for what never comes.
+        return start([Path(sys.argv[2], "tests/released/run.sh"), binary, *self.arguments], HANG_LIMIT="30s")
+
+
+# --- building ---
+
+
 def build(mutations):
-    """Returns the test binary of each target, and the compiler's errors."""
-    targets = " ".join({mutation.target for mutation in mutations}).split()
-    done = subprocess.run(["cargo", "test", "--locked", "--no-run", "--message-format=json", *targets], capture_output=True, text=True)
+    """Returns the programs by name, and the compiler's errors. That of the unit tests is "lib"."""
+    command = ["cargo", *mutations[0].build_command(mutations), "--locked", "--message-format=json"]
+    done = subprocess.run(command, capture_output=True, text=True)
     binaries, errors = {}, []
     for line in map(json.loads, done.stdout.splitlines()):
-        if line.get("executable") and line["profile"]["test"]:
-            binaries["--lib" if line["target"]["kind"] == ["lib"] else f"--test {line['target']['name']}"] = line["executable"]
+        if line.get("executable"):
+            binaries["lib" if line["target"]["kind"] == ["lib"] else line["target"]["name"]] = line["executable"]
         elif line["reason"] == "compiler-message" and line["message"]["level"] == "error":
             errors.append(line["message"])
     if done.returncode and not errors:
@@ -65,8 +131,7 @@ def build(mutations):
 
 def build_shared(mutations):
     """Builds as many mutations as possible into one set of binaries. Returns those mutations, and the binaries."""
-    # Node tests start the program with an empty environment, so the switch would not reach it.
-    shared = [mutation for mutation in mutations if mutation.can_share_build() and "node_tests" not in mutation.target]
+    shared = [mutation for mutation in mutations if mutation.can_share_build()]
     while True:
         sources = {mutation.file: mutation.source for mutation in mutations}
         for mutation in sorted(shared, key=lambda mutation: -mutation.function.end()):
@@ -89,70 +154,147 @@ def build_shared(mutations):
         shared = [mutation for mutation in shared if not has_error(mutation)]
 
 
-def run_tests(binary, filters, number):
-    """Stops at the first failure. Returns the name of that test, if any, the exit code and the last line of the output."""
+def build_alone(mutation):
+    """Returns whether the mutation compiles."""
+    before = mutation.file.read_text()
+    mutation.file.write_text(mutation.source.replace(mutation.old, mutation.new))
+    binaries, errors = build([mutation])
+    mutation.file.write_text(before)
+
+    if errors:
+        report(f"FAILED  {mutation.name}: does not compile\n{errors[0]['rendered']}")
+    else:
+        install(binaries, [mutation.number])
+    return not errors
+
+
+def install(binaries, numbers):
+    """Puts the programs into the folders of these mutations, where the next build does not replace them."""
+    folders = [MUTANTS / str(number) for number in numbers]
+    for folder in folders:
+        folder.mkdir(parents=True)
+
+    for name, binary in binaries.items():
+        copy = shutil.copy(binary, folders[0] / name)
+        for folder in folders[1:]:
+            os.link(copy, folder / name)
+
+
+# --- running ---
+
+# The processes that have been started, and not yet ended.
+running = set()
+
+
+def start(command, **environment):
+    output = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "errors": "replace"}
+    # In a group of its own, so that the nodes of a test end with it. A session of its own would escape a low priority.
+    process = subprocess.Popen(command, env=os.environ | environment, stdin=subprocess.DEVNULL, process_group=0, **output)
+    running.add(process)
+    return process
+
+
+def end(process):
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGTERM)
+
+
+def start_tests(number, target, filters):
+    folder = MUTANTS / str(number)
+    tests = folder / target.split()[-1].removeprefix("--")
     # Several threads, so that a slow test does not hold up one that fails at once.
-    command, environment = [binary, "--test-threads=4", *filters], os.environ | {"MUTATION": str(number)}
-    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, errors="replace") as tests:
-        watchdog = threading.Timer(HANG_LIMIT_SECS, tests.kill)
-        watchdog.daemon = True
-        watchdog.start()
-        failure, last = None, ""
-        for line in tests.stdout:
-            last = line.strip() or last
-            if failure := re.match(r"test (\S+) .*\.\.\. FAILED", line):
-                tests.kill()
-                break
-        watchdog.cancel()
-        return failure and failure[1], tests.wait(), last
+    return start([tests, "--test-threads=4", *filters], GOSSIP_SIDECAR_BINARY=str(folder / "gossip-sidecar"))
+
+
+def watch(process, finding):
+    """Ends the process as soon as it prints the finding. Returns that line, if any, and the lines before it."""
+    watchdog = threading.Timer(HANG_LIMIT_SECS, end, [process])
+    watchdog.daemon = True
+    watchdog.start()
+
+    found, earlier = None, []
+    for line in process.stdout:
+        if re.search(finding, line):
+            found = line.strip()
+            end(process)
+            break
+        earlier.append(line)
+
+    # A suite goes on printing while it cleans up.
+    process.communicate()
+    watchdog.cancel()
+    running.remove(process)
+    return found, earlier
 
 
 def report(line):
     print(line + "\n", end="", flush=True)
 
 
-def is_caught(mutation, binaries):
+def is_caught(mutation):
     began = time.monotonic()
-    test, code, last = run_tests(binaries[mutation.target], mutation.filters, mutation.number)
-    if test:
-        report(f"caught  {mutation.name}, by {test} ({time.monotonic() - began:.0f} s)")
+    process = mutation.start()
+    found, earlier = watch(process, mutation.finding)
+
+    took = f"{time.monotonic() - began:.0f} s"
+    if found:
+        report(f"caught  {mutation.name} ({took}): {found[:200]}")
     else:
-        report(f"FAILED  {mutation.name}: {f'exit code {code}, but no test failed' if code else 'survives'} ({last})")
-    return bool(test)
+        report(f"FAILED  {mutation.name}: survives ({took}, exit code {process.returncode})\n{''.join(earlier[-10:])}")
+    return bool(found)
 
 
-def is_caught_alone(mutation):
-    before = mutation.file.read_text()
-    mutation.file.write_text(mutation.source.replace(mutation.old, mutation.new))
-    binaries, errors = build([mutation])
-    mutation.file.write_text(before)
-    if errors:
-        report(f"FAILED  {mutation.name}: does not compile\n{errors[0]['rendered']}")
-    return not errors and is_caught(mutation, binaries)
+def fails_unmutated(target, mutations):
+    """A test that always fails would catch every mutation."""
+    filters = {word for mutation in mutations if mutation.target == target for word in mutation.filters or [""]}
+    process = start_tests(0, target, filters)
+    found, earlier = watch(process, TestedMutation.finding)
+
+    if process.returncode or found:
+        report(f"FAILED  {target} without any mutation: {found or ''.join(earlier[-10:])}")
+    return bool(process.returncode or found)
+
+
+def run(kind, mutations, pool):
+    """Returns how many mutations were caught, and how many test programs fail without any."""
+    shared, binaries = build_shared(mutations)
+    install(binaries, [0, *(mutation.number for mutation in shared)])
+    report(f"{len(shared)} of {len(mutations)} mutations share one build")
+
+    targets = {mutation.target for mutation in mutations} if kind is TestedMutation else []
+    controls = [pool.submit(fails_unmutated, target, mutations) for target in targets]
+    runs = [pool.submit(is_caught, mutation) for mutation in shared]
+
+    alone = [mutation for mutation in mutations if mutation not in shared]
+    runs += [pool.submit(is_caught, mutation) for mutation in alone if build_alone(mutation)]
+    return sum(it.result() for it in runs), sum(it.result() for it in controls)
 
 
 def main():
+    kind = PlantedMutation if "--planted" in sys.argv else TestedMutation
     fields = sys.stdin.read().split("\0")[:-1]
-    mutations = [Mutation(at // 5 + 1, *fields[at : at + 5]) for at in range(0, len(fields), 5)]
+    starts = range(0, len(fields), kind.FIELDS)
+    mutations = [kind(number, *fields[at : at + kind.FIELDS]) for number, at in enumerate(starts, 1)]
     if not mutations:
         sys.exit("no mutation matches")
+
+    shutil.rmtree(MUTANTS, ignore_errors=True)
     with open("src/lib.rs", "a") as lib:
         lib.write(SWITCH)
-    shared, binaries = build_shared(mutations)
-    report(f"{len(shared)} of {len(mutations)} mutations share one build")
 
-    # A test that always fails would catch every mutation.
-    for target, binary in binaries.items():
-        filters = {word for mutation in mutations if mutation.target == target for word in mutation.filters or [""]}
-        test, code, last = run_tests(binary, filters, 0)
-        if test or code:
-            sys.exit(f"FAILED  without any mutation: {last}")
+    # Unwinds like Ctrl-C, so that the suites are ended and clean up.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    pool = ThreadPoolExecutor(kind.AT_A_TIME)
+    try:
+        caught, broken = run(kind, mutations, pool)
+    finally:
+        pool.shutdown(wait=False, cancel_futures=True)
+        for process in list(running):
+            end(process)
 
-    with ThreadPoolExecutor(os.cpu_count()) as pool:
-        caught = sum(pool.map(lambda mutation: is_caught(mutation, binaries), shared))
-    caught += sum(is_caught_alone(mutation) for mutation in mutations if mutation not in shared)
-    report(f"mutations: {caught} passed, {len(mutations) - caught} failed")
-    sys.exit(caught < len(mutations))
+    failed = len(mutations) - caught + broken
+    report(f"{kind.VERDICT}: {caught} passed, {failed} failed")
+    sys.exit(failed > 0)
 
 
 main()
