@@ -12,6 +12,9 @@ background=()
 # The exit code of a step that has nothing to test in this checkout.
 not_applicable=77
 
+# How often a step says that it is still running.
+alive_every_secs=60
+
 clean_up() {
     [ ${#background[@]} -eq 0 ] || { kill -- "${background[@]/#/-}"; wait; } 2>/dev/null
     [ ! -e "$results/image.ok" ] || docker image rm "$image" >/dev/null 2>&1
@@ -43,11 +46,13 @@ install_tools() {
     fi
 }
 
+is_missing() { [[ " ${missing[*]} " == *" $1 "* ]]; }
+
 # unmet_need STEP: prints why the step cannot run, if there is a reason.
 unmet_need() {
     local need
     for need in ${needs[$1]}; do
-        [[ " ${missing[*]} " != *" $need "* ]] || echo "$need is not installed"
+        ! is_missing "$need" || echo "$need is not installed"
         case $need in
         root) [ "$(id -u)" = 0 ] || echo "it must run as root" ;;
         kubernetes) tests/cluster/run.sh --check ;;
@@ -72,6 +77,42 @@ record() {
     printf '%-8s %-13s %4d s  %s\n' "${@:1:4}" | tee -a "$results/report"
 }
 
+# part COMMAND...: runs one of the commands that a step consists of.
+part() {
+    echo "--- $*"
+    "$@" && return
+    echo "error: exit code $? of $*"
+    has_failed_part=true
+}
+
+# part_with TOOLS COMMAND...: a part that is skipped if one of these tools is missing.
+part_with() {
+    local tool
+    for tool in $1; do
+        is_missing "$tool" || continue
+        echo "skipped - ${*:2}: $tool is not installed"
+        echo "part: 0 passed, 0 failed, 1 skipped"
+        return
+    done
+    part "${@:2}"
+}
+
+# perform NAME [ARGUMENT]...: fails if the step's function or one of its parts does.
+perform() (
+    has_failed_part=false
+    "step_$1" "${@:2}" && ! $has_failed_part
+)
+
+# keep_saying_alive NAME LOG: for as long as the step runs, now and then shows how far it has come.
+keep_saying_alive() {
+    local began=$SECONDS due=$alive_every_secs
+    while sleep 1 && [ -e "$results/$1.running" ]; do
+        [ $((SECONDS - began)) -ge $due ] || continue
+        printf '%-8s %-13s %4d s  %.100s\n' alive "$1" $due "$(tail -n 1 "$2")"
+        due=$((due + alive_every_secs))
+    done
+}
+
 # run_step NAME [ARGUMENT]...: a step that prints no verdict counts as one test.
 run_step() {
     local name=$1 log=$logs/$1.log began=$SECONDS reason status p f s
@@ -80,9 +121,14 @@ run_step() {
         record skipped "$name" 0 "$reason" 0 0 1
         return
     fi
+
     echo "running  $*"
-    if $is_verbose; then "step_$name" "${@:2}" 2>&1 | tee "$log"; else ("step_$name" "${@:2}") >"$log" 2>&1; fi </dev/null
+    touch "$results/$name.running"
+    (keep_saying_alive "$name" "$log" &) # Detached, so that no `wait` waits for it.
+    if $is_verbose; then perform "$@" 2>&1 | tee "$log"; else perform "$@" >"$log" 2>&1; fi </dev/null
     status=$?
+    rm "$results/$name.running"
+
     if [ $status -eq $not_applicable ]; then
         record 'left out' "$name" 0 "$(tail -n 1 "$log")" 0 0 0
         return
