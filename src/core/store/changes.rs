@@ -3,6 +3,7 @@
 //! A watcher takes the number of changes so far, reads the map, and later asks for the changes
 //! since that number. So it misses nothing that happens between the two steps.
 
+use super::entry::Entry;
 use std::collections::VecDeque;
 
 /// The most changes kept. They bridge the gap between a query's read and its registration, or a
@@ -58,7 +59,34 @@ pub struct Changes {
 }
 
 impl Changes {
-    pub fn note(&mut self, key: &str, kind: ChangeKind) {
+    /// Notes what watchers are told, if anything, when `new` replaces `old`.
+    pub(super) fn note_stored(&mut self, new: &Entry, old: Option<&Entry>, now_ms: u64) {
+        // Watchers learn of an expiry when the value becomes a tombstone, and not by the clock.
+        // Until then an expired value is not gone for them.
+        let was_gone = old.is_none_or(Entry::is_tombstone);
+        if was_gone && new.is_tombstone() {
+            return;
+        }
+
+        // Readers no longer see an expired value, so writing it again is a change.
+        let is_rewrite_of = |old: &Entry| old.has_value(now_ms) && old.value() == new.value();
+        let kind = match old {
+            Some(old) if old.version >= new.version => ChangeKind::Expired,
+            // The values are compared only while somebody watches.
+            Some(old) if self.is_watched && is_rewrite_of(old) => ChangeKind::Rewritten,
+            _ => ChangeKind::Changed,
+        };
+        self.note(new.key(), kind);
+    }
+
+    /// Notes that an entry was removed without a tombstone.
+    pub(super) fn note_purged(&mut self, old: &Entry) {
+        if !old.is_tombstone() {
+            self.note(old.key(), ChangeKind::Changed);
+        }
+    }
+
+    pub(super) fn note(&mut self, key: &str, kind: ChangeKind) {
         self.count += 1;
         if !self.is_watched {
             return;
@@ -82,10 +110,6 @@ impl Changes {
     /// Stops keeping changed keys, so that writes cost nothing extra while nobody watches.
     pub fn unwatch(&mut self) {
         *self = Self { count: self.count, ..Self::default() };
-    }
-
-    pub fn is_watched(&self) -> bool {
-        self.is_watched
     }
 
     pub fn count(&self) -> u64 {

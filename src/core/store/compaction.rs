@@ -9,8 +9,8 @@
 //! Only gaps that stay call for this. The next entry of about the same size fills a gap, so keys
 //! that come and go at a steady rate cause no copying.
 
+use super::digest::SHARDS;
 use super::entry::OWN_MAPPING_BYTES;
-use super::shards::SHARDS;
 
 /// How often each shard is compacted while a whole quota's worth of gaps is left. So the gaps stay
 /// below about an eighth of the quota, and a byte of a gap costs at most eight copied bytes.

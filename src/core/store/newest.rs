@@ -1,9 +1,9 @@
 //! An index of the values with the greatest versions, so that the status page can show the latest
 //! writes without reading the whole map.
 
-use super::digest::Item;
+use super::digest::{Item, SHARDS};
 use super::entry::Entry;
-use super::shards::{Shard, shard_of};
+use super::shards::Shards;
 use super::version::Version;
 
 /// When the index has this many values, its older half is dropped. The rest is still several times
@@ -25,10 +25,8 @@ pub struct Newest {
 
 impl Newest {
     /// The values, from the greatest version down.
-    pub fn values<'a>(&'a self, shards: &'a [Shard]) -> impl Iterator<Item = &'a Entry> {
-        self.items.iter().rev().filter_map(|&Item { hash, version }| {
-            shards[shard_of(hash)].with_hash(hash).find(|entry| entry.version == version)
-        })
+    pub fn values<'a>(&'a self, shards: &'a Shards) -> impl Iterator<Item = &'a Entry> {
+        self.items.iter().rev().filter_map(|&item| shards.find(item))
     }
 
     /// Follows the change of one key.
@@ -43,17 +41,17 @@ impl Newest {
 
     /// If deletions have left fewer values than `wanted`, refills the index from one more shard.
     /// Returns whether nothing is left to search.
-    pub fn refill(&mut self, wanted: usize, shards: &[Shard]) -> bool {
+    pub fn refill(&mut self, wanted: usize, shards: &Shards) -> bool {
         if self.unsearched_shards == 0 {
             if self.items.len() >= wanted {
                 return true;
             }
             self.dropped_up_to = None;
-            self.unsearched_shards = shards.len();
+            self.unsearched_shards = SHARDS;
         }
 
         self.unsearched_shards -= 1;
-        for entry in shards[self.unsearched_shards].entries() {
+        for entry in shards.entries(self.unsearched_shards) {
             self.visited += 1;
             if self.belongs(entry) {
                 self.insert(entry.item());

@@ -4,42 +4,191 @@
 //! digest. The third digit selects one of the shard's 16 *slices*. Entries remember that digit, so
 //! a slice can be scanned without reading the keys of the other slices.
 
-use super::bucket::{Bucket, FAN_OUT, bits_below, digit_at};
-use super::digest::{Digest, Item};
+use super::compaction::Compaction;
+use super::digest::{Bucket, Digest, Item, SHARD_DEPTH, SHARDS, bits_below, digit_at};
 use super::entry::Entry;
 use super::prefetch::{PREFETCH_BATCH, prefetch_whole, visit_prefetched};
 use hashbrown::HashTable;
 
-/// The number of hash tables. Each is small enough to grow or scan under the lock.
-pub const SHARDS: usize = FAN_OUT * FAN_OUT;
-
-/// The depth in the trie at which a bucket is a shard.
-pub const SHARD_DEPTH: u8 = 2;
-
 /// A shard with more entries is scanned one slice at a time.
-pub const MAX_UNSLICED_ENTRIES: usize = 256;
+const MAX_UNSLICED_ENTRIES: usize = 256;
 
 /// A table with more slots per entry is shrunk. Its empty slots would take more memory than its
 /// entries count against the quota.
 const MAX_SLOTS_PER_ENTRY: usize = 4;
 
-/// The index of the shard that holds the keys with this hash.
-pub fn shard_of(hash: u64) -> usize {
-    (hash >> bits_below(SHARD_DEPTH)) as usize
+/// All entries of a store, with their digest and their totals.
+pub struct Shards {
+    shards: Vec<Shard>,
+    /// The digest of all shards.
+    root: Digest,
+    /// What all entries count against the quota.
+    bytes: u64,
+    /// The tombstones' share of `bytes`.
+    tombstone_bytes: u64,
+    /// The number of entries that are not tombstones.
+    live: usize,
+    compaction: Compaction,
 }
 
-/// The shards that overlap a bucket.
-pub fn shards_of(bucket: Bucket) -> std::ops::Range<usize> {
-    shard_of(bucket.first())..shard_of(bucket.last()) + 1
+/// Changing.
+impl Shards {
+    /// No entries. A secret `seed` keeps clients from choosing keys that collide.
+    pub fn new(seed: u64, max_store_bytes: u64) -> Self {
+        Self {
+            shards: (0..SHARDS).map(|_| Shard::new(seed)).collect(),
+            root: Digest::default(),
+            bytes: 0,
+            tombstone_bytes: 0,
+            live: 0,
+            compaction: Compaction::new(max_store_bytes),
+        }
+    }
+
+    /// Inserts an entry whose key has this `hash`, and returns the previous one for its key.
+    pub fn replace(&mut self, hash: u64, entry: Entry) -> Option<Entry> {
+        self.bytes += entry.cost();
+        if entry.is_tombstone() {
+            self.tombstone_bytes += entry.cost();
+        } else {
+            self.live += 1;
+        }
+
+        let allocated_bytes = entry.allocation().len();
+        let old = self.change_shard(hash, |shard| shard.replace(hash, entry));
+
+        self.compaction.note_allocated(allocated_bytes);
+        self.compact_due_shards();
+        old
+    }
+
+    pub fn remove(&mut self, hash: u64, key: &[u8]) -> Option<Entry> {
+        let old = self.change_shard(hash, |shard| shard.remove(hash, key))?;
+        self.compact_due_shards();
+        Some(old)
+    }
+
+    /// Applies a `change` to the shard of `hash`, and returns the entry that it displaced.
+    fn change_shard(
+        &mut self,
+        hash: u64,
+        change: impl FnOnce(&mut Shard) -> Option<Entry>,
+    ) -> Option<Entry> {
+        let shard = &mut self.shards[shard_of(hash)];
+        let digest_before = shard.digest;
+        let displaced = change(shard);
+        self.root.update(digest_before, shard.digest);
+
+        let old = displaced?;
+        self.bytes -= old.cost();
+        if old.is_tombstone() {
+            self.tombstone_bytes -= old.cost();
+        } else {
+            self.live -= 1;
+        }
+
+        self.compaction.note_freed(old.allocation().len());
+        Some(old)
+    }
+
+    /// Moves keys and values to new allocations. Their slots in the tables stay the same.
+    fn compact_due_shards(&mut self) {
+        while let Some(due) = self.compaction.take_due_shard() {
+            self.entries_mut(due).for_each(Entry::reallocate);
+        }
+    }
 }
 
-/// Splits a bucket at the shard boundaries.
-pub fn within_shards(bucket: Bucket) -> impl Iterator<Item = Bucket> {
-    let depth = bucket.depth().max(SHARD_DEPTH);
-    shards_of(bucket).map(move |shard| {
-        let first_hash = (shard as u64) << bits_below(SHARD_DEPTH);
-        Bucket::of(first_hash.max(bucket.first()), depth)
-    })
+/// Reading.
+impl Shards {
+    pub fn get(&self, hash: u64, key: &[u8]) -> Option<&Entry> {
+        let shard = self.shard(hash);
+        shard.entries.find(shard.hasher.of(hash), |entry| entry.key_bytes() == key)
+    }
+
+    /// The entries whose keys have this hash.
+    pub fn with_hash(&self, hash: u64) -> impl Iterator<Item = &Entry> {
+        let shard = self.shard(hash);
+        let candidates = shard.entries.iter_hash(shard.hasher.of(hash));
+        candidates.filter(move |entry| entry.hash() == hash)
+    }
+
+    /// The entry with this key hash and this version.
+    pub fn find(&self, Item { hash, version }: Item) -> Option<&Entry> {
+        self.with_hash(hash).find(|entry| entry.version == version)
+    }
+
+    /// The handle of the key with this hash.
+    pub fn handle(&self, hash: u64) -> Handle {
+        Handle(((shard_of(hash) as u32) << TABLE_BITS) | self.shard(hash).hasher.table_bits(hash))
+    }
+
+    /// The entries with this handle, and a few others that the table cannot tell from them.
+    pub fn candidates(&self, Handle(bits): Handle) -> impl Iterator<Item = &Entry> {
+        let shard = &self.shards[(bits >> TABLE_BITS) as usize];
+        shard.entries.iter_hash(widen(bits & TABLE_BITS_MASK))
+    }
+
+    /// The entries of one shard, in no order.
+    pub fn entries(&self, shard: usize) -> impl Iterator<Item = &Entry> {
+        self.shards[shard].entries.iter()
+    }
+
+    /// The shard that holds the keys with this hash.
+    pub fn shard(&self, hash: u64) -> &Shard {
+        &self.shards[shard_of(hash)]
+    }
+
+    /// The digest of the shards that overlap a bucket.
+    pub fn digest(&self, bucket: Bucket) -> Digest {
+        self.shards[shards_of(bucket)].iter().map(|shard| shard.digest).sum()
+    }
+
+    pub fn root(&self) -> Digest {
+        self.root
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub fn tombstone_bytes(&self) -> u64 {
+        self.tombstone_bytes
+    }
+
+    pub fn live(&self) -> usize {
+        self.live
+    }
+}
+
+/// Changing the marks of entries, which no digest or total depends on.
+impl Shards {
+    pub fn get_mut(&mut self, hash: u64, key: &[u8]) -> Option<&mut Entry> {
+        let shard = &mut self.shards[shard_of(hash)];
+        shard.entries.find_mut(shard.hasher.of(hash), |entry| entry.key_bytes() == key)
+    }
+
+    pub fn entries_mut(&mut self, shard: usize) -> impl Iterator<Item = &mut Entry> {
+        self.shards[shard].entries.iter_mut()
+    }
+
+    /// The entries that the last save took from a shard.
+    pub fn taken(&mut self, shard: usize) -> impl Iterator<Item = &mut Entry> {
+        self.entries_mut(shard).filter(|entry| entry.was_taken())
+    }
+
+    /// A shard's next entry that is marked as unsaved. If the table was rebuilt, the walk starts
+    /// over.
+    pub fn next_unsaved(&mut self, shard: usize, cursor: &mut Cursor) -> Option<&mut Entry> {
+        let shard = &mut self.shards[shard];
+        let first_slot = if shard.was_rebuilt_since(cursor) { 0 } else { cursor.slot };
+        let is_unsaved =
+            |&slot: &usize| shard.entries.get_bucket(slot).is_some_and(Entry::is_unsaved);
+        let slot = (first_slot..shard.entries.num_buckets()).find(is_unsaved)?;
+
+        *cursor = Cursor { slot: slot + 1, rebuilds: shard.rebuilds };
+        shard.entries.get_bucket_mut(slot)
+    }
 }
 
 /// The entries of one shard, and their digest.
@@ -51,7 +200,7 @@ pub struct Shard {
     rebuilds: u64,
 }
 
-/// A position in a shard's table, from which a walk can resume after the store was unlocked.
+/// A place in a shard's table, from which a walk can resume after the store was unlocked.
 #[derive(Default)]
 pub struct Cursor {
     /// The next slot to look at.
@@ -61,8 +210,7 @@ pub struct Cursor {
 }
 
 impl Shard {
-    /// An empty shard. A secret `seed` keeps clients from choosing keys that collide.
-    pub fn new(seed: u64) -> Self {
+    fn new(seed: u64) -> Self {
         Self {
             entries: HashTable::new(),
             hasher: TableHasher::new(seed),
@@ -71,23 +219,8 @@ impl Shard {
         }
     }
 
-    pub fn get(&self, hash: u64, key: &[u8]) -> Option<&Entry> {
-        self.entries.find(self.hasher.of(hash), |entry| entry.key_bytes() == key)
-    }
-
-    /// For changing an entry's marks.
-    pub fn get_mut(&mut self, hash: u64, key: &[u8]) -> Option<&mut Entry> {
-        self.entries.find_mut(self.hasher.of(hash), |entry| entry.key_bytes() == key)
-    }
-
-    /// The entries whose keys have this hash.
-    pub fn with_hash(&self, hash: u64) -> impl Iterator<Item = &Entry> {
-        let candidates = self.entries.iter_hash(self.hasher.of(hash));
-        candidates.filter(move |entry| entry.hash() == hash)
-    }
-
     /// Inserts an entry and returns the previous one for its key.
-    pub fn replace(&mut self, hash: u64, mut entry: Entry) -> Option<Entry> {
+    fn replace(&mut self, hash: u64, mut entry: Entry) -> Option<Entry> {
         self.digest.add(Item { hash, version: entry.version });
         entry.set_slice(digit_at(SHARD_DEPTH, hash));
 
@@ -106,7 +239,7 @@ impl Shard {
         None
     }
 
-    pub fn remove(&mut self, hash: u64, key: &[u8]) -> Option<Entry> {
+    fn remove(&mut self, hash: u64, key: &[u8]) -> Option<Entry> {
         let found = self.entries.find_entry(self.hasher.of(hash), |entry| entry.key_bytes() == key);
         let (old, _) = found.ok()?.remove();
         self.digest.remove(Item { hash, version: old.version });
@@ -117,23 +250,6 @@ impl Shard {
             self.rebuilds += 1;
         }
         Some(old)
-    }
-
-    /// Moves the keys and values to new allocations. Their slots in the table stay the same.
-    pub fn compact(&mut self) {
-        for entry in &mut self.entries {
-            entry.reallocate();
-        }
-    }
-
-    /// All entries, in no order.
-    pub fn entries(&self) -> impl Iterator<Item = &Entry> {
-        self.entries.iter()
-    }
-
-    /// For changing the marks of all entries.
-    pub fn entries_mut(&mut self) -> impl Iterator<Item = &mut Entry> {
-        self.entries.iter_mut()
     }
 
     /// The next entry in the table. A walk meets each entry that stays in the table exactly once,
@@ -156,22 +272,6 @@ impl Shard {
         None
     }
 
-    /// The next entry that is marked as unsaved. If the table was rebuilt, the walk starts over.
-    pub fn next_unsaved(&mut self, cursor: &mut Cursor) -> Option<&mut Entry> {
-        let first_slot = if self.was_rebuilt_since(cursor) { 0 } else { cursor.slot };
-        let is_unsaved =
-            |&slot: &usize| self.entries.get_bucket(slot).is_some_and(Entry::is_unsaved);
-        let slot = (first_slot..self.entries.num_buckets()).find(is_unsaved)?;
-
-        *cursor = Cursor { slot: slot + 1, rebuilds: self.rebuilds };
-        self.entries.get_bucket_mut(slot)
-    }
-
-    /// The entries that the last save took from this shard.
-    pub fn taken(&mut self) -> impl Iterator<Item = &mut Entry> {
-        self.entries.iter_mut().filter(|entry| entry.was_taken())
-    }
-
     /// Whether the table was rebuilt since the cursor last advanced.
     pub fn was_rebuilt_since(&self, cursor: &Cursor) -> bool {
         let has_started = cursor.slot > 0;
@@ -188,18 +288,36 @@ impl Shard {
     pub fn scan<'a>(&'a self, bucket: Bucket, visit: &mut dyn FnMut(&'a Entry)) {
         let is_whole_shard = bucket.depth() == SHARD_DEPTH;
         let slice = digit_at(SHARD_DEPTH, bucket.first());
-        let entries = self.entries().filter(|entry| is_whole_shard || entry.slice() == slice);
+        let entries = self.entries.iter().filter(|entry| is_whole_shard || entry.slice() == slice);
         visit_prefetched(entries, visit);
     }
 
-    /// The handle of the key with this hash.
-    pub fn handle(&self, hash: u64) -> Handle {
-        Handle(((shard_of(hash) as u32) << TABLE_BITS) | self.hasher.table_bits(hash))
+    /// The items of a bucket, which is this shard or one of its slices, sorted by their hashes.
+    pub(super) fn items(&self, bucket: Bucket) -> Vec<Item> {
+        let mut items = Vec::with_capacity(self.entries.len().min(MAX_UNSLICED_ENTRIES));
+        self.scan(bucket, &mut |entry| items.push(entry.item()));
+        items.sort_unstable();
+        items
     }
+}
 
-    pub fn digest(&self) -> Digest {
-        self.digest
-    }
+/// The index of the shard that holds the keys with this hash.
+pub fn shard_of(hash: u64) -> usize {
+    (hash >> bits_below(SHARD_DEPTH)) as usize
+}
+
+/// The shards that overlap a bucket.
+pub fn shards_of(bucket: Bucket) -> std::ops::Range<usize> {
+    shard_of(bucket.first())..shard_of(bucket.last()) + 1
+}
+
+/// Splits a bucket at the shard boundaries.
+pub fn within_shards(bucket: Bucket) -> impl Iterator<Item = Bucket> {
+    let depth = bucket.depth().max(SHARD_DEPTH);
+    shards_of(bucket).map(move |shard| {
+        let first_hash = (shard as u64) << bits_below(SHARD_DEPTH);
+        Bucket::of(first_hash.max(bucket.first()), depth)
+    })
 }
 
 /// How many bits of a hash decide where an entry is in its table.
@@ -213,15 +331,6 @@ const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 /// the shard's index and the [`TABLE_BITS`] of the entry's key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Handle(u32);
-
-impl Handle {
-    /// The entries with this handle, and a few others that the table cannot tell from them.
-    pub fn candidates(self, shards: &[Shard]) -> impl Iterator<Item = &Entry> {
-        let Self(bits) = self;
-        let shard = &shards[(bits >> TABLE_BITS) as usize];
-        shard.entries.iter_hash(widen(bits & TABLE_BITS_MASK))
-    }
-}
 
 /// Turns a key's hash, which anybody can compute, into a secret one for the table.
 ///

@@ -2,10 +2,16 @@
 //!
 //! Each unsaved entry carries a mark in a spare bit, and its shard is marked too. That costs no
 //! memory however many changes pile up, and a key that changes a thousand times is written once.
+//!
+//! A save walks over the marked entries in short steps, between which the store can be unlocked.
+//! The walk *takes* each entry: it marks the entry as saved before the disk has it, so that a later
+//! change shows. If the save fails, the entries are put back. A process that leaves the writing to
+//! another takes its entries too, and then ticks them off as it finds them in the other's files.
 
-use super::deferred::DeferredWrites;
+use super::digest::{Item, SHARDS};
 use super::entry::{Entry, EntryState};
-use super::shards::SHARDS;
+use super::shards::{Cursor, Shards, shard_of};
+use super::version::Version;
 
 /// Saving a new key can wait if its time to live is at most this: it would hardly outlast a reboot.
 const SHORT_NEW_TTL_MS: u64 = 30_000;
@@ -17,6 +23,35 @@ const SHORT_RENEWAL_TTL_MS: u64 = 300_000;
 /// The part of an entry's [cost](Entry::cost) that only memory needs. Subtracting it gives an upper
 /// bound for the size of the entry's record on disk.
 pub(super) const NOT_ON_DISK_BYTES: u64 = 56;
+
+/// The summary of all unsaved changes. All times are uptimes.
+pub struct Unsaved {
+    pub duty: Duty,
+    interval: SaveInterval,
+    urgency: Urgency,
+    /// Whether an entry was *lost*: purged here, while a restore would bring a value of its key
+    /// back. The journal cannot express a purge, so a new snapshot is needed.
+    has_lost_entry: bool,
+    /// About what the unsaved entries will take on disk.
+    pub bytes: u64,
+    /// For each shard, whether it may hold unsaved entries.
+    marked_shards: [bool; SHARDS],
+    uptime_ms: u64,
+    /// When the first of the changes is due that no save has taken yet.
+    due_ms: Option<u64>,
+    /// The same for the changes that were taken, until a save succeeds.
+    taken_due_ms: Option<u64>,
+    /// The first and the last deferred write that have not been seen on disk yet. A save takes all
+    /// that its process has, so the two stand for those between.
+    deferred: Vec<DeferredWrite>,
+}
+
+/// A write whose saving may wait, such as a heartbeat, while another process saves for this one. It
+/// cannot be marked, since such a process expects a marked entry on disk at once.
+struct DeferredWrite {
+    item: Item,
+    due_ms: u64,
+}
 
 /// How soon the changes so far should be on disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
@@ -54,24 +89,18 @@ pub enum Duty {
     WatchWritesOf(u32),
 }
 
-/// The summary of all unsaved changes. All times are uptimes.
-pub struct Unsaved {
-    pub duty: Duty,
-    interval: SaveInterval,
-    pub(super) urgency: Urgency,
-    /// Whether an entry was *lost*: purged here, while a restore would bring a value of its key
-    /// back. The journal cannot express a purge, so a new snapshot is needed.
-    pub(super) has_lost_entry: bool,
-    /// About what the unsaved entries will take on disk.
-    pub bytes: u64,
-    /// For each shard, whether it may hold unsaved entries.
-    pub(super) marked_shards: [bool; SHARDS],
-    pub(super) now_ms: u64,
-    /// When the first of the changes is due that no save has [taken](super::saving) yet.
-    due_ms: Option<u64>,
-    /// The same for the changes that were taken, until a save succeeds.
-    taken_due_ms: Option<u64>,
-    pub(super) deferred: DeferredWrites,
+/// How far the walk over all unsaved entries has come.
+#[derive(Default)]
+pub struct UnsavedCursor {
+    shard: usize,
+    /// The place within that shard; `None` until the walk has entered it.
+    within: Option<Cursor>,
+    /// The shards that the walk has entered.
+    entered: Vec<usize>,
+    /// How urgent the changes were when the walk began.
+    urgency: Urgency,
+    /// The newest version among the entries that the walk has taken.
+    newest: Option<Version>,
 }
 
 impl Default for Unsaved {
@@ -83,113 +112,20 @@ impl Default for Unsaved {
             has_lost_entry: false,
             bytes: 0,
             marked_shards: [false; SHARDS],
-            now_ms: 0,
+            uptime_ms: 0,
             due_ms: None,
             taken_due_ms: None,
-            deferred: DeferredWrites::default(),
+            deferred: Vec::new(),
         }
     }
 }
 
-impl SaveInterval {
-    /// How long a change may wait before it is due.
-    fn wait_ms(self, urgency: Urgency) -> u64 {
-        match self {
-            Self::Default { .. } if urgency == Urgency::Soon => 0,
-            Self::Default { ms } | Self::Chosen { ms } => ms,
-        }
-    }
-}
-
-impl Duty {
-    fn covers(self, entry: &Entry) -> bool {
-        match self {
-            Self::Nothing => false,
-            Self::Everything | Self::WatchAll => true,
-            Self::WatchWritesOf(node) => entry.version.node() == node,
-        }
-    }
-
-    pub(super) fn calls_for_mark(self, entry: &Entry, urgency: Urgency) -> bool {
-        self.covers(entry) && (self == Self::Everything || urgency == Urgency::Soon)
-    }
-}
-
+/// Following the store.
 impl Unsaved {
-    /// Marks all changes from now on.
-    pub fn track(&mut self, interval: SaveInterval) {
-        self.duty = Duty::Everything;
-        self.interval = interval;
-    }
-
-    /// Whether an entry was lost since the last call, so that a new snapshot is needed.
-    pub fn take_lost_entry(&mut self) -> bool {
-        std::mem::take(&mut self.has_lost_entry)
-    }
-
-    /// For how long the oldest change that is not on disk has been due; 0 if none is.
-    pub fn overdue_ms(&self) -> u64 {
-        let marked_due_ms = earlier(self.due_ms, self.taken_due_ms);
-        let due_ms = earlier(marked_due_ms, self.deferred.due_ms());
-        due_ms.map_or(0, |due_ms| self.now_ms.saturating_sub(due_ms))
-    }
-
-    /// When another process should have saved the oldest [deferred](super::deferred) write.
-    pub(crate) fn deferred_due_ms(&self) -> Option<u64> {
-        self.deferred.due_ms()
-    }
-
-    /// Notes that there is something to save as of now.
-    pub(crate) fn note_change(&mut self, urgency: Urgency) {
-        let wait_ms = self.interval.wait_ms(urgency);
-        self.due_ms = earlier(self.due_ms, Some(self.now_ms.saturating_add(wait_ms)));
-        self.urgency = self.urgency.max(urgency);
-    }
-
-    /// Notes that a save takes the changes so far.
-    pub(super) fn note_taken(&mut self) {
-        self.taken_due_ms = earlier(self.taken_due_ms, self.due_ms.take());
-
-        // A save takes only entries that exist. A purge that needs a new snapshot stays urgent.
-        self.urgency = Urgency::Never;
-        if self.has_lost_entry {
-            self.note_change(Urgency::Soon);
-        }
-    }
-
-    /// Notes that this process has brought all changes which it took onto the disk.
-    pub(crate) fn note_saved(&mut self) {
-        self.taken_due_ms = None;
-
-        // After leaving the saving to another, a process begins with a whole snapshot.
-        self.deferred.clear();
-    }
-
-    /// Counts the entries that are marked now as urgent changes of this moment, and forgets all
-    /// earlier ones, lost entries too. For a store whose marks another process's saves take off.
-    pub(crate) fn restart_wait(&mut self) {
-        self.due_ms = None;
-        self.taken_due_ms = None;
-        self.has_lost_entry = false;
-        self.urgency = Urgency::Never;
-        if self.bytes > 0 {
-            self.note_change(Urgency::Soon);
-        }
-    }
-
-    /// Like [`Self::restart_wait`], but the changes that were not taken get at most so much younger.
-    pub(crate) fn shorten_wait(&mut self, by_ms: u64) {
-        let waited_ms = self.due_ms.map_or(0, |due_ms| self.now_ms.saturating_sub(due_ms));
-        let still_counted_ms = waited_ms.saturating_sub(by_ms);
-
-        self.restart_wait();
-        self.due_ms = self.due_ms.map(|due_ms| due_ms.saturating_sub(still_counted_ms));
-    }
-
     /// Marks an entry that is about to replace `old`, if it has to be saved.
     pub(super) fn note_stored(
         &mut self,
-        shard: usize,
+        hash: u64,
         entry: &mut Entry,
         old: Option<&Entry>,
         now_ms: u64,
@@ -216,7 +152,7 @@ impl Unsaved {
         let needs_saving = (calls_for_mark && !has_merely_expired) || is_old_unsaved;
         entry.set_unsaved(needs_saving);
         if needs_saving {
-            self.marked_shards[shard] = true;
+            self.marked_shards[shard_of(hash)] = true;
         }
 
         // The save that has taken the value may still fail.
@@ -226,26 +162,10 @@ impl Unsaved {
         self.bytes -= old.map_or(0, unsaved_bytes);
     }
 
-    /// Expects another process to save an entry in time, unless the entry expires before it is due.
-    fn defer(&mut self, entry: &Entry, cluster_time_ms: u64) {
-        let wait_ms = self.interval.wait_ms(Urgency::Eventually);
-        if entry.has_value(cluster_time_ms.saturating_add(wait_ms)) {
-            self.deferred.note(entry, self.now_ms.saturating_add(wait_ms));
-        }
-    }
-
-    /// Puts the mark on a stored entry of this shard, or takes it off.
-    pub(super) fn set_mark(&mut self, shard: usize, entry: &mut Entry, is_unsaved: bool) {
-        self.bytes -= unsaved_bytes(entry);
-        entry.set_unsaved(is_unsaved);
-        self.bytes += unsaved_bytes(entry);
-        self.marked_shards[shard] |= is_unsaved;
-    }
-
     /// Notes that an entry was removed without a tombstone.
     pub(super) fn note_purged(&mut self, entry: &Entry) {
         self.bytes -= unsaved_bytes(entry);
-        self.deferred.settle(entry);
+        self.settle_deferred(entry);
 
         let restore_could_revive_key = match entry.state() {
             EntryState::Lasting | EntryState::Expiring { .. } => true,
@@ -259,6 +179,268 @@ impl Unsaved {
             self.note_change(Urgency::Soon);
         }
     }
+
+    /// Notes that there is something to save as of now.
+    pub(crate) fn note_change(&mut self, urgency: Urgency) {
+        let wait_ms = self.interval.wait_ms(urgency);
+        self.due_ms = earlier(self.due_ms, Some(self.uptime_ms.saturating_add(wait_ms)));
+        self.urgency = self.urgency.max(urgency);
+    }
+
+    pub(super) fn note_time(&mut self, uptime_ms: u64) {
+        self.uptime_ms = uptime_ms;
+    }
+
+    /// Expects another process to save an entry in time, unless the entry expires before it is due.
+    fn defer(&mut self, entry: &Entry, now_ms: u64) {
+        let wait_ms = self.interval.wait_ms(Urgency::Eventually);
+        if entry.has_value(now_ms.saturating_add(wait_ms)) {
+            let due_ms = self.uptime_ms.saturating_add(wait_ms);
+            self.deferred.truncate(1);
+            self.deferred.push(DeferredWrite { item: entry.item(), due_ms });
+        }
+    }
+
+    /// Ends the wait for this entry and for older ones of its key: it is on disk, or was purged.
+    fn settle_deferred(&mut self, entry: &Entry) {
+        let is_settled =
+            |item: Item| item.version <= entry.written_version() && item.hash == entry.hash();
+        self.deferred.retain(|write| !is_settled(write.item));
+    }
+}
+
+/// When to save.
+impl Unsaved {
+    /// Marks all changes from now on.
+    pub fn track(&mut self, interval: SaveInterval) {
+        self.duty = Duty::Everything;
+        self.interval = interval;
+    }
+
+    pub fn set_duty(&mut self, duty: Duty) {
+        self.duty = duty;
+    }
+
+    pub(super) fn has_disk(&self) -> bool {
+        self.duty != Duty::Nothing
+    }
+
+    /// About what the unsaved entries will take on disk.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// How soon a save is needed. Only the process that writes the files saves its proof.
+    pub(super) fn urgency(&self, of_proof: Urgency) -> Urgency {
+        let mut urgency = self.urgency;
+        if self.duty == Duty::Everything {
+            urgency = urgency.max(of_proof);
+        }
+        if !self.deferred.is_empty() {
+            urgency = urgency.max(Urgency::Eventually);
+        }
+        urgency
+    }
+
+    /// Whether an entry was lost since the last call, so that a new snapshot is needed.
+    pub fn take_lost_entry(&mut self) -> bool {
+        std::mem::take(&mut self.has_lost_entry)
+    }
+
+    /// For how long the oldest change that is not on disk has been due; 0 if none is.
+    pub fn overdue_ms(&self) -> u64 {
+        let marked_due_ms = earlier(self.due_ms, self.taken_due_ms);
+        let due_ms = earlier(marked_due_ms, self.deferred_due_ms());
+        due_ms.map_or(0, |due_ms| self.uptime_ms.saturating_sub(due_ms))
+    }
+
+    /// When another process should have saved the oldest deferred write.
+    pub(crate) fn deferred_due_ms(&self) -> Option<u64> {
+        self.deferred.first().map(|write| write.due_ms)
+    }
+
+    /// Notes that this process has brought all changes which it took onto the disk.
+    pub(crate) fn note_saved(&mut self) {
+        self.taken_due_ms = None;
+
+        // After leaving the saving to another, a process begins with a whole snapshot.
+        self.deferred.clear();
+    }
+
+    /// Counts the entries that are marked now as urgent changes of this moment, and forgets all
+    /// earlier ones, lost entries too. For a store whose marks another process's saves take off.
+    pub(crate) fn restart_wait(&mut self) {
+        self.due_ms = None;
+        self.taken_due_ms = None;
+        self.has_lost_entry = false;
+        self.urgency = Urgency::Never;
+        if self.bytes > 0 {
+            self.note_change(Urgency::Soon);
+        }
+    }
+
+    /// Like [`Self::restart_wait`], but the changes that were not taken get at most so much younger.
+    pub(crate) fn shorten_wait(&mut self, by_ms: u64) {
+        let waited_ms = self.due_ms.map_or(0, |due_ms| self.uptime_ms.saturating_sub(due_ms));
+        let still_counted_ms = waited_ms.saturating_sub(by_ms);
+
+        self.restart_wait();
+        self.due_ms = self.due_ms.map(|due_ms| due_ms.saturating_sub(still_counted_ms));
+    }
+}
+
+/// The walk that takes the unsaved entries.
+impl Unsaved {
+    /// Begins a walk for a save of this urgency, which takes the changes so far.
+    pub(super) fn begin_walk(&mut self, urgency: Urgency) -> UnsavedCursor {
+        self.taken_due_ms = earlier(self.taken_due_ms, self.due_ms.take());
+
+        // A save takes only entries that exist. A purge that needs a new snapshot stays urgent.
+        self.urgency = Urgency::Never;
+        if self.has_lost_entry {
+            self.note_change(Urgency::Soon);
+        }
+
+        UnsavedCursor { urgency, ..UnsavedCursor::default() }
+    }
+
+    /// Takes one step of the walk: visits unsaved entries of one shard and marks them as saved,
+    /// until `visit` returns false. Returns whether another step is needed.
+    pub(super) fn take(
+        &mut self,
+        shards: &mut Shards,
+        cursor: &mut UnsavedCursor,
+        visit: &mut dyn FnMut(&Entry) -> bool,
+    ) -> bool {
+        if cursor.within.is_none() {
+            let marked_shards = &mut self.marked_shards;
+            let Some(shard) = (cursor.shard..SHARDS).find(|&shard| marked_shards[shard]) else {
+                return false;
+            };
+
+            // Unmarked on entering, so that a change behind the cursor marks the shard again.
+            marked_shards[shard] = false;
+            cursor.shard = shard;
+            cursor.entered.push(shard);
+
+            // What an earlier walk took is on the disk by now, or was put back.
+            shards.taken(shard).for_each(|entry| entry.set_taken(false));
+        }
+
+        let within = cursor.within.get_or_insert_default();
+        while let Some(entry) = shards.next_unsaved(cursor.shard, within) {
+            self.set_mark(cursor.shard, entry, false);
+            entry.set_taken(true);
+            cursor.newest = cursor.newest.max(Some(entry.version));
+
+            let wants_more = visit(entry);
+            if !wants_more {
+                return true;
+            }
+        }
+
+        cursor.shard += 1;
+        cursor.within = None;
+        true
+    }
+
+    /// Takes one step of undoing the latest walk, whose save has failed: marks the entries that it
+    /// took from one shard as unsaved again. Returns whether another step is needed.
+    pub(super) fn put_back(&mut self, shards: &mut Shards, cursor: &mut UnsavedCursor) -> bool {
+        self.urgency = self.urgency.max(cursor.urgency);
+        let Some(shard) = cursor.entered.pop() else { return false };
+
+        // The walk may have ended in the middle of this shard.
+        self.marked_shards[shard] = true;
+        for entry in shards.taken(shard) {
+            self.set_mark(shard, entry, true);
+        }
+        true
+    }
+
+    /// Notes that another process has saved this record, after the walk `taken` has ended.
+    pub(super) fn tick_off(
+        &mut self,
+        shards: &mut Shards,
+        record: &Entry,
+        taken: &UnsavedCursor,
+        now_ms: u64,
+    ) {
+        self.settle_deferred(record);
+
+        let hash = record.hash();
+        let Some(entry) = shards.get_mut(hash, record.key_bytes()) else { return };
+
+        let is_saved = record.version >= entry.version
+            || urgency_beside(entry, Some(record), now_ms) < Urgency::Soon;
+        if is_saved {
+            self.set_mark(shard_of(hash), entry, false);
+        }
+
+        // A key that keeps changing is never on disk as it is now, but soon newer than it was.
+        if is_saved || Some(record.version) >= taken.newest {
+            entry.set_taken(false);
+        }
+    }
+
+    /// Leaves only those marks in a shard that a narrower [`Duty`] calls for. What the last save took
+    /// is marked again, since the pod that saves from now on may have missed that.
+    pub(super) fn narrow_marks(&mut self, shards: &mut Shards, shard: usize, now_ms: u64) {
+        for entry in shards.entries_mut(shard) {
+            let is_open = entry.is_unsaved() || entry.was_taken();
+            if is_open {
+                let is_our_duty =
+                    self.duty.calls_for_mark(entry, urgency_beside(entry, None, now_ms));
+                self.set_mark(shard, entry, is_our_duty);
+            }
+        }
+    }
+
+    /// Puts the mark on a stored entry of this shard, or takes it off.
+    fn set_mark(&mut self, shard: usize, entry: &mut Entry, is_unsaved: bool) {
+        self.bytes -= unsaved_bytes(entry);
+        entry.set_unsaved(is_unsaved);
+        self.bytes += unsaved_bytes(entry);
+        self.marked_shards[shard] |= is_unsaved;
+    }
+}
+
+impl UnsavedCursor {
+    /// Takes one step of finding out whether all entries of the walk are ticked off, and drops a
+    /// shard from the walk once its entries are. Returns the answer, or `None` for another step.
+    pub(super) fn is_all_ticked_off(&mut self, shards: &Shards) -> Option<bool> {
+        let Some(&shard) = self.entered.last() else { return Some(true) };
+        if shards.entries(shard).any(Entry::was_taken) {
+            return Some(false);
+        }
+
+        self.entered.pop();
+        None
+    }
+}
+
+impl SaveInterval {
+    /// How long a change may wait before it is due.
+    fn wait_ms(self, urgency: Urgency) -> u64 {
+        match self {
+            Self::Default { .. } if urgency == Urgency::Soon => 0,
+            Self::Default { ms } | Self::Chosen { ms } => ms,
+        }
+    }
+}
+
+impl Duty {
+    fn covers(self, entry: &Entry) -> bool {
+        match self {
+            Self::Nothing => false,
+            Self::Everything | Self::WatchAll => true,
+            Self::WatchWritesOf(node) => entry.version.node() == node,
+        }
+    }
+
+    fn calls_for_mark(self, entry: &Entry, urgency: Urgency) -> bool {
+        self.covers(entry) && (self == Self::Everything || urgency == Urgency::Soon)
+    }
 }
 
 fn earlier(one_ms: Option<u64>, other_ms: Option<u64>) -> Option<u64> {
@@ -266,7 +448,7 @@ fn earlier(one_ms: Option<u64>, other_ms: Option<u64>) -> Option<u64> {
 }
 
 /// How soon an entry has to reach a disk that holds the older `record` of its key, or none.
-pub(super) fn urgency_beside(entry: &Entry, record: Option<&Entry>, now_ms: u64) -> Urgency {
+fn urgency_beside(entry: &Entry, record: Option<&Entry>, now_ms: u64) -> Urgency {
     let can_wait = match entry.state() {
         EntryState::Expired { .. } | EntryState::EphemeralTombstone { .. } => {
             record.is_none_or(|record| !record.has_value(now_ms))

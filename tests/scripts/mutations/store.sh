@@ -1,16 +1,16 @@
 # shellcheck shell=bash
 # The rules of src/core/store that ../mutations.sh breaks.
 
-mutation "neither of two writes with the same time wins" src/core/store/merge.rs \
+mutation "neither of two writes with the same time wins" src/core/store/map.rs \
     'Some(ours) if ours.version >= record.version =>' \
     'Some(ours) if ours.version.to_bytes()[..8] >= record.version.to_bytes()[..8] =>' --test core_tests store::
-mutation "of two writes with the same time the one with the smaller node id wins" src/core/store/merge.rs \
+mutation "of two writes with the same time the one with the smaller node id wins" src/core/store/map.rs \
     'Some(ours) if ours.version >= record.version =>' \
     'Some(ours) if {
                 let (a, b) = (ours.version.to_bytes(), record.version.to_bytes());
                 (&a[..8], &b[8..]) >= (&b[..8], &a[8..])
             } =>' --test core_tests store::
-mutation "an expired tombstone is merged like any other" src/core/store/merge.rs \
+mutation "an expired tombstone is merged like any other" src/core/store/map.rs \
     'None if self.is_due_tombstone(' 'None if false && self.is_due_tombstone(' --test core_tests store::
 mutation "a tombstone is purged too early" src/core/store/expiry.rs \
     '.saturating_add(self.ttl_ms(now_ms))' '.saturating_add(self.ttl_ms(now_ms) / 2)' --test core_tests store::
@@ -19,7 +19,7 @@ mutation "two settings of TOMBSTONE_TTL never agree" src/core/store/expiry.rs \
 mutation "an expired value is still readable" src/core/store/map.rs \
     'entry.has_value(self.cluster_time_ms(wall_ms))' \
     'entry.has_value(self.cluster_time_ms(wall_ms).min(0))' --test core_tests store::
-mutation "a value that expired on its way is merged as a value" src/core/store/merge.rs \
+mutation "a value that expired on its way is merged as a value" src/core/store/map.rs \
     'expires_ms <= purge_horizon_ms' 'expires_ms == 0' --test core_tests scenarios::swarm
 mutation "a value that expires gets a new version" src/core/store/entry.rs \
     'Self::new(self.key(), self.version, []' \
@@ -29,13 +29,13 @@ mishap "an expiry by one clock alone is final" src/core/store/peer_clocks.rs \
 mishap "a TTL counts from the one slow clock that was heard" src/core/store/peer_clocks.rs 'if is_undecided {' 'if is_undecided && false {'
 mishap "a pod that was replaced goes on voting" src/core/store/peer_clocks.rs \
     'nodes.contains(&clock.node)' 'nodes.contains(&clock.node) || true'
-mishap "a reverted process vouches for receipts that it has forgotten" src/core/store/isolation/proof.rs \
-    '= self.receipts.last_given;' '= self.receipts.last_given.max(self.revision);'
-mishap "the receipts of a reverted process count" src/core/store/isolation/proof.rs 'if was_reverted {' 'if was_reverted && false {'
-mishap "the ETag of a list ignores the keys" src/core/store/order/list_digest.rs 'entry.hash() ^ ' ''
+mishap "a reverted process vouches for receipts that it has forgotten" src/core/store/map.rs \
+    'self.proof.seen_for_peer(self.node())' 'self.seen_including_self()'
+mishap "the receipts of a reverted process count" src/core/store/proof.rs 'if was_reverted {' 'if was_reverted && false {'
+mishap "the ETag of a list ignores the keys" src/core/store/order.rs 'entry.hash() ^ ' ''
 mutation "expiry: a tombstone's age counts from the write" src/core/store/expiry.rs \
     'if now_ms < self.legacy_until_ms' 'if true' --test core_tests exchange::versions
-expiry "no value is ephemeral" src/core/store/writes.rs 'outlasts_current && self' 'false && outlasts_current && self'
+expiry "no value is ephemeral" src/core/store/map.rs 'outlasts_current && self' 'false && outlasts_current && self'
 expiry "a value that replaces a tombstone is ephemeral" src/core/store/entry.rs \
     'EntryState::Expired { .. } => false' 'EntryState::Expired { .. } => true'
 expiry "a value that replaces a longer-lived one is ephemeral" src/core/store/entry.rs \
@@ -43,11 +43,11 @@ expiry "a value that replaces a longer-lived one is ephemeral" src/core/store/en
             EntryState::Lasting | EntryState::Deleted' 'match self.state() {
             _ if self.is_ephemeral() => true,
             EntryState::Lasting | EntryState::Deleted'
-mutation "expiry: a record stays ephemeral though it replaces a lasting value" src/core/store/merge.rs \
+mutation "expiry: a record stays ephemeral though it replaces a lasting value" src/core/store/map.rs \
     'if lasts_long_enough {' 'if lasts_long_enough || true {' --test core_tests store::merging
 mutation "expiry: a version that is ahead of the clock is forgotten and issued again" src/core/store/clock.rs \
     'version.time <= self.last' 'version.time > 0' --test core_tests store::merging
-expiry "expired entries block writes" src/core/store/purging.rs 'while self.bytes + needed > limit' 'while false'
+expiry "expired entries block writes" src/core/store/map.rs 'while self.bytes() + needed > limit' 'while false'
 mutation "values expire by the local clock alone" src/core/store/peer_clocks.rs \
     'wall_ms.saturating_add_signed(self.ahead_ms)' \
     'wall_ms.saturating_add_signed(self.ahead_ms * 0)' --test core_tests scenarios::hundred_nodes
@@ -66,19 +66,19 @@ mutation "the others' clocks are forgotten between rare rounds" src/core/store/p
         if jump_ms != 0 {' --test core_tests scenarios::clocks
 mutation "a node that comes back elsewhere has two votes" src/core/store/peer_clocks.rs \
     'peers.clamp(1, MAX_CLOCKS)' 'peers.max(MAX_CLOCKS)' --lib peer_clocks::
-mutation "an isolation of any length counts" src/core/store/isolation/last_complete.rs \
+mutation "an isolation of any length counts" src/core/store/isolation.rs \
     'passed_ms > tombstone_ttl_ms / 2' 'passed_ms > 0' \
     --lib isolation::
-mutation "a halted process reads what waited in its sockets" src/core/store/isolation/halts.rs \
+mutation "a halted process reads what waited in its sockets" src/core/store/isolation.rs \
     'self.resumed_at_ms = uptime_ms;' '' --test core_tests scenarios::isolation::records_that_waited
 mutation "digests are truncated without the salt" src/core/store/digest.rs \
     'self.xor.wrapping_mul(salt | 1)' 'self.xor.wrapping_mul(salt * 0 | 1)' --test core_tests digest::
 mutation "digests are truncated to their lower half" src/core/store/digest.rs \
     '((sum >> 32) as u32)' '((self.xor ^ salt ^ sum & 0) as u32)' --test core_tests digest::
-mutation "an old entry that came late counts as seen" src/core/store/isolation/checkpoints.rs \
-    'oldest <= version' 'oldest != version' --lib isolation::
-mutation "what was there hundreds of exchanges ago is forgotten" src/core/store/isolation/checkpoints.rs \
-    'min_by_key(relative_gap)' 'min()' --lib isolation::
+mutation "an old entry that came late counts as seen" src/core/store/proof.rs \
+    'oldest <= version' 'oldest != version' --lib proof::
+mutation "what was there hundreds of exchanges ago is forgotten" src/core/store/map.rs \
+    'self.proof.seen_for_peer(self.node())' 'self.seen_including_self()'
 mutation "a write takes its time from the wall clock alone" src/core/store/clock.rs \
     'own_time.max(current.time + 1)' \
     'wall_time' --test core_tests store::
@@ -92,53 +92,54 @@ mutation "a clock that is set back makes writes older than the last exchange" sr
     'let _ = ms;' --test core_tests isolation::
 journal "a purged entry stays on disk" store/unsaved.rs 'Duty::Everything && restore_could_revive_key' 'Duty::Everything && false'
 journal "a failed save forgets a value that expired meanwhile" store/unsaved.rs 'old.is_some_and(Entry::was_taken)' 'false'
-journal "a failed save repeats what is saved" store/saving.rs '|entry| entry.set_taken(false)' '|entry| entry.set_taken(true)'
+journal "a failed save repeats what is saved" store/unsaved.rs '|entry| entry.set_taken(false)' '|entry| entry.set_taken(true)'
 journal "a follower forgets its renewals" store/unsaved.rs 'self.defer(entry, now_ms);' ''
-journal "a follower never finds its renewals" store/saving.rs 'self.unsaved.deferred.settle(record);' ''
+journal "a follower never finds its renewals" store/unsaved.rs 'self.settle_deferred(record);' ''
 journal "a change is not overdue while a save hangs" store/unsaved.rs 'earlier(self.due_ms, self.taken_due_ms);' 'self.due_ms;'
-mutation "the clock starts behind its snapshot" src/core/store/restoring.rs \
+mutation "the clock starts behind its snapshot" src/core/store/map.rs \
     'observe(newest, writer_clock_ms)' 'observe(newest, writer_clock_ms.min(0))' --test core_tests snapshot::a_clock
-mutation "what a node with a slow clock deletes is forgotten at once" src/core/store/time.rs \
+mutation "what a node with a slow clock deletes is forgotten at once" src/core/store/peer_clocks.rs \
     'wall_ms.clamp(earliest_ms,' \
     'wall_ms.clamp(earliest_ms.min(0),' --test core_tests exchange::isolation
-mutation "writes are dated by what others' clocks seem to show" src/core/store/time.rs \
+mutation "writes are dated by what others' clocks seem to show" src/core/store/peer_clocks.rs \
     'now_ms.saturating_sub(MAX_CLOCK_AGE_MS)' \
     'now_ms.max(MAX_CLOCK_AGE_MS)' --test core_tests scenarios::swarm
-mutation "an exchange under a mad clock takes later writes along" src/core/store/time.rs \
+mutation "an exchange under a mad clock takes later writes along" src/core/store/peer_clocks.rs \
     'now_ms.saturating_add(MAX_CLOCK_LEAD_MS)' 'now_ms.max(u64::MAX)' --test core_tests exchange::isolation
-mutation "records are taken beyond the ceiling" src/core/store/merge.rs \
+mutation "records are taken beyond the ceiling" src/core/store/map.rs \
     '(bytes_after, limit)' '(bytes_after, u64::MAX - limit)' --test core_tests store::quota
-mutation "deletions of others take any amount of room" src/core/store/merge.rs \
+mutation "deletions of others take any amount of room" src/core/store/map.rs \
     '(bytes_after, limit)' '(bytes_after, limit).filter(|_| !record.is_tombstone())' --test core_tests store::quota
-mutation "deletions of expiring keys are dropped above the quota" src/core/store/merge.rs \
-    'None => {}' 'None if record.is_ephemeral() && self.bytes > self.limits.max_store_bytes => return Merged::Outdated, None => {}' \
+mutation "deletions of expiring keys are dropped above the quota" src/core/store/map.rs \
+    'None => {}' 'None if record.is_ephemeral() && self.bytes() > self.limits.max_store_bytes => return Merged::Outdated, None => {}' \
     --test core_tests exchange::full
-mutation "a deletion takes more room than the value did" src/core/store/quota.rs \
+mutation "a deletion takes more room than the value did" src/core/store/entry.rs \
     'value_cost.max(EXPIRY_OVERHEAD_BYTES)' 'value_cost' --test core_tests store::quota
-mutation "what was received before the drain is not handed over" src/core/store/draining.rs \
+mutation "what was received before the drain is not handed over" src/core/store/map.rs \
     'self.hand_over.get_or_insert(self.revision);' 'self.hand_over.get_or_insert(0);' --test core_tests store::writes
-mutation "a write while draining is not handed over" src/core/store/writes.rs \
+mutation "a write while draining is not handed over" src/core/store/map.rs \
     'self.hand_over = Some(self.revision);' '' --test core_tests store::writes
 mutation "a clock that is set back makes a write look old" src/core/store/clock.rs \
     'self.last = self.last.max(time_at(ms));' 'let _ = ms;' --test core_tests exchange::isolation
-promise "nodes take writes until their drain ends" src/core/store/draining.rs 'self.intake = self.intake.max(Intake::ClosedToWrites);' ''
+promise "nodes take writes until their drain ends" src/core/store/map.rs 'self.intake = self.intake.max(Intake::ClosedToWrites);' ''
 mutation "news is told to whoever is known to have it" src/core/store/recent_updates.rs \
     'update.revision > known.revision' 'update.revision > known.revision.min(0)' --test core_tests exchange::recent_updates
-mutation "a peer is told what has come from it" src/core/store/relaying.rs \
+mutation "a peer is told what has come from it" src/core/store/recent_updates.rs \
     'update.from = Some(node);' 'update.from = Some(node).filter(|_| false);' --test core_tests store::recent_updates
 mutation "rows do not count entries" src/core/store/digest.rs \
     'wrapping_add(count_term)' \
     'wrapping_add(count_term * 0)' --test core_tests exchange::crafted_keys
 mutation "keys can be chosen that collide in a table" src/core/store/shards.rs \
     'key_hash.wrapping_mul(self.factor)' 'key_hash ^ self.factor' --lib shards::
-order "a write during the build is added twice" src/core/store/order/mod.rs 'Extent::Below(end) => hash < end' 'Extent::Below(end) => end > 0'
-order "a neighbour in the table counts for the wrong range" src/core/store/order/mod.rs '|| !is_in_range()' '|| !is_in_range() && false'
-order "the ETag misses a value that is replaced" src/core/store/order/mod.rs \
+order "a write during the build is added twice" src/core/store/order.rs 'Extent::Below(end) => hash < end' 'Extent::Below(end) => end > 0'
+order "a neighbour in the table counts for the wrong range" src/core/store/order.rs '|| !is_in_range()' '|| !is_in_range() && false'
+order "the ETag misses a value that is replaced" src/core/store/order.rs \
     'list_digest(old), list_digest(new)' 'list_digest(old), list_digest(old)'
-order "the ETag counts expired values" src/core/store/order/walk.rs 'store.unpurged_values(wall_ms)' 'store.unpurged_values(0)'
-order "a walk goes on beyond its prefix" src/core/store/order/walk.rs 'if goes_on {' 'if goes_on || true {'
+order "the ETag counts expired values" src/core/store/map.rs \
+    'expired_values(shards, self.store.cluster_time_ms(wall_ms))' 'expired_values(shards, 0)'
+order "a walk goes on beyond its prefix" src/core/store/order.rs 'if goes_on {' 'if goes_on || true {'
 order "a late arrival counts among the newest" src/core/store/newest.rs 'entry.version > dropped' 'true'
-mutation "order: bounds pile up" src/core/store/order/mod.rs \
+mutation "order: bounds pile up" src/core/store/order.rs \
     'as u64 > self.max_bound_bytes' 'as u64 > self.max_bound_bytes * 100' --lib order::
 mutation "digests below the shards can be crafted" src/core/store/digest.rs \
     '[salt, SALTED_FINGERPRINT_KEY]' \
@@ -148,19 +149,19 @@ mutation "a table never shrinks" src/core/store/shards.rs \
 everywhere "a change is dropped at the edge of what is kept" src/core/store/changes.rs \
     'self.latest.len().checked_sub(unseen)?' \
     '(self.latest.len() + 1).checked_sub(unseen)?.saturating_sub(1)'
-everywhere "a value expires without a change" src/core/store/bookkeeping.rs \
-    'return Some(ChangeKind::Expired);' 'return None;'
-feed "a deletion from another node is no change" src/core/store/bookkeeping.rs \
+everywhere "a value expires without a change" src/core/store/changes.rs \
+    '=> ChangeKind::Expired,' '=> return,'
+feed "a deletion from another node is no change" src/core/store/changes.rs \
     'if was_gone && new.is_tombstone() {' 'if new.is_tombstone() && old.is_none_or(|old| old.version != new.version) {'
-news "a peer that falls behind goes unnoticed" store/recent_updates.rs 'position < self.dropped_news_before' 'position == u64::MAX'
+news "a peer that falls behind goes unnoticed" store/recent_updates.rs 'number < self.dropped_news_before' 'number == u64::MAX'
 news "a lag is compared key by key" store/explain.rs 'undone == difference' 'undone == difference && false'
-absence "an offline node purges its deletions" store/touch.rs 'until_ms < uptime_ms' 'false && until_ms < uptime_ms'
-absence "a late deletion is purged at once" store/merge.rs 'if is_late &&' 'if false && is_late &&'
-absence "a node does not speak for its own past" store/isolation/proof.rs 'node: self.node(), revision: self.revision' 'node: self.node(), revision: 0'
-absence "a suspended machine is not isolated" store/isolation/last_complete.rs '.max(by_wall_clock_ms)' '.max(by_wall_clock_ms.min(0))'
-returning "any revision honours a receipt" store/isolation/receipts.rs '&& receipt.revision <= seen.revision' '&& seen.revision < u64::MAX'
-returning "a receipt covers what came later" store/bookkeeping.rs 'self.receipts.note_stored(version);' ''
-returning "an old tombstone voids the proof" store/bookkeeping.rs 'if needs_confirmation {' 'if needs_confirmation || true {'
-mutation "short-lived pods displace those known for long" src/core/store/isolation/seen.rs 'self.seen.remove(EVICTION_INDEX);' 'self.seen.pop();' --lib seen::
-expiry "a deleted short-lived key leaves a lasting tombstone" src/core/store/writes.rs 'ephemeral(true);' 'ephemeral(false);'
+absence "an offline node purges its deletions" store/expiry.rs 'until_ms < uptime_ms' 'false && until_ms < uptime_ms'
+absence "a late deletion is purged at once" store/map.rs 'if is_late &&' 'if false && is_late &&'
+absence "a node does not speak for its own past" store/map.rs 'node: self.node(), revision: self.revision' 'node: self.node(), revision: 0'
+absence "a suspended machine is not isolated" store/isolation.rs '.max(by_wall_clock_ms)' '.max(by_wall_clock_ms.min(0))'
+returning "any revision honours a receipt" store/proof.rs '&& receipt.revision <= seen.revision' '&& seen.revision < u64::MAX'
+returning "a receipt covers what came later" store/proof.rs 'self.receipts.note_stored(entry.version);' ''
+returning "an old tombstone voids the proof" store/map.rs 'if needs_confirmation {' 'if needs_confirmation || true {'
+mutation "short-lived pods displace those known for long" src/core/store/proof.rs 'self.seen.remove(EVICTION_INDEX);' 'self.seen.pop();' --lib proof::
+expiry "a deleted short-lived key leaves a lasting tombstone" src/core/store/map.rs 'ephemeral(true);' 'ephemeral(false);'
 expiry "its tombstone waits for no peer" src/core/store/expiry.rs 'if start_ms < self.confirmed_before_ms' 'if start_ms < u64::MAX'

@@ -1,5 +1,17 @@
-//! Whether this node is *isolated*: cut off for so long that its peers may have purged tombstones
-//! which it has never seen.
+//! Notices that this node may have missed deletions.
+//!
+//! A node is *isolated* if it was cut off for so long that its peers may have purged tombstones
+//! which it has never seen. It then needs a [proof](super::proof) of which keys were deleted.
+//!
+//! A process may also have been *halted*: stopped or frozen for a while, and then resumed. Records
+//! that waited in its sockets meanwhile look like fresh writes, although their keys may have been
+//! deleted and purged since.
+
+/// A running process calls [`Halts::observe`] at least this often.
+pub const HEARTBEAT_MS: u64 = 1_000;
+
+/// A longer gap between two heartbeats means that the process was halted.
+const MAX_HEARTBEAT_GAP_MS: u64 = HEARTBEAT_MS * 3 / 2;
 
 /// When the latest complete exchange that we opened began. Its start counts and not its end,
 /// because a halted process may read the last message much later.
@@ -29,6 +41,26 @@ impl LastComplete {
         let by_wall_clock_ms = wall_ms.saturating_sub(self.wall_ms);
         let passed_ms = by_uptime_ms.max(by_wall_clock_ms);
         passed_ms > tombstone_ttl_ms / 2
+    }
+}
+
+/// Finds halts as gaps between heartbeats. All times are uptimes.
+#[derive(Default)]
+pub struct Halts {
+    last_heartbeat_ms: u64,
+    resumed_at_ms: u64,
+}
+
+impl Halts {
+    /// Records a heartbeat. Returns the uptime at which the latest halt ended, or 0 if there was
+    /// none. Connections from before that time must be closed unread.
+    pub fn observe(&mut self, uptime_ms: u64) -> u64 {
+        if uptime_ms > self.last_heartbeat_ms + MAX_HEARTBEAT_GAP_MS {
+            self.resumed_at_ms = uptime_ms;
+        }
+        self.last_heartbeat_ms = self.last_heartbeat_ms.max(uptime_ms);
+
+        self.resumed_at_ms
     }
 }
 

@@ -1,25 +1,21 @@
 //! The sorted index of the keys, which serves everything that reads or deletes by key prefix.
 //!
 //! The keys that have a value are divided into *ranges* of a few dozen neighbours. A range holds a
-//! [`Handle`] for each of its keys instead of a copy, so the index takes about 8 bytes a key.
-//! Within a range the handles are unsorted: a write need not read any other key, and a reader sorts
-//! just what it returns.
+//! [handle](super::shards::Handle) for each of its keys instead of a copy, so the index takes about
+//! 8 bytes a key. Within a range the handles are unsorted: a write need not read any other key, and
+//! a reader sorts just what it returns.
 //!
 //! The order is built when it is first needed, in short steps that go through the hash tables by
 //! ascending hash. From then on it follows every change.
 
-mod list_digest;
-mod ranges;
-mod walk;
-
-pub use walk::InOrder;
-
+use super::defaults::Defaults;
+use super::digest::Digest;
 use super::entry::Entry;
 use super::prefetch::visit_prefetched;
-use super::shards::{Handle, Shard, shard_of};
-use list_digest::list_digest;
-use ranges::{Place, Range, Ranges};
+use super::ranges::{Place, Range, Ranges};
+use super::shards::Shards;
 use std::cell::Cell;
+use std::cmp::Ordering;
 
 /// A range of this many keys is split. A reader takes whole ranges, so it visits at most this many
 /// unwanted keys at each end of a prefix.
@@ -35,6 +31,9 @@ const ENTRIES_PER_STEP: usize = 256;
 /// all bounds together take more than the quota divided by this number, the order is discarded, and
 /// built anew when it is next needed. The bounds of a new order always take less.
 const QUOTA_PER_BOUND_BYTE: u64 = 8;
+
+/// Sorts after every character, since UTF-8 never uses this byte.
+const AFTER_ALL_TEXT: u8 = 0xff;
 
 pub struct Order {
     extent: Extent,
@@ -72,7 +71,7 @@ impl Order {
     }
 
     /// Takes one step of the build, if there is one left. Returns whether the order has all keys.
-    pub fn extend(&mut self, shards: &[Shard]) -> bool {
+    pub fn extend(&mut self, shards: &Shards) -> bool {
         let step_ends_at = self.visited() + ENTRIES_PER_STEP as u64;
         while let Extent::Below(first_hash) = self.extent {
             if self.visited() >= step_ends_at {
@@ -83,9 +82,9 @@ impl Order {
         true
     }
 
-    /// Adds the keys whose hashes lie between `first_hash` and the end of its [`Shard::slice_at`].
-    fn add_slice(&mut self, shards: &[Shard], first_hash: u64) {
-        let shard = &shards[shard_of(first_hash)];
+    /// Adds the keys whose hashes lie between `first_hash` and the end of its slice.
+    fn add_slice(&mut self, shards: &Shards, first_hash: u64) {
+        let shard = shards.shard(first_hash);
         let slice = shard.slice_at(first_hash);
 
         let mut in_overfull_ranges = Vec::new();
@@ -97,7 +96,7 @@ impl Order {
             }
 
             let place = self.ranges.find(entry.key_bytes());
-            self.ranges.add(place, shard.handle(hash), list_digest(entry));
+            self.ranges.add(place, shards.handle(hash), list_digest(entry));
             if self.ranges.handles(place).len() > MAX_RANGE_KEYS {
                 in_overfull_ranges.push(entry);
             }
@@ -125,7 +124,7 @@ impl Order {
     /// Follows the change of one key. A `new` entry must not be in its table yet.
     pub fn note_change(
         &mut self,
-        shards: &[Shard],
+        shards: &Shards,
         hash: u64,
         old: Option<&Entry>,
         new: Option<&Entry>,
@@ -134,7 +133,7 @@ impl Order {
             return;
         }
 
-        let handle = shards[shard_of(hash)].handle(hash);
+        let handle = shards.handle(hash);
         let is_value = |entry: &&Entry| !entry.is_tombstone();
         match (old.filter(is_value), new.filter(is_value)) {
             (None, None) => {}
@@ -160,7 +159,7 @@ impl Order {
     }
 
     /// Splits the range of a key until it has room, and returns the place of the key's range.
-    fn make_room(&mut self, shards: &[Shard], key: &[u8]) -> Place {
+    fn make_room(&mut self, shards: &Shards, key: &[u8]) -> Place {
         loop {
             let place = self.ranges.find(key);
             if self.ranges.handles(place).len() < MAX_RANGE_KEYS {
@@ -171,7 +170,7 @@ impl Order {
     }
 
     /// Splits a range in two, near its middle.
-    fn split(&mut self, shards: &[Shard], place: Place) {
+    fn split(&mut self, shards: &Shards, place: Place) {
         let mut entries = Vec::with_capacity(MAX_RANGE_KEYS);
         self.read_sorted(shards, place, &|entry| self.covers(entry.hash()), &mut entries);
 
@@ -189,8 +188,7 @@ impl Order {
 
         let mut upper = Range::new(bound);
         for entry in &entries[first_upper..] {
-            let hash = entry.hash();
-            upper.add(shards[shard_of(hash)].handle(hash), list_digest(entry));
+            upper.add(shards.handle(entry.hash()), list_digest(entry));
         }
         self.ranges.split(place, upper);
     }
@@ -207,11 +205,33 @@ impl Order {
         }
     }
 
+    /// The sum of the [`list_digest`]s of the values whose keys start with `prefix`. Only the ranges
+    /// at the two ends of the prefix are read.
+    pub fn digest(&self, shards: &Shards, prefix: &str) -> Digest {
+        let end_of_prefix = [prefix.as_bytes(), &[AFTER_ALL_TEXT]].concat();
+        let mut digest = self.digest_below(shards, &end_of_prefix);
+        digest.subtract(self.digest_below(shards, prefix.as_bytes()));
+        digest
+    }
+
+    /// The digest of all values whose keys sort before `end`.
+    fn digest_below(&self, shards: &Shards, end: &[u8]) -> Digest {
+        let place = self.ranges.find(end);
+
+        let mut below = Vec::with_capacity(MAX_RANGE_KEYS);
+        let is_below = |entry: &Entry| entry.key_bytes() < end;
+        self.read_sorted(shards, place, &is_below, &mut below);
+
+        let mut digest: Digest = below.into_iter().map(list_digest).sum();
+        digest.join(self.ranges.digest_before(place));
+        digest
+    }
+
     /// Replaces the contents of `sorted` with the wanted values of one range, in the order of their
     /// keys.
     fn read_sorted<'a>(
         &self,
-        shards: &'a [Shard],
+        shards: &'a Shards,
         place: Place,
         is_wanted: &dyn Fn(&Entry) -> bool,
         sorted: &mut Vec<&'a Entry>,
@@ -221,7 +241,7 @@ impl Order {
 
         // A handle leads to its own entry, and now and then to others as well. Those are skipped if
         // they are outside the range. If they are inside, they are met twice but inserted once.
-        let candidates = handles.iter().flat_map(|&handle| Handle::candidates(handle, shards));
+        let candidates = handles.iter().flat_map(|&handle| shards.candidates(handle));
         let (start, end) = self.ranges.bounds(place);
 
         sorted.clear();
@@ -239,6 +259,133 @@ impl Order {
     }
 }
 
+/// The keys that start with `prefix` and sort after `after`.
+#[derive(Clone, Copy)]
+pub struct Span<'a> {
+    prefix: &'a [u8],
+    after: Option<&'a [u8]>,
+}
+
+impl<'a> Span<'a> {
+    pub fn new(prefix: &'a str, after: Option<&'a str>) -> Self {
+        Self { prefix: prefix.as_bytes(), after: after.map(str::as_bytes) }
+    }
+
+    pub fn contains(self, entry: &Entry) -> bool {
+        let key = entry.key_bytes();
+        key.starts_with(self.prefix) && self.after.is_none_or(|after| after < key)
+    }
+
+    /// The part of a sorted list that lies in the span.
+    pub fn within(self, sorted: &[Entry]) -> &[Entry] {
+        let is_before = |entry: &Entry| {
+            let key = entry.key_bytes();
+            key < self.prefix || self.after.is_some_and(|after| key <= after)
+        };
+        let rest = &sorted[sorted.partition_point(is_before)..];
+        &rest[..rest.partition_point(|entry| self.contains(entry))]
+    }
+}
+
+/// An iterator over the values of a span, in the order of their keys. It reads one range at a time,
+/// and mixes in the defaults.
+pub struct Walk<'a> {
+    order: &'a Order,
+    shards: &'a Shards,
+    span: Span<'a>,
+    /// Values that have expired by this time are left out.
+    now_ms: u64,
+    next_range: Option<Place>,
+    /// What is left of the current range, in reverse, so that the next value can be popped.
+    values: Vec<&'a Entry>,
+    /// The defaults that are still to come.
+    defaults: &'a [Entry],
+}
+
+impl<'a> Walk<'a> {
+    pub(super) fn new(
+        order: &'a Order,
+        shards: &'a Shards,
+        defaults: &'a Defaults,
+        span: Span<'a>,
+        now_ms: u64,
+    ) -> Self {
+        let start = span.prefix.max(span.after.unwrap_or_default());
+        Self {
+            order,
+            shards,
+            span,
+            now_ms,
+            next_range: Some(order.ranges.find(start)),
+            values: Vec::with_capacity(MAX_RANGE_KEYS),
+            defaults: span.within(defaults.sorted()),
+        }
+    }
+
+    /// The next stored value. Reads further ranges until it finds one.
+    fn peek_value(&mut self) -> Option<&'a Entry> {
+        let Self { order, shards, .. } = *self;
+        while self.values.is_empty() {
+            let place = self.next_range?;
+            let is_wanted =
+                |entry: &Entry| self.span.contains(entry) && entry.has_value(self.now_ms);
+            order.read_sorted(shards, place, &is_wanted, &mut self.values);
+            self.values.reverse();
+
+            // The next range starts at `end`, which sorts after the bare prefix. Unless `end` has
+            // the prefix, it also sorts after all keys with the prefix, and the walk is over.
+            let (_, end) = order.ranges.bounds(place);
+            let goes_on = end.is_some_and(|end| end.starts_with(self.span.prefix));
+            self.next_range = if goes_on { order.ranges.next(place) } else { None };
+        }
+        self.values.last().copied()
+    }
+}
+
+impl<'a> Iterator for Walk<'a> {
+    type Item = &'a Entry;
+
+    fn next(&mut self) -> Option<&'a Entry> {
+        let value = self.peek_value();
+        let Some((default, later_defaults)) = self.defaults.split_first() else {
+            return self.values.pop();
+        };
+
+        let default_to_value = match value {
+            Some(value) => default.key_bytes().cmp(value.key_bytes()),
+            None => Ordering::Less,
+        };
+        match default_to_value {
+            Ordering::Less => {
+                self.defaults = later_defaults;
+                Some(default)
+            }
+            // A value hides the default of its key.
+            Ordering::Equal => {
+                self.defaults = later_defaults;
+                self.values.pop()
+            }
+            Ordering::Greater => self.values.pop(),
+        }
+    }
+}
+
+/// What one value adds to the digest of a list, from which the API makes the list's `ETag`.
+///
+/// It is a hash of the key and the version. The version alone would not do: writes over versions
+/// from a fast clock can give two keys the same one, and the two would cancel out.
+pub fn list_digest(entry: &Entry) -> Digest {
+    let writer = u64::from(entry.version.node).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    Digest { xor: mix(entry.hash() ^ entry.version.time ^ writer), count: 1 }
+}
+
+/// The finalizer of SplitMix64.
+fn mix(mut mixed: u64) -> u64 {
+    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    mixed ^ (mixed >> 31)
+}
+
 /// How many bytes the two keys have in common at their start.
 fn common_prefix_len(left: &[u8], right: &[u8]) -> usize {
     left.iter().zip(right).take_while(|(left, right)| left == right).count()
@@ -246,35 +393,48 @@ fn common_prefix_len(left: &[u8], right: &[u8]) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use crate::core::store::{Limits, Store};
+    use super::*;
+    use crate::core::store::{Version, key_hash};
+
+    const QUOTA: u64 = 1 << 20;
+
+    fn put(order: &mut Order, shards: &mut Shards, key: &str) {
+        let entry = Entry::lasting(key, Version::new(1, 2, 3), []);
+        order.note_change(shards, key_hash(key), None, Some(&entry));
+        shards.replace(key_hash(key), entry);
+    }
 
     #[test]
     fn the_bounds_of_keys_that_are_gone_do_not_pile_up() {
-        const QUOTA: u64 = 1 << 20;
-        let mut store = Store::new(1, 1, Limits { max_store_bytes: QUOTA, tombstone_ttl_ms: 1 });
+        let mut shards = Shards::new(1, QUOTA);
+        let mut order = Order::new(QUOTA);
         let mut was_discarded = false;
 
         // In each round, long keys cause a split with a long bound. They are then removed, but
         // short keys on both sides keep the two ranges from being joined.
         for round in 0..60 {
-            let _ = store.in_order();
+            while !order.extend(&shards) {}
             let long_key = |number| format!("{round:02}/m{}{number:02}", "-".repeat(5_000));
             for number in 0..65 {
-                let _ = store.put(&long_key(number), Vec::new(), None, 1);
+                put(&mut order, &mut shards, &long_key(number));
             }
             for number in 0..25 {
-                let _ = store.put(&format!("{round:02}/a{number}"), Vec::new(), None, 1);
-                let _ = store.put(&format!("{round:02}/z{number}"), Vec::new(), None, 1);
+                put(&mut order, &mut shards, &format!("{round:02}/a{number}"));
+                put(&mut order, &mut shards, &format!("{round:02}/z{number}"));
             }
-            for number in 0..65 {
-                store.purge(&long_key(number));
+            for key in (0..65).map(long_key) {
+                let old = shards.remove(key_hash(&key), key.as_bytes());
+                order.note_change(&shards, key_hash(&key), old.as_ref(), None);
             }
 
-            assert!(store.order.ranges.bound_bytes() as u64 <= QUOTA / 8);
-            was_discarded |= store.order.extent != super::Extent::All;
+            assert!(order.ranges.bound_bytes() as u64 <= QUOTA / 8);
+            was_discarded |= order.extent != Extent::All;
         }
-
         assert!(was_discarded);
-        assert_eq!(store.in_order().values("", None, 1).count(), 60 * 50);
+
+        while !order.extend(&shards) {}
+        let no_defaults = Defaults::default();
+        let walk = Walk::new(&order, &shards, &no_defaults, Span::new("", None), 1);
+        assert_eq!(walk.count(), 60 * 50);
     }
 }

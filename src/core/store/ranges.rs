@@ -1,12 +1,11 @@
-//! The sorted list of the order's *ranges*, each of which refers to a few dozen neighbouring keys.
+//! The sorted list of the [order](super::order)'s ranges, each with a few dozen neighbouring keys.
 //!
 //! The list is divided into *groups*, so that inserting a range moves only a few others. Each range
 //! and each group keeps the digest of its values. The digest of all keys with some prefix is then a
 //! short sum.
 
-use super::list_digest::sum;
-use crate::core::store::digest::Digest;
-use crate::core::store::shards::Handle;
+use super::digest::Digest;
+use super::shards::Handle;
 
 /// A larger group is split.
 const MAX_GROUP_RANGES: usize = 128;
@@ -51,7 +50,7 @@ struct Group {
 
 impl Group {
     fn new(ranges: Vec<Range>) -> Self {
-        Self { digest: sum(ranges.iter().map(Range::digest)), ranges }
+        Self { digest: ranges.iter().map(Range::digest).sum(), ranges }
     }
 }
 
@@ -120,7 +119,7 @@ impl Ranges {
     pub fn digest_before(&self, Place { group, range }: Place) -> Digest {
         let groups = self.groups[..group].iter().map(|group| group.digest);
         let ranges = self.groups[group].ranges[..range].iter().map(Range::digest);
-        sum(groups.chain(ranges))
+        groups.chain(ranges).sum()
     }
 
     pub fn add(&mut self, place: Place, handle: Handle, digest: Digest) {

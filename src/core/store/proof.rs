@@ -1,0 +1,571 @@
+//! Keeps a node that was cut off for long from bringing deleted keys back.
+//!
+//! An isolated node may hold values whose tombstones the others have already purged. It drops a
+//! value that a peer lacks, but only if the peer provably had it:
+//!
+//! 1. The node announces that it is isolated ([`LastComplete`](super::LastComplete)).
+//! 2. The peer lists processes, each with a revision at which the peer had received all entries of
+//!    that process ([`SeenRevisions`]).
+//! 3. The list proves that the peer had the value if it names either
+//!    - the node itself, with a revision at which the value existed ([`Checkpoints`]), or
+//!    - another process, with a revision at which that process had the value ([`Receipts`]).
+//!
+//! Two things can make such a proof false, so they limit it:
+//!
+//! - A peer with a fast clock lacks values that it has expired early. So a value with a TTL is
+//!   never dropped.
+//! - A process whose virtual machine is reverted to a snapshot counts its revisions a second time,
+//!   for other changes. So what a process has counted on its own proves nothing: it drops only
+//!   values that were confirmed before its absence, and vouches only for receipts that it remembers
+//!   giving. Its receipts are void for those who have seen its revision go back.
+//!
+//! Without this proof the two merge as usual: a deleted key may return, but no live key is lost.
+//!
+//! Anybody can open an exchange with us. So only the exchanges that we opened record revisions,
+//! drop values or end an isolation. In an incoming exchange, a value that the proof covers is kept
+//! but not sent. All that a caller can achieve is that we count as [in touch](super::expiry), and so
+//! purge tombstones when their TTL ends instead of keeping them longer.
+
+use super::entry::{Entry, EntryState};
+use super::unsaved::Urgency;
+use super::version::Version;
+
+/// The most processes remembered.
+pub const MAX_SEEN: usize = 1024;
+
+/// The place in a full list whose process is forgotten when a new one needs the room.
+const EVICTION_INDEX: usize = MAX_SEEN / 2;
+
+/// The most checkpoints kept. Older ones lie further apart. Even among a million revisions, the gap
+/// before a checkpoint is at most half of the checkpoint's *age*: the number of revisions since.
+pub const MAX_CHECKPOINTS: usize = 64;
+
+/// Ratios are compared as integers, in parts of this number.
+const RATIO_SCALE: u64 = 1 << 16;
+
+/// The most receipts kept, each from another process.
+pub const MAX_RECEIPTS: usize = 16;
+
+/// Nobody has seen a process at this revision, yet the journal of every release can hold it.
+const UNREACHABLE_REVISION: u64 = 1 << 62;
+
+/// What a store knows about who has had which entries.
+#[derive(Default)]
+pub struct Proof {
+    /// Up to which revisions we have had everything of other processes.
+    pub seen_revisions: SeenRevisions,
+    /// Since when we have had our entries.
+    pub(crate) checkpoints: Checkpoints,
+    /// Which peers have had our entries.
+    pub receipts: Receipts,
+}
+
+/// A process id, and a revision of that process's store.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct NodeRevision {
+    pub node: u32,
+    pub revision: u64,
+}
+
+impl Proof {
+    /// Notes that an entry was written or merged, which no checkpoint or receipt so far covers.
+    pub(super) fn note_unconfirmed(&mut self, entry: &Entry) {
+        self.checkpoints.note_stored(entry.version);
+        self.receipts.note_stored(entry.version);
+
+        if entry.state() == EntryState::Lasting {
+            self.receipts.unconfirmed = self.receipts.unconfirmed.max(Some(entry.version));
+        }
+    }
+
+    /// Records that the peer `node`, at its `revision`, has had everything up to `our_revision`.
+    pub fn record_receipt(&mut self, node: u32, revision: u64, our_revision: u64) {
+        let Some(checkpoint) = self.checkpoints.at(our_revision) else { return };
+
+        // A peer whose revision has gone back was reverted. Others may have seen it at any of its
+        // revisions before that, so none of its receipts proves anything from now on.
+        let is_later = |earlier: &Receipt| earlier.node == node && earlier.revision > revision;
+        let was_reverted = self.receipts.all().iter().any(is_later);
+        let revision = if was_reverted { UNREACHABLE_REVISION } else { revision };
+
+        self.receipts.record(Receipt { node, revision, oldest_since: checkpoint.oldest_since });
+    }
+
+    /// Records that we have told a peer that we have had its entries by our `revision`.
+    pub fn record_receipt_given(&mut self, revision: u64) {
+        self.receipts.last_given = revision;
+    }
+
+    /// The seen revisions, after our `own`.
+    pub(super) fn seen_including(&self, own: NodeRevision) -> Vec<NodeRevision> {
+        let others = self.seen_revisions.all().filter(|other| other.node != own.node);
+
+        let mut seen: Vec<_> = std::iter::once(own).chain(others).collect();
+        if seen.len() > MAX_SEEN {
+            seen.remove(EVICTION_INDEX);
+        }
+        seen
+    }
+
+    /// The same list for a peer. Our own revision in it has only to match the receipts that we have
+    /// given. Any later one is from before this process was reverted, and must not match.
+    pub(super) fn seen_for_peer(&self, own_node: u32) -> Vec<NodeRevision> {
+        self.seen_including(NodeRevision { node: own_node, revision: self.receipts.last_given })
+    }
+
+    /// How soon what we have learned should be on disk.
+    pub(super) fn urgency(&self) -> Urgency {
+        let of_seen =
+            if self.seen_revisions.is_unsaved { Urgency::Eventually } else { Urgency::Never };
+        of_seen.max(self.receipts.urgency)
+    }
+
+    pub(super) fn mark_saved(&mut self) {
+        self.seen_revisions.is_unsaved = false;
+        self.receipts.urgency = Urgency::Never;
+    }
+}
+
+/// For each process id, a revision of its store up to which this node has had everything: each
+/// entry that the process held then, or a newer one for the key, has been in our store.
+///
+/// The list is filled from both ends and evicts in the middle. Processes met lately are at the
+/// front. Those known for long are at the back, so that no number of short-lived pods displaces
+/// them. Peers and files get the list in this order.
+#[derive(Default)]
+pub struct SeenRevisions {
+    seen: Vec<Seen>,
+    /// Whether the list has changed since it was last written to disk.
+    is_unsaved: bool,
+}
+
+struct Seen {
+    node: u32,
+    revision: u64,
+    /// When the process first responded to us, if it ever did.
+    met_at_uptime_ms: Option<u64>,
+}
+
+impl SeenRevisions {
+    /// Records that we have everything that `node` had at `revision`.
+    pub fn record(&mut self, node: u32, revision: u64) {
+        if self.revision_of(node) != Some(revision) {
+            self.is_unsaved = true;
+        }
+
+        match self.index_of(node) {
+            Some(index) => {
+                self.seen[index].revision = revision;
+                // A process in the back half stays there, out of the way of new processes.
+                if index < EVICTION_INDEX {
+                    self.move_to_front(index);
+                }
+            }
+            None => {
+                if self.seen.len() == MAX_SEEN {
+                    self.seen.remove(EVICTION_INDEX);
+                }
+                self.seen.insert(0, Seen { node, revision, met_at_uptime_ms: None });
+            }
+        }
+    }
+
+    /// Notes that a recorded process has responded to us. It counts as long known if its first
+    /// response was at least `long_known_after_ms` ago.
+    pub(super) fn note_response(&mut self, node: u32, uptime_ms: u64, long_known_after_ms: u64) {
+        let Some(index) = self.index_of(node) else { return };
+
+        let met_at_ms = *self.seen[index].met_at_uptime_ms.get_or_insert(uptime_ms);
+        if uptime_ms.saturating_sub(met_at_ms) >= long_known_after_ms {
+            self.move_to_back(index);
+        }
+    }
+
+    /// Adopts the list of a peer whose entries we now hold in full. Evicts none of our own.
+    pub fn inherit(&mut self, inherited: &[NodeRevision]) {
+        for &NodeRevision { node, revision } in inherited {
+            match self.index_of(node) {
+                Some(index) if self.seen[index].revision < revision => {
+                    self.seen[index].revision = revision;
+                    self.is_unsaved = true;
+                }
+                None if self.seen.len() < MAX_SEEN => {
+                    self.seen.push(Seen { node, revision, met_at_uptime_ms: None });
+                    self.is_unsaved = true;
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Adopts revisions from disk.
+    pub fn restore(&mut self, saved: &[NodeRevision]) {
+        self.inherit(saved);
+
+        // `inherit` skips the processes that do not fit. A snapshot's list always fits, so those
+        // come from the journal, and are recent enough to evict others.
+        for &NodeRevision { node, revision } in saved {
+            if self.index_of(node).is_none() {
+                self.record(node, revision);
+            }
+        }
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = NodeRevision> {
+        self.seen.iter().map(|seen| NodeRevision { node: seen.node, revision: seen.revision })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.seen.is_empty()
+    }
+
+    pub fn revision_of(&self, node: u32) -> Option<u64> {
+        self.index_of(node).map(|index| self.seen[index].revision)
+    }
+
+    fn index_of(&self, node: u32) -> Option<usize> {
+        self.seen.iter().position(|seen| seen.node == node)
+    }
+
+    fn move_to_front(&mut self, index: usize) {
+        self.seen[..=index].rotate_right(1);
+    }
+
+    fn move_to_back(&mut self, index: usize) {
+        self.seen[index..].rotate_left(1);
+    }
+}
+
+#[derive(Clone, Copy)]
+pub struct Checkpoint {
+    pub revision: u64,
+    /// The oldest version that was stored after that revision, if any was.
+    pub oldest_since: Option<Version>,
+}
+
+/// Tells whether an entry already existed at an earlier revision of this store.
+///
+/// Entries do not record the revision at which they were stored, since that would cost memory for
+/// each of them. Instead, a checkpoint records the oldest version that was stored after its
+/// revision. Any entry with an even older version must have been there before.
+#[derive(Default)]
+pub struct Checkpoints {
+    by_revision: Vec<Checkpoint>,
+}
+
+impl Checkpoints {
+    /// Whether a current entry with this version existed at `revision`. False if in doubt.
+    pub fn existed_at(&self, revision: u64, version: Version) -> bool {
+        let Some(checkpoint) = self.at(revision) else { return false };
+        checkpoint.oldest_since.is_none_or(|oldest| version < oldest)
+    }
+
+    /// A time such that all current entries written before it existed at `revision`.
+    pub(super) fn all_existed_before_ms(&self, revision: u64) -> u64 {
+        match self.at(revision) {
+            Some(Checkpoint { oldest_since: Some(oldest), .. }) => oldest.ms(),
+            // Nothing was stored since.
+            Some(Checkpoint { oldest_since: None, .. }) => u64::MAX,
+            // Without a checkpoint, nothing is certain.
+            None => 0,
+        }
+    }
+
+    /// The latest checkpoint that is no later than `revision`.
+    pub fn at(&self, revision: u64) -> Option<&Checkpoint> {
+        self.all().iter().rfind(|checkpoint| checkpoint.revision <= revision)
+    }
+
+    pub fn all(&self) -> &[Checkpoint] {
+        &self.by_revision
+    }
+
+    fn last_revision(&self) -> Option<u64> {
+        self.all().last().map(|checkpoint| checkpoint.revision)
+    }
+
+    /// Follows a save on disk at this revision, and returns the revision from which to count on.
+    ///
+    /// Most saves come without checkpoints. The earlier ones then stay, since noting the save's
+    /// records has kept them up to date.
+    pub fn resume(&mut self, revision: u64, saved: &[Checkpoint]) -> u64 {
+        if !saved.is_empty() {
+            self.by_revision = saved.to_vec();
+        }
+
+        let revision = revision.max(self.last_revision().unwrap_or(0));
+        self.set(revision);
+        revision
+    }
+
+    /// Records that an entry with this version was written or merged.
+    pub fn note_stored(&mut self, version: Version) {
+        for checkpoint in self.by_revision.iter_mut().rev() {
+            // What was stored after this checkpoint was also stored after all earlier ones. So if
+            // this checkpoint needs no update, neither do they.
+            if checkpoint.oldest_since.is_some_and(|oldest| oldest <= version) {
+                break;
+            }
+            checkpoint.oldest_since = Some(version);
+        }
+    }
+
+    /// Sets a checkpoint at the store's current revision.
+    pub(super) fn set(&mut self, revision: u64) {
+        if self.last_revision() == Some(revision) {
+            return;
+        }
+
+        if self.by_revision.len() == MAX_CHECKPOINTS {
+            self.drop_one(revision);
+        }
+        self.by_revision.push(Checkpoint { revision, oldest_since: None });
+    }
+
+    /// Drops the checkpoint that leaves the smallest gap relative to its age. The first one stays.
+    fn drop_one(&mut self, current_revision: u64) {
+        let checkpoints = &mut self.by_revision;
+        let relative_gap = |&index: &usize| {
+            let before = checkpoints[index - 1].revision;
+            let after = checkpoints.get(index + 1).map_or(current_revision, |next| next.revision);
+            let age = current_revision - before;
+            (after - before).saturating_mul(RATIO_SCALE) / age
+        };
+
+        if let Some(index) = (1..checkpoints.len()).min_by_key(relative_gap) {
+            checkpoints.remove(index);
+        }
+    }
+}
+
+/// A peer's confirmation that it had our entries by a certain revision of its own.
+///
+/// Any other node that has had everything of that peer up to that revision has therefore had our
+/// entries too, even if it never met us. If it lacks one of them now, the key was deleted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Receipt {
+    /// The peer's process id.
+    pub node: u32,
+    /// The peer's revision once it had our entries.
+    pub revision: u64,
+    /// The oldest version that we have stored since. Only older entries are certain to be covered.
+    pub oldest_since: Option<Version>,
+}
+
+impl Receipt {
+    /// Whether the peer had our current entry with this version. False if in doubt.
+    pub fn covers(&self, version: Version) -> bool {
+        self.oldest_since.is_none_or(|oldest| version < oldest)
+    }
+}
+
+/// The latest receipt of each of the peers that confirmed last.
+#[derive(Default)]
+pub struct Receipts {
+    /// The least recent first.
+    receipts: Vec<Receipt>,
+    /// How soon the latest receipts should be on disk.
+    urgency: Urgency,
+    /// The newest value without a TTL that no receipt covers yet.
+    unconfirmed: Option<Version>,
+    /// Our revision in the last receipt that we have given to a peer.
+    pub(crate) last_given: u64,
+}
+
+impl Receipts {
+    /// Adds a receipt, in place of the same peer's earlier one or, if there is no room, the oldest.
+    pub fn record(&mut self, receipt: Receipt) {
+        let replaced = match self.receipts.iter().position(|old| old.node == receipt.node) {
+            Some(index) => Some(self.receipts.remove(index)),
+            None if self.receipts.len() == MAX_RECEIPTS => Some(self.receipts.remove(0)),
+            None => None,
+        };
+        self.receipts.push(receipt);
+
+        // An idle node gets a new receipt in every exchange, and must not keep the disk busy. If
+        // the replaced receipt still covered all our entries, the new one is not worth a write.
+        let replaced_covered_all = replaced.is_some_and(|old| old.oldest_since.is_none());
+        if !replaced_covered_all {
+            self.urgency = self.urgency.max(Urgency::Eventually);
+        }
+
+        // After a crash, a value can be proved deleted only if a receipt for it was saved.
+        if self.unconfirmed.take_if(|version| receipt.covers(*version)).is_some() {
+            self.urgency = Urgency::Shortly;
+        }
+    }
+
+    /// The version up to which any receipt covers our entries, of which none exceeds `newest`.
+    pub fn confirmed_up_to(&self, newest: Version) -> Option<Version> {
+        let bound = |receipt: &Receipt| receipt.oldest_since.map_or(newest, Version::just_below);
+        self.receipts.iter().map(bound).max()
+    }
+
+    /// Records that an entry with this version was written or merged.
+    pub fn note_stored(&mut self, version: Version) {
+        for receipt in &mut self.receipts {
+            if receipt.covers(version) {
+                receipt.oldest_since = Some(version);
+            }
+        }
+    }
+
+    pub fn all(&self) -> &[Receipt] {
+        &self.receipts
+    }
+
+    /// The receipt that also holds for a peer which has had everything up to `seen`.
+    pub fn implied_by(&self, seen: NodeRevision) -> Option<&Receipt> {
+        self.receipts
+            .iter()
+            .find(|receipt| receipt.node == seen.node && receipt.revision <= seen.revision)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    const FLOOD_SIZE: u32 = 2 * MAX_SEEN as u32;
+
+    /// Records more processes than the list can hold.
+    fn flood(seen: &mut SeenRevisions, first_node: u32) {
+        for node in first_node..first_node + FLOOD_SIZE {
+            seen.record(node, 1);
+        }
+    }
+
+    #[test]
+    fn the_latest_exchange_with_a_process_counts() {
+        let mut seen = SeenRevisions::default();
+        seen.record(1, 5);
+        seen.record(2, 7);
+        seen.record(1, 6);
+
+        assert_eq!(seen.revision_of(1), Some(6));
+        assert_eq!(seen.revision_of(2), Some(7));
+        assert_eq!(seen.revision_of(3), None);
+    }
+
+    #[test]
+    fn an_inherited_list_lowers_no_revision_and_evicts_no_process() {
+        let mut seen = SeenRevisions::default();
+        seen.record(1, 5);
+        seen.inherit(&[
+            NodeRevision { node: 1, revision: 4 },
+            NodeRevision { node: 2, revision: 9 },
+        ]);
+        seen.inherit(&[NodeRevision { node: 1, revision: 8 }]);
+        assert_eq!(seen.revision_of(1), Some(8));
+        assert_eq!(seen.revision_of(2), Some(9));
+
+        flood(&mut seen, 10_000);
+        seen.inherit(&[NodeRevision { node: 3, revision: 1 }]);
+        assert_eq!(seen.all().count(), MAX_SEEN);
+        assert_eq!(seen.revision_of(3), None);
+    }
+
+    #[test]
+    fn short_lived_processes_displace_only_one_another() {
+        const LONG_MS: u64 = 100;
+        const SHORT_LIVED: u32 = 1;
+        const LONG_KNOWN: u32 = 2;
+
+        let mut seen = SeenRevisions::default();
+        flood(&mut seen, 10_000);
+        for (node, known_for_ms) in [(SHORT_LIVED, LONG_MS - 1), (LONG_KNOWN, LONG_MS)] {
+            seen.record(node, 1);
+            seen.note_response(node, 5_000, LONG_MS);
+            seen.note_response(node, 5_000 + known_for_ms, LONG_MS);
+        }
+
+        // The protection also holds on a node that has inherited the list.
+        let mut inherited = SeenRevisions::default();
+        inherited.inherit(&Vec::from_iter(seen.all()));
+        inherited.record(LONG_KNOWN, 2);
+        flood(&mut inherited, 20_000);
+
+        assert_eq!(inherited.revision_of(SHORT_LIVED), None);
+        assert_eq!(inherited.revision_of(LONG_KNOWN), Some(2));
+        let oldest_in_front_half = 20_000 + FLOOD_SIZE - EVICTION_INDEX as u32;
+        assert_eq!(inherited.revision_of(oldest_in_front_half), Some(1));
+    }
+
+    fn version(ms: u64) -> Version {
+        Version::new(ms, 0, 1)
+    }
+
+    #[test]
+    fn an_entry_older_than_all_changes_since_a_checkpoint_was_there() {
+        let mut checkpoints = Checkpoints::default();
+        assert!(!checkpoints.existed_at(9, version(1)), "nothing is known");
+
+        checkpoints.set(5);
+        assert!(checkpoints.existed_at(5, version(99)));
+        assert!(!checkpoints.existed_at(4, version(1)));
+
+        checkpoints.note_stored(version(50));
+        assert!(checkpoints.existed_at(5, version(49)));
+        assert!(!checkpoints.existed_at(5, version(50)));
+
+        checkpoints.set(6);
+        assert!(checkpoints.existed_at(6, version(50)));
+        assert!(!checkpoints.existed_at(5, version(50)));
+
+        checkpoints.note_stored(version(30));
+        assert!(!checkpoints.existed_at(6, version(30)), "an old entry came late");
+
+        checkpoints.note_stored(version(70));
+        assert!(checkpoints.existed_at(7, version(29)));
+        assert!(!checkpoints.existed_at(7, version(31)));
+    }
+
+    proptest! {
+        #![proptest_config(crate::fixed_seed(64))]
+
+        #[test]
+        fn no_entry_is_said_to_have_existed_before_it_was_stored(
+            changes in prop::collection::vec((1..1_000u64, any::<bool>()), 1..400),
+            questions in prop::collection::vec((0..400u64, 0..400usize), 50),
+        ) {
+            let mut checkpoints = Checkpoints::default();
+            for (revision, &(written_ms, sets_checkpoint)) in (0..).zip(&changes) {
+                if sets_checkpoint {
+                    checkpoints.set(revision);
+                }
+                checkpoints.note_stored(version(written_ms));
+                prop_assert!(checkpoints.all().len() <= MAX_CHECKPOINTS);
+            }
+
+            for (revision, index) in questions {
+                let stored_at = index % changes.len();
+                let (written_ms, _) = changes[stored_at];
+                if checkpoints.existed_at(revision, version(written_ms)) {
+                    prop_assert!((stored_at as u64) < revision);
+                }
+            }
+        }
+
+        #[test]
+        fn what_was_there_is_known_however_many_checkpoints_follow(
+            count in 1..20_000u64,
+            ages in prop::collection::vec(0..20_000u64, 50),
+        ) {
+            // Each entry is dated by the revision at which it is stored.
+            let mut checkpoints = Checkpoints::default();
+            for revision in 0..count {
+                checkpoints.set(revision);
+                checkpoints.note_stored(version(revision));
+            }
+
+            for age in ages {
+                let age = age % count;
+                let revision = count - age;
+                if let Some(long_before) = revision.checked_sub(age / 2 + 2) {
+                    prop_assert!(checkpoints.existed_at(revision, version(long_before)), "{age}");
+                }
+            }
+        }
+    }
+}
