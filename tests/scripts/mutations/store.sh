@@ -118,7 +118,7 @@ mutation "a deletion takes more room than the value did" src/core/store/entry.rs
 mutation "what was received before the drain is not handed over" src/core/store/map.rs \
     'self.hand_over.get_or_insert(self.revision);' 'self.hand_over.get_or_insert(0);' --test core_tests store::writes
 mutation "a write while draining is not handed over" src/core/store/map.rs \
-    'self.hand_over = Some(self.revision);' '' --test core_tests store::writes
+    'if self.is_draining() {' 'if false && self.is_draining() {' --test core_tests store::writes
 mutation "a clock that is set back makes a write look old" src/core/store/clock.rs \
     'self.last = self.last.max(time_at(ms));' 'let _ = ms;' --test core_tests exchange::isolation
 promise "nodes take writes until their drain ends" src/core/store/map.rs 'self.intake = self.intake.max(Intake::ClosedToWrites);' ''
@@ -154,7 +154,7 @@ everywhere "a value expires without a change" src/core/store/changes.rs \
 feed "a deletion from another node is no change" src/core/store/changes.rs \
     'if was_gone && new.is_tombstone() {' 'if new.is_tombstone() && old.is_none_or(|old| old.version != new.version) {'
 news "a peer that falls behind goes unnoticed" store/recent_updates.rs 'number < self.dropped_news_before' 'number == u64::MAX'
-news "a lag is compared key by key" store/explain.rs 'undone == difference' 'undone == difference && false'
+news "a lag is compared key by key" store/recent_updates.rs 'undone == difference' 'undone == difference && false'
 absence "an offline node purges its deletions" store/expiry.rs 'until_ms < uptime_ms' 'false && until_ms < uptime_ms'
 absence "a late deletion is purged at once" store/map.rs 'if is_late &&' 'if false && is_late &&'
 absence "a node does not speak for its own past" store/map.rs 'node: self.node(), revision: self.revision' 'node: self.node(), revision: 0'
