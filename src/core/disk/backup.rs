@@ -1,12 +1,11 @@
 //! Reads a copy of the files for an import: a snapshot of any cluster, and its journal if that
 //! follows in the same input. If a key has several records, the last is the newest.
 
-use super::checksum_reader::ChecksumReader;
-use super::contents::Part;
+use super::contents::{Part, Rejection};
+use super::file_pair::{judge_foreign_journal, read_journal};
 use super::history::History;
 use super::journal::{JournalEnd, JournalReader, is_journal};
-use super::sources::{judge_foreign_journal, read_journal};
-use super::{Rejection, snapshot};
+use super::snapshot::{self, ChecksumReader};
 use crate::core::store::Entry;
 use std::io::{self, BufRead, Read};
 

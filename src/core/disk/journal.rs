@@ -9,8 +9,7 @@
 //! A bad batch at the very end is *torn*: its save never ended, so nothing is lost with it. A bad
 //! batch that something follows is *damage*, and so is a file that does not begin like a journal.
 
-use super::Rejection;
-use super::contents::{Ending, Part, Visitor, read_line, read_messages};
+use super::contents::{Ending, Part, Rejection, Visitor, read_line, read_messages};
 use super::progress::{Progress, parse_number};
 use super::snapshot::CHECKSUM_DIGITS;
 use crate::core::store::{NodeRevision, parse_hex};
@@ -57,23 +56,23 @@ impl JournalEnd {
     }
 
     pub fn append(&mut self, file: &mut dyn Write, batch: &[u8]) -> io::Result<()> {
-        let mut head = String::new();
+        let mut header = String::new();
         if self.is_empty() {
-            head += &format!("{SIGNATURE}{:016x}\n", self.checksum);
+            header += &format!("{SIGNATURE}{:016x}\n", self.checksum);
         }
         let checksum = checksum_of(batch, self.checksum);
-        head += &format!("batch {} {checksum:016x}\n", batch.len());
+        header += &format!("batch {} {checksum:016x}\n", batch.len());
 
         self.checksum = checksum;
-        self.bytes += (head.len() + batch.len()) as u64;
-        file.write_all(head.as_bytes())?;
+        self.bytes += (header.len() + batch.len()) as u64;
+        file.write_all(header.as_bytes())?;
         file.write_all(batch)
     }
 }
 
 /// What reading a journal has found.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Condition {
+pub(super) enum JournalState {
     /// All batches are valid, except perhaps for a torn one.
     Whole,
     Damaged,
@@ -84,13 +83,13 @@ pub(super) struct JournalReader<'a> {
     input: &'a mut dyn BufRead,
     /// The checksum of the snapshot that the first line names, if that line was read and is valid.
     pub snapshot: Option<u64>,
-    condition: Condition,
-    next: Piece,
+    state: JournalState,
+    next: NextBatch,
 }
 
 /// What stands where a batch should.
-enum Piece {
-    Batch(Batch),
+enum NextBatch {
+    Complete(Batch),
     /// The bytes that were read instead of a batch. There are none at the end of the file.
     Rest(Vec<u8>),
 }
@@ -106,7 +105,7 @@ struct Batch {
 /// The process that wrote the previous save. A process names its predecessors only in its first
 /// save, so the reader remembers them for the later saves.
 #[derive(Default)]
-struct Writer {
+struct PreviousWriter {
     node: u32,
     former_ids: Vec<NodeRevision>,
 }
@@ -121,49 +120,53 @@ impl<'a> JournalReader<'a> {
         let digits =
             line.strip_prefix(SIGNATURE.as_bytes()).and_then(|rest| rest.strip_suffix(b"\n"));
         let snapshot = digits.and_then(|digits| parse_hex(digits, CHECKSUM_DIGITS));
-        let condition = if is_garbled(&line) { Condition::Damaged } else { Condition::Whole };
-        Ok(Self { snapshot, condition, ..Self::at_batch(input)? })
+        let state = if is_garbled(&line) { JournalState::Damaged } else { JournalState::Whole };
+        Ok(Self { snapshot, state, ..Self::at_batch(input)? })
     }
 
     /// For an input that is at the start of a batch.
     pub fn at_batch(input: &'a mut dyn BufRead) -> io::Result<Self> {
-        let next = read_piece(input)?;
-        Ok(Self { input, snapshot: None, condition: Condition::Whole, next })
+        let next = read_batch(input)?;
+        Ok(Self { input, snapshot: None, state: JournalState::Whole, next })
     }
 
     /// Whether the journal goes on from this end of an empty one. The first batch shows that even if
     /// the first line is damaged.
     pub fn continues(&self, end: JournalEnd) -> bool {
         self.snapshot == Some(end.checksum)
-            || matches!(&self.next, Piece::Batch(first) if first.is_valid_after(end.checksum))
+            || matches!(&self.next, NextBatch::Complete(first) if first.is_valid_after(end.checksum))
     }
 
     /// Visits the parts of the valid batches that follow `end`, and moves `end` behind them.
     ///
     /// After damage it visits a [`Part::Gap`], and then the valid batches to which the stated lengths
     /// lead. It does not search for further ones, since a value may look like a batch.
-    pub fn replay(self, end: &mut JournalEnd, visit: Visitor<'_>) -> Result<Condition, Rejection> {
-        let Self { input, snapshot, mut condition, mut next } = self;
+    pub fn replay(
+        self,
+        end: &mut JournalEnd,
+        visit: Visitor<'_>,
+    ) -> Result<JournalState, Rejection> {
+        let Self { input, snapshot, mut state, mut next } = self;
         let has_bad_first_line = end.is_empty() && snapshot != Some(end.checksum);
-        let mut writer = Writer::default();
+        let mut writer = PreviousWriter::default();
 
         // After a bad batch, either its stated checksum or its content may be right.
         let mut keys = vec![end.checksum];
         let mut has_gap = false;
         loop {
             let batch = match next {
-                Piece::Batch(batch) => batch,
-                Piece::Rest(rest) => {
+                NextBatch::Complete(batch) => batch,
+                NextBatch::Rest(rest) => {
                     let rest = &mut rest.as_slice().chain(input);
                     let is_damaged = if has_gap { holds_data(rest)? } else { holds_batch(rest)? };
-                    return Ok(if is_damaged { Condition::Damaged } else { condition });
+                    return Ok(if is_damaged { JournalState::Damaged } else { state });
                 }
             };
 
             let is_valid = keys.iter().any(|&key| batch.is_valid_after(key));
             let hides_batch = !is_valid && holds_batch(&mut batch.content.as_slice())?;
             if has_gap || hides_batch || (is_valid && has_bad_first_line) {
-                condition = Condition::Damaged;
+                state = JournalState::Damaged;
             }
 
             if is_valid {
@@ -180,7 +183,7 @@ impl<'a> JournalReader<'a> {
                 *end = JournalEnd { bytes, checksum: batch.stated_checksum };
             }
             drop(batch);
-            next = read_piece(input)?;
+            next = read_batch(input)?;
         }
     }
 }
@@ -203,11 +206,11 @@ fn is_garbled(line: &[u8]) -> bool {
     fixed_bytes.any(|(&found, written)| found != written && found != 0)
 }
 
-fn read_piece(input: &mut dyn BufRead) -> io::Result<Piece> {
+fn read_batch(input: &mut dyn BufRead) -> io::Result<NextBatch> {
     let mut line = Vec::new();
     input.take(MAX_BATCH_LINE_BYTES as u64).read_until(b'\n', &mut line)?;
     let Some((length, stated_checksum)) = parse_batch_line(&line) else {
-        return Ok(Piece::Rest(line));
+        return Ok(NextBatch::Rest(line));
     };
 
     let mut content = Vec::new();
@@ -215,11 +218,11 @@ fn read_piece(input: &mut dyn BufRead) -> io::Result<Piece> {
     if content.len() as u64 != length {
         // A line feed shows that there was a `batch` line, which must not pass for a further one.
         content.insert(0, b'\n');
-        return Ok(Piece::Rest(content));
+        return Ok(NextBatch::Rest(content));
     }
 
     let file_bytes = line.len() as u64 + length;
-    Ok(Piece::Batch(Batch { content, stated_checksum, file_bytes }))
+    Ok(NextBatch::Complete(Batch { content, stated_checksum, file_bytes }))
 }
 
 /// Parses `batch LENGTH CHECKSUM` and its line feed.
@@ -258,7 +261,7 @@ fn holds_data(input: &mut dyn BufRead) -> io::Result<bool> {
 
 fn visit_batch(
     mut unread: &[u8],
-    writer: &mut Writer,
+    writer: &mut PreviousWriter,
     visit: Visitor<'_>,
 ) -> Result<(), Rejection> {
     if read_messages(&mut unread, visit)? == Ending::EndOfInput {
@@ -275,7 +278,7 @@ fn visit_batch(
     if progress.node == writer.node {
         progress.former_ids = writer.former_ids.clone();
     } else {
-        *writer = Writer { node: progress.node, former_ids: progress.former_ids.clone() };
+        *writer = PreviousWriter { node: progress.node, former_ids: progress.former_ids.clone() };
     }
     visit(Part::Progress(progress))
 }

@@ -5,31 +5,23 @@
 
 // The files and their formats.
 mod volume;
-mod rejection;
 mod contents;
 mod progress;
 mod snapshot;
-mod snapshot_writer;
-mod checksum_reader;
 mod journal;
 mod history;
-mod aside;
 
 // Reading them, and keeping them up to date.
-mod sources;
-mod loader;
+mod file_pair;
 mod restore;
 mod backup;
 mod saver;
 
 pub use crate::core::store::SaveInterval;
 pub use backup::{BadJournal, read_records};
-pub use checksum_reader::SNAPSHOT_BUFFER_BYTES;
+pub use contents::Rejection;
 pub use journal::is_journal;
-pub use rejection::Rejection;
-pub use restore::{Restored, read_snapshot, restore};
-pub use saver::{Host, Notice, Occasion, SaveOutcome, Saver, VolumeLock};
-pub use snapshot::is_snapshot;
-pub use snapshot_writer::{SNAPSHOT_STEP_BYTES, SnapshotWriter};
-pub use sources::Sources;
+pub use restore::{FoundFiles, Restored, read_snapshot, restore};
+pub use saver::{Notice, Occasion, SaveOutcome, Saver, SaverHost, VolumeLock};
+pub use snapshot::{SNAPSHOT_BUFFER_BYTES, SNAPSHOT_STEP_BYTES, SnapshotWriter, is_snapshot};
 pub use volume::{CURRENT, FileId, Volume, WrittenFile};

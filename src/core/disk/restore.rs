@@ -3,26 +3,54 @@
 //! Besides the current snapshot there may be others: an earlier start has set them aside, or a pod
 //! could not leave the saving to another. All that can be read now are merged into one store.
 
-use super::aside::UNTOLD_DAMAGE;
-use super::checksum_reader::ChecksumReader;
-use super::contents::only_records;
+use super::contents::{Part, Rejection, only_records};
+use super::file_pair::{FilePair, read_lone_journal};
 use super::history::{Had, History};
-use super::loader::Loader;
-use super::sources::{Rejected, Source, Sources, read_lone_journal};
-use super::volume::{ASIDE, CURRENT, Volume, journal_of};
-use super::{Rejection, snapshot};
+use super::progress::Progress;
+use super::snapshot::{self, ChecksumReader};
+use super::volume::{ASIDE, CURRENT, FileId, UNTOLD_DAMAGE, Volume, journal_of};
 use crate::core::gossip::Recovery;
-use crate::core::store::{Entry, EntryState, Store};
+use crate::core::store::{Entry, EntryState, Merged, NodeRevision, Store, Version};
 use std::io::Read;
 
 /// Runs one step on the store that is being filled. The volume is never touched within a step, so
 /// the caller can free that store while the volume hangs, and skip all further steps.
 pub type WithStore<'a> = &'a mut dyn FnMut(&mut dyn FnMut(&mut Store));
 
-/// A store that was read from disk, and what it needs to rejoin its cluster safely.
-pub struct Restored {
-    pub store: Store,
-    pub recovery: Recovery,
+/// The snapshots that were found on the volume at the start.
+#[derive(Default)]
+pub struct FoundFiles {
+    /// The snapshots that were read, in that order.
+    pub(super) read: Vec<FilePair>,
+    pub(super) rejected: Vec<Rejected>,
+    /// Whether an earlier process has moved damaged files away, and may not have lived to tell.
+    pub has_untold_damage: bool,
+}
+
+/// A snapshot that could not be used.
+pub(super) struct Rejected {
+    pub name: &'static str,
+    pub snapshot: Option<FileId>,
+    pub why: Rejection,
+}
+
+impl FoundFiles {
+    /// The names of the snapshots that were read.
+    pub fn names(&self) -> impl Iterator<Item = &'static str> {
+        self.read.iter().map(|pair| pair.name())
+    }
+
+    /// Visits the names of the snapshots that could not be used, or only in part, and the reasons.
+    pub fn for_each_fault(&self, mut visit: impl FnMut(&'static str, &Rejection)) {
+        for rejected in &self.rejected {
+            visit(rejected.name, &rejected.why);
+        }
+        for pair in &self.read {
+            if let Some(flaw) = pair.flaw() {
+                visit(pair.name(), &flaw.into());
+            }
+        }
+    }
 }
 
 /// Reads all usable snapshots and their journals into a store that is empty at first. Returns a
@@ -33,7 +61,7 @@ pub fn restore(
     with_store: WithStore<'_>,
     empty_store: &dyn Fn() -> Store,
     wall_ms: u64,
-) -> (Option<Recovery>, Sources) {
+) -> (Option<Recovery>, FoundFiles) {
     // The current files come last. Should their writer take over other files meanwhile, and remove
     // those, then the current ones have their entries.
     let mut names = ASIDE.to_vec();
@@ -76,12 +104,12 @@ pub fn restore(
         }
     }
 
-    let read = files.into_iter().map(|(source, _)| source).collect();
+    let read = files.into_iter().map(|(pair, _)| pair).collect();
     let has_untold_damage = volume.identify(UNTOLD_DAMAGE).is_some();
-    (recovery, Sources { read, rejected, has_untold_damage })
+    (recovery, FoundFiles { read, rejected, has_untold_damage })
 }
 
-type Files = Vec<(Source, History)>;
+type ReadFiles = Vec<(FilePair, History)>;
 
 /// Merges the files with these names. An error comes with the index of the name.
 fn load(
@@ -90,11 +118,11 @@ fn load(
     cluster: &str,
     with_store: WithStore<'_>,
     wall_ms: u64,
-) -> Result<(Loader, Files), (usize, Rejection)> {
+) -> Result<(Loader, ReadFiles), (usize, Rejection)> {
     let mut loader = Loader::new(wall_ms);
     let mut files = Vec::new();
     for (index, &name) in names.iter().enumerate() {
-        let read = Source::read(volume, name, cluster, &mut |part| {
+        let read = FilePair::read(volume, name, cluster, &mut |part| {
             let mut part = Some(part);
             let mut merged = Ok(());
             with_store(&mut |store| {
@@ -123,7 +151,7 @@ fn find_oldest(
     let written_ms = |&index: &usize| {
         // The empty steps show the caller that the volume does not hang.
         let visit = &mut only_records(|_| with_store(&mut |_| {}));
-        let (_, history) = Source::read(volume, names[index], cluster, visit).ok()??;
+        let (_, history) = FilePair::read(volume, names[index], cluster, visit).ok()??;
         Some(history.clock_ms)
     };
     (0..names.len()).min_by_key(written_ms).unwrap_or_default()
@@ -160,7 +188,7 @@ fn has_lost_its_snapshot(
 /// it. If all pods start from these files, no peer is left who could tell.
 fn drop_deleted_keys(
     volume: &mut dyn Volume,
-    files: &Files,
+    files: &ReadFiles,
     cluster: &str,
     with_store: WithStore<'_>,
 ) {
@@ -168,7 +196,7 @@ fn drop_deleted_keys(
         let seen = witness_history.seen();
         let mut are_files_the_same = true;
 
-        for (other, history) in files.iter().filter(|(other, _)| other.name != witness.name) {
+        for (other, history) in files.iter().filter(|(other, _)| other.name() != witness.name()) {
             let had = history.had_by(&seen);
             if had == Had::Nothing {
                 continue;
@@ -203,6 +231,12 @@ fn drop_deleted_keys(
     }
 }
 
+/// A store that was read from disk, and what it needs to rejoin its cluster safely.
+pub struct Restored {
+    pub store: Store,
+    pub recovery: Recovery,
+}
+
 /// Reads one snapshot, without a journal, into an empty store.
 pub fn read_snapshot(
     file: &mut dyn Read,
@@ -216,4 +250,112 @@ pub fn read_snapshot(
 
     let recovery = loader.finish(&mut store);
     Ok(Restored { store, recovery })
+}
+
+/// Merges snapshots and their journals into a store.
+///
+/// The store continues the history of the first snapshot and its journal: their revision,
+/// checkpoints and receipts, which tell what the peers once had. The records of any later files
+/// count as new changes to that store.
+struct Loader {
+    wall_ms: u64,
+    reading: Reading,
+    /// The writer of the first files and its predecessors, each with its last revision.
+    former_ids: Vec<NodeRevision>,
+    /// The newest version among all records so far.
+    newest_version: Option<Version>,
+    /// The latest [`Progress::clock_ms`] among all files so far.
+    clock_ms: u64,
+    /// Whether a batch is missing from the journal that is being read.
+    has_gap: bool,
+}
+
+/// Which file is being read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reading {
+    FirstSnapshot,
+    FirstJournal,
+    /// Also what follows a gap in the first journal.
+    LaterFiles,
+}
+
+impl Loader {
+    fn new(wall_ms: u64) -> Self {
+        Self {
+            wall_ms,
+            reading: Reading::FirstSnapshot,
+            former_ids: Vec::new(),
+            newest_version: None,
+            clock_ms: 0,
+            has_gap: false,
+        }
+    }
+
+    /// Merges the next part of a snapshot or of its journal.
+    fn merge(&mut self, store: &mut Store, part: Part) -> Result<(), Rejection> {
+        match part {
+            Part::Record(record) => self.merge_record(store, record)?,
+            // Peers would take the keys of the missing batch for deleted.
+            Part::Seen(_) if self.has_gap => {}
+            Part::Seen(seen) => store.seen_revisions.restore(&seen),
+            Part::Progress(progress) => self.follow_progress(store, &progress),
+            Part::Gap => {
+                self.has_gap = true;
+                self.reading = Reading::LaterFiles;
+            }
+        }
+        Ok(())
+    }
+
+    /// Call this after each snapshot and its journal.
+    fn end_files(&mut self) {
+        self.reading = Reading::LaterFiles;
+        self.has_gap = false;
+    }
+
+    /// Returns what the store needs to rejoin its cluster safely.
+    fn finish(&self, store: &mut Store) -> Recovery {
+        store.finish_restore(self.clock_ms, self.newest_version);
+        Recovery::after_restore(self.former_ids.clone(), store)
+    }
+
+    fn merge_record(&mut self, store: &mut Store, record: Entry) -> Result<(), Rejection> {
+        self.newest_version = self.newest_version.max(Some(record.version));
+
+        // The journal's writer can have stored an older version of a key only after purging the
+        // newer one. That purge is repeated here, or else the newer version would win the merge.
+        if self.reading == Reading::FirstJournal {
+            let stored = store.entry(record.key());
+            if stored.is_some_and(|stored| stored.version > record.version) {
+                store.purge(record.key());
+            }
+        }
+
+        match store.restore(record, self.wall_ms) {
+            // A part of the map is worse than none. The file's `seen` lines would tell the peers
+            // that we once had the other keys too, so the peers would take those for deleted.
+            Merged::Full(_) => Err(Rejection::TooLarge),
+            _ => Ok(()),
+        }
+    }
+
+    fn follow_progress(&mut self, store: &mut Store, progress: &Progress) {
+        // Entries expire by the writer's clock here. Our own may show 1970, and would bring back
+        // every expired value in the journal.
+        store.replay_purges(progress.purged_until_ms, progress.was_out_of_touch);
+        self.clock_ms = self.clock_ms.max(progress.clock_ms);
+
+        if self.reading == Reading::LaterFiles {
+            return;
+        }
+
+        store.resume_history(progress.revision, &progress.checkpoints);
+        for &receipt in &progress.receipts {
+            store.receipts.record(receipt);
+        }
+        self.former_ids = progress.writers();
+
+        // A snapshot ends with its only progress.
+        self.reading = Reading::FirstJournal;
+    }
 }

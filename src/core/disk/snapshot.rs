@@ -1,21 +1,167 @@
-//! Reads a snapshot, which holds the whole map in one file.
+//! The snapshot's format: the whole map in one file.
 //!
-//! The file has a *head* of three lines, then the records, an empty line, and a *trailer*. The last
+//! The file has a header of three lines, then the records, an empty line, and a trailer. The last
 //! line of the trailer is `end RECORDS CHECKSUM`, and the checksum covers every byte before itself.
 
-use super::Rejection;
-use super::checksum_reader::ChecksumReader;
-use super::contents::{Part, Visitor, read_line, read_messages};
-use super::progress::{Progress, parse_node};
-use crate::core::store::parse_hex;
-use std::io::{self, BufRead, Read};
+use super::contents::{Part, Rejection, Visitor, read_line, read_messages};
+use super::progress::{Progress, checkpoint_lines, mark_revision, parse_node};
+use crate::core::gossip::Recovery;
+use crate::core::store::{Bucket, Cursor, NodeRevision, SHARD_DEPTH, Store, parse_hex};
+use crate::core::wire::{write_record, write_seen};
+use siphasher::sip::SipHasher13;
+use std::hash::Hasher;
+use std::io::{self, BufRead, Read, Write};
+use std::ops::Range;
 
-pub(super) const FIRST_LINE: &str = "gossip-sidecar snapshot 1";
+const FIRST_LINE: &str = "gossip-sidecar snapshot 1";
 
 pub(super) const CHECKSUM_DIGITS: usize = 16;
 
 /// Enough for a verb or a number in the trailer, and for the space after it.
 const MAX_WORD_BYTES: u64 = 24;
+
+/// The size of the buffer for reading or writing a snapshot or a journal.
+pub const SNAPSHOT_BUFFER_BYTES: usize = 64 * 1024;
+
+/// A step copies at most this much plus one record, so requests hardly wait for the store's lock.
+pub const SNAPSHOT_STEP_BYTES: usize = 1024;
+
+/// Writes a snapshot in short steps, between which requests may lock and change the store. The
+/// caller alternates between [`Self::step`] and [`Self::flush`].
+///
+/// The file must not claim more than it holds. Its `seen` lines say whose changes the store has
+/// had, so they are taken before the first record, when the store already holds those changes. Its
+/// checkpoints say which entries are new, so they are taken after the last record, when they
+/// account for every entry that arrived during the writing.
+#[derive(Default)]
+pub struct SnapshotWriter {
+    next_step: NextStep,
+    /// How far the current shard has been copied.
+    cursor: Cursor,
+    /// Key hashes to copy before going on: those of a shard whose table was rebuilt under `cursor`.
+    pending_hashes: Vec<u64>,
+    former_ids: Vec<NodeRevision>,
+    records: u64,
+    checksum: SipHasher13,
+    /// What has been copied and not yet flushed.
+    out: Vec<u8>,
+}
+
+/// What the next step writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NextStep {
+    Shard(Bucket),
+    Trailer,
+    Finished,
+}
+
+impl Default for NextStep {
+    fn default() -> Self {
+        Self::Shard(Bucket::of(0, SHARD_DEPTH))
+    }
+}
+
+impl SnapshotWriter {
+    pub fn new(store: &Store, cluster: &str, recovery: &Recovery) -> Self {
+        let node = store.node();
+        let mut out = format!("{FIRST_LINE}\ncluster {cluster}\nnode {node:08x}\n").into_bytes();
+        write_seen(&mut out, &store.seen_including_self());
+
+        Self { former_ids: recovery.ids_to_save(), out, ..Self::default() }
+    }
+
+    /// Copies the next part of the store into memory. Returns whether another step has to follow.
+    pub fn step(&mut self, store: &mut Store, wall_ms: u64) -> bool {
+        // A drain has little time, and each step may have to wait for the lock.
+        let max_bytes =
+            if store.is_draining() { SNAPSHOT_BUFFER_BYTES } else { SNAPSHOT_STEP_BYTES };
+
+        match self.next_step {
+            _ if !self.pending_hashes.is_empty() => self.copy_pending(store, max_bytes),
+            NextStep::Shard(shard) => self.copy_shard(store, shard, max_bytes),
+            NextStep::Trailer => self.write_trailer(store, wall_ms),
+            NextStep::Finished => {}
+        }
+        self.next_step != NextStep::Finished
+    }
+
+    fn copy_shard(&mut self, store: &Store, bucket: Bucket, max_bytes: usize) {
+        let shard = store.shard(bucket.first());
+        if shard.was_rebuilt_since(&self.cursor) {
+            // The rebuild has made the cursor useless. Starting over might never end, since the
+            // table can be rebuilt again. So the shard is copied by a list of its key hashes
+            // instead. Some records get written twice, which is harmless.
+            shard.scan(bucket, &mut |entry| self.pending_hashes.push(entry.hash()));
+        } else {
+            while let Some(entry) = shard.advance(&mut self.cursor) {
+                write_record(&mut self.out, entry);
+                self.records += 1;
+                if self.out.len() >= max_bytes {
+                    return;
+                }
+            }
+        }
+
+        self.cursor = Cursor::default();
+        self.next_step = match bucket.next() {
+            Some(next) => NextStep::Shard(next),
+            None => NextStep::Trailer,
+        };
+    }
+
+    fn copy_pending(&mut self, store: &Store, max_bytes: usize) {
+        while self.out.len() < max_bytes {
+            let Some(hash) = self.pending_hashes.pop() else { break };
+            for entry in store.with_hash(hash) {
+                write_record(&mut self.out, entry);
+                self.records += 1;
+            }
+        }
+    }
+
+    /// Writes the trailer up to the checksum, which [`Self::flush`] adds.
+    fn write_trailer(&mut self, store: &mut Store, wall_ms: u64) {
+        let mut text = "\n".to_owned();
+        text += &mark_revision(store, &self.former_ids, wall_ms);
+        text += &checkpoint_lines(store);
+        text += &format!("end {} ", self.records);
+
+        self.out.extend_from_slice(text.as_bytes());
+        self.next_step = NextStep::Finished;
+    }
+
+    /// Writes what the last step has copied, and returns its length. Needs no lock on the store.
+    pub fn flush(&mut self, file: &mut dyn Write) -> io::Result<usize> {
+        self.checksum.write(&self.out);
+        if self.next_step == NextStep::Finished {
+            self.out.extend_from_slice(format!("{:016x}\n", self.checksum()).as_bytes());
+        }
+        file.write_all(&self.out)?;
+
+        let length = self.out.len();
+        self.out.clear();
+        // One large value must not leave a large buffer behind.
+        self.out.shrink_to(2 * SNAPSHOT_BUFFER_BYTES);
+        Ok(length)
+    }
+
+    /// Adds `count` serialized records, for entries that may have changed after their shard was
+    /// copied. Call this only directly after a flush.
+    pub(super) fn add_records(
+        &mut self,
+        file: &mut dyn Write,
+        records: &[u8],
+        count: u64,
+    ) -> io::Result<()> {
+        self.checksum.write(records);
+        self.records += count;
+        file.write_all(records)
+    }
+
+    pub(super) fn checksum(&self) -> u64 {
+        self.checksum.finish()
+    }
+}
 
 /// Whether a file that begins with these bytes is meant as a snapshot, in whichever format.
 pub fn is_snapshot(start: &[u8]) -> bool {
@@ -40,7 +186,7 @@ pub(super) fn read(
     cluster: Option<&str>,
     visit: Visitor<'_>,
 ) -> Result<u64, Rejection> {
-    let node = read_head(input, cluster)?;
+    let node = read_header(input, cluster)?;
 
     let mut records = 0;
     read_messages(input, &mut |part| {
@@ -56,8 +202,8 @@ pub(super) fn read(
     Ok(checksum)
 }
 
-/// Checks the head of a snapshot, and returns the id of the process that wrote the file.
-fn read_head(input: &mut dyn BufRead, cluster: Option<&str>) -> Result<u32, Rejection> {
+/// Checks the header of a snapshot, and returns the id of the process that wrote the file.
+fn read_header(input: &mut dyn BufRead, cluster: Option<&str>) -> Result<u32, Rejection> {
     if read_line(input)? != FIRST_LINE {
         return Err(Rejection::UnknownFormat);
     }
@@ -109,4 +255,57 @@ fn read_word(input: &mut dyn BufRead) -> io::Result<String> {
 
     let text = word.strip_suffix(b" ").unwrap_or_default();
     Ok(String::from_utf8_lossy(text).into_owned())
+}
+
+/// A buffered reader that computes the checksum while the snapshot is parsed. It hashes whole
+/// buffers as they are used up, which is faster than hashing each consumed line.
+pub(super) struct ChecksumReader<'a> {
+    file: &'a mut dyn Read,
+    buffer: Vec<u8>,
+    /// The part of `buffer` that has been filled but not consumed.
+    unread: Range<usize>,
+    /// Has been fed all the bytes that came before those in `buffer`.
+    hasher: SipHasher13,
+}
+
+impl<'a> ChecksumReader<'a> {
+    pub fn new(file: &'a mut dyn Read) -> Self {
+        Self {
+            file,
+            buffer: vec![0; SNAPSHOT_BUFFER_BYTES],
+            unread: 0..0,
+            hasher: SipHasher13::new(),
+        }
+    }
+
+    /// The checksum of the bytes that have been consumed.
+    fn checksum(&self) -> u64 {
+        let mut hasher = self.hasher;
+        hasher.write(&self.buffer[..self.unread.start]);
+        hasher.finish()
+    }
+}
+
+impl BufRead for ChecksumReader<'_> {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        if self.unread.is_empty() {
+            self.hasher.write(&self.buffer[..self.unread.end]);
+            // If the read fails, the old bytes must not be hashed again.
+            self.unread = 0..0;
+            self.unread.end = self.file.read(&mut self.buffer)?;
+        }
+        Ok(&self.buffer[self.unread.clone()])
+    }
+
+    fn consume(&mut self, bytes: usize) {
+        self.unread.start += bytes;
+    }
+}
+
+impl Read for ChecksumReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.fill_buf()?.read(buffer)?;
+        self.consume(count);
+        Ok(count)
+    }
 }

@@ -66,12 +66,21 @@ pub struct FileId {
 pub const CURRENT: &str = "";
 
 /// The names of the other snapshots that a start reads, in the order in which they are given to files
-/// that are [set aside](super::aside).
+/// that are set aside.
 pub(super) const ASIDE: [&str; 4] = [".aside-1", ".aside-2", ".aside-3", ".aside-4"];
 
 /// The names that a pod may save to, in the order in which it tries them. They are taken from the
 /// other end, so that it does not race for a name with a pod that sets files aside.
 pub(super) const PLACES: [&str; 5] = [CURRENT, ASIDE[3], ASIDE[2], ASIDE[1], ASIDE[0]];
+
+/// An empty file that is there from before a file is rejected until a process has had the time to
+/// report that. After a crash in between, nothing else would show that changes are missing.
+pub(super) const UNTOLD_DAMAGE: &str = ".damage";
+
+/// The first name that a snapshot can be set aside to without overwriting another.
+pub(super) fn free_aside_name(volume: &mut dyn Volume) -> Option<&'static str> {
+    ASIDE.into_iter().find(|name| !volume.may_exist(name))
+}
 
 /// The name of the journal beside a snapshot.
 pub(super) fn journal_of(snapshot: &str) -> String {

@@ -5,7 +5,7 @@
 
 use super::folder::Folder;
 use crate::config::Config;
-use crate::core::disk::{SaveInterval, Sources, restore};
+use crate::core::disk::{FoundFiles, SaveInterval, restore};
 use crate::core::store::Store;
 use crate::node::state::{Node, empty_store, wall_ms};
 use crate::sys::sync::lock;
@@ -39,10 +39,10 @@ impl Loading {
 
     /// Reads the files into the node's store. Returns `None` if peers have filled that store first.
     /// The saver then keeps the files for the next start, should they have more.
-    pub fn finish(&self, node: &Node, folder: &mut Folder) -> Option<Sources> {
+    pub fn finish(&self, node: &Node, folder: &mut Folder) -> Option<FoundFiles> {
         while is_untouched(&node.store()) {
-            if let Some(sources) = self.read(node, folder) {
-                return Some(sources);
+            if let Some(found) = self.read(node, folder) {
+                return Some(found);
             }
             self.begin(node);
         }
@@ -52,7 +52,7 @@ impl Loading {
     }
 
     /// Returns `None` if the attempt was given up.
-    fn read(&self, node: &Node, folder: &mut Folder) -> Option<Sources> {
+    fn read(&self, node: &Node, folder: &mut Folder) -> Option<FoundFiles> {
         // The clock is read once. To a store that knew a later time, this one would precede its start.
         let now_ms = wall_ms();
         let id = node.store().node();
@@ -68,7 +68,7 @@ impl Loading {
             state.has_advanced = true;
             state.store.as_mut().map(step);
         };
-        let (recovery, sources) = restore(folder, &node.config.cluster, with_store, &empty, now_ms);
+        let (recovery, found) = restore(folder, &node.config.cluster, with_store, &empty, now_ms);
 
         let mut restored = lock(&self.state).store.take()?;
         let mut store = Some(node.store()).filter(|store| is_untouched(store))?;
@@ -77,7 +77,7 @@ impl Loading {
             store.adopt(restored);
             *lock(&node.recovery) = recovery;
         }
-        Some(sources)
+        Some(found)
     }
 
     /// Frees the store if the reading stands still, or if peers have been quicker. In the first case

@@ -3,7 +3,7 @@
 //! With few cores, a request waits for as long as the snapshot thread runs. So a save alternates
 //! between short slices of work and of sleep.
 
-use crate::core::disk::Host;
+use crate::core::disk::SaverHost;
 use crate::core::gossip::Recovery;
 use crate::core::store::Store;
 use crate::node::state::{Node, wall_ms};
@@ -19,7 +19,7 @@ const MAX_PACING: Duration = Duration::from_millis(150);
 pub struct Pacer<'a> {
     node: &'a Node,
     /// [`MAX_PACING`] counts from here: the start of the save, or the end of its latest
-    /// [`Host::pause`].
+    /// [`SaverHost::pause`].
     pacing_since: Instant,
     awake_since: Instant,
 }
@@ -30,7 +30,7 @@ impl<'a> Pacer<'a> {
     }
 }
 
-impl Host for Pacer<'_> {
+impl SaverHost for Pacer<'_> {
     fn with_store(&mut self, step: &mut dyn FnMut(&mut Store, u64)) {
         let now = Instant::now();
         let is_slice_over = now - self.awake_since > SLICE;

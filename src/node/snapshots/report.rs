@@ -4,7 +4,7 @@
 
 use super::folder::Folder;
 use crate::api::problems::ProblemKind;
-use crate::core::disk::{CURRENT, Notice, Occasion, Rejection, Sources};
+use crate::core::disk::{CURRENT, FoundFiles, Notice, Occasion, Rejection};
 use crate::node::metrics::Counter;
 use crate::node::state::Node;
 use crate::sys::limiter::Limiter;
@@ -41,14 +41,14 @@ impl<'a> Reporter<'a> {
     }
 
     /// Reports what the start has found.
-    pub fn report_sources(&mut self, sources: &Sources) {
-        if sources.has_untold_damage {
+    pub fn report_found(&mut self, found: &FoundFiles) {
+        if found.has_untold_damage {
             let path = self.path(".rejected");
             self.complain(format!("an earlier process has moved damaged files to {path}*"));
         }
 
         let mut has_faults = false;
-        sources.for_each_fault(|name, why| {
+        found.for_each_fault(|name, why| {
             has_faults = true;
             if name == CURRENT {
                 self.node.metrics.count(Counter::SnapshotsRejected);
@@ -63,7 +63,7 @@ impl<'a> Reporter<'a> {
             }
         });
 
-        let paths: Vec<String> = sources.names().map(|name| self.path(name)).collect();
+        let paths: Vec<String> = found.names().map(|name| self.path(name)).collect();
         if !paths.is_empty() {
             let keys = self.node.store().live();
             log::info!("restored {keys} keys from the snapshot {}", paths.join(" and "));

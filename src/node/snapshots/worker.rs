@@ -62,15 +62,15 @@ impl<'a> Worker<'a> {
         let Opened { file_lock, lock, tested } = open_volume(&mut folder);
 
         let mut reporter = Reporter::new(node, folder.clone());
-        let sources = if is_loading { loading.finish(node, &mut folder) } else { None };
+        let found = if is_loading { loading.finish(node, &mut folder) } else { None };
         reporter.report_working();
-        sources.iter().for_each(|sources| reporter.report_sources(sources));
-        let sources = sources.unwrap_or_default();
-        let (unready_mark, loaded) = UnreadyMark::find(&mut folder, sources.names().count() > 0);
+        found.iter().for_each(|found| reporter.report_found(found));
+        let found = found.unwrap_or_default();
+        let (unready_mark, loaded) = UnreadyMark::find(&mut folder, found.names().count() > 0);
 
         let interval = save_interval(&node.config);
         let host = &mut Pacer::new(node);
-        let mut saver = Saver::new(&node.config.cluster, interval, sources, lock, host);
+        let mut saver = Saver::new(&node.config.cluster, interval, found, lock, host);
         match tested {
             Ok(()) if lock == VolumeLock::Ours => node.lifecycle().require_save_before_ready(),
             Ok(()) => log::info!(

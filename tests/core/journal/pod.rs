@@ -4,7 +4,7 @@ use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{WALL_MS, assert_consistent};
 use fastrand::Rng;
 use gossip_sidecar::disk::{
-    Host, Notice, Occasion, SaveInterval, SaveOutcome, Saver, VolumeLock, restore,
+    Notice, Occasion, SaveInterval, SaveOutcome, Saver, SaverHost, VolumeLock, restore,
 };
 use gossip_sidecar::{Limits, Recovery, SHARDS, Store};
 use std::collections::BTreeMap;
@@ -36,7 +36,7 @@ impl Process {
     }
 }
 
-impl Host for Process {
+impl SaverHost for Process {
     fn with_store(&mut self, step: &mut dyn FnMut(&mut Store, u64)) {
         let wall_ms = self.wall_ms();
         if let Some(meanwhile) = &mut self.meanwhile {

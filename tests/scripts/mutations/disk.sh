@@ -3,43 +3,43 @@
 
 mutation "a snapshot is read in spite of its checksum" src/core/disk/snapshot.rs \
     'stated_checksum != Some(checksum)' 'stated_checksum.is_none()' --test core_tests snapshot::every
-journal "a batch is not synced" disk/saver/append.rs 'Some(file.sync()?).filter' 'volume.identify(name).filter'
-journal "its name is not synced" disk/saver/append.rs 'if !self.has_own_batch {' 'if false {'
-journal "its name is synced only by its maker" disk/saver/append.rs 'if !self.has_own_batch {' 'if end.bytes < save.batch.len() as u64 + 100 {'
-journal "a snapshot is renamed before it is synced" disk/saver/rewrite.rs 'let snapshot_id = file.get_mut().sync()?;' \
-    'let snapshot_id = volume.identify(name).map_or_else(|| file.get_mut().sync(), Ok)?;'
-journal "it is removed before the new snapshot is safe" disk/saver/rewrite.rs 'volume.sync_folder()?;
-        host.with_store' 'host.with_store'
+journal "a batch is not synced" disk/saver/own_files.rs '(end, file.sync()?,' '(end, volume.identify(name).map_or_else(|| file.sync(), Ok)?,'
+journal "its name is not synced" disk/saver/own_files.rs 'if !self.has_own_batch {' 'if false {'
+journal "its name is synced only by its maker" disk/saver/own_files.rs 'if !self.has_own_batch {' 'if end.bytes < save.batch.len() as u64 + 100 {'
+journal "a snapshot is renamed before it is synced" disk/saver/writer.rs 'let snapshot_id = file.get_mut().sync()?;' \
+    'let snapshot_id = self.volume.identify(name).map_or_else(|| file.get_mut().sync(), Ok)?;'
+journal "it is removed before the new snapshot is safe" disk/saver/writer.rs 'self.volume.sync_folder()?;
+        self.host.with_store' 'self.host.with_store'
 journal "a torn batch is believed" disk/journal.rs 'keys.iter().any(|&key| batch.is_valid_after(key))' 'true'
-journal "it waits for a large snapshot" disk/saver/rewrite.rs 'if is_journal_due {' 'if is_journal_due && false {'
-journal "the new snapshot lacks its last batches" disk/saver/rewrite.rs 'Some(snapshot))?;' 'Some(snapshot).filter(|_| false))?;'
-journal "seen revisions are taken after the records" disk/saver/append.rs 'save.add_seen(self);' \
+journal "it waits for a large snapshot" disk/saver/writer.rs 'if is_journal_due {' 'if is_journal_due && false {'
+journal "the new snapshot lacks its last batches" disk/saver/writer.rs 'Some(snapshot))?;' 'Some(snapshot).filter(|_| false))?;'
+journal "seen revisions are taken after the records" disk/saver/own_files.rs 'save.add_seen(self);' \
     'host.with_store(&mut |store, _| save.seen = store.seen_including_self()); save.add_seen(self);'
 journal "a reboot purges kept deletions" disk/progress.rs 'was_out_of_touch = true' 'was_out_of_touch = false'
-journal "expired values are replayed" disk/loader.rs '(progress.purged_until_ms,' '(progress.purged_until_ms.min(0),'
-journal "another's snapshot goes unnoticed" disk/saver/places.rs 'if files.is_unchanged(volume) {' 'if true {'
-journal "a failed append forgets its entries" disk/saver/append.rs 'host.put_back(save.cursor);' ''
-journal "a failed snapshot forgets its entries" disk/saver/rewrite.rs 'host.put_back(taken);' 'drop(taken);'
-journal "it takes the room of a growing map" disk/saver/backlog.rs '.max(files.snapshot.bytes + journal_bytes)' ''
-journal "a stray one is given up" disk/saver/places.rs 'if files.stray == Some(Stray::Next) {' 'if false {'
+journal "expired values are replayed" disk/restore.rs '(progress.purged_until_ms,' '(progress.purged_until_ms.min(0),'
+journal "another's snapshot goes unnoticed" disk/saver/own_files.rs 'if !self.pair.is_unchanged(volume) {' 'if false {'
+journal "a failed append forgets its entries" disk/saver/own_files.rs 'host.put_back(save.cursor);' ''
+journal "a failed snapshot forgets its entries" disk/saver/writer.rs 'self.host.put_back(taken);' 'drop(taken);'
+journal "it takes the room of a growing map" disk/saver/writer.rs '.max(files.snapshot().bytes + journal_bytes)' ''
+journal "a stray one is given up" disk/file_pair.rs 'if self.stray == Some(Stray::Next) {' 'if false {'
 journal "damage passes for a torn write" disk/journal.rs 'if has_gap || hides_batch ||' 'if hides_batch ||'
 journal "a damaged length passes for a torn write" disk/journal.rs '{ holds_batch(rest)? }' '{ false }'
-journal "what follows damage proves deletions" disk/loader.rs 'Part::Seen(_) if self.has_gap' 'Part::Seen(_) if false'
-journal "a damaged one is overwritten" disk/saver/rewrite.rs 'if flaw == Some(Flaw::Damaged) {' 'if false {'
-journal "a newer one passes for an older one" disk/sources.rs '&& history.precedes(snapshot)' ''
-journal "a crash hides that damage was found" disk/aside.rs 'volume.create(UNTOLD_DAMAGE)?;' ''
+journal "what follows damage proves deletions" disk/restore.rs 'Part::Seen(_) if self.has_gap' 'Part::Seen(_) if false'
+journal "a damaged one is overwritten" disk/saver/writer.rs 'if flaw == Some(Flaw::Damaged) {' 'if false {'
+journal "a newer one passes for an older one" disk/file_pair.rs '&& history.precedes(snapshot)' ''
+journal "a crash hides that damage was found" disk/saver/inventory.rs 'volume.create(UNTOLD_DAMAGE)?;' ''
 journal "a follower waits for ever" disk/saver/follower.rs 'overdue_at_look_ms >= patience_ms ||' ''
 journal "a follower believes what is not synced" disk/saver/follower.rs 'if_found(volume.sync(&journal))?;' ''
-journal "files with news are replaced" disk/saver/survey.rs 'Some(example) => Finding::News { example, writer: source.writer },' \
-    'Some(_) => Finding::Known(source),'
-journal "files are removed though they have grown" disk/saver/places.rs 'if !files.is_unchanged(volume) {' 'if false {'
+journal "files with unmerged changes are replaced" disk/saver/inventory.rs 'Some(example) => Finding::Unmerged { example, writer: pair.writer() },' \
+    'Some(_) => Finding::Known(pair),'
+journal "files are removed though they have grown" disk/saver/inventory.rs 'if !files.is_unchanged(volume) {' 'if false {'
 journal "a garbled journal passes for a torn write" disk/journal.rs 'if is_garbled(&line)' 'if false'
 journal "an aside journal without its snapshot is overlooked" disk/restore.rs 'if !is_current_rejected &&' 'if false &&'
 journal "the newer files are left out for lack of room" disk/restore.rs 'min_by_key(written_ms)' 'max_by_key(written_ms)'
 journal "a stale file brings deleted keys back" disk/restore.rs 'if files.len() > 1 {' 'if false {'
-journal "a later file decides what was deleted" disk/loader.rs 'if self.stage == Stage::LaterFiles {' 'if false {'
-mutation "a snapshot forgets what its node has seen" src/core/disk/loader.rs \
+journal "a later file decides what was deleted" disk/restore.rs 'if self.reading == Reading::LaterFiles {' 'if false {'
+mutation "a snapshot forgets what its node has seen" src/core/disk/restore.rs \
     'store.seen_revisions.restore(&seen)' 'drop(seen)' --test core_tests power_cuts::
-mutation "a snapshot walks on through a rebuilt table" src/core/disk/snapshot_writer.rs \
+mutation "a snapshot walks on through a rebuilt table" src/core/disk/snapshot.rs \
     '(&self.cursor) {' '(&self.cursor) && false {' --test core_tests snapshot::
-absence "receipts are not saved" disk/saver/append.rs 'if !base.receipts.contains(receipt) {' 'if !base.receipts.contains(receipt) && false {'
+absence "receipts are not saved" disk/saver/own_files.rs 'if !own.receipts.contains(receipt) {' 'if !own.receipts.contains(receipt) && false {'

@@ -4,9 +4,9 @@
 //! what the other pods add to their files, until it has found them all. So it relies neither on a
 //! lock nor on gossip, and works beside any release.
 
-use super::host::{Host, Occasion};
+use super::host::{Occasion, SaverHost};
 use crate::core::disk::contents::only_records;
-use crate::core::disk::sources::Source;
+use crate::core::disk::file_pair::FilePair;
 use crate::core::disk::volume::{PLACES, Volume, if_found, journal_of};
 use crate::core::store::{Duty, SHARDS, UnsavedCursor};
 use std::io;
@@ -30,7 +30,7 @@ const EXIT_LOOK_EVERY_MS: u64 = 20;
 
 pub(super) struct Follower {
     /// How far the files have been read.
-    read: Vec<Source>,
+    read: Vec<FilePair>,
     /// The entries that are being waited for. Later ones wait for their turn.
     taken: Option<UnsavedCursor>,
     /// Whether the files have been read from their start for those entries.
@@ -47,7 +47,7 @@ pub(super) enum Sight {
 
 impl Follower {
     /// From now on the store marks only what this `duty` covers. None of that is in `read`.
-    pub fn begin(host: &mut dyn Host, duty: Duty, read: Vec<Source>) -> Self {
+    pub fn begin(host: &mut dyn SaverHost, duty: Duty, read: Vec<FilePair>) -> Self {
         host.with_store(&mut |store, _| store.unsaved.duty = duty);
         for shard in 0..SHARDS {
             host.with_store(&mut |store, wall_ms| store.narrow_marks(shard, wall_ms));
@@ -56,7 +56,7 @@ impl Follower {
     }
 
     /// From now on the store marks everything. It takes a whole snapshot to save what it did not.
-    pub fn end(self, host: &mut dyn Host) {
+    pub fn end(self, host: &mut dyn SaverHost) {
         host.with_store(&mut |store, _| store.unsaved.duty = Duty::Everything);
         host.put_back(self.taken.unwrap_or_default());
     }
@@ -65,7 +65,7 @@ impl Follower {
         &mut self,
         cluster: &str,
         volume: &mut dyn Volume,
-        host: &mut dyn Host,
+        host: &mut dyn SaverHost,
         occasion: Occasion,
     ) -> Sight {
         let now_ms = host.uptime_ms();
@@ -80,7 +80,7 @@ impl Follower {
                 break;
             }
             // Files that cannot be read save nothing, and the follower will give up in time.
-            let _ = self.read_news(name, cluster, &taken, volume, host);
+            let _ = self.read_additions(name, cluster, &taken, volume, host);
             is_saved = is_all_ticked_off(&mut taken, host);
         }
 
@@ -102,7 +102,7 @@ impl Follower {
     }
 
     /// Decides after a look that began at `looked_ms`, and has not found everything.
-    fn wait(&mut self, looked_ms: u64, host: &mut dyn Host) -> Sight {
+    fn wait(&mut self, looked_ms: u64, host: &mut dyn SaverHost) -> Sight {
         let (node, overdue_ms) = host.ask(|store, _| (store.node(), store.unsaved.overdue_ms()));
         let now_ms = host.uptime_ms();
 
@@ -130,26 +130,26 @@ impl Follower {
 
     /// Ticks off the records that the files with this name have gained. It syncs them first, since
     /// their writer may hang before it has done so.
-    fn read_news(
+    fn read_additions(
         &mut self,
         name: &'static str,
         cluster: &str,
         taken: &UnsavedCursor,
         volume: &mut dyn Volume,
-        host: &mut dyn Host,
+        host: &mut dyn SaverHost,
     ) -> io::Result<()> {
-        let index = self.read.iter().position(|source| source.name == name);
+        let index = self.read.iter().position(|pair| pair.name() == name);
         if index.is_some_and(|index| self.read[index].is_unchanged(volume)) {
             return Ok(());
         }
         let known = index.map(|index| self.read.remove(index));
         let Some(snapshot) = volume.identify(name) else { return Ok(()) };
-        let known = known.filter(|known| known.snapshot == snapshot);
+        let known = known.filter(|known| known.snapshot() == snapshot);
 
         let journal = journal_of(name);
         let synced = volume.identify(&journal);
         if_found(volume.sync(&journal))?;
-        if known.is_none_or(|known| known.journal_end.is_empty()) {
+        if known.is_none_or(|known| known.journal_end().is_empty()) {
             // A snapshot is synced before it gets its name.
             volume.sync_folder()?;
         }
@@ -157,11 +157,11 @@ impl Follower {
         let tick_off = &mut only_records(|record| {
             host.with_store(&mut |store, wall_ms| store.tick_off(record, taken, wall_ms));
         });
-        let source = known.and_then(|known| known.read_on(volume, tick_off)).or_else(|| {
-            let (source, _) = Source::read(volume, name, cluster, tick_off).ok()??;
-            Some(source)
+        let pair = known.and_then(|known| known.read_on(volume, tick_off)).or_else(|| {
+            let (pair, _) = FilePair::read(volume, name, cluster, tick_off).ok()??;
+            Some(pair)
         });
-        self.read.extend(source);
+        self.read.extend(pair);
 
         if volume.identify(&journal) != synced {
             volume.sync(&journal)?;
@@ -170,12 +170,12 @@ impl Follower {
     }
 }
 
-fn is_deferred_write_due(uptime_ms: u64, host: &mut dyn Host) -> bool {
+fn is_deferred_write_due(uptime_ms: u64, host: &mut dyn SaverHost) -> bool {
     let due_ms = host.ask(|store, _| store.unsaved.deferred_due_ms());
     due_ms.is_some_and(|due_ms| due_ms <= uptime_ms)
 }
 
-fn is_all_ticked_off(taken: &mut UnsavedCursor, host: &mut dyn Host) -> bool {
+fn is_all_ticked_off(taken: &mut UnsavedCursor, host: &mut dyn SaverHost) -> bool {
     loop {
         if let Some(answer) = host.ask(|store, _| store.is_all_ticked_off(taken)) {
             return answer;

@@ -1,18 +1,11 @@
-//! What the saver needs of the running node. Tests have their own implementations.
+//! What the saver needs of the running node, why it is asked to save, and what it answers.
 
 use crate::core::gossip::Recovery;
 use crate::core::store::{Store, UnsavedCursor};
+use std::io;
 
-/// Why the map is being saved.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Occasion {
-    Running,
-    /// The last save leaves everything in the snapshot, since release 0.2.0 reads no journal.
-    Exit,
-}
-
-/// The node whose map is saved.
-pub trait Host {
+/// The node whose map is saved. Tests have their own implementations.
+pub trait SaverHost {
     /// Locks the store for one short step. The step is also given the wall clock in milliseconds.
     fn with_store(&mut self, step: &mut dyn FnMut(&mut Store, u64));
 
@@ -27,8 +20,8 @@ pub trait Host {
     fn pause(&mut self, ms: u64);
 }
 
-impl dyn Host + '_ {
-    /// Like [`Host::with_store`], for a step with a result.
+impl dyn SaverHost + '_ {
+    /// Like [`SaverHost::with_store`], for a step with a result.
     pub(super) fn ask<T>(&mut self, mut step: impl FnMut(&mut Store, u64) -> T) -> T {
         let mut result = None;
         self.with_store(&mut |store, wall_ms| result = Some(step(store, wall_ms)));
@@ -46,4 +39,26 @@ impl dyn Host + '_ {
     pub(super) fn put_back(&mut self, mut taken: UnsavedCursor) {
         while self.ask(|store, _| store.put_back(&mut taken)) {}
     }
+}
+
+/// Why the map is being saved.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Occasion {
+    Running,
+    /// The last save leaves everything in the snapshot, since release 0.2.0 reads no journal.
+    Exit,
+}
+
+/// How a save has ended that has not failed.
+pub enum SaveOutcome {
+    NothingToWrite,
+    Written,
+    /// The changes went to the journal, because a new snapshot failed with this error.
+    AppendedInstead(io::Error),
+    /// They went to the journal, while an earlier snapshot that failed waits for its next attempt.
+    AppendedMeanwhile,
+    /// Another pod has saved them.
+    LeftToAnother,
+    /// They are not on disk yet, and the saver waits for another pod.
+    Awaited,
 }

@@ -1,68 +1,49 @@
-//! When the map is written, and whether to the journal or to a new snapshot.
+//! Keeps the files up to date, and decides which pod on a volume does so.
 //!
 //! The store marks each changed entry as unsaved. A save usually appends the marked entries to the
 //! journal. Once the journal has grown long, a new snapshot replaces both files. Whenever the power
 //! fails, the volume holds a whole snapshot and a valid beginning of its journal.
 //!
-//! A failure destroys nothing. While no new snapshot fits onto the volume, the saver goes on
-//! appending, and tries a snapshot again ever more seldom.
+//! The [`inventory`] says which files may be replaced. The volume's lock merely says who tries
+//! first. Its holder saves to the current files, and sets aside what must be kept there. Any other
+//! pod [follows](follower). If it has to give up, it saves to the first place that it may replace,
+//! until the writer of an earlier place has all that it has saved, and removes its files.
 
 mod host;
-mod backlog;
-mod append;
+mod schedule;
+mod inventory;
+mod own_files;
+mod writer;
 mod follower;
-mod survey;
-mod places;
-mod rewrite;
 
-pub use host::{Host, Occasion};
+pub use host::{Occasion, SaveOutcome, SaverHost};
+pub use inventory::Notice;
 
-use super::Rejection;
-use super::sources::{Source, Sources, Stray};
-use super::volume::{CURRENT, Volume, is_overtaken, journal_of};
-use crate::core::store::{SaveInterval, Store, Urgency};
-use append::{Base, OpenSnapshot};
-use backlog::{Backlog, Method, Pace};
-use follower::Follower;
-use std::io::{self, ErrorKind};
-use std::ops::ControlFlow;
-use survey::Survey;
+use super::file_pair::FilePair;
+use super::restore::FoundFiles;
+use super::volume::{CURRENT, PLACES, Volume, is_overtaken};
+use crate::core::store::{Duty, SaveInterval, Store};
+use follower::{Follower, PATIENCE_MS, Sight};
+use inventory::{Finding, Inventory, Place};
+use own_files::OwnFiles;
+use schedule::Schedule;
+use std::io;
+use std::ops::ControlFlow::{self, Break, Continue};
+use writer::FileWriter;
 
-/// A receipt waits this long after a save, so that under steady writes it needs no save of its own.
-const SHORTLY_MS: u64 = 1_200;
-
-/// The least time between two saves, unless `SNAPSHOT_INTERVAL` is set. A write is to be on the
-/// disk within a second, and this leaves the disk a quarter of that second.
-const SOON_MS: u64 = 750;
-
-/// The pause before a pod looks again at files that another pod is working on.
-const LOOK_AGAIN_MS: u64 = 250;
-
-/// For how long a process must have shown a problem before that counts as told.
-const TOLD_AFTER_MS: u64 = 60_000;
+/// How long the lock's new holder waits for gossip to bring what only the current files have.
+const TAKE_OVER_MS: u64 = 2_000;
 
 /// Sees this pod's changes onto the disk. All times are uptimes.
 pub struct Saver {
     cluster: Box<str>,
-    /// The pause between saves for changes that can wait: `SNAPSHOT_INTERVAL`.
-    interval_ms: u64,
-    /// The pause between saves for urgent changes.
-    soon_ms: u64,
-    /// When the last save began.
-    saved_at_ms: u64,
-    /// Set from a failure until a new snapshot has been written.
-    retry: Option<Retry>,
-    /// When to look at the files again, even if nothing changes.
-    look_again_ms: Option<u64>,
     claim: Claim,
     /// The files that the next changes are appended to.
-    base: Option<Base>,
-    /// Set while other pods save. With neither a base nor a follower, a new snapshot is due.
+    own: Option<OwnFiles>,
+    /// Set while other pods save. With neither own files nor a follower, a new snapshot is due.
     follower: Option<Follower>,
-    survey: Survey,
-    /// When this process will have told of the damage that an empty file on the volume records.
-    told_at_ms: Option<u64>,
-    notices: Vec<Notice>,
+    schedule: Schedule,
+    inventory: Inventory,
 }
 
 /// Who holds the lock of the volume.
@@ -83,150 +64,58 @@ enum Claim {
     Guest,
 }
 
-/// Where a new snapshot would go.
-#[derive(Clone, Copy)]
-struct Place {
-    name: &'static str,
-    /// The files that it would replace, unless they are this pod's base.
-    files: Option<Source>,
-}
-
-/// The next attempt at a snapshot after a failure.
-#[derive(Clone, Copy)]
-struct Retry {
-    at_ms: u64,
-    /// Each failure in a row doubles this pause.
-    pause_ms: u64,
-    /// Whether changes are appended until then. After a failed append they wait too.
-    appends_meanwhile: bool,
-}
-
-/// How a save has ended that has not failed.
-pub enum SaveOutcome {
-    NothingToWrite,
-    Written,
-    /// The changes went to the journal, because a new snapshot failed with this error.
-    AppendedInstead(io::Error),
-    /// They went to the journal, while an earlier snapshot that failed waits for its next attempt.
-    AppendedMeanwhile,
-    /// Another pod has saved them.
-    LeftToAnother,
-    /// They are not on disk yet, and the saver waits for another pod.
-    Awaited,
-}
-
-/// Something that a save has done to the files, and that people should hear of.
-pub enum Notice {
-    /// The snapshot with this name or its journal has been moved, so that it is not overwritten.
-    Moved { name: &'static str, to: String, why: Rejection },
-    /// This pod writes the files with this name from now on.
-    Claimed(&'static str),
-    /// Another pod has replaced or removed the files that this pod wrote, and saves in its place.
-    Displaced(&'static str),
-    /// These files are removed, since this pod has saved all that they held.
-    Absorbed(&'static str),
-    /// These files of another cluster are removed, since their name was needed.
-    Discarded(&'static str),
-}
-
 impl Saver {
-    /// The host's store was restored from `sources`, and has tracked its changes since.
+    /// The host's store was restored from the files that were `found`, and has tracked its changes
+    /// since.
     pub fn new(
         cluster: &str,
         interval: SaveInterval,
-        sources: Sources,
+        found: FoundFiles,
         lock: VolumeLock,
-        host: &mut dyn Host,
+        host: &mut dyn SaverHost,
     ) -> Self {
-        let (interval_ms, soon_ms) = match interval {
-            SaveInterval::Default { ms } => (ms, SOON_MS),
-            SaveInterval::Chosen { ms } => (ms, ms),
-        };
-
         host.with_store(&mut |store, _| store.unsaved.track(interval));
 
         let now_ms = host.uptime_ms();
-        let read = sources.read.clone();
+        let read = found.read.clone();
         let mut saver = Self {
             cluster: cluster.into(),
-            interval_ms,
-            soon_ms,
-            saved_at_ms: 0,
-            retry: None,
-            look_again_ms: None,
             claim: Claim::Holder { since_ms: now_ms },
-            base: None,
+            own: None,
             follower: None,
-            told_at_ms: sources.has_untold_damage.then_some(now_ms + TOLD_AFTER_MS),
-            survey: Survey::new(cluster, sources, now_ms),
-            notices: Vec::new(),
+            schedule: Schedule::new(interval),
+            inventory: Inventory::new(cluster, found, now_ms),
         };
 
         if lock == VolumeLock::Theirs {
             saver.claim = Claim::Guest;
             saver.follow(read, host);
             host.with_store(&mut |store, _| store.unsaved.restart_wait());
-        } else if let [files] = read[..] {
+        } else if let [pair] = read[..] {
             // If other files were merged in, the current files would not hold the whole map.
-            let is_sound = files.flaw.is_none() && files.stray != Some(Stray::Elsewhere);
-            saver.base = (files.name == CURRENT && is_sound).then(|| {
+            saver.own = pair.can_be_continued().then(|| {
                 host.ask(|store, _| {
                     let seen = store.seen_revisions.all().collect();
-                    Base::new(files, seen, store.receipts.all().to_vec())
+                    OwnFiles::new(pair, seen, store.receipts.all().to_vec())
                 })
             });
         }
         saver
     }
 
-    /// Call this once the volume's lock has passed to this pod.
-    pub fn take_over(&mut self, host: &mut dyn Host) {
-        let now_ms = host.uptime_ms();
-        self.claim = Claim::Holder { since_ms: now_ms };
-        self.look_again_ms = Some(now_ms);
-        self.retry = None;
-        self.stop_following(host);
-    }
-
-    fn stop_following(&mut self, host: &mut dyn Host) {
-        if let Some(follower) = self.follower.take() {
-            follower.end(host);
-        }
-    }
-
-    /// What the saves have done since this was last asked.
-    pub fn take_notices(&mut self) -> Vec<Notice> {
-        std::mem::take(&mut self.notices)
-    }
-
     /// The uptime at which to save next, if there is anything to save.
     pub fn due_ms(&self, store: &Store) -> Option<u64> {
-        let urgency = store.urgency();
-        let retry_ms = self.retry.map(|retry| retry.at_ms);
-        if self.retry.is_some_and(|retry| !retry.appends_meanwhile) {
-            return retry_ms;
+        if let Some(retry_ms) = self.schedule.paused_until_ms() {
+            return Some(retry_ms);
         }
 
-        if self.base.is_some() {
-            let times_ms =
-                [retry_ms, self.append_due_ms(urgency), self.look_again_ms, self.told_at_ms];
+        if self.own.is_some() {
+            let times_ms = [self.schedule.writer_due_ms(store), self.inventory.told_at_ms()];
             times_ms.into_iter().flatten().min()
         } else if self.follower.is_some() {
-            let at_once_ms = (urgency == Urgency::Soon).then_some(0);
-            self.look_again_ms.or(at_once_ms).or(store.unsaved.deferred_due_ms())
+            self.schedule.follower_due_ms(store)
         } else {
-            self.look_again_ms.or(Some(self.saved_at_ms + self.soon_ms))
-        }
-    }
-
-    fn append_due_ms(&self, urgency: Urgency) -> Option<u64> {
-        match urgency {
-            Urgency::Soon => Some(self.saved_at_ms + self.soon_ms),
-            Urgency::Shortly => {
-                Some(self.saved_at_ms + SHORTLY_MS.max(self.soon_ms).min(self.interval_ms))
-            }
-            Urgency::Eventually => Some(self.saved_at_ms + self.interval_ms),
-            Urgency::Never => None,
+            Some(self.schedule.first_snapshot_due_ms())
         }
     }
 
@@ -234,73 +123,63 @@ impl Saver {
     pub fn save(
         &mut self,
         volume: &mut dyn Volume,
-        host: &mut dyn Host,
+        host: &mut dyn SaverHost,
         occasion: Occasion,
     ) -> io::Result<SaveOutcome> {
         let began_ms = host.uptime_ms();
-        self.look_again_ms = None;
+        self.schedule.begin_save();
+
         let outcome = self.write_or_follow(volume, host, occasion);
-
-        // A pause counts from the end of the attempt, which may have taken longer than the pause.
-        let ended_ms = host.uptime_ms();
-        match outcome {
-            Ok(SaveOutcome::NothingToWrite) => return outcome,
-            Ok(SaveOutcome::LeftToAnother | SaveOutcome::Awaited) => {
-                self.retry = None;
-                return outcome;
-            }
-            Ok(SaveOutcome::Written) => self.retry = None,
-            Ok(SaveOutcome::AppendedMeanwhile) => {}
-            Ok(SaveOutcome::AppendedInstead(_)) => {
-                self.retry = Some(Retry { appends_meanwhile: true, ..self.next_retry(ended_ms) });
-            }
-            Err(_) => self.record_failure(ended_ms),
-        }
-
-        // An append during a long rewrite may have recorded a later time.
-        self.saved_at_ms = self.saved_at_ms.max(began_ms);
+        self.schedule.end_save(&outcome, began_ms, host.uptime_ms());
         outcome
     }
 
-    /// Records that a save has failed, or could not even begin.
+    /// Records that a save could not even begin.
     pub fn record_failure(&mut self, uptime_ms: u64) {
-        self.retry = Some(self.next_retry(uptime_ms));
+        self.schedule.record_failure(uptime_ms);
     }
 
-    fn next_retry(&self, uptime_ms: u64) -> Retry {
-        let pause_ms = match self.retry {
-            None => self.soon_ms,
-            Some(previous) => self.interval_ms.min(2 * previous.pause_ms),
-        };
-        Retry { at_ms: uptime_ms + pause_ms, pause_ms, appends_meanwhile: false }
+    /// Call this once the volume's lock has passed to this pod.
+    pub fn take_over(&mut self, host: &mut dyn SaverHost) {
+        let now_ms = host.uptime_ms();
+        self.claim = Claim::Holder { since_ms: now_ms };
+        self.schedule.start_over(now_ms);
+        self.stop_following(host);
+    }
+
+    /// What the saves have done since this was last asked.
+    pub fn take_notices(&mut self) -> Vec<Notice> {
+        self.inventory.take_notices()
     }
 
     fn write_or_follow(
         &mut self,
         volume: &mut dyn Volume,
-        host: &mut dyn Host,
+        host: &mut dyn SaverHost,
         occasion: Occasion,
     ) -> io::Result<SaveOutcome> {
-        self.check_base(volume, host)?;
+        self.check_own_files(volume, host)?;
         let place = match self.choose_place(volume, host, occasion)? {
-            ControlFlow::Continue(place) => place,
-            ControlFlow::Break(outcome) => return Ok(outcome),
+            Continue(place) => place,
+            Break(outcome) => return Ok(outcome),
         };
-        let superfluous = self.find_superfluous(place.name, volume, host)?;
+        let superfluous = self.inventory.find_superfluous(place.name, volume, host)?;
 
         self.stop_following(host);
-        let written = self.write(place, volume, host, occasion);
-        let checked = self.check_base(volume, host);
+        let Self { cluster, own, schedule, inventory, .. } = self;
+        let mut writer = FileWriter::new(cluster, own, schedule, inventory, volume, host);
+        let written = writer.write(place, occasion);
+        let checked = self.check_own_files(volume, host);
 
         // Should the lock's holder recover, a pod that cannot save has to notice that.
         let is_holder = matches!(self.claim, Claim::Holder { .. });
         let is_displaced = self.follower.is_some();
-        if self.base.is_none() && !is_holder && !is_displaced {
+        if self.own.is_none() && !is_holder && !is_displaced {
             self.follow(Vec::new(), host);
         }
 
         if is_displaced || written.as_ref().is_err_and(is_overtaken) {
-            self.look_again_ms = Some(host.uptime_ms() + LOOK_AGAIN_MS);
+            self.schedule.look_again_shortly(host.uptime_ms());
             return Ok(SaveOutcome::Awaited);
         }
         let outcome = written?;
@@ -308,100 +187,151 @@ impl Saver {
 
         // No lock protects these files, so another pod may remove or replace them at any time.
         if place.name != CURRENT {
-            self.look_again_ms.get_or_insert(host.uptime_ms() + self.soon_ms);
+            self.schedule.keep_looking(host.uptime_ms());
         }
-        if self.base.is_some() {
-            self.remove_superfluous(superfluous, volume, host)?;
-            self.note_damage_as_told(volume, host.uptime_ms(), occasion);
+        if self.own.is_some() {
+            let are_all_gone = self.inventory.remove_superfluous(superfluous, volume, host)?;
+            if !are_all_gone {
+                self.schedule.look_again_shortly(host.uptime_ms());
+            }
+            self.inventory.note_damage_as_told(volume, host.uptime_ms(), occasion);
         }
         Ok(outcome)
     }
 
-    fn write(
+    /// Breaks with the outcome of the save if this pod is not to write now.
+    fn choose_place(
         &mut self,
-        place: Place,
         volume: &mut dyn Volume,
-        host: &mut dyn Host,
+        host: &mut dyn SaverHost,
         occasion: Occasion,
-    ) -> io::Result<SaveOutcome> {
-        let mut backlog = Backlog::take(host);
+    ) -> io::Result<ControlFlow<SaveOutcome, Place>> {
+        let own = self.own.as_ref().map(|own| Place { name: own.pair().name(), files: None });
+        let has_current = own.is_some_and(|own| own.name == CURRENT);
 
-        let Some(Base { files, .. }) = &self.base else {
-            // The store may hold changes that it did not mark while it followed.
-            host.with_store(&mut |store, _| store.unsaved.note_change(Urgency::Soon));
-            self.rewrite(place, Pace::InOneGo, volume, host)?;
-            return Ok(SaveOutcome::Written);
-        };
-
-        backlog.needs_snapshot |= place.name != files.name;
-        if let Some(retry) = self.retry {
-            let is_early = retry.appends_meanwhile && host.uptime_ms() < retry.at_ms;
-            if is_early && occasion == Occasion::Running {
-                // If the backlog needs a snapshot, the retry will see to that.
-                self.append_any_changes(volume, host)?;
-                return Ok(SaveOutcome::AppendedMeanwhile);
+        if !has_current {
+            if let Break(outcome) = self.clear_current(volume, host)? {
+                return Ok(own.map_or(Break(outcome), Continue));
             }
-            backlog.needs_snapshot = true;
+
+            // Release 0.2.0 reads no other file, so a rival returns to it at the exit.
+            let is_rival_leaving =
+                self.claim == Claim::Rival && own.is_some() && occasion == Occasion::Exit;
+            if matches!(self.claim, Claim::Holder { .. }) || is_rival_leaving {
+                if let Some(current) = self.inventory.replaceable(CURRENT, volume, host) {
+                    return Ok(Continue(current));
+                }
+            }
+        }
+        if let Some(own) = own {
+            return Ok(Continue(own));
         }
 
-        let must_empty_journal = occasion == Occasion::Exit && !files.journal_end.is_empty();
-        if !backlog.has_changes && !backlog.needs_snapshot && !must_empty_journal {
-            return Ok(SaveOutcome::NothingToWrite);
+        if let Some(follower) = &mut self.follower {
+            match follower.look(&self.cluster, volume, host, occasion) {
+                Sight::AllSaved => return Ok(Break(SaveOutcome::LeftToAnother)),
+                Sight::LookAgainAt(at_ms) => {
+                    self.schedule.look_again_at(at_ms);
+                    return Ok(Break(SaveOutcome::Awaited));
+                }
+                Sight::Overdue => {}
+            }
         }
 
-        let method = match occasion {
-            Occasion::Running => backlog.method(files, volume.free_bytes()),
-            Occasion::Exit => Method::Rewrite(Pace::InOneGo),
+        let names = if self.claim == Claim::Guest { &PLACES[1..] } else { &PLACES };
+        let place = names.iter().find_map(|name| self.inventory.replaceable(name, volume, host));
+        place.map(Continue).ok_or_else(|| {
+            io::Error::other("all four .aside files hold what this pod lacks, or cannot be read")
+        })
+    }
+
+    /// Lets the lock's holder move away what must be kept of the current files. Breaks while it waits
+    /// for gossip to make that unnecessary.
+    fn clear_current(
+        &mut self,
+        volume: &mut dyn Volume,
+        host: &mut dyn SaverHost,
+    ) -> io::Result<ControlFlow<SaveOutcome>> {
+        let Claim::Holder { since_ms } = &mut self.claim else { return Ok(Continue(())) };
+
+        // A pod that is still looking for its peers has nothing better to save than those files.
+        let is_in_no_hurry = !host.is_ready() && host.ask(|store, _| store.unsaved.bytes == 0);
+        if is_in_no_hurry {
+            *since_ms = host.uptime_ms();
+        }
+
+        // Its own writes may have waited for the previous holder already.
+        let has_patience = host.ask(|store, _| store.unsaved.overdue_ms()) < PATIENCE_MS;
+        let may_wait = has_patience && host.uptime_ms() < *since_ms + TAKE_OVER_MS;
+        match self.inventory.examine(CURRENT, volume, host) {
+            Finding::Unmerged { .. } if may_wait => {
+                self.schedule.look_again_shortly(host.uptime_ms());
+                let outcome =
+                    if is_in_no_hurry { SaveOutcome::LeftToAnother } else { SaveOutcome::Awaited };
+                return Ok(Break(outcome));
+            }
+            Finding::Unmerged { .. } => self.inventory.set_aside(volume, host)?,
+            Finding::Unusable(why) if why.is_worth_retrying() => {
+                self.inventory.set_aside(volume, host)?
+            }
+            Finding::Unusable(_) => self.inventory.reject_both(CURRENT, volume, host)?,
+            Finding::NoFiles | Finding::Known(_) => {}
+        }
+        Ok(Continue(()))
+    }
+
+    /// Gives up the own files if somebody else has changed them, and follows if that was a pod.
+    fn check_own_files(
+        &mut self,
+        volume: &mut dyn Volume,
+        host: &mut dyn SaverHost,
+    ) -> io::Result<()> {
+        let Some(own) = &mut self.own else { return Ok(()) };
+        if own.verify(volume)? {
+            return Ok(());
+        }
+
+        let name = own.pair().name();
+        let is_by_pod = match self.inventory.examine(name, volume, host) {
+            Finding::Known(found) => {
+                if own.accept_if_same(*found) {
+                    return Ok(());
+                }
+                found.writer() != own.pair().writer()
+            }
+            Finding::Unmerged { writer, .. } => *writer != own.pair().writer(),
+            Finding::NoFiles => name != CURRENT,
+            Finding::Unusable(_) => false,
         };
-        match method {
-            Method::Append => self.append(volume, host, None).map(|()| SaveOutcome::Written),
-            Method::Rewrite(pace) => match self.rewrite(place, pace, volume, host) {
-                Ok(()) => Ok(SaveOutcome::Written),
-                Err(error) => self.append_instead(error, occasion, volume, host),
-            },
-        }
-    }
 
-    /// Saves the changes although a new snapshot has failed with this error, if that is wise.
-    fn append_instead(
-        &mut self,
-        error: io::Error,
-        occasion: Occasion,
-        volume: &mut dyn Volume,
-        host: &mut dyn Host,
-    ) -> io::Result<SaveOutcome> {
-        // An append may take the snapshot's room for good. So after an error that may pass, the
-        // snapshot is tried again instead, if there is still time for that.
-        let lacks_room = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-        let is_only_way = lacks_room || occasion == Occasion::Exit;
-        if !is_only_way || self.base.is_none() || is_overtaken(&error) {
-            return Err(error);
+        self.own = None;
+        if !is_by_pod {
+            return Ok(());
         }
 
-        self.append_any_changes(volume, host)?;
-        Ok(SaveOutcome::AppendedInstead(error))
-    }
-
-    fn append_any_changes(
-        &mut self,
-        volume: &mut dyn Volume,
-        host: &mut dyn Host,
-    ) -> io::Result<()> {
-        let urgency = host.ask(|store, _| store.urgency());
-        if urgency == Urgency::Never { Ok(()) } else { self.append(volume, host, None) }
-    }
-
-    fn append(
-        &mut self,
-        volume: &mut dyn Volume,
-        host: &mut dyn Host,
-        snapshot: Option<OpenSnapshot<'_>>,
-    ) -> io::Result<()> {
-        let base = self.base.as_mut().expect("appending is chosen only where there is a base");
-        self.saved_at_ms = host.uptime_ms();
-        base.append(&journal_of(base.files.name), volume, host, snapshot)?;
-
-        host.with_store(&mut |store, _| store.unsaved.note_saved());
+        // The lock covers no other place, so a change there does not show that it fails.
+        self.inventory.add_notice(Notice::Displaced(name));
+        if name == CURRENT && self.claim != Claim::Guest {
+            self.claim = Claim::Rival;
+        }
+        self.follow(Vec::new(), host);
+        host.with_store(&mut |store, _| store.unsaved.restart_wait());
         Ok(())
+    }
+
+    /// Leaves the saving to other pods. None of this pod's unsaved writes are in `read`.
+    fn follow(&mut self, read: Vec<FilePair>, host: &mut dyn SaverHost) {
+        let duty = match self.claim {
+            Claim::Guest => Duty::WatchWritesOf(host.ask(|store, _| store.node())),
+            // No other pod may feel responsible for writes that come from pods without this volume.
+            Claim::Holder { .. } | Claim::Rival => Duty::WatchAll,
+        };
+        self.follower = Some(Follower::begin(host, duty, read));
+    }
+
+    fn stop_following(&mut self, host: &mut dyn SaverHost) {
+        if let Some(follower) = self.follower.take() {
+            follower.end(host);
+        }
     }
 }

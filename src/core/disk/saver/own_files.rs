@@ -1,24 +1,24 @@
-//! Appends the entries that are marked as unsaved to the journal.
+//! The files that this pod writes, and how the unsaved entries are appended to their journal.
 //!
 //! The store is locked only for short steps, and may change between them. The journal must not
 //! claim more than it holds. So the `seen` revisions, which say whose changes the store has had,
 //! are taken before the first record and written after the last. The store's own revision is taken
 //! after the last record, so that it also counts the records that arrived during the save.
 
-use super::host::Host;
+use super::host::SaverHost;
+use crate::core::disk::file_pair::FilePair;
 use crate::core::disk::journal::{FULL_BATCH_BYTES, JournalEnd};
 use crate::core::disk::progress::{checkpoint_lines, mark_revision, node_lines, receipt_line};
-use crate::core::disk::sources::Source;
-use crate::core::disk::volume::{if_found, is_overtaken};
-use crate::core::disk::{SNAPSHOT_STEP_BYTES, SnapshotWriter, Volume, WrittenFile};
+use crate::core::disk::snapshot::{SNAPSHOT_STEP_BYTES, SnapshotWriter};
+use crate::core::disk::volume::{Volume, is_overtaken};
 use crate::core::store::{NodeRevision, Receipt, UnsavedCursor};
 use crate::core::wire::{write_record, write_seen};
 use std::io::{self, Write};
 
 /// A snapshot and its journal that hold the whole map, except for the entries marked as unsaved.
 #[derive(Clone)]
-pub(super) struct Base {
-    pub files: Source,
+pub(super) struct OwnFiles {
+    pair: FilePair,
     /// The `seen` revisions that the files hold already, so that a save need not repeat them.
     seen: Vec<NodeRevision>,
     /// The receipts that the files hold.
@@ -47,19 +47,44 @@ struct OpenSave {
     batch: Vec<u8>,
 }
 
-impl Base {
+impl OwnFiles {
     /// Files that hold these `seen` revisions and receipts.
-    pub(super) fn new(files: Source, seen: Vec<NodeRevision>, receipts: Vec<Receipt>) -> Self {
-        Self { files, seen, receipts, has_own_batch: false }
+    pub fn new(pair: FilePair, seen: Vec<NodeRevision>, receipts: Vec<Receipt>) -> Self {
+        Self { pair, seen, receipts, has_own_batch: false }
+    }
+
+    pub fn pair(&self) -> FilePair {
+        self.pair
+    }
+
+    /// Whether the files are as this pod has left them. If so, it completes a renaming that a crash
+    /// has interrupted.
+    pub fn verify(&mut self, volume: &mut dyn Volume) -> io::Result<bool> {
+        if !self.pair.is_unchanged(volume) {
+            return Ok(false);
+        }
+
+        self.pair.finish_renaming(volume)?;
+        Ok(true)
+    }
+
+    /// Goes on with the files as they were `found`, if their content is the same. Network file
+    /// systems may change the time of a file after it was written.
+    pub fn accept_if_same(&mut self, found: FilePair) -> bool {
+        let is_same = found.has_same_content(&self.pair);
+        if is_same {
+            self.pair = found;
+        }
+        is_same
     }
 
     /// Appends the unsaved entries and the progress lines to the journal with this name, and syncs
     /// the file. After a failure, the entries are unsaved as before, and can be appended again.
-    pub(super) fn append(
+    pub fn append(
         &mut self,
         name: &str,
         volume: &mut dyn Volume,
-        host: &mut dyn Host,
+        host: &mut dyn SaverHost,
         snapshot: Option<OpenSnapshot<'_>>,
     ) -> io::Result<()> {
         let mut save = OpenSave::begin(host);
@@ -70,32 +95,10 @@ impl Base {
 
             // The next append would cut the torn batch off too, but its room may be needed sooner.
             if !is_overtaken(error) {
-                let _ = volume.truncate(name, self.files.journal_end.bytes);
-                self.files.journal = volume.identify(name);
+                self.pair.undo_append(name, volume);
             }
         }
         appended
-    }
-
-    /// Opens the journal at its valid end. Without working locks, another pod may have appended since
-    /// this one looked, so nothing is cut off that was not there then.
-    fn open_journal(
-        &self,
-        name: &str,
-        volume: &mut dyn Volume,
-    ) -> io::Result<Box<dyn WrittenFile>> {
-        let Source { journal, journal_end, .. } = self.files;
-        if journal_end.is_empty() {
-            if journal.is_some() {
-                if_found(volume.remove(name))?;
-            }
-            return volume.create(name);
-        }
-
-        if journal.is_some_and(|journal| journal.bytes > journal_end.bytes) {
-            volume.truncate(name, journal_end.bytes)?;
-        }
-        volume.append(name)
     }
 
     /// Changes `self` only once the journal is synced.
@@ -104,22 +107,18 @@ impl Base {
         save: &mut OpenSave,
         name: &str,
         volume: &mut dyn Volume,
-        host: &mut dyn Host,
+        host: &mut dyn SaverHost,
         snapshot: Option<OpenSnapshot<'_>>,
     ) -> io::Result<()> {
-        let mut end = self.files.journal_end;
-        let mut file = self.open_journal(name, volume)?;
+        let mut end = self.pair.journal_end();
+        let mut file = self.pair.open_for_appending(name, volume)?;
 
         write_records(save, host, &mut end, &mut file, snapshot)?;
         save.add_seen(self);
         let receipts = save.add_progress(host, self);
         end.append(&mut file, &save.batch)?;
 
-        // Without working locks, another pod may have appended at the same time. The file then counts
-        // as changed by that pod.
-        self.files.journal = Some(file.sync()?).filter(|journal| journal.bytes == end.bytes);
-        self.files.journal_end = end;
-        self.files.writer = Some(save.node);
+        self.pair.note_append(end, file.sync()?, save.node);
         self.seen = std::mem::take(&mut save.seen);
         self.receipts = receipts;
 
@@ -136,7 +135,7 @@ impl Base {
 /// Takes all unsaved entries. Full batches are written; the last stays open.
 fn write_records(
     save: &mut OpenSave,
-    host: &mut dyn Host,
+    host: &mut dyn SaverHost,
     journal_end: &mut JournalEnd,
     journal: &mut dyn Write,
     mut snapshot: Option<OpenSnapshot<'_>>,
@@ -167,7 +166,7 @@ fn write_records(
 }
 
 impl OpenSave {
-    fn begin(host: &mut dyn Host) -> Self {
+    fn begin(host: &mut dyn SaverHost) -> Self {
         let mut save = Self::default();
         host.with_store(&mut |store, wall_ms| {
             save.node = store.node();
@@ -179,31 +178,30 @@ impl OpenSave {
     }
 
     /// Adds the `seen` revisions that the files do not hold yet.
-    fn add_seen(&mut self, base: &Base) {
-        let is_unsaved = |item: &NodeRevision| !base.seen.contains(item);
+    fn add_seen(&mut self, own: &OwnFiles) {
+        let is_unsaved = |item: &NodeRevision| !own.seen.contains(item);
         let unsaved: Vec<NodeRevision> = self.seen.iter().copied().filter(is_unsaved).collect();
         write_seen(&mut self.batch, &unsaved);
     }
 
     /// Adds the empty line that ends the records, and the progress lines. Returns the receipts that
     /// the files hold with those lines.
-    fn add_progress(&mut self, host: &mut dyn Host, base: &Base) -> Vec<Receipt> {
+    fn add_progress(&mut self, host: &mut dyn SaverHost, own: &OwnFiles) -> Vec<Receipt> {
         self.batch.push(b'\n');
         self.batch.extend(self.node_lines.bytes());
 
         // A process names its predecessors only in its first save.
-        let former_ids =
-            if base.has_own_batch { Vec::new() } else { host.recovery().ids_to_save() };
+        let former_ids = if own.has_own_batch { Vec::new() } else { host.recovery().ids_to_save() };
 
         let mut receipts = Vec::new();
         host.with_store(&mut |store, wall_ms| {
             self.batch.extend(mark_revision(store, &former_ids, wall_ms).bytes());
-            if base.files.journal_end.is_empty() {
+            if own.pair.journal_end().is_empty() {
                 self.batch.extend(checkpoint_lines(store).bytes());
             }
 
             for receipt in store.receipts.all() {
-                if !base.receipts.contains(receipt) {
+                if !own.receipts.contains(receipt) {
                     self.batch.extend(receipt_line(receipt).bytes());
                 }
             }

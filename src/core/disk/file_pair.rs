@@ -1,66 +1,31 @@
-//! Reads a snapshot together with its journal, and remembers the state in which it found them.
+//! A snapshot together with its journal: reads both, and remembers the state in which they were.
 //!
 //! The saver needs that state to go on with the files, and to notice if anybody else changes them.
 
-use super::aside::free_aside_name;
-use super::checksum_reader::{ChecksumReader, SNAPSHOT_BUFFER_BYTES};
-use super::contents::{Part, Visitor};
+use super::contents::{Part, Rejection, Visitor};
 use super::history::History;
-use super::journal::{Condition, JournalEnd, JournalReader};
-use super::volume::{CURRENT, FileId, Volume, if_found, journal_of, next_journal_of};
-use super::{Rejection, snapshot};
-use std::io::{BufRead, BufReader, Read};
-
-/// The snapshots that were found on the volume at the start.
-#[derive(Default)]
-pub struct Sources {
-    /// The snapshots that were read, in that order.
-    pub(super) read: Vec<Source>,
-    pub(super) rejected: Vec<Rejected>,
-    /// Whether an earlier process has moved damaged files away, and may not have lived to tell.
-    pub has_untold_damage: bool,
-}
-
-/// A snapshot that could not be used.
-pub(super) struct Rejected {
-    pub name: &'static str,
-    pub snapshot: Option<FileId>,
-    pub why: Rejection,
-}
-
-impl Sources {
-    /// The names of the snapshots that were read.
-    pub fn names(&self) -> impl Iterator<Item = &'static str> {
-        self.read.iter().map(|source| source.name)
-    }
-
-    /// Visits the names of the snapshots that could not be used, or only in part, and the reasons.
-    pub fn for_each_fault(&self, mut visit: impl FnMut(&'static str, &Rejection)) {
-        for rejected in &self.rejected {
-            visit(rejected.name, &rejected.why);
-        }
-        for source in &self.read {
-            if let Some(flaw) = source.flaw {
-                visit(source.name, &flaw.into());
-            }
-        }
-    }
-}
+use super::journal::{JournalEnd, JournalReader, JournalState};
+use super::snapshot::{self, ChecksumReader, SNAPSHOT_BUFFER_BYTES};
+use super::volume::{
+    CURRENT, FileId, Volume, WrittenFile, free_aside_name, if_found, journal_of, next_journal_of,
+    put_new_journal_in_place,
+};
+use std::io::{self, BufRead, BufReader, Read};
 
 /// A snapshot and its journal, as they were when this process last read or wrote them.
 #[derive(Clone, Copy)]
-pub(super) struct Source {
-    pub name: &'static str,
-    pub snapshot: FileId,
+pub(super) struct FilePair {
+    name: &'static str,
+    snapshot: FileId,
     /// The file that has the name of the snapshot's journal.
-    pub journal: Option<FileId>,
-    pub journal_end: JournalEnd,
+    journal: Option<FileId>,
+    journal_end: JournalEnd,
     /// Set if that file must be kept, since it has more than could be used.
-    pub flaw: Option<Flaw>,
+    flaw: Option<Flaw>,
     /// Set if the snapshot's journal was found under another name.
-    pub stray: Option<Stray>,
+    stray: Option<Stray>,
     /// The process that has written last.
-    pub writer: Option<u32>,
+    writer: Option<u32>,
 }
 
 /// What is wrong with the journal beside a snapshot.
@@ -75,7 +40,7 @@ pub(super) enum Flaw {
 /// A snapshot and its journal are renamed one after the other, both when they are put in place and
 /// when they are set aside. A crash in between leaves them with names that do not match.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stray {
+enum Stray {
     /// The journal only has yet to get its name.
     Next,
     Elsewhere,
@@ -90,11 +55,31 @@ impl From<Flaw> for Rejection {
     }
 }
 
-impl Source {
+impl FilePair {
     /// A snapshot with this checksum, before its journal has been read or begun.
-    pub fn without_journal(name: &'static str, snapshot: FileId, checksum: u64) -> Self {
+    pub fn new(name: &'static str, snapshot: FileId, checksum: u64, writer: Option<u32>) -> Self {
         let journal_end = JournalEnd::after_snapshot(checksum);
-        Self { name, snapshot, journal: None, journal_end, flaw: None, stray: None, writer: None }
+        Self { name, snapshot, journal: None, journal_end, flaw: None, stray: None, writer }
+    }
+
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+
+    pub fn snapshot(&self) -> FileId {
+        self.snapshot
+    }
+
+    pub fn journal_end(&self) -> JournalEnd {
+        self.journal_end
+    }
+
+    pub fn flaw(&self) -> Option<Flaw> {
+        self.flaw
+    }
+
+    pub fn writer(&self) -> Option<u32> {
+        self.writer
     }
 
     /// Visits the parts of the snapshot with this name and of its journal. Returns `None` if there
@@ -143,11 +128,11 @@ impl Source {
                 visit(part)
             })?;
 
-        let mut source = Self::without_journal(name, id, checksum);
+        let mut pair = Self::new(name, id, checksum, None);
         if let Some((journal, id)) = journal {
-            source.journal = Some(id);
-            let end = &mut source.journal_end;
-            source.flaw = read_journal(
+            pair.journal = Some(id);
+            let end = &mut pair.journal_end;
+            pair.flaw = read_journal(
                 &mut journal.take(journal_bytes),
                 end,
                 &mut history,
@@ -155,12 +140,12 @@ impl Source {
                 &mut |_| Ok(()),
             )?;
         }
-        if source.journal_end.is_empty() && source.flaw != Some(Flaw::Damaged) {
-            source.read_stray_journal(volume, &mut history, visit)?;
+        if pair.journal_end.is_empty() && pair.flaw != Some(Flaw::Damaged) {
+            pair.read_stray_journal(volume, &mut history, visit)?;
         }
 
-        source.writer = history.writer();
-        Ok(Some((source, history)))
+        pair.writer = history.writer();
+        Ok(Some((pair, history)))
     }
 
     fn read_stray_journal(
@@ -205,13 +190,13 @@ impl Source {
         };
         let reader = reader.ok().filter(|reader| reader.continues(self.journal_end))?;
 
-        let condition = reader.replay(&mut self.journal_end, &mut |part| {
+        let state = reader.replay(&mut self.journal_end, &mut |part| {
             if let Part::Progress(progress) = &part {
                 self.writer = Some(progress.node);
             }
             visit(part)
         });
-        let is_whole = matches!(condition, Ok(Condition::Whole));
+        let is_whole = matches!(state, Ok(JournalState::Whole));
         is_whole.then_some(Self { journal: Some(id), flaw: None, stray: None, ..self })
     }
 
@@ -224,6 +209,63 @@ impl Source {
     pub fn is_unchanged(&self, volume: &mut dyn Volume) -> bool {
         let mut is = |name: &str, expected| volume.look_up(name).is_ok_and(|id| id == expected);
         is(self.name, Some(self.snapshot)) && is(&journal_of(self.name), self.journal)
+    }
+
+    /// Whether a process that has restored the map from these files alone may append to them.
+    pub fn can_be_continued(&self) -> bool {
+        self.name == CURRENT && self.flaw.is_none() && self.stray != Some(Stray::Elsewhere)
+    }
+
+    /// Renames a journal that still has its first name, which the next rewrite would overwrite.
+    pub fn finish_renaming(&mut self, volume: &mut dyn Volume) -> io::Result<()> {
+        if self.stray == Some(Stray::Next) {
+            // Its snapshot must be in place for good before the previous journal goes.
+            volume.sync_folder()?;
+            put_new_journal_in_place(volume, self.name)?;
+            self.journal = volume.identify(&journal_of(self.name));
+            self.stray = None;
+        }
+        Ok(())
+    }
+
+    /// Opens the journal, which has this name, at its valid end. Without working locks, another pod
+    /// may have appended since this one looked, so nothing is cut off that was not there then.
+    pub fn open_for_appending(
+        &self,
+        name: &str,
+        volume: &mut dyn Volume,
+    ) -> io::Result<Box<dyn WrittenFile>> {
+        if self.journal_end.is_empty() {
+            if self.journal.is_some() {
+                if_found(volume.remove(name))?;
+            }
+            return volume.create(name);
+        }
+
+        if self.journal.is_some_and(|journal| journal.bytes > self.journal_end.bytes) {
+            volume.truncate(name, self.journal_end.bytes)?;
+        }
+        volume.append(name)
+    }
+
+    /// Notes that `writer` has appended up to `end`, and that the file was then `synced`.
+    pub fn note_append(&mut self, end: JournalEnd, synced: FileId, writer: u32) {
+        // Without working locks, another pod may have appended at the same time. The file then counts
+        // as changed by that pod.
+        self.journal = Some(synced).filter(|journal| journal.bytes == end.bytes);
+        self.journal_end = end;
+        self.writer = Some(writer);
+    }
+
+    /// Tries to cut off what a failed append has left in the journal, which has this name.
+    pub fn undo_append(&mut self, name: &str, volume: &mut dyn Volume) {
+        let _ = volume.truncate(name, self.journal_end.bytes);
+        self.journal = volume.identify(name);
+    }
+
+    /// These files after their journal has been moved away.
+    pub fn without_journal(self) -> Self {
+        Self { journal: None, ..self }
     }
 }
 
@@ -241,11 +283,11 @@ pub(super) fn read_journal(
         return judge_foreign_journal(reader, history, visit_foreign);
     }
 
-    let condition = reader.replay(end, &mut |part| {
+    let state = reader.replay(end, &mut |part| {
         history.note(&part);
         visit(part)
     })?;
-    Ok((condition == Condition::Damaged).then_some(Flaw::Damaged))
+    Ok((state == JournalState::Damaged).then_some(Flaw::Damaged))
 }
 
 /// A journal that is older than the snapshot is no flaw. A crash, a roll-back or a backup leaves one.
@@ -254,8 +296,8 @@ pub(super) fn judge_foreign_journal(
     snapshot: &History,
     visit: Visitor<'_>,
 ) -> Result<Option<Flaw>, Rejection> {
-    let (history, condition) = replay_by_itself(reader, visit)?;
-    let is_outdated = condition == Condition::Whole && history.precedes(snapshot);
+    let (history, state) = replay_by_itself(reader, visit)?;
+    let is_outdated = state == JournalState::Whole && history.precedes(snapshot);
     Ok((!is_outdated).then_some(Flaw::Foreign))
 }
 
@@ -275,14 +317,14 @@ pub(super) fn read_lone_journal(
 fn replay_by_itself(
     reader: JournalReader<'_>,
     visit: Visitor<'_>,
-) -> Result<(History, Condition), Rejection> {
+) -> Result<(History, JournalState), Rejection> {
     let mut history = History::default();
     let mut end = JournalEnd::after_snapshot(reader.snapshot.unwrap_or_default());
-    let condition = reader.replay(&mut end, &mut |part| {
+    let state = reader.replay(&mut end, &mut |part| {
         history.note(&part);
         visit(part)
     })?;
-    Ok((history, condition))
+    Ok((history, state))
 }
 
 /// False only if there is no such journal, or if it was read and has no finished save.

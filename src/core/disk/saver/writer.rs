@@ -1,0 +1,411 @@
+//! Writes one save: it appends to the journal, or replaces both files by a new snapshot.
+//!
+//! Appending to the journal wears the disk least. But all files together should fit into twice the
+//! size of the map, even while a new snapshot is being written beside the old one.
+
+use super::host::{Occasion, SaveOutcome, SaverHost};
+use super::inventory::{Inventory, Notice, Place};
+use super::own_files::{OpenSnapshot, OwnFiles};
+use super::schedule::Schedule;
+use crate::core::disk::file_pair::{FilePair, Flaw};
+use crate::core::disk::snapshot::{SNAPSHOT_BUFFER_BYTES, SnapshotWriter};
+use crate::core::disk::volume::{
+    Volume, WrittenFile, if_found, is_overtaken, journal_of, next_journal_of, overtaken,
+    put_new_journal_in_place,
+};
+use crate::core::store::{UnsavedCursor, Urgency};
+use std::io::{self, BufWriter, ErrorKind, Write};
+
+/// A journal is always allowed to grow to this length.
+const MIN_JOURNAL_BYTES: u64 = 64 * 1024;
+
+/// A journal is also allowed to grow to the snapshot's length divided by this. Otherwise a few
+/// changes could cause a large snapshot to be written again and again.
+const MIN_JOURNAL_DIVISOR: u64 = 16;
+
+/// What the files take beyond their records: headers, trailers, and the rounding to whole blocks.
+const OVERHEAD_BYTES: u64 = 32 * 1024;
+
+/// A snapshot in the background pauses after each burst of this length. Bursts are few and long,
+/// because each wake-up of the saver may push a request off its core.
+const BURST_BYTES: usize = 2 * 1024 * 1024;
+
+/// The pause after each burst of a snapshot in the background, which leaves the store and the
+/// processor to requests.
+const PAUSE_MS: u64 = 64;
+
+/// Lives for one save.
+pub(super) struct FileWriter<'a> {
+    cluster: &'a str,
+    own: &'a mut Option<OwnFiles>,
+    schedule: &'a mut Schedule,
+    inventory: &'a mut Inventory,
+    volume: &'a mut dyn Volume,
+    host: &'a mut dyn SaverHost,
+}
+
+impl<'a> FileWriter<'a> {
+    pub fn new(
+        cluster: &'a str,
+        own: &'a mut Option<OwnFiles>,
+        schedule: &'a mut Schedule,
+        inventory: &'a mut Inventory,
+        volume: &'a mut dyn Volume,
+        host: &'a mut dyn SaverHost,
+    ) -> Self {
+        Self { cluster, own, schedule, inventory, volume, host }
+    }
+
+    /// Saves the changes to this place. Its files are the own ones afterwards, unless that fails.
+    pub fn write(&mut self, place: Place, occasion: Occasion) -> io::Result<SaveOutcome> {
+        let mut backlog = Backlog::take(self.host);
+
+        let Some(files) = self.own.as_ref().map(OwnFiles::pair) else {
+            // The store may hold changes that it did not mark while it followed.
+            self.host.with_store(&mut |store, _| store.unsaved.note_change(Urgency::Soon));
+            self.rewrite(place, Pace::InOneGo)?;
+            return Ok(SaveOutcome::Written);
+        };
+
+        if self.schedule.is_snapshot_put_off(self.host.uptime_ms()) && occasion == Occasion::Running
+        {
+            // If the backlog needs a snapshot, the retry will see to that.
+            self.append_any_changes()?;
+            return Ok(SaveOutcome::AppendedMeanwhile);
+        }
+        backlog.needs_snapshot |= place.name != files.name() || self.schedule.has_failed();
+
+        let must_empty_journal = occasion == Occasion::Exit && !files.journal_end().is_empty();
+        if !backlog.has_changes && !backlog.needs_snapshot && !must_empty_journal {
+            return Ok(SaveOutcome::NothingToWrite);
+        }
+
+        let method = match occasion {
+            Occasion::Running => backlog.method(&files, self.volume.free_bytes()),
+            Occasion::Exit => SaveMethod::Rewrite(Pace::InOneGo),
+        };
+        match method {
+            SaveMethod::Append => self.append(None).map(|()| SaveOutcome::Written),
+            SaveMethod::Rewrite(pace) => match self.rewrite(place, pace) {
+                Ok(()) => Ok(SaveOutcome::Written),
+                Err(error) => self.append_instead(error, occasion),
+            },
+        }
+    }
+
+    /// Saves the changes although a new snapshot has failed with this error, if that is wise.
+    fn append_instead(&mut self, error: io::Error, occasion: Occasion) -> io::Result<SaveOutcome> {
+        // An append may take the snapshot's room for good. So after an error that may pass, the
+        // snapshot is tried again instead, if there is still time for that.
+        let lacks_room = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+        let is_only_way = lacks_room || occasion == Occasion::Exit;
+        if !is_only_way || self.own.is_none() || is_overtaken(&error) {
+            return Err(error);
+        }
+
+        self.append_any_changes()?;
+        Ok(SaveOutcome::AppendedInstead(error))
+    }
+
+    fn append_any_changes(&mut self) -> io::Result<()> {
+        let urgency = self.host.ask(|store, _| store.urgency());
+        if urgency == Urgency::Never { Ok(()) } else { self.append(None) }
+    }
+
+    fn append(&mut self, snapshot: Option<OpenSnapshot<'_>>) -> io::Result<()> {
+        let own = self.own.as_mut().expect("appending is chosen only where there are own files");
+        self.schedule.begin_append(self.host.uptime_ms());
+        own.append(&journal_of(own.pair().name()), self.volume, self.host, snapshot)?;
+
+        self.host.with_store(&mut |store, _| store.unsaved.note_saved());
+        Ok(())
+    }
+
+    /// Replaces the snapshot in this place atomically, and begins a new journal.
+    ///
+    /// The new snapshot is written under a temporary name, synced, and then renamed. Only after that
+    /// are the files removed whose contents it has taken over. If it cannot be written, the old files
+    /// and the marks of the unsaved entries are as before.
+    fn rewrite(&mut self, place: Place, pace: Pace) -> io::Result<()> {
+        // The snapshot begins after this, so it will hold all entries that are unsaved now.
+        let taken = match pace {
+            Pace::InOneGo => self.host.take_all(),
+            Pace::InBackground => {
+                self.append(None)?;
+                UnsavedCursor::default()
+            }
+        };
+
+        // Each process has its own name, so that none puts another's half-written file in place.
+        let temporary = format!(".tmp-{:08x}", self.host.ask(|store, _| store.node()));
+        let written = self.write_snapshot(&temporary, place, pace);
+        let new = remove_on_error(written, self.volume, &temporary).inspect_err(|_| {
+            self.host.put_back(taken);
+        })?;
+
+        // The old files lack what only the new snapshot has, so nothing may be appended to them.
+        let own = self.own.take().map(|own| own.pair()).filter(|own| own.name() == place.name);
+        let old = own.or(place.files);
+        let placed = self.put_in_place(new, &temporary, old);
+        remove_on_error(placed, self.volume, &temporary)?;
+
+        if own.is_none() {
+            self.inventory.add_notice(Notice::Claimed(place.name));
+        }
+        Ok(())
+    }
+
+    /// Puts the snapshot with the `temporary` name in the place of the `old` files. Fails if
+    /// another pod has written there meanwhile.
+    fn put_in_place(
+        &mut self,
+        mut new: OwnFiles,
+        temporary: &str,
+        mut old: Option<FilePair>,
+    ) -> io::Result<()> {
+        let name = new.pair().name();
+        let flaw = old.and_then(|old| old.flaw());
+        expect_unchanged(old, self.volume)?;
+
+        // Beside the new snapshot, this journal would pass for an outdated one.
+        if flaw == Some(Flaw::Foreign) {
+            self.inventory.reject_journal(name, Flaw::Foreign, self.volume, self.host)?;
+            old = old.map(FilePair::without_journal);
+        }
+
+        let has_receipts = self.host.ask(|store, _| !store.receipts.all().is_empty());
+        let new_journal = match old {
+            _ if !has_receipts => NewJournal::NotNeeded,
+            Some(_) => begin_journal_with_receipts(&mut new, self.volume, self.host),
+            None => NewJournal::Postponed,
+        };
+
+        expect_unchanged(old, self.volume)?;
+        let renamed = match old {
+            Some(_) => self.volume.rename(temporary, name),
+            None => self.volume.rename_to_new(temporary, name),
+        };
+        // A pod that gets the lock removes the unfinished snapshots of all others.
+        if_found(renamed)?.ok_or_else(overtaken)?;
+        self.volume.sync_folder()?;
+        self.host.with_store(&mut |store, _| store.unsaved.note_saved());
+
+        // Only now is the content of the older files safe in the snapshot.
+        if flaw == Some(Flaw::Damaged) {
+            self.inventory.reject_journal(name, Flaw::Damaged, self.volume, self.host)?;
+        }
+        match new_journal {
+            NewJournal::Written => put_new_journal_in_place(self.volume, name)?,
+            NewJournal::NotNeeded | NewJournal::Postponed => remove_journals(self.volume, name)?,
+        }
+        *self.own = Some(new);
+
+        if new_journal == NewJournal::Postponed {
+            self.save_receipts()?;
+        }
+        Ok(())
+    }
+
+    /// Appends the receipts, unless unsaved entries call for another save anyway. That save has to
+    /// decide first whether there is room for appending those entries.
+    fn save_receipts(&mut self) -> io::Result<()> {
+        let has_unsaved_entries = self.host.ask(|store, _| store.unsaved.bytes > 0);
+        if has_unsaved_entries { Ok(()) } else { self.append(None) }
+    }
+
+    /// Writes the whole store into a file with this name, and syncs the file.
+    fn write_snapshot(&mut self, name: &str, place: Place, pace: Pace) -> io::Result<OwnFiles> {
+        if_found(self.volume.remove(name))?;
+        let file = self.volume.create(name)?;
+        let recovery = self.host.recovery();
+        let (mut writer, seen, node) = self.host.ask(|store, _| {
+            let writer = SnapshotWriter::new(store, self.cluster, &recovery);
+            (writer, store.seen_including_self(), store.node())
+        });
+
+        let mut file = BufWriter::with_capacity(SNAPSHOT_BUFFER_BYTES, file);
+        self.copy_store(&mut writer, &mut file, pace)?;
+        file.flush()?;
+        let snapshot_id = file.get_mut().sync()?;
+
+        let pair = FilePair::new(place.name, snapshot_id, writer.checksum(), Some(node));
+        Ok(OwnFiles::new(pair, seen, Vec::new()))
+    }
+
+    /// Runs the writer to its end, one step for each lock of the store.
+    fn copy_store(
+        &mut self,
+        writer: &mut SnapshotWriter,
+        file: &mut BufWriter<Box<dyn WrittenFile>>,
+        pace: Pace,
+    ) -> io::Result<()> {
+        let mut burst_bytes = 0;
+        loop {
+            let mut has_more = false;
+            let mut is_draining = false;
+            let mut urgency = Urgency::Never;
+            self.host.with_store(&mut |store, wall_ms| {
+                has_more = writer.step(store, wall_ms);
+                is_draining = store.is_draining();
+                urgency = store.urgency();
+            });
+            burst_bytes += writer.flush(file)?;
+
+            if !has_more {
+                return Ok(());
+            }
+            if pace == Pace::InOneGo {
+                continue;
+            }
+
+            let is_journal_due = self
+                .schedule
+                .append_due_ms(urgency)
+                .is_some_and(|due_ms| due_ms <= self.host.uptime_ms());
+            if is_journal_due {
+                let snapshot = OpenSnapshot { writer, file };
+                self.append(Some(snapshot))?;
+            }
+            if burst_bytes >= BURST_BYTES && !is_draining {
+                // One long sync of the whole snapshot at the end would keep the journal waiting.
+                file.get_mut().sync()?;
+                self.host.pause(PAUSE_MS);
+                burst_bytes = 0;
+            }
+        }
+    }
+}
+
+/// How the changes get onto the disk.
+#[derive(Clone, Copy)]
+enum SaveMethod {
+    /// They are appended to the journal.
+    Append,
+    /// A new snapshot replaces the old one and its journal.
+    Rewrite(Pace),
+}
+
+/// How a new snapshot is written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pace {
+    /// Without pauses, and nothing else meanwhile.
+    InOneGo,
+    /// With pauses. That takes a while, so the journal is kept up before and meanwhile.
+    InBackground,
+}
+
+/// The state of the store at the beginning of a save.
+#[derive(Default)]
+struct Backlog {
+    has_changes: bool,
+    /// Whether an append is not enough. The journal has no record for an entry that the store has
+    /// dropped without a tombstone, and a restore would bring that entry back.
+    needs_snapshot: bool,
+    /// About what the unsaved entries would add to the journal.
+    changed_bytes: u64,
+    /// About how long a new snapshot would be.
+    snapshot_bytes: u64,
+    /// The size of the map as the quota counts it.
+    store_bytes: u64,
+}
+
+impl Backlog {
+    /// Measures the store, and clears the store's note of a lost entry.
+    fn take(host: &mut dyn SaverHost) -> Self {
+        let mut backlog = Self::default();
+        host.with_store(&mut |store, _| {
+            backlog = Self {
+                has_changes: store.urgency() > Urgency::Never,
+                needs_snapshot: store.unsaved.take_lost_entry(),
+                changed_bytes: store.unsaved.bytes,
+                snapshot_bytes: store.disk_bytes(),
+                store_bytes: store.bytes(),
+            };
+        });
+        backlog
+    }
+
+    /// How a running node best brings these files up to date.
+    fn method(&self, files: &FilePair, free_bytes: u64) -> SaveMethod {
+        let journal_bytes = files.journal_end().bytes + self.changed_bytes;
+
+        // The journal must not take the room that the next snapshot will need, since it cannot be
+        // removed before that snapshot is written. The map may grow to half the volume by then, so
+        // the files must leave as much free as they take.
+        let next_snapshot_bytes = self.snapshot_bytes.max(files.snapshot().bytes + journal_bytes);
+        let needed_bytes = self.changed_bytes + next_snapshot_bytes + OVERHEAD_BYTES;
+        let Some(spare_bytes) = free_bytes.checked_sub(needed_bytes) else {
+            return SaveMethod::Rewrite(Pace::InOneGo);
+        };
+
+        if journal_bytes <= self.max_journal_bytes(files.snapshot().bytes) && !self.needs_snapshot {
+            return SaveMethod::Append;
+        }
+
+        let is_large = self.snapshot_bytes > BURST_BYTES as u64;
+        let is_mostly_saved = 2 * self.changed_bytes < self.snapshot_bytes;
+        let has_room_for_more_changes = spare_bytes > self.snapshot_bytes;
+        if is_large && is_mostly_saved && has_room_for_more_changes {
+            SaveMethod::Rewrite(Pace::InBackground)
+        } else {
+            SaveMethod::Rewrite(Pace::InOneGo)
+        }
+    }
+
+    /// The journal gets what the old and a new snapshot leave of the budget, but at most the length
+    /// of a snapshot. The minimum overrides both limits.
+    fn max_journal_bytes(&self, old_snapshot_bytes: u64) -> u64 {
+        let budget_bytes = 2 * self.store_bytes;
+        let left_bytes = budget_bytes.saturating_sub(old_snapshot_bytes + self.snapshot_bytes);
+
+        let min_bytes = MIN_JOURNAL_BYTES.max(self.snapshot_bytes / MIN_JOURNAL_DIVISOR);
+        left_bytes.min(self.snapshot_bytes).max(min_bytes)
+    }
+}
+
+/// Whether a new snapshot has a journal waiting under [its first name](next_journal_of).
+#[derive(PartialEq, Eq)]
+enum NewJournal {
+    NotNeeded,
+    Written,
+    /// It is begun once the snapshot is in place.
+    Postponed,
+}
+
+/// The snapshot's format has no place for receipts, so they go into a new journal before the old
+/// journal is given up.
+fn begin_journal_with_receipts(
+    new: &mut OwnFiles,
+    volume: &mut dyn Volume,
+    host: &mut dyn SaverHost,
+) -> NewJournal {
+    // On a tight volume, the room may be there only once the old files are gone. So a failure does
+    // not keep the snapshot from its place.
+    let name = next_journal_of(new.pair().name());
+    let mut with_journal = new.clone();
+    let _ = volume.remove(&name);
+    if with_journal.append(&name, volume, host, None).is_err() {
+        return NewJournal::Postponed;
+    }
+
+    *new = with_journal;
+    NewJournal::Written
+}
+
+fn expect_unchanged(files: Option<FilePair>, volume: &mut dyn Volume) -> io::Result<()> {
+    if files.is_none_or(|files| files.is_unchanged(volume)) { Ok(()) } else { Err(overtaken()) }
+}
+
+fn remove_journals(volume: &mut dyn Volume, snapshot: &str) -> io::Result<()> {
+    if_found(volume.remove(&journal_of(snapshot)))?;
+    if_found(volume.remove(&next_journal_of(snapshot)))?;
+    Ok(())
+}
+
+/// Passes `result` on. If that is an error, it first tries to remove the file with this name.
+fn remove_on_error<T>(result: io::Result<T>, volume: &mut dyn Volume, name: &str) -> io::Result<T> {
+    if result.is_err() {
+        let _ = volume.remove(name);
+    }
+    result
+}
