@@ -1,21 +1,26 @@
 //! The real files behind [`Volume`]: `SNAPSHOT_FILE` and the files beside it.
 //!
-//! A file's *name* here is a suffix of the snapshot's path: with `SNAPSHOT_FILE=/data/map`, the
+//! A file's name here is a suffix of the snapshot's path: with `SNAPSHOT_FILE=/data/map`, the
 //! name `.lock` stands for `/data/map.lock`, and the empty name for the snapshot itself.
 
-use crate::core::disk::{FileId, Volume, WrittenFile};
+use crate::core::disk::{FileId, Volume, VolumeLock, WrittenFile};
+use crate::core::gossip::Loaded;
 use crate::sys::clock;
-use rustix::fs::{CWD, RenameFlags, renameat_with, statvfs};
-use rustix::io::Errno;
+use crate::sys::threads::spawn;
+use rustix::fs::{CWD, FlockOperation, RenameFlags, flock, renameat_with, statvfs};
+use rustix::io::{Errno, retry_on_intr};
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// The longest chain of symbolic links that is followed, as in Linux.
 const MAX_LINKS: usize = 40;
 
+const LOCK_FILE: &str = ".lock";
+const UNREADY_FILE: &str = ".unready";
 const TEST_FILE: &str = ".tmp-probe";
 
 /// The free space that is assumed if it is unknown: huge, but sums with it do not overflow.
@@ -220,5 +225,88 @@ fn refuse_special_file(path: &Path) -> io::Result<()> {
             Err(io::Error::new(ErrorKind::IsADirectory, "it is not a regular file"))
         }
         _ => Ok(()),
+    }
+}
+
+/// The lock that says which of the pods on a volume saves for all.
+///
+/// The kernel releases it when its process ends, however that happens. Safety does not rest on it:
+/// on a file system without locks every pod gets it, and the pods then notice each other's files.
+pub struct FileLock {
+    /// Set once the lock is ours. Dropping the file releases it.
+    locked: Arc<OnceLock<File>>,
+}
+
+impl FileLock {
+    /// Takes the lock if it is free. Otherwise a thread waits for it, and then unparks the caller.
+    pub fn request(folder: &Folder) -> io::Result<Self> {
+        let path = &folder.path(LOCK_FILE);
+        let file = match File::options().append(true).create(true).mode(0o644).open(path) {
+            Ok(file) => file,
+            // The file may belong to another user. Except over NFS, reading is enough to lock it.
+            Err(write_error) => File::open(path).map_err(|_| write_error)?,
+        };
+
+        // SMB reports a lock that is held as `EACCES`. Any other error says that there are no locks.
+        let attempt = retry_on_intr(|| flock(&file, FlockOperation::NonBlockingLockExclusive));
+        if !matches!(attempt, Err(Errno::WOULDBLOCK | Errno::ACCESS)) {
+            return Ok(Self { locked: Arc::new(OnceLock::from(file)) });
+        }
+
+        let locked = Arc::new(OnceLock::new());
+        let to_set = locked.clone();
+        let caller = std::thread::current();
+        spawn("snapshot-lock", move || {
+            let _ = retry_on_intr(|| flock(&file, FlockOperation::LockExclusive));
+            let _ = to_set.set(file);
+            caller.unpark();
+        })?;
+        Ok(Self { locked })
+    }
+
+    pub fn state(&self) -> VolumeLock {
+        if self.locked.get().is_some() { VolumeLock::Ours } else { VolumeLock::Theirs }
+    }
+}
+
+/// The empty file that says that the snapshot beside it was saved by a pod that was never ready.
+///
+/// Such a snapshot is restored like any other, but it is not the map, and so no reason to stop
+/// waiting for DNS. The mark is a file of its own because released versions must go on reading the
+/// snapshot. One that is left over only prolongs that wait.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum UnreadyMark {
+    /// There are no files yet. The mark is set if one is saved before the pod is ready.
+    Pending,
+    Set,
+    /// The files hold the map.
+    Needless,
+}
+
+impl UnreadyMark {
+    /// Looks for the mark at the start, and says what the files that were restored are worth.
+    pub fn find(folder: &mut Folder, has_restored: bool) -> (Self, Loaded) {
+        match (has_restored, folder.identify(UNREADY_FILE).is_some()) {
+            (true, false) => (Self::Needless, Loaded::Snapshot),
+            (true, true) => (Self::Set, Loaded::UnreadySnapshot),
+            (false, true) => (Self::Set, Loaded::Nothing),
+            (false, false) => (Self::Pending, Loaded::Nothing),
+        }
+    }
+
+    /// Call this before a save by a pod that is not ready. The save's own sync covers the mark, and
+    /// if the volume fails, the save reports that.
+    pub fn set(&mut self, folder: &mut Folder) {
+        if *self == Self::Pending && folder.create(UNREADY_FILE).is_ok() {
+            *self = Self::Set;
+        }
+    }
+
+    /// Call this after a save that a ready pod has begun.
+    pub fn clear(&mut self, folder: &mut Folder) {
+        if *self == Self::Set {
+            let _ = folder.remove(UNREADY_FILE);
+        }
+        *self = Self::Needless;
     }
 }

@@ -1,7 +1,7 @@
 //! Restores the map from the snapshot files when the node starts, and notices if the volume hangs.
 //!
 //! The files are read into a store of their own, which the node adopts at the end. If the reading
-//! *stalls*, that store is freed, so that there is room for the map that a peer may send instead.
+//! stalls, that store is freed, so that there is room for the map that a peer may send instead.
 
 use super::folder::Folder;
 use crate::config::Config;
@@ -17,11 +17,11 @@ const STALL_MS: u64 = 5_000;
 /// The store that is being filled, shared between the snapshot thread and the main thread.
 #[derive(Default)]
 pub struct Loading {
-    state: Mutex<State>,
+    state: Mutex<LoadingState>,
 }
 
 #[derive(Default)]
-struct State {
+struct LoadingState {
     /// `None` while no files are being read, and once the reading was given up.
     store: Option<Store>,
     has_advanced: bool,
@@ -34,7 +34,8 @@ impl Loading {
     pub fn begin(&self, node: &Node) {
         let id = node.store().node();
         let store = Some(empty_store(&node.config, id));
-        *lock(&self.state) = State { store, has_advanced: false, advanced_ms: node.uptime_ms() };
+        *lock(&self.state) =
+            LoadingState { store, has_advanced: false, advanced_ms: node.uptime_ms() };
     }
 
     /// Reads the files into the node's store. Returns `None` if peers have filled that store first.

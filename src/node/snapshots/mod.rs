@@ -4,16 +4,12 @@
 //! stall requests, gossip or the exit. `core::disk` decides what is written and when; this folder
 //! supplies the thread, the real files and the clock.
 
-mod folder;
-mod file_lock;
-mod pacer;
+mod thread;
 mod load;
-mod requests;
+mod folder;
 mod report;
-mod unready_mark;
-mod worker;
 
-pub use requests::SaveStatus;
+pub use thread::SaveStatus;
 
 use super::metrics::Counter;
 use super::problems::describe_overdue_save;
@@ -24,11 +20,10 @@ use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
 use load::{Loading, save_interval};
 use report::NEVER_MS;
-use requests::Requests;
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
-use worker::Worker;
+use thread::{Requests, SnapshotThread};
 
 /// A handle to the snapshot thread.
 pub struct Snapshots {
@@ -53,7 +48,8 @@ impl Snapshots {
 
         let shared = snapshots.clone();
         supervise("snapshot", move || {
-            Worker::start(&shared.node, &shared.requests, &shared.loading, &path).keep_saving();
+            let Self { node, requests, loading } = &*shared;
+            SnapshotThread::start(node, requests, loading, &path).keep_saving();
         })?;
         Ok(Some(snapshots))
     }
@@ -85,6 +81,6 @@ impl Snapshots {
 
     /// What has become of the last [`Self::save_now`].
     pub fn save_status(&self) -> SaveStatus {
-        lock(&self.requests).status
+        lock(&self.requests).status()
     }
 }

@@ -1,26 +1,28 @@
 //! The snapshot thread: loads the files once, and then saves whenever a save is due or requested.
 
-use super::file_lock::FileLock;
-use super::folder::Folder;
+use super::folder::{FileLock, Folder, UnreadyMark};
 use super::load::{Loading, save_interval};
-use super::pacer::Pacer;
 use super::report::Reporter;
-use super::requests::{Requests, SaveStatus};
-use super::unready_mark::UnreadyMark;
-use crate::core::disk::{CURRENT, Notice, Occasion, SaveOutcome, Saver, VolumeLock};
-use crate::node::state::Node;
+use crate::core::disk::{CURRENT, Notice, Occasion, SaveOutcome, Saver, SaverHost, VolumeLock};
+use crate::core::gossip::Recovery;
+use crate::core::store::Store;
+use crate::node::state::{Node, wall_ms};
 use crate::sys::sync::lock;
 use std::io;
 use std::path::Path;
 use std::sync::Mutex;
-use std::time::Duration;
-
-const LOCK_FILE: &str = ".lock";
+use std::time::{Duration, Instant};
 
 /// A pod without the lock takes an unfinished snapshot for abandoned only after this time.
 const ABANDONED_AFTER: Duration = Duration::from_secs(600);
 
-pub struct Worker<'a> {
+/// How long a save works before it sleeps, and how long it then sleeps.
+const SLICE: Duration = Duration::from_micros(50);
+
+/// After this time a save stops sleeping, since a write is to be on disk within a second.
+const MAX_PACING: Duration = Duration::from_millis(150);
+
+pub struct SnapshotThread<'a> {
     node: &'a Node,
     requests: &'a Mutex<Requests>,
     folder: Folder,
@@ -41,7 +43,7 @@ struct Opened {
     tested: io::Result<()>,
 }
 
-impl<'a> Worker<'a> {
+impl<'a> SnapshotThread<'a> {
     /// Loads the files into the node's store, and prepares for saving.
     pub fn start(
         node: &'a Node,
@@ -195,7 +197,7 @@ impl<'a> Worker<'a> {
     /// Tells the saver if the lock has passed to this pod.
     fn follow_lock(&mut self, host: &mut Pacer<'_>) -> io::Result<()> {
         if self.file_lock.is_none() {
-            self.file_lock = Some(FileLock::request(&self.folder.path(LOCK_FILE))?);
+            self.file_lock = Some(FileLock::request(&self.folder)?);
         }
         if !self.has_new_lock() {
             return Ok(());
@@ -212,7 +214,7 @@ impl<'a> Worker<'a> {
 /// Asks for the lock. Its holder tidies the volume and tests that it is writable, so that a broken
 /// volume is reported while somebody is still reading the log.
 fn open_volume(folder: &mut Folder) -> Opened {
-    let file_lock = match FileLock::request(&folder.path(LOCK_FILE)) {
+    let file_lock = match FileLock::request(folder) {
         Ok(file_lock) => file_lock,
         Err(error) => {
             return Opened { file_lock: None, lock: VolumeLock::Theirs, tested: Err(error) };
@@ -228,4 +230,106 @@ fn open_volume(folder: &mut Folder) -> Opened {
         VolumeLock::Theirs => Ok(()),
     };
     Opened { file_lock: Some(file_lock), lock, tested }
+}
+
+/// The status of a requested save.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum SaveStatus {
+    Unfinished,
+    /// The snapshot has everything.
+    InSnapshot,
+    /// There was no room for a snapshot, so the latest changes are in the journal.
+    InJournal,
+    /// This pod's writes are in the files of another pod.
+    LeftToAnother,
+    Failed,
+}
+
+/// The latest request of the main thread for a save.
+pub struct Requests {
+    occasion: Occasion,
+    /// Whether the snapshot thread has yet to take it up. It then stays unfinished for as long as
+    /// that thread waits for another pod.
+    is_new: bool,
+    status: SaveStatus,
+}
+
+impl Default for Requests {
+    fn default() -> Self {
+        Self { occasion: Occasion::Running, is_new: false, status: SaveStatus::InSnapshot }
+    }
+}
+
+impl Requests {
+    pub fn request(&mut self, occasion: Occasion) {
+        *self = Self { occasion, is_new: true, status: SaveStatus::Unfinished };
+    }
+
+    pub fn status(&self) -> SaveStatus {
+        self.status
+    }
+
+    /// Call this as a save begins. Returns the request that the save answers, if there is one.
+    fn take_up(&mut self) -> Option<Occasion> {
+        self.is_new = false;
+        (self.status == SaveStatus::Unfinished).then_some(self.occasion)
+    }
+
+    /// Notes how that save has ended, unless another request has come meanwhile.
+    fn answer(&mut self, status: SaveStatus) {
+        if !self.is_new {
+            self.status = status;
+        }
+    }
+}
+
+/// Gives a save access to the node, and slows the save down so that requests are not delayed.
+///
+/// With few cores, a request waits for as long as the snapshot thread runs. So a save alternates
+/// between short slices of work and of sleep.
+struct Pacer<'a> {
+    node: &'a Node,
+    /// [`MAX_PACING`] counts from here: the start of the save, or the end of its latest
+    /// [`SaverHost::pause`].
+    pacing_since: Instant,
+    awake_since: Instant,
+}
+
+impl<'a> Pacer<'a> {
+    fn new(node: &'a Node) -> Self {
+        Self { node, pacing_since: Instant::now(), awake_since: Instant::now() }
+    }
+}
+
+impl SaverHost for Pacer<'_> {
+    fn with_store(&mut self, step: &mut dyn FnMut(&mut Store, u64)) {
+        let now = Instant::now();
+        let is_slice_over = now - self.awake_since > SLICE;
+        let may_sleep = now - self.pacing_since < MAX_PACING;
+        if is_slice_over && may_sleep {
+            std::thread::sleep(SLICE);
+            self.awake_since = Instant::now();
+        }
+
+        // Not `store_after_others`: a step is as short as a request, and if each one let the
+        // waiting threads go first, a busy node would never finish its save.
+        step(&mut self.node.store(), wall_ms());
+    }
+
+    fn recovery(&self) -> Recovery {
+        lock(&self.node.recovery).clone()
+    }
+
+    fn uptime_ms(&self) -> u64 {
+        self.node.uptime_ms()
+    }
+
+    fn is_ready(&self) -> bool {
+        self.node.lifecycle().is_ready()
+    }
+
+    fn pause(&mut self, ms: u64) {
+        std::thread::sleep(Duration::from_millis(ms));
+        *self = Self::new(self.node);
+    }
 }
