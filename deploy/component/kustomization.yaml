@@ -14,7 +14,7 @@
 #   kubectl exec deployment/shop -c gossip-sidecar -- /gossip-sidecar check
 #
 # The namespace and all names follow from the Deployment's. Its name becomes a part of a Service's, so it must begin with a letter,
-# and have no dot and at most 56 characters; docs/KUBERNETES.md has a patch for other names.
+# and have no dot and at most 56 characters; ../README.md has a patch for other names.
 #   the Service          shop-gossip, a headless one
 #   the label            gossip-sidecar/group: shop, added to the pods; Service, budget and policy select it. Your own labels
 #                        and spec.selector, which nobody can change once the Deployment exists, stay as they are.

@@ -45,7 +45,7 @@ securityContext:
     type: RuntimeDefault
 
 livenessProbe:
-  # Turn it off where Istio's proxy is an ordinary container: docs/KUBERNETES.md.
+  # Turn it off where Istio's proxy is an ordinary container: deploy/README.md.
   enabled: true
 
 readyService:

@@ -10,7 +10,7 @@
 # A proxy that is an ordinary container starts after the sidecar and stops before it. Through such a proxy a new pod cannot fetch
 # the map, and an old one cannot hand over its last writes. The port of the probes is left out too, but Istio sends the probes through
 # its proxy all the same. Then a slow init container gets the sidecar restarted, unless you remove the liveness probe with the patch
-# in docs/KUBERNETES.md.
+# in ../README.md.
 #
 # The mesh no longer encrypts the peer port, so this includes ../encryption: create its Secret first.
 #

@@ -8,7 +8,7 @@
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
-# Mount the volume in your own container. docs/KUBERNETES.md shows that, and has the patch for another prefix.
+# Mount the volume in your own container. docs/KUBERNETES.md shows that, and ../README.md has the patch for another prefix.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:

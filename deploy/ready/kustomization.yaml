@@ -8,8 +8,8 @@
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
 # For a Deployment `shop` this adds the Service shop-ready, names it in READY_DNS_NAME, and lets the startup probe wait for 16 minutes.
-# A running group takes it in an ordinary roll-out. docs/KUBERNETES.md says how a stalled roll-out looks, and has the patches for
-# another name and for a cluster whose domain is not cluster.local.
+# A running group takes it in an ordinary roll-out. docs/KUBERNETES.md says how a stalled roll-out looks, and ../README.md has the
+# patches for another name and for a cluster whose domain is not cluster.local.
 #
 # When you take the component out again: kubectl delete service -l gossip-sidecar/ready-of=shop
 apiVersion: kustomize.config.k8s.io/v1alpha1

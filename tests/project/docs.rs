@@ -2,10 +2,12 @@
 
 use gossip_sidecar::SETTINGS;
 use gossip_sidecar::api::ProblemKind;
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-const SECURITY: &str = include_str!("../../docs/SECURITY.md");
+const AUDIT: &str = include_str!("../../docs/internals/AUDIT.md");
+const PROBLEMS: &str = include_str!("../../docs/PROBLEMS.md");
 const CARGO: &str = include_str!("../../Cargo.toml");
 
 fn root() -> &'static Path {
@@ -39,7 +41,7 @@ fn the_manual_lists_the_actual_settings() {
 }
 
 #[test]
-fn the_security_page_justifies_each_dependency() {
+fn each_dependency_has_a_reason() {
     let (_, section) = CARGO.split_once("[dependencies]\n").expect("there are dependencies");
     let (section, _) = section.split_once("\n[").expect("more sections follow");
     let names: Vec<&str> = section
@@ -50,7 +52,7 @@ fn the_security_page_justifies_each_dependency() {
     assert!(names.len() > 5, "{names:?}");
 
     for name in names {
-        assert!(SECURITY.contains(&format!("`{name}`")), "{name} is not justified");
+        assert!(AUDIT.contains(&format!("`{name}`")), "{name} is not justified");
     }
 }
 
@@ -60,16 +62,27 @@ fn the_explained_log_lines_are_in_the_source() {
     // Joins string literals that continue on the next line.
     let source: String = source.split("\\\n").map(str::trim_start).collect();
 
-    let page = include_str!("../../docs/KUBERNETES.md").lines();
-    let rows = page.skip_while(|row| *row != "| line | meaning |");
-    let first_cells = rows.map_while(|row| row.split('|').nth(1));
-    let lines: Vec<&str> = first_cells.flat_map(code_spans).collect();
+    let lines: Vec<&str> = messages_with_a_cure().flat_map(code_spans).collect();
     assert!(lines.len() > 15, "{lines:?}");
 
     for line in lines {
         let has_all_parts = |code: &str| line.split('…').all(|part| code.contains(part));
         assert!(source.lines().any(has_all_parts), "nothing logs '{line}'");
     }
+}
+
+#[test]
+fn the_manual_has_a_cure_for_each_problem() {
+    let in_bold = messages_with_a_cure().filter_map(|cell| cell.split("**").nth(1));
+    let explained: BTreeSet<&str> = in_bold.flat_map(code_spans).collect();
+    let names: BTreeSet<&str> = ProblemKind::ALL.iter().map(|kind| kind.name()).collect();
+    assert_eq!(explained, names);
+}
+
+/// The middle column of the table of cures: names of problems in bold, and log lines.
+fn messages_with_a_cure() -> impl Iterator<Item = &'static str> {
+    let rows = PROBLEMS.lines().filter(|line| line.starts_with('|'));
+    rows.skip(2).filter_map(|row| row.split('|').nth(2))
 }
 
 /// The text of a file, or of all files below a folder.
@@ -148,7 +161,7 @@ fn named_versions(text: &str) -> Vec<&str> {
 
 #[test]
 fn links_lead_to_files_and_headings_that_exist() {
-    let pages = ["", "docs", "docs/internals"].into_iter().flat_map(|folder| {
+    let pages = ["", "deploy", "docs", "docs/internals"].into_iter().flat_map(|folder| {
         let files = fs::read_dir(root().join(folder)).unwrap().map(|file| file.unwrap().path());
         files.filter(|path| path.extension().is_some_and(|extension| extension == "md"))
     });
@@ -163,6 +176,25 @@ fn links_lead_to_files_and_headings_that_exist() {
     }
 
     assert!(links > 100, "{links} links were found");
+}
+
+/// Released sources, manifests and charts name these, and their copies cannot be changed.
+#[test]
+fn released_addresses_still_exist() {
+    for address in [
+        "docs/API.md",
+        "docs/ARCHITECTURE.md",
+        "docs/ENCRYPTION.md",
+        "docs/HELM.md",
+        "docs/KUBERNETES.md#the-network-policy",
+        "docs/KUBERNETES.md#when-a-roll-out-stalls",
+        "docs/METRICS.md",
+        "docs/RELIABILITY.md",
+        "docs/SETTINGS.md",
+        "docs/SNAPSHOTS.md",
+    ] {
+        assert_target_exists(&root().join("README.md"), address);
+    }
 }
 
 fn local_link_targets(text: &str) -> impl Iterator<Item = &str> {
@@ -192,12 +224,4 @@ fn headings(page: &Path) -> Vec<String> {
     };
 
     titles.map(to_anchor).collect()
-}
-
-#[test]
-fn the_manual_explains_each_problem() {
-    let rows = include_str!("../../docs/PROBLEMS.md").lines().filter(|row| row.starts_with("| `"));
-    let explained: Vec<&str> = rows.filter_map(|row| row.split('`').nth(1)).collect();
-    let names: Vec<&str> = ProblemKind::ALL.iter().map(|kind| kind.name()).collect();
-    assert_eq!(explained, names);
 }

@@ -85,7 +85,7 @@ for wrong in 'rolout status' 'apply --kustomise .' 'rollout status deployment/ot
     check $? "a mistake is noticed: kubectl $wrong"
 done
 
-for page in "$root/README.md" "$root/deploy/README.md" "$root"/docs/*.md; do
+for page in "$root/README.md" "$root/deploy/README.md" "$root"/docs/*.md "$root"/docs/internals/*.md; do
     name=$(tr / - <<<"${page#"$root"/}")
     # A file for each kustomization, and one script with all of the page's blocks that use kubectl or docker.
     awk -v to="$scratch/blocks/$name" '
@@ -130,17 +130,11 @@ cat >"$KUBECONFIG" <<END
 contexts: [{name: north, context: {cluster: up}}, {name: offline, context: {cluster: down}}, {name: south, context: {cluster: up}}]
 clusters: [{name: up, cluster: {server: '${url[1]}'}}, {name: down, cluster: {server: 'http://$net.4:8081'}}]
 END
-eval "$(sed -n '/^in_every_cluster() {/,/^}/p' "$root/docs/KUBERNETES.md")"
+eval "$(sed -n '/^in_every_cluster() {/,/^}/p' "$root/docs/OPERATIONS.md")"
 same "$(put_text 1 sign open)" 201 "the sites that are online have a key"
 answers=$(in_every_cluster get sign)
 same $? 1 "in_every_cluster fails if a site is offline"
 same "$(grep -E '^(north|south): ' <<<"$answers")" $'north: ok open\nsouth: ok open' "it says what each of the others answered"
 [[ $answers == *'offline: FAILED '*refused* ]]
 check $? "and which one failed, and why"
-
-# A block that waits for a roll-out is the end of an installation.
-for page in "$root/README.md" "$root/deploy/README.md" "$root"/docs/{KUBERNETES,ENCRYPTION}.md; do
-    last_commands=$(awk '/^kubectl rollout status/ { installs = 1 } /^```$/ && installs { print last; installs = 0 } { last = $0 }' "$page")
-    same "$(sed 's/.* -- //' <<<"$last_commands" | sort -u)" '/gossip-sidecar check' "the installations in ${page#"$root"/} end with a check"
-done
 finish

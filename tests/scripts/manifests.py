@@ -310,7 +310,7 @@ if merged:
         """The example with a key, as deploy/encryption and docs/ENCRYPTION.md say."""
         with tempfile.TemporaryDirectory(dir=ROOT / "deploy") as folder:
             lines = "resources: [../example]\ncomponents: [../encryption]\n"
-            [patch] = re.findall(r"^For steps 1 and 2, .*?```yaml\n(.*?)```", encryption, re.DOTALL | re.MULTILINE)
+            [patch] = re.findall(r"^```yaml\n(patches:.*?)```", encryption, re.DOTALL | re.MULTILINE)
             Path(folder, "kustomization.yaml").write_text(lines + (patch.replace("accept", mode) if mode else ""))
             return kustomize(folder)
 

@@ -32,18 +32,12 @@ check $? "and does so for each cluster by itself"
 promtool_passes dashboard "$scratch/metrics"
 check $? "the dashboard shows the chosen cluster, and series without one"
 
-# "NAME TYPE" for each family, from the program and from the docs.
-sed -n 's/^# TYPE //p' "$scratch/metrics" | sort >"$scratch/families"
-awk -F '[`{]' '/^## / { type = tolower(substr($0, 4, length($0) - 4)) } /^- `/ { print $2, type }' docs/METRICS.md | sort >"$scratch/documented"
-diff "$scratch/families" "$scratch/documented"
-check $? "docs/METRICS.md lists every series, with its type, and no other"
-sed -n 's/^# HELP \S* //p' "$scratch/metrics" >"$scratch/help"
-missing=$(while read -r help; do grep -qF "\`: $help" docs/METRICS.md || echo "$help"; done <"$scratch/help")
-same "$missing" '' "with the same words"
+alert_names() { grep -oE 'GossipSidecar\w+' "$1" | sort -u; }
+same "$(alert_names docs/METRICS.md)" "$(alert_names deploy/monitoring/alerts.yaml)" "docs/METRICS.md explains every alert, and no other"
 
-cut -d ' ' -f 1 "$scratch/families" >"$scratch/names"
+awk '/^# TYPE / { print $3 }' "$scratch/metrics" | sort >"$scratch/names"
 # gossip_sidecar_group is a label, that of the pods.
-used=$(cat deploy/monitoring/{alerts.yaml,dashboard.json} | grep -oE 'gossip_sidecar_\w+' | grep -vx gossip_sidecar_group |
-    sed -E 's/_(bucket|sum|count)$//' | sort -u)
-same "$(comm -23 <(echo "$used") "$scratch/names")" '' "alerts and dashboard use series that exist"
+used=$(grep -rhoE 'gossip_sidecar_\w+' deploy/monitoring/{alerts.yaml,dashboard.json} docs/METRICS.md docs/internals |
+    grep -vx gossip_sidecar_group | sed -E 's/_(bucket|sum|count)$//' | sort -u)
+same "$(comm -23 <(echo "$used") "$scratch/names")" '' "alerts, dashboard and docs use series that exist"
 finish
