@@ -2,7 +2,7 @@
 //! peers, and saves its last snapshot. A second signal cuts both short.
 
 use crate::core::disk::Occasion;
-use crate::core::gossip::Exit;
+use crate::core::gossip::{Event, Exit};
 use crate::node::{Node, SaveStatus, Snapshots};
 use crate::sys::logger;
 use crate::sys::signals::Signals;
@@ -18,7 +18,7 @@ const MAX_WAIT_FOR_SNAPSHOT: Duration = Duration::from_secs(10);
 
 /// Drains the node. The last line of the log reports the outcome.
 pub fn drain(node: &Node, snapshots: Option<&Snapshots>, signals: &Signals) {
-    node.drain();
+    begin_hand_over(node);
 
     // A node whose volume has hung since the start has taken no writes.
     let snapshots = snapshots.filter(|_| !node.lifecycle().is_loading());
@@ -39,10 +39,23 @@ pub fn drain(node: &Node, snapshots: Option<&Snapshots>, signals: &Signals) {
     log_exit(node, exit, saving);
 }
 
+fn begin_hand_over(node: &Node) {
+    let timeout_ms = node.config.drain_timeout.as_millis() as u64;
+
+    let mut store = node.store();
+    store.begin_drain();
+    node.members().drain();
+    node.lifecycle().begin_drain(&store, node.uptime_ms(), timeout_ms);
+    drop(store);
+
+    // This ends the clients' feeds.
+    node.workers().wake_watchers();
+}
+
 /// Returns how the hand-over has ended, or `None` if a second signal has interrupted it.
 fn wait_for_hand_over(node: &Node, signals: &Signals) -> Option<Exit> {
     loop {
-        if let Some(exit) = node.poll_drain() {
+        if let Some(exit) = poll_hand_over(node) {
             return Some(exit);
         }
         if wait_for_second_signal(signals) {
@@ -50,6 +63,18 @@ fn wait_for_hand_over(node: &Node, signals: &Signals) -> Option<Exit> {
         }
         node.observe_halt();
     }
+}
+
+/// Advances the drain, which at some point closes the store to writes. Returns the reason to exit
+/// now, or `None` to keep draining.
+fn poll_hand_over(node: &Node) -> Option<Exit> {
+    let mut store = node.store();
+    let members = node.members();
+    let exit = node.lifecycle().poll_drain(&mut store, &members, node.uptime_ms());
+
+    // This has the peers called, and asked about the writes that have come since.
+    node.send_event(Event::Changed);
+    exit
 }
 
 fn save_last_snapshot(snapshots: &Snapshots, exit: Option<Exit>, signals: &Signals) -> SaveStatus {

@@ -2,7 +2,7 @@
 //! `/peers`, and abridged for messages.
 
 use crate::api::{TextFormat, json};
-use crate::core::gossip::{Member, Members};
+use crate::core::gossip::{Member, Members, ReplicaCount};
 use std::net::SocketAddr;
 
 /// The most peers that a message names.
@@ -21,6 +21,34 @@ pub fn peers_text(members: &Members<SocketAddr>, format: TextFormat, uptime_ms: 
             format!("{{\"peers\":[{}]}}\n", objects.join(","))
         }
     }
+}
+
+/// Explains which confirmations a write lacked when its wait timed out.
+pub fn describe_missing_replicas(
+    members: &Members<SocketAddr>,
+    wanted: ReplicaCount,
+    revision: u64,
+    uptime_ms: u64,
+) -> String {
+    let count_of = |pods| {
+        let confirmed = members.confirmations(revision, pods);
+        format!("{confirmed} of {pods} other pods have confirmed the write so far")
+    };
+    if let ReplicaCount::AtLeast(pods) = wanted {
+        return count_of(pods);
+    }
+
+    if members.listed().next().is_none() {
+        return "no other pod is known so far".to_owned();
+    }
+    if let Some(reason) = members.why_incomplete() {
+        return format!("cannot know all pods: {reason}");
+    }
+
+    let count = count_of(members.all().len());
+    let lacking = members.lacking(wanted, revision, uptime_ms);
+    let addresses = join_abridged(lacking.map(|address| address.to_string()));
+    if addresses.is_empty() { count } else { format!("{count}, and not {addresses}") }
 }
 
 /// Joins the first few addresses or names of peers with commas, and adds how many others there are.

@@ -5,7 +5,8 @@
 
 use super::members::join_abridged;
 use super::memory::Shortage;
-use super::state::{CLOCK_WARNING_MS, Node};
+use super::state::Node;
+use super::warnings::CLOCK_WARNING_MS;
 use crate::api::problems::{Problem, ProblemKind, ProblemList};
 use crate::core::gossip::{Doubt, Member, Members};
 use std::net::SocketAddr;

@@ -71,7 +71,7 @@ impl SharedStore {
 
         // The place at the front is free again, and this thread owes the sleepers their wake-up.
         let waiters = std::mem::take(&mut *lock(&self.waiters));
-        store.wake_ups.wakes_sleepers = waiters.has_sleepers;
+        store.owes_sleepers = waiters.has_sleepers;
         store
     }
 
@@ -88,42 +88,66 @@ impl SharedStore {
     }
 }
 
-/// The locked store. Dropping this guard unlocks it, and then wakes the threads that have work.
+/// The locked store.
+///
+/// Whoever changes the store has to wake the clients that wait for a change. So that no path can
+/// forget it, dropping the guard does the same as [`LockedStore::unlock_and_wake`].
 pub struct LockedStore<'a> {
-    store: MutexGuard<'a, Store>,
+    shared: &'a SharedStore,
+    /// `None` once the store is unlocked.
+    store: Option<MutexGuard<'a, Store>>,
     changes_before: u64,
     urgency_before: Urgency,
-    /// Declared after `store`, and so dropped after it: the woken threads find the store unlocked.
-    wake_ups: WakeUps<'a>,
+    /// Whether this thread was the front waiter, and others are asleep behind it.
+    owes_sleepers: bool,
 }
 
 impl<'a> LockedStore<'a> {
     fn new(shared: &'a SharedStore, store: MutexGuard<'a, Store>) -> Self {
         Self {
+            shared,
             changes_before: store.changes.count(),
             urgency_before: store.urgency(),
-            store,
-            wake_ups: WakeUps {
-                shared,
-                wakes_sleepers: false,
-                wakes_watchers: false,
-                wakes_snapshot_thread: false,
-            },
+            store: Some(store),
+            owes_sleepers: false,
         }
     }
 
-    /// Unlocks the store without waking the watchers. Returns whether there are changes for them,
-    /// in which case the caller has to wake them itself.
-    pub fn unlock_without_waking(mut self) -> bool {
-        let has_changed = self.has_changed_for_watchers();
-
-        // Hides the changes from `drop`.
-        self.changes_before = self.store.changes.count();
-        has_changed
+    /// Unlocks the store and, if it has changed, wakes the workers whose clients watch it.
+    pub fn unlock_and_wake(self) {
+        drop(self);
     }
 
-    fn has_changed_for_watchers(&self) -> bool {
-        self.store.changes.count() != self.changes_before
+    /// Unlocks the store. Returns whether there are changes for clients that watch it, in which
+    /// case the caller has to wake their workers.
+    #[must_use]
+    pub fn unlock_without_waking(mut self) -> bool {
+        self.unlock()
+    }
+
+    fn unlock(&mut self) -> bool {
+        let Some(store) = self.store.take() else { return false };
+        let has_changed_for_watchers = store.changes.count() != self.changes_before;
+        let is_saving_more_urgent = store.urgency() > self.urgency_before;
+
+        // Threads are woken only after this, so that they find the store unlocked.
+        drop(store);
+        if self.owes_sleepers {
+            self.shared.front_waiter_done.notify_all();
+        }
+        if is_saving_more_urgent {
+            self.shared.wake_snapshot_thread();
+        }
+        has_changed_for_watchers
+    }
+}
+
+impl Drop for LockedStore<'_> {
+    fn drop(&mut self) {
+        let has_changed_for_watchers = self.unlock();
+        if has_changed_for_watchers {
+            self.shared.workers.wake_watchers();
+        }
     }
 }
 
@@ -131,42 +155,13 @@ impl Deref for LockedStore<'_> {
     type Target = Store;
 
     fn deref(&self) -> &Store {
-        &self.store
+        self.store.as_ref().expect("unlocking consumes the guard")
     }
 }
 
 impl DerefMut for LockedStore<'_> {
     fn deref_mut(&mut self) -> &mut Store {
-        &mut self.store
-    }
-}
-
-impl Drop for LockedStore<'_> {
-    fn drop(&mut self) {
-        self.wake_ups.wakes_watchers = self.has_changed_for_watchers();
-        self.wake_ups.wakes_snapshot_thread = self.store.urgency() > self.urgency_before;
-    }
-}
-
-/// Wakes the chosen threads when it is dropped.
-struct WakeUps<'a> {
-    shared: &'a SharedStore,
-    wakes_sleepers: bool,
-    wakes_watchers: bool,
-    wakes_snapshot_thread: bool,
-}
-
-impl Drop for WakeUps<'_> {
-    fn drop(&mut self) {
-        if self.wakes_sleepers {
-            self.shared.front_waiter_done.notify_all();
-        }
-        if self.wakes_watchers {
-            self.shared.workers.wake_watchers();
-        }
-        if self.wakes_snapshot_thread {
-            self.shared.wake_snapshot_thread();
-        }
+        self.store.as_mut().expect("unlocking consumes the guard")
     }
 }
 
@@ -189,7 +184,7 @@ mod tests {
         let write_three_times = |lock: fn(&SharedStore) -> LockedStore<'_>| {
             for held_micros in [0, 1, 0] {
                 let mut store = lock(shared);
-                has_slept.fetch_or(store.wake_ups.wakes_sleepers, SeqCst);
+                has_slept.fetch_or(store.owes_sleepers, SeqCst);
                 let _ = store.put("key", Vec::new(), None, 1);
                 std::thread::sleep(Duration::from_micros(held_micros));
             }

@@ -1,6 +1,13 @@
 //! The connections that we have opened and keep for reuse, while no exchange is running on them.
 
+use crate::core::exchange::{NewsSupport, STALL_MS};
+use crate::core::gossip::LinkStatus;
 use crate::core::news::connections_to_keep;
+use crate::core::wire::{Message, WIRE_VERSIONS};
+use crate::node::Key;
+use crate::peer::connection::Connection;
+use crate::peer::socket::Polled;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -84,6 +91,56 @@ impl<C> KeptConnections<C> {
 
     fn index_of(&self, peer: SocketAddr) -> Option<usize> {
         self.idle.iter().position(|idle| idle.peer == peer)
+    }
+}
+
+/// A connection that we have opened, with what its earlier exchanges have agreed on.
+pub struct Outbound {
+    pub connection: Box<Connection>,
+    /// The wire version in which the next exchange begins.
+    pub version: u64,
+    pub news: NewsSupport,
+    /// Whether the segment size is limited, because the path seems to drop large packets.
+    pub has_small_packets: bool,
+    /// Since when the socket has had no room for news.
+    full_since: Option<Instant>,
+}
+
+impl Outbound {
+    pub fn new(connection: Box<Connection>, has_small_packets: bool) -> Self {
+        Self {
+            connection,
+            version: *WIRE_VERSIONS.start(),
+            news: NewsSupport::Offered,
+            has_small_packets,
+            full_since: None,
+        }
+    }
+
+    /// Whether the connection may carry news, given the gossip keys that are valid now.
+    pub fn is_link(&self, keys: &[Key]) -> bool {
+        self.news == NewsSupport::Agreed && self.connection.is_reusable(keys)
+    }
+
+    /// Reads the answers to `ack` that have arrived, without waiting. Fails if the peer has closed
+    /// the connection, has sent anything else, or has stopped reading.
+    pub fn poll(&mut self, now: Instant) -> io::Result<LinkStatus> {
+        let Polled { arrived, has_room } = self.connection.receive_without_waiting()?;
+
+        self.full_since = if has_room { None } else { self.full_since.or(Some(now)) };
+        if self.full_since.is_some_and(|since| now >= since + Duration::from_millis(STALL_MS)) {
+            return Err(ErrorKind::TimedOut.into());
+        }
+
+        let mut unread = &arrived[..];
+        let mut ack = None;
+        while !unread.is_empty() {
+            let Ok(Message::Ack(index)) = Message::read(&mut unread) else {
+                return Err(ErrorKind::InvalidData.into());
+            };
+            ack = Some(index);
+        }
+        Ok(LinkStatus { ack, has_room })
     }
 }
 

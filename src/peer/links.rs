@@ -1,18 +1,21 @@
-//! The lock around the core's [`GossipLoop`] and the kept connections, and what each thread does
-//! under it.
+//! The lock around the core's [`GossipLoop`], what each thread does under it, and the TCP
+//! connections on which the loop sends [news](crate::core::news).
 //!
-//! *News* is a change of the map that is pushed to peers at once, and a *link* is a kept connection
-//! that may carry it: see [`crate::core::news`]. The loop never waits for a peer, so whichever
-//! thread has news or has ended a call runs it. The gossip thread does what is left.
+//! The loop never waits for a peer, so whichever thread has news or has ended a call runs it. The
+//! gossip thread does what is left.
 
 use crate::core::exchange::Errand;
-use crate::core::gossip::{Event, Failure, GossipLoop, Orders, Outcome, Scheduler};
-use crate::core::news::Outbox;
-use crate::node::Node;
-use crate::peer::kept::KeptConnections;
-use crate::peer::outbound::Outbound;
-use crate::peer::tcp_links::TcpLinks;
+use crate::core::gossip::{
+    Event, Failure, GossipHost, GossipLoop, GossipState, LinkClosed, LinkStatus, Orders, Outcome,
+    Scheduler,
+};
+use crate::core::news::{Batch, Outbox};
+use crate::core::store::Store;
+use crate::node::{Counter, Node};
+use crate::peer::kept::{KeptConnections, Outbound};
 use crate::sys::pool::Pool;
+use crate::sys::sync::lock;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -21,9 +24,6 @@ use std::time::Instant;
 
 /// An exchange to open.
 pub type Call = (SocketAddr, Errand);
-
-/// One of the things that the loop can do.
-type Pass = fn(&mut GossipLoop<SocketAddr>, &mut TcpLinks<'_>) -> Orders<SocketAddr>;
 
 pub struct Links {
     node: Arc<Node>,
@@ -37,7 +37,12 @@ pub struct Links {
 
 struct LinkState {
     gossip: GossipLoop<SocketAddr>,
-    outbox: Outbox<SocketAddr>,
+    host: TcpHost,
+}
+
+/// This node and its kept connections, as the loop sees them.
+struct TcpHost {
+    node: Arc<Node>,
     kept: KeptConnections<Outbound>,
     /// Scratch space for encrypting a batch.
     frame: Vec<u8>,
@@ -62,37 +67,47 @@ impl Links {
     /// Sends the local writes, unless they come so fast that they had better travel together.
     pub fn send_writes(&self) {
         self.node.note_news();
-        if !self.is_left_to_gossip.load(Relaxed) {
-            self.run_for_request(|gossip, host| gossip.send_writes(host));
+        if self.is_left_to_gossip.load(Relaxed) {
+            return;
         }
+
+        let Some(mut state) = self.lock_or_leave_to_gossip() else { return };
+        let LinkState { gossip, host } = &mut *state;
+        let orders = gossip.send_writes(host);
+
+        let calls = self.carry_out_and_unlock(state, orders);
+        self.start_calls(calls);
     }
 
     /// Calls the peers that have yet to confirm what writes are waiting for.
     pub fn ask_for_confirmations(&self) {
-        self.run_for_request(|gossip, host| gossip.run(host));
-    }
+        let Some(mut state) = self.lock_or_leave_to_gossip() else { return };
+        let LinkState { gossip, host } = &mut *state;
+        let orders = gossip.run(host);
 
-    /// A request never waits for the lock, whose holder may have been preempted.
-    fn run_for_request(&self, pass: Pass) {
-        match self.state.try_lock() {
-            Ok(state) => self.start_calls(self.run_beside_gossip(state, pass)),
-            Err(_) => {
-                self.is_left_to_gossip.store(true, Relaxed);
-                self.node.send_event(Event::Changed);
-            }
-        }
+        let calls = self.carry_out_and_unlock(state, orders);
+        self.start_calls(calls);
     }
 
     /// Passes on the news that has just been read.
     pub fn pass_on(&self) {
-        self.start_calls(self.run_beside_gossip(self.lock(), |gossip, host| gossip.pass_on(host)));
+        let mut state = self.lock();
+        let LinkState { gossip, host } = &mut *state;
+        let orders = gossip.pass_on(host);
+
+        let calls = self.carry_out_and_unlock(state, orders);
+        self.start_calls(calls);
     }
 
     /// Records how a call has ended. Returns a call for the same thread to make next, if any is due.
     pub fn end_call(&self, peer: SocketAddr, outcome: Result<Outcome, Failure>) -> Option<Call> {
         let has_failed = outcome.is_err();
         self.node.events.push_without_waking(Event::Ended(peer, outcome));
-        let mut calls = self.run_beside_gossip(self.lock(), |gossip, host| gossip.run(host));
+
+        let mut state = self.lock();
+        let LinkState { gossip, host } = &mut *state;
+        let orders = gossip.run(host);
+        let mut calls = self.carry_out_and_unlock(state, orders);
 
         // Nobody waits for an unlisted pod that fails, and one may stand in for a listed pod.
         if has_failed {
@@ -104,39 +119,47 @@ impl Links {
         own_call
     }
 
-    /// The gossip thread's pass. Returns the uptime at which the next one is due.
+    /// Runs the loop in the gossip thread. Returns the uptime at which that is next due.
     pub fn run_before_sleep(&self) -> u64 {
         let mut state = self.lock();
+        let LinkState { gossip, host } = &mut *state;
 
-        // `Relaxed` is enough. If a write comes too late for this pass, its thread has locked the
+        // `Relaxed` is enough. If a write comes too late for this run, its thread has locked the
         // store after us. So it sees the cleared flag, and sends the write itself.
         self.is_left_to_gossip.store(false, Relaxed);
-        let orders = self.run(&mut state, |gossip, host| gossip.run(host));
-        let wake_at_ms = state.gossip.plan_sleep(&orders, self.node.uptime_ms());
-        drop(state);
+        let orders = gossip.run(host);
+        let wake_at_ms = gossip.plan_sleep(&orders, self.node.uptime_ms());
 
-        self.start_calls(orders.calls);
+        let calls = self.carry_out_and_unlock(state, orders);
+        self.start_calls(calls);
         wake_at_ms
     }
 
-    /// Runs a pass in another thread than the gossip thread, and unlocks the state.
-    fn run_beside_gossip(&self, mut state: MutexGuard<'_, LinkState>, pass: Pass) -> Vec<Call> {
-        let orders = self.run(&mut state, pass);
-        let must_wake_gossip = state.gossip.must_wake_gossip(&orders);
-        drop(state);
+    /// Takes the connection to a peer for an exchange.
+    pub fn take(&self, peer: SocketAddr) -> Option<Outbound> {
+        let LinkState { gossip, host } = &mut *self.lock();
+        gossip.lend_link(host, peer);
 
-        if must_wake_gossip {
-            self.node.send_event(Event::Changed);
-        }
-        orders.calls
+        let outbound = host.kept.take(peer, Instant::now());
+        host.publish_count();
+        outbound
     }
 
-    /// Runs a pass, and carries out its orders but for the calls.
-    fn run(&self, state: &mut LinkState, pass: Pass) -> Orders<SocketAddr> {
-        let node = &*self.node;
-        let (gossip, mut host) = state.split(node);
-        let orders = pass(gossip, &mut host);
+    /// Keeps a connection after its exchange.
+    pub fn keep(&self, peer: SocketAddr, outbound: Outbound) {
+        let LinkState { gossip, host } = &mut *self.lock();
+        let is_in_tree = |peer| gossip.sends_news_to(peer);
+        host.kept.keep(peer, outbound, &is_in_tree, Instant::now());
+        host.publish_count();
+    }
 
+    /// Tells the other threads what the loop has found. Returns the calls that it asks for.
+    fn carry_out_and_unlock(
+        &self,
+        mut state: MutexGuard<'_, LinkState>,
+        orders: Orders<SocketAddr>,
+    ) -> Vec<Call> {
+        let node = &*self.node;
         node.publish_readiness(orders.ready);
         node.is_resting.store(state.gossip.is_resting(), Relaxed);
         if state.gossip.holds_writes() {
@@ -152,11 +175,17 @@ impl Links {
         if orders.have_members_changed {
             // An address that DNS has dropped may be given to another pod.
             let addresses = node.members().addresses();
-            state.kept.set_peers(&addresses);
-            self.publish_count(state);
+            state.host.kept.set_peers(&addresses);
+            state.host.publish_count();
             node.recheck_confirmations();
         }
-        orders
+
+        let must_wake_gossip = state.gossip.shorten_sleep(&orders);
+        drop(state);
+        if must_wake_gossip {
+            node.send_event(Event::Changed);
+        }
+        orders.calls
     }
 
     fn start_calls(&self, calls: Vec<Call>) {
@@ -164,29 +193,6 @@ impl Links {
         for call in calls {
             callers.run(call);
         }
-    }
-
-    /// Takes the connection to a peer for an exchange.
-    pub fn take(&self, peer: SocketAddr) -> Option<Outbound> {
-        let mut state = self.lock();
-        let (gossip, mut host) = state.split(&self.node);
-        gossip.lend_link(&mut host, peer);
-
-        let outbound = state.kept.take(peer, Instant::now());
-        self.publish_count(&state);
-        outbound
-    }
-
-    /// Keeps a connection after its exchange.
-    pub fn keep(&self, peer: SocketAddr, outbound: Outbound) {
-        let state = &mut *self.lock();
-        let is_in_tree = |peer| state.outbox.has_branch(peer);
-        state.kept.keep(peer, outbound, &is_in_tree, Instant::now());
-        self.publish_count(state);
-    }
-
-    fn publish_count(&self, state: &LinkState) {
-        self.node.kept_connections.store(state.kept.count(), Relaxed);
     }
 
     /// After a panic the loop starts over, since it may wait for calls that were never made.
@@ -198,10 +204,20 @@ impl Links {
             state
         })
     }
+
+    /// A request never waits for the lock, whose holder may have been preempted.
+    fn lock_or_leave_to_gossip(&self) -> Option<MutexGuard<'_, LinkState>> {
+        let state = self.state.try_lock().ok();
+        if state.is_none() {
+            self.is_left_to_gossip.store(true, Relaxed);
+            self.node.send_event(Event::Changed);
+        }
+        state
+    }
 }
 
 impl LinkState {
-    fn new(node: &Node) -> Self {
+    fn new(node: &Arc<Node>) -> Self {
         let config = &node.config;
         let now_ms = node.uptime_ms();
         let interval_ms = config.sync_interval.as_millis() as u64;
@@ -217,15 +233,75 @@ impl LinkState {
         node.send_event(Event::Changed);
 
         Self {
-            gossip: GossipLoop::new(scheduler, &mut node.members()),
-            outbox: Outbox::default(),
-            kept: KeptConnections::new(),
-            frame: Vec::new(),
+            gossip: GossipLoop::new(scheduler, Outbox::default(), &mut node.members()),
+            host: TcpHost { node: node.clone(), kept: KeptConnections::new(), frame: Vec::new() },
         }
     }
+}
 
-    fn split<'a>(&'a mut self, node: &'a Node) -> (&'a mut GossipLoop<SocketAddr>, TcpLinks<'a>) {
-        let Self { gossip, outbox, kept, frame } = self;
-        (gossip, TcpLinks { node, outbox, kept, frame })
+impl GossipHost<SocketAddr> for TcpHost {
+    fn uptime_ms(&self) -> u64 {
+        self.node.uptime_ms()
+    }
+
+    fn is_isolated(&self) -> bool {
+        self.node.is_isolated()
+    }
+
+    fn take_events(&mut self) -> Vec<Event<SocketAddr>> {
+        self.node.events.take()
+    }
+
+    fn with_store<T>(&mut self, action: impl FnOnce(&Store) -> T) -> T {
+        // Nothing that the loop reads depends on the time, so the store need not be told it.
+        action(&self.node.shared_store.lock())
+    }
+
+    fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_, SocketAddr>) -> T) -> T {
+        let node = &self.node;
+        let is_any_write_blocked = node.blocked_writes.load(Relaxed) > 0;
+
+        action(GossipState {
+            members: &mut node.members(),
+            lifecycle: &mut node.lifecycle(),
+            recovery: &mut lock(&node.recovery),
+            awaited_revision: is_any_write_blocked.then(|| node.awaited_revision.load(Relaxed)),
+        })
+    }
+
+    fn has_link(&mut self, peer: SocketAddr) -> bool {
+        let key = self.node.secrets.outgoing_key();
+        let outbound = self.kept.touch(peer, Instant::now());
+        outbound.is_some_and(|outbound| outbound.is_link(key.as_slice()))
+    }
+
+    fn poll_link(&mut self, peer: SocketAddr) -> Result<LinkStatus, LinkClosed> {
+        let now = Instant::now();
+        let link = self.kept.touch(peer, now).ok_or(LinkClosed)?;
+        link.poll(now).map_err(|error| self.close_broken(peer, &error))
+    }
+
+    fn transmit(&mut self, peer: SocketAddr, batch: &Batch) -> Result<(), LinkClosed> {
+        let link = self.kept.get(peer).ok_or(LinkClosed)?;
+        let sent = link.connection.send_without_waiting(&batch.bytes, &mut self.frame);
+        sent.map_err(|error| self.close_broken(peer, &error))?;
+
+        self.node.metrics.add(Counter::RecordsSent, batch.records);
+        Ok(())
+    }
+}
+
+impl TcpHost {
+    fn close_broken(&mut self, peer: SocketAddr, error: &io::Error) -> LinkClosed {
+        log::debug!("news to peer {peer} failed: {error}");
+        self.node.metrics.count(Counter::ConnectionsReplaced);
+
+        drop(self.kept.take(peer, Instant::now()));
+        self.publish_count();
+        LinkClosed
+    }
+
+    fn publish_count(&self) {
+        self.node.kept_connections.store(self.kept.count(), Relaxed);
     }
 }

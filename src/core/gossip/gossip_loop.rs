@@ -1,8 +1,9 @@
-//! The loop that drives gossip: it takes in events, sends news, and says whom to call.
+//! The loop that drives gossip: it sends news, takes in events, and says whom to call.
 //!
-//! Whichever thread has an event runs one pass, so that no second thread has to be woken for it.
-//! The gossip thread runs the passes that timers call for, and those that others leave to it. The
-//! node is behind [`GossipHost`], so the sidecar and the simulator run the same loop.
+//! Whichever thread has written or has an event runs the loop itself, so that no second thread has
+//! to be woken. The gossip thread runs it when a timer is due, or when another thread has left
+//! something to it. The node is behind [`GossipHost`], so the sidecar and the simulator run the
+//! same loop.
 
 use super::events::Event;
 use super::flights::MIN_TIMEOUT_MS;
@@ -12,39 +13,79 @@ use super::recovery::Recovery;
 use super::scheduler::{Action, Scheduler, want_unserved};
 use super::wanted::Waiting;
 use crate::core::exchange::Errand;
-use crate::core::news::{Address, Batch, Batching, LinkHost, NewsSender, Outbox};
+use crate::core::news::{Address, Batch, Outbox};
+use crate::core::store::Store;
 
 /// The longest sleep: reports on peers and the purge of tombstones have no timers of their own.
 const MAX_SLEEP_MS: u64 = 10_000;
 
+/// The most batches that a peer is sent before the others have their turn.
+const MAX_BATCHES_AT_ONCE: usize = 16;
+
+/// The longest time for which a write is held back, and the pause before a full link is tried again.
+const BATCH_MS: u64 = 4;
+
+/// A flood begins with more updates than this within [`BATCH_MS`].
+const FLOOD_BEGINS_ABOVE: u64 = 12;
+
+/// A flood ends with at most this many. With a single threshold, a client that is slowed down by the
+/// sending would swing in and out of the flood.
+const FLOOD_ENDS_AT: u64 = FLOOD_BEGINS_ABOVE / 2;
+
 pub struct GossipLoop<P> {
     scheduler: Scheduler<P>,
+    outbox: Outbox<P>,
     batching: Batching,
     /// The batch being sent. It is reused, since allocating costs more than sending.
     batch: Batch,
+    /// When to go on with a peer that could not be sent all of its news.
+    resend_at_ms: Option<u64>,
     /// When the gossip thread wakes up by itself.
     gossip_wakes_at_ms: u64,
 }
 
 /// What the loop needs from the node that it runs in. No method may wait for a peer.
-pub trait GossipHost: LinkHost<Peer: Address> {
+pub trait GossipHost<P> {
+    fn uptime_ms(&self) -> u64;
+
+    /// Whether the node has been out of touch for so long that it may have missed deletions.
+    fn is_isolated(&self) -> bool;
+
+    fn take_events(&mut self) -> Vec<Event<P>>;
+
+    /// Runs `action` while the store is locked.
+    fn with_store<T>(&mut self, action: impl FnOnce(&Store) -> T) -> T;
+
     /// Runs `action` while all parts of the state are locked.
-    fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_, Self::Peer>) -> T) -> T;
+    fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_, P>) -> T) -> T;
 
-    fn take_events(&mut self) -> Vec<Event<Self::Peer>>;
+    fn has_link(&mut self, peer: P) -> bool;
 
-    /// The latest revision that a write has waited for, while any write waits for replicas.
-    fn awaited_revision(&self) -> Option<u64>;
+    /// Reads what has arrived on the link.
+    fn poll_link(&mut self, peer: P) -> Result<LinkStatus, LinkClosed>;
+
+    fn transmit(&mut self, peer: P, batch: &Batch) -> Result<(), LinkClosed>;
 }
 
 pub struct GossipState<'a, P> {
-    pub outbox: &'a mut Outbox<P>,
     pub members: &'a mut Members<P>,
     pub lifecycle: &'a mut Lifecycle,
     pub recovery: &'a mut Recovery,
+    /// The latest revision that a write has waited for, while any write waits for replicas.
+    pub awaited_revision: Option<u64>,
 }
 
-/// What is left for the host to do after a pass.
+pub struct LinkStatus {
+    /// The latest `ack` that the peer has answered since the last poll.
+    pub ack: Option<u64>,
+    /// Whether a batch can be sent without waiting.
+    pub has_room: bool,
+}
+
+/// The link was broken, and the host has closed it.
+pub struct LinkClosed;
+
+/// What is left for the host to do after it has run the loop.
 #[must_use]
 pub struct Orders<P> {
     /// Exchanges to open. Each must end with an [`Event::Ended`].
@@ -57,39 +98,175 @@ pub struct Orders<P> {
     /// Whether a round has dealt with the last [`Event::News`], so that the next change of the map
     /// has to send another.
     pub needs_news_event: bool,
-    /// When the next pass is due, at the latest.
-    next_pass_ms: u64,
+    /// When the loop has to run again, at the latest.
+    next_run_ms: u64,
 }
 
+// Sending news.
 impl<P: Address> GossipLoop<P> {
-    pub fn new(scheduler: Scheduler<P>, members: &mut Members<P>) -> Self {
+    pub fn new(scheduler: Scheduler<P>, outbox: Outbox<P>, members: &mut Members<P>) -> Self {
         // After a panic, a new loop finds a table that is filled already.
         members.note_change(Change::Addresses);
         Self {
             scheduler,
+            outbox,
             batching: Batching::default(),
             batch: Batch::default(),
+            resend_at_ms: None,
             gossip_wakes_at_ms: 0,
         }
     }
 
-    /// One whole pass.
-    pub fn run<H: GossipHost<Peer = P>>(&mut self, host: &mut H) -> Orders<P> {
+    /// Sends the local writes, unless they come so fast that they had better travel together.
+    pub fn send_writes(&mut self, host: &mut impl GossipHost<P>) -> Orders<P> {
+        self.send_unless_held(host);
+        self.orders_after_sending(host)
+    }
+
+    /// Passes on the news that has just been read. The writer has held it back already, if at all.
+    pub fn pass_on(&mut self, host: &mut impl GossipHost<P>) -> Orders<P> {
+        let now_ms = host.uptime_ms();
+        let peers = host.with_store(|store| self.outbox.poll_peers_with_news(store, now_ms));
+
+        self.send_to_each(host, peers, now_ms);
+        self.orders_after_sending(host)
+    }
+
+    /// Sends a peer its news before an exchange takes over its link, so that the exchange finds the
+    /// maps equal.
+    pub fn lend_link(&mut self, host: &mut impl GossipHost<P>, peer: P) {
+        let now_ms = host.uptime_ms();
+        let may_send = host.has_link(peer) && !host.is_isolated();
+        if may_send && self.send_batches(host, peer, now_ms).is_err() {
+            self.outbox.note_lost_link(peer);
+        }
+        self.outbox.lend_link(peer);
+    }
+
+    fn send_unless_held(&mut self, host: &mut impl GossipHost<P>) {
+        let now_ms = host.uptime_ms();
+        let peers = host.with_store(|store| {
+            let is_due = self.batching.poll_send(store.recent_updates().end(), now_ms);
+            is_due.then(|| self.outbox.poll_peers_with_news(store, now_ms))
+        });
+
+        if let Some(peers) = peers {
+            self.send_to_each(host, peers, now_ms);
+        }
+    }
+
+    /// For the peers without a link, the outbox will ask for an exchange.
+    fn send_to_each(&mut self, host: &mut impl GossipHost<P>, peers: Vec<P>, now_ms: u64) {
+        self.resend_at_ms = None;
+        if peers.is_empty() {
+            return;
+        }
+
+        // An isolated node's entries may have been deleted elsewhere, so they are compared first.
+        let is_isolated = host.is_isolated();
+        for peer in peers {
+            if !host.has_link(peer) || is_isolated {
+                self.outbox.note_missing_link(peer);
+            } else if self.send_batches(host, peer, now_ms).is_err() {
+                self.outbox.note_lost_link(peer);
+                self.outbox.note_missing_link(peer);
+            }
+        }
+    }
+
+    /// Sends as much as the link has room for, and plans another try for the rest.
+    fn send_batches(
+        &mut self,
+        host: &mut impl GossipHost<P>,
+        peer: P,
+        now_ms: u64,
+    ) -> Result<(), LinkClosed> {
+        for _ in 0..MAX_BATCHES_AT_ONCE {
+            let link = self.read_acks(host, peer, now_ms)?;
+            if !link.has_room {
+                break;
+            }
+
+            host.with_store(|store| self.outbox.write_batch(peer, store, now_ms, &mut self.batch));
+            if !self.batch.bytes.is_empty() {
+                host.transmit(peer, &self.batch)?;
+            }
+            if !self.batch.has_more {
+                return Ok(());
+            }
+        }
+
+        self.resend_at_ms = Some(now_ms + BATCH_MS);
+        Ok(())
+    }
+
+    fn read_acks(
+        &mut self,
+        host: &mut impl GossipHost<P>,
+        peer: P,
+        now_ms: u64,
+    ) -> Result<LinkStatus, LinkClosed> {
+        let link = host.poll_link(peer)?;
+        if let Some(index) = link.ack {
+            self.outbox.note_ack(peer, index, now_ms);
+        }
+        Ok(link)
+    }
+
+    /// The whole loop has to run only if some news has found no link.
+    fn orders_after_sending(&mut self, host: &mut impl GossipHost<P>) -> Orders<P> {
+        let needs_call = self.outbox.has_unserved()
+            && host.with_state(|state| want_unserved(state.members, &mut self.outbox));
+        if needs_call {
+            return self.run(host);
+        }
+
+        let awaits_ack = self.outbox.unanswered().next().is_some();
+        let check_at_ms = awaits_ack.then(|| host.uptime_ms() + MIN_TIMEOUT_MS);
+        let timers = [check_at_ms, self.send_at_ms()];
+        Orders::until(timers.into_iter().flatten().min().unwrap_or(u64::MAX))
+    }
+
+    /// When to send, even without a new update.
+    fn send_at_ms(&self) -> Option<u64> {
+        let waiting_news_ms = self.batching.holds_until_ms().or(self.resend_at_ms);
+        waiting_news_ms.or_else(|| self.outbox.next_check_at_ms())
+    }
+
+    /// Whether writes are being held back, so that the gossip thread will send them.
+    pub fn holds_writes(&self) -> bool {
+        self.batching.holds_until_ms().is_some()
+    }
+
+    pub fn sends_news_to(&self, peer: P) -> bool {
+        self.outbox.has_branch(peer)
+    }
+}
+
+// The whole loop.
+impl<P: Address> GossipLoop<P> {
+    /// Runs the loop once: takes in what has happened, sends news, and chooses whom to call.
+    pub fn run(&mut self, host: &mut impl GossipHost<P>) -> Orders<P> {
         let mut orders = Orders::until(u64::MAX);
         let now_ms = host.uptime_ms();
 
         // The answers on links are read first, since the scheduler decides which are overdue.
-        self.sender(host).collect_answers();
+        let unanswered: Vec<_> = self.outbox.unanswered().collect();
+        for (peer, _) in unanswered {
+            if self.read_acks(host, peer, now_ms).is_err() {
+                self.outbox.note_lost_link(peer);
+            }
+        }
+
         let events = host.take_events();
         host.with_state(|state| self.take_in(events, state, &mut orders, now_ms));
 
         self.send_unless_held(host);
 
-        let awaited_revision = host.awaited_revision();
         let drained_revision =
-            host.with_store(|_, store| store.is_draining().then(|| store.hand_over_revision()));
+            host.with_store(|store| store.is_draining().then(|| store.hand_over_revision()));
         host.with_state(|mut state| {
-            self.follow_waiting(&mut state, awaited_revision, drained_revision, now_ms);
+            self.follow_waiting(&mut state, drained_revision, now_ms);
             self.choose_calls(state, &mut orders, now_ms);
         });
         orders
@@ -102,7 +279,8 @@ impl<P: Address> GossipLoop<P> {
         orders: &mut Orders<P>,
         now_ms: u64,
     ) {
-        let GossipState { outbox, members, lifecycle, recovery } = state;
+        let GossipState { members, lifecycle, recovery, .. } = state;
+        let outbox = &mut self.outbox;
         for event in events {
             self.scheduler.handle(event, members, outbox, now_ms);
         }
@@ -117,28 +295,27 @@ impl<P: Address> GossipLoop<P> {
     fn follow_waiting(
         &mut self,
         state: &mut GossipState<'_, P>,
-        awaited_revision: Option<u64>,
         drained_revision: Option<u64>,
         now_ms: u64,
     ) {
-        let waiting = if state.lifecycle.is_draining() || state.recovery.keeps_peers_waiting(now_ms)
-        {
+        let GossipState { members, lifecycle, recovery, awaited_revision } = state;
+        let waiting = if lifecycle.is_draining() || recovery.keeps_peers_waiting(now_ms) {
             Waiting::LastChance
-        } else if awaited_revision.is_some() || state.lifecycle.is_searching() {
+        } else if awaited_revision.is_some() || lifecycle.is_searching() {
             Waiting::Somebody
         } else {
             Waiting::Nobody
         };
 
-        let revision = awaited_revision.max(drained_revision).unwrap_or(0);
-        self.scheduler.follow_waiting(waiting, revision, state.members, now_ms);
+        let revision = drained_revision.max(*awaited_revision).unwrap_or(0);
+        self.scheduler.follow_waiting(waiting, revision, members, now_ms);
     }
 
     fn choose_calls(&mut self, state: GossipState<'_, P>, orders: &mut Orders<P>, now_ms: u64) {
-        let GossipState { outbox, members, lifecycle, .. } = state;
+        let GossipState { members, lifecycle, .. } = state;
         let knew_of_news = self.scheduler.knows_of_news();
         let scheduled_ms = loop {
-            match self.scheduler.step(members, outbox, now_ms) {
+            match self.scheduler.step(members, &mut self.outbox, now_ms) {
                 Action::Exchange { peer, errand } => orders.calls.push((peer, errand)),
                 Action::WaitUntil(time_ms) => break time_ms,
             }
@@ -147,62 +324,8 @@ impl<P: Address> GossipLoop<P> {
         orders.are_look_ups_due = members.discovery.take_rescheduled();
 
         let ready_ms = lifecycle.ready_in_ms(members, now_ms).map(|left_ms| now_ms + left_ms);
-        let timers = [ready_ms, self.send_at_ms(outbox)];
-        orders.next_pass_ms = timers.into_iter().flatten().fold(scheduled_ms, u64::min);
-    }
-
-    /// Sends the local writes, unless they come so fast that they had better travel together.
-    pub fn send_writes<H: GossipHost<Peer = P>>(&mut self, host: &mut H) -> Orders<P> {
-        self.send_unless_held(host);
-        self.follow_sending(host)
-    }
-
-    /// Passes on the news that has just been read.
-    pub fn pass_on<H: GossipHost<Peer = P>>(&mut self, host: &mut H) -> Orders<P> {
-        self.sender(host).send_to_all();
-        self.follow_sending(host)
-    }
-
-    /// A whole pass is needed only if some news has found no link.
-    fn follow_sending<H: GossipHost<Peer = P>>(&mut self, host: &mut H) -> Orders<P> {
-        let needs_call = host.outbox().has_unserved()
-            && host.with_state(|state| want_unserved(state.members, state.outbox));
-        if needs_call {
-            return self.run(host);
-        }
-
-        let awaits_answer = host.outbox().unanswered().next().is_some();
-        let check_at_ms = awaits_answer.then(|| host.uptime_ms() + MIN_TIMEOUT_MS);
-        let timers = [check_at_ms, self.send_at_ms(host.outbox())];
-        Orders::until(timers.into_iter().flatten().min().unwrap_or(u64::MAX))
-    }
-
-    /// Sends a peer its news before an exchange takes over its link, so that the exchange finds the
-    /// maps equal.
-    pub fn lend_link<H: GossipHost<Peer = P>>(&mut self, host: &mut H, peer: P) {
-        self.sender(host).send_before_exchange(peer);
-        host.outbox().lend_link(peer);
-    }
-
-    fn send_unless_held<H: GossipHost<Peer = P>>(&mut self, host: &mut H) {
-        let total_updates = host.with_store(|_, store| store.recent_updates().end());
-        if self.batching.poll_send(total_updates, host.uptime_ms()) {
-            self.sender(host).send_to_all();
-        }
-    }
-
-    fn sender<'a, H: LinkHost>(&'a mut self, host: &'a mut H) -> NewsSender<'a, H> {
-        NewsSender::new(host, &mut self.batch)
-    }
-
-    /// When to send the news that is being held back.
-    fn send_at_ms(&self, outbox: &Outbox<P>) -> Option<u64> {
-        self.batching.holds_until_ms().or_else(|| outbox.next_batch_at_ms())
-    }
-
-    /// Whether writes are being held back, so that the gossip thread will send them.
-    pub fn holds_writes(&self) -> bool {
-        self.batching.holds_until_ms().is_some()
+        let timers = [ready_ms, self.send_at_ms()];
+        orders.next_run_ms = timers.into_iter().flatten().fold(scheduled_ms, u64::min);
     }
 
     /// Whether the rounds are further apart than configured.
@@ -210,31 +333,69 @@ impl<P: Address> GossipLoop<P> {
         self.scheduler.is_resting()
     }
 
-    /// For the gossip thread, after its own pass: records and returns when it wakes up next.
+    /// For the gossip thread, after it has run the loop: records and returns when it wakes up next.
     pub fn plan_sleep(&mut self, orders: &Orders<P>, now_ms: u64) -> u64 {
-        self.gossip_wakes_at_ms = orders.next_pass_ms.min(now_ms + MAX_SLEEP_MS);
+        self.gossip_wakes_at_ms = orders.next_run_ms.min(now_ms + MAX_SLEEP_MS);
         self.gossip_wakes_at_ms
     }
 
-    /// For any other thread: whether it must wake the gossip thread, which would sleep too long.
-    /// Waking a thread costs as much as sending the news.
-    pub fn must_wake_gossip(&mut self, orders: &Orders<P>) -> bool {
-        let is_earlier = orders.next_pass_ms < self.gossip_wakes_at_ms;
-        self.gossip_wakes_at_ms = self.gossip_wakes_at_ms.min(orders.next_pass_ms);
+    /// Returns whether the gossip thread would sleep too long for these orders, and must be woken.
+    /// That costs as much as sending the news.
+    pub fn shorten_sleep(&mut self, orders: &Orders<P>) -> bool {
+        let is_earlier = orders.next_run_ms < self.gossip_wakes_at_ms;
+        self.gossip_wakes_at_ms = self.gossip_wakes_at_ms.min(orders.next_run_ms);
         is_earlier
     }
 }
 
 impl<P> Orders<P> {
     /// Nothing to do before this time.
-    fn until(next_pass_ms: u64) -> Self {
+    fn until(next_run_ms: u64) -> Self {
         Self {
             calls: Vec::new(),
             ready: None,
             have_members_changed: false,
             are_look_ups_due: false,
             needs_news_event: false,
-            next_pass_ms,
+            next_run_ms,
         }
+    }
+}
+
+/// Decides whether a write is sent at once. In a flood of writes, sending each one costs more than
+/// storing it, so they leave together once per window of [`BATCH_MS`].
+#[derive(Default)]
+pub struct Batching {
+    window_ends_ms: u64,
+    /// How many updates there had been when the window began.
+    updates_before_window: u64,
+    is_holding: bool,
+}
+
+impl Batching {
+    /// Notes the number of updates since the start, and returns whether news is to be sent now.
+    pub fn poll_send(&mut self, total_updates: u64, now_ms: u64) -> bool {
+        let limit = if self.is_holding { FLOOD_ENDS_AT } else { FLOOD_BEGINS_ABOVE };
+        let is_flood = total_updates.saturating_sub(self.updates_before_window) > limit;
+
+        if now_ms < self.window_ends_ms {
+            // Holding back begins only after the write that reveals the flood.
+            let was_holding = self.is_holding;
+            self.is_holding |= is_flood;
+            return !was_holding;
+        }
+
+        // A new window begins. Outside a flood, the old window may have ended long ago. Its count
+        // then spans that whole time, and does not show a flood.
+        let is_count_recent = self.is_holding || now_ms < self.window_ends_ms + BATCH_MS;
+        self.is_holding = is_flood && is_count_recent;
+        self.window_ends_ms = now_ms + BATCH_MS;
+        self.updates_before_window = total_updates;
+        true
+    }
+
+    /// When to ask again, if writes are being held back.
+    pub fn holds_until_ms(&self) -> Option<u64> {
+        self.is_holding.then_some(self.window_ends_ms)
     }
 }

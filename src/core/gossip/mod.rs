@@ -46,7 +46,9 @@ pub use drain::Exit;
 pub use events::{Event, Outcome};
 pub use finished::FinishedExchange;
 pub use flights::MAX_OPENED;
-pub use gossip_loop::{GossipHost, GossipLoop, GossipState, Orders};
+pub use gossip_loop::{
+    Batching, GossipHost, GossipLoop, GossipState, LinkClosed, LinkStatus, Orders,
+};
 pub use lifecycle::{Lifecycle, Loaded, Ready, ReadyTimeout};
 pub use member::{Failure, Member, SETTLED_MS};
 pub use members::Members;

@@ -8,15 +8,9 @@
 //! whatever it misses.
 
 mod tree;
-mod batching;
 mod outbox;
-mod branch;
-mod sender;
 mod reader;
 
-pub use batching::Batching;
-pub use branch::{Backlog, Batch, Delivery, MAX_NEWS_RECORD_BYTES};
-pub use outbox::{HeadVerdict, Outbox};
+pub use outbox::{Batch, Delivery, MAX_NEWS_RECORD_BYTES, Outbox};
 pub use reader::NewsReader;
-pub use sender::{LinkHost, LinkStatus, NewsSender};
-pub use tree::{Address, Fork, MAX_DIRECT_PEERS, connections_to_keep, forks};
+pub use tree::{Address, Branch, MAX_DIRECT_PEERS, branches, connections_to_keep};

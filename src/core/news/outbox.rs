@@ -1,200 +1,442 @@
-//! What this node has yet to send to each of its peers in the [tree](super::tree), and whether a
-//! link can carry it or an exchange is needed.
+//! What this node has yet to send to each peer in its [tree](super::tree), and whether a link can
+//! carry it or an exchange is needed.
 //!
-//! The outbox holds no records. It has one [`Branch`] per peer, which is a position in the store's
-//! list of recent updates, so a slow peer costs no memory. If that list drops updates before they
-//! were sent, the peer gets a *repair*: an exchange, which a head repeats with the levels below it.
+//! The outbox holds no records. For each peer it has a cursor into the store's list of recent
+//! updates, so a slow peer costs no memory. A batch may end with the line `ack INDEX`, which the
+//! peer repeats once it has read that far.
+//!
+//! What a link cannot carry, because it is too large or has dropped off the list, goes by a
+//! *repair*: an exchange, which a forwarder repeats with the levels below it.
 
-use super::branch::{Backlog, Batch, Branch, Delivery};
-use super::tree::Fork;
-use crate::core::exchange::NewsAgreement;
+use super::tree::Branch;
+use crate::core::exchange::{FULL_PIECE_BYTES, NewsAgreement, SMALL_SEGMENT_BYTES};
 use crate::core::store::Store;
+use crate::core::wire::{Message, write_record};
 
-/// The branches of one node; `P` is a peer's address.
+/// A longer record goes by an exchange, where it waits for memory and behind the small records.
+pub const MAX_NEWS_RECORD_BYTES: usize = FULL_PIECE_BYTES - 1024;
+
+/// Room for the `pass` and `ack` lines of a batch, and for the first line of one more record.
+const LINES_BYTES: usize = 192;
+
+/// Room in a segment for TCP's options and for encryption.
+const SEGMENT_OVERHEAD_BYTES: usize = 32;
+
+/// The longest batch that a leaf gets without an `ack`. A path with a small MTU might drop a longer
+/// batch silently.
+const MAX_UNACKNOWLEDGED_BYTES: usize = SMALL_SEGMENT_BYTES - SEGMENT_OVERHEAD_BYTES;
+
+/// This long after its last batch, a leaf is asked whether the batch has arrived. Without further
+/// batches, nothing else would reveal a broken link.
+const CHECK_AFTER_MS: u64 = 3_000;
+
+/// The exchanges that it takes to open a link: one to agree on protocol 2, one to agree on news.
+const EXCHANGES_FOR_LINK: u8 = 2;
+
+/// A forwarder that has accepted neither news nor a repair in this many exchanges never will. That
+/// happens behind a load balancer.
+const MAX_FUTILE_EXCHANGES: u8 = 2 * EXCHANGES_FOR_LINK;
+
+/// How far each peer has been sent the news; `P` is a peer's address.
 pub struct Outbox<P> {
-    /// The highest level first.
-    branches: Vec<Branch<P>>,
+    /// One for each branch of the tree, the highest level first.
+    cursors: Vec<Cursor<P>>,
     /// The end of the list of updates, as of the last [`Outbox::poll_peers_with_news`].
-    position: u64,
-    /// When to go on with a peer that could not be sent all of its news.
-    retry_at_ms: Option<u64>,
+    end: u64,
+    is_enabled: bool,
+}
+
+/// Records for one write to a link: at most [`FULL_PIECE_BYTES`].
+#[derive(Default)]
+pub struct Batch {
+    pub bytes: Vec<u8>,
+    pub records: u64,
+    /// Whether further news is waiting for the peer.
+    pub has_more: bool,
+}
+
+/// What came of an exchange with a peer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Delivery {
+    /// The peer has all that we had.
+    Whole,
+    /// The peer still lacks something, and the exchange will be continued.
+    Partial,
+    /// Nothing is known, and what the link carried may be lost too.
+    Failed,
+    /// The peer counts as dead, and is left to the rounds.
+    GivenUp,
+}
+
+/// The state of our news for one peer.
+struct Cursor<P> {
+    branch: Branch<P>,
+    /// The index of the next update to send.
+    sent: u64,
+    /// The updates before this index need not be sent again, even if the link is lost.
+    delivered: u64,
+    /// The last batch, until it is known to have arrived.
+    last_batch: Option<Unconfirmed>,
+    /// The latest unanswered `ack`, and since when we have been waiting for any answer.
+    last_ack: Option<Unconfirmed>,
+    /// Whether the peer lacks news that no link can carry, and the scheduler has yet to learn that.
+    needs_exchange: bool,
+    /// Whether the next exchange is a repair.
+    needs_repair: bool,
+    exchange: Option<OpenExchange>,
+    /// Exchanges since the peer last acknowledged news or took over a repair.
+    futile_exchanges: u8,
+}
+
+/// The updates before `end` have been sent, and are not known to have arrived.
+#[derive(Clone, Copy)]
+struct Unconfirmed {
+    end: u64,
+    since_ms: u64,
+}
+
+/// How things stood when the exchange began that is under way.
+#[derive(Clone, Copy)]
+struct OpenExchange {
+    /// The end of the list of updates.
+    end: u64,
+    /// Whether news was waiting for a link.
+    had_news: bool,
+    is_repair: bool,
 }
 
 impl<P> Default for Outbox<P> {
     fn default() -> Self {
-        Self { branches: Vec::new(), position: 0, retry_at_ms: None }
+        Self { cursors: Vec::new(), end: 0, is_enabled: true }
     }
 }
 
-/// The shape of the tree.
+// Sending on links.
 impl<P: Copy + PartialEq> Outbox<P> {
-    /// Replaces the branches. Those whose fork is unchanged keep their state.
-    pub fn set_forks(&mut self, forks: Vec<Fork<P>>) {
-        let mut branches: Vec<_> = forks.into_iter().map(|fork| self.successor(fork)).collect();
-
-        for old in self.branches.drain(..) {
-            if let Some(same) = branches.iter_mut().find(|new| new.fork == old.fork) {
-                *same = old;
-            }
-        }
-        self.branches = branches;
-    }
-
-    /// A new branch. It takes over all that the old branches on its level have yet to deliver.
-    fn successor(&self, fork: Fork<P>) -> Branch<P> {
-        let on_level = || self.branches.iter().filter(|old| old.fork.level == fork.level);
-        let delivered = on_level().map(|old| old.delivered).min();
-
-        let mut branch = Branch::new(fork, delivered.unwrap_or(self.position));
-        if on_level().any(Branch::is_being_repaired) {
-            branch.ask_for_repair();
-        }
-        branch
-    }
-
-    pub fn has_branch(&self, peer: P) -> bool {
-        self.branches.iter().any(|branch| branch.fork.peer == peer)
-    }
-
-    /// A peer's place in the order of sending. The highest level comes first, since it has the most
-    /// nodes behind it, and peers without a branch last.
-    pub fn place(&self, peer: P) -> u64 {
-        self.branches.iter().take_while(|branch| branch.fork.peer != peer).count() as u64
-    }
-
-    fn branch(&mut self, peer: P) -> Option<&mut Branch<P>> {
-        self.branches.iter_mut().find(|branch| branch.fork.peer == peer)
-    }
-}
-
-/// Sending on links.
-impl<P: Copy + PartialEq> Outbox<P> {
-    /// Brings the branches up to date with the store, and returns the peers that are due a batch.
+    /// Brings the cursors up to date with the store, and returns the peers that are due a batch.
     pub fn poll_peers_with_news(&mut self, store: &Store, now_ms: u64) -> Vec<P> {
-        self.position = store.recent_updates().end();
-        self.retry_at_ms = None;
+        self.end = store.recent_updates().end();
 
         let mut peers = Vec::new();
-        for branch in &mut self.branches {
-            branch.skip_to_next_news(store);
-            let has_news = branch.sent < self.position;
-            if has_news || branch.is_check_due(now_ms) {
-                peers.push(branch.fork.peer);
+        for cursor in &mut self.cursors {
+            cursor.skip_to_next_news(store);
+            let has_news = cursor.sent < self.end;
+            if has_news || cursor.is_check_due(now_ms) {
+                peers.push(cursor.branch.peer);
             }
         }
         peers
     }
 
-    /// When a batch is due even without a new update.
-    pub fn next_batch_at_ms(&self) -> Option<u64> {
-        self.retry_at_ms.or_else(|| self.branches.iter().filter_map(Branch::check_at_ms).min())
-    }
-
-    pub(super) fn retry_at(&mut self, time_ms: u64) {
-        self.retry_at_ms = Some(time_ms);
-    }
-
-    /// Replaces the contents of `out` with the next batch for the peer's link, which may be empty.
-    pub fn write_batch(&mut self, peer: P, store: &Store, now_ms: u64, out: &mut Batch) -> Backlog {
+    /// Replaces the contents of `out` with the peer's next batch, which may be empty, and counts
+    /// that as sent.
+    pub fn write_batch(&mut self, peer: P, store: &Store, now_ms: u64, out: &mut Batch) {
         out.bytes.clear();
         out.records = 0;
+        out.has_more = false;
 
-        match self.branch(peer) {
-            Some(branch) => branch.write_batch(store, now_ms, out),
-            None => Backlog::Empty,
+        if let Some(cursor) = self.cursor(peer) {
+            cursor.write_batch(store, now_ms, out);
         }
     }
 
-    /// Notes that the peer has answered the `ack` with this position.
-    pub fn note_ack(&mut self, peer: P, position: u64, now_ms: u64) {
-        if let Some(branch) = self.branch(peer) {
-            branch.receive_answer(position, now_ms);
+    /// Notes that the peer has answered the `ack` with this index.
+    pub fn note_ack(&mut self, peer: P, index: u64, now_ms: u64) {
+        let Some(cursor) = self.cursor(peer) else { return };
+        let Some(last_ack) = cursor.last_ack else { return };
+
+        cursor.futile_exchanges = 0;
+        cursor.confirm(index.min(last_ack.end));
+        if index < last_ack.end {
+            // The answer to an earlier `ack` restarts the wait for the latest.
+            cursor.last_ack = Some(Unconfirmed { since_ms: now_ms, ..last_ack });
+        } else {
+            cursor.last_ack = None;
         }
     }
 
     /// The peers from which an answer to `ack` is due, and since when.
     pub fn unanswered(&self) -> impl Iterator<Item = (P, u64)> + '_ {
-        self.branches.iter().filter_map(|branch| Some((branch.fork.peer, branch.awaited?.since_ms)))
+        let cursors = self.cursors.iter();
+        cursors.filter_map(|cursor| Some((cursor.branch.peer, cursor.last_ack?.since_ms)))
     }
 
-    /// Notes that there is news for the peer, and no link to it.
-    pub fn note_missing_link(&mut self, peer: P) {
-        if let Some(branch) = self.branch(peer) {
-            branch.ask_for_link();
-        }
+    /// When a leaf is next asked whether its last batch has arrived.
+    pub fn next_check_at_ms(&self) -> Option<u64> {
+        self.cursors.iter().filter_map(Cursor::check_at_ms).min()
     }
 
     /// Notes that the link has broken, so that what it carried last may be lost.
     pub fn note_lost_link(&mut self, peer: P) {
-        if let Some(branch) = self.branch(peer) {
-            branch.rewind();
+        if let Some(cursor) = self.cursor(peer) {
+            cursor.rewind();
         }
+    }
+
+    fn cursor(&mut self, peer: P) -> Option<&mut Cursor<P>> {
+        self.cursors.iter_mut().find(|cursor| cursor.branch.peer == peer)
     }
 }
 
-/// Exchanges, which open links and stand in for them.
+// Exchanges, which open links and stand in for them.
 impl<P: Copy + PartialEq> Outbox<P> {
-    /// Notes that an exchange takes over the link, and will skip the answers that are on their way.
-    /// The exchange makes up for what a leaf has missed, but not for what a head should have passed
-    /// on, so a head is sent its unacknowledged news again.
-    pub fn lend_link(&mut self, peer: P) {
-        match self.branch(peer) {
-            Some(branch) if branch.is_leaf() => branch.awaited = None,
-            Some(branch) => branch.rewind(),
-            None => {}
+    /// Notes that there is news for the peer, and no link to it. That asks for an exchange to open
+    /// one, or for a repair if earlier exchanges have opened none.
+    pub fn note_missing_link(&mut self, peer: P) {
+        let Some(cursor) = self.cursor(peer) else { return };
+        if cursor.exchange.is_some() {
+            return;
         }
+
+        cursor.rewind();
+        cursor.needs_exchange = true;
+
+        let is_link_unlikely = cursor.futile_exchanges >= EXCHANGES_FOR_LINK;
+        cursor.needs_repair |= is_link_unlikely;
     }
 
     /// Asks for a repair of the levels up to `height`.
     pub fn repair(&mut self, height: u8) {
-        for branch in self.branches.iter_mut().filter(|branch| branch.fork.level <= height) {
-            branch.ask_for_repair();
+        for cursor in self.cursors.iter_mut().filter(|cursor| cursor.branch.level <= height) {
+            cursor.ask_for_repair();
         }
     }
 
     pub fn has_unserved(&self) -> bool {
-        self.branches.iter().any(|branch| branch.is_unserved)
+        self.cursors.iter().any(|cursor| cursor.needs_exchange)
     }
 
     /// The peers that have been found, since the last call, to lack news that no link can carry.
     pub fn take_unserved(&mut self) -> impl Iterator<Item = P> + '_ {
-        let take = |branch: &mut Branch<P>| {
-            std::mem::take(&mut branch.is_unserved).then_some(branch.fork.peer)
+        let take = |cursor: &mut Cursor<P>| {
+            std::mem::take(&mut cursor.needs_exchange).then_some(cursor.branch.peer)
         };
-        self.branches.iter_mut().filter_map(take)
+        self.cursors.iter_mut().filter_map(take)
     }
 
     /// Notes that an exchange with the peer begins, for whatever reason. Returns the height up to
     /// which the peer is to repair its own levels; 0 for none.
     pub fn note_exchange_begun(&mut self, peer: P) -> u8 {
-        let position = self.position;
-        let Some(branch) = self.branch(peer) else { return 0 };
+        let end = self.end;
+        let Some(cursor) = self.cursor(peer) else { return 0 };
+        let height = if cursor.is_being_repaired() { cursor.branch.height } else { 0 };
 
-        let height = if branch.is_being_repaired() { branch.fork.height } else { 0 };
-        branch.begin_attempt(position);
+        let is_repair = std::mem::take(&mut cursor.needs_repair);
+        cursor.exchange = Some(OpenExchange { end, had_news: cursor.sent < end, is_repair });
+        cursor.needs_exchange = false;
         height
     }
 
-    /// Notes that the exchange has ended, with what it has delivered and agreed on.
-    pub fn note_exchange_ended(
-        &mut self,
-        peer: P,
-        delivery: Delivery,
-        news: NewsAgreement,
-    ) -> HeadVerdict {
-        let Some(branch) = self.branch(peer) else { return HeadVerdict::Usable };
-        let Some(attempt) = branch.attempt.take() else { return HeadVerdict::Usable };
+    /// Notes that the exchange takes over the link, and will skip the answers that are on their
+    /// way. It makes up for what a leaf has missed, but not for what a forwarder should have passed
+    /// on, so a forwarder is sent its unacknowledged news again.
+    pub fn lend_link(&mut self, peer: P) {
+        match self.cursor(peer) {
+            Some(cursor) if cursor.is_leaf() => cursor.last_ack = None,
+            Some(cursor) => cursor.rewind(),
+            None => {}
+        }
+    }
 
-        branch.end_attempt(attempt, delivery, news);
-        if branch.is_useless_as_head() { HeadVerdict::Useless } else { HeadVerdict::Usable }
+    /// Notes that the exchange has ended, with what it has delivered and agreed on.
+    pub fn note_exchange_ended(&mut self, peer: P, delivery: Delivery, news: NewsAgreement) {
+        let Some(cursor) = self.cursor(peer) else { return };
+        let Some(exchange) = cursor.exchange.take() else { return };
+
+        // A forwarder passes on what an exchange has brought only if it has accepted a repair.
+        let has_accepted_repair = exchange.is_repair && news == NewsAgreement::Agreed;
+        let serves_whole_level = cursor.is_leaf() || has_accepted_repair;
+
+        match delivery {
+            Delivery::Failed => cursor.rewind(),
+            Delivery::Whole | Delivery::Partial if !serves_whole_level => {
+                if exchange.had_news || exchange.is_repair {
+                    cursor.futile_exchanges = cursor.futile_exchanges.saturating_add(1);
+                }
+            }
+            Delivery::Whole | Delivery::Partial | Delivery::GivenUp => {
+                cursor.futile_exchanges = 0;
+                cursor.confirm(exchange.end);
+                // The scheduler continues an incomplete exchange at its own pace.
+                cursor.needs_repair |= delivery == Delivery::Partial;
+                return;
+            }
+        }
+
+        if exchange.is_repair {
+            cursor.ask_for_repair();
+        }
+    }
+
+    /// Whether too many exchanges in a row have served only the peer, and not the nodes behind it.
+    pub fn fails_to_forward(&self, peer: P) -> bool {
+        let cursor = self.cursors.iter().find(|cursor| cursor.branch.peer == peer);
+        cursor.is_some_and(|cursor| cursor.futile_exchanges >= MAX_FUTILE_EXCHANGES)
     }
 }
 
-/// What the exchanges so far say about a peer as a head, which has to pass news on.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum HeadVerdict {
-    /// Nothing speaks against the peer.
-    Usable,
-    /// Too many exchanges in a row have served only the peer, and not the nodes behind it.
-    Useless,
+// The shape of the tree.
+impl<P: Copy + PartialEq> Outbox<P> {
+    /// An outbox that never has a branch. With it, the simulator shows that rounds alone converge.
+    pub fn disabled() -> Self {
+        Self { is_enabled: false, ..Self::default() }
+    }
+
+    /// Replaces the branches. Those that are unchanged keep their cursors.
+    pub fn set_branches(&mut self, branches: Vec<Branch<P>>) {
+        if !self.is_enabled {
+            return;
+        }
+
+        let mut cursors: Vec<_> = branches.into_iter().map(|new| self.new_cursor(new)).collect();
+        for old in self.cursors.drain(..) {
+            if let Some(same) = cursors.iter_mut().find(|new| new.branch == old.branch) {
+                *same = old;
+            }
+        }
+        self.cursors = cursors;
+    }
+
+    /// A new branch takes over all that the old ones on its level have yet to deliver.
+    fn new_cursor(&self, branch: Branch<P>) -> Cursor<P> {
+        let on_level = || self.cursors.iter().filter(|old| old.branch.level == branch.level);
+        let delivered = on_level().map(|old| old.delivered).min().unwrap_or(self.end);
+        let needs_repair = on_level().any(Cursor::is_being_repaired);
+
+        Cursor {
+            branch,
+            sent: delivered,
+            delivered,
+            last_batch: None,
+            last_ack: None,
+            needs_exchange: needs_repair,
+            needs_repair,
+            exchange: None,
+            futile_exchanges: 0,
+        }
+    }
+
+    pub fn has_branch(&self, peer: P) -> bool {
+        self.cursors.iter().any(|cursor| cursor.branch.peer == peer)
+    }
+
+    /// A peer's place in the order of sending. The highest level comes first, since it has the most
+    /// nodes behind it, and peers without a branch last.
+    pub fn place(&self, peer: P) -> u64 {
+        self.cursors.iter().take_while(|cursor| cursor.branch.peer != peer).count() as u64
+    }
+}
+
+impl<P> Cursor<P> {
+    /// Moves to the next update that is meant for this peer, or else to the end of the list.
+    fn skip_to_next_news(&mut self, store: &Store) {
+        let updates = store.recent_updates();
+        if updates.has_dropped_news_since(self.sent) {
+            self.ask_for_repair();
+            self.skip_to(updates.end());
+        }
+
+        match updates.to_pass_on(self.sent, self.branch.level).next() {
+            Some((index, _)) => self.skip_to(index),
+            None => self.skip_to(updates.end()),
+        }
+    }
+
+    fn write_batch(&mut self, store: &Store, now_ms: u64, out: &mut Batch) {
+        let updates = store.recent_updates();
+        if updates.has_dropped_news_since(self.sent) {
+            self.ask_for_repair();
+        }
+
+        let end = self.write_records(store, out);
+        if self.needs_ack(out, now_ms) {
+            Message::Ack(end).write(&mut out.bytes);
+            let since_ms = self.last_ack.map_or(now_ms, |earlier| earlier.since_ms);
+            self.last_ack = Some(Unconfirmed { end, since_ms });
+        }
+
+        if out.records > 0 {
+            self.last_batch = Some(Unconfirmed { end, since_ms: now_ms });
+        }
+        self.skip_to(end);
+        out.has_more = end < updates.end();
+    }
+
+    /// Writes as many records as fit, and returns the index at which the next batch begins.
+    fn write_records(&mut self, store: &Store, out: &mut Batch) -> u64 {
+        let updates = store.recent_updates();
+        for (index, update) in updates.to_pass_on(self.sent, self.branch.level) {
+            let Some(entry) = store.entry_stored_by(update) else { continue };
+            if entry.size() > MAX_NEWS_RECORD_BYTES {
+                self.ask_for_repair();
+                continue;
+            }
+            if out.bytes.len() + entry.size() + LINES_BYTES > FULL_PIECE_BYTES {
+                return index;
+            }
+
+            if out.records == 0 && !self.is_leaf() {
+                Message::Pass(self.branch.height).write(&mut out.bytes);
+            }
+            write_record(&mut out.bytes, entry);
+            out.records += 1;
+        }
+        updates.end()
+    }
+
+    fn needs_ack(&self, batch: &Batch, now_ms: u64) -> bool {
+        if batch.records == 0 {
+            return self.is_check_due(now_ms);
+        }
+        !self.is_leaf() || batch.bytes.len() > MAX_UNACKNOWLEDGED_BYTES
+    }
+
+    /// When to ask whether the last batch has arrived.
+    fn check_at_ms(&self) -> Option<u64> {
+        let last_batch = self.last_batch?;
+        let will_learn_anyway = self.last_ack.is_some() || self.exchange.is_some();
+        if will_learn_anyway { None } else { Some(last_batch.since_ms + CHECK_AFTER_MS) }
+    }
+
+    fn is_check_due(&self, now_ms: u64) -> bool {
+        self.check_at_ms().is_some_and(|check_at_ms| now_ms >= check_at_ms)
+    }
+
+    /// Moves past updates that are not to be sent, or not again. They count as delivered unless a
+    /// batch is still unconfirmed.
+    fn skip_to(&mut self, index: u64) {
+        self.sent = self.sent.max(index);
+        if self.last_batch.is_none() {
+            self.delivered = self.sent;
+        }
+    }
+
+    /// Notes that the peer has everything before this index.
+    fn confirm(&mut self, index: u64) {
+        self.delivered = self.delivered.max(index);
+        if self.last_batch.is_some_and(|batch| batch.end <= index) {
+            self.last_batch = None;
+        }
+        self.skip_to(index);
+    }
+
+    /// Goes back, to send again what is not known to have arrived.
+    fn rewind(&mut self) {
+        self.sent = self.delivered;
+        self.last_batch = None;
+        self.last_ack = None;
+    }
+
+    fn ask_for_repair(&mut self) {
+        self.needs_exchange = true;
+        self.needs_repair = true;
+    }
+
+    fn is_being_repaired(&self) -> bool {
+        self.needs_repair || self.exchange.is_some_and(|exchange| exchange.is_repair)
+    }
+
+    fn is_leaf(&self) -> bool {
+        self.branch.height == 0
+    }
 }

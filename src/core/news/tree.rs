@@ -2,7 +2,7 @@
 //!
 //! Addresses are the leaves of a binary trie. Seen from one node, the others fall into *levels*:
 //! the place of the highest bit in which their address differs from its own. The node sends news to
-//! one *head* on each level, which does the same for the levels below (as in El-Ansary et al.,
+//! one *forwarder* on each level, which does the same for the levels below (as in El-Ansary et al.,
 //! "Efficient Broadcast in Structured P2P Networks", 2003). A peer that passes nothing on is a
 //! *leaf*. A site or a machine is a subnet, and so a subtree, which a write enters only once.
 //!
@@ -18,7 +18,7 @@ const PORT_BITS: u8 = 16;
 
 /// A peer to which this node sends news directly.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Fork<P> {
+pub struct Branch<P> {
     pub peer: P,
     pub level: u8,
     /// The peer passes news on to its own levels up to this one. A leaf has 0.
@@ -27,21 +27,25 @@ pub struct Fork<P> {
 
 /// The peers to which the node at `own` sends news, the highest level first.
 ///
-/// A level's head is the nearest peer that `may_forward`, which spreads the work evenly. If there
+/// A level's forwarder is the nearest peer that `may_forward`, which spreads the work evenly. If there
 /// is none, all peers of that level are leaves.
-pub fn forks<P: Address>(own: P, peers: &[P], may_forward: &dyn Fn(&P) -> bool) -> Vec<Fork<P>> {
-    let mut forks = Vec::new();
+pub fn branches<P: Address>(
+    own: P,
+    peers: &[P],
+    may_forward: &dyn Fn(&P) -> bool,
+) -> Vec<Branch<P>> {
+    let mut branches = Vec::new();
     for (level, members) in group_by_level(own, peers).iter().enumerate().rev() {
         let level = level as u8;
-        let needs_head = peers.len() > MAX_DIRECT_PEERS && members.len() > 1;
-        let candidates = members.iter().filter(|peer| needs_head && may_forward(peer));
+        let needs_forwarder = peers.len() > MAX_DIRECT_PEERS && members.len() > 1;
+        let candidates = members.iter().filter(|peer| needs_forwarder && may_forward(peer));
 
         match candidates.min_by_key(|peer| own.difference(peer)) {
-            Some(&peer) => forks.push(Fork { peer, level, height: level - 1 }),
-            None => forks.extend(members.iter().map(|&peer| Fork { peer, level, height: 0 })),
+            Some(&peer) => branches.push(Branch { peer, level, height: level - 1 }),
+            None => branches.extend(members.iter().map(|&peer| Branch { peer, level, height: 0 })),
         }
     }
-    forks
+    branches
 }
 
 /// The peers of each level, indexed by the level.
@@ -58,11 +62,11 @@ fn group_by_level<P: Address>(own: P, peers: &[P]) -> Vec<Vec<P>> {
 }
 
 /// How many idle connections a node keeps: one per peer in a small cluster, and enough for the
-/// heads in a large one.
+/// forwarders in a large one.
 pub fn connections_to_keep(peers: usize) -> usize {
     // Addresses are not spread evenly, so there may be more than log2 N levels.
-    let heads = 2 * peers.checked_ilog2().unwrap_or(0) as usize;
-    heads.max(MAX_DIRECT_PEERS).min(peers)
+    let forwarders = 2 * peers.checked_ilog2().unwrap_or(0) as usize;
+    forwarders.max(MAX_DIRECT_PEERS).min(peers)
 }
 
 /// Where a peer is reached.

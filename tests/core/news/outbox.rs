@@ -1,20 +1,19 @@
 //! What is sent on a link, and when an exchange has to stand in.
 //!
-//! The sender has two peers: a *head*, which passes news on to its levels up to 3, and a *leaf*,
+//! The sender has two peers: a *forwarder*, which passes news on to its levels up to 3, and a *leaf*,
 //! which passes nothing on.
 
 use super::messages;
 use crate::support::{WALL_MS, store, value, values};
 use gossip_sidecar::NewsAgreement::{self, Agreed, Declined};
-use gossip_sidecar::news::HeadVerdict::{Usable, Useless};
-use gossip_sidecar::news::{Batch, Delivery, Fork, MAX_NEWS_RECORD_BYTES, Outbox};
+use gossip_sidecar::news::{Batch, Branch, Delivery, MAX_NEWS_RECORD_BYTES, Outbox};
 use gossip_sidecar::{FULL_PIECE_BYTES, Message, Store, Version};
 
-const HEAD: u32 = 8;
+const FORWARDER: u32 = 8;
 const LEAF: u32 = 1;
-const NEW_HEAD: u32 = 9;
-const FORKS: [Fork<u32>; 2] =
-    [Fork { peer: HEAD, level: 4, height: 3 }, Fork { peer: LEAF, level: 1, height: 0 }];
+const NEW_FORWARDER: u32 = 9;
+const BRANCHES: [Branch<u32>; 2] =
+    [Branch { peer: FORWARDER, level: 4, height: 3 }, Branch { peer: LEAF, level: 1, height: 0 }];
 
 /// The length of the store's list of recent updates.
 const KEPT_UPDATES: usize = 4_096;
@@ -28,7 +27,7 @@ struct Sender {
 impl Sender {
     fn new() -> Self {
         let mut outbox = Outbox::default();
-        outbox.set_forks(FORKS.to_vec());
+        outbox.set_branches(BRANCHES.to_vec());
         Self { store: store(1), outbox, now_ms: 0 }
     }
 
@@ -71,17 +70,17 @@ impl Sender {
 }
 
 #[test]
-fn a_leaf_gets_the_bare_record_once_and_a_head_is_asked_to_answer() {
+fn a_leaf_gets_the_bare_record_once_and_a_forwarder_is_asked_to_answer() {
     let mut sender = Sender::new();
     sender.put("a", 100);
 
-    assert_eq!(sender.peers_with_news(), [HEAD, LEAF]);
+    assert_eq!(sender.peers_with_news(), [FORWARDER, LEAF]);
     assert_eq!(sender.batch(LEAF), ["a"]);
-    assert_eq!(sender.batch(HEAD), ["Pass(3)", "a", "Ack(1)"]);
+    assert_eq!(sender.batch(FORWARDER), ["Pass(3)", "a", "Ack(1)"]);
     assert!(sender.peers_with_news().is_empty() && sender.newly_unserved().is_empty());
 
-    assert_eq!(sender.outbox.unanswered().collect::<Vec<_>>(), [(HEAD, 0)]);
-    sender.outbox.note_ack(HEAD, 1, 5);
+    assert_eq!(sender.outbox.unanswered().collect::<Vec<_>>(), [(FORWARDER, 0)]);
+    sender.outbox.note_ack(FORWARDER, 1, 5);
     assert_eq!(sender.outbox.unanswered().count(), 0);
 }
 
@@ -93,15 +92,15 @@ fn a_leaf_is_asked_about_the_last_batch_after_3_s_of_silence() {
         sender.put("a", 1);
         assert_eq!(sender.batch(LEAF), ["a"]);
     }
-    assert_eq!(sender.outbox.next_batch_at_ms(), Some(5_999));
+    assert_eq!(sender.outbox.next_check_at_ms(), Some(5_999));
 
     sender.now_ms = 5_999;
     assert_eq!(sender.batch(LEAF), ["Ack(2)"]);
 
     sender.outbox.note_ack(LEAF, 2, 6_000);
     sender.outbox.note_lost_link(LEAF);
-    assert_eq!(sender.outbox.next_batch_at_ms(), None);
-    assert_eq!(sender.peers_with_news(), [HEAD]);
+    assert_eq!(sender.outbox.next_check_at_ms(), None);
+    assert_eq!(sender.peers_with_news(), [FORWARDER]);
 }
 
 #[test]
@@ -134,7 +133,7 @@ fn a_long_burst_is_cut_into_batches_that_even_a_leaf_answers() {
 
 #[test]
 fn a_record_is_passed_on_to_the_levels_up_to_its_height_and_no_other() {
-    for (height, peers) in [(0, &[][..]), (1, &[LEAF]), (3, &[LEAF]), (4, &[HEAD, LEAF])] {
+    for (height, peers) in [(0, &[][..]), (1, &[LEAF]), (3, &[LEAF]), (4, &[FORWARDER, LEAF])] {
         let mut sender = Sender::new();
         let _ = sender.store.merge(value("a", Version::new(WALL_MS, 0, 7), b""), WALL_MS);
         sender.store.pass_on_latest(height);
@@ -149,13 +148,13 @@ fn a_large_record_goes_by_exchange_and_delays_no_small_one() {
     sender.put("a", MAX_NEWS_RECORD_BYTES);
     sender.put("b", 1);
 
-    assert_eq!(sender.batch(HEAD), ["Pass(3)", "b", "Ack(2)"]);
-    assert_eq!(sender.newly_unserved(), [HEAD]);
-    assert_eq!(sender.exchange(HEAD, Delivery::Whole, Agreed), 3);
+    assert_eq!(sender.batch(FORWARDER), ["Pass(3)", "b", "Ack(2)"]);
+    assert_eq!(sender.newly_unserved(), [FORWARDER]);
+    assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, Agreed), 3);
     assert!(sender.newly_unserved().is_empty());
 
     sender.put("c", MAX_NEWS_RECORD_BYTES - 1);
-    assert_eq!(sender.batch(HEAD), ["Pass(3)", "c", "Ack(3)"]);
+    assert_eq!(sender.batch(FORWARDER), ["Pass(3)", "c", "Ack(3)"]);
 }
 
 #[test]
@@ -167,8 +166,8 @@ fn a_peer_that_falls_off_the_list_is_repaired_and_the_others_do_not_notice() {
         assert_eq!(sender.batch(LEAF).len(), 1);
     }
 
-    assert_eq!(sender.newly_unserved(), [HEAD]);
-    assert_eq!(sender.exchange(HEAD, Delivery::Whole, Agreed), 3);
+    assert_eq!(sender.newly_unserved(), [FORWARDER]);
+    assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, Agreed), 3);
     assert!(sender.peers_with_news().is_empty());
 }
 
@@ -183,38 +182,38 @@ fn any_number_of_records_that_need_not_be_passed_on_causes_no_repair() {
 }
 
 #[test]
-fn an_exchange_serves_a_leaf_and_only_opens_the_link_to_a_head() {
+fn an_exchange_serves_a_leaf_and_only_opens_the_link_to_a_forwarder() {
     let mut sender = Sender::new();
     sender.put("a", 1);
     for peer in sender.peers_with_news() {
         sender.outbox.note_missing_link(peer);
     }
-    assert_eq!(sender.newly_unserved(), [HEAD, LEAF]);
+    assert_eq!(sender.newly_unserved(), [FORWARDER, LEAF]);
 
     assert_eq!(sender.exchange(LEAF, Delivery::Whole, Declined), 0);
-    assert_eq!(sender.exchange(HEAD, Delivery::Whole, Agreed), 0);
-    assert_eq!(sender.peers_with_news(), [HEAD]);
-    assert_eq!(sender.batch(HEAD), ["Pass(3)", "a", "Ack(1)"]);
+    assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, Agreed), 0);
+    assert_eq!(sender.peers_with_news(), [FORWARDER]);
+    assert_eq!(sender.batch(FORWARDER), ["Pass(3)", "a", "Ack(1)"]);
 }
 
 #[test]
-fn what_was_not_acknowledged_is_sent_again_on_a_new_link_or_to_a_new_head() {
+fn what_was_not_acknowledged_is_sent_again_on_a_new_link_or_to_a_new_forwarder() {
     let losses: [fn(&mut Outbox<u32>); 3] = [
-        |outbox| outbox.note_lost_link(HEAD),
-        |outbox| outbox.lend_link(HEAD),
-        |outbox| outbox.set_forks(vec![Fork { peer: NEW_HEAD, ..FORKS[0] }]),
+        |outbox| outbox.note_lost_link(FORWARDER),
+        |outbox| outbox.lend_link(FORWARDER),
+        |outbox| outbox.set_branches(vec![Branch { peer: NEW_FORWARDER, ..BRANCHES[0] }]),
     ];
 
-    for (lose, head) in losses.into_iter().zip([HEAD, HEAD, NEW_HEAD]) {
+    for (lose, forwarder) in losses.into_iter().zip([FORWARDER, FORWARDER, NEW_FORWARDER]) {
         let mut sender = Sender::new();
         for key in ["a", "b"] {
             sender.put(key, 1);
-            sender.batch(HEAD);
+            sender.batch(FORWARDER);
         }
-        sender.outbox.note_ack(HEAD, 1, 0);
+        sender.outbox.note_ack(FORWARDER, 1, 0);
 
         lose(&mut sender.outbox);
-        assert_eq!(sender.batch(head), ["Pass(3)", "b", "Ack(2)"]);
+        assert_eq!(sender.batch(forwarder), ["Pass(3)", "b", "Ack(2)"]);
     }
 }
 
@@ -232,45 +231,49 @@ fn a_failed_exchange_is_repeated_until_the_peer_counts_as_dead() {
 }
 
 #[test]
-fn a_repair_is_asked_for_until_a_head_has_had_all_of_it() {
+fn a_repair_is_asked_for_until_a_forwarder_has_had_all_of_it() {
     let mut sender = Sender::new();
     sender.outbox.repair(3);
-    assert_eq!(sender.newly_unserved(), [LEAF], "the head's level is above that");
+    assert_eq!(sender.newly_unserved(), [LEAF], "the forwarder's level is above that");
 
     sender.outbox.repair(4);
 
-    assert_eq!(sender.exchange(HEAD, Delivery::Failed, Declined), 3);
-    assert_eq!(sender.exchange(HEAD, Delivery::Whole, Declined), 3, "the head has not accepted it");
-    assert_eq!(sender.exchange(HEAD, Delivery::Partial, Agreed), 3);
+    assert_eq!(sender.exchange(FORWARDER, Delivery::Failed, Declined), 3);
+    assert_eq!(
+        sender.exchange(FORWARDER, Delivery::Whole, Declined),
+        3,
+        "the forwarder has not accepted it"
+    );
+    assert_eq!(sender.exchange(FORWARDER, Delivery::Partial, Agreed), 3);
     assert_eq!(sender.newly_unserved(), [LEAF], "the scheduler paces continuations");
 
-    assert_eq!(sender.exchange(HEAD, Delivery::Whole, Agreed), 3);
-    assert_eq!(sender.exchange(HEAD, Delivery::Whole, Agreed), 0);
+    assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, Agreed), 3);
+    assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, Agreed), 0);
 }
 
 #[test]
-fn a_new_head_takes_over_a_repair_that_is_under_way() {
+fn a_new_forwarder_takes_over_a_repair_that_is_under_way() {
     let mut sender = Sender::new();
     sender.outbox.repair(4);
-    sender.outbox.note_exchange_begun(HEAD);
-    sender.outbox.set_forks(vec![Fork { peer: NEW_HEAD, ..FORKS[0] }]);
+    sender.outbox.note_exchange_begun(FORWARDER);
+    sender.outbox.set_branches(vec![Branch { peer: NEW_FORWARDER, ..BRANCHES[0] }]);
 
-    assert_eq!(sender.exchange(NEW_HEAD, Delivery::Whole, Agreed), 3);
+    assert_eq!(sender.exchange(NEW_FORWARDER, Delivery::Whole, Agreed), 3);
 }
 
 #[test]
-fn a_head_that_never_gets_a_link_is_asked_to_repair_and_then_given_up() {
+fn a_forwarder_that_never_gets_a_link_is_asked_to_repair_and_then_given_up() {
     let mut sender = Sender::new();
     sender.put("a", 1);
 
     let mut attempts = Vec::new();
     for _ in 0..4 {
         sender.peers_with_news();
-        sender.outbox.note_missing_link(HEAD);
-        let height = sender.outbox.note_exchange_begun(HEAD);
-        let verdict = sender.outbox.note_exchange_ended(HEAD, Delivery::Whole, Declined);
-        attempts.push((height, verdict));
+        sender.outbox.note_missing_link(FORWARDER);
+        let height = sender.outbox.note_exchange_begun(FORWARDER);
+        sender.outbox.note_exchange_ended(FORWARDER, Delivery::Whole, Declined);
+        attempts.push((height, sender.outbox.fails_to_forward(FORWARDER)));
     }
 
-    assert_eq!(attempts, [(0, Usable), (0, Usable), (3, Usable), (3, Useless)]);
+    assert_eq!(attempts, [(0, false), (0, false), (3, false), (3, true)]);
 }

@@ -1,6 +1,6 @@
 //! The tree brings a write to every node exactly once, whatever the addresses.
 
-use gossip_sidecar::news::{Address, Fork, connections_to_keep, forks};
+use gossip_sidecar::news::{Address, Branch, branches, connections_to_keep};
 use std::net::SocketAddr;
 
 /// One step of a write: who sends it to whom, and after how many steps.
@@ -18,9 +18,11 @@ fn spread<P: Address>(writer: P, nodes: &[P], may_forward: &dyn Fn(&P) -> bool) 
 
     while let Some((from, height, depth)) = pending.pop() {
         let peers: Vec<P> = nodes.iter().copied().filter(|node| *node != from).collect();
-        for fork in forks(from, &peers, may_forward).iter().filter(|fork| fork.level <= height) {
-            hops.push(Hop { from, to: fork.peer, depth: depth + 1 });
-            pending.push((fork.peer, fork.height, depth + 1));
+        for branch in
+            branches(from, &peers, may_forward).iter().filter(|branch| branch.level <= height)
+        {
+            hops.push(Hop { from, to: branch.peer, depth: depth + 1 });
+            pending.push((branch.peer, branch.height, depth + 1));
         }
 
         // A write that travels in a circle would otherwise keep the test running for ever.
@@ -111,18 +113,19 @@ fn a_peer_that_cannot_forward_is_reached_and_passes_nothing_on() {
 }
 
 #[test]
-fn the_nearest_peer_of_a_level_is_its_head_so_that_all_share_the_work() {
+fn the_nearest_peer_of_a_level_is_its_forwarder_so_that_all_share_the_work() {
     let peers: Vec<u32> = (0..32).filter(|&node| node != 5).collect();
-    let heads: Vec<u32> = forks(5, &peers, &|_| true).iter().map(|fork| fork.peer).collect();
-    assert_eq!(heads, [21, 13, 1, 7, 4]);
+    let forwarders: Vec<u32> =
+        branches(5, &peers, &|_| true).iter().map(|branch| branch.peer).collect();
+    assert_eq!(forwarders, [21, 13, 1, 7, 4]);
 
-    let Fork { peer, level, height } = forks(5, &peers, &|&peer| peer != 21)[0];
+    let Branch { peer, level, height } = branches(5, &peers, &|&peer| peer != 21)[0];
     assert_eq!(peer, 20);
     assert_eq!(height, level - 1);
 }
 
 #[test]
-fn a_small_cluster_keeps_all_connections_and_a_large_one_enough_for_the_heads() {
+fn a_small_cluster_keeps_all_connections_and_a_large_one_enough_for_the_forwarders() {
     let kept = [0, 1, 2, 11, 16, 17, 255, 1_000, 10_000].map(connections_to_keep);
     assert_eq!(kept, [0, 1, 2, 11, 16, 16, 16, 18, 26]);
 }

@@ -1,7 +1,7 @@
 //! What a steady flow of writes costs.
 //!
 //! *News* are fresh writes that are pushed down a tree of nodes over open links, without an
-//! exchange. A *head* is a node that passes news on to a subtree. The periodic *rounds* of
+//! exchange. A *forwarder* is a node that passes news on to a subtree. The periodic *rounds* of
 //! exchanges repair whatever the tree has missed.
 
 use super::SECOND_US;
@@ -84,12 +84,12 @@ fn holders_after(simulator: &mut Simulator, key: &str, ms: u64) -> usize {
 }
 
 #[test]
-fn a_halted_head_delays_its_subtree_by_one_timeout() {
+fn a_halted_forwarder_delays_its_subtree_by_one_timeout() {
     let mut simulator = linked();
     simulator.halt(16, 10 * SECOND_US);
 
     simulator.put(0, "first", b"");
-    assert!(holders_after(&mut simulator, "first", 20) < 39, "node 16 is a head");
+    assert!(holders_after(&mut simulator, "first", 20) < 39, "node 16 is a forwarder");
     assert_eq!(holders_after(&mut simulator, "first", 80), 39);
 
     simulator.put(0, "second", b"");
@@ -97,7 +97,7 @@ fn a_halted_head_delays_its_subtree_by_one_timeout() {
 }
 
 #[test]
-fn a_full_head_hides_nobody() {
+fn a_full_forwarder_hides_nobody() {
     let mut simulator =
         Simulator::new(Settings { nodes: 40, quota_of_first: Some(1), ..Settings::default() });
     simulator.run_for(2 * SECOND_US);

@@ -1,8 +1,8 @@
-//! Exchanges that stand in for links, and heads that are replaced.
+//! Exchanges that stand in for links, and forwarders that are replaced.
 //!
-//! News travels down a tree on kept connections, called *links*. A *head* is a peer that passes our
+//! News travels down a tree on kept connections, called *links*. A *forwarder* is a peer that passes our
 //! news on to a part of the tree; a *leaf* passes nothing on. The node under test has the address
-//! 0, so its heads are at the powers of two.
+//! 0, so its forwarders are at the powers of two.
 
 use super::pod::Pod;
 use super::sorted;
@@ -36,7 +36,7 @@ impl Writer {
         writer
     }
 
-    /// A pod with links to its heads 16, 8, 4 and 2 and to its leaf 1, which have had all news.
+    /// A pod with links to its forwarders 16, 8, 4 and 2 and to its leaf 1, which have had all news.
     fn with_links() -> Self {
         let mut writer = Self::with_peers(31);
         writer.write();
@@ -94,9 +94,9 @@ impl Writer {
 
     /// These peers acknowledge all news so far.
     fn acknowledge(&mut self, peers: &[u32]) {
-        let position = self.store.recent_updates().end();
+        let end = self.store.recent_updates().end();
         for &peer in peers {
-            self.pod.outbox.note_ack(peer, position, self.pod.now_ms);
+            self.pod.outbox.note_ack(peer, end, self.pod.now_ms);
         }
     }
 
@@ -138,7 +138,11 @@ fn late_exchanges_leave_room_for_others_up_to_a_limit() {
     let mut writer = Writer::with_undelivered_write(127);
 
     assert_eq!(writer.calls_at(1).len(), 4);
-    assert_eq!(writer.calls_at(51), [65, 33, 17, 9], "the next nearest peers are the heads now");
+    assert_eq!(
+        writer.calls_at(51),
+        [65, 33, 17, 9],
+        "the next nearest peers are the forwarders now"
+    );
     assert!(writer.calls_at(120).is_empty(), "eight are in flight");
 }
 
@@ -155,7 +159,7 @@ fn there_are_never_two_exchanges_with_one_peer() {
 }
 
 #[test]
-fn a_head_that_does_not_answer_within_50_ms_is_replaced_until_an_exchange_succeeds() {
+fn a_forwarder_that_does_not_answer_within_50_ms_is_replaced_until_an_exchange_succeeds() {
     let mut writer = Writer::with_links();
     writer.write();
     writer.calls_at(1);
@@ -171,7 +175,7 @@ fn a_head_that_does_not_answer_within_50_ms_is_replaced_until_an_exchange_succee
 }
 
 #[test]
-fn a_distant_head_has_three_times_as_long_as_its_last_exchange_took() {
+fn a_distant_forwarder_has_three_times_as_long_as_its_last_exchange_took() {
     let mut writer = Writer::with_links();
     writer.pod.handle(Event::Repair(u8::MAX));
     writer.calls_at(100);
@@ -192,7 +196,7 @@ fn a_distant_head_has_three_times_as_long_as_its_last_exchange_took() {
 }
 
 #[test]
-fn a_peer_that_fails_or_is_full_or_of_an_older_release_is_no_head() {
+fn a_peer_that_fails_or_is_full_or_of_an_older_release_is_no_forwarder() {
     let ends: [fn(&mut Writer); 3] = [
         |writer| writer.pod.fails(16),
         |writer| writer.pod.succeeds_with(16, of_older_release()),
@@ -265,7 +269,7 @@ fn a_process_with_two_addresses_gets_news_at_one_that_responds() {
 }
 
 #[test]
-fn a_repair_is_handed_to_the_heads_below() {
+fn a_repair_is_handed_to_the_forwarders_below() {
     let mut writer = Writer::with_links();
     // The lowest 16 levels of the tree tell the ports of one IP address apart.
     writer.pod.handle(Event::Repair(16 + 3));

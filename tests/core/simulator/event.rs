@@ -70,9 +70,7 @@ impl Event {
             Self::Heal => (13, [0, 0]),
             Self::Follow { follower } => (14, [follower as u64, 0]),
             Self::News(ref parcel) => (15, [parcel.link, parcel.to as u64]),
-            Self::Answer { link, answer: LinkAnswer::Ack { position }, .. } => {
-                (16, [link, position])
-            }
+            Self::Answer { link, answer: LinkAnswer::Ack { index }, .. } => (16, [link, index]),
             Self::Answer { link, answer: LinkAnswer::Reset, .. } => (16, [link, 0]),
         };
         trace.write_u8(kind);
@@ -113,8 +111,8 @@ impl Eq for Scheduled {}
 /// What comes back to the sender of news.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum LinkAnswer {
-    /// The receiver has read the news up to this position in the sender's list of recent updates.
-    Ack { position: u64 },
+    /// The receiver has read the news up to this index in the sender's list of recent updates.
+    Ack { index: u64 },
     /// The link has ended.
     Reset,
 }

@@ -87,7 +87,7 @@ impl Simulator {
 
         let (orders, must_wake_gossip) = self.with_loop(node, |gossip, host| {
             let orders = pass(gossip, host);
-            let must_wake_gossip = gossip.must_wake_gossip(&orders);
+            let must_wake_gossip = gossip.shorten_sleep(&orders);
             (orders, must_wake_gossip)
         });
 

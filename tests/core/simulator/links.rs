@@ -8,9 +8,10 @@ use super::event::LinkAnswer;
 use super::node::Notice;
 use super::session::BYTE_TIMEOUT_US;
 use super::{Event, Node, Simulator, node_at};
-use gossip_sidecar::news::{Batch, LinkHost, LinkStatus, NewsReader, Outbox};
+use gossip_sidecar::news::{Batch, NewsReader};
 use gossip_sidecar::{
-    GossipHost, GossipState, Message, NewsSupport, SMALL_SEGMENT_BYTES, Store, Summary,
+    GossipHost, GossipState, LinkClosed, LinkStatus, Message, NewsSupport, SMALL_SEGMENT_BYTES,
+    Store, Summary,
 };
 
 /// A batch on its way.
@@ -35,49 +36,27 @@ pub(super) struct Host<'a> {
     pub node: usize,
 }
 
-impl GossipHost for Host<'_> {
-    fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_, u32>) -> T) -> T {
-        let Node { outbox, members, lifecycle, recovery, .. } =
-            &mut self.simulator.nodes[self.node];
-        action(GossipState { outbox, members, lifecycle, recovery })
+impl GossipHost<u32> for Host<'_> {
+    fn uptime_ms(&self) -> u64 {
+        self.simulator.uptime_ms(self.node)
+    }
+
+    fn is_isolated(&self) -> bool {
+        self.simulator.is_isolated(self.node)
     }
 
     fn take_events(&mut self) -> Vec<Notice> {
         std::mem::take(&mut self.simulator.nodes[self.node].inbox)
     }
 
-    fn awaited_revision(&self) -> Option<u64> {
-        self.simulator.nodes[self.node].life.awaited.last().map(|write| write.revision)
-    }
-}
-
-/// A link has been reset, or is no longer kept.
-pub(super) struct LinkClosed;
-
-impl LinkHost for Host<'_> {
-    type Peer = u32;
-    type Error = LinkClosed;
-
-    fn uptime_ms(&self) -> u64 {
-        self.simulator.nodes[self.node].uptime_ms(self.simulator.now_us)
+    fn with_store<T>(&mut self, action: impl FnOnce(&Store) -> T) -> T {
+        action(&self.simulator.nodes[self.node].store)
     }
 
-    fn outbox(&mut self) -> &mut Outbox<u32> {
-        &mut self.simulator.nodes[self.node].outbox
-    }
-
-    fn with_store<T>(&mut self, action: impl FnOnce(&mut Outbox<u32>, &Store) -> T) -> T {
-        let process = &mut self.simulator.nodes[self.node];
-        if self.simulator.settings.eager {
-            action(&mut process.outbox, &process.store)
-        } else {
-            // An outbox without branches has no news for anybody.
-            action(&mut Outbox::default(), &process.store)
-        }
-    }
-
-    fn is_isolated(&self) -> bool {
-        self.simulator.is_isolated(self.node)
+    fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_, u32>) -> T) -> T {
+        let Node { members, lifecycle, recovery, life, .. } = &mut self.simulator.nodes[self.node];
+        let awaited_revision = life.awaited.last().map(|write| write.revision);
+        action(GossipState { members, lifecycle, recovery, awaited_revision })
     }
 
     fn has_link(&mut self, peer: u32) -> bool {
@@ -88,27 +67,21 @@ impl LinkHost for Host<'_> {
         kept.news == NewsSupport::Agreed && kept.opened_us >= resumed_us
     }
 
-    fn poll(&mut self, peer: u32) -> Result<LinkStatus, LinkClosed> {
-        match self.simulator.nodes[self.node].kept_to(peer, self.simulator.now_us) {
-            Some(kept) if kept.fate != Fate::Reset => {
-                Ok(LinkStatus { answer: kept.answer.take(), has_room: true })
-            }
-            _ => Err(LinkClosed),
-        }
-    }
-
     /// A simulated link always has room.
-    fn track_room(&mut self, _peer: u32, _has_room: bool, _now_ms: u64) -> Result<(), LinkClosed> {
-        Ok(())
+    fn poll_link(&mut self, peer: u32) -> Result<LinkStatus, LinkClosed> {
+        let process = &mut self.simulator.nodes[self.node];
+        let kept = process.kept_to(peer, self.simulator.now_us).ok_or(LinkClosed)?;
+        if kept.fate != Fate::Reset {
+            return Ok(LinkStatus { ack: kept.answer.take(), has_room: true });
+        }
+
+        process.kept.retain(|kept| kept.peer != peer);
+        Err(LinkClosed)
     }
 
     fn transmit(&mut self, peer: u32, batch: &Batch) -> Result<(), LinkClosed> {
         self.simulator.transmit(self.node, peer, batch);
         Ok(())
-    }
-
-    fn close_broken(&mut self, peer: u32) {
-        self.simulator.nodes[self.node].kept.retain(|kept| kept.peer != peer);
     }
 }
 
@@ -195,7 +168,7 @@ impl Simulator {
         match answer {
             LinkAnswer::Reset => kept.fate = Fate::Reset,
             LinkAnswer::Ack { .. } if kept.fate == Fate::Reset => {}
-            LinkAnswer::Ack { position } => kept.answer = kept.answer.max(Some(position)),
+            LinkAnswer::Ack { index } => kept.answer = kept.answer.max(Some(index)),
         }
     }
 }
@@ -246,7 +219,7 @@ impl Simulator {
 
             match answer {
                 Ok(None) => {}
-                Ok(Some(Message::Ack(position))) => self.answer_ack(parcel, position),
+                Ok(Some(Message::Ack(index))) => self.answer_ack(parcel, index),
                 Ok(Some(other)) => panic!("node {node} answers news with {other:?}"),
                 Err(_) => {
                     self.counters.news_refused += 1;
@@ -258,10 +231,10 @@ impl Simulator {
         has_to_pass_on
     }
 
-    fn answer_ack(&mut self, parcel: &Parcel, position: u64) {
-        self.counters.bytes += format!("ack {position}\n").len() as u64;
+    fn answer_ack(&mut self, parcel: &Parcel, index: u64) {
+        self.counters.bytes += format!("ack {index}\n").len() as u64;
         self.counters.messages += 1;
-        self.send_back(parcel, LinkAnswer::Ack { position });
+        self.send_back(parcel, LinkAnswer::Ack { index });
     }
 
     fn reset_link(&mut self, parcel: &Parcel) {

@@ -114,7 +114,7 @@ promise "a node exits before others have everything, as the swarm sees it" src/c
 mutation "a second exchange is opened with a peer" src/core/gossip/flights.rs \
     'self.open.iter().any(|flight| flight.peer == *peer)' 'self.open.iter().all(|flight| flight.peer != *peer) && false' \
     --test core_tests scheduler::
-mutation "a head that does not respond is waited for" src/core/gossip/flights.rs \
+mutation "a forwarder that does not respond is waited for" src/core/gossip/flights.rs \
     'now_ms + self.timeout_ms(' 'now_ms + 100 * self.timeout_ms(' --test core_tests scheduler::
 mutation "exchanges that take long leave no room" src/core/gossip/flights.rs \
     'late.min(MAX_LATE)' 'late.min(0)' --test core_tests scheduler::
@@ -136,7 +136,7 @@ mutation "rest: rounds form no ring" src/core/gossip/rounds.rs \
     'self.cycle.extend(members.ring().next());' '' --test core_tests scenarios::rest
 mutation "rest: the interval outgrows the tombstones" src/core/gossip/rest.rs \
     'tombstone_ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL' 'tombstone_ttl_ms' --test core_tests scenarios::rest
-news "a late head stays" gossip/member.rs ' && !self.is_late' ''
+news "a late forwarder stays" gossip/member.rs ' && !self.is_late' ''
 news "the rounds of a large group leave the ring" gossip/rounds.rs 'self.has_news && self.is_in_order' 'self.has_news && self.is_in_order && false'
 mutation "a node rests before it has seen every peer" src/core/gossip/process.rs \
     'self.agreed_revision == revision' 'self.agreed_revision <= revision' --test core_tests scenarios::rest

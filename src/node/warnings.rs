@@ -1,0 +1,223 @@
+//! What the node tells its operator of events that leave no state behind, and what it has to
+//! remember so as to say each thing once.
+
+use super::members::join_abridged;
+use crate::api::encoding::format_key_count;
+use crate::api::flags::boolean_meant_by;
+use crate::api::problems::ProblemKind;
+use crate::core::store::{Entry, key_hash};
+use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
+use crate::sys::logger::abridged;
+use crate::sys::sync::lock;
+use std::net::SocketAddr;
+use std::sync::Mutex;
+
+/// How long a single event stays a problem: long enough for any scrape to see it.
+pub const INCIDENT_LASTS_MS: u64 = 60_000;
+
+/// A peer whose clock is off by this much is counted and logged.
+pub const CLOCK_WARNING_MS: u64 = 60_000;
+
+/// The most flags that a process warns of.
+const MAX_FLAG_WARNINGS: usize = 32;
+
+const MINUTE_MS: u64 = 60_000;
+
+/// The latest *incident* of each kind: a problem such as a refused write, which `/problems` lists
+/// until it expires. All times are the node's uptime.
+#[derive(Default)]
+pub struct Incidents {
+    by_kind: Mutex<[Incident; ProblemKind::ALL.len()]>,
+}
+
+#[derive(Default)]
+struct Incident {
+    description: String,
+    until_ms: u64,
+}
+
+impl Incidents {
+    /// Notes an incident that counts as a problem until `until_ms`, or until it is withdrawn.
+    pub fn note(&self, kind: ProblemKind, description: String, until_ms: u64) {
+        lock(&self.by_kind)[kind as usize] = Incident { description, until_ms };
+    }
+
+    pub fn withdraw(&self, kind: ProblemKind) {
+        lock(&self.by_kind)[kind as usize] = Incident::default();
+    }
+
+    /// The description of the latest incident of this kind, unless it has expired.
+    pub fn current(&self, kind: ProblemKind, uptime_ms: u64) -> Option<String> {
+        let incident = &lock(&self.by_kind)[kind as usize];
+        (uptime_ms < incident.until_ms).then(|| incident.description.clone())
+    }
+}
+
+/// Warns, once for each flag, of a value such as `False` that looks like a boolean but is a string.
+///
+/// Flags are checked when they are evaluated and not when they are written. That is when they do
+/// harm, it covers defaults and other pods' writes, and it costs a write nothing.
+#[derive(Default)]
+pub struct FlagWarnings {
+    /// The hashes of the keys that the log has named.
+    named: Mutex<Vec<u64>>,
+}
+
+impl FlagWarnings {
+    pub fn check(&self, flag: &Entry) {
+        let Some(cure) = flag.value().and_then(boolean_meant_by) else { return };
+
+        let hash = key_hash(flag.key());
+        let mut named = lock(&self.named);
+        if named.len() == MAX_FLAG_WARNINGS || named.contains(&hash) {
+            return;
+        }
+        named.push(hash);
+
+        let ending =
+            if named.len() == MAX_FLAG_WARNINGS { "; no further flags are named" } else { "" };
+        log::warn!(
+            "the flag {} is a string, so an application that asks for a boolean gets its own \
+             default: write {cure} in lower case, or put the value in double quotes if it is meant \
+             as a string{ending}",
+            abridged(flag.key())
+        );
+    }
+}
+
+/// The log's record of deletions by prefix, each of which may remove the whole map.
+///
+/// Only a few get a line of their own each minute. The others are summed up when the minute ends, so
+/// that a client which deletes all the time neither floods the log nor hides somebody's mistake.
+#[derive(Default)]
+pub struct DeletionLog {
+    /// The end of the current minute, which begins with its first deletion.
+    ends_at_ms: Option<u64>,
+    lines: u32,
+    unlogged: Unlogged,
+}
+
+#[derive(Default)]
+struct Unlogged {
+    deletions: u64,
+    keys: usize,
+    largest_keys: usize,
+    largest_prefix: String,
+}
+
+impl DeletionLog {
+    pub fn note(&mut self, prefix: &str, keys: usize, uptime_ms: u64) {
+        // A deletion that found nothing would only take the line of one that matters.
+        if keys == 0 {
+            return;
+        }
+
+        self.ends_at_ms.get_or_insert(uptime_ms + MINUTE_MS);
+        if self.lines < MAX_LINES_A_MINUTE {
+            self.lines += 1;
+            log::info!("a client deleted {}", describe(keys, &abridged(prefix)));
+        } else {
+            self.unlogged.add(prefix, keys);
+        }
+    }
+
+    /// Call this every second.
+    pub fn tend(&mut self, uptime_ms: u64) {
+        if self.ends_at_ms.is_some_and(|ends_at_ms| uptime_ms >= ends_at_ms) {
+            self.end_minute();
+        }
+    }
+
+    /// Logs the sum of the deletions that have had no line.
+    pub fn end_minute(&mut self) {
+        let Unlogged { deletions, keys, largest_keys, largest_prefix } =
+            std::mem::take(self).unlogged;
+
+        if deletions > 0 {
+            log::info!(
+                "further deletions by prefix in the last minute: {deletions}, of {keys} keys in \
+                 all; the largest was of {}",
+                describe(largest_keys, &largest_prefix)
+            );
+        }
+    }
+}
+
+impl Unlogged {
+    fn add(&mut self, prefix: &str, keys: usize) {
+        self.deletions += 1;
+        self.keys += keys;
+
+        if keys > self.largest_keys {
+            self.largest_keys = keys;
+            self.largest_prefix = abridged(prefix);
+        }
+    }
+}
+
+fn describe(keys: usize, abridged_prefix: &str) -> String {
+    format!("{} with the prefix {abridged_prefix}", format_key_count(keys))
+}
+
+/// The keys that a return from isolation has dropped so far, and the peers that gave the proof.
+#[derive(Default)]
+pub struct DroppedKeys {
+    count: u64,
+    peers: Vec<SocketAddr>,
+}
+
+impl DroppedKeys {
+    pub fn add(&mut self, peer: SocketAddr, count: u64) {
+        self.count += count;
+        if !self.peers.contains(&peer) {
+            self.peers.push(peer);
+        }
+    }
+
+    pub fn log_and_reset(&mut self) {
+        let Self { count, peers } = std::mem::take(self);
+        if count > 0 {
+            let peers = join_abridged(peers.iter().map(SocketAddr::to_string));
+            let keys = if count == 1 { "key" } else { "keys" };
+            log::warn!(
+                "dropped {count} {keys} deleted while this pod was away, as proved by peer {peers}"
+            );
+        }
+    }
+}
+
+pub fn warn_of_clock(peer: u32, offset_ms: i64) {
+    static LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
+
+    let seconds = offset_ms.unsigned_abs() / 1000;
+    let side = if offset_ms > 0 { "ahead of" } else { "behind" };
+    LOG.warn(format_args!("the clock of node {peer:08x} is {seconds} s {side} this node's"));
+}
+
+pub fn warn_of_full_store() {
+    static LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
+    LOG.warn(format_args!(
+        "full: records from peers are refused, and this pod lacks what others have; \
+         delete something, or raise MAX_STORE_BYTES"
+    ));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_holds_for_a_minute_from_the_first_deletion() {
+        let mut log = DeletionLog::default();
+        for number in 0..=MAX_LINES_A_MINUTE {
+            log.note("a", 1, 1_000 + u64::from(number));
+        }
+
+        log.tend(1_000 + MINUTE_MS - 1);
+        assert_eq!((log.lines, log.unlogged.deletions), (MAX_LINES_A_MINUTE, 1));
+
+        log.tend(1_000 + MINUTE_MS);
+        log.note("a", 1, 1_000 + MINUTE_MS);
+        assert_eq!((log.lines, log.unlogged.deletions), (1, 0));
+    }
+}
