@@ -1,13 +1,21 @@
-//! A parsed command line.
+//! The command line, and how it is parsed.
 //!
 //! It has two kinds of flags. An *option*, such as `--ttl`, belongs to certain commands. A
 //! *setting*, such as `--client-port`, configures the sidecar, and can also come from an
 //! environment variable (`CLIENT_PORT`).
 
 use super::error::{CommandResult, usage};
-use super::options::{DURATION, OPTIONS, commands_with};
-use crate::config::parse_duration;
+use super::help::{command_names, find_command};
+use super::options::{DURATION, OPTIONS, commands_with, find_option};
+use super::output::note;
+use crate::api::decoding::decode_path;
+use crate::config::{SETTINGS, flag, parse_duration};
+use lexopt::Parser;
+use lexopt::prelude::*;
 use std::time::Duration;
+
+/// A longer word is not taken for a mistyped option.
+const MAX_OPTION_NAME_BYTES: usize = 24;
 
 /// Names and values, in the order given.
 pub type Flags = Vec<(&'static str, String)>;
@@ -15,14 +23,31 @@ pub type Flags = Vec<(&'static str, String)>;
 #[derive(Default)]
 pub struct CommandLine {
     /// The command, followed by its arguments.
-    pub words: Vec<String>,
+    words: Vec<String>,
     /// By the names of their environment variables.
-    pub settings: Flags,
+    settings: Flags,
     /// By their names without dashes. The value of a switch is empty.
-    pub options: Flags,
+    options: Flags,
 }
 
 impl CommandLine {
+    pub fn parse(parser: Parser) -> CommandResult<Self> {
+        let mut line = read_arguments(parser).map_err(|error| usage(describe(error)))?;
+        match line.command() {
+            // These work behind an alias that names a server, and behind any mistake.
+            "help" | "version" => return Ok(line),
+            command => check_command(command)?,
+        }
+        line.check_options()?;
+
+        if line.has("encoded") {
+            for key in line.words.iter_mut().skip(1) {
+                *key = decode_key(key)?;
+            }
+        }
+        Ok(line)
+    }
+
     pub fn command(&self) -> &str {
         self.words.first().map_or("serve", String::as_str)
     }
@@ -53,6 +78,11 @@ impl CommandLine {
         }
     }
 
+    /// The settings that were given as flags.
+    pub fn setting_flags(&self) -> &Flags {
+        &self.settings
+    }
+
     /// A setting from its flag, or else from the environment.
     pub fn setting(&self, name: &str) -> Option<String> {
         match last_value(&self.settings, name) {
@@ -69,7 +99,7 @@ impl CommandLine {
 
     /// Rejects options that do not apply to the command, are no duration although they have to be
     /// one, or do not go together.
-    pub fn check_options(&self) -> CommandResult {
+    fn check_options(&self) -> CommandResult {
         for option in OPTIONS.iter().filter(|option| self.has(option.name)) {
             let commands = commands_with(option.name);
             if !commands.contains(&self.command()) {
@@ -119,4 +149,142 @@ impl CommandLine {
 fn last_value<'a>(flags: &'a Flags, name: &str) -> Option<&'a str> {
     let (_, value) = flags.iter().rfind(|(flag, _)| *flag == name)?;
     Some(value)
+}
+
+fn read_arguments(mut parser: Parser) -> Result<CommandLine, lexopt::Error> {
+    let mut line = CommandLine::default();
+    let mut options_have_ended = false;
+    loop {
+        options_have_ended |= is_at_double_dash(&mut parser);
+        let expects_put_value = matches!(&line.words[..], [command, _key] if command == "put");
+        if expects_put_value && !options_have_ended {
+            line.words.extend(take_put_value(&mut parser));
+        }
+
+        let Some(argument) = parser.next()? else { return Ok(line) };
+        match argument {
+            Value(word) => line.words.push(word.string()?),
+            Short('h') | Long("help") => return Ok(help_for(line)),
+            Short('V') | Long("version") => return Ok(bare_command("version")),
+            Short('0') => line.options.push(("null", String::new())),
+            Short(_) => return Err(argument.unexpected()),
+            Long("wait") if line.command() == "get" => {
+                let duration = take_optional_duration(&mut parser, &line)?;
+                line.options.push(("wait", duration.unwrap_or_default()));
+            }
+            Long(name) => {
+                if let Some(option) = find_option(name) {
+                    let is_switch = option.placeholder.is_none();
+                    let value = if is_switch { String::new() } else { parser.value()?.string()? };
+                    line.options.push((option.name, value));
+                } else if let Some(setting) = find_setting(name) {
+                    line.settings.push((setting, parser.value()?.string()?));
+                } else {
+                    return Err(argument.unexpected());
+                }
+            }
+        }
+    }
+}
+
+fn check_command(command: &str) -> CommandResult {
+    if find_command(command).is_some() {
+        return Ok(());
+    }
+
+    let listed = command_names().join(", ");
+    Err(usage(format!("unknown command {command:?}; the commands are {listed}")))
+}
+
+/// `put --help` means `help put`.
+fn help_for(line: CommandLine) -> CommandLine {
+    let mut help = bare_command("help");
+    help.words.extend(line.words.into_iter().take(1));
+    help
+}
+
+fn bare_command(command: &str) -> CommandLine {
+    CommandLine { words: vec![command.into()], ..CommandLine::default() }
+}
+
+fn is_at_double_dash(parser: &mut Parser) -> bool {
+    parser.try_raw_args().is_some_and(|rest| rest.peek() == Some("--".as_ref()))
+}
+
+/// Takes the word after `put KEY` as the value unless it is one of our flags. A value such as `-5`
+/// thus needs no `--` before it.
+fn take_put_value(parser: &mut Parser) -> Option<String> {
+    let value = take_word_if(parser, &|word| !is_known_flag(word))?;
+    if looks_like_option(&value) {
+        note("the value looks like an option, but is stored; put -- before it to confirm");
+    }
+    Some(value)
+}
+
+/// The duration after `get --wait` is optional, so the next word may be a key instead.
+fn take_optional_duration(
+    parser: &mut Parser,
+    line: &CommandLine,
+) -> Result<Option<String>, lexopt::Error> {
+    if let Some(after_equals_sign) = parser.optional_value() {
+        return after_equals_sign.string().map(Some);
+    }
+
+    // If there is a key already, a bare number is probably a duration whose unit was forgotten.
+    let has_key = line.words.len() > 1;
+    let is_meant_as_duration =
+        |word: &str| parse_duration(word).is_some() || (has_key && word.parse::<u64>().is_ok());
+    Ok(take_word_if(parser, &is_meant_as_duration))
+}
+
+/// Takes the next word as it is, even if it starts with a dash.
+fn take_word_if(parser: &mut Parser, is_wanted: &dyn Fn(&str) -> bool) -> Option<String> {
+    let word = parser.try_raw_args()?.next_if(|word| word.to_str().is_some_and(is_wanted))?;
+    word.into_string().ok()
+}
+
+fn decode_key(encoded: &str) -> CommandResult<String> {
+    match decode_path(encoded) {
+        Ok(key) => Ok(key.into_owned()),
+        Err(_) => Err(usage(format!("{encoded:?} is not a percent-encoded key"))),
+    }
+}
+
+/// The setting that a flag stands for: `CLIENT_PORT` for `client-port`.
+fn find_setting(name: &str) -> Option<&'static str> {
+    let setting = SETTINGS.iter().find(|setting| flag(setting) == name)?;
+    Some(setting.name)
+}
+
+/// The `NAME` of `--NAME` or `--NAME=VALUE`.
+fn long_name(word: &str) -> Option<&str> {
+    word.strip_prefix("--")?.split('=').next()
+}
+
+fn is_known_flag(word: &str) -> bool {
+    long_name(word).is_some_and(|name| find_option(name).is_some() || find_setting(name).is_some())
+}
+
+/// Whether a word has the shape of a long option, such as `--no-cache`.
+fn looks_like_option(word: &str) -> bool {
+    let Some(name) = long_name(word) else { return false };
+
+    let is_alphabetic =
+        |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphabetic());
+    name.len() <= MAX_OPTION_NAME_BYTES && name.split(['-', '_']).all(is_alphabetic)
+}
+
+/// Describes a parse error without quoting anything that may be a value: values can be secrets.
+fn describe(error: lexopt::Error) -> String {
+    use lexopt::Error::{NonUnicodeValue, UnexpectedOption, UnexpectedValue};
+
+    let may_be_value = |word: &str| word.len() > "-x".len() && !looks_like_option(word);
+    match error {
+        UnexpectedOption(word) if may_be_value(&word) => {
+            "an argument starts with a dash, but is not an option; put -- before it".into()
+        }
+        UnexpectedValue { option, .. } => format!("{option} takes no value"),
+        NonUnicodeValue(_) => "an argument is not UTF-8; pass such values on standard input".into(),
+        error => format!("{error}; see `gossip-sidecar --help`"),
+    }
 }

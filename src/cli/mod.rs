@@ -2,26 +2,29 @@
 
 // Reading the command line.
 mod options;
-mod command_line;
-mod arguments;
 mod help;
+mod command_line;
 
 // Input, output and errors.
 mod error;
 mod output;
-mod terminal;
 mod input;
 
 // Talking to a sidecar.
 #[warn(missing_docs)]
 pub mod client;
-mod ndjson;
-mod flag_check;
+mod scan;
+mod follow;
 
 // The commands.
-mod commands;
+mod read;
+mod write;
+mod watch;
+mod mirror;
 mod import;
 mod check;
+#[cfg(feature = "processes")]
+mod exec;
 #[cfg(feature = "processes")]
 mod demo;
 
@@ -36,7 +39,7 @@ use std::process::ExitCode;
 
 /// Runs the command given in the process's arguments.
 pub fn run() -> ExitCode {
-    let result = arguments::parse(lexopt::Parser::from_env()).and_then(|line| dispatch(&line));
+    let result = CommandLine::parse(lexopt::Parser::from_env()).and_then(|line| dispatch(&line));
     let Err(error) = result else { return ExitCode::SUCCESS };
 
     if let Some(message) = &error.message {
@@ -70,33 +73,33 @@ fn dispatch_to_sidecar(line: &CommandLine, arguments: &[&str]) -> CommandResult 
     let prefix_argument = arguments.first().copied().unwrap_or_default();
 
     match (line.command(), arguments, line.option("prefix")) {
-        ("health", [], _) if line.has("ready") => commands::show(&client()?, "/readyz"),
-        ("health", [], _) => commands::show(&client()?, "/healthz"),
-        ("stats", [], _) => commands::show(&client()?, "/stats"),
-        ("peers", [], _) => commands::show(&client()?, "/peers"),
+        ("health", [], _) if line.has("ready") => read::show(&client()?, "/readyz"),
+        ("health", [], _) => read::show(&client()?, "/healthz"),
+        ("stats", [], _) => read::show(&client()?, "/stats"),
+        ("peers", [], _) => read::show(&client()?, "/peers"),
         ("check", [], _) => check::run(line),
 
-        ("get", [], Some(prefix)) => commands::list_values(&client()?, prefix),
-        ("get", keys @ [_, ..], None) => commands::get(&client()?, keys),
+        ("get", [], Some(prefix)) => read::list_values(&client()?, prefix),
+        ("get", keys @ [_, ..], None) => read::get(&client()?, keys),
 
-        ("put", [key] | [key, "-"], _) => commands::put_from_stdin(&client()?, key),
-        ("put", [key, value], _) => commands::put(&client()?, key, value.as_bytes()),
+        ("put", [key] | [key, "-"], _) => write::put_from_stdin(&client()?, key),
+        ("put", [key, value], _) => write::put(&client()?, key, value.as_bytes()),
 
-        ("del", [], Some(prefix)) => commands::delete_prefix(&client()?, prefix),
-        ("del", [], None) if line.has("all") => commands::delete_prefix(&client()?, ""),
-        ("del", keys @ [_, ..], None) if !line.has("all") => commands::delete(&client()?, keys),
+        ("del", [], Some(prefix)) => write::delete_prefix(&client()?, prefix),
+        ("del", [], None) if line.has("all") => write::delete_prefix(&client()?, ""),
+        ("del", keys @ [_, ..], None) if !line.has("all") => write::delete(&client()?, keys),
 
         ("ls" | "list", [] | [_], _) if line.has("values") => {
-            commands::list_values(&client()?, prefix_argument)
+            read::list_values(&client()?, prefix_argument)
         }
-        ("ls" | "list", [] | [_], _) => commands::list_keys(&client()?, prefix_argument),
+        ("ls" | "list", [] | [_], _) => read::list_keys(&client()?, prefix_argument),
 
-        ("watch", [], Some(prefix)) => commands::watch_prefix(&client()?, prefix),
-        ("watch", [key], None) => commands::watch_key(&client()?, key),
+        ("watch", [], Some(prefix)) => watch::watch_prefix(&client()?, prefix),
+        ("watch", [key], None) => watch::watch_key(&client()?, key),
 
-        ("mirror", [prefix, folder], _) => commands::mirror(&client()?, prefix, folder.as_ref()),
+        ("mirror", [prefix, folder], _) => mirror::run(&client()?, prefix, folder.as_ref()),
 
-        ("export", [] | [_], _) => commands::export(&client()?, prefix_argument),
+        ("export", [] | [_], _) => read::export(&client()?, prefix_argument),
         ("import", [], _) => import::run(&client()?),
 
         (command, ..) => Err(usage(format!(
@@ -132,7 +135,7 @@ fn run_daemon(config: Config) -> CommandResult {
 fn run_demo(line: &CommandLine) -> CommandResult {
     logger::start(read_config(line)?.log_level).map_err(failed)?;
 
-    match demo::run(&line.settings) {
+    match demo::run(line.setting_flags()) {
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
         result => result.map_err(failed),
     }

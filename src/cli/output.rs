@@ -1,8 +1,13 @@
 //! Results go to standard output, and messages for the user to standard error.
+//!
+//! Anybody may have written the keys and values. On a terminal they must not be able to send
+//! commands, or to look like further lines of output.
 
 use super::error::{Cause, CommandError, CommandResult, failed};
-use super::terminal::{escape, stdout_is_terminal};
-use std::io::{self, ErrorKind, Write};
+use crate::api::encoding::Sink;
+use crate::api::unprintable::disturbs_display;
+use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::sync::LazyLock;
 
 /// Writes to stdout. On a terminal, control characters other than newline and tab are escaped.
 pub fn print(text: &[u8]) -> CommandResult {
@@ -18,6 +23,21 @@ pub fn print(text: &[u8]) -> CommandResult {
     })
 }
 
+/// Prints `KEY=VALUE`, or `KEY` for an absent key.
+pub fn print_pair(key: &str, value: Option<&[u8]>) -> CommandResult {
+    let mut text = match value {
+        Some(value) => [key.as_bytes(), b"=", value].concat(),
+        None => key.as_bytes().to_vec(),
+    };
+
+    // Newlines are escaped too, so that each key takes exactly one line.
+    if stdout_is_terminal() {
+        text = escape(&text, &[]).into_bytes();
+    }
+    text.push(b'\n');
+    print(&text)
+}
+
 fn write_and_flush(bytes: &[u8]) -> io::Result<()> {
     let mut stdout = io::stdout();
     stdout.write_all(bytes)?;
@@ -27,4 +47,38 @@ fn write_and_flush(bytes: &[u8]) -> io::Result<()> {
 /// Writes a line to stderr. Unlike `eprintln!`, it does not panic if that fails.
 pub fn note(message: &str) {
     let _ = writeln!(io::stderr(), "gossip-sidecar: {message}");
+}
+
+pub fn stdout_is_terminal() -> bool {
+    static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
+    *IS_TERMINAL
+}
+
+/// Spells out bytes that are not UTF-8, and the characters that would disturb the display, except
+/// for those in `allowed`. Characters get JSON's escapes, so that JSON output stays valid.
+fn escape(bytes: &[u8], allowed: &[char]) -> String {
+    let mut shown = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for char in chunk.valid().chars() {
+            if disturbs_display(char) && !allowed.contains(&char) {
+                push_escaped(&mut shown, char);
+            } else {
+                shown.push(char);
+            }
+        }
+
+        for byte in chunk.invalid() {
+            write!(shown, "\\x{byte:02x}");
+        }
+    }
+    shown
+}
+
+fn push_escaped(out: &mut String, char: char) {
+    match char {
+        '\n' => out.push_str("\\n"),
+        '\r' => out.push_str("\\r"),
+        '\t' => out.push_str("\\t"),
+        _ => write!(out, "\\u{:04x}", u32::from(char)),
+    }
 }

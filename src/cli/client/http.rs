@@ -1,7 +1,7 @@
 //! Just enough HTTP/1.1 to talk to a sidecar: every body has a `Content-Length`.
 
-use super::response::ClientResponse;
 use crate::api::MAX_WAIT_MS;
+use crate::cli::error::{CommandResult, failed};
 use socket2::Socket;
 use std::io::{self, ErrorKind, Read, Write};
 use std::time::Duration;
@@ -16,14 +16,14 @@ const MAX_HEAD_BYTES: usize = 16 * 1024;
 pub type Header<'a> = (&'a str, &'a str);
 
 #[derive(Clone, Copy)]
-pub struct Request<'a> {
+pub struct ClientRequest<'a> {
     pub method: &'a str,
     pub target: &'a str,
     pub headers: &'a [Header<'a>],
     pub body: &'a [u8],
 }
 
-impl Request<'_> {
+impl ClientRequest<'_> {
     /// Sends the request and reads its response. `timeout` applies to each read and write.
     pub fn send(&self, mut socket: &Socket, timeout: Duration) -> io::Result<ClientResponse> {
         // The sidecar holds back its response to a request that asks it to wait.
@@ -52,6 +52,57 @@ impl Request<'_> {
 
         socket.write_all(head.as_bytes())?;
         socket.write_all(body)
+    }
+}
+
+/// A response, with the headers that the commands use.
+#[derive(Debug)]
+pub struct ClientResponse {
+    /// The status code.
+    pub status: u16,
+    /// The `ETag`, without its quotes.
+    pub etag: Option<String>,
+    /// Whether another page follows.
+    pub has_more: bool,
+    /// Whether the body holds changes rather than the whole state.
+    pub is_delta: bool,
+    /// The whole body.
+    pub body: Vec<u8>,
+    /// Whether the value comes from `DEFAULTS_DIR`, not from a write.
+    pub(crate) is_default: bool,
+    /// The value's remaining time to live, such as `1500ms`.
+    pub(crate) ttl: Option<String>,
+    /// The number of deleted keys. Version 0.1 does not send it.
+    pub(crate) deleted: Option<usize>,
+    /// Whether the sidecar closes the connection after this response.
+    pub(super) closes: bool,
+}
+
+impl ClientResponse {
+    pub(crate) fn is_success(&self) -> bool {
+        matches!(self.status, 200..300)
+    }
+
+    /// Turns any status but 2xx into an error.
+    pub(crate) fn require_success(self) -> CommandResult<Self> {
+        if self.is_success() { Ok(self) } else { Err(failed(self.reason())) }
+    }
+
+    /// The sidecar's explanation of an error, followed by the status.
+    pub(crate) fn reason(&self) -> String {
+        format!("{} ({})", String::from_utf8_lossy(&self.body).trim_end(), self.status)
+    }
+
+    /// The value in a body of the form `KEY=VALUE\n`.
+    pub(crate) fn value_of(&self, key: &str) -> &[u8] {
+        let after_key = self.body.get(key.len() + "=".len()..).unwrap_or_default();
+        after_key.strip_suffix(b"\n").unwrap_or(after_key)
+    }
+
+    /// A value in the body of `/stats`, which has a line `NAME=VALUE` for each.
+    pub(crate) fn stat(&self, name: &str) -> Option<&str> {
+        let text = std::str::from_utf8(&self.body).ok()?;
+        text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
     }
 }
 

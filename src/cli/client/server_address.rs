@@ -28,8 +28,10 @@ impl ServerAddress {
             return Self::resolve(server);
         }
 
-        let has_tcp_flag =
-            line.settings.iter().any(|(name, value)| TCP_SETTINGS.contains(name) && value != "off");
+        let has_tcp_flag = line
+            .setting_flags()
+            .iter()
+            .any(|(name, value)| TCP_SETTINGS.contains(name) && value != "off");
         let socket_path = line.setting("CLIENT_SOCKET").unwrap_or_default();
         if !has_tcp_flag && !socket_path.is_empty() {
             return Ok(Self::Unix(socket_path));

@@ -1,14 +1,11 @@
 //! Importing JSON: splits the input into documents, finds the records in each, and writes them.
 //!
-//! A *document* is a JSON value at the top level of the input. A *record* is a key with its value.
+//! A document is a JSON value at the top level of the input. A record is a key with its value.
 
-use super::mistakes::{Doubt, Mistake, invalid_line};
-use super::notes::Notes;
-use super::piece::{LineCounter, Piece};
-use super::records::{Record, Source};
-use super::shapes::{self, Finding};
-use super::splitter::{Next, Splitter};
-use super::writer::{BATCH_BYTES, BatchWriter, Item};
+use super::mistakes::{Ambiguity, Mistake, invalid_line};
+use super::shapes::{self, Extracted, InputFormat, Record};
+use super::splitter::{JsonPiece, LineCounter, NextPiece, Splitter};
+use super::writer::{BATCH_BYTES, BatchItem, BatchWriter};
 use crate::api::MAX_TTL_MS;
 use crate::cli::client::ApiClient;
 use crate::cli::error::CommandResult;
@@ -20,7 +17,7 @@ use std::time::Duration;
 
 pub fn import(
     input: &mut dyn Read,
-    source: Source,
+    format: InputFormat,
     client: &ApiClient<'_>,
     writer: &mut BatchWriter<'_>,
 ) -> CommandResult {
@@ -33,19 +30,19 @@ pub fn import(
         }
 
         match splitter.next()? {
-            Next::Piece(piece) => import_piece(&piece, source, &mut splitter, writer)?,
-            Next::TooLong { line_number, max_value_bytes } => {
+            NextPiece::Found(piece) => import_piece(&piece, format, &mut splitter, writer)?,
+            NextPiece::TooLong { line_number, max_value_bytes } => {
                 let reason = format!("its value is longer than {max_value_bytes} bytes");
                 writer.reject(line_number, &format!("not imported: {reason} (MAX_VALUE_BYTES)"));
             }
-            Next::End => return Ok(()),
+            NextPiece::End => return Ok(()),
         }
     }
 }
 
 fn import_piece(
-    piece: &Piece,
-    source: Source,
+    piece: &JsonPiece,
+    format: InputFormat,
     splitter: &mut Splitter<'_>,
     writer: &mut BatchWriter<'_>,
 ) -> CommandResult {
@@ -53,23 +50,23 @@ fn import_piece(
     for document in piece.documents() {
         // An object of keys and values has to be the whole input. Several such objects are more
         // likely to be records whose members have unusual names.
-        if shapes::is_plain_object(document, source) {
+        if shapes::is_plain_object(document, format) {
             let has_others = splitter.read_ahead_for_other_documents(piece)?;
             if has_others {
-                let mistake = Mistake::Ambiguous(Doubt::OneOfSeveralObjects);
+                let mistake = Mistake::Ambiguous(Ambiguity::OneOfSeveralObjects);
                 return Err(invalid_line(line_counter.line_of(document), &mistake));
             }
         }
 
-        shapes::read_document(document, source, &mut |part, finding| {
+        shapes::read_document(document, format, &mut |part, extracted| {
             let line_number = line_counter.line_of(part);
-            match finding {
-                Finding::Record(record) => import_record(record, line_number, writer),
-                Finding::Warning(warning) => {
-                    writer.notes.warn_once(line_number, warning);
+            match extracted {
+                Extracted::Record(record) => import_record(record, line_number, writer),
+                Extracted::Warning(warning) => {
+                    writer.warn_once(line_number, warning);
                     Ok(())
                 }
-                Finding::Mistake(mistake) => Err(invalid_line(line_number, &mistake)),
+                Extracted::Mistake(mistake) => Err(invalid_line(line_number, &mistake)),
             }
         })?;
     }
@@ -82,23 +79,23 @@ fn import_record(
     writer: &mut BatchWriter<'_>,
 ) -> CommandResult {
     let Record { key, value, ttl, is_default } = record;
-    let ttl = ttl.and_then(|text| parse_ttl(&text, line_number, &mut writer.notes));
+    let ttl = ttl.and_then(|text| parse_ttl(&text, line_number, writer));
 
-    let item = Item { line_number, key: writer.with_prefix(&key), value, ttl };
+    let item = BatchItem { line_number, key: writer.with_prefix(&key), value, ttl };
     if is_default { writer.add_default(item) } else { writer.add(item) }
 }
 
 /// An invalid `ttl` only gets a note, because version 0.1 accepted a `ttl` of any content.
-fn parse_ttl(text: &str, line_number: usize, notes: &mut Notes) -> Option<Duration> {
+fn parse_ttl(text: &str, line_number: usize, writer: &mut BatchWriter<'_>) -> Option<Duration> {
     let allowed_ms = 1..=u128::from(MAX_TTL_MS);
     let Some(ttl) = parse_duration(text).filter(|ttl| allowed_ms.contains(&ttl.as_millis())) else {
         let expected = "a duration of 366 days at most, such as \"30s\"";
-        notes.note(line_number, &format!("ignoring its ttl: expected {expected}"));
+        writer.note(line_number, &format!("ignoring its ttl: expected {expected}"));
         return None;
     };
 
     if let Some(warning) = months_warning("ttl", text) {
-        notes.note(line_number, &warning);
+        writer.note(line_number, &warning);
     }
     Some(ttl)
 }

@@ -16,7 +16,7 @@ pub fn invalid_line(line_number: usize, what_is_wrong: &dyn Display) -> CommandE
 pub enum Mistake {
     // In an object of keys and values.
     NotAnObject,
-    Ambiguous(Doubt),
+    Ambiguous(Ambiguity),
     LoneSurrogateInKey,
     UnstorableMember { key: String, why: Unstorable },
     MemberNotBase64 { key: String },
@@ -39,8 +39,8 @@ impl Display for Mistake {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotAnObject => f.write_str(r#"is no object such as {"KEY":"VALUE"}"#),
-            Self::Ambiguous(doubt) => {
-                write!(f, "{doubt}; to write each member as a key, use --from object")
+            Self::Ambiguous(ambiguity) => {
+                write!(f, "{ambiguity}; to write each member as a key, use --from object")
             }
             Self::LoneSurrogateInKey => f.write_str("has a key with half of a surrogate pair"),
             Self::UnstorableMember { key, why } => write!(f, "has a value for {key:?} that {why}"),
@@ -74,7 +74,7 @@ impl Display for Mistake {
 
 /// Why an object is probably not meant as keys and their values. The strings are JSON text, with
 /// their quotes.
-pub enum Doubt {
+pub enum Ambiguity {
     OneOfSeveralObjects,
     /// A Kubernetes object other than a ConfigMap.
     KubernetesObject {
@@ -93,7 +93,7 @@ pub enum Doubt {
     },
 }
 
-impl Display for Doubt {
+impl Display for Ambiguity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::OneOfSeveralObjects => {

@@ -4,16 +4,13 @@
 mod snapshot;
 mod json;
 mod splitter;
-mod piece;
 mod shapes;
-mod records;
 mod mistakes;
 
 // Writing the keys, and telling the user.
 mod writer;
-mod notes;
 
-use self::records::Source;
+use self::shapes::InputFormat;
 use self::writer::{BATCH_BYTES, BatchWriter, Tally};
 use super::client::ApiClient;
 use super::command_line::CommandLine;
@@ -25,26 +22,25 @@ use crate::daemon::{BadJournal, is_journal, is_snapshot};
 use std::io::{self, BufRead, BufReader};
 
 pub fn run(client: &ApiClient<'_>) -> CommandResult {
-    let mut writer = BatchWriter::new(client);
+    let line = client.command_line();
+    let mut writer = BatchWriter::new(client, line.duration("ttl")?);
     let read = read_input(client, &mut writer);
     // The keys before a mistake in the input are still written.
     let flushed = writer.flush();
-    notes::clear_progress();
 
-    let tally = writer.tally;
+    let tally = writer.finish();
     let mut summary = summarize(tally);
     if let Err(CommandError { cause, message }) = flushed.and(read) {
         let message = format!("{}; {summary}", message.unwrap_or_default());
         return Err(report_and_discard_input(CommandError { cause, message: Some(message) }));
     }
 
-    let lacks_expected_keys = tally.is_empty() && client.command_line.has("expect-keys");
+    let lacks_expected_keys = tally.is_empty() && line.has("expect-keys");
     if tally.is_empty() {
         summary += ": standard input is empty (kubectl exec needs -i), or has no keys";
     }
     // etcd leaves out an empty value, so only the whole input tells that from a missing one.
-    if client.command_line.option("from") == Some("etcd") && tally.written > 0 && !tally.has_content
-    {
+    if line.option("from") == Some("etcd") && tally.written > 0 && !tally.has_content {
         summary +=
             "; warning: all values are empty; get them without --keys-only, and import again";
     }
@@ -57,26 +53,26 @@ pub fn run(client: &ApiClient<'_>) -> CommandResult {
 }
 
 fn read_input(client: &ApiClient<'_>, writer: &mut BatchWriter<'_>) -> CommandResult {
-    writer.max_ttl = client.command_line.duration("ttl")?;
-    let source = source_option(client.command_line)?;
+    let line = client.command_line();
+    let format = format_option(line)?;
 
     let mut stdin = BufReader::with_capacity(BATCH_BYTES, io::stdin());
     let beginning = stdin.fill_buf().map_err(unreadable)?;
     if is_snapshot(beginning) || is_journal(beginning) {
-        let is_salvaging = client.command_line.has("salvage");
+        let is_salvaging = line.has("salvage");
         let bad_journal = if is_salvaging { BadJournal::Salvage } else { BadJournal::Refuse };
         snapshot::import(&mut stdin, bad_journal, writer)
     } else {
-        json::import(&mut stdin, source, client, writer)
+        json::import(&mut stdin, format, client, writer)
     }
 }
 
-fn source_option(line: &CommandLine) -> CommandResult<Source> {
+fn format_option(line: &CommandLine) -> CommandResult<InputFormat> {
     match line.option("from") {
-        None => Ok(Source::Unspecified),
-        Some("object") => Ok(Source::Object),
-        Some("consul") => Ok(Source::Consul),
-        Some("etcd") => Ok(Source::Etcd),
+        None => Ok(InputFormat::Unspecified),
+        Some("object") => Ok(InputFormat::Object),
+        Some("consul") => Ok(InputFormat::Consul),
+        Some("etcd") => Ok(InputFormat::Etcd),
         Some(_) => Err(usage("--from is invalid: expected consul, etcd or object")),
     }
 }

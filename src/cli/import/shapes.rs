@@ -5,19 +5,47 @@
 //! - a Kubernetes ConfigMap;
 //! - with `--from etcd`, the output of `etcdctl get -w json`.
 
-use super::mistakes::{Doubt, Mistake, Warning};
-use super::records::{Record, Source, parse_record};
+use super::mistakes::{Ambiguity, Mistake, Warning};
 use crate::api::json_input::Json;
 use crate::cli::error::CommandResult;
 
-pub enum Finding {
+/// What has produced the input, as `--from` says.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum InputFormat {
+    /// There is no `--from`, so the shape of the input decides.
+    Unspecified,
+    /// The input is an object of keys and values, whatever else it may look like.
+    Object,
+    /// `consul kv export`.
+    Consul,
+    /// `etcdctl get -w json`.
+    Etcd,
+}
+
+/// A key with its value, as `export`, Consul and etcd print one.
+pub struct Record {
+    pub key: String,
+    pub value: Vec<u8>,
+    /// A duration such as `30s`, not yet validated.
+    pub ttl: Option<String>,
+    /// Whether the value came from `DEFAULTS_DIR` in the sidecar that exported it.
+    pub is_default: bool,
+}
+
+impl Record {
+    fn new(key: String, value: Vec<u8>) -> Self {
+        Self { key, value, ttl: None, is_default: false }
+    }
+}
+
+pub enum Extracted {
     Record(Record),
     Warning(Warning),
     Mistake(Mistake),
 }
 
-/// Takes each finding, with the part of the document that it is about. An error ends the reading.
-pub type Report<'r> = &'r mut dyn FnMut(Json<'_>, Finding) -> CommandResult;
+/// Takes what was extracted, with the part of the document that it is about. An error ends the reading.
+pub type VisitExtracted<'r> = &'r mut dyn FnMut(Json<'_>, Extracted) -> CommandResult;
 
 /// How the members of an object hold their values.
 #[derive(Clone, Copy)]
@@ -26,24 +54,28 @@ enum ValueEncoding {
     Base64,
 }
 
-pub fn read_document(document: Json<'_>, source: Source, report: Report<'_>) -> CommandResult {
-    match source {
-        Source::Object => read_members(document, ValueEncoding::Json, report),
+pub fn read_document(
+    document: Json<'_>,
+    format: InputFormat,
+    visit: VisitExtracted<'_>,
+) -> CommandResult {
+    match format {
+        InputFormat::Object => read_members(document, ValueEncoding::Json, visit),
         _ if document.is_array() => {
-            document.for_each(|_, element| read_record(element, source, report))
+            document.for_each(|_, element| read_record(element, format, visit))
         }
-        _ if is_plain_object(document, source) => read_plain_object(document, report),
-        _ if document.has_member("key") => read_record(document, source, report),
-        Source::Unspecified if is_config_map(document) => read_config_map(document, report),
-        Source::Etcd if is_etcd_response(document) => read_etcd_response(document, report),
+        _ if is_plain_object(document, format) => read_plain_object(document, visit),
+        _ if document.has_member("key") => read_record(document, format, visit),
+        InputFormat::Unspecified if is_config_map(document) => read_config_map(document, visit),
+        InputFormat::Etcd if is_etcd_response(document) => read_etcd_response(document, visit),
         // No shape fits. Reading the document as a record fails, and tells the user what it lacks.
-        _ => read_record(document, source, report),
+        _ => read_record(document, format, visit),
     }
 }
 
 /// Whether a document is taken for an object of keys and values without `--from object`.
-pub fn is_plain_object(document: Json<'_>, source: Source) -> bool {
-    source == Source::Unspecified
+pub fn is_plain_object(document: Json<'_>, format: InputFormat) -> bool {
+    format == InputFormat::Unspecified
         && document.is_object()
         && !document.has_member("key")
         && !is_config_map(document)
@@ -58,58 +90,62 @@ fn is_etcd_response(document: Json<'_>) -> bool {
     document.has_member("header") || document.has_member("kvs")
 }
 
-fn read_record(json: Json<'_>, source: Source, report: Report<'_>) -> CommandResult {
-    let parsed = match parse_record(json, source) {
+fn read_record(json: Json<'_>, format: InputFormat, visit: VisitExtracted<'_>) -> CommandResult {
+    let parsed = match parse_record(json, format) {
         Ok(parsed) => parsed,
-        Err(mistake) => return report(json, Finding::Mistake(mistake)),
+        Err(mistake) => return visit(json, Extracted::Mistake(mistake)),
     };
 
     if let Some(warning) = parsed.warning {
-        report(json, Finding::Warning(warning))?;
+        visit(json, Extracted::Warning(warning))?;
     }
-    report(json, Finding::Record(parsed.record))
+    visit(json, Extracted::Record(parsed.record))
 }
 
-fn read_etcd_response(document: Json<'_>, report: Report<'_>) -> CommandResult {
+fn read_etcd_response(document: Json<'_>, visit: VisitExtracted<'_>) -> CommandResult {
     let [records, more] = document.members(["kvs", "more"]);
     if more.is_some_and(|more| more.text() == "true") {
-        report(document, Finding::Warning(Warning::EtcdHasMore))?;
+        visit(document, Extracted::Warning(Warning::EtcdHasMore))?;
     }
 
     match records {
-        Some(records) => read_document(records, Source::Etcd, report),
+        Some(records) => read_document(records, InputFormat::Etcd, visit),
         // etcdctl leaves out an empty list.
         None => Ok(()),
     }
 }
 
-fn read_config_map(document: Json<'_>, report: Report<'_>) -> CommandResult {
+fn read_config_map(document: Json<'_>, visit: VisitExtracted<'_>) -> CommandResult {
     let [data, binary_data] = document.members(["data", "binaryData"]);
     if let Some(data) = data {
-        read_members(data, ValueEncoding::Json, report)?;
+        read_members(data, ValueEncoding::Json, visit)?;
     }
     if let Some(binary_data) = binary_data {
-        read_members(binary_data, ValueEncoding::Base64, report)?;
+        read_members(binary_data, ValueEncoding::Base64, visit)?;
     }
     Ok(())
 }
 
-fn read_plain_object(object: Json<'_>, report: Report<'_>) -> CommandResult {
+fn read_plain_object(object: Json<'_>, visit: VisitExtracted<'_>) -> CommandResult {
     match check_plain_object(object) {
-        Ok(()) => read_members(object, ValueEncoding::Json, report),
-        Err(doubt) => report(object, Finding::Mistake(Mistake::Ambiguous(doubt))),
+        Ok(()) => read_members(object, ValueEncoding::Json, visit),
+        Err(ambiguity) => visit(object, Extracted::Mistake(Mistake::Ambiguous(ambiguity))),
     }
 }
 
-/// Reports each member of an object as a record.
-fn read_members(object: Json<'_>, encoding: ValueEncoding, report: Report<'_>) -> CommandResult {
+/// Visits each member of an object as a record.
+fn read_members(
+    object: Json<'_>,
+    encoding: ValueEncoding,
+    visit: VisitExtracted<'_>,
+) -> CommandResult {
     if !object.is_object() {
-        return report(object, Finding::Mistake(Mistake::NotAnObject));
+        return visit(object, Extracted::Mistake(Mistake::NotAnObject));
     }
 
     object.for_each(|name, value| match member_as_record(name, value, encoding) {
-        Ok(record) => report(value, Finding::Record(record)),
-        Err(mistake) => report(value, Finding::Mistake(mistake)),
+        Ok(record) => visit(value, Extracted::Record(record)),
+        Err(mistake) => visit(value, Extracted::Mistake(mistake)),
     })
 }
 
@@ -133,30 +169,130 @@ fn member_as_record(
 }
 
 /// Fails if the object looks like something other than keys and their values.
-fn check_plain_object(object: Json<'_>) -> Result<(), Doubt> {
+fn check_plain_object(object: Json<'_>) -> Result<(), Ambiguity> {
     let [api_version, kind, metadata, header] =
         object.members(["apiVersion", "kind", "metadata", "header"]);
     if api_version.is_some() && (kind.is_some() || metadata.is_some()) {
         let kind = kind.map_or("none", Json::text).to_owned();
-        return Err(Doubt::KubernetesObject { kind });
+        return Err(Ambiguity::KubernetesObject { kind });
     }
     if header.is_some_and(|header| header.has_member("cluster_id")) {
-        return Err(Doubt::EtcdOutput);
+        return Err(Ambiguity::EtcdOutput);
     }
 
     object.for_each(|name, value| check_member(name.map_or("", Json::text), value))
 }
 
-fn check_member(quoted_name: &str, value: Json<'_>) -> Result<(), Doubt> {
+fn check_member(quoted_name: &str, value: Json<'_>) -> Result<(), Ambiguity> {
     let name = quoted_name.trim_matches('"');
     if name.eq_ignore_ascii_case("key") || name.eq_ignore_ascii_case("value") {
-        return Err(Doubt::MisspelledRecord { member: quoted_name.to_owned() });
+        return Err(Ambiguity::MisspelledRecord { member: quoted_name.to_owned() });
     }
     if value.has_member("value") && value.has_member("version") {
-        return Err(Doubt::ValuesWithMetadata);
+        return Err(Ambiguity::ValuesWithMetadata);
     }
     if value.first_element().is_some_and(|element| element.has_member("key")) {
-        return Err(Doubt::NestedRecords { member: quoted_name.to_owned() });
+        return Err(Ambiguity::NestedRecords { member: quoted_name.to_owned() });
     }
     Ok(())
+}
+
+struct ParsedRecord {
+    record: Record,
+    warning: Option<Warning>,
+}
+
+fn parse_record(json: Json<'_>, format: InputFormat) -> Result<ParsedRecord, Mistake> {
+    match format {
+        InputFormat::Unspecified | InputFormat::Object => parse_own_record(json),
+        InputFormat::Consul => parse_consul_record(json),
+        InputFormat::Etcd => parse_etcd_record(json),
+    }
+}
+
+/// A line of `export`, or of a sidecar's NDJSON response.
+fn parse_own_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
+    // The last four are in a sidecar's responses, and are ignored without a warning.
+    let known =
+        ["key", "value", "ttl", "ttlMs", "default", "version", "modifiedMs", "pod", "origin"];
+    let ([key, value, ttl, ttl_ms, default, ..], unknown_name) = json.members_and_other(known);
+    let key = key.ok_or(Mistake::MissingMember("key"))?;
+    let value = value.ok_or(Mistake::MissingMember("value"))?;
+
+    let record = Record {
+        key: key.string().ok_or(Mistake::UnquotedKey)?,
+        value: value.to_value().map_err(Mistake::UnstorableValue)?,
+        ttl: ttl_text(ttl, ttl_ms)?,
+        is_default: default.is_some_and(|default| unquoted(default) == "true"),
+    };
+    let warning = unknown_name.map(|name| warning_for_unknown_member(json, name));
+    Ok(ParsedRecord { record, warning })
+}
+
+/// The member `ttl` or else `ttlMs`, as a duration with its unit. A `null` counts as absent.
+fn ttl_text(ttl: Option<Json<'_>>, ttl_ms: Option<Json<'_>>) -> Result<Option<String>, Mistake> {
+    let Some(ttl) = non_null(ttl) else {
+        return Ok(non_null(ttl_ms).map(|ms| unquoted(ms) + "ms"));
+    };
+
+    let text = unquoted(ttl);
+    // `30` could mean seconds or milliseconds. Other invalid values are reported later.
+    let is_positive_number = text.parse::<f64>().is_ok_and(|number| number > 0.0);
+    if is_positive_number {
+        return Err(Mistake::TtlWithoutUnit(text));
+    }
+    Ok(Some(text))
+}
+
+fn warning_for_unknown_member(record: Json<'_>, name: Json<'_>) -> Warning {
+    if record.has_member("create_revision") {
+        Warning::LooksLikeEtcd
+    } else if record.has_member("flags") {
+        Warning::LooksLikeConsul
+    } else {
+        Warning::UnknownMember(name.text().to_owned())
+    }
+}
+
+fn parse_consul_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
+    // Without `flags` this might be a line of `export` whose value happens to be valid base64.
+    let [Some(key), Some(flags), value] = json.members(["key", "flags", "value"]) else {
+        return Err(Mistake::NotConsulRecord);
+    };
+
+    let key = key.string().ok_or(Mistake::ConsulKeyNotText)?;
+    let record = Record::new(key, base64_value(value)?);
+    let warning = (flags.text() != "0").then_some(Warning::ConsulFlags);
+    Ok(ParsedRecord { record, warning })
+}
+
+fn parse_etcd_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
+    let [Some(key), Some(_), value, lease] =
+        json.members(["key", "create_revision", "value", "lease"])
+    else {
+        return Err(Mistake::NotEtcdRecord);
+    };
+
+    let key_bytes = key.base64().ok_or(Mistake::EtcdKeyNotText)?;
+    let key = String::from_utf8(key_bytes).map_err(|_| Mistake::EtcdKeyNotText)?;
+    let record = Record::new(key, base64_value(value)?);
+    let warning = lease.is_some().then_some(Warning::EtcdLease);
+    Ok(ParsedRecord { record, warning })
+}
+
+/// Consul and etcd write a value as base64, and may leave out one that is empty.
+fn base64_value(value: Option<Json<'_>>) -> Result<Vec<u8>, Mistake> {
+    match non_null(value) {
+        Some(value) => value.base64().ok_or(Mistake::ValueNotBase64),
+        None => Ok(Vec::new()),
+    }
+}
+
+fn non_null(member: Option<Json<'_>>) -> Option<Json<'_>> {
+    member.filter(|value| !value.is_null())
+}
+
+/// The content of a string, or the text of any other value.
+fn unquoted(json: Json<'_>) -> String {
+    json.string().unwrap_or_else(|| json.text().to_owned())
 }

@@ -2,7 +2,7 @@
 //!
 //! The file is a sequence of records. A key may have several, of which the last counts.
 
-use super::writer::{BatchWriter, Item};
+use super::writer::{BatchItem, BatchWriter};
 use crate::cli::error::{CommandError, CommandResult, usage};
 use crate::cli::input::MAX_HELD_BYTES;
 use crate::cli::output::note;
@@ -45,7 +45,7 @@ pub fn import(
         match saved {
             Saved::Value { value, ttl } => {
                 imported.insert(hash);
-                writer.add(Item {
+                writer.add(BatchItem {
                     line_number: record_number,
                     key: key.into(),
                     value: value.into(),

@@ -4,10 +4,10 @@
 //! line that leaves a value open, as in an indented file, forms one piece with all that follows.
 
 use super::mistakes::invalid_line;
-use super::piece::{Piece, is_unfinished_record};
+use crate::api::json_input::{Json, SyntaxError};
 use crate::cli::client::ApiClient;
-use crate::cli::error::CommandResult;
-use crate::cli::input::{MAX_HELD_BYTES, SHORT_INPUT_BYTES, unreadable};
+use crate::cli::error::{CommandError, CommandResult};
+use crate::cli::input::{MAX_HELD_BYTES, MAX_HELD_MIB, SHORT_INPUT_BYTES, unreadable};
 use crate::config::MAX_KEY_BYTES;
 use crate::sys::text::TextLines;
 
@@ -24,8 +24,8 @@ pub struct Splitter<'a> {
     calls: usize,
 }
 
-pub enum Next {
-    Piece(Piece),
+pub enum NextPiece {
+    Found(JsonPiece),
     /// A line was skipped, because its value is longer than the sidecar allows.
     TooLong {
         line_number: usize,
@@ -61,13 +61,13 @@ impl<'a> Splitter<'a> {
     }
 
     /// Reads the next piece, skipping blank lines.
-    pub fn next(&mut self) -> CommandResult<Next> {
+    pub fn next(&mut self) -> CommandResult<NextPiece> {
         self.calls += 1;
         while let Some(mut line) = self.begin_line()? {
             let line_number = self.line_number;
             if let LineEnd::ValueTooLong { max_value_bytes } = self.finish_line(&mut line)? {
                 self.lines.skip_rest(line).map_err(unreadable)?;
-                return Ok(Next::TooLong { line_number, max_value_bytes });
+                return Ok(NextPiece::TooLong { line_number, max_value_bytes });
             }
 
             let text = into_text(line, line_number)?;
@@ -75,26 +75,26 @@ impl<'a> Splitter<'a> {
                 continue;
             }
 
-            let mut piece = Piece { text, first_line_number: line_number };
+            let mut piece = JsonPiece { text, first_line_number: line_number };
             if piece.ends_within_value() {
                 self.append_remaining_lines(&mut piece)?;
             }
             piece.check_syntax()?;
-            return Ok(Next::Piece(piece));
+            return Ok(NextPiece::Found(piece));
         }
-        Ok(Next::End)
+        Ok(NextPiece::End)
     }
 
     /// Whether the input holds more than one JSON document, given the `piece` that was just
     /// returned. What this reads ahead is discarded, so the import has to end if the answer is yes.
-    pub fn read_ahead_for_other_documents(&mut self, piece: &Piece) -> CommandResult<bool> {
+    pub fn read_ahead_for_other_documents(&mut self, piece: &JsonPiece) -> CommandResult<bool> {
         let is_first_piece = self.calls == 1;
         if !is_first_piece || piece.documents().count() != 1 {
             return Ok(true);
         }
 
         let following = self.next()?;
-        Ok(!matches!(following, Next::End))
+        Ok(!matches!(following, NextPiece::End))
     }
 
     /// Reads the next line, or the beginning of it if it is long.
@@ -147,10 +147,10 @@ impl<'a> Splitter<'a> {
 
         // The beginning of the line is enough to explain what is wrong.
         let text = String::from_utf8_lossy(&line[..SHORT_INPUT_BYTES]).into_owned();
-        Err(Piece { text, first_line_number: self.line_number }.too_long())
+        Err(JsonPiece { text, first_line_number: self.line_number }.too_long())
     }
 
-    fn append_remaining_lines(&mut self, piece: &mut Piece) -> CommandResult {
+    fn append_remaining_lines(&mut self, piece: &mut JsonPiece) -> CommandResult {
         while let Some(mut line) = self.begin_line()? {
             loop {
                 if piece.text.len() + line.len() > MAX_HELD_BYTES {
@@ -183,4 +183,131 @@ fn may_be_acceptable_record(line: &[u8], max_value_bytes: usize) -> bool {
 fn into_text(line: Vec<u8>, line_number: usize) -> CommandResult<String> {
     String::from_utf8(line)
         .map_err(|_| invalid_line(line_number, &"is not UTF-8: convert it with iconv"))
+}
+
+/// One or more whole lines that should hold whole JSON values, the documents.
+pub struct JsonPiece {
+    text: String,
+    /// Where the piece begins in the input.
+    first_line_number: usize,
+}
+
+impl JsonPiece {
+    /// The documents, up to the first syntax error.
+    pub fn documents(&self) -> impl Iterator<Item = Json<'_>> {
+        Json::parse_all(&self.text).flatten()
+    }
+
+    /// Whether the text is valid so far, but a value is still open at its end.
+    fn ends_within_value(&self) -> bool {
+        self.syntax_error().is_some_and(|error| error.is_eof())
+    }
+
+    fn check_syntax(&self) -> CommandResult {
+        match self.syntax_error() {
+            Some(error) => Err(invalid_line(self.first_line_number, &self.explain(&error))),
+            None => Ok(()),
+        }
+    }
+
+    /// The error for a piece that was too long to be read to its end. A syntax error in the part
+    /// that was read is the more likely cause, and is reported instead.
+    fn too_long(&self) -> CommandError {
+        let why = match self.syntax_error() {
+            Some(error) if !error.is_eof() => self.explain(&error),
+            _ => format!(
+                "begins more than {MAX_HELD_MIB} MiB of JSON: give one record a line, as \
+                 jq -c '{}' does",
+                jq_filter_for(&self.text)
+            ),
+        };
+        invalid_line(self.first_line_number, &why)
+    }
+
+    fn syntax_error(&self) -> Option<SyntaxError> {
+        Json::parse_all(&self.text).find_map(Result::err)
+    }
+
+    /// The rest of a sentence that begins with "line N of standard input".
+    fn explain(&self, error: &SyntaxError) -> String {
+        let first_line = self.text.lines().next().unwrap_or_default().trim();
+        if !first_line.starts_with(['{', '[']) {
+            return explain_other_format(first_line).into();
+        }
+
+        // If one line of NDJSON is cut off, the parser fails on that line or on the next.
+        let is_cut_off_record = is_unfinished_record(first_line) && error.line() <= 2;
+        if error.is_eof() || is_cut_off_record {
+            let advice = "is it cut off? Export it again, or remove that line";
+            return format!("begins JSON that does not end: {advice}");
+        }
+
+        // The parser counts lines from the start of the piece, so its line number is replaced.
+        let message = error.to_string();
+        let cause = message.split(" at line ").next().unwrap_or_default();
+        let line = self.first_line_number + error.line().saturating_sub(1);
+        let advice = "JSON has no comments, single quotes or trailing commas";
+        format!("begins invalid JSON: {cause} in line {line}, column {} ({advice})", error.column())
+    }
+}
+
+/// The filter with which jq turns a document that begins like this into records.
+fn jq_filter_for(text: &str) -> &'static str {
+    let Some(members) = text.trim_start().strip_prefix('{') else { return ".[]" };
+
+    let is_of_etcd = members.trim_start().starts_with("\"header\"") && members.contains("\"kvs\"");
+    if is_of_etcd { ".kvs[]" } else { "to_entries[]" }
+}
+
+/// Guesses what the input is from a first line that does not begin like JSON.
+fn explain_other_format(line: &str) -> &'static str {
+    let first_separator = line.chars().find(|char| matches!(char, '=' | ':'));
+
+    if line.starts_with(['/', '`']) {
+        "is a comment or a code fence, which JSON does not have: remove it"
+    } else if first_separator == Some(':') {
+        "is not JSON, and looks like YAML: use kubectl get -o json, or yq -o json"
+    } else if first_separator == Some('=') || line.starts_with('#') {
+        "is not JSON, and looks like a .env file: convert it with \
+         kubectl create configmap any --from-env-file FILE --dry-run=client -o json"
+    } else {
+        r#"is not JSON: write {"key":"…","value":"…"} for each key, as export does"#
+    }
+}
+
+/// Whether a text begins like `{"key":…,"value":…}`, and ends before that object does.
+fn is_unfinished_record(text: &str) -> bool {
+    let Some(members) = text.trim_start().strip_prefix('{') else { return false };
+
+    let members = members.trim_start();
+    let begins_like_record = members.starts_with("\"key\"") || members.starts_with("\"value\"");
+    begins_like_record && Json::parse(text).is_err_and(|error| error.is_eof())
+}
+
+/// Finds the line numbers of values in a piece. It goes on from the previous value, since counting
+/// from the start for each record would take quadratic time.
+pub struct LineCounter<'a> {
+    piece: &'a JsonPiece,
+    /// The offset of the previous value in the piece, and its line.
+    offset: usize,
+    line_number: usize,
+}
+
+impl<'a> LineCounter<'a> {
+    pub fn new(piece: &'a JsonPiece) -> Self {
+        Self { piece, offset: 0, line_number: piece.first_line_number }
+    }
+
+    /// The line on which `value` begins. It must be a document of the piece, or a part of one.
+    pub fn line_of(&mut self, value: Json<'_>) -> usize {
+        // The value's text is a slice of the piece's text.
+        let offset = value.text().as_ptr().addr() - self.piece.text.as_ptr().addr();
+        if offset < self.offset {
+            *self = Self::new(self.piece);
+        }
+
+        self.line_number += self.piece.text[self.offset..offset].matches('\n').count();
+        self.offset = offset;
+        self.line_number
+    }
 }

@@ -1,11 +1,14 @@
-//! Writes the keys of an import to the sidecar in batches, and counts what becomes of them.
+//! Writes the keys of an import to the sidecar in batches, counts what becomes of them, and
+//! keeps the user informed on stderr.
 
-use super::notes::{Notes, show_progress};
+use super::mistakes::Warning;
 use crate::api::encoding::{format_key_count, percent_encode};
 use crate::api::pairs::MAX_FORM_KEYS;
 use crate::cli::client::{ApiClient, ClientResponse, map_target};
 use crate::cli::error::CommandResult;
-use crate::cli::flag_check::FlagCheck;
+use crate::cli::output::note;
+use crate::cli::write::FlagCheck;
+use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 /// The most bytes of keys and values in a batch. Even percent-encoded, that is a request that a
@@ -16,8 +19,14 @@ pub const BATCH_BYTES: usize = 256 * 1024;
 /// splits turn even [`MAX_FORM_KEYS`] keys into single ones.
 const RETRY_PARTS: usize = 32;
 
+/// Further notes are dropped, since a large input could cause one for each line.
+const MAX_NOTES: usize = 20;
+
+/// Moves the cursor to the start of the line, and erases the line.
+const ERASE_LINE: &str = "\r\x1b[K";
+
 /// A key to write.
-pub struct Item {
+pub struct BatchItem {
     /// Its line in the input, for messages. In a snapshot, the number of its record.
     pub line_number: usize,
     pub key: String,
@@ -47,24 +56,26 @@ impl Tally {
 
 pub struct BatchWriter<'a> {
     /// The `--ttl`: no key lives longer.
-    pub max_ttl: Option<Duration>,
-    pub tally: Tally,
-    pub notes: Notes,
+    max_ttl: Option<Duration>,
+    tally: Tally,
+    notes_printed: usize,
+    warnings_given: Vec<Warning>,
     client: &'a ApiClient<'a>,
     flag_check: FlagCheck,
     /// The items not yet sent, sorted by key. No key occurs twice.
-    batch: Vec<Item>,
+    batch: Vec<BatchItem>,
     batch_bytes: usize,
 }
 
 impl<'a> BatchWriter<'a> {
-    pub fn new(client: &'a ApiClient<'a>) -> Self {
+    pub fn new(client: &'a ApiClient<'a>, max_ttl: Option<Duration>) -> Self {
         Self {
-            max_ttl: None,
+            max_ttl,
             tally: Tally::default(),
-            notes: Notes::default(),
+            notes_printed: 0,
+            warnings_given: Vec::new(),
             client,
-            flag_check: FlagCheck::new(client.command_line),
+            flag_check: FlagCheck::new(client.command_line()),
             batch: Vec::new(),
             batch_bytes: 0,
         }
@@ -72,13 +83,13 @@ impl<'a> BatchWriter<'a> {
 
     /// The key in the sidecar for a key of the input.
     pub fn with_prefix(&self, key: &str) -> String {
-        [self.client.command_line.option("prefix").unwrap_or_default(), key].concat()
+        [self.client.command_line().option("prefix").unwrap_or_default(), key].concat()
     }
 
     /// Adds an item to the batch. The batch is sent first if it is full, or has the key already.
-    pub fn add(&mut self, mut item: Item) -> CommandResult {
+    pub fn add(&mut self, mut item: BatchItem) -> CommandResult {
         if let Some(warning) = self.flag_check.warning(&item.key, &item.value) {
-            self.notes.note(item.line_number, &warning);
+            self.note(item.line_number, &warning);
         }
 
         self.tally.has_content |= !item.value.is_empty();
@@ -103,7 +114,7 @@ impl<'a> BatchWriter<'a> {
 
     /// Adds an item that was a default (from `DEFAULTS_DIR`) where it was exported, unless the
     /// sidecar has the same default.
-    pub fn add_default(&mut self, item: Item) -> CommandResult {
+    pub fn add_default(&mut self, item: BatchItem) -> CommandResult {
         // An unsent item for the same key will replace the sidecar's default. It is sent now, so
         // that the comparison below sees its effect.
         if self.search(&item.key).is_ok() {
@@ -118,7 +129,7 @@ impl<'a> BatchWriter<'a> {
 
         self.tally.former_defaults += 1;
         let change = "was a default, and now hides any default until it is deleted";
-        self.notes.note(item.line_number, &format!("{:?} {change}", item.key));
+        self.note(item.line_number, &format!("{:?} {change}", item.key));
         self.add(item)
     }
 
@@ -144,7 +155,30 @@ impl<'a> BatchWriter<'a> {
     /// Counts a key that cannot be imported, and tells the user why.
     pub fn reject(&mut self, line_number: usize, message: &str) {
         self.tally.rejected += 1;
-        self.notes.note(line_number, message);
+        self.note(line_number, message);
+    }
+
+    /// Tells the user something about a line.
+    pub fn note(&mut self, line_number: usize, text: &str) {
+        if self.notes_printed < MAX_NOTES {
+            self.notes_printed += 1;
+            clear_progress();
+            note(&format!("line {line_number}: {text}"));
+        }
+    }
+
+    /// Prints a warning only for the first line that causes it.
+    pub fn warn_once(&mut self, line_number: usize, warning: Warning) {
+        if self.notes_printed < MAX_NOTES && !self.warnings_given.contains(&warning) {
+            self.note(line_number, &warning.to_string());
+            self.warnings_given.push(warning);
+        }
+    }
+
+    /// Ends the import, and returns what has become of the keys that were sent.
+    pub fn finish(self) -> Tally {
+        clear_progress();
+        self.tally
     }
 
     /// Sends the batch. A request has a single TTL, so each group of similar TTLs takes a request.
@@ -153,7 +187,7 @@ impl<'a> BatchWriter<'a> {
         self.batch_bytes = 0;
 
         // `None` is less than any `Some`, so the items without a TTL form the last group.
-        let mut unsent: Vec<&Item> = batch.iter().collect();
+        let mut unsent: Vec<&BatchItem> = batch.iter().collect();
         while let Some(longest_ttl) = unsent.iter().map(|item| item.ttl).max() {
             let shortest_ttl = longest_ttl.map(shortest_ttl_extensible_to);
             let (group, others): (Vec<_>, Vec<_>) =
@@ -168,7 +202,7 @@ impl<'a> BatchWriter<'a> {
         Ok(())
     }
 
-    fn write_group(&mut self, items: &[&Item], ttl: Option<&str>) -> CommandResult {
+    fn write_group(&mut self, items: &[&BatchItem], ttl: Option<&str>) -> CommandResult {
         let response = self.send(items, ttl)?;
         match response.status {
             // A key or a value is too long, or the map is full. Other items may still fit.
@@ -185,11 +219,11 @@ impl<'a> BatchWriter<'a> {
     /// Narrows a refusal down to the items that cause it.
     fn write_in_parts(
         &mut self,
-        items: &[&Item],
+        items: &[&BatchItem],
         ttl: Option<&str>,
         refusal: &ClientResponse,
     ) -> CommandResult {
-        if let [Item { line_number, key, .. }] = items {
+        if let [BatchItem { line_number, key, .. }] = items {
             self.reject(*line_number, &format!("{key:?} was not imported: {}", refusal.reason()));
             return Ok(());
         }
@@ -200,7 +234,7 @@ impl<'a> BatchWriter<'a> {
         Ok(())
     }
 
-    fn send(&self, items: &[&Item], ttl: Option<&str>) -> CommandResult<ClientResponse> {
+    fn send(&self, items: &[&BatchItem], ttl: Option<&str>) -> CommandResult<ClientResponse> {
         if let [item] = items {
             return self.client.put(map_target([item.key.as_str()]), ttl, &item.value);
         }
@@ -227,4 +261,15 @@ fn shortest_ttl_extensible_to(ttl: Duration) -> Duration {
     // `ttl` is 101 % of the shortest.
     let one_percent_of_shortest = ttl / 101;
     ttl - one_percent_of_shortest.min(Duration::from_secs(1))
+}
+
+/// Replaces the status line, if stderr is a terminal.
+fn show_progress(text: &str) {
+    if io::stderr().is_terminal() {
+        let _ = write!(io::stderr(), "{ERASE_LINE}{text}");
+    }
+}
+
+fn clear_progress() {
+    show_progress("");
 }

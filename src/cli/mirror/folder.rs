@@ -11,11 +11,10 @@
 //! Publishing turns `..data` to the staged tree. The other tree then catches up, and is staged in
 //! next. Both share their unchanged files, so a batch costs what it changes.
 //!
-//! Only `..data` says what holds. [`Folder::open`] derives the rest from it, so the process may be
+//! Only `..data` says what holds. [`MirrorFolder::open`] derives the rest from it, so the process may be
 //! killed at any moment.
 
-use super::names::{parents, top};
-use super::tree::Tree;
+use super::tree::{Tree, parents, top};
 use crate::cli::output::note;
 use rustix::fs::{AtFlags, CWD, FlockOperation, Mode, OFlags, Timespec, Timestamps};
 use std::collections::BTreeSet;
@@ -37,7 +36,7 @@ const NEXT_DATA: &str = "..mirror-next";
 /// How long a replaced tree stays, for readers who have followed the old link a moment ago.
 const READERS_GRACE: Duration = Duration::from_millis(20);
 
-pub struct Folder {
+pub struct MirrorFolder {
     path: PathBuf,
     /// The number of the published tree. It is 0 while that is empty and has no link.
     generation: u64,
@@ -48,7 +47,7 @@ pub struct Folder {
     _lock: File,
 }
 
-impl Folder {
+impl MirrorFolder {
     /// Creates the folder, or continues what an earlier mirror has published in it. Also returns
     /// the names of the files that it has.
     pub fn open(path: &Path) -> io::Result<(Self, Vec<String>)> {
@@ -73,7 +72,7 @@ impl Folder {
         Ok((folder, names))
     }
 
-    /// The files as they will be after [`Folder::publish`].
+    /// The files as they will be after [`MirrorFolder::publish`].
     pub fn staged(&self) -> &Tree {
         &self.staged
     }

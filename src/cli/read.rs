@@ -1,22 +1,21 @@
-//! `get KEY…`, and the commands that print a response as it is: `health`, `stats` and `peers`.
+//! The commands that read once: `get`, `list`, `export`, `health`, `stats` and `peers`.
 
-use super::follow_key::wait_for_value;
-use super::long_poll::{Poller, RetryPolicy};
-use super::report::report_key;
+use super::client::{ApiClient, ClientResponse, map_target, with_parameter};
+use super::error::{Cause, CommandResult, failed, succeed_if};
+use super::follow::{LongPoller, RetryPolicy, wait_for_value};
+use super::output::{note, print, print_pair, stdout_is_terminal};
+use super::scan::scan;
 use crate::api::decoding::decode_path;
-use crate::cli::client::{ApiClient, ClientResponse, map_target};
-use crate::cli::error::{Cause, CommandResult, succeed_if};
-use crate::cli::output::{note, print};
-use crate::cli::terminal::stdout_is_terminal;
 
 pub fn get(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
-    let is_json = client.command_line.has("json");
+    let line = client.command_line();
+    let is_json = line.has("json");
     let mut target = map_target(keys.iter().copied());
     if is_json {
         target.push_str("&meta=true");
     }
 
-    let response = if client.command_line.has("wait") {
+    let response = if line.has("wait") {
         read_when_present(client, keys, &target)?
     } else {
         client.get(&target)?
@@ -28,7 +27,7 @@ pub fn get(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
 
     match keys {
         _ if is_json => print(&response.body),
-        [key] if !client.command_line.has("keys") => print_bare_value(response.value_of(key)),
+        [key] if !line.has("keys") => print_bare_value(response.value_of(key)),
         _ if stdout_is_terminal() => print_one_by_one(client, keys),
         _ => print(&response.body),
     }
@@ -39,7 +38,7 @@ fn read_when_present(
     keys: &[&str],
     target: &str,
 ) -> CommandResult<ClientResponse> {
-    let poller = Poller::new(client, RetryPolicy::AlsoWhileStarting);
+    let poller = LongPoller::new(client, RetryPolicy::AlsoWhileStarting);
     loop {
         for key in keys {
             wait_for_value(&poller, key)?;
@@ -69,7 +68,7 @@ fn print_one_by_one(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
         let response = client.get(&map_target([key]))?;
         if response.status != 404 {
             let response = response.require_success()?;
-            report_key(client.command_line, key, Some(response.value_of(key)))?;
+            print_pair(key, Some(response.value_of(key)))?;
         }
     }
     Ok(())
@@ -98,4 +97,62 @@ pub fn show(client: &ApiClient<'_>, target: &str) -> CommandResult {
         // A closed pipe normally means exit code 0. Here that would make a failed probe succeed.
         _ => succeed_if(response.status == 200),
     }
+}
+
+/// Prints the keys, and fails if there are none.
+pub fn list_keys(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
+    let first_page = with_parameter("/keys", "prefix", prefix);
+    let mut response = client.get(&first_page)?.require_success()?;
+    succeed_if(!response.body.is_empty())?;
+
+    loop {
+        // One percent-encoded key per line.
+        let page = String::from_utf8_lossy(&response.body);
+        if client.command_line().has("null") {
+            print_nul_terminated(&page)?;
+        } else {
+            print(&response.body)?;
+        }
+
+        let next_page = match page.lines().last() {
+            Some(last_key) if response.has_more => format!("{first_page}&after={last_key}"),
+            _ => return Ok(()),
+        };
+        response = client.get(&next_page)?.require_success()?;
+    }
+}
+
+/// Prints a page of keys decoded, each followed by a NUL byte.
+fn print_nul_terminated(page: &str) -> CommandResult {
+    if page.contains("%00") {
+        return Err(failed("a key contains a NUL byte: use ls without -0, and --encoded"));
+    }
+
+    let terminated = page.replace('\n', "\0");
+    let decoded = decode_path(&terminated).map_err(|_| failed("not a list of keys"))?;
+    print(decoded.as_bytes())
+}
+
+/// Prints the keys with their values, and fails if there are none.
+pub fn list_values(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
+    let mut found_any = false;
+    scan(client, prefix, &mut |text, line| {
+        found_any = true;
+        if client.command_line().has("json") {
+            print(text.as_bytes())
+        } else {
+            print_pair(&line.key, line.value.as_deref())
+        }
+    })?;
+    succeed_if(found_any)
+}
+
+pub fn export(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
+    let skips_defaults = client.command_line().has("no-defaults");
+    scan(client, prefix, &mut |_, line| {
+        if line.is_default && skips_defaults {
+            return Ok(());
+        }
+        print(line.to_export_line().as_bytes())
+    })
 }

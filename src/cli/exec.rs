@@ -1,7 +1,7 @@
 //! `--exec COMMAND`: runs a shell command after a change.
 
-use crate::cli::error::{CommandResult, failed};
-use crate::cli::output::note;
+use super::error::{CommandResult, failed};
+use super::output::note;
 use std::io::Write;
 use std::process::{Command, ExitStatus, Stdio};
 

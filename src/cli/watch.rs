@@ -1,13 +1,11 @@
 //! `watch`: reports a key, or all keys with a prefix, now and after each change.
 
-use super::follow_key::follow_key;
-use super::follow_prefix::{PrefixFollower, Rewrites};
-use super::long_poll::{Poller, RetryPolicy};
-use super::report::report_key;
-use crate::cli::client::ApiClient;
-use crate::cli::command_line::CommandLine;
-use crate::cli::error::{CommandResult, failed};
-use crate::cli::ndjson::JsonLine;
+use super::client::ApiClient;
+use super::command_line::CommandLine;
+use super::error::{CommandResult, failed};
+use super::follow::{LongPoller, PrefixFollower, RetryPolicy, Rewrites, follow_key};
+use super::output::print_pair;
+use super::scan::JsonLine;
 use crate::sys::threads::supervise;
 use rustix::event::{PollFd, PollFlags, poll};
 use std::collections::{BTreeSet, HashMap};
@@ -16,24 +14,25 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 pub fn watch_key(client: &ApiClient<'_>, key: &str) -> CommandResult {
-    exit_when_stdout_closes(client.command_line)?;
-    let awaited_value = client.command_line.option("until").map(str::as_bytes);
-    let reports_rewrites = !client.command_line.has("changed");
+    let line = client.command_line();
+    exit_when_stdout_closes(line)?;
+    let awaited_value = line.option("until").map(str::as_bytes);
+    let reports_rewrites = !line.has("changed");
 
     // A command that waits for a value also waits for the sidecar.
-    let is_waiting = client.command_line.has("wait") || awaited_value.is_some();
+    let is_waiting = line.has("wait") || awaited_value.is_some();
     let retry_policy =
         if is_waiting { RetryPolicy::AlsoWhileStarting } else { RetryPolicy::AfterFirstAnswer };
 
     let mut is_first = true;
     let mut previous: Option<Vec<u8>> = None;
-    follow_key(&Poller::new(client, retry_policy), key, &mut |value| {
+    follow_key(&LongPoller::new(client, retry_policy), key, &mut |value| {
         let is_new = is_first || value != previous.as_deref();
         // The same value again means another write. The same absence does not: an absent key has no
         // ETag, so every poll for it ends with another 404.
         let is_rewrite = !is_new && value.is_some();
         if is_new || (is_rewrite && reports_rewrites) {
-            report_key(client.command_line, key, value)?;
+            report_key(line, key, value)?;
         }
         is_first = false;
         previous = value.map(<[u8]>::to_vec);
@@ -44,11 +43,11 @@ pub fn watch_key(client: &ApiClient<'_>, key: &str) -> CommandResult {
 }
 
 pub fn watch_prefix(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
-    let line = client.command_line;
+    let line = client.command_line();
     exit_when_stdout_closes(line)?;
 
     let rewrites = if line.has("changed") { Rewrites::Skip } else { Rewrites::Include };
-    let poller = Poller::new(client, RetryPolicy::AfterFirstAnswer);
+    let poller = LongPoller::new(client, RetryPolicy::AfterFirstAnswer);
     let mut follower = PrefixFollower::new(&poller, prefix, rewrites, BTreeSet::new());
 
     // The follower may repeat a state, so what was last reported of each present key is kept.
@@ -63,6 +62,15 @@ pub fn watch_prefix(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
             reported.extend(current.map(|current| (state.key, current)));
             Ok(())
         })?;
+    }
+}
+
+/// Prints `KEY=VALUE`, or `KEY` for an absent key. With `--exec`, runs that command instead.
+fn report_key(line: &CommandLine, key: &str, value: Option<&[u8]>) -> CommandResult {
+    match line.option("exec") {
+        #[cfg(feature = "processes")]
+        Some(command) => super::exec::run_for_key(command, key, value),
+        _ => print_pair(key, value),
     }
 }
 

@@ -1,17 +1,20 @@
 //! `put` and `del`.
 
-use super::dry_run;
+use super::client::{ApiClient, ClientResponse, map_target, with_parameter};
+use super::command_line::CommandLine;
+use super::error::{CommandResult, failed, succeed_if, usage};
+use super::input::read_value;
+use super::output::{note, print};
 use super::read::suggest_decoding;
-use crate::api::encoding::format_key_count;
+use super::scan::{JsonLine, read_key, scan};
+use crate::api::encoding::{format_key_count, percent_encode};
+use crate::api::flags::boolean_meant_by;
 use crate::api::request::MAX_KEYS_TARGET_BYTES;
-use crate::cli::client::{ApiClient, ClientResponse, map_target, with_parameter};
-use crate::cli::error::{CommandResult, failed, succeed_if, usage};
-use crate::cli::flag_check::FlagCheck;
-use crate::cli::input::read_value;
-use crate::cli::output::note;
+use crate::config::Config;
+use std::collections::BTreeSet;
 
 pub fn put(client: &ApiClient<'_>, key: &str, value: &[u8]) -> CommandResult {
-    let line = client.command_line;
+    let line = client.command_line();
     let response = client.put(map_target([key]), line.option("ttl"), value)?;
     if response.status == 412 && line.has("if-absent") {
         return Err(failed(format!("{key:?} has a value already (412)")));
@@ -28,7 +31,7 @@ pub fn put_from_stdin(client: &ApiClient<'_>, key: &str) -> CommandResult {
     let value = read_value(client)?;
 
     // Empty input usually comes from a command that failed earlier in the pipeline.
-    if value.is_empty() && !client.command_line.has("empty") {
+    if value.is_empty() && !client.command_line().has("empty") {
         let advice = "give the value as an argument, or --empty to write an empty one";
         return Err(usage(format!("no value: standard input is empty; {advice}")));
     }
@@ -37,8 +40,8 @@ pub fn put_from_stdin(client: &ApiClient<'_>, key: &str) -> CommandResult {
 
 /// Succeeds if at least one of the keys was present.
 pub fn delete(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
-    if client.command_line.has("dry-run") {
-        return dry_run::delete(client, keys);
+    if client.command_line().has("dry-run") {
+        return dry_run_keys(client, keys);
     }
 
     let mut counts = Vec::new();
@@ -97,14 +100,15 @@ fn split_into_requests<'a>(keys: &'a [&'a str]) -> Vec<&'a [&'a str]> {
 
 /// Succeeds if at least one key had the prefix.
 pub fn delete_prefix(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
+    let line = client.command_line();
     let target = match prefix {
-        "" if client.command_line.has("all") => "/map?all=true".to_owned(),
+        "" if line.has("all") => "/map?all=true".to_owned(),
         "" => return Err(usage("an empty --prefix deletes every key; confirm with --all")),
         _ => with_parameter("/map", "prefix", prefix),
     };
 
-    if client.command_line.has("dry-run") {
-        return dry_run::delete_prefix(client, prefix);
+    if line.has("dry-run") {
+        return dry_run_prefix(client, prefix);
     }
 
     let response = client.delete(target)?.require_success()?;
@@ -115,4 +119,60 @@ pub fn delete_prefix(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
 
 fn note_deleted(count: usize) {
     note(&format!("deleted {}", format_key_count(count)));
+}
+
+/// `del --dry-run` lists the keys that `del` would delete, as `ls` prints them.
+fn dry_run_keys(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
+    let mut count = 0;
+    for key in BTreeSet::from_iter(keys.iter().copied()) {
+        if let Some(state) = read_key(client, key)? {
+            list_if_deletable(&state, &mut count)?;
+        }
+    }
+    end_dry_run(count)
+}
+
+fn dry_run_prefix(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
+    let mut count = 0;
+    scan(client, prefix, &mut |_, state| list_if_deletable(&state, &mut count))?;
+    end_dry_run(count)
+}
+
+fn list_if_deletable(state: &JsonLine, count: &mut usize) -> CommandResult {
+    if state.is_default {
+        return Ok(());
+    }
+
+    *count += 1;
+    let mut line = String::new();
+    percent_encode(&mut line, &state.key);
+    print((line + "\n").as_bytes())
+}
+
+/// Fails if nothing would be deleted, as `del` does.
+fn end_dry_run(count: usize) -> CommandResult {
+    note(&format!("would delete {}", format_key_count(count)));
+    succeed_if(count > 0)
+}
+
+/// Warns of a feature flag that is written as `False` or `OFF`. That is a string, so an application
+/// that asks for a boolean gets its own default.
+pub struct FlagCheck {
+    flags_prefix: Option<String>,
+}
+
+impl FlagCheck {
+    pub fn new(line: &CommandLine) -> Self {
+        let config = Config::new(|name| line.setting_among(&["FLAGS_PREFIX"], name));
+        Self { flags_prefix: config.ok().map(|config| config.flags_prefix) }
+    }
+
+    pub fn warning(&self, key: &str, value: &[u8]) -> Option<String> {
+        if !key.starts_with(self.flags_prefix.as_deref()?) {
+            return None;
+        }
+
+        let cure = boolean_meant_by(value)?;
+        Some(format!("the flag {key:?} is a string, not a boolean; for that, write {cure}"))
+    }
 }
