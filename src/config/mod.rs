@@ -2,18 +2,14 @@
 
 mod settings;
 mod parsed;
-mod values;
 mod text;
-mod conflicts;
 mod warnings;
-mod error;
 
 pub use crate::core::duration::parse_duration;
 pub use crate::core::wire::{MAX_KEY_BYTES, MAX_VALUE_BYTES, WIRE_VERSIONS};
-pub use error::ConfigError;
 pub use parsed::Config;
 pub use settings::{SETTINGS, flag};
-pub use values::{Host, KeyMode};
+pub use text::{ConfigError, Host, KeyMode};
 pub use warnings::{months_warning, warnings};
 
 /// The version of this program.

@@ -1,10 +1,9 @@
 //! Parses the text of one setting into a value, or into an error that shows a valid example.
 
-use super::error::ConfigError;
 use super::settings::{Lookup, SETTINGS};
-use super::values::{Host, KeyMode};
 use crate::core::duration::parse_duration;
 use crate::core::wire::{MAX_CLUSTER_BYTES, is_cluster_name};
+use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -167,6 +166,64 @@ impl SettingText {
         parsed.ok_or_else(|| {
             ConfigError::new(format!("{name}={value:?} is invalid: expected {expected}"))
         })
+    }
+}
+
+/// One item of `SERVICE_DNS_NAME`: where to look for peers.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Host {
+    /// A DNS name or an IP address.
+    pub name: String,
+    pub port: u16,
+}
+
+/// `GOSSIP_KEY_MODE`: which connections between peers are encrypted, given a key file.
+///
+/// Each mode works together with the next, so a running cluster can switch one step at a time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum KeyMode {
+    /// Outgoing connections are plain. Incoming ones may be plain or encrypted.
+    Accept,
+    /// Outgoing connections are encrypted. Incoming ones may be plain or encrypted.
+    Send,
+    /// All connections are encrypted. Plain ones are refused.
+    Require,
+}
+
+impl KeyMode {
+    /// The mode as it is written in the settings and in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Accept => "accept",
+            Self::Send => "send",
+            Self::Require => "require",
+        }
+    }
+}
+
+/// An invalid setting, a conflict between settings, or an invalid file that a setting names.
+///
+/// The message is written for the user: it names the setting and says what would be right.
+#[derive(Debug)]
+pub struct ConfigError {
+    message: String,
+}
+
+impl ConfigError {
+    pub fn new(message: String) -> Self {
+        Self { message }
+    }
+}
+
+impl fmt::Display for ConfigError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl From<ConfigError> for String {
+    fn from(error: ConfigError) -> Self {
+        error.message
     }
 }
 

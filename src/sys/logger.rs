@@ -1,7 +1,7 @@
 //! The log: logfmt on standard error, without ever blocking the caller.
 //!
 //! A write to a pipe that nobody reads blocks for ever. So lines go into a short queue, the
-//! *backlog*, and a thread of its own writes them.
+//! backlog, and a thread of its own writes them.
 
 use crate::sys::clock;
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
@@ -31,7 +31,7 @@ const MAX_QUOTED_CHARS: usize = 100;
 /// How long an exiting process waits for its last lines to be written.
 const MAX_WAIT_AT_EXIT: Duration = Duration::from_secs(1);
 
-static BACKLOG: Mutex<Backlog> = Mutex::new(Backlog::new());
+static BACKLOG: Mutex<LogBacklog> = Mutex::new(LogBacklog::new());
 static BACKLOG_CHANGED: Condvar = Condvar::new();
 
 /// Starts logging. Panics are counted and logged, at a bounded rate, wherever they happen.
@@ -89,7 +89,7 @@ impl Log for Logger {
 
     /// Waits up to [`MAX_WAIT_AT_EXIT`] for the backlog to be written.
     fn flush(&self) {
-        let is_busy = |backlog: &mut Backlog| backlog.is_writing || !backlog.lines.is_empty();
+        let is_busy = |backlog: &mut LogBacklog| backlog.is_writing || !backlog.lines.is_empty();
         let _ = BACKLOG_CHANGED.wait_timeout_while(lock(&BACKLOG), MAX_WAIT_AT_EXIT, is_busy);
     }
 }
@@ -130,7 +130,7 @@ fn keep_writing() {
     }
 }
 
-struct Backlog {
+struct LogBacklog {
     lines: VecDeque<String>,
     /// The number of lines dropped since the last one was written.
     lost: u64,
@@ -140,7 +140,7 @@ struct Backlog {
     only_thread: Option<ThreadId>,
 }
 
-impl Backlog {
+impl LogBacklog {
     const fn new() -> Self {
         Self { lines: VecDeque::new(), lost: 0, is_writing: false, only_thread: None }
     }
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn the_latest_lines_are_kept_and_the_next_one_says_how_many_were_lost() {
-        let mut backlog = Backlog::new();
+        let mut backlog = LogBacklog::new();
         let lines = MAX_QUEUED_LINES + 2;
         for line in 0..lines {
             backlog.push(line.to_string());
@@ -190,7 +190,7 @@ mod tests {
     #[test]
     fn the_lines_of_silenced_threads_are_dropped() {
         let mut backlog =
-            Backlog { only_thread: Some(std::thread::current().id()), ..Backlog::new() };
+            LogBacklog { only_thread: Some(std::thread::current().id()), ..LogBacklog::new() };
 
         backlog.push("exiting".into());
         std::thread::scope(|scope| drop(scope.spawn(|| backlog.push("peers joined".into()))));

@@ -14,7 +14,7 @@ const MAX_EVENTS: usize = 64;
 /// The token of the descriptor that [`Poller::wake`] writes to.
 const WAKE_UP: u64 = u64::MAX;
 
-/// A set of sockets, each known by a *token*: a number that the caller chooses.
+/// A set of sockets, each known by a token: a number that the caller chooses.
 pub struct Poller {
     epoll: OwnedFd,
     wake_up: OwnedFd,

@@ -24,11 +24,11 @@ pub struct Pool<T> {
     name: &'static str,
     max_threads: usize,
     work: Work<T>,
-    queue: Mutex<Queue<T>>,
+    queue: Mutex<TaskQueue<T>>,
     task_arrived: Condvar,
 }
 
-struct Queue<T> {
+struct TaskQueue<T> {
     tasks: VecDeque<T>,
     threads: usize,
     /// Threads without a task, including those that are being started.
@@ -46,7 +46,7 @@ impl<T: Send + 'static> Pool<T> {
         max_threads: usize,
         work: impl Fn(T) + Send + Sync + 'static,
     ) -> io::Result<Arc<Self>> {
-        let queue = Queue {
+        let queue = TaskQueue {
             tasks: VecDeque::new(),
             threads: 0,
             idle: 0,
@@ -81,7 +81,7 @@ impl<T: Send + 'static> Pool<T> {
     }
 
     /// Counts the thread in advance, so that the queue need not stay locked while it is started.
-    fn add_thread(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue<T>>) -> io::Result<()> {
+    fn add_thread(self: &Arc<Self>, mut queue: MutexGuard<'_, TaskQueue<T>>) -> io::Result<()> {
         queue.threads += 1;
         queue.idle += 1;
         queue.grown_at = Instant::now();
@@ -110,8 +110,8 @@ impl<T: Send + 'static> Pool<T> {
     }
 
     /// Waits for a task; `None` if this thread is to exit.
-    fn next_task(&self, mut queue: MutexGuard<'_, Queue<T>>) -> Option<T> {
-        let has_no_task = |queue: &mut Queue<T>| queue.tasks.is_empty();
+    fn next_task(&self, mut queue: MutexGuard<'_, TaskQueue<T>>) -> Option<T> {
+        let has_no_task = |queue: &mut TaskQueue<T>| queue.tasks.is_empty();
         let timeout = queue.idle_timeout;
 
         // A timeout alone would not shrink the pool: idle threads are woken in turn, so occasional
@@ -182,7 +182,7 @@ mod tests {
 
             self.end.send(()).unwrap();
             self.end.send(()).unwrap();
-            let is_busy = |queue: &Queue<_>| queue.idle < queue.threads;
+            let is_busy = |queue: &TaskQueue<_>| queue.idle < queue.threads;
             while is_busy(&lock(&self.pool.queue)) {
                 std::thread::sleep(Duration::from_millis(1));
             }

@@ -89,13 +89,13 @@ pub(super) struct JournalReader<'a> {
 
 /// What stands where a batch should.
 enum NextBatch {
-    Complete(Batch),
+    Complete(JournalBatch),
     /// The bytes that were read instead of a batch. There are none at the end of the file.
     Rest(Vec<u8>),
 }
 
 /// A batch that has its stated length, and is not verified yet.
-struct Batch {
+struct JournalBatch {
     content: Vec<u8>,
     stated_checksum: u64,
     /// What the batch takes up in the file, with its `batch` line.
@@ -188,7 +188,7 @@ impl<'a> JournalReader<'a> {
     }
 }
 
-impl Batch {
+impl JournalBatch {
     fn is_valid_after(&self, previous_checksum: u64) -> bool {
         checksum_of(&self.content, previous_checksum) == self.stated_checksum
     }
@@ -222,7 +222,7 @@ fn read_batch(input: &mut dyn BufRead) -> io::Result<NextBatch> {
     }
 
     let file_bytes = line.len() as u64 + length;
-    Ok(NextBatch::Complete(Batch { content, stated_checksum, file_bytes }))
+    Ok(NextBatch::Complete(JournalBatch { content, stated_checksum, file_bytes }))
 }
 
 /// Parses `batch LENGTH CHECKSUM` and its line feed.

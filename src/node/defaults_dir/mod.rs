@@ -6,7 +6,7 @@
 mod scan;
 
 use super::state::{Node, wall_ms};
-use scan::{Scan, ScanMode};
+use scan::{DirScan, ScanMode};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
@@ -83,7 +83,7 @@ impl DefaultsDir {
             return Ok(false);
         }
 
-        let mut scan = Scan::run(&self.path, &node.config, ScanMode::Contents)?;
+        let mut scan = DirScan::run(&self.path, &node.config, ScanMode::Contents)?;
         let findings = Findings::take_from(&mut scan);
         if self.applied.as_ref() == Some(&findings) {
             self.metadata_hash = findings.warnings.is_empty().then(|| scan.metadata_hash());
@@ -96,7 +96,7 @@ impl DefaultsDir {
             drop(scan);
             std::thread::sleep(CONFIRMATION_PAUSE);
 
-            scan = Scan::run(&self.path, &node.config, ScanMode::Contents)?;
+            scan = DirScan::run(&self.path, &node.config, ScanMode::Contents)?;
             let is_still_changing = Findings::take_from(&mut scan) != findings;
             if is_still_changing {
                 // Nothing is applied yet. The next reload tries again.
@@ -109,11 +109,11 @@ impl DefaultsDir {
     }
 
     fn has_same_metadata(&self, node: &Node) -> io::Result<bool> {
-        let scan = Scan::run(&self.path, &node.config, ScanMode::MetadataOnly)?;
+        let scan = DirScan::run(&self.path, &node.config, ScanMode::MetadataOnly)?;
         Ok(self.metadata_hash == Some(scan.metadata_hash()))
     }
 
-    fn apply(&mut self, node: &Node, scan: Scan<'_>, findings: Findings) {
+    fn apply(&mut self, node: &Node, scan: DirScan<'_>, findings: Findings) {
         let Findings { digest, warnings } = &findings;
         for warning in warnings.iter().take(MAX_WARNINGS) {
             log::warn!("DEFAULTS_DIR: {warning}");
@@ -132,7 +132,7 @@ impl DefaultsDir {
 }
 
 impl Findings {
-    fn take_from(scan: &mut Scan<'_>) -> Self {
+    fn take_from(scan: &mut DirScan<'_>) -> Self {
         Self { digest: scan.defaults.digest(), warnings: std::mem::take(&mut scan.warnings) }
     }
 }

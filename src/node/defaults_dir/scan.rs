@@ -20,7 +20,7 @@ const MAX_NAMES: usize = 2 * MAX_DEFAULTS;
 /// The marks of UTF-8, and of UTF-16 in both byte orders.
 const BYTE_ORDER_MARKS: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
 
-pub struct Scan<'a> {
+pub struct DirScan<'a> {
     config: &'a Config,
     mode: ScanMode,
     pub defaults: Defaults,
@@ -36,7 +36,7 @@ pub enum ScanMode {
     MetadataOnly,
 }
 
-impl<'a> Scan<'a> {
+impl<'a> DirScan<'a> {
     /// Fails only if `dir` itself cannot be read.
     pub fn run(dir: &Path, config: &'a Config, mode: ScanMode) -> io::Result<Self> {
         let mut scan = Self {

@@ -1,9 +1,9 @@
 //! A gossip key: the secret that the nodes of a cluster share to encrypt their connections.
 
-use super::primitives::Primitives;
 use crate::api::encoding::base64;
-use snow::params::HashChoice;
-use snow::resolvers::CryptoResolver;
+use snow::params::{CipherChoice, DHChoice, HashChoice};
+use snow::resolvers::{CryptoResolver, DefaultResolver};
+use snow::types::{Cipher, Dh, Hash, Random};
 use std::fmt;
 
 const KEY_BYTES: usize = 32;
@@ -63,6 +63,28 @@ impl Key {
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Key({})", self.fingerprint())
+    }
+}
+
+/// Gives `snow`, the Noise protocol library, the one algorithm of each kind that we use, whichever
+/// it asks for. Since the choice is constant, the linker can drop all the others.
+pub struct Primitives;
+
+impl CryptoResolver for Primitives {
+    fn resolve_rng(&self) -> Option<Box<dyn Random>> {
+        DefaultResolver.resolve_rng()
+    }
+
+    fn resolve_dh(&self, _: &DHChoice) -> Option<Box<dyn Dh>> {
+        DefaultResolver.resolve_dh(&DHChoice::Curve25519)
+    }
+
+    fn resolve_hash(&self, _: &HashChoice) -> Option<Box<dyn Hash>> {
+        DefaultResolver.resolve_hash(&HashChoice::Blake2s)
+    }
+
+    fn resolve_cipher(&self, _: &CipherChoice) -> Option<Box<dyn Cipher>> {
+        DefaultResolver.resolve_cipher(&CipherChoice::ChaChaPoly)
     }
 }
 

@@ -2,25 +2,27 @@
 //!
 //! Both come from files that are reloaded, so they can be rotated without a restart.
 
-mod file;
 mod parse;
 mod key;
-mod primitives;
 
-pub use file::SecretFile;
-pub use key::{Key, KeyRing};
+pub use key::{Key, KeyRing, Primitives};
 pub use parse::SecretKind;
-pub use primitives::Primitives;
 
 use crate::config::{Config, ConfigError, KeyMode};
-use std::path::Path;
+use crate::node::metrics::{Counter, Metrics};
+use crate::sys::limiter::Limiter;
+use crate::sys::sync::lock;
+use parse::{InvalidFile, MIN_TOKEN_BYTES, read_secrets};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
+
+const WARNINGS_A_MINUTE: u32 = 1;
 
 pub struct Secrets {
-    /// `GOSSIP_KEY_FILE`, if it is set.
     pub keys: Option<SecretFile>,
-    /// `API_TOKEN_FILE`, if it is set.
     pub tokens: Option<SecretFile>,
-    /// `API_READ_TOKEN_FILE`, if it is set. Then `tokens` is set too.
     pub read_tokens: Option<SecretFile>,
     key_mode: KeyMode,
 }
@@ -39,7 +41,22 @@ impl Secrets {
     }
 
     pub fn files(&self) -> impl Iterator<Item = &SecretFile> {
-        self.keys.iter().chain(&self.tokens).chain(&self.read_tokens)
+        self.keys.iter().chain(self.tokens()).chain(self.read_tokens())
+    }
+
+    /// `API_TOKEN_FILE`, if it is set.
+    pub fn tokens(&self) -> Option<&SecretFile> {
+        self.tokens.as_ref()
+    }
+
+    /// `API_READ_TOKEN_FILE`, if it is set. Then [`Self::tokens`] is set too.
+    pub fn read_tokens(&self) -> Option<&SecretFile> {
+        self.read_tokens.as_ref()
+    }
+
+    /// Whether `GOSSIP_KEY_FILE` is set.
+    pub fn has_keys(&self) -> bool {
+        self.keys.is_some()
     }
 
     /// The current keys, in the order of the file.
@@ -58,7 +75,7 @@ impl Secrets {
 
     /// Whether plain connections from peers are refused.
     pub fn requires_encryption(&self) -> bool {
-        self.keys.is_some() && self.key_mode == KeyMode::Require
+        self.has_keys() && self.key_mode == KeyMode::Require
     }
 
     /// The fingerprints of the current keys, in the order of the file.
@@ -69,4 +86,114 @@ impl Secrets {
 
 fn load_if_set(kind: SecretKind, path: Option<&Path>) -> Result<Option<SecretFile>, ConfigError> {
     path.map(|path| SecretFile::load(kind, path)).transpose()
+}
+
+/// A file with one secret per line. This node uses the first secret, and accepts all of them.
+pub struct SecretFile {
+    kind: SecretKind,
+    path: PathBuf,
+    /// The secrets of the last valid content. Never empty once loaded.
+    secrets: Mutex<Arc<Vec<String>>>,
+    /// Whether the last reload failed.
+    is_invalid: AtomicBool,
+    warnings: Limiter,
+}
+
+impl SecretFile {
+    pub fn load(kind: SecretKind, path: &Path) -> Result<Self, ConfigError> {
+        let file = Self {
+            kind,
+            path: path.to_owned(),
+            secrets: Mutex::default(),
+            is_invalid: AtomicBool::new(false),
+            warnings: Limiter::new(WARNINGS_A_MINUTE),
+        };
+
+        match file.try_reload() {
+            Ok(_) => Ok(file),
+            Err(reason) => Err(ConfigError::new(file.describe(&reason))),
+        }
+    }
+
+    /// The name of the setting that points to this file.
+    pub fn setting(&self) -> &'static str {
+        self.kind.setting()
+    }
+
+    pub fn is_invalid(&self) -> bool {
+        self.is_invalid.load(Relaxed)
+    }
+
+    /// The secrets, in the order of the file.
+    pub fn secrets(&self) -> Arc<Vec<String>> {
+        lock(&self.secrets).clone()
+    }
+
+    /// Reads the file again. Returns whether the secrets have changed. An invalid file is reported,
+    /// and leaves them as they were.
+    pub fn reload(&self, metrics: &Metrics) -> bool {
+        let result = self.try_reload();
+        self.is_invalid.store(result.is_err(), Relaxed);
+
+        match result {
+            Ok(has_changed) => {
+                if has_changed {
+                    log::info!("{} has changed and was reloaded", self.setting());
+                }
+                has_changed
+            }
+            Err(reason) => {
+                metrics.count(Counter::SecretFileFailures);
+                let problem = self.describe(&reason);
+                self.warnings.warn(format_args!("{problem}; what it said before is still used"));
+                false
+            }
+        }
+    }
+
+    /// Returns whether the secrets have changed.
+    fn try_reload(&self) -> Result<bool, InvalidFile> {
+        let contents = read_secrets(self.kind, &self.path)?;
+        if contents.secrets == *self.secrets() {
+            return Ok(false);
+        }
+
+        let setting = self.setting();
+        for line in contents.suspicious_lines {
+            log::warn!(
+                "{setting}: line {} {}; the whole line counts as one token",
+                line.number,
+                line.mistake
+            );
+        }
+
+        *lock(&self.secrets) = Arc::new(contents.secrets);
+        Ok(true)
+    }
+
+    /// The message for the user. It quotes the setting's value only if that is clearly a path:
+    /// somebody who fills the variable from a `secretKeyRef` has put the secret itself there.
+    fn describe(&self, reason: &InvalidFile) -> String {
+        let setting = self.setting();
+        let path = &self.path;
+        if is_clearly_a_path(path) {
+            return format!("{setting}={path:?} is invalid: {reason}");
+        }
+
+        format!(
+            "{setting} is invalid: {reason}; expected the path of a file, not the secret itself \
+             (the value is hidden in case it is one)"
+        )
+    }
+}
+
+fn is_clearly_a_path(path: &Path) -> bool {
+    let is_too_short_for_a_secret = path.as_os_str().len() < MIN_TOKEN_BYTES;
+    if path.is_absolute() && is_too_short_for_a_secret {
+        return true;
+    }
+
+    // Otherwise the file or one of its folders has to exist. The root, which has no file name, does
+    // not count, since a key in base64 may begin with a slash.
+    path.ancestors().any(|ancestor| ancestor.file_name().is_some() && ancestor.exists())
 }

@@ -27,12 +27,12 @@ const TEST_FILE: &str = ".tmp-probe";
 const UNKNOWN_FREE_BYTES: u64 = u64::MAX / 2;
 
 #[derive(Clone)]
-pub struct Folder {
+pub struct SnapshotFolder {
     /// The path of the snapshot, after following symbolic links.
     snapshot: PathBuf,
 }
 
-impl Folder {
+impl SnapshotFolder {
     pub fn of(snapshot_file: &Path) -> Self {
         let mut snapshot = snapshot_file.to_owned();
         for _ in 0..MAX_LINKS {
@@ -120,7 +120,7 @@ impl Folder {
     }
 }
 
-impl Volume for Folder {
+impl Volume for SnapshotFolder {
     fn open(&mut self, name: &str, offset: u64) -> io::Result<(Box<dyn Read>, FileId)> {
         let path = self.path(name);
         refuse_special_file(&path)?;
@@ -239,7 +239,7 @@ pub struct FileLock {
 
 impl FileLock {
     /// Takes the lock if it is free. Otherwise a thread waits for it, and then unparks the caller.
-    pub fn request(folder: &Folder) -> io::Result<Self> {
+    pub fn request(folder: &SnapshotFolder) -> io::Result<Self> {
         let path = &folder.path(LOCK_FILE);
         let file = match File::options().append(true).create(true).mode(0o644).open(path) {
             Ok(file) => file,
@@ -285,7 +285,7 @@ pub enum UnreadyMark {
 
 impl UnreadyMark {
     /// Looks for the mark at the start, and says what the files that were restored are worth.
-    pub fn find(folder: &mut Folder, has_restored: bool) -> (Self, Loaded) {
+    pub fn find(folder: &mut SnapshotFolder, has_restored: bool) -> (Self, Loaded) {
         match (has_restored, folder.identify(UNREADY_FILE).is_some()) {
             (true, false) => (Self::Needless, Loaded::Snapshot),
             (true, true) => (Self::Set, Loaded::UnreadySnapshot),
@@ -296,14 +296,14 @@ impl UnreadyMark {
 
     /// Call this before a save by a pod that is not ready. The save's own sync covers the mark, and
     /// if the volume fails, the save reports that.
-    pub fn set(&mut self, folder: &mut Folder) {
+    pub fn set(&mut self, folder: &mut SnapshotFolder) {
         if *self == Self::Pending && folder.create(UNREADY_FILE).is_ok() {
             *self = Self::Set;
         }
     }
 
     /// Call this after a save that a ready pod has begun.
-    pub fn clear(&mut self, folder: &mut Folder) {
+    pub fn clear(&mut self, folder: &mut SnapshotFolder) {
         if *self == Self::Set {
             let _ = folder.remove(UNREADY_FILE);
         }

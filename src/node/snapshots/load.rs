@@ -3,7 +3,7 @@
 //! The files are read into a store of their own, which the node adopts at the end. If the reading
 //! stalls, that store is freed, so that there is room for the map that a peer may send instead.
 
-use super::folder::Folder;
+use super::folder::SnapshotFolder;
 use crate::config::Config;
 use crate::core::disk::{FoundFiles, SaveInterval, restore};
 use crate::core::store::Store;
@@ -40,7 +40,7 @@ impl Loading {
 
     /// Reads the files into the node's store. Returns `None` if peers have filled that store first.
     /// The saver then keeps the files for the next start, should they have more.
-    pub fn finish(&self, node: &Node, folder: &mut Folder) -> Option<FoundFiles> {
+    pub fn finish(&self, node: &Node, folder: &mut SnapshotFolder) -> Option<FoundFiles> {
         while is_untouched(&node.store()) {
             if let Some(found) = self.read(node, folder) {
                 return Some(found);
@@ -53,7 +53,7 @@ impl Loading {
     }
 
     /// Returns `None` if the attempt was given up.
-    fn read(&self, node: &Node, folder: &mut Folder) -> Option<FoundFiles> {
+    fn read(&self, node: &Node, folder: &mut SnapshotFolder) -> Option<FoundFiles> {
         // The clock is read once. To a store that knew a later time, this one would precede its start.
         let now_ms = wall_ms();
         let id = node.store().node();

@@ -2,7 +2,7 @@
 //!
 //! The log comes last, so that whoever reads of a problem there also finds it in the list.
 
-use super::folder::Folder;
+use super::folder::SnapshotFolder;
 use crate::api::problems::ProblemKind;
 use crate::core::disk::{CURRENT, FoundFiles, Notice, Occasion, Rejection};
 use crate::node::metrics::Counter;
@@ -17,7 +17,7 @@ pub const NEVER_MS: u64 = u64::MAX;
 
 pub struct Reporter<'a> {
     node: &'a Node,
-    folder: Folder,
+    folder: SnapshotFolder,
     /// The name of the files that this pod writes, or has written last.
     own_name: &'static str,
     warnings: Limiter,
@@ -35,7 +35,7 @@ enum SetAside {
 }
 
 impl<'a> Reporter<'a> {
-    pub fn new(node: &'a Node, folder: Folder) -> Self {
+    pub fn new(node: &'a Node, folder: SnapshotFolder) -> Self {
         let warnings = Limiter::new(WARNINGS_A_MINUTE);
         Self { node, folder, own_name: CURRENT, warnings, set_aside: SetAside::Nothing }
     }

@@ -1,6 +1,6 @@
 //! The snapshot thread: loads the files once, and then saves whenever a save is due or requested.
 
-use super::folder::{FileLock, Folder, UnreadyMark};
+use super::folder::{FileLock, SnapshotFolder, UnreadyMark};
 use super::load::{Loading, save_interval};
 use super::report::Reporter;
 use crate::core::disk::{CURRENT, Notice, Occasion, SaveOutcome, Saver, SaverHost, VolumeLock};
@@ -25,7 +25,7 @@ const MAX_PACING: Duration = Duration::from_millis(150);
 pub struct SnapshotThread<'a> {
     node: &'a Node,
     requests: &'a Mutex<Requests>,
-    folder: Folder,
+    folder: SnapshotFolder,
     /// `None` while the lock file cannot even be opened.
     file_lock: Option<FileLock>,
     /// What the saver knows of the lock.
@@ -60,7 +60,7 @@ impl<'a> SnapshotThread<'a> {
         }
 
         // The lock comes before reading: once we hold it, the previous holder has finished writing.
-        let mut folder = Folder::of(path);
+        let mut folder = SnapshotFolder::of(path);
         let Opened { file_lock, lock, tested } = open_volume(&mut folder);
 
         let mut reporter = Reporter::new(node, folder.clone());
@@ -213,7 +213,7 @@ impl<'a> SnapshotThread<'a> {
 
 /// Asks for the lock. Its holder tidies the volume and tests that it is writable, so that a broken
 /// volume is reported while somebody is still reading the log.
-fn open_volume(folder: &mut Folder) -> Opened {
+fn open_volume(folder: &mut SnapshotFolder) -> Opened {
     let file_lock = match FileLock::request(folder) {
         Ok(file_lock) => file_lock,
         Err(error) => {

@@ -235,7 +235,7 @@ pub fn encode_name(name: &str, domain: &str) -> Option<Vec<u8>> {
     Some(encoded.to_ascii_lowercase())
 }
 
-struct Record<'a> {
+struct DnsRecord<'a> {
     name: Vec<u8>,
     kind: u16,
     data: &'a [u8],
@@ -243,13 +243,13 @@ struct Record<'a> {
     data_offset: usize,
 }
 
-fn read_record(message: &[u8], offset: usize) -> Option<Record<'_>> {
+fn read_record(message: &[u8], offset: usize) -> Option<DnsRecord<'_>> {
     let (name, name_end) = read_name(message, offset)?;
     let [kind, _class, _ttl_high, _ttl_low, length] = read_words(message, name_end)?;
 
     let data_offset = name_end + RECORD_FIELDS_BYTES;
     let data = message.get(data_offset..data_offset + usize::from(length))?;
-    Some(Record { name, kind, data, data_offset })
+    Some(DnsRecord { name, kind, data, data_offset })
 }
 
 /// Decompresses a name; also returns the offset after it.

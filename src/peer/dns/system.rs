@@ -44,11 +44,11 @@ pub struct SystemResolver {
     name: String,
     port: u16,
     platform: Arc<dyn Platform>,
-    call: Mutex<Call>,
+    call: Mutex<CallState>,
     call_ended: Condvar,
 }
 
-enum Call {
+enum CallState {
     Idle,
     Running,
     /// Still running, but a newer answer has come from the nameservers.
@@ -59,16 +59,16 @@ enum Call {
 
 impl SystemResolver {
     pub fn new(name: &str, port: u16, platform: Arc<dyn Platform>) -> Self {
-        let call = Mutex::new(Call::Idle);
+        let call = Mutex::new(CallState::Idle);
         Self { name: name.to_owned(), port, platform, call, call_ended: Condvar::new() }
     }
 
     /// Starts a call unless one is outstanding, and takes the answer if it comes in time.
     pub fn resolve(self: &Arc<Self>, timeout: Duration) -> Vec<SocketAddr> {
         let mut call = lock(&self.call);
-        let was_idle = matches!(*call, Call::Idle);
+        let was_idle = matches!(*call, CallState::Idle);
         if was_idle {
-            *call = Call::Running;
+            *call = CallState::Running;
         }
         drop(call);
 
@@ -87,20 +87,20 @@ impl SystemResolver {
         let addresses = self.platform.resolve(&self.name, self.port);
 
         let mut call = lock(&self.call);
-        let is_useful = matches!(*call, Call::Running) && !addresses.is_empty();
-        *call = if is_useful { Call::Done(addresses) } else { Call::Idle };
+        let is_useful = matches!(*call, CallState::Running) && !addresses.is_empty();
+        *call = if is_useful { CallState::Done(addresses) } else { CallState::Idle };
         self.call_ended.notify_one();
     }
 
     /// Takes the answer of the outstanding call; empty if there is none in time.
     pub fn take_answer(&self, timeout: Duration) -> Vec<SocketAddr> {
-        let is_running = |call: &mut _| matches!(call, Call::Running);
+        let is_running = |call: &mut _| matches!(call, CallState::Running);
         let waited = self.call_ended.wait_timeout_while(lock(&self.call), timeout, is_running);
         let (mut call, _) = waited.unwrap_or_else(PoisonError::into_inner);
-        let Call::Done(addresses) = &mut *call else { return Vec::new() };
+        let CallState::Done(addresses) = &mut *call else { return Vec::new() };
 
         let addresses = std::mem::take(addresses);
-        *call = Call::Idle;
+        *call = CallState::Idle;
         addresses
     }
 
@@ -108,8 +108,8 @@ impl SystemResolver {
     pub fn abandon(&self) {
         let mut call = lock(&self.call);
         *call = match *call {
-            Call::Running | Call::Abandoned => Call::Abandoned,
-            Call::Idle | Call::Done(_) => Call::Idle,
+            CallState::Running | CallState::Abandoned => CallState::Abandoned,
+            CallState::Idle | CallState::Done(_) => CallState::Idle,
         };
     }
 }

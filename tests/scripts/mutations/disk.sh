@@ -30,8 +30,8 @@ journal "a newer one passes for an older one" disk/file_pair.rs '&& history.prec
 journal "a crash hides that damage was found" disk/saver/inventory.rs 'volume.create(UNTOLD_DAMAGE)?;' ''
 journal "a follower waits for ever" disk/saver/follower.rs 'overdue_at_look_ms >= patience_ms ||' ''
 journal "a follower believes what is not synced" disk/saver/follower.rs 'if_found(volume.sync(&journal))?;' ''
-journal "files with unmerged changes are replaced" disk/saver/inventory.rs 'Some(example) => Finding::Unmerged { example, writer: pair.writer() },' \
-    'Some(_) => Finding::Known(pair),'
+journal "files with unmerged changes are replaced" disk/saver/inventory.rs 'Some(example) => FileFinding::Unmerged { example, writer: pair.writer() },' \
+    'Some(_) => FileFinding::Known(pair),'
 journal "files are removed though they have grown" disk/saver/inventory.rs 'if !files.is_unchanged(volume) {' 'if false {'
 journal "a garbled journal passes for a torn write" disk/journal.rs 'if is_garbled(&line)' 'if false'
 journal "an aside journal without its snapshot is overlooked" disk/restore.rs 'if !is_current_rejected &&' 'if false &&'

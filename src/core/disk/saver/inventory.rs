@@ -39,7 +39,7 @@ pub(super) struct Inventory {
 }
 
 /// What the files of one name hold.
-pub(super) enum Finding {
+pub(super) enum FileFinding {
     NoFiles,
     /// Nothing that this pod lacks.
     Known(FilePair),
@@ -53,7 +53,7 @@ pub(super) enum Finding {
 
 /// Where a new snapshot would go.
 #[derive(Clone, Copy)]
-pub(super) struct Place {
+pub(super) struct SavePlace {
     pub name: &'static str,
     /// The files that it would replace, unless they are this pod's own.
     pub files: Option<FilePair>,
@@ -78,10 +78,10 @@ impl Inventory {
     pub fn new(cluster: &str, found: FoundFiles, at_ms: u64) -> Self {
         let read = found.read.into_iter().map(|pair| {
             let snapshot = Some(pair.snapshot());
-            Examined { name: pair.name(), finding: Finding::Known(pair), snapshot, at_ms }
+            Examined { name: pair.name(), finding: FileFinding::Known(pair), snapshot, at_ms }
         });
         let rejected = found.rejected.into_iter().map(|Rejected { name, snapshot, why }| {
-            Examined { name, finding: Finding::Unusable(why), snapshot, at_ms }
+            Examined { name, finding: FileFinding::Unusable(why), snapshot, at_ms }
         });
 
         Self {
@@ -97,7 +97,7 @@ impl Inventory {
         name: &'static str,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
-    ) -> &Finding {
+    ) -> &FileFinding {
         let snapshot = volume.identify(name);
         let earlier = self.take(name).filter(|earlier| earlier.snapshot == snapshot);
 
@@ -113,7 +113,7 @@ impl Inventory {
     /// Forgets files that were moved away, and returns why they had to be kept.
     fn forget(&mut self, name: &str) -> Rejection {
         match self.take(name) {
-            Some(Examined { finding: Finding::Unusable(why), .. }) => why,
+            Some(Examined { finding: FileFinding::Unusable(why), .. }) => why,
             _ => Rejection::Unmerged,
         }
     }
@@ -129,11 +129,11 @@ impl Inventory {
         name: &'static str,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
-    ) -> Option<Place> {
+    ) -> Option<SavePlace> {
         match self.examine(name, volume, host) {
-            Finding::NoFiles => Some(Place { name, files: None }),
-            Finding::Known(files) => Some(Place { name, files: Some(*files) }),
-            Finding::Unmerged { .. } | Finding::Unusable(_) => None,
+            FileFinding::NoFiles => Some(SavePlace { name, files: None }),
+            FileFinding::Known(files) => Some(SavePlace { name, files: Some(*files) }),
+            FileFinding::Unmerged { .. } | FileFinding::Unusable(_) => None,
         }
     }
 
@@ -147,7 +147,7 @@ impl Inventory {
         if free_aside_name(volume).is_none() {
             let is_of_other_cluster = |name: &&'static str| {
                 let finding = self.examine(name, volume, host);
-                matches!(finding, Finding::Unusable(Rejection::OtherCluster))
+                matches!(finding, FileFinding::Unusable(Rejection::OtherCluster))
             };
             if let Some(name) = ASIDE.into_iter().rfind(is_of_other_cluster) {
                 remove_files(volume, name)?;
@@ -203,8 +203,8 @@ impl Inventory {
             }
 
             match self.examine(name, volume, host) {
-                Finding::Known(files) => superfluous.push(*files),
-                Finding::Unusable(why) if !why.is_worth_retrying() => {
+                FileFinding::Known(files) => superfluous.push(*files),
+                FileFinding::Unusable(why) if !why.is_worth_retrying() => {
                     self.reject_both(name, volume, host)?;
                 }
                 _ => {}
@@ -267,7 +267,7 @@ impl Inventory {
 
 struct Examined {
     name: &'static str,
-    finding: Finding,
+    finding: FileFinding,
     snapshot: Option<FileId>,
     at_ms: u64,
 }
@@ -277,24 +277,24 @@ impl Examined {
     fn update(self, volume: &mut dyn Volume, host: &mut dyn SaverHost) -> Option<Self> {
         let is_recent = host.uptime_ms() < self.at_ms + EXAMINE_AGAIN_MS;
         match self.finding {
-            Finding::NoFiles => None,
-            Finding::Known(pair) => {
+            FileFinding::NoFiles => None,
+            FileFinding::Known(pair) => {
                 let mut lack = Lack::default();
                 let pair =
                     pair.read_on(volume, &mut only_records(|record| lack.compare(record, host)))?;
                 let lacks_nothing = lack.newer.or(lack.absent).is_none();
-                lacks_nothing.then_some(Self { finding: Finding::Known(pair), ..self })
+                lacks_nothing.then_some(Self { finding: FileFinding::Known(pair), ..self })
             }
-            Finding::Unmerged { example, .. } => {
+            FileFinding::Unmerged { example, .. } => {
                 let has_arrived = host.ask(|store, _| {
                     store.with_hash(example.hash).any(|entry| entry.version >= example.version)
                 });
                 (is_recent && !has_arrived).then_some(self)
             }
-            Finding::Unusable(Rejection::LoneJournal) => {
+            FileFinding::Unusable(Rejection::LoneJournal) => {
                 volume.may_exist(&journal_of(self.name)).then_some(self)
             }
-            Finding::Unusable(_) => is_recent.then_some(self),
+            FileFinding::Unusable(_) => is_recent.then_some(self),
         }
     }
 }
@@ -304,7 +304,7 @@ fn read_whole(
     cluster: &str,
     volume: &mut dyn Volume,
     host: &mut dyn SaverHost,
-) -> Finding {
+) -> FileFinding {
     let seen = host.ask(|store, _| store.seen_including_self());
 
     let mut lack = Lack::default();
@@ -316,14 +316,14 @@ fn read_whole(
     );
     let (pair, history) = match read {
         Ok(Some(files)) => files,
-        Ok(None) => return Finding::NoFiles,
-        Err(rejection) => return Finding::Unusable(rejection),
+        Ok(None) => return FileFinding::NoFiles,
+        Err(rejection) => return FileFinding::Unusable(rejection),
     };
 
     let had = history.had_by(&seen);
     match lack.newer.or(lack.absent.filter(|newest| !had.covers(newest.version))) {
-        Some(example) => Finding::Unmerged { example, writer: pair.writer() },
-        None => Finding::Known(pair),
+        Some(example) => FileFinding::Unmerged { example, writer: pair.writer() },
+        None => FileFinding::Known(pair),
     }
 }
 

@@ -24,7 +24,7 @@ use super::restore::FoundFiles;
 use super::volume::{CURRENT, PLACES, Volume, is_overtaken};
 use crate::core::store::{Duty, SaveInterval, Store};
 use follower::{Follower, PATIENCE_MS, Sight};
-use inventory::{Finding, Inventory, Place};
+use inventory::{FileFinding, Inventory, SavePlace};
 use own_files::OwnFiles;
 use schedule::Schedule;
 use std::io;
@@ -205,8 +205,8 @@ impl Saver {
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
         occasion: Occasion,
-    ) -> io::Result<ControlFlow<SaveOutcome, Place>> {
-        let own = self.own.as_ref().map(|own| Place { name: own.pair().name(), files: None });
+    ) -> io::Result<ControlFlow<SaveOutcome, SavePlace>> {
+        let own = self.own.as_ref().map(|own| SavePlace { name: own.pair().name(), files: None });
         let has_current = own.is_some_and(|own| own.name == CURRENT);
 
         if !has_current {
@@ -264,18 +264,18 @@ impl Saver {
         let has_patience = host.ask(|store, _| store.unsaved.overdue_ms()) < PATIENCE_MS;
         let may_wait = has_patience && host.uptime_ms() < *since_ms + TAKE_OVER_MS;
         match self.inventory.examine(CURRENT, volume, host) {
-            Finding::Unmerged { .. } if may_wait => {
+            FileFinding::Unmerged { .. } if may_wait => {
                 self.schedule.look_again_shortly(host.uptime_ms());
                 let outcome =
                     if is_in_no_hurry { SaveOutcome::LeftToAnother } else { SaveOutcome::Awaited };
                 return Ok(Break(outcome));
             }
-            Finding::Unmerged { .. } => self.inventory.set_aside(volume, host)?,
-            Finding::Unusable(why) if why.is_worth_retrying() => {
+            FileFinding::Unmerged { .. } => self.inventory.set_aside(volume, host)?,
+            FileFinding::Unusable(why) if why.is_worth_retrying() => {
                 self.inventory.set_aside(volume, host)?
             }
-            Finding::Unusable(_) => self.inventory.reject_both(CURRENT, volume, host)?,
-            Finding::NoFiles | Finding::Known(_) => {}
+            FileFinding::Unusable(_) => self.inventory.reject_both(CURRENT, volume, host)?,
+            FileFinding::NoFiles | FileFinding::Known(_) => {}
         }
         Ok(Continue(()))
     }
@@ -293,15 +293,15 @@ impl Saver {
 
         let name = own.pair().name();
         let is_by_pod = match self.inventory.examine(name, volume, host) {
-            Finding::Known(found) => {
+            FileFinding::Known(found) => {
                 if own.accept_if_same(*found) {
                     return Ok(());
                 }
                 found.writer() != own.pair().writer()
             }
-            Finding::Unmerged { writer, .. } => *writer != own.pair().writer(),
-            Finding::NoFiles => name != CURRENT,
-            Finding::Unusable(_) => false,
+            FileFinding::Unmerged { writer, .. } => *writer != own.pair().writer(),
+            FileFinding::NoFiles => name != CURRENT,
+            FileFinding::Unusable(_) => false,
         };
 
         self.own = None;

@@ -25,14 +25,14 @@ pub(super) struct Schedule {
     /// When the last save began.
     saved_at_ms: u64,
     /// Set from a failure until a new snapshot has been written.
-    retry: Option<Retry>,
+    retry: Option<SnapshotRetry>,
     /// When to look at the files again, even if nothing changes.
     look_again_ms: Option<u64>,
 }
 
 /// The next attempt at a snapshot after a failure.
 #[derive(Clone, Copy)]
-struct Retry {
+struct SnapshotRetry {
     at_ms: u64,
     /// Each failure in a row doubles this pause.
     pause_ms: u64,
@@ -133,7 +133,8 @@ impl Schedule {
             Ok(SaveOutcome::Written) => self.retry = None,
             Ok(SaveOutcome::AppendedMeanwhile) => {}
             Ok(SaveOutcome::AppendedInstead(_)) => {
-                self.retry = Some(Retry { appends_meanwhile: true, ..self.next_retry(ended_ms) });
+                self.retry =
+                    Some(SnapshotRetry { appends_meanwhile: true, ..self.next_retry(ended_ms) });
             }
             Err(_) => self.record_failure(ended_ms),
         }
@@ -146,11 +147,11 @@ impl Schedule {
         self.retry = Some(self.next_retry(now_ms));
     }
 
-    fn next_retry(&self, now_ms: u64) -> Retry {
+    fn next_retry(&self, now_ms: u64) -> SnapshotRetry {
         let pause_ms = match self.retry {
             None => self.soon_ms,
             Some(previous) => self.interval_ms.min(2 * previous.pause_ms),
         };
-        Retry { at_ms: now_ms + pause_ms, pause_ms, appends_meanwhile: false }
+        SnapshotRetry { at_ms: now_ms + pause_ms, pause_ms, appends_meanwhile: false }
     }
 }

@@ -4,7 +4,7 @@
 //! size of the map, even while a new snapshot is being written beside the old one.
 
 use super::host::{Occasion, SaveOutcome, SaverHost};
-use super::inventory::{Inventory, Notice, Place};
+use super::inventory::{Inventory, Notice, SavePlace};
 use super::own_files::{OpenSnapshot, OwnFiles};
 use super::schedule::Schedule;
 use crate::core::disk::file_pair::{FilePair, Flaw};
@@ -57,32 +57,32 @@ impl<'a> FileWriter<'a> {
     }
 
     /// Saves the changes to this place. Its files are the own ones afterwards, unless that fails.
-    pub fn write(&mut self, place: Place, occasion: Occasion) -> io::Result<SaveOutcome> {
-        let mut backlog = Backlog::take(self.host);
+    pub fn write(&mut self, place: SavePlace, occasion: Occasion) -> io::Result<SaveOutcome> {
+        let mut changes = UnsavedChanges::take(self.host);
 
         let Some(files) = self.own.as_ref().map(OwnFiles::pair) else {
             // The store may hold changes that it did not mark while it followed.
             self.host.with_store(&mut |store, _| store.unsaved.note_change(Urgency::Soon));
-            self.rewrite(place, Pace::InOneGo)?;
+            self.rewrite(place, RewritePace::InOneGo)?;
             return Ok(SaveOutcome::Written);
         };
 
         if self.schedule.is_snapshot_put_off(self.host.uptime_ms()) && occasion == Occasion::Running
         {
-            // If the backlog needs a snapshot, the retry will see to that.
+            // If the changes need a snapshot, the retry will see to that.
             self.append_any_changes()?;
             return Ok(SaveOutcome::AppendedMeanwhile);
         }
-        backlog.needs_snapshot |= place.name != files.name() || self.schedule.has_failed();
+        changes.needs_snapshot |= place.name != files.name() || self.schedule.has_failed();
 
         let must_empty_journal = occasion == Occasion::Exit && !files.journal_end().is_empty();
-        if !backlog.has_changes && !backlog.needs_snapshot && !must_empty_journal {
+        if !changes.has_any && !changes.needs_snapshot && !must_empty_journal {
             return Ok(SaveOutcome::NothingToWrite);
         }
 
         let method = match occasion {
-            Occasion::Running => backlog.method(&files, self.volume.free_bytes()),
-            Occasion::Exit => SaveMethod::Rewrite(Pace::InOneGo),
+            Occasion::Running => changes.method(&files, self.volume.free_bytes()),
+            Occasion::Exit => SaveMethod::Rewrite(RewritePace::InOneGo),
         };
         match method {
             SaveMethod::Append => self.append(None).map(|()| SaveOutcome::Written),
@@ -126,11 +126,11 @@ impl<'a> FileWriter<'a> {
     /// The new snapshot is written under a temporary name, synced, and then renamed. Only after that
     /// are the files removed whose contents it has taken over. If it cannot be written, the old files
     /// and the marks of the unsaved entries are as before.
-    fn rewrite(&mut self, place: Place, pace: Pace) -> io::Result<()> {
+    fn rewrite(&mut self, place: SavePlace, pace: RewritePace) -> io::Result<()> {
         // The snapshot begins after this, so it will hold all entries that are unsaved now.
         let taken = match pace {
-            Pace::InOneGo => self.host.take_all(),
-            Pace::InBackground => {
+            RewritePace::InOneGo => self.host.take_all(),
+            RewritePace::InBackground => {
                 self.append(None)?;
                 UnsavedCursor::default()
             }
@@ -214,7 +214,12 @@ impl<'a> FileWriter<'a> {
     }
 
     /// Writes the whole store into a file with this name, and syncs the file.
-    fn write_snapshot(&mut self, name: &str, place: Place, pace: Pace) -> io::Result<OwnFiles> {
+    fn write_snapshot(
+        &mut self,
+        name: &str,
+        place: SavePlace,
+        pace: RewritePace,
+    ) -> io::Result<OwnFiles> {
         if_found(self.volume.remove(name))?;
         let file = self.volume.create(name)?;
         let recovery = self.host.recovery();
@@ -237,7 +242,7 @@ impl<'a> FileWriter<'a> {
         &mut self,
         writer: &mut SnapshotWriter,
         file: &mut BufWriter<Box<dyn WrittenFile>>,
-        pace: Pace,
+        pace: RewritePace,
     ) -> io::Result<()> {
         let mut burst_bytes = 0;
         loop {
@@ -254,14 +259,12 @@ impl<'a> FileWriter<'a> {
             if !has_more {
                 return Ok(());
             }
-            if pace == Pace::InOneGo {
+            if pace == RewritePace::InOneGo {
                 continue;
             }
 
-            let is_journal_due = self
-                .schedule
-                .append_due_ms(urgency)
-                .is_some_and(|due_ms| due_ms <= self.host.uptime_ms());
+            let due_ms = self.schedule.append_due_ms(urgency);
+            let is_journal_due = due_ms.is_some_and(|due_ms| due_ms <= self.host.uptime_ms());
             if is_journal_due {
                 let snapshot = OpenSnapshot { writer, file };
                 self.append(Some(snapshot))?;
@@ -282,12 +285,12 @@ enum SaveMethod {
     /// They are appended to the journal.
     Append,
     /// A new snapshot replaces the old one and its journal.
-    Rewrite(Pace),
+    Rewrite(RewritePace),
 }
 
 /// How a new snapshot is written.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Pace {
+enum RewritePace {
     /// Without pauses, and nothing else meanwhile.
     InOneGo,
     /// With pauses. That takes a while, so the journal is kept up before and meanwhile.
@@ -296,8 +299,8 @@ enum Pace {
 
 /// The state of the store at the beginning of a save.
 #[derive(Default)]
-struct Backlog {
-    has_changes: bool,
+struct UnsavedChanges {
+    has_any: bool,
     /// Whether an append is not enough. The journal has no record for an entry that the store has
     /// dropped without a tombstone, and a restore would bring that entry back.
     needs_snapshot: bool,
@@ -309,20 +312,20 @@ struct Backlog {
     store_bytes: u64,
 }
 
-impl Backlog {
+impl UnsavedChanges {
     /// Measures the store, and clears the store's note of a lost entry.
     fn take(host: &mut dyn SaverHost) -> Self {
-        let mut backlog = Self::default();
+        let mut changes = Self::default();
         host.with_store(&mut |store, _| {
-            backlog = Self {
-                has_changes: store.urgency() > Urgency::Never,
+            changes = Self {
+                has_any: store.urgency() > Urgency::Never,
                 needs_snapshot: store.unsaved.take_lost_entry(),
                 changed_bytes: store.unsaved.bytes,
                 snapshot_bytes: store.disk_bytes(),
                 store_bytes: store.bytes(),
             };
         });
-        backlog
+        changes
     }
 
     /// How a running node best brings these files up to date.
@@ -335,7 +338,7 @@ impl Backlog {
         let next_snapshot_bytes = self.snapshot_bytes.max(files.snapshot().bytes + journal_bytes);
         let needed_bytes = self.changed_bytes + next_snapshot_bytes + OVERHEAD_BYTES;
         let Some(spare_bytes) = free_bytes.checked_sub(needed_bytes) else {
-            return SaveMethod::Rewrite(Pace::InOneGo);
+            return SaveMethod::Rewrite(RewritePace::InOneGo);
         };
 
         if journal_bytes <= self.max_journal_bytes(files.snapshot().bytes) && !self.needs_snapshot {
@@ -346,9 +349,9 @@ impl Backlog {
         let is_mostly_saved = 2 * self.changed_bytes < self.snapshot_bytes;
         let has_room_for_more_changes = spare_bytes > self.snapshot_bytes;
         if is_large && is_mostly_saved && has_room_for_more_changes {
-            SaveMethod::Rewrite(Pace::InBackground)
+            SaveMethod::Rewrite(RewritePace::InBackground)
         } else {
-            SaveMethod::Rewrite(Pace::InOneGo)
+            SaveMethod::Rewrite(RewritePace::InOneGo)
         }
     }
 

@@ -1,17 +1,82 @@
-//! A counting semaphore. It bounds how many threads do something at a time or, with a permit for
-//! each byte, how much memory they hold.
+//! What threads coordinate with: locking that ignores poisoning, a queue and a semaphore.
 
-use super::mutex::lock;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::thread::Thread;
 use std::time::Duration;
 
+/// Locks a mutex even if a thread has panicked while holding it. The panic has been logged, and it
+/// is better to keep serving.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A queue of events that any thread may add to or empty, and for which one thread waits.
+///
+/// `std::sync::mpsc` would spin and yield under contention.
+pub struct EventQueue<T> {
+    queue: Mutex<PendingEvents<T>>,
+    /// Unknown until it first waits.
+    waiter: OnceLock<Thread>,
+}
+
+struct PendingEvents<T> {
+    events: Vec<T>,
+    /// Stays set if another thread takes the event that has woken the waiter.
+    is_woken: bool,
+}
+
+impl<T> EventQueue<T> {
+    pub const fn new() -> Self {
+        let queue = PendingEvents { events: Vec::new(), is_woken: false };
+        Self { queue: Mutex::new(queue), waiter: OnceLock::new() }
+    }
+
+    /// Adds an event, and wakes the waiter.
+    pub fn push(&self, event: T) {
+        let mut queue = lock(&self.queue);
+        queue.events.push(event);
+        queue.is_woken = true;
+        drop(queue);
+
+        // Unlike a condition variable, unparking needs no system call while the waiter is awake.
+        if let Some(waiter) = self.waiter.get() {
+            waiter.unpark();
+        }
+    }
+
+    /// Adds an event that can wait until the queue is emptied for another reason.
+    pub fn push_without_waking(&self, event: T) {
+        lock(&self.queue).events.push(event);
+    }
+
+    pub fn take(&self) -> Vec<T> {
+        std::mem::take(&mut lock(&self.queue).events)
+    }
+
+    /// Waits up to `timeout` for an event. May return early.
+    pub fn wait(&self, timeout: Duration) {
+        self.waiter.get_or_init(std::thread::current);
+
+        let queue = lock(&self.queue);
+        let is_quiet = queue.events.is_empty() && !queue.is_woken;
+        drop(queue);
+        if is_quiet {
+            std::thread::park_timeout(timeout);
+        }
+        lock(&self.queue).is_woken = false;
+    }
+}
+
+/// A counting semaphore. It bounds how many threads do something at a time or, with a permit for
+/// each byte, how much memory they hold.
+///
 /// Clones share the same permits.
 #[derive(Clone)]
 pub struct Semaphore {
-    shared: Arc<Shared>,
+    shared: Arc<Permits>,
 }
 
-struct Shared {
+struct Permits {
     total: usize,
     counts: Mutex<Counts>,
     permits_released: Condvar,
@@ -24,14 +89,14 @@ struct Counts {
 
 /// One or more permits, released on drop.
 pub struct Permit {
-    shared: Arc<Shared>,
+    shared: Arc<Permits>,
     count: usize,
 }
 
 impl Semaphore {
     pub fn new(total: usize) -> Self {
         let counts = Mutex::new(Counts { free_permits: total, waiting_threads: 0 });
-        Self { shared: Arc::new(Shared { total, counts, permits_released: Condvar::new() }) }
+        Self { shared: Arc::new(Permits { total, counts, permits_released: Condvar::new() }) }
     }
 
     /// Takes `count` permits, waiting up to `timeout` for them. A count above the total takes all.
