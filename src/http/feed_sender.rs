@@ -6,9 +6,9 @@
 use crate::api::feed::{Feed, FeedStep, KEEP_ALIVE_COMMENT};
 use crate::api::{NeedsMemory, Position, Response};
 use crate::core::store::Scope;
-use crate::http::connection::{Connection, Unsent};
+use crate::http::connection::{HttpConnection, Unsent};
 use crate::http::pause::Pause;
-use crate::http::watch::{Found, Watch, Watched};
+use crate::http::watch::{LastRead, Watch, Watched};
 use crate::node::memory::NoMemory;
 use crate::node::{Counter, Node, wall_ms};
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
@@ -63,7 +63,7 @@ impl FeedSender {
     /// Begins a feed, or returns the response that refuses it.
     pub fn begin(
         node: &Node,
-        connection: &mut Connection,
+        connection: &mut HttpConnection,
         scope: &Scope,
         resume_from: Option<Position>,
         heartbeat_ms: u64,
@@ -100,7 +100,7 @@ impl FeedSender {
     }
 
     /// Sends what fits into one write. Returns `None` once the feed has ended.
-    pub fn run(&mut self, node: &Node, connection: &mut Connection) -> Option<Pause> {
+    pub fn run(&mut self, node: &Node, connection: &mut HttpConnection) -> Option<Pause> {
         match self.send_next(node, connection) {
             Ok(()) if self.state == SenderState::Watching => return Some(Pause::Watch),
             Ok(()) => return Some(Pause::Others),
@@ -121,7 +121,7 @@ impl FeedSender {
         None
     }
 
-    fn send_next(&mut self, node: &Node, connection: &mut Connection) -> Result<(), Stop> {
+    fn send_next(&mut self, node: &Node, connection: &mut HttpConnection) -> Result<(), Stop> {
         if connection.has_unsent() {
             self.send(node, connection)?;
         }
@@ -154,7 +154,7 @@ impl FeedSender {
         let interval = INTERVAL_PER_FEED * node.memory.feed_count().max(1) as u32;
         let burst_end = now + interval * BURST_WRITES;
         if self.paced_until > burst_end && node.store().changes.has_headroom(seen) {
-            self.watch.note_found(Found::Collecting, seen);
+            self.watch.note_read(LastRead::Collecting, seen);
             self.watch.set_until(now + (self.paced_until - burst_end));
             return Err(Stop::Paused(Pause::Watch));
         }
@@ -211,15 +211,16 @@ impl FeedSender {
             }
             Ok(FeedStep::UpToDate { .. }) if node.lifecycle().is_draining() => SenderState::Ended,
             Ok(FeedStep::UpToDate { seen }) => {
-                let found = if self.feed.is_some() { Found::Current } else { Found::Starting };
-                self.watch.note_found(found, seen);
+                let found =
+                    if self.feed.is_some() { LastRead::Current } else { LastRead::Starting };
+                self.watch.note_read(found, seen);
                 self.watch.set_until(self.sent_at + self.heartbeat);
                 SenderState::Watching
             }
         }
     }
 
-    fn send(&mut self, node: &Node, connection: &mut Connection) -> Result<(), Stop> {
+    fn send(&mut self, node: &Node, connection: &mut HttpConnection) -> Result<(), Stop> {
         let unsent = match connection.send_events() {
             Ok(()) => return Ok(()),
             Err(Unsent::ClientLeft) => return Err(Stop::Ended),
@@ -243,7 +244,7 @@ impl FeedSender {
 impl From<NoMemory> for Stop {
     fn from(no_memory: NoMemory) -> Self {
         match no_memory {
-            NoMemory::Queued => Self::Paused(Pause::Queue),
+            NoMemory::InQueue => Self::Paused(Pause::Queue),
             NoMemory::TimedOut => Self::TooSlow,
         }
     }

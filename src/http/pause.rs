@@ -1,7 +1,7 @@
 //! How a call says that it cannot go on, since no worker may wait for a client.
 
 use crate::api::Response;
-use crate::node::memory::{NoMemory, Queued};
+use crate::node::memory::{InQueue, NoMemory};
 
 /// What a call waits for. Repeating it too early does no harm.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -27,8 +27,8 @@ pub enum Interrupt {
     Refused(Response),
 }
 
-impl From<Queued> for Pause {
-    fn from(_: Queued) -> Self {
+impl From<InQueue> for Pause {
+    fn from(_: InQueue) -> Self {
         Self::Queue
     }
 }
@@ -49,7 +49,7 @@ impl From<NoMemory> for Interrupt {
     fn from(no_memory: NoMemory) -> Self {
         let reason = "too many responses are being written: try again later";
         match no_memory {
-            NoMemory::Queued => Self::Paused(Pause::Queue),
+            NoMemory::InQueue => Self::Paused(Pause::Queue),
             NoMemory::TimedOut => Self::Refused(Response::problem(503, reason)),
         }
     }

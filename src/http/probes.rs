@@ -6,7 +6,7 @@
 //! and short: each carries one request, and a new one displaces the oldest.
 
 use crate::api::{self, Head, Operation, Response, TextFormat};
-use crate::http::connection::{Connection, Transport};
+use crate::http::connection::{HttpConnection, Transport};
 use crate::http::pause::{Interrupt, Pause};
 use crate::http::reports;
 use crate::node::Node;
@@ -41,7 +41,7 @@ pub struct ProbeListener {
 }
 
 struct Client {
-    connection: Connection,
+    connection: HttpConnection,
     accepted_at: Instant,
 }
 
@@ -60,7 +60,7 @@ pub fn serve(node: &Node, listeners: &[ProbeListener]) {
             }
 
             let connection =
-                Connection::new(socket, listener.transport, &requests, &node.memory.responses);
+                HttpConnection::new(socket, listener.transport, &requests, &node.memory.responses);
             clients.push_back(Client { connection, accepted_at: Instant::now() });
         }
 

@@ -9,17 +9,17 @@ use crate::api::{
     self, ETag, Listing, NeedsMemory, Position, Preconditions, PrefixQuery, Representation,
     Response, SizeLimits, TextFormat, flags,
 };
-use crate::http::connection::Connection;
+use crate::http::connection::HttpConnection;
 use crate::http::pause::{Interrupt, Pause};
-use crate::http::request::Waiting;
-use crate::http::watch::{Found, Watch, Watched};
+use crate::http::request::RequestWait;
+use crate::http::watch::{LastRead, Watch, Watched};
 use crate::node::{LockedStore, Node, wall_ms};
 
 /// Carries out one read.
-pub struct Reader<'a> {
+pub struct ReadHandler<'a> {
     node: &'a Node,
-    connection: &'a mut Connection,
-    waiting: &'a mut Waiting,
+    connection: &'a mut HttpConnection,
+    wait: &'a mut RequestWait,
     /// How many changes the store had counted when a blocking query read it. The wait begins at
     /// this count, and so misses no change.
     changes: u64,
@@ -32,13 +32,31 @@ struct Blocking<'a> {
     wait_ms: u64,
 }
 
-/// Reads the store under one lock. The inner error asks for another try, with that much memory.
-type ReadOnce<'a, 'r> =
-    &'a dyn Fn(&mut Reader<'r>) -> Result<Result<Response, NeedsMemory>, Interrupt>;
+/// Reads the store under one lock.
+type ReadOnce<'a, 'r> = &'a dyn Fn(&mut ReadHandler<'r>) -> Result<Response, ReadAgain>;
 
-impl<'r> Reader<'r> {
-    pub fn new(node: &'r Node, connection: &'r mut Connection, waiting: &'r mut Waiting) -> Self {
-        Self { node, connection, waiting, changes: 0 }
+/// Why a read has to unlock the store and begin again.
+enum ReadAgain {
+    WithMemory {
+        bytes: usize,
+    },
+    /// The keys are not sorted yet. Each try sorts a part of them.
+    WhenSorted,
+}
+
+impl From<NeedsMemory> for ReadAgain {
+    fn from(NeedsMemory { bytes }: NeedsMemory) -> Self {
+        Self::WithMemory { bytes }
+    }
+}
+
+impl<'r> ReadHandler<'r> {
+    pub fn new(
+        node: &'r Node,
+        connection: &'r mut HttpConnection,
+        wait: &'r mut RequestWait,
+    ) -> Self {
+        Self { node, connection, wait, changes: 0 }
     }
 
     /// Reads one key or several. `labels` are the media types that the client accepts for a value,
@@ -64,7 +82,7 @@ impl<'r> Reader<'r> {
             let StoreForKeys { mut store, may_lack_key } = lock_for_keys(node, keys);
             reader.note_changes_if_blocking(&mut store, wait_ms);
             if may_lack_key {
-                return Ok(Ok(Response::starting()));
+                return Ok(Response::starting());
             }
 
             let allocate =
@@ -73,8 +91,8 @@ impl<'r> Reader<'r> {
             let result =
                 api::get(&store, keys, representation, preconditions, &names, allocate, wall_ms());
             match result {
-                Err(NeedsMemory { bytes }) if bytes > max_bytes => Err(too_large(bytes, max_bytes)),
-                _ => Ok(result),
+                Err(NeedsMemory { bytes }) if bytes > max_bytes => Ok(too_large(bytes, max_bytes)),
+                _ => Ok(result?),
             }
         })?;
 
@@ -101,11 +119,11 @@ impl<'r> Reader<'r> {
             let mut store = lock_in_order(node)?;
             reader.note_changes_if_blocking(&mut store, wait_ms);
             if hides_keys {
-                return Ok(Ok(Response::starting()));
+                return Ok(Response::starting());
             }
 
             let allocate = &mut |bytes| reader.try_allocate(bytes);
-            Ok(api::list(store.in_order(), listing, format, preconditions, allocate, wall_ms()))
+            Ok(api::list(store.in_order(), listing, format, preconditions, allocate, wall_ms())?)
         })
     }
 
@@ -129,9 +147,9 @@ impl<'r> Reader<'r> {
         query: &PrefixQuery,
         preconditions: &Preconditions,
         is_blocking: bool,
-    ) -> Result<Result<Response, NeedsMemory>, Interrupt> {
+    ) -> Result<Response, ReadAgain> {
         let node = self.node;
-        let current_up_to = self.waiting.watch.as_deref().and_then(Watch::current_up_to);
+        let current_up_to = self.wait.watch.as_deref().and_then(Watch::current_up_to);
         let limits = SizeLimits {
             page_bytes: MAX_PAGE_BYTES.min(node.config.max_response_bytes() / 2),
             response_bytes: node.memory.budget.response_bytes as usize,
@@ -144,12 +162,12 @@ impl<'r> Reader<'r> {
         let position = Position::now(&store);
         self.changes = position.count;
         if may_lack_keys {
-            return Ok(Ok(Response::starting()));
+            return Ok(Response::starting());
         }
 
         let etag = Some(ETag::Position(position));
         if query.client_has_all(&store, current_up_to) || preconditions.client_has(etag) {
-            return Ok(Ok(Response::not_modified(etag)));
+            return Ok(Response::not_modified(etag));
         }
 
         let allocate = &mut |bytes| self.try_allocate(bytes);
@@ -159,10 +177,10 @@ impl<'r> Reader<'r> {
             // changes since then. The client gets a page instead.
             let delta = query.changes(&store, current_up_to, limits, &names, allocate, wall_ms());
             if let Some(result) = delta.transpose() {
-                return Ok(result);
+                return Ok(result?);
             }
         }
-        Ok(query.page(store.in_order(), limits, &names, allocate, wall_ms()))
+        Ok(query.page(store.in_order(), limits, &names, allocate, wall_ms())?)
     }
 
     /// Evaluates one feature flag.
@@ -172,8 +190,9 @@ impl<'r> Reader<'r> {
         let max_bytes = node.config.max_response_bytes();
 
         self.read(None, &|reader| {
-            let keys = std::slice::from_ref(&key);
-            let store = lock_if_arrived(node, keys).ok_or_else(flags::starting)?;
+            let Some(store) = lock_if_arrived(node, std::slice::from_ref(&key)) else {
+                return Ok(flags::starting());
+            };
 
             let entry = store.find(&key, wall_ms());
             if let Some(flag) = entry {
@@ -181,7 +200,7 @@ impl<'r> Reader<'r> {
             }
 
             let allocate = &mut |bytes| reader.try_allocate(bytes);
-            Ok(flags::evaluate(entry, &key, name, max_bytes, allocate))
+            Ok(flags::evaluate(entry, &key, name, max_bytes, allocate)?)
         })
     }
 
@@ -190,7 +209,7 @@ impl<'r> Reader<'r> {
         let node = self.node;
         self.read(None, &|reader| {
             if node.may_lack_keys() {
-                return Err(flags::starting().into());
+                return Ok(flags::starting());
             }
 
             let mut store = lock_in_order(node)?;
@@ -202,7 +221,7 @@ impl<'r> Reader<'r> {
                 node.config.max_response_bytes(),
                 &mut |bytes| reader.try_allocate(bytes),
                 wall_ms(),
-            ))
+            )?)
         })
     }
 
@@ -214,16 +233,19 @@ impl<'r> Reader<'r> {
         read_once: ReadOnce<'_, 'r>,
     ) -> Result<Response, Interrupt> {
         let response = loop {
-            match read_once(self)? {
+            match read_once(self) {
                 Ok(response) => break response,
-                Err(NeedsMemory { bytes }) => self.connection.response_memory().reserve(bytes)?,
+                Err(ReadAgain::WhenSorted) => return Err(Pause::Others.into()),
+                Err(ReadAgain::WithMemory { bytes }) => {
+                    self.connection.response_memory().reserve(bytes)?;
+                }
             }
         };
 
         let Some(Blocking { watched, preconditions, wait_ms }) = blocking else {
             return Ok(response);
         };
-        let Waiting { watch, operation_bytes, .. } = self.waiting;
+        let RequestWait { watch, operation_bytes, .. } = self.wait;
         let may_wait = watch.as_deref().map_or(wait_ms > 0, Watch::has_time_left);
         if !response.keeps_query_waiting(preconditions) || !may_wait {
             return Ok(response);
@@ -239,11 +261,11 @@ impl<'r> Reader<'r> {
         };
 
         let found = match response.status {
-            304 => Found::Current,
-            503 => Found::Starting,
-            _ => Found::Nothing,
+            304 => LastRead::Current,
+            503 => LastRead::Starting,
+            _ => LastRead::Nothing,
         };
-        watch.note_found(found, self.changes);
+        watch.note_read(found, self.changes);
         Err(Pause::Watch.into())
     }
 
@@ -260,14 +282,13 @@ impl<'r> Reader<'r> {
     }
 }
 
-fn too_large(bytes: usize, max_bytes: usize) -> Interrupt {
+fn too_large(bytes: usize, max_bytes: usize) -> Response {
     let limit = format!("the limit is {max_bytes} (twice MAX_VALUE_BYTES): name fewer keys");
-    Response::problem(413, format_args!("the response would have {bytes} bytes; {limit}")).into()
+    Response::problem(413, format_args!("the response would have {bytes} bytes; {limit}"))
 }
 
-/// The store with its keys sorted. Sorting many keys takes several calls.
-fn lock_in_order(node: &Node) -> Result<LockedStore<'_>, Pause> {
-    node.try_store_in_order().ok_or(Pause::Others)
+fn lock_in_order(node: &Node) -> Result<LockedStore<'_>, ReadAgain> {
+    node.try_store_in_order().ok_or(ReadAgain::WhenSorted)
 }
 
 /// Locks the store, unless one of the keys may still be on its way to a node that is starting. Such

@@ -4,7 +4,7 @@
 use crate::api::routes::Routed;
 use crate::api::{self, Head, Operation, ReplicaCount, Response, access};
 use crate::core::store::room_behind_value;
-use crate::http::connection::{Connection, Transport, Upload};
+use crate::http::connection::{HttpConnection, Transport, Upload};
 use crate::http::pause::{Interrupt, Pause};
 use crate::http::watch::Watch;
 use crate::node::memory::{Need, RequestReservation, UNKNOWN_BYTES};
@@ -19,14 +19,14 @@ pub struct Request {
     pub routed: Routed,
     /// The body, if the operation needs it.
     pub upload: Option<Upload>,
-    pub waiting: Waiting,
+    pub wait: RequestWait,
     /// The label of the request in the metrics.
     kind: RequestKind,
     began: Instant,
 }
 
 /// What the handler keeps while a request waits for a change or for replicas.
-pub struct Waiting {
+pub struct RequestWait {
     /// The memory that the operation takes meanwhile, with its keys and preconditions.
     pub operation_bytes: usize,
     /// Set from the request's first wait until its response.
@@ -69,14 +69,14 @@ impl Request {
             kind: routed.as_ref().map_or(RequestKind::Unknown, RequestKind::of),
             upload: upload_for(&routed),
             routed,
-            waiting: Waiting { operation_bytes, watch: None, write: None },
+            wait: RequestWait { operation_bytes, watch: None, write: None },
             began: Instant::now(),
         }
     }
 
     /// Reads the body, into memory if the operation needs it. If the body is too long, malformed or
     /// late, the refusal replaces the operation.
-    pub fn read_body(&mut self, node: &Node, connection: &mut Connection) -> Result<(), Pause> {
+    pub fn read_body(&mut self, node: &Node, connection: &mut HttpConnection) -> Result<(), Pause> {
         while connection.has_unread_body() {
             let read = match &mut self.upload {
                 Some(upload) => connection.read_body(node, upload),
@@ -106,7 +106,7 @@ impl Request {
         node.metrics.count(if status < 400 { Counter::GoodHttp } else { Counter::BadHttp });
 
         // The latency of a request that has waited for an event says nothing about this node.
-        if self.waiting.watch.is_none() {
+        if self.wait.watch.is_none() {
             node.metrics.record_request(self.kind, status, self.began.elapsed());
         }
     }

@@ -4,7 +4,7 @@
 //! requests go from their head to the end of their response in one run.
 
 use crate::api::Response;
-use crate::http::connection::{Buffers, Connection, INPUT_BYTES, Transport, Unsent};
+use crate::http::connection::{Buffers, HttpConnection, INPUT_BYTES, Transport, Unsent};
 use crate::http::feed_sender::FeedSender;
 use crate::http::handler::{self, Handled, Server};
 use crate::http::pause::{Interrupt, Pause};
@@ -25,13 +25,13 @@ const MAX_UNADMITTED_HEAD_BYTES: usize = INPUT_BYTES - "\r\n".len();
 /// A client that pipelines its requests passes this many states before the others are served.
 const MAX_STATES_AT_ONCE: usize = 16;
 
-pub struct Session {
-    pub connection: Connection,
-    state: SessionState,
+pub struct HttpSession {
+    pub connection: HttpConnection,
+    state: RequestState,
     place: ConnectionPlace,
 }
 
-enum SessionState {
+enum RequestState {
     /// The connection has no place within `MAX_CONNECTIONS` yet.
     Unadmitted,
     ReadingHead,
@@ -43,18 +43,19 @@ enum SessionState {
     Closing,
 }
 
-enum Transition {
-    Continue(SessionState),
-    Pause(SessionState, Pause),
+/// Which state follows, and whether at once.
+enum NextState {
+    Continue(RequestState),
+    Pause(RequestState, Pause),
     End,
 }
 
-impl Session {
+impl HttpSession {
     pub fn new(node: &Node, socket: Socket, transport: Transport) -> Self {
         let memory = &node.memory;
         Self {
-            connection: Connection::new(socket, transport, &memory.requests, &memory.responses),
-            state: SessionState::Unadmitted,
+            connection: HttpConnection::new(socket, transport, &memory.requests, &memory.responses),
+            state: RequestState::Unadmitted,
             place: memory.connections.open(),
         }
     }
@@ -74,33 +75,33 @@ impl Session {
 
     fn advance(&mut self, server: &Server) -> Option<Pause> {
         for _ in 0..MAX_STATES_AT_ONCE {
-            let transition = match std::mem::replace(&mut self.state, SessionState::ReadingHead) {
-                SessionState::Unadmitted => self.seek_admission(&server.node),
-                SessionState::ReadingHead => self.read_head(server),
-                SessionState::ReadingBody(mut request) => self.read_body(server, &mut request),
-                SessionState::Handling(mut request) => self.handle(server, &mut request),
-                SessionState::SendingResponse => self.send_response(&server.node),
-                SessionState::SendingFeed(feed) => self.send_feed(&server.node, feed),
-                SessionState::Closing => self.close(&server.node),
+            let next = match std::mem::replace(&mut self.state, RequestState::ReadingHead) {
+                RequestState::Unadmitted => self.seek_admission(&server.node),
+                RequestState::ReadingHead => self.read_head(server),
+                RequestState::ReadingBody(mut request) => self.read_body(server, &mut request),
+                RequestState::Handling(mut request) => self.handle(server, &mut request),
+                RequestState::SendingResponse => self.send_response(&server.node),
+                RequestState::SendingFeed(feed) => self.send_feed(&server.node, feed),
+                RequestState::Closing => self.close(&server.node),
             };
 
-            match transition {
-                Transition::Continue(state) => self.state = state,
-                Transition::Pause(state, pause) => {
+            match next {
+                NextState::Continue(state) => self.state = state,
+                NextState::Pause(state, pause) => {
                     self.state = state;
                     return Some(pause);
                 }
-                Transition::End => return None,
+                NextState::End => return None,
             }
         }
         Some(Pause::Others)
     }
 
     /// A health probe needs no place. Any other request stays in the input until it has one.
-    fn seek_admission(&mut self, node: &Node) -> Transition {
+    fn seek_admission(&mut self, node: &Node) -> NextState {
         if node.memory.connections.admit(&mut self.place).is_ok() {
             self.connection.expect_head();
-            return Transition::Continue(SessionState::ReadingHead);
+            return NextState::Continue(RequestState::ReadingHead);
         }
 
         let mut response = None;
@@ -109,16 +110,16 @@ impl Session {
             Ok(())
         });
         if read.is_err() {
-            return Transition::Pause(SessionState::Unadmitted, Pause::Queue);
+            return NextState::Pause(RequestState::Unadmitted, Pause::Queue);
         }
 
         if let Some(response) = response {
             self.connection.respond_once(response);
         }
-        Transition::End
+        NextState::End
     }
 
-    fn read_head(&mut self, server: &Server) -> Transition {
+    fn read_head(&mut self, server: &Server) -> NextState {
         let node = &server.node;
         let transport = self.connection.transport();
 
@@ -132,9 +133,9 @@ impl Session {
         match (read, &mut request) {
             (Ok(()), Some(request)) => self.read_body(server, request),
             // A client that has only stopped sending may have yet to read an earlier response.
-            (Ok(()), None) => Transition::Continue(SessionState::Closing),
+            (Ok(()), None) => NextState::Continue(RequestState::Closing),
             (Err(Interrupt::Paused(pause)), _) => {
-                Transition::Pause(SessionState::ReadingHead, pause)
+                NextState::Pause(RequestState::ReadingHead, pause)
             }
             (Err(Interrupt::Refused(refusal)), _) => {
                 self.connection.abandon_request();
@@ -143,69 +144,69 @@ impl Session {
         }
     }
 
-    fn read_body(&mut self, server: &Server, request: &mut Request) -> Transition {
+    fn read_body(&mut self, server: &Server, request: &mut Request) -> NextState {
         match request.read_body(&server.node, &mut self.connection) {
             Ok(()) => self.handle(server, request),
-            Err(pause) => Transition::Pause(SessionState::ReadingBody(request.take()), pause),
+            Err(pause) => NextState::Pause(RequestState::ReadingBody(request.take()), pause),
         }
     }
 
-    fn handle(&mut self, server: &Server, request: &mut Request) -> Transition {
+    fn handle(&mut self, server: &Server, request: &mut Request) -> NextState {
         match handler::handle(server, &mut self.connection, request) {
             Handled::Response(ref mut response) => self.respond(&server.node, request, response),
-            Handled::Feed(feed) => Transition::Continue(SessionState::SendingFeed(feed)),
+            Handled::Feed(feed) => NextState::Continue(RequestState::SendingFeed(feed)),
             Handled::Paused(pause) => {
-                Transition::Pause(SessionState::Handling(request.take()), pause)
+                NextState::Pause(RequestState::Handling(request.take()), pause)
             }
         }
     }
 
-    fn respond(&mut self, node: &Node, request: &Request, response: &mut Response) -> Transition {
+    fn respond(&mut self, node: &Node, request: &Request, response: &mut Response) -> NextState {
         request.record_metrics(node, response.status);
         self.connection.set_response(node, response);
-        Transition::Continue(SessionState::SendingResponse)
+        NextState::Continue(RequestState::SendingResponse)
     }
 
-    fn send_response(&mut self, node: &Node) -> Transition {
+    fn send_response(&mut self, node: &Node) -> NextState {
         match self.connection.send_response() {
             Ok(()) => {}
-            Err(Unsent::Blocked) => {
-                return Transition::Pause(SessionState::SendingResponse, Pause::Output);
+            Err(Unsent::MustWait) => {
+                return NextState::Pause(RequestState::SendingResponse, Pause::Output);
             }
             Err(Unsent::TooSlow | Unsent::ClientLeft) => {
                 node.metrics.count(Counter::HttpTruncated);
-                return Transition::End;
+                return NextState::End;
             }
         }
 
         if !self.connection.is_kept_alive() {
-            return Transition::Continue(SessionState::Closing);
+            return NextState::Continue(RequestState::Closing);
         }
         self.connection.expect_head();
         if self.connection.has_nothing_to_read() {
-            return Transition::Pause(SessionState::ReadingHead, Pause::Input);
+            return NextState::Pause(RequestState::ReadingHead, Pause::Input);
         }
-        Transition::Continue(SessionState::ReadingHead)
+        NextState::Continue(RequestState::ReadingHead)
     }
 
-    fn send_feed(&mut self, node: &Node, mut feed: Box<FeedSender>) -> Transition {
+    fn send_feed(&mut self, node: &Node, mut feed: Box<FeedSender>) -> NextState {
         match feed.run(node, &mut self.connection) {
-            Some(pause) => Transition::Pause(SessionState::SendingFeed(feed), pause),
-            None if self.connection.has_unsent() => Transition::End,
-            None => Transition::Continue(SessionState::Closing),
+            Some(pause) => NextState::Pause(RequestState::SendingFeed(feed), pause),
+            None if self.connection.has_unsent() => NextState::End,
+            None => NextState::Continue(RequestState::Closing),
         }
     }
 
-    fn close(&mut self, node: &Node) -> Transition {
+    fn close(&mut self, node: &Node) -> NextState {
         match self.connection.close(node) {
-            Some(pause) => Transition::Pause(SessionState::Closing, pause),
-            None => Transition::End,
+            Some(pause) => NextState::Pause(RequestState::Closing, pause),
+            None => NextState::End,
         }
     }
 }
 
 /// What the worker asks about a session that has paused.
-impl Session {
+impl HttpSession {
     /// When the session has to run again even if its pause is not over.
     pub fn due_at(&mut self, pause: Pause) -> Instant {
         match (pause, self.watch_mut()) {
@@ -221,8 +222,8 @@ impl Session {
 
     pub fn watch_mut(&mut self) -> Option<&mut Watch> {
         match &mut self.state {
-            SessionState::Handling(request) => request.waiting.watch.as_deref_mut(),
-            SessionState::SendingFeed(feed) => Some(feed.watch_mut()),
+            RequestState::Handling(request) => request.wait.watch.as_deref_mut(),
+            RequestState::SendingFeed(feed) => Some(feed.watch_mut()),
             _ => None,
         }
     }

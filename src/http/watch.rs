@@ -5,8 +5,8 @@
 
 use crate::api::ReplicaCount;
 use crate::core::store::{Scope, Store};
+use crate::node::memory::BlockedPermit;
 use crate::node::{Counted, Node};
-use crate::sys::sync::Permit;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
@@ -15,11 +15,11 @@ pub struct Watch {
     /// The store's count of changes after which events count. It moves past changes that do not
     /// concern the request.
     seen: u64,
-    found: Found,
+    last_read: LastRead,
     /// When the request goes on even without an event.
     until: Instant,
     /// `None` once the client has closed its side.
-    permits: Option<Permits>,
+    permit: Option<BlockedPermit>,
     /// Keeps the scheduler asking peers for confirmations.
     _blocked_write: Option<Counted>,
 }
@@ -37,7 +37,7 @@ pub enum Watched {
 
 /// What a request found when it last looked at the store.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Found {
+pub enum LastRead {
     Nothing,
     /// The node had yet to catch up with its peers, and so might lack keys.
     Starting,
@@ -45,12 +45,6 @@ pub enum Found {
     Current,
     /// A feed has not looked yet, but collects changes for its next write.
     Collecting,
-}
-
-/// A watch's share of the limits on blocked requests, which are also what the metrics count.
-enum Permits {
-    Request { blocked: Permit, _client: Counted },
-    Feed { blocked: Permit, _feed: Permit },
 }
 
 impl Watch {
@@ -61,11 +55,9 @@ impl Watch {
         operation_bytes: usize,
         wait_ms: u64,
     ) -> Option<Box<Self>> {
-        let memory = &node.memory;
-        let blocked = memory.admit_blocked(operation_bytes)?;
-        let permits = match watched {
-            Watched::Feed(_) => Permits::Feed { blocked, _feed: memory.admit_feed()? },
-            _ => Permits::Request { blocked, _client: Counted::add_to(&memory.waiting_clients) },
+        let permit = match watched {
+            Watched::Feed(_) => node.memory.admit_feed(operation_bytes)?,
+            _ => node.memory.admit_blocked_request(operation_bytes)?,
         };
 
         let mut _blocked_write = None;
@@ -77,16 +69,16 @@ impl Watch {
         Some(Box::new(Self {
             watched,
             seen: 0,
-            found: Found::Nothing,
+            last_read: LastRead::Nothing,
             until: Instant::now() + Duration::from_millis(wait_ms),
-            permits: Some(permits),
+            permit: Some(permit),
             _blocked_write,
         }))
     }
 
     /// Records what the request found when the store had counted `changes`. Only later ones count.
-    pub fn note_found(&mut self, found: Found, changes: u64) {
-        self.found = found;
+    pub fn note_read(&mut self, found: LastRead, changes: u64) {
+        self.last_read = found;
         self.seen = changes;
     }
 
@@ -97,7 +89,7 @@ impl Watch {
 
     /// The count of changes up to which the client's copy is known to be current.
     pub fn current_up_to(&self) -> Option<u64> {
-        (self.found == Found::Current).then_some(self.seen)
+        (self.last_read == LastRead::Current).then_some(self.seen)
     }
 
     pub fn until(&self) -> Instant {
@@ -112,21 +104,18 @@ impl Watch {
         Instant::now() < self.until
     }
 
-    /// Gives the permits to others, since the client has closed its side. The watch goes on, because
+    /// Gives the permit to others, since the client has closed its side. The watch goes on, because
     /// TCP cannot tell a client that has left from one that still expects a response, as `nc` does.
     /// Only a request that holds much memory keeps paying for it.
     pub fn note_client_closed(&mut self) {
-        self.permits.take_if(|permits| {
-            let (Permits::Request { blocked, .. } | Permits::Feed { blocked, .. }) = permits;
-            blocked.count() == 1
-        });
+        self.permit.take_if(|permit| !permit.is_for_much_memory());
     }
 
     /// Returns whether what is watched may have happened. If not, the changes so far count as seen.
     pub fn check(&mut self, node: &Node, store: &Store, is_starting: bool) -> bool {
-        let is_concerned = match self.found {
-            Found::Collecting => return !store.changes.has_headroom(self.seen),
-            Found::Starting if !is_starting => true,
+        let is_concerned = match self.last_read {
+            LastRead::Collecting => return !store.changes.has_headroom(self.seen),
+            LastRead::Starting if !is_starting => true,
             _ => self.is_concerned(node, store),
         };
 

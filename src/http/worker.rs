@@ -1,13 +1,13 @@
 //! A worker: one thread that serves many connections, and waits only in its poller.
 //!
-//! It runs a [`Session`] until that pauses. Three things make it run the session again: an event on
-//! the socket, the session's timer, and a wake-up from whoever has changed the map or freed memory.
+//! It runs an [`HttpSession`] until that pauses. Three things make it run the session again: an event
+//! on the socket, the session's timer, and a wake-up from whoever has changed the map or freed memory.
 
 use crate::http::acceptor::{ClientAcceptor, FIRST_LISTENER_TOKEN, report_near_limit};
 use crate::http::connection::Buffers;
 use crate::http::handler::Server;
 use crate::http::pause::Pause;
-use crate::http::session::Session;
+use crate::http::session::HttpSession;
 use crate::node::memory::SHORT_SILENCE;
 use crate::node::{Counter, wall_ms};
 use crate::sys::poller::Poller;
@@ -55,7 +55,7 @@ pub struct Worker {
 }
 
 struct Slot {
-    session: Session,
+    session: HttpSession,
     /// `None` while the session is among the runnable ones.
     pause: Option<Pause>,
     timer: Option<Instant>,
@@ -251,7 +251,7 @@ impl Worker {
     fn accept_clients(&mut self) {
         for _ in 0..MAX_ACCEPTED_AT_ONCE {
             let Some((socket, transport)) = self.acceptor.accept(&self.server.node) else { return };
-            self.insert(Session::new(&self.server.node, socket, transport));
+            self.insert(HttpSession::new(&self.server.node, socket, transport));
             self.close_abandoned();
 
             let node = &self.server.node;
@@ -264,7 +264,7 @@ impl Worker {
     }
 
     /// Drops the session if the kernel has no memory for watching its socket.
-    fn insert(&mut self, mut session: Session) {
+    fn insert(&mut self, mut session: HttpSession) {
         let token = self.free_tokens.last().copied().unwrap_or(self.slots.len());
         if self.poller.add(session.connection.socket(), token as u64, USUAL_EVENTS).is_err() {
             return;

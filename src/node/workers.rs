@@ -1,4 +1,4 @@
-//! How any thread wakes the *workers*, the threads that serve HTTP.
+//! How any thread wakes the workers, the threads that serve HTTP.
 //!
 //! A wake-up carries no message. The worker looks at all its waiting requests again.
 
@@ -12,8 +12,8 @@ pub const MAX_WORKERS: usize = 4;
 #[derive(Default)]
 pub struct Workers {
     pollers: OnceLock<Vec<Arc<Poller>>>,
-    /// For each worker, whether it has a *watcher*: a request that waits for a change of the map or
-    /// for replicas. A worker looks at the store once more after setting this, so it misses nothing.
+    /// For each worker, whether one of its requests waits for a change of the map or for replicas.
+    /// A worker looks at the store once more after setting this, so it misses nothing.
     has_watchers: [AtomicBool; MAX_WORKERS],
 }
 

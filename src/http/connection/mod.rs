@@ -46,7 +46,7 @@ const SHORT_UNIX_QUEUE_BYTES: usize = 2 * 1024;
 /// The memory that the kernel takes to queue a write, besides the data.
 const WRITE_OVERHEAD_BYTES: usize = 1024;
 
-pub struct Connection {
+pub struct HttpConnection {
     socket: Arc<Socket>,
     transport: Transport,
     input: Input,
@@ -81,7 +81,7 @@ pub struct Buffers {
 }
 
 /// Reading a request.
-impl Connection {
+impl HttpConnection {
     pub fn new(
         socket: Socket,
         transport: Transport,
@@ -190,7 +190,7 @@ impl Connection {
         }
         match self.output.send() {
             Ok(_) => self.rules.awaits_continue = false,
-            Err(Unsent::Blocked) => return Err(Pause::Output.into()),
+            Err(Unsent::MustWait) => return Err(Pause::Output.into()),
             Err(Unsent::TooSlow | Unsent::ClientLeft) => {
                 self.body.abandon();
                 return Err(request_body::truncated().into());
@@ -241,7 +241,7 @@ impl Connection {
 }
 
 /// Sending a response.
-impl Connection {
+impl HttpConnection {
     /// The memory for the response, which is released when that has been sent.
     pub fn response_memory(&mut self) -> &mut ResponseReservation {
         &mut self.output.reservation
@@ -363,7 +363,7 @@ impl Connection {
 
         match self.output.flush() {
             Ok(()) => {}
-            Err(Unsent::Blocked) => return Some(Pause::Output),
+            Err(Unsent::MustWait) => return Some(Pause::Output),
             Err(Unsent::TooSlow | Unsent::ClientLeft) => {
                 node.metrics.count(Counter::HttpTruncated);
                 return None;
@@ -388,7 +388,7 @@ impl Connection {
 }
 
 /// What a worker needs to serve many connections.
-impl Connection {
+impl HttpConnection {
     pub fn socket(&self) -> &Socket {
         &self.socket
     }

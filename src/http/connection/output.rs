@@ -40,7 +40,7 @@ struct Delay {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unsent {
     /// The client has to read first.
-    Blocked,
+    MustWait,
     /// The client has stopped reading, or is slow while others need the response's memory.
     TooSlow,
     ClientLeft,
@@ -115,7 +115,7 @@ impl Output {
         if has_stopped || (is_slow && self.reservation.must_give_way()) {
             return Unsent::TooSlow;
         }
-        Unsent::Blocked
+        Unsent::MustWait
     }
 
     /// Takes the `spare` buffer for heads, unless one is still being sent.

@@ -8,7 +8,7 @@
 //! Near the limit each response closes its connection, so a burst passes by itself. Idle connections
 //! are closed only if the queue does not move, since their clients may be just about to use them.
 
-use super::queue::{Queued, Ticket, WaitQueue};
+use super::queue::{InQueue, Ticket, WaitQueue};
 use crate::sys::sync::lock;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -89,7 +89,7 @@ impl Connections {
     }
 
     /// Counts a connection as admitted, or queues it if the limit is reached.
-    pub fn admit(&self, place: &mut ConnectionPlace) -> Result<(), Queued> {
+    pub fn admit(&self, place: &mut ConnectionPlace) -> Result<(), InQueue> {
         let add_one = |count: usize| (count < self.limit()).then_some(count + 1);
         let acquire = || self.admitted.fetch_update(Relaxed, Relaxed, add_one).ok();
 

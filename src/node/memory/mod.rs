@@ -11,8 +11,8 @@ mod requests;
 mod responses;
 
 pub use budget::MemoryBudget;
-pub use connections::{ConnectionPlace, Connections, Counted, SHORT_SILENCE};
-pub use queue::{Queued, is_slow};
+pub use connections::{ConnectionPlace, Counted, SHORT_SILENCE};
+pub use queue::{InQueue, is_slow};
 pub use requests::{Need, RequestMemory, RequestReservation, UNKNOWN_BYTES};
 pub use responses::{NoMemory, ResponseMemory, ResponseReservation, SMALL_RESPONSE_BYTES};
 
@@ -21,8 +21,9 @@ use crate::node::Workers;
 use crate::sys::container::Container;
 use crate::sys::sync::{Permit, Semaphore};
 use budget::{CONNECTION_BYTES, KIB, MEMBERS_LARGE_RECORDS, MIB, STRANGERS_LARGE_RECORDS};
+use connections::Connections;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// Memory beyond the budget is used for more connections, up to this many in all.
 const MAX_DEFAULT_CONNECTIONS: u64 = 16_384;
@@ -55,7 +56,7 @@ pub struct Memory {
     /// all of `blocked_requests`.
     feeds: Semaphore,
     /// The number of blocked requests whose clients are still connected, not counting feeds.
-    pub waiting_clients: Arc<AtomicUsize>,
+    waiting_clients: Arc<AtomicUsize>,
 }
 
 /// A container whose memory limit is below the budget.
@@ -117,15 +118,27 @@ impl Memory {
         self.max_blocked() / 2
     }
 
-    /// Admits a blocked request or a feed, which holds an operation of this size meanwhile.
-    pub fn admit_blocked(&self, operation_bytes: usize) -> Option<Permit> {
+    /// Admits a request that waits, and holds an operation of this size meanwhile.
+    pub fn admit_blocked_request(&self, operation_bytes: usize) -> Option<BlockedPermit> {
+        let blocked = self.take_blocked_permits(operation_bytes)?;
+        let client = Counted::add_to(&self.waiting_clients);
+        Some(BlockedPermit { blocked, _client: Some(client), _feed: None })
+    }
+
+    pub fn admit_feed(&self, operation_bytes: usize) -> Option<BlockedPermit> {
+        let blocked = self.take_blocked_permits(operation_bytes)?;
+        let feed = self.feeds.try_acquire_within(1, self.max_feeds())?;
+        Some(BlockedPermit { blocked, _client: None, _feed: Some(feed) })
+    }
+
+    fn take_blocked_permits(&self, operation_bytes: usize) -> Option<Permit> {
         let count = 1 + operation_bytes / BLOCKED_OPERATION_BYTES;
         let limit = self.max_blocked();
         self.blocked_requests.try_acquire_within(count.min(limit), limit)
     }
 
-    pub fn admit_feed(&self) -> Option<Permit> {
-        self.feeds.try_acquire_within(1, self.max_feeds())
+    pub fn blocked_request_count(&self) -> usize {
+        self.waiting_clients.load(Relaxed)
     }
 
     pub fn feed_count(&self) -> usize {
@@ -155,6 +168,19 @@ impl Memory {
     /// Whether the container has room for a Unix socket's queue to grow by `bytes`.
     pub fn has_room_on_unix_sockets(&self, bytes: usize) -> bool {
         self.container.as_ref().is_none_or(|container| container.has_room_for(bytes))
+    }
+}
+
+/// Counts a blocked request or a feed against the limits and in the metrics, until it is dropped.
+pub struct BlockedPermit {
+    blocked: Permit,
+    _client: Option<Counted>,
+    _feed: Option<Permit>,
+}
+
+impl BlockedPermit {
+    pub fn is_for_much_memory(&self) -> bool {
+        self.blocked.count() > 1
     }
 }
 

@@ -25,7 +25,7 @@ pub fn is_slow(bytes: u64, elapsed: Duration) -> bool {
 
 /// The caller has a ticket now, and is to ask again when it is its turn.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Queued;
+pub struct InQueue;
 
 #[derive(Default)]
 pub struct WaitQueue {
@@ -70,7 +70,7 @@ impl WaitQueue {
         ticket: &mut Option<Ticket>,
         amount: usize,
         acquire: impl FnOnce() -> Option<T>,
-    ) -> Result<T, Queued> {
+    ) -> Result<T, InQueue> {
         let has_turn = match ticket {
             Some(ticket) => ticket.has_turn(),
             None => self.is_empty() || self.first_within(amount).is_none(),
@@ -81,7 +81,7 @@ impl WaitQueue {
         }
 
         ticket.get_or_insert_with(|| self.join(amount));
-        Err(Queued)
+        Err(InQueue)
     }
 
     /// Call this after giving back what the queue waits for.
@@ -159,7 +159,7 @@ mod tests {
         assert!(first.has_turn() && !second.has_turn());
 
         assert_eq!(queue.acquire_in_turn(&mut None, 9, || Some(())), Ok(()));
-        assert_eq!(queue.acquire_in_turn(&mut None, 10, || Some(())), Err(Queued));
+        assert_eq!(queue.acquire_in_turn(&mut None, 10, || Some(())), Err(InQueue));
 
         drop(first);
         assert!(second.has_turn());

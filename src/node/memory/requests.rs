@@ -8,7 +8,7 @@
 //!
 //! Another small part is left to short bodies of known length, so that long ones never delay them.
 
-use super::queue::{Queued, Ticket, WaitQueue, is_slow};
+use super::queue::{InQueue, Ticket, WaitQueue, is_slow};
 use crate::sys::sync::lock;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -103,7 +103,7 @@ impl RequestMemory {
         held_bytes: usize,
         need: Need,
         ticket: &mut Option<Ticket>,
-    ) -> Result<Held, Queued> {
+    ) -> Result<Held, InQueue> {
         let mut reserved = lock(&self.reserved);
         let is_short = need.in_all <= self.short_bytes;
         let usable = if is_short { self.max_bytes } else { self.max_bytes - self.short_bytes };
@@ -151,7 +151,7 @@ impl RequestMemory {
 
 impl RequestReservation {
     /// Reserves memory, or queues for it.
-    pub fn take(&mut self, need: Need) -> Result<(), Queued> {
+    pub fn take(&mut self, need: Need) -> Result<(), InQueue> {
         if let Held::Growing { bytes } = self.held {
             let extended = self.memory.extend(bytes, need, &mut self.ticket);
             self.held = extended.inspect_err(|_| self.measured_from = None)?;
@@ -231,7 +231,7 @@ mod tests {
         let need = Need { now: 3 * BUDGET_BYTES, in_all: 3 * BUDGET_BYTES };
 
         assert_eq!(first.take(need), Ok(()));
-        assert_eq!(second.take(need), Err(Queued));
+        assert_eq!(second.take(need), Err(InQueue));
 
         drop(first);
         assert_eq!(second.take(need), Ok(()));
@@ -264,7 +264,7 @@ mod tests {
     }
 
     impl GrowingRequest {
-        fn try_grow(&mut self) -> Result<(), Queued> {
+        fn try_grow(&mut self) -> Result<(), InQueue> {
             let in_all = self.max_bytes - self.bytes;
             let now = in_all.min(self.step_bytes);
             self.reservation.take(Need { now, in_all })?;

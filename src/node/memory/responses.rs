@@ -10,7 +10,7 @@
 //! freed as soon as a request needs their memory.
 
 use super::budget::SPARE_BYTES;
-use super::queue::{Queued, Ticket, WaitQueue};
+use super::queue::{InQueue, Ticket, WaitQueue};
 use crate::sys::sync::{Permit, Semaphore, lock};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -45,7 +45,7 @@ struct HeldPermit {
 /// Why memory was not reserved.
 pub enum NoMemory {
     /// The call is to be repeated when it is the response's turn.
-    Queued,
+    InQueue,
     TimedOut,
 }
 
@@ -89,7 +89,7 @@ impl ResponseReservation {
 
         let acquire = || self.memory.acquire(bytes);
         let acquired = self.memory.queue.acquire_in_turn(&mut self.ticket, bytes, acquire);
-        let _permit = acquired.map_err(|Queued| NoMemory::Queued)?;
+        let _permit = acquired.map_err(|InQueue| NoMemory::InQueue)?;
         self.held = Some(HeldPermit { bytes, is_spare: false, _permit });
         Ok(())
     }

@@ -202,7 +202,7 @@ fn blocked_request_gauges(node: &Node) -> [Gauge; 4] {
             stat: "blockedRequests",
             series: "blocked_requests",
             help: "requests that are waiting: blocking queries, and writes that wait for replicas",
-            value: memory.waiting_clients.load(Relaxed) as u64,
+            value: memory.blocked_request_count() as u64,
         },
         Gauge {
             stat: "maxBlockedRequests",
