@@ -1,11 +1,11 @@
 //! Reads a peer's messages from a connection, and bounds the memory that they take.
 //!
-//! A *turn* is all that the peer sends before it waits for us. A *step* is a run of messages that
+//! A turn is all that the peer sends before it waits for us. A step is a run of messages that
 //! is handled under one lock of the store.
 
-use crate::core::exchange::{FULL_TURN_BYTES, LARGE_VALUE_BYTES, Placement, Step};
+use crate::core::exchange::{FULL_TURN_BYTES, LARGE_VALUE_BYTES};
 use crate::core::wire::{
-    MAX_KEY_BYTES, MAX_LINE_BYTES, MAX_VALUE_BYTES, Message, ReadError, Refusal,
+    MAX_KEY_BYTES, MAX_LINE_BYTES, MAX_VALUE_BYTES, Message, Placement, ReadError, Refusal, Step,
 };
 use crate::node::{LargeRecordPermits, Node};
 use crate::peer::connection::{Connection, SMALL_BUFFER_BYTES};

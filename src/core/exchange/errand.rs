@@ -1,7 +1,13 @@
-//! Why a node opens an exchange. That decides which recent updates go with the hello.
+//! Why a node opens an exchange, and which of its recent updates therefore go with the hello.
+//!
+//! The first turn fits into one packet. An update goes into it either as a whole record, or as a
+//! `recent` line, which only announces the key and the version.
 
-use super::limits::IN_FLIGHT_FOR_MS;
-use crate::core::store::RECENT_FOR_MS;
+use super::identity::Identity;
+use super::summary::IN_FLIGHT_FOR_MS;
+use super::turn::ONE_PACKET_BYTES;
+use crate::core::store::{Entry, KnownToHave, MAX_RECENT_KEY_BYTES, RECENT_FOR_MS, Store};
+use crate::core::wire::{Dialect, Message, announcement_bytes};
 
 /// What an exchange is opened for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -13,15 +19,13 @@ pub enum Errand {
     Deliver { height: u8 },
 }
 
-impl Errand {
-    /// The age of the oldest updates that are worth sending with the hello.
-    pub(super) fn max_update_age_ms(self) -> u64 {
-        match self {
-            Self::Compare => IN_FLIGHT_FOR_MS,
-            Self::Deliver { .. } => RECENT_FOR_MS,
-        }
+impl Default for Errand {
+    fn default() -> Self {
+        Self::Deliver { height: 0 }
     }
+}
 
+impl Errand {
     /// Up to which level of the news tree the peer is asked to pass our updates on.
     pub(super) fn height(self) -> u8 {
         match self {
@@ -29,10 +33,80 @@ impl Errand {
             Self::Deliver { height } => height,
         }
     }
+
+    /// The recently updated entries that the peer is not `known` to have. The smallest come first,
+    /// and entries of equal size keep the order of the updates.
+    pub(super) fn entries(self, store: &Store, wall_ms: u64, known: KnownToHave) -> Vec<&Entry> {
+        let max_age_ms = match self {
+            Self::Compare => IN_FLIGHT_FOR_MS,
+            Self::Deliver { .. } => RECENT_FOR_MS,
+        };
+
+        let mut entries: Vec<&Entry> = Vec::new();
+        for update in store.recent_updates().for_hello(known, wall_ms, max_age_ms) {
+            let Some(entry) = store.entry_stored_by(update) else { continue };
+            if entry.key_bytes().len() <= MAX_RECENT_KEY_BYTES {
+                let place = entries.partition_point(|other| other.size() <= entry.size());
+                entries.insert(place, entry);
+            }
+        }
+        entries
+    }
 }
 
-impl Default for Errand {
-    fn default() -> Self {
-        Self::Deliver { height: 0 }
+/// How many updates have gone with the hello.
+#[derive(Default)]
+pub(super) struct Packed {
+    pub whole: u64,
+    pub announced: usize,
+}
+
+/// Fills the packet with these entries: as whole records while they fit, else as announcements.
+pub(super) fn pack_updates(
+    packet: &mut Vec<u8>,
+    entries: &[&Entry],
+    identity: &Identity,
+    dialect: &Dialect,
+) -> Packed {
+    // An isolated node's entries may have been deleted elsewhere, so they are compared first.
+    let may_send_whole = !identity.is_isolated;
+    let mut later_bytes: usize = entries.iter().map(|entry| announcement_bytes(entry)).sum();
+    let mut packed = Packed::default();
+
+    for entry in entries {
+        later_bytes -= announcement_bytes(entry);
+
+        if may_send_whole && try_pack_whole(packet, entry, later_bytes, dialect) {
+            packed.whole += 1;
+        } else if packet.len() + announcement_bytes(entry) < ONE_PACKET_BYTES {
+            Message::RecentUpdate { key: entry.key().into(), version: entry.version }.write(packet);
+            packed.announced += 1;
+        }
     }
+    packed
+}
+
+/// Writes the record if it fits into the packet, and returns whether it did. `later_bytes` is what
+/// the announcements of the remaining updates would take.
+fn try_pack_whole(
+    packet: &mut Vec<u8>,
+    entry: &Entry,
+    later_bytes: usize,
+    dialect: &Dialect,
+) -> bool {
+    if entry.size() >= ONE_PACKET_BYTES {
+        return false;
+    }
+
+    let start = packet.len();
+    dialect.write_record(packet, entry);
+    let end = packet.len();
+
+    // A record that is no longer than its announcement takes no room from the later updates.
+    let reserved_bytes = if end - start > announcement_bytes(entry) { later_bytes } else { 0 };
+    if end + reserved_bytes >= ONE_PACKET_BYTES {
+        packet.truncate(start);
+        return false;
+    }
+    true
 }

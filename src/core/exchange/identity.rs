@@ -1,7 +1,4 @@
 //! What a node brings to an exchange besides its store.
-//!
-//! A node is *isolated* if it has been out of touch for so long that its peers may have purged the
-//! tombstones of keys which it still holds. Several fields serve to keep such keys from returning.
 
 use crate::core::store::{Entry, NodeRevision, Store, Version};
 
@@ -30,12 +27,17 @@ pub struct Identity {
     pub tombstone_ttl_ms: u64,
     /// Whether the node has caught up with its cluster. If not, it says `starting`.
     pub has_map: bool,
-    /// A responder ignores this field.
+    /// A responder trusts nobody, whatever this says.
     pub trust: ResponderTrust,
     pub news: NewsSupport,
 }
 
 impl Identity {
+    /// Anybody can call us, so a peer's claims count only if we called it, at a member's address.
+    pub(super) fn trusts_peer(&self) -> bool {
+        self.trust != ResponderTrust::Untrusted
+    }
+
     /// Whether the entry is a value from before our isolation, which must not spread yet.
     ///
     /// A tombstone cannot bring a key back, so it is never withheld. A draining node withholds
@@ -59,6 +61,14 @@ impl Identity {
 
         store.entry(record.key()).is_none_or(|ours| ours.version < record.version)
     }
+}
+
+/// Which side of the exchange a node is.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(super) enum Role {
+    #[default]
+    Initiator,
+    Responder,
 }
 
 /// How far an initiator relies on the node that it calls.

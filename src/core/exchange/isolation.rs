@@ -8,57 +8,80 @@
 //! The proof may also go through a *witness*: a third process that has given us a *receipt* for our
 //! entries, and that the peer has seen since.
 
-use super::claims::SeenRequested;
-use super::{Exchange, Role};
+use super::identity::{Identity, Role};
+use super::turn::Turn;
 use crate::core::store::{Entry, EntryState, MAX_RECEIPTS, MAX_SEEN, NodeRevision, Store, Version};
 use crate::core::wire::{Message, write_seen};
 
-impl Exchange {
-    pub(super) fn say_if_isolated(&mut self, store: &Store) {
-        if !self.identity.is_isolated {
-            return;
-        }
+/// What the two sides of an exchange have told each other of the revisions that they have seen.
+#[derive(Default)]
+pub(super) struct Evidence {
+    /// The revision at which the peer has seen our store.
+    saw_us_at: Option<u64>,
+    /// The other processes that the peer has seen, each with the revision.
+    saw_others_at: Vec<NodeRevision>,
+    /// The witnesses: each had confirmed entries of ours, and the peer has
+    /// seen it since. With the witness's revision at that time.
+    saw_witnesses_at: Vec<NodeRevision>,
+    seen_requested: SeenRequested,
+}
 
-        // An additional `cut` line asks for the revisions of all processes, not only for ours. We
-        // need them if a former process of this pod or a witness can complete the proof.
-        if let Some(former) = self.identity.former_ids.first() {
-            self.say(Message::Isolated(former.node));
-        } else if !store.receipts.all().is_empty() {
-            self.say(Message::Isolated(store.node()));
-        }
-        self.say(Message::Isolated(store.node()));
+/// How much of what we have seen an isolated peer has requested. Each `cut` line is such a request,
+/// and is answered at once with `seen` lines.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+enum SeenRequested {
+    #[default]
+    Nothing,
+    /// Only the revision of the process that the peer has named.
+    OneProcess,
+    All,
+}
+
+pub(super) fn say_if_isolated(identity: &Identity, store: &Store, turn: &mut Turn) {
+    if !identity.is_isolated {
+        return;
     }
 
+    // An additional `cut` line asks for the revisions of all processes, not only for ours. We
+    // need them if a former process of this pod or a witness can complete the proof.
+    if let Some(former) = identity.former_ids.first() {
+        turn.say(Message::Isolated(former.node));
+    } else if !store.receipts.all().is_empty() {
+        turn.say(Message::Isolated(store.node()));
+    }
+    turn.say(Message::Isolated(store.node()));
+}
+
+impl Evidence {
     /// Tells an isolated peer how far we have seen `node`. If we are the responder, we add all
     /// other processes at once, since the peer adopts their revisions from a node that it has
     /// called. If we are the initiator, we add them only after a second `cut` line.
-    pub(super) fn hear_isolated(&mut self, store: &Store, node: u32) {
-        self.summary.peer_is_isolated = true;
-        self.peer.seen_requested = match self.peer.seen_requested {
+    pub fn answer_cut(&mut self, role: Role, store: &Store, turn: &mut Turn, node: u32) {
+        self.seen_requested = match self.seen_requested {
             SeenRequested::All => return,
-            SeenRequested::Nothing if self.role == Role::Initiator => SeenRequested::OneProcess,
+            SeenRequested::Nothing if role == Role::Initiator => SeenRequested::OneProcess,
             SeenRequested::Nothing | SeenRequested::OneProcess => SeenRequested::All,
         };
 
         let mut seen = store.seen_for_peer();
-        if self.peer.seen_requested == SeenRequested::OneProcess {
+        if self.seen_requested == SeenRequested::OneProcess {
             seen.retain(|item| item.node == node);
         }
-        write_seen(&mut self.turn.out, &seen);
+        write_seen(turn.buffer(), &seen);
     }
 
-    pub(super) fn hear_seen(&mut self, store: &Store, seen: &[NodeRevision]) {
+    pub fn hear_seen(&mut self, identity: &Identity, store: &Store, seen: &[NodeRevision]) {
         for &item in seen {
             // Our store continues that of a former process, but only up to the revision that was
             // saved. Beyond that revision the two stores have counted different changes.
-            let former = self.identity.former_ids.iter().find(|former| former.node == item.node);
+            let former = identity.former_ids.iter().find(|former| former.node == item.node);
             if let Some(saved) = former {
                 self.note_peer_saw_us_at(item.revision.min(saved.revision));
             }
 
             let is_witness = store.receipts.implied_by(item).is_some();
-            if is_witness && self.peer.saw_witnesses_at.len() < MAX_RECEIPTS {
-                self.peer.saw_witnesses_at.push(item);
+            if is_witness && self.saw_witnesses_at.len() < MAX_RECEIPTS {
+                self.saw_witnesses_at.push(item);
             }
 
             if item.node == store.node() {
@@ -66,21 +89,22 @@ impl Exchange {
                 if item.revision <= store.revision() {
                     self.note_peer_saw_us_at(item.revision);
                 }
-            } else if self.trusts_peer() && self.peer.saw_others_at.len() < MAX_SEEN {
-                self.peer.saw_others_at.push(item);
+            } else if identity.trusts_peer() && self.saw_others_at.len() < MAX_SEEN {
+                self.saw_others_at.push(item);
             }
         }
     }
 
-    fn note_peer_saw_us_at(&mut self, revision: u64) {
-        self.peer.saw_us_at = self.peer.saw_us_at.max(Some(revision));
+    /// The other processes that a trusted peer has seen, each with the revision.
+    pub fn others_seen_by_peer(&self) -> &[NodeRevision] {
+        &self.saw_others_at
     }
 
     /// Whether an entry that the peer lacks is a value that was deleted while we were isolated.
-    pub(super) fn was_deleted_at_peer(&self, store: &Store, entry: &Entry) -> bool {
-        let was_confirmed = Some(entry.version) <= self.identity.confirmed_up_to;
+    pub fn was_deleted_at_peer(&self, identity: &Identity, store: &Store, entry: &Entry) -> bool {
+        let was_confirmed = Some(entry.version) <= identity.confirmed_up_to;
         let may_be_dropped = entry.state() == EntryState::Lasting && was_confirmed;
-        self.identity.is_isolated && may_be_dropped && self.peer_once_had(store, entry.version)
+        identity.is_isolated && may_be_dropped && self.peer_once_had(store, entry.version)
     }
 
     /// Whether the peer provably had our entry with this version, from us or through a witness.
@@ -90,15 +114,17 @@ impl Exchange {
             store.receipts.implied_by(witness).is_some_and(|receipt| receipt.covers(version))
         };
 
-        self.peer.saw_us_at.is_some_and(we_had_it_at)
-            || self.peer.saw_witnesses_at.iter().any(witness_had_it)
+        self.saw_us_at.is_some_and(we_had_it_at) || self.saw_witnesses_at.iter().any(witness_had_it)
+    }
+
+    fn note_peer_saw_us_at(&mut self, revision: u64) {
+        self.saw_us_at = self.saw_us_at.max(Some(revision));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::exchange::Identity;
     use crate::core::store::Limits;
 
     #[test]
@@ -112,11 +138,14 @@ mod tests {
 
         for is_isolated in [true, false] {
             let identity = Identity { is_isolated, confirmed_up_to, ..Identity::default() };
-            let mut exchange = Exchange::respond(identity);
-            assert!(!exchange.was_deleted_at_peer(&store, entry), "it may never have had it");
+            let mut evidence = Evidence::default();
+            assert!(
+                !evidence.was_deleted_at_peer(&identity, &store, entry),
+                "it may never have had it"
+            );
 
-            exchange.peer.saw_us_at = Some(revision);
-            assert_eq!(exchange.was_deleted_at_peer(&store, entry), is_isolated);
+            evidence.saw_us_at = Some(revision);
+            assert_eq!(evidence.was_deleted_at_peer(&identity, &store, entry), is_isolated);
         }
     }
 }

@@ -4,7 +4,7 @@
 //! There are two limits. The peer must not be silent for too long. And each byte *earns* a little
 //! time, which ends an exchange that is only kept alive by a trickle. All times are uptimes.
 
-use super::limits::ONE_PACKET_BYTES;
+use super::turn::ONE_PACKET_BYTES;
 
 /// The time that an exchange has before it has earned any, and the usual limit on silence.
 pub const EXCHANGE_GRACE_MS: u64 = 5_000;

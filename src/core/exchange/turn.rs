@@ -1,55 +1,94 @@
-//! The queues of our next turn: filled while the peer's turn comes in, emptied as ours is written.
+//! Our next turn: queued while the peer's turn comes in, and then handed out in pieces.
 //!
-//! A turn has its questions first, then the small records, and last the *deferred* records: those
-//! longer than a packet. It is handed to the caller in *pieces*.
+//! A turn is all that one side says before the other speaks again. It has its questions first, then
+//! the small records, and last those that are longer than a packet, so that they cannot hold up the
+//! small ones. Between two pieces the caller releases the store's lock and writes to the connection.
+//!
+//! The limits below bound the time and the memory of a turn. The peer is told if they leave
+//! something out, and the next exchange finds it again.
 
-use super::{FULL_PIECE_BYTES, FULL_TURN_BYTES, MAX_PENDING, MAX_TURN_OVERRUN_BYTES};
-use crate::core::store::{Bucket, MAX_DEPTH, SHARD_DEPTH, shard_of};
+use crate::core::store::{Bucket, Entry, MAX_DEPTH, SHARD_DEPTH, Store, shard_of};
+use crate::core::wire::{MAX_LINE_ITEMS, Message};
 use std::collections::{BTreeSet, VecDeque};
 
+/// What surely fits into one packet, since IPv6's minimum MTU is 1280 bytes. The initiator's first
+/// turn takes recent updates up to this length, and longer values go last in any turn.
+pub const ONE_PACKET_BYTES: usize = 1_200;
+
+/// A turn ends once it is this long.
+pub const FULL_TURN_BYTES: usize = 4 * 1024 * 1024;
+
+/// How much longer a full turn may get to finish a bucket. Half a bucket is costly to compare.
+pub const MAX_TURN_OVERRUN_BYTES: usize = FULL_TURN_BYTES / 4;
+
+/// A piece ends with the record that makes it this long, which bounds the memory that a slow reader
+/// ties up. If that last record is small, the piece still fits into one encrypted message.
+pub const FULL_PIECE_BYTES: usize = 15 * 1024;
+
+/// A longer value gets a piece of its own, for which the caller reserves memory first.
+pub const LARGE_VALUE_BYTES: usize = 32 * 1024;
+
+/// The most buckets and hashes that are queued for one turn.
+pub const MAX_PENDING: usize = 16 * 1024;
+
+/// A buffer that a large record has grown beyond this is not kept for the next piece.
+const MAX_RECYCLED_BYTES: usize = 2 * FULL_PIECE_BYTES;
+
+/// What we have yet to say in our next turn.
 #[derive(Default)]
 pub(super) struct Turn {
-    /// The highest hash that the peer has asked about so far in its turn. Its next question must
-    /// begin above this hash.
-    pub answers_up_to: Option<u64>,
-
     /// Differing buckets to ask about, in ascending order.
-    pub to_ask: VecDeque<Bucket>,
+    to_ask: VecDeque<Bucket>,
     /// Hashes to request with `lack`, which also tells the peer that we have no version of the key.
-    pub lacked: Vec<u64>,
+    lacked: Vec<u64>,
     /// Hashes to request with `want`.
-    pub wanted: Vec<u64>,
+    wanted: Vec<u64>,
     /// Whether a question has been written. A responder's turn without one ends the exchange.
-    pub has_question: bool,
+    has_question: bool,
 
     /// Buckets whose records are to be sent. The last goes first.
-    pub to_send: Vec<ToSend>,
+    to_send: Vec<ToSend>,
     /// The hashes that were scanned from the last bucket in `to_send` and are still to be sent, in
     /// descending order.
-    pub rest_of_bucket: Vec<u64>,
+    rest_of_bucket: Vec<u64>,
     /// The next part of that bucket to scan, if its shard is too large for one scan.
-    pub next_slice: Option<Bucket>,
+    next_slice: Option<Bucket>,
 
     /// The size and the key hash of each deferred record. The shortest goes first.
-    pub deferred: BTreeSet<(usize, u64)>,
+    deferred: BTreeSet<(usize, u64)>,
     /// How much of the turn's length is set aside for the deferred records.
-    pub deferred_bytes: usize,
+    deferred_bytes: usize,
     /// Whether a piece has been ended to separate the small records from the deferred ones.
-    pub has_flushed_small_records: bool,
+    has_flushed_small_records: bool,
     /// Whether the next piece holds a large record, for which the caller reserves memory.
-    pub sends_large_next: bool,
+    sends_large_next: bool,
 
     /// The piece that is being written.
-    pub out: Vec<u8>,
+    out: Vec<u8>,
     /// The length of the pieces before `out`.
     earlier_bytes: usize,
+
+    // These two last from turn to turn, so that their lines are said only once in an exchange.
+    gaps: Gaps,
+    has_said_full: bool,
+}
+
+/// What the exchange leaves out, by the `missing` and `withheld` lines of both sides.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Gaps {
+    /// Whether we will still lack something of the peer's after this exchange.
+    pub we_will_lack: bool,
+    /// Whether the peer will still lack something of ours.
+    pub peer_will_lack: bool,
+    /// Whether that may be entries which the comparison has not reached.
+    pub is_cut_short: bool,
 }
 
 /// A bucket within one shard whose records are to be sent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ToSend {
-    pub bucket: Bucket,
-    pub at_peer: KeyAtPeer,
+struct ToSend {
+    bucket: Bucket,
+    at_peer: KeyAtPeer,
 }
 
 /// What we know about the peer's copy of a key that we are to send.
@@ -61,18 +100,124 @@ pub(super) enum KeyAtPeer {
     Absent,
 }
 
-/// What is written next.
+/// What the exchange has to do next for the turn.
 pub(super) enum Task {
-    Ask(Bucket),
-    RequestLacked,
-    RequestWanted,
-    Send(ToSend),
-    SendDeferred { hash: u64 },
+    /// Say a question about this bucket.
+    Describe(Bucket),
+    /// Send, defer or withhold the entries whose keys have this hash: nearly always one.
+    Send {
+        hash: u64,
+        at_peer: KeyAtPeer,
+    },
+    /// Write the deferred records whose keys have this hash.
+    SendDeferred {
+        hash: u64,
+    },
+    /// Nothing, since the turn has taken a step by itself.
+    Nothing,
+    EndTurn,
 }
 
+/// Single lines, which go ahead of whatever is still queued.
 impl Turn {
-    pub fn can_queue(&self) -> bool {
-        self.to_ask.len() + self.lacked.len() + self.wanted.len() + self.to_send.len() < MAX_PENDING
+    pub fn say(&mut self, message: Message) {
+        message.write(&mut self.out);
+    }
+
+    /// The piece that is being written, to append to.
+    pub fn buffer(&mut self) -> &mut Vec<u8> {
+        &mut self.out
+    }
+
+    pub fn say_full(&mut self, store: &Store) {
+        if !self.has_said_full {
+            self.has_said_full = true;
+            self.say(Message::Full(store.room()));
+        }
+    }
+
+    pub fn has_said_full(&self) -> bool {
+        self.has_said_full
+    }
+
+    /// Tells the peer, once, that we will still lack something after this exchange.
+    pub fn say_missing(&mut self) {
+        if !self.gaps.we_will_lack {
+            self.gaps.we_will_lack = true;
+            self.say(Message::Missing);
+        }
+    }
+
+    /// Tells the peer, once, that it will still lack something after this exchange.
+    pub fn say_withheld(&mut self) {
+        if !self.gaps.peer_will_lack {
+            self.gaps.peer_will_lack = true;
+            self.say(Message::Withheld);
+        }
+    }
+
+    pub fn hear_missing(&mut self) {
+        self.gaps.peer_will_lack = true;
+        self.gaps.is_cut_short = true;
+    }
+
+    pub fn hear_withheld(&mut self) {
+        self.gaps.we_will_lack = true;
+    }
+
+    pub fn gaps(&self) -> Gaps {
+        self.gaps
+    }
+
+    /// Records that a limit has kept us from comparing or sending some of our entries.
+    fn cut_short(&mut self) {
+        self.gaps.is_cut_short = true;
+        self.say_withheld();
+    }
+}
+
+/// Filling the queues.
+impl Turn {
+    pub fn queue_question(&mut self, bucket: Bucket) {
+        if self.can_queue() {
+            self.to_ask.push_back(bucket);
+        } else {
+            // Either side may have the newer entries in this bucket.
+            self.say_missing();
+            self.cut_short();
+        }
+    }
+
+    pub fn queue_want(&mut self, hash: u64) {
+        if self.can_queue() {
+            self.wanted.push(hash);
+        } else {
+            self.say_missing();
+        }
+    }
+
+    /// Requests a key that is absent here, unless the turn has `max_keys` such requests already.
+    pub fn queue_lack(&mut self, hash: u64, max_keys: u64) {
+        if self.can_queue() && (self.lacked.len() as u64) < max_keys {
+            self.lacked.push(hash);
+        } else {
+            self.say_missing();
+        }
+    }
+
+    pub fn queue_records(&mut self, bucket: Bucket, at_peer: KeyAtPeer) {
+        if self.can_queue() {
+            self.to_send.push(ToSend { bucket, at_peer });
+        } else {
+            self.cut_short();
+        }
+    }
+
+    /// Leaves a long record to the end of the turn. Its key has this `hash`.
+    pub fn defer(&mut self, hash: u64, entry: &Entry) {
+        self.deferred.insert((entry.size(), hash));
+        // The cap keeps a few huge records from crowding the small ones out of the turn.
+        self.deferred_bytes += entry.size().min(FULL_PIECE_BYTES);
     }
 
     /// Sorts the queues and removes duplicates, once the peer's turn has ended.
@@ -92,19 +237,83 @@ impl Turn {
         self.to_send.reverse();
     }
 
-    /// The first task in the queues. It stays queued until it has been done.
-    pub fn next_task(&self) -> Option<Task> {
-        if let Some(&bucket) = self.to_ask.front() {
-            Some(Task::Ask(bucket))
-        } else if !self.lacked.is_empty() {
-            Some(Task::RequestLacked)
-        } else if !self.wanted.is_empty() {
-            Some(Task::RequestWanted)
-        } else if let Some(&to_send) = self.to_send.last() {
-            Some(Task::Send(to_send))
-        } else {
-            self.deferred.first().map(|&(_size, hash)| Task::SendDeferred { hash })
+    fn can_queue(&self) -> bool {
+        self.to_ask.len() + self.lacked.len() + self.wanted.len() + self.to_send.len() < MAX_PENDING
+    }
+}
+
+/// Working the queues off.
+impl Turn {
+    /// Takes the first task from the queues. `scan` returns the hashes in a bucket, ascending.
+    pub fn take_task(&mut self, store: &Store, scan: impl FnOnce(Bucket) -> Vec<u64>) -> Task {
+        if self.is_full() {
+            self.drop_queued_buckets();
         }
+
+        if let Some(bucket) = self.to_ask.pop_front() {
+            self.has_question = true;
+            Task::Describe(bucket)
+        } else if !self.lacked.is_empty() || !self.wanted.is_empty() {
+            self.has_question = true;
+            self.say_request();
+            Task::Nothing
+        } else if let Some(&ToSend { bucket, at_peer }) = self.to_send.last() {
+            Task::Send { hash: self.take_next_hash(store, bucket, scan), at_peer }
+        } else if let Some(&(_size, hash)) = self.deferred.first() {
+            self.take_deferred(store, hash)
+        } else {
+            Task::EndTurn
+        }
+    }
+
+    /// Returns what has been written, if the piece has to end here. `first_shard` is what
+    /// [`Turn::next_shard_to_scan`] was when the piece began.
+    pub fn take_piece_if_due(&mut self, first_shard: Option<usize>) -> Option<Vec<u8>> {
+        if self.out.len() >= FULL_PIECE_BYTES || self.sends_large_next {
+            return Some(self.take_piece());
+        }
+
+        // The small records get a write of their own, so that they share no packet with a long
+        // record. They then arrive even on a path that drops large packets.
+        let has_only_deferred_left = self.to_send.is_empty() && !self.deferred.is_empty();
+        if has_only_deferred_left && !self.has_flushed_small_records {
+            self.has_flushed_small_records = true;
+            return Some(self.take_piece());
+        }
+
+        // An empty piece lets the caller release the lock before the next scan.
+        let next_shard = self.next_shard_to_scan();
+        (next_shard.is_some() && next_shard != first_shard).then(Vec::new)
+    }
+
+    /// Returns the last piece, and begins the next turn.
+    pub fn take_last_piece(&mut self) -> Vec<u8> {
+        let next = Self { gaps: self.gaps, has_said_full: self.has_said_full, ..Self::default() };
+        std::mem::replace(self, next).out
+    }
+
+    /// Takes back a piece that has been sent, to write the next piece into the same buffer.
+    pub fn recycle(&mut self, mut piece: Vec<u8>) {
+        // After an empty piece our own buffer still holds what has been written so far.
+        if !piece.is_empty() && piece.len() <= MAX_RECYCLED_BYTES {
+            piece.clear();
+            self.out = piece;
+        }
+    }
+
+    pub fn has_question(&self) -> bool {
+        self.has_question
+    }
+
+    pub fn sends_large_next(&self) -> bool {
+        self.sends_large_next
+    }
+
+    /// Leaves the rest of the turn's records, which are the longest, to a later exchange.
+    pub fn withhold_deferred(&mut self) {
+        self.sends_large_next = false;
+        self.deferred.clear();
+        self.say_withheld();
     }
 
     /// The shard that has to be scanned for the next queued bucket, if any.
@@ -121,31 +330,106 @@ impl Turn {
         needs_scan.then(|| shard_of(bucket.first()))
     }
 
-    /// Whether the last bucket in `to_send` has been sent in part.
-    pub fn is_within_bucket(&self) -> bool {
-        !self.rest_of_bucket.is_empty() || self.next_slice.is_some()
+    /// Says as many of the queued requests as fit into one line.
+    fn say_request(&mut self) {
+        let take_one_line = |hashes: &mut Vec<u64>| {
+            let count = hashes.len().min(MAX_LINE_ITEMS);
+            hashes.drain(..count).collect()
+        };
+
+        let request = if self.lacked.is_empty() {
+            Message::Want(take_one_line(&mut self.wanted))
+        } else {
+            Message::Lack(take_one_line(&mut self.lacked))
+        };
+        self.say(request);
     }
 
-    pub fn written_bytes(&self) -> usize {
-        self.earlier_bytes + self.out.len()
+    /// Takes the next hash of `bucket`, and with its last hash removes the bucket from the queue.
+    fn take_next_hash(
+        &mut self,
+        store: &Store,
+        bucket: Bucket,
+        scan: impl FnOnce(Bucket) -> Vec<u64>,
+    ) -> u64 {
+        let is_leaf = bucket.depth() == MAX_DEPTH;
+        if self.rest_of_bucket.is_empty() && !is_leaf {
+            self.rest_of_bucket = scan(self.take_next_slice(store, bucket));
+            self.rest_of_bucket.reverse();
+        }
+
+        // A leaf needs no scan, since its first hash is its only one. An empty slice also ends up
+        // with that hash, under which there is normally no entry to send.
+        let hash = self.rest_of_bucket.pop().unwrap_or(bucket.first());
+        if !self.is_within_bucket() {
+            self.to_send.pop();
+        }
+        hash
+    }
+
+    /// The next slice of `bucket`. A slice is as much as is scanned at once.
+    fn take_next_slice(&mut self, store: &Store, bucket: Bucket) -> Bucket {
+        // A bucket that is smaller than a slice is scanned whole. One of the two always contains
+        // the other, and `max` picks the contained one.
+        let first_slice = bucket.max(store.shard(bucket.first()).slice_at(bucket.first()));
+        let slice = self.next_slice.unwrap_or(first_slice);
+        self.next_slice = slice.next().filter(|next| bucket.contains(next.first()));
+        slice
+    }
+
+    /// Takes the shortest deferred record, whose key has this `hash`, if it may be sent now.
+    fn take_deferred(&mut self, store: &Store, hash: u64) -> Task {
+        let mut values = store.with_hash(hash).filter_map(Entry::value);
+        let is_large = values.any(|value| value.len() > LARGE_VALUE_BYTES);
+
+        let overrun_bytes = if is_large { 0 } else { MAX_TURN_OVERRUN_BYTES };
+        if self.written_bytes() >= FULL_TURN_BYTES + overrun_bytes {
+            self.withhold_deferred();
+            return Task::Nothing;
+        }
+
+        // A large record takes two calls. The first only ends the piece, so that the caller can
+        // reserve memory before the second.
+        if is_large && !self.sends_large_next {
+            self.sends_large_next = true;
+            return Task::Nothing;
+        }
+
+        self.sends_large_next = false;
+        self.deferred.pop_first();
+        Task::SendDeferred { hash }
+    }
+
+    /// Leaves the queued buckets to the next exchange. Requests for hashes are short, so they stay.
+    fn drop_queued_buckets(&mut self) {
+        let dropped_questions = std::mem::take(&mut self.to_ask);
+        let dropped_records = std::mem::take(&mut self.to_send);
+
+        if !dropped_questions.is_empty() {
+            self.say_missing();
+        }
+        if !dropped_questions.is_empty() || !dropped_records.is_empty() {
+            self.cut_short();
+        }
     }
 
     /// Whether the turn has no room for further buckets.
-    pub fn is_full(&self) -> bool {
+    fn is_full(&self) -> bool {
         let overrun_bytes = if self.is_within_bucket() { MAX_TURN_OVERRUN_BYTES } else { 0 };
         self.written_bytes() + self.deferred_bytes >= FULL_TURN_BYTES + overrun_bytes
     }
 
-    pub fn is_piece_full(&self) -> bool {
-        self.out.len() >= FULL_PIECE_BYTES || self.sends_large_next
+    /// Whether the last bucket in `to_send` has been sent in part.
+    fn is_within_bucket(&self) -> bool {
+        !self.rest_of_bucket.is_empty() || self.next_slice.is_some()
     }
 
-    pub fn has_only_deferred_left(&self) -> bool {
-        self.to_send.is_empty() && !self.deferred.is_empty()
+    fn written_bytes(&self) -> usize {
+        self.earlier_bytes + self.out.len()
     }
 
     /// Hands out what has been written since the last piece.
-    pub fn take_piece(&mut self) -> Vec<u8> {
+    fn take_piece(&mut self) -> Vec<u8> {
         self.earlier_bytes += self.out.len();
         std::mem::take(&mut self.out)
     }

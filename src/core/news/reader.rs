@@ -7,7 +7,7 @@
 
 use crate::core::exchange::{Identity, Summary};
 use crate::core::store::{Entry, Merged, Store};
-use crate::core::wire::{Message, Refusal};
+use crate::core::wire::{Extension, Message, Refusal};
 
 /// Merges the news that arrives on one connection.
 pub struct NewsReader {
@@ -52,7 +52,7 @@ impl NewsReader {
                 self.height = 0;
                 return Ok(Some(message));
             }
-            Message::Unknown(_) => {}
+            Message::Extension(Extension::Unknown(_)) => {}
             _ => return Err(Refusal::Grammar),
         }
         Ok(None)

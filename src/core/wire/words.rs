@@ -3,8 +3,10 @@
 //! Each value has one canonical form. The parsers return `None` for any other form, such as a
 //! leading zero or upper-case hex digits.
 
-use super::{ReadError, is_cluster_name};
 use crate::core::store::{Bucket, END_OF_TIME_MS, Version, parse_hex};
+
+/// The longest cluster name.
+pub const MAX_CLUSTER_BYTES: usize = 63;
 
 /// The widths of the words that are written in hex digits.
 pub(super) const DIGEST_DIGITS: usize = 8;
@@ -44,11 +46,6 @@ impl<'a> Words<'a> {
     /// The bytes behind the words that have been taken.
     pub fn unread(&self) -> &'a [u8] {
         self.unread
-    }
-
-    /// Checks that no word is left. The line must have been passed in without its line feed.
-    pub fn expect_end(&self) -> Result<(), ReadError> {
-        if self.unread.is_empty() { Ok(()) } else { Err(ReadError::Grammar("the end of the line")) }
     }
 
     pub fn number(&mut self) -> Option<u64> {
@@ -113,6 +110,12 @@ impl<'a> Words<'a> {
         }
         Some(items)
     }
+}
+
+/// Whether `name` is a valid cluster name, which has to fit into one word of the hello.
+pub fn is_cluster_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    (1..=MAX_CLUSTER_BYTES).contains(&name.len()) && name.bytes().all(is_allowed)
 }
 
 pub(super) fn parse_decimal(word: &[u8]) -> Option<u64> {

@@ -3,8 +3,8 @@
 use super::{assert_refused, read, written};
 use crate::support::{tombstone, value};
 use gossip_sidecar::{
-    Bucket, FAN_OUT, Hello, Item, Message, NodeRevision, ReadError, Refusal, Subtree, Version,
-    WIRE_VERSIONS,
+    Bucket, Extension, FAN_OUT, Hello, Item, Message, NodeRevision, ReadError, Refusal, Subtree,
+    Version, WIRE_VERSIONS,
 };
 
 #[test]
@@ -48,9 +48,9 @@ fn the_text_of_each_message_is_pinned() {
             b"peers 10.244.1.17 fd00::1:2a\n",
         ),
         (Message::Relay(Subtree { tree: 1, size: 48 }), b"relay 1 48\n"),
-        (Message::News(0), b"?news 0\n"),
-        (Message::Name("shop-1".into()), b"?name shop-1\n"),
-        (Message::Uptime(61_000), b"?uptime 61000\n"),
+        (Message::Extension(Extension::News(0)), b"?news 0\n"),
+        (Message::Extension(Extension::Name("shop-1".into())), b"?name shop-1\n"),
+        (Message::Extension(Extension::Uptime(61_000)), b"?uptime 61000\n"),
         (Message::Pass(21), b"pass 21\n"),
         (Message::Ack(7), b"ack 7\n"),
         (
@@ -98,8 +98,8 @@ fn the_text_of_each_message_is_pinned() {
         (Message::Refuse(Refusal::OwnAddress), b"refuse own-address\n"),
         (Message::Refuse(Refusal::Busy), b"refuse busy\n"),
         (Message::Refuse(Refusal::Grammar), b"refuse grammar\n"),
-        (Message::Unknown("?".into()), b"?\n"),
-        (Message::Unknown("?later  1 ".into()), b"?later  1 \n"),
+        (Message::Extension(Extension::Unknown("?".into())), b"?\n"),
+        (Message::Extension(Extension::Unknown("?later  1 ".into())), b"?later  1 \n"),
     ];
 
     for (message, text) in pins {

@@ -2,7 +2,9 @@
 
 use crate::support::{WALL_MS, member, store, store_with, tombstone, value};
 use gossip_sidecar::news::NewsReader;
-use gossip_sidecar::{Entry, Identity, Limits, Message, Refusal, Store, Summary, Version};
+use gossip_sidecar::{
+    Entry, Extension, Identity, Limits, Message, Refusal, Store, Summary, Version,
+};
 
 fn version(ms_ago: u64) -> Version {
     Version::new(WALL_MS - ms_ago, 0, 7)
@@ -101,10 +103,15 @@ fn a_returning_node_takes_no_value_from_before_its_absence() {
 
 #[test]
 fn lines_of_an_exchange_are_refused_and_unknown_extensions_skipped() {
-    for message in [Message::End, Message::Draining, Message::Want(vec![1]), Message::News(1)] {
+    for message in [
+        Message::End,
+        Message::Draining,
+        Message::Want(vec![1]),
+        Message::Extension(Extension::News(1)),
+    ] {
         assert_eq!(read(&mut store(1), &member(), [message]).0, Err(Refusal::Grammar));
     }
 
-    let unknown = Message::Unknown("?later".into());
+    let unknown = Message::Extension(Extension::Unknown("?later".into()));
     assert_eq!(read(&mut store(1), &member(), [unknown]).0, Ok(Vec::new()));
 }

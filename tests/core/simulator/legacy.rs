@@ -3,7 +3,7 @@
 
 use super::session::Side;
 use super::{BEGIN_MS, Simulator};
-use gossip_sidecar::{Entry, Message};
+use gossip_sidecar::{Entry, Extension, Message};
 
 /// The latest protocol version of today's release.
 const CURRENT_VERSION: u64 = 2;
@@ -33,7 +33,7 @@ impl Simulator {
             // `keeps` has two uses. So large a number is not a tombstone TTL but an attribute: the
             // time at which a deleted value would have expired.
             Message::Keeps(ms) if ms > BEGIN_MS / 2 => None,
-            Message::Legacy(_) | Message::Peers(_) => None,
+            Message::Extension(Extension::Legacy(_)) | Message::Peers(_) => None,
             Message::Record(entry) => Some(Message::Record(without_attributes(&entry))),
             _ => Some(message),
         }

@@ -6,81 +6,86 @@ mishap "a value that a fast clock has expired counts as deleted" src/core/exchan
 mishap "a reverted process drops what nobody has confirmed" src/core/exchange/isolation.rs '&& was_confirmed;' '&& (was_confirmed || true);'
 mishap "progress earns no time" src/core/exchange/pace.rs 'bytes * 1000 / MIN_BYTES_PER_S' 'bytes / MIN_BYTES_PER_S'
 mishap "a revision that we have not reached is believed" src/core/exchange/isolation.rs 'item.revision <= store.revision()' 'true'
-expiry "a new connection loses the ephemeral mark" src/core/exchange/claims.rs \
-    '_ => record.with_ephemeral(true)' '_ => record'
-expiry "older releases are sent the same tombstones again and again" src/core/exchange/finish.rs \
+expiry "a new connection loses the ephemeral mark" src/core/wire/dialect.rs \
+    'Some(_) => record.with_ephemeral(true)' 'Some(_) => record'
+expiry "older releases are sent the same tombstones again and again" src/core/wire/dialect.rs \
     'legacy_until_ms.unwrap_or(u64::MAX)' 'legacy_until_ms.unwrap_or(0)'
-mutation "expiry: a current peer is taken for an older release" src/core/exchange/finish.rs \
-    'if self.has_heard_expired_tombstone &&' 'if false &&' --test core_tests exchange::versions
-mutation "a clock that comes late is believed" src/core/exchange/finish.rs \
+mutation "expiry: a current peer is taken for an older release" src/core/wire/dialect.rs \
+    'self.has_heard_expired = true;' 'self.has_heard_expired = false;' --test core_tests exchange::versions
+mutation "a clock that comes late is believed" src/core/exchange/conclusions.rs \
     'if took_ms >= MAX_CLOCK_AGE_MS {' 'if took_ms >= MAX_CLOCK_AGE_MS.max(u64::MAX) {' --test core_tests exchange::clocks
-mutation "a clock that is set back makes a late reply look fresh" src/core/exchange/finish.rs \
-    '.saturating_sub(self.hello_uptime_ms);' \
-    '.min(self.heard_at_ms.saturating_sub(self.hello_clock_ms));' --test core_tests exchange::clocks
-mutation "another cluster is not refused" src/core/exchange/receive.rs \
+mutation "a clock that is set back makes a late reply look fresh" src/core/exchange/conclusions.rs \
+    '.saturating_sub(self.began.uptime_ms);' \
+    '.min(self.wall_ms.saturating_sub(self.began.clock_ms));' --test core_tests exchange::clocks
+mutation "another cluster is not refused" src/core/exchange/mod.rs \
     'if hello.cluster != self.identity.cluster {' 'if hello.cluster.is_empty() {' --test core_tests exchange::refusals
-mutation "a responder that speaks version 1 only is called in version 2" src/core/exchange/receive.rs \
-    'if ms == self.peer.tombstone_ttl_ms()' 'if ms > 0' --test core_tests exchange::versions
-mutation "what only later nodes understand is refused in version 2" src/core/exchange/receive.rs \
-    'Message::Unknown(_) if ' 'Message::Unknown(_) if false && ' --test core_tests exchange::versions
+mutation "a responder that speaks version 1 only is called in version 2" src/core/wire/dialect.rs \
+    'if ms == self.assumed_tombstone_ttl_ms()' 'if ms > 0' --test core_tests exchange::versions
+mutation "what only later nodes understand is refused in version 2" src/core/wire/dialect.rs \
+    'Message::Extension(Extension::Unknown(_)) => {}' 'Message::Extension(Extension::Unknown(_)) => return Heard::Invalid,' --test core_tests exchange::versions
 mutation "an isolated node brings deleted keys back" src/core/exchange/isolation.rs \
     '&& self.peer_once_had(store, entry.version)' '&& self.peer_once_had(store, entry.version) && false' --test core_tests exchange::isolation
 mutation "a node that was not isolated drops what a peer lacks" src/core/exchange/isolation.rs \
-    'self.identity.is_isolated && may_be_dropped' 'may_be_dropped' --lib exchange::
+    'identity.is_isolated && may_be_dropped' 'may_be_dropped' --lib exchange::
 mutation "a peer that never had an entry makes an isolated node drop it" src/core/exchange/isolation.rs \
     'saw_us_at.is_some_and(we_had_it_at)' 'saw_us_at.or(Some(u64::MAX)).is_some_and(we_had_it_at)' \
     --test core_tests isolation::
-mutation "whoever contacts an isolated node can make it purge" src/core/exchange/send_records.rs \
-    'if self.trusts_peer() {' 'if self.trusts_peer() || true {' --test core_tests exchange::isolation
-mutation "an exchange that left something out counts as seen" src/core/exchange/finish.rs \
-    'if self.we_will_lack {' 'if false {' --test core_tests exchange::isolation
-mutation "a node is ready while it withholds its snapshot" src/core/exchange/finish.rs \
+mutation "whoever contacts an isolated node can make it purge" src/core/exchange/mod.rs \
+    'if self.identity.trusts_peer() {
+            for key' 'if self.identity.trusts_peer() || true {
+            for key' --test core_tests exchange::isolation
+mutation "an exchange that left something out counts as seen" src/core/exchange/conclusions.rs \
+    'if self.gaps.we_will_lack {' 'if false {' --test core_tests exchange::isolation
+mutation "a node is ready while it withholds its snapshot" src/core/exchange/conclusions.rs \
     ' || self.identity.withholds_up_to.is_some()' '' --test core_tests snapshot::
 mutation "what was seen after a snapshot counts for the next process" src/core/exchange/isolation.rs \
     'revision.min(saved.revision)' 'revision.max(saved.revision)' --test core_tests snapshot::what
-mutation "a node is ready with deleted keys of its snapshot" src/core/exchange/finish.rs \
+mutation "a node is ready with deleted keys of its snapshot" src/core/exchange/conclusions.rs \
     'self.summary.purged > 0 || ' '' --test core_tests snapshot::a_node_has
-mutation "the responder takes an exchange for a confirmation" src/core/exchange/finish.rs \
+mutation "the responder takes an exchange for a confirmation" src/core/exchange/conclusions.rs \
     'self.summary.given = self.summary.sent;' 'self.summary.given = self.summary.sent; self.summary.is_confirmed_by_peer = true;' --test core_tests exchange::confirmation
-mutation "a peer that drains confirms" src/core/exchange/finish.rs \
-    '!self.summary.peer_is_draining && !self.peer_will_lack;' '!self.peer_will_lack;' --test core_tests exchange::confirmation
-mutation "a responder that has begun to drain does not say so" src/core/exchange/finish.rs \
-    'self.say_state(store);' '' --test core_tests exchange::confirmation
-mutation "a full node is sent what it lacks" src/core/exchange/send_records.rs \
+mutation "a peer that drains confirms" src/core/exchange/conclusions.rs \
+    '!self.summary.peer_is_draining && !self.gaps.peer_will_lack;' '!self.gaps.peer_will_lack;' --test core_tests exchange::confirmation
+mutation "a responder that has begun to drain does not say so" src/core/exchange/mod.rs \
+    'self.say_state(store);
+
+' '' --test core_tests exchange::confirmation
+mutation "a full node is sent what it lacks" src/core/exchange/mod.rs \
     'try_reserve_at_peer(entry.cost())' 'try_reserve_at_peer(entry.cost().min(0))' --test core_tests exchange::full
-mutation "what a peer refuses for lack of room counts as held there" src/core/exchange/receive.rs \
-    'self.peer_will_lack = true;' '' --test core_tests exchange::full
-mutation "a full node confirms what it lacks, and its peer does not see it" src/core/exchange/receive.rs \
+mutation "what a peer refuses for lack of room counts as held there" src/core/exchange/turn.rs \
+    'self.gaps.peer_will_lack = true;
+        self.gaps.is_cut_short = true;' 'self.gaps.is_cut_short = true;' --test core_tests exchange::full
+mutation "a full node confirms what it lacks, and its peer does not see it" src/core/exchange/mod.rs \
     'self.say_full(store);
-                self.say_missing();' 'self.say_full(store);' --test core_tests scenarios::full
-mutation "once there is something else that fits, a node no longer says that it is full" src/core/exchange/finish.rs \
+                self.turn.say_missing();' 'self.say_full(store);' --test core_tests scenarios::full
+mutation "once there is something else that fits, a node no longer says that it is full" src/core/exchange/conclusions.rs \
     'if has_caught_up {' 'if true {' --test core_tests exchange::full
-mutation "whoever calls a node can make it full" src/core/exchange/receive.rs \
-    'if self.trusts_peer() {
-                    store.record_refused(needed_bytes);' 'if self.trusts_peer() || true {
+mutation "whoever calls a node can make it full" src/core/exchange/mod.rs \
+    'if self.identity.trusts_peer() {
+                    store.record_refused(needed_bytes);' 'if self.identity.trusts_peer() || true {
                     store.record_refused(needed_bytes);' --test core_tests exchange::full
-mutation "an exchange that left something out confirms" src/core/exchange/finish.rs \
-    '!self.summary.peer_is_draining && !self.peer_will_lack;' '!self.summary.peer_is_draining;' --test core_tests exchange::turns
-mutation "an exchange that left something out makes ready" src/core/exchange/finish.rs \
-    'peer_is_starting && !self.we_will_lack;' 'peer_is_starting;' --test core_tests exchange::turns
-mutation "an exchange with a peer that starts makes ready" src/core/exchange/finish.rs \
+mutation "an exchange that left something out confirms" src/core/exchange/conclusions.rs \
+    '!self.summary.peer_is_draining && !self.gaps.peer_will_lack;' '!self.summary.peer_is_draining;' --test core_tests exchange::turns
+mutation "an exchange that left something out makes ready" src/core/exchange/conclusions.rs \
+    'peer_is_starting && !self.gaps.we_will_lack;' 'peer_is_starting;' --test core_tests exchange::turns
+mutation "an exchange with a peer that starts makes ready" src/core/exchange/conclusions.rs \
     '!self.summary.peer_is_starting &&' '' --test core_tests exchange::confirmation
-mutation "an exchange that somebody else opened makes ready" src/core/exchange/finish.rs \
+mutation "an exchange that somebody else opened makes ready" src/core/exchange/conclusions.rs \
     'self.summary.given = self.summary.sent;' 'self.summary.given = self.summary.sent; self.summary.has_caught_up = true;' --test core_tests exchange::confirmation
-mutation "the peer may want more than was offered" src/core/exchange/receive.rs \
+mutation "the peer may want more than was offered" src/core/exchange/comparison.rs \
     'still_offered.ok_or(Refusal::Grammar)?' 'still_offered.unwrap_or(0)' \
     --test core_tests exchange::turns
-mutation "a turn is held in memory whole" src/core/exchange/reply.rs \
-    'if self.turn.is_piece_full() {' 'if self.turn.is_piece_full() && false {' --test core_tests exchange::turns
-mutation "a large record is sent before there is room for it" src/core/exchange/send_records.rs \
-    'if is_large && !self.turn.sends_large_next {' 'if false {' --test core_tests exchange::turns
-mutation "a newcomer asks for everything a step after it has looked at its store" src/core/exchange/first_turn.rs \
-    'self.say(Message::List(Bucket::ROOT, Vec::new()));' 'self.turn.to_ask.push_back(Bucket::ROOT);' --test core_tests exchange::turns
+mutation "a turn is held in memory whole" src/core/exchange/turn.rs \
+    'if self.out.len() >= FULL_PIECE_BYTES || self.sends_large_next {' 'if (self.out.len() >= FULL_PIECE_BYTES || self.sends_large_next) && false {' --test core_tests exchange::turns
+mutation "a large record is sent before there is room for it" src/core/exchange/turn.rs \
+    'if is_large && !self.sends_large_next {' 'if false {' --test core_tests exchange::turns
+mutation "a newcomer asks for everything a step after it has looked at its store" src/core/exchange/mod.rs \
+    'exchange.turn.say(Message::List(Bucket::ROOT, Vec::new()));' 'exchange.turn.queue_question(Bucket::ROOT);' --test core_tests exchange::turns
 mutation "a shard whose records fill a piece is sent no further" src/core/exchange/turn.rs \
     'self.earlier_bytes += self.out.len();' 'self.earlier_bytes += self.out.len(); self.rest_of_bucket.truncate(1);' --test core_tests exchange::turns
 mutation "a turn ends in the middle of a shard" src/core/exchange/turn.rs \
-    'FULL_TURN_BYTES + overrun_bytes' 'FULL_TURN_BYTES + overrun_bytes.min(0)' --test core_tests exchange::turns
-mutation "large records travel among the small ones" src/core/exchange/send_records.rs \
+    'deferred_bytes >= FULL_TURN_BYTES + overrun_bytes' 'deferred_bytes >= FULL_TURN_BYTES + overrun_bytes.min(0)' --test core_tests exchange::turns
+mutation "large records travel among the small ones" src/core/exchange/mod.rs \
     'if entry.value().is_some_and(|value| ' 'if entry.value().is_some_and(|value| value.len() > LARGE_VALUE_BYTES && ' --test core_tests exchange::small_first
 mutation "a path that has stalled still gets large packets" src/core/exchange/path_mtu.rs \
     'fallback.since_ms + fallback.duration_ms' 'fallback.since_ms' --test core_tests scenarios::small_mtu
@@ -88,41 +93,43 @@ mutation "large packets are tried again every minute" src/core/exchange/path_mtu
     'longer_ms.min(MAX_FALLBACK_MS)' 'previous.duration_ms.min(MAX_FALLBACK_MS)' --test core_tests scenarios::small_mtu
 mutation "all peers begin with the same shard" src/core/exchange/turn.rs \
     'bucket.first() ^ first_shard' 'bucket.first() | first_shard & 0' --test core_tests exchange::turns
-mutation "records that were left out count as sent" src/core/exchange/receive.rs \
-    'Message::Withheld => self.we_will_lack = true,' 'Message::Withheld => {}' --test core_tests exchange::turns
-mutation "each message is received in a step of its own" src/core/exchange/step.rs \
+mutation "records that were left out count as sent" src/core/exchange/mod.rs \
+    'Message::Withheld => turn.hear_withheld(),' 'Message::Withheld => {}' --test core_tests exchange::turns
+mutation "each message is received in a step of its own" src/core/wire/message.rs \
     'self.messages < MAX_STEP_MESSAGES' 'self.messages < MAX_STEP_MESSAGES.min(1)' --test core_tests exchange::turns::records
 slow "each record is a piece by itself" src/core/exchange/turn.rs \
     'self.out.len() >= FULL_PIECE_BYTES' 'self.out.len() >= FULL_PIECE_BYTES.min(1)'
 promise "an isolated node drops what its peer never had" src/core/exchange/isolation.rs \
     'saw_us_at.is_some_and(we_had_it_at)' 'saw_us_at.or(Some(u64::MAX)).is_some_and(we_had_it_at)'
-promise "a newcomer is ready through another newcomer" src/core/exchange/receive.rs \
+promise "a newcomer is ready through another newcomer" src/core/exchange/mod.rs \
     'Message::Starting => self.summary.peer_is_starting = true,' 'Message::Starting => {}'
-mutation "the numbers of entries are not compared" src/core/exchange/opening.rs \
+mutation "the numbers of entries are not compared" src/core/exchange/comparison.rs \
     'xor == 0 && extra_entries == 0' 'xor == 0' --test core_tests exchange::crafted_keys
-mutation "a first turn may have any number of updates" src/core/exchange/opening.rs \
+mutation "a first turn may have any number of updates" src/core/exchange/comparison.rs \
     'len() < MAX_RECENT_UPDATES' 'len() < MAX_RECENT_UPDATES.max(usize::MAX)' --test core_tests exchange::recent_updates
-mutation "an update of the initiator explains nothing" src/core/exchange/opening.rs \
+mutation "an update of the initiator explains nothing" src/core/exchange/comparison.rs \
     'Item { hash, version }.fingerprint();' 'Item { hash, version }.fingerprint() & 0;' --test core_tests exchange::recent_updates
-mutation "the responder sends what an isolated node has perhaps seen deleted" src/core/exchange/compare.rs \
-    'if self.may_send_unasked() =>' 'if self.may_send_unasked() || true =>' --test core_tests exchange::
-mutation "an isolated node tells its news whole" src/core/exchange/first_turn.rs \
-    'let may_send_whole = !self.identity.is_isolated;' 'let may_send_whole = true;' --test core_tests exchange::
-mutation "a shard is checked by the digest that the store has" src/core/exchange/trie_view.rs \
+mutation "the responder sends what an isolated node has perhaps seen deleted" src/core/exchange/comparison.rs \
+    'if may_send_unasked =>' 'if may_send_unasked || true =>' --test core_tests exchange::
+mutation "an isolated node tells its news whole" src/core/exchange/errand.rs \
+    'let may_send_whole = !identity.is_isolated;' 'let may_send_whole = true;' --test core_tests exchange::
+mutation "a shard is checked by the digest that the store has" src/core/exchange/comparison.rs \
     'xor: item.salted_fingerprint(salt)' 'xor: (item.fingerprint() ^ salt & 0)' --test core_tests exchange::crafted_keys
-mutation "recent updates explain any difference" src/core/exchange/opening.rs \
+mutation "recent updates explain any difference" src/core/exchange/comparison.rs \
     'if are_equal {' \
     'if are_equal || !self.updated_hashes.is_empty() {' --test core_tests exchange::
-mutation "an address that a peer has told proves something" src/core/exchange/mod.rs \
-    'self.role == Role::Initiator && self.identity.trust != ResponderTrust::Untrusted' 'self.role == Role::Initiator' \
+mutation "an address that a peer has told proves something" src/core/exchange/conclusions.rs \
+    'if self.identity.trusts_peer() {' 'if self.identity.trusts_peer() || true {' \
     --test core_tests exchange::addresses
-news "version 1 is offered it" exchange/first_turn.rs 'is_needed && self.allows_extensions()' 'is_needed'
-mutation "only the first slice of a large shard is sent" src/core/exchange/send_records.rs \
+news "version 1 is offered it" wire/dialect.rs 'if self.has_extensions() {
+            for extension' 'if true {
+            for extension'
+mutation "only the first slice of a large shard is sent" src/core/exchange/turn.rs \
     'bucket.contains(next.first())' 'bucket.contains(next.first()) && false' --test core_tests exchange::turns
-returning "a full peer gives a receipt" exchange/finish.rs 'if !is_confirmed {' 'if false {'
-returning "a hand-over leaves no receipt" exchange/finish.rs 'let is_last_chance = self.summary.peer_is_draining;' 'let is_last_chance = false;'
-returning "an empty peer gets everything" exchange/compare.rs 'if self.identity.is_isolated && !store' 'if false && self.identity.is_isolated && !store'
-returning "a tombstone that has run out is not missed" exchange/send_records.rs 'if is_gone &&' 'if false && is_gone &&'
-returning "an old value is taken at once" exchange/receive.rs '&record, self.summary.peer_is_draining) {' '&record, self.summary.peer_is_draining) && false {'
-returning "two isolated nodes are in touch" exchange/finish.rs '|| are_both_isolated {' '|| are_both_isolated && false {'
-mutation "expiry: a newcomer forgets such a deletion" src/core/wire/write.rs 'Message::Keeps(expiry_ms).write(out);' 'let _ = expiry_ms;' --test core_tests exchange::versions
+returning "a full peer gives a receipt" exchange/conclusions.rs 'if !is_confirmed {' 'if false {'
+returning "a hand-over leaves no receipt" exchange/conclusions.rs 'let is_last_chance = self.summary.peer_is_draining;' 'let is_last_chance = false;'
+returning "an empty peer gets everything" exchange/comparison.rs 'if self.is_isolated && !store' 'if false && self.is_isolated && !store'
+returning "a tombstone that has run out is not missed" exchange/mod.rs 'if is_gone &&' 'if false && is_gone &&'
+returning "an old value is taken at once" exchange/mod.rs '&record, self.summary.peer_is_draining) {' '&record, self.summary.peer_is_draining) && false {'
+returning "two isolated nodes are in touch" exchange/conclusions.rs '|| are_both_isolated {' '|| are_both_isolated && false {'
+mutation "expiry: a newcomer forgets such a deletion" src/core/wire/dialect.rs 'Message::Keeps(expiry_ms).write(out);' 'let _ = expiry_ms;' --test core_tests exchange::versions

@@ -1,0 +1,200 @@
+//! What each side may conclude when an exchange has ended.
+//!
+//! Anybody can call us, so most conclusions are drawn only by an initiator, and only if it called
+//! the address of a member. A receipt is a revision at which the responder had all our entries;
+//! [`super::isolation`] uses it to prove that a key was deleted.
+
+use super::identity::{Identity, NewsSupport, Role};
+use super::summary::{Completeness, NewsAgreement, Summary};
+use super::turn::Gaps;
+use crate::core::store::{END_OF_TIME_MS, MAX_CLOCK_AGE_MS, NodeRevision, Store};
+use crate::core::wire::{Closing, Dialect};
+
+/// The clocks at the hello.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Began {
+    /// The initiator's wall clock.
+    pub clock_ms: u64,
+    /// Our own uptime.
+    pub uptime_ms: u64,
+}
+
+/// How an exchange has gone, and the summary into which the conclusions go.
+pub(super) struct Conclusions<'a> {
+    pub summary: &'a mut Summary,
+    pub identity: &'a Identity,
+    pub dialect: &'a Dialect,
+    pub gaps: Gaps,
+    pub began: Began,
+    /// Our wall clock at the peer's last message.
+    pub wall_ms: u64,
+    /// The number of turns that the peer has ended with an empty line.
+    pub peer_turns: u32,
+    /// The other processes that the peer has seen, each with the revision.
+    pub others_seen_by_peer: &'a [NodeRevision],
+    /// Whether we sent a tombstone that release 0.1.0 would have purged by now.
+    pub has_sent_overdue_tombstone: bool,
+}
+
+impl Conclusions<'_> {
+    /// Ends the exchange on the responder's side, and returns what it tells the initiator.
+    pub fn draw_as_responder(mut self, store: &mut Store) -> Closing {
+        self.summary.given = self.summary.sent;
+        self.draw_on_either_side(Role::Responder, store);
+
+        // After an exchange of several round trips that brought us records, another exchange
+        // follows and says the revisions, unless the peer is about to exit. A connection's first
+        // exchange leaves the receipt to the next in the same way.
+        let is_last_chance = self.summary.peer_is_draining;
+        let was_long_repair = self.peer_turns != 1 && self.summary.taken > 0;
+        let says_revision = !was_long_repair || is_last_chance;
+        let gives_receipt = says_revision && (self.dialect.has_extensions() || is_last_chance);
+        if gives_receipt && !self.gaps.we_will_lack {
+            store.receipts.last_given = store.revision();
+        }
+
+        let our_clock_ms = self.wall_ms.min(END_OF_TIME_MS - 1);
+        Closing {
+            node: store.node(),
+            ahead_ms: our_clock_ms as i64 - self.began.clock_ms as i64,
+            taken: self.summary.taken,
+            revision_at_hello: says_revision.then_some(self.summary.revision),
+            final_revision: gives_receipt.then_some(store.revision()),
+            tombstone_ttl_ms: self.identity.tombstone_ttl_ms,
+            legacy_until_ms: Some(store.legacy_until_ms()),
+        }
+    }
+
+    /// Ends the exchange on the initiator's side.
+    pub fn draw_as_initiator(mut self, store: &mut Store, closing: &Closing) {
+        self.summary.peer = Some(closing.node);
+        self.summary.given = closing.taken;
+        self.draw_on_either_side(Role::Initiator, store);
+
+        if self.identity.trusts_peer() {
+            self.summary.clock_offset_ms = self.clock_offset_ms(store, closing.ahead_ms);
+            self.conclude_whether_caught_up(store);
+            self.record_seen_revisions(store, closing);
+            self.conclude_whether_confirmed(store, closing);
+            self.adopt_tombstone_ageing(store, closing);
+        }
+    }
+
+    /// Records what may be concluded whoever the peer is.
+    fn draw_on_either_side(&mut self, role: Role, store: &mut Store) {
+        self.summary.next_protocol_version = self.dialect.next_version();
+
+        // News is offered in an optional line, which may have to wait for the next exchange.
+        let may_agree_later =
+            self.dialect.is_upgrading() && self.identity.news != NewsSupport::None;
+        if self.summary.news == NewsAgreement::Undecided && !may_agree_later {
+            self.summary.news = NewsAgreement::Declined;
+        }
+
+        self.summary.completeness = self.completeness();
+        // Postponed records count as lacking only from here on.
+        self.gaps.we_will_lack |= self.summary.postponed > 0;
+
+        self.record_tombstones_passed_on(role, store);
+    }
+
+    fn completeness(&self) -> Completeness {
+        if self.gaps.is_cut_short {
+            Completeness::CutShort
+        } else if self.gaps.we_will_lack || self.gaps.peer_will_lack {
+            Completeness::Incomplete
+        } else if self.summary.postponed > 0 {
+            Completeness::OnlyPostponedLeft
+        } else {
+            Completeness::Complete
+        }
+    }
+
+    /// A store purges tombstones only while it knows that a peer has them and can pass them on.
+    fn record_tombstones_passed_on(&self, role: Role, store: &mut Store) {
+        // Two isolated nodes may be cut off together, and then cannot pass anything on.
+        let are_both_isolated = self.identity.is_isolated && self.summary.peer_is_isolated;
+        if self.gaps.peer_will_lack || are_both_isolated {
+            return;
+        }
+
+        // A responder speaks last, so it does not learn whether its records have arrived.
+        if role == Role::Responder && self.summary.sent > 0 {
+            store.record_all_offered(self.began.uptime_ms);
+        } else {
+            store.record_all_delivered(self.began.uptime_ms);
+        }
+    }
+
+    /// How far the responder's clock is ahead of ours. `ahead_ms` is its lead over our hello.
+    fn clock_offset_ms(&self, store: &Store, ahead_ms: i64) -> Option<i64> {
+        // A slow exchange gives no usable reading.
+        let took_ms = store.uptime_ms(self.wall_ms).saturating_sub(self.began.uptime_ms);
+        if took_ms >= MAX_CLOCK_AGE_MS {
+            return None;
+        }
+
+        // If our wall clock has moved by more or less than our uptime, it was set meanwhile.
+        let wall_clock_moved_ms = self.wall_ms.wrapping_sub(self.began.clock_ms) as i64;
+        let set_forward_ms = wall_clock_moved_ms.saturating_sub_unsigned(took_ms);
+
+        // We assume that the responder read its clock halfway through the exchange.
+        Some(ahead_ms - set_forward_ms - took_ms as i64 / 2)
+    }
+
+    fn conclude_whether_caught_up(&mut self, store: &mut Store) {
+        let has_all_of_ready_peer = !self.summary.peer_is_starting && !self.gaps.we_will_lack;
+
+        // A node that purges or withholds entries is recovering from an isolation. Only a complete
+        // exchange shows that no deleted keys are left in its store.
+        let is_recovering = self.summary.purged > 0 || self.identity.withholds_up_to.is_some();
+        let may_hold_deleted_keys = is_recovering && !self.summary.is_complete();
+
+        let has_caught_up = has_all_of_ready_peer && !may_hold_deleted_keys;
+        self.summary.has_caught_up = has_caught_up;
+        if has_caught_up {
+            store.clear_full_flag(self.summary.peer_is_full);
+        }
+    }
+
+    /// If we now have all that the responder had, we have seen the responder and all that it saw.
+    fn record_seen_revisions(&mut self, store: &mut Store, closing: &Closing) {
+        if self.gaps.we_will_lack {
+            return;
+        }
+
+        store.seen_revisions.inherit(self.others_seen_by_peer);
+        if let Some(revision) = closing.revision_at_hello {
+            store.record_seen(closing.node, revision, self.wall_ms);
+
+            // In an exchange of several round trips, news may reach the responder after the hello,
+            // so that this revision is out of date by now.
+            let took_one_round_trip = self.peer_turns == 0;
+            self.summary.has_seen_current_revision = took_one_round_trip;
+        }
+    }
+
+    fn conclude_whether_confirmed(&mut self, store: &mut Store, closing: &Closing) {
+        let is_confirmed = !self.summary.peer_is_draining && !self.gaps.peer_will_lack;
+        self.summary.is_confirmed_by_peer = is_confirmed;
+        if !is_confirmed {
+            return;
+        }
+
+        if let Some(final_revision) = closing.final_revision {
+            store.record_receipt(closing.node, final_revision, self.summary.revision);
+        }
+    }
+
+    /// Makes our store keep tombstones as long as the responder does. Otherwise the side that
+    /// keeps them longer would send the same tombstones in every exchange.
+    fn adopt_tombstone_ageing(&self, store: &mut Store, closing: &Closing) {
+        store.keep_tombstones_like_peer(closing.tombstone_ttl_ms, self.wall_ms);
+
+        if self.has_sent_overdue_tombstone {
+            if let Some(until_ms) = closing.legacy_until_ms {
+                store.age_like_legacy(until_ms, self.wall_ms);
+            }
+        }
+    }
+}

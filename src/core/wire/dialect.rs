@@ -1,0 +1,234 @@
+//! All that an exchange owes to protocol version 1 and to older releases.
+//!
+//! Every connection starts in version 1, which refuses any line that it does not know. So some
+//! later facts travel in forms that the older releases accept, but never send:
+//!
+//! | lines | meaning |
+//! |---|---|
+//! | `keeps` with a TTL that the initiator already assumes | the responder speaks version 2 |
+//! | an empty `seen` | the next record is ephemeral |
+//! | an empty `seen`, then `keeps` | the next record deletes an ephemeral value with this expiry |
+//! | two `at` lines | the first is a receipt; older releases heed only the last |
+//!
+//! A [`Dialect`] translates between these forms and what they mean, in both directions.
+
+use super::extension::Extension;
+use super::message::{Hello, Message};
+use super::write::{write_record, write_without_attributes};
+use crate::core::store::{END_OF_TIME_MS, Entry, EntryState};
+
+/// The tombstone TTL of a peer that sends no `keeps` line.
+pub const USUAL_TOMBSTONE_TTL_MS: u64 = 24 * 3_600_000;
+
+/// The first protocol version that has [extensions](Extension).
+const VERSION_WITH_EXTENSIONS: u64 = 2;
+
+/// How one side of one exchange reads and writes its lines.
+#[derive(Default)]
+pub struct Dialect {
+    /// The latest protocol version that this node speaks.
+    own_version: u64,
+    /// The protocol version of the hello.
+    version: u64,
+    /// The protocol version of the next exchange on this connection.
+    next_version: u64,
+
+    /// What the lines directly before have said about the next record.
+    ephemeral_mark: Option<EphemeralMark>,
+    /// Whether the peer has sent a record with `?expired`. A responder answers that with `?legacy`.
+    has_heard_expired: bool,
+
+    // The lines that precede the responder's `done`.
+    tombstone_ttl_ms: Option<u64>,
+    legacy_until_ms: Option<u64>,
+    last_at: Option<u64>,
+    earlier_at: Option<u64>,
+}
+
+/// What a message of the peer's means.
+pub enum Heard {
+    /// A record with all its attributes.
+    Record(Entry),
+    /// The responder has ended the exchange.
+    Done(Closing),
+    /// A message that means what it says.
+    Plain(Message),
+    /// Nothing yet, or nothing that this node knows.
+    Nothing,
+    /// A line that the protocol version of this exchange does not have.
+    Invalid,
+}
+
+/// What a responder says when it ends an exchange: `done`, and the lines that lead up to it.
+pub struct Closing {
+    pub node: u32,
+    /// The responder's wall clock minus the clock in the hello.
+    pub ahead_ms: i64,
+    /// How many of the initiator's records were new to the responder.
+    pub taken: u64,
+    /// The revision of the responder's store at the hello.
+    pub revision_at_hello: Option<u64>,
+    /// Its revision at the end, which the initiator keeps as a receipt for its own entries. It
+    /// comes only together with `revision_at_hello`.
+    pub final_revision: Option<u64>,
+    pub tombstone_ttl_ms: u64,
+    /// Until when the responder purges tombstones as release 0.1.0 does; `None` if that cannot be
+    /// told yet. It is meaningful only if the initiator has sent the tombstone of an expired value.
+    pub legacy_until_ms: Option<u64>,
+}
+
+#[derive(Clone, Copy)]
+enum EphemeralMark {
+    Plain,
+    /// The record deletes a value that would have expired at this time.
+    WithExpiry(u64),
+}
+
+impl Dialect {
+    /// The dialect of the exchange that `hello` opens, for a node that speaks up to `own_version`.
+    pub fn new(hello: &Hello, own_version: u64) -> Self {
+        Self { own_version, version: hello.version, next_version: hello.version, ..Self::default() }
+    }
+
+    /// The protocol version for the next hello on this connection.
+    pub fn next_version(&self) -> u64 {
+        self.next_version
+    }
+
+    /// Whether the responder has only just announced a later version, so that optional lines have
+    /// to wait for the next exchange.
+    pub fn is_upgrading(&self) -> bool {
+        self.next_version > self.version
+    }
+
+    /// Whether this exchange can carry optional lines. The first on a connection cannot.
+    pub fn has_extensions(&self) -> bool {
+        self.version >= VERSION_WITH_EXTENSIONS
+    }
+
+    /// Takes the peer's next message after the hello.
+    pub fn hear(&mut self, message: Message) -> Heard {
+        let mark = self.ephemeral_mark.take();
+
+        match message {
+            Message::Record(record) => return Heard::Record(self.hear_record(record, mark)),
+            Message::Done { node, ahead_ms, taken } => {
+                return Heard::Done(self.closing(node, ahead_ms, taken));
+            }
+
+            Message::Seen(seen) if seen.is_empty() => {
+                self.ephemeral_mark = Some(EphemeralMark::Plain);
+            }
+            Message::Keeps(ms) => self.hear_keeps(ms, mark),
+            Message::At(revision) => self.earlier_at = self.last_at.replace(revision),
+
+            // A later release may say more as soon as it has announced its version.
+            Message::Extension(Extension::Unknown(_)) if self.is_upgrading() => {}
+            Message::Extension(_) if !self.has_extensions() => return Heard::Invalid,
+            Message::Extension(Extension::Unknown(_)) => {}
+            Message::Extension(Extension::Legacy(ms)) => self.legacy_until_ms = Some(ms),
+
+            other => return Heard::Plain(other),
+        }
+        Heard::Nothing
+    }
+
+    fn hear_record(&mut self, record: Entry, mark: Option<EphemeralMark>) -> Entry {
+        let record = match mark {
+            None => record,
+            Some(EphemeralMark::WithExpiry(ms)) if record.is_tombstone() => {
+                record.to_tombstone_from(ms).with_ephemeral(true)
+            }
+            Some(_) => record.with_ephemeral(true),
+        };
+
+        if matches!(record.state(), EntryState::Expired { .. }) {
+            self.has_heard_expired = true;
+        }
+        record
+    }
+
+    fn hear_keeps(&mut self, ms: u64, mark: Option<EphemeralMark>) {
+        if mark.is_some() && ms < END_OF_TIME_MS {
+            self.ephemeral_mark = Some(EphemeralMark::WithExpiry(ms));
+        } else if ms == self.assumed_tombstone_ttl_ms() {
+            self.next_version = VERSION_WITH_EXTENSIONS;
+        } else {
+            self.tombstone_ttl_ms = Some(ms);
+        }
+    }
+
+    fn assumed_tombstone_ttl_ms(&self) -> u64 {
+        self.tombstone_ttl_ms.unwrap_or(USUAL_TOMBSTONE_TTL_MS)
+    }
+
+    fn closing(&self, node: u32, ahead_ms: i64, taken: u64) -> Closing {
+        // A responder that has not said `?legacy` runs release 0.1.0, unless it could not say so.
+        let legacy_until_ms =
+            if self.is_upgrading() { None } else { Some(self.legacy_until_ms.unwrap_or(u64::MAX)) };
+
+        Closing {
+            node,
+            ahead_ms,
+            taken,
+            revision_at_hello: self.last_at,
+            final_revision: self.earlier_at,
+            tombstone_ttl_ms: self.assumed_tombstone_ttl_ms(),
+            legacy_until_ms,
+        }
+    }
+
+    /// Appends a record, with those of its attributes that this exchange can carry.
+    pub fn write_record(&self, out: &mut Vec<u8>, entry: &Entry) {
+        if self.has_extensions() {
+            write_record(out, entry);
+            return;
+        }
+
+        if entry.is_ephemeral() {
+            Message::Seen(Vec::new()).write(out);
+
+            // Older releases take this number for a TTL until the next `keeps` line, and keep an
+            // ordinary tombstone.
+            if let EntryState::EarlyTombstone { value_expiry_ms: Some(expiry_ms) } = entry.state() {
+                Message::Keeps(expiry_ms).write(out);
+            }
+        }
+        write_without_attributes(out, entry);
+    }
+
+    /// Appends those of the optional lines that this exchange can carry.
+    pub fn write_extensions(&self, out: &mut Vec<u8>, extensions: Vec<Extension>) {
+        if self.has_extensions() {
+            for extension in extensions {
+                Message::Extension(extension).write(out);
+            }
+        }
+    }
+
+    /// Appends the responder's last lines, with these optional lines among them.
+    pub fn write_closing(&self, out: &mut Vec<u8>, closing: &Closing, extensions: Vec<Extension>) {
+        let Closing { node, ahead_ms, taken, tombstone_ttl_ms, .. } = *closing;
+
+        if tombstone_ttl_ms != USUAL_TOMBSTONE_TTL_MS {
+            Message::Keeps(tombstone_ttl_ms).write(out);
+        }
+        let announces_version = self.next_version < self.own_version;
+        if announces_version {
+            Message::Keeps(tombstone_ttl_ms).write(out);
+        }
+
+        if let Some(until_ms) = closing.legacy_until_ms.filter(|_| self.has_heard_expired) {
+            self.write_extensions(out, vec![Extension::Legacy(until_ms)]);
+        }
+        self.write_extensions(out, extensions);
+
+        if let Some(revision_at_hello) = closing.revision_at_hello {
+            if let Some(final_revision) = closing.final_revision {
+                Message::At(final_revision).write(out);
+            }
+            Message::At(revision_at_hello).write(out);
+        }
+        Message::Done { node, ahead_ms, taken }.write(out);
+    }
+}

@@ -1,0 +1,230 @@
+//! The messages of the protocol, and the limits on their lengths.
+
+use super::extension::Extension;
+use crate::core::store::{Bucket, Entry, FAN_OUT, Item, NodeRevision, Version, shard_of};
+use std::fmt;
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
+
+/// The protocol versions that a node speaks. Every connection starts with the first.
+pub const WIRE_VERSIONS: RangeInclusive<u64> = 1..=2;
+
+/// The longest line, without its line feed.
+pub const MAX_LINE_BYTES: usize = 2048;
+
+/// The most items or hashes on one line.
+pub const MAX_LINE_ITEMS: usize = 32;
+
+/// The most addresses in a `peers` line.
+pub const MAX_PEER_ADDRESSES: usize = 48;
+
+/// The longest key that any configuration allows.
+pub const MAX_KEY_BYTES: usize = 64 * 1024;
+
+/// The longest value that any configuration allows.
+pub const MAX_VALUE_BYTES: usize = 16 * 1024 * 1024;
+
+/// How many relay trees releases up to 0.2.0 have. The first is ordered by address.
+pub const RELAY_TREES: u8 = 2;
+
+/// The most messages that are handled under one lock of the store.
+const MAX_STEP_MESSAGES: usize = 32;
+
+/// One line of the protocol, or one record with its key and value.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Message {
+    /// `hello VERSION CLUSTER NODE CLOCK COUNT ROOT`: opens the initiator's first turn.
+    Hello(Hello),
+    /// `starting`: the sender is not ready, so it may lack most of the map.
+    Starting,
+    /// `draining`: the sender is about to exit, so it does not count as a replica.
+    Draining,
+    /// `full ROOM`: the sender has refused a record for lack of room, and has ROOM bytes left.
+    Full(u64),
+    /// `at REVISION`: a revision of the responder's store. [`Dialect`](super::Dialect) says which.
+    At(u64),
+    /// `keeps MS`: mostly the responder's tombstone TTL; see [`Dialect`](super::Dialect).
+    Keeps(u64),
+    /// `cut NODE`: the sender, whose id is NODE, is isolated: it may have missed deletions.
+    Isolated(u32),
+    /// `seen NODE:REVISION …`: the sender has had all changes of each NODE up to its REVISION.
+    Seen(Vec<NodeRevision>),
+    /// `peers ADDRESS …`: other pods that the responder knows. The initiator asks for them with a
+    /// line that has no address.
+    Peers(Vec<IpAddr>),
+    /// `relay TREE SIZE`: an initiator of an older release delegates a part of a relay tree.
+    Relay(Subtree),
+    /// `pass HEIGHT`: the receiver is to pass on the records before the next `ack`, to its levels
+    /// of the news tree up to HEIGHT.
+    Pass(u8),
+    /// `ack NUMBER`: ends a batch of news. The receiver sends the same line back.
+    Ack(u64),
+    /// `recent VERSION KEYBYTES`, then the key: announces a recent update without its value.
+    RecentUpdate { key: Box<str>, version: Version },
+    /// `check SHARD DIGEST`: the salted digest of one shard, or `-` if the shard is empty.
+    Check(Bucket, Option<u32>),
+    /// `row PREFIX CHILDREN`: the digests of a bucket's 16 children, with `-` for an empty child.
+    Row(Bucket, [Option<u32>; FAN_OUT]),
+    /// `list PREFIX REST:VERSION …`: the sender's items in a bucket. PREFIX and REST together are
+    /// the hash of a key.
+    List(Bucket, Vec<Item>),
+    /// `want HASH …`: asks for the records whose keys have these hashes.
+    Want(Vec<u64>),
+    /// `lack HASH …`: like `want`, for keys of which the sender has no version at all.
+    Lack(Vec<u64>),
+    /// `put VERSION KEYBYTES VALUEBYTES [EXPIRES]` or `del VERSION KEYBYTES`, then key and value.
+    /// Two attribute lines may come first: `?ephemeral` if the record needs no lasting tombstone,
+    /// and `?expired MS` if it is the tombstone of a value that expired at MS.
+    Record(Entry),
+    /// `missing`: the sender will still lack something after this exchange.
+    Missing,
+    /// `withheld`: the receiver will still lack something after this exchange.
+    Withheld,
+    /// An empty line: the sender's turn ends, and the receiver's begins.
+    End,
+    /// `done NODE AHEAD TAKEN`: the responder ends the exchange.
+    Done {
+        node: u32,
+        /// The responder's wall clock minus the clock in the hello. The difference takes fewer
+        /// bytes than the time itself.
+        ahead_ms: i64,
+        /// How many of the initiator's records were new to the responder.
+        taken: u64,
+    },
+    /// `refuse REASON`: the sender breaks off the exchange.
+    Refuse(Refusal),
+    /// `?…`: an optional line.
+    Extension(Extension),
+}
+
+/// The initiator's first line.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Hello {
+    /// One of [`WIRE_VERSIONS`].
+    pub version: u64,
+    /// A responder refuses other clusters, since a pod of another cluster may inherit an address.
+    pub cluster: Box<str>,
+    /// The id of the initiator's process.
+    pub node: u32,
+    /// The initiator's wall clock in Unix milliseconds. The responder does not trust it.
+    pub clock_ms: u64,
+    /// How many entries the initiator has, tombstones included.
+    pub count: u64,
+    /// The XOR of the fingerprints of all those entries.
+    pub root: u64,
+}
+
+/// A part of a relay tree, along which releases up to 0.2.0 spread their writes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Subtree {
+    /// The number of the tree, below [`RELAY_TREES`].
+    pub tree: u8,
+    /// How many nodes the part has. They are those that follow the receiver in the tree's order.
+    pub size: u32,
+}
+
+/// Why a node refuses an exchange.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
+pub enum Refusal {
+    /// The initiator speaks another version of the protocol.
+    Protocol,
+    /// The initiator belongs to another cluster.
+    Cluster,
+    /// The node has contacted itself: initiator and responder are one process.
+    OwnAddress,
+    /// The responder has no free connection slot.
+    Busy,
+    /// A message that is not in the grammar, or not allowed at this point.
+    Grammar,
+}
+
+impl Refusal {
+    pub const ALL: [Refusal; 5] =
+        [Self::Protocol, Self::Cluster, Self::OwnAddress, Self::Busy, Self::Grammar];
+
+    /// The word on the wire.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Protocol => "protocol",
+            Self::Cluster => "cluster",
+            Self::OwnAddress => "own-address",
+            Self::Busy => "busy",
+            Self::Grammar => "grammar",
+        }
+    }
+
+    /// Whether the refusal means that the two nodes do not understand each other.
+    pub fn is_incompatible(self) -> bool {
+        matches!(self, Self::Protocol | Self::Grammar)
+    }
+}
+
+impl std::error::Error for Refusal {}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Protocol => {
+                "the peer speaks another protocol version, or accepts only encrypted connections"
+            }
+            Self::Cluster => {
+                "the peer belongs to another cluster: CLUSTER must be the same everywhere"
+            }
+            Self::OwnAddress => "the call has come back to the node that made it",
+            Self::Busy => "too many exchanges at a time",
+            Self::Grammar => "not the gossip protocol",
+        })
+    }
+}
+
+/// Groups received messages into steps, each of which is handled under one lock of the store.
+///
+/// A node that locked the store once for each message would fall behind on a busy processor. But
+/// requests wait while the lock is held, so a step is short, and scans at most one shard.
+#[derive(Default)]
+pub struct Step {
+    messages: usize,
+    /// The shard that the latest message makes us scan, if any.
+    shard: Option<usize>,
+    /// Whether the latest message ends the peer's turn.
+    ends_turn: bool,
+}
+
+/// Where [`Step::add`] has put a message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Placement {
+    SameStep,
+    /// The message is the first of its step.
+    NewStep,
+}
+
+impl Step {
+    /// Adds `message` to this step if it fits, and otherwise starts the next step with it.
+    pub fn add(&mut self, message: &Message) -> Placement {
+        let is_first = self.messages == 0 || !self.can_take(message);
+
+        *self = Self {
+            messages: if is_first { 1 } else { self.messages + 1 },
+            shard: shard_to_scan(message),
+            ends_turn: matches!(message, Message::End | Message::Done { .. } | Message::Refuse(_)),
+        };
+        if is_first { Placement::NewStep } else { Placement::SameStep }
+    }
+
+    fn can_take(&self, message: &Message) -> bool {
+        let has_room = self.messages < MAX_STEP_MESSAGES;
+        // A hello begins a turn too: it may follow news, which has no line to end it.
+        let begins_turn = self.ends_turn || matches!(message, Message::Hello(_));
+        let shard = shard_to_scan(message);
+        let scans_other_shard = shard.is_some() && shard != self.shard;
+
+        has_room && !begins_turn && !scans_other_shard
+    }
+}
+
+fn shard_to_scan(message: &Message) -> Option<usize> {
+    match message {
+        Message::Row(bucket, _) | Message::List(bucket, _) => Some(shard_of(bucket.first())),
+        _ => None,
+    }
+}
