@@ -14,7 +14,7 @@ use super::entry::OWN_MAPPING_BYTES;
 
 /// How often each shard is compacted while a whole quota's worth of gaps is left. So the gaps stay
 /// below about an eighth of the quota, and a byte of a gap costs at most eight copied bytes.
-const ROUNDS_PER_QUOTA: u64 = 8;
+const SWEEPS_PER_QUOTA: u64 = 8;
 
 /// This much in gaps is left for later entries to fill. It is enough for any one entry.
 const TOLERATED_GAP_BYTES: u64 = OWN_MAPPING_BYTES as u64;
@@ -40,7 +40,7 @@ pub struct Compaction {
 
 impl Compaction {
     pub fn new(max_store_bytes: u64) -> Self {
-        let bytes_per_shard = max_store_bytes.div_ceil(ROUNDS_PER_QUOTA * SHARDS as u64).max(1);
+        let bytes_per_shard = max_store_bytes.div_ceil(SWEEPS_PER_QUOTA * SHARDS as u64).max(1);
         Self { bytes_per_shard, gap_bytes: [0; CLASSES], total_gap_bytes: 0, last_shard: 0 }
     }
 
@@ -51,8 +51,8 @@ impl Compaction {
         }
 
         // However large the entry, compacting each shard once is enough.
-        let one_round_bytes = self.bytes_per_shard * SHARDS as u64;
-        let gap_bytes = one_round_bytes.min(bytes as u64);
+        let one_sweep_bytes = self.bytes_per_shard * SHARDS as u64;
+        let gap_bytes = one_sweep_bytes.min(bytes as u64);
         self.gap_bytes[size_class(bytes)] += gap_bytes;
         self.total_gap_bytes += gap_bytes;
     }
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn one_change_causes_one_round_at_most() {
+    fn one_change_causes_one_sweep_at_most() {
         let changes = [(100_000, 0); 100];
         let due_after = |count: usize| due_during(128 * 1024, &changes[..count]).len();
         assert_eq!(due_after(100) - due_after(99), SHARDS);

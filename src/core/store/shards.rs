@@ -377,14 +377,14 @@ mod tests {
     #[test]
     fn hashes_that_are_equal_but_for_a_few_bits_do_not_collide() {
         for shift in [0, 5, 30, 54] {
-            let distinct_positions = |seed| {
+            let distinct_slots = |seed| {
                 let hasher = TableHasher::new(seed);
-                let positions = (0..1024).map(|number| hasher.of(number << shift) % 1024);
-                positions.collect::<BTreeSet<_>>().len()
+                let slots = (0..1024).map(|number| hasher.of(number << shift) % 1024);
+                slots.collect::<BTreeSet<_>>().len()
             };
 
-            // 1024 random hashes would take about 650 distinct positions.
-            let total: usize = (0..100).map(|seed| distinct_positions((seed * seed) << 40)).sum();
+            // 1024 random hashes would take about 650 distinct slots.
+            let total: usize = (0..100).map(|seed| distinct_slots((seed * seed) << 40)).sum();
             assert!(total > 100 * 400, "{shift}: {total}");
         }
     }
