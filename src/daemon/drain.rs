@@ -2,7 +2,7 @@
 //! peers, and saves its last snapshot. A second signal cuts both short.
 
 use crate::core::disk::Occasion;
-use crate::core::gossip::{Event, Exit};
+use crate::core::gossip::{Drain, Event, Exit, Holders};
 use crate::node::{Node, SaveStatus, Snapshots};
 use crate::sys::logger;
 use crate::sys::signals::Signals;
@@ -18,7 +18,7 @@ const MAX_WAIT_FOR_SNAPSHOT: Duration = Duration::from_secs(10);
 
 /// Drains the node. The last line of the log reports the outcome.
 pub fn drain(node: &Node, snapshots: Option<&Snapshots>, signals: &Signals) {
-    begin_hand_over(node);
+    let drain = begin_hand_over(node);
 
     // A node whose volume has hung since the start has taken no writes.
     let snapshots = snapshots.filter(|_| !node.lifecycle().is_loading());
@@ -28,7 +28,7 @@ pub fn drain(node: &Node, snapshots: Option<&Snapshots>, signals: &Signals) {
     if let Some(snapshots) = snapshots {
         snapshots.save_now(Occasion::Running);
     }
-    let exit = wait_for_hand_over(node, signals);
+    let exit = wait_for_hand_over(node, &drain, signals);
 
     // The store refuses writes from here on, since one after the last snapshot would be lost.
     node.store().close_to_writes();
@@ -39,42 +39,37 @@ pub fn drain(node: &Node, snapshots: Option<&Snapshots>, signals: &Signals) {
     log_exit(node, exit, saving);
 }
 
-fn begin_hand_over(node: &Node) {
+fn begin_hand_over(node: &Node) -> Drain {
     let timeout_ms = node.config.drain_timeout.as_millis() as u64;
 
-    let mut store = node.store();
-    store.begin_drain();
-    node.members().drain();
-    node.lifecycle().begin_drain(&store, node.uptime_ms(), timeout_ms);
-    drop(store);
+    let drain = Drain::begin(
+        &mut node.store(),
+        &mut node.members(),
+        &mut node.lifecycle(),
+        node.uptime_ms(),
+        timeout_ms,
+    );
 
     // This ends the clients' feeds.
     node.workers().wake_watchers();
+    drain
 }
 
 /// Returns how the hand-over has ended, or `None` if a second signal has interrupted it.
-fn wait_for_hand_over(node: &Node, signals: &Signals) -> Option<Exit> {
+fn wait_for_hand_over(node: &Node, drain: &Drain, signals: &Signals) -> Option<Exit> {
     loop {
-        if let Some(exit) = poll_hand_over(node) {
-            return Some(exit);
+        let exit = drain.poll(&mut node.store(), &node.members(), node.uptime_ms());
+
+        // This has the peers called, and asked about the writes that have come since.
+        node.send_event(Event::Changed);
+        if exit.is_some() {
+            return exit;
         }
         if wait_for_second_signal(signals) {
             return None;
         }
         node.observe_halt();
     }
-}
-
-/// Advances the drain, which at some point closes the store to writes. Returns the reason to exit
-/// now, or `None` to keep draining.
-fn poll_hand_over(node: &Node) -> Option<Exit> {
-    let mut store = node.store();
-    let members = node.members();
-    let exit = node.lifecycle().poll_drain(&mut store, &members, node.uptime_ms());
-
-    // This has the peers called, and asked about the writes that have come since.
-    node.send_event(Event::Changed);
-    exit
 }
 
 fn save_last_snapshot(snapshots: &Snapshots, exit: Option<Exit>, signals: &Signals) -> SaveStatus {
@@ -124,7 +119,7 @@ fn describe_loss(node: &Node) -> String {
     let keys = store.live();
     drop(store);
 
-    let unconfirmed = node.members().unconfirmed(revision);
+    let unconfirmed = Holders::of(&node.members(), revision).unconfirmed();
     let writes_are = match unconfirmed {
         0 => return "only one peer has everything".to_owned(),
         1 => "1 write is".to_owned(),

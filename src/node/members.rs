@@ -2,7 +2,7 @@
 //! `/peers`, and abridged for messages.
 
 use crate::api::{TextFormat, json};
-use crate::core::gossip::{Member, Members, ReplicaCount};
+use crate::core::gossip::{Holders, Member, Members, ReplicaCount};
 use std::net::SocketAddr;
 
 /// The most peers that a message names.
@@ -30,8 +30,9 @@ pub fn describe_missing_replicas(
     revision: u64,
     uptime_ms: u64,
 ) -> String {
+    let holders = Holders::of(members, revision);
     let count_of = |pods| {
-        let confirmed = members.confirmations(revision, pods);
+        let confirmed = holders.count(pods);
         format!("{confirmed} of {pods} other pods have confirmed the write so far")
     };
     if let ReplicaCount::AtLeast(pods) = wanted {
@@ -46,7 +47,7 @@ pub fn describe_missing_replicas(
     }
 
     let count = count_of(members.all().len());
-    let lacking = members.lacking(wanted, revision, uptime_ms);
+    let lacking = holders.lacking(wanted, uptime_ms);
     let addresses = join_abridged(lacking.map(|address| address.to_string()));
     if addresses.is_empty() { count } else { format!("{count}, and not {addresses}") }
 }

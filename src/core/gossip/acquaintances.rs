@@ -1,25 +1,35 @@
-//! Acquaintances: pods of the group that DNS does not list, but that have called us or that a peer
-//! has named.
+//! What this node remembers of pods, whether or not they are in its table of members.
+//!
+//! An *acquaintance* is a pod that DNS does not list, but that has called us or that a peer has
+//! named.
 //!
 //! A DNS cache can be older than a whole roll-out, so pods that have met stay in touch for a
 //! limited time. Further contact does not prolong that time: staging and production often share a
 //! `CLUSTER` name, and one reused address must not join the two groups for good.
 
-use super::back_off::BackOff;
+use super::member::BackOff;
+use std::collections::VecDeque;
 
-/// The most addresses remembered. The oldest makes room.
-const MAX_ACQUAINTANCES: usize = 64;
+/// The most addresses in each list. The oldest makes room.
+const MAX_ADDRESSES: usize = 64;
 
-/// The unlisted addresses.
+/// The most process ids. Each restart of a peer adds one, and the oldest makes room.
+const MAX_PROCESSES: usize = 1024;
+
+/// All lists have the oldest first.
 pub(super) struct Acquaintances<P> {
-    /// Oldest first.
-    known: Vec<Acquaintance<P>>,
-    pub lifetime_ms: u64,
+    unlisted: Vec<Acquaintance<P>>,
+    /// The pods that have drained, each with the time until which DNS may list it again.
+    drained: Vec<(P, u64)>,
+    /// The ids of the processes that this node has been in contact with.
+    processes: VecDeque<(u32, Contact)>,
+    lifetime_ms: u64,
 }
 
 struct Acquaintance<P> {
     address: P,
-    source: Source,
+    /// Whether the pod has called us or responded to us, and was not just named by a peer.
+    is_met: bool,
     standing: Standing,
     /// A proxy keeps calling us, but never answers a call. This keeps it from becoming a member
     /// again with each of its calls.
@@ -30,15 +40,6 @@ struct Acquaintance<P> {
     /// One lifetime after the latest contact. An expired record is kept until then, so that the
     /// next contact is not mistaken for the first.
     forgotten_ms: u64,
-}
-
-/// How an address came to our notice.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Source {
-    /// A peer has named the address.
-    Hearsay,
-    /// The pod has called us, or has responded to us.
-    Meeting,
 }
 
 /// Whether we call an address, or why we do not.
@@ -52,35 +53,43 @@ enum Standing {
     Silent,
 }
 
+/// The closest contact that this node has had with a process.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Contact {
+    /// It has called us, but has never responded to a call of ours.
+    Called,
+    Responded,
+}
+
+// Unlisted pods.
 impl<P: Copy + Ord> Acquaintances<P> {
     pub fn new(lifetime_ms: u64) -> Self {
-        Self { known: Vec::new(), lifetime_ms }
+        Self { unlisted: Vec::new(), drained: Vec::new(), processes: VecDeque::new(), lifetime_ms }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.known.is_empty()
+        self.unlisted.is_empty()
     }
 
-    /// Notes that we have met the pod at this address, or were told of it.
-    pub fn note(&mut self, address: P, source: Source, now_ms: u64) {
-        let lifetime_ms = self.lifetime_ms;
-        let acquaintance = self.find_or_add(address, now_ms);
-        acquaintance.forgotten_ms = now_ms + lifetime_ms;
+    /// Notes that a peer has named this address.
+    pub fn note_named(&mut self, address: P, now_ms: u64) {
+        self.note(address, now_ms);
+    }
 
-        if source == Source::Meeting {
-            acquaintance.source = source;
-            if acquaintance.standing == Standing::Silent {
-                acquaintance.standing = Standing::Candidate;
-            }
+    /// Notes that the pod at this address has called us, or has responded to us.
+    pub fn note_met(&mut self, address: P, now_ms: u64) {
+        let acquaintance = self.note(address, now_ms);
+        acquaintance.is_met = true;
+        if acquaintance.standing == Standing::Silent {
+            acquaintance.standing = Standing::Candidate;
         }
     }
 
     /// Makes a caller a peer even if its record has expired. This is for a draining node, since any
     /// caller may be its replacement. The node exits soon, so it cannot join two groups for good.
     pub fn call_back(&mut self, address: P, now_ms: u64) {
-        self.note(address, Source::Meeting, now_ms);
-
-        let acquaintance = self.find_or_add(address, now_ms);
+        let acquaintance = self.note(address, now_ms);
+        acquaintance.is_met = true;
         acquaintance.standing = Standing::Contacted;
         acquaintance.expires_ms = acquaintance.forgotten_ms;
     }
@@ -88,7 +97,7 @@ impl<P: Copy + Ord> Acquaintances<P> {
     /// Our own call has reached this address, so we may name it to others.
     pub fn record_response(&mut self, address: P) {
         if let Some(acquaintance) = self.find(address) {
-            acquaintance.source = Source::Meeting;
+            acquaintance.is_met = true;
         }
     }
 
@@ -100,7 +109,7 @@ impl<P: Copy + Ord> Acquaintances<P> {
     }
 
     pub fn contact_candidates(&mut self, is_needed: impl Fn(P) -> bool) {
-        for acquaintance in &mut self.known {
+        for acquaintance in &mut self.unlisted {
             if acquaintance.standing == Standing::Candidate && is_needed(acquaintance.address) {
                 acquaintance.standing = Standing::Contacted;
             }
@@ -108,7 +117,7 @@ impl<P: Copy + Ord> Acquaintances<P> {
     }
 
     pub fn drop_forgotten(&mut self, now_ms: u64) {
-        self.known.retain(|acquaintance| now_ms < acquaintance.forgotten_ms);
+        self.unlisted.retain(|acquaintance| now_ms < acquaintance.forgotten_ms);
     }
 
     /// The addresses to treat as peers.
@@ -122,41 +131,97 @@ impl<P: Copy + Ord> Acquaintances<P> {
     /// The addresses to name to others, newest first. Hearsay is not passed on.
     pub fn met(&self, now_ms: u64) -> impl Iterator<Item = P> + '_ {
         self.unexpired(now_ms)
-            .filter(|acquaintance| acquaintance.source == Source::Meeting)
+            .filter(|acquaintance| acquaintance.is_met)
             .filter(|acquaintance| acquaintance.standing != Standing::Silent)
             .map(|acquaintance| acquaintance.address)
     }
 
     /// Newest first.
     fn unexpired(&self, now_ms: u64) -> impl Iterator<Item = &Acquaintance<P>> {
-        self.known.iter().rev().filter(move |acquaintance| now_ms < acquaintance.expires_ms)
+        self.unlisted.iter().rev().filter(move |acquaintance| now_ms < acquaintance.expires_ms)
     }
 
     fn find(&mut self, address: P) -> Option<&mut Acquaintance<P>> {
-        self.known.iter_mut().find(|acquaintance| acquaintance.address == address)
+        self.unlisted.iter_mut().find(|acquaintance| acquaintance.address == address)
     }
 
-    fn find_or_add(&mut self, address: P, now_ms: u64) -> &mut Acquaintance<P> {
+    /// Finds or adds the address, and remembers it for another lifetime.
+    fn note(&mut self, address: P, now_ms: u64) -> &mut Acquaintance<P> {
         self.drop_forgotten(now_ms);
         if self.find(address).is_none() {
             self.add(address, now_ms);
         }
-        self.find(address).expect("it was there, or has just been added")
+
+        let lifetime_ms = self.lifetime_ms;
+        let acquaintance = self.find(address).expect("it was there, or has just been added");
+        acquaintance.forgotten_ms = now_ms + lifetime_ms;
+        acquaintance
     }
 
     fn add(&mut self, address: P, now_ms: u64) {
-        if self.known.len() == MAX_ACQUAINTANCES {
-            self.known.remove(0);
+        if self.unlisted.len() == MAX_ADDRESSES {
+            self.unlisted.remove(0);
         }
 
         let expires_ms = now_ms + self.lifetime_ms;
-        self.known.push(Acquaintance {
+        self.unlisted.push(Acquaintance {
             address,
-            source: Source::Hearsay,
+            is_met: false,
             standing: Standing::Candidate,
             back_off: BackOff::default(),
             expires_ms,
             forgotten_ms: expires_ms,
         });
+    }
+}
+
+// Pods that have drained. Each DNS server has its own cache, so such a pod can return to the table
+// with an old answer. It must not then pass for a pod that is out of reach.
+impl<P: Copy + Ord> Acquaintances<P> {
+    pub fn note_whether_draining(&mut self, address: P, is_draining: bool, now_ms: u64) {
+        self.drained.retain(|&(other, _)| other != address);
+        if !is_draining {
+            return;
+        }
+
+        if self.drained.len() == MAX_ADDRESSES {
+            self.drained.remove(0);
+        }
+        self.drained.push((address, now_ms + self.lifetime_ms));
+    }
+
+    pub fn has_drained(&self, address: P, now_ms: u64) -> bool {
+        self.drained.iter().any(|&(other, until_ms)| other == address && now_ms < until_ms)
+    }
+}
+
+// Processes, by whose ids a newcomer is recognised.
+impl<P> Acquaintances<P> {
+    /// Returns whether this is the first contact of any kind.
+    pub fn note_caller(&mut self, node: u32) -> bool {
+        self.note_process(node, Contact::Called).is_none()
+    }
+
+    /// Returns whether the process has responded for the first time.
+    pub fn note_responder(&mut self, node: u32) -> bool {
+        self.note_process(node, Contact::Responded) != Some(Contact::Responded)
+    }
+
+    /// Whether a process has called us that none of our own calls has reached.
+    pub fn has_unreached_caller(&self) -> bool {
+        self.processes.iter().any(|&(_, contact)| contact == Contact::Called)
+    }
+
+    /// Returns the closest contact before this one.
+    fn note_process(&mut self, node: u32, contact: Contact) -> Option<Contact> {
+        let index = self.processes.iter().rposition(|&(id, _)| id == node);
+        let removed = index.and_then(|index| self.processes.remove(index));
+        let earlier = removed.map(|(_, earlier)| earlier);
+
+        if self.processes.len() == MAX_PROCESSES {
+            self.processes.pop_front();
+        }
+        self.processes.push_back((node, contact.max(earlier.unwrap_or(contact))));
+        earlier
     }
 }

@@ -6,10 +6,15 @@
 
 use super::member::Member;
 use super::members::Members;
-use crate::core::store::Store;
 
 /// How many other nodes must hold everything before a draining node exits, if that many exist.
 const DRAIN_CONFIRMATIONS: usize = 2;
+
+/// The members that hold one revision of our store.
+pub struct Holders<'a, P> {
+    members: &'a Members<P>,
+    revision: u64,
+}
 
 /// How many other pods must hold a write: the value of the `replicas` parameter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,59 +27,95 @@ pub enum ReplicaCount {
     Ready,
 }
 
-impl<P: Copy + Ord> Members<P> {
-    /// How many other nodes count as holders of this revision, if `wanted` are needed.
+impl<'a, P: Copy + Ord> Holders<'a, P> {
+    pub fn of(members: &'a Members<P>, revision: u64) -> Self {
+        Self { members, revision }
+    }
+
+    /// Whether the wanted pods hold the revision. `all` and `ready` go by a current list of pods.
+    pub fn suffice(&self, wanted: ReplicaCount, now_ms: u64) -> bool {
+        if let ReplicaCount::AtLeast(wanted) = wanted {
+            return self.count(wanted) >= wanted;
+        }
+        if self.lacking(wanted, now_ms).next().is_some() {
+            return false;
+        }
+
+        let members = self.members;
+        let discovery = &members.discovery;
+        let is_list_known = members.why_incomplete().is_none() && discovery.is_fresh(now_ms);
+        if members.listed().next().is_none() {
+            return is_list_known && discovery.lists_us();
+        }
+
+        // A pod that reaches nobody cannot tell whether the others are dead or it is cut off.
+        let has_holder = members.all().iter().any(|member| self.include(member));
+        is_list_known && has_holder
+    }
+
+    /// How many other nodes count as holders, if `wanted` are needed.
     ///
     /// An unlisted node may belong to another group with the same `CLUSTER` name. So it counts only
     /// in the place of a listed node that is missing or cannot take the writes.
-    pub fn confirmations(&self, revision: u64, wanted: usize) -> usize {
-        let holds = |member: &Member<P>| self.holds(member, revision);
-        let all_holders = self.count_nodes(&holds);
-        let listed_holders = self.count_nodes(&|member| member.is_listed && holds(member));
+    pub fn count(&self, wanted: usize) -> usize {
+        let all_holders = self.count_nodes(&|member| self.include(member));
+        let listed_holders = self.count_nodes(&|member| member.is_listed && self.include(member));
         if listed_holders == all_holders {
             return all_holders;
         }
 
-        let listed_able =
-            self.count_nodes(&|member| member.is_listed && self.can_hold(member, revision));
+        let listed_able = self.count_nodes(&|member| member.is_listed && self.can_hold(member));
         let places_for_unlisted = wanted.saturating_sub(listed_able);
         all_holders.min(listed_holders + places_for_unlisted)
     }
 
-    /// Whether the wanted pods hold this revision. `all` and `ready` go by a current list of pods.
-    pub fn is_replicated(&self, wanted: ReplicaCount, revision: u64, now_ms: u64) -> bool {
-        if let ReplicaCount::AtLeast(wanted) = wanted {
-            return self.confirmations(revision, wanted) >= wanted;
-        }
-        if self.lacking(wanted, revision, now_ms).next().is_some() {
-            return false;
-        }
-
-        // A pod that reaches nobody cannot tell whether the others are dead or it is cut off.
-        let is_alone = self.discovery.lists_us() && self.listed().next().is_none();
-        let has_holder = self.all().iter().any(|member| self.holds(member, revision));
-        let is_anybody_listed = self.discovery.lists_us() || self.listed().next().is_some();
-
-        let is_list_known = self.why_incomplete().is_none() && self.discovery.is_fresh(now_ms);
-        is_list_known && is_anybody_listed && (is_alone || has_holder)
-    }
-
     /// The members for which a write waits that wants all pods, or all ready ones.
-    pub fn lacking(
-        &self,
-        wanted: ReplicaCount,
-        revision: u64,
-        now_ms: u64,
-    ) -> impl Iterator<Item = P> + '_ {
-        self.all()
-            .iter()
-            .filter(move |member| !self.holds(member, revision) || self.needs_probe(member))
+    pub fn lacking(&self, wanted: ReplicaCount, now_ms: u64) -> impl Iterator<Item = P> + '_ {
+        let members = self.members.all().iter();
+        members
+            .filter(|member| !self.include(member) || self.members.needs_probe(member))
             .filter(move |member| match wanted {
                 ReplicaCount::Ready => self.may_be_serving(member, now_ms),
                 // An unlisted member is waited for only while it responds.
                 _ => member.is_listed || member.staying_process().is_some(),
             })
             .map(|member| member.address)
+    }
+
+    /// Whether enough nodes hold the revision for us to exit: two, or else all that stay and have
+    /// room. At least one holder is needed, even if all members are draining too.
+    pub fn have_taken_over(&self) -> bool {
+        let needs_no_more = |member: &Member<P>| {
+            member.is_draining() || self.has_taken_what_fits(member) || self.include(member)
+        };
+        let members = self.members.all();
+        match self.count(DRAIN_CONFIRMATIONS) {
+            0 => false,
+            holders => holders >= DRAIN_CONFIRMATIONS || members.iter().all(needs_no_more),
+        }
+    }
+
+    /// How many changes up to the revision no other node is known to hold.
+    pub fn unconfirmed(&self) -> u64 {
+        let staying = self.members.all().iter().filter_map(Member::staying_process);
+        let confirmed = staying.map(|process| process.confirmed_revision).max();
+        self.revision.saturating_sub(confirmed.unwrap_or(0))
+    }
+
+    fn include(&self, member: &Member<P>) -> bool {
+        let Some(process) = member.staying_process() else { return false };
+        self.members.is_still_there(member) && process.confirmed_revision >= self.revision
+    }
+
+    /// Whether the member holds the revision, or can be expected to confirm it.
+    fn can_hold(&self, member: &Member<P>) -> bool {
+        let may_confirm = !member.is_gone() && !self.has_taken_what_fits(member);
+        may_confirm || self.include(member)
+    }
+
+    /// Whether the member is full, and has taken all of the revision that it has room for.
+    fn has_taken_what_fits(&self, member: &Member<P>) -> bool {
+        member.staying_process().is_some_and(|process| process.filled_revision >= self.revision)
     }
 
     /// Whether the member answers, or else may be serving its application out of our reach.
@@ -86,76 +127,27 @@ impl<P: Copy + Ord> Members<P> {
             return true;
         }
 
+        // Without `READY_DNS_NAME`, or without a current answer, every listed member may be serving.
+        let discovery = &self.members.discovery;
+        let is_listed_as_ready = discovery.lists_as_ready(member.address);
+        let is_known_not_to_serve = discovery.is_ready_list_current(now_ms) && !is_listed_as_ready;
+
         // After a roll-out, a cache lists pods that had left before this one could meet them.
         let may_have_left = member.process.is_none() && self.may_ready_list_predate_us(now_ms);
-        let is_vouched_for = member.is_listed || self.discovery.lists_as_ready(member.address);
-        is_vouched_for && !may_have_left && !self.is_known_not_to_serve(member, now_ms)
+        let is_vouched_for = member.is_listed || is_listed_as_ready;
+        is_vouched_for && !may_have_left && !is_known_not_to_serve
     }
 
-    /// Whether every member that answers promptly has been told that this node is draining.
-    pub(super) fn know_of_our_drain(&self) -> bool {
-        self.all().iter().all(|member| {
-            let knows = member.process.as_ref().is_some_and(|process| process.knows_of_our_drain);
-            knows || member.is_draining() || member.is_silent() || member.is_late
-        })
-    }
-
-    /// Whether enough nodes hold this revision for us to exit: two, or else all that stay and have
-    /// room. At least one holder is needed, even if all members are draining too.
-    pub fn have_taken_over(&self, revision: u64) -> bool {
-        let needs_no_more = |member: &Member<P>| {
-            member.is_draining()
-                || self.has_taken_what_fits(member, revision)
-                || self.holds(member, revision)
+    /// Whether the list of serving pods may be from before this node joined the group.
+    fn may_ready_list_predate_us(&self, now_ms: u64) -> bool {
+        let discovery = &self.members.discovery;
+        let omits_us = if discovery.has_ready_names() {
+            !discovery.ready_addresses().any(|address| discovery.is_own(address))
+        } else {
+            discovery.omits_us()
         };
-        match self.confirmations(revision, DRAIN_CONFIRMATIONS) {
-            0 => false,
-            holders => holders >= DRAIN_CONFIRMATIONS || self.all().iter().all(needs_no_more),
-        }
-    }
-
-    /// Tells the store which of its tombstones need not wait for peers any more.
-    pub fn release_tombstones(&self, store: &mut Store) {
-        if self.is_alone() {
-            store.peer_clocks.stop_waiting();
-        }
-
-        if self.is_nobody_else() {
-            store.note_alone();
-        } else if store.awaits_confirmation() {
-            let revisions = self.listed().map(|member| match &member.process {
-                Some(process) => process.confirmed_revision,
-                None => 0,
-            });
-            store.record_confirmed_by_all(revisions.min().unwrap_or(0));
-        }
-    }
-
-    /// How many changes up to this revision no other node is known to hold.
-    pub fn unconfirmed(&self, revision: u64) -> u64 {
-        let staying = self.all().iter().filter_map(Member::staying_process);
-        let confirmed = staying.map(|process| process.confirmed_revision).max();
-        revision.saturating_sub(confirmed.unwrap_or(0))
-    }
-
-    fn holds(&self, member: &Member<P>, revision: u64) -> bool {
-        let Some(process) = member.staying_process() else { return false };
-
-        // A process that responds for the first time may be the replacement of a holder that was
-        // killed. So a holder counts only if it has responded since the last newcomer appeared.
-        let is_still_there = member.has_responded_since(self.newcomer_response);
-        is_still_there && process.confirmed_revision >= revision
-    }
-
-    /// Whether the member holds this revision, or can be expected to confirm it.
-    fn can_hold(&self, member: &Member<P>, revision: u64) -> bool {
-        let may_confirm = !member.is_gone() && !self.has_taken_what_fits(member, revision);
-        may_confirm || self.holds(member, revision)
-    }
-
-    /// Whether the member is full, and has taken all of this revision that it has room for.
-    fn has_taken_what_fits(&self, member: &Member<P>, revision: u64) -> bool {
-        member.staying_process().is_some_and(|process| process.filled_revision >= revision)
+        let is_new = now_ms < self.members.admitted_ms().unwrap_or(0) + discovery.lag_ms();
+        omits_us && is_new && discovery.may_lag()
     }
 
     /// How many different processes the matching members are. A member that has never responded
@@ -163,7 +155,7 @@ impl<P: Copy + Ord> Members<P> {
     fn count_nodes(&self, matches: &dyn Fn(&Member<P>) -> bool) -> usize {
         let mut nodes: Vec<u64> = Vec::new();
         let mut unknown = 0;
-        for member in self.all().iter().filter(|member| matches(member)) {
+        for member in self.members.all().iter().filter(|member| matches(member)) {
             match member.node() {
                 Some(node) => nodes.push(node.into()),
                 None => unknown += 1,

@@ -4,10 +4,11 @@
 //! *ready names*, list the pods that Kubernetes takes for serving. They add no peers, and are looked
 //! up only while somebody waits for the peers.
 //!
+//! Only a complete answer removes an address that works. An answer that is truncated or empty adds
+//! to the earlier ones.
+//!
 //! Look-ups are rare while nothing changes. Any hint that the list of pods is out of date *hurries*
 //! them: the next look-up is brought forward, and for a while the pauses stay short.
-
-use super::service_name::{Answer, Coverage, NameKind, Resolution, ServiceName};
 
 /// The usual time between look-ups, unless rounds are further apart.
 pub const LOOK_UP_EVERY_MS: u64 = 10_000;
@@ -32,9 +33,8 @@ const USUAL_CACHE_MS: u64 = 30_000;
 /// look-up.
 const CACHE_MARGIN_MS: u64 = 5_000;
 
-/// How long a pod waits for its DNS record unless `DNS_CACHE_TIME` is set. This covers most of
-/// [`USUAL_CACHE_MS`], yet a pod without a Service still passes a startup probe that allows 30 s.
-const USUAL_WAIT_MS: u64 = 28_000;
+/// The most addresses that are carried over from earlier answers.
+const MAX_CARRIED_OVER: usize = 16_384;
 
 /// The state of all names.
 pub struct Discovery<P> {
@@ -45,10 +45,13 @@ pub struct Discovery<P> {
     /// `SYNC_INTERVAL`.
     interval_ms: u64,
     /// The current time between the scheduler's rounds, which grows while nothing changes.
-    pub(super) round_ms: u64,
+    round_ms: u64,
     /// `DNS_CACHE_TIME`, if it is set.
     declared_cache_ms: Option<u64>,
-    own_listing: OwnListing,
+    /// The addresses at which others reach this node, in the order in which they became known.
+    own: Vec<OwnAddress<P>>,
+    /// When the answers last stopped listing this node; 0 if they never have listed it.
+    unlisted_since_ms: u64,
     /// Until then the pauses between look-ups stay short.
     hurry_until_ms: u64,
     /// Whether the resolver threads have yet to learn that a look-up was brought forward.
@@ -64,13 +67,34 @@ pub enum Environment {
     Standalone,
 }
 
-/// Whether one of the addresses in the answers is known to be ours.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum OwnListing {
-    Listed,
-    Unlisted { since_ms: u64 },
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NameKind {
+    Dns,
+    /// An IP address in place of a name. It never goes stale.
+    Literal,
 }
 
+/// The result of looking up one name. Addresses include our own, in any order.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Resolution<P> {
+    /// All addresses of the name.
+    Complete(Vec<P>),
+    /// All addresses of a name that cannot list this pod, since their IP family or port differs.
+    Foreign(Vec<P>),
+    /// As many addresses as fit into the answer.
+    Truncated(Vec<P>),
+    /// NXDOMAIN or no data: what a headless Service answers until it has a pod.
+    NotYet,
+    /// An error or a timeout, which says nothing about the name.
+    Unknown,
+}
+
+struct OwnAddress<P> {
+    address: P,
+    is_listed: bool,
+}
+
+// Looking up.
 impl<P: Copy + Ord> Discovery<P> {
     pub fn new(names: &[NameKind], interval_ms: u64, environment: Environment) -> Self {
         Self {
@@ -80,7 +104,8 @@ impl<P: Copy + Ord> Discovery<P> {
             interval_ms,
             round_ms: interval_ms,
             declared_cache_ms: None,
-            own_listing: OwnListing::Unlisted { since_ms: 0 },
+            own: Vec::new(),
+            unlisted_since_ms: 0,
             hurry_until_ms: 0,
             is_rescheduled: false,
         }
@@ -146,8 +171,7 @@ impl<P: Copy + Ord> Discovery<P> {
 
     /// The time until the next look-up of a name that has just been looked up.
     fn pause_ms(&self, name: &ServiceName<P>, now_ms: u64) -> u64 {
-        let awaits_own_record =
-            self.omits_us() && now_ms < self.unlisted_since_ms() + self.lag_ms();
+        let awaits_own_record = self.omits_us() && now_ms < self.unlisted_since_ms + self.lag_ms();
         // After a hurry, a cache may go on hiding the change that caused it.
         let is_hurry_long_over = now_ms >= self.hurry_until_ms + self.lag_ms();
         let is_settled =
@@ -172,28 +196,32 @@ impl<P: Copy + Ord> Discovery<P> {
         self.interval_ms.min(FRESH_FOR_MS)
     }
 
+    pub(super) fn follow_rounds(&mut self, round_ms: u64) {
+        self.round_ms = round_ms;
+    }
+
+    /// Looks up the pods as soon as the rate limit allows, and keeps doing so for a while.
+    pub(super) fn hurry(&mut self, now_ms: u64) {
+        self.hurry_until_ms = now_ms + LOOK_UP_EVERY_MS;
+        self.hurry_once(now_ms);
+    }
+
+    /// Looks up the pods once, as soon as the rate limit allows.
+    pub(super) fn hurry_once(&mut self, now_ms: u64) {
+        self.hurry_until_ms = self.hurry_until_ms.max(now_ms);
+
+        let pause_ms = self.hurried_pause_ms();
+        for name in &mut self.names {
+            self.is_rescheduled |= name.bring_forward(pause_ms, now_ms);
+        }
+    }
+
     /// Looks up all names once, the ready names too, as soon as the rate limit allows.
     pub(super) fn hurry_all(&mut self, now_ms: u64) {
         self.hurry_once(now_ms);
 
         let pause_ms = self.hurried_pause_ms();
         for name in &mut self.ready_names {
-            self.is_rescheduled |= name.bring_forward(pause_ms, now_ms);
-        }
-    }
-
-    /// Looks up the pods once, as soon as the rate limit allows.
-    pub(super) fn hurry_once(&mut self, now_ms: u64) {
-        let for_ms = 0;
-        self.hurry(for_ms, now_ms);
-    }
-
-    /// Looks up the pods as soon as the rate limit allows, and keeps doing so for `for_ms`.
-    pub(super) fn hurry(&mut self, for_ms: u64, now_ms: u64) {
-        self.hurry_until_ms = self.hurry_until_ms.max(now_ms + for_ms);
-
-        let pause_ms = self.hurried_pause_ms();
-        for name in &mut self.names {
             self.is_rescheduled |= name.bring_forward(pause_ms, now_ms);
         }
     }
@@ -211,7 +239,10 @@ impl<P: Copy + Ord> Discovery<P> {
     pub(super) fn take_rescheduled(&mut self) -> bool {
         std::mem::take(&mut self.is_rescheduled)
     }
+}
 
+// What the answers say, and how far they can be believed.
+impl<P: Copy + Ord> Discovery<P> {
     /// The addresses of all pods, sorted.
     pub(super) fn addresses(&self) -> Vec<P> {
         let mut addresses: Vec<P> =
@@ -252,33 +283,6 @@ impl<P: Copy + Ord> Discovery<P> {
         self.name(index).failing_since_ms
     }
 
-    pub fn lists_us(&self) -> bool {
-        self.own_listing == OwnListing::Listed
-    }
-
-    pub(super) fn set_lists_us(&mut self, lists_us: bool, now_ms: u64) {
-        if lists_us {
-            self.own_listing = OwnListing::Listed;
-        } else if self.own_listing == OwnListing::Listed {
-            self.own_listing = OwnListing::Unlisted { since_ms: now_ms };
-        }
-    }
-
-    /// Whether DNS answers without this pod, although it should list it. The answer is then old or
-    /// wrong, and says nothing about which other pods exist.
-    pub fn omits_us(&self) -> bool {
-        let should_list_us = self.is_pod() && self.names.iter().any(|name| name.should_list_us);
-        should_list_us && !self.lists_us() && !self.is_truncated()
-    }
-
-    /// Since when no answer has listed this process. Meaningless while [`Discovery::lists_us`].
-    pub fn unlisted_since_ms(&self) -> u64 {
-        match self.own_listing {
-            OwnListing::Unlisted { since_ms } => since_ms,
-            OwnListing::Listed => 0,
-        }
-    }
-
     pub(super) fn is_pod(&self) -> bool {
         self.environment == Environment::Pod
     }
@@ -302,9 +306,60 @@ impl<P: Copy + Ord> Discovery<P> {
         self.cache_ms() + CACHE_MARGIN_MS
     }
 
-    /// The uptime up to which a starting pod waits for DNS to list it.
-    pub(super) fn longest_wait_ms(&self) -> u64 {
-        if self.declared_cache_ms.is_some() { self.lag_ms() } else { USUAL_WAIT_MS }
+    pub(super) fn is_cache_time_declared(&self) -> bool {
+        self.declared_cache_ms.is_some()
+    }
+}
+
+// This node's own addresses.
+impl<P: Copy + Ord> Discovery<P> {
+    pub fn lists_us(&self) -> bool {
+        self.own.iter().any(|own| own.is_listed)
+    }
+
+    /// Whether DNS answers without this pod, although it should list it. The answer is then old or
+    /// wrong, and says nothing about which other pods exist.
+    pub fn omits_us(&self) -> bool {
+        let should_list_us = self.is_pod() && self.names.iter().any(|name| name.should_list_us);
+        should_list_us && !self.lists_us() && !self.is_truncated()
+    }
+
+    /// Since when no answer has listed this process. Meaningless while [`Discovery::lists_us`].
+    pub fn unlisted_since_ms(&self) -> u64 {
+        self.unlisted_since_ms
+    }
+
+    pub(super) fn is_own(&self, address: P) -> bool {
+        self.own.iter().any(|own| own.address == address)
+    }
+
+    /// The address by which others place us in their trees and rings: the lowest that DNS lists.
+    pub(super) fn own_place(&self) -> Option<P> {
+        let listed = self.own.iter().filter(|own| own.is_listed);
+        let lowest = listed.min_by_key(|own| own.address);
+        lowest.or(self.own.first()).map(|own| own.address)
+    }
+
+    pub(super) fn add_own(&mut self, address: P, is_listed: bool) {
+        if !self.is_own(address) {
+            self.own.push(OwnAddress { address, is_listed });
+        }
+    }
+
+    /// Notes which of our addresses are among the `listed` ones, which must be sorted. A further
+    /// address that DNS drops is forgotten, since it may come back as another pod's.
+    pub(super) fn find_own_among(&mut self, listed: &[P], now_ms: u64) {
+        let did_list_us = self.lists_us();
+        let first = self.own.first().map(|own| own.address);
+        self.own.retain_mut(|own| {
+            let was_listed = own.is_listed;
+            own.is_listed = listed.binary_search(&own.address).is_ok();
+            own.is_listed || !was_listed || Some(own.address) == first
+        });
+
+        if did_list_us && !self.lists_us() {
+            self.unlisted_since_ms = now_ms;
+        }
     }
 }
 
@@ -335,5 +390,112 @@ impl<P: Copy + Ord> Discovery<P> {
             is_whole && (is_recent || name.kind == NameKind::Literal)
         };
         self.has_ready_names() && self.ready_names.iter().all(is_current)
+    }
+}
+
+/// What is known about one name.
+struct ServiceName<P> {
+    kind: NameKind,
+    /// Sorted.
+    addresses: Vec<P>,
+    /// `None` until the first answer.
+    coverage: Option<Coverage>,
+    /// Whether the last answer would have held our address, if DNS knew of us.
+    should_list_us: bool,
+    /// Since when the look-ups have had no result.
+    failing_since_ms: Option<u64>,
+    /// When the last look-up ended.
+    looked_up_ms: u64,
+    /// When the next look-up is due.
+    due_ms: u64,
+}
+
+/// How many of a name's addresses an answer holds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Coverage {
+    Complete,
+    Truncated,
+    Empty,
+}
+
+/// A look-up that has had a result.
+struct Answer<P> {
+    coverage: Coverage,
+    addresses: Vec<P>,
+    /// Whether this pod's address belongs among `addresses`.
+    can_list_us: bool,
+}
+
+impl<P> Resolution<P> {
+    fn into_answer(self) -> Option<Answer<P>> {
+        let can_list_us = matches!(self, Self::Complete(_) | Self::NotYet);
+        let (coverage, addresses) = match self {
+            Self::Complete(addresses) | Self::Foreign(addresses) => (Coverage::Complete, addresses),
+            Self::Truncated(addresses) => (Coverage::Truncated, addresses),
+            Self::NotYet => (Coverage::Empty, Vec::new()),
+            Self::Unknown => return None,
+        };
+        Some(Answer { coverage, addresses, can_list_us })
+    }
+}
+
+impl<P: Copy + Ord> ServiceName<P> {
+    fn new(kind: NameKind) -> Self {
+        Self {
+            kind,
+            addresses: Vec::new(),
+            coverage: None,
+            should_list_us: false,
+            failing_since_ms: None,
+            looked_up_ms: 0,
+            due_ms: 0,
+        }
+    }
+
+    /// Notes that a look-up has ended, and returns its answer if it has had one.
+    fn note_look_up(&mut self, resolution: Resolution<P>, now_ms: u64) -> Option<Answer<P>> {
+        let answer = resolution.into_answer();
+        self.looked_up_ms = now_ms;
+        self.failing_since_ms = match answer {
+            Some(_) => None,
+            None => self.failing_since_ms.or(Some(now_ms)),
+        };
+        answer
+    }
+
+    fn is_silent(&self) -> bool {
+        self.coverage.is_none() || self.failing_since_ms.is_some()
+    }
+
+    /// Makes a look-up due once `pause_ms` have passed since the last. Returns whether that is
+    /// sooner than planned.
+    fn bring_forward(&mut self, pause_ms: u64, now_ms: u64) -> bool {
+        let earliest_ms = now_ms.max(self.looked_up_ms + pause_ms);
+        let is_sooner = earliest_ms < self.due_ms;
+        self.due_ms = self.due_ms.min(earliest_ms);
+        is_sooner
+    }
+
+    /// Takes an answer in the place of all earlier ones, and returns whether it differs.
+    fn replace_answer(&mut self, answer: Answer<P>) -> bool {
+        let is_first = self.coverage.replace(answer.coverage).is_none();
+        self.update_addresses(answer, |_| true) || is_first
+    }
+
+    /// Takes the addresses of an answer, and returns whether they have changed. If the answer is
+    /// not complete, the earlier addresses stay too, except those for which `may_drop` holds.
+    fn update_addresses(&mut self, answer: Answer<P>, may_drop: impl Fn(&P) -> bool) -> bool {
+        let Answer { coverage, mut addresses, can_list_us } = answer;
+        if coverage != Coverage::Complete {
+            let kept = self.addresses.iter().filter(|address| !may_drop(address));
+            addresses.extend(kept.take(MAX_CARRIED_OVER));
+        }
+        addresses.sort_unstable();
+        addresses.dedup();
+
+        let has_changed = addresses != self.addresses;
+        self.addresses = addresses;
+        self.should_list_us = self.kind == NameKind::Dns && can_list_us;
+        has_changed
     }
 }

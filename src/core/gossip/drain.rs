@@ -1,5 +1,7 @@
 //! The drain: a node that was told to exit first hands its writes over to peers that stay.
 
+use super::confirmations::Holders;
+use super::lifecycle::Lifecycle;
 use super::members::Members;
 use crate::core::store::Store;
 
@@ -12,7 +14,7 @@ const SUCCESSOR_WAIT_MS: u64 = 5_000;
 const FAREWELL_MS: u64 = 1_000;
 
 /// A drain in progress.
-pub(super) struct Drain {
+pub struct Drain {
     began_ms: u64,
     timeout_ms: u64,
     /// The revision that the store had to hand over when the drain began.
@@ -33,7 +35,17 @@ pub enum Exit {
 }
 
 impl Drain {
-    pub fn begin(store: &Store, uptime_ms: u64, timeout_ms: u64) -> Self {
+    pub fn begin<P: Copy + Ord>(
+        store: &mut Store,
+        members: &mut Members<P>,
+        lifecycle: &mut Lifecycle,
+        uptime_ms: u64,
+        timeout_ms: u64,
+    ) -> Self {
+        store.begin_drain();
+        members.drain();
+        lifecycle.begin_drain();
+
         Self { began_ms: uptime_ms, timeout_ms, initial_revision: store.hand_over_revision() }
     }
 
@@ -48,7 +60,8 @@ impl Drain {
         members: &Members<P>,
         uptime_ms: u64,
     ) -> Option<Exit> {
-        let peers_hold_initial_writes = members.have_taken_over(self.initial_revision);
+        let peers_hold_initial_writes =
+            Holders::of(members, self.initial_revision).have_taken_over();
         if peers_hold_initial_writes {
             store.close_to_peers();
         }
@@ -77,13 +90,13 @@ impl Drain {
             && elapsed_ms < SUCCESSOR_WAIT_MS.min(self.timeout_ms);
 
         let has_time_for_farewell = elapsed_ms < FAREWELL_MS.min(self.timeout_ms / 2);
-        if has_time_for_farewell && !members.know_of_our_drain() {
+        if has_time_for_farewell && !know_of_our_drain(members) {
             None
         } else if revision == 0 {
             Some(Exit::NothingToHandOver)
-        } else if members.have_taken_over(revision) {
+        } else if Holders::of(members, revision).have_taken_over() {
             Some(Exit::HandedOver)
-        } else if is_list_current && members.has_always_been_alone() && !awaits_successor {
+        } else if is_list_current && !members.has_known_others() && !awaits_successor {
             Some(Exit::Alone)
         } else if elapsed_ms >= self.timeout_ms {
             Some(Exit::TimedOut)
@@ -94,5 +107,123 @@ impl Drain {
 
     fn elapsed_ms(&self, uptime_ms: u64) -> u64 {
         uptime_ms.saturating_sub(self.began_ms)
+    }
+}
+
+/// Whether every member that answers promptly has been told that this node is draining.
+fn know_of_our_drain<P: Copy + Ord>(members: &Members<P>) -> bool {
+    members.all().iter().all(|member| {
+        let knows = member.process.as_ref().is_some_and(|process| process.knows_of_our_drain);
+        knows || member.is_draining() || member.is_silent() || member.is_late
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::exchange::{Completeness, Summary};
+    use crate::core::gossip::ReadyTimeout;
+    use crate::core::store::Limits;
+
+    /// A node whose drain began at 7 s, and may take 5 s.
+    struct Draining {
+        drain: Drain,
+        store: Store,
+        members: Members<u16>,
+    }
+
+    impl Draining {
+        fn new(writes: u32, peers: &[u16]) -> Self {
+            let limits = Limits { max_store_bytes: 1 << 20, tombstone_ttl_ms: 1_000 };
+            let mut store = Store::new(1, 1, limits);
+            for _ in 0..writes {
+                let _ = store.put("key", [1].into(), None, 1_000);
+            }
+
+            let mut members = Members::default();
+            members.set_listed(peers, 0);
+
+            let mut life = Lifecycle::new(ReadyTimeout::Extensible(10_000));
+            let drain = Drain::begin(&mut store, &mut members, &mut life, 7_000, 5_000);
+            assert!(life.not_ready_reason(&members, 0).is_some_and(|why| why.starts_with("drain")));
+            Self { drain, store, members }
+        }
+
+        fn poll(&mut self, uptime_ms: u64) -> Option<Exit> {
+            self.drain.poll(&mut self.store, &self.members, uptime_ms)
+        }
+
+        /// A complete exchange after which peer 1 has our first change.
+        fn call_peer(&mut self) {
+            let summary = Summary {
+                peer: Some(1),
+                completeness: Completeness::Complete,
+                is_confirmed_by_peer: true,
+                has_said_draining: true,
+                revision: 1,
+                ..Summary::default()
+            };
+            self.members.record_exchange(Some(1), &summary, 0);
+        }
+    }
+
+    #[test]
+    fn a_node_exits_once_others_have_everything() {
+        let mut node = Draining::new(1, &[1]);
+        assert_eq!(node.poll(9_499), None);
+        assert!(!node.store.is_closed_to_writes());
+
+        node.call_peer();
+        assert_eq!(node.poll(9_499), Some(Exit::HandedOver));
+        assert!(node.store.is_closed_to_writes(), "nobody would get one more write");
+    }
+
+    #[test]
+    fn writes_are_refused_once_others_have_what_there_was_when_the_drain_began() {
+        let mut node = Draining::new(1, &[1]);
+        let _ = node.store.put("key", [2].into(), None, 2_000);
+        assert_eq!(node.poll(7_001), None);
+        assert!(!node.store.is_closed_to_writes());
+
+        node.call_peer();
+        assert_eq!(node.poll(7_002), None, "1 lacks the second write");
+        assert!(node.store.is_closed_to_writes());
+    }
+
+    #[test]
+    fn writes_are_refused_from_half_of_the_drain_on_and_it_ends_in_any_case() {
+        let mut node = Draining::new(1, &[1]);
+        assert_eq!(node.poll(9_500), None);
+        assert!(node.store.is_closed_to_writes());
+
+        assert_eq!(node.poll(11_999), None);
+        assert_eq!(node.poll(12_000), Some(Exit::TimedOut));
+    }
+
+    #[test]
+    fn a_node_without_writes_only_says_farewell() {
+        let mut unheard = Draining::new(0, &[1]);
+        assert_eq!(unheard.poll(7_999), None);
+        assert_eq!(unheard.poll(8_000), Some(Exit::NothingToHandOver));
+
+        let mut heard = Draining::new(0, &[1]);
+        heard.call_peer();
+        assert_eq!(heard.poll(7_000), Some(Exit::NothingToHandOver));
+        assert!(heard.store.is_closed_to_writes(), "nobody would get a write");
+    }
+
+    #[test]
+    fn only_a_node_without_peers_exits_at_once() {
+        assert_eq!(Draining::new(1, &[]).poll(7_000), Some(Exit::Alone));
+
+        let mut with_peer = Draining::new(1, &[1]);
+        assert_eq!(with_peer.poll(8_000), None);
+    }
+
+    #[test]
+    fn a_node_that_exits_alone_takes_no_further_write() {
+        let mut node = Draining::new(1, &[]);
+        assert_eq!(node.poll(7_000), Some(Exit::Alone));
+        assert!(node.store.is_closed_to_writes());
     }
 }

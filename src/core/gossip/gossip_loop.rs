@@ -5,13 +5,12 @@
 //! something to it. The node is behind [`GossipHost`], so the sidecar and the simulator run the
 //! same loop.
 
+use super::calls::MIN_TIMEOUT_MS;
 use super::events::Event;
-use super::flights::MIN_TIMEOUT_MS;
 use super::lifecycle::{Lifecycle, Ready};
 use super::members::{Change, Members};
 use super::recovery::Recovery;
-use super::scheduler::{Action, Scheduler, want_unserved};
-use super::wanted::Waiting;
+use super::scheduler::{Action, Scheduler, Waiting, want_unserved};
 use crate::core::exchange::Errand;
 use crate::core::news::{Address, Batch, Outbox};
 use crate::core::store::Store;
@@ -287,7 +286,7 @@ impl<P: Address> GossipLoop<P> {
         orders.have_members_changed = self.scheduler.follow_members(members, outbox, now_ms);
 
         orders.ready = lifecycle.poll_readiness(members, now_ms);
-        if members.is_nobody_else() {
+        if members.seems_alone() {
             recovery.note_alone();
         }
     }

@@ -1,11 +1,8 @@
 //! One row of the table of peers: an address, how our calls to it have gone, what is known of the
 //! process there, and what is wanted of it.
 
-use super::back_off::BackOff;
-use super::balancing::Balancing;
-use super::process::Process;
-use super::wanted::{Mark, Urgency};
 use crate::core::exchange::{NewsAgreement, Summary};
+use crate::core::store::KnownToHave;
 
 /// An address counts as dead after this many failures in a row.
 const DEAD_AFTER_FAILURES: u32 = 3;
@@ -13,6 +10,25 @@ const DEAD_AFTER_FAILURES: u32 = 3;
 /// How long an address must fail, or be missing from DNS, before that is taken to last. DNS lags
 /// behind every roll-out, so shorter spells are normal.
 pub const SETTLED_MS: u64 = 10_000;
+
+/// The pause after a first failure. It doubles with each further failure.
+const MIN_PAUSE_MS: u64 = 1_000;
+
+/// The longest pause: by then the address may belong to a new pod.
+const MAX_PAUSE_MS: u64 = 5_000;
+
+/// Once the pause has grown to this, with the third failure, news no longer waits for the peer.
+const GIVE_UP_AT_PAUSE_MS: u64 = 4 * MIN_PAUSE_MS;
+
+/// An address belongs to one process if this many connections in a row reach the same process.
+const PROBES: u8 = 8;
+
+/// An address counts as balanced once its node id has changed this often without such a streak.
+const BALANCED_AFTER_CHANGES: u8 = 4;
+
+/// The streak that clears an address which counts as balanced. It is longer than [`PROBES`] since,
+/// given time, a balancer produces a short streak by chance.
+const PROBES_ONCE_BALANCED: u8 = 4 * PROBES;
 
 /// One address of a peer.
 pub struct Member<P> {
@@ -32,9 +48,9 @@ pub struct Member<P> {
 
     // When to call.
     /// An exchange that is wanted of this member alone, and has not begun yet.
-    pub(super) wanted: Option<Urgency>,
+    pub(super) wanted: Option<Priority>,
     /// What our last call asked about.
-    pub(super) asked: Mark,
+    pub(super) asked: Question,
     pub(super) back_off: BackOff,
     /// How many incomplete exchanges in a row have moved no record.
     pub(super) futile_calls: u8,
@@ -77,6 +93,26 @@ pub struct Failure {
     pub is_refusal: bool,
 }
 
+/// How soon an exchange is wanted, the least urgent first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Priority {
+    /// Nobody waits for it, so such calls are rate-limited.
+    Spare,
+    /// As soon as there is room beside the news.
+    Soon,
+    /// The member lacks news that no link can carry.
+    News,
+}
+
+/// A point in this node's history, about which a member has been asked or is to be asked.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Question {
+    /// The number of a call. Calls are numbered from 1 as they begin, across all members.
+    pub call: u64,
+    /// A revision of our store.
+    pub revision: u64,
+}
+
 // How our calls have gone.
 impl<P> Member<P> {
     pub(super) fn new(address: P, is_listed: bool, now_ms: u64) -> Self {
@@ -90,7 +126,7 @@ impl<P> Member<P> {
             is_said_to_drain: false,
             balancing: Balancing::default(),
             wanted: None,
-            asked: Mark::default(),
+            asked: Question::default(),
             back_off: BackOff::default(),
             futile_calls: 0,
             news: NewsAgreement::Undecided,
@@ -179,9 +215,9 @@ impl<P> Member<P> {
     }
 
     /// Asks for an exchange that begins from now on. Returns whether that is news to the scheduler.
-    pub(super) fn want(&mut self, urgency: Urgency) -> bool {
-        let is_more_urgent = Some(urgency) > self.wanted;
-        self.wanted = self.wanted.max(Some(urgency));
+    pub(super) fn want(&mut self, priority: Priority) -> bool {
+        let is_more_urgent = Some(priority) > self.wanted;
+        self.wanted = self.wanted.max(Some(priority));
         is_more_urgent
     }
 }
@@ -219,5 +255,192 @@ impl<P> Member<P> {
     /// Whether the peer can be relied on to pass news on. A peer that was never called can.
     pub(super) fn may_forward(&self) -> bool {
         !self.is_leaf && !self.is_late && !self.is_failing()
+    }
+}
+
+/// What is known about the process that responds at an address, and how the last exchange with it
+/// went, whoever opened it.
+///
+/// A process is identified by its node id, which it draws when it starts. The revisions are those of
+/// our own store: one number says how much of it a process holds.
+#[derive(Clone, Default)]
+pub struct Process {
+    pub(super) node: u32,
+    /// When the process first responded.
+    pub(super) met_ms: u64,
+    /// How long our last successful call took.
+    pub(super) last_call_ms: u64,
+    /// When the last exchange ended.
+    pub exchanged_at_ms: u64,
+    /// Whether the last exchange found that neither side had anything that the other lacked.
+    pub agreed: bool,
+    /// How far its clock is ahead of ours, once a prompt response has shown that.
+    pub clock_offset_ms: Option<i64>,
+    /// Whether a clock has jumped since we last called the process.
+    pub(super) is_clock_stale: bool,
+    /// Whether the process started before ours, once that is known.
+    pub(super) is_older: Option<bool>,
+    /// Whether a call has brought us everything that the process had as a ready node.
+    pub(super) has_given_map: bool,
+    /// Whether we have told the process that we are draining.
+    pub(super) knows_of_our_drain: bool,
+    /// Whether our last call was a complete exchange and found the process starting.
+    pub(super) is_starting: bool,
+    /// A drain is never cancelled, so this is never reset.
+    pub(super) is_draining: bool,
+    /// The process has confirmed that it holds everything up to this revision.
+    pub(super) confirmed_revision: u64,
+    /// The process is full, and has taken what fits of everything up to this revision.
+    pub(super) filled_revision: u64,
+    /// Like `confirmed_revision`, but from any complete exchange, even from one that the process
+    /// opened. It is only good for not sending records twice.
+    known_revision: u64,
+    /// Our revision at the last exchange that found both stores equal, and in which we also
+    /// recorded the process's current revision as seen.
+    agreed_revision: u64,
+}
+
+impl Process {
+    pub(super) fn new(node: u32, now_ms: u64) -> Self {
+        Self { node, met_ms: now_ms, ..Self::default() }
+    }
+
+    /// Records what any exchange shows, whoever opened it.
+    pub(super) fn record_exchange(&mut self, summary: &Summary, now_ms: u64) {
+        let has_moved_nothing = summary.given == 0 && summary.taken == 0 && summary.purged == 0;
+        self.exchanged_at_ms = now_ms;
+        self.agreed = summary.is_complete() && has_moved_nothing;
+        self.clock_offset_ms = summary.clock_offset_ms.or(self.clock_offset_ms);
+        self.is_draining |= summary.peer_is_draining;
+
+        if summary.is_complete() {
+            self.known_revision = self.known_revision.max(summary.revision);
+        }
+        if self.agreed && summary.has_seen_current_revision {
+            self.agreed_revision = summary.revision;
+        }
+    }
+
+    /// Records what only an exchange that we opened can show.
+    pub(super) fn record_response(&mut self, summary: &Summary) {
+        self.is_clock_stale = false;
+        self.is_starting = summary.is_complete() && summary.peer_is_starting;
+        self.has_given_map |= summary.has_caught_up;
+        self.knows_of_our_drain |= summary.has_said_draining;
+
+        if let Some(uptime_ms) = summary.peer_uptime_ms {
+            self.is_older = Some(uptime_ms > summary.began_at_uptime_ms);
+        } else if summary.news != NewsAgreement::Undecided {
+            // Only an older release leaves its uptime out, and that is what a roll-out replaces.
+            self.is_older.get_or_insert(true);
+        }
+
+        if summary.is_confirmed_by_peer {
+            self.confirmed_revision = self.confirmed_revision.max(summary.revision);
+        } else if summary.peer_is_full && summary.given == 0 {
+            self.filled_revision = self.filled_revision.max(summary.revision);
+        }
+    }
+
+    pub(super) fn known(&self) -> KnownToHave {
+        KnownToHave { node: Some(self.node), revision: self.known_revision }
+    }
+
+    /// Whether another call to the process would tell us nothing new, as of our `revision`.
+    pub(super) fn is_settled(&self, revision: u64) -> bool {
+        // We need to have seen the peer's current revision. Otherwise, should the peer become
+        // isolated, we could not show it afterwards which of its keys were deleted.
+        let is_up_to_date = self.agreed && self.agreed_revision == revision;
+        // A full peer never agrees, and should not attract the rounds of all other nodes.
+        let is_full = self.filled_revision > self.confirmed_revision;
+
+        !self.is_draining && !self.is_clock_stale && (is_up_to_date || is_full)
+    }
+}
+
+/// For how long an address is left alone after a call that did not succeed. The default is no pause.
+#[derive(Default)]
+pub(super) struct BackOff {
+    until_ms: u64,
+    /// The pause after the latest failure; 0 if there was none.
+    pause_ms: u64,
+}
+
+impl BackOff {
+    /// Begins the pause after a failure.
+    pub fn escalate(&mut self, now_ms: u64) {
+        self.pause_ms = (2 * self.pause_ms).clamp(MIN_PAUSE_MS, MAX_PAUSE_MS);
+        self.until_ms = now_ms + self.pause_ms;
+    }
+
+    /// Sets the end of the current pause, without changing the length of later pauses.
+    pub fn retry_at(&mut self, retry_ms: u64) {
+        self.until_ms = retry_ms;
+    }
+
+    pub fn reset(&mut self) {
+        *self = Self::default();
+    }
+
+    pub fn until_ms(&self) -> u64 {
+        self.until_ms
+    }
+
+    /// Whether a call has failed, and nothing has been heard of the peer since.
+    pub fn has_begun(&self) -> bool {
+        self.pause_ms > 0
+    }
+
+    /// Whether the peer is left alone for so long that news should not wait for it.
+    pub fn is_long(&self) -> bool {
+        self.pause_ms >= GIVE_UP_AT_PAUSE_MS
+    }
+}
+
+/// Tells whether an address belongs to one process, or to a load balancer in front of several.
+///
+/// A Service that is not headless resolves to a cluster IP, where each connection may reach another
+/// pod. The evidence is the node id that responds on each new connection: the id changes once when
+/// a pod restarts, and again and again behind a balancer.
+#[derive(Default)]
+pub(super) struct Balancing {
+    /// Responses in a row from the same process.
+    streak: u8,
+    /// How often the process has changed since the last long streak.
+    changes: u8,
+}
+
+impl Balancing {
+    /// A new connection has reached the same process as the previous connection.
+    pub fn record_same_process(&mut self) {
+        self.streak = self.streak.saturating_add(1);
+
+        let needed = if self.is_balanced() { PROBES_ONCE_BALANCED } else { PROBES };
+        if self.streak >= needed {
+            self.changes = 0;
+        }
+    }
+
+    /// A connection has reached another process than the previous connection.
+    pub fn record_other_process(&mut self) {
+        self.streak = 0;
+        self.changes = self.changes.saturating_add(1);
+    }
+
+    pub fn is_balanced(&self) -> bool {
+        self.changes >= BALANCED_AFTER_CHANGES
+    }
+
+    pub fn is_one_process(&self) -> bool {
+        self.streak >= PROBES
+    }
+
+    pub fn has_changed(&self) -> bool {
+        self.changes > 0
+    }
+
+    /// Whether the process has changed more often than one restart explains.
+    pub fn keeps_changing(&self) -> bool {
+        self.changes > 1
     }
 }

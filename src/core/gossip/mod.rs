@@ -8,56 +8,35 @@
 
 // Who the peers are.
 mod discovery;
-mod service_name;
-mod members;
 mod member;
-mod process;
-mod met;
-mod drained;
-mod own_addresses;
-mod balancing;
 mod acquaintances;
+mod members;
 mod confirmations;
 mod transitions;
 
 // The life of this node.
 mod lifecycle;
-mod missing_keys;
-mod first_save;
-mod drain;
 mod recovery;
-mod profile;
-mod finished;
+mod drain;
 
 // Whom to call, and when.
 mod gossip_loop;
-mod scheduler;
 mod events;
-mod wanted;
+mod scheduler;
 mod rounds;
-mod rest;
-mod back_off;
-mod flights;
-mod token_bucket;
+mod calls;
 
-pub use confirmations::ReplicaCount;
-pub use discovery::{Discovery, Environment};
-pub use drain::Exit;
-pub use events::{Event, Outcome};
-pub use finished::FinishedExchange;
-pub use flights::MAX_OPENED;
+pub use calls::{MAX_OPENED, TokenBucket};
+pub use confirmations::{Holders, ReplicaCount};
+pub use discovery::{Discovery, Environment, NameKind, Resolution};
+pub use drain::{Drain, Exit};
+pub use events::{Event, Outcome, record_exchange};
 pub use gossip_loop::{
     Batching, GossipHost, GossipLoop, GossipState, LinkClosed, LinkStatus, Orders,
 };
-pub use lifecycle::{Lifecycle, Loaded, Ready, ReadyTimeout};
-pub use member::{Failure, Member, SETTLED_MS};
+pub use lifecycle::{Doubt, Lifecycle, Loaded, Ready, ReadyTimeout};
+pub use member::{Failure, Member, Process, SETTLED_MS};
 pub use members::Members;
-pub use missing_keys::Doubt;
-pub use process::Process;
-pub use profile::{Condition, Profile};
 pub use recovery::{MAX_FORMER_IDS, Recovery};
-pub use scheduler::{Action, Scheduler};
-pub use service_name::{NameKind, Resolution};
-pub use token_bucket::TokenBucket;
+pub use scheduler::{Action, Scheduler, Waiting};
 pub use transitions::{Transition, Transitions};
-pub use wanted::Waiting;

@@ -3,15 +3,17 @@
 //! Each round contacts the next peer of a shuffled *cycle*, which reaches everyone in O(log N)
 //! rounds (Karp et al., "Randomized Rumor Spreading", 2000).
 //!
-//! While a node [rests](super::rest), most of its rounds go to its successor by address instead.
+//! While all peers agree, a node *rests*: its interval doubles with each round, up to a limit. Any
+//! news, failure or change of peers ends the rest.
+//!
+//! While a node rests, most of its rounds go to its successor by address instead of the cycle.
 //! The successors form a *ring*, so one interval still reveals any difference or dead node, on
 //! connections that stay open and rarely cross between sites. A large group also keeps to the ring
 //! while news is flowing and the rounds find nothing to repair.
 
-use super::flights::{Flights, Purpose};
+use super::calls::{OpenCalls, Purpose};
 use super::member::Member;
 use super::members::Members;
-use super::rest::Rest;
 use crate::core::news::MAX_DIRECT_PEERS;
 use fastrand::Rng;
 
@@ -22,9 +24,26 @@ const MAX_TRIES: u32 = 3;
 /// out, since it is not closed if their lists of peers differ.
 const CYCLE_EVERY_ROUNDS: u32 = 8;
 
+/// Rounds without news before a node may rest. They catch any news that it has missed.
+const QUIET_ROUNDS: u32 = 5;
+
+/// The longest interval at rest: well below the 60 s for which an idle connection is kept.
+const MAX_REST_MS: u64 = 30_000;
+
+/// At least this many rounds fit into the tombstone TTL, so that a resting node never counts as
+/// isolated.
+const MIN_ROUNDS_PER_TOMBSTONE_TTL: u64 = 10;
+
 pub(super) struct Rounds<P> {
     rng: Rng,
-    pub rest: Rest,
+    /// The configured interval.
+    base_interval_ms: u64,
+    /// The current interval.
+    interval_ms: u64,
+    /// The longest interval at rest.
+    max_interval_ms: u64,
+    /// Rounds since the last news, failure or change of peers.
+    quiet_rounds: u32,
     /// When the next round begins.
     due_ms: u64,
     /// How many exchanges the current round may still open.
@@ -47,11 +66,15 @@ enum Route {
 }
 
 impl<P: Copy + Ord> Rounds<P> {
+    /// Rounds whose interval stays fixed unless [`Rounds::allow_rest`] is called.
     pub fn new(interval_ms: u64, now_ms: u64, mut rng: Rng) -> Self {
         Self {
             due_ms: now_ms + rng.u64(0..=interval_ms),
             rng,
-            rest: Rest::new(interval_ms),
+            base_interval_ms: interval_ms,
+            interval_ms,
+            max_interval_ms: interval_ms,
+            quiet_rounds: 0,
             tries_left: 0,
             cycle: Vec::new(),
             ring_rounds: 0,
@@ -60,14 +83,19 @@ impl<P: Copy + Ord> Rounds<P> {
         }
     }
 
+    pub fn allow_rest(&mut self, tombstone_ttl_ms: u64) {
+        let longest_ms = MAX_REST_MS.min(tombstone_ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL);
+        self.max_interval_ms = longest_ms.max(self.base_interval_ms);
+    }
+
     /// The peer to call now, if a round is due or has tries left.
     pub fn next_peer(
         &mut self,
         members: &Members<P>,
-        flights: &Flights<P>,
+        calls: &OpenCalls<P>,
         now_ms: u64,
     ) -> Option<P> {
-        if !flights.has_unreserved_room() {
+        if !calls.has_unreserved_room() {
             return None;
         }
         if now_ms >= self.due_ms {
@@ -75,11 +103,11 @@ impl<P: Copy + Ord> Rounds<P> {
         }
 
         // The round tries its next peer only when the previous try has failed or is late.
-        let is_trying = flights.on_time().any(|flight| flight.purpose == Purpose::Round);
+        let is_trying = calls.on_time().any(|call| call.purpose == Purpose::Round);
         if self.tries_left == 0 || is_trying {
             return None;
         }
-        self.use_try(members, flights, now_ms)
+        self.use_try(members, calls, now_ms)
     }
 
     fn begin(&mut self, members: &Members<P>, now_ms: u64) {
@@ -90,15 +118,15 @@ impl<P: Copy + Ord> Rounds<P> {
 
     /// The interval, give or take a tenth, so that nodes which started together fall out of step.
     fn jittered_interval_ms(&mut self) -> u64 {
-        let jitter_ms = self.rest.interval_ms / 10;
-        self.rest.interval_ms - jitter_ms + self.rng.u64(..=2 * jitter_ms)
+        let jitter_ms = self.interval_ms / 10;
+        self.interval_ms - jitter_ms + self.rng.u64(..=2 * jitter_ms)
     }
 
     /// Takes the next free peer from the cycle. If no peer is free, the round ends.
-    fn use_try(&mut self, members: &Members<P>, flights: &Flights<P>, now_ms: u64) -> Option<P> {
+    fn use_try(&mut self, members: &Members<P>, calls: &OpenCalls<P>, now_ms: u64) -> Option<P> {
         let is_free = |peer: &P| {
             let is_rested = |member: &Member<P>| now_ms >= member.back_off.until_ms();
-            members.get(*peer).is_some_and(is_rested) && !flights.is_occupied(peer)
+            members.get(*peer).is_some_and(is_rested) && !calls.is_occupied(peer)
         };
 
         let mut peer = std::iter::from_fn(|| self.cycle.pop()).find(is_free);
@@ -127,13 +155,15 @@ impl<P: Copy + Ord> Rounds<P> {
             self.route_along_ring(members);
         }
 
-        self.rest.count_round();
-        if !self.rest.is_quiet_enough() {
+        self.quiet_rounds = self.quiet_rounds.wrapping_add(1);
+        let is_rest_allowed = self.max_interval_ms > self.base_interval_ms;
+        if !is_rest_allowed || self.quiet_rounds <= QUIET_ROUNDS {
             return self.jittered_interval_ms();
         }
 
         // A node that nobody calls gets news only through its own rounds.
-        let is_called = members.called_ms.is_some_and(|ms| self.rest.is_recent(ms, now_ms));
+        let longest_gap_ms = 3 * self.max_interval_ms / 2;
+        let is_called = members.called_ms().is_some_and(|ms| now_ms < ms + longest_gap_ms);
         let gets_news = is_called && members.why_incomplete().is_none();
         let unsettled: Vec<P> = members.unsettled().collect();
         if members.all().is_empty() || (gets_news && unsettled.is_empty()) {
@@ -145,21 +175,21 @@ impl<P: Copy + Ord> Rounds<P> {
     }
 
     fn plan_resting_round(&mut self, members: &Members<P>) -> u64 {
-        self.rest.double_interval();
+        self.interval_ms = self.max_interval_ms.min(2 * self.interval_ms);
 
         match self.route_along_ring(members) {
             Route::Ring => self.jittered_interval_ms(),
             // This round skips our successor, which must not go uncalled for two long intervals.
-            Route::Cycle => self.rest.base_interval_ms,
+            Route::Cycle => self.base_interval_ms,
         }
     }
 
     /// Prefers one of the peers that keep the node from resting, but only in every other round: a
     /// peer that never settles must not displace the others.
     fn plan_settling_round(&mut self, unsettled: Vec<P>) {
-        self.rest.reset_interval();
+        self.interval_ms = self.base_interval_ms;
 
-        if self.rest.quiet_rounds % 2 == 0 {
+        if self.quiet_rounds % 2 == 0 {
             self.cycle.extend(self.rng.choice(unsettled));
         }
     }
@@ -172,10 +202,18 @@ impl<P: Copy + Ord> Rounds<P> {
             return Route::Cycle;
         }
 
-        if members.own_place().is_some() {
+        if members.discovery.own_place().is_some() {
             self.cycle.extend(members.ring().next());
         }
         Route::Ring
+    }
+
+    pub fn interval_ms(&self) -> u64 {
+        self.interval_ms
+    }
+
+    pub fn is_resting(&self) -> bool {
+        self.interval_ms > self.base_interval_ms
     }
 
     pub fn due_ms(&self) -> u64 {
@@ -207,13 +245,13 @@ impl<P: Copy + Ord> Rounds<P> {
     }
 
     pub fn end_rest(&mut self, now_ms: u64) {
-        self.rest.quiet_rounds = 0;
-        if !self.rest.is_resting() {
+        self.quiet_rounds = 0;
+        if !self.is_resting() {
             return;
         }
 
-        self.rest.reset_interval();
-        let delay_ms = self.rng.u64(1..=self.rest.interval_ms);
+        self.interval_ms = self.base_interval_ms;
+        let delay_ms = self.rng.u64(1..=self.interval_ms);
         self.begin_no_later_than(now_ms + delay_ms);
     }
 }

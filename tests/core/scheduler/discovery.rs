@@ -5,8 +5,8 @@ use super::pod::Pod;
 use gossip_sidecar::Resolution::{self, Complete, Foreign, NotYet, Truncated, Unknown};
 use gossip_sidecar::api::ReplicaCount::All;
 use gossip_sidecar::{
-    Discovery, Environment, Exit, Lifecycle, Limits, Loaded, Members, NameKind, ReadyTimeout,
-    Store, Summary,
+    Discovery, Drain, Environment, Exit, Holders, Lifecycle, Limits, Loaded, Members, NameKind,
+    ReadyTimeout, Store, Summary,
 };
 
 const DEFAULT_TIMEOUT: ReadyTimeout = ReadyTimeout::Extensible(10_000);
@@ -48,21 +48,17 @@ fn only_an_answer_with_our_address_and_no_other_means_alone() {
         let mut life = Lifecycle::new(DEFAULT_TIMEOUT);
         assert_eq!(life.may_lack_keys(&members), may_have_peers, "{answers:?}");
         assert_eq!(life.poll_readiness(&members, 0).is_some(), is_alone, "{answers:?}");
-        assert_eq!(members.is_replicated(All, 1, 0), is_alone, "{answers:?}");
+        assert_eq!(Holders::of(&members, 1).suffice(All, 0), is_alone, "{answers:?}");
 
         let mut store = Store::new(1, 1, Limits { max_store_bytes: 4096, tombstone_ttl_ms: 1_000 });
         let _ = store.put("key", [1].into(), None, 1_000);
-        life.begin_drain(&store, 0, 60_000);
+        let drain = Drain::begin(&mut store, &mut members, &mut life, 0, 60_000);
         for (name, answer) in answers.iter().enumerate() {
             members.record_look_up(name, answer.clone(), 4_999);
         }
-        assert_eq!(
-            life.poll_drain(&mut store, &members, 4_999),
-            None,
-            "a successor may be on its way"
-        );
+        assert_eq!(drain.poll(&mut store, &members, 4_999), None, "a successor may be on its way");
 
-        let exit = life.poll_drain(&mut store, &members, 5_000);
+        let exit = drain.poll(&mut store, &members, 5_000);
         let has_nobody = is_alone || answers == [NotYet];
         assert_eq!(exit, has_nobody.then_some(Exit::Alone), "{answers:?}");
     }
@@ -73,8 +69,8 @@ fn a_truncated_answer_does_not_tell_who_all_are() {
     for (answer, is_all) in [(Complete(vec![OWN, 1]), true), (Truncated(vec![OWN, 1]), false)] {
         let mut members = members_after(&[answer]);
         confirm(&mut members, 7);
-        assert_eq!(members.confirmations(1, 2), 1);
-        assert_eq!(members.is_replicated(All, 1, 0), is_all);
+        assert_eq!(Holders::of(&members, 1).count(2), 1);
+        assert_eq!(Holders::of(&members, 1).suffice(All, 0), is_all);
     }
 }
 
@@ -113,18 +109,18 @@ fn a_lone_foreign_address_counts_as_all_pods_only_if_one_process_keeps_answering
         assert!(members.load_balanced().is_none());
 
         confirm(&mut members, restart);
-        assert!(!members.is_replicated(All, 1, 0) && !members.may_reuse_connection(1));
+        assert!(!Holders::of(&members, 1).suffice(All, 0) && !members.may_reuse_connection(1));
 
         for _ in 0..8 {
             confirm(&mut members, restart);
         }
-        assert!(members.is_replicated(All, 1, 0) && members.may_reuse_connection(1));
+        assert!(Holders::of(&members, 1).suffice(All, 0) && members.may_reuse_connection(1));
     }
 
     // Two pods that take turns are behind one.
     for turn in 0..20 {
         confirm(&mut members, 10 + turn % 2);
-        assert!(!members.is_replicated(All, 1, 0) && !members.may_reuse_connection(1));
+        assert!(!Holders::of(&members, 1).suffice(All, 0) && !members.may_reuse_connection(1));
     }
     assert_eq!(members.load_balanced(), Some(1));
 }
@@ -134,10 +130,10 @@ fn an_old_answer_does_not_tell_who_all_are() {
     let mut members = members_after(&[Complete(vec![OWN, 1])]);
     confirm(&mut members, 7);
     members.record_look_up(0, Complete(vec![OWN, 1]), 200);
-    assert!(!members.is_replicated(All, 1, 5_000));
+    assert!(!Holders::of(&members, 1).suffice(All, 5_000));
 
     members.record_look_up(0, Complete(vec![OWN, 1]), 5_000);
-    assert!(members.is_replicated(All, 1, 5_000));
+    assert!(Holders::of(&members, 1).suffice(All, 5_000));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! In these tests, addresses are numbered from 1 and the node ids of processes from 7.
 
 use gossip_sidecar::api::ReplicaCount::All;
-use gossip_sidecar::{Completeness, Failure, Members, Summary};
+use gossip_sidecar::{Completeness, Failure, Holders, Members, Summary};
 
 fn listing(addresses: &[u16]) -> Members<u16> {
     let mut members = Members::default();
@@ -48,7 +48,7 @@ fn fail(members: &mut Members<u16>, address: u16) {
 
 /// How many nodes count as holders of a revision, for a write that wants two.
 fn holders(members: &Members<u16>, revision: u64) -> usize {
-    members.confirmations(revision, 2)
+    Holders::of(members, revision).count(2)
 }
 
 /// Makes these calls twice over, since a holder has to respond again after any newcomer.
@@ -88,8 +88,9 @@ fn one_process_counts_once_at_several_addresses() {
 fn who_lacks_a_write_is_named() {
     let mut members =
         after_calls(listing(&[1, 2, 3]), &[(1, confirming(7, 5)), (2, confirming(8, 4))]);
-    let lacking =
-        |members: &Members<u16>, revision| members.lacking(All, revision, 0).collect::<Vec<_>>();
+    let lacking = |members: &Members<u16>, revision| {
+        Holders::of(members, revision).lacking(All, 0).collect::<Vec<_>>()
+    };
     assert_eq!(lacking(&members, 5), [2, 3]);
     assert_eq!(lacking(&members, 4), [3]);
 
@@ -158,7 +159,7 @@ fn whoever_confirmed_before_a_newcomer_has_to_respond_once_more() {
 
     call(&mut members, 2, confirming(8, 5));
     assert_eq!(holders(&members, 5), 1, "7 may be gone, and 8 may have replaced it");
-    assert_eq!(members.unconfirmed(5), 0);
+    assert_eq!(Holders::of(&members, 5).unconfirmed(), 0);
 
     fail(&mut members, 1);
     assert_eq!(holders(&members, 5), 1);
@@ -173,7 +174,7 @@ fn whoever_confirmed_before_a_newcomer_has_to_respond_once_more() {
 #[test]
 fn a_drain_needs_two_holders_that_stay() {
     let mut members = listing(&[1, 2, 3, 4]);
-    assert!(!members.have_taken_over(0), "nobody is known yet");
+    assert!(!Holders::of(&members, 0).have_taken_over(), "nobody is known yet");
 
     for (address, summary, is_enough) in [
         (1, draining(7, 5), false),
@@ -184,11 +185,11 @@ fn a_drain_needs_two_holders_that_stay() {
         (3, confirming(8, 5), true),
     ] {
         call(&mut members, address, summary);
-        assert_eq!(members.have_taken_over(5), is_enough, "{address} {summary:?}");
+        assert_eq!(Holders::of(&members, 5).have_taken_over(), is_enough, "{address} {summary:?}");
     }
 
     fail(&mut members, 4);
-    assert!(!members.have_taken_over(5), "it is gone again");
+    assert!(!Holders::of(&members, 5).have_taken_over(), "it is gone again");
 }
 
 #[test]
@@ -200,49 +201,51 @@ fn a_full_member_needs_no_more_than_what_fits() {
         ..confirming(7, revision)
     };
     let mut members = after_calls(listing(&[1, 2]), &[(1, full(5))]);
-    assert!(!members.have_taken_over(5), "one at least must hold everything");
+    assert!(!Holders::of(&members, 5).have_taken_over(), "one at least must hold everything");
 
     members = after_calls(members, &[(1, full(5)), (2, confirming(8, 6))]);
-    assert!(members.have_taken_over(5));
-    assert!(!members.have_taken_over(6));
+    assert!(Holders::of(&members, 5).have_taken_over());
+    assert!(!Holders::of(&members, 6).have_taken_over());
 
     members.drain();
     call(&mut members, 2, confirming(8, 6));
-    assert!(!members.have_taken_over(5), "it may have room by now");
+    assert!(!Holders::of(&members, 5).have_taken_over(), "it may have room by now");
 }
 
 #[test]
 fn where_fewer_than_two_nodes_stay_a_drain_needs_all_of_them() {
     let one = after_calls(listing(&[1]), &[(1, confirming(7, 5))]);
-    assert!(one.have_taken_over(5) && !one.have_taken_over(6));
+    assert!(Holders::of(&one, 5).have_taken_over() && !Holders::of(&one, 6).have_taken_over());
 
     let two_addresses = after_calls(listing(&[1, 2]), &[(1, confirming(7, 5))]);
-    assert!(!two_addresses.have_taken_over(5), "2 may be another node");
+    assert!(!Holders::of(&two_addresses, 5).have_taken_over(), "2 may be another node");
 
     let one_node = after_calls(two_addresses, &[(2, confirming(7, 5))]);
-    assert!(one_node.have_taken_over(5));
+    assert!(Holders::of(&one_node, 5).have_taken_over());
 
     let mut one_leaves =
         after_calls(listing(&[1, 2]), &[(1, confirming(7, 5)), (2, draining(8, 5))]);
-    assert!(one_leaves.have_taken_over(5));
+    assert!(Holders::of(&one_leaves, 5).have_taken_over());
 
     fail(&mut one_leaves, 2);
-    assert!(one_leaves.have_taken_over(5), "it has left, as it said");
+    assert!(Holders::of(&one_leaves, 5).have_taken_over(), "it has left, as it said");
 }
 
 #[test]
 fn nodes_that_all_drain_do_not_take_over_from_each_other() {
     let mut members = after_calls(listing(&[1, 2]), &[(1, draining(7, 5)), (2, draining(8, 5))]);
-    assert!(!members.have_taken_over(0) && !members.have_taken_over(5));
-    assert_eq!(members.unconfirmed(5), 5);
+    assert!(
+        !Holders::of(&members, 0).have_taken_over() && !Holders::of(&members, 5).have_taken_over()
+    );
+    assert_eq!(Holders::of(&members, 5).unconfirmed(), 5);
 
     members.set_listed(&[], 0);
-    assert!(!members.have_taken_over(0), "nobody is left");
-    assert!(!members.has_always_been_alone());
+    assert!(!Holders::of(&members, 0).have_taken_over(), "nobody is left");
+    assert!(members.has_known_others());
 
     members.set_listed(&[3], 0);
     call(&mut members, 3, confirming(9, 5));
-    assert!(members.have_taken_over(5), "a node that replaces them");
+    assert!(Holders::of(&members, 5).have_taken_over(), "a node that replaces them");
 }
 
 #[test]
@@ -250,34 +253,34 @@ fn a_drain_must_be_confirmed_anew() {
     let mut members = after_calls(listing(&[1]), &[(1, confirming(7, 5))]);
     members.drain();
     assert_eq!(holders(&members, 5), 0);
-    assert_eq!(members.unconfirmed(5), 5);
+    assert_eq!(Holders::of(&members, 5).unconfirmed(), 5);
 
     call(&mut members, 1, confirming(7, 5));
     assert_eq!(holders(&members, 5), 1);
-    assert_eq!(members.unconfirmed(5), 0);
+    assert_eq!(Holders::of(&members, 5).unconfirmed(), 0);
 }
 
 #[test]
 fn what_nobody_holds_is_counted() {
     let mut members = listing(&[1, 2]);
-    assert_eq!(members.unconfirmed(9), 9);
+    assert_eq!(Holders::of(&members, 9).unconfirmed(), 9);
 
     members = after_calls(members, &[(1, confirming(7, 5)), (2, confirming(8, 7))]);
-    assert_eq!(members.unconfirmed(9), 2);
+    assert_eq!(Holders::of(&members, 9).unconfirmed(), 2);
 
     fail(&mut members, 2);
-    assert_eq!(members.unconfirmed(9), 4);
-    assert_eq!(members.unconfirmed(3), 0);
+    assert_eq!(Holders::of(&members, 9).unconfirmed(), 4);
+    assert_eq!(Holders::of(&members, 3).unconfirmed(), 0);
 }
 
 #[test]
 fn a_node_is_alone_until_another_is_listed_or_met() {
     let mut members = Members::<u16>::default();
     members.set_listed(&[], 0);
-    assert!(members.has_always_been_alone());
+    assert!(!members.has_known_others());
 
     be_called(&mut members, confirming(7, 0));
-    assert!(!members.has_always_been_alone() && !listing(&[1]).has_always_been_alone());
+    assert!(members.has_known_others() && listing(&[1]).has_known_others());
 }
 
 #[test]

@@ -1,17 +1,16 @@
 //! Nodes that are told to exit, and the checks on what they claim when they do.
 
 use super::node::Notice;
-use super::{Event, Simulator};
-use gossip_sidecar::{Exit, Version};
+use super::{Event, Node, Simulator};
+use gossip_sidecar::{Drain, Exit, Holders, Version};
 
 impl Simulator {
     /// A node gets SIGTERM: it hands over what it has, and exits.
     pub fn drain(&mut self, node: usize, timeout_us: u64) {
         let uptime_ms = self.uptime_ms(node);
         let process = &mut self.nodes[node];
-        process.store.begin_drain();
-        process.members.drain();
-        process.lifecycle.begin_drain(&process.store, uptime_ms, timeout_us / 1000);
+        let Node { store, members, lifecycle, .. } = process;
+        process.drain = Some(Drain::begin(store, members, lifecycle, uptime_ms, timeout_us / 1000));
 
         let held = process.held.iter().map(|(key, held)| (key.clone(), held.version));
         process.to_hand_over = held.collect();
@@ -28,7 +27,8 @@ impl Simulator {
     pub(super) fn exit_if_drained(&mut self, node: usize) -> bool {
         let uptime_ms = self.uptime_ms(node);
         let process = &mut self.nodes[node];
-        let exit = process.lifecycle.poll_drain(&mut process.store, &process.members, uptime_ms);
+        let Some(drain) = &process.drain else { return false };
+        let exit = drain.poll(&mut process.store, &process.members, uptime_ms);
 
         match exit {
             None => return false,
@@ -68,7 +68,8 @@ impl Simulator {
     fn check_unconfirmed(&self, node: usize) {
         let process = &self.nodes[node];
         let revision = process.store.hand_over_revision();
-        let claims_a_holder = revision > 0 && process.members.unconfirmed(revision) == 0;
+        let claims_a_holder =
+            revision > 0 && Holders::of(&process.members, revision).unconfirmed() == 0;
         let may_holder_have_died = self.recent_deaths(node).next().is_some();
         if !claims_a_holder || may_holder_have_died {
             return;

@@ -2,16 +2,16 @@
 # The rules of src/core/gossip that ../mutations.sh breaks.
 
 mishap "a reverted process forgets over a restart what was confirmed" src/core/gossip/recovery.rs '.or(Some(newest))' '.max(Some(newest))'
-waits "a write sits out the timer" wanted.rs ' || asked.revision < self.mark.revision' ''
+waits "a write sits out the timer" scheduler.rs ' || asked.revision < self.question.revision' ''
 waits "holders sit out the timer after a newcomer" scheduler.rs '(is_outdated || self' '(is_outdated && false || self'
 serving "they hold nobody back" lifecycle.rs 'members.are_others_serving() || (is_dns' '(is_dns'
 serving "silent DNS holds nobody back" lifecycle.rs '(is_dns_silent && self' '(is_dns_silent && false && self'
 serving "the wait never ends" lifecycle.rs 'self.loaded_at_ms + MAX_HELD_BACK_MS' 'self.loaded_at_ms + 99 * MAX_HELD_BACK_MS'
 serving "a starting pod counts as one" members.rs ' && !is_starting(address))' ' && (!is_starting(address) || true))'
 serving "one out of reach is not waited for" confirmations.rs 'is_vouched_for && !may_have_left' 'is_vouched_for && false && !may_have_left'
-serving "a write needs no holder" confirmations.rs '(is_alone || has_holder)' '(is_alone || has_holder || true)'
+serving "a write needs no holder" confirmations.rs 'is_list_known && has_holder' 'is_list_known && (has_holder || true)'
 serving "one leaves without a word" drain.rs 'if has_time_for_farewell &&' 'if has_time_for_farewell && false &&'
-serving "any pod ends the doubt" missing_keys.rs '(was_unreached || process' '(true || was_unreached || process'
+serving "any pod ends the doubt" lifecycle.rs '(was_unreached || process' '(true || was_unreached || process'
 mutation "a snapshot forgets the processes before its writer" src/core/gossip/recovery.rs \
     'if self.is_returning_from_file() { newest }' 'if false { newest }' --test core_tests snapshot::a_node_that
 mutation "a snapshot is sent before the peers were asked" src/core/gossip/recovery.rs \
@@ -25,7 +25,7 @@ mutation "half a comparison is a verdict on a snapshot" src/core/gossip/recovery
 mutation "a restored node that is only ever called forgets its former ids" src/core/gossip/recovery.rs \
     'returning.is_overdue(uptime_ms) && !identity.is_isolated' 'returning.is_overdue(uptime_ms)' --test core_tests snapshot::
 mutation "a full member keeps others from exiting" src/core/gossip/confirmations.rs \
-    'process.filled_revision >= revision' 'process.filled_revision > revision.max(1 << 60)' --test core_tests scheduler::members
+    'process.filled_revision >= self.revision' 'process.filled_revision > self.revision.max(1 << 60)' --test core_tests scheduler::members
 mutation "what found no room is sent again at once" src/core/gossip/events.rs \
     'Some(_) if summary.is_either_side_full =>' 'Some(_) if summary.is_either_side_full && summary.sent > u64::MAX / 2 =>' --test core_tests exchange::full
 mutation "a node is ready as soon as it starts" src/core/gossip/lifecycle.rs \
@@ -40,20 +40,20 @@ mutation "two newcomers that let each other in are ready though the others refus
     '&& !summary.peer_is_starting &&' '&&' --test core_tests scenarios::roll_outs
 mutation "a look-up that finds nothing says that a node is alone" src/core/gossip/members.rs \
     'self.discovery.lists_us() && self.members.is_empty()' 'self.members.is_empty()' --test core_tests scheduler::discovery
-mutation "DNS: a failed look-up means that there is nobody" src/core/gossip/service_name.rs \
+mutation "DNS: a failed look-up means that there is nobody" src/core/gossip/discovery.rs \
     'Self::Unknown => return None,' 'Self::Unknown => (Coverage::Empty, Vec::new()),' --test core_tests scenarios::promises
-mutation "DNS: one NXDOMAIN removes pods that respond" src/core/gossip/service_name.rs \
+mutation "DNS: one NXDOMAIN removes pods that respond" src/core/gossip/discovery.rs \
     'if coverage != Coverage::Complete {' 'if coverage == Coverage::Truncated {' --test core_tests scenarios::dns
-mutation "DNS: a cached NXDOMAIN is not waited for" src/core/gossip/service_name.rs \
+mutation "DNS: a cached NXDOMAIN is not waited for" src/core/gossip/discovery.rs \
     'Self::Complete(_) | Self::NotYet' 'Self::Complete(_)' --test core_tests scenarios::dns
 mutation "DNS: replicas=all goes by a stale list" src/core/gossip/confirmations.rs \
-    'self.discovery.is_fresh(now_ms)' 'self.discovery.is_fresh(now_ms * 0)' --test core_tests scheduler::discovery
+    'discovery.is_fresh(now_ms)' 'discovery.is_fresh(now_ms * 0)' --test core_tests scheduler::discovery
 mutation "DNS: an unlisted caller is looked up only once" src/core/gossip/members.rs \
-    'hurry(LOOK_UP_EVERY_MS, now_ms)' 'hurry(0, now_ms)' --test core_tests scenarios::dns
+    'hurry(now_ms)' 'hurry_once(now_ms)' --test core_tests scenarios::dns
 mutation "DNS: a load balancer counts as all pods" src/core/gossip/members.rs \
     'self.load_balanced().is_some()' 'false' --test core_tests scheduler::discovery
-cache "callers are not remembered" members.rs 'self.acquaintances.note(address, Source::Meeting, now_ms);' ''
-cache "what a peer names is ignored" members.rs 'self.acquaintances.note(address, Source::Hearsay, now_ms);' ''
+cache "callers are not remembered" members.rs 'self.acquaintances.note_met(address, now_ms);' ''
+cache "what a peer names is ignored" members.rs 'self.acquaintances.note_named(address, now_ms);' ''
 cache "an old answer removes the pods of a fresh one" members.rs '&& may_be_there {' '&& may_be_there && false {'
 cache "an omitted pod takes no introductions" members.rs 'self.discovery.omits_us() || self.listed()' 'self.listed()'
 cache "a pod whose peers are gone takes none" members.rs 'self.listed().all(Member::is_gone)' 'false'
@@ -63,10 +63,10 @@ cache "contact prolongs an acquaintance" acquaintances.rs 'now_ms < acquaintance
 cache "the next contact counts as the first" acquaintances.rs 'acquaintance.forgotten_ms = now_ms + lifetime_ms;' ''
 cache "an unlisted pod counts like a listed one" confirmations.rs 'wanted.saturating_sub(listed_able)' 'wanted'
 cache "an unlisted pod never counts" confirmations.rs 'wanted.saturating_sub(listed_able)' '0'
-cache "an answer without the pod is believed" service_name.rs 'Self::Complete(_) | Self::NotYet' 'Self::NotYet'
-cache "the declared time is ignored" discovery.rs 'self.declared_cache_ms.is_some()' 'false'
-cache "the wait outlasts an older startup probe" discovery.rs 'self.declared_cache_ms.is_some()' 'true'
-cache "a pod that is ready by the clock denies keys" lifecycle.rs 'self.phase <= Phase::Doubting' 'self.phase < Phase::Doubting'
+cache "an answer without the pod is believed" discovery.rs 'Self::Complete(_) | Self::NotYet' 'Self::NotYet'
+cache "the declared time is ignored" lifecycle.rs 'discovery.is_cache_time_declared()' 'false'
+cache "the wait outlasts an older startup probe" lifecycle.rs 'discovery.is_cache_time_declared()' 'true'
+cache "a pod that is ready by the clock denies keys" lifecycle.rs 'self.phase <= Phase::Hidden' 'self.phase < Phase::Hidden'
 cache "peers that DNS reveals late get no time" lifecycle.rs 'hidden_at_ms + self.timeout.ms()' 'hidden_at_ms + 1'
 cache "the only pod exits at once" drain.rs '&& !awaits_successor' ''
 mutation "a node that starts says that a key is absent" src/core/gossip/lifecycle.rs \
@@ -74,27 +74,27 @@ mutation "a node that starts says that a key is absent" src/core/gossip/lifecycl
 mutation "a node that drains contacts only those that respond" src/core/gossip/scheduler.rs \
     'members.end_back_offs(now_ms);' '' --test core_tests scheduler::waiting
 mutation "a node exits before others have everything" src/core/gossip/drain.rs \
-    'members.have_taken_over(revision)' '(members.have_taken_over(revision) || elapsed_ms > 0)' --lib lifecycle::
+    'Holders::of(members, revision).have_taken_over()' '(Holders::of(members, revision).have_taken_over() || elapsed_ms > 0)' --lib gossip::drain::
 mutation "writes are taken until the drain ends" src/core/gossip/drain.rs \
-    '>= self.timeout_ms / 2' '>= self.timeout_ms' --lib lifecycle::
+    '>= self.timeout_ms / 2' '>= self.timeout_ms' --lib gossip::drain::
 mutation "clients that go on writing keep a drain from ending" src/core/gossip/drain.rs \
-    'is_half_over || peers_hold_initial_writes' 'is_half_over' --lib lifecycle::
+    'is_half_over || peers_hold_initial_writes' 'is_half_over' --lib gossip::drain::
 mutation "a write is taken after the last look at who has everything" src/core/gossip/drain.rs \
-    'exit.is_some() || is_half_over' 'is_half_over' --lib lifecycle::
+    'exit.is_some() || is_half_over' 'is_half_over' --lib gossip::drain::
 mutation "a drain never ends" src/core/gossip/drain.rs \
-    'elapsed_ms >= self.timeout_ms' 'elapsed_ms == u64::MAX - self.timeout_ms' --lib lifecycle::
+    'elapsed_ms >= self.timeout_ms' 'elapsed_ms == u64::MAX - self.timeout_ms' --lib gossip::drain::
 mutation "a node that has met nobody waits for others" src/core/gossip/drain.rs \
-    'is_list_current && members.has_always_been_alone()' 'is_list_current && !members.has_always_been_alone() && revision == 0' \
-    --lib lifecycle::
+    'is_list_current && !members.has_known_others()' 'is_list_current && members.has_known_others() && revision == 0' \
+    --lib gossip::drain::
 mutation "a node counts once for each of its addresses" src/core/gossip/confirmations.rs 'nodes.dedup();' '' --test core_tests scheduler::members
 mutation "a holder that no longer responds counts" src/core/gossip/member.rs \
     'self.health = Health::Failing(Box::new(streak));' 'if !self.is_responsive() { self.health = Health::Failing(Box::new(streak)); }' --test core_tests scheduler::members
-mutation "a holder need not respond again after a newcomer" src/core/gossip/confirmations.rs \
+mutation "a holder need not respond again after a newcomer" src/core/gossip/members.rs \
     'has_responded_since(self.newcomer_response)' 'has_responded_since(0)' --test core_tests scheduler::members
-mutation "nodes that all drain let each other go" src/core/gossip/confirmations.rs '0 => false,' '0 => self.all().iter().all(needs_no_more),' --test core_tests scheduler::members
+mutation "nodes that all drain let each other go" src/core/gossip/confirmations.rs '0 => false,' '0 => members.iter().all(needs_no_more),' --test core_tests scheduler::members
 mutation "the drain counts on what was confirmed before it" src/core/gossip/members.rs 'process.confirmed_revision = 0;' '' --test core_tests scheduler::members
 mutation "replicas=all counts who has not confirmed" src/core/gossip/confirmations.rs \
-    '!self.holds(member, revision)' '!self.holds(member, revision * 0)' --test core_tests scheduler::members
+    '!self.include(member)' '!Self::of(self.members, 0).include(member)' --test core_tests scheduler::members
 mutation "a pod that is gone is said to be out of reach at once" src/core/gossip/member.rs \
     'streak.since_ms + SETTLED_MS' 'streak.since_ms' --test core_tests scheduler::transitions
 mutation "an address that is missing from one answer has left" src/core/gossip/transitions.rs \
@@ -105,40 +105,40 @@ mutation "a peer that has failed once waits for its round" src/core/gossip/sched
     '!member.keeps_failing()' 'false' --test core_tests scheduler::transitions
 mutation "a peer has everything, says a node of which none has" src/core/gossip/confirmations.rs \
     'confirmed.unwrap_or(0)' 'confirmed.unwrap_or(u64::MAX)' --test core_tests scheduler::members
-promise "nodes that drain count on each other" src/core/gossip/confirmations.rs '0 => false,' '0 => self.all().iter().all(needs_no_more),'
+promise "nodes that drain count on each other" src/core/gossip/confirmations.rs '0 => false,' '0 => members.iter().all(needs_no_more),'
 promise "a node is counted once for each of its addresses" src/core/gossip/confirmations.rs 'nodes.dedup();' ''
-promise "a holder that was replaced still counts" src/core/gossip/confirmations.rs 'has_responded_since(self.newcomer_response)' 'has_responded_since(0)'
+promise "a holder that was replaced still counts" src/core/gossip/members.rs 'has_responded_since(self.newcomer_response)' 'has_responded_since(0)'
 promise "a holder that is gone still counts" src/core/gossip/member.rs 'self.health = Health::Failing(Box::new(streak));' 'if !self.is_responsive() { self.health = Health::Failing(Box::new(streak)); }'
 promise "a node exits before others have everything, as the swarm sees it" src/core/gossip/drain.rs \
-    'members.have_taken_over(revision)' '(members.have_taken_over(revision) || elapsed_ms > 0)'
-mutation "a second exchange is opened with a peer" src/core/gossip/flights.rs \
-    'self.open.iter().any(|flight| flight.peer == *peer)' 'self.open.iter().all(|flight| flight.peer != *peer) && false' \
+    'Holders::of(members, revision).have_taken_over()' '(Holders::of(members, revision).have_taken_over() || elapsed_ms > 0)'
+mutation "a second exchange is opened with a peer" src/core/gossip/calls.rs \
+    'self.open.iter().any(|call| call.peer == *peer)' 'self.open.iter().all(|call| call.peer != *peer) && false' \
     --test core_tests scheduler::
-mutation "a forwarder that does not respond is waited for" src/core/gossip/flights.rs \
+mutation "a forwarder that does not respond is waited for" src/core/gossip/calls.rs \
     'now_ms + self.timeout_ms(' 'now_ms + 100 * self.timeout_ms(' --test core_tests scheduler::
-mutation "exchanges that take long leave no room" src/core/gossip/flights.rs \
+mutation "exchanges that take long leave no room" src/core/gossip/calls.rs \
     'late.min(MAX_LATE)' 'late.min(0)' --test core_tests scheduler::
 mutation "a busy peer has failed" src/core/gossip/scheduler.rs \
     'now_ms + BUSY_BACK_OFF_MS' 'now_ms + 1_000' --test core_tests scheduler::back_off
 mutation "what a busy peer has left is forgotten until the next round" src/core/gossip/scheduler.rs \
-    'member.wanted = member.wanted.max(flight.wanted);' '' --test core_tests scheduler::rounds
+    'member.wanted = member.wanted.max(call.wanted);' '' --test core_tests scheduler::rounds
 mutation "a peer that always has more is asked for ever" src/core/gossip/scheduler.rs \
     'member.futile_calls <= MAX_FUTILE_CALLS' 'true' --test core_tests scheduler::pacing
 mutation "a large map is fetched by rounds" src/core/gossip/scheduler.rs \
     'if was_news { 0 }' 'if was_news && false { 0 }' --test core_tests scheduler::pacing
 mutation "a refused caller is not looked up" src/core/gossip/scheduler.rs \
-    'Event::Refused(_) => members.discovery.hurry(LOOK_UP_EVERY_MS, now_ms),' 'Event::Refused(_) => {}' --test core_tests scenarios::roll_outs
-mutation "truncated answers do not add up" src/core/gossip/service_name.rs \
+    'Event::Refused(_) => members.discovery.hurry(now_ms),' 'Event::Refused(_) => {}' --test core_tests scenarios::roll_outs
+mutation "truncated answers do not add up" src/core/gossip/discovery.rs \
     'if coverage != Coverage::Complete {' 'if coverage == Coverage::Empty {' --test core_tests scenarios::convergence::shuffled
 mutation "rest: a node rests although nobody calls it" src/core/gossip/rounds.rs \
     'is_called && members' '(is_called || true) && members' --test core_tests scenarios::rest
 mutation "rest: rounds form no ring" src/core/gossip/rounds.rs \
     'self.cycle.extend(members.ring().next());' '' --test core_tests scenarios::rest
-mutation "rest: the interval outgrows the tombstones" src/core/gossip/rest.rs \
+mutation "rest: the interval outgrows the tombstones" src/core/gossip/rounds.rs \
     'tombstone_ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL' 'tombstone_ttl_ms' --test core_tests scenarios::rest
 news "a late forwarder stays" gossip/member.rs ' && !self.is_late' ''
 news "the rounds of a large group leave the ring" gossip/rounds.rs 'self.has_news && self.is_in_order' 'self.has_news && self.is_in_order && false'
-mutation "a node rests before it has seen every peer" src/core/gossip/process.rs \
+mutation "a node rests before it has seen every peer" src/core/gossip/member.rs \
     'self.agreed_revision == revision' 'self.agreed_revision <= revision' --test core_tests scenarios::rest
 absence "a node that was cut off asks nobody first" gossip/recovery.rs 'withholds_up_to: Some(newest)' 'withholds_up_to: Some(newest).filter(|_| false)'
 mutation "return: news during a drain is saved unconfirmed" src/core/gossip/drain.rs \

@@ -1,19 +1,18 @@
-//! The exchanges that this node has opened and that have not ended yet, and the limits on them.
+//! The exchanges that this node has open, and the limits on them.
 //!
 //! An exchange is *late* once it has taken much longer than usual. It goes on, but gives up its
 //! slot, so that a few dead peers do not delay the exchanges with the others.
 
-use super::member::Member;
-use super::wanted::Urgency;
+use super::member::{Member, Priority};
 
-/// The most exchanges in flight, not counting late ones.
-const MAX_IN_FLIGHT: usize = 4;
+/// The most open exchanges, not counting late ones.
+const MAX_ON_TIME: usize = 4;
 
-/// How many late exchanges may be in flight on top of that.
+/// How many late exchanges may be open on top of that.
 const MAX_LATE: usize = 4;
 
 /// The most exchanges that a node has open at a time.
-pub const MAX_OPENED: usize = MAX_IN_FLIGHT + MAX_LATE;
+pub const MAX_OPENED: usize = MAX_ON_TIME + MAX_LATE;
 
 /// How many of the slots only deliveries of news may use.
 const RESERVED_FOR_DELIVERIES: usize = 2;
@@ -27,19 +26,19 @@ const LAST_DURATION_FACTOR: u64 = 3;
 /// The most time that a peer gets in that way: its last exchange may have been a large transfer.
 const MAX_TIMEOUT_MS: u64 = 2_000;
 
-/// All exchanges in flight, at most one for each peer.
-pub(super) struct Flights<P> {
-    open: Vec<Flight<P>>,
+/// All exchanges open, at most one for each peer.
+pub(super) struct OpenCalls<P> {
+    open: Vec<OpenCall<P>>,
     /// `None` until an exchange has succeeded.
     usual_duration: Option<SmoothedDuration>,
 }
 
-/// An exchange in flight.
-pub(super) struct Flight<P> {
+/// An exchange open.
+pub(super) struct OpenCall<P> {
     peer: P,
     pub purpose: Purpose,
     /// What was wanted of this peer alone when the exchange began.
-    pub wanted: Option<Urgency>,
+    pub wanted: Option<Priority>,
     pub began_ms: u64,
     late_at_ms: u64,
     pub is_late: bool,
@@ -50,16 +49,16 @@ pub(super) struct Flight<P> {
 pub(super) enum Purpose {
     /// The timer has fired.
     Round,
-    Wanted(Urgency),
+    Wanted(Priority),
 }
 
-impl<P: Copy + PartialEq> Flights<P> {
+impl<P: Copy + PartialEq> OpenCalls<P> {
     pub fn new() -> Self {
         Self { open: Vec::new(), usual_duration: None }
     }
 
     pub fn begin(&mut self, member: &Member<P>, purpose: Purpose, now_ms: u64) {
-        self.open.push(Flight {
+        self.open.push(OpenCall {
             peer: member.address,
             purpose,
             wanted: member.wanted,
@@ -69,8 +68,8 @@ impl<P: Copy + PartialEq> Flights<P> {
         });
     }
 
-    pub fn end(&mut self, peer: P) -> Option<Flight<P>> {
-        let index = self.open.iter().position(|flight| flight.peer == peer)?;
+    pub fn end(&mut self, peer: P) -> Option<OpenCall<P>> {
+        let index = self.open.iter().position(|call| call.peer == peer)?;
         Some(self.open.swap_remove(index))
     }
 
@@ -91,45 +90,44 @@ impl<P: Copy + PartialEq> Flights<P> {
         MIN_TIMEOUT_MS.max(for_any_peer_ms).max(for_this_peer_ms)
     }
 
-    /// Whether no exchange is in flight, except for at most one that is late.
+    /// Whether no exchange is open, except for at most one that is late.
     pub fn are_idle(&self) -> bool {
         self.open.len() <= 1 && self.on_time().next().is_none()
     }
 
     pub fn is_occupied(&self, peer: &P) -> bool {
-        self.open.iter().any(|flight| flight.peer == *peer)
+        self.open.iter().any(|call| call.peer == *peer)
     }
 
     pub fn has_room_for_delivery(&self) -> bool {
-        self.taken_slots() < MAX_IN_FLIGHT
+        self.taken_slots() < MAX_ON_TIME
     }
 
     /// Whether an exchange other than a delivery may begin.
     pub fn has_unreserved_room(&self) -> bool {
-        self.taken_slots() + RESERVED_FOR_DELIVERIES < MAX_IN_FLIGHT
+        self.taken_slots() + RESERVED_FOR_DELIVERIES < MAX_ON_TIME
     }
 
     fn taken_slots(&self) -> usize {
-        let late = self.open.iter().filter(|flight| flight.is_late).count();
+        let late = self.open.iter().filter(|call| call.is_late).count();
         self.open.len() - late.min(MAX_LATE)
     }
 
     /// The exchanges that are not late.
-    pub fn on_time(&self) -> impl Iterator<Item = &Flight<P>> {
-        self.open.iter().filter(|flight| !flight.is_late)
+    pub fn on_time(&self) -> impl Iterator<Item = &OpenCall<P>> {
+        self.open.iter().filter(|call| !call.is_late)
     }
 
     /// Marks one exchange that has just become late, and returns its peer.
     pub fn mark_next_late(&mut self, now_ms: u64) -> Option<P> {
-        let flight =
-            self.open.iter_mut().find(|flight| !flight.is_late && now_ms >= flight.late_at_ms)?;
-        flight.is_late = true;
-        Some(flight.peer)
+        let call = self.open.iter_mut().find(|call| !call.is_late && now_ms >= call.late_at_ms)?;
+        call.is_late = true;
+        Some(call.peer)
     }
 
     /// When the next exchange becomes late.
     pub fn next_late_at_ms(&self) -> Option<u64> {
-        self.on_time().map(|flight| flight.late_at_ms).min()
+        self.on_time().map(|call| call.late_at_ms).min()
     }
 }
 
@@ -154,5 +152,46 @@ impl SmoothedDuration {
 
     fn upper_bound_ms(self) -> u64 {
         (self.mean_ms + 4.0 * self.deviation_ms) as u64
+    }
+}
+
+/// A rate limit that allows bursts: each action takes a token, and tokens accrue at a steady rate.
+pub struct TokenBucket {
+    tokens: u32,
+    burst: u32,
+    /// The time that it takes to earn a token.
+    every_ms: u64,
+    /// When the last token was added.
+    earning_since_ms: u64,
+}
+
+impl TokenBucket {
+    /// A full bucket.
+    pub fn new(burst: u32, every_ms: u64, now_ms: u64) -> Self {
+        Self { tokens: burst, burst, every_ms, earning_since_ms: now_ms }
+    }
+
+    /// Adds the tokens earned so far, and returns whether there is one to take.
+    pub fn refill(&mut self, now_ms: u64) -> bool {
+        let earned = now_ms.saturating_sub(self.earning_since_ms) / self.every_ms;
+        let missing = u64::from(self.burst - self.tokens);
+
+        if earned >= missing {
+            self.tokens = self.burst;
+            self.earning_since_ms = now_ms;
+        } else {
+            self.tokens += earned as u32;
+            self.earning_since_ms += earned * self.every_ms;
+        }
+        self.tokens > 0
+    }
+
+    pub fn take(&mut self) {
+        self.tokens = self.tokens.saturating_sub(1);
+    }
+
+    /// When the next token is added.
+    pub fn next_at_ms(&self) -> u64 {
+        self.earning_since_ms + self.every_ms
     }
 }
