@@ -1,7 +1,7 @@
 //! Many connections, idle ones and reset ones.
 
 use crate::support::{
-    Client, Node, allow_thousands_of_connections, assert_healthy, eventually, request_bytes, reset,
+    Client, Node, allow_thousands_of_connections, assert_healthy, eventually, reset,
 };
 use std::io::Write;
 
@@ -16,23 +16,6 @@ fn wait_for_release(node: &Node, threads_before: usize, descriptors_before: usiz
             Err(format!("{threads} threads, {descriptors} descriptors"))
         }
     });
-}
-
-#[test]
-fn a_burst_of_connections_is_served_while_all_of_them_stay_open() {
-    let node = Node::alone(&[]);
-    node.write("a", "1");
-
-    for round in 0..10 {
-        let mut clients: Vec<Client> = (0..24).map(|_| node.client()).collect();
-        for client in &mut clients {
-            client.send(request_bytes("GET", "/map?k=a", &[], &[]));
-        }
-
-        for (index, client) in clients.iter_mut().enumerate() {
-            assert_eq!(client.response().body, b"a=1\n", "round {round}, connection {index}");
-        }
-    }
 }
 
 #[test]

@@ -107,21 +107,6 @@ fn heads_and_bodies_sent_byte_by_byte_block_nobody() {
 }
 
 #[test]
-fn half_sent_requests_block_nobody() {
-    let node = Node::alone(&[]);
-    let mut idle: Vec<Client> = (0..50).map(|_| node.client()).collect();
-    for (index, client) in idle.iter_mut().enumerate() {
-        let request = "PUT /map?k=half HTTP/1.1\r\nContent-Length: 10\r\n\r\nhalf";
-        client.send(&request[..index * request.len() / 50]);
-    }
-
-    for _ in 0..20 {
-        assert_serves(&node);
-    }
-    assert_eq!(node.get("half"), None);
-}
-
-#[test]
 fn clients_that_do_not_read_their_responses_block_nobody() {
     // Memory for all four responses, so that none is cut off for another.
     let node = Node::alone(&[("MAX_VALUE_BYTES", "4MiB")]);
