@@ -28,8 +28,8 @@ def block(page, words):
 
 def cure(words):
     """The one piece of code in the troubleshooting table that has these words."""
-    page = "docs/KUBERNETES.md"
-    table = (ROOT / page).read_text().partition("## Troubleshooting by symptom")[2].partition("\n## ")[0]
+    page = "docs/PROBLEMS.md"
+    table = (ROOT / page).read_text().partition("## Symptoms and cures")[2].partition("\n## ")[0]
     return only(re.findall(r"`(.*?)`", table), page, words)
 
 

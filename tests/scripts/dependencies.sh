@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks what the sidecar is built from: licences that allow it, one version of each crate, all of them from crates.io, and each
-# of them in docs/SECURITY.md. Needs cargo and nothing else.
+# of them in docs/internals/AUDIT.md. Needs cargo and nothing else.
 #
 # The last line is the verdict: "dependencies: N passed, N failed".
 set -euo pipefail
@@ -43,10 +43,10 @@ check "licences that ask for more are found" "$(diff <(unlicensed <<<"$strict") 
 check "licences" "$(unlicensed <<<"$all")"
 check "one version of each crate" "$(cut -d' ' -f1 <<<"$linked" | uniq -d)"
 check "all from crates.io" "$(sed -n 's/^source = "//p' Cargo.lock | grep -v '^registry+https://github.com/rust-lang/crates.io-index"$' || true)"
-check "all in docs/SECURITY.md" "$(cut -d' ' -f1 <<<"$linked" | while read -r name; do
-    grep -q "^|.*\`$name\`.*|.*|.*|.*|$" docs/SECURITY.md || echo "$name is missing"
+check "all in docs/internals/AUDIT.md" "$(cut -d' ' -f1 <<<"$linked" | while read -r name; do
+    grep -q "^|.*\`$name\`.*|.*|.*|.*|$" docs/internals/AUDIT.md || echo "$name is missing"
 done)"
-check "nothing else in docs/SECURITY.md" "$(sed -n '/^| crate /,/^$/s/^| \(`[^|]*\) |.*/\1/p' docs/SECURITY.md | tr -d '`,' | tr ' ' '\n' | while read -r name; do
+check "nothing else in docs/internals/AUDIT.md" "$(sed -n '/^| crate /,/^$/s/^| \(`[^|]*\) |.*/\1/p' docs/internals/AUDIT.md | tr -d '`,' | tr ' ' '\n' | while read -r name; do
     grep -q "^$name " <<<"$linked" || echo "$name is no dependency"
 done)"
 

@@ -179,7 +179,7 @@ def another_namespace_an_assigned_user_and_a_budget_of_their_own(group):
 def move(group, when, steps):
     """Runs the page's steps, after which the group must be whole, and fit for a roll-out."""
     add_values(group, {"gossip-sidecar": {"group": "my-shop"}})
-    group.shell(block("docs/HELM.md", steps))
+    group.shell(block("deploy/README.md", steps))
 
     until("the old pods to stop", lambda: len(group.pods()) == 3)
     group.await_roll_out()

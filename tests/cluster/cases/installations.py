@@ -158,7 +158,7 @@ def a_second_deployment_joins_the_group(group):
         label_pods(deployment, "worker")
 
     group.edit(become_worker)
-    group.customize(**yaml.safe_load(block("docs/KUBERNETES.md", "gossip-sidecar/service: my-shop-gossip")))
+    group.customize(**yaml.safe_load(block("deploy/README.md", "gossip-sidecar/service: my-shop-gossip")))
     group.workload = "deployment/worker"
     group.apply()
 

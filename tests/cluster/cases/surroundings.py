@@ -22,8 +22,8 @@ ISTIO_PROBE_PORT = 15020
 PROMETHEUS = "127.0.0.1:9090"
 
 
-def manual_yaml(words):
-    return yaml.safe_load(block("docs/KUBERNETES.md", words))
+def manual_yaml(words, page="docs/KUBERNETES.md"):
+    return yaml.safe_load(block(page, words))
 
 
 def patch_sidecar(group, **fields):
@@ -118,7 +118,7 @@ def inject_mock_mesh(group, annotations):
 
 def add_mesh_component(group):
     create_key(group)
-    group.customize(**manual_yaml("deploy/mesh"))
+    group.customize(**manual_yaml("deploy/mesh", page="deploy/README.md"))
 
 
 @case("mesh-istio", ISTIO, ci=True)
@@ -126,7 +126,7 @@ def add_mesh_component(group):
 def a_roll_out_in_a_mesh(group, annotations):
     add_mesh_component(group)
     if annotations == ISTIO:
-        group.customize(**manual_yaml("livenessProbe: null"))
+        group.customize(**manual_yaml("livenessProbe: null", page="deploy/README.md"))
     inject_mock_mesh(group, annotations)
     group.install()
 
@@ -151,7 +151,7 @@ def istio_and_an_init_container_that_takes_its_time(group):
     group.check(any(f":{ISTIO_PROBE_PORT}/" in it for it in failures), "without the cure the probe of the proxy restarts it", failures)
 
     group.kubectl("delete", group.workload, "--cascade=foreground")
-    group.customize(**manual_yaml("livenessProbe: null"))
+    group.customize(**manual_yaml("livenessProbe: null", page="deploy/README.md"))
     inject_mock_mesh(group, ISTIO)
     group.kubectl("apply", "-k", ".")
 
@@ -278,7 +278,7 @@ def a_user_that_the_cluster_assigns(group):
     group.add_component("encryption")
     group.add_component("snapshots")
     add_mirror(group)
-    group.customize(**yaml.safe_load(block("docs/KUBERNETES.md", "runAsUser: null").replace("# - ", "- ")))
+    group.customize(**yaml.safe_load(block("deploy/README.md", "runAsUser: null").replace("# - ", "- ")))
     group.install()
 
     contexts = [it.get("securityContext", {}) for it in group.pods()[0]["spec"]["initContainers"]]
@@ -295,7 +295,7 @@ def a_name_with_a_dot(group):
     refusal = group.try_kubectl("apply", "-k", ".", "--dry-run=server").stderr
     group.check("a DNS-1035 label must consist of" in refusal, "without the cure the Service is refused", refusal)
 
-    group.customize(**manual_yaml("my-shop-v2-gossip"))
+    group.customize(**manual_yaml("my-shop-v2-gossip", page="deploy/README.md"))
     group.install()
     group.check_health("with the cure")
 
