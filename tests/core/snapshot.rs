@@ -4,11 +4,12 @@
 //! *withholds* the file's entries until its peers have told it which of them to drop. A *witness*
 //! is a peer that had seen the entries before the restart: a key that it lacks was deleted.
 
+use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{
     WALL_MS, assert_consistent, contents, exchange, exchange_as, has_all, isolated_member, keys_in,
     member, store, store_with, tombstone, value, values,
 };
-use gossip_sidecar::disk::{SNAPSHOT_STEP_BYTES, SnapshotWriter, read_snapshot};
+use gossip_sidecar::disk::{self, CURRENT, SNAPSHOT_STEP_BYTES, SnapshotWriter};
 use gossip_sidecar::{
     Bucket, Completeness, Identity, Limits, MAX_CLOCK_LEAD_MS, MAX_PENDING, Members, Recovery,
     SHARDS, Store, Summary, Version,
@@ -78,10 +79,21 @@ fn save(store: &mut Store) -> Vec<u8> {
     save_while(store, &Recovery::default(), 0, |_| {})
 }
 
-fn read(file: &[u8], into: Store, wall_ms: u64) -> Result<Restored, String> {
-    match read_snapshot(&mut &*file, "default", into, wall_ms) {
-        Ok(snapshot) => Ok(Restored { store: snapshot.store, recovery: snapshot.recovery }),
-        Err(error) => Err(error.to_string()),
+/// Starts from a volume that has only this snapshot.
+fn read(file: &[u8], mut into: Store, wall_ms: u64) -> Result<Restored, String> {
+    let mut volume = ForgetfulDisk::default();
+    volume.replace(CURRENT, file);
+
+    let with_store = &mut |step: &mut dyn FnMut(&mut Store)| step(&mut into);
+    let after_rejection = &|| store(0);
+    let (recovery, found) =
+        disk::restore(&mut volume, "default", with_store, after_rejection, wall_ms);
+
+    let mut fault = String::new();
+    found.for_each_fault(|_, why| fault = why.to_string());
+    match recovery {
+        Some(recovery) => Ok(Restored { store: into, recovery }),
+        None => Err(fault),
     }
 }
 

@@ -44,7 +44,8 @@ pub enum Extracted {
     Mistake(Mistake),
 }
 
-/// Takes what was extracted, with the part of the document that it is about. An error ends the reading.
+/// Takes what was extracted, with the part of the document that it is about. An error ends the
+/// reading.
 pub type VisitExtracted<'r> = &'r mut dyn FnMut(Json<'_>, Extracted) -> CommandResult;
 
 /// How the members of an object hold their values.

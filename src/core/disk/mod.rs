@@ -21,7 +21,7 @@ pub use crate::core::store::SaveInterval;
 pub use backup::{BadJournal, read_records};
 pub use contents::Rejection;
 pub use journal::is_journal;
-pub use restore::{FoundFiles, Restored, read_snapshot, restore};
+pub use restore::{FoundFiles, restore};
 pub use saver::{Notice, Occasion, SaveOutcome, Saver, SaverHost, VolumeLock};
 pub use snapshot::{SNAPSHOT_BUFFER_BYTES, SNAPSHOT_STEP_BYTES, SnapshotWriter, is_snapshot};
 pub use volume::{CURRENT, FileId, Volume, WrittenFile};

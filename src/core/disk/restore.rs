@@ -7,11 +7,9 @@ use super::contents::{Part, Rejection, only_records};
 use super::file_pair::{FilePair, read_lone_journal};
 use super::history::{Had, History};
 use super::progress::Progress;
-use super::snapshot::{self, ChecksumReader};
 use super::volume::{ASIDE, CURRENT, FileId, UNTOLD_DAMAGE, Volume, journal_of};
 use crate::core::gossip::Recovery;
 use crate::core::store::{Entry, EntryState, Merged, NodeRevision, Store, Version};
-use std::io::Read;
 
 /// Runs one step on the store that is being filled. The volume is never touched within a step, so
 /// the caller can free that store while the volume hangs, and skip all further steps.
@@ -229,27 +227,6 @@ fn drop_deleted_keys(
 
         with_store(&mut if are_files_the_same { Store::drop_doomed } else { Store::spare_doomed });
     }
-}
-
-/// A store that was read from disk, and what it needs to rejoin its cluster safely.
-pub struct Restored {
-    pub store: Store,
-    pub recovery: Recovery,
-}
-
-/// Reads one snapshot, without a journal, into an empty store.
-pub fn read_snapshot(
-    file: &mut dyn Read,
-    cluster: &str,
-    mut store: Store,
-    wall_ms: u64,
-) -> Result<Restored, Rejection> {
-    let mut loader = Loader::new(wall_ms);
-    let input = &mut ChecksumReader::new(file);
-    snapshot::read_file(input, cluster, &mut |part| loader.merge(&mut store, part))?;
-
-    let recovery = loader.finish(&mut store);
-    Ok(Restored { store, recovery })
 }
 
 /// Merges snapshots and their journals into a store.

@@ -15,7 +15,7 @@ mod races;
 
 use crate::support::{WALL_MS, exchange, exchange_as, member, store};
 use gossip_sidecar::Store;
-use gossip_sidecar::disk::{Occasion, SaveInterval, read_snapshot};
+use gossip_sidecar::disk::{Occasion, SaveInterval};
 use pod::{INTERVAL_MS, JOURNAL, Pod, ROOMY, SNAPSHOT, Start, USUAL};
 
 /// Has the witness call the pod until it has all entries and has seen the pod's latest revision.
@@ -41,8 +41,8 @@ fn the_last_save_leaves_everything_in_the_snapshot() {
 
     assert!(pod.try_save(Occasion::Exit));
     assert_eq!(pod.disk.names(), [SNAPSHOT]);
-    let alone = read_snapshot(&mut &pod.disk.read(SNAPSHOT)[..], "default", store(2), WALL_MS);
-    assert_eq!(alone.expect("it is whole").store.root(), pod.process.store.root());
+    let restarted = Pod::start(&pod.disk, 2);
+    assert_eq!(restarted.process.store.root(), pod.process.store.root());
 }
 
 #[test]

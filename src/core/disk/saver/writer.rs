@@ -34,7 +34,8 @@ const BURST_BYTES: usize = 2 * 1024 * 1024;
 /// processor to requests.
 const PAUSE_MS: u64 = 64;
 
-/// Lives for one save.
+/// Writes one save. It borrows the saver's parts, since a long snapshot appends by the schedule
+/// meanwhile, and may have to move a flawed journal out of its way.
 pub(super) struct FileWriter<'a> {
     cluster: &'a str,
     own: &'a mut Option<OwnFiles>,
@@ -56,7 +57,7 @@ impl<'a> FileWriter<'a> {
         Self { cluster, own, schedule, inventory, volume, host }
     }
 
-    /// Saves the changes to this place. Its files are the own ones afterwards, unless that fails.
+    /// Saves the changes to this place. Unless that fails, its files are this pod's own afterwards.
     pub fn write(&mut self, place: SavePlace, occasion: Occasion) -> io::Result<SaveOutcome> {
         let mut changes = UnsavedChanges::take(self.host);
 
@@ -67,8 +68,8 @@ impl<'a> FileWriter<'a> {
             return Ok(SaveOutcome::Written);
         };
 
-        if self.schedule.is_snapshot_put_off(self.host.uptime_ms()) && occasion == Occasion::Running
-        {
+        let is_put_off = self.schedule.is_snapshot_put_off(self.host.uptime_ms());
+        if is_put_off && occasion == Occasion::Running {
             // If the changes need a snapshot, the retry will see to that.
             self.append_any_changes()?;
             return Ok(SaveOutcome::AppendedMeanwhile);
