@@ -15,6 +15,7 @@ use std::io::{Cursor, Read};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 /// The part of a pod's resolv.conf that follows the nameservers.
 const KUBERNETES: &str = "search ns.svc.test svc.test test\noptions ndots:5";
@@ -29,12 +30,14 @@ struct Machine {
     hosts: Mutex<&'static str>,
     /// What the system's resolver finds. It hangs while a test holds the lock.
     system: Mutex<Vec<IpAddr>>,
+    system_delay: Mutex<Duration>,
     system_calls: AtomicUsize,
 }
 
 impl Platform for Machine {
     fn resolve(&self, _: &str, _: u16) -> Vec<SocketAddr> {
         self.system_calls.fetch_add(1, Relaxed);
+        std::thread::sleep(*self.system_delay.lock().unwrap());
         peers(&self.system.lock().unwrap())
     }
 
@@ -353,6 +356,27 @@ fn a_hanging_system_resolver_is_called_once_and_its_late_answer_counts() {
     *hanging = v4(2);
     drop(hanging);
     pod.assert_finds(&v4(2));
+}
+
+#[test]
+fn a_name_that_only_a_slow_system_resolver_knows_does_not_come_and_go() {
+    let (mut pod, [_dns]) = Pod::new("printer.local", "");
+    *pod.machine.system.lock().unwrap() = v4(2);
+    *pod.machine.system_delay.lock().unwrap() = Duration::from_secs(1);
+
+    pod.assert_finds(&v4(2));
+    assert_eq!(pod.reports(), [Complete(peers(&v4(2)))]);
+}
+
+#[test]
+fn the_systems_answer_is_reported_before_a_silent_nameserver_is_given_up() {
+    eventually("a provisional and a final result", || {
+        let (mut pod, [dns]) = Pod::new("gossip.test.", "");
+        *pod.machine.system.lock().unwrap() = v4(2);
+        dns.set(|_| Silence);
+
+        same(pod.reports(), vec![Complete(peers(&v4(2))); 2])
+    });
 }
 
 #[test]

@@ -7,3 +7,5 @@ mutation "one nameserver's denial outweighs another's failure" src/peer/dns/reso
     'if found.addresses.is_empty() => {}' 'if found.addresses.is_empty() => result = Ok(found),' --test node_tests resolver::a_failure
 mutation "the system's addresses outweigh a nameserver's" src/peer/dns/resolver.rs \
     'if from_nameservers.as_ref()' 'if from_system.is_empty() && from_nameservers.as_ref()' --test node_tests resolver::a_nameservers_addresses
+mutation "a slow system resolver never gets its time" src/peer/dns/resolver.rs \
+    'return self.system.resolve(SYSTEM_TIMEOUT);' '' --test node_tests resolver::a_name_that_only
