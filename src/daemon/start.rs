@@ -5,14 +5,11 @@ use crate::core::store::HEARTBEAT_MS;
 use crate::daemon::reload;
 use crate::http::server::{self, Server};
 use crate::node::{DefaultsDir, Node, Secrets, Snapshots};
-use crate::peer::admission::Admission;
 use crate::peer::links::Links;
-use crate::peer::news::NewsSink;
 use crate::peer::{dns, gossip, responder};
 use crate::sys::listeners::{CLIENT_BACKLOG, SHORT_BACKLOG, bind_all, bind_unix};
 use crate::sys::signals::{Signal, Signals};
 use crate::sys::sync::lock;
-use crate::sys::threads::supervise;
 use socket2::Socket;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -50,7 +47,7 @@ pub fn start(config: Config, secrets: Secrets, signals: &Signals) -> io::Result<
         return Ok(None);
     }
 
-    accept_peers(listeners.peers, NewsSink { node: node.clone(), links: links.clone() })?;
+    responder::start(listeners.peers, &node, &links)?;
     gossip::start(&node, &links)?;
     dns::start(&node)?;
     Ok(Some(Running { node, snapshots }))
@@ -107,18 +104,6 @@ pub fn wait_a_heartbeat(
         snapshots.watch();
     }
     signal
-}
-
-fn accept_peers(listeners: Vec<TcpListener>, sink: NewsSink) -> io::Result<()> {
-    let admission = Arc::new(Admission::new(sink.node.clone()));
-    let sink = Arc::new(sink);
-
-    for listener in listeners {
-        let admission = admission.clone();
-        let sink = sink.clone();
-        supervise("accept", move || responder::listen(&sink, &listener, &admission))?;
-    }
-    Ok(())
 }
 
 fn log_start(node: &Node, listeners: &Listeners) {

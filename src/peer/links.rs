@@ -4,10 +4,9 @@
 //! The loop never waits for a peer, so whichever thread has news or has ended a call runs it. The
 //! gossip thread does what is left.
 
-use crate::core::exchange::Errand;
 use crate::core::gossip::{
-    Event, Failure, GossipHost, GossipLoop, GossipState, LinkClosed, LinkStatus, Orders, Outcome,
-    Scheduler,
+    Call, Event, Failure, GossipHost, GossipLoop, GossipState, LinkClosed, LinkStatus, Orders,
+    Outcome, Scheduler,
 };
 use crate::core::news::{Batch, Outbox};
 use crate::core::store::Store;
@@ -22,14 +21,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Instant;
 
-/// An exchange to open.
-pub type Call = (SocketAddr, Errand);
-
 pub struct Links {
     node: Arc<Node>,
     state: Mutex<LinkState>,
     /// The threads that run the exchanges that we open. There are no members before these exist.
-    callers: OnceLock<Arc<Pool<Call>>>,
+    callers: OnceLock<Arc<Pool<Call<SocketAddr>>>>,
     /// Whether the gossip thread is about to send the latest writes, so that the threads of the
     /// requests need not.
     is_left_to_gossip: AtomicBool,
@@ -59,7 +55,7 @@ impl Links {
     }
 
     /// Begins to gossip. The timers count from now, however long the snapshot took to read.
-    pub fn start(&self, callers: Arc<Pool<Call>>) {
+    pub fn start(&self, callers: Arc<Pool<Call<SocketAddr>>>) {
         let _ = self.callers.set(callers);
         *self.lock() = LinkState::new(&self.node);
     }
@@ -100,7 +96,11 @@ impl Links {
     }
 
     /// Records how a call has ended. Returns a call for the same thread to make next, if any is due.
-    pub fn end_call(&self, peer: SocketAddr, outcome: Result<Outcome, Failure>) -> Option<Call> {
+    pub fn end_call(
+        &self,
+        peer: SocketAddr,
+        outcome: Result<Outcome, Failure>,
+    ) -> Option<Call<SocketAddr>> {
         let has_failed = outcome.is_err();
         self.node.events.push_without_waking(Event::Ended(peer, outcome));
 
@@ -158,7 +158,7 @@ impl Links {
         &self,
         mut state: MutexGuard<'_, LinkState>,
         orders: Orders<SocketAddr>,
-    ) -> Vec<Call> {
+    ) -> Vec<Call<SocketAddr>> {
         let node = &*self.node;
         node.publish_readiness(orders.ready);
         node.is_resting.store(state.gossip.is_resting(), Relaxed);
@@ -188,7 +188,7 @@ impl Links {
         orders.calls
     }
 
-    fn start_calls(&self, calls: Vec<Call>) {
+    fn start_calls(&self, calls: Vec<Call<SocketAddr>>) {
         let Some(callers) = self.callers.get() else { return };
         for call in calls {
             callers.run(call);

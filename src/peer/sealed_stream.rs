@@ -6,9 +6,9 @@
 //! due.
 
 use crate::core::wire::Refusal;
+use crate::core::wire::is_safe_to_replay;
 use crate::node::{Key, Node};
 use crate::peer::error::SealFailure;
-use crate::peer::first_turn::is_safe_to_replay;
 use crate::peer::sealing::SessionState::{Answering, Called, New, Open, Unproven};
 use crate::peer::sealing::{
     Broken, MAX_FRAME_BYTES, MAX_PAYLOAD_BYTES, Session, begins_frame, read_message,

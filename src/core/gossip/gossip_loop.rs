@@ -87,8 +87,7 @@ pub struct LinkClosed;
 /// What is left for the host to do after it has run the loop.
 #[must_use]
 pub struct Orders<P> {
-    /// Exchanges to open. Each must end with an [`Event::Ended`].
-    pub calls: Vec<(P, Errand)>,
+    pub calls: Vec<Call<P>>,
     /// Set if the node has just become ready.
     pub ready: Option<Ready>,
     pub have_members_changed: bool,
@@ -99,6 +98,13 @@ pub struct Orders<P> {
     pub needs_news_event: bool,
     /// When the loop has to run again, at the latest.
     next_run_ms: u64,
+}
+
+/// An exchange to open. It must end with an [`Event::Ended`].
+#[derive(Clone, Copy)]
+pub struct Call<P> {
+    pub peer: P,
+    pub errand: Errand,
 }
 
 // Sending news.
@@ -315,7 +321,7 @@ impl<P: Address> GossipLoop<P> {
         let knew_of_news = self.scheduler.knows_of_news();
         let scheduled_ms = loop {
             match self.scheduler.step(members, &mut self.outbox, now_ms) {
-                Action::Exchange { peer, errand } => orders.calls.push((peer, errand)),
+                Action::Exchange { peer, errand } => orders.calls.push(Call { peer, errand }),
                 Action::WaitUntil(time_ms) => break time_ms,
             }
         };

@@ -32,7 +32,7 @@ pub use discovery::{Discovery, Environment, NameKind, Resolution};
 pub use drain::{Drain, Exit};
 pub use events::{Event, Outcome, record_exchange};
 pub use gossip_loop::{
-    Batching, GossipHost, GossipLoop, GossipState, LinkClosed, LinkStatus, Orders,
+    Batching, Call, GossipHost, GossipLoop, GossipState, LinkClosed, LinkStatus, Orders,
 };
 pub use lifecycle::{Doubt, Lifecycle, Loaded, Ready, ReadyTimeout};
 pub use member::{Failure, Member, Process, SETTLED_MS};

@@ -37,7 +37,7 @@ fn a_large_map_is_fetched_without_a_wait_for_rounds() {
 
     // The first 32 exchanges follow each other at once, and then there are ten a second.
     let took_ms = calls[EXCHANGES - 1].at_ms - 1_000;
-    assert!(took_ms <= 100 * EXCHANGES as u64, "{took_ms} ms");
+    assert!((26_000..=30_000).contains(&took_ms), "{took_ms} ms");
 }
 
 #[test]

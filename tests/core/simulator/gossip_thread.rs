@@ -4,10 +4,10 @@
 use super::links::Host;
 use super::node::Notice;
 use super::{Event, Simulator};
-use gossip_sidecar::{Failure, GossipLoop, Orders, Outcome};
+use gossip_sidecar::{Call, Failure, GossipLoop, Orders, Outcome};
 
 /// One of the things that the loop can do.
-type Pass = fn(&mut GossipLoop<u32>, &mut Host<'_>) -> Orders<u32>;
+type Task = fn(&mut GossipLoop<u32>, &mut Host<'_>) -> Orders<u32>;
 
 impl Simulator {
     /// The gossip thread wakes up, and goes to sleep again.
@@ -69,24 +69,24 @@ impl Simulator {
     }
 
     /// A request does not wait while another thread is sending, but wakes the gossip thread.
-    pub(super) fn run_for_request(&mut self, node: usize, pass: Pass) {
+    pub(super) fn run_for_request(&mut self, node: usize, task: Task) {
         let process = &self.nodes[node];
         if process.sending_until_us > self.now_us {
             let wake = Event::Wake { node, wait: process.wait };
             self.schedule(process.sending_until_us - self.now_us, wake);
         } else {
-            self.run_beside_gossip(node, pass);
+            self.run_beside_gossip(node, task);
         }
     }
 
-    /// Another thread than the gossip thread runs a pass.
-    pub(super) fn run_beside_gossip(&mut self, node: usize, pass: Pass) {
+    /// Another thread than the gossip thread runs the loop.
+    pub(super) fn run_beside_gossip(&mut self, node: usize, task: Task) {
         if !self.nodes[node].is_up {
             return;
         }
 
         let (orders, must_wake_gossip) = self.with_loop(node, |gossip, host| {
-            let orders = pass(gossip, host);
+            let orders = task(gossip, host);
             let must_wake_gossip = gossip.shorten_sleep(&orders);
             (orders, must_wake_gossip)
         });
@@ -118,7 +118,7 @@ impl Simulator {
             self.schedule_look_up(node);
         }
 
-        for (peer, errand) in orders.calls {
+        for Call { peer, errand } in orders.calls {
             self.call(node, peer, errand);
         }
     }

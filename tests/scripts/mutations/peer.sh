@@ -5,11 +5,11 @@ mutation "an exchange goes on after a halt" src/peer/socket.rs \
     'if self.is_stale() {' 'if self.is_stale() && false {' --test node_tests peer_port::halts
 mutation "calls that queued up during a halt are served" src/peer/responder.rs \
     'MAX_BACKLOG: usize = 4096' 'MAX_BACKLOG: usize = 0' --test node_tests peer_port::halts
-mutation "strangers take all slots" src/peer/slots.rs \
-    '!is_member(other), MAX_STRANGERS' '!is_member(other), MAX_SLOTS' --lib slots::
-mutation "an idle member makes room before a stranger" src/peer/slots.rs \
-    '(is_member(occupant.ip),' '(!is_member(occupant.ip),' --lib slots::
-mutation "a connection with an exchange under way makes room" src/peer/slots.rs \
-    'occupant.idle_since.is_some() && is_in_group' 'is_in_group' --lib slots::
+mutation "strangers take all slots" src/peer/admission.rs \
+    '!is_member(other), MAX_STRANGERS' '!is_member(other), MAX_SLOTS' --lib peer::admission::
+mutation "an idle member makes room before a stranger" src/peer/admission.rs \
+    '(is_member(occupant.ip),' '(!is_member(occupant.ip),' --lib peer::admission::
+mutation "a connection with an exchange under way makes room" src/peer/admission.rs \
+    'occupant.idle_since.is_some() && is_in_group' 'is_in_group' --lib peer::admission::
 mutation "a connection is kept for ever" src/peer/kept.rs \
     'now < idle.used_at + IDLE_TIMEOUT' 'now >= idle.used_at' --lib kept::
