@@ -1,7 +1,7 @@
 //! When an exchange is given up. Only a lack of progress counts, never how long the exchange takes,
 //! so a large value crosses a slow link.
 //!
-//! There are two limits. The peer must not be silent for too long. And each byte *earns* a little
+//! There are two limits. The peer must not be silent for too long. And each byte earns a little
 //! time, which ends an exchange that is only kept alive by a trickle. All times are uptimes.
 
 use super::turn::ONE_PACKET_BYTES;
@@ -19,7 +19,7 @@ const MIN_BYTES_PER_S: u64 = 500;
 /// lost packet costs seconds, while a fast link still shows at once that its peer is gone.
 const SILENCE_FACTOR: u64 = 4;
 
-/// A transfer is *slow* if it has lasted this long, and stays below [`SLOW_BYTES_PER_S`].
+/// A transfer is slow if it has lasted this long, and stays below [`SLOW_BYTES_PER_S`].
 const SLOW_AFTER_MS: u64 = 1_000;
 const SLOW_BYTES_PER_S: u64 = 256 * 1024;
 

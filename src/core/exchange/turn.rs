@@ -2,7 +2,7 @@
 //!
 //! A turn is all that one side says before the other speaks again. It has its questions first, then
 //! the small records, and last those that are longer than a packet, so that they cannot hold up the
-//! small ones. Between two pieces the caller releases the store's lock and writes to the connection.
+//! small ones. Between two pieces the caller releases the store's lock and sends the bytes.
 //!
 //! The limits below bound the time and the memory of a turn. The peer is told if they leave
 //! something out, and the next exchange finds it again.
@@ -105,16 +105,12 @@ pub(super) enum Task {
     /// Say a question about this bucket.
     Describe(Bucket),
     /// Send, defer or withhold the entries whose keys have this hash: nearly always one.
-    Send {
-        hash: u64,
-        at_peer: KeyAtPeer,
-    },
+    Send { hash: u64, at_peer: KeyAtPeer },
     /// Write the deferred records whose keys have this hash.
-    SendDeferred {
-        hash: u64,
-    },
-    /// Nothing, since the turn has taken a step by itself.
+    SendDeferred { hash: u64 },
+    /// Nothing, since the turn has done the task itself.
     Nothing,
+    /// Say the last line, since the queues are empty.
     EndTurn,
 }
 

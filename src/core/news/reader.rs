@@ -1,6 +1,6 @@
 //! The receiving end of a link: merges the records that a peer pushes between two exchanges.
 //!
-//! A batch is either bare records, or `pass HEIGHT`, records and `ack POSITION`. The second form
+//! A batch is either bare records, or `pass HEIGHT`, records and `ack NUMBER`. The second form
 //! asks this node to forward the records to its part of the [tree](super::tree): the peers whose
 //! addresses differ from its own only in the lowest HEIGHT bits. An `ack` is answered by
 //! repeating it.

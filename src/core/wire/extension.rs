@@ -1,7 +1,8 @@
 //! The optional lines: those that begin with `?`, and that a node skips if it does not know them.
 //!
 //! This is how the protocol grows. A new line is added to the enum, its parser and its `Display`
-//! below; [`Dialect`](super::Dialect) keeps it from peers that would refuse it.
+//! below, and is then said and heard in [`Exchange`](crate::core::exchange::Exchange).
+//! [`Dialect`](super::Dialect) keeps it from peers that would refuse it.
 
 use super::words::Words;
 use std::fmt;

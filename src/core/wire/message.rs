@@ -1,4 +1,4 @@
-//! The messages of the protocol, and the limits on their lengths.
+//! The messages of the protocol, the limits on their lengths, and how many are handled at once.
 
 use super::extension::Extension;
 use crate::core::store::{Bucket, Entry, FAN_OUT, Item, NodeRevision, Version, shard_of};

@@ -2,6 +2,7 @@
 
 mod round_trip;
 mod attributes;
+mod dialect;
 mod fuzzing;
 mod grammar;
 mod limits;
