@@ -1,3 +1,0 @@
-//! Now part of [`super::responder`].
-
-pub use crate::peer::responder::NewsSink;
