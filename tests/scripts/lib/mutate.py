@@ -42,8 +42,8 @@ fn mutation() -> usize {
 }
 """
 
-# Relies on rustfmt: a function ends with a brace at the indentation of its first line.
-FUNCTION = re.compile(r"^( *)(?:pub\S* )?fn (?P<head>(?:[^;]|; )*?)\{\n(?=(?P<body>.*?)^\1\}$)", re.MULTILINE | re.DOTALL)
+# Relies on rustfmt: a function ends with a brace at the indentation of its first line. A brace in its head is a pattern's.
+FUNCTION = re.compile(r"^( *)(?:pub\S* )?fn (?P<head>(?:[^{;]|; |\{ )*)\{\n(?=(?P<body>.*?)^\1\}$)", re.MULTILINE | re.DOTALL)
 
 
 class Mutation:
