@@ -5,6 +5,7 @@
 //! with VXLAN, and the same seed leads to the same decisions.
 
 use fastrand::Rng;
+use socket2::SockRef;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::ops::Range;
@@ -21,6 +22,10 @@ const IP_START: usize = 22;
 const SENDER_IP: Range<usize> = IP_START + 12..IP_START + 16;
 const RECEIVER_IP: Range<usize> = IP_START + 16..IP_START + 20;
 const ETHER_TYPE_IPV4: [u8; 2] = [8, 0];
+
+/// Holds the packets of a moment in which a busy machine does not run the reader. The kernel may
+/// grant less.
+const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 
 /// How often the threads check whether they should end.
 const STOP_POLL_EVERY: Duration = Duration::from_millis(100);
@@ -102,6 +107,7 @@ impl Wire {
         let failed = |error: std::io::Error| format!("the wire's socket at {ip}: {error}");
         let socket = UdpSocket::bind((ip, 0)).map_err(failed)?;
         socket.set_read_timeout(Some(STOP_POLL_EVERY)).map_err(failed)?;
+        SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BUFFER_BYTES).map_err(failed)?;
         let port = socket.local_addr().map_err(failed)?.port();
 
         let state = Arc::<Mutex<State>>::default();
@@ -169,7 +175,7 @@ struct Packet {
     sent_at: Instant,
 }
 
-/// This thread does nothing else, since packets that overflow the socket's small buffer would be
+/// This thread does nothing else, since packets that overflow the socket's buffer would be
 /// lost without being counted.
 fn read_packets(socket: &UdpSocket, packets: &Sender<Packet>, should_stop: &AtomicBool) {
     let mut buffer = vec![0; 65536];
