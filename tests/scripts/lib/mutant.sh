@@ -32,6 +32,7 @@ checked=0
 rule() {
     local name=$1 file=$2 old=$3 source rest
     checked=$((checked + 1))
+    [ $# -gt 4 ] || fail "$name" "nothing is named that must notice it"
     source=$(<"$file")
     rest=${source//"$old"/}
     if [ $((${#source} - ${#rest})) -ne ${#old} ]; then
