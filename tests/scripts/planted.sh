@@ -36,8 +36,8 @@ cached() { rule "$1" "${@:3}" "$2" "faults --seed 1 dns-cache"; }
 changed() { rule "$1" "${@:4}" "^not ok - .*$3" "released ${2@Q}"; }
 
 planted "a node exits before others have its writes" '^   FAILED: Lost:' src/core/gossip/drain.rs \
-    'members.have_taken_over(revision)' '(members.have_taken_over(revision) || true)'
-planted "a write is acknowledged before others have it" '^   FAILED: Lost:' src/http/writes.rs \
+    'Holders::of(members, revision).have_taken_over()' '(Holders::of(members, revision).have_taken_over() || true)'
+planted "a write is acknowledged before others have it" '^   FAILED: Lost:' src/http/handler.rs \
     'if node.is_replicated(wanted, revision) {' 'if node.is_replicated(wanted, revision) || true {'
 planted "a node that has just started is ready" '^   FAILED: Early: it was ready' src/core/gossip/lifecycle.rs \
     'uptime_ms >= self.ready_at_ms(members)' 'uptime_ms * 0 == 0'
@@ -47,11 +47,11 @@ cached "a DNS answer without the pod is believed" '^   FAILED: Early' src/core/g
     'self.hidden_at_ms = Some(uptime_ms);' ''
 cached "pods that have met do not stay in touch" 'reaches node|handed over to nobody' src/core/gossip/members.rs \
     'self.acquaintances.contact_candidates(is_needed);' ''
-planted "the version that came last wins" '^   FAILED: (Stale|Lost)|same map' src/core/store/merge.rs \
+planted "the version that came last wins" '^   FAILED: (Stale|Lost)|same map' src/core/store/map.rs \
     'Some(ours) if ours.version >= record.version =>' 'Some(ours) if ours.version == record.version =>'
 planted "one version names the values of two nodes" '^   FAILED: (Ambiguous|Misordered)|same map' src/core/store/clock.rs \
     'let version = Version { time, node: self.node };' 'let version = Version { time: time | 0x3ff_ffff, node: 0 };'
-planted "a deletion is not told to others" '^   FAILED: (Resurrected|Stale)|same map' src/core/store/merge.rs \
+planted "a deletion is not told to others" '^   FAILED: (Resurrected|Stale)|same map' src/core/store/map.rs \
     'Some(ours) => record = make_outlast' '_ if record.is_tombstone() => return Merged::Outdated,
             Some(ours) => record = make_outlast'
 absent "a returning node drops nothing" '^   FAILED: Resurrected' src/core/exchange/isolation.rs \
@@ -61,31 +61,31 @@ planted "If-Match is ignored" '^   FAILED: Condition:' src/api/preconditions.rs 
 planted "a blocking query sleeps through a change" '^   FAILED: Wait:' src/http/reads.rs \
     'Watched::Key(keys.concat())' 'Watched::Key(keys.concat() + "x")'
 planted "a blocking query returns at once" '^   FAILED: Wait:' src/http/reads.rs \
-    '!context.may_wait(wait_ms)' '!context.may_wait(wait_ms) || true'
-planted "a feed goes on behind what its client has" 'the feed of node [0-9]+ shows its map' src/api/feed/mod.rs \
-    '(Stage::Synced, position.count)' '(Stage::Synced, store.changes.count())'
+    '|| !may_wait {' '|| !may_wait || true {'
+planted "a feed goes on behind what its client has" 'the feed of node [0-9]+ shows its map' src/api/feed.rs \
+    '(FeedStage::Synced, position.count)' '(FeedStage::Synced, store.changes.count())'
 
 changed "an option is gone" settings 'no --changed' src/cli/options.rs \
     'switch("changed", ' 'switch("changes", '
-changed "the flag of a setting is gone" settings 'drain-timeout 1s .*exit code: 2 instead of 0' src/cli/arguments.rs \
+changed "the flag of a setting is gone" settings 'drain-timeout 1s .*exit code: 2 instead of 0' src/cli/command_line.rs \
     'flag(setting) == name' 'flag(setting) == name && name != "drain-timeout"'
-changed "a metric has another name" settings 'no gossip_sidecar_dns_failures_total' src/node/metrics/counters.rs \
+changed "a metric has another name" settings 'no gossip_sidecar_dns_failures_total' src/node/metrics.rs \
     '"dns_failures_total"' '"look_up_failures_total"'
 changed "a command has another exit code" settings "exit code: 3 instead of 1" src/cli/error.rs \
     'Self::Failed => 1,' 'Self::Failed => 3,'
 changed "a new key gets another status" smoke 'a new key: 201' src/api/map.rs \
     'Put::Created(version) => (201, version)' 'Put::Created(version) => (200, version)'
-changed "nodes begin with a line that the released version refuses" 'one cluster' 'has refused nobody' src/peer/outbound.rs \
+changed "nodes begin with a line that the released version refuses" 'one cluster' 'has refused nobody' src/peer/kept.rs \
     'version: *WIRE_VERSIONS.start()' 'version: *WIRE_VERSIONS.end()'
-changed "an export has no ttl" '0.2.0 exports' 'has ttl and default' src/cli/ndjson.rs \
+changed "an export has no ttl" '0.2.0 exports' 'has ttl and default' src/cli/scan.rs \
     'text += ",\"ttl\":";' 'text += ",\"expires\":";'
-changed "the health port has another path for readiness" '0.2.0 manifests' 'readinessProbe passes' src/http/health.rs \
+changed "the health port has another path for readiness" '0.2.0 manifests' 'readinessProbe passes' src/http/reports.rs \
     '"HEAD", "/readyz")' '"HEAD", "/ready")'
 changed "snapshots begin with another line" snapshots 'its file is accepted' src/core/disk/snapshot.rs \
     '= "gossip-sidecar snapshot 1"' '= "gossip-sidecar snapshot 2"'
 changed "journals begin with another line" journal 'the journal overrides the snapshot' src/core/disk/journal.rs \
     '"gossip-sidecar journal 1 "' '"gossip-sidecar journal 2 "'
-changed "an offer of news is not understood" '0.3.0 news' 'travels as news' src/core/wire/read.rs \
+changed "an offer of news is not understood" '0.3.0 news' 'travels as news' src/core/wire/extension.rs \
     '"?news" => (words' '"?tidings" => (words'
 changed "a flag has another reason" '0.3.0 settings' 'the routes answer the same' src/api/flags.rs \
     '\"reason\":\"STATIC\"' '\"reason\":\"CACHED\"'
