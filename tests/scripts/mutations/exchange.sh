@@ -54,7 +54,7 @@ mutation "a full node is sent what it lacks" src/core/exchange/mod.rs \
     'try_reserve_at_peer(entry.cost())' 'try_reserve_at_peer(entry.cost().min(0))' --test core_tests exchange::full
 mutation "what a peer refuses for lack of room counts as held there" src/core/exchange/turn.rs \
     'self.gaps.peer_will_lack = true;
-        self.gaps.is_cut_short = true;' 'self.gaps.is_cut_short = true;' --test core_tests exchange::full
+        self.gaps.is_cut_short = true;' '' --test core_tests exchange::full
 mutation "a full node confirms what it lacks, and its peer does not see it" src/core/exchange/mod.rs \
     'self.say_full(store);
                 self.turn.say_missing();' 'self.say_full(store);' --test core_tests scenarios::full
