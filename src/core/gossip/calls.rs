@@ -1,6 +1,6 @@
 //! The exchanges that this node has open, and the limits on them.
 //!
-//! An exchange is *late* once it has taken much longer than usual. It goes on, but gives up its
+//! An exchange is *late* once it has taken much longer than the last. It goes on, but gives up its
 //! slot, so that a few dead peers do not delay the exchanges with the others.
 
 use super::member::{Member, Priority};
@@ -29,8 +29,8 @@ const MAX_TIMEOUT_MS: u64 = 2_000;
 /// All exchanges open, at most one for each peer.
 pub(super) struct OpenCalls<P> {
     open: Vec<OpenCall<P>>,
-    /// `None` until an exchange has succeeded.
-    usual_duration: Option<SmoothedDuration>,
+    /// How long the last successful exchange took, with any peer.
+    last_duration_ms: u64,
 }
 
 /// An exchange open.
@@ -54,7 +54,7 @@ pub(super) enum Purpose {
 
 impl<P: Copy + PartialEq> OpenCalls<P> {
     pub fn new() -> Self {
-        Self { open: Vec::new(), usual_duration: None }
+        Self { open: Vec::new(), last_duration_ms: 0 }
     }
 
     pub fn begin(&mut self, member: &Member<P>, purpose: Purpose, now_ms: u64) {
@@ -63,7 +63,7 @@ impl<P: Copy + PartialEq> OpenCalls<P> {
             purpose,
             wanted: member.wanted,
             began_ms: now_ms,
-            late_at_ms: now_ms + self.timeout_ms(member.last_call_ms()),
+            late_at_ms: now_ms + self.timeout_ms(member),
             is_late: false,
         });
     }
@@ -75,19 +75,14 @@ impl<P: Copy + PartialEq> OpenCalls<P> {
 
     /// Records how long a successful exchange took.
     pub fn record_duration(&mut self, duration_ms: u64) {
-        let sample_ms = duration_ms.min(MAX_TIMEOUT_MS) as f64;
-        match &mut self.usual_duration {
-            Some(usual) => usual.add(sample_ms),
-            None => self.usual_duration = Some(SmoothedDuration::new(sample_ms)),
-        }
+        self.last_duration_ms = duration_ms;
     }
 
-    /// After how long an answer is late, from a peer whose last exchange took this long. That peer
-    /// may be much further away than the others.
-    pub fn timeout_ms(&self, last_duration_ms: u64) -> u64 {
-        let for_any_peer_ms = self.usual_duration.unwrap_or_default().upper_bound_ms();
-        let for_this_peer_ms = MAX_TIMEOUT_MS.min(LAST_DURATION_FACTOR * last_duration_ms);
-        MIN_TIMEOUT_MS.max(for_any_peer_ms).max(for_this_peer_ms)
+    /// After how long an answer from this member is late. One that has never responded is taken to
+    /// be as far away as the last that has.
+    pub fn timeout_ms(&self, member: &Member<P>) -> u64 {
+        let usual_ms = member.last_call_ms().unwrap_or(self.last_duration_ms);
+        (LAST_DURATION_FACTOR * usual_ms).clamp(MIN_TIMEOUT_MS, MAX_TIMEOUT_MS)
     }
 
     /// Whether no exchange is open, except for at most one that is late.
@@ -128,30 +123,6 @@ impl<P: Copy + PartialEq> OpenCalls<P> {
     /// When the next exchange becomes late.
     pub fn next_late_at_ms(&self) -> Option<u64> {
         self.on_time().map(|call| call.late_at_ms).min()
-    }
-}
-
-/// A moving average of durations. The formulas and their weights are those of TCP's round-trip
-/// time (RFC 6298).
-#[derive(Clone, Copy, Default)]
-struct SmoothedDuration {
-    mean_ms: f64,
-    deviation_ms: f64,
-}
-
-impl SmoothedDuration {
-    fn new(sample_ms: f64) -> Self {
-        Self { mean_ms: sample_ms, deviation_ms: sample_ms / 2.0 }
-    }
-
-    fn add(&mut self, sample_ms: f64) {
-        let error_ms = sample_ms - self.mean_ms;
-        self.mean_ms += error_ms / 8.0;
-        self.deviation_ms += (error_ms.abs() - self.deviation_ms) / 4.0;
-    }
-
-    fn upper_bound_ms(self) -> u64 {
-        (self.mean_ms + 4.0 * self.deviation_ms) as u64
     }
 }
 

@@ -164,13 +164,13 @@ impl<P> Member<P> {
     pub(super) fn record_duration(&mut self, duration_ms: u64) {
         self.is_late = false;
         if let Some(process) = &mut self.process {
-            process.last_call_ms = duration_ms;
+            process.last_call_ms = Some(duration_ms);
         }
     }
 
-    /// How long our last successful call took; 0 if there was none.
-    pub(super) fn last_call_ms(&self) -> u64 {
-        self.process.as_ref().map_or(0, |process| process.last_call_ms)
+    /// How long our last successful call took, if there was one.
+    pub(super) fn last_call_ms(&self) -> Option<u64> {
+        self.process.as_ref()?.last_call_ms
     }
 
     /// Whether our last call succeeded.
@@ -269,15 +269,13 @@ pub struct Process {
     /// When the process first responded.
     pub(super) met_ms: u64,
     /// How long our last successful call took.
-    pub(super) last_call_ms: u64,
+    last_call_ms: Option<u64>,
     /// When the last exchange ended.
     pub exchanged_at_ms: u64,
     /// Whether the last exchange found that neither side had anything that the other lacked.
     pub agreed: bool,
     /// How far its clock is ahead of ours, once a prompt response has shown that.
     pub clock_offset_ms: Option<i64>,
-    /// Whether a clock has jumped since we last called the process.
-    pub(super) is_clock_stale: bool,
     /// Whether the process started before ours, once that is known.
     pub(super) is_older: Option<bool>,
     /// Whether a call has brought us everything that the process had as a ready node.
@@ -323,7 +321,6 @@ impl Process {
 
     /// Records what only an exchange that we opened can show.
     pub(super) fn record_response(&mut self, summary: &Summary) {
-        self.is_clock_stale = false;
         self.is_starting = summary.is_complete() && summary.peer_is_starting;
         self.has_given_map |= summary.has_caught_up;
         self.knows_of_our_drain |= summary.has_said_draining;
@@ -354,7 +351,7 @@ impl Process {
         // A full peer never agrees, and should not attract the rounds of all other nodes.
         let is_full = self.filled_revision > self.confirmed_revision;
 
-        !self.is_draining && !self.is_clock_stale && (is_up_to_date || is_full)
+        !self.is_draining && (is_up_to_date || is_full)
     }
 }
 

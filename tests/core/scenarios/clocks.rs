@@ -67,16 +67,18 @@ fn after_a_jump(seed: u64, by_ms: i64) -> Simulator {
 
 #[test]
 fn a_resting_cluster_follows_when_all_clocks_are_set() {
-    let mut simulator = Simulator::new(Settings { nodes: 8, ..Settings::default() });
-    simulator.run_for(300 * SECOND_US);
+    for (seed, nodes) in seeds(24).zip([8, 9, 12, 20, 5, 40].into_iter().cycle()) {
+        let mut simulator = Simulator::new(Settings { seed, nodes, ..Settings::default() });
+        simulator.run_for(300 * SECOND_US);
 
-    for node in &mut simulator.nodes {
-        node.wall.ahead_ms += HOUR_MS as i64;
-    }
-    simulator.run_for(60 * SECOND_US);
+        for node in &mut simulator.nodes {
+            node.wall.ahead_ms += HOUR_MS as i64;
+        }
+        simulator.run_for(60 * SECOND_US);
 
-    for node in simulator.live() {
-        assert!(error_ms(&simulator, node) < 1_000, "node {node}");
+        for node in simulator.live() {
+            assert!(error_ms(&simulator, node) < 1_000, "node {node} of {nodes}, seed {seed}");
+        }
     }
 }
 
