@@ -105,6 +105,20 @@ fn the_architecture_page_names_files_that_exist() {
 }
 
 #[test]
+fn the_path_of_a_put_names_functions_that_exist() {
+    let page = include_str!("../../docs/ARCHITECTURE.md");
+    let steps: Vec<&str> = page.lines().filter(|line| line.contains(".rs` | `")).collect();
+    assert!(steps.len() > 10, "{steps:?}");
+
+    for step in steps {
+        let names: Vec<&str> = code_spans(step).collect();
+        let source = fs::read_to_string(root().join("src").join(names[0])).unwrap();
+        let function = names[1].rsplit("::").next().unwrap();
+        assert!(source.contains(&format!("fn {function}(")), "{step}");
+    }
+}
+
+#[test]
 fn the_version_is_the_same_everywhere() {
     let current = env!("CARGO_PKG_VERSION");
     assert_eq!(named_versions("image: gossip-sidecar:1.2.3\n    newTag: 1.2\n"), ["1.2.3", "1.2"]);
