@@ -1,7 +1,7 @@
 //! The map on disk: a *snapshot* of the whole map, and a *journal* of what has changed since.
 //!
 //! The files are reached through [`Volume`], so tests can cut the power at every step.
-//! `docs/SNAPSHOTS.md` shows the formats.
+//! `docs/internals/PROTOCOL.md` shows the formats.
 
 // The files and their formats.
 mod volume;

@@ -1,7 +1,7 @@
 //! Pods are away for longer than tombstones are kept, and the group lives on meanwhile.
 //!
 //! No live key may be dropped, and no deleted key may return, except in the two cases that
-//! RELIABILITY.md lists. These cases, the *excuses*, are drawn too, and counted.
+//! CONSISTENCY.md lists. These cases, the *excuses*, are drawn too, and counted.
 //!
 //! In each *episode* one or two pods leave, the *present* pods delete keys, and the *absent* pods
 //! come back.

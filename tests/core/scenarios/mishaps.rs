@@ -227,7 +227,7 @@ fn reverted(seed: u64) -> Tally {
         [seed; 2].map(|seed| Group::new(seed, 2, SHORT_TOMBSTONE_TTL_US / 1000));
     let others = group.all().split_off(1);
 
-    // A restarted process vouches for all revisions in its files: see RELIABILITY.md.
+    // A restarted process vouches for all revisions in its files: see CONSISTENCY.md.
     let reboots = group.happens("a reboot after a revert");
     if !reboots {
         group.write_some(1);
