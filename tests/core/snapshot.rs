@@ -229,7 +229,7 @@ fn a_file_does_not_vouch_for_an_entry_that_arrived_after_its_shard_was_written()
     let mut writer = store_with(2, &values("late", 1));
     let file = save_while(&mut node, &Recovery::default(), SHARDS, |node| {
         exchange(node, &mut writer, WALL_MS);
-        assert_eq!(node.seen_revisions.revision_of(2), Some(1));
+        assert_eq!(node.proof.seen_revisions.revision_of(2), Some(1));
     });
 
     let mut restored = restore(&file, 3).store;
@@ -249,7 +249,7 @@ fn what_a_peer_saw_after_the_snapshot_says_nothing_about_the_next_process() {
     let mut restored = restore(&file, 3);
     let _ = restored.store.put("new", Vec::new(), None, WALL_MS);
 
-    assert_eq!(Some(restored.store.set_checkpoint()), witness.seen_revisions.revision_of(1));
+    assert_eq!(Some(restored.store.set_checkpoint()), witness.proof.seen_revisions.revision_of(1));
 
     restored.rejoin(&mut witness);
     assert!(witness.entry("new").is_some());

@@ -118,7 +118,7 @@ pub(super) fn mark_revision(
 
 pub(super) fn checkpoint_lines(store: &Store) -> String {
     let mut text = String::new();
-    for Checkpoint { revision, oldest_since } in store.checkpoints.all() {
+    for Checkpoint { revision, oldest_since } in store.proof.checkpoints.all() {
         text += &format!("checkpoint {revision} {}\n", format_optional_version(*oldest_since));
     }
     text

@@ -274,7 +274,7 @@ impl Loader {
             Part::Record(record) => self.merge_record(store, record)?,
             // Peers would take the keys of the missing batch for deleted.
             Part::Seen(_) if self.has_gap => {}
-            Part::Seen(seen) => store.seen_revisions.restore(&seen),
+            Part::Seen(seen) => store.proof.seen_revisions.restore(&seen),
             Part::Progress(progress) => self.follow_progress(store, &progress),
             Part::Gap => {
                 self.has_gap = true;
@@ -328,7 +328,7 @@ impl Loader {
 
         store.resume_history(progress.revision, &progress.checkpoints);
         for &receipt in &progress.receipts {
-            store.receipts.record(receipt);
+            store.proof.receipts.record(receipt);
         }
         self.former_ids = progress.writers();
 

@@ -50,7 +50,7 @@ impl Conclusions<'_> {
         let says_revision = !was_long_repair || is_last_chance;
         let gives_receipt = says_revision && (self.dialect.has_extensions() || is_last_chance);
         if gives_receipt && !self.gaps.we_will_lack {
-            store.receipts.last_given = store.revision();
+            store.proof.record_receipt_given(store.revision());
         }
 
         let our_clock_ms = self.wall_ms.min(END_OF_TIME_MS - 1);
@@ -61,7 +61,7 @@ impl Conclusions<'_> {
             revision_at_hello: says_revision.then_some(self.summary.revision),
             final_revision: gives_receipt.then_some(store.revision()),
             tombstone_ttl_ms: self.identity.tombstone_ttl_ms,
-            legacy_until_ms: Some(store.legacy_until_ms()),
+            legacy_until_ms: Some(store.expiry.legacy_until_ms()),
         }
     }
 
@@ -120,9 +120,9 @@ impl Conclusions<'_> {
 
         // A responder speaks last, so it does not learn whether its records have arrived.
         if role == Role::Responder && self.summary.sent > 0 {
-            store.record_all_offered(self.began.uptime_ms);
+            store.expiry.record_all_offered(self.began.uptime_ms);
         } else {
-            store.record_all_delivered(self.began.uptime_ms);
+            store.expiry.record_all_delivered(self.began.uptime_ms);
         }
     }
 
@@ -163,7 +163,7 @@ impl Conclusions<'_> {
             return;
         }
 
-        store.seen_revisions.inherit(self.others_seen_by_peer);
+        store.proof.seen_revisions.inherit(self.others_seen_by_peer);
         if let Some(revision) = closing.revision_at_hello {
             store.record_seen(closing.node, revision, self.wall_ms);
 
@@ -182,7 +182,7 @@ impl Conclusions<'_> {
         }
 
         if let Some(final_revision) = closing.final_revision {
-            store.record_receipt(closing.node, final_revision, self.summary.revision);
+            store.proof.record_receipt(closing.node, final_revision, self.summary.revision);
         }
     }
 

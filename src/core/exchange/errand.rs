@@ -43,7 +43,7 @@ impl Errand {
         };
 
         let mut entries: Vec<&Entry> = Vec::new();
-        for update in store.recent_updates().for_hello(known, wall_ms, max_age_ms) {
+        for update in store.recent_updates.for_hello(known, wall_ms, max_age_ms) {
             let Some(entry) = store.entry_stored_by(update) else { continue };
             if entry.key_bytes().len() <= MAX_RECENT_KEY_BYTES {
                 let place = entries.partition_point(|other| other.size() <= entry.size());

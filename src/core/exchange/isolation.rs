@@ -46,7 +46,7 @@ pub(super) fn say_if_isolated(identity: &Identity, store: &Store, turn: &mut Tur
     // need them if a former process of this pod or a witness can complete the proof.
     if let Some(former) = identity.former_ids.first() {
         turn.say(Message::Isolated(former.node));
-    } else if !store.receipts.all().is_empty() {
+    } else if !store.proof.receipts.all().is_empty() {
         turn.say(Message::Isolated(store.node()));
     }
     turn.say(Message::Isolated(store.node()));
@@ -79,7 +79,7 @@ impl Evidence {
                 self.note_peer_saw_us_at(item.revision.min(saved.revision));
             }
 
-            let is_witness = store.receipts.implied_by(item).is_some();
+            let is_witness = store.proof.receipts.implied_by(item).is_some();
             if is_witness && self.saw_witnesses_at.len() < MAX_RECEIPTS {
                 self.saw_witnesses_at.push(item);
             }
@@ -109,9 +109,9 @@ impl Evidence {
 
     /// Whether the peer provably had our entry with this version, from us or through a witness.
     fn peer_once_had(&self, store: &Store, version: Version) -> bool {
-        let we_had_it_at = |revision| store.checkpoints.existed_at(revision, version);
+        let we_had_it_at = |revision| store.proof.checkpoints.existed_at(revision, version);
         let witness_had_it = |&witness: &NodeRevision| {
-            store.receipts.implied_by(witness).is_some_and(|receipt| receipt.covers(version))
+            store.proof.receipts.implied_by(witness).is_some_and(|receipt| receipt.covers(version))
         };
 
         self.saw_us_at.is_some_and(we_had_it_at) || self.saw_witnesses_at.iter().any(witness_had_it)

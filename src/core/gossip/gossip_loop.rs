@@ -151,7 +151,7 @@ impl<P: Address> GossipLoop<P> {
     fn send_unless_held(&mut self, host: &mut impl GossipHost<P>) {
         let now_ms = host.uptime_ms();
         let peers = host.with_store(|store| {
-            let is_due = self.batching.poll_send(store.recent_updates().end(), now_ms);
+            let is_due = self.batching.poll_send(store.recent_updates.end(), now_ms);
             is_due.then(|| self.outbox.poll_peers_with_news(store, now_ms))
         });
 

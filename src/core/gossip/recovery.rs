@@ -91,7 +91,7 @@ impl Recovery {
         let newest = store.newest_version();
         let withholds_up_to = has_entries.then_some(newest);
         // A snapshot without a journal has no receipts.
-        let confirmed_up_to = store.receipts.confirmed_up_to(newest).or(Some(newest));
+        let confirmed_up_to = store.proof.receipts.confirmed_up_to(newest).or(Some(newest));
 
         let from_file =
             Return { withholds_up_to, confirmed_up_to, is_from_file: true, ..Return::default() };

@@ -115,7 +115,7 @@ impl<P> Default for Outbox<P> {
 impl<P: Copy + PartialEq> Outbox<P> {
     /// Brings the cursors up to date with the store, and returns the peers that are due a batch.
     pub fn poll_peers_with_news(&mut self, store: &Store, now_ms: u64) -> Vec<P> {
-        self.end = store.recent_updates().end();
+        self.end = store.recent_updates.end();
 
         let mut peers = Vec::new();
         for cursor in &mut self.cursors {
@@ -330,7 +330,7 @@ impl<P: Copy + PartialEq> Outbox<P> {
 impl<P> Cursor<P> {
     /// Moves to the next update that is meant for this peer, or else to the end of the list.
     fn skip_to_next_news(&mut self, store: &Store) {
-        let updates = store.recent_updates();
+        let updates = &store.recent_updates;
         if updates.has_dropped_news_since(self.sent) {
             self.ask_for_repair();
             self.skip_to(updates.end());
@@ -343,7 +343,7 @@ impl<P> Cursor<P> {
     }
 
     fn write_batch(&mut self, store: &Store, now_ms: u64, out: &mut Batch) {
-        let updates = store.recent_updates();
+        let updates = &store.recent_updates;
         if updates.has_dropped_news_since(self.sent) {
             self.ask_for_repair();
         }
@@ -364,7 +364,7 @@ impl<P> Cursor<P> {
 
     /// Writes as many records as fit, and returns the index at which the next batch begins.
     fn write_records(&mut self, store: &Store, out: &mut Batch) -> u64 {
-        let updates = store.recent_updates();
+        let updates = &store.recent_updates;
         for (index, update) in updates.to_pass_on(self.sent, self.branch.level) {
             let Some(entry) = store.entry_stored_by(update) else { continue };
             if entry.size() > MAX_NEWS_RECORD_BYTES {

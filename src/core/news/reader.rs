@@ -79,8 +79,8 @@ impl NewsReader {
         match store.merge(record, wall_ms) {
             Merged::Taken => {
                 summary.count_taken(identity, version, wall_ms);
-                store.set_sender_of_latest(self.sender);
-                store.pass_on_latest(self.height);
+                store.recent_updates.set_sender_of_latest(self.sender);
+                store.recent_updates.pass_on_latest(self.height);
             }
             Merged::Known => {
                 // An exchange has brought the record first, but the levels below still lack it.

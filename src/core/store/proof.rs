@@ -369,7 +369,7 @@ pub struct Receipts {
     /// The newest value without a TTL that no receipt covers yet.
     unconfirmed: Option<Version>,
     /// Our revision in the last receipt that we have given to a peer.
-    pub(crate) last_given: u64,
+    last_given: u64,
 }
 
 impl Receipts {

@@ -26,14 +26,14 @@ pub(super) const NOT_ON_DISK_BYTES: u64 = 56;
 
 /// The summary of all unsaved changes. All times are uptimes.
 pub struct Unsaved {
-    pub duty: Duty,
+    duty: Duty,
     interval: SaveInterval,
     urgency: Urgency,
     /// Whether an entry was *lost*: purged here, while a restore would bring a value of its key
     /// back. The journal cannot express a purge, so a new snapshot is needed.
     has_lost_entry: bool,
     /// About what the unsaved entries will take on disk.
-    pub bytes: u64,
+    bytes: u64,
     /// For each shard, whether it may hold unsaved entries.
     marked_shards: [bool; SHARDS],
     uptime_ms: u64,

@@ -23,7 +23,7 @@ proptest! {
         let mut initiator = store_that_learned(1, &[both.clone(), ours].concat());
         let mut responder = store_that_learned(2, &[both, theirs].concat());
         let expected = freshest([contents(&initiator), contents(&responder)]);
-        let updates = initiator.recent_updates();
+        let updates = &initiator.recent_updates;
         let initiator_recent =
             updates.for_hello(KnownToHave::default(), WALL_MS, RECENT_FOR_MS).len();
 

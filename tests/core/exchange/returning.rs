@@ -28,7 +28,7 @@ fn writer_and_witness() -> (Store, Store) {
     let [mut writer, mut witness] = [1, 2].map(|node| store_with(node, &values("old", 3)));
     let _ = writer.put("key", Vec::new(), None, WALL_MS);
     exchange(&mut writer, &mut witness, WALL_MS);
-    assert_eq!(witness.seen_revisions.revision_of(1), None);
+    assert_eq!(witness.proof.seen_revisions.revision_of(1), None);
     (writer, witness)
 }
 
@@ -76,7 +76,7 @@ fn a_peer_that_has_seen_more_of_us_than_there_is_proves_nothing() {
     for (seen_revision, dropped) in [(3, 3), (4, 0)] {
         let mut node = store_with(1, &values("old", 3));
         let mut peer = store(2);
-        peer.seen_revisions.record(1, seen_revision);
+        peer.proof.seen_revisions.record(1, seen_revision);
 
         assert_eq!(return_to(&mut node, &mut peer), dropped, "seen at {seen_revision}");
     }
@@ -89,7 +89,7 @@ fn a_peer_that_still_lacks_something_gives_no_receipt() {
     writer.begin_drain();
 
     let outcome = exchange(&mut writer, &mut full, WALL_MS);
-    assert!(outcome.responder.refused > 0 && writer.receipts.all().is_empty());
+    assert!(outcome.responder.refused > 0 && writer.proof.receipts.all().is_empty());
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn a_draining_node_gets_a_receipt_on_a_new_connection_and_after_a_long_compariso
 
     assert!(outcome.round_trips() > 1);
     let witness_now = NodeRevision { node: 2, revision: witness.revision() };
-    assert!(writer.receipts.implied_by(witness_now).is_some());
+    assert!(writer.proof.receipts.implied_by(witness_now).is_some());
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn a_deletion_is_kept_until_a_peer_has_it_and_then_lasts_anew() {
     let [mut node, mut peer] = [1, 2].map(store_with_ttl);
     let _ = node.put("key", Vec::new(), None, WALL_MS);
     let _ = peer.merge(node.entry("key").unwrap().clone(), WALL_MS);
-    node.record_all_delivered(WALL_MS);
+    node.expiry.record_all_delivered(WALL_MS);
     let _ = node.delete("key", WALL_MS + 1);
 
     let back_ms = WALL_MS + 10 * TTL_MS;
@@ -183,7 +183,7 @@ fn a_deletion_is_kept_until_a_peer_has_it_and_then_lasts_anew() {
 /// A node that has had no exchange since it got a tombstone.
 fn node_with_a_deletion() -> Store {
     let mut node = store_with_ttl(1);
-    node.record_all_delivered(WALL_MS);
+    node.expiry.record_all_delivered(WALL_MS);
     let _ = node.merge(tombstone("key", Version::new(WALL_MS, 0, 9)), WALL_MS);
     node
 }
@@ -209,7 +209,7 @@ fn a_kept_deletion_goes_when_the_node_is_alone_or_needs_the_room() {
             let _ = node.put("large", vec![0; (1 << 20) - 200], None, late_ms);
             assert!(node.has_stored_value("large", late_ms));
         } else {
-            node.note_alone();
+            node.expiry.note_alone();
             node.purge_expired(late_ms);
         }
         assert_eq!(node.tombstones(), 0);
@@ -243,19 +243,19 @@ fn maps_that_differ_only_in_kept_deletions_still_yield_receipts() {
     let _ = node.merge(tombstone("key", Version::new(WALL_MS, 0, 9)), WALL_MS);
 
     let outcome = exchange(&mut node, &mut peer, WALL_MS + 10 * TTL_MS);
-    assert!(outcome.round_trips() > 1 && node.receipts.all().len() == 1);
+    assert!(outcome.round_trips() > 1 && node.proof.receipts.all().len() == 1);
 }
 
 #[test]
 fn the_process_known_for_longest_is_passed_on_from_a_full_list() {
     let mut node = store(1);
     for other in 2..2 + MAX_SEEN as u32 {
-        node.seen_revisions.record(other, 7);
+        node.proof.seen_revisions.record(other, 7);
     }
     let mut newcomer = store(9_999);
 
     exchange_as((&mut newcomer, isolated_member()), (&mut node, member()), WALL_MS);
-    assert_eq!(newcomer.seen_revisions.revision_of(2), Some(7));
+    assert_eq!(newcomer.proof.seen_revisions.revision_of(2), Some(7));
 }
 
 #[test]

@@ -27,7 +27,7 @@ fn confirm(pod: &mut Pod) {
     let mut witness = store(7);
     let_witness_see_all(&mut witness, pod);
     exchange(&mut pod.process.store, &mut witness, WALL_MS);
-    assert!(!pod.process.store.receipts.all().is_empty());
+    assert!(!pod.process.store.proof.receipts.all().is_empty());
 }
 
 #[test]
@@ -238,5 +238,5 @@ fn receipts_that_fit_only_once_the_old_files_are_gone_are_saved_then() {
     assert!(matches!(pod.save_as(Occasion::Exit), Ok(SaveOutcome::Written)));
 
     pod.assert_is_on_disk();
-    assert!(!Pod::start(&pod.disk, 2).process.store.receipts.all().is_empty());
+    assert!(!Pod::start(&pod.disk, 2).process.store.proof.receipts.all().is_empty());
 }

@@ -215,7 +215,7 @@ fn a_deletion_that_no_peer_has_had_outlasts_its_time_and_a_power_cut() {
     let mut pod = Pod::new();
     pod.put("key", "value", None);
     pod.save();
-    pod.process.store.record_all_delivered(0);
+    pod.process.store.expiry.record_all_delivered(0);
     assert!(pod.process.store.delete("key", WALL_MS).is_some());
 
     pod.process.uptime_ms += 2 * ROOMY.tombstone_ttl_ms;

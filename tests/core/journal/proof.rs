@@ -16,7 +16,7 @@ fn receipts_outlast_a_power_cut_at_any_step_of_a_rewrite() {
             let mut pod = Pod::new();
             pod.fill(10, 10);
             let revision = pod.process.store.set_checkpoint();
-            pod.process.store.record_receipt(WITNESS.node, WITNESS.revision, revision);
+            pod.process.store.proof.record_receipt(WITNESS.node, WITNESS.revision, revision);
             pod.save();
             pod.put("later", "value", None);
 
@@ -25,7 +25,10 @@ fn receipts_outlast_a_power_cut_at_any_step_of_a_rewrite() {
             pod.disk.reboot(&mut Rng::with_seed(seed));
 
             let mut next = Pod::start(&pod.disk, 2);
-            assert!(next.process.store.receipts.implied_by(WITNESS).is_some(), "step {steps}");
+            assert!(
+                next.process.store.proof.receipts.implied_by(WITNESS).is_some(),
+                "step {steps}"
+            );
 
             next.put("afterwards", "value", None);
             next.save();
@@ -61,7 +64,7 @@ fn old_entries_that_arrive_during_a_snapshot_are_covered_by_its_checkpoint() {
 
     // A receipt takes over what the checkpoint at its revision covers.
     let store = &mut next.process.store;
-    store.record_receipt(WITNESS.node, WITNESS.revision, revision);
-    let receipt = store.receipts.implied_by(WITNESS).expect("there is a checkpoint");
+    store.proof.record_receipt(WITNESS.node, WITNESS.revision, revision);
+    let receipt = store.proof.receipts.implied_by(WITNESS).expect("there is a checkpoint");
     assert!(values("old", 50).iter().all(|record| receipt.covers(record.version)));
 }

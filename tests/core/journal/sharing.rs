@@ -334,7 +334,7 @@ fn a_stale_file_brings_no_deleted_key_back() {
 
         group.pod(fresh).delete("deleted");
         for is_rewritten in [false, true] {
-            group.pod(fresh).store().note_alone();
+            group.pod(fresh).store().expiry.note_alone();
             group.run_for(45_000);
             assert_eq!(group.pod(fresh).store().tombstones(), 0);
             group.pod(fresh).put("later", "value", None);
@@ -376,7 +376,7 @@ fn files_that_hold_only_deleted_keys_are_replaced() {
 
     group.sharer(1).health = Health::Halted;
     group.pod(2).delete("deleted");
-    group.pod(2).store().note_alone();
+    group.pod(2).store().expiry.note_alone();
     group.run_for(45_000);
     assert_eq!(group.pod(2).store().root().count, 0);
 

@@ -36,7 +36,7 @@ fn read(
 
 /// The heights of the updates that are to be passed on.
 fn heights(store: &Store) -> Vec<u8> {
-    store.recent_updates().to_pass_on(0, 1).map(|(_, update)| update.height).collect()
+    store.recent_updates.to_pass_on(0, 1).map(|(_, update)| update.height).collect()
 }
 
 #[test]

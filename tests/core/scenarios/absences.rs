@@ -249,7 +249,7 @@ impl Group<'_> {
             assert!(jobs < 100 + 4 * met, "node {witness} has met only {met} of {jobs} jobs");
             self.simulator.run_for(2 * SECOND_US);
             let id = self.simulator.nodes[job].store.node();
-            let seen = &self.simulator.nodes[witness].store.seen_revisions;
+            let seen = &self.simulator.nodes[witness].store.proof.seen_revisions;
             if seen.revision_of(id).is_some() {
                 met += 1;
             }

@@ -94,7 +94,7 @@ impl Writer {
 
     /// These peers acknowledge all news so far.
     fn acknowledge(&mut self, peers: &[u32]) {
-        let end = self.store.recent_updates().end();
+        let end = self.store.recent_updates.end();
         for &peer in peers {
             self.pod.outbox.note_ack(peer, end, self.pod.now_ms);
         }

@@ -41,7 +41,7 @@ struct VisibleState {
 }
 
 fn visible_state(store: &Store, wall_ms: u64) -> VisibleState {
-    let updates = store.recent_updates().for_hello(KnownToHave::default(), wall_ms, RECENT_FOR_MS);
+    let updates = store.recent_updates.for_hello(KnownToHave::default(), wall_ms, RECENT_FOR_MS);
     let items = updates.iter().map(|update| Item { hash: update.hash, version: update.version });
     VisibleState {
         contents: contents(store),

@@ -68,7 +68,7 @@ fn apply_to_both(operation: Operation, store: &mut Store, model: &mut Model) {
         }
         Operation::PurgeExpired => {
             // The model has no peers that tombstones would wait for.
-            store.note_alone();
+            store.expiry.note_alone();
             assert_eq!(store.purge_expired(wall_ms), model.purge_expired());
         }
         Operation::Wait { ms } => model.wall_ms += ms,
@@ -83,7 +83,7 @@ fn assert_same_state(store: &Store, model: &Model) {
 
     assert_consistent(store);
     let updates =
-        store.recent_updates().for_hello(KnownToHave::default(), model.wall_ms, RECENT_FOR_MS);
+        store.recent_updates.for_hello(KnownToHave::default(), model.wall_ms, RECENT_FOR_MS);
     assert!(updates.len() <= MAX_RECENT_UPDATES);
 }
 

@@ -8,7 +8,7 @@ use gossip_sidecar::{
 
 /// The keys that are offered to a peer of which this is `known`.
 fn offered_to(store: &Store, known: KnownToHave, wall_ms: u64) -> Vec<String> {
-    let updates = store.recent_updates().for_hello(known, wall_ms, RECENT_FOR_MS);
+    let updates = store.recent_updates.for_hello(known, wall_ms, RECENT_FOR_MS);
     updates.iter().map(|update| store.entry_stored_by(update).unwrap().key().to_owned()).collect()
 }
 
@@ -20,7 +20,7 @@ fn offered(store: &Store, wall_ms: u64) -> Vec<String> {
 /// Whether the key's current version is offered.
 fn is_recent(store: &Store, key: &str) -> bool {
     let version = store.entry(key).unwrap().version;
-    let updates = store.recent_updates().for_hello(KnownToHave::default(), WALL_MS, RECENT_FOR_MS);
+    let updates = store.recent_updates.for_hello(KnownToHave::default(), WALL_MS, RECENT_FOR_MS);
     updates.iter().any(|update| update.hash == key_hash(key) && update.version == version)
 }
 
@@ -71,7 +71,7 @@ fn a_peer_is_not_told_what_it_has_sent_or_is_known_to_have() {
     let _ = store.put("ours", bytes("v"), None, WALL_MS);
     let revision = store.revision();
     let _ = store.merge(value("theirs", Version::new(WALL_MS, 0, 9), b"v"), WALL_MS);
-    store.set_sender_of_latest(9);
+    store.recent_updates.set_sender_of_latest(9);
 
     let known = |node, revision| KnownToHave { node, revision };
     assert_eq!(offered_to(&store, known(None, 0), WALL_MS), ["theirs", "ours"]);
@@ -86,7 +86,7 @@ fn a_peer_is_not_told_what_it_has_sent_or_is_known_to_have() {
 
     // Once the peer has overwritten that change, it is no longer offered.
     let _ = store.merge(value("theirs", Version::new(WALL_MS + 2, 0, 9), b"x"), WALL_MS);
-    store.set_sender_of_latest(9);
+    store.recent_updates.set_sender_of_latest(9);
     assert!(offered_to(&store, known(Some(9), revision), WALL_MS).is_empty());
 
     // A record that loses against our entry leaves the updates as they are.

@@ -39,7 +39,7 @@ journal "the newer files are left out for lack of room" disk/restore.rs 'min_by_
 journal "a stale file brings deleted keys back" disk/restore.rs 'if files.len() > 1 {' 'if false {'
 journal "a later file decides what was deleted" disk/restore.rs 'if self.reading == Reading::LaterFiles {' 'if false {'
 mutation "a snapshot forgets what its node has seen" src/core/disk/restore.rs \
-    'store.seen_revisions.restore(&seen)' 'drop(seen)' --test core_tests power_cuts::
+    'store.proof.seen_revisions.restore(&seen)' 'drop(seen)' --test core_tests power_cuts::
 mutation "a snapshot walks on through a rebuilt table" src/core/disk/snapshot.rs \
     '(&self.cursor) {' '(&self.cursor) && false {' --test core_tests snapshot::
 absence "receipts are not saved" disk/saver/own_files.rs 'if !own.receipts.contains(receipt) {' 'if !own.receipts.contains(receipt) && false {'

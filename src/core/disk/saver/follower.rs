@@ -48,7 +48,7 @@ pub(super) enum Sight {
 impl Follower {
     /// From now on the store marks only what this `duty` covers. None of that is in `read`.
     pub fn begin(host: &mut dyn SaverHost, duty: Duty, read: Vec<FilePair>) -> Self {
-        host.with_store(&mut |store, _| store.unsaved.duty = duty);
+        host.with_store(&mut |store, _| store.unsaved.set_duty(duty));
         for shard in 0..SHARDS {
             host.with_store(&mut |store, wall_ms| store.narrow_marks(shard, wall_ms));
         }
@@ -57,7 +57,7 @@ impl Follower {
 
     /// From now on the store marks everything. It takes a whole snapshot to save what it did not.
     pub fn end(self, host: &mut dyn SaverHost) {
-        host.with_store(&mut |store, _| store.unsaved.duty = Duty::Everything);
+        host.with_store(&mut |store, _| store.unsaved.set_duty(Duty::Everything));
         host.put_back(self.taken.unwrap_or_default());
     }
 
@@ -91,7 +91,7 @@ impl Follower {
 
         let has_later_writes = host.ask(|store, _| {
             store.unsaved.shorten_wait(USUAL_WAIT_MS);
-            store.unsaved.bytes > 0
+            store.unsaved.bytes() > 0
         });
         if is_deferred_write_due(now_ms, host) {
             return self.wait(now_ms, host);

@@ -95,8 +95,8 @@ impl Saver {
             // If other files were merged in, the current files would not hold the whole map.
             saver.own = pair.can_be_continued().then(|| {
                 host.ask(|store, _| {
-                    let seen = store.seen_revisions.all().collect();
-                    OwnFiles::new(pair, seen, store.receipts.all().to_vec())
+                    let seen = store.proof.seen_revisions.all().collect();
+                    OwnFiles::new(pair, seen, store.proof.receipts.all().to_vec())
                 })
             });
         }
@@ -255,7 +255,7 @@ impl Saver {
         let Claim::Holder { since_ms } = &mut self.claim else { return Ok(Continue(())) };
 
         // A pod that is still looking for its peers has nothing better to save than those files.
-        let is_in_no_hurry = !host.is_ready() && host.ask(|store, _| store.unsaved.bytes == 0);
+        let is_in_no_hurry = !host.is_ready() && host.ask(|store, _| store.unsaved.bytes() == 0);
         if is_in_no_hurry {
             *since_ms = host.uptime_ms();
         }

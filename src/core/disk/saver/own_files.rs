@@ -200,12 +200,12 @@ impl OpenSave {
                 self.batch.extend(checkpoint_lines(store).bytes());
             }
 
-            for receipt in store.receipts.all() {
+            for receipt in store.proof.receipts.all() {
                 if !own.receipts.contains(receipt) {
                     self.batch.extend(receipt_line(receipt).bytes());
                 }
             }
-            receipts = store.receipts.all().to_vec();
+            receipts = store.proof.receipts.all().to_vec();
         });
         receipts
     }

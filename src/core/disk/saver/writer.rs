@@ -174,7 +174,7 @@ impl<'a> FileWriter<'a> {
             old = old.map(FilePair::without_journal);
         }
 
-        let has_receipts = self.host.ask(|store, _| !store.receipts.all().is_empty());
+        let has_receipts = self.host.ask(|store, _| !store.proof.receipts.all().is_empty());
         let new_journal = match old {
             _ if !has_receipts => NewJournal::NotNeeded,
             Some(_) => begin_journal_with_receipts(&mut new, self.volume, self.host),
@@ -210,7 +210,7 @@ impl<'a> FileWriter<'a> {
     /// Appends the receipts, unless unsaved entries call for another save anyway. That save has to
     /// decide first whether there is room for appending those entries.
     fn save_receipts(&mut self) -> io::Result<()> {
-        let has_unsaved_entries = self.host.ask(|store, _| store.unsaved.bytes > 0);
+        let has_unsaved_entries = self.host.ask(|store, _| store.unsaved.bytes() > 0);
         if has_unsaved_entries { Ok(()) } else { self.append(None) }
     }
 
@@ -321,7 +321,7 @@ impl UnsavedChanges {
             changes = Self {
                 has_any: store.urgency() > Urgency::Never,
                 needs_snapshot: store.unsaved.take_lost_entry(),
-                changed_bytes: store.unsaved.bytes,
+                changed_bytes: store.unsaved.bytes(),
                 snapshot_bytes: store.disk_bytes(),
                 store_bytes: store.bytes(),
             };
