@@ -134,7 +134,7 @@ fn warn_if_exposed(config: &Config) {
 }
 
 fn log_encryption(node: &Node) {
-    if node.secrets.keys.is_some() {
+    if node.secrets.has_keys() {
         let fingerprints = node.secrets.fingerprints().join(", ");
         log::info!("gossip keys {fingerprints}, mode {}", node.config.key_mode.name());
     }

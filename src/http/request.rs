@@ -120,10 +120,10 @@ fn route(node: &Node, head: &Head<'_>, transport: Transport) -> Routed {
     };
     access::check_origin(head, allowed_hosts.map(Vec::as_slice))?;
 
-    let Some(tokens) = &node.secrets.tokens else {
+    let Some(tokens) = node.secrets.tokens() else {
         return api::parse(head, node.config.max_key_bytes);
     };
-    let read_tokens = node.secrets.read_tokens.as_ref().map(SecretFile::secrets);
+    let read_tokens = node.secrets.read_tokens().map(SecretFile::secrets);
     let read_tokens = read_tokens.as_deref().map_or(&[][..], Vec::as_slice);
     let rights = access::check_token(head, &tokens.secrets(), read_tokens)?;
 

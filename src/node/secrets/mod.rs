@@ -21,9 +21,9 @@ use std::sync::{Arc, Mutex};
 const WARNINGS_A_MINUTE: u32 = 1;
 
 pub struct Secrets {
-    pub keys: Option<SecretFile>,
-    pub tokens: Option<SecretFile>,
-    pub read_tokens: Option<SecretFile>,
+    keys: Option<SecretFile>,
+    tokens: Option<SecretFile>,
+    read_tokens: Option<SecretFile>,
     key_mode: KeyMode,
 }
 
