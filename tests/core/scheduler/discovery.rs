@@ -15,7 +15,7 @@ const DEFAULT_TIMEOUT: ReadyTimeout = ReadyTimeout::Extensible(10_000);
 fn members_after(answers: &[Resolution<u32>]) -> Members<u32> {
     let mut members =
         Members::new(Discovery::new(&vec![NameKind::Dns; answers.len()], 1_000, Environment::Pod));
-    members.add_own_address(OWN, 0);
+    members.add_own_address(OWN);
     for (name, answer) in answers.iter().enumerate() {
         members.record_look_up(name, answer.clone(), 0);
     }

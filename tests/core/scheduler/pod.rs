@@ -40,7 +40,7 @@ impl Pod {
     }
 
     pub fn set_own_address(&mut self, address: u32) {
-        self.members.add_own_address(address, self.now_ms);
+        self.members.add_own_address(address);
     }
 
     /// DNS answers with these addresses.

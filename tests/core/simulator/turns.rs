@@ -77,7 +77,7 @@ impl Simulator {
         let process = &mut self.nodes[node];
         let has_learned_address = !std::mem::replace(&mut process.has_advertise_address, true);
         if has_learned_address {
-            process.members.add_own_address(own_address, uptime_ms);
+            process.members.add_own_address(own_address);
         }
 
         let concerns_scheduler = process.members.record_caller(caller, summary, uptime_ms);
