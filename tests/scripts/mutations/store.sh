@@ -77,8 +77,8 @@ mutation "digests are truncated to their lower half" src/core/store/digest.rs \
     '((sum >> 32) as u32)' '((self.xor ^ salt ^ sum & 0) as u32)' --test core_tests digest::
 mutation "an old entry that came late counts as seen" src/core/store/proof.rs \
     'oldest <= version' 'oldest != version' --lib proof::
-mutation "what was there hundreds of exchanges ago is forgotten" src/core/store/map.rs \
-    'self.proof.seen_for_peer(self.node())' 'self.seen_including_self()'
+mutation "what was there hundreds of exchanges ago is forgotten" src/core/store/proof.rs \
+    'min_by_key(relative_gap)' 'min()' --lib proof::
 mutation "a write takes its time from the wall clock alone" src/core/store/clock.rs \
     'own_time.max(current.time + 1)' \
     'wall_time' --test core_tests store::
