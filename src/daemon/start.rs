@@ -75,7 +75,8 @@ impl Listeners {
     }
 }
 
-/// Waits until the snapshot has been read or its volume hangs. Fails with a signal that comes first.
+/// Waits until the snapshot has been read or its volume hangs. Fails with a signal that comes
+/// first.
 fn wait_until_loaded(
     node: &Node,
     snapshots: Option<&Snapshots>,
@@ -89,8 +90,8 @@ fn wait_until_loaded(
     Ok(())
 }
 
-/// Waits for a signal, but not for long. A long gap between two calls shows the node that its process
-/// was *halted* (frozen or suspended), and may have missed deletions.
+/// Waits for a signal, but not for long. A long gap between two calls shows the node that its
+/// process was *halted* (frozen or suspended), and may have missed deletions.
 pub fn wait_a_heartbeat(
     node: &Node,
     snapshots: Option<&Snapshots>,

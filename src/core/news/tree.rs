@@ -27,8 +27,8 @@ pub struct Branch<P> {
 
 /// The peers to which the node at `own` sends news, the highest level first.
 ///
-/// A level's forwarder is the nearest peer that `may_forward`, which spreads the work evenly. If there
-/// is none, all peers of that level are leaves.
+/// A level's forwarder is the nearest peer that `may_forward`, which spreads the work evenly. If
+/// there is none, all peers of that level are leaves.
 pub fn branches<P: Address>(
     own: P,
     peers: &[P],

@@ -1,7 +1,7 @@
 //! What is sent on a link, and when an exchange has to stand in.
 //!
-//! The sender has two peers: a *forwarder*, which passes news on to its levels up to 3, and a *leaf*,
-//! which passes nothing on.
+//! The sender has two peers: a *forwarder*, which passes news on to its levels up to 3, and a
+//! *leaf*, which passes nothing on.
 
 use super::messages;
 use crate::support::{WALL_MS, store, value, values};

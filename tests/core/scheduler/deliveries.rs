@@ -1,8 +1,8 @@
 //! Exchanges that stand in for links, and forwarders that are replaced.
 //!
-//! News travels down a tree on kept connections, called *links*. A *forwarder* is a peer that passes our
-//! news on to a part of the tree; a *leaf* passes nothing on. The node under test has the address
-//! 0, so its forwarders are at the powers of two.
+//! News travels down a tree on kept connections, called *links*. A *forwarder* is a peer that
+//! passes our news on to a part of the tree; a *leaf* passes nothing on. The node under test has
+//! the address 0, so its forwarders are at the powers of two.
 
 use super::pod::Pod;
 use super::sorted;
@@ -36,7 +36,8 @@ impl Writer {
         writer
     }
 
-    /// A pod with links to its forwarders 16, 8, 4 and 2 and to its leaf 1, which have had all news.
+    /// A pod with links to its forwarders 16, 8, 4 and 2 and to its leaf 1, which have had all
+    /// news.
     fn with_links() -> Self {
         let mut writer = Self::with_peers(31);
         writer.write();
