@@ -51,10 +51,10 @@ impl Preconditions {
     pub fn parse(if_match: Option<&str>, if_none_match: Option<&str>) -> Option<Self> {
         let mut parsed = Self::default();
         if let Some(text) = if_match {
-            parsed.if_match = Some(Tags::parse(text, Comparison::Strong)?);
+            parsed.if_match = Some(Tags::parse(text, TagComparison::Strong)?);
         }
         if let Some(text) = if_none_match {
-            parsed.if_none_match = Some(Tags::parse(text, Comparison::Weak)?);
+            parsed.if_none_match = Some(Tags::parse(text, TagComparison::Weak)?);
         }
         Some(parsed)
     }
@@ -136,7 +136,7 @@ const TAG_TERMINATOR: char = '"';
 
 /// How ETags are compared (RFC 9110, section 8.8.3.2).
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Comparison {
+enum TagComparison {
     /// A weak tag, `W/"ETAG"`, never matches.
     Strong,
     /// A weak tag matches like any other.
@@ -146,7 +146,7 @@ enum Comparison {
 impl Tags {
     /// Parses `*`, or a comma-separated list of `"ETAG"` and `W/"ETAG"`. Tags that can never match
     /// are left out.
-    fn parse(text: &str, comparison: Comparison) -> Option<Self> {
+    fn parse(text: &str, comparison: TagComparison) -> Option<Self> {
         if text.trim() == "*" {
             return Some(Self::Any);
         }
@@ -161,7 +161,7 @@ impl Tags {
             let quoted = unparsed.strip_prefix("W/").unwrap_or(unparsed);
             let (tag, after_tag) = quoted.strip_prefix('"')?.split_once('"')?;
 
-            if !is_weak || comparison == Comparison::Weak {
+            if !is_weak || comparison == TagComparison::Weak {
                 list.push_str(tag);
                 list.push(TAG_TERMINATOR);
             }

@@ -75,7 +75,7 @@ pub enum Rewrites {
 
 /// Where the follower stands after a step.
 #[derive(Clone, Copy)]
-pub enum Standing {
+pub enum FollowerState {
     /// Nothing has changed while it waited.
     Quiet,
     /// Keys have changed. The states visited so far are the sidecar's at one instant.
@@ -122,7 +122,11 @@ impl<'a> PrefixFollower<'a> {
     }
 
     /// Visits the next changes, for which it waits up to `wait`. The first call visits all keys.
-    pub fn advance(&mut self, wait: Duration, visit: VisitState<'_>) -> CommandResult<Standing> {
+    pub fn advance(
+        &mut self,
+        wait: Duration,
+        visit: VisitState<'_>,
+    ) -> CommandResult<FollowerState> {
         // Only a request that waits gets the changes, instead of a page of all keys.
         let wait = wait.max(Duration::from_millis(1));
         let response = match &self.etag {
@@ -131,18 +135,18 @@ impl<'a> PrefixFollower<'a> {
             // between is missed.
             None => Some(self.poller.get(&format!("{}&limit=1", self.target))?),
         };
-        let Some(response) = response else { return Ok(Standing::Unanswered) };
+        let Some(response) = response else { return Ok(FollowerState::Unanswered) };
 
         let standing = match response.status {
-            304 => Standing::Quiet,
+            304 => FollowerState::Quiet,
             200 if response.is_delta => {
                 visit_lines(&response.body, &mut |_, state| self.pass_on(state, visit))?;
-                if response.has_more { Standing::Behind } else { Standing::CaughtUp }
+                if response.has_more { FollowerState::Behind } else { FollowerState::CaughtUp }
             }
             // A 413 stands for a value that has to be read alone, which a scan does.
             200 | 413 => {
                 self.rescan(visit)?;
-                Standing::Behind
+                FollowerState::Behind
             }
             _ => return Err(failed(response.reason())),
         };

@@ -64,11 +64,11 @@ pub struct PeerSocket {
     small_segment_bytes: Option<usize>,
     /// What the last wait that timed out was waiting for.
     stalled_on: PollFlags,
-    pub progress: Progress,
+    pub progress: ExchangeProgress,
 }
 
 /// How far the current exchange has come.
-pub struct Progress {
+pub struct ExchangeProgress {
     pub pace: Pace,
     first_line_awaited_since_ms: u64,
     /// Whether the peer has sent a byte.
@@ -77,7 +77,7 @@ pub struct Progress {
     has_first_line: bool,
 }
 
-impl Progress {
+impl ExchangeProgress {
     pub fn new(now_ms: u64) -> Self {
         Self {
             pace: Pace::new(now_ms),
@@ -105,7 +105,7 @@ impl PeerSocket {
         let segment_bytes = SockRef::from(&*tcp).tcp_mss().ok().map(|bytes| bytes as usize);
         let is_small = |bytes: &usize| (1..=SMALL_SEGMENT_BYTES).contains(bytes);
         Ok(Self {
-            progress: Progress::new(node.uptime_ms()),
+            progress: ExchangeProgress::new(node.uptime_ms()),
             node: node.clone(),
             tcp,
             resumed_at_ms: node.observe_halt(),
@@ -337,7 +337,8 @@ impl PeerSocket {
 
     /// Says which limit was reached. Only silence counts as [`ErrorKind::TimedOut`].
     fn deadline_error(&self, since_ms: u64, now_ms: u64) -> io::Error {
-        let Progress { pace, has_first_line, first_line_awaited_since_ms, .. } = self.progress;
+        let ExchangeProgress { pace, has_first_line, first_line_awaited_since_ms, .. } =
+            self.progress;
         let deadline_ms = self.deadline_ms(since_ms);
 
         if !has_first_line {

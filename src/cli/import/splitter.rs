@@ -45,7 +45,7 @@ enum LineEnd {
 
 /// The result of reading more of a line.
 #[derive(PartialEq, Eq)]
-enum Extension {
+enum MoreInput {
     Appended,
     NothingLeft,
 }
@@ -103,22 +103,22 @@ impl<'a> Splitter<'a> {
         self.lines.next_line(SHORT_INPUT_BYTES).map_err(unreadable)
     }
 
-    fn extend_line(&mut self, line: &mut Vec<u8>) -> CommandResult<Extension> {
+    fn extend_line(&mut self, line: &mut Vec<u8>) -> CommandResult<MoreInput> {
         let had_more = self.lines.extend_line(line, SHORT_INPUT_BYTES).map_err(unreadable)?;
-        Ok(if had_more { Extension::Appended } else { Extension::NothingLeft })
+        Ok(if had_more { MoreInput::Appended } else { MoreInput::NothingLeft })
     }
 
     /// Reads the rest of a line. If the line outgrows any record that the sidecar would accept,
     /// it is either one record that is too long, or an array or object with many keys.
     fn finish_line(&mut self, line: &mut Vec<u8>) -> CommandResult<LineEnd> {
         // Most lines are short, and need no request for the sidecar's limit.
-        if self.extend_line(line)? == Extension::NothingLeft {
+        if self.extend_line(line)? == MoreInput::NothingLeft {
             return Ok(LineEnd::Reached);
         }
 
         let max_value_bytes = self.client.max_value_bytes()?;
         while may_be_acceptable_record(line, max_value_bytes) {
-            if self.extend_line(line)? == Extension::NothingLeft {
+            if self.extend_line(line)? == MoreInput::NothingLeft {
                 return Ok(LineEnd::Reached);
             }
         }
@@ -140,7 +140,7 @@ impl<'a> Splitter<'a> {
             line.len() <= MAX_HELD_BYTES || may_be_acceptable_record(line, max_value_bytes)
         };
         while is_array_or_object && may_be_held(line) {
-            if self.extend_line(line)? == Extension::NothingLeft {
+            if self.extend_line(line)? == MoreInput::NothingLeft {
                 return Ok(());
             }
         }
@@ -156,7 +156,7 @@ impl<'a> Splitter<'a> {
                 if piece.text.len() + line.len() > MAX_HELD_BYTES {
                     return Err(piece.too_long());
                 }
-                if self.extend_line(&mut line)? == Extension::NothingLeft {
+                if self.extend_line(&mut line)? == MoreInput::NothingLeft {
                     break;
                 }
             }

@@ -11,7 +11,7 @@ use self::tree::{fault, parents};
 use super::client::ApiClient;
 use super::command_line::CommandLine;
 use super::error::{CommandError, CommandResult, failed, usage};
-use super::follow::{LongPoller, PrefixFollower, RetryPolicy, Rewrites, Standing};
+use super::follow::{FollowerState, LongPoller, PrefixFollower, RetryPolicy, Rewrites};
 use super::output::note;
 use super::scan::read_key;
 use crate::sys::signals::exit_on_signal;
@@ -85,17 +85,19 @@ fn stage_batch(
         |wait| follower.advance(wait, &mut |state| files.stage(&state.key, state.value.as_deref()));
     let longest = settle * MAX_SETTLES_IN_A_BATCH;
 
-    let mut standing = Standing::Quiet;
-    while matches!(standing, Standing::Quiet | Standing::Unanswered) {
+    let mut standing = FollowerState::Quiet;
+    while matches!(standing, FollowerState::Quiet | FollowerState::Unanswered) {
         standing = advance(Duration::MAX)?;
     }
 
     let began_at = Instant::now();
     loop {
         let has_ended = match standing {
-            Standing::Quiet => true,
-            Standing::CaughtUp => began_at.elapsed() >= longest,
-            Standing::Behind | Standing::Unanswered => began_at.elapsed() >= longest + MAX_CATCH_UP,
+            FollowerState::Quiet => true,
+            FollowerState::CaughtUp => began_at.elapsed() >= longest,
+            FollowerState::Behind | FollowerState::Unanswered => {
+                began_at.elapsed() >= longest + MAX_CATCH_UP
+            }
         };
         if has_ended {
             return Ok(());

@@ -6,7 +6,7 @@
 use super::contents::{Part, Rejection, Visitor, read_line, read_messages};
 use super::progress::{Progress, checkpoint_lines, mark_revision, parse_node};
 use crate::core::gossip::Recovery;
-use crate::core::store::{Bucket, Cursor, NodeRevision, SHARD_DEPTH, Store, parse_hex};
+use crate::core::store::{Bucket, NodeRevision, SHARD_DEPTH, ShardCursor, Store, parse_hex};
 use crate::core::wire::{write_record, write_seen};
 use siphasher::sip::SipHasher13;
 use std::hash::Hasher;
@@ -37,7 +37,7 @@ pub const SNAPSHOT_STEP_BYTES: usize = 1024;
 pub struct SnapshotWriter {
     next_step: NextStep,
     /// How far the current shard has been copied.
-    cursor: Cursor,
+    cursor: ShardCursor,
     /// Key hashes to copy before going on: those of a shard whose table was rebuilt under `cursor`.
     pending_hashes: Vec<u64>,
     former_ids: Vec<NodeRevision>,
@@ -102,7 +102,7 @@ impl SnapshotWriter {
             }
         }
 
-        self.cursor = Cursor::default();
+        self.cursor = ShardCursor::default();
         self.next_step = match bucket.next() {
             Some(next) => NextStep::Shard(next),
             None => NextStep::Trailer,

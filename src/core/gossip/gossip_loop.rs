@@ -8,7 +8,7 @@
 use super::calls::MIN_TIMEOUT_MS;
 use super::events::Event;
 use super::lifecycle::{Lifecycle, Ready};
-use super::members::{Change, Members};
+use super::members::{Members, TableChange};
 use super::recovery::Recovery;
 use super::scheduler::{Action, Scheduler, Waiting, want_unserved};
 use crate::core::exchange::Errand;
@@ -111,7 +111,7 @@ pub struct Call<P> {
 impl<P: Address> GossipLoop<P> {
     pub fn new(scheduler: Scheduler<P>, outbox: Outbox<P>, members: &mut Members<P>) -> Self {
         // After a panic, a new loop finds a table that is filled already.
-        members.note_change(Change::Addresses);
+        members.note_change(TableChange::Addresses);
         Self {
             scheduler,
             outbox,

@@ -179,14 +179,14 @@ impl Shards {
 
     /// A shard's next entry that is marked as unsaved. If the table was rebuilt, the walk starts
     /// over.
-    pub fn next_unsaved(&mut self, shard: usize, cursor: &mut Cursor) -> Option<&mut Entry> {
+    pub fn next_unsaved(&mut self, shard: usize, cursor: &mut ShardCursor) -> Option<&mut Entry> {
         let shard = &mut self.shards[shard];
         let first_slot = if shard.was_rebuilt_since(cursor) { 0 } else { cursor.slot };
         let is_unsaved =
             |&slot: &usize| shard.entries.get_bucket(slot).is_some_and(Entry::is_unsaved);
         let slot = (first_slot..shard.entries.num_buckets()).find(is_unsaved)?;
 
-        *cursor = Cursor { slot: slot + 1, rebuilds: shard.rebuilds };
+        *cursor = ShardCursor { slot: slot + 1, rebuilds: shard.rebuilds };
         shard.entries.get_bucket_mut(slot)
     }
 }
@@ -202,7 +202,7 @@ pub struct Shard {
 
 /// A place in a shard's table, from which a walk can resume after the store was unlocked.
 #[derive(Default)]
-pub struct Cursor {
+pub struct ShardCursor {
     /// The next slot to look at.
     slot: usize,
     /// The shard's count of rebuilds when the cursor last advanced.
@@ -254,7 +254,7 @@ impl Shard {
 
     /// The next entry in the table. A walk meets each entry that stays in the table exactly once,
     /// unless the table is rebuilt during the walk.
-    pub fn advance(&self, cursor: &mut Cursor) -> Option<&Entry> {
+    pub fn advance(&self, cursor: &mut ShardCursor) -> Option<&Entry> {
         cursor.rebuilds = self.rebuilds;
 
         while cursor.slot < self.entries.num_buckets() {
@@ -273,7 +273,7 @@ impl Shard {
     }
 
     /// Whether the table was rebuilt since the cursor last advanced.
-    pub fn was_rebuilt_since(&self, cursor: &Cursor) -> bool {
+    pub fn was_rebuilt_since(&self, cursor: &ShardCursor) -> bool {
         let has_started = cursor.slot > 0;
         has_started && cursor.rebuilds != self.rebuilds
     }
@@ -398,7 +398,7 @@ mod tests {
         }
 
         for (removed, key) in (1..).zip(&keys) {
-            let mut cursor = Cursor::default();
+            let mut cursor = ShardCursor::default();
             shard.advance(&mut cursor);
             let slots_before = shard.entries.num_buckets();
 

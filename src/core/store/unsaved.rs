@@ -10,7 +10,7 @@
 
 use super::digest::{Item, SHARDS};
 use super::entry::{Entry, EntryState};
-use super::shards::{Cursor, Shards, shard_of};
+use super::shards::{ShardCursor, Shards, shard_of};
 use super::version::Version;
 
 /// Saving a new key can wait if its time to live is at most this: it would hardly outlast a reboot.
@@ -94,7 +94,7 @@ pub enum Duty {
 pub struct UnsavedCursor {
     shard: usize,
     /// The place within that shard; `None` until the walk has entered it.
-    within: Option<Cursor>,
+    within: Option<ShardCursor>,
     /// The shards that the walk has entered.
     entered: Vec<usize>,
     /// How urgent the changes were when the walk began.
