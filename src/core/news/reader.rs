@@ -80,7 +80,7 @@ impl NewsReader {
             Merged::Taken => {
                 summary.count_taken(identity, version, wall_ms);
                 store.recent_updates.set_sender_of_latest(self.sender);
-                store.recent_updates.pass_on_latest(self.height);
+                store.recent_updates.mark_latest_as_news(self.height);
             }
             Merged::Known => {
                 // An exchange has brought the record first, but the levels below still lack it.

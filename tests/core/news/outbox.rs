@@ -136,7 +136,7 @@ fn a_record_is_passed_on_to_the_levels_up_to_its_height_and_no_other() {
     for (height, peers) in [(0, &[][..]), (1, &[LEAF]), (3, &[LEAF]), (4, &[FORWARDER, LEAF])] {
         let mut sender = Sender::new();
         let _ = sender.store.merge(value("a", Version::new(WALL_MS, 0, 7), b""), WALL_MS);
-        sender.store.recent_updates.pass_on_latest(height);
+        sender.store.recent_updates.mark_latest_as_news(height);
 
         assert_eq!(sender.peers_with_news(), peers, "height {height}");
     }
