@@ -112,7 +112,7 @@ impl Cluster {
             self.start_all()?;
         }
         // Each scenario of these setups needs processes without a past.
-        self.needs_restart = matches!(setup, Setup::FreshPaths | Setup::Absences);
+        self.needs_restart = matches!(setup, Setup::Fresh | Setup::Absences);
         Ok(())
     }
 

@@ -17,8 +17,9 @@ pub const DNS_CACHE_TIME: Duration = Duration::from_secs(18);
 pub enum Setup {
     /// The usual settings.
     Usual,
-    /// The usual cluster, started anew so that no earlier stall has made nodes use small packets.
-    FreshPaths,
+    /// The usual cluster, started anew: without the keys of earlier scenarios, and without the
+    /// small packets that an earlier stall makes nodes use.
+    Fresh,
     /// Tombstones are kept for [`SHORT_TOMBSTONE_TTL`] only.
     ShortTombstones,
     /// The scenario will make clocks differ. Versions then stay ahead of time for as long as any

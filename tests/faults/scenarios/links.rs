@@ -15,10 +15,8 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("one-way", "packets from one half to the other are lost, not those back", one_way),
     scenario("bridge", "two halves that only one node connects", bridge),
     scenario("loss", "20 % of all packets are lost", loss),
-    scenario("small-mtu", "packets above 600 to 1400 bytes vanish", small_mtu)
-        .with(Setup::FreshPaths),
-    scenario("slow-link", "a large value has to cross 64 kbit/s", slow_link)
-        .with(Setup::FreshPaths),
+    scenario("small-mtu", "packets above 600 to 1400 bytes vanish", small_mtu).with(Setup::Fresh),
+    scenario("slow-link", "a large value has to cross 64 kbit/s", slow_link).with(Setup::Fresh),
 ];
 
 fn one_way(run: &mut Run) -> Result<Proof, Unfinished> {

@@ -5,6 +5,7 @@ use crate::cluster::{Cluster, START_LIMIT};
 use crate::load::Clients;
 use crate::node::LEAVE_LIMIT;
 use crate::scenario::{FAULT_TIME, Proof, Run, Scenario, Unfinished, ensure, scenario};
+use crate::setup::Setup;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
@@ -22,7 +23,8 @@ pub const SCENARIOS: &[Scenario] = &[
         "rolling-writer",
         "a rolling restart under a client that writes without a pause",
         rolling_writer,
-    ),
+    )
+    .with(Setup::Fresh),
 ];
 
 /// One half of the nodes replaces the other.
@@ -105,8 +107,6 @@ fn rolling_writer(run: &mut Run) -> Result<Proof, Unfinished> {
         (restarted, writer.join().expect("the writer does not panic"))
     });
 
-    // So many keys would slow down every scenario after this one.
-    run.cluster.restart_before_next();
     Ok(format!("{}; {writes} writes meanwhile", restarted?))
 }
 
