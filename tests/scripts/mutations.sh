@@ -4,7 +4,6 @@
 #   tests/scripts/mutations.sh [PATTERN]      all mutations, or those whose name matches the regular expression
 #   tests/scripts/mutations.sh --check        none, but checks that each rule to break is still there
 #
-# SHARD=2/3 runs the second of three shards; each has its own build directory, so they can run side by side.
 # Needs Rust and python3. The last line is the verdict, "mutations: N passed, N failed": a mutation passes if a test catches it.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
@@ -71,14 +70,8 @@ done
 
 require_rules mutations
 
-if ! [[ ${SHARD:-1/1} =~ ^([1-9][0-9]*)/([1-9][0-9]*)$ ]] || ((BASH_REMATCH[1] > BASH_REMATCH[2])); then
-    echo "mutations: SHARD is '$SHARD', must be like 2/3" >&2
-    exit 2
-fi
-shard=${BASH_REMATCH[1]} shards=${BASH_REMATCH[2]}
-
 cd "$copy" || exit 1
-for ((index = shard - 1; index < ${#rules[@]}; index += shards)); do
-    eval "set -- ${rules[index]}"
+for rule in "${rules[@]}"; do
+    eval "set -- $rule"
     printf '%s\0' "${@:1:4}" "${*:5}"
 done | python3 tests/scripts/lib/mutate.py

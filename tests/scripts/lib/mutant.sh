@@ -7,7 +7,7 @@ failed=0
 
 # A target folder of its own, so that nobody takes a broken program for the real one. The copy is always at the same place,
 # since cargo would compile and keep everything once more for each new path.
-export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}/mutations${SHARD:+-${SHARD%/*}}
+export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}/mutations
 # Slightly optimised: the tests run four times as fast, and compiling hardly takes longer.
 export CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_INCREMENTAL=1 PROPTEST_MAX_SHRINK_ITERS=0
 copy=$CARGO_TARGET_DIR/copy
