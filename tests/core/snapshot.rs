@@ -243,16 +243,20 @@ fn a_file_does_not_vouch_for_an_entry_that_arrived_after_its_shard_was_written()
 fn what_a_peer_saw_after_the_snapshot_says_nothing_about_the_next_process() {
     let mut node = store(1);
     let mut witness = store(2);
+    let _ = node.put("saved", Vec::new(), None, WALL_MS);
     let file = save(&mut node);
     let _ = node.put("unsaved", Vec::new(), None, WALL_MS);
     exchange(&mut witness, &mut node, WALL_MS);
+
+    // It is older than what the file holds, or it would be kept in any case.
+    let latecomer = value("latecomer", Version::new(WALL_MS - 1, 0, 9), b"");
     let mut restored = restore(&file, 3);
-    let _ = restored.store.put("new", Vec::new(), None, WALL_MS);
+    let _ = restored.store.merge(latecomer, WALL_MS);
 
     assert_eq!(Some(restored.store.set_checkpoint()), witness.proof.seen_revisions.revision_of(1));
 
-    restored.rejoin(&mut witness);
-    assert!(witness.entry("new").is_some());
+    assert_eq!(restored.rejoin(&mut witness).purged, 0);
+    assert!(restored.store.entry("latecomer").is_some());
 }
 
 #[test]

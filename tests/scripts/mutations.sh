@@ -36,9 +36,6 @@ serving() {
 cache() {
     mutation "DNS cache: $1" "src/core/gossip/$2" "${@:3}" --test core_tests scenarios::dns_cache
 }
-slow() {
-    mutation "$@" --test core_tests scenarios::drain::nodes_on_busy
-}
 # Promises that broke once: the swarm of small clusters must find them by itself.
 promise() {
     mutation "$@" --test core_tests scenarios::promises

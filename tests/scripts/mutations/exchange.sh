@@ -97,9 +97,9 @@ mutation "records that were left out count as sent" src/core/exchange/mod.rs \
     'Message::Withheld => turn.hear_withheld(),' 'Message::Withheld => {}' --test core_tests exchange::turns
 mutation "each message is received in a step of its own" src/core/wire/message.rs \
     'self.messages < MAX_STEP_MESSAGES' 'self.messages < MAX_STEP_MESSAGES.min(1)' --test core_tests exchange::turns::records
-slow "each record is a piece by itself" src/core/exchange/turn.rs \
-    'self.out.len() >= FULL_PIECE_BYTES' 'self.out.len() >= FULL_PIECE_BYTES.min(1)'
-promise "an isolated node drops what its peer never had" src/core/exchange/isolation.rs \
+mutation "each record is a piece by itself" src/core/exchange/turn.rs \
+    'self.out.len() >= FULL_PIECE_BYTES' 'self.out.len() >= FULL_PIECE_BYTES.min(1)' --test core_tests exchange::small_first
+absence "an isolated node drops what its peer never had" exchange/isolation.rs \
     'saw_us_at.is_some_and(we_had_it_at)' 'saw_us_at.or(Some(u64::MAX)).is_some_and(we_had_it_at)'
 promise "a newcomer is ready through another newcomer" src/core/exchange/mod.rs \
     'Message::Starting => self.summary.peer_is_starting = true,' 'Message::Starting => {}'
