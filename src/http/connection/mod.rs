@@ -77,6 +77,7 @@ impl Transport {
 pub struct Buffers {
     input: Vec<u8>,
     response_head: String,
+    response_body: Vec<u8>,
 }
 
 /// Reading a request.
@@ -399,12 +400,14 @@ impl HttpConnection {
     pub fn borrow_buffers(&mut self, buffers: &mut Buffers) {
         self.input.borrow_buffer(&mut buffers.input);
         self.output.borrow_buffer(&mut buffers.response_head);
+        self.output.reservation.swap_small_buffer(&mut buffers.response_body);
     }
 
     /// The connection keeps those that still hold something.
     pub fn return_buffers(&mut self, buffers: &mut Buffers) {
         self.input.return_buffer(&mut buffers.input);
         self.output.return_buffer(&mut buffers.response_head);
+        self.output.reservation.swap_small_buffer(&mut buffers.response_body);
     }
 
     /// Records that something has happened on the socket.

@@ -32,6 +32,8 @@ pub struct ResponseReservation {
     memory: Arc<ResponseMemory>,
     held: Option<HeldPermit>,
     ticket: Option<Ticket>,
+    /// A buffer for small responses, which the worker lends while it serves the connection.
+    small_buffer: Vec<u8>,
 }
 
 struct HeldPermit {
@@ -50,6 +52,9 @@ pub enum NoMemory {
 impl ResponseReservation {
     /// A buffer for the response, if memory is free. This is quick, so the store may be locked.
     pub fn try_allocate(&mut self, bytes: usize) -> Option<Vec<u8>> {
+        if bytes <= self.small_buffer.capacity() {
+            return Some(std::mem::take(&mut self.small_buffer));
+        }
         if bytes <= self.room() {
             return Some(Vec::with_capacity(bytes));
         }
@@ -62,11 +67,17 @@ impl ResponseReservation {
         Some(buffer)
     }
 
-    /// Offers a large buffer to later requests.
+    /// Offers a buffer to later requests.
     pub fn recycle(&mut self, buffer: Vec<u8>) {
         if buffer.capacity() > SMALL_RESPONSE_BYTES {
             self.memory.keep_buffer(buffer);
+        } else if buffer.capacity() > self.small_buffer.capacity() {
+            self.small_buffer = buffer;
         }
+    }
+
+    pub fn swap_small_buffer(&mut self, other: &mut Vec<u8>) {
+        std::mem::swap(&mut self.small_buffer, other);
     }
 
     /// Reserves memory in place of any that is held, or queues for it.
@@ -171,7 +182,8 @@ impl ResponseMemory {
 
     /// An empty reservation, for the responses of one connection.
     pub fn reservation(self: &Arc<Self>) -> ResponseReservation {
-        ResponseReservation { memory: self.clone(), held: None, ticket: None }
+        let memory = self.clone();
+        ResponseReservation { memory, held: None, ticket: None, small_buffer: Vec::new() }
     }
 
     /// Takes spare memory that only makes something faster. Half is left to those who need it.
