@@ -70,9 +70,7 @@ impl Links {
         let Some(mut state) = self.lock_or_leave_to_gossip() else { return };
         let LinkState { gossip, host } = &mut *state;
         let orders = gossip.send_writes(host);
-
-        let calls = self.carry_out_and_unlock(state, orders);
-        self.start_calls(calls);
+        self.carry_out_and_unlock(state, orders);
     }
 
     /// Calls the peers that have yet to confirm what writes are waiting for.
@@ -80,9 +78,7 @@ impl Links {
         let Some(mut state) = self.lock_or_leave_to_gossip() else { return };
         let LinkState { gossip, host } = &mut *state;
         let orders = gossip.run(host);
-
-        let calls = self.carry_out_and_unlock(state, orders);
-        self.start_calls(calls);
+        self.carry_out_and_unlock(state, orders);
     }
 
     /// Passes on the news that has just been read.
@@ -90,9 +86,7 @@ impl Links {
         let mut state = self.lock();
         let LinkState { gossip, host } = &mut *state;
         let orders = gossip.pass_on(host);
-
-        let calls = self.carry_out_and_unlock(state, orders);
-        self.start_calls(calls);
+        self.carry_out_and_unlock(state, orders);
     }
 
     /// Records how a call has ended. Returns a call for the same thread to make next, if any is due.
@@ -106,16 +100,14 @@ impl Links {
 
         let mut state = self.lock();
         let LinkState { gossip, host } = &mut *state;
-        let orders = gossip.run(host);
-        let mut calls = self.carry_out_and_unlock(state, orders);
+        let mut orders = gossip.run(host);
+        let own_call = orders.calls.pop();
+        self.carry_out_and_unlock(state, orders);
 
         // Nobody waits for an unlisted pod that fails, and one may stand in for a listed pod.
         if has_failed {
             self.node.recheck_confirmations();
         }
-
-        let own_call = calls.pop();
-        self.start_calls(calls);
         own_call
     }
 
@@ -130,8 +122,7 @@ impl Links {
         let orders = gossip.run(host);
         let wake_at_ms = gossip.plan_sleep(&orders, self.node.uptime_ms());
 
-        let calls = self.carry_out_and_unlock(state, orders);
-        self.start_calls(calls);
+        self.carry_out_and_unlock(state, orders);
         wake_at_ms
     }
 
@@ -153,12 +144,12 @@ impl Links {
         host.publish_count();
     }
 
-    /// Tells the other threads what the loop has found. Returns the calls that it asks for.
+    /// Tells the other threads what the loop has found, and starts the calls that it asks for.
     fn carry_out_and_unlock(
         &self,
         mut state: MutexGuard<'_, LinkState>,
         orders: Orders<SocketAddr>,
-    ) -> Vec<Call<SocketAddr>> {
+    ) {
         let node = &*self.node;
         node.publish_readiness(orders.ready);
         node.is_resting.store(state.gossip.is_resting(), Relaxed);
@@ -185,12 +176,9 @@ impl Links {
         if must_wake_gossip {
             node.send_event(Event::Changed);
         }
-        orders.calls
-    }
 
-    fn start_calls(&self, calls: Vec<Call<SocketAddr>>) {
         let Some(callers) = self.callers.get() else { return };
-        for call in calls {
+        for call in orders.calls {
             callers.run(call);
         }
     }
