@@ -164,7 +164,11 @@ def passes(probe, sidecar):
 
 def check_probe(name, probe, sidecar):
     window = probe.get("periodSeconds", 10) * probe.get("failureThreshold", 3)
-    check(f"{name} passes", None if until(lambda: passes(probe, sidecar), window) else f"not within {window} s")
+    has_passed = until(lambda: passes(probe, sidecar), window)
+    check(f"{name} passes", None if has_passed else f"not within {window} s")
+    # The other workloads have the same probes, and each would wait as long.
+    if not has_passed:
+        finish("manifests")
 
     if "exec" in probe:
         program = probe["exec"]["command"][0]
