@@ -11,9 +11,9 @@
 use super::identity::{Identity, Role};
 use super::turn::Turn;
 use crate::core::store::{Entry, EntryState, MAX_RECEIPTS, MAX_SEEN, NodeRevision, Store, Version};
-use crate::core::wire::{Message, write_seen};
+use crate::core::wire::{Dialect, Message, write_seen};
 
-/// What the two sides of an exchange have told each other of the revisions that they have seen.
+/// What the peer has told us of the revisions that it has seen.
 #[derive(Default)]
 pub(super) struct Evidence {
     /// The revision at which the peer has seen our store.
@@ -23,18 +23,6 @@ pub(super) struct Evidence {
     /// The witnesses: each had confirmed entries of ours, and the peer has
     /// seen it since. With the witness's revision at that time.
     saw_witnesses_at: Vec<NodeRevision>,
-    seen_requested: SeenRequested,
-}
-
-/// How much of what we have seen an isolated peer has requested. Each `cut` line is such a request,
-/// and is answered at once with `seen` lines.
-#[derive(Clone, Copy, PartialEq, Eq, Default)]
-enum SeenRequested {
-    #[default]
-    Nothing,
-    /// Only the revision of the process that the peer has named.
-    OneProcess,
-    All,
 }
 
 pub(super) fn say_if_isolated(identity: &Identity, store: &Store, turn: &mut Turn) {
@@ -42,34 +30,33 @@ pub(super) fn say_if_isolated(identity: &Identity, store: &Store, turn: &mut Tur
         return;
     }
 
-    // An additional `cut` line asks for the revisions of all processes, not only for ours. We
-    // need them if a former process of this pod or a witness can complete the proof.
+    // A former process of this pod or a witness can complete the proof.
     if let Some(former) = identity.former_ids.first() {
-        turn.say(Message::Isolated(former.node));
+        Dialect::write_request_for_all_seen(turn.buffer(), former.node);
     } else if !store.proof.receipts.all().is_empty() {
-        turn.say(Message::Isolated(store.node()));
+        Dialect::write_request_for_all_seen(turn.buffer(), store.node());
     }
     turn.say(Message::Isolated(store.node()));
 }
 
-impl Evidence {
-    /// Tells an isolated peer how far we have seen `node`. If we are the responder, we add all
-    /// other processes at once, since the peer adopts their revisions from a node that it has
-    /// called. If we are the initiator, we add them only after a second `cut` line.
-    pub fn answer_cut(&mut self, role: Role, store: &Store, turn: &mut Turn, node: u32) {
-        self.seen_requested = match self.seen_requested {
-            SeenRequested::All => return,
-            SeenRequested::Nothing if role == Role::Initiator => SeenRequested::OneProcess,
-            SeenRequested::Nothing | SeenRequested::OneProcess => SeenRequested::All,
-        };
-
-        let mut seen = store.seen_for_peer();
-        if self.seen_requested == SeenRequested::OneProcess {
-            seen.retain(|item| item.node == node);
-        }
-        write_seen(turn.buffer(), &seen);
+/// Tells an isolated peer how far we have seen `node`. A responder adds all other processes unasked,
+/// since the peer adopts their revisions from a node that it has called.
+pub(super) fn answer_isolated(role: Role, store: &Store, turn: &mut Turn, node: u32) {
+    let mut seen = store.seen_for_peer();
+    if role == Role::Initiator {
+        seen.retain(|item| item.node == node);
     }
+    write_seen(turn.buffer(), &seen);
+}
 
+/// Adds what [`answer_isolated`] has left out.
+pub(super) fn answer_request_for_all_seen(role: Role, store: &Store, turn: &mut Turn) {
+    if role == Role::Initiator {
+        write_seen(turn.buffer(), &store.seen_for_peer());
+    }
+}
+
+impl Evidence {
     pub fn hear_seen(&mut self, identity: &Identity, store: &Store, seen: &[NodeRevision]) {
         for &item in seen {
             // Our store continues that of a former process, but only up to the revision that was

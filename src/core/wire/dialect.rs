@@ -9,6 +9,7 @@
 //! | an empty `seen` | the next record is ephemeral |
 //! | an empty `seen`, then `keeps` | the next record deletes an ephemeral value with this expiry |
 //! | two `at` lines | the first is a receipt; older releases heed only the last |
+//! | two `cut` lines | the isolated sender asks how far we have seen all processes, not only one |
 //!
 //! A [`Dialect`] translates between these forms and what they mean, in both directions.
 
@@ -37,6 +38,7 @@ pub struct Dialect {
     ephemeral_mark: Option<EphemeralMark>,
     /// Whether the peer has sent a record with `?expired`. A responder answers that with `?legacy`.
     has_heard_expired: bool,
+    cuts_heard: u8,
 
     // The lines that precede the responder's `done`.
     tombstone_ttl_ms: Option<u64>,
@@ -49,6 +51,8 @@ pub struct Dialect {
 pub enum Heard {
     /// A record with all its attributes.
     Record(Entry),
+    /// An isolated peer asks how far we have seen all processes.
+    RequestForAllSeen,
     /// The responder has ended the exchange.
     Done(Closing),
     /// A message that means what it says.
@@ -115,6 +119,7 @@ impl Dialect {
             Message::Done { node, ahead_ms, taken } => {
                 return Heard::Done(self.closing(node, ahead_ms, taken));
             }
+            Message::Isolated(node) => return self.hear_cut(node),
 
             Message::Seen(seen) if seen.is_empty() => {
                 self.ephemeral_mark = Some(EphemeralMark::Plain);
@@ -146,6 +151,16 @@ impl Dialect {
             self.has_heard_expired = true;
         }
         record
+    }
+
+    fn hear_cut(&mut self, node: u32) -> Heard {
+        self.cuts_heard = self.cuts_heard.saturating_add(1);
+
+        match self.cuts_heard {
+            1 => Heard::Plain(Message::Isolated(node)),
+            2 => Heard::RequestForAllSeen,
+            _ => Heard::Nothing,
+        }
     }
 
     fn hear_keeps(&mut self, ms: u64, mark: Option<EphemeralMark>) {
@@ -195,6 +210,12 @@ impl Dialect {
             }
         }
         write_without_attributes(out, entry);
+    }
+
+    /// Appends the request for how far the peer has seen all processes. It goes before the sender's
+    /// own `cut` line. Release 0.1.0 answers only for `most_needed`.
+    pub fn write_request_for_all_seen(out: &mut Vec<u8>, most_needed: u32) {
+        Message::Isolated(most_needed).write(out);
     }
 
     /// Appends those of the optional lines that this exchange can carry.

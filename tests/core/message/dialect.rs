@@ -69,6 +69,16 @@ fn the_last_at_is_the_revision_at_the_hello_and_one_before_it_the_final_revision
 }
 
 #[test]
+fn only_the_second_cut_asks_for_all_that_we_have_seen() {
+    let meaning_of_last = |count| hear(1, &"cut 00000007\n".repeat(count)).0;
+
+    assert!(matches!(meaning_of_last(1), Heard::Plain(Message::Isolated(7))));
+    assert!(matches!(meaning_of_last(2), Heard::RequestForAllSeen));
+    // The answer is long, so no number of lines may bring another.
+    assert!((3..300).all(|count| matches!(meaning_of_last(count), Heard::Nothing)));
+}
+
+#[test]
 fn a_responder_that_could_say_legacy_and_does_not_purges_by_the_old_rule() {
     for (version, lines, expected) in [
         (2, "?legacy 0\n", Some(0)),
