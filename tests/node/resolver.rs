@@ -366,6 +366,9 @@ fn a_name_that_only_a_slow_system_resolver_knows_does_not_come_and_go() {
 
     pod.assert_finds(&v4(2));
     assert_eq!(pod.reports(), [Complete(peers(&v4(2)))]);
+
+    pod.machine.resolv_conf.lock().unwrap().push_str(KUBERNETES);
+    assert_eq!(pod.reports(), [Complete(peers(&v4(2)))], "after resolv.conf has changed");
 }
 
 #[test]

@@ -155,13 +155,13 @@ impl Resolver {
         Ok(Found::from_system(from_system))
     }
 
-    /// Starts afresh if resolv.conf has changed: the old nameserver may go on answering, wrongly.
+    /// Forgets the nameserver if resolv.conf has changed: it may go on answering, wrongly.
     fn follow_resolv_conf(&mut self) {
         let order = SearchOrder::read(self.platform.open("/etc/resolv.conf"), &self.name);
-        if order != self.order {
-            self.order = order;
+        if order != self.order && matches!(self.answered_by, AnsweredBy::Nameserver { .. }) {
             self.answered_by = AnsweredBy::Nobody;
         }
+        self.order = order;
     }
 
     fn find_in_hosts_file(&mut self) -> LookUpResult {
