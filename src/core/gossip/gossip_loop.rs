@@ -133,16 +133,15 @@ impl<P: Address> GossipLoop<P> {
         let now_ms = host.uptime_ms();
         let peers = host.with_store(|store| self.outbox.poll_peers_with_news(store, now_ms));
 
-        self.send_to_each(host, peers, now_ms);
+        self.send_to_each(host, peers);
         self.orders_after_sending(host)
     }
 
     /// Sends a peer its news before an exchange takes over its link, so that the exchange finds the
     /// maps equal.
     pub fn lend_link(&mut self, host: &mut impl GossipHost<P>, peer: P) {
-        let now_ms = host.uptime_ms();
         let may_send = host.has_link(peer) && !host.is_isolated();
-        if may_send && self.send_batches(host, peer, now_ms).is_err() {
+        if may_send && self.send_batches(host, peer).is_err() {
             self.outbox.note_lost_link(peer);
         }
         self.outbox.lend_link(peer);
@@ -156,12 +155,12 @@ impl<P: Address> GossipLoop<P> {
         });
 
         if let Some(peers) = peers {
-            self.send_to_each(host, peers, now_ms);
+            self.send_to_each(host, peers);
         }
     }
 
     /// For the peers without a link, the outbox will ask for an exchange.
-    fn send_to_each(&mut self, host: &mut impl GossipHost<P>, peers: Vec<P>, now_ms: u64) {
+    fn send_to_each(&mut self, host: &mut impl GossipHost<P>, peers: Vec<P>) {
         self.resend_at_ms = None;
         if peers.is_empty() {
             return;
@@ -172,7 +171,7 @@ impl<P: Address> GossipLoop<P> {
         for peer in peers {
             if !host.has_link(peer) || is_isolated {
                 self.outbox.note_missing_link(peer);
-            } else if self.send_batches(host, peer, now_ms).is_err() {
+            } else if self.send_batches(host, peer).is_err() {
                 self.outbox.note_lost_link(peer);
                 self.outbox.note_missing_link(peer);
             }
@@ -180,12 +179,10 @@ impl<P: Address> GossipLoop<P> {
     }
 
     /// Sends as much as the link has room for, and plans another try for the rest.
-    fn send_batches(
-        &mut self,
-        host: &mut impl GossipHost<P>,
-        peer: P,
-        now_ms: u64,
-    ) -> Result<(), LinkClosed> {
+    fn send_batches(&mut self, host: &mut impl GossipHost<P>, peer: P) -> Result<(), LinkClosed> {
+        // Read for each peer, so that our own delays do not count against its `ack`.
+        let now_ms = host.uptime_ms();
+
         for _ in 0..MAX_BATCHES_AT_ONCE {
             let link = self.read_acks(host, peer, now_ms)?;
             if !link.has_room {
