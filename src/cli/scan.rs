@@ -8,7 +8,7 @@ use crate::api::json;
 use crate::api::json_input::Json;
 use crate::api::response::NDJSON;
 
-/// The header that asks a sidecar for this format.
+/// The header that asks a sidecar for NDJSON.
 pub const ACCEPT_NDJSON: (&str, &str) = ("Accept", NDJSON);
 
 /// Takes the text of a line, and the same line parsed.

@@ -31,7 +31,7 @@ pub struct Config {
     pub client_socket_mode: u32,
     pub token_file: Option<PathBuf>,
     pub read_token_file: Option<PathBuf>,
-    pub client_insecure: bool,
+    client_insecure: bool,
     pub allowed_hosts: Vec<String>,
     /// Further listeners, for metrics and probes only: `METRICS_BIND`.
     pub metrics_addresses: Vec<SocketAddr>,
@@ -51,7 +51,7 @@ pub struct Config {
     pub cluster: Box<str>,
     pub key_file: Option<PathBuf>,
     pub key_mode: KeyMode,
-    pub is_key_mode_set: bool,
+    is_key_mode_set: bool,
     pub sync_interval: Duration,
     /// If unset, the interval grows while the map is idle.
     pub is_sync_interval_set: bool,

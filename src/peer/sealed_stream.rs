@@ -5,8 +5,7 @@
 //! the exchange, so every read and write begins by completing the step of the handshake that is
 //! due.
 
-use crate::core::wire::Refusal;
-use crate::core::wire::is_safe_to_replay;
+use crate::core::wire::{Refusal, is_safe_to_replay};
 use crate::node::{Key, Node};
 use crate::peer::error::SealFailure;
 use crate::peer::sealing::SessionState::{Answering, Called, New, Open, Unproven};

@@ -26,14 +26,14 @@ const LAST_DURATION_FACTOR: u64 = 3;
 /// The most time that a peer gets in that way: its last exchange may have been a large transfer.
 const MAX_TIMEOUT_MS: u64 = 2_000;
 
-/// All exchanges open, at most one for each peer.
+/// All open exchanges, at most one for each peer.
 pub(super) struct OpenCalls<P> {
     open: Vec<OpenCall<P>>,
     /// How long the last successful exchange took, with any peer.
     last_duration_ms: u64,
 }
 
-/// An exchange open.
+/// One open exchange.
 pub(super) struct OpenCall<P> {
     peer: P,
     pub purpose: Purpose,

@@ -1,7 +1,7 @@
 //! How a node that was away rejoins its cluster without bringing deleted keys back.
 //!
 //! A node was away if it was cut off or halted for long, or if it has started from a snapshot. It
-//! then presents itself as *isolated* (see `store/isolation/`), and each peer that it calls gives
+//! then presents itself as *isolated* (see `store/proof.rs`), and each peer that it calls gives
 //! a *verdict*: which of the node's old entries were deleted meanwhile. Until the verdicts are in,
 //! the node *withholds* its old entries from its peers. This whole procedure is called a *return*.
 //!

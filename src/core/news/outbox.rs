@@ -2,7 +2,7 @@
 //! carry it or an exchange is needed.
 //!
 //! The outbox holds no records. For each peer it has a cursor into the store's list of recent
-//! updates, so a slow peer costs no memory. A batch may end with the line `ack INDEX`, which the
+//! updates, so a slow peer costs no memory. A batch may end with the line `ack NUMBER`, which the
 //! peer repeats once it has read that far.
 //!
 //! What a link cannot carry, because it is too large or has dropped off the list, goes by a
