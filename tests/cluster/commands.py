@@ -25,11 +25,11 @@ def run(*command, **options):
     return done.stdout
 
 
-def until(what, condition, limit_secs=HANG_LIMIT_SECS, poll_secs=POLL_SECS):
+def until(what, condition, poll_secs=POLL_SECS):
     """Waits for the condition to return something true, and returns that."""
-    deadline = time.monotonic() + limit_secs
+    deadline = time.monotonic() + HANG_LIMIT_SECS
     while not (result := condition()):
         if time.monotonic() > deadline:
-            raise Failure(f"waited {limit_secs} s for {what}")
+            raise Failure(f"waited {HANG_LIMIT_SECS} s for {what}")
         time.sleep(poll_secs)
     return result

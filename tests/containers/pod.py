@@ -77,9 +77,7 @@ class Pod:
         self.name = f"gossip-containers-{os.getpid()}-{ip}"
 
         manifest = [sys.executable, Path(__file__).parent / "../scripts/lib/pod.py", self.name, "default", ip]
-        from_manifest = subprocess.check_output(manifest, text=True).splitlines()
-        # With the CPU that the manifest requests, the sidecar would get a hundredth of what its clients get.
-        self.flags = [flag for flag in from_manifest if not flag.startswith("--cpu-shares")]
+        self.flags = subprocess.check_output(manifest, text=True).splitlines()
         self.flags += [f"--name={self.name}", f"--network={network}", f"--env=SERVICE_DNS_NAME={ip}", *flags]
 
         # As in Kubernetes, the image's own health check is off, unless a case is about it.

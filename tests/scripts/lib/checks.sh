@@ -44,10 +44,10 @@ verdict() {
     exit
 }
 
-# within LIMIT-MS TEXT COMMAND...: repeats the command until it succeeds, and passes if that happens in time.
-within() {
-    local limit=$1 text=$2 start took=0 status=1
-    shift 2
+# eventually TEXT COMMAND...: repeats the command until it succeeds, and fails only after $HANG_LIMIT.
+eventually() {
+    local limit=$((hang_limit * 1000)) text=$1 start took=0 status=1
+    shift
     start=$(now_ms)
     while [ $status -ne 0 ] && [ $took -lt "$limit" ]; do
         "$@"
@@ -57,9 +57,6 @@ within() {
     done
     check $status "$text ($took ms of at most $limit)"
 }
-
-# eventually TEXT COMMAND...: repeats the command until it succeeds, and fails only after $HANG_LIMIT.
-eventually() { within $((hang_limit * 1000)) "$@"; }
 
 # same VALUE EXPECTED TEXT: passes if both are equal, and shows both if not.
 same() {

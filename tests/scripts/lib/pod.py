@@ -52,10 +52,9 @@ def security_flags(pod, container):
 
 def resource_flags(resources):
     requests, limits = take(resources, "requests", "limits")
-    cpu, _ = take(requests, "cpu", "memory")
+    # The request for CPU is left out: with it, the sidecar would get a hundredth of what its clients get.
+    take(requests, "cpu", "memory")
     memory, cpu_limit = take(limits, "memory", "cpu")
-    # As the kubelet converts it.
-    yield f"--cpu-shares={max(2, int(cpu.removesuffix('m')) * 1024 // 1000)}"
     # Swap is limited too, or the memory were not.
     yield from (f"--memory={quantity(memory)}", f"--memory-swap={quantity(memory)}")
     if cpu_limit:
