@@ -71,7 +71,7 @@ impl fmt::Display for Operation {
 
         write!(f, "{:.6}..{:.6} s: ", seconds(self.began), seconds(self.ended))?;
         write!(f, "node {node} (process {incarnation}): ")?;
-        write!(f, "{kind:?} {key}: {value} ({version}): {outcome:?}")?;
+        write!(f, "{kind:?} {key}: {value:.80} ({version}): {outcome:?}")?;
         if let Some(known_version) = &self.known_version {
             write!(f, ", known was {known_version}")?;
         }

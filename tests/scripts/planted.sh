@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Proof that ./test.sh history and ./test.sh released can fail: breaks one promise of the sidecar at a time, in a copy of the
+# Proof that ./test.sh faults, history and released can fail: breaks one promise of the sidecar at a time, in a copy of the
 # project, and demands that the history of real processes under random faults, or the comparison with the released versions,
 # shows just that. Each run ends as soon as it has.
 #
@@ -28,24 +28,24 @@ planted() { rule "$1" "${@:3}" "$2" "$history faults"; }
 # absent NAME FINDING FILE OLD NEW: the same, for the episodes in which pods are away for longer than TOMBSTONE_TTL.
 absent() { rule "$1" "${@:3}" "$2" "$history absences"; }
 
-# cached NAME FINDING FILE OLD NEW: the same, for the episode with a caching DNS server.
-cached() { rule "$1" "${@:3}" "$2" "faults --seed 1 dns-cache"; }
+# scenario SCENARIO NAME FINDING FILE OLD NEW: the same, for one scenario of the fault suite.
+scenario() { rule "$2" "${@:4}" "$3" "faults --seed 1 $1"; }
 
 # changed NAME PART FINDING FILE OLD NEW: what users of a released version rely on, the part of tests/released/run.sh that must
 # fail then, and what it must say.
 changed() { rule "$1" "${@:4}" "^not ok - .*$3" "released ${2@Q}"; }
 
-planted "a node exits before others have its writes" '^   FAILED: Lost:' src/core/gossip/drain.rs \
+scenario stranded "a node exits before others have its writes" '^   FAILED: Lost:' src/core/gossip/drain.rs \
     'Holders::of(members, revision).have_taken_over()' '(Holders::of(members, revision).have_taken_over() || true)'
-planted "a write is acknowledged before others have it" '^   FAILED: Lost:' src/http/handler.rs \
+scenario stranded "a write is acknowledged before others have it" '^   FAILED: Lost:' src/http/handler.rs \
     'if node.is_replicated(wanted, revision) {' 'if node.is_replicated(wanted, revision) || true {'
 planted "a node that has just started is ready" '^   FAILED: Early: it was ready' src/core/gossip/lifecycle.rs \
     'uptime_ms >= self.ready_at_ms(members)' 'uptime_ms * 0 == 0'
 planted "a node that starts says that a key is absent" '^   FAILED: Early: it did not say' src/core/gossip/lifecycle.rs \
     'self.is_searching() && may_have_peers' 'false && may_have_peers'
-cached "a DNS answer without the pod is believed" '^   FAILED: Early' src/core/gossip/lifecycle.rs \
+scenario dns-cache "a DNS answer without the pod is believed" '^   FAILED: Early' src/core/gossip/lifecycle.rs \
     'self.hidden_at_ms = Some(uptime_ms);' ''
-cached "pods that have met do not stay in touch" 'reaches node|handed over to nobody' src/core/gossip/members.rs \
+scenario dns-cache "pods that have met do not stay in touch" 'reaches node|handed over to nobody' src/core/gossip/members.rs \
     'self.acquaintances.contact_candidates(is_needed);' ''
 planted "the version that came last wins" '^   FAILED: (Stale|Lost)|same map' src/core/store/map.rs \
     'Some(ours) if ours.version >= record.version =>' 'Some(ours) if ours.version == record.version =>'

@@ -2,7 +2,7 @@
 //!
 //! A scenario causes one fault that the simulator cannot, since it involves the kernel or libc.
 //! Partitions, kills, halts, power cuts, wrong clocks and long absences are left to the random
-//! episodes of the history.
+//! episodes of the history, unless those would meet a case too rarely.
 
 // Scenarios, by what they break.
 mod links;

@@ -2,6 +2,7 @@
 
 use super::steps::pin_keys;
 use crate::cluster::{Cluster, START_LIMIT};
+use crate::history::{Kind, Outcome};
 use crate::load::Clients;
 use crate::node::LEAVE_LIMIT;
 use crate::scenario::{FAULT_TIME, Proof, Run, Scenario, Unfinished, ensure, scenario};
@@ -12,6 +13,9 @@ use std::time::{Duration, Instant};
 /// DNS goes on listing pods that have gone, and not yet those that replace them, for this time.
 const DNS_LAG: Duration = Duration::from_secs(3);
 
+/// A value of this many bytes reaches a peer only in an exchange.
+const TOO_LARGE_FOR_NEWS: usize = 16 * 1024;
+
 pub const SCENARIOS: &[Scenario] = &[
     scenario(
         "replaced",
@@ -19,6 +23,7 @@ pub const SCENARIOS: &[Scenario] = &[
         replaced,
     ),
     scenario("shrink", "all nodes but one leave at once, and DNS lists all for 3 s", shrink),
+    scenario("stranded", "a node that is cut off takes writes, and leaves", stranded),
     scenario(
         "rolling-writer",
         "a rolling restart under a client that writes without a pause",
@@ -92,6 +97,31 @@ fn shrink(run: &mut Run) -> Result<Proof, Unfinished> {
         ensure(departures_logged(cluster) > logged_before, || "it does not".into())
     })?;
     Ok(format!("{} processes handed over to node {stays} in {took:.1} s", leaving.len()))
+}
+
+/// The writes are lost with the node, so it must neither confirm a replica nor claim a hand-over.
+fn stranded(run: &mut Run) -> Result<Proof, Unfinished> {
+    let index = run.random.usize(..run.cluster.nodes.len());
+    let clients = run.clients();
+    let blocked_before = run.cluster.wire.counts().blocked;
+
+    run.disturbed(|run| {
+        run.cluster.connect_only(|from, to| from != index && to != index);
+
+        // News could outlive the process: the kernel goes on sending what its sockets hold.
+        for kind in [Kind::Put, Kind::PutHeld(1)] {
+            let key = clients.unique_key("stranded");
+            let value = format!("{key:.<TOO_LARGE_FOR_NEWS$}");
+            let outcome = clients.write(&run.cluster.nodes[index].target, kind, &key, &value);
+            ensure(!matches!(outcome, Outcome::Refused(_)), || format!("{kind:?}: {outcome:?}"))?;
+        }
+
+        run.cluster.nodes[index].leave()?;
+        run.cluster.wait_for_blocked_packets(blocked_before, START_LIMIT)
+    })?;
+
+    let peers = run.cluster.nodes[index].handed_over_to();
+    Ok(format!("node {index} says that {peers} peers have its writes"))
 }
 
 fn rolling_writer(run: &mut Run) -> Result<Proof, Unfinished> {
