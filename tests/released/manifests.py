@@ -166,14 +166,12 @@ def check_probe(name, probe, sidecar):
     window = probe.get("periodSeconds", 10) * probe.get("failureThreshold", 3)
     has_passed = until(lambda: passes(probe, sidecar), window)
     check(f"{name} passes", None if has_passed else f"not within {window} s")
-    # The other workloads have the same probes, and each would wait as long.
-    if not has_passed:
-        finish("manifests")
 
     if "exec" in probe:
         program = probe["exec"]["command"][0]
         is_in_image = f'ENTRYPOINT ["{program}"]' in (NEW / "Dockerfile.scratch").read_text()
         check(f"{name} calls what the image has", None if is_in_image else program)
+    return has_passed
 
 
 old, new = load(OLD), load(NEW)
@@ -204,6 +202,9 @@ for place, (path, workload) in enumerate(workloads, 1):
     check(f"{path}: its memory limit is enough", None if int(need) <= int(limit.removesuffix("Mi")) else f"{need} of {limit}")
 
     with Sidecar(BINARY, place, *confined(place, settings, arguments)) as sidecar:
-        for kind in kinds_of_probes(workload):
-            check_probe(f"{path}: the {kind}", container[kind], sidecar)
+        passed = [check_probe(f"{path}: the {kind}", container[kind], sidecar) for kind in kinds_of_probes(workload)]
+
+    # The other workloads have the same probes, and each would wait as long.
+    if not all(passed):
+        break
 finish("manifests")
