@@ -235,8 +235,11 @@ def a_pod_in_the_nodes_network(group):
     ]
     group.customize(patches=[{"target": {"kind": "Deployment"}, "patch": json.dumps(idle)}])
     group.apply()
-    problem = until("`check` to fail", lambda: (done := group.try_sidecar("check")).returncode == 1 and done.stdout)
-    group.check(group.service in problem, "without the cure, `check` reports the Service's name", problem)
+
+    # `keys_missing` fails the check sooner.
+    until("`check` to report DNS", lambda: "dns_failing" in group.try_sidecar("check").stdout)
+    done = group.try_sidecar("check")
+    group.check(done.returncode == 1 and group.service in done.stdout, "without the cure, `check` reports the Service's name", done.stdout)
 
     group.customize(patches=[])
     group.edit(lambda _, pod: pod.update(yaml.safe_load(cure("dnsPolicy"))))
