@@ -23,6 +23,16 @@ pub fn warnings(lookup: Lookup<'_>) -> Vec<String> {
     if let Some(ttl) = lookup("TOMBSTONE_TTL") {
         warnings.extend(months_warning("TOMBSTONE_TTL", &ttl));
     }
+
+    // `kubectl set env` leaves a variable behind that no later `kubectl apply` removes or shows.
+    let is_set = |name| lookup(name).is_some_and(|text| !text.is_empty());
+    if is_set("READY_TIMEOUT") && is_set("READY_DNS_NAME") {
+        warnings.push(
+            "READY_TIMEOUT is set, so READY_DNS_NAME holds no new pod back, and a roll-out can \
+             lose the map; unset READY_TIMEOUT unless that is meant"
+                .to_owned(),
+        );
+    }
     warnings
 }
 
