@@ -41,6 +41,8 @@ spec:
           restartPolicy: Always
           # No MY_POD_IP: a sidecar that knows its address expects DNS to list it.
           env:
+            # Without this, stopping pods may hand the map to the Job, which takes it along.
+            - {name: GUEST, value: "true"}
             - {name: CLIENT_PORT, value: "4747"}
             - {name: SERVICE_DNS_NAME, value: my-shop-gossip}
             - {name: CLUSTER, value: my-shop}

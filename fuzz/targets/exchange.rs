@@ -5,7 +5,7 @@
 
 use gossip_sidecar::news::NewsReader;
 use gossip_sidecar::{
-    Entry, Errand, Exchange, FULL_TURN_BYTES, Identity, KnownToHave, MAX_CLOCK_LEAD_MS,
+    Claim,    Entry, Errand, Exchange, FULL_TURN_BYTES, Identity, KnownToHave, MAX_CLOCK_LEAD_MS,
     MAX_PURGED_AT_ONCE, MAX_TURNS, Message, NewsSupport, Next, ResponderTrust, Store, Summary,
     Version, WIRE_VERSIONS,
 };
@@ -80,7 +80,7 @@ fn identity(is_isolated: bool) -> Identity {
         is_isolated,
         confirmed_up_to: Some(Version::new(gossip_sidecar::END_OF_TIME_MS, 0, 0)),
         tombstone_ttl_ms: TOMBSTONE_TTL_MS,
-        has_map: !is_isolated,
+        claim: if is_isolated { Claim::Starting } else { Claim::Whole },
         trust: ResponderTrust::Trusted,
         news: NewsSupport::Offered,
         ..Identity::default()

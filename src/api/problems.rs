@@ -46,6 +46,16 @@ problem_kinds! {
         name: "dns_failing",
         remedy: "check the cluster's DNS, and that the pod may reach it over UDP and TCP",
     }
+    NoneReady {
+        name: "none_ready",
+        remedy: "apply the second Service or correct READY_DNS_NAME, and check the application's \
+                 readiness probe",
+    }
+    HeldBack {
+        name: "held_back",
+        remedy: "mend DNS or the network between the pods, or undo the roll-out, before the wait \
+                 ends and the pods with the map are deleted",
+    }
     Refused {
         name: "refused",
         remedy: "give all pods the same CLUSTER and gossip key, or undo the roll-out that changed \

@@ -11,7 +11,7 @@ pub struct Setting {
 }
 
 /// All settings, in the order in which `--help` lists them.
-pub const SETTINGS: [Setting; 32] = [
+pub const SETTINGS: [Setting; 33] = [
     // The application's side: the HTTP API.
     Setting {
         name: "CLIENT_PORT",
@@ -104,6 +104,12 @@ pub const SETTINGS: [Setting; 32] = [
         name: "CLUSTER",
         default: "default",
         help: "name of this group of sidecars; sidecars with different names refuse each other",
+    },
+    Setting {
+        name: "GUEST",
+        default: "false",
+        help: "set to true in a Job that only visits the group: no peer then counts on it to keep \
+               the map",
     },
     Setting {
         name: "GOSSIP_KEY_FILE",

@@ -6,14 +6,18 @@
 use super::members::join_abridged;
 use super::memory::Shortage;
 use super::state::Node;
-use super::warnings::CLOCK_WARNING_MS;
+use super::warnings::{CLOCK_WARNING_MS, describe_doubt};
 use crate::api::problems::{Problem, ProblemKind, ProblemList};
-use crate::core::gossip::{Doubt, Member, Members};
+use crate::config::Host;
+use crate::core::gossip::{Member, Members};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A change that has been due for this long, and is not on disk, is a problem.
 const MAX_OVERDUE_S: u64 = 30;
+
+/// The second Service is also empty while no application is ready, so it gets this long.
+const MAX_NONE_READY_MS: u64 = 5 * 60_000;
 
 /// The current problems of the node.
 pub fn problems(node: &Node) -> ProblemList {
@@ -47,11 +51,36 @@ pub fn describe_overdue_save(node: &Node) -> Option<String> {
     Some(format!("changes have been waiting for the disk for {overdue_s} s: {cause}"))
 }
 
+/// Says that the second Service has listed nobody for longer than DNS lags, and for how long.
+pub fn describe_none_ready(node: &Node, members: &Members<SocketAddr>) -> Option<(String, u64)> {
+    let lasted_ms = node.lifecycle().none_ready_for_ms(members)?;
+    if lasted_ms < members.discovery.lag_ms().min(MAX_NONE_READY_MS) {
+        return None;
+    }
+
+    let names = join_names(&node.config.ready_service);
+    let seen = format!(
+        "READY_DNS_NAME lists nobody under {names}, so a roll-out can lose the map: either that \
+         Service is missing or misspelt, or no pod's application is ready"
+    );
+    Some((seen, lasted_ms))
+}
+
 /// Something that is wrong, with a description of what was seen.
 enum Symptom {
     Problem(String),
     /// Normal during a roll-out, and a problem only if it lasts.
     Pending(String),
+}
+
+impl Symptom {
+    /// A symptom that becomes a problem in `left_ms`.
+    fn pending_for(left_ms: u64, seen: String) -> Self {
+        match left_ms.div_ceil(1000) {
+            0 => Self::Problem(seen),
+            left_s => Self::Pending(format!("{seen}; a problem if it lasts {left_s} s more")),
+        }
+    }
 }
 
 /// One look at a node.
@@ -68,6 +97,8 @@ impl Inspection<'_> {
         match kind {
             ProblemKind::NotListed => self.not_listed(),
             ProblemKind::DnsFailing => self.dns_failing(),
+            ProblemKind::NoneReady => self.none_ready(),
+            ProblemKind::HeldBack => self.held_back(),
             ProblemKind::NotHeadless => self.not_headless(),
             ProblemKind::Refused => self.refused(),
             ProblemKind::KeysMissing => self.keys_missing(),
@@ -92,23 +123,36 @@ impl Inspection<'_> {
     fn not_listed(&self) -> Option<Symptom> {
         let config = &self.node.config;
         let discovery = &self.members.discovery;
-        let lists_nobody =
-            discovery.is_answered() && !discovery.lists_us() && self.members.listed().count() == 0;
+        let names = join_names(&config.service);
 
-        let names = join_abridged(config.service.iter().map(|host| host.name.clone()));
-        let seen = match config.pod_ip {
-            Some(ip) if discovery.omits_us() => format!("DNS does not list {ip} under {names}"),
-            None if config.is_service_set && lists_nobody => {
-                format!("DNS lists nobody under {names}")
-            }
-            _ => return None,
-        };
-        Some(self.problem_once_lasting(discovery.unlisted_since_ms(), seen))
+        if let Some(ip) = config.pod_ip.filter(|_| discovery.omits_us()) {
+            let seen = format!("DNS does not list {ip} under {names}");
+            return Some(self.problem_once_lasting(discovery.unlisted_since_ms(), seen));
+        }
+
+        // A node keeps the peers of a Service that is deleted, but the next pod would find none.
+        let expects_service = config.is_service_set || config.pod_ip.is_some();
+        let lasted_ms = discovery.lists_nobody_for_ms().filter(|_| expects_service)?;
+        let left_ms = discovery.lag_ms().saturating_sub(lasted_ms);
+        Some(Symptom::pending_for(left_ms, format!("DNS lists nobody under {names}")))
+    }
+
+    fn none_ready(&self) -> Option<Symptom> {
+        let (seen, lasted_ms) = describe_none_ready(self.node, self.members)?;
+        Some(Symptom::pending_for(MAX_NONE_READY_MS.saturating_sub(lasted_ms), seen))
+    }
+
+    fn held_back(&self) -> Option<Symptom> {
+        let lifecycle = self.node.lifecycle();
+        let since_ms = lifecycle.held_back_since_ms(self.members, self.uptime_ms)?;
+        let reason = lifecycle.not_ready_reason(self.members, self.uptime_ms)?;
+        Some(self.problem_once_lasting(since_ms, format!("not ready: {reason}")))
     }
 
     fn dns_failing(&self) -> Option<Symptom> {
         let discovery = &self.members.discovery;
-        for (index, host) in self.node.config.service.iter().enumerate() {
+        let config = &self.node.config;
+        for (index, host) in config.service.iter().chain(&config.ready_service).enumerate() {
             if let Some(since_ms) = discovery.failing_since_ms(index) {
                 let seen = format!("look-ups of {} fail", host.name);
                 return Some(self.problem_once_lasting(since_ms, seen));
@@ -143,13 +187,8 @@ impl Inspection<'_> {
     }
 
     fn keys_missing(&self) -> Option<Symptom> {
-        let circumstance = match self.node.lifecycle().doubt()? {
-            Doubt::UnreachedPod => "another pod was listed but had not sent the map",
-            Doubt::SilentDns => "DNS did not answer",
-        };
-        Some(Symptom::Problem(format!(
-            "keys may be missing: this pod became ready by a timeout while {circumstance}"
-        )))
+        let cause = self.node.lifecycle().doubt()?;
+        Some(Symptom::Problem(describe_doubt(cause)))
     }
 
     fn peers_unreachable(&self) -> Option<Symptom> {
@@ -223,10 +262,7 @@ impl Inspection<'_> {
 
     /// A symptom that is pending during its grace period, and a problem afterwards.
     fn problem_once_lasting(&self, since_ms: u64, seen: String) -> Symptom {
-        match self.grace_left_ms(since_ms).div_ceil(1000) {
-            0 => Symptom::Problem(seen),
-            left_s => Symptom::Pending(format!("{seen}; a problem if it lasts {left_s} s more")),
-        }
+        Symptom::pending_for(self.grace_left_ms(since_ms), seen)
     }
 
     /// What is left of the grace period of a symptom that was first seen at `since_ms`. Every
@@ -235,6 +271,10 @@ impl Inspection<'_> {
         let ends_at_ms = since_ms + self.members.discovery.lag_ms();
         ends_at_ms.saturating_sub(self.uptime_ms)
     }
+}
+
+fn join_names(hosts: &[Host]) -> String {
+    join_abridged(hosts.iter().map(|host| host.name.clone()))
 }
 
 fn is_refusing(member: &Member<SocketAddr>) -> bool {
@@ -251,5 +291,73 @@ fn describe<'a>(peers: impl Iterator<Item = &'a Member<SocketAddr>>) -> String {
     match peers.iter().find_map(|peer| peer.failing()) {
         Some(streak) => format!("{addresses} ({})", streak.latest.reason),
         None => addresses,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+    use crate::core::gossip::Resolution::{self, Complete, NotYet};
+    use crate::node::Secrets;
+
+    const FIRST: usize = 0;
+    const SECOND: usize = 1;
+
+    /// A pod that both Services list, and no other.
+    fn lone_pod() -> Node {
+        let setting = |name: &str| match name {
+            "MY_POD_IP" => Some("10.0.0.1".to_owned()),
+            "SERVICE_DNS_NAME" => Some("shop-gossip".to_owned()),
+            "READY_DNS_NAME" => Some("shop-ready".to_owned()),
+            _ => None,
+        };
+        let config = Config::new(setting).unwrap();
+        let node = Node::new(config.clone(), Secrets::load(&config).unwrap(), Default::default());
+
+        for name in [FIRST, SECOND] {
+            assert_eq!(look_up(&node, name, listing(), 0), "");
+        }
+        node.poll_readiness();
+        node
+    }
+
+    fn listing() -> Resolution<SocketAddr> {
+        Complete(vec![SocketAddr::from(([10, 0, 0, 1], 46747))])
+    }
+
+    /// Returns the list of problems after the look-up.
+    fn look_up(node: &Node, name: usize, answer: Resolution<SocketAddr>, at_s: u64) -> String {
+        node.members().record_look_up(name, answer, at_s * 1000);
+        problems(node).text()
+    }
+
+    #[test]
+    fn a_service_that_is_deleted_under_a_running_pod_is_a_problem() {
+        let node = lone_pod();
+        assert!(look_up(&node, FIRST, NotYet, 100).starts_with("# not_listed"));
+
+        let text = look_up(&node, FIRST, NotYet, 135);
+        assert!(text.starts_with("not_listed: DNS lists nobody under shop-gossip"), "{text}");
+        assert_eq!(look_up(&node, FIRST, listing(), 136), "");
+    }
+
+    #[test]
+    fn an_empty_second_service_is_mentioned_once_dns_has_caught_up_and_counts_after_five_minutes() {
+        let node = lone_pod();
+        assert_eq!(look_up(&node, SECOND, NotYet, 100), "");
+        assert_eq!(look_up(&node, SECOND, NotYet, 134), "");
+        assert!(look_up(&node, SECOND, NotYet, 399).starts_with("# none_ready"));
+
+        let text = look_up(&node, SECOND, NotYet, 400);
+        assert!(text.starts_with("none_ready: READY_DNS_NAME lists nobody under shop-ready"));
+        assert!(text.contains("missing or misspelt") && text.contains("application is ready"));
+        assert_eq!(look_up(&node, SECOND, listing(), 401), "");
+    }
+
+    #[test]
+    fn failing_look_ups_of_the_second_service_are_listed() {
+        let text = look_up(&lone_pod(), SECOND, Resolution::Unknown, 0);
+        assert!(text.starts_with("# dns_failing: look-ups of shop-ready fail"), "{text}");
     }
 }

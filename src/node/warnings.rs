@@ -5,6 +5,7 @@ use super::members::join_abridged;
 use crate::api::encoding::format_key_count;
 use crate::api::flags::boolean_meant_by;
 use crate::api::problems::ProblemKind;
+use crate::core::gossip::Cause;
 use crate::core::store::{Entry, key_hash};
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use crate::sys::logger::abridged;
@@ -184,6 +185,18 @@ impl DroppedKeys {
             );
         }
     }
+}
+
+/// What the log and the problem `keys_missing` say about a doubt.
+pub fn describe_doubt(cause: Cause) -> String {
+    let circumstance = match cause {
+        Cause::UnreachedPod => "by a timeout while another pod was listed but had not sent the map",
+        Cause::UnreadFiles => "while another pod could not read its SNAPSHOT_FILE",
+        Cause::MissedPod => "without the keys of a pod that was serving or has left since",
+        Cause::SilentDns => "by a timeout while DNS did not answer",
+        Cause::Inherited => "with the keys of a pod, or of a file, that may have lacked some",
+    };
+    format!("keys may be missing: this pod became ready {circumstance}")
 }
 
 pub fn warn_of_clock(peer: u32, offset_ms: i64) {

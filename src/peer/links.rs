@@ -152,6 +152,9 @@ impl Links {
     ) {
         let node = &*self.node;
         node.publish_readiness(orders.ready);
+        if orders.has_doubt_changed {
+            node.publish_doubt();
+        }
         node.is_resting.store(state.gossip.is_resting(), Relaxed);
         if state.gossip.holds_writes() {
             self.is_left_to_gossip.store(true, Relaxed);

@@ -11,8 +11,8 @@ use crate::support::{
 };
 use gossip_sidecar::disk::{self, CURRENT, SNAPSHOT_STEP_BYTES, SnapshotWriter};
 use gossip_sidecar::{
-    Bucket, Completeness, Identity, Limits, MAX_CLOCK_LEAD_MS, MAX_PENDING, Members, Recovery,
-    SHARDS, Store, Summary, Version,
+    Bucket, Claim, Completeness, Identity, Limits, MAX_CLOCK_LEAD_MS, MAX_PENDING, Members,
+    Recovery, SHARDS, Store, Summary, Version,
 };
 
 /// A node that has started from a snapshot.
@@ -306,7 +306,7 @@ fn a_peer_that_saw_only_a_part_of_the_file_does_not_vouch_for_the_rest() {
 
 #[test]
 fn only_an_established_peer_with_the_same_entries_ends_the_withholding() {
-    let starting = Identity { has_map: false, ..member() };
+    let starting = Identity { claim: Claim::Starting, ..member() };
     for (peer, withholds) in [(member(), false), (isolated_member(), true), (starting, true)] {
         let mut twin = store_with(2, &values("old", 3));
         let mut restored = restore(&save(&mut twin), 3);
@@ -403,7 +403,7 @@ fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minute
 
     for (uptime_ms, keys_sent) in [(60_000, 0), (64_000, 0), (65_000, 3)] {
         let identity = recovery.amend_identity(Identity { uptime_ms, ..member() });
-        let starting = Identity { has_map: false, ..isolated_member() };
+        let starting = Identity { claim: Claim::Starting, ..isolated_member() };
         let summary =
             exchange_as((&mut restored, identity), (&mut newcomer, starting), WALL_MS).initiator;
         members.record_exchange(Some(4), &summary, uptime_ms);

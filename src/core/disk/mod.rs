@@ -10,6 +10,7 @@ mod progress;
 mod snapshot;
 mod journal;
 mod history;
+mod mark;
 
 // Reading them, and keeping them up to date.
 mod file_pair;
@@ -21,6 +22,7 @@ pub use crate::core::store::SaveInterval;
 pub use backup::{BadJournal, read_records};
 pub use contents::Rejection;
 pub use journal::is_journal;
+pub use mark::{Mark, Worth};
 pub use restore::{FoundFiles, restore};
 pub use saver::{Notice, Occasion, SaveOutcome, Saver, SaverHost, VolumeLock};
 pub use snapshot::{SNAPSHOT_BUFFER_BYTES, SNAPSHOT_STEP_BYTES, SnapshotWriter, is_snapshot};

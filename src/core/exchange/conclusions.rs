@@ -8,7 +8,7 @@ use super::identity::{Identity, NewsSupport, Role};
 use super::summary::{Completeness, NewsAgreement, Summary};
 use super::turn::Gaps;
 use crate::core::store::{END_OF_TIME_MS, MAX_CLOCK_AGE_MS, NodeRevision, Store};
-use crate::core::wire::{Closing, Dialect};
+use crate::core::wire::{Claim, Closing, Dialect};
 
 /// The clocks at the hello.
 #[derive(Clone, Copy, Default)]
@@ -143,16 +143,19 @@ impl Conclusions<'_> {
     }
 
     fn conclude_whether_caught_up(&mut self, store: &mut Store) {
-        let has_all_of_ready_peer = !self.summary.peer_is_starting && !self.gaps.we_will_lack;
-
         // A node that purges or withholds entries is recovering from an isolation. Only a complete
         // exchange shows that no deleted keys are left in its store.
         let is_recovering = self.summary.purged > 0 || self.identity.withholds_up_to.is_some();
         let may_hold_deleted_keys = is_recovering && !self.summary.is_complete();
 
-        let has_caught_up = has_all_of_ready_peer && !may_hold_deleted_keys;
+        self.summary.has_all_of_peer = !self.gaps.we_will_lack && !may_hold_deleted_keys;
+
+        let has_caught_up = self.summary.has_all_of_peer && !self.summary.peer_is_starting;
         self.summary.has_caught_up = has_caught_up;
-        if has_caught_up {
+
+        // A group in doubt has no better copy, so a pod in doubt can show that we lack no record.
+        let is_doubted = matches!(self.summary.claim_of_peer(), Claim::Doubted { .. });
+        if has_caught_up || (is_doubted && self.summary.has_all_of_peer) {
             store.clear_full_flag(self.summary.peer_is_full);
         }
     }

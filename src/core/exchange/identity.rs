@@ -1,6 +1,8 @@
 //! What a node brings to an exchange besides its store.
 
 use crate::core::store::{Entry, NodeRevision, Store, Version};
+use crate::core::wire::Claim;
+use std::net::IpAddr;
 
 /// How this node presents itself in an exchange.
 #[derive(Clone, Debug, Default)]
@@ -25,11 +27,18 @@ pub struct Identity {
     /// ones are never taken for deleted.
     pub confirmed_up_to: Option<Version>,
     pub tombstone_ttl_ms: u64,
-    /// Whether the node has caught up with its cluster. If not, it says `starting`.
-    pub has_map: bool,
+    pub claim: Claim,
+    /// Whether the node only visits the group, and so holds nothing for its peers.
+    pub is_guest: bool,
+    pub news: NewsSupport,
+
+    // What only an initiator knows: see `Members::prepare_call`.
     /// A responder trusts nobody, whatever this says.
     pub trust: ResponderTrust,
-    pub news: NewsSupport,
+    /// Whether the responder had the map at our last call.
+    pub is_calling_map_holder: bool,
+    /// Pods that do not answer us. The responder is asked whether they have left.
+    pub silent_peers: Vec<IpAddr>,
 }
 
 impl Identity {
@@ -38,13 +47,22 @@ impl Identity {
         self.trust != ResponderTrust::Untrusted
     }
 
+    /// Whether the store has to stay empty, since a store that has changed cannot take up the files
+    /// any more. Only the whole map is worth that.
+    pub(super) fn keeps_room_for_files(&self) -> bool {
+        self.claim == Claim::Unread && !self.is_calling_map_holder
+    }
+
     /// Whether the entry is a value from before our isolation, which must not spread yet.
     ///
     /// A tombstone cannot bring a key back, so it is never withheld. A draining node withholds
-    /// nothing, since it may hold the last copy.
+    /// nothing, since it may hold the last copy. A guest holds the last copy only of what no peer
+    /// has confirmed.
     pub(super) fn withholds(&self, store: &Store, entry: &Entry) -> bool {
         let is_old = self.withholds_up_to.is_some_and(|limit| entry.version <= limit);
-        is_old && !entry.is_tombstone() && !store.is_draining()
+        let may_be_last_copy = !self.is_guest || Some(entry.version) > self.confirmed_up_to;
+        let must_hand_over = store.is_draining() && may_be_last_copy;
+        is_old && !entry.is_tombstone() && !must_hand_over
     }
 
     /// Whether a received record is newer than our entry, but must not be stored for now.
@@ -55,7 +73,7 @@ impl Identity {
         let is_too_early = self.withholds(store, record) && !is_sender_draining;
         // A store that is about to exit takes no more values from its peers.
         let is_too_late = store.is_closed_to_peers() && !record.is_tombstone();
-        if !is_too_early && !is_too_late {
+        if !is_too_early && !is_too_late && !self.keeps_room_for_files() {
             return false;
         }
 

@@ -125,10 +125,10 @@ impl Turn {
         &mut self.out
     }
 
-    pub fn say_full(&mut self, store: &Store) {
+    pub fn say_full(&mut self, room: u64) {
         if !self.has_said_full {
             self.has_said_full = true;
-            self.say(Message::Full(store.room()));
+            self.say(Message::Full(room));
         }
     }
 

@@ -10,7 +10,7 @@
 use super::member::BackOff;
 use std::collections::VecDeque;
 
-/// The most addresses in each list. The oldest makes room.
+/// The most acquaintances. The oldest makes room.
 const MAX_ADDRESSES: usize = 64;
 
 /// The most process ids. Each restart of a peer adds one, and the oldest makes room.
@@ -19,8 +19,6 @@ const MAX_PROCESSES: usize = 1024;
 /// All lists have the oldest first.
 pub(super) struct Acquaintances<P> {
     unlisted: Vec<Acquaintance<P>>,
-    /// The pods that have drained, each with the time until which DNS may list it again.
-    drained: Vec<(P, u64)>,
     /// The ids of the processes that this node has been in contact with.
     processes: VecDeque<(u32, Contact)>,
     lifetime_ms: u64,
@@ -45,8 +43,8 @@ struct Acquaintance<P> {
 /// Whether we call an address, or why we do not.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Standing {
-    /// To be called if DNS turns out to omit this pod or to list no usable peers, if Kubernetes
-    /// takes the pod for ready, or if this node drains.
+    /// To be called if DNS turns out to omit this pod or to list no usable peers, or if this node
+    /// drains.
     Candidate,
     Contacted,
     /// Our calls have failed. A call from the address makes it a candidate again.
@@ -64,7 +62,7 @@ enum Contact {
 // Unlisted pods.
 impl<P: Copy + Ord> Acquaintances<P> {
     pub fn new(lifetime_ms: u64) -> Self {
-        Self { unlisted: Vec::new(), drained: Vec::new(), processes: VecDeque::new(), lifetime_ms }
+        Self { unlisted: Vec::new(), processes: VecDeque::new(), lifetime_ms }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -108,9 +106,9 @@ impl<P: Copy + Ord> Acquaintances<P> {
         }
     }
 
-    pub fn contact_candidates(&mut self, is_needed: impl Fn(P) -> bool) {
+    pub fn contact_candidates(&mut self) {
         for acquaintance in &mut self.unlisted {
-            if acquaintance.standing == Standing::Candidate && is_needed(acquaintance.address) {
+            if acquaintance.standing == Standing::Candidate {
                 acquaintance.standing = Standing::Contacted;
             }
         }
@@ -118,6 +116,13 @@ impl<P: Copy + Ord> Acquaintances<P> {
 
     pub fn drop_forgotten(&mut self, now_ms: u64) {
         self.unlisted.retain(|acquaintance| now_ms < acquaintance.forgotten_ms);
+    }
+
+    /// The addresses that we have called and given up.
+    pub fn silent(&self, now_ms: u64) -> impl Iterator<Item = P> + '_ {
+        self.unexpired(now_ms)
+            .filter(|acquaintance| acquaintance.back_off.has_begun())
+            .map(|acquaintance| acquaintance.address)
     }
 
     /// The addresses to treat as peers.
@@ -172,26 +177,6 @@ impl<P: Copy + Ord> Acquaintances<P> {
             expires_ms,
             forgotten_ms: expires_ms,
         });
-    }
-}
-
-// Pods that have drained. Each DNS server has its own cache, so such a pod can return to the table
-// with an old answer. It must not then pass for a pod that is out of reach.
-impl<P: Copy + Ord> Acquaintances<P> {
-    pub fn note_whether_draining(&mut self, address: P, is_draining: bool, now_ms: u64) {
-        self.drained.retain(|&(other, _)| other != address);
-        if !is_draining {
-            return;
-        }
-
-        if self.drained.len() == MAX_ADDRESSES {
-            self.drained.remove(0);
-        }
-        self.drained.push((address, now_ms + self.lifetime_ms));
-    }
-
-    pub fn has_drained(&self, address: P, now_ms: u64) -> bool {
-        self.drained.iter().any(|&(other, until_ms)| other == address && now_ms < until_ms)
     }
 }
 

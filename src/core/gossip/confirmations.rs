@@ -48,9 +48,10 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
             return is_list_known && discovery.lists_us();
         }
 
-        // A pod that reaches nobody cannot tell whether the others are dead or it is cut off.
+        // A pod that reaches nobody cannot tell whether the others are dead or it is cut off, unless
+        // they have said that they were leaving.
         let has_holder = members.all().iter().any(|member| self.include(member));
-        is_list_known && has_holder
+        is_list_known && (has_holder || members.have_all_left(now_ms))
     }
 
     /// How many other nodes count as holders, if `wanted` are needed.
@@ -75,7 +76,7 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
         members
             .filter(|member| !self.include(member) || self.members.needs_probe(member))
             .filter(move |member| match wanted {
-                ReplicaCount::Ready => self.may_be_serving(member, now_ms),
+                ReplicaCount::Ready => self.counts_as_ready(member, now_ms),
                 // An unlisted member is waited for only while it responds.
                 _ => member.is_listed || member.staying_process().is_some(),
             })
@@ -118,24 +119,20 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
         member.staying_process().is_some_and(|process| process.filled_revision >= self.revision)
     }
 
-    /// Whether the member answers, or else may be serving its application out of our reach.
-    fn may_be_serving(&self, member: &Member<P>, now_ms: u64) -> bool {
-        if member.is_draining() {
-            return false;
-        }
+    /// Whether `replicas=ready` waits for the member: it answers, or else may be serving.
+    fn counts_as_ready(&self, member: &Member<P>, now_ms: u64) -> bool {
+        let members = self.members;
         if !member.is_silent() {
-            return true;
+            return !member.is_draining();
         }
 
-        // Without `READY_DNS_NAME`, or without a current answer, every listed member may be serving.
-        let discovery = &self.members.discovery;
-        let is_listed_as_ready = discovery.lists_as_ready(member.address);
-        let is_known_not_to_serve = discovery.is_ready_list_current(now_ms) && !is_listed_as_ready;
+        // After a roll-out, a cache lists pods that had left before this one could meet them. Peers
+        // vouch for that, but older releases do not, so among those it has to be assumed.
+        let is_group_mixed = members.departures.mixed_ago_ms(now_ms).is_some();
+        let is_assumed_to_have_left =
+            is_group_mixed && member.process.is_none() && self.may_ready_list_predate_us(now_ms);
 
-        // After a roll-out, a cache lists pods that had left before this one could meet them.
-        let may_have_left = member.process.is_none() && self.may_ready_list_predate_us(now_ms);
-        let is_vouched_for = member.is_listed || is_listed_as_ready;
-        is_vouched_for && !may_have_left && !is_known_not_to_serve
+        members.may_be_serving(member, now_ms) && !is_assumed_to_have_left
     }
 
     /// Whether the list of serving pods may be from before this node joined the group.

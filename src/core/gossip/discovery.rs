@@ -1,8 +1,8 @@
 //! What DNS says about the pods, and when to ask again.
 //!
 //! The names in `SERVICE_DNS_NAME` list every pod, dead or alive. Those in `READY_DNS_NAME`, the
-//! *ready names*, list the pods that Kubernetes takes for serving. They add no peers, and are looked
-//! up only while somebody waits for the peers.
+//! *ready names*, list the pods that Kubernetes takes for serving. All names are looked up alike,
+//! since a cache that serves expired answers refreshes only what it is asked for.
 //!
 //! Only a complete answer removes an address that works. An answer that is truncated or empty adds
 //! to the earlier ones.
@@ -22,9 +22,6 @@ const OVERDUE_MS: u64 = 500;
 
 /// The first pause between look-ups while DNS does not list us yet. It grows with the uptime.
 const FIRST_PAUSE_MS: u64 = 200;
-
-/// The pause after a look-up of a ready name, unless somebody waits.
-const UNNEEDED_PAUSE_MS: u64 = 24 * 3_600_000;
 
 /// How long DNS is assumed to cache an answer, or "no such name", unless `DNS_CACHE_TIME` is set.
 const USUAL_CACHE_MS: u64 = 30_000;
@@ -130,12 +127,10 @@ impl<P: Copy + Ord> Discovery<P> {
         now_ms: u64,
     ) -> bool {
         if let Some(index) = index.checked_sub(self.names.len()) {
-            let name = &mut self.ready_names[index];
-            name.due_ms = now_ms + UNNEEDED_PAUSE_MS;
-
-            // An empty answer is as good as any: it says that no pod is ready.
-            let answer = name.note_look_up(resolution, now_ms);
-            return answer.is_some_and(|answer| name.replace_answer(answer));
+            let has_changed = self.ready_names[index].replace_answer(resolution, now_ms);
+            self.ready_names[index].due_ms =
+                now_ms + self.pause_ms(&self.ready_names[index], now_ms);
+            return has_changed;
         }
 
         let answer = self.names[index].note_look_up(resolution, now_ms);
@@ -174,8 +169,11 @@ impl<P: Copy + Ord> Discovery<P> {
         let awaits_own_record = self.omits_us() && now_ms < self.unlisted_since_ms + self.lag_ms();
         // After a hurry, a cache may go on hiding the change that caused it.
         let is_hurry_long_over = now_ms >= self.hurry_until_ms + self.lag_ms();
-        let is_settled =
-            self.lists_us() && name.coverage == Some(Coverage::Complete) && is_hurry_long_over;
+        let is_complete = |name: &ServiceName<P>| name.coverage == Some(Coverage::Complete);
+        let is_settled = self.lists_us()
+            && is_complete(name)
+            && self.names.iter().all(is_complete)
+            && is_hurry_long_over;
 
         let usual_ms = if awaits_own_record || now_ms < self.hurry_until_ms {
             self.hurried_pause_ms()
@@ -211,17 +209,7 @@ impl<P: Copy + Ord> Discovery<P> {
         self.hurry_until_ms = self.hurry_until_ms.max(now_ms);
 
         let pause_ms = self.hurried_pause_ms();
-        for name in &mut self.names {
-            self.is_rescheduled |= name.bring_forward(pause_ms, now_ms);
-        }
-    }
-
-    /// Looks up all names once, the ready names too, as soon as the rate limit allows.
-    pub(super) fn hurry_all(&mut self, now_ms: u64) {
-        self.hurry_once(now_ms);
-
-        let pause_ms = self.hurried_pause_ms();
-        for name in &mut self.ready_names {
+        for name in self.names.iter_mut().chain(&mut self.ready_names) {
             self.is_rescheduled |= name.bring_forward(pause_ms, now_ms);
         }
     }
@@ -276,6 +264,11 @@ impl<P: Copy + Ord> Discovery<P> {
 
     fn any_answer_is(&self, coverage: Coverage) -> bool {
         self.names.iter().any(|name| name.coverage == Some(coverage))
+    }
+
+    /// For how long look-ups have shown that no name lists any pod, if that is so.
+    pub fn lists_nobody_for_ms(&self) -> Option<u64> {
+        empty_for_ms(&self.names, 0)
     }
 
     /// Since when the look-ups of the name with this index have had no result.
@@ -382,6 +375,19 @@ impl<P: Copy + Ord> Discovery<P> {
         self.ready_names.iter().any(ServiceName::is_silent)
     }
 
+    /// Whether a ready name's first look-up has yet to end.
+    pub(super) fn awaits_ready_name(&self) -> bool {
+        self.ready_names
+            .iter()
+            .any(|name| name.coverage.is_none() && name.failing_since_ms.is_none())
+    }
+
+    /// For how long look-ups have shown that no ready name lists any pod, if that is so. Time before
+    /// `since_ms` does not count.
+    pub(super) fn lists_none_ready_for_ms(&self, since_ms: u64) -> Option<u64> {
+        empty_for_ms(&self.ready_names, since_ms)
+    }
+
     /// Whether there are ready names, and each has just been answered in full.
     pub(super) fn is_ready_list_current(&self, now_ms: u64) -> bool {
         let is_current = |name: &ServiceName<P>| {
@@ -391,6 +397,19 @@ impl<P: Copy + Ord> Discovery<P> {
         };
         self.has_ready_names() && self.ready_names.iter().all(is_current)
     }
+}
+
+/// For how long after `since_ms` all of these names have had empty answers; `None` if one has not.
+///
+/// The time ends at the latest look-up. A cached absence must not count beyond its last sighting.
+fn empty_for_ms<P>(names: &[ServiceName<P>], since_ms: u64) -> Option<u64> {
+    let durations = names.iter().map(|name| {
+        let empty_since_ms = name.empty_since_ms?.max(since_ms);
+        Some(name.looked_up_ms.saturating_sub(empty_since_ms))
+    });
+
+    // `None` is less than any duration.
+    durations.min().flatten()
 }
 
 /// What is known about one name.
@@ -404,6 +423,8 @@ struct ServiceName<P> {
     should_list_us: bool,
     /// Since when the look-ups have had no result.
     failing_since_ms: Option<u64>,
+    /// Since when the look-ups have found no such name, or no address.
+    empty_since_ms: Option<u64>,
     /// When the last look-up ended.
     looked_up_ms: u64,
     /// When the next look-up is due.
@@ -447,6 +468,7 @@ impl<P: Copy + Ord> ServiceName<P> {
             coverage: None,
             should_list_us: false,
             failing_since_ms: None,
+            empty_since_ms: None,
             looked_up_ms: 0,
             due_ms: 0,
         }
@@ -459,6 +481,13 @@ impl<P: Copy + Ord> ServiceName<P> {
         self.failing_since_ms = match answer {
             Some(_) => None,
             None => self.failing_since_ms.or(Some(now_ms)),
+        };
+        self.empty_since_ms = match &answer {
+            Some(answer) if answer.coverage == Coverage::Empty => {
+                self.empty_since_ms.or(Some(now_ms))
+            }
+            Some(_) => None,
+            None => self.empty_since_ms,
         };
         answer
     }
@@ -476,10 +505,14 @@ impl<P: Copy + Ord> ServiceName<P> {
         is_sooner
     }
 
-    /// Takes an answer in the place of all earlier ones, and returns whether it differs.
-    fn replace_answer(&mut self, answer: Answer<P>) -> bool {
+    /// Takes an answer in the place of all earlier ones, even an empty one: it says that no pod is
+    /// ready. Returns whether anything has changed that a starting node may be waiting for.
+    fn replace_answer(&mut self, resolution: Resolution<P>, now_ms: u64) -> bool {
+        let was_failing = self.failing_since_ms.is_some();
+        let Some(answer) = self.note_look_up(resolution, now_ms) else { return !was_failing };
+
         let is_first = self.coverage.replace(answer.coverage).is_none();
-        self.update_addresses(answer, |_| true) || is_first
+        self.update_addresses(answer, |_| true) || is_first || was_failing
     }
 
     /// Takes the addresses of an answer, and returns whether they have changed. If the answer is

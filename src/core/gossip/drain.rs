@@ -19,6 +19,8 @@ pub struct Drain {
     timeout_ms: u64,
     /// The revision that the store had to hand over when the drain began.
     initial_revision: u64,
+    /// How long the node may go on saying that it is leaving.
+    farewell_ms: u64,
 }
 
 /// Why a process exits.
@@ -46,7 +48,10 @@ impl Drain {
         members.drain();
         lifecycle.begin_drain();
 
-        Self { began_ms: uptime_ms, timeout_ms, initial_revision: store.hand_over_revision() }
+        // No peer counts on a guest, so none has to hear that it leaves.
+        let farewell_ms = if lifecycle.is_guest() { 0 } else { FAREWELL_MS.min(timeout_ms / 2) };
+        let initial_revision = store.hand_over_revision();
+        Self { began_ms: uptime_ms, timeout_ms, initial_revision, farewell_ms }
     }
 
     /// Returns the reason to exit now, if there is one. In that case it also closes the store to
@@ -89,7 +94,7 @@ impl Drain {
             && store.live() > 0
             && elapsed_ms < SUCCESSOR_WAIT_MS.min(self.timeout_ms);
 
-        let has_time_for_farewell = elapsed_ms < FAREWELL_MS.min(self.timeout_ms / 2);
+        let has_time_for_farewell = elapsed_ms < self.farewell_ms;
         if has_time_for_farewell && !know_of_our_drain(members) {
             None
         } else if revision == 0 {

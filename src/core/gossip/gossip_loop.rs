@@ -90,6 +90,8 @@ pub struct Orders<P> {
     pub calls: Vec<Call<P>>,
     /// Set if the node has just become ready.
     pub ready: Option<Ready>,
+    /// Whether the node has begun or ceased to say that keys may be missing.
+    pub has_doubt_changed: bool,
     pub have_members_changed: bool,
     /// Whether a look-up was brought forward, so that the resolvers must be woken.
     pub are_look_ups_due: bool,
@@ -288,7 +290,14 @@ impl<P: Address> GossipLoop<P> {
         }
         orders.have_members_changed = self.scheduler.follow_members(members, outbox, now_ms);
 
+        let had_doubt = lifecycle.doubt().is_some();
         orders.ready = lifecycle.poll_readiness(members, now_ms);
+        orders.has_doubt_changed = lifecycle.doubt().is_some() != had_doubt;
+
+        // Only our own calls bring the evidence that ends a doubt.
+        if lifecycle.doubt().is_some() {
+            self.scheduler.end_rest(now_ms);
+        }
         if members.seems_alone() {
             recovery.note_alone();
         }
@@ -356,6 +365,7 @@ impl<P> Orders<P> {
         Self {
             calls: Vec::new(),
             ready: None,
+            has_doubt_changed: false,
             have_members_changed: false,
             are_look_ups_due: false,
             needs_news_event: false,

@@ -3,6 +3,7 @@
 
 use crate::core::exchange::{NewsAgreement, Summary};
 use crate::core::store::KnownToHave;
+use crate::core::wire::Claim;
 
 /// An address counts as dead after this many failures in a row.
 const DEAD_AFTER_FAILURES: u32 = 3;
@@ -39,10 +40,12 @@ pub struct Member<P> {
     health: Health,
     /// When the peer and this node last refused each other, unless a call has succeeded since.
     pub refused_at_ms: Option<u64>,
+    /// Whether the peer has closed a connection without a reply, unless a call has succeeded since.
+    pub(super) has_hung_up: bool,
     /// The process that last responded at the address.
     pub process: Option<Box<Process>>,
-    /// Whether the last pod that was heard of at the address is draining. That matters while no call
-    /// of ours has reached a process there.
+    /// Whether the last pod that was heard of at the address is draining. That matters while our
+    /// calls reach no process there.
     pub(super) is_said_to_drain: bool,
     pub(super) balancing: Balancing,
 
@@ -122,6 +125,7 @@ impl<P> Member<P> {
             added_ms: now_ms,
             health: Health::Untried,
             refused_at_ms: None,
+            has_hung_up: false,
             process: None,
             is_said_to_drain: false,
             balancing: Balancing::default(),
@@ -139,6 +143,7 @@ impl<P> Member<P> {
     pub(super) fn record_success(&mut self, response: u64, summary: &Summary) {
         self.health = Health::Responsive { response };
         self.refused_at_ms = None;
+        self.has_hung_up = false;
         self.back_off.reset();
         self.asked.revision = self.asked.revision.max(summary.revision);
 
@@ -234,7 +239,10 @@ impl<P> Member<P> {
     }
 
     pub(super) fn is_draining(&self) -> bool {
-        self.process.as_ref().map_or(self.is_said_to_drain, |process| process.is_draining)
+        match &self.process {
+            Some(process) => process.is_draining || (self.is_said_to_drain && self.is_failing()),
+            None => self.is_said_to_drain,
+        }
     }
 
     /// Whether the member fails to respond, or is about to exit.
@@ -242,9 +250,30 @@ impl<P> Member<P> {
         self.is_failing() || self.is_draining()
     }
 
-    /// Whether the member responds, and has said that it has no map that we lack.
-    pub(super) fn is_starting(&self) -> bool {
-        self.is_responsive() && self.process.as_ref().is_some_and(|process| process.is_starting)
+    /// The member's process, if our last successful call brought us all that the process had.
+    pub(super) fn fetched_process(&self) -> Option<&Process> {
+        self.process.as_deref().filter(|process| process.has_given_all)
+    }
+
+    /// Whether the member responds, and has nothing that we lack.
+    pub(super) fn is_compared(&self) -> bool {
+        self.is_responsive() && self.fetched_process().is_some()
+    }
+
+    /// Whether the member's keys are lost to this node if the member goes now. A pod that has
+    /// drained without ever answering us has handed its keys to others.
+    pub(super) fn is_missed(&self) -> bool {
+        let may_have_keys = match &self.process {
+            Some(process) => !process.has_given_all,
+            None => !self.is_said_to_drain,
+        };
+        may_have_keys && self.is_failing()
+    }
+
+    /// Whether our last call has found nobody at the address. A peer that hangs up is there, and may
+    /// be refusing this node without words.
+    pub(super) fn seems_absent(&self) -> bool {
+        self.is_failing() && !self.has_hung_up
     }
 
     /// The member's process, if it responds and is not draining.
@@ -266,8 +295,6 @@ impl<P> Member<P> {
 #[derive(Clone, Default)]
 pub struct Process {
     pub(super) node: u32,
-    /// When the process first responded.
-    pub(super) met_ms: u64,
     /// How long our last successful call took.
     last_call_ms: Option<u64>,
     /// When the last exchange ended.
@@ -276,14 +303,14 @@ pub struct Process {
     pub agreed: bool,
     /// How far its clock is ahead of ours, once a prompt response has shown that.
     pub clock_offset_ms: Option<i64>,
-    /// Whether the process started before ours, once that is known.
-    pub(super) is_older: Option<bool>,
-    /// Whether a call has brought us everything that the process had as a ready node.
-    pub(super) has_given_map: bool,
+    pub(super) release: Release,
+    /// When the process last responded, and what it claimed then.
+    pub(super) responded_ms: u64,
+    pub(super) claim: Claim,
+    /// Whether that call brought us everything that the process had.
+    has_given_all: bool,
     /// Whether we have told the process that we are draining.
     pub(super) knows_of_our_drain: bool,
-    /// Whether our last call was a complete exchange and found the process starting.
-    pub(super) is_starting: bool,
     /// A drain is never cancelled, so this is never reset.
     pub(super) is_draining: bool,
     /// The process has confirmed that it holds everything up to this revision.
@@ -298,9 +325,23 @@ pub struct Process {
     agreed_revision: u64,
 }
 
+/// Whether a process tells what its map is worth, and which pods have left.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(super) enum Release {
+    /// The second exchange on a connection tells, at the latest.
+    #[default]
+    Unknown,
+    Current,
+    /// A release up to 0.4.0. Such a process claims the map even if it has only met pods in doubt,
+    /// so it matters whether it has started before ours.
+    Earlier {
+        is_older: bool,
+    },
+}
+
 impl Process {
-    pub(super) fn new(node: u32, now_ms: u64) -> Self {
-        Self { node, met_ms: now_ms, ..Self::default() }
+    pub(super) fn new(node: u32) -> Self {
+        Self { node, ..Self::default() }
     }
 
     /// Records what any exchange shows, whoever opened it.
@@ -320,16 +361,18 @@ impl Process {
     }
 
     /// Records what only an exchange that we opened can show.
-    pub(super) fn record_response(&mut self, summary: &Summary) {
-        self.is_starting = summary.is_complete() && summary.peer_is_starting;
-        self.has_given_map |= summary.has_caught_up;
+    pub(super) fn record_response(&mut self, summary: &Summary, now_ms: u64) {
+        self.responded_ms = now_ms;
+        self.claim = summary.claim_of_peer();
+        self.has_given_all = summary.has_all_of_peer;
         self.knows_of_our_drain |= summary.has_said_draining;
 
-        if let Some(uptime_ms) = summary.peer_uptime_ms {
-            self.is_older = Some(uptime_ms > summary.began_at_uptime_ms);
-        } else if summary.news != NewsAgreement::Undecided {
-            // Only an older release leaves its uptime out, and that is what a roll-out replaces.
-            self.is_older.get_or_insert(true);
+        if summary.peer_claim.is_some() {
+            self.release = Release::Current;
+        } else if self.release == Release::Unknown && summary.news != NewsAgreement::Undecided {
+            // Releases before 0.4.0 leave their uptime out, and are what a roll-out replaces.
+            let is_older = summary.peer_uptime_ms.is_none_or(|ms| ms > summary.began_at_uptime_ms);
+            self.release = Release::Earlier { is_older };
         }
 
         if summary.is_confirmed_by_peer {

@@ -10,11 +10,14 @@
 mod discovery;
 mod member;
 mod acquaintances;
+mod departures;
 mod members;
+mod hearsay;
 mod confirmations;
 mod transitions;
 
 // The life of this node.
+mod doubt;
 mod lifecycle;
 mod recovery;
 mod drain;
@@ -29,12 +32,14 @@ mod calls;
 pub use calls::{MAX_OPENED, TokenBucket};
 pub use confirmations::{Holders, ReplicaCount};
 pub use discovery::{Discovery, Environment, NameKind, Resolution};
+pub use doubt::{Cause, MAX_DOUBT_MS};
 pub use drain::{Drain, Exit};
 pub use events::{Event, Outcome, record_exchange};
 pub use gossip_loop::{
     Batching, Call, GossipHost, GossipLoop, GossipState, LinkClosed, LinkStatus, Orders,
 };
-pub use lifecycle::{Doubt, Lifecycle, Loaded, Ready, ReadyTimeout};
+pub use hearsay::{answer_about_peers, prepare_call, record_hearsay};
+pub use lifecycle::{Lifecycle, Loaded, Ready, ReadyTimeout};
 pub use member::{Failure, Member, Process, SETTLED_MS};
 pub use members::Members;
 pub use recovery::{MAX_FORMER_IDS, Recovery};

@@ -8,7 +8,7 @@
 //!
 //! Levels follow from two addresses alone, so nodes need not have the same list of peers.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// Up to this many peers, a writer sends its news to each of them directly.
 pub const MAX_DIRECT_PEERS: usize = 16;
@@ -71,6 +71,12 @@ pub fn connections_to_keep(peers: usize) -> usize {
 
 /// Where a peer is reached.
 pub trait Address: Copy + Ord {
+    /// The part of the address by which peers name a pod to each other.
+    fn ip(&self) -> IpAddr;
+
+    /// The address with this IP address, and the same port.
+    fn with_ip(&self, ip: IpAddr) -> Self;
+
     /// The bits in which two addresses differ: those of the IP address, and those of the port.
     fn difference(&self, other: &Self) -> (u128, u16);
 
@@ -84,6 +90,14 @@ pub trait Address: Copy + Ord {
 }
 
 impl Address for SocketAddr {
+    fn ip(&self) -> IpAddr {
+        SocketAddr::ip(self)
+    }
+
+    fn with_ip(&self, ip: IpAddr) -> Self {
+        Self::new(ip, self.port())
+    }
+
     fn difference(&self, other: &Self) -> (u128, u16) {
         let bits = |address: &Self| match address.ip() {
             IpAddr::V4(ip) => ip.to_ipv6_mapped().to_bits(),
@@ -95,6 +109,17 @@ impl Address for SocketAddr {
 
 /// For simulated nodes.
 impl Address for u32 {
+    fn ip(&self) -> IpAddr {
+        Ipv4Addr::from_bits(*self).into()
+    }
+
+    fn with_ip(&self, ip: IpAddr) -> Self {
+        match ip {
+            IpAddr::V4(ip) => ip.to_bits(),
+            IpAddr::V6(ip) => ip.to_bits() as u32,
+        }
+    }
+
     fn difference(&self, other: &Self) -> (u128, u16) {
         ((self ^ other).into(), 0)
     }

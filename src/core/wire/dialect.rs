@@ -10,6 +10,7 @@
 //! | an empty `seen`, then `keeps` | the next record deletes an ephemeral value with this expiry |
 //! | two `at` lines | the first is a receipt; older releases heed only the last |
 //! | two `cut` lines | the isolated sender asks how far we have seen all processes, not only one |
+//! | two `starting` lines | the initiator skips optional lines, so `?map` need not wait for version 2 |
 //!
 //! A [`Dialect`] translates between these forms and what they mean, in both directions.
 
@@ -39,6 +40,8 @@ pub struct Dialect {
     /// Whether the peer has sent a record with `?expired`. A responder answers that with `?legacy`.
     has_heard_expired: bool,
     cuts_heard: u8,
+    /// How often the initiator has said `starting`.
+    initiator_startings: u8,
 
     // The lines that precede the responder's `done`.
     tombstone_ttl_ms: Option<u64>,
@@ -110,6 +113,25 @@ impl Dialect {
         self.version >= VERSION_WITH_EXTENSIONS
     }
 
+    /// Whether this exchange can carry `?map`. A new pod needs that line in its very first exchange,
+    /// and a connection may never get a second one.
+    fn carries_claim(&self) -> bool {
+        self.has_extensions() || self.initiator_startings > 1
+    }
+
+    /// Appends the initiator's `starting`, in a form that lets the responder answer with `?map`.
+    pub fn write_initiator_starting(&mut self, out: &mut Vec<u8>) {
+        self.initiator_startings = if self.has_extensions() { 1 } else { 2 };
+        for _ in 0..self.initiator_startings {
+            Message::Starting.write(out);
+        }
+    }
+
+    /// Counts a `starting` line that the responder has heard.
+    pub fn note_initiator_starting(&mut self) {
+        self.initiator_startings = self.initiator_startings.saturating_add(1);
+    }
+
     /// Takes the peer's next message after the hello.
     pub fn hear(&mut self, message: Message) -> Heard {
         let mark = self.ephemeral_mark.take();
@@ -127,6 +149,9 @@ impl Dialect {
             Message::Keeps(ms) => self.hear_keeps(ms, mark),
             Message::At(revision) => self.earlier_at = self.last_at.replace(revision),
 
+            claim @ Message::Extension(Extension::Map(_)) if self.carries_claim() => {
+                return Heard::Plain(claim);
+            }
             // A later release may say more as soon as it has announced its version.
             Message::Extension(Extension::Unknown(_)) if self.is_upgrading() => {}
             Message::Extension(_) if !self.has_extensions() => return Heard::Invalid,
@@ -220,8 +245,12 @@ impl Dialect {
 
     /// Appends those of the optional lines that this exchange can carry.
     pub fn write_extensions(&self, out: &mut Vec<u8>, extensions: Vec<Extension>) {
-        if self.has_extensions() {
-            for extension in extensions {
+        for extension in extensions {
+            let is_carried = match extension {
+                Extension::Map(_) => self.carries_claim(),
+                _ => self.has_extensions(),
+            };
+            if is_carried {
                 Message::Extension(extension).write(out);
             }
         }

@@ -4,8 +4,12 @@
 //! below, and is then said and heard in [`Exchange`](crate::core::exchange::Exchange).
 //! [`Dialect`](super::Dialect) keeps it from peers that would refuse it.
 
-use super::words::Words;
+use super::words::{Words, parse_address};
 use std::fmt;
+use std::net::IpAddr;
+
+/// The most addresses in a `?silent` line.
+pub const MAX_SILENT_ADDRESSES: usize = 16;
 
 /// A line that begins with `?`, other than the attributes of a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -20,8 +24,30 @@ pub enum Extension {
     /// `?legacy UNTIL`: the responder understands `?expired`, but ignores that attribute until the
     /// Unix millisecond UNTIL, because one of its peers runs an older release.
     Legacy(u64),
+    /// `?map CLAIM`: what the responder's copy of the map is worth.
+    Map(Claim),
+    /// `?silent ADDRESS …`: these pods do not answer the initiator. It asks whether they have left.
+    Silent(Vec<IpAddr>),
+    /// `?left ADDRESS MS`: the pod at this address was draining so many milliseconds ago.
+    Left { address: IpAddr, ago_ms: u64 },
+    /// `?mixed MS`: the group had a pod of a release without `?left` so many milliseconds ago.
+    Mixed { ago_ms: u64 },
     /// A whole line that this node does not know.
     Unknown(Box<str>),
+}
+
+/// What a node says of its copy of the map. With any claim but `Whole` it also says `starting`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Claim {
+    /// `starting`: the node knows of no map but what it holds.
+    #[default]
+    Starting,
+    /// `unread`: the node cannot read its volume yet, and the map may be there.
+    Unread,
+    /// `doubted MS`: the node may lack keys, and will say so for this much longer.
+    Doubted { left_ms: u64 },
+    /// `whole`: the node has the map.
+    Whole,
 }
 
 impl Extension {
@@ -33,9 +59,32 @@ impl Extension {
             "?name" => (words.name().map(Self::Name), "?name NAME"),
             "?uptime" => (words.number().map(Self::Uptime), "?uptime MS"),
             "?legacy" => (words.number().map(Self::Legacy), "?legacy UNTIL"),
+            "?map" => (parse_claim(words).map(Self::Map), "?map CLAIM"),
+            "?silent" => {
+                let addresses = words.remaining(MAX_SILENT_ADDRESSES, parse_address);
+                (addresses.map(Self::Silent), "?silent ADDRESS …")
+            }
+            "?left" => (parse_left(words), "?left ADDRESS MS"),
+            "?mixed" => (words.number().map(|ago_ms| Self::Mixed { ago_ms }), "?mixed MS"),
             _ => return None,
         })
     }
+}
+
+fn parse_claim(words: &mut Words<'_>) -> Option<Claim> {
+    match words.text()? {
+        "starting" => Some(Claim::Starting),
+        "unread" => Some(Claim::Unread),
+        "doubted" => Some(Claim::Doubted { left_ms: words.number()? }),
+        "whole" => Some(Claim::Whole),
+        _ => None,
+    }
+}
+
+fn parse_left(words: &mut Words<'_>) -> Option<Extension> {
+    let address = parse_address(words.text()?)?;
+    let ago_ms = words.number()?;
+    Some(Extension::Left { address, ago_ms })
 }
 
 /// The line without its line feed.
@@ -46,6 +95,16 @@ impl fmt::Display for Extension {
             Self::Name(name) => write!(f, "?name {name}"),
             Self::Uptime(ms) => write!(f, "?uptime {ms}"),
             Self::Legacy(until_ms) => write!(f, "?legacy {until_ms}"),
+            Self::Map(Claim::Starting) => f.write_str("?map starting"),
+            Self::Map(Claim::Unread) => f.write_str("?map unread"),
+            Self::Map(Claim::Doubted { left_ms }) => write!(f, "?map doubted {left_ms}"),
+            Self::Map(Claim::Whole) => f.write_str("?map whole"),
+            Self::Silent(addresses) => {
+                f.write_str("?silent")?;
+                addresses.iter().try_for_each(|address| write!(f, " {address}"))
+            }
+            Self::Left { address, ago_ms } => write!(f, "?left {address} {ago_ms}"),
+            Self::Mixed { ago_ms } => write!(f, "?mixed {ago_ms}"),
             Self::Unknown(line) => f.write_str(line),
         }
     }

@@ -1,7 +1,7 @@
 //! What a responder can tell from the raw bytes of a caller's first turn, before it parses them.
 //!
 //! In every wire version the turn begins with `hello VERSION CLUSTER`, followed by the line
-//! `starting` if the caller is not ready. An empty line ends it.
+//! `starting` if the caller lacks the map. An empty line ends it.
 
 /// Whether the turn only introduces the caller, and has nothing that the responder would act on.
 pub fn is_safe_to_replay(turn: &[u8]) -> bool {
@@ -19,7 +19,7 @@ fn only_describes_caller(line: &[u8]) -> bool {
     }
 }
 
-/// Whether the caller is a ready node of this cluster, and so may have entries that we lack.
+/// Whether the caller is a node of this cluster that has the map.
 pub fn is_from_ready_member(turn: &[u8], cluster: &str) -> bool {
     let mut lines = turn.split(|&byte| byte == b'\n');
     let Some(hello) = lines.next() else { return false };

@@ -35,9 +35,9 @@ const MAX_STEP_MESSAGES: usize = 32;
 pub enum Message {
     /// `hello VERSION CLUSTER NODE CLOCK COUNT ROOT`: opens the initiator's first turn.
     Hello(Hello),
-    /// `starting`: the sender is not ready, so it may lack most of the map.
+    /// `starting`: the sender does not have the map, or is not sure of that.
     Starting,
-    /// `draining`: the sender is about to exit, so it does not count as a replica.
+    /// `draining`: the sender is about to exit, or is a guest. It does not count as a replica.
     Draining,
     /// `full ROOM`: the sender has refused a record for lack of room, and has ROOM bytes left.
     Full(u64),

@@ -4,6 +4,7 @@
 //! leading zero or upper-case hex digits.
 
 use crate::core::store::{Bucket, END_OF_TIME_MS, Version, parse_hex};
+use std::net::IpAddr;
 
 /// The longest cluster name.
 pub const MAX_CLUSTER_BYTES: usize = 63;
@@ -130,6 +131,12 @@ pub(super) fn parse_decimal(word: &[u8]) -> Option<u64> {
         number = number.checked_mul(10)?.checked_add(digit.into())?;
     }
     Some(number)
+}
+
+pub(super) fn parse_address(word: &str) -> Option<IpAddr> {
+    let address: IpAddr = word.parse().ok()?;
+    let is_canonical = address.to_string() == word;
+    is_canonical.then_some(address)
 }
 
 pub(super) fn parse_node(word: &[u8]) -> Option<u32> {

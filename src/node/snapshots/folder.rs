@@ -4,7 +4,6 @@
 //! name `.lock` stands for `/data/map.lock`, and the empty name for the snapshot itself.
 
 use crate::core::disk::{FileId, Volume, VolumeLock, WrittenFile};
-use crate::core::gossip::Loaded;
 use crate::sys::clock;
 use crate::sys::threads::spawn;
 use rustix::fs::{CWD, FlockOperation, RenameFlags, flock, renameat_with, statvfs};
@@ -20,7 +19,6 @@ use std::time::Duration;
 const MAX_LINKS: usize = 40;
 
 const LOCK_FILE: &str = ".lock";
-const UNREADY_FILE: &str = ".unready";
 const TEST_FILE: &str = ".tmp-probe";
 
 /// The free space that is assumed if it is unknown: huge, but sums with it do not overflow.
@@ -266,47 +264,5 @@ impl FileLock {
 
     pub fn state(&self) -> VolumeLock {
         if self.locked.get().is_some() { VolumeLock::Ours } else { VolumeLock::Theirs }
-    }
-}
-
-/// The empty file that says that the snapshot beside it was saved by a pod that was never ready.
-///
-/// Such a snapshot is restored like any other, but it is not the map, and so no reason to stop
-/// waiting for DNS. The mark is a file of its own because released versions must go on reading the
-/// snapshot. One that is left over only prolongs that wait.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum UnreadyMark {
-    /// There are no files yet. The mark is set if one is saved before the pod is ready.
-    Pending,
-    Set,
-    /// The files hold the map.
-    Needless,
-}
-
-impl UnreadyMark {
-    /// Looks for the mark at the start, and says what the files that were restored are worth.
-    pub fn find(folder: &mut SnapshotFolder, has_restored: bool) -> (Self, Loaded) {
-        match (has_restored, folder.identify(UNREADY_FILE).is_some()) {
-            (true, false) => (Self::Needless, Loaded::Snapshot),
-            (true, true) => (Self::Set, Loaded::UnreadySnapshot),
-            (false, true) => (Self::Set, Loaded::Nothing),
-            (false, false) => (Self::Pending, Loaded::Nothing),
-        }
-    }
-
-    /// Call this before a save by a pod that is not ready. The save's own sync covers the mark, and
-    /// if the volume fails, the save reports that.
-    pub fn set(&mut self, folder: &mut SnapshotFolder) {
-        if *self == Self::Pending && folder.create(UNREADY_FILE).is_ok() {
-            *self = Self::Set;
-        }
-    }
-
-    /// Call this after a save that a ready pod has begun.
-    pub fn clear(&mut self, folder: &mut SnapshotFolder) {
-        if *self == Self::Set {
-            let _ = folder.remove(UNREADY_FILE);
-        }
-        *self = Self::Needless;
     }
 }

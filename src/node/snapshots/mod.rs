@@ -62,7 +62,7 @@ impl Snapshots {
             node.metrics.count(Counter::SnapshotsFailed);
             node.incidents.note(ProblemKind::SnapshotFailing, message.to_owned(), NEVER_MS);
             node.lifecycle().note_stalled_loading();
-            log::warn!("{message}; this pod waits for the volume, or for the map of a ready peer");
+            log::warn!("{message}; this pod waits for the volume, or for a peer that has the map");
         });
 
         let overdue = describe_overdue_save(node);

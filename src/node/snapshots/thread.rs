@@ -1,9 +1,11 @@
 //! The snapshot thread: loads the files once, and then saves whenever a save is due or requested.
 
-use super::folder::{FileLock, SnapshotFolder, UnreadyMark};
+use super::folder::{FileLock, SnapshotFolder};
 use super::load::{Loading, save_interval};
 use super::report::Reporter;
-use crate::core::disk::{CURRENT, Notice, Occasion, SaveOutcome, Saver, SaverHost, VolumeLock};
+use crate::core::disk::{
+    CURRENT, Mark, Notice, Occasion, SaveOutcome, Saver, SaverHost, VolumeLock, Worth,
+};
 use crate::core::gossip::Recovery;
 use crate::core::store::Store;
 use crate::node::state::{Node, wall_ms};
@@ -31,7 +33,9 @@ pub struct SnapshotThread<'a> {
     /// What the saver knows of the lock.
     known_lock: VolumeLock,
     saver: Saver,
-    unready_mark: UnreadyMark,
+    mark: Mark,
+    /// Whether the node was in doubt when the last save began.
+    was_in_doubt: bool,
     reporter: Reporter<'a>,
 }
 
@@ -68,7 +72,7 @@ impl<'a> SnapshotThread<'a> {
         reporter.report_working();
         found.iter().for_each(|found| reporter.report_found(found));
         let found = found.unwrap_or_default();
-        let (unready_mark, loaded) = UnreadyMark::find(&mut folder, found.names().count() > 0);
+        let (mark, loaded) = Mark::find(&mut folder, found.names().count() > 0, wall_ms());
 
         let interval = save_interval(&node.config);
         let host = &mut Pacer::new(node);
@@ -89,7 +93,17 @@ impl<'a> SnapshotThread<'a> {
             node.lifecycle().end_loading(loaded, node.uptime_ms());
             node.main_thread.wake();
         }
-        Self { node, requests, folder, file_lock, known_lock: lock, saver, unready_mark, reporter }
+        Self {
+            node,
+            requests,
+            folder,
+            file_lock,
+            known_lock: lock,
+            saver,
+            mark,
+            was_in_doubt: false,
+            reporter,
+        }
     }
 
     /// Returns after the last save, so that the exit interrupts no other.
@@ -114,11 +128,14 @@ impl<'a> SnapshotThread<'a> {
         }
     }
 
-    /// Parks until a save is requested, is needed for readiness, or is due by the saver's schedule.
+    /// Parks until a save is requested, is needed for readiness or for the mark, or is due by the
+    /// saver's schedule.
     fn wait_until_due(&self) {
         loop {
             let is_requested = lock(self.requests).is_new;
-            if is_requested || self.node.lifecycle().awaits_save() || self.has_new_lock() {
+            let has_doubt_changed = self.node.lifecycle().doubt().is_some() != self.was_in_doubt;
+            let readiness_awaits_save = self.node.lifecycle().awaits_save();
+            if is_requested || has_doubt_changed || readiness_awaits_save || self.has_new_lock() {
                 return;
             }
 
@@ -135,16 +152,17 @@ impl<'a> SnapshotThread<'a> {
         self.file_lock.as_ref().is_some_and(|file_lock| file_lock.state() != self.known_lock)
     }
 
-    /// Saves, and keeps the mark on the files that a pod saves before it is ready.
+    /// Saves, and keeps the mark on files that do not hold the map.
     fn save_and_mark(&mut self, request: Option<Occasion>) -> SaveStatus {
-        let is_ready = self.node.lifecycle().is_ready();
-        if !is_ready {
-            self.unready_mark.set(&mut self.folder);
-        }
+        let lifecycle = self.node.lifecycle();
+        let worth = Worth::of(&lifecycle, self.node.uptime_ms(), wall_ms());
+        self.was_in_doubt = lifecycle.doubt().is_some();
+        drop(lifecycle);
 
+        self.mark.before_save(&mut self.folder, worth);
         let status = self.save(request);
-        if is_ready && status != SaveStatus::Failed {
-            self.unready_mark.clear(&mut self.folder);
+        if status != SaveStatus::Failed {
+            self.mark.after_save(&mut self.folder, worth);
         }
         status
     }

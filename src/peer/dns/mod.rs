@@ -70,7 +70,7 @@ fn keep_resolving(node: &Node, name_index: usize, host: &Host) {
         let own_ip = node.advertise_address.get().map(SocketAddr::ip);
         let record = &mut |resolution| record_look_up(node, name_index, resolution);
         match resolver.look_up(own_ip, record) {
-            // It is normal that no pod is ready. An outage of DNS shows in the other names too.
+            // It is normal for a while that no pod is ready. What lasts becomes a problem.
             _ if is_ready_name => {}
             Ok(address_count) => log.note_success(address_count),
             Err(reason) => {

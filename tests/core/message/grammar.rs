@@ -3,8 +3,8 @@
 use super::{assert_refused, read, written};
 use crate::support::{tombstone, value};
 use gossip_sidecar::{
-    Bucket, Extension, FAN_OUT, Hello, Item, Message, NodeRevision, ReadError, Refusal, Subtree,
-    Version, WIRE_VERSIONS,
+    Bucket, Claim, Extension, FAN_OUT, Hello, Item, Message, NodeRevision, ReadError, Refusal,
+    Subtree, Version, WIRE_VERSIONS,
 };
 
 #[test]
@@ -25,7 +25,7 @@ fn the_text_of_each_message_is_pinned() {
     children[15] = Some(u32::MAX);
     let leaf = 0x00a1_c0ff_ee01_2345;
     let bucket = Bucket::of(leaf, 3);
-    let pins: [(Message, &[u8]); 44] = [
+    let pins: [(Message, &[u8]); 51] = [
         (Message::Hello(hello), b"hello 1 default 1a2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n"),
         (Message::Starting, b"starting\n"),
         (Message::Draining, b"draining\n"),
@@ -51,6 +51,19 @@ fn the_text_of_each_message_is_pinned() {
         (Message::Extension(Extension::News(0)), b"?news 0\n"),
         (Message::Extension(Extension::Name("shop-1".into())), b"?name shop-1\n"),
         (Message::Extension(Extension::Uptime(61_000)), b"?uptime 61000\n"),
+        (Message::Extension(Extension::Map(Claim::Starting)), b"?map starting\n"),
+        (Message::Extension(Extension::Map(Claim::Unread)), b"?map unread\n"),
+        (Message::Extension(Extension::Map(Claim::Doubted { left_ms: 9 })), b"?map doubted 9\n"),
+        (Message::Extension(Extension::Map(Claim::Whole)), b"?map whole\n"),
+        (
+            Message::Extension(Extension::Silent(vec![[10, 0, 0, 1].into(), [10, 0, 0, 2].into()])),
+            b"?silent 10.0.0.1 10.0.0.2\n",
+        ),
+        (
+            Message::Extension(Extension::Left { address: [10, 0, 0, 1].into(), ago_ms: 250 }),
+            b"?left 10.0.0.1 250\n",
+        ),
+        (Message::Extension(Extension::Mixed { ago_ms: 0 }), b"?mixed 0\n"),
         (Message::Pass(21), b"pass 21\n"),
         (Message::Ack(7), b"ack 7\n"),
         (

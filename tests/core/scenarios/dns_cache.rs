@@ -69,7 +69,7 @@ impl Workload {
             let Some(first) = self.acknowledged.first() else { continue };
 
             for &pod in &self.pods {
-                let denies = !self.has(pod, first) && !self.simulator.nodes[pod].may_lack_keys();
+                let denies = !self.has(pod, first) && !self.simulator.may_lack_keys(pod);
                 assert!(!denies, "pod {pod} says that a key is absent which the group has");
             }
         }
@@ -251,7 +251,7 @@ fn a_pod_that_dns_never_lists_is_ready_in_time_and_admits_its_doubt_until_the_ca
         for second in 0..40 {
             let node = &simulator.nodes[pod];
             assert_eq!(node.is_ready(), second >= ready_s, "after {second} s");
-            assert_eq!(node.may_lack_keys(), second < 35, "after {second} s");
+            assert_eq!(simulator.may_lack_keys(pod), second < 35, "after {second} s");
             simulator.run_for(SECOND_US);
         }
     }

@@ -2,21 +2,21 @@
 //! Service, which lists the pods that Kubernetes takes for serving, tells the two apart.
 
 use super::{SECOND_US, Tally, draw_event, swarm, swarm_from_env};
-use crate::simulator::{Settings, Simulator};
+use crate::simulator::{Role, Settings, Simulator};
 use crate::support::seeds;
 use fastrand::Rng;
-use gossip_sidecar::Doubt;
+use gossip_sidecar::Cause;
 use gossip_sidecar::api::ReplicaCount;
 
-const MINUTE_US: u64 = 60 * SECOND_US;
-const CACHE_US: u64 = 30 * SECOND_US;
-const DRAIN_US: u64 = 5 * SECOND_US;
+pub const MINUTE_US: u64 = 60 * SECOND_US;
+pub const CACHE_US: u64 = 30 * SECOND_US;
+pub const DRAIN_US: u64 = 5 * SECOND_US;
 
 /// How long a client waits for replicas, unless it says otherwise.
 const WAIT_US: u64 = 2 * SECOND_US;
 
 /// As with the manifests.
-fn settings(seed: u64, has_ready_service: bool) -> Settings {
+pub fn settings(seed: u64, has_ready_service: bool) -> Settings {
     Settings {
         seed,
         has_ready_service,
@@ -28,7 +28,7 @@ fn settings(seed: u64, has_ready_service: bool) -> Settings {
 }
 
 /// Pods that have long been serving a key.
-fn serving(settings: Settings) -> Simulator {
+pub fn serving(settings: Settings) -> Simulator {
     let mut simulator = Simulator::new(settings);
     simulator.run_for(2 * SECOND_US);
     simulator.check_ready();
@@ -39,7 +39,7 @@ fn serving(settings: Settings) -> Simulator {
 }
 
 /// Runs until the pod is ready, and returns how long that took. `None` if it takes too long.
-fn time_to_ready_us(simulator: &mut Simulator, pod: usize, limit_us: u64) -> Option<u64> {
+pub fn time_to_ready_us(simulator: &mut Simulator, pod: usize, limit_us: u64) -> Option<u64> {
     let began_us = simulator.now_us();
     simulator.run_while(began_us + limit_us, |cluster| !cluster.nodes[pod].is_ready());
     simulator.nodes[pod].is_ready().then(|| simulator.now_us() - began_us)
@@ -98,9 +98,8 @@ fn hindered_roll_out(seed: u64, tally: &mut Tally) {
         simulator.drain(old, DRAIN_US);
     }
 
-    // A single pod has no replica.
     simulator.run_for(SECOND_US);
-    for pod in (old_pods..2 * old_pods).filter(|_| old_pods > 1) {
+    for pod in old_pods..2 * old_pods {
         assert!(is_confirmed(&mut simulator, pod, ReplicaCount::Ready), "in pod {pod}");
     }
 }
@@ -148,7 +147,7 @@ fn the_replacements_of_dead_pods_serve_once_kubernetes_has_noticed_and_admit_the
         assert_eq!(time_to_ready_us(&mut simulator, replacements[0], 45 * SECOND_US), None);
         simulator.run_for(75 * SECOND_US);
         simulator.check_ready();
-        assert!(replacements.iter().any(|&pod| simulator.nodes[pod].doubt().is_some()));
+        assert!(replacements.iter().all(|&pod| simulator.nodes[pod].doubt().is_some()));
     }
 }
 
@@ -166,9 +165,9 @@ fn pods_that_all_restart_do_not_wait_for_one_another_though_they_are_listed_as_s
 #[test]
 fn nobody_waits_for_longer_than_15_minutes() {
     type Outage = fn(&mut Simulator);
-    let outages: [(Outage, Doubt); 2] = [
-        (Simulator::freeze_serving_pods, Doubt::UnreachedPod),
-        (Simulator::break_dns, Doubt::SilentDns),
+    let outages: [(Outage, Cause); 2] = [
+        (Simulator::freeze_serving_pods, Cause::MissedPod),
+        (Simulator::break_dns, Cause::SilentDns),
     ];
 
     for (begin_outage, doubt) in outages {
@@ -202,8 +201,8 @@ fn without_the_second_service_a_pod_doubts_until_it_has_reached_an_old_one() {
         simulator.run_for(3 * MINUTE_US);
         simulator.check_ready();
         for pod in pods {
-            let doubt = if is_dns_silent { Doubt::SilentDns } else { Doubt::UnreachedPod };
-            assert_eq!(simulator.nodes[pod].doubt(), Some(doubt), "the other is as new");
+            let cause = simulator.nodes[pod].doubt().expect("the other is as new");
+            assert_eq!(cause == Cause::SilentDns, is_dns_silent, "{cause:?}");
         }
 
         simulator.end_faults();
@@ -216,7 +215,7 @@ fn without_the_second_service_a_pod_doubts_until_it_has_reached_an_old_one() {
 }
 
 #[test]
-fn after_a_roll_out_that_has_lost_the_map_the_oldest_pod_keeps_saying_so() {
+fn after_a_roll_out_that_has_lost_the_map_every_pod_keeps_saying_so() {
     let mut simulator = serving(settings(1, false));
     simulator.break_dns();
     for old in 0..3 {
@@ -229,7 +228,7 @@ fn after_a_roll_out_that_has_lost_the_map_the_oldest_pod_keeps_saying_so() {
     simulator.end_faults();
     simulator.run_for(5 * MINUTE_US);
     let doubts: Vec<_> = simulator.live().map(|pod| simulator.nodes[pod].doubt()).collect();
-    assert_eq!(doubts, [Some(Doubt::SilentDns), None, None]);
+    assert_eq!(doubts, [Cause::SilentDns, Cause::Inherited, Cause::Inherited].map(Some));
 }
 
 #[test]
@@ -276,4 +275,119 @@ fn replicas_ready_does_without_a_pod_that_has_drained_however_large_the_group() 
         }
         assert!(!is_confirmed(&mut simulator, 0, ReplicaCount::All));
     }
+}
+
+#[test]
+fn replicas_ready_in_a_new_pod_waits_for_a_serving_pod_that_it_has_never_met() {
+    for (has_ready_service, first_service) in [(false, &[0, 1][..]), (true, &[0, 1]), (true, &[0])]
+    {
+        let mut simulator = serving(Settings { nodes: 2, ..settings(1, has_ready_service) });
+        simulator.freeze_serving_pods();
+        let pod = simulator.join();
+        simulator.nodes[pod].cached_answer = Some(first_service.to_vec());
+        simulator.partition(&[1]);
+
+        time_to_ready_us(&mut simulator, pod, SECOND_US).expect("it reaches one pod");
+        assert!(!is_confirmed(&mut simulator, pod, ReplicaCount::Ready), "{first_service:?}");
+
+        simulator.heal();
+        simulator.run_for(DRAIN_US);
+        assert!(is_confirmed(&mut simulator, pod, ReplicaCount::Ready), "{first_service:?}");
+    }
+}
+
+/// Among mixed versions the nodes at odd addresses are old, so this leaves such an address out.
+fn join_with_current_release(simulator: &mut Simulator) -> usize {
+    if simulator.nodes.len() % 2 == 1 {
+        let placeholder = simulator.visit(Role::Guest);
+        simulator.kill(placeholder);
+    }
+    simulator.join()
+}
+
+/// Pods that stop before their successors start tell only the remaining ones, which may be old.
+#[test]
+fn replicas_ready_works_straight_after_pods_have_left_that_a_new_one_never_met() {
+    for (seed, is_from_older_release) in seeds(20).zip([false, true].into_iter().cycle()) {
+        let mut simulator = serving(Settings {
+            mixed_versions: is_from_older_release,
+            legacy_version: 2,
+            ..settings(seed, true)
+        });
+        simulator.freeze_serving_pods();
+
+        // Only node 1 hears of these two, and it may run an older release.
+        simulator.drain(0, DRAIN_US);
+        simulator.run_for(SECOND_US);
+        simulator.drain(2, DRAIN_US);
+        simulator.run_for(SECOND_US);
+
+        let first = join_with_current_release(&mut simulator);
+        time_to_ready_us(&mut simulator, first, SECOND_US).expect("it reaches node 1");
+        simulator.run_for(SECOND_US);
+        simulator.drain(1, DRAIN_US);
+        simulator.run_for(SECOND_US);
+
+        let second = join_with_current_release(&mut simulator);
+        simulator.nodes[second].cached_answer = Some(vec![0, 1, 2, first as u32]);
+        time_to_ready_us(&mut simulator, second, SECOND_US).expect("it reaches the first");
+        for pod in [first, second] {
+            assert!(is_confirmed(&mut simulator, pod, ReplicaCount::Ready), "seed {seed}: {pod}");
+        }
+        assert!(simulator.counters.departures_named > 0);
+    }
+}
+
+#[test]
+fn replicas_ready_waits_for_a_new_pod_at_the_address_of_one_that_has_drained() {
+    let mut simulator = serving(settings(1, true));
+    simulator.freeze_serving_pods();
+    simulator.poison_dns_cache(&[0, 1, 2]);
+    simulator.drain(2, DRAIN_US);
+    simulator.run_for(SECOND_US);
+    assert!(is_confirmed(&mut simulator, 0, ReplicaCount::Ready));
+
+    simulator.run_for(2 * CACHE_US);
+    assert!(!is_confirmed(&mut simulator, 0, ReplicaCount::Ready), "no cache is that old");
+}
+
+#[test]
+fn the_last_pod_that_is_cut_off_from_another_new_one_confirms_nothing() {
+    let mut simulator = serving(Settings { nodes: 1, ..settings(1, true) });
+    simulator.freeze_serving_pods();
+    simulator.poison_dns_cache(&[0]);
+    let pods = [(); 2].map(|()| simulator.join());
+    simulator.run_for(SECOND_US);
+    simulator.drain(0, DRAIN_US);
+    simulator.run_for(SECOND_US);
+
+    simulator.partition(&pods[..1]);
+    for _ in 0..10 {
+        assert!(!is_confirmed(&mut simulator, pods[0], ReplicaCount::Ready));
+    }
+}
+
+#[test]
+fn a_guest_is_no_replica() {
+    for (role, is_replica) in [(Role::Guest, false), (Role::Job, true)] {
+        let mut simulator = serving(Settings { nodes: 1, ..settings(1, true) });
+        let job = simulator.visit(role);
+        simulator.run_for(DRAIN_US);
+        assert!(simulator.nodes[job].has_map() && simulator.nodes[0].has_member(job as u32));
+
+        assert_eq!(is_confirmed(&mut simulator, 0, ReplicaCount::AtLeast(1)), is_replica);
+        assert!(is_confirmed(&mut simulator, 0, ReplicaCount::Ready));
+        assert!(is_confirmed(&mut simulator, job, ReplicaCount::AtLeast(1)));
+    }
+}
+
+#[test]
+fn the_second_service_is_looked_up_as_often_as_the_first() {
+    let [without, with] = [false, true].map(|has_ready_service| {
+        let mut simulator = serving(settings(1, has_ready_service));
+        let before = simulator.counters.look_ups;
+        simulator.run_for(30 * MINUTE_US);
+        simulator.counters.look_ups - before
+    });
+    assert!(with.abs_diff(2 * without) < without / 10, "{with} look-ups, and {without} without");
 }

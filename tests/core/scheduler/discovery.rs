@@ -46,7 +46,7 @@ fn only_an_answer_with_our_address_and_no_other_means_alone() {
     ] {
         let mut members = members_after(&answers);
         let mut life = Lifecycle::new(DEFAULT_TIMEOUT);
-        assert_eq!(life.may_lack_keys(&members), may_have_peers, "{answers:?}");
+        assert_eq!(life.may_lack_keys(&members, 0), may_have_peers, "{answers:?}");
         assert_eq!(life.poll_readiness(&members, 0).is_some(), is_alone, "{answers:?}");
         assert_eq!(Holders::of(&members, 1).suffice(All, 0), is_alone, "{answers:?}");
 

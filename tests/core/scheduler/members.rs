@@ -17,6 +17,7 @@ fn confirming(node: u32, revision: u64) -> Summary {
         peer: Some(node),
         completeness: Completeness::Complete,
         is_confirmed_by_peer: true,
+        has_all_of_peer: true,
         revision,
         ..Summary::default()
     }
@@ -284,30 +285,27 @@ fn a_node_is_alone_until_another_is_listed_or_met() {
 }
 
 #[test]
-fn all_are_starting_once_each_listed_address_has_said_so() {
+fn all_are_compared_once_each_listed_address_has_given_all_that_it_has() {
     let mut members = listing(&[1, 2]);
-    assert!(!members.are_all_starting() && !Members::<u16>::default().are_all_starting());
+    assert!(!members.are_all_compared() && !Members::<u16>::default().are_all_compared());
 
     members = after_calls(members, &[(1, starting(7))]);
-    assert!(!members.are_all_starting(), "2 is unknown");
+    assert!(!members.are_all_compared(), "2 is unknown");
 
-    members = after_calls(
-        members,
-        &[(2, Summary { completeness: Completeness::Incomplete, ..starting(8) })],
-    );
-    assert!(!members.are_all_starting(), "2 has not given everything");
+    members = after_calls(members, &[(2, Summary { has_all_of_peer: false, ..starting(8) })]);
+    assert!(!members.are_all_compared(), "2 has not given everything");
 
     members = after_calls(members, &[(2, starting(8))]);
-    assert!(members.are_all_starting());
+    assert!(members.are_all_compared());
 
     be_called(&mut members, confirming(8, 0));
-    assert!(members.are_all_starting(), "what others tell us counts for nothing");
+    assert!(members.are_all_compared(), "what others tell us counts for nothing");
 
     fail(&mut members, 2);
-    assert!(!members.are_all_starting(), "another may be there by now");
+    assert!(!members.are_all_compared(), "another may be there by now");
 
     members = after_calls(members, &[(2, confirming(9, 0))]);
-    assert!(!members.are_all_starting());
+    assert!(!members.are_all_compared());
 }
 
 #[test]

@@ -96,7 +96,7 @@ impl Simulator {
 
         let uptime_ms = self.uptime_ms(node);
         let mut has_changed = false;
-        for name in 0..self.settings.all_names() {
+        for name in 0..self.name_count(node) {
             if self.now_us < self.look_up_due_us(node, name) {
                 continue;
             }
@@ -124,7 +124,7 @@ impl Simulator {
     }
 
     pub(super) fn schedule_look_up(&mut self, node: usize) {
-        let due_times = (0..self.settings.all_names()).map(|name| self.look_up_due_us(node, name));
+        let due_times = (0..self.name_count(node)).map(|name| self.look_up_due_us(node, name));
         let at_us = due_times.min().expect("there is a name");
         self.nodes[node].look_up_at_us = at_us;
 
@@ -206,6 +206,13 @@ impl Simulator {
             process.is_serving() || process.died_serving_us.is_some_and(is_unnoticed)
         };
         self.listed.iter().copied().filter(seems_to_serve).collect()
+    }
+
+    /// Whether the node's latest look-up of the serving pods has failed.
+    pub(super) fn is_ready_name_failing(&self, node: usize) -> bool {
+        let ready_name = self.settings.names;
+        ready_name < self.name_count(node)
+            && self.nodes[node].members.discovery.failing_since_ms(ready_name).is_some()
     }
 
     /// Keeps the list of serving pods as it is now, for ever.

@@ -1,6 +1,6 @@
 //! The faults that can be done to processes, clocks and the network.
 
-use super::{Event, Simulator};
+use super::{Event, Role, Simulator};
 use gossip_sidecar::{HEARTBEAT_MS, Halts, Outcome};
 
 /// The longest time for which a random restart keeps a node down.
@@ -76,9 +76,16 @@ impl Simulator {
 
     /// Starts and returns a node at a new address. It finds the others before DNS lists it.
     pub fn join(&mut self) -> usize {
-        let node = self.add_node();
+        let node = self.add_node(Role::Pod);
         self.schedule(0, Event::LookUp { node, incarnation: 0 });
         self.schedule(self.settings.dns_lag_us, Event::List { node });
+        node
+    }
+
+    /// Starts and returns the sidecar of a Job, which DNS never lists.
+    pub fn visit(&mut self, role: Role) -> usize {
+        let node = self.add_node(role);
+        self.schedule(0, Event::LookUp { node, incarnation: 0 });
         node
     }
 
@@ -192,6 +199,17 @@ impl Simulator {
         let outward = Partition::outward_from(side, self.nodes.len());
         self.partitions.push(outward.reversed());
         self.partitions.push(outward);
+    }
+
+    /// Cuts every connection between two sets of nodes. A node in neither set reaches both.
+    pub fn cut_between(&mut self, left: &[usize], right: &[usize]) {
+        self.counters.partitions += 1;
+        let node_count = self.nodes.len();
+        let set_of = |side: &[usize]| (0..node_count).map(|node| side.contains(&node)).collect();
+
+        let rightward = Partition { from: set_of(left), to: set_of(right) };
+        self.partitions.push(rightward.reversed());
+        self.partitions.push(rightward);
     }
 
     /// Keeps these nodes from connecting to the others. The opposite direction still works.

@@ -33,7 +33,9 @@ impl Simulator {
             // `keeps` has two uses. So large a number is not a tombstone TTL but an attribute: the
             // time at which a deleted value would have expired.
             Message::Keeps(ms) if ms > BEGIN_MS / 2 => None,
-            Message::Extension(Extension::Legacy(_)) | Message::Peers(_) => None,
+            Message::Peers(_) => None,
+            Message::Extension(Extension::News(_) | Extension::Name(_)) => Some(message),
+            Message::Extension(_) => None,
             Message::Record(entry) => Some(Message::Record(without_attributes(&entry))),
             _ => Some(message),
         }

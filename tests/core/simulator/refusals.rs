@@ -25,7 +25,7 @@ impl Simulator {
             self.note_refusal(responder, caller);
         }
 
-        if self.settings.refuses_in_words && self.nodes[responder].lifecycle.has_map() {
+        if self.settings.refuses_in_words && self.nodes[responder].is_ready() {
             self.send_refusal(id, Side::Responder, Refusal::Protocol);
         } else {
             let after_us = self.draw_latency_us();

@@ -5,9 +5,9 @@ use super::node::Notice;
 use super::session::Side;
 use super::{Simulator, node_at};
 use gossip_sidecar::{
-    Exchange, Message, NewsAgreement, NewsSupport, Next, Outcome, Placement, Refusal, Step, Summary,
+    Exchange, Message, NewsAgreement, NewsSupport, Next, Outcome, Placement, Refusal, Step,
+    Summary, answer_about_peers, record_hearsay,
 };
-use std::net::{IpAddr, Ipv4Addr};
 
 /// How the reading of a turn has ended.
 enum TurnEnd {
@@ -25,9 +25,9 @@ impl Simulator {
     /// One side writes and sends its turn.
     pub(super) fn speak(&mut self, id: u64, side: Side) {
         let Some((node, mut exchange)) = self.take_exchange(id, side) else { return };
-        if exchange.is_asked_for_addresses() {
-            let addresses = self.nodes[node].members.introductions(self.uptime_ms(node));
-            exchange.send_addresses(&mut addresses.map(|address| Ipv4Addr::from(address).into()));
+        if exchange.is_asked_about_peers() {
+            let members = &self.nodes[node].members;
+            answer_about_peers(&mut exchange, members, node as u32, self.uptime_ms(node));
         }
 
         let mut bytes = Vec::new();
@@ -189,19 +189,18 @@ impl Simulator {
         self.keep_connection(node, connection);
         self.close(id, Side::Initiator);
 
-        self.take_introductions(node, exchange);
+        self.take_hearsay(node, peer, exchange);
         let member = self.nodes[node].has_member(peer).then_some(peer);
         self.record_exchange(node, member, &summary);
         self.end_call(node, peer, Outcome::of(&summary));
     }
 
-    fn take_introductions(&mut self, node: usize, exchange: &Exchange) {
+    fn take_hearsay(&mut self, node: usize, peer: u32, exchange: &Exchange) {
+        self.counters.addresses_named += exchange.received_addresses().len() as u64;
+        self.counters.departures_named += exchange.received_departures().len() as u64;
+
         let uptime_ms = self.uptime_ms(node);
-        for address in exchange.received_addresses() {
-            let IpAddr::V4(address) = address else { panic!("nobody has the address {address}") };
-            self.nodes[node].members.introduce(address.to_bits(), uptime_ms);
-            self.counters.addresses_named += 1;
-        }
+        record_hearsay(exchange, &mut self.nodes[node].members, peer, uptime_ms);
     }
 
     fn notice_reset(&mut self, id: u64, side: Side, node: usize) {

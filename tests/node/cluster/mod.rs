@@ -6,6 +6,7 @@ mod conflicts;
 mod newcomers;
 mod load_balancer;
 mod drain;
+mod guests;
 mod full;
 mod short_lived_keys;
 mod steady_state;

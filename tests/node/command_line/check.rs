@@ -98,6 +98,37 @@ fn a_peer_that_stays_unreachable_counts_until_it_responds() {
 }
 
 #[test]
+fn a_pod_that_is_held_back_counts_until_it_has_the_map() {
+    let addresses = Cluster::addresses(2);
+    let [own, serving] = [0, 1].map(|index| addresses.list_of(&[index]));
+    let settings = [NO_CACHE, ("SERVICE_DNS_NAME", &own), ("READY_DNS_NAME", &serving)];
+    let node = addresses.start(0, &settings);
+    assert_only_problem(&node, "held_back", "READY_DNS_NAME lists pods that are serving");
+
+    let _peer = addresses.start(1, &[("SERVICE_DNS_NAME", &serving)]);
+    node.wait_until_ready();
+    assert_recovers(&node);
+}
+
+#[test]
+fn keys_may_be_missing_in_every_pod_that_has_its_keys_from_a_timeout() {
+    let addresses = Cluster::addresses(3);
+    let patient = ("DNS_CACHE_TIME", "1h");
+    let first = addresses.start(0, &[patient, ("READY_TIMEOUT", "0s")]);
+    assert_only_problem(&first, "keys_missing", "another pod was listed");
+
+    let second = addresses.start(1, &[patient, ("READY_TIMEOUT", "1h")]);
+    assert_only_problem(&second, "keys_missing", "may have lacked some");
+
+    let third = addresses.start(2, &[patient]);
+    for node in [&first, &second, &third] {
+        node.wait_until_ready();
+        assert_recovers(node);
+    }
+    second.wait_for_log("no longer says that keys may be missing");
+}
+
+#[test]
 fn a_peer_of_another_cluster_refuses() {
     let addresses = Cluster::addresses(2);
     let _other = addresses.start(1, &[("CLUSTER", "other")]);

@@ -1,12 +1,12 @@
 //! Settings, as environment variables and as flags: valid and invalid values, and conflicts.
 
 use super::{assert_fails, stderr, stdout};
-use crate::support::{Node, eventually, free_port, fresh_ips, run, skip};
+use crate::support::{Cluster, Node, eventually, free_port, fresh_ips, run, skip};
 use gossip_sidecar::SETTINGS;
 use std::net::{IpAddr, TcpListener};
 
 /// For each setting: its name, invalid values, and the valid example that the error must show.
-const BAD_SETTINGS: [(&str, &[&str], &str); 24] = [
+const BAD_SETTINGS: [(&str, &[&str], &str); 25] = [
     ("CLIENT_PORT", &["0", "65536", "-1", "http", "off", "80 ", "8080,8081"], "8080"),
     (
         "CLIENT_BIND",
@@ -31,6 +31,7 @@ const BAD_SETTINGS: [(&str, &[&str], &str); 24] = [
     ("DNS_CACHE_TIME", &["30", "-1s", "2h", "soon"], "30s"),
     ("MY_POD_IP", &["pod", "10.0.0", "10.0.0.7:80", "10.0.0.7,10.0.0.8"], "10.0.0.7"),
     ("CLUSTER", &["a b", "a/b", "ä", "line\nfeed", LONG_NAME], "shop-eu.1"),
+    ("GUEST", &["1", "yes", "True"], "true or false"),
     ("GOSSIP_KEY_MODE", &["off", "Require", "accept,send", " send"], "accept, send or require"),
     ("SYNC_INTERVAL", &["0s", "9ms", "2h", "1", "soon", "-1s"], "such as 1s"),
     ("MAX_KEY_BYTES", &["0", "65KiB", "1kb", "x", "-1", "1.5KiB", "+1", "1 KiB"], "such as 1KiB"),
@@ -87,6 +88,23 @@ fn an_invalid_setting_ends_the_start_with_a_valid_example() {
             assert_fails(&run(&["serve", &flag], &[]), 2, &[&shown, example]);
         }
     }
+}
+
+#[test]
+fn a_ready_timeout_beside_the_second_service_is_a_warning_and_no_problem() {
+    let both = [("READY_TIMEOUT", "10s"), ("READY_DNS_NAME", "127.0.0.1:1")];
+    let warning = "READY_TIMEOUT is set, so READY_DNS_NAME holds no new pod back";
+    assert_accepted(&both[..1]);
+    assert_accepted(&both[1..]);
+    assert_accepted(&[("READY_TIMEOUT", ""), both[1]]);
+
+    let sizing = run(&["sizing"], &both);
+    assert!(sizing.status.success() && stderr(&sizing).contains(warning));
+
+    let addresses = Cluster::addresses(1);
+    let node = addresses.start(0, &[both[0], ("READY_DNS_NAME", &addresses.list())]);
+    node.wait_for_log(warning);
+    assert_eq!(node.client().get("/problems").text(), "");
 }
 
 #[test]

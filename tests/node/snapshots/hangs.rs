@@ -35,7 +35,7 @@ fn changes_that_wait_for_half_a_minute_are_a_problem_and_a_chosen_interval_is_no
 #[test]
 fn a_pod_whose_volume_hangs_at_the_start_takes_the_map_of_a_ready_peer_and_keeps_its_files() {
     let addresses = Cluster::addresses(2);
-    let peer = addresses.start(0, &[("READY_TIMEOUT", "0s")]);
+    let peer = addresses.start(0, &[("SERVICE_DNS_NAME", &addresses.list_of(&[0]))]);
     peer.write("theirs", "fetched");
 
     let volume = Volume::faulty();
@@ -58,6 +58,30 @@ fn a_pod_whose_volume_hangs_at_the_start_takes_the_map_of_a_ready_peer_and_keeps
 
     stop(&mut node);
     assert_eq!(start_alone(&volume, &[]).count("keys"), 1_003);
+}
+
+#[test]
+fn a_peer_that_is_ready_without_the_map_does_not_make_it_give_up_its_files() {
+    let addresses = Cluster::addresses(2);
+    let volume = Volume::faulty();
+    prepare_snapshot(&volume);
+    volume.begin_fault(Fault::HangingDisk);
+    let node = volume.start(&addresses, 1, &[]);
+    eventually("it has the problem", || same(problems(&node).contains("volume hangs"), true));
+
+    let peer = addresses.start(0, &[]);
+    peer.wait_until_ready();
+    assert!(problems(&peer).contains("could not read its SNAPSHOT_FILE"), "{}", peer.log());
+    assert_eq!(peer.request("PUT", "/map/theirs?replicas=1&wait=1s", b"early").status, 504);
+    assert!(!node.is_ready());
+
+    volume.end_fault(Fault::HangingDisk);
+    for node in [&node, &peer] {
+        eventually("it has both maps, and no problem", || {
+            let state = [node.read("key"), node.read("theirs"), problems(node)];
+            same(state, ["saved", "early", ""].map(str::to_owned))
+        });
+    }
 }
 
 #[test]

@@ -1,7 +1,8 @@
-//! The mark on files that a pod has saved before it was ever ready.
+//! The mark on files that a pod has saved before it was ever ready, or while it was in doubt.
 
 use super::Volume;
 use crate::support::{Cluster, Node, eventually, same};
+use std::fs;
 use std::path::Path;
 
 /// A node takes no write while it is still looking at its files.
@@ -21,7 +22,7 @@ fn files_are_marked_until_a_ready_node_has_saved_them() {
     assert!(!node.is_ready() && is_marked());
     node.kill();
 
-    let mut node = volume.start(&addresses, 0, &[("READY_TIMEOUT", "0s")]);
+    let mut node = volume.start(&addresses, 0, &[("SERVICE_DNS_NAME", &addresses.list_of(&[0]))]);
     node.wait_until_ready();
     assert_eq!(node.read("early"), "value");
     eventually("the mark is gone", || same(is_marked(), false));
@@ -30,4 +31,32 @@ fn files_are_marked_until_a_ready_node_has_saved_them() {
     let node = volume.start(&addresses, 0, &[]);
     write_and_await_save(&node, &volume, "late");
     assert!(!node.is_ready() && !is_marked(), "the files still hold the map");
+}
+
+#[test]
+fn a_doubt_outlasts_a_restart_until_a_peer_has_given_the_map() {
+    let volume = Volume::new();
+    let addresses = Cluster::addresses(2);
+    let [own, other] = [0, 1].map(|index| addresses.list_of(&[index]));
+    let mark = || fs::read_to_string(volume.path("map.unready")).ok();
+    let is_in_doubt = |node: &Node| node.client().get("/problems").text().contains("keys_missing");
+
+    let mut node = volume.start(&addresses, 0, &[("READY_TIMEOUT", "0s")]);
+    write_and_await_save(&node, &volume, "since");
+    eventually("the mark tells", || {
+        same(mark().is_some_and(|text| text.contains("doubted")), true)
+    });
+    node.kill();
+
+    let mut node = volume.start(&addresses, 0, &[("SERVICE_DNS_NAME", &own)]);
+    node.wait_until_ready();
+    assert!(is_in_doubt(&node), "{}", node.log());
+    node.kill();
+
+    let node = volume.start(&addresses, 0, &[("READY_TIMEOUT", "0s")]);
+    eventually("it is still in doubt", || same(is_in_doubt(&node), true));
+
+    // No key changes, so only the end of the doubt can remove the mark.
+    let _peer = addresses.start(1, &[("SERVICE_DNS_NAME", &other)]);
+    eventually("the doubt is over", || same((is_in_doubt(&node), mark()), (false, None)));
 }

@@ -1,0 +1,121 @@
+//! The file that says that the snapshot beside it is not the map.
+//!
+//! An empty mark says that the pod which saved the snapshot was never ready. A line `doubted MS` says
+//! that the pod was in doubt, which expires at that Unix millisecond. Such a snapshot is restored like
+//! any other, but is no evidence that the node has the map.
+//!
+//! The mark is a file of its own because released versions must go on reading the snapshot. One that
+//! is left over only prolongs a wait or a doubt.
+
+use super::contents::read_line;
+use super::volume::Volume;
+use crate::core::gossip::{Lifecycle, Loaded};
+use crate::core::wire::Claim;
+use std::io::{self, BufReader, Write};
+
+const MARK: &str = ".unready";
+
+/// Pods that share the volume each append a line. Only so many are read.
+const MAX_LINES: usize = 64;
+
+/// What a node's store is worth on disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Worth {
+    Unready,
+    /// The doubt expires at this Unix millisecond.
+    Doubted {
+        until_ms: u64,
+    },
+    /// The node is ready, and knows of no other map. A doubt may yet begin.
+    Unproven,
+    Map,
+}
+
+impl Worth {
+    pub fn of(lifecycle: &Lifecycle, uptime_ms: u64, wall_ms: u64) -> Self {
+        match lifecycle.claim(uptime_ms) {
+            Claim::Doubted { left_ms } => Self::Doubted { until_ms: wall_ms + left_ms },
+            Claim::Whole => Self::Map,
+            _ if lifecycle.is_ready() => Self::Unproven,
+            _ => Self::Unready,
+        }
+    }
+}
+
+/// What this process knows of the mark.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Mark {
+    /// There is no mark, and the files are not known to hold the map.
+    #[default]
+    Absent,
+    Unready,
+    Doubted,
+    /// The files hold the map, so the mark is from a doubt that has expired.
+    Outdated,
+    /// The files hold the map. Later saves only add to it.
+    Needless,
+}
+
+impl Mark {
+    /// Looks for the mark at the start, and says what the files that were restored are worth.
+    pub fn find(volume: &mut dyn Volume, has_restored: bool, wall_ms: u64) -> (Self, Loaded) {
+        let is_marked = volume.identify(MARK).is_some();
+        if !has_restored {
+            return (if is_marked { Self::Unready } else { Self::Absent }, Loaded::Nothing);
+        }
+        if !is_marked {
+            return (Self::Needless, Loaded::Snapshot);
+        }
+
+        match read_end_of_doubt(volume).map(|until_ms| until_ms.saturating_sub(wall_ms)) {
+            None => (Self::Unready, Loaded::UnreadySnapshot),
+            Some(0) => (Self::Outdated, Loaded::Snapshot),
+            Some(left_ms) => (Self::Doubted, Loaded::DoubtedSnapshot { left_ms }),
+        }
+    }
+
+    /// Call this before a save. If the volume fails, the save reports that, and the next tries again.
+    pub fn before_save(&mut self, volume: &mut dyn Volume, worth: Worth) {
+        let (marked, text) = match (*self, worth) {
+            (Self::Absent, Worth::Unready) => (Self::Unready, String::new()),
+            (Self::Absent | Self::Unready, Worth::Doubted { until_ms }) => {
+                (Self::Doubted, format!("doubted {until_ms}\n"))
+            }
+            _ => return,
+        };
+
+        if append(volume, &text).is_ok() {
+            *self = marked;
+        }
+    }
+
+    /// Call this after a save has succeeded, with what the store was worth before that save.
+    pub fn after_save(&mut self, volume: &mut dyn Volume, worth: Worth) {
+        let unmarked = match (*self, worth) {
+            (_, Worth::Map) | (Self::Outdated | Self::Needless, _) => Self::Needless,
+            (_, Worth::Unproven) => Self::Absent,
+            (_, Worth::Unready | Worth::Doubted { .. }) => return,
+        };
+
+        if !matches!(self, Self::Absent | Self::Needless) {
+            let _ = volume.remove(MARK).and_then(|()| volume.sync_folder());
+        }
+        *self = unmarked;
+    }
+}
+
+fn append(volume: &mut dyn Volume, text: &str) -> io::Result<()> {
+    let mut file = volume.create(MARK).or_else(|_| volume.append(MARK))?;
+    file.write_all(text.as_bytes())?;
+    file.sync()?;
+    volume.sync_folder()
+}
+
+/// The latest end of a doubt that the mark names.
+fn read_end_of_doubt(volume: &mut dyn Volume) -> Option<u64> {
+    let (file, _) = volume.open(MARK, 0).ok()?;
+    let mut file = BufReader::new(file);
+
+    let lines = (0..MAX_LINES).map_while(|_| read_line(&mut file).ok());
+    lines.filter_map(|line| line.strip_prefix("doubted ")?.parse().ok()).max()
+}

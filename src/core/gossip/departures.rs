@@ -1,0 +1,64 @@
+//! Which pods have drained lately, by their own word or by a peer's.
+//!
+//! DNS caches go on listing a pod that has left. Such a pod is silent, just like one that serves out
+//! of our reach, and only evidence tells the two apart. The evidence expires, since the address may
+//! go to a new pod.
+
+/// The most addresses: a large group replaces many pods within the lifetime of a DNS cache. The
+/// oldest makes room.
+const MAX_ADDRESSES: usize = 1024;
+
+/// Times are kept as the moment at which the evidence expires, since the event itself may precede
+/// the start of this process.
+pub(super) struct Departures<P> {
+    drained: Vec<(P, u64)>,
+    /// Until then the group counts as *mixed*: it has had a pod of a release up to 0.4.0, which
+    /// keeps its evidence to itself.
+    mixed_until_ms: u64,
+    lifetime_ms: u64,
+}
+
+impl<P: Copy + Ord> Departures<P> {
+    pub fn new(lifetime_ms: u64) -> Self {
+        Self { drained: Vec::new(), mixed_until_ms: 0, lifetime_ms }
+    }
+
+    /// Notes that the pod at this address was draining `ago_ms` ago.
+    pub fn note_drained(&mut self, address: P, ago_ms: u64, now_ms: u64) {
+        self.forget(address);
+        self.drained.retain(|&(_, until_ms)| now_ms < until_ms);
+        if self.drained.len() == MAX_ADDRESSES {
+            self.drained.remove(0);
+        }
+
+        self.drained.push((address, self.expiry_ms(ago_ms, now_ms)));
+    }
+
+    /// Notes that a pod which stays has been heard at this address.
+    pub fn forget(&mut self, address: P) {
+        self.drained.retain(|&(other, _)| other != address);
+    }
+
+    /// How long ago the pod at this address was draining, unless the evidence has expired.
+    pub fn drained_ago_ms(&self, address: P, now_ms: u64) -> Option<u64> {
+        let &(_, until_ms) = self.drained.iter().find(|&&(other, _)| other == address)?;
+        self.age_ms(until_ms, now_ms)
+    }
+
+    pub fn note_mixed(&mut self, ago_ms: u64, now_ms: u64) {
+        self.mixed_until_ms = self.mixed_until_ms.max(self.expiry_ms(ago_ms, now_ms));
+    }
+
+    /// How long ago the group was last known to be mixed, unless that no longer matters.
+    pub fn mixed_ago_ms(&self, now_ms: u64) -> Option<u64> {
+        self.age_ms(self.mixed_until_ms, now_ms)
+    }
+
+    fn expiry_ms(&self, ago_ms: u64, now_ms: u64) -> u64 {
+        now_ms + self.lifetime_ms.saturating_sub(ago_ms)
+    }
+
+    fn age_ms(&self, until_ms: u64, now_ms: u64) -> Option<u64> {
+        (now_ms < until_ms).then(|| self.lifetime_ms.saturating_sub(until_ms - now_ms))
+    }
+}

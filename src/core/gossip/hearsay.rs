@@ -1,0 +1,83 @@
+//! What nodes tell each other about third pods: which ones exist beyond DNS, and which have left.
+//!
+//! The wire names a pod by its IP address alone, so only pods with the responder's port are named.
+
+use super::member::Member;
+use super::members::Members;
+use crate::core::exchange::{Exchange, Identity};
+use crate::core::news::Address;
+use crate::core::wire::{Claim, Extension, MAX_SILENT_ADDRESSES};
+
+/// Completes the identity of a node that is about to call `peer`.
+pub fn prepare_call<P: Address>(
+    identity: Identity,
+    members: &Members<P>,
+    peer: P,
+    now_ms: u64,
+) -> Identity {
+    let is_unexplained = |member: &&Member<P>| {
+        let is_silent = member.is_failing() || member.is_late;
+        is_silent && member.address != peer && members.may_be_serving(member, now_ms)
+    };
+    let silent = members.all().iter().filter(is_unexplained).map(|member| member.address);
+    let nameable = silent.filter(|address| has_port_of(*address, peer));
+
+    let process = members.get(peer).and_then(|member| member.process.as_deref());
+    Identity {
+        trust: members.trust_in(peer, now_ms),
+        is_calling_map_holder: process.is_some_and(|process| process.claim == Claim::Whole),
+        silent_peers: nameable.take(MAX_SILENT_ADDRESSES).map(|address| address.ip()).collect(),
+        ..identity
+    }
+}
+
+/// Answers what the initiator has asked about other pods. `own` is any address with our port.
+pub fn answer_about_peers<P: Address>(
+    exchange: &mut Exchange,
+    members: &Members<P>,
+    own: P,
+    now_ms: u64,
+) {
+    if exchange.is_asked_for_addresses() {
+        let nameable = members.introductions(now_ms).filter(|address| has_port_of(*address, own));
+        exchange.send_addresses(&mut nameable.map(|address| address.ip()));
+    }
+    if exchange.asked_about().is_empty() {
+        return;
+    }
+
+    let departures = &members.departures;
+    let mut lines = Vec::new();
+    for &address in exchange.asked_about() {
+        let ago_ms = departures.drained_ago_ms(own.with_ip(address), now_ms);
+        lines.extend(ago_ms.map(|ago_ms| Extension::Left { address, ago_ms }));
+    }
+    lines.extend(departures.mixed_ago_ms(now_ms).map(|ago_ms| Extension::Mixed { ago_ms }));
+    exchange.send_departures(lines);
+}
+
+/// Notes what `peer`, which we have called, has said about other pods.
+pub fn record_hearsay<P: Address>(
+    exchange: &Exchange,
+    members: &mut Members<P>,
+    peer: P,
+    now_ms: u64,
+) {
+    for &ip in exchange.received_addresses() {
+        members.introduce(peer.with_ip(ip), now_ms);
+    }
+
+    for line in exchange.received_departures() {
+        match *line {
+            Extension::Left { address, ago_ms } => {
+                members.record_reported_drain(peer.with_ip(address), ago_ms, now_ms);
+            }
+            Extension::Mixed { ago_ms } => members.departures.note_mixed(ago_ms, now_ms),
+            _ => {}
+        }
+    }
+}
+
+fn has_port_of<P: Address>(address: P, other: P) -> bool {
+    other.with_ip(address.ip()) == address
+}

@@ -1,0 +1,87 @@
+//! What a node says of its copy of the map, and what a guest or a node with unread files does.
+
+use crate::support::{
+    WALL_MS, exchange_as, isolated_member, member, store, store_with, value, values,
+};
+use gossip_sidecar::{Claim, Identity, Version};
+
+#[test]
+fn an_initiator_without_the_map_hears_the_claim_even_in_a_connections_first_exchange() {
+    let claims = [Claim::Starting, Claim::Unread, Claim::Doubted { left_ms: 7 }, Claim::Whole];
+    for (claim, protocol_version) in claims.into_iter().flat_map(|claim| [(claim, 1), (claim, 2)]) {
+        let newcomer = Identity { protocol_version, claim: Claim::Starting, ..member() };
+        let responder = Identity { claim, ..member() };
+
+        let summary =
+            exchange_as((&mut store(1), newcomer), (&mut store(2), responder), WALL_MS).initiator;
+
+        assert_eq!((summary.peer_claim, summary.claim_of_peer()), (Some(claim), claim));
+        assert!(summary.has_all_of_peer);
+        assert_eq!(summary.has_caught_up, claim == Claim::Whole);
+    }
+}
+
+#[test]
+fn an_initiator_that_may_run_the_first_release_hears_no_optional_line() {
+    let caller = Identity { protocol_version: 1, ..member() };
+    let responder = Identity { claim: Claim::Doubted { left_ms: 7 }, ..member() };
+
+    let summary =
+        exchange_as((&mut store(1), caller), (&mut store(2), responder), WALL_MS).initiator;
+    assert_eq!((summary.peer_claim, summary.claim_of_peer()), (None, Claim::Starting));
+}
+
+#[test]
+fn a_node_with_unread_files_takes_records_only_in_a_call_to_a_peer_that_has_the_map() {
+    let unread = Identity { claim: Claim::Unread, ..member() };
+    let mut ours = store(1);
+    let mut theirs = store_with(2, &values("key", 30));
+    let _ = theirs.put("fresh", Vec::new(), None, WALL_MS);
+
+    let called = exchange_as((&mut theirs, member()), (&mut ours, unread.clone()), WALL_MS);
+    assert!(called.responder.postponed > 0 && !called.initiator.is_confirmed_by_peer);
+
+    let calling = exchange_as((&mut ours, unread.clone()), (&mut theirs, member()), WALL_MS);
+    assert_eq!((calling.responder.sent, calling.initiator.has_caught_up), (0, false));
+    assert_eq!(ours.revision(), 0);
+
+    let convinced = Identity { is_calling_map_holder: true, ..unread };
+    let fetching = exchange_as((&mut ours, convinced), (&mut theirs, member()), WALL_MS);
+    assert!(fetching.initiator.has_caught_up && ours.root() == theirs.root());
+}
+
+#[test]
+fn a_returning_node_takes_old_records_from_a_draining_pod_but_from_no_guest() {
+    for is_guest in [false, true] {
+        let mut sender = store_with(1, &[value("old", Version::new(1, 0, 9), b"")]);
+        sender.begin_drain();
+        let mut receiver = store_with(2, &values("key", 3));
+        let withholds_up_to = Some(receiver.newest_version());
+        let returning = Identity { withholds_up_to, ..isolated_member() };
+
+        let draining = Identity { is_guest, ..member() };
+        exchange_as((&mut sender, draining), (&mut receiver, returning), WALL_MS);
+        assert_eq!(receiver.entry("old").is_some(), !is_guest);
+    }
+}
+
+#[test]
+fn a_returning_guest_that_drains_hands_over_only_what_no_peer_has_confirmed() {
+    for is_guest in [false, true] {
+        let confirmed = Version::new(1, 0, 9);
+        let mut sender = store_with(1, &[value("confirmed", confirmed, b"")]);
+        let _ = sender.put("own", Vec::new(), None, WALL_MS);
+        sender.begin_drain();
+        let returning = Identity {
+            is_guest,
+            withholds_up_to: Some(sender.newest_version()),
+            confirmed_up_to: Some(confirmed),
+            ..isolated_member()
+        };
+
+        let mut newcomer = store(2);
+        exchange_as((&mut sender, returning), (&mut newcomer, member()), WALL_MS);
+        assert!(newcomer.entry("own").is_some());
+        assert_eq!(newcomer.entry("confirmed").is_some(), !is_guest);
+    }
+}

@@ -1,0 +1,230 @@
+//! How a doubt passes from pod to pod and over a restart, and what ends it.
+
+use super::SECOND_US;
+use super::serving_pods::{CACHE_US, DRAIN_US, MINUTE_US, serving, settings, time_to_ready_us};
+use crate::simulator::disks::Disk;
+use crate::simulator::dns::DnsFault;
+use crate::simulator::{Role, Settings, Simulator};
+use crate::support::seeds;
+use gossip_sidecar::Cause;
+
+/// The index of the second Service among the DNS names.
+const READY_NAME: usize = 1;
+
+fn doubts(simulator: &Simulator) -> Vec<Option<Cause>> {
+    simulator.live().map(|pod| simulator.nodes[pod].doubt()).collect()
+}
+
+/// A pod that has just become ready in the place of a dead one, which stays listed.
+fn after_a_loss(settings: Settings) -> (Simulator, usize) {
+    let mut simulator = serving(Settings { nodes: 1, ..settings });
+    simulator.kill(0);
+
+    let pod = simulator.join();
+    time_to_ready_us(&mut simulator, pod, 3 * MINUTE_US).expect("the timeout passes");
+    assert!(simulator.nodes[pod].doubt().is_some());
+    (simulator, pod)
+}
+
+#[test]
+fn a_group_in_doubt_scales_and_rolls_without_waiting() {
+    for (seed, has_ready_service) in seeds(20).zip([false, true].into_iter().cycle()) {
+        let (mut simulator, first) = after_a_loss(settings(seed, has_ready_service));
+        let start = |simulator: &mut Simulator| {
+            let pod = simulator.join();
+            assert!(time_to_ready_us(simulator, pod, SECOND_US).is_some(), "seed {seed}: {pod}");
+            assert_eq!(simulator.nodes[pod].doubt(), Some(Cause::Inherited));
+            pod
+        };
+
+        // The caches of both Services list the old pods throughout the roll-out.
+        simulator.run_for(2 * CACHE_US);
+        let old_pods = [first, start(&mut simulator), start(&mut simulator)];
+        simulator.run_for(2 * CACHE_US);
+        for old in old_pods {
+            start(&mut simulator);
+            simulator.drain(old, DRAIN_US);
+            simulator.run_for(SECOND_US);
+        }
+    }
+}
+
+#[test]
+fn a_doubt_ends_an_hour_after_the_first_timeout_however_many_pods_it_has_passed_through() {
+    let (mut simulator, mut pod) = after_a_loss(settings(1, true));
+    let ends_us = simulator.now_us() + 60 * MINUTE_US;
+
+    for _ in 0..5 {
+        simulator.run_for(10 * MINUTE_US);
+        let successor = simulator.join();
+        time_to_ready_us(&mut simulator, successor, SECOND_US).expect("it does not wait");
+        simulator.drain(pod, DRAIN_US);
+        pod = successor;
+    }
+
+    simulator.run_for(ends_us - SECOND_US - simulator.now_us());
+    assert_eq!(doubts(&simulator), [Some(Cause::Inherited)]);
+
+    simulator.run_for(3 * SECOND_US);
+    assert_eq!(doubts(&simulator), [None]);
+}
+
+#[test]
+fn a_pod_in_doubt_does_not_keep_a_newcomer_from_a_pod_that_has_the_map() {
+    for seed in seeds(40) {
+        let mut simulator = serving(Settings { nodes: 1, ..settings(seed, false) });
+        let doubter = simulator.join();
+        simulator.cut_between(&[0], &[doubter]);
+        simulator.run_for(2 * MINUTE_US);
+
+        simulator.halt(0, SECOND_US / 4);
+        let newcomer = simulator.join();
+        time_to_ready_us(&mut simulator, newcomer, MINUTE_US).expect("it reaches both");
+        assert!(simulator.nodes[newcomer].has_value("key"), "seed {seed}");
+
+        // The newcomer is evidence, although it is the younger pod.
+        simulator.run_for(MINUTE_US);
+        assert_eq!(doubts(&simulator), [None; 3], "seed {seed}");
+    }
+}
+
+#[test]
+fn pods_of_a_first_installation_that_reach_each_other_late_have_lost_nothing() {
+    for seed in seeds(20) {
+        let mut simulator = Simulator::new(Settings { dns_cache_us: 0, ..settings(seed, false) });
+        simulator.partition_all();
+        simulator.run_for(seed * SECOND_US);
+        simulator.restart(2, 0);
+        simulator.run_for(MINUTE_US);
+        assert_eq!(doubts(&simulator), [Some(Cause::UnreachedPod); 3]);
+
+        simulator.heal();
+        simulator.run_for(MINUTE_US);
+        assert_eq!(doubts(&simulator), [None; 3], "seed {seed}");
+    }
+}
+
+#[test]
+fn a_later_pod_does_not_end_a_doubt_about_a_pod_that_it_never_saw() {
+    let mut simulator = serving(Settings { nodes: 1, dns_cache_us: 0, ..settings(1, false) });
+    let first = simulator.join();
+    simulator.partition(&[first]);
+    simulator.run_for(MINUTE_US);
+    simulator.drain(0, DRAIN_US);
+    simulator.run_for(MINUTE_US);
+
+    let second = simulator.join();
+    simulator.partition(&[second]);
+    simulator.run_for(MINUTE_US);
+    assert_eq!(doubts(&simulator), [Some(Cause::MissedPod), Some(Cause::UnreachedPod)]);
+
+    simulator.heal();
+    simulator.run_for(MINUTE_US);
+    assert_eq!(doubts(&simulator), [Some(Cause::MissedPod), Some(Cause::Inherited)]);
+}
+
+#[test]
+fn a_pod_that_is_held_back_until_the_serving_one_is_deleted_says_so() {
+    let mut simulator = serving(Settings { nodes: 1, ..settings(1, true) });
+    let pod = simulator.join();
+    simulator.partition(&[pod]);
+    assert_eq!(time_to_ready_us(&mut simulator, pod, 2 * MINUTE_US), None);
+
+    simulator.drain(0, DRAIN_US);
+    time_to_ready_us(&mut simulator, pod, MINUTE_US).expect("nobody serves any more");
+    simulator.run_for(MINUTE_US);
+    assert_eq!(doubts(&simulator), [Some(Cause::MissedPod)]);
+}
+
+#[test]
+fn a_job_that_has_found_no_service_gives_nobody_the_map() {
+    let mut simulator = Simulator::new(Settings { nodes: 0, ..settings(1, false) });
+    let job = simulator.visit(Role::Job);
+    simulator.run_for(5 * MINUTE_US);
+
+    let job = &simulator.nodes[job];
+    assert!(job.is_ready() && job.doubt().is_none() && !job.has_map());
+}
+
+#[test]
+fn a_file_that_was_saved_in_doubt_keeps_the_doubt_until_that_ends() {
+    /// Restarts the only pod, which finds itself alone. Returns its doubt.
+    fn doubt_after_restart(simulator: &mut Simulator, disks: &mut [Disk]) -> Option<Cause> {
+        simulator.run_with_disks(disks, 5 * SECOND_US, |_| {});
+        simulator.power_off(0, &mut disks[0]);
+        simulator.power_on(0, &mut disks[0]);
+
+        simulator.run_with_disks(disks, SECOND_US, |_| {});
+        assert!(simulator.nodes[0].is_ready() && simulator.nodes[0].has_value("key"));
+        simulator.nodes[0].doubt()
+    }
+
+    for minutes_off in [0, 60] {
+        let mut simulator = Simulator::new(Settings { nodes: 1, ..settings(1, false) });
+        simulator.break_dns();
+        let mut disks = simulator.attach_disks();
+        simulator.put(0, "key", b"value");
+        simulator.run_with_disks(&mut disks, MINUTE_US, |_| {});
+
+        simulator.repair_dns();
+        assert_eq!(doubt_after_restart(&mut simulator, &mut disks), Some(Cause::Inherited));
+
+        simulator.jump_clock(0, minutes_off * 60_000);
+        let is_in_doubt = doubt_after_restart(&mut simulator, &mut disks).is_some();
+        assert_eq!(is_in_doubt, minutes_off == 0);
+    }
+}
+
+#[test]
+fn a_failing_second_service_holds_nobody_back_once_all_pods_have_answered() {
+    for fault in [DnsFault::Error, DnsFault::Silence] {
+        let mut simulator = Simulator::new(settings(1, true));
+        simulator.dns_faults[READY_NAME] = Some(fault);
+        simulator.partition(&[2]);
+        assert_eq!(time_to_ready_us(&mut simulator, 0, MINUTE_US), None, "2 may be serving");
+
+        simulator.heal();
+        simulator.run_for(10 * SECOND_US);
+        simulator.check_ready();
+        assert_eq!(doubts(&simulator), [None; 3]);
+    }
+}
+
+#[test]
+fn a_pod_that_the_second_service_listed_last_still_holds_back() {
+    let mut simulator = serving(Settings { nodes: 1, ..settings(1, true) });
+    let pod = simulator.join();
+    simulator.nodes[pod].cached_answer = Some(vec![pod as u32]);
+    simulator.partition(&[pod]);
+    simulator.run_for(SECOND_US);
+
+    simulator.dns_faults[READY_NAME] = Some(DnsFault::Error);
+    assert_eq!(time_to_ready_us(&mut simulator, pod, 2 * MINUTE_US), None);
+}
+
+#[test]
+fn a_pod_whose_peer_cannot_read_its_files_is_in_doubt_until_the_volume_answers() {
+    let mut simulator = Simulator::new(Settings { nodes: 1, dns_cache_us: 0, ..settings(1, true) });
+    let mut disks = simulator.attach_disks();
+    simulator.put(0, "key", b"value");
+    simulator.run_with_disks(&mut disks, 5 * SECOND_US, |_| {});
+    simulator.power_off(0, &mut disks[0]);
+    simulator.run_for(2 * MINUTE_US);
+
+    let stalled = simulator.start_with_hanging_volume(0, &mut disks);
+    let empty = simulator.join();
+    time_to_ready_us(&mut simulator, empty, 5 * SECOND_US).expect("both are starting");
+    simulator.put(empty, "new", &[0; 10_000]);
+    simulator.run_for(SECOND_US);
+
+    let bytes_before = simulator.counters.bytes;
+    simulator.run_for(10 * SECOND_US);
+    assert!(simulator.counters.bytes < bytes_before + 50_000, "the value is sent again and again");
+    assert_eq!(doubts(&simulator), [None, Some(Cause::UnreadFiles)]);
+    assert!(!simulator.nodes[stalled].is_ready());
+
+    simulator.load(stalled, &mut disks[stalled]);
+    simulator.run_for(10 * SECOND_US);
+    assert!(simulator.is_equal() && simulator.nodes[empty].has_value("key"));
+    assert_eq!(doubts(&simulator), [None; 2]);
+}
