@@ -54,6 +54,8 @@ struct Group {
     /// What the Jobs are, if any come.
     visitor: Option<Role>,
     jobs: Vec<Job>,
+    /// What the pods have been told to keep.
+    keys: Vec<&'static str>,
     tally: Tally,
 }
 
@@ -69,6 +71,7 @@ impl Group {
             fault_ends_us: 0,
             visitor,
             jobs: Vec::new(),
+            keys: vec!["key"],
             tally: Tally::new(),
         }
     }
@@ -207,8 +210,10 @@ impl Group {
         simulator.live().filter(|&node| simulator.nodes[node].role == Role::Pod).collect()
     }
 
-    fn has_key(&self) -> bool {
-        self.pods().into_iter().all(|pod| self.simulator.nodes[pod].has_value("key"))
+    fn has_keys(&self) -> bool {
+        let has_all =
+            |pod: usize| self.keys.iter().all(|key| self.simulator.nodes[pod].has_value(key));
+        self.pods().into_iter().all(has_all)
     }
 
     fn pods_in_doubt(&self) -> Vec<usize> {
@@ -268,6 +273,13 @@ fn replace_pods(seed: u64, tally: &mut Tally) {
         group.start_job();
     }
 
+    // A Job without the setting offers its copy like any pod, however outdated that is by now.
+    if visitor != Some(Role::Job) && !stops_last_pod_first {
+        group.run_for(10 * SECOND_US);
+        group.simulator.put(0, "during the fault", b"value");
+        group.keys.push("during the fault");
+    }
+
     let last_stop_us = group.replace(old_pods, replacement);
     let is_healed_in_time = last_stop_us > group.fault_ends_us + 45 * SECOND_US;
     group.run_for(DRAIN_US);
@@ -275,13 +287,13 @@ fn replace_pods(seed: u64, tally: &mut Tally) {
 
     let story = format!("{replacement:?} of {old_pods} pods, {fault:?}, {visitor:?}");
     if fault.is_none() || is_healed_in_time || (can_stall && !is_endless) {
-        assert!(group.has_key(), "{story}: the map is lost");
+        assert!(group.has_keys(), "{story}: the map is lost");
         assert!(group.pods_in_doubt().is_empty(), "{story}: a false alarm");
-    } else if !group.has_key() {
+    } else if !group.has_keys() {
         assert_eq!(group.pods_in_doubt(), group.pods(), "{story}: a loss in silence");
     }
 
-    add_counts(tally, [("maps lost", u64::from(!group.has_key()))]);
+    add_counts(tally, [("maps lost", u64::from(!group.has_keys()))]);
     add_counts(tally, group.tally);
 }
 
@@ -347,7 +359,7 @@ fn boot_site(seed: u64, tally: &mut Tally) {
     group.settle();
 
     group.simulator.check_ready();
-    assert!(group.has_key(), "{visitor:?}: the files were given up");
+    assert!(group.has_keys(), "{visitor:?}: the files were given up");
     assert!(group.pods_in_doubt().is_empty(), "{visitor:?}: a false alarm");
     add_counts(tally, group.tally);
 }
