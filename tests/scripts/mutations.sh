@@ -33,6 +33,16 @@ waits() {
 serving() {
     mutation "serving pods: $1" "src/core/gossip/$2" "${@:3}" --test core_tests scenarios::serving_pods
 }
+claim() {
+    mutation "claims: $1" "src/core/$2" "${@:3}" --test core_tests exchange::claims
+}
+doubt() {
+    mutation "doubts: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::doubts
+}
+# The swarms of replacements and boots must find these by themselves.
+last_copy() {
+    mutation "last copies: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::last_copies
+}
 cache() {
     mutation "DNS cache: $1" "src/core/gossip/$2" "${@:3}" --test core_tests scenarios::dns_cache
 }

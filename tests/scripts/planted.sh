@@ -40,13 +40,13 @@ scenario stranded "a node exits before others have its writes" '^   FAILED: Lost
 scenario stranded "a write is acknowledged before others have it" '^   FAILED: Lost:' src/http/handler.rs \
     'if node.is_replicated(wanted, revision) {' 'if node.is_replicated(wanted, revision) || true {'
 planted "a node that has just started is ready" '^   FAILED: Early: it was ready' src/core/gossip/lifecycle.rs \
-    'uptime_ms >= self.ready_at_ms(members)' 'uptime_ms * 0 == 0'
+    'uptime_ms >= self.timed_out_at_ms(members, uptime_ms)' 'uptime_ms * 0 == 0'
 planted "a node that starts says that a key is absent" '^   FAILED: Early: it did not say' src/core/gossip/lifecycle.rs \
     'self.is_searching() && may_have_peers' 'false && may_have_peers'
 scenario dns-cache "a DNS answer without the pod is believed" '^   FAILED: Early' src/core/gossip/lifecycle.rs \
     'self.hidden_at_ms = Some(uptime_ms);' ''
 scenario dns-cache "pods that have met do not stay in touch" 'reaches node|handed over to nobody' src/core/gossip/members.rs \
-    'self.acquaintances.contact_candidates(is_needed);' ''
+    'self.acquaintances.contact_candidates();' ''
 planted "the version that came last wins" '^   FAILED: (Stale|Lost)|same map' src/core/store/map.rs \
     'Some(ours) if ours.version >= record.version =>' 'Some(ours) if ours.version == record.version =>'
 planted "one version names the values of two nodes" '^   FAILED: (Ambiguous|Misordered)|same map' src/core/store/clock.rs \

@@ -47,19 +47,17 @@ mutation "the responder takes an exchange for a confirmation" src/core/exchange/
 mutation "a peer that drains confirms" src/core/exchange/conclusions.rs \
     '!self.summary.peer_is_draining && !self.gaps.peer_will_lack;' '!self.gaps.peer_will_lack;' --test core_tests exchange::confirmation
 mutation "a responder that has begun to drain does not say so" src/core/exchange/mod.rs \
-    'self.say_state(store);
-
-' '' --test core_tests exchange::confirmation
+    'self.say_responder_state(store);' '' --test core_tests exchange::confirmation
 mutation "a full node is sent what it lacks" src/core/exchange/mod.rs \
     'try_reserve_at_peer(entry.cost())' 'try_reserve_at_peer(entry.cost().min(0))' --test core_tests exchange::full
 mutation "what a peer refuses for lack of room counts as held there" src/core/exchange/turn.rs \
     'self.gaps.peer_will_lack = true;
         self.gaps.is_cut_short = true;' '' --test core_tests exchange::full
 mutation "a full node confirms what it lacks, and its peer does not see it" src/core/exchange/mod.rs \
-    'self.say_full(store);
-                self.turn.say_missing();' 'self.say_full(store);' --test core_tests scenarios::full
+    'self.say_full(store.room());
+                self.turn.say_missing();' 'self.say_full(store.room());' --test core_tests scenarios::full
 mutation "once there is something else that fits, a node no longer says that it is full" src/core/exchange/conclusions.rs \
-    'if has_caught_up {' 'if true {' --test core_tests exchange::full
+    'if has_caught_up ||' 'if true ||' --test core_tests exchange::full
 mutation "whoever calls a node can make it full" src/core/exchange/mod.rs \
     'if self.identity.trusts_peer() {
                     store.record_refused(needed_bytes);' 'if self.identity.trusts_peer() || true {
@@ -67,9 +65,9 @@ mutation "whoever calls a node can make it full" src/core/exchange/mod.rs \
 mutation "an exchange that left something out confirms" src/core/exchange/conclusions.rs \
     '!self.summary.peer_is_draining && !self.gaps.peer_will_lack;' '!self.summary.peer_is_draining;' --test core_tests exchange::turns
 mutation "an exchange that left something out makes ready" src/core/exchange/conclusions.rs \
-    'peer_is_starting && !self.gaps.we_will_lack;' 'peer_is_starting;' --test core_tests exchange::turns
+    '!self.gaps.we_will_lack && !may_hold' '!may_hold' --test core_tests exchange::turns
 mutation "an exchange with a peer that starts makes ready" src/core/exchange/conclusions.rs \
-    '!self.summary.peer_is_starting &&' '' --test core_tests exchange::confirmation
+    ' && !self.summary.peer_is_starting;' ';' --test core_tests exchange::confirmation
 mutation "an exchange that somebody else opened makes ready" src/core/exchange/conclusions.rs \
     'self.summary.given = self.summary.sent;' 'self.summary.given = self.summary.sent; self.summary.has_caught_up = true;' --test core_tests exchange::confirmation
 mutation "the peer may want more than was offered" src/core/exchange/comparison.rs \
@@ -102,7 +100,7 @@ mutation "each record is a piece by itself" src/core/exchange/turn.rs \
 absence "an isolated node drops what its peer never had" exchange/isolation.rs \
     'saw_us_at.is_some_and(we_had_it_at)' 'saw_us_at.or(Some(u64::MAX)).is_some_and(we_had_it_at)'
 promise "a newcomer is ready through another newcomer" src/core/exchange/mod.rs \
-    'Message::Starting => self.summary.peer_is_starting = true,' 'Message::Starting => {}'
+    'self.summary.peer_is_starting = true;' ''
 mutation "the numbers of entries are not compared" src/core/exchange/comparison.rs \
     'xor == 0 && extra_entries == 0' 'xor == 0' --test core_tests exchange::crafted_keys
 mutation "a first turn may have any number of updates" src/core/exchange/comparison.rs \
@@ -121,9 +119,7 @@ mutation "recent updates explain any difference" src/core/exchange/comparison.rs
 mutation "an address that a peer has told proves something" src/core/exchange/conclusions.rs \
     'if self.identity.trusts_peer() {' 'if self.identity.trusts_peer() || true {' \
     --test core_tests exchange::addresses
-news "version 1 is offered it" wire/dialect.rs 'if self.has_extensions() {
-            for extension' 'if true {
-            for extension'
+news "version 1 is offered it" wire/dialect.rs '_ => self.has_extensions(),' '_ => true,'
 mutation "only the first slice of a large shard is sent" src/core/exchange/turn.rs \
     'bucket.contains(next.first())' 'bucket.contains(next.first()) && false' --test core_tests exchange::turns
 returning "a full peer gives a receipt" exchange/conclusions.rs 'if !is_confirmed {' 'if false {'
@@ -133,3 +129,8 @@ returning "a tombstone that has run out is not missed" exchange/mod.rs 'if is_go
 returning "an old value is taken at once" exchange/mod.rs '&record, self.summary.peer_is_draining) {' '&record, self.summary.peer_is_draining) && false {'
 returning "two isolated nodes are in touch" exchange/conclusions.rs '|| are_both_isolated {' '|| are_both_isolated && false {'
 mutation "expiry: a newcomer forgets such a deletion" src/core/wire/dialect.rs 'Message::Keeps(expiry_ms).write(out);' 'let _ = expiry_ms;' --test core_tests exchange::versions
+claim "a first exchange carries none" wire/dialect.rs 'if self.has_extensions() { 1 } else { 2 }' '1'
+claim "unread files are given up for any caller" exchange/identity.rs ' && !self.keeps_room_for_files()' ''
+claim "a guest's old records need no proof" exchange/mod.rs 'store.is_draining() && !self.identity.is_guest' 'store.is_draining()'
+claim "a guest that drains withholds nothing" exchange/identity.rs '!self.is_guest || Some' 'true || Some'
+claim "a guest that drains withholds its own writes" exchange/identity.rs ' || Some(entry.version) > self.confirmed_up_to' ''

@@ -4,14 +4,55 @@
 mishap "a reverted process forgets over a restart what was confirmed" src/core/gossip/recovery.rs '.or(Some(newest))' '.max(Some(newest))'
 waits "a write sits out the timer" scheduler.rs ' || asked.revision < self.question.revision' ''
 waits "holders sit out the timer after a newcomer" scheduler.rs '(is_outdated || self' '(is_outdated && false || self'
-serving "they hold nobody back" lifecycle.rs 'members.are_others_serving() || (is_dns' '(is_dns'
-serving "silent DNS holds nobody back" lifecycle.rs '(is_dns_silent && self' '(is_dns_silent && false && self'
+serving "they hold nobody back" lifecycle.rs 'if are_others_serving(members, uptime_ms) {' 'if false {'
+serving "silent DNS holds nobody back" lifecycle.rs 'if self.loaded == Loaded::Snapshot {' 'if true {'
 serving "the wait never ends" lifecycle.rs 'self.loaded_at_ms + MAX_HELD_BACK_MS' 'self.loaded_at_ms + 99 * MAX_HELD_BACK_MS'
-serving "a starting pod counts as one" members.rs ' && !is_starting(address))' ' && (!is_starting(address) || true))'
-serving "one out of reach is not waited for" confirmations.rs 'is_vouched_for && !may_have_left' 'is_vouched_for && false && !may_have_left'
-serving "a write needs no holder" confirmations.rs 'is_list_known && has_holder' 'is_list_known && (has_holder || true)'
+serving "a starting pod counts as one" members.rs ' && !is_compared(address))' ' && (!is_compared(address) || true))'
+serving "one out of reach is not waited for" confirmations.rs ' && !is_assumed_to_have_left' ' && false && !is_assumed_to_have_left'
+serving "a write needs no holder" confirmations.rs '(has_holder || members' '(has_holder || true || members'
 serving "one leaves without a word" drain.rs 'if has_time_for_farewell &&' 'if has_time_for_farewell && false &&'
-serving "any pod ends the doubt" lifecycle.rs '(was_unreached || process' '(true || was_unreached || process'
+serving "any pod ends the doubt" doubt.rs 'process.claim == Claim::Whole && is' 'is'
+serving "a new pod skips one that it never met" confirmations.rs 'is_group_mixed && member' '(is_group_mixed || true) && member'
+serving "older releases must give evidence" members.rs 'self.departures.note_mixed(0, now_ms);' ''
+serving "nobody hears that the group was mixed" hearsay.rs '=> members.departures.note_mixed(ago_ms, now_ms),' '=> drop(ago_ms),'
+serving "nobody hears who has left" members.rs 'self.update(address, |member| member.is_said_to_drain = true);' ''
+serving "the last pod needs a holder" confirmations.rs ' || members.have_all_left(now_ms)' ''
+serving "a pod that is cut off takes itself for the last" members.rs '.all(has_drained)' '.all(|address| has_drained(address) || true)'
+serving "a drain excuses an address for ever" members.rs '!may_be_successor || self' 'true || !may_be_successor || self'
+serving "one that only the second Service names is no peer" members.rs 'if !self.discovery.is_ready_name_silent() {' 'if false {'
+serving "the second Service is looked up on demand only" discovery.rs 'self.pause_ms(&self.ready_names[index], now_ms)' '86_400_000'
+
+last_copy "a timeout gives the map" gossip/lifecycle.rs 'doubt.cause = Cause::find(members);' 'doubt.ends_ms = 0;'
+last_copy "a doubt is not inherited" gossip/lifecycle.rs 'self.inherit_doubt(members, uptime_ms);' ''
+last_copy "a pod in doubt claims the map" gossip/lifecycle.rs 'if self.has_map() && self.role' 'if self.is_ready() && self.role'
+last_copy "a pod in doubt ends the wait for a serving one" gossip/lifecycle.rs 'has_left && Doubt' '(has_left || true) && Doubt'
+last_copy "a pod may leave DNS unreached" gossip/members.rs '|= member.is_missed()' '|= false && member.is_missed()'
+last_copy "an outdated list is watched" gossip/doubt.rs ' || may_go_unnoticed {' ' || (may_go_unnoticed && false) {'
+last_copy "any doubt ends by a comparison" gossip/lifecycle.rs '(has_restored_map || is' '(true || has_restored_map || is'
+last_copy "a restored map is no evidence" gossip/lifecycle.rs '(has_restored_map || is' '(has_restored_map && false || is'
+last_copy "a peer with the map is no evidence" gossip/lifecycle.rs 'doubt.is_ended_by_peer(members) || ' ''
+last_copy "unread files are taken for none" gossip/lifecycle.rs '=> Claim::Unread,' '=> Claim::Starting,'
+last_copy "a pod gives up its files for any peer's keys" gossip/hearsay.rs 'process.claim == Claim::Whole' 'process.claim == Claim::Whole || true'
+last_copy "a drain counts a guest" exchange/mod.rs 'store.is_draining() || self.identity.is_guest' 'store.is_draining()'
+last_copy "a guest makes up a map" gossip/lifecycle.rs '(is_over && !is_guest)' '(is_over && (!is_guest || true))'
+last_copy "a guest that is cut off gives the map" gossip/lifecycle.rs ' && self.role != Role::CutOffGuest' ''
+
+doubt "a group in doubt waits for dead pods" gossip/lifecycle.rs 'if has_peer_in_doubt &&' 'if false && has_peer_in_doubt &&'
+doubt "a group in doubt waits for pods that have left" gossip/lifecycle.rs 'has_left && Doubt' 'false && has_left && Doubt'
+doubt "the first peer in doubt ends the wait" gossip/lifecycle.rs ' && has_tried_all()' ' && (has_tried_all() || true)'
+doubt "each pod has an hour of its own" gossip/doubt.rs 'left_ms.min(MAX_DOUBT_MS)' 'left_ms.max(MAX_DOUBT_MS)'
+doubt "a pod inherits its own doubt" gossip/doubt.rs 'own.cause.is_none() || self' 'true || own.cause.is_none() || self'
+doubt "an earlier doubt is ignored" gossip/doubt.rs 'self.ends_ms + SAME_DOUBT_MS < own.ends_ms' 'false'
+doubt "pods that turn up late are no evidence" gossip/lifecycle.rs '|| is_nothing_elsewhere)' '|| (is_nothing_elsewhere && false))'
+doubt "a peer's unread files raise none" gossip/doubt.rs '} else if members.has_peer_with_unread_files() {' '} else if false {'
+doubt "a peer's unread files are compared" gossip/lifecycle.rs ' && !members.has_peer_with_unread_files()' ''
+doubt "a pod with unread files is sent the map in vain" exchange/mod.rs 'self.say_full(0);' ''
+doubt "a restart ends it" disk/mark.rs '(Self::Doubted, format!("doubted {until_ms}\n"))' '(Self::Doubted, format!("{until_ms}\n"))'
+doubt "a file keeps it for ever" disk/mark.rs 'until_ms.saturating_sub(wall_ms)' 'until_ms.saturating_sub(wall_ms * 0)'
+doubt "a failing second Service holds everybody back" gossip/lifecycle.rs ' && !has_asked_all)' ' && (!has_asked_all || true))'
+doubt "a failing second Service holds nobody back" gossip/lifecycle.rs ' && !has_asked_all)' ' && !has_asked_all && false)'
+mutation "a younger pod of an earlier release ends a doubt" src/core/gossip/doubt.rs '=> self.cause.is_none(),' '=> true,' --lib lifecycle::
+mutation "a pod in doubt ends the wait for one that hangs up" src/core/gossip/member.rs ' && !self.has_hung_up' '' --test core_tests scenarios::roll_outs
 mutation "a snapshot forgets the processes before its writer" src/core/gossip/recovery.rs \
     'if self.is_returning_from_file() { newest }' 'if false { newest }' --test core_tests snapshot::a_node_that
 mutation "a snapshot is sent before the peers were asked" src/core/gossip/recovery.rs \
@@ -29,13 +70,13 @@ mutation "a full member keeps others from exiting" src/core/gossip/confirmations
 mutation "what found no room is sent again at once" src/core/gossip/events.rs \
     'Some(_) if summary.is_either_side_full =>' 'Some(_) if summary.is_either_side_full && summary.sent > u64::MAX / 2 =>' --test core_tests exchange::full
 mutation "a node is ready as soon as it starts" src/core/gossip/lifecycle.rs \
-    'uptime_ms >= self.ready_at_ms(members)' 'uptime_ms * 0 == 0' --lib lifecycle::
+    'uptime_ms >= self.timed_out_at_ms(members, uptime_ms)' 'uptime_ms * 0 == 0' --lib lifecycle::
 mutation "a node waits for a ready peer for ever" src/core/gossip/lifecycle.rs \
-    'uptime_ms >= self.ready_at_ms(members)' 'uptime_ms == u64::MAX' --lib lifecycle::
+    'uptime_ms >= self.timed_out_at_ms(members, uptime_ms)' 'uptime_ms == u64::MAX' --lib lifecycle::
 mutation "a node is ready after a while though its peers refuse it" src/core/gossip/lifecycle.rs \
     'refused_at_ms + self.silence_ms()' 'refused_at_ms * 0 + self.silence_ms()' --test core_tests scenarios::roll_outs
 mutation "a newcomer that could not hear the others lets more of them become ready" src/core/gossip/lifecycle.rs \
-    'if !self.timeout.is_extensible() {' 'if true {' --test core_tests scenarios::roll_outs
+    ' && !self.is_refused(members) {' ' {' --test core_tests scenarios::roll_outs
 mutation "two newcomers that let each other in are ready though the others refuse them" src/core/gossip/members.rs \
     '&& !summary.peer_is_starting &&' '&&' --test core_tests scenarios::roll_outs
 mutation "a look-up that finds nothing says that a node is alone" src/core/gossip/members.rs \
@@ -54,7 +95,7 @@ mutation "DNS: a load balancer counts as all pods" src/core/gossip/members.rs \
     'self.load_balanced().is_some()' 'false' --test core_tests scheduler::discovery
 cache "callers are not remembered" members.rs 'self.acquaintances.note_met(address, now_ms);' ''
 cache "what a peer names is ignored" members.rs 'self.acquaintances.note_named(address, now_ms);' ''
-cache "an old answer removes the pods of a fresh one" members.rs '&& may_be_there {' '&& may_be_there && false {'
+cache "an old answer removes the pods of a fresh one" members.rs 'if may_be_there {' 'if may_be_there && false {'
 cache "an omitted pod takes no introductions" members.rs 'self.discovery.omits_us() || self.listed()' 'self.listed()'
 cache "a pod whose peers are gone takes none" members.rs 'self.listed().all(Member::is_gone)' 'false'
 cache "every pod takes them" members.rs 'self.listed().all(Member::is_gone)' 'true'
