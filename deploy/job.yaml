@@ -24,7 +24,7 @@ spec:
         # Or your own program, which finds the map at http://localhost:4747/map. With replicas=1 the Job succeeds only once a pod of
         # the group has the write.
         - name: publish
-          image: registry.example.com/gossip-sidecar:0.4.0
+          image: registry.example.com/gossip-sidecar:0.5.0
           args: [put, flags/new-shop, "on", --replicas, "1", --wait, 30s, --server, "localhost:4747"]
           securityContext: &restricted
             runAsNonRoot: true
@@ -37,7 +37,7 @@ spec:
               type: RuntimeDefault
       initContainers:
         - name: gossip-sidecar
-          image: registry.example.com/gossip-sidecar:0.4.0
+          image: registry.example.com/gossip-sidecar:0.5.0
           restartPolicy: Always
           # No MY_POD_IP: a sidecar that knows its address expects DNS to list it.
           env:
