@@ -101,6 +101,27 @@ VALUES = {
     },
 }
 
+RELEASE = tuple(map(int, yaml.safe_load((OLD / "deploy/helm/Chart.yaml").read_text())["version"].split(".")))
+if RELEASE >= (0, 4, 0):
+    VALUES |= {
+        "not enabled": {"enabled": False},
+        "a second Service": {"readyService": {"enabled": True}},
+        "a second Service of the user's": {"settings": {"READY_DNS_NAME": "other-ready"}},
+        "another platform": {
+            "namespaceOverride": "edge",
+            "securityContext": {"runAsUser": "", "runAsGroup": 1000},
+            "livenessProbe": {"enabled": False},
+        },
+        "mirrors": {
+            "mirror": [{"prefix": "nginx/"}, {"prefix": "tls/", "name": "tls", "memory": "48Mi", "settle": "1s"}],
+            "token": {"existingSecret": "tokens", "existingReadSecret": "read-tokens"},
+        },
+        "copies for a subchart": {
+            "copyTo": {part: f"web.{part}" for part in ["annotations", "labels", "container", "volumes"]},
+            "mesh": {"enabled": True},
+        },
+    }
+
 # The group's name is derived from these, each in another way. Another name would start an empty map.
 RELEASE_NAMES = ["my-shop", "eu", "eu.1", "x" * 53]
 
@@ -152,10 +173,23 @@ class Chart:
         (folder / "templates").mkdir()
         (folder / "templates/all.yaml").write_text(TEMPLATE)
 
+    def template(self, helm, release, all_values):
+        command = [helm, "template", release, self.folder, "--values=-"]
+        return subprocess.run(command, input=json.dumps(all_values), capture_output=True, text=True, check=False)
+
+    def copies(self, helm, release, values):
+        """The subchart's values that Helm's complaint asks the user to copy."""
+        complaint = self.template(helm, release, {"gossip-sidecar": values}).stderr
+        found = re.search(r"^web:\n( .*\n)+", complaint, re.MULTILINE)
+        if not found:
+            raise ValueError(f"there is nothing to copy in {complaint!r}")
+        return yaml.safe_load(found[0])
+
     def render(self, helm, release, values):
         """The objects by kind and name. Raises a ValueError with Helm's complaint."""
-        command = [helm, "template", release, self.folder, "--values=-"]
-        done = subprocess.run(command, input=json.dumps({"gossip-sidecar": values}), capture_output=True, text=True, check=False)
+        copies = self.copies(helm, release, values) if "copyTo" in values else {}
+
+        done = self.template(helm, release, {"gossip-sidecar": values} | copies)
         if done.returncode != 0:
             raise ValueError(" ".join(done.stderr.split()))
 

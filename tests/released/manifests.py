@@ -14,7 +14,7 @@ import tempfile
 from pathlib import Path
 
 import yaml
-from sidecar import FILES, NET, Sidecar, check, compare, finish, run, until
+from sidecar import FILES, HANG_LIMIT_SECS, NET, Sidecar, check, compare, finish, run, until
 
 OLD, BINARY = (Path(path).resolve() for path in sys.argv[1:3])
 NEW = Path(__file__).resolve().parent.parent.parent
@@ -34,8 +34,8 @@ VOLUME = FILES / "volume"
 VOLUME.mkdir()
 (VOLUME / "gossip.keys").write_bytes(run(BINARY, ["keygen"])[1])
 
-# What users add to a workload that has the sidecar. Not every release has all of it.
-ADDITIONS = [["sealed"], ["encryption"], ["mesh"], ["snapshots"], ["encryption", "snapshots/claim"]]
+# What users add to a workload that has the sidecar. Not every release has all of it. The examples have `ready` since 0.4.0.
+ADDITIONS = [["sealed"], ["encryption"], ["mesh"], ["snapshots"], ["encryption", "snapshots/claim"], ["mirror"]]
 
 # For each kind of workload, its folder in deploy/ and in deploy/example/.
 KIND_FOLDERS = ["", "statefulset", "daemonset"]
@@ -151,6 +151,8 @@ def confined(place, settings, arguments):
         return text.replace("[::]:", f"{ip}:").replace("0.0.0.0:", f"{ip}:")
 
     settings = {name: on_own_address(value) for name, value in settings.items()} | {"SERVICE_DNS_NAME": ip}
+    if "READY_DNS_NAME" in settings:
+        settings["READY_DNS_NAME"] = ip
     if settings["CLIENT_PORT"] != "off":
         settings["CLIENT_PORT"] = "8081"
     return settings, [on_own_address(argument) for argument in arguments]
@@ -163,7 +165,7 @@ def passes(probe, sidecar):
 
 
 def check_probe(name, probe, sidecar):
-    window = probe.get("periodSeconds", 10) * probe.get("failureThreshold", 3)
+    window = min(probe.get("periodSeconds", 10) * probe.get("failureThreshold", 3), HANG_LIMIT_SECS)
     has_passed = until(lambda: passes(probe, sidecar), window)
     check(f"{name} passes", None if has_passed else f"not within {window} s")
 
@@ -172,6 +174,20 @@ def check_probe(name, probe, sidecar):
         is_in_image = f'ENTRYPOINT ["{program}"]' in (NEW / "Dockerfile.scratch").read_text()
         check(f"{name} calls what the image has", None if is_in_image else program)
     return has_passed
+
+
+def check_mirrors(path, workload, sidecar):
+    """The mirror's containers, if there are any, write a key to their volume. Each is run with --once, so that it ends."""
+    mirrors = [it for it in workload["spec"]["template"]["spec"]["initContainers"] if it["name"].startswith("gossip-mirror")]
+
+    for container in mirrors:
+        volume = Path(tempfile.mkdtemp(dir=FILES))
+        [mount] = container["volumeMounts"]
+        arguments = [str(volume) if it == mount["mountPath"] else it for it in container["args"] if it != "--once"]
+
+        sidecar.request("PUT", "/map/files/greeting", b"hello")
+        _, _, err = run(BINARY, [*arguments, "--once"], sidecar.settings)
+        check(f"{path}: {container['name']} writes its files", None if (volume / "greeting").exists() else f"no file: {err}")
 
 
 old, new = load(OLD), load(NEW)
@@ -203,6 +219,8 @@ for place, (path, workload) in enumerate(workloads, 1):
 
     with Sidecar(BINARY, place, *confined(place, settings, arguments)) as sidecar:
         passed = [check_probe(f"{path}: the {kind}", container[kind], sidecar) for kind in kinds_of_probes(workload)]
+        if all(passed):
+            check_mirrors(path, workload, sidecar)
 
     # The other workloads have the same probes, and each would wait as long.
     if not all(passed):

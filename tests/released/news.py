@@ -10,7 +10,18 @@ import itertools
 import sys
 from pathlib import Path
 
-from sidecar import NET, Sidecar, check, compare, file, finish, run, until, version_of
+from sidecar import (
+    NET,
+    Sidecar,
+    check,
+    compare,
+    file,
+    finish,
+    require,
+    run,
+    until,
+    version_of,
+)
 
 OLD, NEW = (str(Path(path).resolve()) for path in sys.argv[1:3])
 
@@ -38,15 +49,8 @@ def running(binaries, settings):
 
     with contextlib.ExitStack() as stack:
         group = [stack.enter_context(Sidecar(binary, place, settings)) for place, binary in binaries.items()]
-        require("all nodes turn ready", all_answer(group, "/readyz", 200))
+        require("news", "all nodes turn ready", all_answer(group, "/readyz", 200))
         yield group
-
-
-def require(name, holds):
-    """Ends the test at a failure, since each further wait would run into its limit for the same reason."""
-    check(name, None if holds else "not in time")
-    if not holds:
-        finish("news")
 
 
 def all_answer(group, target, status):
@@ -75,7 +79,7 @@ def spread(group, writer, key, kind):
     writer.request(method, key + query, b"v" if method == "PUT" else None)
 
     if not all_answer(group, key, status):
-        require(f"{kind} of a {age_of(writer)} node reaches all others", False)
+        require("news", f"{kind} of a {age_of(writer)} node reaches all others", False)
 
 
 def try_news(group, writer, kind):
@@ -98,14 +102,14 @@ def check_news(name, group, writer):
     # It takes several attempts: the first writes open the links, and a late acknowledgement causes an exchange.
     for kind in WRITES:
         is_news = until(lambda kind=kind: writer in try_news(group, writer, kind))
-        require(f"{name}: {kind} of a {age_of(writer)} node travels as news", is_news)
+        require("news", f"{name}: {kind} of a {age_of(writer)} node travels as news", is_news)
 
 
 def check_passing_on(name, group, writer):
     def is_passed_on_by_both():
         return {age_of(it) for it in try_news(group, writer, "a value") if it is not writer} == {"released", "new"}
 
-    require(f"{name}: both versions pass on the news of a {age_of(writer)} node", until(is_passed_on_by_both))
+    require("news", f"{name}: both versions pass on the news of a {age_of(writer)} node", until(is_passed_on_by_both))
 
 
 def check_transport(name, group, transport):

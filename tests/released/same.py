@@ -11,6 +11,7 @@ import re
 import select
 import subprocess
 import sys
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -21,11 +22,14 @@ RELEASE = version_of(OLD)
 # For addresses that are not the test's own. The releases are compared at the same time, so each has ports of its own.
 FIRST_PORT = random.randrange(10000, 30000, 2500) + RELEASE[1] % 5 * 500
 TOKEN = "a-token-of-a-client"
+READ_TOKEN = "a-token-of-a-reader"
 ABSENT_PEER = f"{NET}.255"
 SAMPLES = Path(__file__).parent
 
 KEYS = [run(OLD, ["keygen"])[1].decode() for _ in range(2)]
 ONE_KEY = file("one-key", KEYS[0])
+ONE_TOKEN = file("token", TOKEN)
+ONE_READ_TOKEN = file("read-token", READ_TOKEN)
 DEFAULTS = str(Path(file("defaults/greeting", "hello")).parent)
 DURATIONS = ["250ms", "1s", "90s", "5m", "1h", "1h30m", "1h 30m", "2min", "1day", "0s", "0ms", "0", "1", "1.5s", "-1s", "soon", "367days"]
 SIZES = ["1", "4096", "64KiB", "1MiB", "16MiB", "17MiB", "1GiB", "0", "1kB", "1K", "1 MiB", "1.5MiB", "-1", "many"]
@@ -37,7 +41,7 @@ FORMS = {
     "CLIENT_PORT": ["80", "8080", "08080", "+8080", "65535", "0", "65536", "http", " 80"],
     "CLIENT_BIND": ["127.0.0.1", "::1", "IP,127.0.0.1", " IP , 127.0.0.1 ", "[::1]", "IP,", "IP:80", "localhost"],
     "API_TOKEN_FILE": [
-        file("token", TOKEN),
+        ONE_TOKEN,
         file("tokens", f"another-token-of-a-client\n\n{TOKEN}\n"),
         file("short-token", "short\n"),
         file("empty", ""),
@@ -97,6 +101,12 @@ if RELEASE >= (0, 3, 0):
         "MAX_CONNECTIONS": ["1", "16", "100", "16384", "1000000", "0", "-1", "1k", "many"],
         "FLAGS_PREFIX": ["flags/", "features/", "/", "a b", "é", "x" * 2000],
     }
+if RELEASE >= (0, 4, 0):
+    FORMS |= {
+        "API_READ_TOKEN_FILE": [ONE_READ_TOKEN, *FORMS["API_TOKEN_FILE"]],
+        "READY_DNS_NAME": FORMS["SERVICE_DNS_NAME"],
+    }
+    ONLY_PARSED |= {"READY_DNS_NAME": ONLY_PARSED["SERVICE_DNS_NAME"]}
 
 
 def flag(name):
@@ -191,6 +201,8 @@ if RELEASE >= (0, 3, 0):
         ("POST", "/ofrep/v1/evaluate/flags/first"),
         ("POST", "/ofrep/v1/evaluate/flags/second"),
     ]
+if RELEASE >= (0, 4, 0):
+    REQUESTS += [("PUT", "/map/confirmed?replicas=ready&wait=10ms", b"value"), ("GET", "/?prefix=flags/&after=flags/a")]
 # Counters, and what else differs between two runs of one binary or between two builds.
 OF_THIS_RUN = re.compile(r"n[A-Z]\w*|up\w*|node|version|digest|connections|bodyBytes|responseBytes")
 
@@ -212,6 +224,9 @@ def served(binary, place, settings):
         for request in REQUESTS:
             seen[" ".join(request[:2])[:40]] = sidecar.status(*request, headers=token)
         seen["without a token"] = sidecar.status("GET", "/map/a")
+        if "API_READ_TOKEN_FILE" in settings:
+            read_token = {"Authorization": f"Bearer {READ_TOKEN}"}
+            seen["with a token that can only read"] = [sidecar.status(method, "/map/a", headers=read_token) for method in ["GET", "PUT"]]
         seen["another Host"] = sidecar.status("GET", "/map/a", headers=token | {"Host": "map.example"})
         seen["METRICS_BIND"] = [sidecar.status("GET", "/metrics", port=port) for port in [9464, 9465]]
         stats = sidecar.stats(headers=token)
@@ -249,6 +264,8 @@ def serve(place, name, value):
     settings = ports | {"READY_TIMEOUT": "0s", name: value}
     if name == "GOSSIP_KEY_MODE":
         settings["GOSSIP_KEY_FILE"] = ONE_KEY
+    if name == "API_READ_TOKEN_FILE":
+        settings["API_TOKEN_FILE"] = ONE_TOKEN
     if name == "CLIENT_SOCKET_MODE" or (name, value) == ("CLIENT_PORT", "off"):
         settings["CLIENT_SOCKET"] = f"{FILES}/{place}.sock"
     if name == "SNAPSHOT_INTERVAL":
@@ -353,6 +370,25 @@ if RELEASE >= (0, 3, 0):
         ["import", (SAMPLES / "journal-1/map").read_bytes() + (SAMPLES / "journal-1/map.journal").read_bytes()],
         ["export"],
     ]
+if RELEASE >= (0, 4, 0):
+    JOURNAL_ALONE = (SAMPLES / "journal-1/map.journal").read_bytes()
+    COMMANDS += [
+        ["put", "once/a", "1", "--if-absent"],
+        ["put", "once/a", "2", "--if-absent"],
+        ["put", "once/a", "2", "--if-absent", "--if-match", "*"],
+        ["put", "once/b", "3", "--replicas", "ready"],
+        ["import", "--prefix", "once/", b'{"key":"c","value":"4"}\n'],
+        ["del", "--prefix", "once/", "--dry-run"],
+        ["del", "once/a", "none", "--dry-run"],
+        ["export", "once/", "--no-defaults"],
+        ["import", "--prefix", "salvaged/", JOURNAL_ALONE],
+        ["import", "--prefix", "salvaged/", "--salvage", JOURNAL_ALONE],
+        ["export", "salvaged/"],
+        ["mirror", "once/", f"{FILES}/mirror", "--once", "--settle", "10ms", "--exec", f"cat {FILES}/mirror/*"],
+        ["mirror", "once/", f"{FILES}/mirror", "--once", "--exec", "false"],
+        ["mirror", "once/", f"{FILES}/mirror", "--once", "--settle", "soon"],
+        ["mirror", "once/"],
+    ]
 
 
 def command_line(binary, place, on_socket=False):
@@ -449,6 +485,30 @@ def routes(binary, place):
     return seen
 
 
+def pod_names_and_defaults(binary, place):
+    """What came with 0.4.0 and shows only on a sidecar that has a name and a default."""
+    settings = {"CLIENT_PORT": "8081", "MY_POD_NAME": "pod-1", "DEFAULTS_DIR": DEFAULTS}
+
+    with Sidecar(binary, place, settings) as sidecar:
+        until(lambda: sidecar.status("GET", "/readyz") == 200)
+        for key in ["shop/first", "shop/second", "other/third"]:
+            sidecar.request("PUT", f"/map/{key}", b"value")
+
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{sidecar.ip}:8081/map/shop/first") as response:
+            seen = {"Written-By-Pod": response.headers["Written-By-Pod"]}
+
+        record = sidecar.request("GET", "/map?prefix=other/", headers={"Accept": "application/x-ndjson"})[1]
+        seen["pod"] = json.loads(record).get("pod")
+
+        page = sidecar.request("GET", "/?prefix=shop/&after=shop/first", headers={"Accept": "text/html"})[1]
+        seen["the status page's search"] = [key in page for key in [b"shop/second", b"other/third"]]
+
+        seen["export --no-defaults"] = run(binary, ["export", "--no-defaults", "--server", f"{sidecar.ip}:8081"])[:2]
+
+    seen["help mirror"] = run(binary, ["help", "mirror"])[0]
+    return seen
+
+
 # --- all of it --------------------------------------------------------------------------------------------------------
 
 compare("--help lists every command, option and setting", set(words_of_help(OLD)), set(words_of_help(NEW)))
@@ -475,4 +535,6 @@ if RELEASE >= (0, 2, 0):
     compare("the commands do the same on a socket", command_line(OLD, 250, on_socket=True), command_line(NEW, 250, on_socket=True))
 if RELEASE >= (0, 3, 0):
     compare("the routes answer the same", routes(OLD, 251), routes(NEW, 251))
+if RELEASE >= (0, 4, 0):
+    compare("pod names and defaults show the same", pod_names_and_defaults(OLD, 252), pod_names_and_defaults(NEW, 252))
 finish("same")

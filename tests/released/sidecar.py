@@ -46,6 +46,13 @@ def missing(old, new):
     return [] if old == new else [f"{new!r} instead of {old!r}"]
 
 
+def require(suite, name, holds):
+    """Ends the test at a failure, since each further wait would run into its limit for the same reason."""
+    check(name, None if holds else "not in time")
+    if not holds:
+        finish(suite)
+
+
 def compare(name, old, new):
     check(name, "; ".join(missing(old, new)))
 
@@ -110,6 +117,10 @@ class Sidecar:
             self.process.terminate()
             self.said = [text.decode() for text in self.process.communicate(timeout=HANG_LIMIT_SECS)]
         return self.process.returncode, *self.said
+
+    def crash(self):
+        self.process.kill()
+        self.stop()
 
     def request(self, method, target, body=None, headers={}, port=None):
         """Status and body; nothing if nobody answers. Without a port it goes where the settings tell clients to."""

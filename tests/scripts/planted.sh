@@ -87,6 +87,14 @@ changed "journals begin with another line" journal 'the journal overrides the sn
     '"gossip-sidecar journal 1 "' '"gossip-sidecar journal 2 "'
 changed "an offer of news is not understood" '0.3.0 news' 'travels as news' src/core/wire/extension.rs \
     '"?news" => (words' '"?tidings" => (words'
+changed "the uptime is told in seconds" uptime 'uptime in milliseconds' src/core/wire/extension.rs \
+    '"?uptime {ms}"' '"?uptime {}", ms / 1000'
+changed "the marker of unready files has another name" 'marker files' 'marks what it saves' src/node/snapshots/folder.rs \
+    '= ".unready"' '= ".early"'
+changed "the marker of damage has another name" 'marker files' 'marks the damage' src/core/disk/volume.rs \
+    '= ".damage"' '= ".harm"'
+changed "the mirror's trees have another name" '0.4.0 mirror' 'continues the folder' src/cli/mirror/folder.rs \
+    '= "..mirror-"' '= "..tree-"'
 changed "a flag has another reason" '0.3.0 settings' 'the routes answer the same' src/api/flags.rs \
     '\"reason\":\"STATIC\"' '\"reason\":\"CACHED\"'
 

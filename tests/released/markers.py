@@ -1,0 +1,85 @@
+"""Empty files beside the snapshot tell the next process what the last one knew: `.unready`, that the saved keys may not be the whole
+map, and `.damage`, that damage has yet to be reported. One binary leaves each marker and crashes, and the other one has to heed it.
+
+Usage: tests/released/markers.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "markers: N passed, N failed".
+"""
+
+import functools
+import sys
+import tempfile
+from pathlib import Path
+
+import sidecar
+from sidecar import FILES, NET, Sidecar, compare, finish, until
+
+OLD, NEW = (str(Path(path).resolve()) for path in sys.argv[1:3])
+NODE, PEER = 1, 2
+SETTINGS = {"CLIENT_PORT": "8081", "DRAIN_TIMEOUT": "0s"}
+AWAITING_PEER = {"SERVICE_DNS_NAME": f"{NET}.{NODE},{NET}.{PEER}", "READY_TIMEOUT": "1h"}
+
+require = functools.partial(sidecar.require, "markers")
+
+
+def new_volume():
+    return Path(tempfile.mkdtemp(dir=FILES))
+
+
+def node_on(volume, binary, settings=None):
+    return Sidecar(binary, NODE, SETTINGS | {"SNAPSHOT_FILE": str(volume / "map")} | (settings or {}))
+
+
+def write_and_await_save(name, node, volume, key):
+    def is_saved():
+        return any(key.encode() in it.read_bytes() for it in [volume / "map", volume / "map.journal"] if it.exists())
+
+    # A node takes no write while it is still looking at its files.
+    is_written = until(lambda: node.status("PUT", f"/map/{key}", b"value") == 201)
+    require(f"{name}: {key} is saved", is_written and until(is_saved))
+
+
+def problems_of(node):
+    until(lambda: node.status("GET", "/readyz") == 200)
+    return [line.partition(":")[0] for line in node.request("GET", "/problems")[1].decode().splitlines()]
+
+
+def check_unready(name, first, second):
+    volume = new_volume()
+    marker = volume / "map.unready"
+
+    with node_on(volume, first, AWAITING_PEER) as node:
+        write_and_await_save(name, node, volume, "first-key")
+        require(f"{name}: a node that is not ready marks what it saves", marker.exists())
+        node.crash()
+
+    with node_on(volume, second, AWAITING_PEER) as node:
+        write_and_await_save(name, node, volume, "second-key")
+        require(f"{name}: the marker stays while the next node is not ready", marker.exists())
+
+        # A peer that lists only itself has the map at once.
+        with Sidecar(first, PEER, SETTINGS):
+            require(f"{name}: that node removes the marker once it has the map", until(lambda: not marker.exists()))
+            compare(f"{name}: the marked files were read", (200, b"value"), node.request("GET", "/map/first-key"))
+
+
+def check_damage(name, first, second):
+    volume = new_volume()
+    marker = volume / "map.damage"
+    (volume / "map").write_text("not a snapshot")
+
+    with node_on(volume, first) as node:
+        require(f"{name}: the damaged snapshot is moved aside", until((volume / "map.rejected").exists))
+        require(f"{name}: the node marks the damage", marker.exists())
+        node.crash()
+
+    with node_on(volume, second) as node:
+        compare(f"{name}: the next node reports the damage", ["snapshot_set_aside"], problems_of(node))
+    compare(f"{name}: a clean stop removes the marker", False, marker.exists())
+
+    with node_on(volume, second) as node:
+        compare(f"{name}: without the marker nothing is reported", [], problems_of(node))
+
+
+for direction, binaries in {"forward": (OLD, NEW), "back": (NEW, OLD)}.items():
+    check_unready(direction, *binaries)
+    check_damage(direction, *binaries)
+finish("markers")
