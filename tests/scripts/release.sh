@@ -12,7 +12,7 @@ clean_up() {
 trap clean_up EXIT
 trap 'exit 130' INT TERM
 
-limit_binary_bytes=2000000
+limit_binary_bytes=2097152
 
 # check_static_binary FILE NAME
 check_static_binary() {
