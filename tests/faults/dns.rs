@@ -78,6 +78,9 @@ struct State {
     cache_time: Duration,
     /// By name.
     cached: HashMap<String, Cached>,
+    /// How long each reply takes.
+    delay: Duration,
+    hangs_up_on_tcp: bool,
 }
 
 struct Cached {
@@ -113,6 +116,8 @@ impl Dns {
             counts: HashMap::new(),
             cache_time: Duration::ZERO,
             cached: HashMap::new(),
+            delay: Duration::ZERO,
+            hangs_up_on_tcp: false,
         };
         let dns = Self { state: Arc::new(Mutex::new(state)) };
 
@@ -138,6 +143,20 @@ impl Dns {
         state.cached.clear();
     }
 
+    /// From now on, each reply is sent this long after its query.
+    pub fn delay_by(&self, delay: Duration) {
+        self.state.lock().unwrap().delay = delay;
+    }
+
+    /// From now on, a connection over TCP is closed as soon as its query has been counted.
+    pub fn hang_up_on_tcp(&self) {
+        self.state.lock().unwrap().hangs_up_on_tcp = true;
+    }
+
+    fn delay(&self) -> Duration {
+        self.state.lock().unwrap().delay
+    }
+
     pub fn has_cached(&self) -> bool {
         !self.state.lock().unwrap().cached.is_empty()
     }
@@ -151,9 +170,22 @@ impl Dns {
     fn serve_udp(&self, socket: &UdpSocket) {
         let mut buffer = [0; 1500];
         while let Ok((length, from)) = socket.recv_from(&mut buffer) {
-            if let Some(reply) = self.reply(&buffer[..length], from.ip(), Transport::Udp) {
+            let Some(reply) = self.reply(&buffer[..length], from.ip(), Transport::Udp) else {
+                continue;
+            };
+
+            let delay = self.delay();
+            if delay.is_zero() {
                 let _ = socket.send_to(&reply, from);
+                continue;
             }
+
+            // In a thread, so that the delays of several queries do not add up.
+            let socket = socket.try_clone().unwrap();
+            std::thread::spawn(move || {
+                std::thread::sleep(delay);
+                socket.send_to(&reply, from)
+            });
         }
     }
 
@@ -173,7 +205,13 @@ impl Dns {
             let mut query = vec![0; usize::from(u16::from_be_bytes(length))];
             stream.read_exact(&mut query)?;
 
-            if let Some(reply) = self.reply(&query, stream.peer_addr()?.ip(), Transport::Tcp) {
+            let reply = self.reply(&query, stream.peer_addr()?.ip(), Transport::Tcp);
+            if self.state.lock().unwrap().hangs_up_on_tcp {
+                return Ok(());
+            }
+
+            if let Some(reply) = reply {
+                std::thread::sleep(self.delay());
                 stream.write_all(&(reply.len() as u16).to_be_bytes())?;
                 stream.write_all(&reply)?;
             }

@@ -85,9 +85,11 @@ impl Network {
     }
 
     fn write_resolv_conf(&self, namespace: &Namespace) -> Result<(), String> {
-        // As in a pod, the search domains are tried before the name itself.
+        // As in a pod, the search domains are tried before the name itself. A silent nameserver
+        // costs the timeout for each of them, so that is the shortest.
         let driver = self.driver();
-        let text = format!("nameserver {driver}\nsearch ns.svc.test svc.test\noptions ndots:5\n");
+        let options = "options ndots:5 timeout:1";
+        let text = format!("nameserver {driver}\nsearch ns.svc.test svc.test\n{options}\n");
 
         let folder = format!("{NETNS_ETC}/{}", namespace.name);
         std::fs::create_dir_all(&folder)

@@ -10,18 +10,21 @@ use crate::support::{eventually, free_port, fresh_ips, same};
 use gossip_sidecar::Resolution::{self, Complete, NotYet, Truncated, Unknown};
 use gossip_sidecar::{Platform, Resolver};
 use server::Answer::{self, Addresses, NoData, NoSuchName, Refused, ServerFailure, Silence};
-use server::Dns;
+use server::{Dns, Query};
 use std::io::{Cursor, Read};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The part of a pod's resolv.conf that follows the nameservers.
 const KUBERNETES: &str = "search ns.svc.test svc.test test\noptions ndots:5";
 /// The name `gossip` within the first search domain.
 const SERVICE: &str = "gossip.ns.svc.test";
 const PEER_PORT: u16 = 7;
+
+/// Longer than all early attempts over UDP and a `timeout:1` over TCP take together.
+const SLOW: Duration = Duration::from_millis(2500);
 
 #[derive(Default)]
 struct Machine {
@@ -63,7 +66,7 @@ struct Pod {
 
 impl Pod {
     /// A pod that looks up `name`, and its `N` nameservers. `options` is the rest of its
-    /// resolv.conf.
+    /// resolv.conf. Unless they name a timeout, the pod has the shortest, so that silence is cheap.
     fn new<const N: usize>(name: &str, options: &str) -> (Self, [Dns; N]) {
         let ips: Vec<IpAddr> = fresh_ips(N as u32).into_iter().map(IpAddr::from).collect();
         let dns_port = free_port(&ips);
@@ -73,7 +76,7 @@ impl Pod {
         let servers = std::array::from_fn(|index| eventually("the port is free", || bind(index)));
 
         let lines: Vec<String> = ips.iter().map(|ip| format!("nameserver {ip}\n")).collect();
-        let resolv_conf = Mutex::new(lines.concat() + options);
+        let resolv_conf = Mutex::new(lines.concat() + "options timeout:1\n" + options);
         let machine = Arc::new(Machine { resolv_conf, dns_port, ..Machine::default() });
 
         let resolver = Resolver::new(name, PEER_PORT, machine.clone());
@@ -305,6 +308,110 @@ fn servers_without_edns_or_without_udp_are_understood() {
 
         pod.assert_finds(&v4(2));
     }
+}
+
+/// Whether a query gets an answer.
+type Passes = fn(&Query) -> bool;
+
+fn answer_only(dns: &Dns, passes: Passes, answer: Answer) {
+    dns.set(move |query| if passes(query) { answer.clone() } else { Silence });
+}
+
+#[test]
+fn a_slow_answer_counts_on_every_way() {
+    let ways: [(&str, Passes); 4] = [
+        ("UDP and TCP", |_| true),
+        ("UDP", |query| !query.over_tcp),
+        ("UDP without EDNS0", |query| !query.over_tcp && !query.has_edns),
+        ("TCP", |query| query.over_tcp),
+    ];
+
+    for (way, passes) in ways {
+        let (mut pod, [dns]) = Pod::new("gossip.test.", "options timeout:4");
+        dns.delay_by(SLOW);
+        answer_only(&dns, passes, Addresses(v4(2)));
+
+        eventually(way, || same(pod.look_up(), Complete(peers(&v4(2)))));
+    }
+}
+
+#[test]
+fn a_slow_answer_is_awaited_after_tcp_has_failed() {
+    let (mut pod, [dns]) = Pod::new("gossip.test.", "options timeout:30");
+    dns.delay_by(SLOW);
+    dns.hang_up_on_tcp();
+    dns.set(|_| Addresses(v4(2)));
+
+    assert_eq!(pod.look_up(), Complete(peers(&v4(2))));
+    assert!(dns.count(|query| query.over_tcp) > 0);
+}
+
+#[test]
+fn a_slow_denial_counts_once_resolv_conf_allows_for_it() {
+    let (mut pod, [dns]) = Pod::new("gossip.test.", "");
+
+    dns.delay_by(Duration::from_secs(3600));
+    assert_eq!(pod.look_up(), Unknown);
+
+    dns.delay_by(Duration::from_secs(6));
+    pod.machine.resolv_conf.lock().unwrap().push_str("options timeout:30");
+    assert_eq!(pod.look_up(), NotYet);
+}
+
+#[test]
+fn a_slow_server_gives_both_families_and_a_long_list_whole() {
+    let (mut pod, [dns]) = Pod::new("gossip.test.", "options timeout:30");
+    dns.delay_by(SLOW);
+    answer_by_family(&dns, Addresses(v4(200)), Addresses(v6(2)));
+
+    pod.assert_finds(&[v4(200), v6(2)].concat());
+}
+
+#[test]
+fn a_slow_refusal_of_edns_does_not_end_the_wait() {
+    let (mut pod, [dns]) = Pod::new("gossip.test.", "options timeout:30");
+    dns.delay_by(SLOW);
+    dns.hang_up_on_tcp();
+    dns.set(|query| if query.has_edns { Answer::FormatError } else { Addresses(v4(2)) });
+
+    pod.assert_finds(&v4(2));
+    assert!(dns.count(|query| query.has_edns) > 0);
+}
+
+#[test]
+fn dropped_queries_do_not_cost_the_timeout() {
+    let timeout = Duration::from_secs(30);
+    let networks: [(&str, Passes); 3] = [
+        ("AAAA is dropped", |query| query.is_a),
+        ("EDNS0 is dropped", |query| !query.has_edns),
+        ("UDP is dropped", |query| query.over_tcp),
+    ];
+
+    for (network, passes) in networks {
+        let (mut pod, [dns]) = Pod::new("gossip.test.", "options timeout:30");
+        answer_only(&dns, passes, Addresses(v4(2)));
+
+        let began = Instant::now();
+        assert_eq!(pod.look_up(), Complete(peers(&v4(2))), "{network}");
+        assert!(began.elapsed() < timeout, "{network}");
+        assert!(dns.count(|query| !passes(query)) > 0, "{network}");
+    }
+}
+
+#[test]
+fn a_silent_first_nameserver_is_awaited_only_once() {
+    let (mut pod, [first, second]) = Pod::new("gossip.test.", "");
+    first.set(|_| Silence);
+    second.set(|_| Addresses(v4(2)));
+
+    pod.assert_finds(&v4(2));
+    assert!(first.count(|_| true) > 0);
+
+    eventually("only the second is asked", || {
+        first.set(|_| Silence);
+        pod.assert_finds(&v4(2));
+        same(first.count(|_| true), 0)
+    });
 }
 
 #[test]

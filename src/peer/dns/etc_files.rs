@@ -3,13 +3,24 @@
 use crate::peer::dns::message::encode_name;
 use std::io::{BufRead, BufReader, Read};
 use std::net::{IpAddr, Ipv4Addr};
+use std::ops::RangeInclusive;
 use std::str::SplitAsciiWhitespace;
+use std::time::Duration;
 
 /// Further `nameserver` lines are ignored, as resolv.conf(5) says.
 const MAX_NAMESERVERS: usize = 3;
 
 /// A name with at least `ndots` dots is tried as it is before the search domains.
 const DEFAULT_NDOTS: usize = 1;
+
+/// How long a nameserver may take to answer, unless `options timeout:` says otherwise.
+///
+/// `options attempts:` is not read. A query is resent long before this time is over, and a look-up
+/// that fails is repeated anyway.
+const DEFAULT_TIMEOUT_SECS: u64 = 5;
+
+/// Any other `timeout:` is brought into this range, as glibc does.
+const TIMEOUT_RANGE_SECS: RangeInclusive<u64> = 1..=30;
 
 /// The rest of a longer line is ignored. Kubernetes allows a search list of 2 048 bytes.
 const MAX_LINE_BYTES: u64 = 8 * 1024;
@@ -20,6 +31,8 @@ pub struct SearchOrder {
     /// The name on its own and within each search domain, in DNS wire format.
     pub full_names: Vec<Vec<u8>>,
     pub servers: Vec<IpAddr>,
+    /// How long each server may take to answer a question.
+    pub timeout: Duration,
 }
 
 impl SearchOrder {
@@ -28,6 +41,7 @@ impl SearchOrder {
         let mut servers = Vec::new();
         let mut domains = Vec::new();
         let mut ndots = DEFAULT_NDOTS;
+        let mut timeout_secs = DEFAULT_TIMEOUT_SECS;
 
         visit_lines(resolv_conf, &mut |mut words| match words.next() {
             Some("nameserver") if servers.len() < MAX_NAMESERVERS => {
@@ -42,6 +56,9 @@ impl SearchOrder {
                 for option in words {
                     if let Some(Ok(value)) = option.strip_prefix("ndots:").map(str::parse) {
                         ndots = value;
+                    }
+                    if let Some(Ok(value)) = option.strip_prefix("timeout:").map(str::parse) {
+                        timeout_secs = value;
                     }
                 }
             }
@@ -58,7 +75,10 @@ impl SearchOrder {
         domains.insert(root_index, ".".to_owned());
 
         let full_names = domains.iter().filter_map(|domain| encode_name(name, domain)).collect();
-        Self { full_names, servers }
+
+        let (min_secs, max_secs) = TIMEOUT_RANGE_SECS.into_inner();
+        let timeout = Duration::from_secs(timeout_secs.clamp(min_secs, max_secs));
+        Self { full_names, servers, timeout }
     }
 }
 
@@ -85,5 +105,26 @@ fn visit_lines(file: impl Read, visit: &mut dyn FnMut(SplitAsciiWhitespace<'_>))
             return;
         }
         line.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_timeout_has_the_default_and_the_limits_of_resolv_conf() {
+        for (resolv_conf, secs) in [
+            ("", 5),
+            ("options ndots:5 timeout:2 attempts:3", 2),
+            ("options timeout:2\noptions timeout:7", 7),
+            ("options timeout:0", 1),
+            ("options timeout:30", 30),
+            ("options timeout:31", 30),
+            ("options timeout:soon", 5),
+        ] {
+            let order = SearchOrder::read(resolv_conf.as_bytes(), "gossip");
+            assert_eq!(order.timeout, Duration::from_secs(secs), "{resolv_conf:?}");
+        }
     }
 }

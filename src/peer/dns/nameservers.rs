@@ -1,6 +1,9 @@
 //! Asks one nameserver for the IPv4 and IPv6 addresses of one name: over UDP, and over TCP if the
 //! reply is too long or UDP fails.
 //!
+//! Silence may mean a lost packet, a blocked port or a slow server. So a query is resent early, and
+//! TCP is tried after a second, but each reply may take as long as resolv.conf allows.
+//!
 //! EDNS0 is the extension that allows UDP replies of more than 512 bytes.
 
 use crate::peer::dns::message::{A, AAAA, DnsQuestion, DnsReply, Edns, MAX_ALIASES};
@@ -14,8 +17,14 @@ use std::time::{Duration, Instant};
 const UDP_ATTEMPTS: [Edns; 3] = [Edns::Offered, Edns::Offered, Edns::Omitted];
 const UDP_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(330);
 
-/// For connecting, and again for the reply.
-const TCP_TIMEOUT: Duration = Duration::from_secs(1);
+/// One for each query of the two families.
+const MAX_UDP_REPLIES: usize = 2 * UDP_ATTEMPTS.len();
+
+/// Enough to read a reply that has arrived, or that directly follows the other family's.
+const MIN_LATE_WAIT: Duration = Duration::from_millis(10);
+
+/// Short, since even a slow server's kernel accepts at once, and many networks drop DNS over TCP.
+const TCP_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Over TCP, each message follows its length.
 const LENGTH_BYTES: usize = 2;
@@ -31,16 +40,15 @@ pub enum Family {
 }
 
 /// Returns the replies for both families. Only the `needed` one is insisted on, because many
-/// networks drop the questions for the other family on purpose.
-pub fn ask(server: SocketAddr, name: &[u8], needed: Family) -> [DnsReply; 2] {
+/// networks drop the questions for the other family on purpose. `timeout` is how long the server
+/// may take for a reply.
+pub fn ask(server: SocketAddr, name: &[u8], needed: Family, timeout: Duration) -> [DnsReply; 2] {
     let mut name = name.to_vec();
     let mut buffer = vec![0; BUFFER_BYTES];
 
     for _ in 0..=MAX_ALIASES {
         let mut inquiry = Inquiry::new(server, &name, needed);
-        // An error leaves replies missing, just like silence.
-        let _ = inquiry.ask_over_udp(&mut buffer);
-        inquiry.complete_over_tcp(&mut buffer);
+        inquiry.collect_replies(timeout, &mut buffer);
 
         match inquiry.needed_reply() {
             DnsReply::Alias(target) => name = target.clone(),
@@ -72,7 +80,22 @@ impl<'a> Inquiry<'a> {
         &self.replies[self.needed as usize]
     }
 
-    fn ask_over_udp(&mut self, buffer: &mut [u8]) -> io::Result<()> {
+    /// An error leaves replies missing, just like silence.
+    fn collect_replies(&mut self, timeout: Duration, buffer: &mut [u8]) {
+        let udp_deadline = Instant::now() + timeout;
+        let socket = self.ask_over_udp(buffer);
+        let is_unanswered = self.needed_reply().calls_for_retry();
+
+        // TCP comes before the long wait, so that a blocked UDP port costs only a second.
+        self.complete_over_tcp(timeout, buffer);
+
+        if let (true, Ok(socket)) = (is_unanswered, socket) {
+            let _ = self.receive_late_replies(&socket, udp_deadline, buffer);
+        }
+    }
+
+    /// Returns the socket, on which replies may still arrive.
+    fn ask_over_udp(&mut self, buffer: &mut [u8]) -> io::Result<UdpSocket> {
         // A new socket gets a random port, and a connected one receives from the server only.
         let any_ip: IpAddr = match self.server {
             SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -88,7 +111,7 @@ impl<'a> Inquiry<'a> {
                 break;
             }
         }
-        Ok(())
+        Ok(socket)
     }
 
     fn send_unanswered(&mut self, socket: &UdpSocket, edns: Edns) -> io::Result<()> {
@@ -115,23 +138,45 @@ impl<'a> Inquiry<'a> {
                 Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => continue,
                 Err(error) => return Err(error),
             };
-
-            for (question, reply) in self.questions.iter().zip(&mut self.replies) {
-                if let Some(received) = question.read_reply(&buffer[..length]) {
-                    *reply = received;
-                }
-            }
+            self.take_reply(&buffer[..length]);
         }
         Ok(())
     }
 
+    /// Takes the replies that have arrived meanwhile, and awaits the needed one until the deadline.
+    fn receive_late_replies(
+        &mut self,
+        socket: &UdpSocket,
+        deadline: Instant,
+        buffer: &mut [u8],
+    ) -> io::Result<()> {
+        for _ in 0..MAX_UDP_REPLIES {
+            let wait = time_left(deadline).filter(|_| self.needed_reply().calls_for_retry());
+            socket.set_read_timeout(Some(wait.unwrap_or(MIN_LATE_WAIT)))?;
+
+            let length = socket.recv(buffer)?;
+            self.take_reply(&buffer[..length]);
+        }
+        Ok(())
+    }
+
+    /// Keeps the first usable reply, so that a late truncated one does not replace that of TCP.
+    fn take_reply(&mut self, message: &[u8]) {
+        let pairs = self.questions.iter().zip(&mut self.replies);
+        for (question, reply) in pairs.filter(|(_, reply)| reply.calls_for_retry()) {
+            if let Some(received) = question.read_reply(message) {
+                *reply = received;
+            }
+        }
+    }
+
     /// Asks again where UDP has brought a truncated reply, or none for the needed family.
-    fn complete_over_tcp(&mut self, buffer: &mut [u8]) {
+    fn complete_over_tcp(&mut self, timeout: Duration, buffer: &mut [u8]) {
         for (index, reply) in self.replies.iter_mut().enumerate() {
             let is_truncated = matches!(reply, DnsReply::Truncated(_));
             let is_lacking = index == self.needed as usize && reply.calls_for_retry();
             if is_truncated || is_lacking {
-                match ask_over_tcp(self.server, &self.questions[index], buffer) {
+                match ask_over_tcp(self.server, &self.questions[index], timeout, buffer) {
                     None | Some(DnsReply::Failed(_) | DnsReply::Unsupported) => {}
                     Some(better) => *reply = better,
                 }
@@ -143,10 +188,11 @@ impl<'a> Inquiry<'a> {
 fn ask_over_tcp(
     server: SocketAddr,
     question: &DnsQuestion<'_>,
+    timeout: Duration,
     buffer: &mut [u8],
 ) -> Option<DnsReply> {
-    let mut stream = TcpStream::connect_timeout(&server, TCP_TIMEOUT).ok()?;
-    let deadline = Instant::now() + TCP_TIMEOUT;
+    let mut stream = TcpStream::connect_timeout(&server, TCP_CONNECT_TIMEOUT).ok()?;
+    let deadline = Instant::now() + timeout;
 
     let query = question.to_query(Edns::Omitted);
     let query_length = (query.len() as u16).to_be_bytes();

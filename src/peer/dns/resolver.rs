@@ -214,7 +214,7 @@ impl Resolver {
     /// Tries each search domain at each nameserver. The name counts as absent only if all of them
     /// say so, because a public resolver denies the names of a cluster.
     fn search(&mut self, own_ip: Option<IpAddr>) -> LookUpResult {
-        let SearchOrder { full_names, servers } = self.order.clone();
+        let SearchOrder { full_names, servers, .. } = self.order.clone();
         let mut result = Ok(Found::default());
 
         for full_name in &full_names {
@@ -252,7 +252,7 @@ impl Resolver {
     fn ask(&mut self, full_name: &[u8], server: IpAddr, own_ip: Option<IpAddr>) -> LookUpResult {
         let own_family = self.own_family(own_ip);
         let server = SocketAddr::new(server, self.platform.dns_port());
-        let replies = nameservers::ask(server, full_name, own_family);
+        let replies = nameservers::ask(server, full_name, own_family, self.order.timeout);
 
         let has_addresses = |reply: &DnsReply| reply.addresses().is_some_and(|ips| !ips.is_empty());
         if replies.iter().any(has_addresses) {

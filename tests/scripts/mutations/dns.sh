@@ -9,3 +9,8 @@ mutation "the system's addresses outweigh a nameserver's" src/peer/dns/resolver.
     'if from_nameservers.as_ref()' 'if from_system.is_empty() && from_nameservers.as_ref()' --test node_tests resolver::a_nameservers_addresses
 mutation "a slow system resolver never gets its time" src/peer/dns/resolver.rs \
     'return self.system.resolve(SYSTEM_TIMEOUT);' '' --test node_tests resolver::a_name_that_only
+mutation "a late reply over UDP is not awaited" src/peer/dns/nameservers.rs \
+    'udp_deadline = Instant::now() + timeout;' 'udp_deadline = Instant::now();' --test node_tests resolver::a_slow_answer
+mutation "a reply over TCP gets only a second" src/peer/dns/nameservers.rs \
+    'let deadline = Instant::now() + timeout;' 'let deadline = Instant::now() + TCP_CONNECT_TIMEOUT;' \
+    --test node_tests resolver::a_slow_answer
