@@ -6,6 +6,8 @@
 #   annotations:
 #     prometheus.io/scrape: "true"
 #     prometheus.io/port: "46748"
+#
+# That configuration skips pods that are still Pending, so no alert tells of a stalled roll-out.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
