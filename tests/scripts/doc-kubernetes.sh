@@ -103,6 +103,9 @@ done
 kubernetes-validate --strict --quiet "$scratch"/blocks/*.out.yml
 check $? "the results are valid"
 
+# The commands of a blue-green change name the Deployment that its overlay renders.
+grep -h 'name: my-shop-green$' "$scratch"/blocks/*.out.yml >>"$scratch/rendered.yaml"
+
 # Each kustomization that begins with the component is a new installation.
 for block in $(grep -l 'deploy/component' "$scratch"/blocks/*.yaml); do
     grep -q 'name: READY_DNS_NAME' "$block.out.yml"

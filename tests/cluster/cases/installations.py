@@ -1,12 +1,13 @@
 """The ways to install the sidecar, with the commands that the documents give."""
 
 import re
+import shutil
 
 import logs
 import yaml
 from case import case
 from commands import until
-from group import readme_kustomization
+from group import addresses, readme_kustomization
 from project import block, commands_in_head
 
 
@@ -145,6 +146,60 @@ def two_variants_share_a_map_and_can_be_drained(group):
         group.workload = f"deployment/my-shop-{colour}"
         group.await_roll_out()
     group.check_health("a pod of each was evicted")
+
+
+def write_blue_and_green(group):
+    """Turns the group's kustomization into the manual's base, with an overlay for each colour."""
+    (group.folder / "base").mkdir()
+    for name in ["kustomization.yaml", "deployment.yaml"]:
+        shutil.move(group.folder / name, group.folder / "base")
+
+    # The base finds the components beside its own folder.
+    (group.folder / "gossip-sidecar").symlink_to(group.repository)
+
+    for colour in ["blue", "green"]:
+        patches = yaml.safe_load(block("deploy/README.md", "value: my-shop-green").replace("green", colour))
+        (group.folder / colour).mkdir()
+        group.write(f"{colour}/kustomization.yaml", {"resources": ["../base"]} | patches)
+
+
+def service_uids(group):
+    return {it["metadata"]["name"]: it["metadata"]["uid"] for it in group.get("services")}
+
+
+def await_listing_by_both_services(group):
+    def list_the_pods():
+        return group.dns_answer().addresses == group.listed_as_ready() == addresses(group.pods())
+
+    until("both Services to list exactly the pods", list_the_pods)
+
+
+@case("blue-green", ci=True)
+@case("blue-green-cached", dns_cache=True)
+def a_blue_green_change_keeps_the_map_and_the_services(group):
+    def colours():
+        return sorted(pod["metadata"]["labels"]["track"] for pod in group.pods())
+
+    group.edit(lambda deployment, _: deployment["spec"].update(replicas=2))
+    group.add_component("ready")
+    write_blue_and_green(group)
+
+    group.kubectl("apply", "-k", "blue")
+    group.workload = "deployment/my-shop-blue"
+    group.await_roll_out()
+    group.set_landmark()
+    await_listing_by_both_services(group)
+    services = service_uids(group)
+
+    group.shell(block("deploy/README.md", "kubectl apply -k green"))
+    group.check(colours() == ["blue", "blue", "green", "green"], "both colours run", colours())
+
+    group.shell(block("deploy/README.md", "kubectl delete deployment my-shop-blue"))
+    group.check(colours() == ["green", "green"], "only green is left", colours())
+
+    group.check(service_uids(group) == services, f"the Services {sorted(services)} were kept", service_uids(group))
+    await_listing_by_both_services(group)
+    group.check_health("blue has become green")
 
 
 @case("two-deployments")
