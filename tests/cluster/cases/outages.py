@@ -3,12 +3,16 @@
 import concurrent.futures
 
 import writes
+import yaml
 from case import case
 from commands import until
 from group import Group, addresses, is_ready, sidecar_age_secs
 
 # Longer than a pod waits without deploy/ready, and than the startup probe allows for without it.
 STALL_SECS = 70
+
+# How long a Job runs beside a stalled roll-out: longer than any wait of its sidecar for the map.
+JOB_SECS = 60
 
 # By how much two first starts may differ: the look-ups of a starting pod, and the pods themselves, do not come at the same moment.
 START_TOLERANCE_SECS = 5
@@ -112,6 +116,53 @@ def a_drain_onto_a_node_that_is_cut_off(group):
         second.regain_route_to(first)
         draining.result()
 
+    group.await_roll_out()
+    check_replaced(group, old_pods)
+    group.check_recovery("the route is back")
+
+
+def start_long_job(group):
+    """Applies deploy/job.yaml with a program that takes its time. Returns the pod once its sidecar has let that program start."""
+    job = yaml.safe_load((group.repository / "deploy/job.yaml").read_text())
+    spec = job["spec"]["template"]["spec"]
+    spec.update(group.rack.placement)
+    spec["containers"][0].update(image="pause:1", command=["sleep"], args=[str(JOB_SECS)])
+
+    group.write("job.yaml", job)
+    group.kubectl("apply", "-f", "job.yaml")
+
+    running_guests = "pods?labelSelector=gossip-sidecar/guest-of&fieldSelector=status.phase=Running"
+    [guest] = until("the Job's program to start", lambda: group.get(running_guests))
+    return guest
+
+
+def is_sidecar_ready(group, pod):
+    """Asks the sidecar itself, since Kubernetes learns of it only at the next probe."""
+    return group.try_sidecar("health", "--ready", pod=pod).returncode == 0
+
+
+@case("guest-beside-stall", ci=True, nodes=2)
+def a_job_does_not_release_a_stalled_roll_out(group):
+    first, second = group.rack.nodes
+    install_on_first_node(group, group.install_with_ready_service)
+    old_pods = group.pods()
+
+    # The new pods and the Job's land on the node that is cut off.
+    group.kubectl("cordon", first.name)
+    group.kubectl("rollout", "restart", group.workload)
+    [new_pod] = until("a new pod's sidecar", lambda: [pod for pod in group.pods_on(second) if sidecar_age_secs(pod) > 0])
+    guest = start_long_job(group)
+
+    group.check(is_sidecar_ready(group, guest), "the guest has become ready", "it has not")
+    group.check(can_reach(group, guest, new_pod), "the guest reaches the new pod", "it does not")
+    reached = addresses(old for old in old_pods for pod in [new_pod, guest] if can_reach(group, pod, old))
+    group.check(not reached, "neither of them reaches an old pod", reached)
+
+    group.kubectl("wait", "--for=condition=complete", "jobs", "--all", "--timeout=-1s")
+    group.check(not is_sidecar_ready(group, new_pod), f"the new pod is not ready after a Job of {JOB_SECS} s", "it is")
+    check_serving(group, old_pods, 3)
+
+    second.regain_route_to(first)
     group.await_roll_out()
     check_replaced(group, old_pods)
     group.check_recovery("the route is back")
