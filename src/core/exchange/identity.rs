@@ -32,12 +32,12 @@ pub struct Identity {
     pub is_guest: bool,
     pub news: NewsSupport,
 
-    // What only an initiator knows: see `Members::prepare_call`.
+    // What only an initiator knows: see `gossip::prepare_call`.
     /// A responder trusts nobody, whatever this says.
     pub trust: ResponderTrust,
     /// Whether the responder had the map at our last call.
     pub is_calling_map_holder: bool,
-    /// Pods that do not answer us. The responder is asked whether they have left.
+    /// Pods that have not answered us. The responder is asked whether they have left.
     pub silent_peers: Vec<IpAddr>,
 }
 

@@ -45,7 +45,7 @@ pub(super) struct Doubt {
 }
 
 impl Doubt {
-    /// The doubt of a node that stops waiting for the map now.
+    /// A doubt whose hour begins now.
     pub fn begin(cause: Option<Cause>, now_ms: u64) -> Self {
         Self { cause, ends_ms: now_ms + MAX_DOUBT_MS }
     }

@@ -4,7 +4,7 @@
 
 use super::member::Member;
 use super::members::Members;
-use crate::core::exchange::{Exchange, Identity};
+use crate::core::exchange::{Exchange, Identity, ResponderTrust};
 use crate::core::news::Address;
 use crate::core::wire::{Claim, Extension, MAX_SILENT_ADDRESSES};
 
@@ -15,16 +15,23 @@ pub fn prepare_call<P: Address>(
     peer: P,
     now_ms: u64,
 ) -> Identity {
-    let is_unexplained = |member: &&Member<P>| {
-        let is_silent = member.is_failing() || member.is_late;
-        is_silent && member.address != peer && members.may_be_serving(member, now_ms)
-    };
-    let silent = members.all().iter().filter(is_unexplained).map(|member| member.address);
-    let nameable = silent.filter(|address| has_port_of(*address, peer));
+    let trust = members.trust_in(peer, now_ms);
+    let is_new = trust == ResponderTrust::TrustedAndAskedForAddresses;
+
+    // A new pod asks even about those that it has yet to call, since the peers that know of their
+    // leaving may be the next to go.
+    let is_silent = |member: &&Member<P>| member.is_failing() || member.is_late;
+    let is_untried = |member: &&Member<P>| is_new && member.process.is_none() && !is_silent(member);
+    let all = members.all().iter();
+    let unheard = all.clone().filter(is_silent).chain(all.filter(is_untried));
+
+    let unexplained = unheard.filter(|member| members.may_be_serving(member, now_ms));
+    let addresses = unexplained.map(|member| member.address);
+    let nameable = addresses.filter(|&address| address != peer && has_port_of(address, peer));
 
     let process = members.get(peer).and_then(|member| member.process.as_deref());
     Identity {
-        trust: members.trust_in(peer, now_ms),
+        trust,
         is_calling_map_holder: process.is_some_and(|process| process.claim == Claim::Whole),
         silent_peers: nameable.take(MAX_SILENT_ADDRESSES).map(|address| address.ip()).collect(),
         ..identity

@@ -36,6 +36,9 @@ pub struct Member<P> {
     pub address: P,
     /// Whether DNS lists the address. Otherwise it is an [acquaintance](super::acquaintances).
     pub is_listed: bool,
+    /// Whether an answer that lists this node has listed the address too. The pods in any other
+    /// answer may have been gone before this node started.
+    pub(super) was_listed_beside_us: bool,
     pub(super) added_ms: u64,
     health: Health,
     /// When the peer and this node last refused each other, unless a call has succeeded since.
@@ -122,6 +125,7 @@ impl<P> Member<P> {
         Self {
             address,
             is_listed,
+            was_listed_beside_us: false,
             added_ms: now_ms,
             health: Health::Untried,
             refused_at_ms: None,
@@ -267,7 +271,7 @@ impl<P> Member<P> {
             Some(process) => !process.has_given_all,
             None => !self.is_said_to_drain,
         };
-        may_have_keys && self.is_failing()
+        may_have_keys && self.was_listed_beside_us && self.is_failing()
     }
 
     /// Whether our last call has found nobody at the address. A peer that hangs up is there, and may

@@ -228,3 +228,77 @@ fn a_pod_whose_peer_cannot_read_its_files_is_in_doubt_until_the_volume_answers()
     assert!(simulator.is_equal() && simulator.nodes[empty].has_value("key"));
     assert_eq!(doubts(&simulator), [None; 2]);
 }
+
+#[test]
+fn a_job_that_reaches_only_the_new_pod_does_not_end_its_wait_for_the_old_one() {
+    for role in [Role::Guest, Role::Job] {
+        let mut simulator = serving(Settings { nodes: 1, ..settings(1, true) });
+        let pod = simulator.join();
+        let job = simulator.visit(role);
+        simulator.partition(&[0]);
+        simulator.run_for(CACHE_US + MINUTE_US);
+
+        assert!(simulator.nodes[job].is_ready() && simulator.nodes[pod].has_member(job as u32));
+        assert!(!simulator.nodes[pod].is_ready(), "{role:?}");
+    }
+}
+
+#[test]
+fn a_pod_that_waits_for_the_map_keeps_a_newer_one_from_claiming_that_there_is_none() {
+    for is_first_told_first in [false, true] {
+        let mut simulator = serving(Settings { nodes: 1, dns_cache_us: 0, ..settings(1, true) });
+        let first = simulator.join();
+        simulator.partition(&[first]);
+        simulator.run_for(2 * SECOND_US);
+
+        // The cache on the first pod's machine may still list the old pod, which the second never sees.
+        let stale = vec![0, first as u32];
+        simulator.nodes[first].cached_answer = (!is_first_told_first).then_some(stale);
+        simulator.drain(0, DRAIN_US);
+        simulator.run_for(DRAIN_US + SECOND_US / 2);
+
+        simulator.heal();
+        simulator.join();
+        simulator.run_for(3 * SECOND_US);
+        simulator.nodes[first].cached_answer = None;
+        simulator.run_for(MINUTE_US);
+        assert!(doubts(&simulator).iter().all(Option::is_some), "{:?}", doubts(&simulator));
+    }
+}
+
+#[test]
+fn pods_that_restart_one_by_one_while_they_are_listed_as_serving_end_up_without_a_doubt() {
+    for seed in seeds(20) {
+        let mut simulator = serving(settings(seed, true));
+        simulator.freeze_serving_pods();
+        for pod in 0..3 {
+            simulator.restart(pod, pod as u64 * seed * SECOND_US);
+        }
+
+        simulator.run_for(2 * MINUTE_US);
+        simulator.check_ready();
+        assert_eq!(doubts(&simulator), [None; 3], "seed {seed}");
+    }
+}
+
+#[test]
+fn a_pod_that_is_deleted_behind_an_outdated_answer_is_missed() {
+    for was_answer_fresh_once in [false, true] {
+        let mut simulator = serving(Settings { nodes: 1, dns_cache_us: 0, ..settings(1, false) });
+        let pod = simulator.join();
+        simulator.partition(&[pod]);
+        if was_answer_fresh_once {
+            simulator.run_for(MINUTE_US);
+        }
+
+        simulator.nodes[pod].cached_answer = Some(vec![0]);
+        simulator.run_for(MINUTE_US);
+        assert!(simulator.nodes[pod].is_ready() && simulator.nodes[pod].is_omitted_by_dns());
+        simulator.drain(0, DRAIN_US);
+        simulator.run_for(2 * DRAIN_US);
+
+        simulator.nodes[pod].cached_answer = None;
+        simulator.run_for(MINUTE_US);
+        assert_eq!(doubts(&simulator), [Some(Cause::MissedPod)]);
+    }
+}

@@ -391,3 +391,25 @@ fn the_second_service_is_looked_up_as_often_as_the_first() {
     });
     assert!(with.abs_diff(2 * without) < without / 10, "{with} look-ups, and {without} without");
 }
+
+#[test]
+fn a_guest_that_knows_only_a_pod_that_has_left_confirms_nothing_but_is_found_by_its_successor() {
+    for is_reachable in [false, true] {
+        let mut simulator = serving(Settings { nodes: 1, ..settings(1, true) });
+        simulator.poison_dns_cache(&[0]);
+        let guest = simulator.visit(Role::Guest);
+        simulator.run_for(DRAIN_US);
+
+        let successor = simulator.join();
+        simulator.run_for(SECOND_US);
+        simulator.drain(0, DRAIN_US);
+        simulator.run_for(SECOND_US);
+        if !is_reachable {
+            simulator.partition(&[guest]);
+        }
+
+        simulator.put(guest, "report", b"done");
+        assert!(!is_confirmed(&mut simulator, guest, ReplicaCount::Ready));
+        assert_eq!(simulator.nodes[successor].has_value("report"), is_reachable);
+    }
+}

@@ -6,7 +6,8 @@ use crate::support::{Cluster, eventually, same};
 fn a_guest_takes_and_gives_writes_but_no_replica_or_drain_counts_it() {
     // The pod lists the guest, and so calls it as it would call any peer.
     let addresses = Cluster::addresses(2);
-    let mut pod = addresses.start(0, &[("DRAIN_TIMEOUT", "1s")]);
+    let mut pod =
+        addresses.start(0, &[("DRAIN_TIMEOUT", "1s"), ("MY_POD_IP", &addresses.list_of(&[0]))]);
     let guest = addresses.start(1, &[("GUEST", "true")]);
     pod.wait_until_ready();
 
