@@ -5,7 +5,7 @@
 
 use gossip_sidecar::news::NewsReader;
 use gossip_sidecar::{
-    Claim,    Entry, Errand, Exchange, FULL_TURN_BYTES, Identity, KnownToHave, MAX_CLOCK_LEAD_MS,
+    Claim, Entry, Errand, Exchange, FULL_TURN_BYTES, Identity, KnownToHave, MAX_CLOCK_LEAD_MS,
     MAX_PURGED_AT_ONCE, MAX_TURNS, Message, NewsSupport, Next, ResponderTrust, Store, Summary,
     Version, WIRE_VERSIONS,
 };

@@ -1,11 +1,11 @@
 //! The file that says that the snapshot beside it is not the map.
 //!
-//! An empty mark says that the pod which saved the snapshot was never ready. A line `doubted MS` says
-//! that the pod was in doubt, which expires at that Unix millisecond. Such a snapshot is restored like
-//! any other, but is no evidence that the node has the map.
+//! An empty mark says that the pod which saved the snapshot was never ready. A line `doubted MS`
+//! says that the pod was in doubt, which expires at that Unix millisecond. Such a snapshot is
+//! restored like any other, but is no evidence that the node has the map.
 //!
-//! The mark is a file of its own because released versions must go on reading the snapshot. One that
-//! is left over only prolongs a wait or a doubt.
+//! The mark is a file of its own because released versions must go on reading the snapshot. One
+//! that is left over only prolongs a wait or a doubt.
 
 use super::contents::read_line;
 use super::volume::Volume;
@@ -74,7 +74,8 @@ impl Mark {
         }
     }
 
-    /// Call this before a save. If the volume fails, the save reports that, and the next tries again.
+    /// Call this before a save. If the volume fails, the save reports that, and the next tries
+    /// again.
     pub fn before_save(&mut self, volume: &mut dyn Volume, worth: Worth) {
         let (marked, text) = match (*self, worth) {
             (Self::Absent, Worth::Unready) => (Self::Unready, String::new()),

@@ -48,8 +48,8 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
             return is_list_known && discovery.lists_us();
         }
 
-        // A pod that reaches nobody cannot tell whether the others are dead or it is cut off, unless
-        // they have said that they were leaving.
+        // A pod that reaches nobody cannot tell whether the others are dead or it is cut off,
+        // unless they have said that they were leaving.
         let has_holder = members.all().iter().any(|member| self.include(member));
         is_list_known && (has_holder || members.have_all_left(now_ms))
     }

@@ -1,8 +1,8 @@
 //! Which pods have drained lately, by their own word or by a peer's.
 //!
-//! DNS caches go on listing a pod that has left. Such a pod is silent, just like one that serves out
-//! of our reach, and only evidence tells the two apart. The evidence expires, since the address may
-//! go to a new pod.
+//! DNS caches go on listing a pod that has left. Such a pod is silent, just like one that serves
+//! out of our reach, and only evidence tells the two apart. The evidence expires, since the address
+//! may go to a new pod.
 
 /// The most addresses: a large group replaces many pods within the lifetime of a DNS cache. The
 /// oldest makes room.

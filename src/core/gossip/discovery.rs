@@ -382,8 +382,8 @@ impl<P: Copy + Ord> Discovery<P> {
             .any(|name| name.coverage.is_none() && name.failing_since_ms.is_none())
     }
 
-    /// For how long look-ups have shown that no ready name lists any pod, if that is so. Time before
-    /// `since_ms` does not count.
+    /// For how long look-ups have shown that no ready name lists any pod, if that is so. Time
+    /// before `since_ms` does not count.
     pub(super) fn lists_none_ready_for_ms(&self, since_ms: u64) -> Option<u64> {
         empty_for_ms(&self.ready_names, since_ms)
     }

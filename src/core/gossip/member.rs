@@ -274,8 +274,8 @@ impl<P> Member<P> {
         may_have_keys && self.was_listed_beside_us && self.is_failing()
     }
 
-    /// Whether our last call has found nobody at the address. A peer that hangs up is there, and may
-    /// be refusing this node without words.
+    /// Whether our last call has found nobody at the address. A peer that hangs up is there, and
+    /// may be refusing this node without words.
     pub(super) fn seems_absent(&self) -> bool {
         self.is_failing() && !self.has_hung_up
     }

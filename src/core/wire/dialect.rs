@@ -113,8 +113,8 @@ impl Dialect {
         self.version >= VERSION_WITH_EXTENSIONS
     }
 
-    /// Whether this exchange can carry `?map`. A new pod needs that line in its very first exchange,
-    /// and a connection may never get a second one.
+    /// Whether this exchange can carry `?map`. A new pod needs that line in its very first
+    /// exchange, and a connection may never get a second one.
     fn carries_claim(&self) -> bool {
         self.has_extensions() || self.initiator_startings > 1
     }

@@ -26,7 +26,8 @@ pub enum Extension {
     Legacy(u64),
     /// `?map CLAIM`: what the responder's copy of the map is worth.
     Map(Claim),
-    /// `?silent ADDRESS …`: these pods have not answered the initiator. It asks whether they have left.
+    /// `?silent ADDRESS …`: these pods have not answered the initiator. It asks whether they have
+    /// left.
     Silent(Vec<IpAddr>),
     /// `?left ADDRESS MS`: the pod at this address was draining so many milliseconds ago.
     Left { address: IpAddr, ago_ms: u64 },

@@ -251,7 +251,8 @@ fn a_pod_that_waits_for_the_map_keeps_a_newer_one_from_claiming_that_there_is_no
         simulator.partition(&[first]);
         simulator.run_for(2 * SECOND_US);
 
-        // The cache on the first pod's machine may still list the old pod, which the second never sees.
+        // The cache on the first pod's machine may still list the old pod, which the second never
+        // sees.
         let stale = vec![0, first as u32];
         simulator.nodes[first].cached_answer = (!is_first_told_first).then_some(stale);
         simulator.drain(0, DRAIN_US);
