@@ -244,6 +244,9 @@ impl FilePair {
 
         if self.journal.is_some_and(|journal| journal.bytes > self.journal_end.bytes) {
             volume.truncate(name, self.journal_end.bytes)?;
+
+            // A power cut could otherwise leave the old tail behind a new batch, as if damaged.
+            volume.sync(name)?;
         }
         volume.append(name)
     }

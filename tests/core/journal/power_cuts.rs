@@ -158,6 +158,34 @@ fn a_torn_tail_is_dropped_and_written_over() {
 }
 
 #[test]
+fn a_second_power_cut_does_not_turn_a_torn_tail_into_damage() {
+    let mut pod = Pod::new();
+    pod.save();
+    pod.put("a", "value", None);
+    pod.save();
+    pod.put("torn", "long ".repeat(100), None);
+    pod.save();
+    let journal = pod.disk.read(JOURNAL);
+    pod.disk.replace(JOURNAL, &journal[..journal.len() - 1]);
+
+    for seed in seeds(40) {
+        for steps in 0.. {
+            let disk = pod.disk.copy();
+            let mut next = Pod::start(&disk, 2);
+            next.put("b", "value", None);
+            disk.cut_after(steps);
+            if next.try_save(Occasion::Running) {
+                assert!(steps > 2, "the save has only {steps} steps");
+                break;
+            }
+
+            disk.reboot(&mut Rng::with_seed(seed));
+            assert_eq!(Pod::start(&disk, 3).rejected, [""; 0], "seed {seed}, cut after {steps}");
+        }
+    }
+}
+
+#[test]
 fn the_journal_vouches_for_no_entry_that_it_lacks() {
     for arrives_at in 0..12 {
         for steps in 0..12 {

@@ -11,6 +11,7 @@ journal "a snapshot is renamed before it is synced" disk/saver/writer.rs 'let sn
 journal "it is removed before the new snapshot is safe" disk/saver/writer.rs 'self.volume.sync_folder()?;
         self.host.with_store' 'self.host.with_store'
 journal "a torn batch is believed" disk/journal.rs 'keys.iter().any(|&key| batch.is_valid_after(key))' 'true'
+journal "a torn tail comes back" disk/file_pair.rs 'volume.sync(name)?;' ''
 journal "it waits for a large snapshot" disk/saver/writer.rs 'if is_journal_due {' 'if is_journal_due && false {'
 journal "the new snapshot lacks its last batches" disk/saver/writer.rs 'Some(snapshot))?;' 'Some(snapshot).filter(|_| false))?;'
 journal "seen revisions are taken after the records" disk/saver/own_files.rs 'save.add_seen(self);' \
