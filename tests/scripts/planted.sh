@@ -89,7 +89,7 @@ changed "an offer of news is not understood" '0.3.0 news' 'travels as news' src/
     '"?news" => (words' '"?tidings" => (words'
 changed "the uptime is told in seconds" uptime 'uptime in milliseconds' src/core/wire/extension.rs \
     '"?uptime {ms}"' '"?uptime {}", ms / 1000'
-changed "the marker of unready files has another name" 'marker files' 'marks what it saves' src/core/disk/mark.rs \
+changed "the marker of unready files has another name" 'marker files' 'removes the marker' src/core/disk/mark.rs \
     '= ".unready"' '= ".early"'
 changed "the marker of damage has another name" 'marker files' 'marks the damage' src/core/disk/volume.rs \
     '= ".damage"' '= ".harm"'
