@@ -39,6 +39,10 @@ impl<P: Copy + Ord> Departures<P> {
         self.drained.retain(|&(other, _)| other != address);
     }
 
+    pub fn has_drained(&self, address: P, now_ms: u64) -> bool {
+        self.drained_ago_ms(address, now_ms).is_some()
+    }
+
     /// How long ago the pod at this address was draining, unless the evidence has expired.
     pub fn drained_ago_ms(&self, address: P, now_ms: u64) -> Option<u64> {
         let &(_, until_ms) = self.drained.iter().find(|&&(other, _)| other == address)?;
