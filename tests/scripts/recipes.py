@@ -181,6 +181,9 @@ def winners_of_close_races(group, pods):
 
 
 def check_leader(group):
+    # The third pod is not listed as serving, so the others wait for it only once it has answered them.
+    for pod in group.pods:
+        put(pod.url, "reached", pod.ip)
     same("leader: one of three pods wins each time", winners_of_close_races(group, group.pods), {1})
 
     *serving, dead = group.pods
