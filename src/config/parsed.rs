@@ -15,6 +15,9 @@ pub const DAY: Duration = Duration::from_secs(24 * 3600);
 
 const TIB: u64 = 1 << 40;
 
+/// More threads would only queue for the store.
+pub const MAX_HTTP_THREADS: usize = 4;
+
 /// Responses of this size are allowed even if `MAX_VALUE_BYTES` is tiny.
 const MIN_RESPONSE_BYTES: usize = 64 * 1024;
 
@@ -61,6 +64,7 @@ pub struct Config {
     pub max_value_bytes: usize,
     pub max_store_bytes: u64,
     pub max_connections: Option<u64>,
+    pub http_threads: Option<u64>,
 
     pub defaults_dir: Option<PathBuf>,
     pub flags_prefix: String,
@@ -117,7 +121,8 @@ impl Config {
             max_key_bytes: setting("MAX_KEY_BYTES").size(MAX_KEY_BYTES as u64)? as usize,
             max_value_bytes: setting("MAX_VALUE_BYTES").size(MAX_VALUE_BYTES as u64)? as usize,
             max_store_bytes: setting("MAX_STORE_BYTES").size(TIB)?,
-            max_connections: setting("MAX_CONNECTIONS").optional_count(1_000_000)?,
+            max_connections: setting("MAX_CONNECTIONS").optional_count(1_000_000, 1000)?,
+            http_threads: setting("HTTP_THREADS").optional_count(MAX_HTTP_THREADS as u64, 2)?,
 
             defaults_dir: setting("DEFAULTS_DIR").optional_path(),
             flags_prefix: setting("FLAGS_PREFIX").value,

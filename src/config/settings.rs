@@ -11,7 +11,7 @@ pub struct Setting {
 }
 
 /// All settings, in the order in which `--help` lists them.
-pub const SETTINGS: [Setting; 33] = [
+pub const SETTINGS: [Setting; 34] = [
     // The application's side: the HTTP API.
     Setting {
         name: "CLIENT_PORT",
@@ -150,6 +150,11 @@ pub const SETTINGS: [Setting; 33] = [
         default: "",
         help: "most client connections served at once, while others wait; if unset, what memory \
                allows",
+    },
+    Setting {
+        name: "HTTP_THREADS",
+        default: "",
+        help: "threads that serve clients, from 1 to 4; if unset, one less than the processors",
     },
     // Defaults, flags and snapshots.
     Setting {

@@ -121,13 +121,13 @@ impl SettingText {
         self.duration(min, max).map(Some)
     }
 
-    pub fn optional_count(&self, max: u64) -> Result<Option<u64>, ConfigError> {
+    pub fn optional_count(&self, max: u64, example: u64) -> Result<Option<u64>, ConfigError> {
         if !self.is_set {
             return Ok(None);
         }
 
         let count = self.value.parse().ok().filter(|count| (1..=max).contains(count));
-        self.or_invalid(count, &format!("a number from 1 to {max}, such as 1000")).map(Some)
+        self.or_invalid(count, &format!("a number from 1 to {max}, such as {example}")).map(Some)
     }
 
     pub fn size(&self, max_bytes: u64) -> Result<u64, ConfigError> {

@@ -1,10 +1,10 @@
 //! Starts the threads that serve HTTP.
 
+use crate::config::{Config, MAX_HTTP_THREADS};
 use crate::http::connection::Transport;
 pub use crate::http::handler::Server;
 use crate::http::probes::{self, ProbeListener};
 use crate::http::worker::Worker;
-use crate::node::MAX_WORKERS;
 use crate::sys::health_socket;
 use crate::sys::poller::Poller;
 use crate::sys::sync::lock;
@@ -20,11 +20,7 @@ pub fn start(server: Server, clients: Vec<Socket>, metrics: Vec<TcpListener>) ->
     let probe_listeners = probe_listeners(&clients, metrics)?;
     let clients: Vec<Arc<Socket>> = clients.into_iter().map(Arc::new).collect();
 
-    // One processor is left to the application. A worker that took turns with it there would keep
-    // its connections waiting for a time slice.
-    let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    let workers = (processors - 1).clamp(1, MAX_WORKERS);
-
+    let workers = worker_count(&server.node.config);
     let pollers = (0..workers).map(|_| Poller::new().map(Arc::new));
     let pollers = pollers.collect::<io::Result<Vec<_>>>()?;
     server.node.workers().register(pollers.clone());
@@ -44,6 +40,17 @@ pub fn start(server: Server, clients: Vec<Socket>, metrics: Vec<TcpListener>) ->
         })?;
     }
     supervise("probes", move || probes::serve(&server.node, &probe_listeners))
+}
+
+fn worker_count(config: &Config) -> usize {
+    if let Some(count) = config.http_threads {
+        return count as usize;
+    }
+
+    // One processor is left to the application. A worker that took turns with it there would keep
+    // its connections waiting for a time slice.
+    let processors = std::thread::available_parallelism().map_or(1, usize::from);
+    (processors - 1).clamp(1, MAX_HTTP_THREADS)
 }
 
 /// A socket for the `health` command beside each client listener, and the metrics listeners.

@@ -2,19 +2,17 @@
 //!
 //! A wake-up carries no message. The worker looks at all its waiting requests again.
 
+use crate::config::MAX_HTTP_THREADS;
 use crate::sys::poller::Poller;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
-
-/// More workers would only queue for the store.
-pub const MAX_WORKERS: usize = 4;
 
 #[derive(Default)]
 pub struct Workers {
     pollers: OnceLock<Vec<Arc<Poller>>>,
     /// For each worker, whether one of its requests waits for a change of the map or for replicas.
     /// A worker looks at the store once more after setting this, so it misses nothing.
-    has_watchers: [AtomicBool; MAX_WORKERS],
+    has_watchers: [AtomicBool; MAX_HTTP_THREADS],
 }
 
 impl Workers {

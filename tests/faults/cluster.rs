@@ -173,7 +173,9 @@ impl Cluster {
     }
 
     fn settings_of_setup(&self, index: usize) -> Vec<(&'static str, String)> {
-        let mut settings = vec![("LOG_LEVEL", "info".to_owned())];
+        let workers = if index % 2 == 0 { 4 } else { 1 };
+        let mut settings =
+            vec![("LOG_LEVEL", "info".to_owned()), ("HTTP_THREADS", workers.to_string())];
         if self.setup == Setup::TwoNames {
             settings.push(("SERVICE_DNS_NAME", format!("{SERVICE},{OTHER_SERVICE}")));
         }

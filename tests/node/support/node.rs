@@ -10,6 +10,7 @@ use crate::support::{
     fresh_ips, map_target, same, signal,
 };
 use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::{IpAddr, SocketAddr};
 use std::process::{Command, ExitStatus};
 use std::sync::mpsc::RecvTimeoutError;
@@ -46,6 +47,7 @@ impl Node {
     ) -> Self {
         let addresses = listen_settings(http, peer).map(|(name, value)| (name.to_owned(), value));
         let mut launcher = Launcher { before, settings: addresses.into(), log: Arc::default() };
+        launcher.set(&[("HTTP_THREADS", workers_of_this_test())]);
         launcher.set(settings);
 
         let process = launcher.spawn();
@@ -293,9 +295,17 @@ impl Drop for Node {
     fn drop(&mut self) {
         self.kill();
         if std::thread::panicking() {
-            eprintln!("--- the log of the node at {}:\n{}---", self.http, self.log());
+            let workers = &self.launcher.settings["HTTP_THREADS"];
+            eprintln!("--- the node at {}, HTTP_THREADS={workers}:\n{}---", self.http, self.log());
         }
     }
+}
+
+/// Half of the tests have one worker, and half have four. `SEED` chooses which.
+fn workers_of_this_test() -> &'static str {
+    let mut hasher = DefaultHasher::new();
+    (std::thread::current().name(), std::env::var("SEED").ok()).hash(&mut hasher);
+    if hasher.finish() % 2 == 0 { "1" } else { "4" }
 }
 
 /// How the processes of one node are started, and where their log goes.
