@@ -5,11 +5,13 @@
 //! then wait in the kernel's accept queue, where they cost the container no memory.
 
 use crate::api::problems::ProblemKind;
-use crate::http::connection::{SMALL_RECEIVE_BUFFER_BYTES, Transport};
+use crate::http::connection::Transport;
+use crate::node::memory::CLIENT_BUFFER_BYTES;
 use crate::node::{Counter, Node};
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use crate::sys::listeners::RETRY_PAUSE;
 use crate::sys::poller::Poller;
+use crate::sys::socket_buffers::fix_receive_buffer;
 use rustix::event::epoll::EventFlags;
 use socket2::Socket;
 use std::io::{self, ErrorKind};
@@ -66,7 +68,7 @@ impl ClientAcceptor {
     /// A connection announces its window in the handshake, so it must inherit its small buffer.
     pub fn shrink_receive_buffers(&self) {
         for listener in &self.listeners {
-            let _ = listener.socket.set_recv_buffer_size(SMALL_RECEIVE_BUFFER_BYTES);
+            fix_receive_buffer(&listener.socket, CLIENT_BUFFER_BYTES);
         }
     }
 
@@ -160,8 +162,10 @@ fn warn_of_limit(node: &Node, are_most_silent: bool) {
     };
     let remedy = if connections.is_limited_by_descriptors() {
         "the limit on open files"
-    } else if node.config.max_connections.is_some() {
+    } else if node.config.max_connections == Some(connections.limit() as u64) {
         "MAX_CONNECTIONS"
+    } else if node.memory.is_charged_for_tcp() {
+        "the container's memory limit"
     } else {
         "the container's memory limit, or set MAX_CONNECTIONS"
     };

@@ -274,7 +274,7 @@ impl Worker {
         }
 
         if self.has_small_buffers {
-            session.connection.shrink_kernel_buffers(&self.server.node.memory);
+            session.connection.shrink_kernel_buffers();
         }
         self.slots[token] =
             Some(Box::new(Slot { session, pause: None, timer: None, events: USUAL_EVENTS }));
@@ -341,7 +341,7 @@ impl Worker {
         self.has_small_buffers = true;
         self.acceptor.shrink_receive_buffers();
         for slot in self.slots.iter_mut().flatten() {
-            slot.session.connection.shrink_kernel_buffers(memory);
+            slot.session.connection.shrink_kernel_buffers();
         }
     }
 }

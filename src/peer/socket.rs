@@ -7,6 +7,7 @@ use crate::core::exchange::{
     EXCHANGE_GRACE_MS, MAX_SILENCE_MS, ONE_PACKET_BYTES, Pace, SMALL_SEGMENT_BYTES,
 };
 use crate::node::{Counter, Node};
+use crate::peer::buffers::KernelBuffers;
 use crate::sys::send_queue::unacknowledged_bytes;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::{RecvFlags, SendFlags, recv, send};
@@ -43,6 +44,8 @@ const MAX_ANSWERS_BYTES: usize = 2048;
 pub struct PeerSocket {
     pub node: Arc<Node>,
     tcp: Arc<TcpStream>,
+    /// `None` if they are left to the kernel.
+    buffers: Option<KernelBuffers>,
     /// When the latest halt of this process had ended, as of opening the connection. A further halt
     /// makes the socket [stale](Self::is_stale).
     pub resumed_at_ms: u64,
@@ -71,8 +74,7 @@ pub struct PeerSocket {
 pub struct ExchangeProgress {
     pub pace: Pace,
     first_line_awaited_since_ms: u64,
-    /// Whether the peer has sent a byte.
-    pub has_heard: bool,
+    pub received_bytes: u64,
     /// Whether the peer has sent a whole line that cannot be a replay.
     has_first_line: bool,
 }
@@ -82,7 +84,7 @@ impl ExchangeProgress {
         Self {
             pace: Pace::new(now_ms),
             first_line_awaited_since_ms: now_ms,
-            has_heard: false,
+            received_bytes: 0,
             has_first_line: false,
         }
     }
@@ -97,7 +99,11 @@ pub struct Polled {
 
 impl PeerSocket {
     /// The deadlines of the first exchange run from now.
-    pub fn new(node: &Arc<Node>, tcp: Arc<TcpStream>) -> io::Result<Self> {
+    pub fn new(
+        node: &Arc<Node>,
+        tcp: Arc<TcpStream>,
+        buffers: Option<KernelBuffers>,
+    ) -> io::Result<Self> {
         tcp.set_nodelay(true)?;
         // Not every system supports this.
         let _ = SockRef::from(&*tcp).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
@@ -107,6 +113,7 @@ impl PeerSocket {
         Ok(Self {
             progress: ExchangeProgress::new(node.uptime_ms()),
             node: node.clone(),
+            buffers,
             tcp,
             resumed_at_ms: node.observe_halt(),
             stall_ms: EXCHANGE_GRACE_MS,
@@ -140,6 +147,11 @@ impl PeerSocket {
 
     pub fn send(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
+            if let Some(buffers) = &mut self.buffers {
+                let on_their_way = self.unanswered_bytes + bytes.len() as u64;
+                buffers.make_room_to_send(&self.node.memory, &self.tcp, on_their_way);
+            }
+
             match self.send_some(bytes) {
                 Ok(sent) => {
                     self.record_progress(sent as u64);
@@ -212,6 +224,20 @@ impl PeerSocket {
         let ready_sockets =
             poll(&mut [PollFd::new(&*self.tcp, self.stalled_on)], Some(&STALL_GRACE));
         ready_sockets == Ok(0)
+    }
+
+    pub fn end_exchange(&mut self) {
+        if let Some(buffers) = &mut self.buffers {
+            buffers.end_exchange(&self.tcp);
+        }
+    }
+
+    /// Whether the kernel may hold more than is paid for by now.
+    pub fn is_over_budget(&self) -> bool {
+        match &self.buffers {
+            None => self.node.memory.is_charged_for_tcp(),
+            Some(buffers) => !buffers.are_in_budget(&self.node),
+        }
     }
 
     /// Whether this process was halted, as by a VM pause, since the connection was opened. The
@@ -364,7 +390,11 @@ impl Read for PeerSocket {
         }
 
         self.peeked_bytes = self.peeked_bytes.saturating_sub(received);
-        self.progress.has_heard |= received > 0;
+        self.progress.received_bytes += received as u64;
+        if let Some(buffers) = &mut self.buffers {
+            buffers.note_received(&self.node.memory, &self.tcp, self.progress.received_bytes);
+        }
+
         self.record_progress(received as u64);
         if std::mem::take(&mut self.unanswered_bytes) > 0 {
             self.delivered_bytes = None;

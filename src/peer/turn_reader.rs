@@ -7,11 +7,11 @@ use crate::core::exchange::{FULL_TURN_BYTES, LARGE_VALUE_BYTES};
 use crate::core::wire::{
     MAX_KEY_BYTES, MAX_LINE_BYTES, MAX_VALUE_BYTES, Message, Placement, ReadError, Refusal, Step,
 };
-use crate::node::{LargeRecordPermits, Node};
+use crate::node::Node;
+use crate::node::memory::{LargeRecordPermit, LargeRecordPermits};
 use crate::peer::connection::{Connection, SMALL_BUFFER_BYTES};
 use crate::peer::error::ExchangeError;
 use crate::peer::sealing::MAX_MESSAGE_BYTES;
-use crate::sys::sync::Permit;
 use std::io::{self, BufRead, ErrorKind, Read};
 use std::ops::Range;
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub struct TurnReader<'a> {
     /// How much has been received while waiting for the current message.
     message_bytes: usize,
     /// Held while a large record is being received.
-    large_record: Option<Permit>,
+    large_record: Option<LargeRecordPermit>,
 }
 
 impl<'a> TurnReader<'a> {
@@ -131,27 +131,26 @@ impl<'a> TurnReader<'a> {
         self.turn_bytes = 0;
     }
 
-    /// Waits for a permit for one large record. Members and strangers have separate permits.
+    /// Waits for a permit for one large record.
     pub fn acquire_permit(
         &self,
         permits: &LargeRecordPermits,
         timeout: Duration,
-    ) -> Option<Permit> {
+    ) -> Option<LargeRecordPermit> {
         let is_member = self.node.is_member(self.connection.peer.ip().to_canonical());
-        let semaphore = if is_member { &permits.members } else { &permits.strangers };
-        semaphore.acquire_many(1, timeout)
+        permits.acquire(is_member, timeout)
     }
 
     /// A slow transfer does not wait. Its sender would go on filling the socket's buffer, at the
     /// expense of the transfers that hold the permits.
-    fn acquire_permit_to_receive(&mut self) -> io::Result<Permit> {
+    fn acquire_permit_to_receive(&mut self) -> io::Result<LargeRecordPermit> {
         let socket = &self.connection.socket;
         let now_ms = self.node.uptime_ms();
         let left_ms = socket.deadline_ms(now_ms).saturating_sub(now_ms);
         let timeout =
             Duration::from_millis(if socket.progress.pace.is_slow() { 0 } else { left_ms });
 
-        let permit = self.acquire_permit(&self.node.memory.received_records, timeout);
+        let permit = self.acquire_permit(&self.node.memory.peers.received_records, timeout);
         self.connection.socket.progress.pace.record_own_delay(self.node.uptime_ms() - now_ms);
         permit.ok_or_else(|| io::Error::other("too many large records at a time"))
     }

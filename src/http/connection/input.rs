@@ -5,7 +5,8 @@
 
 use crate::http::pause::Pause;
 use crate::node::Memory;
-use crate::node::memory::{Need, RequestReservation, UNKNOWN_BYTES};
+use crate::node::memory::{CLIENT_BUFFER_BYTES, Need, RequestReservation, UNKNOWN_BYTES};
+use crate::sys::socket_buffers::fix_receive_buffer;
 use crate::sys::sync::Permit;
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
@@ -26,10 +27,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// A client that sends as fast as we read gets this many reads before the others get theirs.
 const MAX_READS_AT_ONCE: u32 = 32;
 
-/// The receive buffers that we ask for; the kernel may hold twice as much. The tiny one is for the
-/// connections beyond those of the budget, which bring less memory with them.
-pub const SMALL_RECEIVE_BUFFER_BYTES: usize = 8 * 1024;
-const TINY_RECEIVE_BUFFER_BYTES: usize = 2 * 1024;
+/// The receive buffer of a connection that uploads, if memory is plentiful.
 const WIDE_RECEIVE_BUFFER_BYTES: usize = 64 * 1024;
 
 pub const CRLF: &[u8] = b"\r\n";
@@ -280,25 +278,20 @@ impl Input {
         Ok(count)
     }
 
-    pub fn shrink_receive_buffer(&mut self, memory: &Memory) {
-        let is_in_budget =
-            memory.connections.open_count() as u64 <= memory.budget.buffered_sockets();
-        let bytes =
-            if is_in_budget { SMALL_RECEIVE_BUFFER_BYTES } else { TINY_RECEIVE_BUFFER_BYTES };
-        let _ = self.socket.set_recv_buffer_size(bytes);
+    pub fn shrink_receive_buffer(&mut self) {
+        fix_receive_buffer(&*self.socket, CLIENT_BUFFER_BYTES);
         self.receive_buffer = ReceiveBuffer::Small;
     }
 
     /// Lets a body of this length arrive faster, if memory is plentiful.
     pub fn widen_receive_buffer(&mut self, memory: &Memory, body_bytes: usize) {
         let is_small = matches!(self.receive_buffer, ReceiveBuffer::Small);
-        if !is_small || body_bytes <= SMALL_RECEIVE_BUFFER_BYTES {
+        if !is_small || body_bytes <= CLIENT_BUFFER_BYTES {
             return;
         }
 
-        if let Some(_permit) = memory.responses.take_spare_for_speed(2 * WIDE_RECEIVE_BUFFER_BYTES)
-        {
-            let _ = self.socket.set_recv_buffer_size(WIDE_RECEIVE_BUFFER_BYTES);
+        if let Some(_permit) = memory.responses.take_spare_for_speed(WIDE_RECEIVE_BUFFER_BYTES) {
+            fix_receive_buffer(&*self.socket, WIDE_RECEIVE_BUFFER_BYTES);
             self.receive_buffer = ReceiveBuffer::Wide { _permit };
         }
     }

@@ -13,7 +13,7 @@ mod request_body;
 mod response_head;
 mod output;
 
-pub use input::{INPUT_BYTES, SMALL_RECEIVE_BUFFER_BYTES};
+pub use input::INPUT_BYTES;
 pub use output::Unsent;
 pub use request_body::Upload;
 
@@ -441,9 +441,9 @@ impl HttpConnection {
         self.input.reservation.has_turn() || self.output.reservation.has_turn()
     }
 
-    pub fn shrink_kernel_buffers(&mut self, memory: &Memory) {
+    pub fn shrink_kernel_buffers(&mut self) {
         if self.transport == Transport::Tcp {
-            self.input.shrink_receive_buffer(memory);
+            self.input.shrink_receive_buffer();
             self.output.shorten_queue();
         }
     }

@@ -8,6 +8,9 @@
 use super::connections::MAX_UNADMITTED;
 use crate::config::Config;
 use crate::core::disk::SNAPSHOT_BUFFER_BYTES;
+use crate::core::exchange::{FULL_TURN_BYTES, MAX_TURN_OVERRUN_BYTES};
+use crate::core::gossip::MAX_OPENED;
+use crate::core::news::MAX_DIRECT_PEERS;
 use crate::core::store::{MAX_DEFAULTS, MAX_DEFAULTS_BYTES, ceiling};
 
 pub const KIB: u64 = 1024;
@@ -30,22 +33,49 @@ const DEFAULT_OVERHEAD_BYTES: u64 = 128;
 /// The thread and buffers of an exchange, without large records. Measured: 63 KiB.
 const EXCHANGE_BYTES: u64 = 64 * KIB;
 
-/// The most exchanges at a time: 64 inbound and 8 outbound.
-const MAX_EXCHANGES: u64 = 64 + 8;
+/// The kernel's buffers for a connection with a peer. The two sides take turns, so only one of the
+/// two is full at a time. An outgoing connection also carries news, a whole batch at once.
+pub const INCOMING_BUFFER_BYTES: usize = 32 * 1024;
+pub const OUTGOING_BUFFER_BYTES: usize = 48 * 1024;
 
-/// How many large records may be in transit at a time in each direction: with members, and with
-/// *strangers*, which are all other callers. A record is large beyond about 32 KiB.
-pub const MEMBERS_LARGE_RECORDS: usize = 2;
-pub const STRANGERS_LARGE_RECORDS: usize = 1;
+/// A connection that a peer has opened, and how many there may be. The budget covers the greater
+/// number only where the kernel's buffers are free.
+const INCOMING_BYTES: u64 = EXCHANGE_BYTES + INCOMING_BUFFER_BYTES as u64;
+const MIN_INCOMING: u64 = 32;
+const MAX_INCOMING: u64 = 64;
+
+/// Our own calls: those under way, and the connections that are kept besides.
+const MAX_OUTGOING: u64 = (MAX_OPENED + MAX_DIRECT_PEERS) as u64;
+const ALL_OUTGOING_BYTES: u64 = MAX_OPENED as u64 * EXCHANGE_BYTES
+    + MAX_OUTGOING * (CONNECTION_BYTES + OUTGOING_BUFFER_BYTES as u64);
+
+/// What a buffer can hold if its size is left to the kernel: a whole turn.
+pub const UNBOUNDED_BUFFER_BYTES: usize = FULL_TURN_BYTES + MAX_TURN_OVERRUN_BYTES;
+
+/// The memory for the wide buffers with which long turns are sent. Only a limit above the budget
+/// allows for more than the least.
+const MIN_WIDE_BYTES: u64 = MIB;
+pub(super) const MAX_WIDE_BYTES: u64 = 2 * UNBOUNDED_BUFFER_BYTES as u64;
+
+/// How many large records may be in transit at a time in each direction. A record is large beyond
+/// about 32 KiB.
+pub(super) const LARGE_RECORDS: u64 = 2;
 
 /// What encryption adds to all exchanges together: each buffers one encrypted message.
 const ENCRYPTION_BYTES: u64 = MIB + 128 * KIB;
 
 /// A connection: its socket, its session, and an unfinished short request.
-pub const CONNECTION_BYTES: u64 = 4 * KIB;
+const CONNECTION_BYTES: u64 = 4 * KIB;
 
-/// Spare memory for feeds, reports and wide receive buffers.
-pub const SPARE_BYTES: u64 = 2 * MIB;
+/// What waits on a client's connection: a request in its receive buffer, or else a blocked request
+/// or a short response.
+pub const CLIENT_BUFFER_BYTES: usize = 8 * 1024;
+
+/// Memory beyond the budget is used for more connections, up to this many in all.
+const MAX_DEFAULT_CONNECTIONS: u64 = 16_384;
+
+/// Spare memory for feeds, reports and the wide receive buffers of clients.
+pub const SPARE_BYTES: u64 = 1376 * KIB;
 
 /// The number of connections grows with the quota in steps, within these bounds.
 const QUOTA_PER_STEP: u64 = 256 * KIB;
@@ -54,15 +84,15 @@ const MIN_STEPS: u64 = 16;
 const MAX_STEPS: u64 = 64;
 
 /// So does the memory for what waits: blocked requests, and bytes in the kernel's buffers. It comes
-/// in *shares*, each with a connection of its own.
+/// in *shares*, each with a connection of its own. Larger values add to it, since their uploads are
+/// what fills the buffers.
 const QUOTA_PER_SHARE: u64 = 64 * KIB;
 const SHARE_BYTES: u64 = 44 * KIB;
 const MIN_SHARES: u64 = 64;
 const MAX_SHARES: u64 = 512;
 
-/// The connections that blocked requests leave to others, and the memory for what waits on those.
+/// The connections that blocked requests leave to others.
 const UNBLOCKED_CONNECTIONS: u64 = 64;
-const UNBLOCKED_BYTES: u64 = 576 * KIB;
 
 /// How much memory each kind of work may use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -80,9 +110,21 @@ pub struct MemoryBudget {
     waiting_bytes: u64,
     /// How many connections may be open, admitted or not.
     sockets: u64,
+    max_connections: Option<u64>,
     shares: u64,
     /// How many blocked requests and feeds there is memory for.
     pub(super) blocked_requests: u64,
+}
+
+/// How many sockets a container's limit has room for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct SocketLimits {
+    pub clients: u64,
+    pub incoming_peers: u64,
+    /// For the wide buffers of all peers together.
+    pub wide_bytes: u64,
+    /// What each connection with a peer may buffer beyond the usual size.
+    pub extra_buffer_bytes: u64,
 }
 
 impl MemoryBudget {
@@ -101,8 +143,9 @@ impl MemoryBudget {
             defaults_bytes: defaults_bytes(config),
             snapshot_bytes: snapshot_bytes(config),
             exchange_bytes: exchange_bytes(config),
-            waiting_bytes: shares * SHARE_BYTES + UNBLOCKED_BYTES,
+            waiting_bytes: shares * SHARE_BYTES + 2 * config.max_value_bytes as u64,
             sockets: connections + MAX_UNADMITTED as u64,
+            max_connections: config.max_connections,
             shares,
             blocked_requests,
         }
@@ -114,14 +157,39 @@ impl MemoryBudget {
         connections.saturating_sub(UNBLOCKED_CONNECTIONS).clamp(self.shares, self.blocked_requests)
     }
 
-    /// How many sockets get a receive buffer of the usual size: as many as are open by default.
-    pub fn buffered_sockets(&self) -> u64 {
-        self.blocked_requests + UNBLOCKED_CONNECTIONS + MAX_UNADMITTED as u64
+    /// The limits in a container that is not charged for the buffers of TCP.
+    pub(super) fn limits_without_buffers(&self, available_bytes: u64) -> SocketLimits {
+        // Twice the usual cost, since a short response may wait on the connection.
+        let more = available_bytes.saturating_sub(self.total_bytes()) / (2 * CONNECTION_BYTES);
+        let affordable = self.sockets - MAX_UNADMITTED as u64 + more;
+
+        let clients = self.max_connections.unwrap_or(affordable.min(MAX_DEFAULT_CONNECTIONS));
+        SocketLimits { clients, incoming_peers: MAX_INCOMING, wide_bytes: 0, extra_buffer_bytes: 0 }
     }
 
-    /// The `MAX_CONNECTIONS` that the budget has room for.
-    pub(super) fn connections(&self) -> u64 {
-        self.sockets - MAX_UNADMITTED as u64
+    /// The limits in a container that is charged for them, where each socket must be able to fill
+    /// its buffer. Peers get half of what is left once the budget's own clients are paid for.
+    pub(super) fn limits_with_buffers(&self, available_bytes: u64) -> SocketLimits {
+        let socket_bytes = CONNECTION_BYTES + CLIENT_BUFFER_BYTES as u64;
+        let surplus_bytes = available_bytes.saturating_sub(self.total_bytes());
+        let all_bytes = self.sockets * CONNECTION_BYTES + self.waiting_bytes + surplus_bytes;
+        let left_bytes = surplus_bytes.min(all_bytes.saturating_sub(self.sockets * socket_bytes));
+
+        let mut for_peers = left_bytes / 2;
+        let mut spend = |unit_bytes: u64, most: u64| {
+            let count = most.min(for_peers / unit_bytes);
+            for_peers -= count * unit_bytes;
+            count
+        };
+        let wide_bytes = MIN_WIDE_BYTES + spend(1, MAX_WIDE_BYTES - MIN_WIDE_BYTES);
+        let incoming_peers = MIN_INCOMING + spend(INCOMING_BYTES, MAX_INCOMING - MIN_INCOMING);
+        let extra_buffer_bytes =
+            spend(incoming_peers + MAX_OUTGOING, UNBOUNDED_BUFFER_BYTES as u64);
+
+        let sockets = (all_bytes - left_bytes / 2) / socket_bytes;
+        let wanted = self.max_connections.unwrap_or(MAX_DEFAULT_CONNECTIONS);
+        let clients = wanted.min(sockets - MAX_UNADMITTED as u64);
+        SocketLimits { clients, incoming_peers, wide_bytes, extra_buffer_bytes }
     }
 
     pub(super) fn total_bytes(&self) -> u64 {
@@ -152,9 +220,15 @@ impl MemoryBudget {
             ("bodies of responses, twice MAX_VALUE_BYTES and 128 KiB", self.response_bytes),
             ("defaults from DEFAULTS_DIR, and those that replace them", self.defaults_bytes),
             ("writing SNAPSHOT_FILE", self.snapshot_bytes),
-            ("exchanges with peers, and six times MAX_VALUE_BYTES", self.exchange_bytes),
+            (
+                "exchanges with peers, their buffers, and four times MAX_VALUE_BYTES",
+                self.exchange_bytes,
+            ),
             ("connections of the application", self.sockets * CONNECTION_BYTES),
-            ("blocked requests, and what waits in the buffers of sockets", self.waiting_bytes),
+            (
+                "blocked requests, and what waits in the buffers of those connections",
+                self.waiting_bytes,
+            ),
             ("events of feeds, reports, and wide buffers for uploads", SPARE_BYTES),
         ]
     }
@@ -179,9 +253,57 @@ fn snapshot_bytes(config: &Config) -> u64 {
 }
 
 fn exchange_bytes(config: &Config) -> u64 {
-    let records_per_direction = MEMBERS_LARGE_RECORDS + STRANGERS_LARGE_RECORDS;
-    let large_record_bytes = (2 * records_per_direction * config.max_value_bytes) as u64;
+    let connection_bytes = MIN_INCOMING * INCOMING_BYTES + ALL_OUTGOING_BYTES + MIN_WIDE_BYTES;
+    let large_record_bytes = 2 * LARGE_RECORDS * config.max_value_bytes as u64;
     let encryption_bytes = if config.key_file.is_some() { ENCRYPTION_BYTES } else { 0 };
 
-    MAX_EXCHANGES * EXCHANGE_BYTES + large_record_bytes + encryption_bytes
+    connection_bytes + large_record_bytes + encryption_bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn budget(store_kib: u64, value_kib: u64, connections: Option<u64>) -> MemoryBudget {
+        let config = Config::new(|name| match name {
+            "MAX_STORE_BYTES" => Some(format!("{store_kib}KiB")),
+            "MAX_VALUE_BYTES" => Some(format!("{value_kib}KiB")),
+            "MAX_CONNECTIONS" => connections.map(|count| count.to_string()),
+            _ => None,
+        });
+        MemoryBudget::of(&config.unwrap())
+    }
+
+    #[test]
+    fn the_manifests_keep_their_connections_where_buffers_are_charged() {
+        let budget = budget(4096, 1024, None);
+        assert_eq!(budget.total_bytes().div_ceil(MIB), 31);
+        assert_eq!(budget.limits_with_buffers(budget.total_bytes()).clients, 576);
+    }
+
+    proptest! {
+        #![proptest_config(crate::fixed_seed(1000))]
+
+        #[test]
+        fn all_sockets_can_fill_their_buffers_at_once_beside_all_else(
+            store_kib in 1..100_000_u64,
+            value_kib in 1..=16_384_u64,
+            connections in prop::option::of(1..20_000_u64),
+            surplus_kib in prop_oneof![Just(0), 0..100_000_u64],
+        ) {
+            let budget = budget(store_kib, value_kib, connections);
+            let limit_bytes = budget.total_bytes() + surplus_kib * KIB;
+            let limits = budget.limits_with_buffers(limit_bytes);
+
+            let clients = (limits.clients + MAX_UNADMITTED as u64) * 12 * KIB;
+            let SocketLimits { incoming_peers, wide_bytes, extra_buffer_bytes, .. } = limits;
+            let extra = wide_bytes + (incoming_peers + MAX_OUTGOING) * extra_buffer_bytes;
+            let peers = incoming_peers * INCOMING_BYTES + ALL_OUTGOING_BYTES + extra;
+            let records = 2 * LARGE_RECORDS * value_kib * KIB;
+            let bodies = budget.body_bytes + budget.response_bytes + SPARE_BYTES;
+            let all = IDLE_BYTES + budget.store_bytes + bodies + records + peers + clients;
+            prop_assert!(all <= limit_bytes, "{limits:?}");
+        }
+    }
 }

@@ -9,9 +9,14 @@ mod queue;
 mod connections;
 mod requests;
 mod responses;
+mod peers;
 
-pub use budget::MemoryBudget;
+pub use budget::{
+    CLIENT_BUFFER_BYTES, INCOMING_BUFFER_BYTES, MemoryBudget, OUTGOING_BUFFER_BYTES,
+    UNBOUNDED_BUFFER_BYTES,
+};
 pub use connections::{ConnectionPlace, Counted, SHORT_SILENCE};
+pub use peers::{LargeRecordPermit, LargeRecordPermits};
 pub use queue::{InQueue, is_slow};
 pub use requests::{Need, RequestMemory, RequestReservation, UNKNOWN_BYTES};
 pub use responses::{NoMemory, ResponseMemory, ResponseReservation, SMALL_RESPONSE_BYTES};
@@ -20,16 +25,11 @@ use crate::config::Config;
 use crate::node::Workers;
 use crate::sys::container::Container;
 use crate::sys::sync::{Permit, Semaphore};
-use budget::{CONNECTION_BYTES, KIB, MEMBERS_LARGE_RECORDS, MIB, STRANGERS_LARGE_RECORDS};
+use budget::{KIB, MIB};
 use connections::Connections;
+use peers::PeerMemory;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-
-/// Memory beyond the budget is used for more connections, up to this many in all.
-const MAX_DEFAULT_CONNECTIONS: u64 = 16_384;
-
-/// What such a connection takes, with the kernel's buffers.
-const EXTRA_CONNECTION_BYTES: u64 = 2 * CONNECTION_BYTES;
 
 /// A blocked request keeps its parsed operation, with keys and preconditions, in memory. It takes a
 /// further permit for each time that the operation has this size.
@@ -44,11 +44,7 @@ pub struct Memory {
     pub connections: Connections,
     pub requests: Arc<RequestMemory>,
     pub responses: Arc<ResponseMemory>,
-
-    /// A permit for each large record that is being received.
-    pub received_records: LargeRecordPermits,
-    /// Like `received_records`, for the large records that are being sent.
-    pub sent_records: LargeRecordPermits,
+    pub peers: PeerMemory,
 
     /// A permit for each blocked request and each feed.
     blocked_requests: Semaphore,
@@ -74,13 +70,12 @@ impl Memory {
             connections: Connections::default(),
             requests: RequestMemory::new(budget.body_bytes as usize),
             responses: ResponseMemory::new(budget.response_bytes as usize),
-            received_records: LargeRecordPermits::new(),
-            sent_records: LargeRecordPermits::new(),
+            peers: PeerMemory::new(),
             blocked_requests: Semaphore::new(budget.blocked_requests as usize),
             feeds: Semaphore::new(budget.blocked_requests as usize),
             waiting_clients: Arc::default(),
         };
-        memory.fit_connections(config);
+        memory.fit_sockets();
         memory
     }
 
@@ -92,21 +87,24 @@ impl Memory {
     }
 
     /// Reads the container's limit again. Returns whether it has changed.
-    pub fn follow_limit(&self, config: &Config) -> bool {
+    pub fn follow_limit(&self) -> bool {
         let has_changed = self.container.as_ref().is_some_and(Container::read_limit_again);
         if has_changed {
-            self.fit_connections(config);
+            self.fit_sockets();
         }
         has_changed
     }
 
-    fn fit_connections(&self, config: &Config) {
+    fn fit_sockets(&self) {
         let available_bytes = self.container.as_ref().map_or(u64::MAX, Container::available_bytes);
-        let surplus_bytes = available_bytes.saturating_sub(self.budget.total_bytes());
-        let affordable = self.budget.connections() + surplus_bytes / EXTRA_CONNECTION_BYTES;
+        let limits = if self.is_charged_for_tcp() {
+            self.budget.limits_with_buffers(available_bytes)
+        } else {
+            self.budget.limits_without_buffers(available_bytes)
+        };
 
-        let limit = config.max_connections.unwrap_or(affordable.min(MAX_DEFAULT_CONNECTIONS));
-        self.connections.set_wanted_limit(limit as usize);
+        self.connections.set_wanted_limit(limits.clients as usize);
+        self.peers.set_limits(limits);
     }
 
     /// How many requests may be blocked at a time, including feeds.
@@ -181,21 +179,5 @@ pub struct BlockedPermit {
 impl BlockedPermit {
     pub fn is_for_much_memory(&self) -> bool {
         self.blocked.count() > 1
-    }
-}
-
-/// The permits for large records in one direction. Callers that are not members have separate
-/// permits, so that they cannot use up those of the members.
-pub struct LargeRecordPermits {
-    pub members: Semaphore,
-    pub strangers: Semaphore,
-}
-
-impl LargeRecordPermits {
-    fn new() -> Self {
-        Self {
-            members: Semaphore::new(MEMBERS_LARGE_RECORDS),
-            strangers: Semaphore::new(STRANGERS_LARGE_RECORDS),
-        }
     }
 }

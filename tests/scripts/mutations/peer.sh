@@ -6,7 +6,7 @@ mutation "an exchange goes on after a halt" src/peer/socket.rs \
 mutation "calls that queued up during a halt are served" src/peer/responder.rs \
     'MAX_BACKLOG: usize = 4096' 'MAX_BACKLOG: usize = 0' --test node_tests peer_port::halts
 mutation "strangers take all slots" src/peer/admission.rs \
-    '!is_member(other), MAX_STRANGERS' '!is_member(other), MAX_SLOTS' --lib peer::admission::
+    'self.max_slots / 2' 'self.max_slots' --lib peer::admission::
 mutation "an idle member makes room before a stranger" src/peer/admission.rs \
     '(is_member(occupant.ip),' '(!is_member(occupant.ip),' --lib peer::admission::
 mutation "a connection with an exchange under way makes room" src/peer/admission.rs \
