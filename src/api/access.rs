@@ -26,32 +26,43 @@ impl Rights {
     }
 }
 
-/// Requires a bearer token (RFC 6750) from one of the two lists. Health probes need none.
-///
-/// A token in both lists can only read, so that one which was handed out for reading never writes.
-///
-/// The status page also takes a token as a Basic password (RFC 7617). No other route does, because
-/// a browser attaches a remembered password even to requests made by other sites.
-pub fn check_token(
-    head: &Head<'_>,
-    tokens: &[String],
-    read_tokens: &[String],
-) -> Result<Rights, Response> {
-    if matches!(head.target, "/healthz" | "/readyz") {
-        return Ok(Rights::Read);
+/// The token that a request has presented. A request that waits keeps it, to be checked again.
+pub struct Credential {
+    token: Vec<u8>,
+    /// How a refusal asks for another token.
+    challenge: &'static str,
+}
+
+impl Credential {
+    /// Requires a bearer token (RFC 6750). `None` for a health probe, which needs none.
+    ///
+    /// The status page also takes a token as a Basic password (RFC 7617). No other route does,
+    /// because a browser attaches a remembered password even to requests made by other sites.
+    pub fn of(head: &Head<'_>) -> Result<Option<Self>, Response> {
+        if matches!(head.target, "/healthz" | "/readyz") {
+            return Ok(None);
+        }
+
+        let challenge =
+            if is_for_status_page(head) { r#"Basic realm="gossip-sidecar""# } else { "Bearer" };
+        let Some(token) = presented_token(head) else {
+            let reason = "no token: Authorization: Bearer TOKEN, with a line of API_TOKEN_FILE";
+            return Err(unauthorized(challenge, reason));
+        };
+        Ok(Some(Self { token, challenge }))
     }
 
-    let Some(presented) = presented_token(head) else {
-        let reason = "no token: Authorization: Bearer TOKEN, with a line of API_TOKEN_FILE";
-        return Err(unauthorized(head, reason));
-    };
-
-    match (is_among(&presented, tokens), is_among(&presented, read_tokens)) {
-        (_, true) => Ok(Rights::Read),
-        (true, false) => Ok(Rights::ReadAndWrite),
-        (false, false) => {
-            let reason = "wrong token: it must be a line of API_TOKEN_FILE or API_READ_TOKEN_FILE";
-            Err(unauthorized(head, reason))
+    /// A token in both lists can only read, so that one which was handed out for reading never
+    /// writes.
+    pub fn rights(&self, tokens: &[String], read_tokens: &[String]) -> Result<Rights, Response> {
+        match (is_among(&self.token, tokens), is_among(&self.token, read_tokens)) {
+            (_, true) => Ok(Rights::Read),
+            (true, false) => Ok(Rights::ReadAndWrite),
+            (false, false) => {
+                let reason =
+                    "wrong token: it must be a line of API_TOKEN_FILE or API_READ_TOKEN_FILE";
+                Err(unauthorized(self.challenge, reason))
+            }
         }
     }
 }
@@ -95,9 +106,7 @@ fn constant_time_eq(left: &[u8], right: &[u8]) -> bool {
     std::hint::black_box(differing_bits) == 0 && left.len() == right.len()
 }
 
-fn unauthorized(head: &Head<'_>, reason: &str) -> Response {
-    let challenge =
-        if is_for_status_page(head) { r#"Basic realm="gossip-sidecar""# } else { "Bearer" };
+fn unauthorized(challenge: &'static str, reason: &str) -> Response {
     Response { challenge: Some(challenge), ..Response::problem(401, reason) }
 }
 
@@ -306,7 +315,9 @@ mod tests {
 
         let head = Head { method: "GET", target, header: &header };
         let tokens = TOKENS.map(String::from);
-        check_token(&head, &tokens, &[]).map_or_else(|refusal| refusal.status, |_| 200)
+        let check = |credential: Credential| credential.rights(&tokens, &[]).map(drop);
+        let checked = Credential::of(&head).and_then(|it| it.map_or(Ok(()), check));
+        checked.map_or_else(|refusal| refusal.status, |()| 200)
     }
 
     #[test]

@@ -16,7 +16,7 @@
 use crate::api::body::NeedsMemory;
 use crate::api::encoding::Sink;
 use crate::api::pod_names::PodNames;
-use crate::api::position::{NumberedChange, Position, latest_change_per_key};
+use crate::api::position::{Position, latest_change_per_key};
 use crate::api::representation::{KeyState, Representation};
 use crate::core::store::{Change, Scope, Store};
 
@@ -75,7 +75,9 @@ impl Feed {
     /// A feed that resumes at `last_id` if possible, and otherwise starts with a `reset`.
     pub fn new(scope: Scope, last_id: Option<Position>, store: &Store) -> Self {
         let (stage, seen) = match last_id {
-            Some(position) if position.is_resumable(store) => (FeedStage::Synced, position.count),
+            Some(position) if position.is_resumable(store, &scope) => {
+                (FeedStage::Synced, position.count)
+            }
             _ => (FeedStage::Reset, 0),
         };
         let has_foreign_id = last_id.is_some_and(|position| position.node != store.node());
@@ -94,7 +96,7 @@ impl Feed {
     ) -> Result<FeedStep, NeedsMemory> {
         let events = &mut EventWriter { out, room, names, now_ms: store.cluster_time_ms(wall_ms) };
 
-        let has_lost_changes = store.changes.since(self.seen).is_none();
+        let has_lost_changes = store.changes.since(self.seen, &self.scope).is_none();
         if self.is_reset() || has_lost_changes {
             self.write_reset(store, events.out);
             self.write_state(store, events)?;
@@ -127,21 +129,16 @@ impl Feed {
         }
     }
 
-    /// Advances up to the first change that has to be sent. While a slow client is still reading,
-    /// this keeps changes of other keys from pushing the feed's position out of the store's log.
+    /// Advances up to the first change that has to be sent. While a slow client is still reading
+    /// the state, this keeps changes of later keys from pushing the feed's position out of the log.
     ///
     /// Returns false if the log has already dropped changes that the feed has not seen.
     pub fn try_skip_irrelevant_changes(&mut self, store: &Store) -> bool {
-        let Some(changes) = store.changes.since(self.seen) else { return false };
+        let Some(changes) = store.changes.since(self.seen, &self.scope) else { return false };
 
-        let irrelevant = changes.take_while(|change| !self.has_to_send(change)).count();
-        self.seen += irrelevant as u64;
+        let last_irrelevant = changes.take_while(|change| !self.has_to_send(change)).last();
+        self.seen = last_irrelevant.map_or(self.seen, |change| change.number);
         true
-    }
-
-    /// Advances to `change_count`. The caller has found no change in the feed's scope up to there.
-    pub fn skip_to(&mut self, change_count: u64) {
-        self.seen = self.seen.max(change_count);
     }
 
     /// Whether the next step begins with a `reset`, because the feed could not resume.
@@ -230,19 +227,19 @@ impl Feed {
     ) -> Result<Fit, NeedsMemory> {
         // `write_next` has checked that the log still has all changes after `seen`.
         let pending = latest_change_per_key(store, self.seen, &self.scope).unwrap_or_default();
-        for NumberedChange { number, change } in pending {
+        for change in pending {
             if !self.has_to_send(change) {
                 continue;
             }
 
             // A client with only a part of the state cannot resume, so it gets no id.
-            let position = Position { node: store.node(), count: number };
+            let position = Position { node: store.node(), count: change.number };
             let id = self.is_synced().then_some(position);
             if events.write(&KeyState::of_changed(change, store), id)? == Fit::OutOfRoom {
                 return Ok(Fit::OutOfRoom);
             }
-            self.seen = number;
-            self.seen_in_last_id = number;
+            self.seen = change.number;
+            self.seen_in_last_id = change.number;
         }
 
         self.seen = store.changes.count();
@@ -251,14 +248,13 @@ impl Feed {
 
     /// A change of a key that the state has not reached is left out: the state will include it.
     fn has_to_send(&self, change: &Change) -> bool {
-        let has_state_reached_key = match &self.stage {
+        match &self.stage {
             FeedStage::Reset => false,
             FeedStage::SendingState { last_key_sent, .. } => {
                 last_key_sent.as_deref().is_some_and(|last_key| &*change.key <= last_key)
             }
             FeedStage::Synced => true,
-        };
-        has_state_reached_key && self.scope.includes(change)
+        }
     }
 
     fn write_id(&mut self, store: &Store, out: &mut String) {

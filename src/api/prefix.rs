@@ -8,7 +8,7 @@ use crate::api::body::{self, Allocate, NeedsMemory};
 use crate::api::encoding::{Sink, percent_encode};
 use crate::api::listing::Listing;
 use crate::api::pod_names::PodNames;
-use crate::api::position::{NumberedChange, Position, latest_change_per_key};
+use crate::api::position::{Position, latest_change_per_key};
 use crate::api::preconditions::ETag;
 use crate::api::representation::{KeyState, Representation};
 use crate::api::response::Response;
@@ -87,33 +87,25 @@ impl PrefixQuery {
     }
 
     /// Whether nothing under the prefix has changed since the client's position.
-    ///
-    /// A request that has waited passes `checked_up_to`: the count of changes up to which it has
-    /// found none under the prefix. The search then starts there, since the store may have
-    /// forgotten the earlier changes by now.
-    pub fn client_has_all(&self, store: &Store, checked_up_to: Option<u64>) -> bool {
+    pub fn client_has_all(&self, store: &Store) -> bool {
         let Some(position) = self.position_in(store) else { return false };
-        let seen = checked_up_to.unwrap_or(position.count);
-        let Some(mut changes) = store.changes.since(seen) else { return false };
 
         let scope = self.scope();
-        !changes.any(|change| scope.includes(change))
+        let changes = store.changes.since(position.count, &scope);
+        changes.is_some_and(|mut changes| changes.next().is_none())
     }
 
     /// The keys that changed since the client's position; `None` if the store cannot tell which.
-    /// `checked_up_to` is as in [`PrefixQuery::client_has_all`].
     pub fn changes(
         &self,
         store: &Store,
-        checked_up_to: Option<u64>,
         limits: SizeLimits,
         names: &PodNames,
         allocate: Allocate<'_>,
         wall_ms: u64,
     ) -> Result<Option<Response>, NeedsMemory> {
         let Some(base) = self.position_in(store) else { return Ok(None) };
-        let seen = checked_up_to.unwrap_or(base.count);
-        let Some(changes) = latest_change_per_key(store, seen, &self.scope()) else {
+        let Some(changes) = latest_change_per_key(store, base.count, &self.scope()) else {
             return Ok(None);
         };
 
@@ -121,12 +113,12 @@ impl PrefixQuery {
         let mut items = Vec::new();
         let mut bytes = 0;
         let mut has_more = false;
-        for NumberedChange { number, change } in changes {
+        for change in changes {
             let item = KeyState::of_changed(change, store);
             let item_bytes = self.representation.max_item_bytes(&item, names);
             if items.is_empty() && item_bytes > limits.response_bytes {
                 // With this position, the client's next poll skips the key.
-                position.count = number;
+                position.count = change.number;
                 return Ok(Some(too_large_alone(
                     item.key,
                     item_bytes,
@@ -138,7 +130,7 @@ impl PrefixQuery {
             let is_too_long = !items.is_empty() && bytes + item_bytes > limits.for_several_keys();
             if is_too_long || items.len() == self.listing.limit {
                 // With this position, the client's next poll begins with this change.
-                position.count = number - 1;
+                position.count = change.number - 1;
                 has_more = true;
                 break;
             }
@@ -160,7 +152,7 @@ impl PrefixQuery {
         self.client_position.filter(|position| position.node == store.node())
     }
 
-    fn scope(&self) -> Scope {
+    pub fn scope(&self) -> Scope {
         Scope { prefix: self.listing.prefix.clone(), changed_only: self.changed_only }
     }
 
@@ -228,10 +220,7 @@ mod tests {
         let limits = SizeLimits { page_bytes: 50, response_bytes: 50 };
         let names = PodNames::default();
         let poll = |query: &PrefixQuery| {
-            query
-                .changes(&store, None, limits, &names, &mut |_| Some(Vec::new()), WALL_MS)
-                .ok()
-                .flatten()
+            query.changes(&store, limits, &names, &mut |_| Some(Vec::new()), WALL_MS).ok().flatten()
         };
 
         let refused = poll(&query).expect("the changes are known");

@@ -51,7 +51,7 @@ fn begin_hand_over(node: &Node) -> Drain {
     );
 
     // This ends the clients' feeds.
-    node.workers().wake_watchers();
+    node.workers().wake_all_watchers();
     drain
 }
 

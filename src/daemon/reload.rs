@@ -39,7 +39,11 @@ fn keep_reloading(node: &Node, mut defaults: Option<DefaultsDir>) {
             has_changed |= defaults.reload(node, check);
         }
         for file in node.secrets.files() {
-            has_changed |= file.reload(&node.metrics);
+            if file.reload(&node.metrics) {
+                has_changed = true;
+                // Feeds and waiting requests check their tokens again.
+                node.workers().wake_all_watchers();
+            }
         }
 
         if has_changed {

@@ -1,15 +1,13 @@
 //! One worker's view of the listeners for clients.
 //!
-//! The kernel wakes the first idle worker for a new connection, so a light load stays on one thread.
 //! A worker accepts only while there is room. Otherwise it postpones the listener, whose clients
 //! then wait in the kernel's accept queue, where they cost the container no memory.
 
 use crate::api::problems::ProblemKind;
-use crate::http::connection::Transport;
 use crate::node::memory::CLIENT_BUFFER_BYTES;
 use crate::node::{Counter, Node};
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
-use crate::sys::listeners::RETRY_PAUSE;
+use crate::sys::listeners::{RETRY_PAUSE, Transport};
 use crate::sys::poller::Poller;
 use crate::sys::socket_buffers::fix_receive_buffer;
 use rustix::event::epoll::EventFlags;

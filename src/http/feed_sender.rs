@@ -1,17 +1,19 @@
-//! Sends a feed until the client leaves, reads too slowly, or the node drains.
+//! Sends a feed until the client leaves, reads too slowly or loses its token, or the node drains.
 //!
 //! `api::feed` formats the events, as many at a time as fit into the reserved memory. This file
 //! sends them, and pauses in between.
 
+use crate::api::access::Credential;
 use crate::api::feed::{Feed, FeedStep, KEEP_ALIVE_COMMENT};
 use crate::api::{NeedsMemory, Position, Response};
-use crate::core::store::Scope;
+use crate::core::store::{Scope, Topic, WakeAt};
 use crate::http::connection::{HttpConnection, Unsent};
 use crate::http::pause::Pause;
-use crate::http::watch::{LastRead, Watch, Watched};
+use crate::http::watch::{Watch, Watched};
 use crate::node::memory::NoMemory;
 use crate::node::{Counter, Node, wall_ms};
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Under a steady stream of changes, the interval between a feed's writes is this for each open
@@ -23,12 +25,18 @@ const BURST_WRITES: u32 = 4;
 
 static CUT_OFF_LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
 
+/// What the client has asked for.
+pub struct FeedRequest {
+    pub scope: Scope,
+    /// How far the client had got in the store's sequence of changes, on an earlier connection.
+    pub resume_from: Option<Position>,
+    pub heartbeat: Duration,
+    pub credential: Option<Credential>,
+}
+
 /// A feed on its connection.
 pub struct FeedSender {
-    scope: Scope,
-    /// How far the client had got in the store's sequence of changes, on an earlier connection.
-    resume_from: Option<Position>,
-    heartbeat: Duration,
+    request: FeedRequest,
     /// `None` while the node is catching up with its peers. Only heartbeats are sent meanwhile.
     feed: Option<Feed>,
     state: SenderState,
@@ -47,8 +55,10 @@ enum SenderState {
     NeedsMemory {
         bytes: usize,
     },
-    /// It waits for a change, or for the time of a heartbeat.
-    Watching,
+    /// It waits for a change after the first `seen`, or for the time of a heartbeat.
+    Watching {
+        seen: u64,
+    },
     Ended,
 }
 
@@ -62,11 +72,9 @@ enum Stop {
 impl FeedSender {
     /// Begins a feed, or returns the response that refuses it.
     pub fn begin(
-        node: &Node,
+        node: &Arc<Node>,
         connection: &mut HttpConnection,
-        scope: &Scope,
-        resume_from: Option<Position>,
-        heartbeat_ms: u64,
+        request: FeedRequest,
         operation_bytes: usize,
     ) -> Result<Box<Self>, Response> {
         connection.forbid_body("a feed")?;
@@ -75,18 +83,18 @@ impl FeedSender {
             return Err(Response::problem(503, reason));
         }
 
-        let watched = Watched::Feed(scope.clone());
-        let Some(watch) = Watch::begin(node, watched, operation_bytes, heartbeat_ms) else {
+        let Some(permit) = node.memory.admit_feed(operation_bytes) else {
             return Err(Response::problem(503, "too many feeds: try again later"));
         };
+        let watched = Watched::Changes(Topic::Prefix(request.scope.clone()));
+        let watch = Watch::begin(node, connection.session(), watched, permit, 0);
+
         node.metrics.count(Counter::GoodHttp);
         connection.begin_feed();
 
         let now = Instant::now();
         Ok(Box::new(Self {
-            scope: scope.clone(),
-            resume_from,
-            heartbeat: Duration::from_millis(heartbeat_ms),
+            request,
             feed: None,
             state: SenderState::Behind,
             watch,
@@ -102,8 +110,7 @@ impl FeedSender {
     /// Sends what fits into one write. Returns `None` once the feed has ended.
     pub fn run(&mut self, node: &Node, connection: &mut HttpConnection) -> Option<Pause> {
         match self.send_next(node, connection) {
-            Ok(()) if self.state == SenderState::Watching => return Some(Pause::Watch),
-            Ok(()) => return Some(Pause::Others),
+            Ok(()) => return Some(self.pause_after_write()),
             Err(Stop::Paused(pause)) => return Some(pause),
             Err(Stop::Ended) => {}
             Err(Stop::TooSlow) => {
@@ -121,7 +128,20 @@ impl FeedSender {
         None
     }
 
+    fn pause_after_write(&mut self) -> Pause {
+        let SenderState::Watching { seen } = self.state else { return Pause::Others };
+
+        self.watch.set_until(self.sent_at + self.request.heartbeat);
+        self.watch.sleep(seen, WakeAt::NextChange);
+        Pause::Watch
+    }
+
     fn send_next(&mut self, node: &Node, connection: &mut HttpConnection) -> Result<(), Stop> {
+        let is_withdrawn = |credential| node.secrets.rights_of(credential).is_err();
+        if self.request.credential.as_ref().is_some_and(is_withdrawn) {
+            self.end_at_once(node, connection);
+            return Err(Stop::Ended);
+        }
         if connection.has_unsent() {
             self.send(node, connection)?;
         }
@@ -131,31 +151,34 @@ impl FeedSender {
             SenderState::Behind => memory.reserve_if_plentiful(),
             // Without memory the feed ends. The client can reconnect and resume.
             SenderState::NeedsMemory { bytes } => memory.reserve_spare_first(bytes)?,
-            SenderState::Watching => self.keep_pace(node)?,
+            SenderState::Watching { seen } => self.keep_pace(node, seen)?,
             SenderState::Ended => return Err(Stop::Ended),
         }
 
         let mut events = String::new();
         let formatted = self.format_events(node, &mut events, memory.room());
-        self.state = self.decide_state(node, formatted);
+        self.state = Self::decide_state(node, formatted);
 
         connection.set_events(node, events, self.state == SenderState::Ended);
         self.send(node, connection)
     }
 
-    /// Pauses until the next write is due, unless the store's log might drop changes by then.
-    fn keep_pace(&mut self, node: &Node) -> Result<(), Stop> {
-        let seen = self.watch.seen();
-        if let Some(feed) = &mut self.feed {
-            feed.skip_to(seen);
+    /// Ends the response in the orderly way, if that is possible without waiting for the client.
+    fn end_at_once(&self, node: &Node, connection: &mut HttpConnection) {
+        if self.state != SenderState::Ended && !connection.has_unsent() {
+            connection.set_events(node, String::new(), true);
+            let _ = connection.send_events();
         }
+    }
 
+    /// Pauses until the next write is due, unless the store's log might drop changes by then.
+    fn keep_pace(&mut self, node: &Node, seen: u64) -> Result<(), Stop> {
         let now = Instant::now();
         let interval = INTERVAL_PER_FEED * node.memory.feed_count().max(1) as u32;
         let burst_end = now + interval * BURST_WRITES;
         if self.paced_until > burst_end && node.store().changes.has_headroom(seen) {
-            self.watch.note_read(LastRead::Collecting, seen);
             self.watch.set_until(now + (self.paced_until - burst_end));
+            self.watch.sleep(seen, WakeAt::LogHalfFull);
             return Err(Stop::Paused(Pause::Watch));
         }
 
@@ -173,7 +196,8 @@ impl FeedSender {
         let may_start = self.feed.is_none() && !node.may_lack_keys();
         let mut store = node.store_after_others();
         if may_start {
-            self.feed = Some(Feed::new(self.scope.clone(), self.resume_from, &store));
+            let FeedRequest { scope, resume_from, .. } = &self.request;
+            self.feed = Some(Feed::new(scope.clone(), *resume_from, &store));
         }
 
         node.keep_changes(&mut store);
@@ -185,7 +209,7 @@ impl FeedSender {
         };
 
         let now = Instant::now();
-        if events.is_empty() && now >= self.sent_at + self.heartbeat {
+        if events.is_empty() && now >= self.sent_at + self.request.heartbeat {
             match &mut self.feed {
                 Some(feed) => feed.write_heartbeat(&store, events),
                 None => events.push_str(KEEP_ALIVE_COMMENT),
@@ -197,11 +221,7 @@ impl FeedSender {
         Ok(step)
     }
 
-    fn decide_state(
-        &mut self,
-        node: &Node,
-        formatted: Result<FeedStep, NeedsMemory>,
-    ) -> SenderState {
+    fn decide_state(node: &Node, formatted: Result<FeedStep, NeedsMemory>) -> SenderState {
         match formatted {
             Err(NeedsMemory { bytes }) => SenderState::NeedsMemory { bytes },
             Ok(FeedStep::GoOn) => SenderState::Behind,
@@ -210,13 +230,7 @@ impl FeedSender {
                 SenderState::Behind
             }
             Ok(FeedStep::UpToDate { .. }) if node.lifecycle().is_draining() => SenderState::Ended,
-            Ok(FeedStep::UpToDate { seen }) => {
-                let found =
-                    if self.feed.is_some() { LastRead::Current } else { LastRead::Starting };
-                self.watch.note_read(found, seen);
-                self.watch.set_until(self.sent_at + self.heartbeat);
-                SenderState::Watching
-            }
+            Ok(FeedStep::UpToDate { seen }) => SenderState::Watching { seen },
         }
     }
 

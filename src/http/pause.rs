@@ -14,8 +14,22 @@ pub enum Pause {
     Queue,
     /// For what its [`Watch`](super::watch::Watch) names.
     Watch,
-    /// For the other connections to run once: it has much more to do.
+    /// For the other connections to have their turns: it has much to do.
     Others,
+}
+
+/// How much a session may do now. While its worker is busy, long work has to queue.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Turn {
+    Short,
+    Long,
+}
+
+impl Turn {
+    /// Pauses a short turn before long work.
+    pub fn allow(self, is_long: impl FnOnce() -> bool) -> Result<(), Pause> {
+        if self == Self::Short && is_long() { Err(Pause::Others) } else { Ok(()) }
+    }
 }
 
 /// Why reading or handling a request has ended early.

@@ -6,13 +6,13 @@
 //! and short: each carries one request, and a new one displaces the oldest.
 
 use crate::api::{self, Head, Operation, Response, TextFormat};
-use crate::http::connection::{HttpConnection, Transport};
+use crate::http::connection::HttpConnection;
 use crate::http::pause::{Interrupt, Pause};
 use crate::http::reports;
-use crate::node::Node;
 use crate::node::memory::RequestMemory;
+use crate::node::{Node, SessionId};
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
-use crate::sys::listeners::RETRY_PAUSE;
+use crate::sys::listeners::{RETRY_PAUSE, Transport};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::Socket;
 use std::collections::VecDeque;
@@ -59,8 +59,13 @@ pub fn serve(node: &Node, listeners: &[ProbeListener]) {
                 clients.pop_front();
             }
 
-            let connection =
-                HttpConnection::new(socket, listener.transport, &requests, &node.memory.responses);
+            let connection = HttpConnection::new(
+                socket,
+                listener.transport,
+                SessionId::NONE,
+                &requests,
+                &node.memory.responses,
+            );
             clients.push_back(Client { connection, accepted_at: Instant::now() });
         }
 

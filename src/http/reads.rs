@@ -1,25 +1,32 @@
 //! The operations that read the store.
 //!
 //! A read must not wait while it has the store locked. If it cannot finish, it unlocks the store,
-//! pauses and later begins again. It pauses for the memory that its response needs or, if it is a
-//! *blocking query* (`?wait=`), for a change.
+//! pauses and later begins again. It pauses for the memory that its response needs, for a long turn
+//! or, if it is a *blocking query* (`?wait=`), for a change.
 
 use crate::api::listing::MAX_PAGE_BYTES;
 use crate::api::{
     self, ETag, Listing, NeedsMemory, Position, Preconditions, PrefixQuery, Representation,
     Response, SizeLimits, TextFormat, flags,
 };
+use crate::core::store::{InOrder, Scope, Topic, WakeAt};
 use crate::http::connection::HttpConnection;
-use crate::http::pause::{Interrupt, Pause};
+use crate::http::pause::{Interrupt, Pause, Turn};
 use crate::http::request::RequestWait;
-use crate::http::watch::{LastRead, Watch, Watched};
+use crate::http::watch::{Watch, Watched};
 use crate::node::{LockedStore, Node, wall_ms};
+use std::sync::Arc;
+
+/// A read of more keys or more bytes needs a long turn.
+const SHORT_READ_KEYS: usize = 128;
+const SHORT_READ_BYTES: usize = 64 * 1024;
 
 /// Carries out one read.
 pub struct ReadHandler<'a> {
-    node: &'a Node,
+    node: &'a Arc<Node>,
     connection: &'a mut HttpConnection,
     wait: &'a mut RequestWait,
+    turn: Turn,
     /// How many changes the store had counted when a blocking query read it. The wait begins at
     /// this count, and so misses no change.
     changes: u64,
@@ -27,7 +34,7 @@ pub struct ReadHandler<'a> {
 
 /// What a blocking query waits for, and for how long.
 struct Blocking<'a> {
-    watched: &'a dyn Fn() -> Watched,
+    topic: &'a dyn Fn() -> Topic,
     preconditions: &'a Preconditions,
     wait_ms: u64,
 }
@@ -40,8 +47,14 @@ enum ReadAgain {
     WithMemory {
         bytes: usize,
     },
-    /// The keys are not sorted yet. Each try sorts a part of them.
-    WhenSorted,
+    /// The read needs a long turn, or the keys are not sorted yet. Each try sorts a part of them.
+    After(Pause),
+}
+
+impl From<Pause> for ReadAgain {
+    fn from(pause: Pause) -> Self {
+        Self::After(pause)
+    }
 }
 
 impl From<NeedsMemory> for ReadAgain {
@@ -52,11 +65,12 @@ impl From<NeedsMemory> for ReadAgain {
 
 impl<'r> ReadHandler<'r> {
     pub fn new(
-        node: &'r Node,
+        node: &'r Arc<Node>,
         connection: &'r mut HttpConnection,
         wait: &'r mut RequestWait,
+        turn: Turn,
     ) -> Self {
-        Self { node, connection, wait, changes: 0 }
+        Self { node, connection, wait, turn, changes: 0 }
     }
 
     /// Reads one key or several. `labels` are the media types that the client accepts for a value,
@@ -71,16 +85,16 @@ impl<'r> ReadHandler<'r> {
     ) -> Result<Response, Interrupt> {
         let node = self.node;
         // Only a request for a single key can block, so `concat` yields that key.
-        let watched = &|| Watched::Key(keys.concat());
-        let blocking = wait_ms.map(|wait_ms| Blocking { watched, preconditions, wait_ms });
+        let topic = &|| Topic::Key(keys.concat());
+        let blocking = wait_ms.map(|wait_ms| Blocking { topic, preconditions, wait_ms });
 
         // A single raw value is always readable, even if a peer with a higher limit wrote it.
         let is_raw = keys.len() == 1 && !representation.is_object();
         let max_bytes = if is_raw { usize::MAX } else { node.config.max_response_bytes() };
 
         let response = self.read(blocking, &|reader| {
-            let StoreForKeys { mut store, may_lack_key } = lock_for_keys(node, keys);
-            reader.note_changes_if_blocking(&mut store, wait_ms);
+            let StoreForKeys { store, may_lack_key } = lock_for_keys(node, keys);
+            reader.changes = store.changes.count();
             if may_lack_key {
                 return Ok(Response::starting());
             }
@@ -111,16 +125,18 @@ impl<'r> ReadHandler<'r> {
         wait_ms: Option<u64>,
     ) -> Result<Response, Interrupt> {
         let node = self.node;
-        let watched = &|| Watched::Prefix(listing.prefix.clone());
-        let blocking = wait_ms.map(|wait_ms| Blocking { watched, preconditions, wait_ms });
+        let topic =
+            &|| Topic::Prefix(Scope { prefix: listing.prefix.clone(), changed_only: false });
+        let blocking = wait_ms.map(|wait_ms| Blocking { topic, preconditions, wait_ms });
 
         self.read(blocking, &|reader| {
-            let hides_keys = node.lifecycle().hides_restored_keys();
+            let hides_keys = node.may_lack_keys() && node.lifecycle().hides_restored_keys();
             let mut store = lock_in_order(node)?;
-            reader.note_changes_if_blocking(&mut store, wait_ms);
+            reader.changes = store.changes.count();
             if hides_keys {
                 return Ok(Response::starting());
             }
+            reader.turn.allow(|| is_long_page(store.in_order(), listing))?;
 
             let allocate = &mut |bytes| reader.try_allocate(bytes);
             Ok(api::list(store.in_order(), listing, format, preconditions, allocate, wall_ms())?)
@@ -135,8 +151,8 @@ impl<'r> ReadHandler<'r> {
         preconditions: &Preconditions,
         wait_ms: Option<u64>,
     ) -> Result<Response, Interrupt> {
-        let watched = &|| Watched::Prefix(query.listing.prefix.clone());
-        let blocking = wait_ms.map(|wait_ms| Blocking { watched, preconditions, wait_ms });
+        let topic = &|| Topic::Prefix(query.scope());
+        let blocking = wait_ms.map(|wait_ms| Blocking { topic, preconditions, wait_ms });
         let is_blocking = blocking.is_some();
 
         self.read(blocking, &|reader| reader.read_values_once(query, preconditions, is_blocking))
@@ -149,7 +165,7 @@ impl<'r> ReadHandler<'r> {
         is_blocking: bool,
     ) -> Result<Response, ReadAgain> {
         let node = self.node;
-        let current_up_to = self.wait.watch.as_deref().and_then(Watch::current_up_to);
+        let turn = self.turn;
         let limits = SizeLimits {
             page_bytes: MAX_PAGE_BYTES.min(node.config.max_response_bytes() / 2),
             response_bytes: node.memory.budget.response_bytes as usize,
@@ -166,7 +182,7 @@ impl<'r> ReadHandler<'r> {
         }
 
         let etag = Some(ETag::Position(position));
-        if query.client_has_all(&store, current_up_to) || preconditions.client_has(etag) {
+        if query.client_has_all(&store) || preconditions.client_has(etag) {
             return Ok(Response::not_modified(etag));
         }
 
@@ -175,11 +191,16 @@ impl<'r> ReadHandler<'r> {
         if is_blocking {
             // There is no delta if the client has no position, or if the store has forgotten the
             // changes since then. The client gets a page instead.
-            let delta = query.changes(&store, current_up_to, limits, &names, allocate, wall_ms());
+            let delta = query.changes(&store, limits, &names, allocate, wall_ms());
             if let Some(result) = delta.transpose() {
                 return Ok(result?);
             }
+
+            // Otherwise a steady stream of other keys would cost the client each new position too.
+            store.changes.expect_watcher(query.scope());
         }
+
+        turn.allow(|| is_long_page(store.in_order(), &query.listing))?;
         Ok(query.page(store.in_order(), limits, &names, allocate, wall_ms())?)
     }
 
@@ -213,9 +234,12 @@ impl<'r> ReadHandler<'r> {
             }
 
             let mut store = lock_in_order(node)?;
+            let prefix = &node.config.flags_prefix;
+            reader.turn.allow(|| has_many_keys(store.in_order(), prefix, None, usize::MAX))?;
+
             Ok(flags::evaluate_all(
                 store.in_order(),
-                &node.config.flags_prefix,
+                prefix,
                 preconditions,
                 &|flag| node.flag_warnings.check(flag),
                 node.config.max_response_bytes(),
@@ -235,14 +259,15 @@ impl<'r> ReadHandler<'r> {
         let response = loop {
             match read_once(self) {
                 Ok(response) => break response,
-                Err(ReadAgain::WhenSorted) => return Err(Pause::Others.into()),
+                Err(ReadAgain::After(pause)) => return Err(pause.into()),
                 Err(ReadAgain::WithMemory { bytes }) => {
+                    self.turn.allow(|| bytes > SHORT_READ_BYTES)?;
                     self.connection.response_memory().reserve(bytes)?;
                 }
             }
         };
 
-        let Some(Blocking { watched, preconditions, wait_ms }) = blocking else {
+        let Some(Blocking { topic, preconditions, wait_ms }) = blocking else {
             return Ok(response);
         };
         let RequestWait { watch, operation_bytes, .. } = self.wait;
@@ -253,33 +278,37 @@ impl<'r> ReadHandler<'r> {
 
         self.connection.forbid_body("a blocking query")?;
         self.connection.release_memory();
-        if watch.is_none() {
-            *watch = Watch::begin(self.node, watched(), *operation_bytes, wait_ms);
-        }
-        let Some(watch) = watch else {
-            return Ok(Response::problem(503, "too many blocked requests: try again later"));
+        let watch = match watch {
+            Some(watch) => watch,
+            None => {
+                let Some(permit) = self.node.memory.admit_blocked_request(*operation_bytes) else {
+                    let reason = "too many blocked requests: try again later";
+                    return Ok(Response::problem(503, reason));
+                };
+                let session = self.connection.session();
+                let watched = Watched::Changes(topic());
+                watch.insert(Watch::begin(self.node, session, watched, permit, wait_ms))
+            }
         };
 
-        let found = match response.status {
-            304 => LastRead::Current,
-            503 => LastRead::Starting,
-            _ => LastRead::Nothing,
-        };
-        watch.note_read(found, self.changes);
+        watch.sleep(self.changes, WakeAt::NextChange);
         Err(Pause::Watch.into())
     }
 
-    /// A blocking query has the store log its changes from now on. Other reads leave the log off,
-    /// since it makes writes slower.
-    fn note_changes_if_blocking(&mut self, store: &mut LockedStore<'_>, wait_ms: Option<u64>) {
-        if wait_ms.is_some() {
-            self.changes = store.changes.watch();
-        }
-    }
-
     fn try_allocate(&mut self, bytes: usize) -> Option<Vec<u8>> {
-        self.connection.response_memory().try_allocate(bytes)
+        let memory = self.connection.response_memory();
+        self.turn.allow(|| bytes > SHORT_READ_BYTES.max(memory.room())).ok()?;
+        memory.try_allocate(bytes)
     }
+}
+
+fn is_long_page(store: InOrder<'_>, listing: &Listing) -> bool {
+    has_many_keys(store, &listing.prefix, listing.after.as_deref(), listing.limit)
+}
+
+/// Whether work on up to `limit` keys with the prefix needs a long turn.
+pub fn has_many_keys(store: InOrder<'_>, prefix: &str, after: Option<&str>, limit: usize) -> bool {
+    limit > SHORT_READ_KEYS && store.values(prefix, after, wall_ms()).nth(SHORT_READ_KEYS).is_some()
 }
 
 fn too_large(bytes: usize, max_bytes: usize) -> Response {
@@ -288,7 +317,7 @@ fn too_large(bytes: usize, max_bytes: usize) -> Response {
 }
 
 fn lock_in_order(node: &Node) -> Result<LockedStore<'_>, ReadAgain> {
-    node.try_store_in_order().ok_or(ReadAgain::WhenSorted)
+    node.try_store_in_order().ok_or(ReadAgain::After(Pause::Others))
 }
 
 /// Locks the store, unless one of the keys may still be on its way to a node that is starting. Such

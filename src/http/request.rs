@@ -1,14 +1,16 @@
 //! A request between its head and its response: authorised, routed to an operation, and perhaps
 //! still receiving its body.
 
+use crate::api::access::{self, Credential};
 use crate::api::routes::Routed;
-use crate::api::{self, Head, Operation, ReplicaCount, Response, access};
+use crate::api::{self, Head, Operation, Response};
 use crate::core::store::room_behind_value;
-use crate::http::connection::{HttpConnection, Transport, Upload};
+use crate::http::connection::{HttpConnection, Upload};
 use crate::http::pause::{Interrupt, Pause};
 use crate::http::watch::Watch;
 use crate::node::memory::{Need, RequestReservation, UNKNOWN_BYTES};
-use crate::node::{Counter, Node, RequestKind, SecretFile};
+use crate::node::{Counter, Node, Replication, RequestKind};
+use crate::sys::listeners::Transport;
 use std::time::Instant;
 
 /// An operation up to this size needs no reservation.
@@ -20,6 +22,8 @@ pub struct Request {
     /// The body, if the operation needs it.
     pub upload: Option<Upload>,
     pub wait: RequestWait,
+    /// Set if the request needed a token.
+    pub credential: Option<Credential>,
     /// The label of the request in the metrics.
     kind: RequestKind,
     began: Instant,
@@ -37,8 +41,7 @@ pub struct RequestWait {
 /// A write that has been made, and must not be repeated after the pause.
 pub struct UnconfirmedWrite {
     pub response: Response,
-    pub wanted: ReplicaCount,
-    pub revision: u64,
+    pub replication: Replication,
 }
 
 impl Request {
@@ -56,20 +59,23 @@ impl Request {
             reservation.take(Need { now: bytes, in_all })?;
         }
 
-        Ok(Self::new(route(node, head, transport), bytes))
+        let mut credential = None;
+        let routed = route(node, head, transport, &mut credential);
+        Ok(Self::new(routed, credential, bytes))
     }
 
     /// A request for which only the refusal remains to be sent.
     pub fn refused(refusal: Response) -> Self {
-        Self::new(Err(refusal), 0)
+        Self::new(Err(refusal), None, 0)
     }
 
-    fn new(routed: Routed, operation_bytes: usize) -> Self {
+    fn new(routed: Routed, credential: Option<Credential>, operation_bytes: usize) -> Self {
         Self {
             kind: routed.as_ref().map_or(RequestKind::Unknown, RequestKind::of),
             upload: upload_for(&routed),
             routed,
             wait: RequestWait { operation_bytes, watch: None, write: None },
+            credential,
             began: Instant::now(),
         }
     }
@@ -86,15 +92,30 @@ impl Request {
             match read {
                 Ok(()) => break,
                 Err(Interrupt::Paused(pause)) => return Err(pause),
-                // The rest of the body is discarded, so that the connection may be kept.
-                Err(Interrupt::Refused(refusal)) => {
-                    self.routed = Err(refusal);
-                    self.upload = None;
-                    connection.release_memory();
-                }
+                Err(Interrupt::Refused(refusal)) => self.refuse(refusal, connection),
             }
         }
         Ok(())
+    }
+
+    /// Call this after a pause, during which the token may have been withdrawn.
+    pub fn check_token_again(&mut self, node: &Node, connection: &mut HttpConnection) {
+        let (Some(credential), Ok(operation)) = (&self.credential, &self.routed) else { return };
+        let rights = node.secrets.rights_of(credential);
+        let Err(refusal) = rights.and_then(|rights| rights.check(operation)) else { return };
+
+        match (&self.wait.write, &mut self.wait.watch) {
+            // A refusal would say that the write was not made. It only stops waiting for replicas.
+            (Some(_), Some(watch)) => watch.set_until(Instant::now()),
+            _ => self.refuse(refusal, connection),
+        }
+    }
+
+    /// The rest of the body will be discarded, so that the connection may be kept.
+    fn refuse(&mut self, refusal: Response, connection: &mut HttpConnection) {
+        self.routed = Err(refusal);
+        self.upload = None;
+        connection.release_memory();
     }
 
     /// Moves the request to the heap for a pause. Most never leave their place on the stack.
@@ -112,7 +133,13 @@ impl Request {
     }
 }
 
-fn route(node: &Node, head: &Head<'_>, transport: Transport) -> Routed {
+/// Sets `credential` if the request needs a token.
+fn route(
+    node: &Node,
+    head: &Head<'_>,
+    transport: Transport,
+    credential: &mut Option<Credential>,
+) -> Routed {
     let allowed_hosts = match transport {
         Transport::Tcp => Some(&node.config.allowed_hosts),
         // Browsers cannot reach a Unix socket, and its clients put all sorts of things in `Host`.
@@ -120,12 +147,13 @@ fn route(node: &Node, head: &Head<'_>, transport: Transport) -> Routed {
     };
     access::check_origin(head, allowed_hosts.map(Vec::as_slice))?;
 
-    let Some(tokens) = node.secrets.tokens() else {
-        return api::parse(head, node.config.max_key_bytes);
+    if node.secrets.tokens().is_some() {
+        *credential = Credential::of(head)?;
+    }
+    let rights = match credential {
+        Some(credential) => node.secrets.rights_of(credential)?,
+        None => return api::parse(head, node.config.max_key_bytes),
     };
-    let read_tokens = node.secrets.read_tokens().map(SecretFile::secrets);
-    let read_tokens = read_tokens.as_deref().map_or(&[][..], Vec::as_slice);
-    let rights = access::check_token(head, &tokens.secrets(), read_tokens)?;
 
     let operation = api::parse(head, node.config.max_key_bytes)?;
     rights.check(&operation)?;

@@ -1,11 +1,11 @@
 //! Starts the threads that serve HTTP.
 
 use crate::config::{Config, MAX_HTTP_THREADS};
-use crate::http::connection::Transport;
 pub use crate::http::handler::Server;
 use crate::http::probes::{self, ProbeListener};
 use crate::http::worker::Worker;
 use crate::sys::health_socket;
+use crate::sys::listeners::Transport;
 use crate::sys::poller::Poller;
 use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
@@ -23,7 +23,7 @@ pub fn start(server: Server, clients: Vec<Socket>, metrics: Vec<TcpListener>) ->
     let workers = worker_count(&server.node.config);
     let pollers = (0..workers).map(|_| Poller::new().map(Arc::new));
     let pollers = pollers.collect::<io::Result<Vec<_>>>()?;
-    server.node.workers().register(pollers.clone());
+    server.node.workers().register(&pollers);
     server.node.memory.set_workers(server.node.workers());
 
     let descriptors = pollers.last().map_or(0, |poller| poller.descriptors_at_creation());

@@ -4,16 +4,15 @@
 //! requests go from their head to the end of their response in one run.
 
 use crate::api::Response;
-use crate::http::connection::{Buffers, HttpConnection, INPUT_BYTES, Transport, Unsent};
+use crate::http::connection::{Buffers, HttpConnection, INPUT_BYTES, Unsent};
 use crate::http::feed_sender::FeedSender;
 use crate::http::handler::{self, Handled, Server};
-use crate::http::pause::{Interrupt, Pause};
+use crate::http::pause::{Interrupt, Pause, Turn};
 use crate::http::reports;
 use crate::http::request::Request;
 use crate::http::watch::Watch;
-use crate::node::memory::ConnectionPlace;
-use crate::node::{Counter, Node};
-use socket2::Socket;
+use crate::node::memory::{ConnectionPlace, Counted};
+use crate::node::{Accepted, Counter, Memory, Node, SessionId};
 use std::time::Instant;
 
 /// Leaves 64 KiB for headers beside the longest target.
@@ -29,6 +28,10 @@ pub struct HttpSession {
     pub connection: HttpConnection,
     state: RequestState,
     place: ConnectionPlace,
+    /// See [`Accepted::counts`].
+    _counts: [Counted; 2],
+    /// That of the current run.
+    turn: Turn,
 }
 
 enum RequestState {
@@ -51,17 +54,27 @@ enum NextState {
 }
 
 impl HttpSession {
-    pub fn new(node: &Node, socket: Socket, transport: Transport) -> Self {
-        let memory = &node.memory;
+    pub fn new(node: &Node, id: SessionId, accepted: Accepted) -> Self {
+        let Accepted { socket, transport, counts } = accepted;
+        let Memory { connections, requests, responses, .. } = &node.memory;
         Self {
-            connection: HttpConnection::new(socket, transport, &memory.requests, &memory.responses),
+            connection: HttpConnection::new(socket, transport, id, requests, responses),
             state: RequestState::Unadmitted,
-            place: memory.connections.open(),
+            place: connections.place(id),
+            _counts: counts,
+            turn: Turn::Short,
         }
     }
 
     /// Serves requests until the session has to pause. Returns `None` once it has ended.
-    pub fn run(&mut self, server: &Server, buffers: &mut Buffers) -> Option<Pause> {
+    pub fn run(&mut self, server: &Server, buffers: &mut Buffers, turn: Turn) -> Option<Pause> {
+        self.turn = turn;
+        if let RequestState::ReadingBody(request) | RequestState::Handling(request) =
+            &mut self.state
+        {
+            request.check_token_again(&server.node, &mut self.connection);
+        }
+
         self.connection.borrow_buffers(buffers);
         let pause = self.advance(server);
         self.connection.return_buffers(buffers);
@@ -152,7 +165,7 @@ impl HttpSession {
     }
 
     fn handle(&mut self, server: &Server, request: &mut Request) -> NextState {
-        match handler::handle(server, &mut self.connection, request) {
+        match handler::handle(server, &mut self.connection, request, self.turn) {
             Handled::Response(ref mut response) => self.respond(&server.node, request, response),
             Handled::Feed(feed) => NextState::Continue(RequestState::SendingFeed(feed)),
             Handled::Paused(pause) => {
@@ -210,17 +223,17 @@ impl HttpSession {
     /// When the session has to run again even if its pause is not over.
     pub fn due_at(&mut self, pause: Pause) -> Instant {
         match (pause, self.watch_mut()) {
-            (Pause::Watch, Some(watch)) => watch.until(),
+            (Pause::Watch, Some(watch)) => watch.due_at(),
             _ => self.connection.due_at(pause),
         }
     }
 
-    /// Whether the session is next in the queue in which it waits.
-    pub fn has_turn(&self) -> bool {
-        self.place.has_turn() || self.connection.has_turn()
+    /// Whether the client of a waiting request has closed its side.
+    pub fn is_abandoned(&mut self) -> bool {
+        self.watch_mut().is_some_and(|watch| watch.is_abandoned())
     }
 
-    pub fn watch_mut(&mut self) -> Option<&mut Watch> {
+    fn watch_mut(&mut self) -> Option<&mut Watch> {
         match &mut self.state {
             RequestState::Handling(request) => request.wait.watch.as_deref_mut(),
             RequestState::SendingFeed(feed) => Some(feed.watch_mut()),

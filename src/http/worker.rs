@@ -2,22 +2,24 @@
 //!
 //! It runs an [`HttpSession`] until that pauses. Three things make it run the session again: an event
 //! on the socket, the session's timer, and a wake-up from whoever has changed the map or freed memory.
+//!
+//! Sessions with long work take turns in a *backlog*, and between their turns the worker serves all
+//! others. So a short request waits for about one long one, however many there are.
 
 use crate::http::acceptor::{ClientAcceptor, FIRST_LISTENER_TOKEN, report_near_limit};
 use crate::http::connection::Buffers;
 use crate::http::handler::Server;
-use crate::http::pause::Pause;
+use crate::http::pause::{Pause, Turn};
 use crate::http::session::HttpSession;
 use crate::node::memory::SHORT_SILENCE;
-use crate::node::{Counter, wall_ms};
+use crate::node::{Accepted, Counter, SessionId};
 use crate::sys::poller::Poller;
 use rustix::event::epoll::EventFlags;
 use socket2::Socket;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 /// Edge-triggered, so that a connection which is not being read needs no change to the poller.
@@ -29,9 +31,8 @@ const MAX_ACCEPTED_AT_ONCE: usize = 64;
 /// How often to look for room while clients wait for a place.
 const ROOM_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How often to check for events that wake nobody: the clock may jump past an expiry, or the members
-/// that a write waits for may change.
-const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// For how long a worker begins long work before it looks for short work again.
+const TIME_SLICE: Duration = Duration::from_millis(1);
 
 pub struct Worker {
     index: usize,
@@ -45,18 +46,16 @@ pub struct Worker {
     slots: Vec<Option<Box<Slot>>>,
     free_tokens: Vec<usize>,
     runnable: Vec<usize>,
-    /// The sessions that have a watch or are queued, and so may be concerned by a wake-up.
-    waiting: BTreeSet<usize>,
+    backlog: VecDeque<usize>,
     /// At most one for each session. It may be early, since it is not moved when the session goes on.
     timers: BTreeSet<(Instant, usize)>,
 
-    check_watches_at: Option<Instant>,
     make_room_at: Option<Instant>,
 }
 
 struct Slot {
     session: HttpSession,
-    /// `None` while the session is among the runnable ones.
+    /// `None` while the session is runnable, or in the backlog.
     pause: Option<Pause>,
     timer: Option<Instant>,
     events: EventFlags,
@@ -79,9 +78,8 @@ impl Worker {
             slots: Vec::new(),
             free_tokens: Vec::new(),
             runnable: Vec::new(),
-            waiting: BTreeSet::new(),
+            backlog: VecDeque::new(),
             timers: BTreeSet::new(),
-            check_watches_at: None,
             make_room_at: None,
         };
         worker.follow_memory_limit();
@@ -92,21 +90,20 @@ impl Worker {
     pub fn run_once(&mut self) {
         self.wait_for_events();
         let now = Instant::now();
-        let is_due = |time: Option<Instant>| time.is_some_and(|time| time <= now);
 
         self.fire_timers(now);
-        self.run_sessions();
+        self.run_runnable(now);
 
-        if is_due(self.make_room_at) {
+        if self.make_room_at.is_some_and(|time| time <= now) {
             self.make_room();
         }
         self.accept_clients();
 
-        if self.poller.take_wake_up() || is_due(self.check_watches_at) {
-            self.follow_memory_limit();
-            self.check_waiting(now);
+        if self.poller.take_wake_up() {
+            self.read_mail();
         }
-        self.run_sessions();
+        self.run_runnable(now);
+        self.run_backlog();
 
         if self.acceptor.is_postponed() || self.server.node.memory.connections.is_over_limit() {
             self.make_room_at.get_or_insert(now + ROOM_INTERVAL);
@@ -114,10 +111,9 @@ impl Worker {
     }
 
     fn wait_for_events(&mut self) {
-        let timeout = if self.runnable.is_empty() {
+        let timeout = if self.runnable.is_empty() && self.backlog.is_empty() {
             let first_timer = self.timers.first().map(|&(time, _)| time);
-            let due =
-                [first_timer, self.check_watches_at, self.make_room_at].into_iter().flatten().min();
+            let due = [first_timer, self.make_room_at].into_iter().flatten().min();
             due.map(|due| due.saturating_duration_since(Instant::now()))
         } else {
             Some(Duration::ZERO)
@@ -143,37 +139,72 @@ impl Worker {
         }
     }
 
-    /// Runs each session that is runnable now, once.
-    fn run_sessions(&mut self) {
-        let count = self.runnable.len();
-        for index in 0..count {
-            let token = self.runnable[index];
-            let Some(slot) = &mut self.slots[token] else { continue };
+    /// Takes over new connections, and makes the sessions runnable that have been woken.
+    fn read_mail(&mut self) {
+        let mail = self.server.node.workers().take_mail(self.index);
+        self.follow_memory_limit();
+        if mail.asks_for_room {
+            self.close_abandoned();
+        }
+        for accepted in mail.connections {
+            self.insert(accepted);
+        }
 
-            // A panic costs only its connection, and the panic hook has logged it.
-            let run = AssertUnwindSafe(|| slot.session.run(&self.server, &mut self.buffers));
-            match catch_unwind(run) {
-                Ok(Some(pause)) => self.suspend(token, pause),
-                Ok(None) | Err(_) => self.close(token),
+        for token in mail.tokens.into_iter().map(|token| token as usize) {
+            if let Some(slot) = &mut self.slots[token] {
+                slot.schedule(token, &mut self.runnable);
             }
         }
-        self.runnable.drain(..count);
+        if mail.wakes_all_watchers {
+            for (token, slot) in self.slots.iter_mut().enumerate() {
+                if let Some(slot) = slot.as_mut().filter(|slot| slot.pause == Some(Pause::Watch)) {
+                    slot.schedule(token, &mut self.runnable);
+                }
+            }
+        }
+    }
+
+    /// Runs each session that is runnable. Once the worker is busy, their turns are short.
+    fn run_runnable(&mut self, slice_began: Instant) {
+        for index in 0..self.runnable.len() {
+            let is_busy = !self.backlog.is_empty() || slice_began.elapsed() >= TIME_SLICE;
+            self.run_session(self.runnable[index], if is_busy { Turn::Short } else { Turn::Long });
+        }
+        self.runnable.clear();
+    }
+
+    /// Gives long turns to the sessions that have waited longest, for one time slice.
+    fn run_backlog(&mut self) {
+        if self.backlog.is_empty() {
+            return;
+        }
+
+        let slice_began = Instant::now();
+        for _ in 0..self.backlog.len() {
+            let Some(token) = self.backlog.pop_front() else { return };
+            self.run_session(token, Turn::Long);
+            if slice_began.elapsed() >= TIME_SLICE {
+                return;
+            }
+        }
+    }
+
+    fn run_session(&mut self, token: usize, turn: Turn) {
+        let Some(slot) = &mut self.slots[token] else { return };
+
+        // A panic costs only its connection, and the panic hook has logged it.
+        let run = AssertUnwindSafe(|| slot.session.run(&self.server, &mut self.buffers, turn));
+        match catch_unwind(run) {
+            Ok(Some(Pause::Others)) => self.backlog.push_back(token),
+            Ok(Some(pause)) => self.suspend(token, pause),
+            Ok(None) | Err(_) => self.close(token),
+        }
     }
 
     /// Sees to it that a session runs again when its pause is over.
     fn suspend(&mut self, token: usize, pause: Pause) {
         let Some(slot) = &mut self.slots[token] else { return };
         slot.pause = Some(pause);
-        match pause {
-            Pause::Others => return slot.schedule(token, &mut self.runnable),
-            Pause::Input | Pause::Output => {}
-            Pause::Queue => _ = self.waiting.insert(token),
-            Pause::Watch => {
-                self.waiting.insert(token);
-                // Until the next check, changes may not wake this worker.
-                self.poller.wake();
-            }
-        }
 
         let events =
             if pause == Pause::Output { USUAL_EVENTS | EventFlags::OUT } else { USUAL_EVENTS };
@@ -200,61 +231,18 @@ impl Worker {
     }
 }
 
-/// Requests that wait.
-impl Worker {
-    /// Makes the sessions runnable whose turn has come, or whose event may have happened.
-    fn check_waiting(&mut self, now: Instant) {
-        let mut has_watchers = false;
-        self.waiting.retain(|&token| {
-            let Some(slot) = &mut self.slots[token] else { return false };
-            if slot.pause == Some(Pause::Queue) && slot.session.has_turn() {
-                slot.schedule(token, &mut self.runnable);
-            }
-
-            has_watchers |= slot.pause == Some(Pause::Watch);
-            matches!(slot.pause, Some(Pause::Queue | Pause::Watch))
-        });
-
-        self.server.node.workers().set_has_watchers(self.index, has_watchers);
-        let next_check_in = if has_watchers { self.check_watches() } else { None };
-        self.check_watches_at = next_check_in.map(|time| now + time);
-    }
-
-    /// Returns when to check again even without a wake-up.
-    fn check_watches(&mut self) -> Option<Duration> {
-        let node = &self.server.node;
-        let is_starting = node.may_lack_keys();
-        let mut store = node.store();
-        let wall_ms = wall_ms();
-
-        // Watchers hear of an expiry when the value becomes a tombstone.
-        store.purge_expired(wall_ms);
-        let _ = store.changes.watch();
-
-        for &token in &self.waiting {
-            let Some(slot) = &mut self.slots[token] else { continue };
-            let watch = slot.session.watch_mut().filter(|_| slot.pause == Some(Pause::Watch));
-            if watch.is_some_and(|watch| watch.check(node, &store, is_starting)) {
-                slot.schedule(token, &mut self.runnable);
-            }
-        }
-
-        match store.next_expiry_in_ms(wall_ms) {
-            Some(expiry_in_ms) => Some(WATCH_INTERVAL.min(Duration::from_millis(expiry_in_ms))),
-            None => (node.blocked_writes.load(Relaxed) > 0).then_some(WATCH_INTERVAL),
-        }
-    }
-}
-
 /// New connections, and the room for them.
 impl Worker {
     fn accept_clients(&mut self) {
         for _ in 0..MAX_ACCEPTED_AT_ONCE {
-            let Some((socket, transport)) = self.acceptor.accept(&self.server.node) else { return };
-            self.insert(HttpSession::new(&self.server.node, socket, transport));
-            self.close_abandoned();
-
             let node = &self.server.node;
+            let Some((socket, transport)) = self.acceptor.accept(node) else { return };
+            let open = node.memory.connections.count_open();
+            node.workers().assign(self.index, socket, transport, open);
+
+            if node.memory.connections.must_drop_abandoned() {
+                node.workers().ask_for_room();
+            }
             if node.memory.connections.is_near_limit() {
                 let own_count = self.slots.len() - self.free_tokens.len();
                 let are_most_silent = || self.silent_for(SHORT_SILENCE).len() > own_count / 2;
@@ -263,16 +251,18 @@ impl Worker {
         }
     }
 
-    /// Drops the session if the kernel has no memory for watching its socket.
-    fn insert(&mut self, mut session: HttpSession) {
+    /// Drops the connection if the kernel has no memory for watching its socket.
+    fn insert(&mut self, accepted: Accepted) {
         let token = self.free_tokens.last().copied().unwrap_or(self.slots.len());
-        if self.poller.add(session.connection.socket(), token as u64, USUAL_EVENTS).is_err() {
+        if self.poller.add(&accepted.socket, token as u64, USUAL_EVENTS).is_err() {
             return;
         }
         if self.free_tokens.pop().is_none() {
             self.slots.push(None);
         }
 
+        let id = SessionId { worker: self.index as u32, token: token as u32 };
+        let mut session = HttpSession::new(&self.server.node, id, accepted);
         if self.has_small_buffers {
             session.connection.shrink_kernel_buffers();
         }
@@ -284,15 +274,16 @@ impl Worker {
     /// Closes the connections whose clients have left and, if need be, those silent for longest.
     fn make_room(&mut self) {
         self.make_room_at = None;
-        self.close_abandoned();
 
         let server = self.server.clone();
         let connections = &server.node.memory.connections;
-        if !connections.is_over_limit() {
-            return;
+        let silence = connections.tolerated_silence().filter(|_| connections.is_over_limit());
+        if silence.is_some() || connections.must_drop_abandoned() {
+            // The other workers may be asleep.
+            server.node.workers().ask_for_room();
         }
 
-        let Some(silence) = connections.tolerated_silence() else { return };
+        let Some(silence) = silence else { return };
         for (_, token) in self.silent_for(silence) {
             if connections.is_over_limit() {
                 server.node.metrics.count(Counter::SilentClosed);
@@ -302,18 +293,11 @@ impl Worker {
         }
     }
 
-    /// A waiting client that has closed its side may still expect its response, so it is given up
-    /// only once connections are short.
     fn close_abandoned(&mut self) {
-        if !self.server.node.memory.connections.is_near_limit() {
-            return;
-        }
-
-        let is_abandoned =
-            |&token: &usize| self.slots[token].as_deref().is_some_and(Slot::is_abandoned);
-        let abandoned: Vec<usize> = self.waiting.iter().copied().filter(is_abandoned).collect();
-        for token in abandoned {
-            self.close(token);
+        for token in 0..self.slots.len() {
+            if self.slots[token].as_deref_mut().is_some_and(Slot::is_abandoned) {
+                self.close(token);
+            }
         }
     }
 
@@ -333,8 +317,7 @@ impl Worker {
 
     /// A container may also get its limit while it runs.
     fn follow_memory_limit(&mut self) {
-        let memory = &self.server.node.memory;
-        if self.has_small_buffers || !memory.is_charged_for_tcp() {
+        if self.has_small_buffers || !self.server.node.memory.is_charged_for_tcp() {
             return;
         }
 
@@ -353,7 +336,7 @@ impl Slot {
         }
     }
 
-    fn is_abandoned(&self) -> bool {
-        self.pause == Some(Pause::Watch) && self.session.connection.has_client_closed()
+    fn is_abandoned(&mut self) -> bool {
+        self.pause.is_some() && self.session.is_abandoned()
     }
 }

@@ -7,9 +7,10 @@
 //! once when it has had its turn.
 
 use super::workers::Workers;
-use crate::core::store::{Store, Urgency};
+use crate::core::store::{Store, Urgency, WatcherId};
 use crate::sys::sync::lock;
 use std::ops::{Deref, DerefMut};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::Thread;
 
@@ -21,6 +22,9 @@ pub struct SharedStore {
     pub workers: Arc<Workers>,
     /// The thread that saves changes to `SNAPSHOT_FILE`.
     snapshot_thread: OnceLock<Thread>,
+    /// The thread that purges expired values, and the earliest expiry that it knows of.
+    purging_thread: OnceLock<Thread>,
+    planned_expiry_ms: AtomicU64,
 }
 
 #[derive(Default)]
@@ -37,6 +41,8 @@ impl SharedStore {
             front_waiter_done: Condvar::new(),
             workers: Arc::default(),
             snapshot_thread: OnceLock::new(),
+            purging_thread: OnceLock::new(),
+            planned_expiry_ms: AtomicU64::new(u64::MAX),
         }
     }
 
@@ -96,7 +102,6 @@ pub struct LockedStore<'a> {
     shared: &'a SharedStore,
     /// `None` once the store is unlocked.
     store: Option<MutexGuard<'a, Store>>,
-    changes_before: u64,
     urgency_before: Urgency,
     /// Whether this thread was the front waiter, and others are asleep behind it.
     owes_sleepers: bool,
@@ -104,49 +109,58 @@ pub struct LockedStore<'a> {
 
 impl<'a> LockedStore<'a> {
     fn new(shared: &'a SharedStore, store: MutexGuard<'a, Store>) -> Self {
-        Self {
-            shared,
-            changes_before: store.changes.count(),
-            urgency_before: store.urgency(),
-            store: Some(store),
-            owes_sleepers: false,
-        }
+        Self { shared, urgency_before: store.urgency(), store: Some(store), owes_sleepers: false }
     }
 
-    /// Unlocks the store and, if it has changed, wakes the workers whose clients watch it.
+    /// Notes that the calling thread will purge the store when the next value expires. Until the
+    /// next call, the thread is unparked if a watcher may be waiting for an earlier expiry.
+    pub fn plan_purge(&self) {
+        self.shared.purging_thread.get_or_init(std::thread::current);
+
+        let expiry_ms = self.first_watched_expiry_ms().unwrap_or(u64::MAX);
+        self.shared.planned_expiry_ms.store(expiry_ms, Relaxed);
+    }
+
+    /// Unlocks the store, and wakes the watchers that its changes concern.
     pub fn unlock_and_wake(self) {
         drop(self);
     }
 
-    /// Unlocks the store. Returns whether there are changes for clients that watch it, in which
-    /// case the caller has to wake their workers.
+    /// Unlocks the store. Returns the watchers that the caller has to wake.
     #[must_use]
-    pub fn unlock_without_waking(mut self) -> bool {
+    pub fn unlock_without_waking(mut self) -> Vec<WatcherId> {
         self.unlock()
     }
 
-    fn unlock(&mut self) -> bool {
-        let Some(store) = self.store.take() else { return false };
-        let has_changed_for_watchers = store.changes.count() != self.changes_before;
+    fn unlock(&mut self) -> Vec<WatcherId> {
+        let shared = self.shared;
+        let Some(mut store) = self.store.take() else { return Vec::new() };
+        let watchers = store.changes.take_woken();
         let is_saving_more_urgent = store.urgency() > self.urgency_before;
+        let is_expiry_unplanned = store.first_watched_expiry_ms().is_some_and(|expiry_ms| {
+            expiry_ms < shared.planned_expiry_ms.fetch_min(expiry_ms, Relaxed)
+        });
 
         // Threads are woken only after this, so that they find the store unlocked.
         drop(store);
         if self.owes_sleepers {
-            self.shared.front_waiter_done.notify_all();
+            shared.front_waiter_done.notify_all();
         }
         if is_saving_more_urgent {
-            self.shared.wake_snapshot_thread();
+            shared.wake_snapshot_thread();
         }
-        has_changed_for_watchers
+        if let Some(thread) = shared.purging_thread.get().filter(|_| is_expiry_unplanned) {
+            thread.unpark();
+        }
+        watchers
     }
 }
 
 impl Drop for LockedStore<'_> {
     fn drop(&mut self) {
-        let has_changed_for_watchers = self.unlock();
-        if has_changed_for_watchers {
-            self.shared.workers.wake_watchers();
+        let watchers = self.unlock();
+        if !watchers.is_empty() {
+            self.shared.workers.wake(watchers);
         }
     }
 }

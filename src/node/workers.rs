@@ -1,46 +1,147 @@
-//! How any thread wakes the workers, the threads that serve HTTP.
+//! How any thread gives work to the workers, the threads that serve HTTP.
 //!
-//! A wake-up carries no message. The worker looks at all its waiting requests again.
+//! Each worker has a mailbox. Frequent events name the sessions that they concern, so they wake no
+//! other worker, and cost the same however many sessions wait.
 
 use crate::config::MAX_HTTP_THREADS;
+use crate::core::store::WatcherId;
+use crate::node::memory::Counted;
+use crate::sys::listeners::Transport;
 use crate::sys::poller::Poller;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, OnceLock};
+use crate::sys::sync::lock;
+use socket2::Socket;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, OnceLock};
+
+/// A worker keeps a connection that it has accepted unless it has this many more than another. So a
+/// client that connects anew for each request wakes only one thread.
+const HAND_OVER_AT_LEAD: usize = 3;
+
+/// A client's connection: its worker, and its token in the poller of that worker.
+///
+/// Tokens are reused, so a late wake-up may reach another session. That does no harm.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SessionId {
+    pub worker: u32,
+    pub token: u32,
+}
+
+impl SessionId {
+    /// For a connection that no worker serves, and that cannot be woken.
+    pub const NONE: Self = Self { worker: u32::MAX, token: 0 };
+}
+
+impl From<SessionId> for WatcherId {
+    fn from(SessionId { worker, token }: SessionId) -> Self {
+        Self::from(worker) << u32::BITS | Self::from(token)
+    }
+}
+
+impl From<WatcherId> for SessionId {
+    fn from(id: WatcherId) -> Self {
+        Self { worker: (id >> u32::BITS) as u32, token: id as u32 }
+    }
+}
 
 #[derive(Default)]
 pub struct Workers {
-    pollers: OnceLock<Vec<Arc<Poller>>>,
-    /// For each worker, whether one of its requests waits for a change of the map or for replicas.
-    /// A worker looks at the store once more after setting this, so it misses nothing.
-    has_watchers: [AtomicBool; MAX_HTTP_THREADS],
+    mailboxes: OnceLock<Vec<Mailbox>>,
+}
+
+struct Mailbox {
+    poller: Arc<Poller>,
+    mail: Mutex<Mail>,
+    /// How many connections the worker has.
+    open: Arc<AtomicUsize>,
+}
+
+/// A connection that has no session yet.
+pub struct Accepted {
+    pub socket: Socket,
+    pub transport: Transport,
+    /// They keep it counted among all connections, and among those of its worker.
+    pub counts: [Counted; 2],
+}
+
+/// What a worker has been asked to do.
+#[derive(Default)]
+pub struct Mail {
+    pub connections: Vec<Accepted>,
+    /// The sessions to run again.
+    pub tokens: Vec<u32>,
+    /// Whether to run all sessions again that wait for a change or for replicas.
+    pub wakes_all_watchers: bool,
+    /// Whether connections are short, so that the worker has to close those that it can spare.
+    pub asks_for_room: bool,
 }
 
 impl Workers {
-    pub fn register(&self, pollers: Vec<Arc<Poller>>) {
-        let _ = self.pollers.set(pollers);
+    pub fn register(&self, pollers: &[Arc<Poller>]) {
+        let mailbox = |poller: &Arc<Poller>| Mailbox {
+            poller: poller.clone(),
+            mail: Mutex::default(),
+            open: Arc::default(),
+        };
+        let _ = self.mailboxes.set(pollers.iter().map(mailbox).collect());
     }
 
-    pub fn set_has_watchers(&self, worker: usize, has_watchers: bool) {
-        self.has_watchers[worker].store(has_watchers, SeqCst);
+    /// Gives a new connection to a worker. The kernel would give all to the first one that is idle.
+    pub fn assign(&self, acceptor: usize, socket: Socket, transport: Transport, open: Counted) {
+        let count = |mailbox: &&Mailbox| mailbox.open.load(Relaxed);
+        let own = &self.mailboxes()[acceptor];
+        let emptiest = self.mailboxes().iter().min_by_key(count).unwrap_or(own);
+        let chosen =
+            if count(&own) >= count(&emptiest) + HAND_OVER_AT_LEAD { emptiest } else { own };
+
+        let counts = [open, Counted::add_to(&chosen.open)];
+        lock(&chosen.mail).connections.push(Accepted { socket, transport, counts });
+        chosen.poller.wake();
     }
 
-    pub fn have_watchers(&self) -> bool {
-        self.has_watchers.iter().any(|has_watchers| has_watchers.load(SeqCst))
-    }
+    pub fn wake(&self, sessions: impl IntoIterator<Item = impl Into<SessionId>>) {
+        let mailboxes = self.mailboxes();
 
-    pub fn wake_watchers(&self) {
-        for (poller, has_watchers) in self.pollers().zip(&self.has_watchers) {
-            if has_watchers.load(SeqCst) {
-                poller.wake();
+        // The workers are woken afterwards, so that each gets all of its sessions at once.
+        let mut has_mail = [false; MAX_HTTP_THREADS];
+        for SessionId { worker, token } in sessions.into_iter().map(Into::into) {
+            if let Some(mailbox) = mailboxes.get(worker as usize) {
+                lock(&mailbox.mail).tokens.push(token);
+                has_mail[worker as usize] = true;
+            }
+        }
+
+        for (mailbox, has_mail) in mailboxes.iter().zip(has_mail) {
+            if has_mail {
+                mailbox.poller.wake();
             }
         }
     }
 
-    pub fn wake_all(&self) {
-        self.pollers().for_each(|poller| poller.wake());
+    pub fn wake_all_watchers(&self) {
+        self.tell_all(|mail| mail.wakes_all_watchers = true);
     }
 
-    fn pollers(&self) -> impl Iterator<Item = &Arc<Poller>> {
-        self.pollers.get().into_iter().flatten()
+    pub fn ask_for_room(&self) {
+        self.tell_all(|mail| mail.asks_for_room = true);
+    }
+
+    /// Each worker then looks at the container's limit.
+    pub fn wake_all(&self) {
+        self.tell_all(|_| {});
+    }
+
+    pub fn take_mail(&self, worker: usize) -> Mail {
+        std::mem::take(&mut lock(&self.mailboxes()[worker].mail))
+    }
+
+    fn tell_all(&self, write: fn(&mut Mail)) {
+        for mailbox in self.mailboxes() {
+            write(&mut lock(&mailbox.mail));
+            mailbox.poller.wake();
+        }
+    }
+
+    fn mailboxes(&self) -> &[Mailbox] {
+        self.mailboxes.get().map_or(&[], Vec::as_slice)
     }
 }

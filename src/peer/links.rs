@@ -250,13 +250,13 @@ impl GossipHost<SocketAddr> for TcpHost {
 
     fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_, SocketAddr>) -> T) -> T {
         let node = &self.node;
-        let is_any_write_blocked = node.blocked_writes.load(Relaxed) > 0;
+        let awaited_revision = lock(&node.blocked_writes).latest_revision();
 
         action(GossipState {
             members: &mut node.members(),
             lifecycle: &mut node.lifecycle(),
             recovery: &mut lock(&node.recovery),
-            awaited_revision: is_any_write_blocked.then(|| node.awaited_revision.load(Relaxed)),
+            awaited_revision,
         })
     }
 

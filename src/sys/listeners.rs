@@ -19,6 +19,19 @@ pub const SHORT_BACKLOG: i32 = 128;
 /// The pause after accepting has failed, usually for lack of descriptors.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
+/// How a client is connected.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Transport {
+    Tcp,
+    Unix,
+}
+
+impl Transport {
+    pub fn of(socket: &Socket) -> io::Result<Self> {
+        Ok(if socket.local_addr()?.is_unix() { Self::Unix } else { Self::Tcp })
+    }
+}
+
 /// Listens on all `addresses`. Duplicates, and addresses that a wildcard covers, share a socket. On
 /// a host without IPv6, an IPv6 address is skipped unless nothing else would be left.
 ///

@@ -133,14 +133,6 @@ impl Semaphore {
         Some(Permit { shared: self.shared.clone(), count })
     }
 
-    /// Takes `count` permits without waiting, but only if at least as many remain free.
-    pub fn acquire_spare(&self, count: usize) -> Option<Permit> {
-        if self.free() < 2 * count {
-            return None;
-        }
-        self.try_acquire(count)
-    }
-
     pub fn taken(&self) -> usize {
         self.shared.total - self.free()
     }

@@ -12,7 +12,7 @@ use fastrand::Rng;
 use gossip_sidecar::api::{
     ETag, Feed, FeedStep, Listing, Position, PrefixQuery, Representation, Response, SizeLimits,
 };
-use gossip_sidecar::{Defaults, Limits, Merged, Scope, Store};
+use gossip_sidecar::{Defaults, Limits, Merged, Scope, Sleeper, Store, Topic, WakeAt};
 use std::collections::BTreeMap;
 
 const START_MS: u64 = 1_700_000_000_000;
@@ -33,6 +33,11 @@ struct Seen {
     restarts: usize,
     /// Reloads that have changed a default which readers see.
     defaults: usize,
+    /// Times that a watcher was woken, and that one slept through changes of other keys.
+    woken: usize,
+    undisturbed: usize,
+    /// Times that only its subscription had the changes which a watcher lacked.
+    rescued: usize,
 }
 
 type Map = BTreeMap<String, String>;
@@ -54,6 +59,46 @@ struct Poller {
     changed_only: bool,
     map: Map,
     etag: Option<Position>,
+}
+
+/// A subscription to the store, which a feed has while it is open.
+struct Watcher {
+    scope: Scope,
+    /// The process, its count of changes and the keys in the scope when the watcher fell asleep.
+    asleep_since: Option<(Position, Map)>,
+}
+
+/// Checks that the store has woken each watcher whose keys have changed, and puts all to sleep.
+fn assert_no_wake_up_is_lost(cluster: &mut Cluster, watchers: &mut [Watcher], seen: &mut Seen) {
+    cluster.purge(seen);
+    let woken = cluster.store.changes.take_woken();
+    let now = Position::now(&cluster.store);
+
+    for (id, watcher) in (0..).zip(watchers) {
+        let topic = Topic::Prefix(watcher.scope.clone());
+        let map = cluster.expected(&watcher.scope.prefix);
+
+        match watcher.asleep_since.take().filter(|(position, _)| position.node == now.node) {
+            None => cluster.store.changes.subscribe(&topic),
+            Some((position, _)) if woken.contains(&id) => {
+                let unwatched = Scope { prefix: "unwatched".into(), changed_only: false };
+                let is_in_log = position.is_resumable(&cluster.store, &unwatched);
+                seen.woken += 1;
+                seen.rescued += usize::from(
+                    !is_in_log && position.is_resumable(&cluster.store, &watcher.scope),
+                );
+            }
+            Some((position, known)) => {
+                assert_eq!(known, map, "the watcher of {:?} sleeps on", watcher.scope);
+                assert!(position.is_resumable(&cluster.store, &watcher.scope));
+                seen.undisturbed += usize::from(position != now);
+            }
+        }
+
+        let sleeper = Sleeper { id, seen: now.count, wake_at: WakeAt::NextChange };
+        cluster.store.changes.put_to_sleep(&topic, sleeper);
+        watcher.asleep_since = Some((now, map));
+    }
 }
 
 fn store(node: u32) -> Store {
@@ -172,19 +217,12 @@ impl Poller {
         let sizes =
             SizeLimits { page_bytes: cluster.rng.usize(1..90_000), response_bytes: usize::MAX };
         let query = self.query(None, limit);
-        if query.client_has_all(&cluster.store, None) {
+        if query.client_has_all(&cluster.store) {
             return true;
         }
 
         let changes = query
-            .changes(
-                &cluster.store,
-                None,
-                sizes,
-                &Default::default(),
-                &mut unlimited,
-                cluster.wall_ms,
-            )
+            .changes(&cluster.store, sizes, &Default::default(), &mut unlimited, cluster.wall_ms)
             .expect("there is room");
         let Some(response) = changes else {
             self.read_all(cluster, limit, sizes);
@@ -281,6 +319,11 @@ fn check_history(seed: u64, seen: &mut Seen) {
         let changed_only = cluster.rng.bool();
         Poller { prefix, changed_only, map: Map::new(), etag: None }
     });
+
+    // With a subscription the store never drops its log, so a quarter of the histories have none.
+    let scopes = clients.iter().map(|client| client.scope.clone()).filter(|_| seed % 4 != 0);
+    let mut watchers: Vec<_> = scopes.map(|scope| Watcher { scope, asleep_since: None }).collect();
+
     for action in 0..ACTIONS {
         let chosen = cluster.rng.usize(..clients.len());
         match cluster.rng.u8(..100) {
@@ -309,6 +352,7 @@ fn check_history(seed: u64, seen: &mut Seen) {
             }
             _ => {
                 let context = format!("seed {seed}, action {action}");
+                assert_no_wake_up_is_lost(&mut cluster, &mut watchers, seen);
                 assert_all_catch_up(&mut cluster, &mut clients, &mut pollers, seen, &context);
             }
         }
@@ -426,7 +470,9 @@ fn check_seeds(seeds: std::ops::Range<u64>) {
     let Feeds { resets, resumes, behind, cut_off_in_state, .. } = seen.feeds;
     let of_feeds = [resets, resumes, behind, cut_off_in_state];
     let of_stores = [expired, deleted, rewritten, deltas, restarts, defaults];
-    assert!(of_feeds.iter().chain(&of_stores).all(|number| *number >= 10), "{seen:?}");
+    let of_watchers = [seen.woken, seen.undisturbed, seen.rescued];
+    let mut all = of_feeds.iter().chain(&of_stores).chain(&of_watchers);
+    assert!(all.all(|number| *number >= 10), "{seen:?}");
 }
 
 #[test]

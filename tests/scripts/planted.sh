@@ -59,7 +59,7 @@ absent "a returning node drops nothing" '^   FAILED: Resurrected' src/core/excha
 planted "If-Match is ignored" '^   FAILED: Condition:' src/api/preconditions.rs \
     'self.if_match.as_ref().is_some_and(|tags| !tags.include' 'self.if_match.as_ref().is_some_and(|tags| false && !tags.include'
 planted "a blocking query sleeps through a change" '^   FAILED: Wait:' src/http/reads.rs \
-    'Watched::Key(keys.concat())' 'Watched::Key(keys.concat() + "x")'
+    'Topic::Key(keys.concat())' 'Topic::Key(keys.concat() + "x")'
 planted "a blocking query returns at once" '^   FAILED: Wait:' src/http/reads.rs \
     '|| !may_wait {' '|| !may_wait || true {'
 planted "a feed goes on behind what its client has" 'the feed of node [0-9]+ shows its map' src/api/feed.rs \

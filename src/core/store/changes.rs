@@ -1,61 +1,23 @@
 //! The log of recently changed keys, for *watchers*: blocking queries and feeds.
 //!
 //! A watcher takes the number of changes so far, reads the map, and later asks for the changes
-//! since that number. So it misses nothing that happens between the two steps.
+//! since that number, or to be woken at the next. So it misses nothing between the two steps.
 
+use super::change_log::{Change, ChangeKind, ChangeLog, Scope};
 use super::entry::Entry;
-use std::collections::VecDeque;
+use super::subscriptions::{Sleeper, Subscriptions, Topic, WakeAt, WatcherId};
 
-/// The most changes kept. They bridge the gap between a query's read and its registration, or a
-/// feed client's reconnect.
+/// The most changes in the log, and the most bytes of their keys.
 const MAX_CHANGES: usize = 4096;
-
-/// The most bytes of changed keys that are kept.
 const MAX_CHANGED_BYTES: usize = 256 * 1024;
 
-/// What has happened to a key.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ChangeKind {
-    /// The key was written or deleted.
-    Changed,
-    /// The key was written again with the same value.
-    Rewritten,
-    /// The key's value has expired.
-    Expired,
-}
-
-/// A key whose value was written or is gone.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Change {
-    pub key: Box<str>,
-    pub kind: ChangeKind,
-}
-
-/// The changes that a watcher is interested in.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Scope {
-    /// Only keys that start with this text.
-    pub prefix: String,
-    /// Whether to skip writes that leave the value unchanged.
-    pub changed_only: bool,
-}
-
-impl Scope {
-    pub fn includes(&self, change: &Change) -> bool {
-        let is_skipped = self.changed_only && change.kind == ChangeKind::Rewritten;
-        !is_skipped && change.key.starts_with(&*self.prefix)
-    }
-}
-
-/// Counts changes, and keeps the keys of the latest ones while somebody watches.
+/// Counts changes, keeps the latest ones while somebody may ask for them, and wakes watchers.
 #[derive(Default)]
 pub struct Changes {
     count: u64,
     is_watched: bool,
-    /// Oldest first.
-    latest: VecDeque<Change>,
-    /// The length of all keys in `latest`.
-    key_bytes: usize,
+    log: ChangeLog,
+    subscriptions: Subscriptions,
 }
 
 impl Changes {
@@ -88,16 +50,21 @@ impl Changes {
 
     pub(super) fn note(&mut self, key: &str, kind: ChangeKind) {
         self.count += 1;
-        if !self.is_watched {
-            return;
+        if self.is_watched {
+            self.append(Change { number: self.count, key: key.into(), kind });
+        } else {
+            self.log = ChangeLog::starting_after(self.count);
         }
 
-        self.key_bytes += key.len();
-        self.latest.push_back(Change { key: key.into(), kind });
+        self.subscriptions.notify(self.count, key, kind, &|sleeper| is_due(sleeper, &self.log));
+    }
 
-        while self.latest.len() > MAX_CHANGES || self.key_bytes > MAX_CHANGED_BYTES {
-            let Some(dropped) = self.latest.pop_front() else { break };
-            self.key_bytes -= dropped.key.len();
+    fn append(&mut self, change: Change) {
+        self.log.push(change);
+
+        while self.log.len() > MAX_CHANGES || self.log.key_bytes() > MAX_CHANGED_BYTES {
+            let Some(dropped) = self.log.pop_oldest() else { break };
+            self.subscriptions.rescue(&dropped);
         }
     }
 
@@ -107,38 +74,187 @@ impl Changes {
         self.count
     }
 
-    /// Stops keeping changed keys, so that writes cost nothing extra while nobody watches.
+    /// Stops keeping changed keys, so that writes cost nothing extra, unless a prefix has a
+    /// watcher.
     pub fn unwatch(&mut self) {
-        *self = Self { count: self.count, ..Self::default() };
+        if self.is_watched && self.subscriptions.try_remove_prefixes() {
+            self.is_watched = false;
+            self.log = ChangeLog::starting_after(self.count);
+        }
     }
 
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// Whether a watcher that has seen `seen` changes is far from losing any. That is so if the log
-    /// is at most half full, or if the watcher needs only the newer half of it.
+    /// Whether a watcher that has seen `seen` changes is far from losing any.
     pub fn has_headroom(&self, seen: u64) -> bool {
-        let is_half_empty =
-            self.latest.len() <= MAX_CHANGES / 2 && self.key_bytes <= MAX_CHANGED_BYTES / 2;
-        let unseen = self.count.saturating_sub(seen);
-        is_half_empty || unseen <= self.latest.len() as u64 / 2
+        has_headroom(&self.log, seen)
     }
 
-    /// The changes after the first `seen` of them; `None` if some are no longer kept.
-    pub fn since(&self, seen: u64) -> Option<impl Iterator<Item = &Change>> {
-        let unseen = usize::try_from(self.count.checked_sub(seen)?).ok()?;
-        let first_unseen = self.latest.len().checked_sub(unseen)?;
-        Some(self.latest.range(first_unseen..))
+    /// The changes in the scope after the first `seen` of all; `None` if some are no longer kept.
+    pub fn since<'a>(
+        &'a self,
+        seen: u64,
+        scope: &Scope,
+    ) -> Option<impl Iterator<Item = &'a Change>> {
+        let rescued = self.subscriptions.rescued(scope);
+        let complete_after = rescued.unwrap_or(&self.log).complete_after();
+        if !(complete_after..=self.count).contains(&seen) {
+            return None;
+        }
+
+        let older = rescued.into_iter().flat_map(move |rescued| rescued.after(seen));
+        let newer = self.log.after(seen).filter(|change| scope.includes(&change.key, change.kind));
+        Some(older.chain(newer))
     }
+}
+
+/// Waking watchers.
+impl Changes {
+    pub fn subscribe(&mut self, topic: &Topic) {
+        self.is_watched |= matches!(topic, Topic::Prefix(_));
+        self.subscriptions.add_watcher(topic, self.count, self.log.complete_after());
+    }
+
+    pub fn unsubscribe(&mut self, topic: &Topic, id: WatcherId) {
+        self.subscriptions.remove_watcher(topic, id, self.count);
+    }
+
+    /// Keeps the changes in the scope for a client that is about to come back for them.
+    pub fn expect_watcher(&mut self, scope: Scope) {
+        const NEVER_ASLEEP: WatcherId = WatcherId::MAX;
+
+        let topic = Topic::Prefix(scope);
+        self.subscribe(&topic);
+        self.unsubscribe(&topic, NEVER_ASLEEP);
+    }
+
+    pub fn has_watchers(&self) -> bool {
+        self.subscriptions.has_watchers()
+    }
+
+    /// Asks for one wake-up for a watcher that has subscribed to the topic.
+    pub fn put_to_sleep(&mut self, topic: &Topic, sleeper: Sleeper) {
+        self.subscriptions.put_to_sleep(topic, sleeper, &|sleeper| is_due(sleeper, &self.log));
+    }
+
+    /// The watchers that the caller has to wake.
+    pub fn take_woken(&mut self) -> Vec<WatcherId> {
+        self.subscriptions.take_woken()
+    }
+}
+
+fn is_due(sleeper: &Sleeper, log: &ChangeLog) -> bool {
+    match sleeper.wake_at {
+        WakeAt::NextChange => true,
+        WakeAt::LogHalfFull => !has_headroom(log, sleeper.seen),
+    }
+}
+
+/// Whether the log is at most half full, or a watcher needs only the newer half of it.
+fn has_headroom(log: &ChangeLog, seen: u64) -> bool {
+    let is_half_empty = log.len() <= MAX_CHANGES / 2 && log.key_bytes() <= MAX_CHANGED_BYTES / 2;
+    is_half_empty || seen >= log.complete_after() + log.len().div_ceil(2) as u64
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn scope(prefix: &str) -> Scope {
+        Scope { prefix: prefix.into(), changed_only: false }
+    }
+
     fn since(changes: &Changes, count: u64) -> Option<Vec<&str>> {
-        Some(changes.since(count)?.map(|change| &*change.key).collect())
+        since_in(changes, count, "")
+    }
+
+    fn since_in<'a>(changes: &'a Changes, count: u64, prefix: &str) -> Option<Vec<&'a str>> {
+        Some(changes.since(count, &scope(prefix))?.map(|change| &*change.key).collect())
+    }
+
+    fn note_many(changes: &mut Changes, prefix: &str, count: usize) {
+        for number in 0..count {
+            changes.note(&format!("{prefix}{number}"), ChangeKind::Changed);
+        }
+    }
+
+    #[test]
+    fn a_flood_of_other_keys_takes_nothing_from_a_subscriber() {
+        let mut changes = Changes::default();
+        for prefix in ["config/", "bulk/"] {
+            changes.subscribe(&Topic::Prefix(scope(prefix)));
+        }
+
+        note_many(&mut changes, "config/", 1000);
+        note_many(&mut changes, "bulk/", 10 * MAX_CHANGES);
+        changes.note("config/last", ChangeKind::Changed);
+
+        let kept = since_in(&changes, 1, "config/").expect("nothing is lost");
+        assert_eq!((kept.len(), kept[0], kept[999]), (1000, "config/1", "config/last"));
+        assert_eq!(since_in(&changes, 1, "bulk/"), None, "what is rescued has a limit");
+        assert_eq!(since_in(&changes, 1, "other/"), None, "nobody has subscribed");
+    }
+
+    #[test]
+    fn a_late_subscriber_cannot_go_back_further_than_the_log_did() {
+        let mut changes = Changes::default();
+        changes.watch();
+        note_many(&mut changes, "a/", MAX_CHANGES + 1);
+
+        changes.subscribe(&Topic::Prefix(scope("a/")));
+        note_many(&mut changes, "b/", 10);
+        assert_eq!(since_in(&changes, 0, "a/"), None);
+        assert_eq!(since_in(&changes, 1, "a/").unwrap().len(), MAX_CHANGES);
+    }
+
+    #[test]
+    fn a_sleeper_is_woken_once_and_also_by_a_change_since_its_read() {
+        let mut changes = Changes::default();
+        let topic = Topic::Key("k".into());
+        changes.subscribe(&topic);
+        changes.note("k", ChangeKind::Changed);
+
+        changes.put_to_sleep(&topic, Sleeper { id: 7, seen: 0, wake_at: WakeAt::NextChange });
+        assert_eq!(changes.take_woken(), [7]);
+
+        changes.put_to_sleep(&topic, Sleeper { id: 7, seen: 1, wake_at: WakeAt::NextChange });
+        changes.note("other", ChangeKind::Changed);
+        assert!(changes.take_woken().is_empty());
+
+        changes.note("k", ChangeKind::Changed);
+        changes.note("k", ChangeKind::Changed);
+        assert_eq!(changes.take_woken(), [7]);
+    }
+
+    #[test]
+    fn a_sleeper_that_collects_is_woken_while_the_log_still_has_its_changes() {
+        let mut changes = Changes::default();
+        let topic = Topic::Prefix(scope(""));
+        changes.subscribe(&topic);
+        changes.put_to_sleep(&topic, Sleeper { id: 7, seen: 0, wake_at: WakeAt::LogHalfFull });
+
+        note_many(&mut changes, "", MAX_CHANGES / 2);
+        assert!(changes.take_woken().is_empty());
+
+        note_many(&mut changes, "", 1);
+        assert_eq!(changes.take_woken(), [7]);
+    }
+
+    #[test]
+    fn the_log_stays_while_a_prefix_has_a_watcher() {
+        let mut changes = Changes::default();
+        let topic = Topic::Prefix(scope(""));
+        changes.subscribe(&topic);
+        changes.note("a", ChangeKind::Changed);
+
+        changes.unwatch();
+        assert_eq!(since(&changes, 0), Some(vec!["a"]));
+
+        changes.unsubscribe(&topic, 7);
+        changes.unwatch();
+        assert_eq!(since(&changes, 0), None);
     }
 
     #[test]
@@ -164,14 +280,13 @@ mod tests {
 
     #[test]
     fn a_scope_selects_by_prefix_and_may_skip_rewrites() {
-        let change = |key: &str, kind| Change { key: key.into(), kind };
         for changed_only in [false, true] {
             let scope = Scope { prefix: "a/".into(), changed_only };
 
-            assert!(scope.includes(&change("a/1", ChangeKind::Changed)));
-            assert!(scope.includes(&change("a/1", ChangeKind::Expired)));
-            assert_eq!(scope.includes(&change("a/1", ChangeKind::Rewritten)), !changed_only);
-            assert!(!scope.includes(&change("b/1", ChangeKind::Changed)));
+            assert!(scope.includes("a/1", ChangeKind::Changed));
+            assert!(scope.includes("a/1", ChangeKind::Expired));
+            assert_eq!(scope.includes("a/1", ChangeKind::Rewritten), !changed_only);
+            assert!(!scope.includes("b/1", ChangeKind::Changed));
         }
     }
 

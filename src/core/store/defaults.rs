@@ -134,7 +134,8 @@ mod tests {
     }
 
     fn changed_keys(store: &Store, seen: u64) -> Vec<String> {
-        store.changes.since(seen).unwrap().map(|change| change.key.to_string()).collect()
+        let all = crate::Scope { prefix: String::new(), changed_only: false };
+        store.changes.since(seen, &all).unwrap().map(|change| change.key.to_string()).collect()
     }
 
     #[test]

@@ -24,9 +24,9 @@ use self::request_head::{Framing, HeadVisitor, HttpVersion, Persistence, Transfe
 use crate::api::Response;
 use crate::http::pause::{Interrupt, Pause};
 use crate::node::memory::{RequestMemory, ResponseMemory, ResponseReservation};
-use crate::node::{Counter, Memory, Node};
+use crate::node::{Counter, Memory, Node, SessionId};
+use crate::sys::listeners::Transport;
 use socket2::Socket;
-use std::io;
 use std::net::Shutdown;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -49,6 +49,7 @@ const WRITE_OVERHEAD_BYTES: usize = 1024;
 pub struct HttpConnection {
     socket: Arc<Socket>,
     transport: Transport,
+    session: SessionId,
     input: Input,
     output: Output,
     /// Those of the current request.
@@ -56,19 +57,6 @@ pub struct HttpConnection {
     body: BodyReader,
     /// Whether we have closed our side, and wait for the client to close its own.
     is_lingering: bool,
-}
-
-/// How a client is connected.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Transport {
-    Tcp,
-    Unix,
-}
-
-impl Transport {
-    pub fn of(socket: &Socket) -> io::Result<Self> {
-        Ok(if socket.local_addr()?.is_unix() { Self::Unix } else { Self::Tcp })
-    }
 }
 
 /// The small buffers that a worker lends to the connection that it serves. So a request allocates
@@ -85,6 +73,7 @@ impl HttpConnection {
     pub fn new(
         socket: Socket,
         transport: Transport,
+        session: SessionId,
         requests: &Arc<RequestMemory>,
         responses: &Arc<ResponseMemory>,
     ) -> Self {
@@ -94,10 +83,11 @@ impl HttpConnection {
 
         let socket = Arc::new(socket);
         Self {
-            input: Input::new(socket.clone(), requests.reservation(), MAX_HEAD_TIME),
-            output: Output::new(socket.clone(), responses.reservation()),
+            input: Input::new(socket.clone(), requests.reservation(session), MAX_HEAD_TIME),
+            output: Output::new(socket.clone(), responses.reservation(session)),
             socket,
             transport,
+            session,
             rules: TransferRules::UNKNOWN,
             body: BodyReader::new(Framing::NO_BODY),
             is_lingering: false,
@@ -293,7 +283,7 @@ impl HttpConnection {
 
     pub fn send_response(&mut self) -> Result<(), Unsent> {
         let body = self.output.send()?;
-        self.output.reservation.recycle(body);
+        self.output.reservation.release_and_recycle(body);
         Ok(())
     }
 
@@ -335,7 +325,9 @@ impl HttpConnection {
     }
 
     pub fn send_events(&mut self) -> Result<(), Unsent> {
-        self.output.send().map(drop)
+        self.output.send()?;
+        self.output.reservation.release();
+        Ok(())
     }
 
     pub fn has_unsent(&self) -> bool {
@@ -397,6 +389,11 @@ impl HttpConnection {
         self.transport
     }
 
+    /// Whom to wake when what the connection waits for has come.
+    pub fn session(&self) -> SessionId {
+        self.session
+    }
+
     pub fn borrow_buffers(&mut self, buffers: &mut Buffers) {
         self.input.borrow_buffer(&mut buffers.input);
         self.output.borrow_buffer(&mut buffers.response_head);
@@ -434,11 +431,6 @@ impl HttpConnection {
             return self.input.late_at();
         }
         Instant::now() + CHECK_INTERVAL
-    }
-
-    /// Whether the connection is next in a queue for memory.
-    pub fn has_turn(&self) -> bool {
-        self.input.reservation.has_turn() || self.output.reservation.has_turn()
     }
 
     pub fn shrink_kernel_buffers(&mut self) {

@@ -69,8 +69,8 @@ impl Output {
         self.head.is_empty() && self.body.is_empty()
     }
 
-    /// Sends as much as the client takes, usually all in one system call. In the end it releases the
-    /// reservation, and returns the body's buffer.
+    /// Sends as much as the client takes, usually all in one system call. In the end it returns the
+    /// body's buffer, and the caller releases the reservation.
     pub fn send(&mut self) -> Result<Vec<u8>, Unsent> {
         while self.sent_bytes < self.head.len() + self.body.len() {
             let mut unsent = &mut [self.head.as_bytes(), &self.body].map(IoSlice::new)[..];
@@ -92,7 +92,6 @@ impl Output {
         self.head.clear();
         self.sent_bytes = 0;
         self.delay = None;
-        self.reservation.release();
         Ok(std::mem::take(&mut self.body))
     }
 

@@ -208,6 +208,10 @@ impl Upload {
         Self { copies: 2, ..Self::default() }
     }
 
+    pub fn len(&self) -> usize {
+        self.filled
+    }
+
     /// Takes what the client has sent.
     pub fn take(&mut self) -> Vec<u8> {
         self.buffer.truncate(self.filled);
@@ -363,7 +367,7 @@ mod tests {
         let (client, server) = UnixStream::pair().unwrap();
         let mut pieces = Pieces { client, unsent: pieces.iter() };
         let socket = Arc::new(OwnedFd::from(server).into());
-        let reservation = RequestMemory::new(INPUT_BYTES).reservation();
+        let reservation = RequestMemory::new(INPUT_BYTES).reservation(crate::node::SessionId::NONE);
         let mut input = Input::new(socket, reservation, MAX_BODY_TIME);
 
         let next_request = || {

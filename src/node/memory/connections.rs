@@ -9,6 +9,7 @@
 //! are closed only if the queue does not move, since their clients may be just about to use them.
 
 use super::queue::{InQueue, Ticket, WaitQueue};
+use crate::node::SessionId;
 use crate::sys::sync::lock;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -51,6 +52,8 @@ pub struct Connections {
     limit: AtomicUsize,
     open: Arc<AtomicUsize>,
     admitted: Arc<AtomicUsize>,
+    /// The connections whose clients have closed their side while their requests wait.
+    abandoned: Arc<AtomicUsize>,
     pub(super) queue: Arc<WaitQueue>,
     crowding: Mutex<Crowding>,
 }
@@ -66,6 +69,7 @@ impl Connections {
     pub fn set_wanted_limit(&self, limit: usize) {
         self.wanted_limit.store(limit, Relaxed);
         self.raise_descriptor_limit();
+        self.queue.note_release();
     }
 
     pub fn set_other_descriptors(&self, count: usize) {
@@ -83,9 +87,17 @@ impl Connections {
     }
 
     /// Counts a connection that has just been accepted.
-    pub fn open(&self) -> ConnectionPlace {
-        let _open = Counted::add_to(&self.open);
-        ConnectionPlace { queue: self.queue.clone(), ticket: None, admitted: None, _open }
+    pub fn count_open(&self) -> Counted {
+        Counted::add_to(&self.open)
+    }
+
+    pub fn count_abandoned(&self) -> Counted {
+        Counted::add_to(&self.abandoned)
+    }
+
+    /// A place that is yet to be admitted.
+    pub fn place(&self, session: SessionId) -> ConnectionPlace {
+        ConnectionPlace { ticket: self.queue.ticket(session), admitted: None }
     }
 
     /// Counts a connection as admitted, or queues it if the limit is reached.
@@ -93,7 +105,7 @@ impl Connections {
         let add_one = |count: usize| (count < self.limit()).then_some(count + 1);
         let acquire = || self.admitted.fetch_update(Relaxed, Relaxed, add_one).ok();
 
-        self.queue.acquire_in_turn(&mut place.ticket, 1, acquire)?;
+        place.ticket.acquire_in_turn(1, acquire)?;
         place.admitted = Some(Counted { count: self.admitted.clone() });
         Ok(())
     }
@@ -114,8 +126,18 @@ impl Connections {
     /// Whether so many connections are open that each has to close after its response, to give new
     /// ones their turn.
     pub fn is_near_limit(&self) -> bool {
+        self.open_count() > self.comfortable_count() + self.abandoned.load(Relaxed)
+    }
+
+    /// A waiting client that has closed its side may still expect its response, so it is given up
+    /// only once connections are short.
+    pub fn must_drop_abandoned(&self) -> bool {
+        self.abandoned.load(Relaxed) > 0 && self.open_count() > self.comfortable_count()
+    }
+
+    fn comfortable_count(&self) -> usize {
         let limit = self.limit();
-        self.open_count() > limit - limit.div_ceil(NEAR_LIMIT_DIVISOR)
+        limit - limit.div_ceil(NEAR_LIMIT_DIVISOR)
     }
 
     pub fn is_limited_by_descriptors(&self) -> bool {
@@ -187,24 +209,17 @@ impl Connections {
     }
 }
 
-/// Counts one connection as open and later as admitted, until it is dropped.
+/// A connection's place within the limit, or in the queue for one, until it is dropped.
 pub struct ConnectionPlace {
-    queue: Arc<WaitQueue>,
-    ticket: Option<Ticket>,
+    ticket: Ticket,
     admitted: Option<Counted>,
-    _open: Counted,
-}
-
-impl ConnectionPlace {
-    pub fn has_turn(&self) -> bool {
-        self.ticket.as_ref().is_some_and(Ticket::has_turn)
-    }
 }
 
 impl Drop for ConnectionPlace {
     fn drop(&mut self) {
         self.admitted = None;
-        self.queue.note_release();
+        self.ticket.leave_queue();
+        self.ticket.note_release();
     }
 }
 

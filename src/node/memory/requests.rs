@@ -9,6 +9,7 @@
 //! Another small part is left to short bodies of known length, so that long ones never delay them.
 
 use super::queue::{InQueue, Ticket, WaitQueue, is_slow};
+use crate::node::SessionId;
 use crate::sys::sync::lock;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -16,26 +17,47 @@ use std::time::{Duration, Instant};
 /// The most that growing requests hold together.
 const MAX_GROWING_BYTES: usize = 64 * 1024;
 
-/// The part that is left to short requests. A request is short if it needs no more than this.
+/// The part that is left to short requests: those that fit into what is free of it.
 const SHORT_BYTES: usize = 48 * 1024;
 
 /// The value of [`Need::in_all`] while the size of a request is not known.
 pub const UNKNOWN_BYTES: usize = usize::MAX;
 
 pub struct RequestMemory {
-    max_bytes: usize,
+    /// For growing requests and final reservations together.
+    max_long_bytes: usize,
     max_growing_bytes: usize,
-    short_bytes: usize,
+    max_short_bytes: usize,
     reserved: Mutex<Reserved>,
     pub(super) queue: Arc<WaitQueue>,
 }
 
-/// The sum of all reservations.
+/// The sums of all reservations, by their kinds.
 #[derive(Default)]
 struct Reserved {
-    bytes: usize,
-    /// The part of `bytes` that growing requests hold.
     growing_bytes: usize,
+    final_bytes: usize,
+    short_bytes: usize,
+}
+
+impl Reserved {
+    fn long_bytes(&self) -> usize {
+        self.growing_bytes + self.final_bytes
+    }
+
+    fn sum_for(&mut self, part: Part) -> &mut usize {
+        match part {
+            Part::Growing => &mut self.growing_bytes,
+            Part::Final => &mut self.final_bytes,
+            Part::Short => &mut self.short_bytes,
+        }
+    }
+
+    fn replace(&mut self, old: Held, new: Held) -> Held {
+        *self.sum_for(old.part) -= old.bytes;
+        *self.sum_for(new.part) += new.bytes;
+        new
+    }
 }
 
 /// The bytes that a request needs beyond those it has.
@@ -51,22 +73,29 @@ pub struct Need {
 pub struct RequestReservation {
     memory: Arc<RequestMemory>,
     held: Held,
-    ticket: Option<Ticket>,
+    ticket: Ticket,
     /// When the measurement of the client's rate began, and how much it had sent by then.
     measured_from: Option<(Instant, u64)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Held {
-    /// Part of the share for growing requests.
-    Growing { bytes: usize },
+struct Held {
+    part: Part,
+    bytes: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Part {
+    Growing,
     /// The request may finish without asking again. It holds all that it can need or, if that is
     /// unknown or too much for the budget, the most that one request can get.
-    Final { bytes: usize },
+    Final,
+    /// The request holds all that it can need.
+    Short,
 }
 
 impl Held {
-    const NOTHING: Self = Self::Growing { bytes: 0 };
+    const NOTHING: Self = Self { part: Part::Growing, bytes: 0 };
 }
 
 impl RequestMemory {
@@ -74,86 +103,79 @@ impl RequestMemory {
         // The two small parts leave at least two thirds of the budget. A request that is larger
         // than the budget takes all of that, so two such requests never run at once.
         let max_part_bytes = max_bytes / 6;
+        let max_growing_bytes = MAX_GROWING_BYTES.min(max_part_bytes);
+        let max_short_bytes = SHORT_BYTES.min(max_part_bytes);
+        let max_long_bytes = max_bytes - max_short_bytes;
+
         Arc::new(Self {
-            max_bytes,
-            max_growing_bytes: MAX_GROWING_BYTES.min(max_part_bytes),
-            short_bytes: SHORT_BYTES.min(max_part_bytes),
+            max_long_bytes,
+            max_growing_bytes,
+            max_short_bytes,
             reserved: Mutex::default(),
-            queue: Arc::default(),
+            queue: WaitQueue::new(max_long_bytes - max_growing_bytes),
         })
     }
 
     /// An empty reservation, for the requests of one connection.
-    pub fn reservation(self: &Arc<Self>) -> RequestReservation {
+    pub fn reservation(self: &Arc<Self>, session: SessionId) -> RequestReservation {
         RequestReservation {
             memory: self.clone(),
             held: Held::NOTHING,
-            ticket: None,
+            ticket: self.queue.ticket(session),
             measured_from: None,
         }
     }
 
     pub fn used_bytes(&self) -> usize {
-        lock(&self.reserved).bytes
+        let reserved = lock(&self.reserved);
+        reserved.long_bytes() + reserved.short_bytes
     }
 
-    /// Adds to the `held_bytes` of a growing request. Returns what the request holds then.
-    fn extend(
-        &self,
-        held_bytes: usize,
-        need: Need,
-        ticket: &mut Option<Ticket>,
-    ) -> Result<Held, InQueue> {
-        let mut reserved = lock(&self.reserved);
-        let is_short = need.in_all <= self.short_bytes;
-        let usable = if is_short { self.max_bytes } else { self.max_bytes - self.short_bytes };
-        let free = usable.saturating_sub(reserved.bytes);
-
-        let may_ask_again = need.now < need.in_all;
-        let free_to_grow = free.min(self.max_growing_bytes - reserved.growing_bytes);
-        if may_ask_again && need.now <= free_to_grow {
-            reserved.growing_bytes += need.now;
-            reserved.bytes += need.now;
-            *ticket = None;
-            return Ok(Held::Growing { bytes: held_bytes + need.now });
+    /// Adds to what a growing request holds. Returns what the request holds then.
+    fn extend(&self, held: Held, need: Need, ticket: &mut Ticket) -> Result<Held, InQueue> {
+        if let Some(extended) = self.extend_within_small_parts(held, need) {
+            ticket.leave_queue();
+            return Ok(extended);
         }
 
         // A final reservation is capped, so that it fits even while growing requests hold their
         // whole share. A request that needs more than the cap still runs, since it would otherwise
         // wait for ever. It then uses more memory than it has reserved.
-        let max_final_bytes = usable - self.max_growing_bytes;
-        let added_bytes = need.in_all.min(max_final_bytes - held_bytes);
-        self.queue.acquire_in_turn(ticket, need.in_all, || (added_bytes <= free).then_some(()))?;
+        let max_final_bytes = self.max_long_bytes - self.max_growing_bytes;
+        let bytes = held.bytes.saturating_add(need.in_all).min(max_final_bytes);
+        ticket.acquire_in_turn(bytes, || {
+            let mut reserved = lock(&self.reserved);
+            let fits = reserved.long_bytes() - held.bytes + bytes <= self.max_long_bytes;
+            fits.then(|| reserved.replace(held, Held { part: Part::Final, bytes }))
+        })
+    }
 
-        // What the request held before now counts as final too.
-        reserved.growing_bytes -= held_bytes;
-        reserved.bytes += added_bytes;
-        Ok(Held::Final { bytes: held_bytes + added_bytes })
+    /// The parts for growing and for short requests have no queue.
+    fn extend_within_small_parts(&self, held: Held, need: Need) -> Option<Held> {
+        let mut reserved = lock(&self.reserved);
+
+        let free_for_long = self.max_long_bytes - reserved.long_bytes();
+        let free_to_grow = free_for_long.min(self.max_growing_bytes - reserved.growing_bytes);
+        let may_ask_again = need.now < need.in_all;
+        if may_ask_again && need.now <= free_to_grow {
+            return Some(reserved.replace(held, Held { bytes: held.bytes + need.now, ..held }));
+        }
+
+        let bytes = held.bytes.saturating_add(need.in_all);
+        let is_short = bytes <= self.max_short_bytes - reserved.short_bytes;
+        is_short.then(|| reserved.replace(held, Held { part: Part::Short, bytes }))
     }
 
     fn free_for_long_bytes(&self) -> usize {
-        (self.max_bytes - self.short_bytes).saturating_sub(self.used_bytes())
-    }
-
-    fn release(&self, held: Held) {
-        let mut reserved = lock(&self.reserved);
-        let bytes = match held {
-            Held::Final { bytes } => bytes,
-            Held::Growing { bytes } => {
-                reserved.growing_bytes -= bytes;
-                bytes
-            }
-        };
-        reserved.bytes -= bytes;
-        self.queue.note_release();
+        self.max_long_bytes - lock(&self.reserved).long_bytes()
     }
 }
 
 impl RequestReservation {
     /// Reserves memory, or queues for it.
     pub fn take(&mut self, need: Need) -> Result<(), InQueue> {
-        if let Held::Growing { bytes } = self.held {
-            let extended = self.memory.extend(bytes, need, &mut self.ticket);
+        if self.held.part == Part::Growing {
+            let extended = self.memory.extend(self.held, need, &mut self.ticket);
             self.held = extended.inspect_err(|_| self.measured_from = None)?;
         }
         Ok(())
@@ -161,12 +183,12 @@ impl RequestReservation {
 
     /// Gives up the memory, and the place in the queue.
     pub fn release(&mut self) {
-        self.ticket = None;
+        self.ticket.leave_queue();
         self.measured_from = None;
 
         if !self.is_empty() {
-            self.memory.release(self.held);
-            self.held = Held::NOTHING;
+            self.held = lock(&self.memory.reserved).replace(self.held, Held::NOTHING);
+            self.ticket.note_release();
         }
     }
 
@@ -176,11 +198,7 @@ impl RequestReservation {
 
     /// For how long the request has been in the queue, if it is.
     pub fn has_waited(&self) -> Option<Duration> {
-        self.ticket.as_ref().map(Ticket::has_waited)
-    }
-
-    pub fn has_turn(&self) -> bool {
-        self.ticket.as_ref().is_some_and(Ticket::has_turn)
+        self.ticket.has_waited()
     }
 
     /// Whether the client sends too slowly to keep its memory, having sent this much on its
@@ -210,10 +228,14 @@ mod tests {
 
     const BUDGET_BYTES: usize = 3000;
 
+    fn reservation_of(memory: &Arc<RequestMemory>) -> RequestReservation {
+        memory.reservation(SessionId::from(fastrand::u64(..)))
+    }
+
     #[test]
     fn a_request_holds_only_what_it_has_needed_so_far() {
         let memory = RequestMemory::new(BUDGET_BYTES);
-        let mut reservation = memory.reservation();
+        let mut reservation = reservation_of(&memory);
         let need = Need { now: 10, in_all: 2000 };
 
         assert_eq!(reservation.take(need), Ok(()));
@@ -226,8 +248,8 @@ mod tests {
     #[test]
     fn a_request_that_is_larger_than_the_budget_runs_alone() {
         let memory = RequestMemory::new(BUDGET_BYTES);
-        let mut first = memory.reservation();
-        let mut second = memory.reservation();
+        let mut first = reservation_of(&memory);
+        let mut second = reservation_of(&memory);
         let need = Need { now: 3 * BUDGET_BYTES, in_all: 3 * BUDGET_BYTES };
 
         assert_eq!(first.take(need), Ok(()));
@@ -241,7 +263,7 @@ mod tests {
     fn a_short_request_passes_when_long_and_growing_ones_have_all_that_they_can_get() {
         let memory = RequestMemory::new(BUDGET_BYTES);
         let take = |now, in_all| {
-            let mut reservation = memory.reservation();
+            let mut reservation = reservation_of(&memory);
             reservation.take(Need { now, in_all }).ok()?;
             Some(reservation)
         };
@@ -288,7 +310,7 @@ mod tests {
             let memory = RequestMemory::new(BUDGET_BYTES);
             let mut random = fastrand::Rng::with_seed(seed);
             let begin = |(max_bytes, final_percent, step_bytes)| {
-                let reservation = memory.reservation();
+                let reservation = reservation_of(&memory);
                 GrowingRequest { max_bytes, final_percent, step_bytes, bytes: 0, reservation }
             };
             let mut running: Vec<_> = requests.into_iter().map(begin).collect();

@@ -11,6 +11,7 @@
 
 use super::budget::SPARE_BYTES;
 use super::queue::{InQueue, Ticket, WaitQueue};
+use crate::node::SessionId;
 use crate::sys::sync::{Permit, Semaphore, lock};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -31,7 +32,7 @@ const MAX_IDLE: Duration = Duration::from_secs(1);
 pub struct ResponseReservation {
     memory: Arc<ResponseMemory>,
     held: Option<HeldPermit>,
-    ticket: Option<Ticket>,
+    ticket: Ticket,
     /// A buffer for small responses, which the worker lends while it serves the connection.
     small_buffer: Vec<u8>,
 }
@@ -39,7 +40,19 @@ pub struct ResponseReservation {
 struct HeldPermit {
     bytes: usize,
     is_spare: bool,
+    /// The cached buffer that the permit has come with, if any, until the response takes it.
+    buffer: Vec<u8>,
     _permit: Permit,
+}
+
+impl HeldPermit {
+    fn scarce(bytes: usize, (buffer, _permit): (Vec<u8>, Permit)) -> Self {
+        Self { bytes, is_spare: false, buffer, _permit }
+    }
+
+    fn spare(bytes: usize, _permit: Permit) -> Self {
+        Self { bytes, is_spare: true, buffer: Vec::new(), _permit }
+    }
 }
 
 /// Why memory was not reserved.
@@ -55,16 +68,28 @@ impl ResponseReservation {
         if bytes <= self.small_buffer.capacity() {
             return Some(std::mem::take(&mut self.small_buffer));
         }
-        if bytes <= self.room() {
-            return Some(Vec::with_capacity(bytes));
-        }
-        if !self.memory.queue.is_empty() {
-            return None;
+        if bytes > self.room() {
+            if !self.memory.queue.is_empty() {
+                return None;
+            }
+            let acquired = self.memory.try_acquire(bytes)?;
+            self.give_back();
+            self.held = Some(HeldPermit::scarce(bytes, acquired));
         }
 
-        let (buffer, _permit) = self.memory.allocate(bytes)?;
-        self.held = Some(HeldPermit { bytes, is_spare: false, _permit });
-        Some(buffer)
+        match &mut self.held {
+            Some(held) if bytes <= held.buffer.capacity() => Some(std::mem::take(&mut held.buffer)),
+            _ => Some(Vec::with_capacity(bytes)),
+        }
+    }
+
+    /// Releases the memory of a response that has been sent. A waiting one gets the buffer too.
+    pub fn release_and_recycle(&mut self, body: Vec<u8>) {
+        let was_held = self.held.take().is_some();
+        self.recycle(body);
+        if was_held {
+            self.ticket.note_release();
+        }
     }
 
     /// Offers a buffer to later requests.
@@ -82,33 +107,37 @@ impl ResponseReservation {
 
     /// Reserves memory in place of any that is held, or queues for it.
     pub fn reserve(&mut self, bytes: usize) -> Result<(), NoMemory> {
-        if self.ticket.as_ref().is_some_and(|ticket| ticket.has_waited() >= MAX_WAIT) {
+        if self.ticket.has_waited() >= Some(MAX_WAIT) {
             return Err(NoMemory::TimedOut);
         }
         self.give_back();
 
         let acquire = || self.memory.acquire(bytes);
-        let acquired = self.memory.queue.acquire_in_turn(&mut self.ticket, bytes, acquire);
-        let _permit = acquired.map_err(|InQueue| NoMemory::InQueue)?;
-        self.held = Some(HeldPermit { bytes, is_spare: false, _permit });
+        let acquired = self.ticket.acquire_in_turn(bytes, acquire);
+        self.held = Some(HeldPermit::scarce(bytes, acquired.map_err(|InQueue| NoMemory::InQueue)?));
         Ok(())
+    }
+
+    /// Repeats the last [`Self::reserve`], if that has queued.
+    pub fn resume(&mut self) -> Result<(), NoMemory> {
+        self.ticket.awaited_amount().map_or(Ok(()), |bytes| self.reserve(bytes))
     }
 
     /// Like [`Self::reserve`], but takes spare memory if there is any.
     pub fn reserve_spare_first(&mut self, bytes: usize) -> Result<(), NoMemory> {
         let spare =
             if bytes <= MAX_SPARE_BYTES { self.memory.spare.try_acquire(bytes) } else { None };
-        let Some(_permit) = spare else { return self.reserve(bytes) };
+        let Some(permit) = spare else { return self.reserve(bytes) };
 
         self.release();
-        self.held = Some(HeldPermit { bytes, is_spare: true, _permit });
+        self.held = Some(HeldPermit::spare(bytes, permit));
         Ok(())
     }
 
     /// Reserves spare memory that the response could do without, if that is plentiful.
     pub fn reserve_if_plentiful(&mut self) {
-        if let Some(_permit) = self.memory.take_spare_for_speed(MAX_SPARE_BYTES) {
-            self.held = Some(HeldPermit { bytes: MAX_SPARE_BYTES, is_spare: true, _permit });
+        if let Some(permit) = self.memory.take_spare_for_speed(MAX_SPARE_BYTES) {
+            self.held = Some(HeldPermit::spare(MAX_SPARE_BYTES, permit));
         }
     }
 
@@ -119,22 +148,18 @@ impl ResponseReservation {
     }
 
     pub fn leave_queue(&mut self) {
-        self.ticket = None;
+        self.ticket.leave_queue();
     }
 
     fn give_back(&mut self) {
         if self.held.take().is_some() {
-            self.memory.queue.note_release();
+            self.ticket.note_release();
         }
     }
 
     /// How many bytes the response may have without a further reservation.
     pub fn room(&self) -> usize {
         self.held.as_ref().map_or(SMALL_RESPONSE_BYTES, |held| held.bytes)
-    }
-
-    pub fn has_turn(&self) -> bool {
-        self.ticket.as_ref().is_some_and(Ticket::has_turn)
     }
 
     /// Whether the memory that is held is of the kind that others may wait for.
@@ -176,14 +201,14 @@ impl ResponseMemory {
             permits: Semaphore::new(bytes),
             spare: Semaphore::new(SPARE_BYTES as usize),
             cache: Mutex::default(),
-            queue: Arc::default(),
+            queue: WaitQueue::new(bytes),
         })
     }
 
     /// An empty reservation, for the responses of one connection.
-    pub fn reservation(self: &Arc<Self>) -> ResponseReservation {
-        let memory = self.clone();
-        ResponseReservation { memory, held: None, ticket: None, small_buffer: Vec::new() }
+    pub fn reservation(self: &Arc<Self>, session: SessionId) -> ResponseReservation {
+        let ticket = self.queue.ticket(session);
+        ResponseReservation { memory: self.clone(), held: None, ticket, small_buffer: Vec::new() }
     }
 
     /// Takes spare memory that only makes something faster. Half is left to those who need it.
@@ -191,19 +216,16 @@ impl ResponseMemory {
         self.spare.try_acquire_within(bytes, SPARE_BYTES as usize / 2)
     }
 
-    /// A cached buffer or, if memory is free, a new one.
-    fn allocate(&self, bytes: usize) -> Option<(Vec<u8>, Permit)> {
-        self.take_buffer(bytes).or_else(|| {
-            let permit = self.permits.try_acquire(bytes)?;
-            Some((Vec::with_capacity(bytes), permit))
-        })
+    /// Reserves memory if it is free or in a fitting cached buffer. Otherwise the buffer is empty.
+    fn try_acquire(&self, bytes: usize) -> Option<(Vec<u8>, Permit)> {
+        self.take_buffer(bytes).or_else(|| Some((Vec::new(), self.permits.try_acquire(bytes)?)))
     }
 
-    /// Reserves memory, if necessary at the expense of the cache.
-    fn acquire(&self, bytes: usize) -> Option<Permit> {
-        self.permits.try_acquire(bytes).or_else(|| {
+    /// Like [`Self::try_acquire`], but if necessary at the expense of the cache.
+    fn acquire(&self, bytes: usize) -> Option<(Vec<u8>, Permit)> {
+        self.try_acquire(bytes).or_else(|| {
             self.free_buffers_older_than(Duration::ZERO);
-            self.permits.try_acquire(bytes)
+            self.try_acquire(bytes)
         })
     }
 
@@ -230,11 +252,11 @@ impl ResponseMemory {
         Some((buffer, permit))
     }
 
-    /// Caches a large buffer if memory is plentiful. Its contents stay, so that it need not be
+    /// Caches a large buffer if memory is free. Its contents stay, so that it need not be
     /// zeroed before something is read into it.
     fn keep_buffer(&self, buffer: Vec<u8>) {
         let mut cache = lock(&self.cache);
-        if let Some(permit) = self.permits.acquire_spare(buffer.capacity()) {
+        if let Some(permit) = self.permits.try_acquire_within(buffer.capacity(), usize::MAX) {
             cache.push(CachedBuffer { buffer, permit, cached_at: Instant::now() });
         }
     }
@@ -296,7 +318,7 @@ mod tests {
         let memory = ResponseMemory::new(100_000);
 
         fill_cache(&memory);
-        assert_eq!(memory.permits.free(), 10_000);
+        assert_eq!(memory.permits.free(), 0);
         assert_eq!(memory.free_bytes(), 100_000);
         assert!(memory.acquire(100_000).is_some());
     }
@@ -306,7 +328,7 @@ mod tests {
         let memory = ResponseMemory::new(100_000);
         fill_cache(&memory);
         memory.free_idle();
-        assert_eq!(memory.permits.free(), 10_000, "fresh buffers stay");
+        assert_eq!(memory.permits.free(), 0, "fresh buffers stay");
 
         for cached in lock(&memory.cache).iter_mut() {
             cached.cached_at -= MAX_IDLE;

@@ -8,6 +8,8 @@ mod key;
 pub use key::{Key, KeyRing, Primitives};
 pub use parse::SecretKind;
 
+use crate::api::Response;
+use crate::api::access::{Credential, Rights};
 use crate::config::{Config, ConfigError, KeyMode};
 use crate::node::metrics::{Counter, Metrics};
 use crate::sys::limiter::Limiter;
@@ -41,7 +43,7 @@ impl Secrets {
     }
 
     pub fn files(&self) -> impl Iterator<Item = &SecretFile> {
-        self.keys.iter().chain(self.tokens()).chain(self.read_tokens())
+        self.keys.iter().chain(&self.tokens).chain(&self.read_tokens)
     }
 
     /// `API_TOKEN_FILE`, if it is set.
@@ -49,9 +51,13 @@ impl Secrets {
         self.tokens.as_ref()
     }
 
-    /// `API_READ_TOKEN_FILE`, if it is set. Then [`Self::tokens`] is set too.
-    pub fn read_tokens(&self) -> Option<&SecretFile> {
-        self.read_tokens.as_ref()
+    /// What a client may do with its token, by the files as they are now.
+    pub fn rights_of(&self, credential: &Credential) -> Result<Rights, Response> {
+        let [tokens, read_tokens] =
+            [&self.tokens, &self.read_tokens].map(|file| file.as_ref().map(SecretFile::secrets));
+        let [tokens, read_tokens] =
+            [&tokens, &read_tokens].map(|lines| lines.as_deref().map_or(&[][..], Vec::as_slice));
+        credential.rights(tokens, read_tokens)
     }
 
     /// Whether `GOSSIP_KEY_FILE` is set.

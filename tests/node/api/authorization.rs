@@ -1,7 +1,8 @@
 //! Bearer tokens: with `API_TOKEN_FILE`, every request but a probe needs a token from that file.
 //! Those from `API_READ_TOKEN_FILE` can only read.
 
-use crate::support::{Node, assert_refused, eventually, run, same};
+use crate::support::{Client, Node, assert_refused, eventually, find, request_bytes, run, same};
+use std::io::Read;
 use std::path::PathBuf;
 
 const TOKEN: &str = "0123456789abcdef";
@@ -101,6 +102,57 @@ fn tokens_are_rotated_without_a_restart() {
         same(node.log().contains("what it said before is still used"), true)
     });
     assert_eq!(get_status(&node, "/stats", new), 200);
+}
+
+/// Sends a request with this token, except for the last byte of its body.
+fn begin(node: &Node, token: &str, method: &str, target: &str, body: &[u8]) -> Client {
+    let bearer = format!("Bearer {token}");
+    let accepted = if target.contains("heartbeat") { "text/event-stream" } else { "*/*" };
+    let request =
+        request_bytes(method, target, &[("Authorization", &bearer), ("Accept", accepted)], body);
+
+    let mut client = node.client();
+    client.send(&request[..request.len() - body.len().min(1)]);
+    client
+}
+
+#[test]
+fn what_waits_ends_with_its_token_and_only_then() {
+    const OLD: &str = "the-token-that-is-withdrawn";
+    let file = TokenFile::new("tokens-withdrawn", &format!("{TOKEN}\n{OLD}\n"));
+    let node = Node::alone(&[("API_TOKEN_FILE", file.path())]);
+    let ask = |method, target| begin(&node, TOKEN, method, target, b"").response();
+
+    let [mut query, mut kept_query] =
+        [OLD, TOKEN].map(|it| begin(&node, it, "GET", "/map/a?wait=60s", b""));
+    let [feed, mut kept_feed] =
+        [OLD, TOKEN].map(|it| begin(&node, it, "GET", "/map?prefix=a&heartbeat=60s", b""));
+    let mut stored = begin(&node, OLD, "PUT", "/map/stored?replicas=1&wait=60s", b"");
+    let mut upload = begin(&node, OLD, "PUT", "/map/unfinished", &[b'v'; 5_000]);
+    eventually("all have begun", || {
+        let stats = ask("GET", "/stats").text();
+        let have_begun = ["blockedRequests=3", "feeds=2"].iter().all(|it| stats.contains(it));
+        same(have_begun && !stats.contains("\nbodyBytes=0"), true)
+    });
+
+    file.overwrite(TOKEN);
+    assert_refused(&query.response(), 401);
+    assert_refused(&stored.response(), 504);
+    assert_eq!(ask("GET", "/map/stored").status, 200);
+    assert!(feed.rest().ends_with(b"\r\n0\r\n\r\n"), "the feed ends cleanly");
+
+    assert_refused(&upload.send("v").response(), 401);
+    assert_eq!(ask("GET", "/map/unfinished").status, 404);
+
+    assert_eq!(ask("PUT", "/map/a").status, 201);
+    assert_eq!(kept_query.response().status, 200);
+    let mut events = Vec::new();
+    while find(&events, b"event: put").is_none() {
+        let mut buffer = [0; 1024];
+        let length = kept_feed.stream.read(&mut buffer).unwrap();
+        assert!(length > 0, "the feed of the token that stays has ended");
+        events.extend(&buffer[..length]);
+    }
 }
 
 #[test]

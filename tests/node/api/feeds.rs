@@ -205,6 +205,56 @@ fn a_client_that_is_up_to_date_keeps_its_position_however_many_other_keys_change
 }
 
 #[test]
+fn bursts_of_other_keys_reset_no_feed_and_no_client_that_polls_in_a_loop() {
+    let node = Node::alone(&[]);
+    let mut feed = Feed::open(&node, "a/", None);
+    skip_state(&mut feed);
+    let _feed_of_the_bursts = Feed::open(&node, "bulk/", None);
+
+    let poll = |known: &str, wait: &str| {
+        let headers = [ACCEPT_NDJSON, ("If-None-Match", known)];
+        node.client().request("GET", &format!("/map?prefix=b/&wait={wait}"), &headers, &[])
+    };
+    // A position of another process gets a page at once, so this client has never waited.
+    let known = etag(&poll("\"00000000-0\"", "60s"));
+
+    // The node finds all requests at once, and the watched keys come first.
+    let mut writers: Vec<_> = (0..12).map(|_| node.client()).collect();
+    node.halt();
+    writers[0].send(request_bytes("POST", "/map", &FORM, b"a/1=early&b/1=early"));
+    for (number, writer) in writers.iter_mut().enumerate().skip(1) {
+        let form: String = (0..1_000).map(|key| format!("bulk/{number}/{key}=v&")).collect();
+        writer.send(request_bytes("POST", "/map", &FORM, form.as_bytes()));
+    }
+    node.signal("CONT");
+    assert!(writers.iter_mut().all(|writer| writer.response().status == 204));
+
+    // This is more than the log keeps, under one lock of the store.
+    assert_eq!(node.request("DELETE", "/map?prefix=bulk/", &[]).text(), "11000\n");
+    node.write("a/2", "late");
+
+    let events = [feed.next(), feed.next()];
+    assert_eq!(names(&events), ["put", "put"]);
+    assert!(events[0].data.contains("early") && events[1].data.contains("late"), "{events:?}");
+
+    let changes = poll(&known, "60s");
+    assert_eq!(changes.header("Delta-Base"), Some(known.as_str()));
+    assert!(changes.text().contains("early"), "{changes:?}");
+}
+
+#[test]
+fn a_feed_of_changed_values_hears_an_expiry_that_a_write_of_the_same_value_has_set() {
+    // The gossip thread, which purges, would sleep for ten seconds.
+    let node = Node::alone(&[("SYNC_INTERVAL", "1h")]);
+    node.write("a", "same");
+    let mut feed = Feed::open(&node, "a&changed=true&heartbeat=5s", None);
+    skip_state(&mut feed);
+
+    assert_eq!(node.request("PUT", "/map/a?ttl=50ms", b"same").status, 204);
+    assert_eq!(feed.try_next().expect("the feed goes on").name, "expire");
+}
+
+#[test]
 fn a_feed_resumes_from_a_position_in_the_log_and_resets_from_an_older_one() {
     let node = Node::alone(&[]);
     let mut map = BTreeMap::new();
@@ -230,8 +280,8 @@ fn a_feed_resumes_from_a_position_in_the_log_and_resets_from_an_older_one() {
     fold(&mut map, &feed.next());
     assert_eq!(map["k0"], "w");
 
-    // That last write has pushed the position out of the log.
-    let mut feed = Feed::open(&node, "", id.as_deref());
+    // That last write has pushed the position out of the log, and nobody has followed this prefix.
+    let mut feed = Feed::open(&node, "k", id.as_deref());
     assert_eq!(feed.next().name, "reset");
     feed.fold_until(&mut map, "synced");
     assert_eq!(map.len(), LOGGED_CHANGES);

@@ -6,7 +6,7 @@ use gossip_sidecar::SETTINGS;
 use std::net::{IpAddr, TcpListener};
 
 /// For each setting: its name, invalid values, and the valid example that the error must show.
-const BAD_SETTINGS: [(&str, &[&str], &str); 25] = [
+const BAD_SETTINGS: [(&str, &[&str], &str); 26] = [
     ("CLIENT_PORT", &["0", "65536", "-1", "http", "off", "80 ", "8080,8081"], "8080"),
     (
         "CLIENT_BIND",

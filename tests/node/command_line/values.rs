@@ -138,9 +138,12 @@ fn watch_leaves_out_a_write_of_the_same_value_if_asked_to() {
     // So many changes at once that the sidecar has to send everything again.
     let known = node.client().get("/map?prefix=w/").header("ETag").expect("it has one").to_owned();
     let form: Vec<String> =
-        (0..300).map(|number| format!("{number}{}=", "k".repeat(1_000))).collect();
+        (0..600).map(|number| format!("w/1{number:03}{}=", "k".repeat(1_000))).collect();
     let response = node.client().request("POST", "/map", &FORM, form.join("&").as_bytes());
     assert_eq!(response.status, 204);
+
+    plain.assert_prints(&(form.join("\n") + "\n"));
+    changed_prefix.assert_prints(&(form.join("\n") + "\n"));
 
     let known = [("If-None-Match", known.as_str())];
     let all = node.client().request("GET", "/map?prefix=w/&wait=0s", &known, &[]);

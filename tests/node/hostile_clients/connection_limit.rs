@@ -172,6 +172,29 @@ fn a_client_that_has_left_its_query_makes_room_at_once() {
 }
 
 #[test]
+fn near_the_limit_the_abandoned_queries_of_all_workers_are_dropped() {
+    let node = Node::alone(&[("MAX_CONNECTIONS", "100"), ("HTTP_THREADS", "4")]);
+    let mut observer = only_client(&node);
+    let mut wait_for = |line: &str| {
+        eventually(line, || same(observer.get("/stats").text().lines().any(|it| it == line), true));
+    };
+
+    let queries = blocking_queries(&node, 60);
+    wait_for("blockedRequests=60");
+    drop(queries);
+    wait_for("blockedRequests=0");
+
+    let mut pool = Vec::new();
+    for _ in 0..40 {
+        let mut client = node.client();
+        assert_eq!(client.send(GET).response().header("Connection"), None);
+        pool.push(client);
+    }
+    wait_for("connections=41");
+    assert!(!node.log().contains(LIMIT_LINE));
+}
+
+#[test]
 fn five_thousand_connections_are_kept_without_a_thread_each() {
     allow_thousands_of_connections();
     // The usual soft limit, which the sidecar has to raise.

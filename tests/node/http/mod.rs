@@ -9,6 +9,7 @@ mod syntax;
 mod caching;
 mod prefix_deletion;
 mod departed_clients;
+mod fairness;
 mod unix_socket;
 mod binding;
 mod system_calls;

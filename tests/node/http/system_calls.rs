@@ -63,3 +63,16 @@ fn calls_between_markers(trace: &[String]) -> Vec<Vec<&String>> {
     let calls: Vec<&String> = trace.iter().filter(is_call).collect();
     calls.split(is_marker).skip(1).map(<[_]>::to_vec).collect()
 }
+
+#[test]
+fn no_stack_is_large_enough_for_a_huge_page() {
+    let node = Node::alone(&[("HTTP_THREADS", "4")]);
+    let mappings = std::fs::read_to_string(format!("/proc/{}/maps", node.pid())).unwrap();
+
+    let bytes_of = |line: &str| {
+        let (start, end) = line.split_once(" rw-p ")?.0.split_once('-')?;
+        Some(u64::from_str_radix(end, 16).ok()? - u64::from_str_radix(start, 16).ok()?)
+    };
+    let largest = mappings.lines().filter_map(bytes_of).max().expect("there are writable mappings");
+    assert!(largest < 2 << 20, "{mappings}");
+}

@@ -21,7 +21,23 @@ mutation "what changes while the state is sent is told at its end only" src/api/
 mutation "changes that never end starve the state" src/api/feed.rs \
     'self.let_state_go_first();' 'if fit == Fit::Written { self.let_state_go_first(); }' --test core_tests feeds::a_state
 feed "an event has the position behind the next change" src/api/feed.rs \
-    'count: number }' 'count: store.changes.count().min(number + 1) }'
+    'count: change.number }' 'count: store.changes.count().min(change.number + 1) }'
 feed "a poll that returns a part goes on behind the rest" src/api/prefix.rs \
-    'position.count = number - 1;' \
-    'position.count = number;'
+    'position.count = change.number - 1;' \
+    'position.count = change.number;'
+mutation "requests that pass a waiting one take what it needs" src/node/memory/queue.rs \
+    'amount.saturating_add(most) <= room_to_pass' 'most <= room_to_pass.max(most)' --test node_tests fairness::uploads
+mutation "a page is read again while it waits for memory" src/http/handler.rs \
+    'self.connection.response_memory().resume()?;' '' --test node_tests fairness::a_page
+mutation "long work never queues" src/http/worker.rs \
+    'if is_busy { Turn::Short }' 'if is_busy && false { Turn::Short }' --test node_tests fairness::a_short
+mutation "a worker keeps all connections" src/node/workers.rs \
+    'HAND_OVER_AT_LEAD: usize = 3' 'HAND_OVER_AT_LEAD: usize = 3000' --test node_tests fairness::connections
+mutation "a withdrawn token wakes nobody" src/daemon/reload.rs \
+    'node.workers().wake_all_watchers();' '' --test node_tests authorization::what_waits
+mutation "a stored write is refused when its token is withdrawn" src/http/request.rs \
+    '(Some(_), Some(watch)) =>' '(Some(_), Some(watch)) if false =>' --test node_tests authorization::what_waits
+mutation "an earlier expiry does not wake the thread that purges" src/node/shared_store.rs \
+    '.filter(|_| is_expiry_unplanned)' '.filter(|_| is_expiry_unplanned && false)' --test node_tests feeds::a_feed_of_changed
+mutation "sockets are counted without their buffers" src/node/memory/budget.rs \
+    'CONNECTION_BYTES + CLIENT_BUFFER_BYTES as u64;' '2 * CONNECTION_BYTES;' --lib memory::budget::

@@ -147,8 +147,9 @@ mutation "digests below the shards can be crafted" src/core/store/digest.rs \
 mutation "a table never shrinks" src/core/store/shards.rs \
     'MAX_SLOTS_PER_ENTRY: usize = 4;' 'MAX_SLOTS_PER_ENTRY: usize = 4096;' --lib shards::
 everywhere "a change is dropped at the edge of what is kept" src/core/store/changes.rs \
-    'self.latest.len().checked_sub(unseen)?' \
-    '(self.latest.len() + 1).checked_sub(unseen)?.saturating_sub(1)'
+    '(complete_after..=self.count)' '(complete_after.saturating_sub(1)..=self.count)'
+feed "a subscription rescues nothing" src/core/store/subscriptions.rs 'subscription.rescued.push(change.clone());' ''
+feed "a nested prefix is not woken" src/core/store/subscriptions.rs 'list = earlier;' 'list = &mut earlier[..0];'
 everywhere "a value expires without a change" src/core/store/changes.rs \
     '=> ChangeKind::Expired,' '=> return,'
 feed "a deletion from another node is no change" src/core/store/changes.rs \
