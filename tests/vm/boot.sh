@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Boots a throw-away virtual machine, runs COMMAND in it as root, prints its output and exits with its status. The machine is
-# emulated, so it needs no privileges. It has x86_64 processors, busybox, cgroups of version 2, no swap, and only loopback.
+# emulated, so it needs no privileges. It has one x86_64 processor, busybox, cgroups of version 2, no swap, and only loopback.
 #
-# Usage: tests/vm/boot.sh [-p PROCESSORS] [-f FILE]... [-d DISK] [-c SECONDS] [-t SECONDS] COMMAND [ARGUMENT]...
-#   -p  the number of processors [1]
+# Usage: tests/vm/boot.sh [-k KERNEL] [-f FILE]... [-d DISK] [-c SECONDS] [-t SECONDS] COMMAND [ARGUMENT]...
+#   -k  linux-6.1 or linux-6.12 [linux-6.1]
 #   -f  copies a static program, or any other file, to /bin
 #   -d  attaches a raw image as /dev/vda
 #   -c  cuts the power this long after COMMAND has printed the line "# armed"; the status is then 0. That loses the guest's page
@@ -14,10 +14,10 @@ set -euo pipefail
 here=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
 tools=$here/../../target/tools/vm
 kernel=linux-6.1
-processors=1 files=() disk='' cut_after='' timeout=900
-while getopts p:f:d:c:t: option; do
+files=() disk='' cut_after='' timeout=900
+while getopts k:f:d:c:t: option; do
     case $option in
-    p) processors=$OPTARG ;;
+    k) kernel=$OPTARG ;;
     f) files+=("$OPTARG") ;;
     d) disk=$OPTARG ;;
     c) cut_after=$OPTARG ;;
@@ -50,12 +50,12 @@ if ! command -v qemu-system-x86_64 >/dev/null; then
 fi
 
 # The guest's clock counts instructions, as at 1 GHz, so its deadlines hold however busy this machine is. It also skips idle time.
-# A disk would then seem to hang, and several processors do not boot. So with those the clock is real.
+# A disk would then seem to hang, so with one the clock is real.
 [ -z "$disk" ] || qemu+=(-drive "file=$disk,format=raw,if=virtio,cache=unsafe,werror=report,rerror=report")
-[ -n "$disk" ] || [ "$processors" -gt 1 ] || qemu+=(-icount 'shift=0,sleep=off')
+[ -n "$disk" ] || qemu+=(-icount 'shift=0,sleep=off')
 
 mkfifo "$work/output"
-"${qemu[@]}" -accel tcg -cpu Nehalem -smp "$processors" -m 2048 -nodefaults -nic none -display none -no-reboot \
+"${qemu[@]}" -accel tcg -cpu Nehalem -m 2048 -nodefaults -nic none -display none -no-reboot \
     -kernel "$tools/$kernel/vmlinux" -initrd "$work/initramfs" \
     -append 'console=ttyS0 loglevel=5 panic=-1 mitigations=off cryptomgr.notests no_timer_check init_on_alloc=0' \
     -serial "file:$work/kernel.log" -serial stdio </dev/null >"$work/output" &

@@ -5,7 +5,8 @@
 # Usage: tests/vm/run.sh BINARY [PATTERN [SECONDS]]
 #   PATTERN  picks cases by their names, such as large-uploads
 #   SECONDS  how long the case bad-habits lasts on the guest's clock [20]
-# Needs rustc, PYTHON [python3] with PyYAML, and the tools that ./test.sh lists for vm. SEED repeats the cuts' delays.
+# Needs rustc, PYTHON [python3] with PyYAML, and the tools that ./test.sh lists for vm. SEED repeats the cuts' delays,
+# and which cases have four workers. KERNELS [linux-6.1] names the kernels on which the cases about memory run.
 here=$(dirname "${BASH_SOURCE[0]}")
 # shellcheck source=tests/scripts/lib/checks.sh
 source "$here/../scripts/lib/checks.sh"
@@ -50,12 +51,16 @@ power_cuts() {
     boot "power-cuts, at last" -d "$disk" guest restore "$cuts"
 }
 
-for name in $("$scratch/guest" list); do
-    [[ ! $name =~ $pattern ]] || boot "$name" guest "$name"
+# Each case has one worker or four, in turn.
+turn=$RANDOM
+for kernel in ${KERNELS:-linux-6.1}; do
+    for name in $("$scratch/guest" list); do
+        workers=$((turn++ % 2 ? 1 : 4))
+        [[ ! $name =~ $pattern ]] || boot "$name, $kernel, HTTP_THREADS=$workers" -k "$kernel" env "HTTP_THREADS=$workers" guest "$name"
+    done
+    [[ ! bad-habits =~ $pattern ]] ||
+        boot "bad-habits, $kernel" -k "$kernel" -t $((900 + 30 * seconds)) env HTTP_THREADS=4 guest bad-habits "$seconds"
 done
-# On a machine with two processors, all other tests see a single worker.
-[[ ! several-workers =~ $pattern ]] || boot several-workers -p 5 guest waiting-clients
-[[ ! bad-habits =~ $pattern ]] || boot bad-habits -t $((900 + 30 * seconds)) guest bad-habits "$seconds"
 [[ ! power-cuts =~ $pattern ]] || power_cuts
 
 [ $((passed + failed)) -gt 0 ] || check 1 "a case matches '$pattern'"

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Unpacks what boot.sh needs from Debian 12's packages into target/tools/vm, and installs nothing. .ci/install calls this.
-# Usage: tests/vm/unpack.sh qemu|linux-6.1    Needs current package lists, cpio, kmod, xz and zstd.
+# Usage: tests/vm/unpack.sh qemu|linux-6.1|linux-6.12    Needs current package lists, cpio, kmod, xz and zstd.
 set -euo pipefail
 PATH=$PATH:/usr/sbin:/sbin
 
-part=${1:?usage: tests/vm/unpack.sh qemu|linux-6.1}
+part=${1:?usage: tests/vm/unpack.sh qemu|linux-6.1|linux-6.12}
 folder=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")/target/tools/vm/$part
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -61,6 +61,7 @@ unpack_kernel() {
 case $part in
 qemu) unpack_qemu ;;
 linux-6.1) unpack_kernel linux-image-amd64 ;;
-*) echo "unpack: '$part' must be qemu or linux-6.1" >&2 && exit 2 ;;
+linux-6.12) unpack_kernel linux-image-6.12-amd64 ;;
+*) echo "unpack: '$part' must be qemu, linux-6.1 or linux-6.12" >&2 && exit 2 ;;
 esac
 touch "$folder/complete"

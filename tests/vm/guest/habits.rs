@@ -4,6 +4,7 @@
 
 use crate::checks::{check, eventually, tally};
 use crate::http::{CLIENT_PORT, Careless, Fate, Transport, ask, ask_at, feed, get, put};
+use crate::peers::Group;
 use crate::sidecar::{MIB, Sidecar, metric};
 use crate::witnesses;
 use std::collections::VecDeque;
@@ -62,7 +63,7 @@ fn habits() -> Vec<Habit> {
 }
 
 pub fn all_at_once(duration: Duration) {
-    let _sidecar = Sidecar::full();
+    let _sidecar = Sidecar::full(Group::LARGE);
     let habits = habits();
     let mut crowds: Vec<Crowd> = habits
         .iter()

@@ -7,6 +7,7 @@
 mod checks;
 mod http;
 mod sidecar;
+mod peers;
 mod witnesses;
 mod memory;
 mod habits;

@@ -3,8 +3,9 @@
 
 use crate::checks::{check, eventually, tally};
 use crate::http::{CLIENT_PORT, Careless, Client, Fate, Transport, ask, feed, get, put};
+use crate::peers::Group;
 use crate::sidecar::{
-    MIB, Sidecar, command, fill_map, manifest_limit_bytes, metric, problems, set_limit,
+    MIB, Sidecar, command, manifest_limit_bytes, metric, problems, set_limit, socket_bytes,
 };
 use crate::witnesses;
 use std::sync::Barrier;
@@ -15,8 +16,10 @@ pub const CASES: &[(&str, fn())] = &[
     ("unread-responses", unread_responses),
     ("small-beside-unread", small_beside_unread),
     ("leaked-connections", leaked_connections),
-    ("many-uploads", || uploads(400, "100kB")),
-    ("large-uploads", || uploads(300, "1MiB")),
+    ("many-uploads", || uploads(530, "100kB", Group::LARGE)),
+    ("large-uploads", || uploads(50, "1MiB", Group::SMALL)),
+    ("unread-pipelines", unread_pipelines),
+    ("many-connections", many_connections),
     ("limit-lowered", limit_lowered),
     ("limit-raised", limit_raised),
     ("waiting-clients", waiting_clients),
@@ -24,7 +27,7 @@ pub const CASES: &[(&str, fn())] = &[
 
 /// A socket that is closed in the orderly way lives on in the kernel, with all that it has not sent.
 fn unread_responses() {
-    let _sidecar = Sidecar::full();
+    let _sidecar = Sidecar::full(Group::SMALL);
     let request = get("/map/200kB");
 
     let mut clients = open_careless(500, &request, Duration::from_millis(500));
@@ -35,7 +38,7 @@ fn unread_responses() {
 }
 
 fn small_beside_unread() {
-    let _sidecar = Sidecar::full();
+    let _sidecar = Sidecar::full(Group::SMALL);
     let request = get("/map/1MiB");
     let clients = open_careless(300, &request, Duration::ZERO);
 
@@ -55,7 +58,7 @@ fn small_beside_unread() {
 
 /// Connections that are never used, or used once and never read.
 fn leaked_connections() {
-    let sidecar = Sidecar::full();
+    let sidecar = Sidecar::full(Group::SMALL);
     let requests = [String::new(), get("/map/1kB"), put("1kB", &"v".repeat(1000))];
 
     let leak = |number: usize| {
@@ -72,8 +75,8 @@ fn leaked_connections() {
 }
 
 /// The bodies that the sidecar has no room for yet wait in its receive buffers.
-fn uploads(count: usize, key: &str) {
-    let _sidecar = Sidecar::full();
+fn uploads(count: usize, key: &str, group: Group) {
+    let _sidecar = Sidecar::full(group);
     let request = put(key, &ask(&get(&format!("/map/{key}"))).body);
 
     let mut pool = open_clients(count, &get("/map/20B"));
@@ -88,19 +91,61 @@ fn uploads(count: usize, key: &str) {
         start.wait();
         client.ask(&request).map(|response| response.status).map_err(|error| error.kind())
     };
+    let mut most_buffered = 0;
     let statuses = thread::scope(|scope| {
         let threads: Vec<_> = pool.iter_mut().map(|it| scope.spawn(|| upload(it))).collect();
+        while !threads.iter().all(|thread| thread.is_finished()) {
+            most_buffered = most_buffered.max(socket_bytes());
+            sleep(Duration::from_millis(10));
+        }
         tally(threads.into_iter().map(|thread| thread.join().unwrap()))
     });
 
     let text = format!("all upload {key} at once: {statuses:?} in {:.1?}", began.elapsed());
     check(statuses.keys().eq([&Ok(204)]), text);
+
+    // What LIMITS.md allows: each connection's buffer, ten wide ones of clients and two of peers.
+    let allowed_kib = count * 8 + usize::from(group.peers) * (32 + 48) + 10 * 64 + 2 * 512;
+    let buffered_kib = most_buffered / 1024;
+    let text = format!("sockets hold up to {buffered_kib} of {allowed_kib} KiB");
+    check((count * 4..=allowed_kib).contains(&buffered_kib), text);
+}
+
+/// Each connection holds more than its share: requests and a response at once.
+fn unread_pipelines() {
+    let _sidecar = Sidecar::full(Group::SMALL);
+    let requests = get("/map/4kB").repeat(500);
+    let _clients = open_careless(600, &requests, Duration::ZERO);
+
+    let are_stuck = eventually(|| metric("http_truncated_total") > 0);
+    check(are_stuck, "clients that send requests and read no response are given up");
+}
+
+/// A larger limit allows more connections than the manifest's, and the last is as quick as any.
+fn many_connections() {
+    let _sidecar = Sidecar::full_within(64 * MIB, Group::ALONE);
+    let request = put("100kB", &"v".repeat(100_000));
+
+    let time_upload = |mut client: Client| {
+        let began = Instant::now();
+        assert_eq!(client.ask(&request).unwrap().status, 204);
+        (client, began.elapsed())
+    };
+    let uploads: Vec<_> =
+        (0..700).map(|_| time_upload(Client::connect(CLIENT_PORT).unwrap())).collect();
+    check(metric("connections") >= 700, "700 connections are kept");
+
+    // A sender whose segments do not fit into the window waits 200 ms for each.
+    let slowest = uploads.iter().map(|&(_, took)| took).max().unwrap();
+    check(
+        slowest < Duration::from_millis(200),
+        format!("no upload takes longer than {slowest:.1?}"),
+    );
 }
 
 /// As when a pod is resized in place.
 fn limit_lowered() {
-    let _sidecar = Sidecar::start(64 * MIB, &[]);
-    fill_map();
+    let _sidecar = Sidecar::full_within(64 * MIB, Group::SMALL);
 
     // A limit that suffices shows nowhere, so there is no condition to wait for.
     set_limit(manifest_limit_bytes());
@@ -111,8 +156,7 @@ fn limit_lowered() {
 }
 
 fn limit_raised() {
-    let _sidecar = Sidecar::start(16 * MIB, &[]);
-    fill_map();
+    let _sidecar = Sidecar::full_within(16 * MIB, Group::SMALL);
     let is_named = || problems().contains("memory_limit: the container has 16384 KiB");
     let check_names_it = || {
         let output = command(&["check"]).output().unwrap();
@@ -125,8 +169,9 @@ fn limit_raised() {
     check(has_ended && !check_names_it(), "that ends once it is raised to the manifest's");
 }
 
+/// The threads are counted, so there are no peers.
 fn waiting_clients() {
-    let sidecar = Sidecar::full();
+    let sidecar = Sidecar::full(Group::ALONE);
     let threads_before = sidecar.threads();
 
     let queries = open_clients(400, &get("/map/awaited?wait=60s"));
@@ -136,9 +181,8 @@ fn waiting_clients() {
     let threads_meanwhile = sidecar.threads();
 
     let workers = sidecar.workers_with_clients();
-    let processors = thread::available_parallelism().unwrap().get();
-    let text = format!("they wait in {workers} workers, on {processors} processors");
-    check((workers > 1) == (processors > 2), text);
+    let wanted = std::env::var("HTTP_THREADS").expect("run.sh sets it");
+    check(workers.to_string() == wanted, format!("they wait in {workers} of {wanted} workers"));
 
     assert_eq!(ask(&put("awaited", "come")).status, 201);
     let began = Instant::now();
@@ -148,10 +192,8 @@ fn waiting_clients() {
     let heard = feeds.into_iter().filter_map(|mut feed| feed.skip_to("\"come\"").ok()).count();
     check(heard == 100, format!("{heard} of 100 feeds hear it"));
 
-    // With several processors the clock is real, so this only rules out the queries' own timer.
-    let limit = Duration::from_secs(if processors == 1 { 1 } else { 40 });
     let took = began.elapsed();
-    check(took < limit, format!("none waits for a timer: it takes {took:.1?}"));
+    check(took < Duration::from_secs(1), format!("none waits for a timer: it takes {took:.1?}"));
 
     let threads = [threads_before, threads_meanwhile, sidecar.threads()];
     check(threads == [threads_before; 3], format!("the number of threads stays: {threads:?}"));

@@ -6,6 +6,7 @@
 
 use crate::checks::{HANG_LIMIT, check, eventually};
 use crate::http::{ask, delete, get, put};
+use crate::peers::Group;
 use crate::sidecar::{MIB, Sidecar, manifest_limit_bytes, metric, problems};
 use std::fs;
 use std::process::Command;
@@ -26,7 +27,8 @@ pub fn restore(cuts: u64) -> Sidecar {
     assert!(Command::new("sh").args(["-c", script]).status().unwrap().success());
 
     let limit_bytes = manifest_limit_bytes() + SNAPSHOT_MEMORY_BYTES;
-    let sidecar = Sidecar::start(limit_bytes, &["--snapshot-file", "/data/volume/map"]);
+    let sidecar =
+        Sidecar::start(limit_bytes, Group::ALONE, &["--snapshot-file", "/data/volume/map"]);
     if cuts > 0 {
         check_restored(cuts);
     }

@@ -2,6 +2,7 @@
 
 use crate::checks::{check, eventually, has_failed};
 use crate::http::{METRICS_PORT, SOCKET_PATH, ask, ask_at, delete, get, put, request};
+use crate::peers::{Group, Peers};
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
@@ -25,29 +26,41 @@ const VALUES: [(&str, usize); 6] = [
 /// Dropping it checks that it has survived, so that is reported even if the case panics.
 pub struct Sidecar {
     process: Child,
+    peers: Peers,
     log: Arc<Mutex<Vec<String>>>,
 }
 
 impl Sidecar {
-    /// With the manifest's limit and a full map.
-    pub fn full() -> Self {
-        let sidecar = Self::start(manifest_limit_bytes(), &[]);
+    /// With the manifest's limit, a full map, and peers that write large values.
+    pub fn full(group: Group) -> Self {
+        Self::full_within(manifest_limit_bytes(), group)
+    }
+
+    pub fn full_within(limit_bytes: usize, group: Group) -> Self {
+        let sidecar = Self::start(limit_bytes, group, &[]);
         fill_map();
+        sidecar.peers.keep_writing();
         sidecar
     }
 
-    pub fn start(limit_bytes: usize, flags: &[&str]) -> Self {
+    pub fn start(limit_bytes: usize, group: Group, flags: &[&str]) -> Self {
         for sysctl in manifest("--sysctl=") {
             let (name, value) = sysctl.split_once('=').unwrap();
             fs::write(format!("/proc/sys/{}", name.replace('.', "/")), value).unwrap();
         }
         set_limit(limit_bytes);
 
+        let peers = Peers::start(group);
+
         // A log file would be in memory, and charged to the container.
-        let mut process = command(flags).stderr(Stdio::piped()).spawn().unwrap();
+        let mut process = command(flags)
+            .env("SERVICE_DNS_NAME", group.service())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
         let lines = BufReader::new(process.stderr.take().unwrap()).lines().map_while(Result::ok);
         let log = Arc::<Mutex<Vec<String>>>::default();
-        let sidecar = Self { process, log: log.clone() };
+        let sidecar = Self { process, peers, log: log.clone() };
         thread::spawn(move || lines.for_each(|line| log.lock().unwrap().push(line)));
 
         let is_ready = || ask_at(METRICS_PORT, &get("/readyz")).is_ok_and(|it| it.status == 200);
@@ -88,6 +101,11 @@ impl Sidecar {
 
 impl Drop for Sidecar {
     fn drop(&mut self) {
+        let is_running = self.process.try_wait().unwrap().is_none();
+        if is_running && !has_failed() {
+            self.peers.stop();
+        }
+
         let read = |file| fs::read_to_string(format!("{GROUP}/{file}")).unwrap();
         let kib = |file| read(file).trim().parse::<usize>().unwrap() / 1024;
 
@@ -108,7 +126,7 @@ impl Drop for Sidecar {
 }
 
 /// Leaves room for a few short keys only.
-pub fn fill_map() {
+fn fill_map() {
     for (key, length) in VALUES.into_iter().chain([("room", 2000)]) {
         assert_eq!(ask(&put(key, &"v".repeat(length))).status, 201);
     }
@@ -131,6 +149,11 @@ pub fn fill_map() {
 pub fn metric(name: &str) -> usize {
     let response = ask_at(METRICS_PORT, &get("/metrics")).expect("the sidecar answers");
     number_after(&format!("gossip_sidecar_{name}"), &response.body)
+}
+
+/// What the kernel holds in the container's TCP sockets.
+pub fn socket_bytes() -> usize {
+    number_after("sock", &fs::read_to_string(format!("{GROUP}/memory.stat")).unwrap())
 }
 
 pub fn problems() -> String {
@@ -168,7 +191,11 @@ pub fn enter_container(arguments: &[&str]) -> ! {
         .args(arguments)
         .env_clear()
         .envs(settings.iter().map(|setting| setting.split_once('=').unwrap()))
-        .envs([("SERVICE_DNS_NAME", "127.0.0.1"), ("CLIENT_SOCKET", SOCKET_PATH)])
+        .envs(
+            std::env::vars()
+                .filter(|(name, _)| name == "SERVICE_DNS_NAME" || name == "HTTP_THREADS"),
+        )
+        .env("CLIENT_SOCKET", SOCKET_PATH)
         .uid(ids[0])
         .gid(ids[1])
         .exec();
@@ -176,7 +203,7 @@ pub fn enter_container(arguments: &[&str]) -> ! {
 }
 
 /// The values of one flag, among those that `tests/scripts/lib/pod.py` has made of the manifest.
-fn manifest(flag: &str) -> Vec<String> {
+pub fn manifest(flag: &str) -> Vec<String> {
     let flags = fs::read_to_string("/bin/manifest").expect("this runs in the virtual machine");
     flags.lines().filter_map(|line| line.strip_prefix(flag)).map(String::from).collect()
 }

@@ -1,0 +1,107 @@
+//! Other pods of the group. They are outside the container, and so have no limit on their buffers.
+
+use crate::checks::{check, eventually};
+use crate::http::{ask_at, get, put};
+use crate::sidecar::{MIB, manifest, metric};
+use std::process::{Child, Command};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread::{self, sleep};
+use std::time::Duration;
+
+/// That of `k8s-deploy.yaml`.
+const PEER_PORT: u16 = 46747;
+
+const FIRST_OTHER_PEER_PORT: u16 = 5001;
+const FIRST_CLIENT_PORT: u16 = 4001;
+
+/// The peers write these keys. The second takes the map beyond the limit that clients have.
+const VALUES: [(&str, usize); 2] = [("1MiB", MIB), ("beyond", 1_000_000)];
+
+/// Between the peers' writes. Nine pods move 100 MB for eight values, and the machine is emulated.
+const PAUSE: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy)]
+pub struct Group {
+    pub peers: u16,
+}
+
+impl Group {
+    pub const ALONE: Self = Self { peers: 0 };
+    pub const SMALL: Self = Self { peers: 2 };
+    pub const LARGE: Self = Self { peers: 8 };
+
+    /// The value of `SERVICE_DNS_NAME`.
+    pub fn service(self) -> String {
+        let ports = (0..self.peers).map(|number| FIRST_OTHER_PEER_PORT + number);
+        let addresses = [PEER_PORT].into_iter().chain(ports).map(|it| format!("127.0.0.1:{it}"));
+        addresses.collect::<Vec<_>>().join(",")
+    }
+}
+
+pub struct Peers {
+    group: Group,
+    processes: Vec<Child>,
+    should_stop: Arc<AtomicBool>,
+}
+
+impl Peers {
+    pub fn start(group: Group) -> Self {
+        let cluster = manifest("--env=CLUSTER=").remove(0);
+        let start = |number: u16| {
+            Command::new("/bin/gossip-sidecar")
+                .env("SERVICE_DNS_NAME", group.service())
+                .env("CLUSTER", &cluster)
+                .env("CLIENT_PORT", (FIRST_CLIENT_PORT + number).to_string())
+                .env("PEER_PORT", (FIRST_OTHER_PEER_PORT + number).to_string())
+                .envs([("MAX_STORE_BYTES", "5MiB"), ("LOG_LEVEL", "error")])
+                .spawn()
+                .unwrap()
+        };
+        Self {
+            group,
+            processes: (0..group.peers).map(start).collect(),
+            should_stop: Arc::default(),
+        }
+    }
+
+    /// Lets all peers write large values, now and after each pause.
+    pub fn keep_writing(&self) {
+        for port in self.client_ports() {
+            let is_ready = || ask_at(port, &get("/readyz")).is_ok_and(|it| it.status == 200);
+            assert!(eventually(is_ready), "a peer does not turn ready");
+        }
+
+        for port in self.client_ports() {
+            let should_stop = self.should_stop.clone();
+            let (key, length) = VALUES[usize::from(port) % VALUES.len()];
+            let request = put(key, &"p".repeat(length));
+
+            thread::spawn(move || {
+                while !should_stop.load(Relaxed) && ask_at(port, &request).is_ok() {
+                    sleep(PAUSE);
+                }
+            });
+        }
+    }
+
+    fn client_ports(&self) -> impl Iterator<Item = u16> + use<> {
+        (0..self.group.peers).map(|number| FIRST_CLIENT_PORT + number)
+    }
+
+    /// Checks that large values have come from the peers, and that the group agrees in the end.
+    pub fn stop(&mut self) {
+        self.should_stop.store(true, Relaxed);
+        if self.processes.is_empty() {
+            return;
+        }
+
+        let received = metric(r#"peer_bytes_total{direction="received"}"#) / MIB;
+        check(received >= self.processes.len() / 2, format!("peers have sent {received} MiB"));
+
+        let confirmed =
+            ask_at(FIRST_CLIENT_PORT, &put("1MiB?replicas=all&wait=60s", &"c".repeat(MIB)));
+        let status = confirmed.map(|response| response.status).ok();
+        check(status == Some(204), format!("a large value still reaches all pods: {status:?}"));
+    }
+}
