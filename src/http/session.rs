@@ -11,8 +11,9 @@ use crate::http::pause::{Interrupt, Pause, Turn};
 use crate::http::reports;
 use crate::http::request::Request;
 use crate::http::watch::Watch;
-use crate::node::memory::{ConnectionPlace, Counted};
+use crate::node::memory::ConnectionPlace;
 use crate::node::{Accepted, Counter, Memory, Node, SessionId};
+use crate::sys::sync::Counted;
 use std::time::Instant;
 
 /// Leaves 64 KiB for headers beside the longest target.

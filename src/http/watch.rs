@@ -4,9 +4,9 @@
 //! change, and with the node for replicas. They wake its session, which then looks for itself.
 
 use crate::core::store::{Sleeper, Topic, WakeAt};
-use crate::node::memory::{BlockedPermit, Counted};
+use crate::node::memory::BlockedPermit;
 use crate::node::{Node, Replication, SessionId};
-use crate::sys::sync::lock;
+use crate::sys::sync::{Counted, lock};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

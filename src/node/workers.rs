@@ -5,10 +5,9 @@
 
 use crate::config::MAX_HTTP_THREADS;
 use crate::core::store::WatcherId;
-use crate::node::memory::Counted;
 use crate::sys::listeners::Transport;
 use crate::sys::poller::Poller;
-use crate::sys::sync::lock;
+use crate::sys::sync::{Counted, lock};
 use socket2::Socket;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};

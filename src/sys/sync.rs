@@ -1,5 +1,6 @@
-//! What threads coordinate with: locking that ignores poisoning, a queue and a semaphore.
+//! What threads coordinate with: locking that ignores poisoning, a queue, a semaphore and a count.
 
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::Thread;
 use std::time::Duration;
@@ -157,6 +158,29 @@ impl Drop for Permit {
         if counts.waiting_threads > 0 {
             self.shared.permits_released.notify_all();
         }
+    }
+}
+
+/// Keeps something counted, until it is dropped.
+pub struct Counted {
+    count: Arc<AtomicUsize>,
+}
+
+impl Counted {
+    pub fn add_to(count: &Arc<AtomicUsize>) -> Self {
+        count.fetch_add(1, Relaxed);
+        Self::already_in(count)
+    }
+
+    /// For what the caller has just added to the count.
+    pub fn already_in(count: &Arc<AtomicUsize>) -> Self {
+        Self { count: count.clone() }
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.count.fetch_sub(1, Relaxed);
     }
 }
 

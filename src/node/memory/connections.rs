@@ -10,7 +10,7 @@
 
 use super::queue::{InQueue, Ticket, WaitQueue};
 use crate::node::SessionId;
-use crate::sys::sync::lock;
+use crate::sys::sync::{Counted, lock};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -106,7 +106,7 @@ impl Connections {
         let acquire = || self.admitted.fetch_update(Relaxed, Relaxed, add_one).ok();
 
         place.ticket.acquire_in_turn(1, acquire)?;
-        place.admitted = Some(Counted { count: self.admitted.clone() });
+        place.admitted = Some(Counted::already_in(&self.admitted));
         Ok(())
     }
 
@@ -220,23 +220,5 @@ impl Drop for ConnectionPlace {
         self.admitted = None;
         self.ticket.leave_queue();
         self.ticket.note_release();
-    }
-}
-
-/// Keeps one connection or request counted, until it is dropped.
-pub struct Counted {
-    count: Arc<AtomicUsize>,
-}
-
-impl Counted {
-    pub fn add_to(count: &Arc<AtomicUsize>) -> Self {
-        count.fetch_add(1, Relaxed);
-        Self { count: count.clone() }
-    }
-}
-
-impl Drop for Counted {
-    fn drop(&mut self) {
-        self.count.fetch_sub(1, Relaxed);
     }
 }

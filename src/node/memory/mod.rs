@@ -15,7 +15,7 @@ pub use budget::{
     CLIENT_BUFFER_BYTES, INCOMING_BUFFER_BYTES, MemoryBudget, OUTGOING_BUFFER_BYTES,
     UNBOUNDED_BUFFER_BYTES,
 };
-pub use connections::{ConnectionPlace, Counted, SHORT_SILENCE};
+pub use connections::{ConnectionPlace, SHORT_SILENCE};
 pub use peers::{LargeRecordPermit, LargeRecordPermits};
 pub use queue::{InQueue, is_slow};
 pub use requests::{Need, RequestMemory, RequestReservation, UNKNOWN_BYTES};
@@ -24,7 +24,7 @@ pub use responses::{NoMemory, ResponseMemory, ResponseReservation, SMALL_RESPONS
 use crate::config::Config;
 use crate::node::Workers;
 use crate::sys::container::Container;
-use crate::sys::sync::{Permit, Semaphore};
+use crate::sys::sync::{Counted, Permit, Semaphore};
 use budget::{KIB, MIB};
 use connections::Connections;
 use peers::PeerMemory;
