@@ -115,7 +115,9 @@ fn uploads(count: usize, key: &str, group: Group) {
 fn unread_pipelines() {
     let _sidecar = Sidecar::full(Group::SMALL);
     let requests = get("/map/4kB").repeat(500);
-    let _clients = open_careless(600, &requests, Duration::ZERO);
+
+    // With more, each connection would be closed after its first response.
+    let _clients = open_careless(530, &requests, Duration::ZERO);
 
     let are_stuck = eventually(|| metric("http_truncated_total") > 0);
     check(are_stuck, "clients that send requests and read no response are given up");

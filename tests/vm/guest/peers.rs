@@ -1,7 +1,7 @@
 //! Other pods of the group. They are outside the container, and so have no limit on their buffers.
 
 use crate::checks::{check, eventually};
-use crate::http::{ask_at, get, put};
+use crate::http::{ask, ask_at, get, put};
 use crate::sidecar::{MIB, manifest, metric};
 use std::process::{Child, Command};
 use std::sync::Arc;
@@ -96,8 +96,10 @@ impl Peers {
             return;
         }
 
+        let [_, (key, length)] = VALUES;
+        let has_arrived = eventually(|| ask(&get(&format!("/map/{key}"))).body.len() == length);
         let received = metric(r#"peer_bytes_total{direction="received"}"#) / MIB;
-        check(received >= self.processes.len() / 2, format!("peers have sent {received} MiB"));
+        check(has_arrived, format!("the peers' values have arrived, in {received} MiB"));
 
         let confirmed =
             ask_at(FIRST_CLIENT_PORT, &put("1MiB?replicas=all&wait=60s", &"c".repeat(MIB)));
