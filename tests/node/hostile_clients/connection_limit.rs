@@ -92,7 +92,8 @@ fn at_the_limit_requests_wait_their_turn_and_probes_do_not() {
 
 #[test]
 fn at_the_limit_only_a_long_silence_makes_room() {
-    let node = Node::alone(&[("MAX_CONNECTIONS", "4")]);
+    // Several workers may admit the newcomer ahead of a query that has come just before it.
+    let node = Node::alone(&[("MAX_CONNECTIONS", "4"), ("HTTP_THREADS", "1")]);
     let began = Instant::now();
     let silent = only_client(&node);
     let mut queries = blocking_queries(&node, 3);
