@@ -100,7 +100,7 @@ impl Worker {
         self.accept_clients();
 
         if self.poller.take_wake_up() {
-            self.read_mail();
+            self.take_pending_work();
         }
         self.run_runnable(now);
         self.run_backlog();
@@ -140,22 +140,22 @@ impl Worker {
     }
 
     /// Takes over new connections, and makes the sessions runnable that have been woken.
-    fn read_mail(&mut self) {
-        let mail = self.server.node.workers().take_mail(self.index);
+    fn take_pending_work(&mut self) {
+        let pending = self.server.node.workers().take_pending(self.index);
         self.follow_memory_limit();
-        if mail.asks_for_room {
+        if pending.asks_for_room {
             self.close_abandoned();
         }
-        for accepted in mail.connections {
+        for accepted in pending.connections {
             self.insert(accepted);
         }
 
-        for token in mail.tokens.into_iter().map(|token| token as usize) {
+        for token in pending.tokens.into_iter().map(|token| token as usize) {
             if let Some(slot) = &mut self.slots[token] {
                 slot.schedule(token, &mut self.runnable);
             }
         }
-        if mail.wakes_all_watchers {
+        if pending.wakes_all_watchers {
             for (token, slot) in self.slots.iter_mut().enumerate() {
                 if let Some(slot) = slot.as_mut().filter(|slot| slot.pause == Some(Pause::Watch)) {
                     slot.schedule(token, &mut self.runnable);

@@ -1,7 +1,7 @@
 //! How any thread gives work to the workers, the threads that serve HTTP.
 //!
-//! Each worker has a mailbox. Frequent events name the sessions that they concern, so they wake no
-//! other worker, and cost the same however many sessions wait.
+//! Work is left for a worker under a lock, and its poller is woken. Frequent events name the
+//! sessions that they concern, so they wake no other worker, and cost the same however many wait.
 
 use crate::config::MAX_HTTP_THREADS;
 use crate::core::store::WatcherId;
@@ -44,12 +44,12 @@ impl From<WatcherId> for SessionId {
 
 #[derive(Default)]
 pub struct Workers {
-    mailboxes: OnceLock<Vec<Mailbox>>,
+    handles: OnceLock<Vec<WorkerHandle>>,
 }
 
-struct Mailbox {
+struct WorkerHandle {
     poller: Arc<Poller>,
-    mail: Mutex<Mail>,
+    pending: Mutex<PendingWork>,
     /// How many connections the worker has.
     open: Arc<AtomicUsize>,
 }
@@ -64,7 +64,7 @@ pub struct Accepted {
 
 /// What a worker has been asked to do.
 #[derive(Default)]
-pub struct Mail {
+pub struct PendingWork {
     pub connections: Vec<Accepted>,
     /// The sessions to run again.
     pub tokens: Vec<u32>,
@@ -76,71 +76,71 @@ pub struct Mail {
 
 impl Workers {
     pub fn register(&self, pollers: &[Arc<Poller>]) {
-        let mailbox = |poller: &Arc<Poller>| Mailbox {
+        let handle = |poller: &Arc<Poller>| WorkerHandle {
             poller: poller.clone(),
-            mail: Mutex::default(),
+            pending: Mutex::default(),
             open: Arc::default(),
         };
-        let _ = self.mailboxes.set(pollers.iter().map(mailbox).collect());
+        let _ = self.handles.set(pollers.iter().map(handle).collect());
     }
 
     /// Gives a new connection to a worker. The kernel would give all to the first one that is idle.
     pub fn assign(&self, acceptor: usize, socket: Socket, transport: Transport, open: Counted) {
-        let count = |mailbox: &&Mailbox| mailbox.open.load(Relaxed);
-        let own = &self.mailboxes()[acceptor];
-        let emptiest = self.mailboxes().iter().min_by_key(count).unwrap_or(own);
+        let count = |handle: &&WorkerHandle| handle.open.load(Relaxed);
+        let own = &self.handles()[acceptor];
+        let emptiest = self.handles().iter().min_by_key(count).unwrap_or(own);
         let chosen =
             if count(&own) >= count(&emptiest) + HAND_OVER_AT_LEAD { emptiest } else { own };
 
         let counts = [open, Counted::add_to(&chosen.open)];
-        lock(&chosen.mail).connections.push(Accepted { socket, transport, counts });
+        lock(&chosen.pending).connections.push(Accepted { socket, transport, counts });
         chosen.poller.wake();
     }
 
     pub fn wake(&self, sessions: impl IntoIterator<Item = impl Into<SessionId>>) {
-        let mailboxes = self.mailboxes();
+        let handles = self.handles();
 
         // The workers are woken afterwards, so that each gets all of its sessions at once.
-        let mut has_mail = [false; MAX_HTTP_THREADS];
+        let mut has_work = [false; MAX_HTTP_THREADS];
         for SessionId { worker, token } in sessions.into_iter().map(Into::into) {
-            if let Some(mailbox) = mailboxes.get(worker as usize) {
-                lock(&mailbox.mail).tokens.push(token);
-                has_mail[worker as usize] = true;
+            if let Some(handle) = handles.get(worker as usize) {
+                lock(&handle.pending).tokens.push(token);
+                has_work[worker as usize] = true;
             }
         }
 
-        for (mailbox, has_mail) in mailboxes.iter().zip(has_mail) {
-            if has_mail {
-                mailbox.poller.wake();
+        for (handle, has_work) in handles.iter().zip(has_work) {
+            if has_work {
+                handle.poller.wake();
             }
         }
     }
 
     pub fn wake_all_watchers(&self) {
-        self.tell_all(|mail| mail.wakes_all_watchers = true);
+        self.tell_all(|pending| pending.wakes_all_watchers = true);
     }
 
     pub fn ask_for_room(&self) {
-        self.tell_all(|mail| mail.asks_for_room = true);
+        self.tell_all(|pending| pending.asks_for_room = true);
     }
 
     /// Each worker then looks at the container's limit.
     pub fn wake_all(&self) {
-        self.tell_all(|_| {});
+        self.handles().iter().for_each(|handle| handle.poller.wake());
     }
 
-    pub fn take_mail(&self, worker: usize) -> Mail {
-        std::mem::take(&mut lock(&self.mailboxes()[worker].mail))
+    pub fn take_pending(&self, worker: usize) -> PendingWork {
+        std::mem::take(&mut lock(&self.handles()[worker].pending))
     }
 
-    fn tell_all(&self, write: fn(&mut Mail)) {
-        for mailbox in self.mailboxes() {
-            write(&mut lock(&mailbox.mail));
-            mailbox.poller.wake();
+    fn tell_all(&self, write: fn(&mut PendingWork)) {
+        for handle in self.handles() {
+            write(&mut lock(&handle.pending));
+            handle.poller.wake();
         }
     }
 
-    fn mailboxes(&self) -> &[Mailbox] {
-        self.mailboxes.get().map_or(&[], Vec::as_slice)
+    fn handles(&self) -> &[WorkerHandle] {
+        self.handles.get().map_or(&[], Vec::as_slice)
     }
 }
