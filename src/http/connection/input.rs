@@ -269,7 +269,10 @@ impl Input {
             Err(Errno::AGAIN) => return Err(InputError::Paused(Pause::Input)),
             _ => return Err(InputError::Ended),
         };
-        if count < into.len() && self.pending == Pending::Unknown {
+
+        // A long request may be held up by a small window, which this read has just opened again.
+        let is_drained = count < into.len() && self.reservation.is_empty();
+        if is_drained && self.pending == Pending::Unknown {
             self.pending = Pending::Nothing;
         }
 

@@ -23,7 +23,7 @@ use self::request_body::{BodyReader, MAX_BODY_TIME, MAX_DISCARDED_BYTES};
 use self::request_head::{Framing, HeadVisitor, HttpVersion, Persistence, TransferRules};
 use crate::api::Response;
 use crate::http::pause::{Interrupt, Pause};
-use crate::node::memory::{RequestMemory, ResponseMemory, ResponseReservation};
+use crate::node::memory::{CHECK_INTERVAL, RequestMemory, ResponseMemory, ResponseReservation};
 use crate::node::{Counter, Memory, Node, SessionId};
 use crate::sys::listeners::Transport;
 use socket2::Socket;
@@ -36,9 +36,6 @@ const MAX_HEAD_TIME: Duration = Duration::from_secs(100);
 
 /// How long a client has to close its side after the last response.
 const MAX_LINGER: Duration = Duration::from_secs(2);
-
-/// How often a connection that holds memory or waits for it checks whether it has to give up.
-const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The send buffer of a Unix socket while memory is short.
 const SHORT_UNIX_QUEUE_BYTES: usize = 2 * 1024;

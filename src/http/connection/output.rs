@@ -5,7 +5,7 @@
 //! for, and a large response counts as sent only when that packet has left too. So the response's
 //! reservation pays for all that the kernel holds.
 
-use crate::node::memory::{ResponseReservation, SMALL_RESPONSE_BYTES, is_slow};
+use crate::node::memory::{RateMeter, ResponseReservation, SMALL_RESPONSE_BYTES};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::Socket;
 use std::io::{ErrorKind, IoSlice};
@@ -32,7 +32,7 @@ pub struct Output {
 }
 
 struct Delay {
-    began: Instant,
+    rate: RateMeter,
     advanced_at: Instant,
 }
 
@@ -107,10 +107,11 @@ impl Output {
 
     fn block(&mut self) -> Unsent {
         let now = Instant::now();
-        let delay = self.delay.get_or_insert(Delay { began: now, advanced_at: now });
+        let delay =
+            self.delay.get_or_insert(Delay { rate: RateMeter::start(0, now), advanced_at: now });
 
         let has_stopped = now - delay.advanced_at >= WRITE_TIMEOUT;
-        let is_slow = is_slow(self.sent_bytes as u64, now - delay.began);
+        let is_slow = delay.rate.is_slow(self.sent_bytes as u64, now);
         if has_stopped || (is_slow && self.reservation.must_give_way()) {
             return Unsent::TooSlow;
         }

@@ -6,6 +6,7 @@
 
 mod budget;
 mod queue;
+mod rate;
 mod connections;
 mod requests;
 mod responses;
@@ -17,7 +18,8 @@ pub use budget::{
 };
 pub use connections::{ConnectionPlace, SHORT_SILENCE};
 pub use peers::{LargeRecordPermit, LargeRecordPermits};
-pub use queue::{InQueue, is_slow};
+pub use queue::InQueue;
+pub use rate::{CHECK_INTERVAL, RateMeter};
 pub use requests::{Need, RequestMemory, RequestReservation, UNKNOWN_BYTES};
 pub use responses::{NoMemory, ResponseMemory, ResponseReservation, SMALL_RESPONSE_BYTES};
 

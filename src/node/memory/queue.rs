@@ -14,18 +14,6 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-/// A client that reads or sends more slowly loses its memory while other requests wait for that.
-const MIN_BYTES_PER_SECOND: u64 = 256 * 1024;
-
-/// No transfer counts as slow before this time: a client in a burst has much else to do.
-const GRACE_PERIOD: Duration = Duration::from_secs(2);
-
-/// Whether a client that has moved `bytes` in this time may lose its memory to others.
-pub fn is_slow(bytes: u64, elapsed: Duration) -> bool {
-    let expected_bytes = MIN_BYTES_PER_SECOND * elapsed.as_millis() as u64 / 1000;
-    elapsed >= GRACE_PERIOD && bytes < expected_bytes
-}
-
 /// The caller is in the queue now, and is to ask again when it is woken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct InQueue;
@@ -95,7 +83,7 @@ impl WaitQueue {
         workers.wake(sessions);
     }
 
-    /// Whether a [slow](is_slow) client must give its memory to the queue. It need not if the
+    /// Whether a [slow](super::RateMeter) client must give its memory to the queue. It need not if the
     /// `free_bytes` suffice, as when another client has just given way.
     ///
     /// If it must, the smallest request goes first, and among equal ones the newest. The older ones
@@ -247,12 +235,5 @@ mod tests {
 
         assert!(queue.evicts(59));
         assert_eq!(with_turn(&queue), [2]);
-    }
-
-    #[test]
-    fn a_client_is_slow_only_after_the_grace_period_and_below_the_rate() {
-        assert!(is_slow(0, GRACE_PERIOD));
-        assert!(!is_slow(0, GRACE_PERIOD / 2));
-        assert!(!is_slow(1 << 20, GRACE_PERIOD));
     }
 }

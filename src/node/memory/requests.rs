@@ -8,7 +8,8 @@
 //!
 //! Another small part is left to short bodies of known length, so that long ones never delay them.
 
-use super::queue::{InQueue, Ticket, WaitQueue, is_slow};
+use super::queue::{InQueue, Ticket, WaitQueue};
+use super::rate::RateMeter;
 use crate::node::SessionId;
 use crate::sys::sync::lock;
 use std::sync::{Arc, Mutex};
@@ -74,8 +75,8 @@ pub struct RequestReservation {
     memory: Arc<RequestMemory>,
     held: Held,
     ticket: Ticket,
-    /// When the measurement of the client's rate began, and how much it had sent by then.
-    measured_from: Option<(Instant, u64)>,
+    /// Runs from the request's first pause with memory. A wait in the queue ends it.
+    rate: Option<RateMeter>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -122,7 +123,7 @@ impl RequestMemory {
             memory: self.clone(),
             held: Held::NOTHING,
             ticket: self.queue.ticket(session),
-            measured_from: None,
+            rate: None,
         }
     }
 
@@ -176,7 +177,7 @@ impl RequestReservation {
     pub fn take(&mut self, need: Need) -> Result<(), InQueue> {
         if self.held.part == Part::Growing {
             let extended = self.memory.extend(self.held, need, &mut self.ticket);
-            self.held = extended.inspect_err(|_| self.measured_from = None)?;
+            self.held = extended.inspect_err(|_| self.rate = None)?;
         }
         Ok(())
     }
@@ -184,7 +185,7 @@ impl RequestReservation {
     /// Gives up the memory, and the place in the queue.
     pub fn release(&mut self) {
         self.ticket.leave_queue();
-        self.measured_from = None;
+        self.rate = None;
 
         if !self.is_empty() {
             self.held = lock(&self.memory.reserved).replace(self.held, Held::NOTHING);
@@ -208,9 +209,9 @@ impl RequestReservation {
             return false;
         }
 
-        let (began, bytes_before) =
-            *self.measured_from.get_or_insert((Instant::now(), received_bytes));
-        is_slow(received_bytes - bytes_before, began.elapsed())
+        let now = Instant::now();
+        let rate = self.rate.get_or_insert_with(|| RateMeter::start(received_bytes, now));
+        rate.is_slow(received_bytes, now)
             && self.memory.queue.evicts(self.memory.free_for_long_bytes())
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::support::{
     Client, FORM, HANG_LIMIT, KIB, MIB, Node, allow_thousands_of_connections, assert_healthy,
-    assert_serves, eventually, find, same,
+    assert_serves, eventually, find, request_bytes, same,
 };
 use std::io::Write;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -234,6 +234,39 @@ fn a_new_upload_evicts_no_more_stalled_ones_than_it_needs_and_they_are_told_so()
     let refusals = Vec::from_iter(responses.iter().filter(|response| response.status >= 300));
     let [evicted] = refusals[..] else { panic!("not exactly one was refused: {refusals:?}") };
     assert!(evicted.status == 408 && evicted.text().contains("others were waiting"), "{evicted:?}");
+}
+
+#[test]
+fn a_halt_of_the_node_does_not_count_against_its_clients() {
+    let node = Node::alone(&[("HTTP_THREADS", "1")]);
+    let upload = request_bytes("PUT", "/map/value", &[], &[b'x'; MIB]);
+    let (start, rest) = upload.split_at(2 * KIB);
+
+    // A busy machine may delay the test itself for so long that a client is slow after all.
+    eventually("all uploads outlast a halt", || {
+        // There is memory for two, and the third waits.
+        let mut clients = [(); 3].map(|()| node.client());
+        for client in &mut clients {
+            client.send(start);
+        }
+        eventually("two hold memory", || same(node.count("bodyBytes") >= 2 * MIB as u64, true));
+
+        node.halt();
+        std::thread::sleep(Duration::from_secs(3));
+        node.signal("CONT");
+
+        // The worker answers this only after it has checked the uploads.
+        node.count("bodyBytes");
+        let are_stored = std::thread::scope(|scope| {
+            let finish = |mut client: Client| {
+                // An evicted one may be closed already.
+                let _ = client.stream.write_all(rest);
+                client.response().status < 300
+            };
+            clients.map(|client| scope.spawn(move || finish(client))).map(|it| it.join().unwrap())
+        });
+        same(are_stored, [true; 3])
+    });
 }
 
 #[test]

@@ -4,7 +4,7 @@
 mutation "a deletion by prefix fails halfway" src/api/map.rs \
     'values.max_by_key(|entry| entry.version)' 'values.min_by_key(|entry| entry.version)' --lib api::map::
 mutation "growing requests take all memory and wait for each other" src/node/memory/requests.rs \
-    'need.now <= free_to_grow' 'need.now <= free.max(free_to_grow)' --lib memory::requests::
+    'need.now <= free_to_grow' 'need.now <= free_for_long.max(free_to_grow)' --lib memory::requests::
 everywhere "a feed resumes one change too late" src/api/feed.rs \
     '(FeedStage::Synced, position.count)' \
     '(FeedStage::Synced, (position.count + 1).min(store.changes.count()))'
@@ -41,3 +41,5 @@ mutation "an earlier expiry does not wake the thread that purges" src/node/share
     '.filter(|_| is_expiry_unplanned)' '.filter(|_| is_expiry_unplanned && false)' --test node_tests feeds::a_feed_of_changed
 mutation "sockets are counted without their buffers" src/node/memory/budget.rs \
     'CONNECTION_BYTES + CLIENT_BUFFER_BYTES as u64;' '2 * CONNECTION_BYTES;' --lib memory::budget::
+mutation "a stall of the worker counts against its clients" src/node/memory/rate.rs \
+    '.min(CHECK_INTERVAL)' '' --test node_tests slow_clients::a_halt

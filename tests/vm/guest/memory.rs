@@ -5,7 +5,8 @@ use crate::checks::{check, eventually, tally};
 use crate::http::{CLIENT_PORT, Careless, Client, Fate, Transport, ask, feed, get, put};
 use crate::peers::Group;
 use crate::sidecar::{
-    MIB, Sidecar, command, manifest_limit_bytes, metric, problems, set_limit, socket_bytes,
+    MIB, Sidecar, command, limit_processor, manifest_limit_bytes, metric, problems, set_limit,
+    socket_bytes, time_throttled,
 };
 use crate::witnesses;
 use std::sync::Barrier;
@@ -18,6 +19,7 @@ pub const CASES: &[(&str, fn())] = &[
     ("leaked-connections", leaked_connections),
     ("many-uploads", || uploads(530, "100kB", Group::LARGE)),
     ("large-uploads", || uploads(50, "1MiB", Group::SMALL)),
+    ("throttled-uploads", throttled_uploads),
     ("unread-pipelines", unread_pipelines),
     ("many-connections", many_connections),
     ("limit-lowered", limit_lowered),
@@ -74,9 +76,26 @@ fn leaked_connections() {
     check(metric("connection_limit_reached_total") == 1, "it is counted once");
 }
 
-/// The bodies that the sidecar has no room for yet wait in its receive buffers.
 fn uploads(count: usize, key: &str, group: Group) {
     let _sidecar = Sidecar::full(group);
+    check_uploads(count, key, group);
+}
+
+/// Through a small buffer, a client can send only as fast as the sidecar reads.
+fn throttled_uploads() {
+    let _sidecar = Sidecar::full(Group::ALONE);
+    limit_processor(Duration::from_millis(1));
+    check_uploads(30, "100kB", Group::ALONE);
+
+    let throttled = time_throttled();
+    check(
+        throttled > Duration::from_secs(4),
+        format!("the sidecar has stalled for {throttled:.1?}"),
+    );
+}
+
+/// The bodies that the sidecar has no room for yet wait in its receive buffers.
+fn check_uploads(count: usize, key: &str, group: Group) {
     let request = put(key, &ask(&get(&format!("/map/{key}"))).body);
 
     let mut pool = open_clients(count, &get("/map/20B"));

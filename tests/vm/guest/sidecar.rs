@@ -7,6 +7,7 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use std::{fs, thread};
 
 pub const MIB: usize = 1 << 20;
@@ -172,6 +173,16 @@ pub fn manifest_limit_bytes() -> usize {
 pub fn set_limit(bytes: usize) {
     fs::create_dir_all(GROUP).unwrap();
     fs::write(format!("{GROUP}/memory.max"), bytes.to_string()).unwrap();
+}
+
+/// Lets the container run in one burst a second, as among many busy neighbours.
+pub fn limit_processor(burst: Duration) {
+    fs::write(format!("{GROUP}/cpu.max"), format!("{} 1000000", burst.as_micros())).unwrap();
+}
+
+pub fn time_throttled() -> Duration {
+    let statistics = fs::read_to_string(format!("{GROUP}/cpu.stat")).unwrap();
+    Duration::from_micros(number_after("throttled_usec", &statistics) as u64)
 }
 
 /// Runs `gossip-sidecar` in the container, as `kubectl exec` would, by way of `enter_container`.
