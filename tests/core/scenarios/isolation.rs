@@ -163,6 +163,24 @@ fn what_only_a_dead_partner_has_confirmed_is_kept() {
 }
 
 #[test]
+fn a_node_that_has_been_alone_keeps_its_tombstones_for_a_peer_that_it_cannot_reach() {
+    let settings = Settings { nodes: 1, tombstone_ttl_ms: 20_000, ..Settings::default() };
+    let mut simulator = Simulator::new(settings);
+    simulator.run_for(SECOND_US);
+
+    let peer = simulator.join();
+    simulator.partition(&[peer]);
+    simulator.put(0, "key", b"value");
+    simulator.delete(0, "key");
+    simulator.run_for(60 * SECOND_US);
+    assert_eq!(simulator.nodes[0].store.tombstones(), 1);
+
+    simulator.heal();
+    simulator.run_for(60 * SECOND_US);
+    assert_eq!(simulator.nodes[0].store.tombstones(), 0);
+}
+
+#[test]
 fn records_that_waited_for_a_halted_node_bring_no_deleted_key_back() {
     for seed in seeds(5) {
         let mut simulator = ten_nodes(seed);

@@ -185,6 +185,8 @@ news "a late forwarder stays" gossip/member.rs ' && !self.is_late' ''
 news "the rounds of a large group leave the ring" gossip/rounds.rs 'self.has_news && self.is_in_order' 'self.has_news && self.is_in_order && false'
 mutation "a node rests before it has seen every peer" src/core/gossip/member.rs \
     'self.agreed_revision == revision' 'self.agreed_revision <= revision' --test core_tests scenarios::rest
+mutation "a node that has been alone purges for ever" src/core/gossip/members.rs \
+    'store.expiry.note_others_listed();' '' --test core_tests isolation::a_node_that_has_been_alone
 absence "a node that was cut off asks nobody first" gossip/recovery.rs 'withholds_up_to: Some(newest)' 'withholds_up_to: Some(newest).filter(|_| false)'
 mutation "return: news during a drain is saved unconfirmed" src/core/gossip/drain.rs \
     'store.close_to_peers();' '' --test core_tests scenarios::absences
