@@ -1,6 +1,6 @@
 //! Pods are away for longer than tombstones are kept, and the group lives on meanwhile.
 //!
-//! No live key may be dropped, and no deleted key may return, except in the two cases that
+//! No live key may be dropped, and no deleted key may return, except in three cases that
 //! CONSISTENCY.md lists. These cases, the *excuses*, are drawn too, and counted.
 //!
 //! In each *episode* one or two pods leave, the *present* pods delete keys, and the *absent* pods
@@ -36,6 +36,8 @@ enum Excuse {
     Unconfirmed,
     /// The absent pods stayed in touch with each other, so that none of them was isolated.
     TwoParts,
+    /// An offline pod deleted the key, and purged the tombstone while DNS omitted its only peer.
+    Alone,
 }
 
 struct Group<'a> {
@@ -286,7 +288,6 @@ impl Group<'_> {
 
         self.present.extend(self.absent.drain(..).map(|(node, _)| node));
         self.are_absent_in_touch = false;
-        self.deleted.append(&mut self.deleted_offline);
     }
 
     /// Asserts that all pods have every live key and no deleted one, and counts the exceptions.
@@ -328,8 +329,16 @@ impl Group<'_> {
             self.maybe_stay_in_touch();
         }
 
+        let purged_alone_before = self.simulator.counters.purged_alone;
         self.live_through_absence(absence);
         self.come_back(left_us);
+
+        // An offline pod stays listed, so no other pod can have taken itself for alone.
+        if self.simulator.counters.purged_alone > purged_alone_before {
+            let keys = self.deleted_offline.iter().cloned();
+            self.excused.extend(keys.map(|key| (key, Excuse::Alone)));
+        }
+        self.deleted.append(&mut self.deleted_offline);
         self.check();
     }
 
@@ -402,6 +411,7 @@ impl Excuse {
         match self {
             Self::Unconfirmed => "keys back, excused as unconfirmed",
             Self::TwoParts => "keys back, excused by two parts",
+            Self::Alone => "keys back, excused as purged alone",
         }
     }
 }
@@ -452,6 +462,13 @@ fn small_group(seed: u64, tally: &mut Tally) {
 fn deleted_keys_stay_deleted_through_a_few_random_absences() {
     let tally = swarm("absences", 0..40, small_group);
     assert!(tally["dropped on return"] > 0 && tally["deletions offline"] > 0, "{tally:?}");
+}
+
+/// A pod that is cut off looks the name up just while its only peer restarts.
+#[test]
+fn a_deletion_is_lost_if_its_only_holder_takes_itself_for_alone() {
+    let tally = swarm("absences", 1_029_175_126..1_029_175_127, small_group);
+    assert_eq!(tally[Excuse::Alone.name()], 1, "{tally:?}");
 }
 
 #[test]

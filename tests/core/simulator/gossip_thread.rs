@@ -136,6 +136,9 @@ impl Simulator {
         process.members.release_tombstones(&mut process.store);
 
         let purged = process.store.purge_expired(wall_ms);
+        if process.members.seems_alone() {
+            self.counters.purged_alone += purged as u64;
+        }
         if purged > 0 {
             self.check_purged(node, purged);
         }
