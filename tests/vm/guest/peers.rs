@@ -3,11 +3,16 @@
 use crate::checks::{check, eventually};
 use crate::http::{ask, ask_at, get, put};
 use crate::sidecar::{MIB, manifest, metric};
+use std::fs;
 use std::process::{Child, Command};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::{self, sleep};
 use std::time::Duration;
+
+/// Real peers have processors of their own. Without a control group, each of their many threads
+/// would get as much of the only processor as the whole container.
+const CONTROL_GROUP: &str = "/sys/fs/cgroup/peers";
 
 /// That of `k8s-deploy.yaml`.
 const PEER_PORT: u16 = 46747;
@@ -58,11 +63,13 @@ impl Peers {
                 .spawn()
                 .unwrap()
         };
-        Self {
-            group,
-            processes: (0..group.peers).map(start).collect(),
-            should_stop: Arc::default(),
+        let processes: Vec<Child> = (0..group.peers).map(start).collect();
+
+        fs::create_dir_all(CONTROL_GROUP).unwrap();
+        for process in &processes {
+            fs::write(format!("{CONTROL_GROUP}/cgroup.procs"), process.id().to_string()).unwrap();
         }
+        Self { group, processes, should_stop: Arc::default() }
     }
 
     /// Lets all peers write large values, now and after each pause.
