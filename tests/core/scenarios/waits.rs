@@ -112,6 +112,26 @@ fn a_write_is_confirmed_by_peers_that_have_only_just_been_met() {
     }
 }
 
+/// The newcomer might replace a holder, so those that have confirmed must be asked again.
+#[test]
+fn a_write_that_lacks_one_holder_is_confirmed_once_a_newcomer_is_met() {
+    for seed in seeds(50) {
+        let (mut simulator, mut rng) = healthy(seed);
+        simulator.put(0, "key", b"value");
+        simulator.await_replicas(0, "key", ReplicaCount::AtLeast(simulator.nodes.len()));
+        simulator.run_for(rng.u64(..SECOND_US));
+
+        let newcomer = simulator.join();
+        let id = simulator.nodes[newcomer].store.node();
+        let is_unmet = |cluster: &Simulator| {
+            cluster.nodes[0].store.proof.seen_revisions.revision_of(id).is_none()
+        };
+        simulator.run_while(simulator.now_us() + 10 * SECOND_US, is_unmet);
+
+        assert_within(&mut simulator, 20, |cluster| cluster.counters.replicas_confirmed == 1);
+    }
+}
+
 /// A blocking query or a feed is woken by the thread that stores the change.
 #[test]
 fn writes_reach_the_clients_that_wait_on_other_nodes() {
