@@ -83,8 +83,8 @@ impl WaitQueue {
         workers.wake(sessions);
     }
 
-    /// Whether a [slow](super::RateMeter) client must give its memory to the queue. It need not if the
-    /// `free_bytes` suffice, as when another client has just given way.
+    /// Whether a [slow](super::RateMeter) client must give its memory to the queue. It need not if
+    /// the `free_bytes` suffice, as when another client has just given way.
     ///
     /// If it must, the smallest request goes first, and among equal ones the newest. The older ones
     /// are likely to have come with the slow client, and to be just as slow.
