@@ -148,7 +148,8 @@ mutation "a table never shrinks" src/core/store/shards.rs \
     'MAX_SLOTS_PER_ENTRY: usize = 4;' 'MAX_SLOTS_PER_ENTRY: usize = 4096;' --lib shards::
 everywhere "a change is dropped at the edge of what is kept" src/core/store/changes.rs \
     '(complete_after..=self.count)' '(complete_after.saturating_sub(1)..=self.count)'
-feed "a subscription rescues nothing" src/core/store/subscriptions.rs 'subscription.rescued.push(change.clone());' ''
+feed "a subscription rescues nothing" src/core/store/subscriptions.rs \
+    'if matches!(subscription.topic, Topic::Prefix(_)) {' 'if matches!(subscription.topic, Topic::Prefix(_)) && false {'
 feed "a nested prefix is not woken" src/core/store/subscriptions.rs 'list = earlier;' 'list = &mut earlier[..0];'
 everywhere "a value expires without a change" src/core/store/changes.rs \
     '=> ChangeKind::Expired,' '=> return,'
