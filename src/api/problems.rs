@@ -82,8 +82,8 @@ problem_kinds! {
     }
     SnapshotSetAside {
         name: "snapshot_set_aside",
-        remedy: "if this pod lacks keys, undo any change of CLUSTER, MAX_STORE_BYTES or the user, \
-                 and restart it; after damage, import a backup",
+        remedy: "undo any unwanted change of CLUSTER, MAX_STORE_BYTES or the user, and restart a \
+                 pod, or else delete the file; after damage, import a backup",
     }
     Full {
         name: "full",

@@ -40,11 +40,11 @@ pub enum Rejection {
     UnknownFormat,
     OtherCluster,
     TooLarge,
-    /// The files do not fit into the store together, and these are the older ones.
+    /// The file does not fit into the store beside the newer files, or beside the running map.
     CrowdedOut,
     Unreadable(io::Error),
-    /// Another pod has written the file, and this pod has not received all of its changes.
-    Unmerged,
+    /// The file has values that the store lacks, and that only a start may merge.
+    TooOld,
     /// The snapshot is usable, and so are some batches of its journal.
     DamagedJournal,
     /// The journal may hold changes that the snapshot lacks, but was not written for it.
@@ -57,14 +57,13 @@ impl Rejection {
     /// Whether the file itself may be good, so that it is worth another try once the pod's settings
     /// or surroundings have changed.
     pub fn is_worth_retrying(&self) -> bool {
-        matches!(
-            self,
-            Self::OtherCluster
-                | Self::TooLarge
-                | Self::CrowdedOut
-                | Self::Unreadable(_)
-                | Self::Unmerged
-        )
+        self.is_due_to_setting()
+            || matches!(self, Self::CrowdedOut | Self::Unreadable(_) | Self::TooOld)
+    }
+
+    /// Whether the file cannot be used until the pod is started with other settings.
+    pub fn is_due_to_setting(&self) -> bool {
+        matches!(self, Self::OtherCluster | Self::TooLarge)
     }
 }
 
@@ -75,8 +74,8 @@ impl fmt::Display for Rejection {
             Self::UnknownFormat => "it is not a snapshot in a format that this version knows",
             Self::OtherCluster => "it belongs to another CLUSTER",
             Self::TooLarge => "it does not fit into MAX_STORE_BYTES",
-            Self::CrowdedOut => "it does not fit into MAX_STORE_BYTES beside the newer files",
-            Self::Unmerged => "it has changes that have not reached this pod",
+            Self::CrowdedOut => "it does not fit into MAX_STORE_BYTES beside the newer keys",
+            Self::TooOld => "it has writes that this pod lacks, and only a start can merge them, since they are not dated within the last half of TOMBSTONE_TTL",
             Self::DamagedJournal => "the journal is damaged, so some changes are missing",
             Self::NewerJournal => "the journal belongs to a newer snapshot or to another map, or its beginning is damaged",
             Self::LoneJournal => "it is missing, although its journal is there",

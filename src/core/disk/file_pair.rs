@@ -8,7 +8,7 @@ use super::journal::{JournalEnd, JournalReader, JournalState};
 use super::snapshot::{self, ChecksumReader, SNAPSHOT_BUFFER_BYTES};
 use super::volume::{
     CURRENT, FileId, Volume, WrittenFile, free_aside_name, if_found, journal_of, next_journal_of,
-    put_new_journal_in_place,
+    overtaken, put_new_journal_in_place,
 };
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -20,7 +20,7 @@ pub(super) struct FilePair {
     /// The file that has the name of the snapshot's journal.
     journal: Option<FileId>,
     journal_end: JournalEnd,
-    /// Set if that file must be kept, since it has more than could be used.
+    /// Set if the journal must be kept, since a part of it could not be used.
     flaw: Option<Flaw>,
     /// Set if the snapshot's journal was found under another name.
     stray: Option<Stray>,
@@ -31,9 +31,9 @@ pub(super) struct FilePair {
 /// What is wrong with the journal beside a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Flaw {
-    /// It is the snapshot's own, and its valid batches were used.
+    /// The journal is the snapshot's own, and its valid batches were used.
     Damaged,
-    /// It was written for another snapshot, and is not known to be older than this one.
+    /// The journal was written for another snapshot, and is not known to be older than this one.
     Foreign,
 }
 
@@ -41,8 +41,9 @@ pub(super) enum Flaw {
 /// when they are set aside. A crash in between leaves them with names that do not match.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stray {
-    /// The journal only has yet to get its name.
+    /// The journal still has the name under which it was begun.
     Next,
+    /// The journal has been set aside, and the snapshot has not.
     Elsewhere,
 }
 
@@ -70,6 +71,11 @@ impl FilePair {
         self.snapshot
     }
 
+    /// What the snapshot and the valid part of the journal take on the volume.
+    pub fn bytes(&self) -> u64 {
+        self.snapshot.bytes + self.journal_end.bytes
+    }
+
     pub fn journal_end(&self) -> JournalEnd {
         self.journal_end
     }
@@ -95,6 +101,10 @@ impl FilePair {
 
     /// Visits the same parts once more. Returns false if the files no longer have them.
     pub fn read_again(&self, volume: &mut dyn Volume, cluster: &str, visit: Visitor<'_>) -> bool {
+        if volume.identify(self.name) != Some(self.snapshot) {
+            return false;
+        }
+
         let journal_bytes = self.journal.map_or(0, |journal| journal.bytes);
         let read = Self::read_up_to(journal_bytes, volume, self.name, cluster, visit);
         matches!(read, Ok(Some((again, _))) if again.journal_end == self.journal_end)
@@ -211,9 +221,9 @@ impl FilePair {
         is(self.name, Some(self.snapshot)) && is(&journal_of(self.name), self.journal)
     }
 
-    /// Whether a process that has restored the map from these files alone may append to them.
+    /// Whether the journal is sound and in its place, so that it can be appended to.
     pub fn can_be_continued(&self) -> bool {
-        self.name == CURRENT && self.flaw.is_none() && self.stray != Some(Stray::Elsewhere)
+        self.flaw.is_none() && self.stray != Some(Stray::Elsewhere)
     }
 
     /// Renames a journal that still has its first name, which the next rewrite would overwrite.
@@ -228,27 +238,39 @@ impl FilePair {
         Ok(())
     }
 
-    /// Opens the journal, which has this name, at its valid end. Without working locks, another pod
-    /// may have appended since this one looked, so nothing is cut off that was not there then.
+    /// Opens the journal, which has this name so far, at its valid end. Fails if another pod has
+    /// changed the files. The check comes after the opening, since a name may lead to another file
+    /// from one moment to the next.
     pub fn open_for_appending(
         &self,
         name: &str,
         volume: &mut dyn Volume,
     ) -> io::Result<Box<dyn WrittenFile>> {
-        if self.journal_end.is_empty() {
-            if self.journal.is_some() {
-                if_found(volume.remove(name))?;
-            }
+        let opened = if self.journal.is_some() { volume.append(name) } else { volume.create(name) };
+        let mut file = if_found(opened)?.ok_or_else(overtaken)?;
+
+        // The times are not compared: a network file system may change them after a write.
+        let found = file.id()?;
+        let is_other_journal =
+            self.journal.is_some_and(|own| (own.inode, own.bytes) != (found.inode, found.bytes));
+        let is_in_place = name == journal_of(self.name);
+        if is_other_journal || (is_in_place && volume.look_up(self.name)? != Some(self.snapshot)) {
+            return Err(overtaken());
+        }
+
+        // Another pod may have just created this file, and must not write into the same one.
+        if self.journal.is_some() && self.journal_end.is_empty() {
+            if_found(volume.remove(name))?;
             return volume.create(name);
         }
 
-        if self.journal.is_some_and(|journal| journal.bytes > self.journal_end.bytes) {
-            volume.truncate(name, self.journal_end.bytes)?;
+        if found.bytes > self.journal_end.bytes {
+            file.truncate(self.journal_end.bytes)?;
 
             // A power cut could otherwise leave the old tail behind a new batch, as if damaged.
-            volume.sync(name)?;
+            file.sync()?;
         }
-        volume.append(name)
+        Ok(file)
     }
 
     /// Notes that `writer` has appended up to `end`, and that the file was then `synced`.
@@ -260,10 +282,15 @@ impl FilePair {
         self.writer = Some(writer);
     }
 
-    /// Tries to cut off what a failed append has left in the journal, which has this name.
-    pub fn undo_append(&mut self, name: &str, volume: &mut dyn Volume) {
-        let _ = volume.truncate(name, self.journal_end.bytes);
-        self.journal = volume.identify(name);
+    /// Tries to cut off what a failed append has left in the journal.
+    pub fn undo_append(&mut self, journal: &mut dyn WrittenFile) {
+        let _ = journal.truncate(self.journal_end.bytes);
+        self.journal = journal.id().ok();
+    }
+
+    /// Notes that both files have been renamed.
+    pub fn rename(&mut self, name: &'static str) {
+        self.name = name;
     }
 
     /// These files after their journal has been moved away.
@@ -340,7 +367,7 @@ fn may_hold_saves(journal: Result<Option<(impl BufRead, FileId)>, Rejection>) ->
     !matches!(flaw, Ok(None))
 }
 
-/// Opens a journal as it is now. Were it read on while it grows, a torn end could look like damage.
+/// Opens a journal up to its present length. A batch that is being appended could look like damage.
 fn open_journal(
     volume: &mut dyn Volume,
     name: &str,

@@ -12,10 +12,11 @@
 use super::contents::{Ending, Part, Rejection, Visitor, read_line, read_messages};
 use super::progress::{Progress, parse_number};
 use super::snapshot::CHECKSUM_DIGITS;
+use super::volume::WrittenFile;
 use crate::core::store::{NodeRevision, parse_hex};
 use crate::core::wire::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use siphasher::sip::SipHasher13;
-use std::io::{self, BufRead, Read, Write};
+use std::io::{self, BufRead, Read};
 
 /// The first line is this, and the checksum of the snapshot.
 const SIGNATURE: &str = "gossip-sidecar journal 1 ";
@@ -55,7 +56,7 @@ impl JournalEnd {
         self.bytes == 0
     }
 
-    pub fn append(&mut self, file: &mut dyn Write, batch: &[u8]) -> io::Result<()> {
+    pub fn append(&mut self, file: &mut dyn WrittenFile, batch: &[u8]) -> io::Result<()> {
         let mut header = String::new();
         if self.is_empty() {
             header += &format!("{SIGNATURE}{:016x}\n", self.checksum);

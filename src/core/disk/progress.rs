@@ -30,8 +30,8 @@ pub(super) struct Progress {
     pub was_out_of_touch: bool,
     /// The writer's predecessors, newest first, each with its last revision.
     pub former_ids: Vec<NodeRevision>,
-    /// Empty except in a snapshot and in the first save of its journal. That save replaces the
-    /// snapshot's checkpoints, since it may add old entries that arrived during the snapshot.
+    /// Empty except in a snapshot, and in each process's first save to a journal. They replace the
+    /// earlier checkpoints, which are another process's or miss what arrived during the snapshot.
     pub checkpoints: Vec<Checkpoint>,
     /// Only a journal has them, since release 0.2.0 would reject a snapshot with receipts.
     pub receipts: Vec<Receipt>,

@@ -7,7 +7,7 @@ use super::contents::{Part, Rejection, only_records};
 use super::file_pair::{FilePair, read_lone_journal};
 use super::history::{Had, History};
 use super::progress::Progress;
-use super::volume::{ASIDE, CURRENT, FileId, UNTOLD_DAMAGE, Volume, journal_of};
+use super::volume::{ASIDE, CURRENT, DAMAGE_MARKER, FileId, Volume, journal_of};
 use crate::core::gossip::Recovery;
 use crate::core::store::{Entry, EntryState, Merged, NodeRevision, Store, Version};
 
@@ -21,8 +21,8 @@ pub struct FoundFiles {
     /// The snapshots that were read, in that order.
     pub(super) read: Vec<FilePair>,
     pub(super) rejected: Vec<Rejected>,
-    /// Whether an earlier process has moved damaged files away, and may not have lived to tell.
-    pub has_untold_damage: bool,
+    /// Whether an earlier process has renamed damaged files, and may have crashed before it reported that.
+    pub has_damage_marker: bool,
 }
 
 /// A snapshot that could not be used.
@@ -60,8 +60,8 @@ pub fn restore(
     empty_store: &dyn Fn() -> Store,
     wall_ms: u64,
 ) -> (Option<Recovery>, FoundFiles) {
-    // The current files come last. Should their writer take over other files meanwhile, and remove
-    // those, then the current ones have their entries.
+    // The current files come last. If their writer removes other files meanwhile, it has saved the
+    // entries of those first.
     let mut names = ASIDE.to_vec();
     names.retain(|name| volume.may_exist(name));
     if volume.may_exist(CURRENT) || volume.may_exist(&journal_of(CURRENT)) {
@@ -94,17 +94,18 @@ pub fn restore(
         with_store(&mut |store| recovery = Some(loader.finish(store)));
     }
 
-    // After a crash while the current files were set aside, such a journal is the current snapshot's.
+    // After a crash in the middle of setting files aside, a lone journal is the current snapshot's.
     let is_current_rejected = rejected.iter().any(|files| files.name == CURRENT);
     for name in ASIDE {
-        if !is_current_rejected && has_lost_its_snapshot(volume, name, with_store, wall_ms) {
+        let is_lone = !is_current_rejected && !volume.may_exist(name);
+        if is_lone && lacks_lone_journal(volume, name, with_store, wall_ms) {
             rejected.push(Rejected { name, snapshot: None, why: Rejection::LoneJournal });
         }
     }
 
     let read = files.into_iter().map(|(pair, _)| pair).collect();
-    let has_untold_damage = volume.identify(UNTOLD_DAMAGE).is_some();
-    (recovery, FoundFiles { read, rejected, has_untold_damage })
+    let has_damage_marker = volume.identify(DAMAGE_MARKER).is_some();
+    (recovery, FoundFiles { read, rejected, has_damage_marker })
 }
 
 type ReadFiles = Vec<(FilePair, History)>;
@@ -155,18 +156,14 @@ fn find_oldest(
     (0..names.len()).min_by_key(written_ms).unwrap_or_default()
 }
 
-/// Whether there is only a journal under this name, with records that the store has never had. One
-/// without such records is what a crash leaves in the middle of removing both files.
-fn has_lost_its_snapshot(
+/// Whether the journal for this name, which has no snapshot, may have records that the store has
+/// never had. A crash in the middle of removing both files leaves a journal without such records.
+pub(super) fn lacks_lone_journal(
     volume: &mut dyn Volume,
     name: &str,
     with_store: WithStore<'_>,
     wall_ms: u64,
 ) -> bool {
-    if volume.may_exist(name) {
-        return false;
-    }
-
     let mut newest_lacking = None;
     let compare = |record: &Entry| {
         with_store(&mut |store| {
@@ -175,15 +172,17 @@ fn has_lost_its_snapshot(
             }
         });
     };
-    let history = read_lone_journal(volume, name, &mut only_records(compare)).unwrap_or_default();
+    let Ok(history) = read_lone_journal(volume, name, &mut only_records(compare)) else {
+        return true;
+    };
 
     let mut had = Had::Nothing;
     with_store(&mut |store| had = history.had_by(&store.seen_including_self()));
     newest_lacking.is_some_and(|version| !had.covers(version))
 }
 
-/// Drops what one file has brought back although the writer of another, the *witness*, had deleted
-/// it. If all pods start from these files, no peer is left who could tell.
+/// Drops the keys that one pair of files has brought back, although the writer of another pair, the
+/// *witness*, had deleted them. If all pods start from these files, no peer is left to prove that.
 fn drop_deleted_keys(
     volume: &mut dyn Volume,
     files: &ReadFiles,
@@ -206,8 +205,8 @@ fn drop_deleted_keys(
                 &mut only_records(|record| {
                     // A value with a TTL may also be missing because the witness's clock was wrong.
                     if record.state() == EntryState::Lasting && had.covers(record.version) {
-                        let doom_this = |stored| (stored == record.version).then_some(true);
-                        with_store(&mut |store| store.doom(record, doom_this));
+                        let this_version = |stored| (stored == record.version).then_some(true);
+                        with_store(&mut |store| store.mark_deleted(record, this_version));
                     }
                 }),
             );
@@ -219,13 +218,17 @@ fn drop_deleted_keys(
             volume,
             cluster,
             &mut only_records(|record| {
-                let doom_older =
+                let older_version =
                     |stored| (stored <= record.version).then_some(stored < record.version);
-                with_store(&mut |store| store.doom(record, doom_older));
+                with_store(&mut |store| store.mark_deleted(record, older_version));
             }),
         );
 
-        with_store(&mut if are_files_the_same { Store::drop_doomed } else { Store::spare_doomed });
+        with_store(&mut if are_files_the_same {
+            Store::purge_marked
+        } else {
+            Store::unmark_deleted
+        });
     }
 }
 

@@ -5,6 +5,8 @@ use std::io::{self, ErrorKind, Read, Write};
 /// The folder of `SNAPSHOT_FILE`. The name of a file is the suffix that it adds to that setting:
 /// `""` for the snapshot, `".journal"` for the journal.
 ///
+/// Each call sees what other machines have done before it, and not a cached state.
+///
 /// A power cut may undo any write to a file since that file was last synced. It may also undo any
 /// creation, renaming or removal since the folder was last synced.
 pub trait Volume {
@@ -17,15 +19,15 @@ pub trait Volume {
     /// Opens a file so that each write goes to its end, wherever that is by then.
     fn append(&mut self, name: &str) -> io::Result<Box<dyn WrittenFile>>;
 
-    /// Cuts a file to its first `length` bytes.
-    fn truncate(&mut self, name: &str, length: u64) -> io::Result<()>;
-
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()>;
 
     /// Like [`Self::rename`], but fails with [`ErrorKind::AlreadyExists`] if `to` is taken.
     fn rename_to_new(&mut self, from: &str, to: &str) -> io::Result<()>;
 
     fn remove(&mut self, name: &str) -> io::Result<()>;
+
+    /// Tries to remove the unfinished snapshots that nobody has written to for this long.
+    fn remove_unfinished(&mut self, untouched_for_ms: u64);
 
     /// Returns once everything is on the disk that any process has written to the file.
     fn sync(&mut self, name: &str) -> io::Result<()>;
@@ -50,6 +52,11 @@ pub trait Volume {
 
 /// A file that is open for writing.
 pub trait WrittenFile: Write {
+    fn id(&self) -> io::Result<FileId>;
+
+    /// Cuts the file to its first `length` bytes.
+    fn truncate(&mut self, length: u64) -> io::Result<()>;
+
     /// Returns once everything is on the disk.
     fn sync(&mut self) -> io::Result<FileId>;
 }
@@ -69,13 +76,13 @@ pub const CURRENT: &str = "";
 /// that are set aside.
 pub(super) const ASIDE: [&str; 4] = [".aside-1", ".aside-2", ".aside-3", ".aside-4"];
 
-/// The names that a pod may save to, in the order in which it tries them. They are taken from the
-/// other end, so that it does not race for a name with a pod that sets files aside.
+/// The names that a pod may save to, in the order in which it tries them. That order is the reverse
+/// of [`ASIDE`], so that a saving pod does not race for a name with a pod that sets files aside.
 pub(super) const PLACES: [&str; 5] = [CURRENT, ASIDE[3], ASIDE[2], ASIDE[1], ASIDE[0]];
 
-/// An empty file that is there from before a file is rejected until a process has had the time to
-/// report that. After a crash in between, nothing else would show that changes are missing.
-pub(super) const UNTOLD_DAMAGE: &str = ".damage";
+/// An empty file that is created before damaged files are renamed, and removed once the damage has
+/// been reported. After a crash in between, nothing else would show that changes are missing.
+pub(super) const DAMAGE_MARKER: &str = ".damage";
 
 /// The first name that a snapshot can be set aside to without overwriting another.
 pub(super) fn free_aside_name(volume: &mut dyn Volume) -> Option<&'static str> {
@@ -110,11 +117,15 @@ pub(super) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// The error for finding that another pod has been quicker to write a file.
+/// The error for a file that another pod has written first.
 pub(super) fn overtaken() -> io::Error {
     ErrorKind::AlreadyExists.into()
 }
 
 pub(super) fn is_overtaken(error: &io::Error) -> bool {
     error.kind() == ErrorKind::AlreadyExists
+}
+
+pub(super) fn lacks_room(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }

@@ -5,8 +5,8 @@
 //!
 //! A save walks over the marked entries in short steps, between which the store can be unlocked.
 //! The walk *takes* each entry: it marks the entry as saved before the disk has it, so that a later
-//! change shows. If the save fails, the entries are put back. A process that leaves the writing to
-//! another takes its entries too, and then ticks them off as it finds them in the other's files.
+//! change shows. If the save fails, the entries are put back. A pod that does not write the files
+//! makes the same walk, and then *ticks off* each taken entry when it finds the entry on disk.
 
 use super::digest::{Item, SHARDS};
 use super::entry::{Entry, EntryState};
@@ -397,7 +397,7 @@ impl Unsaved {
     }
 
     /// Puts the mark on a stored entry of this shard, or takes it off.
-    fn set_mark(&mut self, shard: usize, entry: &mut Entry, is_unsaved: bool) {
+    pub(super) fn set_mark(&mut self, shard: usize, entry: &mut Entry, is_unsaved: bool) {
         self.bytes -= unsaved_bytes(entry);
         entry.set_unsaved(is_unsaved);
         self.bytes += unsaved_bytes(entry);

@@ -48,29 +48,18 @@ impl SnapshotFolder {
         path.into()
     }
 
-    fn directory(&self) -> PathBuf {
-        self.snapshot.with_file_name(".")
+    fn directory(&self) -> &Path {
+        self.snapshot.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."))
     }
 
-    /// Removes the unfinished snapshots that crashes have left, if nobody has written to them for
-    /// this long.
-    pub fn remove_leftovers(&self, untouched_for: Duration) {
-        let Some(snapshot_name) = self.snapshot.file_name() else { return };
-        let Ok(entries) = fs::read_dir(self.directory()) else { return };
+    /// The path of a regular file, or of none. NFS caches for up to a minute which file a name
+    /// leads to, or that there is none, and asks the server again when the folder is opened.
+    fn fresh_path(&self, name: &str) -> io::Result<PathBuf> {
+        let _ = File::open(self.directory());
 
-        for entry in entries.flatten() {
-            let name = entry.file_name();
-            let suffix = name.as_encoded_bytes().strip_prefix(snapshot_name.as_encoded_bytes());
-            if !suffix.is_some_and(|suffix| suffix == b".tmp" || suffix.starts_with(b".tmp-")) {
-                continue;
-            }
-
-            let modified = entry.metadata().and_then(|metadata| metadata.modified());
-            let age = modified.ok().and_then(|modified| clock::now().duration_since(modified).ok());
-            if age.unwrap_or_default() >= untouched_for {
-                let _ = fs::remove_file(entry.path());
-            }
-        }
+        let path = self.path(name);
+        refuse_special_file(&path)?;
+        Ok(path)
     }
 
     /// Tests whether a snapshot could be put in place, without writing one.
@@ -120,10 +109,7 @@ impl SnapshotFolder {
 
 impl Volume for SnapshotFolder {
     fn open(&mut self, name: &str, offset: u64) -> io::Result<(Box<dyn Read>, FileId)> {
-        let path = self.path(name);
-        refuse_special_file(&path)?;
-
-        let mut file = File::open(path)?;
+        let mut file = File::open(self.fresh_path(name)?)?;
         file.seek(SeekFrom::Start(offset))?;
         let id = file_id(&file.metadata()?);
         Ok((Box::new(file), id))
@@ -131,25 +117,16 @@ impl Volume for SnapshotFolder {
 
     fn create(&mut self, name: &str) -> io::Result<Box<dyn WrittenFile>> {
         let file =
-            File::options().write(true).create_new(true).mode(0o600).open(self.path(name))?;
+            File::options().append(true).create_new(true).mode(0o600).open(self.path(name))?;
         Ok(Box::new(file))
     }
 
     fn append(&mut self, name: &str) -> io::Result<Box<dyn WrittenFile>> {
-        Ok(Box::new(File::options().append(true).open(self.path(name))?))
-    }
-
-    fn truncate(&mut self, name: &str, length: u64) -> io::Result<()> {
-        File::options().write(true).open(self.path(name))?.set_len(length)
+        Ok(Box::new(File::options().append(true).open(self.fresh_path(name)?)?))
     }
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
-        let from = self.path(from);
-        let to = self.path(to);
-        refuse_special_file(&from)?;
-        refuse_special_file(&to)?;
-
-        fs::rename(from, to)
+        fs::rename(self.fresh_path(from)?, self.fresh_path(to)?)
     }
 
     fn rename_to_new(&mut self, from: &str, to: &str) -> io::Result<()> {
@@ -165,10 +142,27 @@ impl Volume for SnapshotFolder {
         fs::remove_file(self.path(name))
     }
 
+    fn remove_unfinished(&mut self, untouched_for_ms: u64) {
+        let Some(snapshot_name) = self.snapshot.file_name() else { return };
+        let Ok(entries) = fs::read_dir(self.directory()) else { return };
+
+        for entry in entries.flatten() {
+            let name = entry.file_name();
+            let suffix = name.as_encoded_bytes().strip_prefix(snapshot_name.as_encoded_bytes());
+            if !suffix.is_some_and(|suffix| suffix == b".tmp" || suffix.starts_with(b".tmp-")) {
+                continue;
+            }
+
+            let modified = entry.metadata().and_then(|metadata| metadata.modified());
+            let age = modified.ok().and_then(|modified| clock::now().duration_since(modified).ok());
+            if age.unwrap_or_default() >= Duration::from_millis(untouched_for_ms) {
+                let _ = fs::remove_file(entry.path());
+            }
+        }
+    }
+
     fn sync(&mut self, name: &str) -> io::Result<()> {
-        let path = self.path(name);
-        refuse_special_file(&path)?;
-        File::open(path)?.sync_data()
+        File::open(self.fresh_path(name)?)?.sync_data()
     }
 
     fn sync_folder(&mut self) -> io::Result<()> {
@@ -181,6 +175,9 @@ impl Volume for SnapshotFolder {
     }
 
     fn look_up(&mut self, name: &str) -> io::Result<Option<FileId>> {
+        // NFS answers `stat` from its cache too, unless the file has just been opened.
+        let _ = self.fresh_path(name).and_then(File::open);
+
         match fs::metadata(self.path(name)) {
             Ok(metadata) => Ok(Some(file_id(&metadata))),
             Err(error) => match error.kind() {
@@ -203,9 +200,17 @@ impl Volume for SnapshotFolder {
 }
 
 impl WrittenFile for File {
+    fn id(&self) -> io::Result<FileId> {
+        Ok(file_id(&self.metadata()?))
+    }
+
+    fn truncate(&mut self, length: u64) -> io::Result<()> {
+        self.set_len(length)
+    }
+
     fn sync(&mut self) -> io::Result<FileId> {
         self.sync_all()?;
-        Ok(file_id(&self.metadata()?))
+        self.id()
     }
 }
 

@@ -1,10 +1,10 @@
-//! Tells people what happens on the volume: in the log, in the metrics and among the problems.
+//! Reports what happens on the volume: in the log, in the metrics and among the problems.
 //!
 //! The log comes last, so that whoever reads of a problem there also finds it in the list.
 
 use super::folder::SnapshotFolder;
 use crate::api::problems::ProblemKind;
-use crate::core::disk::{CURRENT, FoundFiles, Notice, Occasion, Rejection};
+use crate::core::disk::{CURRENT, FoundFiles, Notice, Occasion, Rejection, Saver};
 use crate::node::metrics::Counter;
 use crate::node::state::Node;
 use crate::sys::limiter::Limiter;
@@ -20,31 +20,32 @@ pub struct Reporter<'a> {
     folder: SnapshotFolder,
     /// The name of the files that this pod writes, or has written last.
     own_name: &'static str,
-    warnings: Limiter,
-    set_aside: SetAside,
-}
-
-/// What the problem `snapshot_set_aside` is about.
-#[derive(PartialEq, Eq)]
-enum SetAside {
-    Nothing,
-    /// Files with this name have changes that may yet arrive from a peer, which ends the problem.
-    Unmerged(String),
-    /// Only a person can mend it.
-    Unusable,
+    failures: Limiter,
+    merges: Limiter,
+    /// The latest damage. It stays a problem until a restart, since keys may be lost for good.
+    damage: Option<String>,
+    /// The saver's faults when they were last reported.
+    faults: Vec<String>,
 }
 
 impl<'a> Reporter<'a> {
     pub fn new(node: &'a Node, folder: SnapshotFolder) -> Self {
-        let warnings = Limiter::new(WARNINGS_A_MINUTE);
-        Self { node, folder, own_name: CURRENT, warnings, set_aside: SetAside::Nothing }
+        Self {
+            node,
+            folder,
+            own_name: CURRENT,
+            failures: Limiter::new(WARNINGS_A_MINUTE),
+            merges: Limiter::new(WARNINGS_A_MINUTE),
+            damage: None,
+            faults: Vec::new(),
+        }
     }
 
     /// Reports what the start has found.
     pub fn report_found(&mut self, found: &FoundFiles) {
-        if found.has_untold_damage {
+        if found.has_damage_marker {
             let path = self.path(".rejected");
-            self.complain(format!("an earlier process has moved damaged files to {path}*"));
+            self.report_damage(format!("an earlier process has moved damaged files to {path}*"));
         }
 
         let mut has_faults = false;
@@ -54,12 +55,11 @@ impl<'a> Reporter<'a> {
                 self.node.metrics.count(Counter::SnapshotsRejected);
             }
 
-            // Whoever has changed these settings for good was told when the files were set aside.
-            let is_by_setting = matches!(why, Rejection::OtherCluster | Rejection::TooLarge);
-            if name != CURRENT && is_by_setting {
+            // The saver lists the other faults for as long as they last.
+            if !why.is_worth_retrying() {
+                self.report_damage(self.describe(name, why));
+            } else if name != CURRENT && why.is_due_to_setting() {
                 log::warn!("{}", self.describe(name, why));
-            } else {
-                self.complain(self.describe(name, why));
             }
         });
 
@@ -72,56 +72,77 @@ impl<'a> Reporter<'a> {
         }
     }
 
-    pub fn report_notice(&mut self, notice: Notice) {
+    /// Reports what the saver has found and done since the last call.
+    pub fn report_files(&mut self, saver: &mut Saver) {
+        let mut faults: Vec<_> =
+            saver.faults().map(|(name, why)| self.describe(name, why)).collect();
+        faults.sort();
+
+        let earlier = std::mem::replace(&mut self.faults, faults);
+        self.update_problem();
+        for fault in self.faults.iter().filter(|fault| !earlier.contains(fault)) {
+            log::warn!("{fault}");
+        }
+
+        saver.take_notices().into_iter().for_each(|notice| self.report_notice(notice));
+    }
+
+    fn report_notice(&mut self, notice: Notice) {
+        let current = self.path(CURRENT);
         match notice {
-            Notice::Moved { name, to, why } => self.report_move(name, to, &why),
+            Notice::Merged(name) => {
+                self.node.note_news();
+                if let Some(suppressed_note) = self.merges.admit_line() {
+                    let path = self.path(name);
+                    log::info!("merged changes that this pod lacked from {path}{suppressed_note}");
+                }
+            }
+            Notice::SetAside(name) => {
+                let path = self.path(name);
+                log::warn!("moved {current} to {path}, where each start tries it again");
+            }
+            Notice::Rejected { name, to, why } => {
+                let fault = self.describe(name, &why);
+                self.report_damage(format!("{fault}; moved it to {}", self.path(&to)));
+            }
             Notice::Claimed(name) => {
                 self.own_name = name;
                 if name != CURRENT {
+                    let path = self.path(name);
                     log::warn!(
-                        "this pod's writes do not reach {}, so it saves the map to {} for now",
-                        self.path(CURRENT),
-                        self.path(name)
+                        "this pod's writes do not reach {current}, so it saves the map to {path} \
+                         for now"
                     );
                 }
             }
             Notice::Displaced(name) => {
                 self.own_name = CURRENT;
-                log::info!(
-                    "another pod has taken over from {}, and saves for this one",
-                    self.path(name)
-                );
+                let path = self.path(name);
+                log::info!("another pod has taken over from {path}, and saves for this one");
             }
             Notice::Discarded(name) => {
                 log::warn!("removed {} of another CLUSTER, to free its name", self.path(name));
             }
             Notice::Absorbed(name) => {
-                if self.set_aside == SetAside::Unmerged(name.to_owned()) {
-                    self.set_aside = SetAside::Nothing;
-                    self.node.incidents.withdraw(ProblemKind::SnapshotSetAside);
-                }
                 log::info!("removed {}: this pod has saved all that it held", self.path(name));
             }
         }
     }
 
-    fn report_move(&mut self, name: &str, to: String, why: &Rejection) {
-        let outlook =
-            if why.is_worth_retrying() { ", where each start tries it again" } else { "" };
-        let message =
-            format!("{}; moved it to {}{outlook}", self.describe(name, why), self.path(&to));
-
-        let may_end = matches!(why, Rejection::Unmerged) && self.set_aside == SetAside::Nothing;
-        self.complain(message);
-        if may_end {
-            self.set_aside = SetAside::Unmerged(to);
-        }
+    fn report_damage(&mut self, message: String) {
+        self.damage = Some(message.clone());
+        self.update_problem();
+        log::warn!("{message}");
     }
 
-    fn complain(&mut self, message: String) {
-        self.set_aside = SetAside::Unusable;
-        self.node.incidents.note(ProblemKind::SnapshotSetAside, message.clone(), NEVER_MS);
-        log::warn!("{message}");
+    fn update_problem(&self) {
+        let causes: Vec<&str> =
+            self.damage.iter().chain(&self.faults).map(String::as_str).collect();
+        if causes.is_empty() {
+            self.node.incidents.withdraw(ProblemKind::SnapshotSetAside);
+        } else {
+            self.node.incidents.note(ProblemKind::SnapshotSetAside, causes.join("; "), NEVER_MS);
+        }
     }
 
     pub fn report_written(&self, is_requested: bool) {
@@ -144,7 +165,7 @@ impl<'a> Reporter<'a> {
         self.node.metrics.count(Counter::SnapshotsFailed);
         self.node.incidents.note(ProblemKind::SnapshotFailing, message.clone(), NEVER_MS);
 
-        match self.warnings.admit_line() {
+        match self.failures.admit_line() {
             Some(suppressed_note) => log::warn!("{message}{suppressed_note}"),
             // No save follows the one at the exit, so its failure is never suppressed.
             None if occasion == Occasion::Exit => log::warn!("{message}"),

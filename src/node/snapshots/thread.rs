@@ -4,7 +4,7 @@ use super::folder::{FileLock, SnapshotFolder};
 use super::load::{Loading, save_interval};
 use super::report::Reporter;
 use crate::core::disk::{
-    CURRENT, Mark, Notice, Occasion, SaveOutcome, Saver, SaverHost, VolumeLock, Worth,
+    CURRENT, Mark, Occasion, SaveOutcome, Saver, SaverHost, Volume, VolumeLock, Worth,
 };
 use crate::core::gossip::Recovery;
 use crate::core::store::Store;
@@ -14,9 +14,6 @@ use std::io;
 use std::path::Path;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
-
-/// A pod without the lock takes an unfinished snapshot for abandoned only after this time.
-const ABANDONED_AFTER: Duration = Duration::from_secs(600);
 
 /// How long a save works before it sleeps, and how long it then sleeps.
 const SLICE: Duration = Duration::from_micros(50);
@@ -43,7 +40,7 @@ pub struct SnapshotThread<'a> {
 struct Opened {
     file_lock: Option<FileLock>,
     lock: VolumeLock,
-    /// Whether this pod could save, as far as that is its job.
+    /// The result of testing that the volume is writable. Only the holder of the lock tests that.
     tested: io::Result<()>,
 }
 
@@ -77,6 +74,7 @@ impl<'a> SnapshotThread<'a> {
         let interval = save_interval(&node.config);
         let host = &mut Pacer::new(node);
         let mut saver = Saver::new(&node.config.cluster, interval, found, lock, host);
+        reporter.report_files(&mut saver);
         match tested {
             Ok(()) if lock == VolumeLock::Ours => node.lifecycle().require_save_before_ready(),
             Ok(()) => log::info!(
@@ -106,7 +104,7 @@ impl<'a> SnapshotThread<'a> {
         }
     }
 
-    /// Returns after the last save, so that the exit interrupts no other.
+    /// Returns after the save at the exit, so that the process does not end in the middle of another.
     pub fn keep_saving(&mut self) {
         loop {
             self.wait_until_due();
@@ -128,9 +126,9 @@ impl<'a> SnapshotThread<'a> {
         }
     }
 
-    /// Parks until a save is requested, is needed for readiness or for the mark, or is due by the
-    /// saver's schedule.
-    fn wait_until_due(&self) {
+    /// Returns when a save is requested, is needed for readiness or for the mark, or is due by the
+    /// saver's schedule. Surveys the volume meanwhile.
+    fn wait_until_due(&mut self) {
         loop {
             let is_requested = lock(self.requests).is_new;
             let has_doubt_changed = self.node.lifecycle().doubt().is_some() != self.was_in_doubt;
@@ -139,12 +137,19 @@ impl<'a> SnapshotThread<'a> {
                 return;
             }
 
-            let due_ms = self.saver.due_ms(&self.node.store());
-            match due_ms.map(|due_ms| due_ms.saturating_sub(self.node.uptime_ms())) {
-                Some(0) => return,
-                Some(left_ms) => std::thread::park_timeout(Duration::from_millis(left_ms)),
-                None => std::thread::park(),
+            if self.saver.survey_due_ms() <= self.node.uptime_ms() {
+                self.saver.survey(&mut self.folder, &mut Pacer::new(self.node));
+                self.reporter.report_files(&mut self.saver);
             }
+
+            let save_due_ms = self.saver.due_ms(&self.node.store()).unwrap_or(u64::MAX);
+            let now_ms = self.node.uptime_ms();
+            if save_due_ms <= now_ms {
+                return;
+            }
+
+            let wake_ms = save_due_ms.min(self.saver.survey_due_ms());
+            std::thread::park_timeout(Duration::from_millis(wake_ms.saturating_sub(now_ms)));
         }
     }
 
@@ -180,13 +185,7 @@ impl<'a> SnapshotThread<'a> {
             }
         };
 
-        for notice in self.saver.take_notices() {
-            // If the lock's holder never comes back, nobody else would do this.
-            if matches!(notice, Notice::Claimed(name) if name != CURRENT) {
-                self.folder.remove_leftovers(ABANDONED_AFTER);
-            }
-            self.reporter.report_notice(notice);
-        }
+        self.reporter.report_files(&mut self.saver);
 
         match outcome {
             Ok(SaveOutcome::NothingToWrite) => SaveStatus::InSnapshot,
@@ -224,7 +223,7 @@ impl<'a> SnapshotThread<'a> {
         log::info!("this pod writes {} from now on", self.reporter.path(CURRENT));
         self.known_lock = VolumeLock::Ours;
         self.saver.take_over(host);
-        self.folder.remove_leftovers(Duration::ZERO);
+        self.folder.remove_unfinished(0);
         Ok(())
     }
 }
@@ -242,7 +241,7 @@ fn open_volume(folder: &mut SnapshotFolder) -> Opened {
     let lock = file_lock.state();
     let tested = match lock {
         VolumeLock::Ours => {
-            folder.remove_leftovers(Duration::ZERO);
+            folder.remove_unfinished(0);
             folder.test_writing()
         }
         VolumeLock::Theirs => Ok(()),
@@ -266,8 +265,8 @@ pub enum SaveStatus {
 /// The latest request of the main thread for a save.
 pub struct Requests {
     occasion: Occasion,
-    /// Whether the snapshot thread has yet to take it up. It then stays unfinished for as long as
-    /// that thread waits for another pod.
+    /// Whether the snapshot thread has yet to see the request. The request stays unfinished after
+    /// that for as long as the thread waits for another pod.
     is_new: bool,
     status: SaveStatus,
 }
@@ -340,10 +339,6 @@ impl SaverHost for Pacer<'_> {
 
     fn uptime_ms(&self) -> u64 {
         self.node.uptime_ms()
-    }
-
-    fn is_ready(&self) -> bool {
-        self.node.lifecycle().is_ready()
     }
 
     fn pause(&mut self, ms: u64) {

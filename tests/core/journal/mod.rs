@@ -10,6 +10,7 @@ mod proof;
 mod damage;
 mod volume_sharers;
 mod sharing;
+mod healing;
 mod sharing_at_random;
 mod races;
 

@@ -26,7 +26,6 @@ pub struct Process {
     pub recovery: Recovery,
     started_ms: u64,
     pub uptime_ms: u64,
-    pub is_ready: bool,
     pub meanwhile: Option<Meanwhile>,
 }
 
@@ -53,10 +52,6 @@ impl SaverHost for Process {
 
     fn uptime_ms(&self) -> u64 {
         self.uptime_ms
-    }
-
-    fn is_ready(&self) -> bool {
-        self.is_ready
     }
 
     fn pause(&mut self, ms: u64) {
@@ -110,19 +105,13 @@ impl Pod {
 
         let mut rejected = Vec::new();
         sources.for_each_fault(|name, why| rejected.push(format!("{name}: {why}")));
-        if sources.has_untold_damage {
+        if sources.has_damage_marker {
             rejected.push("untold damage".to_owned());
         }
 
         let recovery = recovery.unwrap_or_default();
-        let mut process = Process {
-            store,
-            recovery,
-            started_ms: wall_ms,
-            uptime_ms: 0,
-            is_ready: true,
-            meanwhile: None,
-        };
+        let mut process =
+            Process { store, recovery, started_ms: wall_ms, uptime_ms: 0, meanwhile: None };
         let saver = Saver::new(cluster, interval, sources, lock, &mut process);
         Self { process, saver, disk, rejected }
     }
@@ -146,7 +135,8 @@ impl Pod {
     /// The files that the saves have moved since this was last asked, by their new names.
     pub fn moved_files(&mut self) -> Vec<String> {
         let new_name = |notice| match notice {
-            Notice::Moved { to, .. } => Some(to),
+            Notice::SetAside(to) => Some(to.to_owned()),
+            Notice::Rejected { to, .. } => Some(to),
             _ => None,
         };
         self.saver.take_notices().into_iter().filter_map(new_name).collect()
@@ -179,11 +169,23 @@ impl Pod {
         Some(due_ms.saturating_sub(self.process.uptime_ms))
     }
 
+    pub fn survey_if_due(&mut self) {
+        if self.saver.survey_due_ms() <= self.process.uptime_ms {
+            self.saver.survey(&mut self.disk, &mut self.process);
+        }
+    }
+
+    /// The files that the pod reports as a problem at present, with the reasons.
+    pub fn faults(&self) -> Vec<String> {
+        self.saver.faults().map(|(name, why)| format!("{name}: {why}")).collect()
+    }
+
     /// Lets a second pass, and saves if that is due.
     pub fn tick(&mut self) {
         self.process.uptime_ms += 1_000;
         let wall_ms = self.process.wall_ms();
         self.process.store.purge_expired(wall_ms);
+        self.survey_if_due();
         if self.due_in_ms() == Some(0) {
             self.save();
         }

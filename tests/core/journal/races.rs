@@ -1,5 +1,6 @@
 //! One pod is halted at each step of a save in turn, while the others go on and save.
 
+use super::pod::Pod;
 use super::sharing::FEW_SECONDS_MS;
 use super::volume_sharers::{Health, Locks, Sharers};
 use gossip_sidecar::disk::{Occasion, SaveOutcome};
@@ -44,6 +45,7 @@ fn race(prepare: fn() -> Sharers, slow: u32, quick: u32) {
             saved.contains_key("slow") && saved.contains_key("quick"),
             "halted at step {steps}"
         );
+        group.assert_heals(&format!("halted at step {steps}"));
     }
 }
 
@@ -81,6 +83,8 @@ fn with_superfluous_files() -> Sharers {
     let now_ms = group.now_ms();
     let _ = group.pod(1).store().merge(record, now_ms);
     group.sharer(1).health = Health::Well;
+    group.pod(1).process.uptime_ms += 5_000;
+    group.pod(1).survey_if_due();
     group
 }
 
@@ -121,6 +125,36 @@ fn two_pods_without_locks_begin_one_journal() {
     let prepare = || {
         let mut group = Sharers::new(1, Locks::Missing);
         group.start_pod();
+        group
+    };
+    race(prepare, 1, 2);
+}
+
+/// As when a lease runs out: the lock has passed on, and its former holder does not know.
+#[test]
+fn the_next_holder_replaces_the_files_while_the_previous_one_saves() {
+    let prepare = || {
+        let mut group = Sharers::new(2, Locks::Work);
+        group.pod(1).put("first", "value", None);
+        group.run_for(1_000);
+
+        let Pod { saver, process, .. } = group.pod(2);
+        saver.take_over(process);
+        group
+    };
+    race(prepare, 1, 2);
+}
+
+#[test]
+fn a_pod_replaces_the_current_files_of_a_tight_volume_while_the_holder_does() {
+    let prepare = || {
+        let mut group = Sharers::new(2, Locks::Work);
+        group.pod(1).fill(10, 100);
+        group.run_for(1_000);
+
+        // This is room for both new snapshots, and not for two pairs with their successors.
+        let map_bytes = group.pod(1).store().bytes();
+        group.disk.fill_up_to(2 * map_bytes - 1);
         group
     };
     race(prepare, 1, 2);

@@ -10,10 +10,11 @@ use gossip_sidecar::disk::{Occasion, Rejection, SaveInterval, SaveOutcome};
 pub const FEW_SECONDS_MS: u64 = 4_500;
 
 /// The first name that a pod saves to by itself.
-const OWN: &str = ".aside-4";
+pub const OWN: &str = ".aside-4";
 
 /// Tombstones last for ten seconds.
-const FORGETFUL: Start = Start { limits: Limits { tombstone_ttl_ms: 10_000, ..ROOMY }, ..USUAL };
+pub const FORGETFUL: Start =
+    Start { limits: Limits { tombstone_ttl_ms: 10_000, ..ROOMY }, ..USUAL };
 
 fn writers(group: &Sharers) -> Vec<u32> {
     group.pods.iter().filter(|(_, sharer)| sharer.writes > 0).map(|(&id, _)| id).collect()
@@ -93,13 +94,8 @@ fn a_pod_saves_itself_what_the_holder_does_not_and_stops_when_that_is_back() {
         }
         assert_eq!(group.snapshots(), [SNAPSHOT, OWN]);
 
-        group.sharer(1).health = Health::Well;
-        group.run_for(2_000);
-        forget_writes(&mut group);
-        group.pod(2).put("last", "value", None);
-        group.run_for(10_000);
-        assert_eq!((writers(&group), group.snapshots()), (vec![1], vec![SNAPSHOT.to_owned()]));
-        assert_eq!(group.after_power_cut(), group.pod(2).values());
+        group.assert_heals(&format!("{health:?}"));
+        assert_eq!(writers(&group), [1]);
     }
 }
 
@@ -197,24 +193,6 @@ fn a_write_that_the_holder_has_not_synced_does_not_count_as_saved() {
 }
 
 #[test]
-fn what_a_cut_off_holder_has_saved_is_kept_until_it_has_reached_the_next() {
-    let mut group = Sharers::new(2, Locks::Work);
-    group.sharer(1).health = Health::CutOff;
-    group.pod(1).put("theirs", "value", None);
-    group.stop(1);
-
-    group.pod(2).put("ours", "value", None);
-    group.run_for(FEW_SECONDS_MS);
-    assert_eq!(group.pod(2).moved_files(), [".aside-1"]);
-    assert_eq!(group.after_power_cut().len(), 2);
-
-    group.start_pod();
-    group.run_for(2_000);
-    assert_eq!((group.pod(2).values().len(), group.snapshots().len()), (2, 1));
-    assert_eq!(group.after_power_cut().len(), 2);
-}
-
-#[test]
 fn a_write_that_has_waited_for_the_old_holder_does_not_wait_again_at_the_take_over() {
     let mut group = Sharers::new(2, Locks::Work);
     group.sharer(1).health = Health::CutOff;
@@ -243,22 +221,6 @@ fn a_slow_holder_makes_no_second_writer() {
 }
 
 #[test]
-fn a_pod_that_gets_the_lock_before_it_has_met_its_peers_leaves_the_files_alone() {
-    let mut group = Sharers::new(3, Locks::Work);
-    group.sharer(2).health = Health::CutOff;
-    group.pod(2).process.is_ready = false;
-    group.pod(1).put("key", "value", None);
-    group.run_for(TICK_MS);
-    group.stop(1);
-
-    group.run_for(40_000);
-    assert_eq!(group.pod(2).store().unsaved.overdue_ms(), 0);
-    group.sharer(2).health = Health::Well;
-    group.run_for(1_000);
-    assert_eq!((group.pod(2).moved_files().len(), group.sharer(2).writes), (0, 1));
-}
-
-#[test]
 fn a_write_that_looks_like_a_renewal_to_the_holder_makes_no_second_writer() {
     let mut group = Sharers::new(2, Locks::Work);
     for _ in 0..2 {
@@ -281,6 +243,7 @@ fn a_deletion_that_only_the_old_holder_has_saved_is_kept() {
 
     group.run_for(FEW_SECONDS_MS);
     assert_eq!(group.after_power_cut().len(), 0);
+    group.assert_heals("");
 }
 
 #[test]
@@ -386,7 +349,7 @@ fn files_that_hold_only_deleted_keys_are_replaced() {
 }
 
 #[test]
-fn a_pod_without_a_place_or_room_fails_until_the_holder_is_back() {
+fn a_pod_without_a_place_or_room_fails_until_it_has_both() {
     for has_room in [false, true] {
         let mut group = Sharers::new(6, Locks::Work);
         if !has_room {
@@ -398,15 +361,13 @@ fn a_pod_without_a_place_or_room_fails_until_the_holder_is_back() {
         }
         group.run_for(40_000);
 
-        assert_eq!(group.after_power_cut().len(), if has_room { 5 } else { 0 });
+        // With room, the holder removes what the others have saved, and so frees their names.
+        assert_eq!(group.after_power_cut().len(), if has_room { 6 } else { 0 });
         assert!(group.sharer(6).failures > 0);
-        assert_eq!(group.pod(6).store().unsaved.overdue_ms(), 40_000);
+        assert_eq!(group.pod(6).store().unsaved.overdue_ms(), if has_room { 0 } else { 40_000 });
 
         group.disk.set_capacity(1 << 20);
-        group.pods.values_mut().for_each(|sharer| sharer.health = Health::Well);
-        group.run_for(65_000);
-        assert_eq!(group.after_power_cut().len(), 6);
-        assert_eq!(group.pod(6).store().unsaved.overdue_ms(), 0);
-        assert_eq!(group.snapshots(), [SNAPSHOT]);
+        group.assert_heals(&format!("{has_room}"));
+        assert_eq!(group.after_power_cut().len(), 7);
     }
 }

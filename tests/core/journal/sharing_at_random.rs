@@ -47,10 +47,17 @@ impl Promises {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Room {
+    Ample,
+    TwiceTheMap,
+}
+
 /// Returns the most snapshots that the volume has had at once.
-fn check_history(seed: u64, locks: Locks) -> usize {
+fn check_history(seed: u64, locks: Locks, room: Room) -> usize {
     let mut rng = Rng::with_seed(seed);
     let mut group = Sharers::new(3, locks);
+    group.pod(1).fill(100, 1_000);
     let mut promises = Promises::default();
     let mut most_snapshots = 0;
 
@@ -75,6 +82,9 @@ fn check_history(seed: u64, locks: Locks) -> usize {
             _ => {}
         }
 
+        if room == Room::TwiceTheMap {
+            group.fit_volume_to_map();
+        }
         group.run_for(TICK_MS);
         for write in &mut promises.unproven {
             if group.sharer(write.pod).health != Health::Halted {
@@ -92,24 +102,23 @@ fn check_history(seed: u64, locks: Locks) -> usize {
         }
     }
 
-    // Once all is well again and a start has merged everything, the lock's holder tidies up.
-    group.pods.values_mut().for_each(|sharer| sharer.health = Health::Well);
-    let last = group.start_pod();
-    for _ in 0..3 {
-        group.pod(last).put("end", "", None);
-        group.run_for(FEW_SECONDS_MS);
-    }
-    assert_eq!(group.after_power_cut(), group.pod(last).values(), "seed {seed}, {locks:?}");
-    if locks == Locks::Work {
-        assert_eq!(group.snapshots(), [""], "seed {seed}");
-    }
+    group.assert_heals(&format!("seed {seed}, {locks:?}"));
     most_snapshots
 }
 
 #[test]
 fn every_write_is_on_disk_within_a_few_seconds_whatever_the_other_pods_do() {
     for locks in [Locks::Work, Locks::HeldByTheDead, Locks::Missing] {
-        let most_snapshots = seeds(40).map(|seed| check_history(seed, locks)).max();
+        let most_snapshots = seeds(40).map(|seed| check_history(seed, locks, Room::Ample)).max();
         assert!(most_snapshots > Some(2), "{locks:?}: hardly a pod had to save for itself");
+    }
+}
+
+#[test]
+fn a_volume_of_twice_the_map_is_enough_for_that() {
+    for locks in [Locks::Work, Locks::HeldByTheDead, Locks::Missing] {
+        for seed in seeds(20) {
+            check_history(seed, locks, Room::TwiceTheMap);
+        }
     }
 }

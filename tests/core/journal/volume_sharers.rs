@@ -1,14 +1,17 @@
 //! Several pods on one volume, with a lock and with gossip that can both fail.
 
-use super::pod::{Pod, Start, USUAL};
+use super::pod::{JOURNAL, Pod, SNAPSHOT, Start, USUAL};
 use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{exchange_as, member};
 use fastrand::Rng;
-use gossip_sidecar::Identity;
-use gossip_sidecar::disk::{Occasion, SaveOutcome, VolumeLock};
+use gossip_sidecar::disk::{Occasion, SaveOutcome, Volume, VolumeLock};
+use gossip_sidecar::{Identity, SHARDS};
 use std::collections::BTreeMap;
 
 pub const TICK_MS: u64 = 50;
+
+/// The longest pause after a failed save, and the time for which files count as in use.
+const HEALS_WITHIN_MS: u64 = 45_000;
 
 /// How the file system treats the lock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,7 +35,7 @@ pub enum Health {
 pub struct Sharer {
     pub pod: Pod,
     pub health: Health,
-    /// How many of its saves have written something, and how many have failed.
+    /// How many of its saves have written something, and how many have lacked room or failed.
     pub writes: u64,
     pub failures: u64,
 }
@@ -45,6 +48,8 @@ pub struct Sharers {
     pub start: Start,
     pub locks: Locks,
     next_id: u32,
+    /// What each key has cost in the store when it was first seen.
+    first_costs: BTreeMap<String, u64>,
 }
 
 impl Sharers {
@@ -55,8 +60,15 @@ impl Sharers {
 
     pub fn started_as(pods: usize, locks: Locks, start: Start) -> Self {
         let disk = ForgetfulDisk::default();
-        let mut group =
-            Self { disk, pods: BTreeMap::new(), holder: None, start, locks, next_id: 1 };
+        let mut group = Self {
+            disk,
+            pods: BTreeMap::new(),
+            holder: None,
+            start,
+            locks,
+            next_id: 1,
+            first_costs: BTreeMap::new(),
+        };
         for _ in 0..pods {
             group.start_pod();
         }
@@ -99,8 +111,9 @@ impl Sharers {
 
         self.holder = self.pods.keys().next().copied();
         if let Some(next) = self.holder {
-            let Pod { saver, process, .. } = self.pod(next);
+            let Pod { saver, process, disk, .. } = self.pod(next);
             saver.take_over(process);
+            disk.remove_unfinished(0);
         }
     }
 
@@ -157,6 +170,50 @@ impl Sharers {
         next.values()
     }
 
+    /// Makes the volume twice as large as the map has ever been, counting the keys of all pods.
+    pub fn fit_volume_to_map(&mut self) {
+        for sharer in self.pods.values() {
+            for entry in (0..SHARDS).flat_map(|shard| sharer.pod.process.store.entries(shard)) {
+                if !self.first_costs.contains_key(entry.key()) {
+                    self.first_costs.insert(entry.key().into(), entry.cost());
+                }
+            }
+        }
+        self.disk.set_capacity(2 * self.first_costs.values().sum::<u64>());
+    }
+
+    /// Makes all pods well, and asserts that they get back to normal by themselves: one pod saves
+    /// for all, to the only pair of files, and none has a problem.
+    #[track_caller]
+    pub fn assert_heals(&mut self, context: &str) {
+        self.pods.values_mut().for_each(|sharer| sharer.health = Health::Well);
+        self.run_for(HEALS_WITHIN_MS);
+
+        let ids = Vec::from_iter(self.pods.keys().copied());
+        for round in 0..2 {
+            // After the first round, a pod saves even if the lock's holder is dead.
+            self.pods.values_mut().for_each(|sharer| (sharer.writes, sharer.failures) = (0, 0));
+            for &id in &ids {
+                self.pod(id).put("healed", format!("{round} {id}"), None);
+                self.run_for(HEALS_WITHIN_MS / 4);
+            }
+        }
+
+        let writers = self.pods.values().filter(|sharer| sharer.writes > 0).count();
+        assert_eq!(writers, 1, "{context}");
+        for sharer in self.pods.values_mut() {
+            assert_eq!((sharer.failures, sharer.pod.faults()), (0, vec![]), "{context}");
+            assert_eq!(sharer.pod.store().unsaved.overdue_ms(), 0, "{context}");
+        }
+
+        // A dead holder's files stay beside those of the pod that saves in its place.
+        let mut names = self.disk.names();
+        names.retain(|name| !matches!(&name[..], SNAPSHOT | JOURNAL));
+        let most = if self.locks == Locks::HeldByTheDead { 2 } else { 0 };
+        assert!(names.len() <= most, "{context}: {names:?}");
+        assert!(self.after_power_cut() == self.pod(ids[0]).values(), "{context}");
+    }
+
     /// The names of the snapshots on the volume.
     pub fn snapshots(&self) -> Vec<String> {
         self.disk.names().into_iter().filter(|name| !name.contains(".journal")).collect()
@@ -171,6 +228,7 @@ impl Sharer {
 
         let wall_ms = self.pod.process.wall_ms();
         self.pod.store().purge_expired(wall_ms);
+        self.pod.survey_if_due();
 
         // A follower may read on and start over for the writes that it has taken, and for later ones.
         for _ in 0..4 {
@@ -181,8 +239,10 @@ impl Sharer {
                 Ok(
                     SaveOutcome::NothingToWrite | SaveOutcome::LeftToAnother | SaveOutcome::Awaited,
                 ) => {}
-                Ok(_) => self.writes += 1,
-                Err(_) => self.failures += 1,
+                Ok(SaveOutcome::Written) => self.writes += 1,
+                Ok(SaveOutcome::AppendedInstead(_) | SaveOutcome::AppendedMeanwhile) | Err(_) => {
+                    self.failures += 1
+                }
             }
         }
         assert_ne!(self.pod.due_in_ms(), Some(0), "the saver spins");

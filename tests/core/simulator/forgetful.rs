@@ -275,13 +275,6 @@ impl Volume for ForgetfulDisk {
         Ok(Box::new(File { disk: self.clone(), inode }))
     }
 
-    fn truncate(&mut self, name: &str, length: u64) -> io::Result<()> {
-        let mut state = self.take_step()?;
-        let inode = state.find(name)?;
-        state.inodes[inode].bytes.resize(length as usize, 0);
-        Ok(())
-    }
-
     fn rename_to_new(&mut self, from: &str, to: &str) -> io::Result<()> {
         self.pause_if_planned();
         if self.state.borrow().find(to).is_ok() {
@@ -306,6 +299,15 @@ impl Volume for ForgetfulDisk {
         state.find(name)?;
         state.change(vec![(name.into(), None)]);
         Ok(())
+    }
+
+    /// Files have no age here, so none counts as abandoned.
+    fn remove_unfinished(&mut self, untouched_for_ms: u64) {
+        for name in self.names() {
+            if name.starts_with(".tmp-") && untouched_for_ms == 0 {
+                let _ = self.remove(&name);
+            }
+        }
     }
 
     fn sync(&mut self, name: &str) -> io::Result<()> {
@@ -358,6 +360,17 @@ impl Write for File {
 }
 
 impl WrittenFile for File {
+    fn id(&self) -> io::Result<FileId> {
+        let mut state = self.disk.state.borrow_mut();
+        state.count_to_fault()?;
+        Ok(state.id(self.inode))
+    }
+
+    fn truncate(&mut self, length: u64) -> io::Result<()> {
+        self.disk.take_step()?.inodes[self.inode].bytes.resize(length as usize, 0);
+        Ok(())
+    }
+
     fn sync(&mut self) -> io::Result<FileId> {
         let mut state = self.disk.take_step()?;
         let inode = &mut state.inodes[self.inode];

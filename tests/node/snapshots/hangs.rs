@@ -33,14 +33,13 @@ fn changes_that_wait_for_half_a_minute_are_a_problem_and_a_chosen_interval_is_no
 }
 
 #[test]
-fn a_pod_whose_volume_hangs_at_the_start_takes_the_map_of_a_ready_peer_and_keeps_its_files() {
+fn a_pod_whose_volume_hangs_at_the_start_takes_the_map_of_a_ready_peer_and_merges_its_files() {
     let addresses = Cluster::addresses(2);
     let peer = addresses.start(0, &[("SERVICE_DNS_NAME", &addresses.list_of(&[0]))]);
     peer.write("theirs", "fetched");
 
     let volume = Volume::faulty();
     prepare_snapshot(&volume);
-    let unread = fs::read(volume.path("map")).unwrap();
     volume.begin_fault(Fault::HangingDisk);
 
     let mut node = volume.start(&addresses, 1, &[]);
@@ -51,10 +50,8 @@ fn a_pod_whose_volume_hangs_at_the_start_takes_the_map_of_a_ready_peer_and_keeps
 
     volume.end_fault(Fault::HangingDisk);
     volume.wait_for("written");
-    assert_eq!(fs::read(volume.path("map.aside-1")).unwrap(), unread);
-    eventually("it says what is left", || {
-        same(problems(&node).starts_with("snapshot_set_aside"), true)
-    });
+    assert_eq!(node.count("keys"), 1_003, "the file is merged");
+    eventually("no problem is left", || same(problems(&node), String::new()));
 
     stop(&mut node);
     assert_eq!(start_alone(&volume, &[]).count("keys"), 1_003);

@@ -1,7 +1,7 @@
 //! Nodes that share a volume.
 
-use super::{Fault, Volume, prepare_snapshot, start_alone, stop};
-use crate::support::{Cluster, Node, eventually, same};
+use super::{Fault, Volume, prepare_snapshot, start_alone, status, stop};
+use crate::support::{Addresses, Cluster, Node, eventually, same};
 use gossip_sidecar::disk::{BadJournal, read_records};
 use std::fs;
 
@@ -165,22 +165,81 @@ fn saved_writes_that_do_not_fit_beside_the_others_are_a_problem() {
     assert_eq!(node.count("keys"), 58);
 }
 
+/// A node without the lock that never meets the holder, and the address of a peer for it.
+fn start_apart(volume: &Volume, settings: &[(&str, &str)]) -> (Node, Addresses) {
+    let addresses = Cluster::addresses(2);
+    let node = volume.start(&addresses, 0, &[settings, &[("READY_TIMEOUT", "0s")]].concat());
+    node.wait_for_log("another pod writes");
+    (node, addresses)
+}
+
 #[test]
-fn what_the_last_holder_alone_has_saved_is_kept_and_is_a_problem_until_a_start_merges_it() {
+fn what_the_last_holder_alone_has_saved_is_merged_by_the_next() {
     let volume = Volume::new();
     let mut holder = start_alone(&volume, &[]);
-    let addresses = Cluster::addresses(2);
-    let next = volume.start(&addresses, 0, &[("READY_TIMEOUT", "0s")]);
-    next.wait_for_log("another pod writes");
+    let (next, _) = start_apart(&volume, &[]);
 
     holder.write("theirs", "value");
     stop(&mut holder);
+    next.wait_for_log("merged changes that this pod lacked");
+
+    assert_eq!(next.read("theirs"), "value");
+    assert!(!next.client().get("/problems").text().contains("snapshot"));
+    assert!(!volume.names().iter().any(|name| name.contains("aside")));
+}
+
+#[test]
+fn an_idle_group_gets_what_a_gone_pod_has_saved_and_removes_its_files() {
+    let volume = Volume::new();
+    prepare_snapshot(&volume);
+    let nodes = start_group(&volume, 2, &[]);
+
+    let mut gone = start_alone(&volume, &[]);
+    gone.write("new", "value");
+    assert_eq!(status(&gone, "DELETE", "/map/key"), 204);
+    stop(&mut gone);
+    gone.wait_for_log("so it saves the map to");
+
+    for node in &nodes {
+        let read = || ["new", "key"].map(|key| node.read(key));
+        eventually("the changes arrive", || same(read(), ["value", "(absent)"].map(String::from)));
+    }
+    nodes[0].wait_for_log("this pod has saved all that it held");
+    assert!(volume.holds("new"));
+}
+
+#[test]
+fn old_writes_in_a_file_are_a_problem_until_a_start_merges_them() {
+    let volume = Volume::new();
+    let forgetful = [("TOMBSTONE_TTL", "2s")];
+    let mut holder = start_alone(&volume, &forgetful);
+    let (next, addresses) = start_apart(&volume, &forgetful);
+
+    holder.write("theirs", "value");
+    let written_at_s = holder.count("upTimeSecs");
+    eventually("the write is old", || same(holder.count("upTimeSecs") > written_at_s + 2, true));
+    stop(&mut holder);
+
     next.wait_for_log(&volume.path("map.aside-1"));
     let has_problem = || next.client().get("/problems").text().contains("snapshot_set_aside: ");
-    eventually("it is a problem", || same(has_problem(), true));
+    assert!(has_problem());
+    assert_eq!(next.read("theirs"), "(absent)");
 
-    let _newcomer = volume.start(&addresses, 1, &[]);
+    let _newcomer = volume.start(&addresses, 1, &forgetful);
     eventually("the key arrives", || same(next.read("theirs"), "value".into()));
     eventually("the problem is gone", || same(has_problem(), false));
+    next.wait_for_log("this pod has saved all that it held");
     assert!(volume.holds("theirs") && !volume.names().contains(&"map.aside-1".into()));
+}
+
+#[test]
+fn the_problem_of_a_file_that_does_not_fit_ends_when_the_file_is_deleted() {
+    let volume = Volume::new();
+    prepare_snapshot(&volume);
+    let node = start_alone(&volume, &[("MAX_STORE_BYTES", "65536"), ("MAX_VALUE_BYTES", "1024")]);
+    let problems = || node.client().get("/problems").text();
+    eventually("the problem names the file", || same(problems().contains("map.aside-1"), true));
+
+    fs::remove_file(volume.path("map.aside-1")).unwrap();
+    eventually("the problem is gone", || same(problems(), String::new()));
 }

@@ -1,8 +1,8 @@
-//! Watches this pod's writes reach the disk through the pod that saves.
+//! Checks that this pod's writes reach the disk while another pod saves.
 //!
-//! A follower's save takes the unsaved entries like any other. But instead of writing them, it reads
-//! what the other pods add to their files, until it has found them all. So it relies neither on a
-//! lock nor on gossip, and works beside any release.
+//! A follower takes the unsaved entries as any save does. But instead of writing them, it reads what
+//! other pods add to their files, and ticks the entries off as it finds them there. So it relies
+//! neither on the lock nor on gossip, and works beside any release.
 
 use super::host::{Occasion, SaverHost};
 use crate::core::disk::contents::only_records;
@@ -11,18 +11,19 @@ use crate::core::disk::volume::{PLACES, Volume, if_found, journal_of};
 use crate::core::store::{Duty, SHARDS, UnsavedCursor};
 use std::io;
 
-/// How long a change may be due before the follower gives up. A slow card takes up to 1.5 s.
-pub(super) const PATIENCE_MS: u64 = 2_500;
+/// How long a change may be overdue before the follower saves. A slow card takes up to 1.5 s.
+const GIVE_UP_AFTER_MS: u64 = 2_500;
 
 /// Each process waits up to this much longer. The first to give up then often saves for all.
 const MAX_STAGGER_MS: u32 = 500;
 
-/// How long it usually takes until a write is seen on disk. Of the writes that came meanwhile, only
-/// the age of the first is known, which may be on disk by now. So they count as this much younger.
+/// How long a write usually takes to show on disk. Once the awaited writes have been found, those
+/// that came meanwhile get this much more time: only the age of the oldest is known, and that write
+/// may be on disk already.
 const USUAL_WAIT_MS: u64 = 1_250;
 
-/// How long an exit waits, whatever `SNAPSHOT_INTERVAL` is. It should leave time for a whole snapshot.
-const EXIT_PATIENCE_MS: u64 = 1_500;
+/// How long an exit waits, whatever `SNAPSHOT_INTERVAL` is. A whole snapshot may have to follow.
+const GIVE_UP_AT_EXIT_MS: u64 = 1_500;
 
 /// The pause between two looks at the files.
 const LOOK_EVERY_MS: u64 = 500;
@@ -38,15 +39,15 @@ pub(super) struct Follower {
     exit_began_ms: Option<u64>,
 }
 
-/// What a look at the files has shown.
-pub(super) enum Sight {
-    AllSaved,
-    LookAgainAt(u64),
+/// Whether this pod's writes are in the files of other pods.
+pub(super) enum WriteStatus {
+    Saved,
+    Pending { look_again_ms: u64 },
     Overdue,
 }
 
 impl Follower {
-    /// From now on the store marks only what this `duty` covers. None of that is in `read`.
+    /// From now on the store marks only the entries that `duty` covers. None of them are in `read`.
     pub fn begin(host: &mut dyn SaverHost, duty: Duty, read: Vec<FilePair>) -> Self {
         host.with_store(&mut |store, _| store.unsaved.set_duty(duty));
         for shard in 0..SHARDS {
@@ -55,7 +56,7 @@ impl Follower {
         Self { read, taken: None, has_started_over: false, exit_began_ms: None }
     }
 
-    /// From now on the store marks everything. It takes a whole snapshot to save what it did not.
+    /// From now on the store marks every change. Only a new snapshot saves the unmarked ones so far.
     pub fn end(self, host: &mut dyn SaverHost) {
         host.with_store(&mut |store, _| store.unsaved.set_duty(Duty::Everything));
         host.put_back(self.taken.unwrap_or_default());
@@ -67,7 +68,7 @@ impl Follower {
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
         occasion: Occasion,
-    ) -> Sight {
+    ) -> WriteStatus {
         let now_ms = host.uptime_ms();
         if occasion == Occasion::Exit {
             self.exit_began_ms.get_or_insert(now_ms);
@@ -98,38 +99,43 @@ impl Follower {
         }
 
         self.has_started_over = false;
-        if has_later_writes { Sight::LookAgainAt(now_ms) } else { Sight::AllSaved }
+        if has_later_writes {
+            WriteStatus::Pending { look_again_ms: now_ms }
+        } else {
+            WriteStatus::Saved
+        }
     }
 
-    /// Decides after a look that began at `looked_ms`, and has not found everything.
-    fn wait(&mut self, looked_ms: u64, host: &mut dyn SaverHost) -> Sight {
+    /// Decides whether to go on waiting, after a look that began at `looked_ms` has missed a write.
+    fn wait(&mut self, looked_ms: u64, host: &mut dyn SaverHost) -> WriteStatus {
         let (node, overdue_ms) = host.ask(|store, _| (store.node(), store.unsaved.overdue_ms()));
         let now_ms = host.uptime_ms();
 
-        // What was saved during a long look, or a halt of this process, is yet to be seen.
+        // The time since the look began does not count: the writes may have been saved meanwhile.
         let overdue_at_look_ms = overdue_ms.saturating_sub(now_ms - looked_ms);
         let stagger_ms = u64::from(node % MAX_STAGGER_MS);
-        let patience_ms = PATIENCE_MS + stagger_ms;
+        let limit_ms = GIVE_UP_AFTER_MS + stagger_ms;
         let exit_ends_ms =
-            self.exit_began_ms.map(|began_ms| began_ms + EXIT_PATIENCE_MS + stagger_ms);
+            self.exit_began_ms.map(|began_ms| began_ms + GIVE_UP_AT_EXIT_MS + stagger_ms);
 
-        if overdue_at_look_ms >= patience_ms || exit_ends_ms.is_some_and(|ms| looked_ms >= ms) {
+        if overdue_at_look_ms >= limit_ms || exit_ends_ms.is_some_and(|ms| looked_ms >= ms) {
             if std::mem::replace(&mut self.has_started_over, true) {
-                return Sight::Overdue;
+                return WriteStatus::Overdue;
             }
 
             // The record that settles an entry may have been read before the entry was stored.
             self.read.clear();
-            return Sight::LookAgainAt(now_ms);
+            return WriteStatus::Pending { look_again_ms: now_ms };
         }
 
         let pause_ms =
             if self.exit_began_ms.is_some() { EXIT_LOOK_EVERY_MS } else { LOOK_EVERY_MS };
-        Sight::LookAgainAt(now_ms + pause_ms.min(patience_ms.saturating_sub(overdue_ms)))
+        let look_again_ms = now_ms + pause_ms.min(limit_ms.saturating_sub(overdue_ms));
+        WriteStatus::Pending { look_again_ms }
     }
 
-    /// Ticks off the records that the files with this name have gained. It syncs them first, since
-    /// their writer may hang before it has done so.
+    /// Ticks off the records that the files with this name have gained. The files are synced first,
+    /// since their writer may hang between writing and syncing.
     fn read_additions(
         &mut self,
         name: &'static str,

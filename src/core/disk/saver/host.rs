@@ -13,9 +13,6 @@ pub trait SaverHost {
 
     fn uptime_ms(&self) -> u64;
 
-    /// Whether the node has stopped waiting for the map of its peers.
-    fn is_ready(&self) -> bool;
-
     /// Sleeps, to leave the store and the processor to requests.
     fn pause(&mut self, ms: u64);
 }
@@ -49,16 +46,16 @@ pub enum Occasion {
     Exit,
 }
 
-/// How a save has ended that has not failed.
+/// The result of a save that has not failed.
 pub enum SaveOutcome {
     NothingToWrite,
     Written,
     /// The changes went to the journal, because a new snapshot failed with this error.
     AppendedInstead(io::Error),
-    /// They went to the journal, while an earlier snapshot that failed waits for its next attempt.
+    /// The changes went to the journal, and the next attempt at a snapshot is not due yet.
     AppendedMeanwhile,
-    /// Another pod has saved them.
+    /// Another pod has saved the changes.
     LeftToAnother,
-    /// They are not on disk yet, and the saver waits for another pod.
+    /// The changes are not on disk yet, and the saver waits for another pod.
     Awaited,
 }

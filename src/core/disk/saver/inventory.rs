@@ -1,153 +1,215 @@
-//! What lies on the volume, and what may become of it.
+//! Keeps track of the files on the volume that this pod does not write, and tidies them up.
 //!
-//! There is one rule: files are replaced or removed only if they hold nothing that this pod lacks.
-//! That is found out by comparing their records with the store. A value that the store lacks does
-//! not count if the store has [provably had it](crate::core::disk::history): it was deleted since.
+//! Files are replaced or removed only once this pod has [merged](super::merge) all that they hold.
+//! Other files are kept. If the current files are in the way, they are renamed:
 //!
-//! A good file is never given up for a fault outside it, such as a wrong setting. Such a file is
-//! *set aside*: each start tries it again, and once it can be read, whatever was saved meanwhile is
-//! merged into it. A damaged file is *rejected*: it is kept too, but never read again.
+//! - Good files that cannot be used now, for example because of a wrong setting, are *set aside*.
+//!   Each start tries them again.
+//! - Damaged files are *rejected*, and never read again.
 
 use super::host::{Occasion, SaverHost};
-use crate::core::disk::contents::{Rejection, only_records};
-use crate::core::disk::file_pair::{FilePair, Flaw};
-use crate::core::disk::restore::{FoundFiles, Rejected};
+use super::merge::MergedFiles;
+use crate::core::disk::contents::Rejection;
+use crate::core::disk::file_pair::Flaw;
+use crate::core::disk::restore::{FoundFiles, Rejected, lacks_lone_journal};
 use crate::core::disk::volume::{
-    ASIDE, CURRENT, FileId, PLACES, UNTOLD_DAMAGE, Volume, free_aside_name, if_found, journal_of,
+    ASIDE, CURRENT, DAMAGE_MARKER, FileId, PLACES, Volume, free_aside_name, if_found, journal_of,
     next_journal_of,
 };
-use crate::core::store::{Entry, Item};
+use crate::core::store::Store;
 use std::io;
 
-/// Files that must be kept are read again after this time, even if nothing hints at a change.
-const EXAMINE_AGAIN_MS: u64 = 300_000;
+/// Files that could not be merged are read again after this time, even if they have not changed.
+const RETRY_AFTER_MS: u64 = 60_000;
 
-/// For how long a process must have shown a problem before that counts as told.
-const TOLD_AFTER_MS: u64 = 60_000;
+/// The [marker of damage](DAMAGE_MARKER) stays until a process has reported the damage for this
+/// long, which gives monitoring the time to notice.
+const REPORT_DAMAGE_FOR_MS: u64 = 60_000;
 
-/// The names for files that no setting can mend. If both are taken, the second is overwritten. The
-/// first matters most: it holds the map as it was before the trouble began.
+/// The names for damaged files. If both are taken, the second is overwritten. The first matters
+/// most: it holds the map as it was before the trouble began.
 const REJECTED: [&str; 2] = [".rejected", ".rejected.2"];
 
 pub(super) struct Inventory {
     cluster: Box<str>,
     /// The latest finding for each name, so that large files are not read again and again.
     examined: Vec<Examined>,
-    /// When this process will have told of the damage that an empty file on the volume records.
-    told_at_ms: Option<u64>,
+    /// When to remove the marker of damage, if there is one.
+    remove_marker_ms: Option<u64>,
     notices: Vec<Notice>,
 }
 
-/// What the files of one name hold.
-pub(super) enum FileFinding {
-    NoFiles,
-    /// Nothing that this pod lacks.
-    Known(FilePair),
-    /// Something that this pod lacks, such as this entry.
-    Unmerged {
-        example: Item,
-        writer: Option<u32>,
-    },
-    Unusable(Rejection),
+struct Examined {
+    name: &'static str,
+    /// `Ok(None)` if there are no files with this name.
+    finding: Result<Option<MergedFiles>, Rejection>,
+    snapshot: Option<FileId>,
+    at_ms: u64,
+    /// Whether this process has found the files under the current name.
+    was_current: bool,
 }
 
-/// Where a new snapshot would go.
+/// Where a new snapshot goes.
 #[derive(Clone, Copy)]
 pub(super) struct SavePlace {
     pub name: &'static str,
-    /// The files that it would replace, unless they are this pod's own.
-    pub files: Option<FilePair>,
+    /// The files that the snapshot replaces, unless they are this pod's own.
+    pub files: Option<MergedFiles>,
 }
 
-/// Something that a save has done to the files, and that people should hear of.
+/// An event on the volume, for the log.
 pub enum Notice {
-    /// The snapshot with this name or its journal has been moved, so that it is not overwritten.
-    Moved { name: &'static str, to: String, why: Rejection },
+    /// The files with this name had changes that the store lacked, and has now.
+    Merged(&'static str),
+    /// The current files were set aside under this name.
+    SetAside(&'static str),
+    /// The snapshot with this name or its journal is damaged, and was renamed.
+    Rejected { name: &'static str, to: String, why: Rejection },
     /// This pod writes the files with this name from now on.
     Claimed(&'static str),
-    /// Another pod has replaced or removed the files that this pod wrote, and saves in its place.
+    /// Another pod has replaced or removed the files that this pod wrote, and saves for both.
     Displaced(&'static str),
-    /// These files are removed, since this pod has saved all that they held.
+    /// These files were removed, since this pod has saved all that they held.
     Absorbed(&'static str),
-    /// These files of another cluster are removed, since their name was needed.
+    /// These files of another cluster were removed, since their name was needed.
     Discarded(&'static str),
 }
 
+/// Reading.
 impl Inventory {
-    /// Begins with the files that the store was restored from, or could not be.
+    /// Begins with what the start has found.
     pub fn new(cluster: &str, found: FoundFiles, at_ms: u64) -> Self {
         let read = found.read.into_iter().map(|pair| {
-            let snapshot = Some(pair.snapshot());
-            Examined { name: pair.name(), finding: FileFinding::Known(pair), snapshot, at_ms }
+            let finding = Ok(Some(MergedFiles::new(pair)));
+            Examined::new(pair.name(), finding, Some(pair.snapshot()), at_ms)
         });
-        let rejected = found.rejected.into_iter().map(|Rejected { name, snapshot, why }| {
-            Examined { name, finding: FileFinding::Unusable(why), snapshot, at_ms }
-        });
+        let rejected = found
+            .rejected
+            .into_iter()
+            .map(|Rejected { name, snapshot, why }| Examined::new(name, Err(why), snapshot, at_ms));
 
         Self {
             cluster: cluster.into(),
             examined: read.chain(rejected).collect(),
-            told_at_ms: found.has_untold_damage.then_some(at_ms + TOLD_AFTER_MS),
+            remove_marker_ms: found.has_damage_marker.then_some(at_ms + REPORT_DAMAGE_FOR_MS),
             notices: Vec::new(),
         }
     }
 
+    /// Examines all files but this pod's `own`. A pod without files leaves out the current ones,
+    /// whose writer gossip reaches much sooner, unless it waits for a fault in them to end.
+    pub fn survey(&mut self, own: Option<&str>, volume: &mut dyn Volume, host: &mut dyn SaverHost) {
+        let skips_current = own.is_none() && self.faults().all(|(name, _)| name != CURRENT);
+        for name in PLACES {
+            if Some(name) != own && !(name == CURRENT && skips_current) {
+                let _ = self.examine(name, volume, host);
+            }
+        }
+    }
+
+    /// Merges what is new in the files with this name, and says what they are like now.
     pub fn examine(
         &mut self,
         name: &'static str,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
-    ) -> &FileFinding {
+    ) -> Result<Option<MergedFiles>, &Rejection> {
+        let began_ms = host.uptime_ms();
         let snapshot = volume.identify(name);
         let earlier = self.take(name).filter(|earlier| earlier.snapshot == snapshot);
 
         let examined =
             earlier.and_then(|earlier| earlier.update(volume, host)).unwrap_or_else(|| {
-                let finding = read_whole(name, &self.cluster, volume, host);
-                Examined { name, finding, snapshot, at_ms: host.uptime_ms() }
+                let finding = MergedFiles::read(name, &self.cluster, volume, host);
+                Examined::new(name, finding, snapshot, host.uptime_ms())
             });
-        self.examined.insert(0, examined);
-        &self.examined[0].finding
-    }
-
-    /// Forgets files that were moved away, and returns why they had to be kept.
-    fn forget(&mut self, name: &str) -> Rejection {
-        match self.take(name) {
-            Some(Examined { finding: FileFinding::Unusable(why), .. }) => why,
-            _ => Rejection::Unmerged,
+        if examined.files().is_some_and(|files| files.merged_ms >= Some(began_ms)) {
+            self.notices.push(Notice::Merged(name));
         }
+
+        self.examined.insert(0, examined);
+        self.examined[0].finding.as_ref().copied()
     }
 
-    fn take(&mut self, name: &str) -> Option<Examined> {
-        let index = self.examined.iter().position(|examined| examined.name == name)?;
-        Some(self.examined.remove(index))
-    }
-
-    /// The place with this name, if its files may be replaced.
+    /// The place with this name, if its files hold nothing that this pod lacks.
     pub fn replaceable(
         &mut self,
         name: &'static str,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
     ) -> Option<SavePlace> {
-        match self.examine(name, volume, host) {
-            FileFinding::NoFiles => Some(SavePlace { name, files: None }),
-            FileFinding::Known(files) => Some(SavePlace { name, files: Some(*files) }),
-            FileFinding::Unmerged { .. } | FileFinding::Unusable(_) => None,
-        }
+        let files = self.examine(name, volume, host).ok()?;
+        files.is_none_or(|files| files.waiting.is_none()).then_some(SavePlace { name, files })
     }
 
-    /// Sets the current files aside. If no name is free, the last files of another cluster make room,
-    /// since the first are the map from before a series of mistakes. Failing that, nothing is moved.
-    pub fn set_aside(
+    /// Whether a pod has saved to the files of this place since the place was chosen.
+    pub fn has_grown(
+        &mut self,
+        place: SavePlace,
+        volume: &mut dyn Volume,
+        host: &mut dyn SaverHost,
+    ) -> bool {
+        let now = self.examine(place.name, volume, host).ok().flatten();
+        now.zip(place.files)
+            .is_some_and(|(now, before)| now.pair.journal_end() != before.pair.journal_end())
+    }
+
+    /// The files that held nothing that this pod lacks when they were last examined.
+    pub fn fully_merged(&self) -> Vec<MergedFiles> {
+        let files = PLACES.into_iter().filter_map(|name| self.get(name)?.files());
+        files.filter(|files| files.waiting.is_none()).collect()
+    }
+
+    /// The good files that hold keys which this pod may lack, each with the reason.
+    pub fn faults(&self) -> impl Iterator<Item = (&'static str, &Rejection)> {
+        self.examined.iter().filter_map(|examined| {
+            let why = examined.fault().filter(|why| why.is_worth_retrying())?;
+
+            // A setting may have been changed for good. The pod that met the files first has told.
+            let is_news = examined.was_current || !why.is_due_to_setting();
+            is_news.then_some((examined.name, why))
+        })
+    }
+
+    pub fn add_notice(&mut self, notice: Notice) {
+        self.notices.push(notice);
+    }
+
+    pub fn take_notices(&mut self) -> Vec<Notice> {
+        std::mem::take(&mut self.notices)
+    }
+
+    fn get(&self, name: &str) -> Option<&Examined> {
+        self.examined.iter().find(|examined| examined.name == name)
+    }
+
+    fn take(&mut self, name: &str) -> Option<Examined> {
+        let index = self.examined.iter().position(|examined| examined.name == name)?;
+        Some(self.examined.remove(index))
+    }
+}
+
+/// Renaming and removing.
+impl Inventory {
+    /// Renames the current files if they have to be kept, so that a new snapshot can go there.
+    pub fn clear_current(
         &mut self,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
     ) -> io::Result<()> {
+        match self.examine(CURRENT, volume, host) {
+            Ok(files) if files.is_none_or(|files| files.waiting.is_none()) => Ok(()),
+            Err(why) if !why.is_worth_retrying() => self.reject_both(CURRENT, volume, host),
+            _ => self.set_aside(volume, host),
+        }
+    }
+
+    /// If no name is free, the last files of another cluster make room, since the first are the map
+    /// from before a series of mistakes. Failing that, nothing is moved.
+    fn set_aside(&mut self, volume: &mut dyn Volume, host: &mut dyn SaverHost) -> io::Result<()> {
         if free_aside_name(volume).is_none() {
             let is_of_other_cluster = |name: &&'static str| {
-                let finding = self.examine(name, volume, host);
-                matches!(finding, FileFinding::Unusable(Rejection::OtherCluster))
+                matches!(self.examine(name, volume, host), Err(Rejection::OtherCluster))
             };
             if let Some(name) = ASIDE.into_iter().rfind(is_of_other_cluster) {
                 remove_files(volume, name)?;
@@ -157,21 +219,29 @@ impl Inventory {
         let Some(to) = free_aside_name(volume) else { return Ok(()) };
 
         move_files(volume, CURRENT, to, Moved::Both)?;
-        let why = self.forget(CURRENT);
-        self.notices.push(Notice::Moved { name: CURRENT, to: to.to_owned(), why });
+        self.take(to);
+        if let Some(mut moved) = self.take(CURRENT) {
+            if let Ok(Some(files)) = &mut moved.finding {
+                files.pair.rename(to);
+            }
+            self.examined.push(Examined { name: to, ..moved });
+        }
+        self.notices.push(Notice::SetAside(to));
         Ok(())
     }
 
-    pub fn reject_both(
+    fn reject_both(
         &mut self,
         name: &'static str,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
     ) -> io::Result<()> {
-        self.told_at_ms = Some(host.uptime_ms() + TOLD_AFTER_MS);
+        self.remove_marker_ms = Some(host.uptime_ms() + REPORT_DAMAGE_FOR_MS);
         let to = move_to_rejected(volume, name, Moved::Both)?;
-        let why = self.forget(name);
-        self.notices.push(Notice::Moved { name, to, why });
+
+        if let Some(Examined { finding: Err(why), .. }) = self.take(name) {
+            self.notices.push(Notice::Rejected { name, to, why });
+        }
         Ok(())
     }
 
@@ -182,173 +252,128 @@ impl Inventory {
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
     ) -> io::Result<()> {
-        self.told_at_ms = Some(host.uptime_ms() + TOLD_AFTER_MS);
+        self.remove_marker_ms = Some(host.uptime_ms() + REPORT_DAMAGE_FOR_MS);
         let to = move_to_rejected(volume, name, Moved::Journal)?;
-        self.notices.push(Notice::Moved { name, to, why: flaw.into() });
+        self.notices.push(Notice::Rejected { name, to, why: flaw.into() });
         Ok(())
     }
 
-    /// The files in later places than this one that will be superfluous once this pod has saved all
-    /// that it has now. Only later ones, or two pods could remove each other's at the same time.
-    pub fn find_superfluous(
-        &mut self,
-        own: &str,
-        volume: &mut dyn Volume,
-        host: &mut dyn SaverHost,
-    ) -> io::Result<Vec<FilePair>> {
-        let mut superfluous = Vec::new();
-        for name in PLACES.into_iter().skip_while(|&name| name != own).skip(1) {
-            if volume.identify(name).is_none() && volume.identify(&journal_of(name)).is_none() {
-                continue;
-            }
-
-            match self.examine(name, volume, host) {
-                FileFinding::Known(files) => superfluous.push(*files),
-                FileFinding::Unusable(why) if !why.is_worth_retrying() => {
-                    self.reject_both(name, volume, host)?;
-                }
-                _ => {}
-            }
-        }
-        Ok(superfluous)
+    /// Whether [`Self::tidy`] has something to do with the files of this name.
+    pub fn is_untidy(&self, name: &str, uptime_ms: u64) -> bool {
+        self.get(name).is_some_and(|examined| match &examined.finding {
+            Ok(Some(files)) => files.waiting.is_none() && !files.is_in_use(uptime_ms),
+            Ok(None) => false,
+            Err(why) => !why.is_worth_retrying(),
+        })
     }
 
-    /// Returns whether all of them are gone. Those that have changed since they were found stay.
-    pub fn remove_superfluous(
+    /// Removes [untidy](Self::is_untidy) files, or rejects them if they are damaged. The store must
+    /// have been saved since they were last examined. Returns whether they were removed.
+    pub fn tidy(
         &mut self,
-        superfluous: Vec<FilePair>,
+        name: &'static str,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
     ) -> io::Result<bool> {
-        let mut are_all_gone = true;
-        for files in superfluous {
-            if !files.is_unchanged(volume) {
-                are_all_gone = false;
-                continue;
-            }
-
-            if let Some(flaw) = files.flaw() {
-                self.reject_journal(files.name(), flaw, volume, host)?;
-            }
-            remove_files(volume, files.name())?;
-            self.notices.push(Notice::Absorbed(files.name()));
+        let Some(MergedFiles { pair, .. }) = self.get(name).and_then(Examined::files) else {
+            self.reject_both(name, volume, host)?;
+            return Ok(false);
+        };
+        // The next survey merges what their writer has added.
+        if !pair.is_unchanged(volume) {
+            return Ok(false);
         }
-        Ok(are_all_gone)
+
+        if let Some(flaw) = pair.flaw() {
+            self.reject_journal(name, flaw, volume, host)?;
+        }
+        remove_files(volume, name)?;
+        self.take(name);
+        self.notices.push(Notice::Absorbed(name));
+        Ok(true)
     }
 
-    /// When [`Self::note_damage_as_told`] has something to do.
-    pub fn told_at_ms(&self) -> Option<u64> {
-        self.told_at_ms
+    /// When [`Self::remove_damage_marker`] has something to do.
+    pub fn remove_marker_ms(&self) -> Option<u64> {
+        self.remove_marker_ms
     }
 
-    /// Removes the sign of [untold damage](UNTOLD_DAMAGE) once this process has had time to tell.
-    pub fn note_damage_as_told(
+    /// Removes the [marker of damage](DAMAGE_MARKER) if its time is over, or at a clean stop.
+    pub fn remove_damage_marker(
         &mut self,
         volume: &mut dyn Volume,
         uptime_ms: u64,
         occasion: Occasion,
     ) {
-        let Some(told_at_ms) = self.told_at_ms else { return };
-        if occasion == Occasion::Exit || uptime_ms >= told_at_ms {
-            // Should this fail, the next process tells it once more.
-            let _ = volume.remove(UNTOLD_DAMAGE);
-            self.told_at_ms = None;
+        let Some(due_ms) = self.remove_marker_ms else { return };
+        if occasion == Occasion::Exit || uptime_ms >= due_ms {
+            // If this fails, the next process reports the damage once more.
+            let _ = volume.remove(DAMAGE_MARKER);
+            self.remove_marker_ms = None;
         }
     }
-
-    pub fn add_notice(&mut self, notice: Notice) {
-        self.notices.push(notice);
-    }
-
-    pub fn take_notices(&mut self) -> Vec<Notice> {
-        std::mem::take(&mut self.notices)
-    }
-}
-
-struct Examined {
-    name: &'static str,
-    finding: FileFinding,
-    snapshot: Option<FileId>,
-    at_ms: u64,
 }
 
 impl Examined {
-    /// Brings a finding up to date whose snapshot is still there. `None` if that takes reading it.
-    fn update(self, volume: &mut dyn Volume, host: &mut dyn SaverHost) -> Option<Self> {
-        let is_recent = host.uptime_ms() < self.at_ms + EXAMINE_AGAIN_MS;
-        match self.finding {
-            FileFinding::NoFiles => None,
-            FileFinding::Known(pair) => {
-                let mut lack = Lack::default();
-                let pair =
-                    pair.read_on(volume, &mut only_records(|record| lack.compare(record, host)))?;
-                let lacks_nothing = lack.newer.or(lack.absent).is_none();
-                lacks_nothing.then_some(Self { finding: FileFinding::Known(pair), ..self })
-            }
-            FileFinding::Unmerged { example, .. } => {
-                let has_arrived = host.ask(|store, _| {
-                    store.with_hash(example.hash).any(|entry| entry.version >= example.version)
-                });
-                (is_recent && !has_arrived).then_some(self)
-            }
-            FileFinding::Unusable(Rejection::LoneJournal) => {
-                volume.may_exist(&journal_of(self.name)).then_some(self)
-            }
-            FileFinding::Unusable(_) => is_recent.then_some(self),
+    fn new(
+        name: &'static str,
+        finding: Result<Option<MergedFiles>, Rejection>,
+        snapshot: Option<FileId>,
+        at_ms: u64,
+    ) -> Self {
+        Self { name, finding, snapshot, at_ms, was_current: name == CURRENT }
+    }
+
+    fn files(&self) -> Option<MergedFiles> {
+        *self.finding.as_ref().ok()?
+    }
+
+    /// Why the store does not have all that the files hold.
+    fn fault(&self) -> Option<&Rejection> {
+        match &self.finding {
+            Ok(files) => files.and_then(|files| files.waiting).map(|_| &Rejection::TooOld),
+            Err(why) => Some(why),
         }
     }
-}
 
-fn read_whole(
-    name: &'static str,
-    cluster: &str,
-    volume: &mut dyn Volume,
-    host: &mut dyn SaverHost,
-) -> FileFinding {
-    let seen = host.ask(|store, _| store.seen_including_self());
+    /// Brings the finding up to date, given that the snapshot is still the same file. Returns
+    /// `None` if the files have to be read from their start.
+    fn update(self, volume: &mut dyn Volume, host: &mut dyn SaverHost) -> Option<Self> {
+        let is_retry_due = host.uptime_ms() >= self.at_ms + RETRY_AFTER_MS;
+        let still_holds = match &self.finding {
+            Ok(None) => false,
+            Ok(Some(MergedFiles { waiting: None, .. })) => true,
+            Ok(Some(MergedFiles { waiting: Some(item), .. })) => {
+                let has_arrived = host.ask(|store, _| {
+                    store.with_hash(item.hash).any(|entry| entry.version >= item.version)
+                });
+                !has_arrived && !is_retry_due
+            }
+            Err(Rejection::LoneJournal) => volume.may_exist(&journal_of(self.name)),
+            Err(why) => why.is_due_to_setting() || !is_retry_due,
+        };
+        if !still_holds {
+            return None;
+        }
 
-    let mut lack = Lack::default();
-    let read = FilePair::read(
-        volume,
-        name,
-        cluster,
-        &mut only_records(|record| lack.compare(record, host)),
-    );
-    let (pair, history) = match read {
-        Ok(Some(files)) => files,
-        Ok(None) => return FileFinding::NoFiles,
-        Err(rejection) => return FileFinding::Unusable(rejection),
-    };
-
-    let had = history.had_by(&seen);
-    match lack.newer.or(lack.absent.filter(|newest| !had.covers(newest.version))) {
-        Some(example) => FileFinding::Unmerged { example, writer: pair.writer() },
-        None => FileFinding::Known(pair),
+        let Some(files) = self.files() else { return Some(self) };
+        Some(Self { finding: Ok(Some(files.read_on(volume, host)?)), ..self })
     }
 }
 
-/// The records of some files that the store lacks.
-#[derive(Default)]
-struct Lack {
-    /// One of those for whose keys the store has older entries.
-    newer: Option<Item>,
-    /// The newest of those whose keys are absent.
-    absent: Option<Item>,
-}
+/// Removes a journal that a crash has left in the middle of [`remove_files`].
+pub(super) fn remove_lone_journal(name: &str, volume: &mut dyn Volume, host: &mut dyn SaverHost) {
+    let journal = journal_of(name);
+    let Some(found) = volume.identify(&journal) else { return };
 
-impl Lack {
-    fn compare(&mut self, record: &Entry, host: &mut dyn SaverHost) {
-        host.with_store(&mut |store, wall_ms| {
-            if !store.lacks(record, wall_ms) {
-                return;
-            }
+    let wall_ms = host.ask(|_, wall_ms| wall_ms);
+    let with_store =
+        &mut |step: &mut dyn FnMut(&mut Store)| host.with_store(&mut |store, _| step(store));
+    let is_superfluous =
+        !volume.may_exist(name) && !lacks_lone_journal(volume, name, with_store, wall_ms);
 
-            if store.entry(record.key()).is_some() {
-                self.newer = Some(record.item());
-            } else if self.absent.is_none_or(|newest| newest.version < record.version) {
-                self.absent = Some(record.item());
-            }
-        });
+    if is_superfluous && volume.identify(&journal) == Some(found) {
+        let _ = volume.remove(&journal);
     }
 }
 
@@ -362,8 +387,8 @@ enum Moved {
 /// Moves files to the names for rejected ones. Returns the new name of the snapshot, or else that
 /// of the journal.
 fn move_to_rejected(volume: &mut dyn Volume, name: &str, moved: Moved) -> io::Result<String> {
-    if volume.look_up(UNTOLD_DAMAGE)?.is_none() {
-        volume.create(UNTOLD_DAMAGE)?;
+    if volume.look_up(DAMAGE_MARKER)?.is_none() {
+        volume.create(DAMAGE_MARKER)?;
     }
     volume.sync_folder()?;
 

@@ -4,13 +4,14 @@
 //! journal. Once the journal has grown long, a new snapshot replaces both files. Whenever the power
 //! fails, the volume holds a whole snapshot and a valid beginning of its journal.
 //!
-//! The [`inventory`] says which files may be replaced. The volume's lock merely says who tries
-//! first. Its holder saves to the current files, and sets aside what must be kept there. Any other
-//! pod [follows](follower). If it has to give up, it saves to the first place that it may replace,
-//! until the writer of an earlier place has all that it has saved, and removes its files.
+//! On a shared volume, the holder of the lock saves to the current files, and the other pods
+//! [watch](follower) their writes arrive there. A pod whose writes do not arrive saves the map
+//! itself, under another name if there is room. Every pod [merges](merge) the files that it finds
+//! under such names, and a pod that has saved all of their contents [removes](inventory) them.
 
 mod host;
 mod schedule;
+mod merge;
 mod inventory;
 mod own_files;
 mod writer;
@@ -19,31 +20,32 @@ mod follower;
 pub use host::{Occasion, SaveOutcome, SaverHost};
 pub use inventory::Notice;
 
+use super::contents::Rejection;
 use super::file_pair::FilePair;
 use super::restore::FoundFiles;
-use super::volume::{CURRENT, PLACES, Volume, is_overtaken};
+use super::volume::{ASIDE, CURRENT, PLACES, Volume, is_overtaken, lacks_room};
 use crate::core::store::{Duty, SaveInterval, Store};
-use follower::{Follower, PATIENCE_MS, Sight};
-use inventory::{FileFinding, Inventory, SavePlace};
+use follower::{Follower, WriteStatus};
+use inventory::{Inventory, SavePlace, remove_lone_journal};
 use own_files::OwnFiles;
 use schedule::Schedule;
 use std::io;
-use std::ops::ControlFlow::{self, Break, Continue};
 use writer::FileWriter;
 
-/// How long the lock's new holder waits for gossip to bring what only the current files have.
-const TAKE_OVER_MS: u64 = 2_000;
+/// The pause between two [surveys](Saver::survey). No event tells of a file on a network volume.
+const SURVEY_EVERY_MS: u64 = 5_000;
 
 /// Sees this pod's changes onto the disk. All times are uptimes.
 pub struct Saver {
     cluster: Box<str>,
-    claim: Claim,
+    lock: Lock,
     /// The files that the next changes are appended to.
     own: Option<OwnFiles>,
     /// Set while other pods save. With neither own files nor a follower, a new snapshot is due.
     follower: Option<Follower>,
     schedule: Schedule,
     inventory: Inventory,
+    survey_due_ms: u64,
 }
 
 /// Who holds the lock of the volume.
@@ -53,15 +55,12 @@ pub enum VolumeLock {
     Theirs,
 }
 
-/// This pod's claim to the current files.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Claim {
-    /// It holds the lock.
-    Holder { since_ms: u64 },
-    /// It holds the lock, but another pod has written all the same. So locks do not work here.
-    Rival,
-    /// It does not hold the lock.
-    Guest,
+enum Lock {
+    Held,
+    /// This pod holds the lock, but another pod has taken over its files all the same.
+    Bypassed,
+    NotHeld,
 }
 
 impl Saver {
@@ -80,20 +79,21 @@ impl Saver {
         let read = found.read.clone();
         let mut saver = Self {
             cluster: cluster.into(),
-            claim: Claim::Holder { since_ms: now_ms },
+            lock: Lock::Held,
             own: None,
             follower: None,
             schedule: Schedule::new(interval),
             inventory: Inventory::new(cluster, found, now_ms),
+            survey_due_ms: now_ms + SURVEY_EVERY_MS,
         };
 
         if lock == VolumeLock::Theirs {
-            saver.claim = Claim::Guest;
+            saver.lock = Lock::NotHeld;
             saver.follow(read, host);
             host.with_store(&mut |store, _| store.unsaved.restart_wait());
         } else if let [pair] = read[..] {
             // If other files were merged in, the current files would not hold the whole map.
-            saver.own = pair.can_be_continued().then(|| {
+            saver.own = (pair.name() == CURRENT && pair.can_be_continued()).then(|| {
                 host.ask(|store, _| {
                     let seen = store.proof.seen_revisions.all().collect();
                     OwnFiles::new(pair, seen, store.proof.receipts.all().to_vec())
@@ -110,7 +110,7 @@ impl Saver {
         }
 
         if self.own.is_some() {
-            let times_ms = [self.schedule.writer_due_ms(store), self.inventory.told_at_ms()];
+            let times_ms = [self.schedule.writer_due_ms(store), self.inventory.remove_marker_ms()];
             times_ms.into_iter().flatten().min()
         } else if self.follower.is_some() {
             self.schedule.follower_due_ms(store)
@@ -131,7 +131,33 @@ impl Saver {
 
         let outcome = self.write_or_follow(volume, host, occasion);
         self.schedule.end_save(&outcome, began_ms, host.uptime_ms());
-        outcome
+        if let Ok(SaveOutcome::LeftToAnother | SaveOutcome::Awaited) | Err(_) = outcome {
+            return outcome;
+        }
+
+        let tidied = self.tidy(volume, host, occasion);
+        tidied.inspect_err(|_| self.record_failure(host.uptime_ms())).and(outcome)
+    }
+
+    pub fn survey_due_ms(&self) -> u64 {
+        self.survey_due_ms
+    }
+
+    /// Merges what other pods have saved under other names. Makes a save due if files can be
+    /// removed after it, or if somebody has changed this pod's own.
+    pub fn survey(&mut self, volume: &mut dyn Volume, host: &mut dyn SaverHost) {
+        let own = self.own.as_ref().map(OwnFiles::pair);
+        self.inventory.survey(own.map(|own| own.name()), volume, host);
+        if own.is_some_and(|own| own.name() == CURRENT) {
+            ASIDE.into_iter().for_each(|name| remove_lone_journal(name, volume, host));
+        }
+
+        let now_ms = host.uptime_ms();
+        let is_own_changed = own.is_some_and(|own| !own.is_unchanged(volume));
+        if is_own_changed || !self.untidy_places(now_ms).is_empty() {
+            self.schedule.look_again_at(now_ms);
+        }
+        self.survey_due_ms = now_ms + SURVEY_EVERY_MS;
     }
 
     /// Records that a save could not even begin.
@@ -141,13 +167,17 @@ impl Saver {
 
     /// Call this once the volume's lock has passed to this pod.
     pub fn take_over(&mut self, host: &mut dyn SaverHost) {
-        let now_ms = host.uptime_ms();
-        self.claim = Claim::Holder { since_ms: now_ms };
-        self.schedule.start_over(now_ms);
+        self.lock = Lock::Held;
+        self.schedule.start_over(host.uptime_ms());
         self.stop_following(host);
     }
 
-    /// What the saves have done since this was last asked.
+    /// The good files on the volume that this pod cannot merge at present, each with the reason.
+    pub fn faults(&self) -> impl Iterator<Item = (&'static str, &Rejection)> {
+        self.inventory.faults()
+    }
+
+    /// What the saves and surveys have done since the last call.
     pub fn take_notices(&mut self) -> Vec<Notice> {
         self.inventory.take_notices()
     }
@@ -159,125 +189,150 @@ impl Saver {
         occasion: Occasion,
     ) -> io::Result<SaveOutcome> {
         self.check_own_files(volume, host)?;
-        let place = match self.choose_place(volume, host, occasion)? {
-            Continue(place) => place,
-            Break(outcome) => return Ok(outcome),
-        };
-        let superfluous = self.inventory.find_superfluous(place.name, volume, host)?;
-
-        self.stop_following(host);
-        let Self { cluster, own, schedule, inventory, .. } = self;
-        let mut writer = FileWriter::new(cluster, own, schedule, inventory, volume, host);
-        let written = writer.write(place, occasion);
-        let checked = self.check_own_files(volume, host);
-
-        // Should the lock's holder recover, a pod that cannot save has to notice that.
-        let is_holder = matches!(self.claim, Claim::Holder { .. });
-        let is_displaced = self.follower.is_some();
-        if self.own.is_none() && !is_holder && !is_displaced {
-            self.follow(Vec::new(), host);
+        if let Some(follower) = &mut self.follower {
+            match follower.look(&self.cluster, volume, host, occasion) {
+                WriteStatus::Saved => return Ok(SaveOutcome::LeftToAnother),
+                WriteStatus::Pending { look_again_ms } => {
+                    self.schedule.look_again_at(look_again_ms);
+                    return Ok(SaveOutcome::Awaited);
+                }
+                WriteStatus::Overdue => {}
+            }
         }
 
-        if is_displaced || written.as_ref().is_err_and(is_overtaken) {
+        let place = self.choose_place(volume, host, occasion)?;
+        self.stop_following(host);
+        let written = self.write(place, volume, host, occasion);
+        let checked = self.check_own_files(volume, host);
+
+        let is_displaced = self.follower.is_some();
+        let was_overtaken = written.as_ref().is_err_and(is_overtaken);
+        if self.own.is_none() && !is_displaced {
+            // Against a pod that keeps appending, a long snapshot would lose the race for ever.
+            if was_overtaken && self.inventory.has_grown(place, volume, host) {
+                self.note_other_writer();
+            }
+            // A pod that cannot save has to notice when another saves its writes after all.
+            if self.lock != Lock::Held {
+                self.follow(Vec::new(), host);
+            }
+        }
+        if is_displaced || was_overtaken {
             self.schedule.look_again_shortly(host.uptime_ms());
             return Ok(SaveOutcome::Awaited);
         }
+
         let outcome = written?;
         checked?;
-
-        // No lock protects these files, so another pod may remove or replace them at any time.
-        if place.name != CURRENT {
-            self.schedule.keep_looking(host.uptime_ms());
-        }
-        if self.own.is_some() {
-            let are_all_gone = self.inventory.remove_superfluous(superfluous, volume, host)?;
-            if !are_all_gone {
-                self.schedule.look_again_shortly(host.uptime_ms());
-            }
-            self.inventory.note_damage_as_told(volume, host.uptime_ms(), occasion);
-        }
         Ok(outcome)
     }
 
-    /// Breaks with the outcome of the save if this pod is not to write now.
     fn choose_place(
         &mut self,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
         occasion: Occasion,
-    ) -> io::Result<ControlFlow<SaveOutcome, SavePlace>> {
-        let own = self.own.as_ref().map(|own| SavePlace { name: own.pair().name(), files: None });
-        let has_current = own.is_some_and(|own| own.name == CURRENT);
-
-        if !has_current {
-            if let Break(outcome) = self.clear_current(volume, host)? {
-                return Ok(own.map_or(Break(outcome), Continue));
-            }
-
-            // Release 0.2.0 reads no other file, so a rival returns to it at the exit.
-            let is_rival_leaving =
-                self.claim == Claim::Rival && own.is_some() && occasion == Occasion::Exit;
-            if matches!(self.claim, Claim::Holder { .. }) || is_rival_leaving {
-                if let Some(current) = self.inventory.replaceable(CURRENT, volume, host) {
-                    return Ok(Continue(current));
-                }
-            }
-        }
-        if let Some(own) = own {
-            return Ok(Continue(own));
+    ) -> io::Result<SavePlace> {
+        let own = self.own.as_ref().map(OwnFiles::pair);
+        let own_name = own.map(|own| own.name());
+        let own_place = own_name.map(|name| SavePlace { name, files: None });
+        if let Some(current) = own_place.filter(|own| own.name == CURRENT) {
+            return Ok(current);
         }
 
-        if let Some(follower) = &mut self.follower {
-            match follower.look(&self.cluster, volume, host, occasion) {
-                Sight::AllSaved => return Ok(Break(SaveOutcome::LeftToAnother)),
-                Sight::LookAgainAt(at_ms) => {
-                    self.schedule.look_again_at(at_ms);
-                    return Ok(Break(SaveOutcome::Awaited));
-                }
-                Sight::Overdue => {}
+        if self.lock == Lock::Held {
+            self.inventory.clear_current(volume, host)?;
+        }
+
+        // Release 0.2.0 reads only the current files, so a pod with the lock returns there to exit.
+        let is_returning =
+            self.lock == Lock::Bypassed && own.is_some() && occasion == Occasion::Exit;
+        if self.lock == Lock::Held || is_returning {
+            if let Some(current) = self.inventory.replaceable(CURRENT, volume, host) {
+                return Ok(current);
             }
         }
 
-        let names = if self.claim == Claim::Guest { &PLACES[1..] } else { &PLACES };
-        let place = names.iter().find_map(|name| self.inventory.replaceable(name, volume, host));
-        place.map(Continue).ok_or_else(|| {
-            io::Error::other("all four .aside files hold what this pod lacks, or cannot be read")
-        })
+        // A pair of files needs twice the map's size. With less, a second pair would fill the volume
+        // for good: neither writer could save what it needs to remove the other pair.
+        let room_bytes = volume.free_bytes() + own.map_or(0, |own| own.bytes());
+        if room_bytes < 2 * host.ask(|store, _| store.bytes()) {
+            let mut earlier = PLACES.into_iter().take_while(|&name| Some(name) != own_name);
+            let existing = earlier.find_map(|name| {
+                self.inventory.replaceable(name, volume, host).filter(|it| it.files.is_some())
+            });
+            if let Some(place) = existing {
+                return Ok(place);
+            }
+        }
+
+        let names = if self.lock == Lock::NotHeld { &PLACES[1..] } else { &PLACES };
+        let unused = |name: &&'static str| {
+            let place = self.inventory.replaceable(name, volume, host)?;
+            place.files.is_none_or(|files| !files.is_in_use(host.uptime_ms())).then_some(place)
+        };
+        own_place
+            .or_else(|| names.iter().find_map(unused))
+            .ok_or_else(|| io::Error::other("all four .aside files are in use, or must be kept"))
     }
 
-    /// Lets the lock's holder move away what must be kept of the current files. Breaks while it waits
-    /// for gossip to make that unnecessary.
-    fn clear_current(
+    fn write(
+        &mut self,
+        place: SavePlace,
+        volume: &mut dyn Volume,
+        host: &mut dyn SaverHost,
+        occasion: Occasion,
+    ) -> io::Result<SaveOutcome> {
+        let Self { cluster, own, schedule, inventory, .. } = self;
+        let mut writer = FileWriter::new(cluster, own, schedule, inventory, volume, host);
+        let error = match writer.write(place, occasion) {
+            Err(error) if lacks_room(&error) && own.is_none() && self.lock == Lock::Held => error,
+            written => return written,
+        };
+
+        // Once one pair has the whole map, the others can go, which may make room for a snapshot.
+        let mut candidates = inventory.fully_merged().into_iter();
+        *own = candidates.find_map(|files| OwnFiles::adopt(files.pair, cluster, volume, host));
+        let Some(adopted) = own else { return Err(error) };
+
+        inventory.add_notice(Notice::Claimed(adopted.pair().name()));
+        Ok(SaveOutcome::AppendedInstead(error))
+    }
+
+    /// Tidies the volume, now that this pod's own files hold all that it has merged.
+    fn tidy(
         &mut self,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
-    ) -> io::Result<ControlFlow<SaveOutcome>> {
-        let Claim::Holder { since_ms } = &mut self.claim else { return Ok(Continue(())) };
-
-        // A pod that is still looking for its peers has nothing better to save than those files.
-        let is_in_no_hurry = !host.is_ready() && host.ask(|store, _| store.unsaved.bytes() == 0);
-        if is_in_no_hurry {
-            *since_ms = host.uptime_ms();
+        occasion: Occasion,
+    ) -> io::Result<()> {
+        let Some(own) = &self.own else { return Ok(()) };
+        if own.pair().name() != CURRENT {
+            // No lock protects these files, so another pod may remove them at any time.
+            self.schedule.keep_looking(host.uptime_ms());
+        } else if self.lock == Lock::Bypassed {
+            self.lock = Lock::Held;
         }
 
-        // Its own writes may have waited for the previous holder already.
-        let has_patience = host.ask(|store, _| store.unsaved.overdue_ms()) < PATIENCE_MS;
-        let may_wait = has_patience && host.uptime_ms() < *since_ms + TAKE_OVER_MS;
-        match self.inventory.examine(CURRENT, volume, host) {
-            FileFinding::Unmerged { .. } if may_wait => {
-                self.schedule.look_again_shortly(host.uptime_ms());
-                let outcome =
-                    if is_in_no_hurry { SaveOutcome::LeftToAnother } else { SaveOutcome::Awaited };
-                return Ok(Break(outcome));
+        for name in self.untidy_places(host.uptime_ms()) {
+            let has_made_room = self.inventory.tidy(name, volume, host)?;
+            if has_made_room {
+                self.schedule.retry_now(host.uptime_ms());
             }
-            FileFinding::Unmerged { .. } => self.inventory.set_aside(volume, host)?,
-            FileFinding::Unusable(why) if why.is_worth_retrying() => {
-                self.inventory.set_aside(volume, host)?
-            }
-            FileFinding::Unusable(_) => self.inventory.reject_both(CURRENT, volume, host)?,
-            FileFinding::NoFiles | FileFinding::Known(_) => {}
         }
-        Ok(Continue(()))
+        self.inventory.remove_damage_marker(volume, host.uptime_ms(), occasion);
+        Ok(())
+    }
+
+    /// The names of the files that this pod may remove after its next save. A pod removes only
+    /// later [`PLACES`] than its own, or two pods could remove each other's files at the same time.
+    /// The current files are the exception, since the holder of the lock answers for them.
+    fn untidy_places(&self, uptime_ms: u64) -> Vec<&'static str> {
+        let Some(own) = self.own.as_ref().map(|own| own.pair().name()) else { return Vec::new() };
+
+        let later = PLACES.into_iter().skip_while(|&name| name != own).skip(1);
+        let current = (self.lock == Lock::Held && own != CURRENT).then_some(CURRENT);
+        later.chain(current).filter(|name| self.inventory.is_untidy(name, uptime_ms)).collect()
     }
 
     /// Gives up the own files if somebody else has changed them, and follows if that was a pod.
@@ -293,38 +348,35 @@ impl Saver {
 
         let name = own.pair().name();
         let is_by_pod = match self.inventory.examine(name, volume, host) {
-            FileFinding::Known(found) => {
-                if own.accept_if_same(*found) {
-                    return Ok(());
-                }
-                found.writer() != own.pair().writer()
-            }
-            FileFinding::Unmerged { writer, .. } => *writer != own.pair().writer(),
-            FileFinding::NoFiles => name != CURRENT,
-            FileFinding::Unusable(_) => false,
+            Ok(Some(found)) if own.accept_if_same(found.pair) => return Ok(()),
+            Ok(Some(found)) => found.pair.writer() != own.pair().writer(),
+            Ok(None) => name != CURRENT,
+            Err(_) => false,
         };
 
         self.own = None;
-        if !is_by_pod {
-            return Ok(());
+        if is_by_pod {
+            self.inventory.add_notice(Notice::Displaced(name));
+            self.note_other_writer();
+            self.follow(Vec::new(), host);
+            host.with_store(&mut |store, _| store.unsaved.restart_wait());
         }
-
-        // The lock covers no other place, so a change there does not show that it fails.
-        self.inventory.add_notice(Notice::Displaced(name));
-        if name == CURRENT && self.claim != Claim::Guest {
-            self.claim = Claim::Rival;
-        }
-        self.follow(Vec::new(), host);
-        host.with_store(&mut |store, _| store.unsaved.restart_wait());
         Ok(())
+    }
+
+    /// Notes that another pod has written the files that this pod has chosen.
+    fn note_other_writer(&mut self) {
+        if self.lock == Lock::Held {
+            self.lock = Lock::Bypassed;
+        }
     }
 
     /// Leaves the saving to other pods. None of this pod's unsaved writes are in `read`.
     fn follow(&mut self, read: Vec<FilePair>, host: &mut dyn SaverHost) {
-        let duty = match self.claim {
-            Claim::Guest => Duty::WatchWritesOf(host.ask(|store, _| store.node())),
+        let duty = match self.lock {
+            Lock::NotHeld => Duty::WatchWritesOf(host.ask(|store, _| store.node())),
             // No other pod may feel responsible for writes that come from pods without this volume.
-            Claim::Holder { .. } | Claim::Rival => Duty::WatchAll,
+            Lock::Held | Lock::Bypassed => Duty::WatchAll,
         };
         self.follower = Some(Follower::begin(host, duty, read));
     }

@@ -6,12 +6,13 @@
 //! after the last record, so that it also counts the records that arrived during the save.
 
 use super::host::SaverHost;
+use crate::core::disk::contents::only_records;
 use crate::core::disk::file_pair::FilePair;
 use crate::core::disk::journal::{FULL_BATCH_BYTES, JournalEnd};
 use crate::core::disk::progress::{checkpoint_lines, mark_revision, node_lines, receipt_line};
 use crate::core::disk::snapshot::{SNAPSHOT_STEP_BYTES, SnapshotWriter};
-use crate::core::disk::volume::{Volume, is_overtaken};
-use crate::core::store::{NodeRevision, Receipt, UnsavedCursor};
+use crate::core::disk::volume::{Volume, WrittenFile, journal_of};
+use crate::core::store::{Entry, NodeRevision, Receipt, SHARDS, UnsavedCursor};
 use crate::core::wire::{write_record, write_seen};
 use std::io::{self, Write};
 
@@ -78,45 +79,71 @@ impl OwnFiles {
         is_same
     }
 
-    /// Appends the unsaved entries and the progress lines to the journal with this name, and syncs
-    /// the file. After a failure, the entries are unsaved as before, and can be appended again.
+    /// Takes over the files of another process, and appends all that they lack. The store must have
+    /// everything that they hold.
+    pub fn adopt(
+        pair: FilePair,
+        cluster: &str,
+        volume: &mut dyn Volume,
+        host: &mut dyn SaverHost,
+    ) -> Option<Self> {
+        for shard in 0..SHARDS {
+            host.with_store(&mut |store, _| store.mark_all_unsaved(shard));
+        }
+        let unmark = |record: &Entry| host.with_store(&mut |store, _| store.mark_saved(record));
+        let is_read = pair.read_again(volume, cluster, &mut only_records(unmark));
+
+        let mut own = Self::new(pair, Vec::new(), Vec::new());
+        let is_usable = is_read && pair.can_be_continued() && own.verify(volume).ok()?;
+        (is_usable && own.append(volume, host, None).is_ok()).then_some(own)
+    }
+
+    /// Appends the unsaved entries and the progress lines to the journal, and syncs it. After a
+    /// failure, the entries are unsaved as before, and can be appended again.
     pub fn append(
+        &mut self,
+        volume: &mut dyn Volume,
+        host: &mut dyn SaverHost,
+        snapshot: Option<OpenSnapshot<'_>>,
+    ) -> io::Result<()> {
+        self.append_to(&journal_of(self.pair.name()), volume, host, snapshot)?;
+        host.with_store(&mut |store, _| store.unsaved.note_saved());
+        Ok(())
+    }
+
+    /// Appends to the journal, which has this name so far.
+    pub fn append_to(
         &mut self,
         name: &str,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
         snapshot: Option<OpenSnapshot<'_>>,
     ) -> io::Result<()> {
+        let file = &mut *self.pair.open_for_appending(name, volume)?;
         let mut save = OpenSave::begin(host);
-        let appended = self.write_save(&mut save, name, volume, host, snapshot);
 
-        if let Err(error) = &appended {
+        self.write_save(&mut save, file, volume, host, snapshot).inspect_err(|_| {
             host.put_back(save.cursor);
 
             // The next append would cut the torn batch off too, but its room may be needed sooner.
-            if !is_overtaken(error) {
-                self.pair.undo_append(name, volume);
-            }
-        }
-        appended
+            self.pair.undo_append(file);
+        })
     }
 
     /// Changes `self` only once the journal is synced.
     fn write_save(
         &mut self,
         save: &mut OpenSave,
-        name: &str,
+        file: &mut dyn WrittenFile,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
         snapshot: Option<OpenSnapshot<'_>>,
     ) -> io::Result<()> {
         let mut end = self.pair.journal_end();
-        let mut file = self.pair.open_for_appending(name, volume)?;
-
-        write_records(save, host, &mut end, &mut file, snapshot)?;
+        write_records(save, host, &mut end, file, snapshot)?;
         save.add_seen(self);
         let receipts = save.add_progress(host, self);
-        end.append(&mut file, &save.batch)?;
+        end.append(file, &save.batch)?;
 
         self.pair.note_append(end, file.sync()?, save.node);
         self.seen = std::mem::take(&mut save.seen);
@@ -137,7 +164,7 @@ fn write_records(
     save: &mut OpenSave,
     host: &mut dyn SaverHost,
     journal_end: &mut JournalEnd,
-    journal: &mut dyn Write,
+    journal: &mut dyn WrittenFile,
     mut snapshot: Option<OpenSnapshot<'_>>,
 ) -> io::Result<()> {
     let OpenSave { cursor, batch, .. } = save;
@@ -190,13 +217,13 @@ impl OpenSave {
         self.batch.push(b'\n');
         self.batch.extend(self.node_lines.bytes());
 
-        // A process names its predecessors only in its first save.
+        // Only the first save of a process has its predecessors and its checkpoints.
         let former_ids = if own.has_own_batch { Vec::new() } else { host.recovery().ids_to_save() };
 
         let mut receipts = Vec::new();
         host.with_store(&mut |store, wall_ms| {
             self.batch.extend(mark_revision(store, &former_ids, wall_ms).bytes());
-            if own.pair.journal_end().is_empty() {
+            if !own.has_own_batch {
                 self.batch.extend(checkpoint_lines(store).bytes());
             }
 

@@ -1,7 +1,7 @@
 //! When the next save is due. All times are uptimes.
 //!
-//! While no new snapshot fits onto the volume, the saver goes on appending, and tries a snapshot
-//! again ever more seldom.
+//! While no new snapshot fits onto the volume, the saver goes on appending, and retries the snapshot
+//! with an exponential back-off.
 
 use super::host::SaveOutcome;
 use crate::core::store::{SaveInterval, Store, Urgency};
@@ -111,6 +111,13 @@ impl Schedule {
     pub fn start_over(&mut self, now_ms: u64) {
         self.retry = None;
         self.look_again_at(now_ms);
+    }
+
+    /// Ends the back-off, since files have been removed and a snapshot may fit now.
+    pub fn retry_now(&mut self, now_ms: u64) {
+        if let Some(retry) = &mut self.retry {
+            retry.at_ms = now_ms;
+        }
     }
 
     pub fn begin_save(&mut self) {

@@ -10,11 +10,11 @@ use super::schedule::Schedule;
 use crate::core::disk::file_pair::{FilePair, Flaw};
 use crate::core::disk::snapshot::{SNAPSHOT_BUFFER_BYTES, SnapshotWriter};
 use crate::core::disk::volume::{
-    Volume, WrittenFile, if_found, is_overtaken, journal_of, next_journal_of, overtaken,
-    put_new_journal_in_place,
+    CURRENT, Volume, WrittenFile, if_found, is_overtaken, journal_of, lacks_room, next_journal_of,
+    overtaken, put_new_journal_in_place,
 };
 use crate::core::store::{UnsavedCursor, Urgency};
-use std::io::{self, BufWriter, ErrorKind, Write};
+use std::io::{self, BufWriter, Write};
 
 /// A journal is always allowed to grow to this length.
 const MIN_JOURNAL_BYTES: u64 = 64 * 1024;
@@ -33,6 +33,9 @@ const BURST_BYTES: usize = 2 * 1024 * 1024;
 /// The pause after each burst of a snapshot in the background, which leaves the store and the
 /// processor to requests.
 const PAUSE_MS: u64 = 64;
+
+/// An unfinished snapshot that nobody has written to for this long was left by a crash.
+const ABANDONED_AFTER_MS: u64 = 600_000;
 
 /// Writes one save. It borrows the saver's parts, since a long snapshot appends by the schedule
 /// meanwhile, and may have to move a flawed journal out of its way.
@@ -94,12 +97,11 @@ impl<'a> FileWriter<'a> {
         }
     }
 
-    /// Saves the changes although a new snapshot has failed with this error, if that is wise.
+    /// Appends the changes after a new snapshot has failed with this error, unless a retry is better.
     fn append_instead(&mut self, error: io::Error, occasion: Occasion) -> io::Result<SaveOutcome> {
         // An append may take the snapshot's room for good. So after an error that may pass, the
         // snapshot is tried again instead, if there is still time for that.
-        let lacks_room = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-        let is_only_way = lacks_room || occasion == Occasion::Exit;
+        let is_only_way = lacks_room(&error) || occasion == Occasion::Exit;
         if !is_only_way || self.own.is_none() || is_overtaken(&error) {
             return Err(error);
         }
@@ -116,10 +118,7 @@ impl<'a> FileWriter<'a> {
     fn append(&mut self, snapshot: Option<OpenSnapshot<'_>>) -> io::Result<()> {
         let own = self.own.as_mut().expect("appending is chosen only where there are own files");
         self.schedule.begin_append(self.host.uptime_ms());
-        own.append(&journal_of(own.pair().name()), self.volume, self.host, snapshot)?;
-
-        self.host.with_store(&mut |store, _| store.unsaved.note_saved());
-        Ok(())
+        own.append(self.volume, self.host, snapshot)
     }
 
     /// Replaces the snapshot in this place atomically, and begins a new journal.
@@ -146,12 +145,16 @@ impl<'a> FileWriter<'a> {
 
         // The old files lack what only the new snapshot has, so nothing may be appended to them.
         let own = self.own.take().map(|own| own.pair()).filter(|own| own.name() == place.name);
-        let old = own.or(place.files);
+        let old = own.or(place.files.map(|files| files.pair));
         let placed = self.put_in_place(new, &temporary, old);
         remove_on_error(placed, self.volume, &temporary)?;
 
         if own.is_none() {
             self.inventory.add_notice(Notice::Claimed(place.name));
+
+            // The previous writer may hang just before renaming its own snapshot over this one.
+            let untouched_for_ms = if place.name == CURRENT { 0 } else { ABANDONED_AFTER_MS };
+            self.volume.remove_unfinished(untouched_for_ms);
         }
         Ok(())
     }
@@ -186,7 +189,7 @@ impl<'a> FileWriter<'a> {
             Some(_) => self.volume.rename(temporary, name),
             None => self.volume.rename_to_new(temporary, name),
         };
-        // A pod that gets the lock removes the unfinished snapshots of all others.
+        // A pod that takes over the current files removes the unfinished snapshots of all others.
         if_found(renamed)?.ok_or_else(overtaken)?;
         self.volume.sync_folder()?;
         self.host.with_store(&mut |store, _| store.unsaved.note_saved());
@@ -294,7 +297,7 @@ enum SaveMethod {
 enum RewritePace {
     /// Without pauses, and nothing else meanwhile.
     InOneGo,
-    /// With pauses. That takes a while, so the journal is kept up before and meanwhile.
+    /// With pauses. That takes a while, so changes go to the journal before and meanwhile.
     InBackground,
 }
 
@@ -336,7 +339,7 @@ impl UnsavedChanges {
         // The journal must not take the room that the next snapshot will need, since it cannot be
         // removed before that snapshot is written. The map may grow to half the volume by then, so
         // the files must leave as much free as they take.
-        let next_snapshot_bytes = self.snapshot_bytes.max(files.snapshot().bytes + journal_bytes);
+        let next_snapshot_bytes = self.snapshot_bytes.max(files.bytes() + self.changed_bytes);
         let needed_bytes = self.changed_bytes + next_snapshot_bytes + OVERHEAD_BYTES;
         let Some(spare_bytes) = free_bytes.checked_sub(needed_bytes) else {
             return SaveMethod::Rewrite(RewritePace::InOneGo);
@@ -388,7 +391,7 @@ fn begin_journal_with_receipts(
     let name = next_journal_of(new.pair().name());
     let mut with_journal = new.clone();
     let _ = volume.remove(&name);
-    if with_journal.append(&name, volume, host, None).is_err() {
+    if with_journal.append_to(&name, volume, host, None).is_err() {
         return NewJournal::Postponed;
     }
 

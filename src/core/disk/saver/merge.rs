@@ -1,0 +1,132 @@
+//! Merges the files of other pods into the running store. A file is a peer that cannot speak.
+//!
+//! A value that a file has and the store lacks is either a write that gossip has missed, or a key
+//! that was deleted since. Three rules tell the two apart:
+//!
+//! 1. If the store has [provably had](crate::core::disk::history) the value, its key was deleted.
+//! 2. A recent value is merged. Had its key been deleted, the tombstone would still be there.
+//! 3. Any other value waits for the next start, which asks the peers for their proof.
+//!
+//! Deletions are merged at any age, as those of a returning peer are. They bring no key back.
+
+use super::host::SaverHost;
+use crate::core::disk::contents::{Rejection, only_records};
+use crate::core::disk::file_pair::FilePair;
+use crate::core::disk::history::Had;
+use crate::core::disk::volume::Volume;
+use crate::core::store::{Entry, Item, Merged};
+
+/// Files count as in use for this long after they have had news for this pod. Their writer is
+/// probably cut off, and would have to write a whole snapshot each time that they are removed.
+const IN_USE_MS: u64 = 10_000;
+
+/// A snapshot and its journal, of which the store has all that may be merged.
+#[derive(Clone, Copy)]
+pub(super) struct MergedFiles {
+    pub pair: FilePair,
+    /// One of the values that wait for a start, if any do.
+    pub waiting: Option<Item>,
+    /// The uptime at which a record was last merged.
+    pub merged_ms: Option<u64>,
+}
+
+impl MergedFiles {
+    /// Files of which the store has everything.
+    pub fn new(pair: FilePair) -> Self {
+        Self { pair, waiting: None, merged_ms: None }
+    }
+
+    /// Reads and merges the files with this name. Returns `None` if there are no such files.
+    pub fn read(
+        name: &'static str,
+        cluster: &str,
+        volume: &mut dyn Volume,
+        host: &mut dyn SaverHost,
+    ) -> Result<Option<Self>, Rejection> {
+        // The checksum and the proof come after the records, so the first pass only compares.
+        let seen = host.ask(|store, _| store.seen_including_self());
+        let mut lack = Lack::default();
+        let compare = &mut |record: &Entry| lack.compare(record, host);
+        let read = FilePair::read(volume, name, cluster, &mut only_records(compare))?;
+        let Some((pair, history)) = read else { return Ok(None) };
+
+        let had = history.had_by(&seen);
+        let mut files = Self::new(pair);
+        let Some(example) = lack.example(had) else { return Ok(Some(files)) };
+        if lack.bytes > host.ask(|store, _| store.room()) {
+            return Err(Rejection::CrowdedOut);
+        }
+
+        let merge = &mut |record: &Entry| files.merge(record, had, host);
+        let is_unchanged = pair.read_again(volume, cluster, &mut only_records(merge));
+        if !is_unchanged {
+            files.waiting = Some(example);
+        }
+        Ok(Some(files))
+    }
+
+    /// Merges what was appended to the journal since. Returns `None` if the files have to be read
+    /// from their start: they were replaced, or a record needs the proof.
+    pub fn read_on(mut self, volume: &mut dyn Volume, host: &mut dyn SaverHost) -> Option<Self> {
+        let Self { pair, waiting, .. } = self;
+        let merge = &mut |record: &Entry| self.merge(record, Had::Nothing, host);
+        let pair = pair.read_on(volume, &mut only_records(merge))?;
+
+        (self.waiting == waiting).then_some(Self { pair, ..self })
+    }
+
+    pub fn is_in_use(&self, uptime_ms: u64) -> bool {
+        self.merged_ms.is_some_and(|merged_ms| uptime_ms < merged_ms + IN_USE_MS)
+    }
+
+    fn merge(&mut self, record: &Entry, had: Had, host: &mut dyn SaverHost) {
+        let uptime_ms = host.uptime_ms();
+        host.with_store(&mut |store, wall_ms| {
+            let was_deleted = store.entry(record.key()).is_none() && had.covers(record.version);
+            if was_deleted || !store.lacks(record, wall_ms) {
+                return;
+            }
+
+            let is_safe = record.is_tombstone() || store.is_recent(record.version, wall_ms);
+            match is_safe.then(|| store.merge(record.clone(), wall_ms)) {
+                Some(Merged::Taken) => self.merged_ms = Some(uptime_ms),
+                Some(Merged::Known | Merged::Outdated) => {}
+                Some(Merged::Full(_)) | None => self.waiting = self.waiting.or(Some(record.item())),
+            }
+        });
+    }
+}
+
+/// Sums up the records that the store lacks.
+#[derive(Default)]
+struct Lack {
+    /// One of the records for whose keys the store has older entries.
+    newer: Option<Item>,
+    /// The newest of the records whose keys the store does not have.
+    absent: Option<Item>,
+    /// The most by which the store would grow.
+    bytes: u64,
+}
+
+impl Lack {
+    fn compare(&mut self, record: &Entry, host: &mut dyn SaverHost) {
+        host.with_store(&mut |store, wall_ms| {
+            if !store.lacks(record, wall_ms) {
+                return;
+            }
+
+            let stored = store.entry(record.key());
+            self.bytes += record.cost().saturating_sub(stored.map_or(0, Entry::cost));
+            if stored.is_some() {
+                self.newer = Some(record.item());
+            } else if self.absent.is_none_or(|newest| newest.version < record.version) {
+                self.absent = Some(record.item());
+            }
+        });
+    }
+
+    /// One of the records that the store has never had.
+    fn example(&self, had: Had) -> Option<Item> {
+        self.newer.or(self.absent.filter(|newest| !had.covers(newest.version)))
+    }
+}
