@@ -1,8 +1,11 @@
-//! Restoring a backup: `import` reads a copy of a node's snapshot and journal.
+//! Restoring a backup: `import` reads a copy of a snapshot and its journal, and a throw-away sidecar
+//! reads a copy of the whole folder.
 
 use super::{Volume, fill, start_alone, status, stop};
-use crate::support::{Node, eventually, run_with_input, same};
-use std::process::Output;
+use crate::support::{Node, binary_path, eventually, fresh_ips, run_with_input, same};
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Output};
 
 fn import(node: &Node, input: &[u8]) -> Output {
     run_with_input(&["import", "--server", &node.http.to_string()], &[], input)
@@ -88,4 +91,49 @@ fn a_damaged_journal_is_refused_and_the_message_names_the_way_to_its_whole_batch
     assert!(String::from_utf8_lossy(&output.stderr).contains("some changes are missing"));
     assert_eq!(node.read("key-1"), format!("{:0100}", 1));
     assert_eq!(node.read("key-3"), "(absent)", "the last batch is used");
+}
+
+/// Runs the manual's script on the volume. Returns the export, if the script has succeeded.
+fn export_as_documented(volume: &Volume, cluster: &str) -> Option<Vec<u8>> {
+    let page = include_str!("../../../docs/SNAPSHOTS.md");
+    let (_, script) = page.split_once("# export-backup.sh\n").expect("the page has the script");
+    let (script, _) = script.split_once("```").expect("the block ends");
+
+    let ip = fresh_ips(1)[0].to_string();
+    let script = script.replace("my-shop", cluster).replace("127.0.0.1", &ip);
+    let path = format!("{}:/usr/bin:/bin", Path::new(binary_path()).parent().unwrap().display());
+
+    let work = Volume::new();
+    std::os::unix::fs::symlink(&volume.folder, work.path("backup")).unwrap();
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &script]).env_clear().env("PATH", path).current_dir(&work.folder);
+    let is_done = shell.output().expect("there is a shell").status.success();
+    is_done.then(|| fs::read(work.path("map.ndjson")).unwrap())
+}
+
+#[test]
+fn the_documented_steps_give_what_a_pod_would_serve_from_several_pairs_of_files() {
+    let volume = Volume::new();
+    let mut holder = start_alone(&volume, &[]);
+    for key in ["changed", "deleted"] {
+        holder.write(key, "old");
+    }
+    volume.wait_for_map_of(&holder);
+    holder.signal("STOP");
+
+    let mut other = start_alone(&volume, &[]);
+    other.write("changed", "new");
+    assert_eq!(status(&other, "DELETE", "/map/deleted"), 204);
+    stop(&mut other);
+    holder.kill();
+
+    let names = volume.names();
+    assert!(names.contains(&"map.aside-4".into()));
+    assert_eq!(export_as_documented(&volume, "mistaken"), None);
+
+    let node = Node::alone(&[]);
+    let export = export_as_documented(&volume, "default").expect("the script succeeds");
+    assert!(import(&node, &export).status.success());
+    assert_eq!((node.read("changed"), node.count("keys")), ("new".into(), 1));
+    assert_eq!(volume.names(), names, "the backup stays as it is");
 }
