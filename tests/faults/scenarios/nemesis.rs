@@ -97,6 +97,9 @@ fn perform_acts(
         }
     }
 
+    if run.cluster.setup == Setup::SharedVolume {
+        shared_volume::wait_until_healed(run)?;
+    }
     Ok(acts.map(|(name, _)| name).join(", "))
 }
 

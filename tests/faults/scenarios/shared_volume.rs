@@ -7,8 +7,11 @@ use crate::cluster::START_LIMIT;
 use crate::history::{Departure, Fate};
 use crate::scenario::{Proof, Run, Scenario, Unfinished, ensure, scenario};
 use crate::setup::Setup;
+use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
+
+const HEAL_LIMIT: Duration = Duration::from_secs(60);
 
 pub const SCENARIOS: &[Scenario] =
     &[scenario("saver-cut-off", "the node that saves for all is cut off and exits", cut_off)
@@ -16,7 +19,33 @@ pub const SCENARIOS: &[Scenario] =
 
 fn cut_off(run: &mut Run) -> Result<Proof, Unfinished> {
     pin_keys(run)?;
-    Ok(cut_off_saver(run, true)?)
+    let proof = cut_off_saver(run, true)?;
+    wait_until_healed(run)?;
+    Ok(proof)
+}
+
+/// Waits until one node saves, one pair of files is left, and no node has a problem with the volume.
+pub fn wait_until_healed(run: &Run) -> Result<(), String> {
+    run.cluster.wait_until_ready()?;
+    run.cluster.wait("the volume has healed", HEAL_LIMIT, |cluster| {
+        let entries = fs::read_dir(cluster.volume(0)).map_err(|error| error.to_string())?;
+        let mut names: Vec<_> = entries.flatten().map(|entry| entry.file_name()).collect();
+        names.retain(|name| !["map", "map.journal", "map.lock"].iter().any(|usual| name == usual));
+        ensure(names.is_empty(), || format!("the volume has {names:?}"))?;
+
+        for node in cluster.running() {
+            let problems = node.problems();
+            ensure(!problems.contains("snapshot_"), || problems.clone())?;
+        }
+
+        // The clients write through all nodes meanwhile.
+        let saves = || Vec::from_iter(cluster.running().map(|it| it.count("nSnapshotsWritten")));
+        let before = saves();
+        wait_until_saved(run)?;
+        let savers = saves().iter().zip(before).filter(|&(&now, before)| now > before).count();
+        ensure(savers == 1, || format!("{savers} nodes save"))
+    })?;
+    Ok(())
 }
 
 /// The saver is halted with its lock, until the power fails.
@@ -37,7 +66,7 @@ pub fn halt_saver(run: &mut Run) -> Result<(), String> {
 }
 
 /// The saver reaches no other node until the power fails. If it `exits` meanwhile, its successor has
-/// to keep what it has saved.
+/// to merge what it has saved.
 pub fn cut_off_saver(run: &mut Run, exits: bool) -> Result<Proof, String> {
     let saver = find_saver(run)?;
 
@@ -50,10 +79,8 @@ pub fn cut_off_saver(run: &mut Run, exits: bool) -> Result<Proof, String> {
         if exits {
             wait_until_saved(run)?;
             run.cluster.nodes[saver].leave()?;
-            run.cluster.wait("another node has kept the files", START_LIMIT, |cluster| {
-                let has_kept =
-                    cluster.running().any(|node| node.problems().contains("moved it to"));
-                ensure(has_kept, || "none says so".into())
+            run.cluster.wait("another node has the lock", START_LIMIT, |cluster| {
+                ensure(cluster.running().any(|node| node.holds_file_lock()), || "none has".into())
             })?;
         }
 
