@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Tests the static binary on a kernel of its own: at the memory limit under cgroups of version 2, and through power cuts. The cases
-# are in guest/, a program that runs inside the virtual machine. Each gets a new machine.
+# Tests the static binary on a kernel of its own: at the memory limit under cgroups of version 2, through power cuts, and on NFS. The
+# cases are in guest/, a program that runs inside the virtual machine. Each gets a new machine.
 #
 # Usage: tests/vm/run.sh BINARY [PATTERN [SECONDS]]
 #   PATTERN  picks cases by their names, such as large-uploads
-#   SECONDS  how long the case bad-habits lasts on the guest's clock [20]
+#   SECONDS  how long the case bad-habits lasts on the guest's clock [20]; each 60 also add an outage to the case nfs
 # Needs rustc, PYTHON [python3] with PyYAML, and the tools that ./test.sh lists for vm. SEED repeats the cuts' delays,
 # and which cases have four workers. KERNELS [linux-6.1] names the kernels on which the cases about memory run.
 here=$(dirname "${BASH_SOURCE[0]}")
@@ -62,6 +62,7 @@ for kernel in ${KERNELS:-linux-6.1}; do
         boot "bad-habits, $kernel" -k "$kernel" -t $((900 + 30 * seconds)) env HTTP_THREADS=4 guest bad-habits "$seconds"
 done
 [[ ! power-cuts =~ $pattern ]] || power_cuts
+[[ ! nfs =~ $pattern ]] || boot nfs -t $((900 + seconds)) guest nfs $((1 + seconds / 60))
 
 [ $((passed + failed)) -gt 0 ] || check 1 "a case matches '$pattern'"
 verdict vm

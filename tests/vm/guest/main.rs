@@ -12,6 +12,7 @@ mod witnesses;
 mod memory;
 mod habits;
 mod power;
+mod nfs;
 
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ fn main() {
         ["list"] => memory::CASES.iter().for_each(|(name, _)| println!("{name}")),
         ["enter", ref arguments @ ..] => sidecar::enter_container(arguments),
         ["bad-habits", seconds] => habits::all_at_once(Duration::from_secs(number(seconds))),
+        ["nfs", outages] => nfs::outages(number(outages) as usize),
         ["restore", cuts] => drop(power::restore(number(cuts))),
         ["restore-and-write", cuts] => {
             let _sidecar = power::restore(number(cuts));
