@@ -10,7 +10,8 @@ _gossip_sidecar() {
         # shellcheck disable=SC2207
         COMPREPLY=($(compgen -W '--server --keys --prefix --all --dry-run --encoded --null --json --values --changed --until
             --no-defaults --expect-keys --salvage --from --ttl --replicas --wait --if-match --if-absent --empty
-            --exec --once --settle --service --ready' -- "$word"))
+            --exec --retry --check --reload-url --reload-process --reload-signal --time-limit --plain-files --file-mode
+            --once --settle --service --ready' -- "$word"))
     else
         case $command in
         get | put | del | list | ls | watch | mirror | export) ;;

@@ -137,6 +137,10 @@ impl CommandLine {
             "get" | "watch" if has("prefix") && (has("wait") || has("until")) => {
                 "--wait and --until need a key, not --prefix"
             }
+            "mirror" if has("retry") && !has("exec") => "--retry needs --exec",
+            "mirror" if has("reload-signal") && !has("reload-process") => {
+                "--reload-signal needs --reload-process"
+            }
             "check" if has("server") && has("service") => "--server cannot be used with --service",
             _ if has("prefix") && has("encoded") => "--encoded applies to keys, not to --prefix",
             _ => return None,

@@ -1,9 +1,9 @@
 //! `--exec COMMAND`: runs a shell command after a change.
 
-use super::error::{CommandResult, failed};
+use super::error::{CommandError, CommandResult, failed};
 use super::output::note;
-use std::io::Write;
-use std::process::{Command, ExitStatus, Stdio};
+use std::io::{self, Write};
+use std::process::{Command, Stdio};
 
 /// Linux limits an environment variable to 128 KiB, including its name.
 const MAX_VARIABLE_BYTES: usize = 128 * 1024 - "VALUE=\0".len();
@@ -17,32 +17,33 @@ pub fn run_for_key(command: &str, key: &str, value: Option<&[u8]>) -> CommandRes
         ("VALUE", value.and_then(|value| std::str::from_utf8(value).ok())),
     ];
 
-    let status = run(command, &variables, value.unwrap_or_default())?;
+    let mut shell = shell(command);
+    for (name, text) in variables {
+        set_or_unset(&mut shell, name, text);
+    }
+
+    let cannot_run = |error| cannot_run(command, &error);
+    let mut child = shell.stdin(Stdio::piped()).spawn().map_err(cannot_run)?;
+    if let Some(mut stdin) = child.stdin.take() {
+        // The command may exit without reading its input.
+        let _ = stdin.write_all(value.unwrap_or_default());
+    }
+
+    let status = child.wait().map_err(cannot_run)?;
     if !status.success() {
         note(&format!("{command:?} for {key:?}: {status}"));
     }
     Ok(())
 }
 
-/// Runs the command in `sh`, and waits for it.
-pub fn run(
-    command: &str,
-    variables: &[(&str, Option<&str>)],
-    input: &[u8],
-) -> CommandResult<ExitStatus> {
+pub fn shell(command: &str) -> Command {
     let mut shell = Command::new("sh");
-    shell.args(["-c", command]).stdin(Stdio::piped());
-    for &(name, text) in variables {
-        set_or_unset(&mut shell, name, text);
-    }
+    shell.args(["-c", command]);
+    shell
+}
 
-    let cannot_run = |error| failed(format!("cannot run {command:?} with sh: {error}"));
-    let mut child = shell.spawn().map_err(cannot_run)?;
-    if let Some(mut stdin) = child.stdin.take() {
-        // The command may exit without reading its input.
-        let _ = stdin.write_all(input);
-    }
-    child.wait().map_err(cannot_run)
+pub fn cannot_run(command: &str, error: &io::Error) -> CommandError {
+    failed(format!("cannot run {command:?} with sh: {error}"))
 }
 
 /// Sets a variable, or unsets it if there is no text or the environment cannot hold the text.

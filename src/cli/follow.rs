@@ -1,16 +1,15 @@
-//! Following a key or a prefix, across restarts of the sidecar.
+//! Following a key across restarts of the sidecar.
 //!
 //! In a long poll the client sends the ETag that it has, and the sidecar holds back its response
 //! until there is something newer or the time is up. So a client that has lost its connection only
 //! has to ask again to learn what it has missed.
 
-use super::client::{ApiClient, ClientResponse, map_target, with_parameter};
+use super::client::{ApiClient, ClientResponse, map_target};
 use super::error::{CommandError, CommandResult, failed};
 use super::output::note;
-use super::scan::{ACCEPT_NDJSON, JsonLine, Reader, scan, visit_lines};
+use super::scan::{ACCEPT_NDJSON, Reader};
 use crate::api::MAX_WAIT_MS;
 use std::cell::Cell;
-use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -63,121 +62,6 @@ pub fn follow_key(poller: &LongPoller<'_>, key: &str, visit: VisitValue<'_>) -> 
     }
 }
 
-/// Takes the state of a key, which may be the same as before.
-type VisitState<'a> = &'a mut dyn FnMut(JsonLine) -> CommandResult;
-
-/// Whether a write of the value that a key already has counts as a change.
-#[derive(Clone, Copy)]
-pub enum Rewrites {
-    Include,
-    Skip,
-}
-
-/// Where the follower stands after a step.
-#[derive(Clone, Copy)]
-pub enum FollowerState {
-    /// Nothing has changed while it waited.
-    Quiet,
-    /// Keys have changed. The states visited so far are the sidecar's at one instant.
-    CaughtUp,
-    /// The sidecar may have more changes.
-    Behind,
-    /// The sidecar is absent, starting or busy.
-    Unanswered,
-}
-
-/// Follows all keys with a prefix.
-///
-/// The sidecar tells what has changed since an ETag. If it cannot, because it has restarted or too
-/// much has changed, all keys are read again, and those that are no longer among them are gone.
-pub struct PrefixFollower<'a> {
-    poller: &'a LongPoller<'a>,
-    prefix: &'a str,
-    target: String,
-    /// How far the changes have been visited.
-    etag: Option<String>,
-    /// The keys that the visitor takes for present.
-    present: BTreeSet<String>,
-}
-
-impl<'a> PrefixFollower<'a> {
-    /// Those of the keys in `present` that the sidecar lacks are visited as gone.
-    pub fn new(
-        poller: &'a LongPoller<'a>,
-        prefix: &'a str,
-        rewrites: Rewrites,
-        present: BTreeSet<String>,
-    ) -> Self {
-        let route = match rewrites {
-            Rewrites::Include => "/map",
-            Rewrites::Skip => "/map?changed=true",
-        };
-        Self {
-            poller,
-            prefix,
-            target: with_parameter(route, "prefix", prefix),
-            etag: None,
-            present,
-        }
-    }
-
-    /// Visits the next changes, for which it waits up to `wait`. The first call visits all keys.
-    pub fn advance(
-        &mut self,
-        wait: Duration,
-        visit: VisitState<'_>,
-    ) -> CommandResult<FollowerState> {
-        // Only a request that waits gets the changes, instead of a page of all keys.
-        let wait = wait.max(Duration::from_millis(1));
-        let response = match &self.etag {
-            Some(etag) => self.poller.poll(&self.target, Some(etag), wait)?,
-            // Only the ETag is used. Taking it before reading all keys ensures that no change in
-            // between is missed.
-            None => Some(self.poller.get(&format!("{}&limit=1", self.target))?),
-        };
-        let Some(response) = response else { return Ok(FollowerState::Unanswered) };
-
-        let standing = match response.status {
-            304 => FollowerState::Quiet,
-            200 if response.is_delta => {
-                visit_lines(&response.body, &mut |_, state| self.pass_on(state, visit))?;
-                if response.has_more { FollowerState::Behind } else { FollowerState::CaughtUp }
-            }
-            // A 413 stands for a value that has to be read alone, which a scan does.
-            200 | 413 => {
-                self.rescan(visit)?;
-                FollowerState::Behind
-            }
-            _ => return Err(failed(response.reason())),
-        };
-
-        self.etag = response.etag.or(self.etag.take());
-        Ok(standing)
-    }
-
-    fn rescan(&mut self, visit: VisitState<'_>) -> CommandResult {
-        let mut not_seen_again = std::mem::take(&mut self.present);
-        scan(self.poller, self.prefix, &mut |_, state| {
-            not_seen_again.remove(&state.key);
-            self.pass_on(state, visit)
-        })?;
-
-        for key in not_seen_again {
-            visit(JsonLine { key, value: None, ..JsonLine::default() })?;
-        }
-        Ok(())
-    }
-
-    fn pass_on(&mut self, state: JsonLine, visit: VisitState<'_>) -> CommandResult {
-        if state.value.is_some() {
-            self.present.insert(state.key.clone());
-        } else {
-            self.present.remove(&state.key);
-        }
-        visit(state)
-    }
-}
-
 /// When a command asks again. All outlast [`MAX_ABSENCE`] once they have had an answer.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum RetryPolicy {
@@ -220,7 +104,7 @@ impl<'a> LongPoller<'a> {
     /// One long poll of up to `wait`, or as long as the sidecar allows. `target` has a query.
     ///
     /// Returns `None`, after a pause, if the sidecar is absent, starting or busy.
-    fn poll(
+    pub fn poll(
         &self,
         target: &str,
         etag: Option<&str>,
@@ -262,8 +146,8 @@ impl<'a> LongPoller<'a> {
             target += &format!("&wait={wait_ms}ms");
         }
 
-        // The sidecar heeds this only in reads by prefix.
-        let mut headers = vec![ACCEPT_NDJSON];
+        // Of the map's routes, only reads by prefix heed this. Other routes would refuse it.
+        let mut headers = Vec::from_iter(target.starts_with("/map").then_some(ACCEPT_NDJSON));
         let quoted_etag = etag.map(|etag| format!("\"{etag}\""));
         if let Some(quoted_etag) = &quoted_etag {
             headers.push(("If-None-Match", quoted_etag));

@@ -15,6 +15,7 @@ mod input;
 pub mod client;
 mod scan;
 mod follow;
+mod follow_prefix;
 
 // The commands.
 mod read;

@@ -57,6 +57,16 @@ pub const OPTIONS: &[CommandOption] = &[
     ),
     #[cfg(feature = "processes")]
     with_value("exec", "COMMAND", &["mirror"], "run it by sh at the start and after each batch"),
+    #[cfg(feature = "processes")]
+    switch("retry", &["mirror"], "repeat a failed --exec, with growing pauses"),
+    #[cfg(feature = "processes")]
+    with_value("check", "COMMAND", &["mirror"], "publish only if it accepts the files in $STAGED"),
+    with_value("reload-url", "URL", &["mirror"], "POST to it, on loopback, when --exec would run"),
+    with_value("reload-process", "NAME", &["mirror"], "signal it when --exec would run"),
+    with_value("reload-signal", "NAME", &["mirror"], "the signal for --reload-process [HUP]"),
+    with_value("time-limit", DURATION, &["mirror"], "give up a command or a request after it"),
+    switch("plain-files", &["mirror"], "write no links; files then change one by one"),
+    with_value("file-mode", "MODE", &["mirror"], "the files' permissions, such as 0644 [by umask]"),
     switch("once", &["mirror"], "write the folder and exit"),
     with_value("settle", DURATION, &["mirror"], "the quiet that ends a batch of changes [50ms]"),
     with_value(

@@ -3,7 +3,8 @@
 use super::client::ApiClient;
 use super::command_line::CommandLine;
 use super::error::{CommandResult, failed};
-use super::follow::{LongPoller, PrefixFollower, RetryPolicy, Rewrites, follow_key};
+use super::follow::{LongPoller, RetryPolicy, follow_key};
+use super::follow_prefix::{PrefixFollower, Rewrites};
 use super::output::print_pair;
 use super::scan::JsonLine;
 use crate::sys::threads::supervise;

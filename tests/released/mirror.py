@@ -1,9 +1,12 @@
 """The folder of `mirror` outlives the program that wrote it, and applications rely on its links. A released binary and a new one take
-turns on one folder, which must look as if the released one had done it all.
+turns on one folder, which must show the same files and links as if the released one had done it all. Only subfolders differ: the new
+binary makes real ones, where 0.4.0 has made links.
 
 Usage: tests/released/mirror.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "mirror: N passed, N failed".
 """
 
+import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -24,13 +27,15 @@ def mirror_arguments(node, folder):
     return ["mirror", "files/", str(folder), "--server", f"{node.ip}:8081"]
 
 
-def visible_contents(folder):
-    """The target of each link and the bytes of each file. The unpublished tree is the mirror's own business."""
-    links = {it.name: str(it.readlink()) for it in folder.iterdir() if it.is_symlink()}
+def files_in(folder):
+    """The bytes of each file that a program sees, through links. The hidden folders are the mirror's own business."""
+    paths = (Path(parent, name) for parent, _, names in os.walk(folder, followlinks=True) for name in names)
+    return sorted((str(it.relative_to(folder)), it.read_bytes()) for it in paths if not str(it.relative_to(folder)).startswith(".."))
 
-    published = folder / "..data"
-    files = {str(it.relative_to(published)): it.read_bytes() for it in published.rglob("*") if it.is_file()}
-    return {"links": sorted(links.items()), "files": sorted(files.items())}
+
+def links_in(folder):
+    """The targets of `..data` and of the links to files."""
+    return sorted((it.name, str(it.readlink())) for it in folder.iterdir() if it.name == "..data" or it.is_symlink() and it.is_file())
 
 
 def check_turns(name, node, binaries):
@@ -44,11 +49,15 @@ def check_turns(name, node, binaries):
         expected = {key: value for key, value in (expected | changes).items() if value is not None}
 
         run(OLD, [*mirror_arguments(node, reference), "--once"])
+        # As docs/internals/VERSIONS.md says for a roll-back.
+        if binary == OLD and turn > 1:
+            shutil.rmtree(shared / "folder")
         code, _, complaint = run(binary, [*mirror_arguments(node, shared), "--once"])
 
         compare(f"{name}, turn {turn}: the mirror continues the folder", (0, b""), (code, complaint))
-        compare(f"{name}, turn {turn}: the files are the keys", sorted(expected.items()), visible_contents(shared)["files"])
-        compare(f"{name}, turn {turn}: the links are those of the release", visible_contents(reference), visible_contents(shared))
+        compare(f"{name}, turn {turn}: the files are the keys", sorted(expected.items()), files_in(shared))
+        compare(f"{name}, turn {turn}: so are those under ..data", sorted(expected.items()), files_in(shared / "..data"))
+        compare(f"{name}, turn {turn}: the links are those of the release", links_in(reference), links_in(shared))
 
 
 def check_lock(name, node, keeper, intruder):

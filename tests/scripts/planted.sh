@@ -93,7 +93,7 @@ changed "the marker of unready files has another name" 'marker files' 'removes t
     '= ".unready"' '= ".early"'
 changed "the marker of damage has another name" 'marker files' 'marks the damage' src/core/disk/volume.rs \
     '= ".damage"' '= ".harm"'
-changed "the mirror's trees have another name" '0.4.0 mirror' 'continues the folder' src/cli/mirror/folder.rs \
+changed "the mirror's trees have another name" '0.4.0 mirror' 'continues the folder' src/cli/mirror/generations.rs \
     '= "..mirror-"' '= "..tree-"'
 changed "a flag has another reason" '0.3.0 settings' 'the routes answer the same' src/api/flags.rs \
     '\"reason\":\"STATIC\"' '\"reason\":\"CACHED\"'

@@ -1,230 +1,251 @@
-//! The user's folder, in which many files change at one instant. It looks like a mounted ConfigMap,
-//! which programs that watch files know:
+//! The user's folder: changes are staged where no reader sees them, and then published.
 //!
-//! ```text
-//! app.conf -> ..data/app.conf
-//! ..data -> ..mirror-7
-//! ..mirror-7/app.conf          the published tree
-//! ..mirror-8/app.conf          the staged tree
-//! ```
-//!
-//! Publishing turns `..data` to the staged tree. The other tree then catches up, and is staged in
-//! next. Both share their unchanged files, so a batch costs what it changes.
-//!
-//! Only `..data` says what holds. [`MirrorFolder::open`] derives the rest from it, so the process may be
-//! killed at any moment.
+//! The folder has one of two layouts. With links it looks like a mounted ConfigMap, and a batch
+//! appears [at one instant](super::generations). With plain files, each is replaced by a rename.
 
-use super::tree::{Tree, parents, top};
+use super::generations::{Generations, published_number};
+use super::tree::{FileMode, STAGED, Tree, UNFINISHED, remove_all};
+use super::visible::{Moment, Visible};
 use crate::cli::output::note;
-use rustix::fs::{AtFlags, CWD, FlockOperation, Mode, OFlags, Timespec, Timestamps};
-use std::collections::BTreeSet;
+use rustix::fs::FlockOperation;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
-use std::os::fd::OwnedFd;
-use std::os::unix::fs::symlink;
+use std::hash::{BuildHasher, RandomState};
+use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-const DATA: &str = "..data";
+/// An empty file that is there while files are kept whose keys the sidecar lacks.
+const KEEPING: &str = "..mirror-keeping";
 
-/// The name of a tree, before its number.
-const TREE: &str = "..mirror-";
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Layout {
+    Links,
+    PlainFiles,
+}
 
-/// The link that is about to replace [`DATA`].
-const NEXT_DATA: &str = "..mirror-next";
-
-/// How long a replaced tree stays, for readers who have followed the old link a moment ago.
-const READERS_GRACE: Duration = Duration::from_millis(20);
+/// Stands for the content of a file, since even reading a published file would wake its watchers.
+type ContentHash = u64;
 
 pub struct MirrorFolder {
     path: PathBuf,
-    /// The number of the published tree. It is 0 while that is empty and has no link.
-    generation: u64,
-    published: Tree,
+    visible: Visible,
+    /// `None` with plain files.
+    generations: Option<Generations>,
+    /// With plain files, the tree has only the changed ones.
     staged: Tree,
-    /// The names at which the two trees differ.
+    /// The files as they will be after [`MirrorFolder::publish`].
+    files: BTreeMap<String, ContentHash>,
+    /// The names whose files will change.
     changed: BTreeSet<String>,
+    /// What is published under those names.
+    replaced: BTreeMap<String, ContentHash>,
+    hasher: RandomState,
     _lock: File,
 }
 
 impl MirrorFolder {
-    /// Creates the folder, or continues what an earlier mirror has published in it. Also returns
-    /// the names of the files that it has.
-    pub fn open(path: &Path) -> io::Result<(Self, Vec<String>)> {
-        fs::create_dir_all(path)?;
+    /// Creates the folder, or continues what an earlier mirror has published in it, in any layout.
+    pub fn open(path: &Path, layout: Layout, mode: FileMode) -> io::Result<Self> {
+        mode.create_folder(path)?;
         let _lock = lock(path)?;
+        let has_links = published_number(path)? > 0;
+        remove_all(&path.join(UNFINISHED))?;
 
-        let generation = published_generation(path)?;
-        let published = tree(path, generation);
-        let staged = tree(path, generation + 1);
-        let changed = BTreeSet::new();
-        let folder = Self { path: path.into(), generation, published, staged, changed, _lock };
+        let (visible, shown) = Visible::open(path, mode)?;
+        let mut folder = Self {
+            path: path.into(),
+            visible,
+            generations: None,
+            staged: Tree::new(path, STAGED, mode),
+            files: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            replaced: BTreeMap::new(),
+            hasher: RandomState::new(),
+            _lock,
+        };
 
-        folder.remove_leftovers()?;
-        fs::create_dir_all(&folder.published.root)?;
-        fs::create_dir(&folder.staged.root)?;
-
-        let names = folder.published.names()?;
-        for name in &names {
-            folder.staged.adopt(name, &folder.published)?;
+        match layout {
+            Layout::Links => folder.continue_links(mode, &shown)?,
+            Layout::PlainFiles => folder.continue_plain_files(&shown)?,
         }
-        folder.link_staged(&tops_of(&names))?;
-        Ok((folder, names))
+        if has_links && layout == Layout::PlainFiles {
+            Generations::remove(path)?;
+        }
+        Ok(folder)
     }
 
-    /// The files as they will be after [`MirrorFolder::publish`].
-    pub fn staged(&self) -> &Tree {
-        &self.staged
+    fn continue_links(&mut self, mode: FileMode, shown: &[String]) -> io::Result<()> {
+        warn_if_links_are_protected(&self.path)?;
+        let (generations, names) = Generations::open(&self.path, mode)?;
+        if generations.was_interrupted {
+            names.iter().for_each(|name| self.visible.tell_watchers(name));
+        }
+        self.generations = Some(generations);
+
+        for name in &names {
+            let hash = self.hasher.hash_one(&fs::read(self.staged.path(name))?[..]);
+            self.files.insert(name.clone(), hash);
+        }
+        self.convert(shown.iter().filter(|name| !names.contains(*name)))?;
+        names.iter().try_for_each(|name| self.visible.link(name, Moment::Published))
+    }
+
+    fn continue_plain_files(&mut self, shown: &[String]) -> io::Result<()> {
+        self.staged.clear()?;
+
+        let (plain, links): (Vec<_>, Vec<_>) =
+            shown.iter().partition(|name| self.visible.is_own_file(name));
+        for name in plain {
+            let hash = self.hasher.hash_one(&fs::read(self.path.join(name))?[..]);
+            self.files.insert(name.clone(), hash);
+        }
+        self.convert(links.into_iter())
+    }
+
+    /// Publishes anew what has these names in the other layout, and removes links that lead nowhere.
+    fn convert<'a>(&mut self, names: impl Iterator<Item = &'a String>) -> io::Result<()> {
+        for name in names {
+            let path = self.path.join(name);
+            if path.is_file() {
+                self.stage(name, Some(&fs::read(path)?))?;
+            } else {
+                self.visible.remove(name)?;
+            }
+        }
+
+        if self.has_changes() { self.publish() } else { Ok(()) }
+    }
+
+    /// The names of the files that there will be.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.files.keys().map(String::as_str)
+    }
+
+    pub fn will_have_file(&self, name: &str) -> bool {
+        self.files.contains_key(name)
+    }
+
+    pub fn will_have_folder(&self, name: &str) -> bool {
+        has_files_in(&self.files, name)
+    }
+
+    pub fn has_changes(&self) -> bool {
+        !self.changed.is_empty()
     }
 
     /// Stages a file, or with `None` its removal. No staged file or folder may be in the way.
     pub fn stage(&mut self, name: &str, content: Option<&[u8]>) -> io::Result<()> {
-        if self.published.read(name)?.as_deref() == content {
-            let had_changed = self.changed.remove(name);
-            return if had_changed { self.staged.adopt(name, &self.published) } else { Ok(()) };
+        let hash = content.map(|content| self.hasher.hash_one(content));
+        let staged = self.files.get(name).copied();
+        if hash == staged {
+            return Ok(());
         }
 
-        self.changed.insert(name.to_owned());
-        match content {
-            Some(content) => self.staged.write(name, content),
-            None => self.staged.remove(name),
+        let has_changed = self.changed.contains(name);
+        let published = if has_changed { self.replaced.get(name).copied() } else { staged };
+        match (&self.generations, content) {
+            (Some(links), _) if published.is_none() => links.stage_new(name, content)?,
+            (Some(links), _) if hash == published => links.stage_unchanged(name)?,
+            (_, Some(content)) if hash != published => self.staged.write(name, content)?,
+            _ => self.staged.remove(name)?,
         }
+
+        match hash {
+            Some(hash) => self.files.insert(name.to_owned(), hash),
+            None => self.files.remove(name),
+        };
+        if hash == published {
+            self.changed.remove(name);
+            self.replaced.remove(name);
+        } else {
+            self.changed.insert(name.to_owned());
+            self.replaced.extend(published.map(|hash| (name.to_owned(), hash)));
+        }
+        Ok(())
     }
 
-    /// Shows all that is staged to readers at once. Returns whether a file has changed.
-    pub fn publish(&mut self) -> io::Result<bool> {
-        let changed = std::mem::take(&mut self.changed);
-        if changed.is_empty() && self.generation > 0 {
-            return Ok(false);
-        }
+    /// Calls `inspect` with a folder that has all files as they will be.
+    pub fn show_staged<T>(&self, inspect: impl FnOnce(&Path) -> T) -> io::Result<T> {
+        let is_borrowed = |name: &&str| self.generations.is_none() && !self.changed.contains(*name);
+        let borrowed = || self.names().filter(is_borrowed);
 
-        // A link leads nowhere until `..data` turns, or from then on. So new and removed files
-        // appear and vanish at that instant too.
-        let tops = tops_of(&changed);
-        self.link_staged(&tops)?;
-        let _old_link = self.turn_data_link()?;
-        for top in tops {
-            self.remove_if_dead_link(top)?;
-        }
-        for name in &changed {
-            self.tell_watchers(name);
-        }
-
-        std::thread::sleep(READERS_GRACE);
-        self.restage(&changed)?;
-        // A program that reads all subfolders may have read the replaced tree as well.
-        touch(&self.path.join("."));
-        Ok(!changed.is_empty())
+        borrowed().try_for_each(|name| self.staged.link(name, ""))?;
+        let result = inspect(&std::path::absolute(&self.staged.root)?);
+        borrowed().try_for_each(|name| self.staged.remove(name))?;
+        Ok(result)
     }
 
-    /// Makes the links for those of the top-level names that the staged tree has.
-    fn link_staged(&self, tops: &BTreeSet<&str>) -> io::Result<()> {
-        for top in tops.iter().filter(|top| self.staged.has(top) && !self.is_our_link(top)) {
-            let link = self.path.join(top);
-            match symlink(Path::new(DATA).join(top), &link) {
-                Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-                    note(&format!("{link:?} is not the mirror's, and stays as it is"));
+    /// Shows all that is staged to readers.
+    pub fn publish(&mut self) -> io::Result<()> {
+        let changed: Vec<&str> = self.changed.iter().map(String::as_str).collect();
+        let (written, removed): (Vec<&str>, Vec<&str>) =
+            changed.iter().partition(|name| self.files.contains_key(**name));
+        let visible = &mut self.visible;
+
+        match &mut self.generations {
+            Some(links) if changed.is_empty() && links.has_published() => {}
+            Some(links) => {
+                // A link leads nowhere until `..data` turns, or from then on. So new and removed
+                // files appear and vanish at that instant too.
+                written.iter().try_for_each(|name| visible.link(name, Moment::BeforePublishing))?;
+                let old_link = links.turn()?;
+                removed.iter().try_for_each(|name| visible.remove(name))?;
+                written.iter().try_for_each(|name| visible.link(name, Moment::Published))?;
+                changed.iter().for_each(|name| visible.tell_watchers(name));
+
+                links.restage(old_link, &changed)?;
+                // A program that reads hidden folders too may have read the replaced tree.
+                visible.tell_watchers(".");
+            }
+            None => {
+                removed.iter().try_for_each(|name| visible.remove(name))?;
+                for name in written {
+                    visible.put_file(name, &self.staged.path(name))?;
+                    self.staged.remove_empty_parents(name)?;
                 }
-                result => result?,
             }
         }
-        Ok(())
+
+        self.changed.clear();
+        self.replaced.clear();
+        self.visible.tidy(|folder| has_files_in(&self.files, folder))
     }
 
-    /// Publishes the staged tree. Returns the old link, which is not freed while it is open: ext4
-    /// blanks a link when it frees it, even under a reader.
-    fn turn_data_link(&mut self) -> io::Result<Option<OwnedFd>> {
-        let data = self.path.join(DATA);
-        let next_data = self.path.join(NEXT_DATA);
-        let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let old_link = rustix::fs::open(&data, flags, Mode::empty()).ok();
+    /// Whether nothing is missing that the mirror has made. If something is, the folder has to be
+    /// closed and opened again.
+    pub fn is_whole(&self) -> bool {
+        let unchanged = self.names().filter(|name| !self.changed.contains(*name));
+        let published = unchanged.chain(self.replaced.keys().map(String::as_str));
 
-        self.generation += 1;
-        symlink(format!("{TREE}{}", self.generation), &next_data)?;
-        fs::rename(next_data, data)?;
-        std::mem::swap(&mut self.published, &mut self.staged);
-        Ok(old_link)
+        let is_staged = |name: &&str| self.generations.is_some() || self.changed.contains(*name);
+        self.staged.root.is_dir()
+            && self.visible.has_all(published)
+            && self.names().filter(is_staged).all(|name| self.staged.path(name).exists())
     }
 
-    /// Makes the replaced tree equal to the published one.
-    fn restage(&mut self, changed: &BTreeSet<String>) -> io::Result<()> {
-        // Under a new name, so that a reader who still has the old one fails instead of getting
-        // files of two batches.
-        let renamed = tree(&self.path, self.generation + 1);
-        fs::rename(&self.staged.root, &renamed.root)?;
-        self.staged = renamed;
+    /// Leaves the next mirror what it needs to tell its own subfolders from those of others.
+    pub fn close(mut self) {
+        let _ = self.visible.save_again();
+    }
 
-        // Removals go first, since a file may take the place of a folder, or the reverse.
-        let (kept, removed): (Vec<_>, Vec<_>) =
-            changed.iter().partition(|name| self.published.has_file(name));
-        for name in removed.into_iter().chain(kept) {
-            self.staged.adopt(name, &self.published)?;
+    /// Whether an earlier mirror has kept files because the sidecar may lack their keys.
+    pub fn was_keeping(&self) -> bool {
+        self.path.join(KEEPING).exists()
+    }
+
+    pub fn set_keeping(&self, is_keeping: bool) -> io::Result<()> {
+        match (self.was_keeping(), is_keeping) {
+            (false, true) => fs::write(self.path.join(KEEPING), ""),
+            (true, false) => fs::remove_file(self.path.join(KEEPING)),
+            _ => Ok(()),
         }
-        Ok(())
-    }
-
-    /// A program may watch for its file's name instead of `..data`, or may watch a subfolder and
-    /// have looked too early. Touching the link, the file and its folders gives it an event.
-    fn tell_watchers(&self, name: &str) {
-        if self.is_our_link(top(name)) {
-            touch(&self.path.join(top(name)));
-        }
-        for path in parents(name).chain([name]) {
-            touch(&self.published.root.join(path));
-        }
-    }
-
-    /// Removes what a killed mirror may have left: other trees, and links that lead nowhere.
-    fn remove_leftovers(&self) -> io::Result<()> {
-        for entry in fs::read_dir(&self.path)? {
-            let entry = entry?;
-            let Ok(name) = entry.file_name().into_string() else { continue };
-
-            let is_ours = name == NEXT_DATA || generation_of(&name).is_some();
-            if is_ours && entry.path() != self.published.root {
-                // This does not follow links.
-                fs::remove_dir_all(entry.path())?;
-            } else {
-                self.remove_if_dead_link(&name)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn remove_if_dead_link(&self, top: &str) -> io::Result<()> {
-        if !self.published.has(top) && self.is_our_link(top) {
-            fs::remove_file(self.path.join(top))?;
-        }
-        Ok(())
-    }
-
-    fn is_our_link(&self, top: &str) -> bool {
-        fs::read_link(self.path.join(top)).is_ok_and(|target| target == Path::new(DATA).join(top))
     }
 }
 
-fn tops_of<'a>(names: impl IntoIterator<Item = &'a String>) -> BTreeSet<&'a str> {
-    names.into_iter().map(|name| top(name)).collect()
-}
-
-fn tree(folder: &Path, generation: u64) -> Tree {
-    Tree { root: folder.join(format!("{TREE}{generation}")) }
-}
-
-fn generation_of(tree_name: &str) -> Option<u64> {
-    // No mirror gets beyond half the range, which leaves room to count on.
-    let number: i64 = tree_name.strip_prefix(TREE)?.parse().ok()?;
-    number.try_into().ok()
-}
-
-/// The number of the tree that `..data` leads to; 0 if there is no such link.
-fn published_generation(folder: &Path) -> io::Result<u64> {
-    match fs::read_link(folder.join(DATA)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(0),
-        link => link.ok().and_then(|target| generation_of(target.to_str()?)).ok_or_else(|| {
-            io::Error::other("it has a ..data that no mirror made; is it a mounted ConfigMap?")
-        }),
-    }
+fn has_files_in(files: &BTreeMap<String, ContentHash>, folder: &str) -> bool {
+    let start = format!("{folder}/");
+    files.range(start.clone()..).next().is_some_and(|(name, _)| name.starts_with(&start))
 }
 
 fn lock(folder: &Path) -> io::Result<File> {
@@ -236,12 +257,18 @@ fn lock(folder: &Path) -> io::Result<File> {
     }
 }
 
-/// Sets only the time of modification, which Linux then reports to watchers as a write.
-fn touch(path: &Path) {
-    let times = Timestamps {
-        last_access: Timespec { tv_sec: 0, tv_nsec: rustix::fs::UTIME_OMIT },
-        last_modification: Timespec { tv_sec: 0, tv_nsec: rustix::fs::UTIME_NOW },
-    };
-    // What was removed cannot be touched, and needs no second event.
-    let _ = rustix::fs::utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW);
+/// With `fs.protected_symlinks`, which most systems set, only its owner may follow a link in a
+/// folder like `/tmp`, unless the folder is that user's too.
+fn warn_if_links_are_protected(folder: &Path) -> io::Result<()> {
+    const STICKY_AND_WRITABLE_BY_ALL: u32 = 0o1002;
+
+    let found = fs::metadata(folder)?;
+    let is_like_tmp = found.mode() & STICKY_AND_WRITABLE_BY_ALL == STICKY_AND_WRITABLE_BY_ALL;
+    if is_like_tmp && found.uid() != rustix::process::geteuid().as_raw() {
+        note(&format!(
+            "{folder:?} is sticky, like an emptyDir in memory, so under fs.protected_symlinks other \
+             users cannot follow the links there; use --plain-files, or a subfolder"
+        ));
+    }
+    Ok(())
 }

@@ -1,22 +1,31 @@
 //! `mirror`: keeps a folder equal to the keys with a prefix, for programs that only read files.
 //!
 //! Changes are staged as they arrive, where no reader sees them. After a moment of quiet they are
-//! published together, as one batch.
+//! checked and published together, as one batch, and the program is told to reload.
 
+mod files;
 mod folder;
+mod generations;
+mod visible;
 mod tree;
+mod hooks;
+mod signal;
+mod url;
+mod watchdog;
 
-use self::folder::MirrorFolder;
-use self::tree::{fault, parents};
+use self::files::{Files, unusable};
+use self::folder::{Layout, MirrorFolder};
+use self::hooks::Hooks;
+use self::tree::FileMode;
 use super::client::ApiClient;
 use super::command_line::CommandLine;
-use super::error::{CommandError, CommandResult, failed, usage};
-use super::follow::{FollowerState, LongPoller, PrefixFollower, RetryPolicy, Rewrites};
+use super::error::{CommandResult, failed, usage};
+use super::follow::{LongPoller, RetryPolicy};
+use super::follow_prefix::{FollowerState, PrefixFollower, Rewrites};
 use super::output::note;
 use super::scan::read_key;
+use crate::sys::children::reap_orphans;
 use crate::sys::signals::exit_on_signal;
-use std::collections::BTreeSet;
-use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -30,39 +39,42 @@ const MAX_SETTLES_IN_A_BATCH: u32 = 20;
 /// that were written together.
 const MAX_CATCH_UP: Duration = Duration::from_secs(5);
 
+/// How often the mirror looks for files that somebody has removed.
+const INSPECT_EVERY: Duration = Duration::from_secs(10);
+
 pub fn run(client: &ApiClient<'_>, prefix: &str, path: &Path) -> CommandResult {
     let line = client.command_line();
-    let settle = settle_option(line)?;
     let is_once = line.has("once");
+    let layout = if line.has("plain-files") { Layout::PlainFiles } else { Layout::Links };
+    let mode = mode_option(line)?;
+    let settle = settle_option(line)?;
+    let mut hooks = Hooks::of(line)?;
 
-    // The folder is whole at every instant, so nothing has to be finished before an exit.
+    // No file is ever torn, so nothing has to be finished before an exit.
     exit_on_signal(if is_once { 1 } else { 0 }).map_err(failed)?;
+    reap_orphans().map_err(failed)?;
 
-    let (mut files, found_keys) = Files::open(path, prefix)?;
-    let poller = LongPoller::new(
-        client,
-        if is_once { RetryPolicy::AlsoWhileStarting } else { RetryPolicy::Unlimited },
-    );
-    let mut follower = PrefixFollower::new(&poller, prefix, Rewrites::Skip, found_keys);
-
-    let mut is_first = true;
+    let policy = if is_once { RetryPolicy::AlsoWhileStarting } else { RetryPolicy::Unlimited };
+    let poller = LongPoller::new(client, policy);
     loop {
-        stage_batch(&mut follower, &mut files, settle)?;
-        for key in files.unblocked_keys() {
-            let value = read_key(&poller, &key)?.and_then(|state| state.value);
-            files.stage(&key, value.as_deref())?;
+        let folder =
+            MirrorFolder::open(path, layout, mode).map_err(|error| unusable(path, error))?;
+        let files = Files::new(folder, path, prefix);
+        let mut follower = PrefixFollower::new(&poller, prefix, Rewrites::Skip, files.keys());
+        if files.folder.was_keeping() {
+            follower.resume_keeping();
         }
 
-        // An earlier process may have been killed between publishing and running the command.
-        let has_changed = files.publish()?;
-        if has_changed || is_first {
-            run_command(line)?;
-        }
-
+        let mut mirror =
+            Mirror { poller: &poller, follower, files, hooks: &mut hooks, path, settle };
+        mirror.start()?;
         if is_once {
             return Ok(());
         }
-        is_first = false;
+
+        mirror.follow_while_whole()?;
+        note(&format!("something has removed files from {path:?}; writing them again"));
+        mirror.files.folder.close();
     }
 }
 
@@ -75,147 +87,119 @@ fn settle_option(line: &CommandLine) -> CommandResult<Duration> {
     }
 }
 
-/// Waits for a change, and stages it with those that follow without a pause.
-fn stage_batch(
-    follower: &mut PrefixFollower<'_>,
-    files: &mut Files<'_>,
-    settle: Duration,
-) -> CommandResult {
-    let mut advance =
-        |wait| follower.advance(wait, &mut |state| files.stage(&state.key, state.value.as_deref()));
-    let longest = settle * MAX_SETTLES_IN_A_BATCH;
+fn mode_option(line: &CommandLine) -> CommandResult<FileMode> {
+    let Some(text) = line.option("file-mode") else { return Ok(FileMode(None)) };
 
-    let mut standing = FollowerState::Quiet;
-    while matches!(standing, FollowerState::Quiet | FollowerState::Unanswered) {
-        standing = advance(Duration::MAX)?;
-    }
-
-    let began_at = Instant::now();
-    loop {
-        let has_ended = match standing {
-            FollowerState::Quiet => true,
-            FollowerState::CaughtUp => began_at.elapsed() >= longest,
-            FollowerState::Behind | FollowerState::Unanswered => {
-                began_at.elapsed() >= longest + MAX_CATCH_UP
-            }
-        };
-        if has_ended {
-            return Ok(());
-        }
-
-        standing = advance(settle)?;
+    // The mirror reads its files when it starts.
+    match u32::from_str_radix(text, 8) {
+        Ok(mode @ 0o400..=0o777) => Ok(FileMode(Some(mode))),
+        _ => Err(usage("--file-mode is invalid: expected 0400 to 0777, such as 0644")),
     }
 }
 
-/// Runs the command of `--exec`, if there is one. Its failure ends only a mirror with `--once`.
-#[cfg(feature = "processes")]
-fn run_command(line: &CommandLine) -> CommandResult {
-    let Some(command) = line.option("exec") else { return Ok(()) };
-
-    let status = super::exec::run(command, &[], &[])?;
-    if status.success() {
-        return Ok(());
-    }
-
-    let message = format!("{command:?}: {status}");
-    if line.has("once") {
-        return Err(failed(message));
-    }
-    note(&message);
-    Ok(())
-}
-
-#[cfg(not(feature = "processes"))]
-fn run_command(_: &CommandLine) -> CommandResult {
-    Ok(())
-}
-
-/// Turns keys into the files of a folder, and warns of those that cannot be one.
-///
-/// The keys `a` and `a/b` cannot both be files. The folder wins, whichever came first: otherwise
-/// one key could hide any number of others.
-struct Files<'a> {
-    folder: MirrorFolder,
+struct Mirror<'a, 'b> {
+    poller: &'a LongPoller<'a>,
+    follower: PrefixFollower<'a>,
+    files: Files<'a>,
+    hooks: &'a mut Hooks<'b>,
     path: &'a Path,
-    prefix: &'a str,
-    /// The names of present keys that have no file.
-    skipped: BTreeSet<String>,
-    /// Those of them of which the user has been warned.
-    warned_of: BTreeSet<String>,
+    settle: Duration,
 }
 
-impl<'a> Files<'a> {
-    /// Also returns the keys for which the folder has files already.
-    fn open(path: &'a Path, prefix: &'a str) -> CommandResult<(Self, BTreeSet<String>)> {
-        let (folder, names) = MirrorFolder::open(path).map_err(|error| unusable(path, error))?;
-        let files =
-            Self { folder, path, prefix, skipped: BTreeSet::new(), warned_of: BTreeSet::new() };
+impl Mirror<'_, '_> {
+    /// Brings the folder up to date.
+    fn start(&mut self) -> CommandResult {
+        while !self.stage_batch(Duration::MAX)? {}
+        self.publish()?;
 
-        let keys = names.iter().map(|name| files.key_of(name)).collect();
-        Ok((files, keys))
+        // An earlier process may have been killed between publishing and reloading.
+        self.hooks.request_reload();
+        self.hooks.reload_if_due()
     }
 
-    /// Stages the key's value, or with `None` its absence.
-    fn stage(&mut self, key: &str, value: Option<&[u8]>) -> CommandResult {
-        let Some(name) = key.strip_prefix(self.prefix) else {
-            return Err(failed(format!("the sidecar has sent {key:?}, which lacks the prefix")));
-        };
+    /// Returns once something is missing from the folder.
+    fn follow_while_whole(&mut self) -> CommandResult {
+        let mut inspect_at = Instant::now() + INSPECT_EVERY;
+        loop {
+            let wake_at = self.hooks.retry_at().map_or(inspect_at, |at| at.min(inspect_at));
+            let stepped = self.step(wake_at.saturating_duration_since(Instant::now()));
 
-        let staged = match value {
-            Some(value) => self.stage_value(name, value),
-            None => self.stage_absence(name),
-        };
-        staged.map_err(|error| unusable(&self.path.join(name), error))
-    }
+            // A program must not reload a folder that lacks files.
+            let is_due = Instant::now() >= inspect_at || self.hooks.is_reload_due();
+            if is_due || stepped.is_err() {
+                if !self.files.folder.is_whole() {
+                    return Ok(());
+                }
+                inspect_at = Instant::now() + INSPECT_EVERY;
+            }
 
-    /// The keys that a folder no longer keeps from being files. The caller has to stage them again.
-    fn unblocked_keys(&self) -> Vec<String> {
-        let names = self.skipped.iter().filter(|name| self.obstacle(name).is_none());
-        names.map(|name| self.key_of(name)).collect()
-    }
-
-    /// Returns whether a file has changed.
-    fn publish(&mut self) -> CommandResult<bool> {
-        // Only now, since a later change in the batch may have made room for a key.
-        for name in self.skipped.difference(&self.warned_of) {
-            let why = self.obstacle(name).unwrap_or_default();
-            note(&format!("{:?} gets no file: {why}", self.key_of(name)));
+            stepped?;
+            self.hooks.reload_if_due()?;
         }
-        self.warned_of.clone_from(&self.skipped);
-
-        self.folder.publish().map_err(|error| unusable(self.path, error))
     }
 
-    fn stage_value(&mut self, name: &str, value: &[u8]) -> io::Result<()> {
-        if self.obstacle(name).is_some() {
-            self.skipped.insert(name.to_owned());
-            return Ok(());
+    fn step(&mut self, wait: Duration) -> CommandResult {
+        let has_batch = self.stage_batch(wait)?;
+        if has_batch || self.hooks.is_check_due() { self.publish() } else { Ok(()) }
+    }
+
+    /// Waits for a change, and stages it with those that follow without a pause. Returns false if
+    /// none has come.
+    fn stage_batch(&mut self, wait: Duration) -> CommandResult<bool> {
+        let mut standing = self.advance(wait)?;
+        if matches!(standing, FollowerState::Quiet | FollowerState::Unanswered) {
+            return Ok(false);
         }
 
-        if let Some(file) = parents(name).find(|parent| self.folder.staged().has_file(parent)) {
-            self.folder.stage(file, None)?;
-            self.skipped.insert(file.to_owned());
+        let began_at = Instant::now();
+        let longest = self.settle * MAX_SETTLES_IN_A_BATCH;
+        loop {
+            let has_ended = match standing {
+                FollowerState::Quiet => true,
+                FollowerState::CaughtUp => began_at.elapsed() >= longest,
+                FollowerState::Behind | FollowerState::Unanswered => {
+                    began_at.elapsed() >= longest + MAX_CATCH_UP
+                }
+            };
+            if has_ended {
+                break;
+            }
+            standing = self.advance(self.settle)?;
         }
 
-        self.skipped.remove(name);
-        self.folder.stage(name, Some(value))
+        for key in self.files.unblocked_keys() {
+            let value = read_key(self.poller, &key)?.and_then(|state| state.value);
+            self.files.stage(&key, value.as_deref())?;
+        }
+        self.files.warn_of_skipped_keys();
+        Ok(true)
     }
 
-    fn stage_absence(&mut self, name: &str) -> io::Result<()> {
-        self.skipped.remove(name);
-        if fault(name).is_some() { Ok(()) } else { self.folder.stage(name, None) }
+    fn advance(&mut self, wait: Duration) -> CommandResult<FollowerState> {
+        let Self { follower, files, path, .. } = self;
+        let standing =
+            follower.advance(wait, &mut |state| files.stage(&state.key, state.value.as_deref()))?;
+
+        files.folder.set_keeping(follower.is_keeping()).map_err(|error| unusable(path, error))?;
+        Ok(standing)
     }
 
-    fn obstacle(&self, name: &str) -> Option<&'static str> {
-        let is_folder = || self.folder.staged().has_folder(name);
-        fault(name).or_else(|| is_folder().then_some("other keys need its name for their folder"))
-    }
+    /// Publishes the staged files, unless the check refuses them. They then stay staged.
+    fn publish(&mut self) -> CommandResult {
+        let Self { files: Files { folder, .. }, hooks, path, .. } = self;
 
-    fn key_of(&self, name: &str) -> String {
-        format!("{}{name}", self.prefix)
-    }
-}
+        if !folder.has_changes() {
+            hooks.end_check();
+        } else if hooks.has_check() {
+            let verdict = folder.show_staged(|staged| hooks.check(staged));
+            if !verdict.map_err(|error| unusable(path, error))?? {
+                return Ok(());
+            }
+        }
 
-fn unusable(path: &Path, error: io::Error) -> CommandError {
-    failed(format!("cannot mirror to {path:?}: {error}"))
+        if folder.has_changes() {
+            hooks.request_reload();
+        }
+        folder.publish().map_err(|error| unusable(path, error))
+    }
 }

@@ -1,14 +1,22 @@
-//! A folder of files that is the mirror's alone. It has a subfolder only while a file lies in it.
+//! A hidden folder that is the mirror's alone, and the rules for the names of files.
 //!
 //! A file's name is its key without the prefix, and is a path within the folder. Anybody may have
 //! written the key, so not every name is allowed.
 
-use std::fs;
-use std::io::{self, ErrorKind};
-use std::path::PathBuf;
+use rustix::io::Errno;
+use std::fs::{self, File, FileType, Permissions};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
 
 /// What the mirror's own entries in the folder begin with, like those of a mounted ConfigMap.
 const RESERVED: &str = "..";
+
+/// The tree that holds the next batch.
+pub const STAGED: &str = "..mirror-staged";
+
+/// Where a file, link or folder is made before it replaces another by a rename.
+pub const UNFINISHED: &str = "..mirror-next";
 
 /// Linux's limit for one part of a path.
 const MAX_PART_BYTES: usize = 255;
@@ -16,101 +24,179 @@ const MAX_PART_BYTES: usize = 255;
 /// Linux allows 4096 bytes for a whole path, of which the folder's own needs some.
 const MAX_NAME_BYTES: usize = 1024;
 
-/// Walking the folder takes a file descriptor for each level.
+/// Removing a tree takes a file descriptor for each level.
 const MAX_PARTS: usize = 32;
 
-/// Where a file is written before it gets its name. No key can have this one.
-const UNFINISHED: &str = "..unfinished";
+/// The permissions of files, from `--file-mode`. Without it, the umask decides.
+#[derive(Clone, Copy)]
+pub struct FileMode(pub Option<u32>);
 
-pub struct Tree {
-    pub root: PathBuf,
-}
+impl FileMode {
+    /// Gives an existing file or folder the mode. Whoever may read files may also enter folders.
+    pub fn apply(self, path: &Path) -> io::Result<()> {
+        let Some(mode) = self.0 else { return Ok(()) };
+        let found = fs::metadata(path)?;
+        let mode = if found.is_dir() { mode | 0o700 | (mode & 0o044) >> 2 } else { mode };
 
-impl Tree {
-    pub fn has(&self, name: &str) -> bool {
-        self.root.join(name).exists()
-    }
-
-    pub fn has_file(&self, name: &str) -> bool {
-        self.root.join(name).is_file()
-    }
-
-    pub fn has_folder(&self, name: &str) -> bool {
-        self.root.join(name).is_dir()
-    }
-
-    /// The content of the file; `None` if there is no file of this name.
-    pub fn read(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
-        if self.has_file(name) { fs::read(self.root.join(name)).map(Some) } else { Ok(None) }
-    }
-
-    /// The names of all files.
-    pub fn names(&self) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        let mut unread_folders = vec![String::new()];
-        while let Some(folder) = unread_folders.pop() {
-            for entry in fs::read_dir(self.root.join(&folder))? {
-                let entry = entry?;
-                let name = format!("{folder}{}", entry.file_name().to_string_lossy());
-                if entry.file_type()?.is_dir() {
-                    unread_folders.push(name + "/");
-                } else {
-                    names.push(name);
-                }
-            }
+        // Setting the same mode again would wake watchers. The group of `fsGroup` is inherited
+        // through a special bit, which stays.
+        let old_mode = found.permissions().mode();
+        if old_mode & 0o777 == mode {
+            return Ok(());
         }
-        Ok(names)
+        fs::set_permissions(path, Permissions::from_mode(old_mode & !0o777 | mode))
     }
 
-    /// Makes a new file. An old one is never written to, since another tree may share it.
-    pub fn write(&self, name: &str, content: &[u8]) -> io::Result<()> {
-        let unfinished = self.root.join(UNFINISHED);
-        if let Err(error) = fs::write(&unfinished, content) {
-            // A part of the file would keep a full volume full.
-            let _ = fs::remove_file(&unfinished);
-            return Err(error);
-        }
-
-        self.make_parents(name)?;
-        fs::rename(unfinished, self.root.join(name))
-    }
-
-    /// Shares the other tree's file of this name, or removes this tree's if the other has none.
-    pub fn adopt(&self, name: &str, other: &Self) -> io::Result<()> {
-        if !other.has_file(name) {
-            return self.remove(name);
-        }
-
-        let path = self.root.join(name);
-        if self.has_file(name) {
-            fs::remove_file(&path)?;
-        }
-        self.make_parents(name)?;
-        fs::hard_link(other.root.join(name), path)
-    }
-
-    /// Removes the file if there is one, and the folders that this leaves empty.
-    pub fn remove(&self, name: &str) -> io::Result<()> {
-        if !self.has_file(name) {
+    /// Creates the folder and its parents, unless they exist.
+    pub fn create_folder(self, path: &Path) -> io::Result<()> {
+        if path.as_os_str().is_empty() || path.is_dir() {
             return Ok(());
         }
 
-        fs::remove_file(self.root.join(name))?;
+        path.parent().map_or(Ok(()), |parent| self.create_folder(parent))?;
+        fs::create_dir_all(path)?;
+        self.apply(path)
+    }
+}
+
+/// A tree has a subfolder only while a file or a link lies in it.
+pub struct Tree {
+    pub root: PathBuf,
+    mode: FileMode,
+}
+
+impl Tree {
+    /// The tree with this name in the user's folder. It need not exist.
+    pub fn new(folder: &Path, name: &str, mode: FileMode) -> Self {
+        Self { root: folder.join(name), mode }
+    }
+
+    /// Replaces whatever has the tree's name by an empty tree.
+    pub fn clear(&self) -> io::Result<()> {
+        remove_all(&self.root)?;
+        self.mode.create_folder(&self.root)
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.root.join(name)
+    }
+
+    /// Whether a new file can have this name without displacing a file or a folder.
+    pub fn has_room_for(&self, name: &str) -> bool {
+        let is_free = |path| kind_of(&self.path(path)).is_none_or(|kind| kind.is_dir());
+        kind_of(&self.path(name)).is_none() && parents(name).all(is_free)
+    }
+
+    /// Makes a new file, in place of any old one.
+    pub fn write(&self, name: &str, content: &[u8]) -> io::Result<()> {
+        let path = self.make_room(name)?;
+        let mode = self.mode.0.unwrap_or(0o666);
+        let mut file = File::options().write(true).create_new(true).mode(mode).open(&path)?;
+
+        file.write_all(content).and_then(|()| self.mode.apply(&path)).inspect_err(|_| {
+            // A part of the file would keep a full volume full.
+            let _ = self.remove(name);
+        })
+    }
+
+    /// Makes a link to the file of the same name in `folder`, a path from the user's folder.
+    pub fn link(&self, name: &str, folder: &str) -> io::Result<()> {
+        make_link(&Path::new("..").join(link_target(name, folder)), &self.make_room(name)?)
+    }
+
+    /// Removes the file or link if there is one, and the folders that this leaves empty.
+    pub fn remove(&self, name: &str) -> io::Result<()> {
+        if !self.remove_entry(name)? {
+            return Ok(());
+        }
+
+        self.remove_empty_parents(name)
+    }
+
+    pub fn remove_empty_parents(&self, name: &str) -> io::Result<()> {
         for parent in parents(name) {
-            match fs::remove_dir(self.root.join(parent)) {
+            match fs::remove_dir(self.path(parent)) {
                 Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => break,
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
                 result => result?,
             }
         }
         Ok(())
     }
 
-    fn make_parents(&self, name: &str) -> io::Result<()> {
-        match parents(name).next() {
-            Some(parent) => fs::create_dir_all(self.root.join(parent)),
-            None => Ok(()),
+    pub fn make_parents(&self, name: &str) -> io::Result<()> {
+        parents(name).next().map_or(Ok(()), |parent| self.mode.create_folder(&self.path(parent)))
+    }
+
+    fn make_room(&self, name: &str) -> io::Result<PathBuf> {
+        self.remove_entry(name)?;
+        self.make_parents(name)?;
+        Ok(self.path(name))
+    }
+
+    /// Returns whether there was a file or a link.
+    fn remove_entry(&self, name: &str) -> io::Result<bool> {
+        let path = self.path(name);
+        if kind_of(&path).is_none_or(|kind| kind.is_dir()) {
+            return Ok(false);
+        }
+        fs::remove_file(path).map(|()| true)
+    }
+}
+
+/// The path from the subfolder of this name to the file of the same name in `folder`.
+pub fn link_target(name: &str, folder: &str) -> PathBuf {
+    Path::new(&"../".repeat(parents(name).count())).join(folder).join(name)
+}
+
+pub fn make_link(target: &Path, link: &Path) -> io::Result<()> {
+    symlink(target, link).map_err(|error| match Errno::from_io_error(&error) {
+        Some(Errno::PERM | Errno::OPNOTSUPP | Errno::NOSYS) => {
+            io::Error::other(format!("cannot make a link: {error}; use --plain-files"))
+        }
+        _ => error,
+    })
+}
+
+/// What is at the path, without following a last link.
+pub fn kind_of(path: &Path) -> Option<FileType> {
+    fs::symlink_metadata(path).ok().map(|found| found.file_type())
+}
+
+/// Removes a file, a link or a whole folder, if there is one. It follows no links.
+pub fn remove_all(path: &Path) -> io::Result<()> {
+    match kind_of(path) {
+        Some(kind) if kind.is_dir() => fs::remove_dir_all(path),
+        Some(_) => fs::remove_file(path),
+        None => Ok(()),
+    }
+}
+
+/// The names of the files and links under a folder, as far as keys can have them.
+pub fn names_in(root: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    let mut unread_folders = vec![String::new()];
+    while let Some(folder) = unread_folders.pop() {
+        let entries = match fs::read_dir(root.join(&folder)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            // Such as `lost+found`.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied && !folder.is_empty() => {
+                continue;
+            }
+            entries => entries?,
+        };
+
+        for entry in entries {
+            let entry = entry?;
+            let name = format!("{folder}{}", entry.file_name().to_string_lossy());
+            match (fault(&name), entry.file_type()?.is_dir()) {
+                (Some(_), _) => {}
+                (None, true) => unread_folders.push(name + "/"),
+                (None, false) => names.push(name),
+            }
         }
     }
+    Ok(names)
 }
 
 /// Why no file can have this name, if that is so.
@@ -138,11 +224,6 @@ pub fn fault(name: &str) -> Option<&'static str> {
 }
 
 /// The folders that a name lies in, innermost first: `a/b` and `a` for `a/b/c`.
-pub fn parents(name: &str) -> impl Iterator<Item = &str> {
+pub fn parents(name: &str) -> impl DoubleEndedIterator<Item = &str> {
     name.rmatch_indices('/').map(|(slash, _)| &name[..slash])
-}
-
-/// The first part of a name: `a` for `a/b/c`, and for `a`.
-pub fn top(name: &str) -> &str {
-    name.split_once('/').map_or(name, |(top, _)| top)
 }

@@ -1,7 +1,7 @@
 //! A client command that keeps running, such as `watch` or `mirror`.
 
 use crate::harness::process::Process;
-use crate::support::{Node, binary, eventually};
+use crate::support::{Node, binary, eventually, signal};
 use std::io::Read;
 use std::process::{ExitStatus, Stdio};
 use std::sync::{Arc, Mutex};
@@ -27,6 +27,10 @@ impl Running {
 
     pub fn pid(&self) -> u32 {
         self.process.pid()
+    }
+
+    pub fn signal(&self, name: &str) {
+        signal(self.pid(), name);
     }
 
     /// Asserts that the command prints this text next.

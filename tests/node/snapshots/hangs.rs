@@ -2,7 +2,6 @@
 
 use super::{Fault, Volume, prepare_snapshot, start_alone, status, stop};
 use crate::support::{Cluster, Node, eventually, same};
-use std::fs;
 
 fn problems(node: &Node) -> String {
     node.client().get("/problems").text()

@@ -1,11 +1,9 @@
-//! When files change, and who hears of it.
+//! When files change.
 
-use super::{PREFIX, contents, delete, read_folder, start_mirror, wait_for_files, write_together};
+use super::{PREFIX, contents, read_folder, start_mirror, wait_for_files, write_together};
 use crate::command_line::{Scratch, assert_fails, run_client, stdout_of};
 use crate::support::{Cluster, KIB, Node, eventually, same, signal};
-use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use std::fs;
-use std::mem::MaybeUninit;
 use std::os::unix::fs::MetadataExt;
 
 #[test]
@@ -121,56 +119,4 @@ fn a_value_too_large_for_a_page_is_mirrored_like_the_others() {
     files.insert("large, after=all".into(), large);
     wait_for_files(&folder, &files);
     assert_eq!(strict.client().get(&format!("/map?prefix={PREFIX}l")).status, 413);
-}
-
-#[test]
-fn every_kind_of_watcher_hears_of_each_batch() {
-    let node = Node::alone(&[]);
-    let folder = Scratch::new();
-    write_together(
-        &node,
-        &contents(&[("top", "0"), ("sub/file", "0"), ("sub/gone1", ""), ("sub/gone2", "")]),
-    );
-    let mut mirror = start_mirror(&node, &folder, &["--exec", "echo"]);
-    mirror.assert_prints("\n");
-
-    let watch = |path: &str| {
-        let watcher = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).unwrap();
-        inotify::add_watch(&watcher, format!("{}/{path}", folder.path), WatchFlags::ALL_EVENTS)
-            .unwrap();
-        watcher
-    };
-    let events_of = |watcher: &std::os::fd::OwnedFd| {
-        let mut buffer = [MaybeUninit::uninit(); 4096];
-        let mut reader = inotify::Reader::new(watcher, &mut buffer);
-        let mut events = Vec::new();
-        while let Ok(event) = reader.next() {
-            let name = event.file_name().map_or("", |name| name.to_str().unwrap());
-            events.push((name.to_owned(), event.events() - ReadFlags::ISDIR));
-        }
-        events
-    };
-
-    // The mirror has two trees that take turns, and a watch on a subfolder stays with one of them.
-    let [of_folder, of_subfolder] = ["", "sub"].map(watch);
-    for round in ["1", "2"] {
-        let of_file = watch("top");
-        write_together(&node, &contents(&[("top", round), ("sub/file", round)]));
-        mirror.assert_prints("\n");
-
-        let in_folder = events_of(&of_folder);
-        assert!(in_folder.contains(&("..data".into(), ReadFlags::MOVED_TO)), "{in_folder:?}");
-        assert!(in_folder.contains(&("top".into(), ReadFlags::MODIFY)), "{in_folder:?}");
-        let in_subfolder = events_of(&of_subfolder);
-        assert!(in_subfolder.iter().any(|(name, _)| name == "file"), "{in_subfolder:?}");
-        eventually("the old file is gone", || {
-            same(events_of(&of_file).contains(&("".into(), ReadFlags::DELETE_SELF)), true)
-        });
-    }
-
-    for name in ["gone1", "gone2"] {
-        delete(&node, &format!("sub/{name}"));
-        mirror.assert_prints("\n");
-        assert!(events_of(&of_subfolder).contains(&(name.into(), ReadFlags::DELETE)));
-    }
 }

@@ -1,13 +1,18 @@
 //! Random writes, deletions and kills, against a model of what the folder should hold.
 //!
 //! All the while a reader checks that no file is torn or missing, and that two files which are
-//! always written together never differ. `SEED=N` repeats the steps of a run.
+//! always written together never differ. A watcher holds its watches through the whole run, and
+//! reads a file only after an event for it. `SEED=N` repeats the steps of a run.
 
-use super::{Contents, PREFIX, contents, delete, start_mirror, wait_for_files, write_together};
+use super::{
+    Contents, PREFIX, Watch, contents, delete, start_mirror, wait_for_files, write_together,
+};
 use crate::command_line::Scratch;
 use crate::support::{Cluster, KIB, Node, eventually, same};
 use fastrand::Rng;
+use rustix::fs::inotify::{ReadFlags, WatchFlags};
 use std::fs;
+use std::sync::Mutex;
 use std::sync::mpsc::{TryRecvError, channel};
 use std::time::Duration;
 
@@ -15,11 +20,14 @@ const ROUNDS: usize = 12;
 const STEPS_IN_A_ROUND: usize = 25;
 
 /// Few names, so that files and folders often take each other's place.
-const USABLE: [&str; 8] = ["a", "a/b", "a/b/c", "a/d", "e", "e/f", "g", "h/i/j"];
+const USABLE: [&str; 9] = ["a", "a/b", "a/b/c", "a/d", "e", "e/f", "g", "h/i/j", "routes/shop"];
 const UNUSABLE: [&str; 7] = ["", "..", "../x", "/x", "a/", "a/\0", "..data"];
 
 /// These keys always exist, and get the same value from the same request.
 const TWINS: [&str; 2] = ["certificate", "private/key"];
+
+/// No key has these names, so they stay folders. The last two often have no key.
+const WATCHED: [&str; 4] = ["", "private/", "routes/", "h/i/"];
 
 /// A value in which a missing or a foreign part would show: one letter, as often as its rank says.
 fn whole_value(letter: u8) -> Vec<u8> {
@@ -49,7 +57,7 @@ fn check_files(folder: &str) -> bool {
     }
 
     // As with a ConfigMap, the tree that a reader has resolved may vanish, but is never mixed.
-    let tree = fs::read_link(format!("{folder}/..data")).unwrap();
+    let Ok(tree) = fs::read_link(format!("{folder}/..data")) else { return false };
     let [Ok(first), Ok(second)] =
         TWINS.map(|name| fs::read(format!("{folder}/{}/{name}", tree.display())))
     else {
@@ -59,8 +67,51 @@ fn check_files(folder: &str) -> bool {
     true
 }
 
+/// A program that knows the files of the watched folders from their events.
+struct Watcher {
+    folder: String,
+    watches: [Watch; WATCHED.len()],
+    files: Contents,
+}
+
+impl Watcher {
+    fn start(folder: &Scratch, files: Contents) -> Self {
+        let events =
+            WatchFlags::MODIFY | WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MOVE;
+        let watches = WATCHED.map(|name| Watch::on(folder, name, events));
+        Self { folder: folder.path.clone(), watches, files }
+    }
+
+    fn follow_events(&mut self) {
+        for (subfolder, watch) in WATCHED.iter().zip(&self.watches) {
+            for (name, event) in watch.events() {
+                let name = format!("{subfolder}{name}");
+                assert!(!event.contains(ReadFlags::IGNORED), "{subfolder:?} is another folder now");
+                let is_removal = event.intersects(ReadFlags::DELETE | ReadFlags::MOVED_FROM);
+                assert!(!(is_removal && TWINS.contains(&&*name)), "{name} was removed");
+
+                match fs::read(format!("{}/{name}", self.folder)) {
+                    Ok(value) if !name.starts_with("..") => self.files.insert(name, value),
+                    _ => self.files.remove(&name),
+                };
+            }
+        }
+    }
+}
+
 #[test]
-fn the_folder_ends_equal_to_the_prefix_and_is_never_torn() {
+fn a_folder_of_links_ends_equal_to_the_prefix_and_is_never_torn() {
+    let comparisons = check_random_history(&[]);
+    assert!(comparisons > 0);
+}
+
+#[test]
+fn so_does_a_folder_of_plain_files() {
+    check_random_history(&["--plain-files"]);
+}
+
+/// Returns how often the twins were compared.
+fn check_random_history(layout: &[&str]) -> u32 {
     let seed =
         std::env::var("SEED").map_or_else(|_| Rng::new().u64(..), |seed| seed.parse().unwrap());
     println!("SEED={seed}");
@@ -71,12 +122,14 @@ fn the_folder_ends_equal_to_the_prefix_and_is_never_torn() {
     let [other, mut own] = [0, 1].map(|index| addresses.start(index, &[]));
     other.wait_until_ready();
     let folder = Scratch::new();
-    let options = ["--settle", "2ms"];
+    let options = [layout, &["--settle", "2ms"]].concat();
 
-    let mut map = contents(&TWINS.map(|name| (name, whole_value(b'a'))));
+    let first_names = [TWINS[0], TWINS[1], "routes/shop", "h/i/j"];
+    let mut map = contents(&first_names.map(|name| (name, whole_value(b'a'))));
     write_together(&other, &map);
     let mut mirror = start_mirror(&own, &folder, &options);
     wait_for_files(&folder, &map);
+    let watcher = &Mutex::new(Watcher::start(&folder, map.clone()));
 
     std::thread::scope(|scope| {
         // Dropping the sender ends the reader, even after a panic.
@@ -86,6 +139,7 @@ fn the_folder_ends_equal_to_the_prefix_and_is_never_torn() {
             let mut comparisons = 0;
             while stopped.try_recv() == Err(TryRecvError::Empty) {
                 comparisons += u32::from(check_files(path));
+                watcher.lock().unwrap().follow_events();
             }
             comparisons
         });
@@ -122,12 +176,18 @@ fn the_folder_ends_equal_to_the_prefix_and_is_never_torn() {
                     mirror = start_mirror(&own, &folder, &options);
                 }
             }
-            wait_for_files(&folder, &expected_files(&map));
+            let mut expected = expected_files(&map);
+            wait_for_files(&folder, &expected);
+
+            expected.retain(|name, _| WATCHED.contains(&name.trim_end_matches(|it| it != '/')));
+            eventually("the watcher has every current value", || {
+                same(watcher.lock().unwrap().files == expected, true)
+            });
         }
 
         drop(keep_reading);
-        assert!(reader.join().unwrap() > 0);
-    });
+        reader.join().unwrap()
+    })
 }
 
 fn wait_for_twins_in(node: &Node, map: &Contents) {

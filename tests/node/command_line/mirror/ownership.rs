@@ -1,10 +1,14 @@
 //! The mirror stays within its folder, and within what it has made there.
 
-use super::{PREFIX, contents, delete, read_folder, start_mirror, wait_for_files, write_together};
+use super::{
+    LAYOUTS, PREFIX, contents, delete, read_folder, start_mirror, wait_for_files, write_together,
+};
 use crate::command_line::{Scratch, assert_fails, run_client, stderr, stdout_of};
-use crate::support::Node;
-use std::fs;
-use std::os::unix::fs::symlink;
+use crate::support::{Node, binary_path, skip};
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt, chown, symlink};
+use std::path::Path;
+use std::process::Command;
 
 #[test]
 fn each_key_that_cannot_be_a_file_is_named_and_stops_no_other() {
@@ -47,19 +51,25 @@ fn each_key_that_cannot_be_a_file_is_named_and_stops_no_other() {
 #[test]
 fn a_file_takes_the_place_of_a_folder_without_a_warning() {
     let node = Node::alone(&[]);
-    let folder = Scratch::new();
-    for name in ["a/b", "a", "a/b"] {
-        let files = contents(&[(name, "1")]);
-        write_together(&node, &files);
+    for layout in LAYOUTS {
+        let folder = Scratch::new();
+        for name in ["a/b/c", "a", "a/b"] {
+            let files = contents(&[(name, "1")]);
+            write_together(&node, &files);
 
-        stdout_of(&node, &["mirror", PREFIX, &folder.path, "--once"]);
-        assert_eq!(read_folder(folder.path.as_ref()).unwrap(), files);
-        delete(&node, name);
+            stdout_of(&node, &[&["mirror", PREFIX, &folder.path, "--once"], layout].concat());
+            assert_eq!(read_folder(folder.path.as_ref()).unwrap(), files);
+            delete(&node, name);
+        }
     }
 }
 
 #[test]
 fn what_others_have_put_into_the_folder_stays_as_it_is() {
+    LAYOUTS.into_iter().for_each(check_that_files_of_others_stay);
+}
+
+fn check_that_files_of_others_stay(layout: &[&str]) {
     let node = Node::alone(&[]);
     let [folder, outside] = [Scratch::new(), Scratch::new()];
     outside.file("theirs", "outside");
@@ -70,7 +80,7 @@ fn what_others_have_put_into_the_folder_stays_as_it_is() {
 
     let keys = contents(&[("file", "1"), ("empty/a", "2"), ("link/theirs", "3"), ("ours", "4")]);
     write_together(&node, &keys);
-    let mirror = start_mirror(&node, &folder, &[]);
+    let mirror = start_mirror(&node, &folder, layout);
     wait_for_files(
         &folder,
         &theirs.clone().into_iter().chain(contents(&[("ours", "4")])).collect(),
@@ -83,6 +93,7 @@ fn what_others_have_put_into_the_folder_stays_as_it_is() {
         delete(&node, name);
     }
     wait_for_files(&folder, &theirs);
+    assert!(fs::exists(format!("{}/empty", folder.path)).unwrap());
 }
 
 #[test]
@@ -98,4 +109,56 @@ fn the_folder_of_another_mirror_or_of_a_config_map_is_refused() {
         assert_fails(&output, 1, &[&folder.path, why]);
     }
     assert_eq!(fs::read_dir(&config_map.path).unwrap().count(), 1);
+}
+
+#[test]
+fn the_umask_decides_the_permissions_unless_a_mode_is_given() {
+    let node = Node::alone(&[]);
+    write_together(&node, &contents(&[("sub/file", "1")]));
+
+    for layout in LAYOUTS {
+        let scratch = Scratch::new();
+        let modes_after = |options: &[&str]| {
+            let mut shell = Command::new("sh");
+            shell.args(["-c", r#"umask 027 && exec "$@""#, "sh", binary_path(), "mirror", PREFIX]);
+            shell.args([&scratch.path, "--once", "--server", &node.http.to_string()]);
+            assert!(shell.args(layout).args(options).status().unwrap().success());
+
+            let mut paths = vec![Path::new(&scratch.path).join("sub")];
+            paths.extend(
+                paths[0]
+                    .join("file")
+                    .canonicalize()
+                    .unwrap()
+                    .ancestors()
+                    .take(2)
+                    .map(Path::to_owned),
+            );
+            let mode = |path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+            Vec::from_iter(paths.into_iter().map(mode))
+        };
+
+        assert_eq!(modes_after(&[]), [0o750, 0o640, 0o750]);
+        assert_eq!(modes_after(&["--file-mode", "0644"]), [0o755, 0o644, 0o755]);
+        node.write(&format!("{PREFIX}sub/file"), layout.len().to_string() + " again");
+        assert_eq!(modes_after(&["--file-mode", "404"]), [0o705, 0o404, 0o705]);
+    }
+}
+
+#[test]
+fn plain_files_are_advised_where_other_users_cannot_follow_links() {
+    let node = Node::alone(&[]);
+    let folder = Scratch::new();
+    fs::set_permissions(&folder.path, Permissions::from_mode(0o1777)).unwrap();
+    let said = |options: &[&str]| {
+        let arguments = [&["mirror", PREFIX, &folder.path, "--once"], options].concat();
+        stderr(&run_client(&node, &arguments, b""))
+    };
+    assert_eq!(said(&[]), "");
+
+    if chown(&folder.path, Some(12345), None).is_err() {
+        return skip("only root can give a folder to another user");
+    }
+    assert!(said(&[]).contains("use --plain-files"));
+    assert_eq!(said(&["--plain-files"]), "");
 }

@@ -1,0 +1,137 @@
+//! `--reload-process`: tells a program to reload by a signal. It is found by its name in `/proc`.
+//!
+//! A signal ends a process that has no handler for it, as every program does for its first moments.
+//! So the signal is held back until the process shows a handler.
+
+use super::watchdog::HookResult;
+use crate::cli::error::{CommandResult, usage};
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, getpid, kill_process};
+use rustix::time::{ClockId, clock_gettime};
+use std::{fmt, fs};
+
+const SIGNALS: [(&str, Signal); 7] = [
+    ("HUP", Signal::HUP),
+    ("USR1", Signal::USR1),
+    ("USR2", Signal::USR2),
+    ("WINCH", Signal::WINCH),
+    ("INT", Signal::INT),
+    ("QUIT", Signal::QUIT),
+    ("TERM", Signal::TERM),
+];
+
+/// Linux cuts the name of a process to this length.
+const MAX_NAME_BYTES: usize = 15;
+
+/// The unit of times in `/proc`, on every architecture that the sidecar is built for.
+const TICKS_A_SECOND: u64 = 100;
+
+/// Go's runtime catches every signal from the start, and dies of those that the program has not
+/// asked for yet. A process that catches every signal therefore has to be this old.
+const MIN_AGE_OF_GO_S: u64 = 5;
+
+pub struct ProcessSignal<'a> {
+    process_name: &'a str,
+    signal_name: &'static str,
+    signal: Signal,
+}
+
+struct Process {
+    pid: Pid,
+    parent: i32,
+    age_s: u64,
+    /// Sets of signals, with a bit for each.
+    caught: u64,
+    blocked: u64,
+}
+
+impl<'a> ProcessSignal<'a> {
+    pub fn new(process_name: &'a str, signal_name: Option<&str>) -> CommandResult<Self> {
+        if process_name.is_empty() {
+            return Err(usage("--reload-process is invalid: expected a name, such as nginx"));
+        }
+
+        let wanted = signal_name.unwrap_or("HUP").to_ascii_uppercase();
+        let wanted = wanted.strip_prefix("SIG").unwrap_or(&wanted);
+        let Some(&(signal_name, signal)) = SIGNALS.iter().find(|(name, _)| *name == wanted) else {
+            let names = SIGNALS.map(|(name, _)| name).join(", ");
+            return Err(usage(format!("--reload-signal is invalid: expected one of {names}")));
+        };
+        Ok(Self { process_name, signal_name, signal })
+    }
+
+    /// Signals each process of that name, except for the children of one: a server passes the
+    /// reload on to its workers itself.
+    pub fn send(&self) -> HookResult {
+        let entries = fs::read_dir("/proc").map_err(|error| format!("/proc: {error}"))?;
+        let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        let named: Vec<Process> = pids.filter_map(|pid| self.read_if_named(pid)).collect();
+        if named.is_empty() {
+            return Err(
+                "there is no such process yet, or the pod lacks shareProcessNamespace".into()
+            );
+        }
+
+        let is_worker =
+            |child: &&Process| named.iter().any(|it| it.pid.as_raw_nonzero().get() == child.parent);
+        let mut servers = named.iter().filter(|process| !is_worker(process));
+        if !servers.clone().all(|process| process.handles(self.signal)) {
+            return Err("the process has no handler for the signal yet".into());
+        }
+
+        servers.try_for_each(|process| kill_process(process.pid, self.signal)).map_err(|error| {
+            match error {
+                Errno::PERM => "not permitted; run the mirror as the user of that process".into(),
+                _ => error.to_string(),
+            }
+        })
+    }
+
+    /// `None` also if the process has ended.
+    fn read_if_named(&self, pid: i32) -> Option<Process> {
+        let pid = Pid::from_raw(pid).filter(|&pid| pid != getpid())?;
+        let read = |file| fs::read(format!("/proc/{}/{file}", pid.as_raw_nonzero())).ok();
+
+        let wanted = &self.process_name.as_bytes()[..self.process_name.len().min(MAX_NAME_BYTES)];
+        if read("comm")?.strip_suffix(b"\n") != Some(wanted) {
+            return None;
+        }
+
+        // The fields follow the name, which is in parentheses and may itself contain any character.
+        let stat = String::from_utf8_lossy(&read("stat")?).into_owned();
+        let fields: Vec<&str> = stat.rsplit_once(") ")?.1.split(' ').collect();
+        let field = |number_in_manual: usize| fields.get(number_in_manual - 3)?.parse::<u64>().ok();
+        if fields[0] == "Z" {
+            return None;
+        }
+
+        let uptime_s = clock_gettime(ClockId::Boottime).tv_sec as u64;
+        Some(Process {
+            pid,
+            parent: field(4)? as i32,
+            age_s: uptime_s.saturating_sub(field(22)?.div_ceil(TICKS_A_SECOND)),
+            blocked: field(32)?,
+            caught: field(34)?,
+        })
+    }
+}
+
+impl Process {
+    fn handles(&self, signal: Signal) -> bool {
+        let has = |set: u64, signal: Signal| set >> (signal.as_raw() - 1) & 1 == 1;
+
+        // A program that reads a signal from a descriptor blocks that one. All signals are blocked,
+        // even SIGSEGV, only for the moment of starting a thread or a child.
+        let is_read = has(self.blocked, signal) && !has(self.blocked, Signal::SEGV);
+        let catches_all = has(self.caught, Signal::URG) && has(self.caught, Signal::PROF);
+        let may_be_starting = catches_all && self.age_s < MIN_AGE_OF_GO_S;
+
+        (has(self.caught, signal) || is_read) && !may_be_starting
+    }
+}
+
+impl fmt::Display for ProcessSignal<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "SIG{} to {:?}", self.signal_name, self.process_name)
+    }
+}

@@ -1,0 +1,275 @@
+//! What programs see of the folder: real subfolders, with a link or a plain file for each key.
+//!
+//! A subfolder stays when its last file goes, because a program may be watching it. Whatever the
+//! mirror has not made is left alone. Its links show by their targets that they are its own. Its
+//! subfolders and plain files are listed in a hidden file, each before it is made.
+
+use super::generations::DATA;
+use super::tree::{FileMode, UNFINISHED, kind_of, link_target, make_link, names_in, parents};
+use crate::cli::output::note;
+use rustix::fs::{AtFlags, CWD, RenameFlags, Timespec, Timestamps};
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+/// The list of what the mirror has made. Each name ends with NUL, and a folder's with a slash too.
+const MADE: &str = "..mirror-made";
+
+/// Beyond this number, the subfolders that have been empty for longest are removed.
+const MAX_EMPTY_FOLDERS: usize = 256;
+
+pub struct Visible {
+    root: PathBuf,
+    mode: FileMode,
+    /// The names in the file [`MADE`], which may have more until [`Visible::save`].
+    made: BTreeSet<String>,
+    is_saved: bool,
+    /// The subfolders without a key, the longest empty first.
+    empty: Vec<String>,
+    /// What others have put where a file or a subfolder belongs.
+    obstacles: BTreeSet<String>,
+}
+
+/// Whether the file of an entry is published yet.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Moment {
+    /// The file or the folder that has the name now may be about to go.
+    BeforePublishing,
+    Published,
+}
+
+impl Visible {
+    /// Also returns the names of the links and the plain files that earlier mirrors have made.
+    pub fn open(root: &Path, mode: FileMode) -> io::Result<(Self, Vec<String>)> {
+        let list = match fs::read(root.join(MADE)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            list => list?,
+        };
+        let list = String::from_utf8_lossy(&list);
+        let whole_names = list.split_inclusive('\0').filter_map(|name| name.strip_suffix('\0'));
+
+        let mut this = Self {
+            root: root.into(),
+            mode,
+            made: BTreeSet::new(),
+            is_saved: list.is_empty() || list.ends_with('\0'),
+            empty: Vec::new(),
+            obstacles: BTreeSet::new(),
+        };
+        this.made.extend(whole_names.map(str::to_owned));
+        this.save()?;
+        this.replace_links_to_folders()?;
+
+        // A link vouches for its subfolders, in case that the list was deleted.
+        let mut names = names_in(root)?;
+        names.retain(|name| this.is_own_link(name) || this.is_own_file(name));
+        for parent in names.iter().flat_map(|name| parents(name)) {
+            this.record(format!("{parent}/"))?;
+        }
+
+        for name in this.made.clone() {
+            let path = name.trim_end_matches('/');
+            if this.is_own_folder(path) || this.is_own_file(path) {
+                mode.apply(&root.join(path))?;
+            } else {
+                this.forget(&name);
+            }
+        }
+        Ok((this, names))
+    }
+
+    /// Version 0.4.0 has made one link for each subfolder at the top.
+    fn replace_links_to_folders(&mut self) -> io::Result<()> {
+        for entry in fs::read_dir(&self.root)? {
+            let Ok(top) = entry?.file_name().into_string() else { continue };
+            let path = self.root.join(&top);
+            if !self.is_own_link(&top) || !path.is_dir() {
+                continue;
+            }
+
+            let unfinished = self.root.join(UNFINISHED);
+            self.mode.create_folder(&unfinished)?;
+            for rest in names_in(&path)? {
+                let link = unfinished.join(&rest);
+                link.parent().map_or(Ok(()), |parent| self.mode.create_folder(parent))?;
+                make_link(&link_target(&format!("{top}/{rest}"), DATA), &link)?;
+            }
+
+            // Only an exchange puts a folder in a link's place at once, and NFS has none.
+            if rustix::fs::renameat_with(CWD, &unfinished, CWD, &path, RenameFlags::EXCHANGE)
+                .is_ok()
+            {
+                fs::remove_file(unfinished)?;
+            } else {
+                fs::remove_file(&path)?;
+                fs::rename(unfinished, path)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the link for this name, unless it is there.
+    pub fn link(&mut self, name: &str, moment: Moment) -> io::Result<()> {
+        if self.is_own_link(name) || !self.make_way(name, moment)? {
+            return Ok(());
+        }
+
+        let target = link_target(name, DATA);
+        if !self.is_own_file(name) {
+            return make_link(&target, &self.root.join(name));
+        }
+
+        if moment == Moment::Published {
+            make_link(&target, &self.root.join(UNFINISHED))?;
+            fs::rename(self.root.join(UNFINISHED), self.root.join(name))?;
+            self.forget(name);
+        }
+        Ok(())
+    }
+
+    /// Renames the file at `source` to this name, or removes it if the name is somebody else's.
+    pub fn put_file(&mut self, name: &str, source: &Path) -> io::Result<()> {
+        if !self.make_way(name, Moment::Published)? {
+            return fs::remove_file(source);
+        }
+
+        self.record(name.to_owned())?;
+        fs::rename(source, self.root.join(name))
+    }
+
+    pub fn remove(&mut self, name: &str) -> io::Result<()> {
+        if self.is_own_link(name) || self.is_own_file(name) {
+            fs::remove_file(self.root.join(name))?;
+        }
+        self.forget(name);
+        Ok(())
+    }
+
+    /// A program may watch for its file's name instead of `..data`, or may have looked too early.
+    /// Setting only the time of modification gives it an event, which Linux reports as a write.
+    pub fn tell_watchers(&self, name: &str) {
+        let times = Timestamps {
+            last_access: Timespec { tv_sec: 0, tv_nsec: rustix::fs::UTIME_OMIT },
+            last_modification: Timespec { tv_sec: 0, tv_nsec: rustix::fs::UTIME_NOW },
+        };
+        let touch = |name| {
+            let path = self.root.join(name);
+            let _ = rustix::fs::utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW);
+        };
+
+        if name == "." || self.is_own_link(name) {
+            touch(name);
+        }
+        parents(name).filter(|parent| self.is_own_folder(parent)).for_each(touch);
+    }
+
+    /// Removes the empty subfolders beyond the limit, and saves the list.
+    pub fn tidy(&mut self, has_keys: impl Fn(&str) -> bool) -> io::Result<()> {
+        let is_empty = |name: &&String| name.strip_suffix('/').is_some_and(|it| !has_keys(it));
+        let mut empty = BTreeSet::new();
+        empty.extend(self.made.iter().filter(is_empty).cloned());
+
+        // In reverse, each folder comes after those within it.
+        self.empty.retain(|folder| empty.remove(folder));
+        self.empty.extend(empty.iter().rev().cloned());
+
+        let kept = self.empty.split_off(self.empty.len().saturating_sub(MAX_EMPTY_FOLDERS));
+        for folder in std::mem::replace(&mut self.empty, kept) {
+            self.remove_empty_folder(folder.trim_end_matches('/'));
+        }
+        self.save()
+    }
+
+    /// Whether each of these names leads to a file, or is still taken by what others have made.
+    pub fn has_all<'a>(&self, mut names: impl Iterator<Item = &'a str>) -> bool {
+        let is_blocked = |name| parents(name).chain([name]).any(|it| self.obstacles.contains(it));
+        let has_list = self.made.is_empty() || self.root.join(MADE).exists();
+
+        has_list
+            && self.obstacles.iter().all(|path| kind_of(&self.root.join(path)).is_some())
+            && names.all(|name| is_blocked(name) || self.root.join(name).exists())
+    }
+
+    /// Writes the list even if it has not changed, since it may have been deleted.
+    pub fn save_again(&mut self) -> io::Result<()> {
+        self.is_saved = self.made.is_empty();
+        self.save()
+    }
+
+    pub fn is_own_file(&self, name: &str) -> bool {
+        self.made.contains(name) && kind_of(&self.root.join(name)).is_some_and(|it| it.is_file())
+    }
+
+    fn is_own_link(&self, name: &str) -> bool {
+        fs::read_link(self.root.join(name)).is_ok_and(|target| target == link_target(name, DATA))
+    }
+
+    fn is_own_folder(&self, name: &str) -> bool {
+        self.made.contains(&format!("{name}/"))
+            && kind_of(&self.root.join(name)).is_some_and(|kind| kind.is_dir())
+    }
+
+    /// Makes the subfolders for this name. Returns whether the name is free, or the mirror's own.
+    fn make_way(&mut self, name: &str, moment: Moment) -> io::Result<bool> {
+        for parent in parents(name).rev() {
+            if kind_of(&self.root.join(parent)).is_none() {
+                self.record(format!("{parent}/"))?;
+                self.mode.create_folder(&self.root.join(parent))?;
+            } else if !self.is_own_folder(parent) {
+                self.note_obstacle(parent, moment);
+                return Ok(false);
+            }
+        }
+
+        self.remove_empty_folder(name);
+        let is_free = kind_of(&self.root.join(name)).is_none();
+        let is_usable = is_free || self.is_own_link(name) || self.is_own_file(name);
+        if !is_usable {
+            self.note_obstacle(name, moment);
+        }
+        Ok(is_usable)
+    }
+
+    fn note_obstacle(&mut self, name: &str, moment: Moment) {
+        if moment == Moment::Published && self.obstacles.insert(name.to_owned()) {
+            note(&format!("{:?} is not the mirror's, and stays as it is", self.root.join(name)));
+        }
+    }
+
+    /// Removes a subfolder of the mirror's and those within it, as far as they are empty.
+    fn remove_empty_folder(&mut self, name: &str) {
+        let folder = format!("{name}/");
+        let within = self.made.range(folder.clone()..).take_while(|it| it.starts_with(&folder));
+        let folders: Vec<String> = within.filter(|it| it.ends_with('/')).cloned().collect();
+
+        for folder in folders.iter().rev() {
+            if fs::remove_dir(self.root.join(folder)).is_ok() {
+                self.forget(folder);
+            }
+        }
+    }
+
+    fn record(&mut self, name: String) -> io::Result<()> {
+        if !self.made.contains(&name) {
+            let mut list = File::options().append(true).create(true).open(self.root.join(MADE))?;
+            list.write_all(format!("{name}\0").as_bytes())?;
+            self.made.insert(name);
+        }
+        Ok(())
+    }
+
+    fn forget(&mut self, name: &str) {
+        self.is_saved &= !self.made.remove(name);
+    }
+
+    fn save(&mut self) -> io::Result<()> {
+        if !self.is_saved {
+            let list: String = self.made.iter().flat_map(|name| [name, "\0"]).collect();
+            fs::write(self.root.join(UNFINISHED), list)?;
+            fs::rename(self.root.join(UNFINISHED), self.root.join(MADE))?;
+            self.is_saved = true;
+        }
+        Ok(())
+    }
+}

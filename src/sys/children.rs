@@ -1,0 +1,45 @@
+//! The duty of process 1: to wait for the processes whose parents have ended before them.
+//!
+//! In a container, a command that leaves a process in the background makes it such an orphan. It
+//! stays a zombie after its end until process 1 has waited for it.
+
+use super::sync::lock;
+use super::threads::supervise;
+use rustix::process::{WaitOptions, getpid, wait};
+use signal_hook::consts::SIGCHLD;
+use std::io::{self, Read};
+use std::os::unix::net::UnixStream;
+use std::sync::Mutex;
+
+/// Held while the reaper waits for children, or while another thread has one of its own.
+static CHILDREN: Mutex<()> = Mutex::new(());
+
+/// If this is process 1, starts a thread that waits for each child that ends.
+pub fn reap_orphans() -> io::Result<()> {
+    if !getpid().is_init() {
+        return Ok(());
+    }
+
+    let (signals, writer) = UnixStream::pair()?;
+    signal_hook::low_level::pipe::register(SIGCHLD, writer)?;
+
+    supervise("reaper", move || {
+        loop {
+            reap_ended_children();
+
+            // The handler writes a byte for each signal. An error only makes the thread look again.
+            let _ = (&signals).read(&mut [0; 64]);
+        }
+    })
+}
+
+fn reap_ended_children() {
+    let _children = lock(&CHILDREN);
+    while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
+}
+
+/// Hold the result from starting a child until waiting for it, or the reaper may take its status.
+#[cfg(feature = "processes")]
+pub fn keep_from_reaper() -> std::sync::MutexGuard<'static, ()> {
+    lock(&CHILDREN)
+}

@@ -1,0 +1,112 @@
+//! A sidecar that has started without the map takes no file away.
+
+use super::{PREFIX, contents, delete, read_folder, start_mirror, wait_for_files, write_together};
+use crate::command_line::running::Running;
+use crate::command_line::{Scratch, run_client, stderr};
+use crate::support::{Cluster, Node, eventually, same};
+
+fn has_missing_keys(node: &Node) -> bool {
+    node.client().get("/problems").text().contains("keys_missing")
+}
+
+/// Restarts the node while its peer is halted. It gives up waiting at once.
+fn restart_cut_off(node: &mut Node, peer: &Node) {
+    peer.signal("STOP");
+    node.kill();
+    node.start_again(&[("READY_TIMEOUT", "0s")]);
+    eventually("it says that keys may be missing", || same(has_missing_keys(node), true));
+}
+
+#[test]
+fn only_what_is_seen_to_happen_changes_the_files_until_the_map_is_back() {
+    let defaults = Scratch::new();
+    std::fs::create_dir(format!("{}/files", defaults.path)).unwrap();
+    defaults.file("files/overridden", "default");
+
+    let addresses = Cluster::addresses(2);
+    let [peer, mut own] =
+        [0, 1].map(|index| addresses.start(index, &[("DEFAULTS_DIR", &defaults.path)]));
+    own.wait_until_ready();
+    let mut files =
+        contents(&[("kept", "1"), ("overridden", "2"), ("revoked", "3"), ("gone", "4")]);
+    write_together(&peer, &files);
+    let folder = Scratch::new();
+    let mut mirror = start_mirror(&own, &folder, &[]);
+    wait_for_files(&folder, &files);
+
+    // The mirror does not see this deletion, and the sidecar forgets it.
+    mirror.signal("STOP");
+    delete(&peer, "gone");
+    restart_cut_off(&mut own, &peer);
+    mirror.signal("CONT");
+    mirror.wait_until_it_says("keeping 4");
+
+    // Too quickly for the mirror to see the value.
+    mirror.signal("STOP");
+    write_together(&own, &contents(&[("revoked", ""), ("new", "5")]));
+    delete(&own, "revoked");
+    mirror.signal("CONT");
+    files.remove("revoked");
+    files.insert("new".into(), "5".into());
+    wait_for_files(&folder, &files);
+
+    drop(mirror);
+    let once = run_client(&own, &["mirror", PREFIX, &folder.path, "--once"], b"");
+    assert!(once.status.success() && stderr(&once).contains("keys_missing"));
+    assert_eq!(read_folder(folder.path.as_ref()).unwrap(), files);
+
+    mirror = start_mirror(&own, &folder, &[]);
+    mirror.wait_until_it_says("keeping 3");
+    peer.signal("CONT");
+    files.remove("gone");
+    wait_for_files(&folder, &files);
+}
+
+#[test]
+fn kept_files_outlast_the_problem_until_the_sidecar_reaches_a_peer() {
+    let addresses = Cluster::addresses(2);
+    let [mut peer, mut own] = [0, 1].map(|index| addresses.start(index, &[]));
+    own.wait_until_ready();
+    let files = contents(&[("kept", "1")]);
+    write_together(&own, &files);
+    let folder = Scratch::new();
+    let mirror = start_mirror(&own, &folder, &[]);
+    wait_for_files(&folder, &files);
+
+    restart_cut_off(&mut own, &peer);
+    mirror.wait_until_it_says("keeping 1");
+    drop(mirror);
+
+    // The problem takes an hour to expire. This empty sidecar is in the same state at once.
+    let addresses = Cluster::addresses(2);
+    peer = addresses.start(0, &[]);
+    let expired = addresses.start(1, &[]);
+    expired.wait_until_ready();
+    peer.kill();
+    eventually("it fails to reach its peer", || {
+        same(expired.client().get("/peers").text().contains("failures=0"), false)
+    });
+    assert!(!has_missing_keys(&expired));
+
+    let mirror = start_mirror(&expired, &folder, &[]);
+    mirror.wait_until_it_says("keeping 1");
+    assert_eq!(read_folder(folder.path.as_ref()).unwrap(), files);
+
+    peer.start_again(&[]);
+    wait_for_files(&folder, &contents::<&str>(&[]));
+}
+
+#[test]
+fn a_watch_does_not_report_such_keys_as_gone() {
+    let addresses = Cluster::addresses(2);
+    let [peer, mut own] = [0, 1].map(|index| addresses.start(index, &[]));
+    own.wait_until_ready();
+    own.write("a", "1");
+    let mut watch = Running::start(&own, &["watch", "--prefix", ""]);
+    watch.assert_prints("a=1\n");
+
+    restart_cut_off(&mut own, &peer);
+    watch.wait_until_it_says("keeping 1");
+    own.write("b", "2");
+    watch.assert_prints("b=2\n");
+}
