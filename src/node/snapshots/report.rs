@@ -74,9 +74,7 @@ impl<'a> Reporter<'a> {
 
     /// Reports what the saver has found and done since the last call.
     pub fn report_files(&mut self, saver: &mut Saver) {
-        let mut faults: Vec<_> =
-            saver.faults().map(|(name, why)| self.describe(name, why)).collect();
-        faults.sort();
+        let faults: Vec<_> = saver.faults().map(|(name, why)| self.describe(name, why)).collect();
 
         let earlier = std::mem::replace(&mut self.faults, faults);
         self.update_problem();

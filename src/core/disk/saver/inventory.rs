@@ -162,12 +162,13 @@ impl Inventory {
 
     /// The good files that hold keys which this pod may lack, each with the reason.
     pub fn faults(&self) -> impl Iterator<Item = (&'static str, &Rejection)> {
-        self.examined.iter().filter_map(|examined| {
+        PLACES.into_iter().filter_map(|name| {
+            let examined = self.get(name)?;
             let why = examined.fault().filter(|why| why.is_worth_retrying())?;
 
             // A setting may have been changed for good. The pod that met the files first has told.
             let is_news = examined.was_current || !why.is_due_to_setting();
-            is_news.then_some((examined.name, why))
+            is_news.then_some((name, why))
         })
     }
 
