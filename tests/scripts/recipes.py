@@ -1,12 +1,14 @@
 """The code in docs/RECIPES.md, taken from the page: under contention, and with the programs that it is written for.
 
-Usage: tests/scripts/recipes.py BINARY    Needs the Python of `.ci/install python-clients`, and nginx and traefik on the PATH.
+Usage: tests/scripts/recipes.py BINARY    Needs the Python of `.ci/install python-clients`, and nginx, traefik and prometheus.
 
 The last line is the verdict: "recipes: N passed, N failed".
 """
 
 import collections
+import concurrent.futures
 import contextlib
+import functools
 import http.client
 import http.server
 import logging
@@ -16,6 +18,7 @@ import queue
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import tempfile
 import threading
@@ -73,12 +76,22 @@ class Group:
     def start(self, pod, script):
         process = self.stack.enter_context(subprocess.Popen(**self.shell(pod, script)))
         self.stack.callback(process.terminate)
+        return process
 
-    def application(self, name):
-        """Returns the address of a server that answers with this name."""
+    def restart(self, pod, process, script):
+        """Kills the pod's sidecar and a process beside it, and starts both again."""
+        process.kill()
+        process.wait()
+        pod.kill()
+        Node(self.stack, pod.ip, PODS)
+        return self.start(pod, script)
+
+    def application(self, name, before_answer=lambda _: None):
+        """Returns the address of a server that answers with this name. It first calls the function with the path."""
 
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_GET(self):
+                before_answer(self.path)
                 self.wfile.write(f"HTTP/1.0 200 OK\r\n\r\n{name}".encode())
 
         server = self.stack.enter_context(http.server.ThreadingHTTPServer((PODS[0], 0), Handler))
@@ -216,10 +229,10 @@ def check_rollout(group):
     same("flagd: the first users stay chosen", first - chosen(), set())
 
 
-def start_nginx(group, pod):
-    """Starts the recipe's container. Returns a function that counts the reloads so far."""
+def prepare_nginx(group, pod, application):
+    """Returns the recipe's script for the container, and a function that counts the reloads so far."""
     folder = group.folder
-    replacements = {"8080": f"{pod.ip}:8080", "/run/allow": folder / "allow", "127.0.0.1:3000": group.application("shop")}
+    replacements = {"8080": f"{pod.ip}:8080", "/run/allow": folder / "allow", "127.0.0.1:3000": application}
     temporary = "".join(f"{kind}_temp_path {folder};" for kind in ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"])
     site = recipe("site.conf", replacements)
     (folder / "nginx.conf").write_text(f"pid nginx.pid; error_log nginx.log; events {{}} http {{ access_log off; {temporary}\n{site} }}")
@@ -229,23 +242,27 @@ def start_nginx(group, pod):
     (folder / "nginx").chmod(0o755)
     (folder / "calls").touch()
 
-    group.stack.callback(lambda: os.kill(int((folder / "nginx.pid").read_text()), signal.SIGTERM))
-    group.start(pod, recipe("start.sh", {"/run/allow": folder / "allow"}))
-    return lambda: (folder / "calls").read_text().count("reload")
+    # A shell cannot trap a signal that was ignored at its start, as SIGQUIT is in a background job.
+    signal.signal(signal.SIGQUIT, signal.SIG_DFL)
+    script = "exec 2>>container.log\n" + recipe("start.sh", {"/run/allow": folder / "allow"})
+    return script, lambda: (folder / "calls").read_text().count("reload")
+
+
+def nginx_status(pod, client, path="/"):
+    with contextlib.closing(http.client.HTTPConnection(pod.ip, 8080, HANG_LIMIT_SECS, (client, 0))) as connection:
+        connection.request("GET", path)
+        return connection.getresponse().status
 
 
 def check_nginx(group):
     writer, reader, _ = group.pods
     office, stranger, *branches = (f"{NET}.{place}" for place in range(100, 152))
     admit, revoke = (re.search(rf"`(gossip-sidecar {verb} allow/.*?)`", PAGE)[1] for verb in ["put", "del"])
-
-    def status_for(client):
-        with contextlib.closing(http.client.HTTPConnection(reader.ip, 8080, HANG_LIMIT_SECS, (client, 0))) as connection:
-            connection.request("GET", "/")
-            return connection.getresponse().status
+    status_for = functools.partial(nginx_status, reader)
 
     group.run(writer, admit.replace("192.0.2.7", office) + " --replicas all --wait 60s")
-    reloads = start_nginx(group, reader)
+    script, reloads = prepare_nginx(group, reader, group.application("shop"))
+    container = group.start(reader, script)
     until("the reload after the first sync", lambda: reloads() == 1)
     same("nginx: it admits the listed address and no other", [status_for(office), status_for(stranger)], [200, 403])
 
@@ -260,6 +277,106 @@ def check_nginx(group):
     eventually("nginx: it then refuses the address that was revoked meanwhile", lambda: status_for(office) == 403)
     same("nginx: it still admits the others", {status_for(branch) for branch in branches}, {200})
     same("nginx: one reload each for the start, the 50 keys and the revocation", reloads(), 3)
+
+    put(writer.url, "allow/typo.conf", f"allow {stranger}")
+    eventually("nginx: the log names an invalid value", lambda: "typo.conf" in (group.folder / "container.log").read_text())
+    container.terminate()
+    container.wait(HANG_LIMIT_SECS)
+    group.start(reader, script)
+    eventually("nginx: a restarted container serves the last good list", lambda: status_for(branches[0]) == 200)
+
+    put(writer.url, "allow/typo.conf", f"allow {stranger};")
+    eventually("nginx: it follows again once the value is corrected", lambda: status_for(stranger) == 200)
+
+
+def check_nginx_stop(group):
+    writer, reader, _ = group.pods
+    client = f"{NET}.100"
+    has_arrived, may_answer = threading.Event(), threading.Event()
+
+    def hold(path):
+        if path == "/slow":
+            has_arrived.set()
+            may_answer.wait(HANG_LIMIT_SECS)
+
+    def is_listening():
+        with socket.socket() as probe:
+            return probe.connect_ex((reader.ip, 8080)) == 0
+
+    put(writer.url, "allow/office.conf", f"allow {client};")
+    script, _ = prepare_nginx(group, reader, group.application("shop", hold))
+
+    for stop in [signal.SIGQUIT, signal.SIGTERM]:
+        has_arrived.clear()
+        may_answer.clear()
+        container = group.start(reader, script)
+        until("nginx serves", lambda: nginx_status(reader, client) == 200)
+
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            status = pool.submit(nginx_status, reader, client, "/slow")
+            has_arrived.wait(HANG_LIMIT_SECS)
+            container.send_signal(stop)
+            until("nginx takes no more requests", lambda: not is_listening())
+
+            has_waited = container.poll() is None
+            may_answer.set()
+            found = has_waited, status.result(), container.wait(HANG_LIMIT_SECS)
+        same(f"nginx: after {stop.name} it finishes its request, and the container ends", found, (True, 200, 0))
+
+
+def check_prometheus(group):
+    writer, reader, _ = group.pods
+    address, files = f"{reader.ip}:9090", group.folder / "shop"
+    (group.folder / "prometheus.yaml").write_text(recipe("prometheus.yaml", {"/etc/shop": files}))
+    script = "exec 2>>mirror.log\n" + recipe("rules.sh", {"/etc/shop": files, "localhost:9090": address})
+
+    def add_rule(name):
+        put(writer.url, f"files/rules/{name}.yaml", f"groups: [{{name: {name}, rules: [{{record: {name}, expr: '1'}}]}}]")
+
+    def has_rules(*names):
+        response = requests.get(f"http://{address}/api/v1/rules")
+        return response.ok and sorted(it["name"] for it in response.json()["data"]["groups"]) == list(names)
+
+    mirror = group.start(reader, script)
+    group.start(reader, f"exec prometheus --config.file=prometheus.yaml --storage.tsdb.path=data --web.listen-address={address} "
+                "--web.enable-lifecycle 2>prometheus.log")
+    until("Prometheus has started", has_rules)
+    add_rule("first")
+    eventually("Prometheus: it loads a rule that another pod has written", lambda: has_rules("first"))
+
+    group.restart(reader, mirror, script)
+    add_rule("second")
+    group.run(writer, "gossip-sidecar del files/rules/first.yaml")
+    eventually("Prometheus: it follows through a restart of mirror and sidecar", lambda: has_rules("second"))
+
+    put(writer.url, "files/rules/typo.yaml", "groups: 7")
+    eventually("Prometheus: the mirror logs its refusal", lambda: "failed to reload" in (group.folder / "mirror.log").read_text())
+
+
+def check_traefik_with_files(group):
+    writer, reader, _ = group.pods
+    script = "exec gossip-sidecar mirror files/ shop"
+
+    def add_route(name):
+        put(writer.url, f"files/routes/{name}.yaml", f"http: {{routers: {{{name}: {{rule: Path(`/{name}`), service: ping@internal}}}}}}")
+
+    def serves(*names):
+        return [it for it in ["first", "second", "third"] if requests.get(f"http://{reader.ip}:8080/{it}").ok] == list(names)
+
+    add_route("first")
+    mirror = group.start(reader, script)
+    until("the file", (group.folder / "shop/routes/first.yaml").exists)
+    group.start(reader, f"exec traefik --global.checkNewVersion=false --entryPoints.web.address={reader.ip}:8080 --ping.manualRouting "
+                "--providers.file.directory=shop/routes --providers.providersThrottleDuration=1ms >traefik.log")
+    until("Traefik has started", lambda: serves("first"))
+    add_route("second")
+    eventually("Traefik: it follows a subfolder of a mirror", lambda: serves("first", "second"))
+
+    group.restart(reader, mirror, script)
+    group.run(writer, "gossip-sidecar del --prefix files/")
+    eventually("Traefik: also through a restart of mirror and sidecar", serves)
+    add_route("third")
+    eventually("Traefik: and after the subfolder was empty", lambda: serves("third"))
 
 
 def check_traefik(group):
@@ -297,7 +414,8 @@ def main():
     logging.disable()
 
     # The rate limit is first, since it forks, and the others leave threads behind.
-    for check in [check_rate_limit, check_openfeature, check_feed, check_cache, check_rollout, check_nginx, check_traefik]:
+    with_programs = [check_nginx, check_nginx_stop, check_prometheus, check_traefik, check_traefik_with_files]
+    for check in [check_rate_limit, check_openfeature, check_feed, check_cache, check_rollout, *with_programs]:
         with contextlib.ExitStack() as stack:
             check(Group(stack))
 
