@@ -97,7 +97,14 @@ defaults: []
 
 # Folders that hold the keys under a prefix as files. Your container mounts the volume gossip-mirror, or gossip-mirror-NAME:
 #   - {prefix: nginx/}
-#   - {prefix: tls/, name: tls, memory: 32Mi, settle: 50ms}    # memory and settle (at most 30s) default to these
+#   - prefix: tls/
+#     name: tls
+#     memory: 32Mi         # follows settings.MAX_VALUE_BYTES by default
+#     settle: 50ms         # at most 30s
+#     plainFiles: true     # for programs that cannot live with links
+#     fileMode: "0644"     # by default the runtime's umask decides
+#     reload: {url: "http://localhost:9090/-/reload", process: nginx, signal: HUP}    # either or both: docs/HELM.md
+#     runAsUser: 101       # that of the process, or the mirror may not signal it
 mirror: []
 
 socket:

@@ -28,7 +28,8 @@ spec:
           volumeMounts:
             - {name: gossip-mirror, mountPath: /mirror}
           resources:
-            # Mostly for the kernel's caches of the files, which are charged to the container that writes them.
+            # Mostly for the kernel's caches of the files, which are charged to the container that writes them. Add 6Mi for each
+            # MiB by which the sidecar's MAX_VALUE_BYTES exceeds 1MiB.
             requests: {cpu: 5m, memory: 32Mi}
             limits: {memory: 32Mi}
       volumes:

@@ -8,7 +8,8 @@
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
-# Mount the volume in your own container. docs/KUBERNETES.md shows that, and ../README.md has the patch for another prefix.
+# Mount the volume in your own container. docs/KUBERNETES.md shows that, and ../README.md has the patches for another prefix,
+# and for telling your program to reload by a URL or a signal.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:

@@ -68,6 +68,10 @@ MISTAKES = [
     ({"token": {"existingReadSecret": "readers"}}, "token.existingSecret"),
     ({"mirror": [{"name": "tls"}]}, "prefix"),
     ({"mirror": [{"prefix": "a/", "settle": "31s"}]}, "settle"),
+    ({"mirror": [{"prefix": "a/", "reload": {"url": "http://example.com/"}}]}, "url"),
+    ({"mirror": [{"prefix": "a/", "reload": {"signal": "HUP"}}]}, "process"),
+    ({"mirror": [{"prefix": "a/", "reload": {"process": "nginx"}}]}, "shareProcessNamespace"),
+    ({"mirror": [{"prefix": "a/", "fileMode": 420}]}, "fileMode"),
     ({"mirror": [{"prefix": "a/"}, {"prefix": "b/"}]}, "another name"),
     ({"mirror": [{"prefix": "a/"}, {"prefix": "b/", "name": "once"}]}, "another name"),
     ({"copyTo": {"labels": "web.podLabels"}}, "container"),
@@ -479,6 +483,33 @@ def check_mirrors(chart):
     chart.same("or the socket, and only the token that reads", found, (settings, ["/etc/gossip-read-token", "/run/gossip"]))
 
 
+def check_mirror_options(chart):
+    entry = {"prefix": "a/", "plainFiles": True, "fileMode": "0640", "reload": {"url": "http://localhost:9090/-/reload?a=$(B),c"}}
+    _, once, mirror = containers_of(chart.render({"mirror": [entry]})).values()
+    layout = ["--plain-files", "--file-mode=0640"]
+    chart.same("both containers have the layout", once["args"][2:-3], layout)
+    chart.same("and the second reloads", mirror["args"][1:-3], [*layout, "--reload-url=http://localhost:9090/-/reload?a=$$(B),c"])
+
+    for size, memory in [("1KiB", "32Mi"), (8_000_000, "74Mi"), ("16MiB", "122Mi")]:
+        objects = chart.render({"mirror": [{"prefix": "a/"}], "memory": "256Mi", "settings": {"MAX_VALUE_BYTES": size}})
+        limits = [it["resources"]["limits"]["memory"] for it in containers_of(objects).values()]
+        chart.same(f"the mirror fits a value of {size}", limits[1:], [memory] * 2)
+
+    [line] = re.findall(r"`(shareProcessNamespace: .*?)`", PAGE)
+    sharing = chart.another("my-shop", deployment_of(blocks("diff")[0], "+").replace("      initContainers:", f"      {line}\n      initContainers:"))
+    signalling = values_on_page("process: nginx")["gossip-sidecar"]
+    as_root = {"mirror": [signalling["mirror"][0] | {"runAsUser": 0}]}
+    plain, as_user, as_root = (pod_of(by_kind(sharing.text(it)))["spec"] for it in [{"mirror": [entry]}, signalling, as_root])
+    chart.same("the pod shares its processes only for a signal", [it["shareProcessNamespace"] for it in [plain, as_user]], [False, True])
+    chart.same("the mirror sends it", as_user["initContainers"][2]["args"][1:3], ["--reload-process=nginx", "--reload-signal=HUP"])
+
+    def users(pod):
+        return [(it["securityContext"]["runAsUser"], it["securityContext"]["runAsNonRoot"]) for it in pod["initContainers"]]
+
+    chart.same("as the user of the process", users(as_user), [(65532, True), (101, True), (101, True)])
+    chart.same("who may be root", users(as_root), [(65532, True), (0, False), (0, False)])
+
+
 def check_groups_under_umbrella(chart):
     template = '{{ include "gossip-sidecar.objects" . }}'
     umbrella = chart.another("all", "", [chart.another(name, template).folder for name in ["shop", "cart"]])
@@ -561,6 +592,7 @@ def main():
             check_switch(chart)
             check_shapes(chart)
             check_mirrors(chart)
+            check_mirror_options(chart)
             check_groups_under_umbrella(chart)
             check_foreign_subchart(chart)
             check_mistakes(chart)

@@ -382,7 +382,7 @@ def init_containers(documents, kind):
 
 def the_mirror_runs_between_sidecar_and_application():
     expected = [("gossip-sidecar", "Always"), ("gossip-mirror-once", None), ("gossip-mirror", "Always"), ("migrate", None)]
-    [for_prefix] = documented_patches("args: [mirror")
+    [for_prefix] = documented_patches("args: [mirror, nginx/")
 
     for kind, component in COMPONENT_FOR.items():
         folder = "" if kind == "Deployment" else f"{component}/"
@@ -396,6 +396,19 @@ def the_mirror_runs_between_sidecar_and_application():
 
             command = ["mirror", prefix, "/mirror"]
             same(f"{components}: both mirror {prefix}", [it["args"] for it in containers[1:3]], [[*command, "--once"], command])
+
+
+def only_a_mirror_that_signals_shares_processes():
+    for kind, component in COMPONENT_FOR.items():
+        folder = "" if kind == "Deployment" else f"{component}/"
+        for option, is_shared, user in [("--reload-url", None, 65532), ("--reload-process", True, 101)]:
+            [patches] = documented_patches(option)
+            pod = one(render([workload(kind)], [component, f"{folder}mirror"], patches=patches), kind)["spec"]["template"]["spec"]
+            _, once, mirror, _ = pod["initContainers"]
+
+            found = pod.get("shareProcessNamespace"), [it["securityContext"]["runAsUser"] for it in [once, mirror]]
+            same(f"the patch for {option} on a {kind}", found, (is_shared, [user] * 2))
+            same("only the second container reloads", [option in " ".join(it["args"]) for it in [once, mirror]], [False, True])
 
 
 def the_mirror_follows_the_sidecar_of_a_base():
@@ -445,6 +458,7 @@ each_variant_has_its_own_budget()
 a_second_deployment_joins_the_group()
 labels_in_selectors_lock_out_no_job()
 the_mirror_runs_between_sidecar_and_application()
+only_a_mirror_that_signals_shares_processes()
 the_mirror_follows_the_sidecar_of_a_base()
 documented_patches_remove_only_what_they_name()
 

@@ -69,7 +69,7 @@ def change_under_writers(group):
 
 
 def add_mirror(group):
-    add_values(group, yaml.safe_load(block("docs/HELM.md", "mirror:")))
+    add_values(group, yaml.safe_load(block("docs/HELM.md", "mountPath: /etc/shop")))
 
 
 def mirrored_text(group, pod):

@@ -1,6 +1,7 @@
 """Keys as files, with the component deploy/mirror."""
 
 import concurrent.futures
+import functools
 import json
 import re
 import time
@@ -16,6 +17,12 @@ KEYS = 10_000
 
 # With this many bytes in each value, the keys take most of the 4 MiB that the manifests allow.
 VALUE_BYTES = 200
+
+# Two programs that read their file only when they are told to. Each says what it has read.
+SIGNALLED = """printf nginx >/proc/self/comm; sleep 3
+trap 'echo "signalled $(cut -c1- /etc/shop/greeting)"' HUP; trap exit TERM; while :; do sleep 0.2; done"""
+REQUESTED = """trap exit TERM
+while :; do printf 'HTTP/1.0 200 OK\\r\\n\\r\\n' | nc -l -p 9090 >/dev/null & wait $! && echo "requested $(cut -c1- /etc/shop/greeting)"; done"""
 
 
 def add_mirror(group):
@@ -96,3 +103,35 @@ def many_keys_as_files(group):
 
     # A container that exceeds its memory limit is restarted, and this counts restarts.
     group.check_health("with all keys mirrored")
+
+
+@case("mirror-reload", ci=True, nodes=1)
+def a_put_reloads_programs_in_another_pod(group):
+    """With the manual's patch for a signal, and the argument of its patch for a URL."""
+    [patch] = yaml.safe_load(block("deploy/README.md", "--reload-process"))["patches"]
+    [url] = re.findall(r'"--reload-url=.*?"', block("deploy/README.md", "--reload-url"))
+    patch["patch"] = patch["patch"].replace("--reload-process", f"{url}, --reload-process")
+
+    def add_programs(deployment, pod):
+        deployment["spec"]["replicas"] = 2
+        [application] = pod["containers"]
+        shared = {field: application[field] for field in ["image", "volumeMounts"]}
+        context = application.get("securityContext", {}) | {"runAsUser": 101}
+        for name, script in {"signalled": SIGNALLED, "requested": REQUESTED}.items():
+            pod["containers"].append(shared | {"name": name, "command": ["sh", "-c", script.replace("$", "$$")], "securityContext": context})
+
+    add_mirror(group)
+    group.edit(add_programs)
+    group.customize(patches=[*group.read("kustomization.yaml").get("patches", []), patch])
+    group.install()
+
+    writer, reader = group.pods()
+    for text in ["hello", "goodbye"]:
+        group.sidecar("put", "files/greeting", text, pod=writer)
+        for name in ["signalled", "requested"]:
+            said = functools.partial(group.kubectl, "logs", reader["metadata"]["name"], "-c", name)
+            until(f"the program to be {name}", lambda said=said, text=text: text in said())
+            group.check(f"{name} {text}" in said(), f"a put in one pod has a program in another {name}", said())
+
+    # A signal before its handler would have restarted the first program.
+    group.check_health("after the reloads")
