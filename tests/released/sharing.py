@@ -1,0 +1,75 @@
+"""During a roll-out, a released binary and a new one share a volume. Each holds the lock in turn, hangs, and hands the lock on.
+
+Usage: tests/released/sharing.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "sharing: N passed, N failed".
+"""
+
+import contextlib
+import functools
+import signal
+import sys
+import tempfile
+from pathlib import Path
+
+import sidecar
+from sidecar import FILES, NET, Sidecar, compare, finish, until, version_of
+
+OLD, NEW = (str(Path(path).resolve()) for path in sys.argv[1:3])
+
+require = functools.partial(sidecar.require, "sharing")
+
+
+def start(stack, binary, place, volume):
+    settings = {"CLIENT_PORT": "8081", "SERVICE_DNS_NAME": f"{NET}.1,{NET}.2", "READY_TIMEOUT": "1s", "SNAPSHOT_FILE": str(volume / "map")}
+    node = stack.enter_context(Sidecar(binary, place, settings))
+    require("the node is ready", until(lambda: node.status("GET", "/readyz") == 200))
+    return node
+
+
+def is_saved(volume, key):
+    for file in volume.iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            if ".tmp" not in file.name and key.encode() in file.read_bytes():
+                return True
+    return False
+
+
+def check_roll_out(name, first, second):
+    volume = Path(tempfile.mkdtemp(dir=FILES))
+    keys = []
+
+    def write(node, what):
+        keys.append(f"key-{len(keys)}")
+        node.request("PUT", f"/map/{keys[-1]}", b"value")
+        require(f"{name}: a write is saved {what}", until(lambda: is_saved(volume, keys[-1])))
+
+    def has_healed(holder):
+        # The releases look at other files only when they save.
+        holder.request("PUT", "/map/tick", b"")
+        return not list(volume.glob("*aside*"))
+
+    with contextlib.ExitStack() as stack:
+        holder = start(stack, first, 1, volume)
+        other = start(stack, second, 2, volume)
+        write(other, "by the holder of the lock")
+
+        # Before 0.4.0, a pod without the lock never saved.
+        if version_of(second) >= (0, 4, 0):
+            holder.process.send_signal(signal.SIGSTOP)
+            stack.callback(holder.process.send_signal, signal.SIGCONT)
+            write(other, "while the holder hangs")
+            holder.process.send_signal(signal.SIGCONT)
+        if version_of(first) >= (0, 4, 0):
+            require(f"{name}: one pair of files is left", until(lambda: has_healed(holder)))
+
+        holder.stop()
+        write(other, "by the next holder")
+        compare(f"{name}: it has no problem with the volume", False, b"snapshot_" in other.request("GET", "/problems")[1])
+        other.crash()
+
+        restarted = start(stack, second, 2, volume)
+        compare(f"{name}: a restart has every write", [200] * len(keys), [restarted.status("GET", f"/map/{key}") for key in keys])
+
+
+for direction, binaries in {"forward": (OLD, NEW), "back": (NEW, OLD)}.items():
+    check_roll_out(direction, *binaries)
+finish("sharing")
