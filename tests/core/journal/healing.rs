@@ -217,6 +217,28 @@ fn a_volume_of_twice_the_map_outlasts_a_holder_that_hangs_or_is_cut_off() {
     }
 }
 
+#[test]
+fn the_holder_saves_again_once_the_pod_that_has_replaced_its_files_is_gone() {
+    let mut group = Sharers::new(3, Locks::Work);
+    group.pod(1).fill(100, 1_000);
+    group.run_for(2_000);
+    group.fit_volume_to_map();
+
+    // Pod 2 replaces the current files. Pod 3 later has the room to save beside them.
+    for (id, snapshots) in [(2, &[SNAPSHOT][..]), (3, &[SNAPSHOT, OWN])] {
+        group.sharer(1).health = Health::Halted;
+        group.pod(id).put("key 0", id.to_string(), None);
+        group.run_for(FEW_SECONDS_MS);
+        assert_eq!(group.snapshots(), snapshots);
+
+        group.sharer(1).health = Health::Well;
+        group.run_for(SURVEY_MS);
+        group.kill(2);
+        group.disk.set_capacity(1 << 20);
+    }
+    group.assert_heals("");
+}
+
 /// Two pairs of files of 100 kB, on a volume with so much room. Their writers are gone. The current
 /// files lack `changed` values of 1 kB, and the others lack one small key.
 fn two_pairs_on_a_tight_volume(changed: usize, free_bytes: u64) -> Sharers {

@@ -106,6 +106,7 @@ fn files_that_grow_during_the_holders_save_stay_though_their_writer_is_gone() {
     group.pod(1).save();
     assert!(!group.disk.call_off_pause(), "the writer has not saved");
     assert!(group.after_power_cut().contains_key("last"));
+    group.assert_heals("");
 }
 
 #[test]

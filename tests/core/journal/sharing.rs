@@ -108,6 +108,7 @@ fn a_key_that_keeps_changing_is_not_waited_for_without_end() {
         group.run_for(TICK_MS);
     }
     assert!(group.after_power_cut().contains_key("hot"));
+    group.assert_heals("");
 }
 
 #[test]
@@ -128,6 +129,7 @@ fn renewals_reach_the_disk_whenever_the_holder_fails() {
 
             assert_eq!(group.after_power_cut()["session"], b"new", "after {fails_after_s} s");
             assert_eq!(group.pod(2).store().unsaved.overdue_ms(), 0);
+            group.assert_heals(&format!("after {fails_after_s} s"));
         }
     }
 }
@@ -145,6 +147,9 @@ fn a_renewal_that_nobody_can_save_is_overdue() {
 
     assert!(group.sharer(2).failures > 0);
     assert_eq!(group.pod(2).store().unsaved.overdue_ms(), 40_000);
+
+    group.disk.set_capacity(1 << 20);
+    group.assert_heals("");
 }
 
 #[test]
@@ -189,6 +194,7 @@ fn a_write_that_the_holder_has_not_synced_does_not_count_as_saved() {
             group.run_for(TICK_MS);
             assert!(group.after_power_cut().contains_key("key"), "hangs after {steps} steps");
         }
+        group.assert_heals(&format!("hangs after {steps} steps"));
     }
 }
 
@@ -203,6 +209,7 @@ fn a_write_that_has_waited_for_the_old_holder_does_not_wait_again_at_the_take_ov
     group.kill(1);
     group.run_for(1_000);
     assert_eq!(group.after_power_cut().len(), 2);
+    group.assert_heals("");
 }
 
 #[test]
@@ -264,6 +271,7 @@ fn a_roll_out_sets_nothing_aside() {
             assert_eq!(group.snapshots(), [SNAPSHOT], "{locks:?}");
             assert_eq!(group.after_power_cut(), group.pod(new).values());
         }
+        group.assert_heals(&format!("{locks:?}"));
     }
 }
 
@@ -278,6 +286,9 @@ fn a_follower_exits_only_once_its_writes_are_on_disk() {
 
         assert!(group.stop(2) <= 2_100);
         assert!(group.after_power_cut().contains_key("key"), "{health:?}");
+        if matches!(start.interval, SaveInterval::Default { .. }) {
+            group.assert_heals(&format!("{health:?}"));
+        }
     }
 }
 
@@ -307,6 +318,11 @@ fn a_stale_file_brings_no_deleted_key_back() {
             let keys = Vec::from_iter(group.after_power_cut().into_keys());
             assert_eq!(keys, ["kept", "later", "only in the stale file"], "pod {stale} is stale");
         }
+
+        // Only a start may merge what the stale files alone have, which is old by now.
+        group.kill(stale);
+        group.start_pod();
+        group.assert_heals(&format!("pod {stale} is stale"));
     }
 }
 
@@ -346,6 +362,7 @@ fn files_that_hold_only_deleted_keys_are_replaced() {
     group.kill(1);
     group.run_for(FEW_SECONDS_MS);
     assert_eq!((group.snapshots().len(), group.after_power_cut().len()), (1, 0));
+    group.assert_heals("");
 }
 
 #[test]

@@ -105,10 +105,12 @@ impl Sharers {
 
     pub fn kill(&mut self, id: u32) {
         self.pods.remove(&id);
-        if self.holder != Some(id) {
-            return;
+        if self.holder == Some(id) {
+            self.pass_lock_on();
         }
+    }
 
+    fn pass_lock_on(&mut self) {
         self.holder = self.pods.keys().next().copied();
         if let Some(next) = self.holder {
             let Pod { saver, process, disk, .. } = self.pod(next);
@@ -187,16 +189,18 @@ impl Sharers {
     #[track_caller]
     pub fn assert_heals(&mut self, context: &str) {
         self.pods.values_mut().for_each(|sharer| sharer.health = Health::Well);
+        if self.locks == Locks::HeldByTheDead {
+            // The dead holder's lease ends.
+            self.locks = Locks::Work;
+            self.pass_lock_on();
+        }
         self.run_for(HEALS_WITHIN_MS);
 
         let ids = Vec::from_iter(self.pods.keys().copied());
-        for round in 0..2 {
-            // After the first round, a pod saves even if the lock's holder is dead.
-            self.pods.values_mut().for_each(|sharer| (sharer.writes, sharer.failures) = (0, 0));
-            for &id in &ids {
-                self.pod(id).put("healed", format!("{round} {id}"), None);
-                self.run_for(HEALS_WITHIN_MS / 4);
-            }
+        self.pods.values_mut().for_each(|sharer| (sharer.writes, sharer.failures) = (0, 0));
+        for &id in &ids {
+            self.pod(id).put("healed", id.to_string(), None);
+            self.run_for(HEALS_WITHIN_MS / 4);
         }
 
         let writers = self.pods.values().filter(|sharer| sharer.writes > 0).count();
@@ -206,11 +210,9 @@ impl Sharers {
             assert_eq!(sharer.pod.store().unsaved.overdue_ms(), 0, "{context}");
         }
 
-        // A dead holder's files stay beside those of the pod that saves in its place.
         let mut names = self.disk.names();
         names.retain(|name| !matches!(&name[..], SNAPSHOT | JOURNAL));
-        let most = if self.locks == Locks::HeldByTheDead { 2 } else { 0 };
-        assert!(names.len() <= most, "{context}: {names:?}");
+        assert_eq!(names, [""; 0], "{context}");
         assert!(self.after_power_cut() == self.pod(ids[0]).values(), "{context}");
     }
 

@@ -44,6 +44,7 @@ journal "the difference lacks changed values" store/map.rs 'entry.filter(|entry|
 journal "stale current files stay" disk/saver/mod.rs '(self.lock == Lock::Held && own != CURRENT)' '(false)'
 journal "a pod appends to the journal of another" disk/file_pair.rs 'if is_other_journal || (is_in_place &&' 'if false && (is_in_place &&'
 journal "a hanging pod replaces the files of its successor" disk/saver/writer.rs 'self.volume.remove_unfinished(untouched_for_ms);' ''
+journal "a bypassed holder never takes over again" disk/saver/mod.rs 'if has_aside &&' 'if false &&'
 journal "a left-over journal stays" disk/saver/inventory.rs 'if is_superfluous &&' 'if false &&'
 journal "files are removed though they have grown" disk/saver/inventory.rs 'if !pair.is_unchanged(volume) {' 'if false {'
 journal "a garbled journal passes for a torn write" disk/journal.rs 'if is_garbled(&line)' 'if false'

@@ -101,7 +101,9 @@ impl Inventory {
     pub fn survey(&mut self, own: Option<&str>, volume: &mut dyn Volume, host: &mut dyn SaverHost) {
         let skips_current = own.is_none() && self.faults().all(|(name, _)| name != CURRENT);
         for name in PLACES {
-            if Some(name) != own && !(name == CURRENT && skips_current) {
+            if Some(name) == own {
+                self.take(name);
+            } else if name != CURRENT || !skips_current {
                 let _ = self.examine(name, volume, host);
             }
         }
@@ -140,6 +142,17 @@ impl Inventory {
     ) -> Option<SavePlace> {
         let files = self.examine(name, volume, host).ok()?;
         files.is_none_or(|files| files.waiting.is_none()).then_some(SavePlace { name, files })
+    }
+
+    /// Like [`Self::replaceable`], unless a pod that is cut off seems to be writing the files.
+    pub fn unused(
+        &mut self,
+        name: &'static str,
+        volume: &mut dyn Volume,
+        host: &mut dyn SaverHost,
+    ) -> Option<SavePlace> {
+        let place = self.replaceable(name, volume, host)?;
+        place.files.is_none_or(|files| !files.is_in_use(host.uptime_ms())).then_some(place)
     }
 
     /// Whether a pod has saved to the files of this place since the place was chosen.

@@ -147,12 +147,22 @@ impl Saver {
     /// removed after it, or if somebody has changed this pod's own.
     pub fn survey(&mut self, volume: &mut dyn Volume, host: &mut dyn SaverHost) {
         let own = self.own.as_ref().map(OwnFiles::pair);
-        self.inventory.survey(own.map(|own| own.name()), volume, host);
-        if own.is_some_and(|own| own.name() == CURRENT) {
+        let own_name = own.map(|own| own.name());
+        self.inventory.survey(own_name, volume, host);
+        if own_name == Some(CURRENT) {
             ASIDE.into_iter().for_each(|name| remove_lone_journal(name, volume, host));
         }
 
         let now_ms = host.uptime_ms();
+        if self.lock == Lock::Bypassed {
+            // The pod that has bypassed the lock may be gone, and nobody else would tidy up.
+            let is_aside = |name| own_name == Some(name) || self.inventory.is_untidy(name, now_ms);
+            let has_aside = ASIDE.into_iter().any(is_aside);
+            if has_aside && self.inventory.unused(CURRENT, volume, host).is_some() {
+                self.take_over(host);
+            }
+        }
+
         let is_own_changed = own.is_some_and(|own| !own.is_unchanged(volume));
         if is_own_changed || !self.untidy_places(now_ms).is_empty() {
             self.schedule.look_again_at(now_ms);
@@ -200,7 +210,7 @@ impl Saver {
             }
         }
 
-        let place = self.choose_place(volume, host, occasion)?;
+        let place = self.choose_place(volume, host)?;
         self.stop_following(host);
         let written = self.write(place, volume, host, occasion);
         let checked = self.check_own_files(volume, host);
@@ -231,7 +241,6 @@ impl Saver {
         &mut self,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
-        occasion: Occasion,
     ) -> io::Result<SavePlace> {
         let own = self.own.as_ref().map(OwnFiles::pair);
         let own_name = own.map(|own| own.name());
@@ -242,16 +251,15 @@ impl Saver {
 
         if self.lock == Lock::Held {
             self.inventory.clear_current(volume, host)?;
-        }
-
-        // Release 0.2.0 reads only the current files, so a pod with the lock returns there to exit.
-        let is_returning =
-            self.lock == Lock::Bypassed && own.is_some() && occasion == Occasion::Exit;
-        if self.lock == Lock::Held || is_returning {
             if let Some(current) = self.inventory.replaceable(CURRENT, volume, host) {
                 return Ok(current);
             }
         }
+
+        // This comes before the room is measured, since it may merge files and so enlarge the map.
+        let names = if self.lock == Lock::NotHeld { &PLACES[1..] } else { &PLACES };
+        let separate = own_place
+            .or_else(|| names.iter().find_map(|name| self.inventory.unused(name, volume, host)));
 
         // A pair of files needs twice the map's size. With less, a second pair would fill the volume
         // for good: neither writer could save what it needs to remove the other pair.
@@ -266,13 +274,7 @@ impl Saver {
             }
         }
 
-        let names = if self.lock == Lock::NotHeld { &PLACES[1..] } else { &PLACES };
-        let unused = |name: &&'static str| {
-            let place = self.inventory.replaceable(name, volume, host)?;
-            place.files.is_none_or(|files| !files.is_in_use(host.uptime_ms())).then_some(place)
-        };
-        own_place
-            .or_else(|| names.iter().find_map(unused))
+        separate
             .ok_or_else(|| io::Error::other("all four .aside files are in use, or must be kept"))
     }
 
