@@ -496,7 +496,8 @@ def check_mirror_options(chart):
         chart.same(f"the mirror fits a value of {size}", limits[1:], [memory] * 2)
 
     [line] = re.findall(r"`(shareProcessNamespace: .*?)`", PAGE)
-    sharing = chart.another("my-shop", deployment_of(blocks("diff")[0], "+").replace("      initContainers:", f"      {line}\n      initContainers:"))
+    template = deployment_of(blocks("diff")[0], "+").replace("initContainers:", f"{line}\n      initContainers:")
+    sharing = chart.another("my-shop", template)
     signalling = values_on_page("process: nginx")["gossip-sidecar"]
     as_root = {"mirror": [signalling["mirror"][0] | {"runAsUser": 0}]}
     plain, as_user, as_root = (pod_of(by_kind(sharing.text(it)))["spec"] for it in [{"mirror": [entry]}, signalling, as_root])

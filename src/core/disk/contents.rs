@@ -75,7 +75,8 @@ impl fmt::Display for Rejection {
             Self::OtherCluster => "it belongs to another CLUSTER",
             Self::TooLarge => "it does not fit into MAX_STORE_BYTES",
             Self::CrowdedOut => "it does not fit into MAX_STORE_BYTES beside the newer keys",
-            Self::TooOld => "it has writes that this pod lacks, and only a start can merge them, since they are not dated within the last half of TOMBSTONE_TTL",
+            Self::TooOld => "it has writes that this pod lacks, and only a start can merge them, \
+                             since they are not dated within the last half of TOMBSTONE_TTL",
             Self::DamagedJournal => "the journal is damaged, so some changes are missing",
             Self::NewerJournal => "the journal belongs to a newer snapshot or to another map, or its beginning is damaged",
             Self::LoneJournal => "it is missing, although its journal is there",

@@ -21,7 +21,7 @@ pub struct FoundFiles {
     /// The snapshots that were read, in that order.
     pub(super) read: Vec<FilePair>,
     pub(super) rejected: Vec<Rejected>,
-    /// Whether an earlier process has renamed damaged files, and may have crashed before it reported that.
+    /// Whether an earlier process has rejected files, and may have crashed before reporting that.
     pub has_damage_marker: bool,
 }
 

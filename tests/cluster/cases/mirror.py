@@ -22,7 +22,10 @@ VALUE_BYTES = 200
 SIGNALLED = """printf nginx >/proc/self/comm; sleep 3
 trap 'echo "signalled $(cut -c1- /etc/shop/greeting)"' HUP; trap exit TERM; while :; do sleep 0.2; done"""
 REQUESTED = """trap exit TERM
-while :; do printf 'HTTP/1.0 200 OK\\r\\n\\r\\n' | nc -l -p 9090 >/dev/null & wait $! && echo "requested $(cut -c1- /etc/shop/greeting)"; done"""
+while :; do
+    printf 'HTTP/1.0 200 OK\\r\\n\\r\\n' | nc -l -p 9090 >/dev/null &
+    wait $! && echo "requested $(cut -c1- /etc/shop/greeting)"
+done"""
 
 
 def add_mirror(group):
@@ -118,7 +121,8 @@ def a_put_reloads_programs_in_another_pod(group):
         shared = {field: application[field] for field in ["image", "volumeMounts"]}
         context = application.get("securityContext", {}) | {"runAsUser": 101}
         for name, script in {"signalled": SIGNALLED, "requested": REQUESTED}.items():
-            pod["containers"].append(shared | {"name": name, "command": ["sh", "-c", script.replace("$", "$$")], "securityContext": context})
+            command = ["sh", "-c", script.replace("$", "$$")]
+            pod["containers"].append(shared | {"name": name, "command": command, "securityContext": context})
 
     add_mirror(group)
     group.edit(add_programs)
