@@ -142,7 +142,7 @@ impl<'a> PrefixFollower<'a> {
         self.kept.clone_from(&self.present);
         self.defaults.clear();
         scan(self.poller, self.prefix, &mut |_, state| {
-            if state.is_default && self.kept.contains(&state.key) {
+            if state.is_default && self.would_displace_kept(&state.key) {
                 self.defaults.push(state);
                 return Ok(());
             }
@@ -207,17 +207,23 @@ impl<'a> PrefixFollower<'a> {
     /// nothing, or was written and deleted in quick succession.
     fn pass_on_change(&mut self, state: JsonLine, visit: VisitState<'_>) -> CommandResult {
         let is_written = state.value.is_some() && !state.is_default;
-        if is_written || !self.kept.contains(&state.key) {
+        if is_written || !self.would_displace_kept(&state.key) {
             return self.pass_on(state, visit);
         }
 
         let index = self.defaults.iter().position(|default| default.key == state.key);
         let default = index.and_then(|index| self.defaults.swap_remove(index).value);
-        if default == state.value {
+        if default == state.value || (state.value.is_none() && !self.kept.contains(&state.key)) {
             return self.pass_on(state, visit);
         }
         self.defaults.push(state);
         Ok(())
+    }
+
+    /// In a mirror, `a/b` also takes the place of `a`.
+    fn would_displace_kept(&self, key: &str) -> bool {
+        let mut parents = key.match_indices('/').map(|(slash, _)| &key[..slash]);
+        self.kept.contains(key) || parents.any(|parent| self.kept.contains(parent))
     }
 
     fn pass_on(&mut self, state: JsonLine, visit: VisitState<'_>) -> CommandResult {

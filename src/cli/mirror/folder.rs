@@ -214,8 +214,9 @@ impl MirrorFolder {
 
     /// Whether nothing is missing that the mirror has made. If something is, the folder has to be
     /// closed and opened again.
-    pub fn is_whole(&self) -> bool {
-        let unchanged = self.names().filter(|name| !self.changed.contains(*name));
+    pub fn is_whole(&mut self) -> bool {
+        let unchanged =
+            self.files.keys().map(String::as_str).filter(|name| !self.changed.contains(*name));
         let published = unchanged.chain(self.replaced.keys().map(String::as_str));
 
         let is_staged = |name: &&str| self.generations.is_some() || self.changed.contains(*name);

@@ -58,7 +58,9 @@ pub struct OldLink {
 impl Generations {
     /// Continues what an earlier mirror has published. Also returns the names of its files.
     pub fn open(folder: &Path, mode: FileMode) -> io::Result<(Self, BTreeSet<String>)> {
-        let number = published_number(folder)?;
+        let linked = published_number(folder)?;
+        let number =
+            if linked > 0 { linked } else { trees_in(folder)?.into_iter().max().unwrap_or(0) };
         let this = Self {
             folder: folder.into(),
             mode,
@@ -67,8 +69,13 @@ impl Generations {
             home: Tree::new(folder, HOME, mode),
             staged: Tree::new(folder, STAGED, mode),
         };
+        if number != linked {
+            // Somebody has removed the link, and the files may be the only copy.
+            this.replace_by_link(&folder.join(DATA), Path::new(&tree_name(number)))?;
+        }
+
         let published = this.published();
-        remove_trees_except(folder, Some(&published.root))?;
+        remove_trees_except(folder, Some(number))?;
         this.staged.clear()?;
 
         let mut names = BTreeSet::new();
@@ -208,13 +215,16 @@ pub fn published_number(folder: &Path) -> io::Result<u64> {
     }
 }
 
-fn remove_trees_except(folder: &Path, kept: Option<&Path>) -> io::Result<()> {
+/// The numbers of the trees in the folder.
+fn trees_in(folder: &Path) -> io::Result<Vec<u64>> {
+    let mut numbers = Vec::new();
     for entry in fs::read_dir(folder)? {
-        let entry = entry?;
-        let is_tree = entry.file_name().to_str().and_then(number_of).is_some();
-        if is_tree && Some(entry.path().as_path()) != kept {
-            remove_all(&entry.path())?;
-        }
+        numbers.extend(entry?.file_name().to_str().and_then(number_of));
     }
-    Ok(())
+    Ok(numbers)
+}
+
+fn remove_trees_except(folder: &Path, kept: Option<u64>) -> io::Result<()> {
+    let mut others = trees_in(folder)?.into_iter().filter(|&number| Some(number) != kept);
+    others.try_for_each(|number| remove_all(&folder.join(tree_name(number))))
 }

@@ -112,6 +112,10 @@ impl<'a> Hooks<'a> {
         }
     }
 
+    pub fn cancel_reload(&mut self) {
+        self.reloads.iter_mut().for_each(|reload| reload.due_at = None);
+    }
+
     pub fn is_reload_due(&self) -> bool {
         self.reloads.iter().any(Hook::is_due)
     }

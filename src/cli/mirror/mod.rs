@@ -112,6 +112,12 @@ impl Mirror<'_, '_> {
         while !self.stage_batch(Duration::MAX)? {}
         self.publish()?;
 
+        // The refused batch may have files that the folder has lost, or has never had.
+        if self.files.folder.has_changes() {
+            self.hooks.cancel_reload();
+            return Ok(());
+        }
+
         // An earlier process may have been killed between publishing and reloading.
         self.hooks.request_reload();
         self.hooks.reload_if_due()

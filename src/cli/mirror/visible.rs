@@ -9,7 +9,7 @@ use super::tree::{FileMode, UNFINISHED, kind_of, link_target, make_link, names_i
 use crate::cli::output::note;
 use rustix::fs::{AtFlags, CWD, RenameFlags, Timespec, Timestamps};
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs::{self, File, FileType};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
@@ -182,7 +182,10 @@ impl Visible {
     }
 
     /// Whether each of these names leads to a file, or is still taken by what others have made.
-    pub fn has_all<'a>(&self, mut names: impl Iterator<Item = &'a str>) -> bool {
+    pub fn has_all<'a>(&mut self, mut names: impl Iterator<Item = &'a str>) -> bool {
+        // A subfolder of the mirror's is an obstacle only while others have something in it.
+        self.obstacles.clone().iter().for_each(|name| self.remove_empty_folder(name));
+
         let is_blocked = |name| parents(name).chain([name]).any(|it| self.obstacles.contains(it));
         let has_list = self.made.is_empty() || self.root.join(MADE).exists();
 
@@ -198,16 +201,22 @@ impl Visible {
     }
 
     pub fn is_own_file(&self, name: &str) -> bool {
-        self.made.contains(name) && kind_of(&self.root.join(name)).is_some_and(|it| it.is_file())
+        self.made.contains(name) && self.kind_of(name).is_some_and(|kind| kind.is_file())
     }
 
     fn is_own_link(&self, name: &str) -> bool {
-        fs::read_link(self.root.join(name)).is_ok_and(|target| target == link_target(name, DATA))
+        let target = fs::read_link(self.root.join(name));
+        target.is_ok_and(|target| target == link_target(name, DATA)) && self.kind_of(name).is_some()
     }
 
     fn is_own_folder(&self, name: &str) -> bool {
-        self.made.contains(&format!("{name}/"))
-            && kind_of(&self.root.join(name)).is_some_and(|kind| kind.is_dir())
+        self.made.contains(&format!("{name}/")) && self.kind_of(name).is_some_and(|it| it.is_dir())
+    }
+
+    /// What has this name. `None` also if the way there leads through a link, and so elsewhere.
+    fn kind_of(&self, name: &str) -> Option<FileType> {
+        let is_folder = |parent| kind_of(&self.root.join(parent)).is_some_and(|kind| kind.is_dir());
+        kind_of(&self.root.join(name)).filter(|_| parents(name).all(is_folder))
     }
 
     /// Makes the subfolders for this name. Returns whether the name is free, or the mirror's own.
@@ -244,19 +253,23 @@ impl Visible {
         let folders: Vec<String> = within.filter(|it| it.ends_with('/')).cloned().collect();
 
         for folder in folders.iter().rev() {
-            if fs::remove_dir(self.root.join(folder)).is_ok() {
+            let name = folder.trim_end_matches('/');
+            if self.is_own_folder(name) && fs::remove_dir(self.root.join(name)).is_ok() {
                 self.forget(folder);
             }
         }
     }
 
     fn record(&mut self, name: String) -> io::Result<()> {
-        if !self.made.contains(&name) {
-            let mut list = File::options().append(true).create(true).open(self.root.join(MADE))?;
-            list.write_all(format!("{name}\0").as_bytes())?;
-            self.made.insert(name);
+        let entry = format!("{name}\0");
+        if !self.made.insert(name) {
+            return Ok(());
         }
-        Ok(())
+
+        match File::options().append(true).open(self.root.join(MADE)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => self.save_again(),
+            list => list?.write_all(entry.as_bytes()),
+        }
     }
 
     fn forget(&mut self, name: &str) {

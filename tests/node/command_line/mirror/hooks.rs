@@ -85,6 +85,20 @@ fn the_last_good_files_stay_while_the_check_refuses_a_value() {
 }
 
 #[test]
+fn no_program_is_reloaded_on_a_folder_whose_first_batch_is_refused() {
+    let node = Node::alone(&[]);
+    let folder = Scratch::new();
+    write_together(&node, &contents(&[("bad", ""), ("good", "")]));
+
+    let list = format!("ls {}; echo end", folder.path);
+    let mut mirror =
+        start_mirror(&node, &folder, &["--check", "! test -e $STAGED/bad", "--exec", &list]);
+    mirror.wait_until_it_says("the last good files stay");
+    delete(&node, "bad");
+    mirror.assert_prints("good\nend\n");
+}
+
+#[test]
 fn a_request_is_repeated_until_the_program_accepts_it() {
     let node = Node::alone(&[]);
     let folder = Scratch::new();

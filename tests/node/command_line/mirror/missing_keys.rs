@@ -37,6 +37,10 @@ fn only_what_is_seen_to_happen_changes_the_files_until_the_map_is_back() {
     // The mirror does not see this deletion, and the sidecar forgets it.
     mirror.signal("STOP");
     delete(&peer, "gone");
+
+    // This default would make a folder of a kept file.
+    std::fs::create_dir(format!("{}/files/gone", defaults.path)).unwrap();
+    defaults.file("files/gone/inner", "default");
     restart_cut_off(&mut own, &peer);
     mirror.signal("CONT");
     mirror.wait_until_it_says("keeping 4");
@@ -59,6 +63,7 @@ fn only_what_is_seen_to_happen_changes_the_files_until_the_map_is_back() {
     mirror.wait_until_it_says("keeping 3");
     peer.signal("CONT");
     files.remove("gone");
+    files.insert("gone/inner".into(), "default".into());
     wait_for_files(&folder, &files);
 }
 

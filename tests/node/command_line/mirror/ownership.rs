@@ -162,3 +162,48 @@ fn plain_files_are_advised_where_other_users_cannot_follow_links() {
     assert!(said(&[]).contains("use --plain-files"));
     assert_eq!(said(&["--plain-files"]), "");
 }
+
+#[test]
+fn plain_files_stay_the_mirrors_without_their_list_and_end_at_a_link() {
+    let node = Node::alone(&[]);
+    let [folder, outside] = [Scratch::new(), Scratch::new()];
+    let path = |name: &str| format!("{}/{name}", folder.path);
+    let mut files = contents(&[("old", "1"), ("sub/file", "1")]);
+    write_together(&node, &files);
+    let mirror = start_mirror(&node, &folder, &["--plain-files"]);
+    wait_for_files(&folder, &files);
+
+    fs::remove_file(path("..mirror-made")).unwrap();
+    fs::remove_dir_all(path("sub")).unwrap();
+    outside.file("file", "theirs");
+    symlink(&outside.path, path("sub")).unwrap();
+
+    delete(&node, "sub/file");
+    write_together(&node, &contents(&[("new", "2")]));
+    files.extend(contents(&[("new", "2"), ("sub/file", "theirs")]));
+    wait_for_files(&folder, &files);
+
+    drop(mirror);
+    write_together(&node, &contents(&[("old", "2")]));
+    stdout_of(&node, &["mirror", PREFIX, &folder.path, "--once", "--plain-files"]);
+    assert_eq!(fs::read(path("old")).unwrap(), b"2");
+}
+
+#[test]
+fn a_subfolder_gives_way_to_a_key_once_others_have_taken_their_file_out() {
+    let node = Node::alone(&[]);
+    let folder = Scratch::new();
+    let files = contents(&[("a/b", "1")]);
+    write_together(&node, &files);
+    let mirror = start_mirror(&node, &folder, &[]);
+    wait_for_files(&folder, &files);
+
+    folder.file("a/theirs", "");
+    delete(&node, "a/b");
+    let files = contents(&[("a", "2")]);
+    write_together(&node, &files);
+    mirror.wait_until_it_says("stays as it is");
+
+    fs::remove_file(format!("{}/a/theirs", folder.path)).unwrap();
+    wait_for_files(&folder, &files);
+}

@@ -138,6 +138,20 @@ fn removed_files_come_back() {
 }
 
 #[test]
+fn the_files_outlast_their_link_to_the_data_even_without_a_sidecar() {
+    let mut node = Node::alone(&[]);
+    let folder = Scratch::new();
+    let files = contents(&[("sub/file", "1")]);
+    write_together(&node, &files);
+    stdout_of(&node, &["mirror", PREFIX, &folder.path, "--once"]);
+
+    node.kill();
+    fs::remove_file(format!("{}/..data", folder.path)).unwrap();
+    let _mirror = start_mirror(&node, &folder, &[]);
+    wait_for_files(&folder, &files);
+}
+
+#[test]
 fn a_folder_changes_its_layout_in_place() {
     let node = Node::alone(&[]);
     let folder = Scratch::new();
