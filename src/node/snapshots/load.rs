@@ -39,7 +39,7 @@ impl Loading {
     }
 
     /// Reads the files into the node's store. Returns `None` if peers have filled that store first.
-    /// The saver then keeps the files for the next start, should they have more.
+    /// The saver then merges the files like those of another pod.
     pub fn finish(&self, node: &Node, folder: &mut SnapshotFolder) -> Option<FoundFiles> {
         while is_untouched(&node.store()) {
             if let Some(found) = self.read(node, folder) {

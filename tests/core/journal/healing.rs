@@ -3,13 +3,10 @@
 
 use super::pod::{JOURNAL, Pod, ROOMY, SNAPSHOT, Start, USUAL};
 use super::sharing::{FEW_SECONDS_MS, FORGETFUL, OWN};
-use super::volume_sharers::{Health, Locks, Sharers};
+use super::volume_sharers::{Health, Locks, SURVEY_MS, Sharers};
 use fastrand::Rng;
 use gossip_sidecar::Limits;
 use gossip_sidecar::disk::{Occasion, Rejection, SaveOutcome, Volume};
-
-/// By then each pod that runs has surveyed the volume.
-const SURVEY_MS: u64 = 5_100;
 
 fn keys(pod: &Pod) -> Vec<String> {
     pod.values().into_keys().collect()
@@ -191,6 +188,8 @@ fn an_idle_pod_notices_that_its_files_are_gone_and_that_a_journal_is_left_over()
 
     pod.disk.rename(JOURNAL, ".aside-4.journal").expect("it is there");
     survey(&mut pod);
+    assert_eq!(pod.disk.names(), [SNAPSHOT, ".aside-4.journal"], "the save comes first");
+    survey(&mut pod);
     assert_eq!(pod.disk.names(), [SNAPSHOT]);
     pod.assert_is_on_disk();
 }
@@ -265,12 +264,14 @@ fn two_pairs_on_a_tight_volume(changed: usize, free_bytes: u64) -> Sharers {
 
 #[test]
 fn without_room_for_a_third_pair_the_difference_is_appended_to_either() {
-    for changed in [5, 50] {
+    for (changed, is_holder_back) in [(5, false), (50, false), (5, true), (50, true)] {
         let mut group = two_pairs_on_a_tight_volume(changed, 20_000);
         let saved = group.after_power_cut();
 
-        group.kill(1);
-        group.assert_heals(&format!("{changed} changes"));
+        if !is_holder_back {
+            group.kill(1);
+        }
+        group.assert_heals(&format!("{changed} changes, {is_holder_back}"));
         group.pod(3).delete("healed");
         assert!(group.pod(3).values() == saved);
     }
@@ -318,6 +319,35 @@ fn if_not_even_the_difference_fits_both_pairs_stay_and_saving_fails() {
     assert!(group.after_power_cut() == saved);
 
     group.disk.fill_up_to(20_000);
+    group.assert_heals("");
+}
+
+#[test]
+fn files_with_a_key_that_was_deleted_since_are_not_continued() {
+    let mut group = Sharers::started_as(2, Locks::Work, FORGETFUL);
+    group.pod(1).fill(100, 1_000);
+    group.run_for(2_000);
+
+    group.sharer(1).health = Health::Halted;
+    group.pod(2).delete("key 0");
+    group.pod(2).store().expiry.note_alone();
+    group.run_for(45_000);
+    assert!(group.pod(2).try_save(Occasion::Exit));
+
+    group.disk.fill_up_to(20_000);
+    let mut pod = Pod::start_as(&group.disk, 3, group.start);
+    assert!(matches!(pod.save_as(Occasion::Running), Ok(SaveOutcome::AppendedInstead(_))));
+    assert_eq!((group.snapshots().len(), group.after_power_cut().len()), (1, 99));
+}
+
+#[test]
+fn a_pod_that_saves_nothing_also_removes_the_marker_of_damage_that_it_has_reported() {
+    let mut group = Sharers::new(1, Locks::Work);
+    group.disk.replace(".damage", b"");
+
+    let follower = group.start_pod();
+    assert_eq!(group.pod(follower).rejected, ["untold damage"]);
+    group.run_for(60_000);
     group.assert_heals("");
 }
 

@@ -2,7 +2,7 @@
 
 use super::pod::Pod;
 use super::sharing::FEW_SECONDS_MS;
-use super::volume_sharers::{Health, Locks, Sharers};
+use super::volume_sharers::{Health, Locks, SURVEY_MS, Sharers};
 use gossip_sidecar::disk::{Occasion, SaveOutcome};
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -83,7 +83,7 @@ fn with_superfluous_files() -> Sharers {
     let now_ms = group.now_ms();
     let _ = group.pod(1).store().merge(record, now_ms);
     group.sharer(1).health = Health::Well;
-    group.pod(1).process.uptime_ms += 5_000;
+    group.pod(1).process.uptime_ms += SURVEY_MS;
     group.pod(1).survey_if_due();
     group
 }
@@ -159,4 +159,35 @@ fn a_pod_replaces_the_current_files_of_a_tight_volume_while_the_holder_does() {
         group
     };
     race(prepare, 1, 2);
+}
+
+/// After leases have run out, several pods believe that they hold the lock.
+#[test]
+fn two_pods_that_replace_the_current_files_at_once_leave_no_mismatched_pair() {
+    for (first_steps, second_steps) in (0..20).flat_map(|i| (0..20).map(move |j| (i, j))) {
+        let mut group = with_a_halted_holder();
+        let [mut first, mut second] = [2, 3].map(|id| {
+            let mut sharer = group.pods.remove(&id).expect("the pod runs");
+            let Pod { saver, process, .. } = &mut sharer.pod;
+            saver.take_over(process);
+            sharer
+        });
+        second.pod.process.uptime_ms += 1;
+        assert!(!first.pod.store().proof.receipts.all().is_empty());
+
+        // The second pod hangs in the middle of its save, and never gets to undo it.
+        let disk = group.disk.clone();
+        let meanwhile = move || {
+            second.pod.put("second", "value", None);
+            disk.cut_after(second_steps);
+            second.pod.try_save(Occasion::Running);
+            disk.resume();
+        };
+        group.disk.pause_after(first_steps, Box::new(meanwhile));
+        first.pod.try_save(Occasion::Running);
+        group.disk.call_off_pause();
+
+        let rejected = Pod::start_as(&group.disk, 9, group.start).rejected;
+        assert_eq!(rejected, [""; 0], "after {first_steps} and {second_steps} steps");
+    }
 }

@@ -61,9 +61,10 @@ fn while_all_is_well_one_pod_writes_and_nothing_is_overdue() {
 #[test]
 fn a_follower_reads_only_what_is_new_and_only_for_its_own_writes() {
     let mut group = Sharers::new(2, Locks::Work);
+    let read_at_start = group.disk.read_bytes();
     group.pod(1).fill(1_000, 1_000);
-    group.run_for(2_000);
-    assert_eq!((group.disk.read_bytes(), group.pod(2).due_in_ms()), (0, None));
+    group.run_for(20_000);
+    assert_eq!((group.disk.read_bytes(), group.pod(2).due_in_ms()), (read_at_start, None));
 
     for round in 0..20 {
         let read_before = group.disk.read_bytes();

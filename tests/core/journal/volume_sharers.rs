@@ -10,6 +10,9 @@ use std::collections::BTreeMap;
 
 pub const TICK_MS: u64 = 50;
 
+/// By then each pod that runs has surveyed the volume.
+pub const SURVEY_MS: u64 = 5_100;
+
 /// The longest pause after a failed save, and the time for which files count as in use.
 const HEALS_WITHIN_MS: u64 = 45_000;
 
@@ -53,7 +56,7 @@ pub struct Sharers {
 }
 
 impl Sharers {
-    /// Pods with the ids 1, 2, …, which have made their first saves.
+    /// Pods with the ids 1, 2, …, which have made their first saves and surveys.
     pub fn new(pods: usize, locks: Locks) -> Self {
         Self::started_as(pods, locks, USUAL)
     }
@@ -72,7 +75,7 @@ impl Sharers {
         for _ in 0..pods {
             group.start_pod();
         }
-        group.run_for(5_000);
+        group.run_for(SURVEY_MS);
         group
     }
 

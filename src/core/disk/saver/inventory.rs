@@ -96,10 +96,12 @@ impl Inventory {
         }
     }
 
-    /// Examines all files but this pod's `own`. A pod without files leaves out the current ones,
-    /// whose writer gossip reaches much sooner, unless it waits for a fault in them to end.
+    /// Examines all files but this pod's `own`. A pod that saves nothing reads the current files only
+    /// until it has merged them once: gossip brings their changes much sooner.
     pub fn survey(&mut self, own: Option<&str>, volume: &mut dyn Volume, host: &mut dyn SaverHost) {
-        let skips_current = own.is_none() && self.faults().all(|(name, _)| name != CURRENT);
+        let is_current_merged = self.get(CURRENT).is_some_and(|current| current.fault().is_none());
+        let skips_current = own.is_none() && is_current_merged;
+
         for name in PLACES {
             if Some(name) == own {
                 self.take(name);
@@ -144,15 +146,15 @@ impl Inventory {
         files.is_none_or(|files| files.waiting.is_none()).then_some(SavePlace { name, files })
     }
 
-    /// Like [`Self::replaceable`], unless a pod that is cut off seems to be writing the files.
-    pub fn unused(
+    /// Whether a pod that is cut off seems to be writing the files with this name.
+    pub fn is_in_use(
         &mut self,
         name: &'static str,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
-    ) -> Option<SavePlace> {
-        let place = self.replaceable(name, volume, host)?;
-        place.files.is_none_or(|files| !files.is_in_use(host.uptime_ms())).then_some(place)
+    ) -> bool {
+        let files = self.examine(name, volume, host).ok().flatten();
+        files.is_some_and(|files| files.is_in_use(host.uptime_ms()))
     }
 
     /// Whether a pod has saved to the files of this place since the place was chosen.
@@ -179,9 +181,10 @@ impl Inventory {
             let examined = self.get(name)?;
             let why = examined.fault().filter(|why| why.is_worth_retrying())?;
 
-            // A setting may have been changed for good. The pod that met the files first has told.
-            let is_news = examined.was_current || !why.is_due_to_setting();
-            is_news.then_some((name, why))
+            // The setting may have been changed on purpose, so files that were set aside for it are a
+            // problem only in the pod that has moved them.
+            let is_problem = examined.was_current || !why.is_due_to_setting();
+            is_problem.then_some((name, why))
         })
     }
 
@@ -218,8 +221,8 @@ impl Inventory {
         }
     }
 
-    /// If no name is free, the last files of another cluster make room, since the first are the map
-    /// from before a series of mistakes. Failing that, nothing is moved.
+    /// If no name is free, files of another cluster are removed: those with the highest number, since
+    /// the lowest holds the map from before a series of mistakes. Failing that, nothing is moved.
     fn set_aside(&mut self, volume: &mut dyn Volume, host: &mut dyn SaverHost) -> io::Result<()> {
         if free_aside_name(volume).is_none() {
             let is_of_other_cluster = |name: &&'static str| {
@@ -305,11 +308,6 @@ impl Inventory {
         self.take(name);
         self.notices.push(Notice::Absorbed(name));
         Ok(true)
-    }
-
-    /// When [`Self::remove_damage_marker`] has something to do.
-    pub fn remove_marker_ms(&self) -> Option<u64> {
-        self.remove_marker_ms
     }
 
     /// Removes the [marker of damage](DAMAGE_MARKER) if its time is over, or at a clean stop.

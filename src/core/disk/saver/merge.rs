@@ -1,4 +1,4 @@
-//! Merges the files of other pods into the running store. A file is a peer that cannot speak.
+//! Merges the files of other pods into the running store, as if their records came from a peer.
 //!
 //! A value that a file has and the store lacks is either a write that gossip has missed, or a key
 //! that was deleted since. Three rules tell the two apart:
@@ -14,7 +14,8 @@ use crate::core::disk::contents::{Rejection, only_records};
 use crate::core::disk::file_pair::FilePair;
 use crate::core::disk::history::Had;
 use crate::core::disk::volume::Volume;
-use crate::core::store::{Entry, Item, Merged};
+use crate::core::store::{Entry, Item, Merged, Version};
+use std::io;
 
 /// Files count as in use for this long after they have had news for this pod. Their writer is
 /// probably cut off, and would have to write a whole snapshot each time that they are removed.
@@ -52,15 +53,18 @@ impl MergedFiles {
 
         let had = history.had_by(&seen);
         let mut files = Self::new(pair);
-        let Some(example) = lack.example(had) else { return Ok(Some(files)) };
-        if lack.bytes > host.ask(|store, _| store.room()) {
+        if lack.is_explained_by(had) {
+            return Ok(Some(files));
+        }
+        if lack.added_bytes > lack.freed_bytes + host.ask(|store, _| store.room()) {
             return Err(Rejection::CrowdedOut);
         }
 
         let merge = &mut |record: &Entry| files.merge(record, had, host);
-        let is_unchanged = pair.read_again(volume, cluster, &mut only_records(merge));
-        if !is_unchanged {
-            files.waiting = Some(example);
+        if !pair.read_again(volume, cluster, &mut only_records(merge)) {
+            return Err(Rejection::Unreadable(io::Error::other(
+                "it has changed while it was read",
+            )));
         }
         Ok(Some(files))
     }
@@ -100,12 +104,13 @@ impl MergedFiles {
 /// Sums up the records that the store lacks.
 #[derive(Default)]
 struct Lack {
-    /// One of the records for whose keys the store has older entries.
-    newer: Option<Item>,
-    /// The newest of the records whose keys the store does not have.
-    absent: Option<Item>,
-    /// The most by which the store would grow.
-    bytes: u64,
+    /// Whether the store has an older entry for the key of any of them.
+    has_update: bool,
+    /// The newest version among those whose keys the store does not have.
+    newest_absent: Option<Version>,
+    /// What the records would take in the store, and what the entries take that they replace.
+    added_bytes: u64,
+    freed_bytes: u64,
 }
 
 impl Lack {
@@ -115,18 +120,18 @@ impl Lack {
                 return;
             }
 
-            let stored = store.entry(record.key());
-            self.bytes += record.cost().saturating_sub(stored.map_or(0, Entry::cost));
-            if stored.is_some() {
-                self.newer = Some(record.item());
-            } else if self.absent.is_none_or(|newest| newest.version < record.version) {
-                self.absent = Some(record.item());
+            self.added_bytes += record.cost();
+            if let Some(stored) = store.entry(record.key()) {
+                self.has_update = true;
+                self.freed_bytes += stored.cost();
+            } else {
+                self.newest_absent = self.newest_absent.max(Some(record.version));
             }
         });
     }
 
-    /// One of the records that the store has never had.
-    fn example(&self, had: Had) -> Option<Item> {
-        self.newer.or(self.absent.filter(|newest| !had.covers(newest.version)))
+    /// Whether the store lacks only keys that it has provably deleted.
+    fn is_explained_by(&self, had: Had) -> bool {
+        !self.has_update && self.newest_absent.is_none_or(|version| had.covers(version))
     }
 }

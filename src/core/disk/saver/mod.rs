@@ -110,8 +110,7 @@ impl Saver {
         }
 
         if self.own.is_some() {
-            let times_ms = [self.schedule.writer_due_ms(store), self.inventory.remove_marker_ms()];
-            times_ms.into_iter().flatten().min()
+            self.schedule.writer_due_ms(store)
         } else if self.follower.is_some() {
             self.schedule.follower_due_ms(store)
         } else {
@@ -149,7 +148,9 @@ impl Saver {
         let own = self.own.as_ref().map(OwnFiles::pair);
         let own_name = own.map(|own| own.name());
         self.inventory.survey(own_name, volume, host);
-        if own_name == Some(CURRENT) {
+
+        let is_own_changed = own.is_some_and(|own| !own.is_unchanged(volume));
+        if own_name == Some(CURRENT) && !is_own_changed {
             ASIDE.into_iter().for_each(|name| remove_lone_journal(name, volume, host));
         }
 
@@ -158,15 +159,15 @@ impl Saver {
             // The pod that has bypassed the lock may be gone, and nobody else would tidy up.
             let is_aside = |name| own_name == Some(name) || self.inventory.is_untidy(name, now_ms);
             let has_aside = ASIDE.into_iter().any(is_aside);
-            if has_aside && self.inventory.unused(CURRENT, volume, host).is_some() {
+            if has_aside && !self.inventory.is_in_use(CURRENT, volume, host) {
                 self.take_over(host);
             }
         }
 
-        let is_own_changed = own.is_some_and(|own| !own.is_unchanged(volume));
         if is_own_changed || !self.untidy_places(now_ms).is_empty() {
             self.schedule.look_again_at(now_ms);
         }
+        self.inventory.remove_damage_marker(volume, now_ms, Occasion::Running);
         self.survey_due_ms = now_ms + SURVEY_EVERY_MS;
     }
 
@@ -178,7 +179,8 @@ impl Saver {
     /// Call this once the volume's lock has passed to this pod.
     pub fn take_over(&mut self, host: &mut dyn SaverHost) {
         self.lock = Lock::Held;
-        self.schedule.start_over(host.uptime_ms());
+        self.schedule.retry_now(host.uptime_ms());
+        self.schedule.look_again_at(host.uptime_ms());
         self.stop_following(host);
     }
 
@@ -258,8 +260,11 @@ impl Saver {
 
         // This comes before the room is measured, since it may merge files and so enlarge the map.
         let names = if self.lock == Lock::NotHeld { &PLACES[1..] } else { &PLACES };
-        let separate = own_place
-            .or_else(|| names.iter().find_map(|name| self.inventory.unused(name, volume, host)));
+        let unused = |name: &&'static str| {
+            let is_in_use = self.inventory.is_in_use(name, volume, host);
+            self.inventory.replaceable(name, volume, host).filter(|_| !is_in_use)
+        };
+        let separate = own_place.or_else(|| names.iter().find_map(unused));
 
         // A pair of files needs twice the map's size. With less, a second pair would fill the volume
         // for good: neither writer could save what it needs to remove the other pair.
@@ -288,13 +293,19 @@ impl Saver {
         let Self { cluster, own, schedule, inventory, .. } = self;
         let mut writer = FileWriter::new(cluster, own, schedule, inventory, volume, host);
         let error = match writer.write(place, occasion) {
-            Err(error) if lacks_room(&error) && own.is_none() && self.lock == Lock::Held => error,
+            Err(error) if lacks_room(&error) && self.lock == Lock::Held => error,
             written => return written,
         };
 
         // Once one pair has the whole map, the others can go, which may make room for a snapshot.
-        let mut candidates = inventory.fully_merged().into_iter();
-        *own = candidates.find_map(|files| OwnFiles::adopt(files.pair, cluster, volume, host));
+        let mut others = inventory.fully_merged();
+        others
+            .retain(|files| own.as_ref().is_none_or(|own| own.pair().name() != files.pair.name()));
+        if others.is_empty() {
+            return Err(error);
+        }
+
+        *own = others.iter().find_map(|files| OwnFiles::adopt(files.pair, cluster, volume, host));
         let Some(adopted) = own else { return Err(error) };
 
         inventory.add_notice(Notice::Claimed(adopted.pair().name()));
@@ -375,10 +386,11 @@ impl Saver {
 
     /// Leaves the saving to other pods. None of this pod's unsaved writes are in `read`.
     fn follow(&mut self, read: Vec<FilePair>, host: &mut dyn SaverHost) {
-        let duty = match self.lock {
-            Lock::NotHeld => Duty::WatchWritesOf(host.ask(|store, _| store.node())),
-            // No other pod may feel responsible for writes that come from pods without this volume.
-            Lock::Held | Lock::Bypassed => Duty::WatchAll,
+        let duty = if self.lock == Lock::NotHeld {
+            Duty::WatchWritesOf(host.ask(|store, _| store.node()))
+        } else {
+            // No other pod may be responsible for writes that come from pods without this volume.
+            Duty::WatchAll
         };
         self.follower = Some(Follower::begin(host, duty, read));
     }

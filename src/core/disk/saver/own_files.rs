@@ -90,12 +90,22 @@ impl OwnFiles {
         for shard in 0..SHARDS {
             host.with_store(&mut |store, _| store.mark_all_unsaved(shard));
         }
-        let unmark = |record: &Entry| host.with_store(&mut |store, _| store.mark_saved(record));
-        let is_read = pair.read_again(volume, cluster, &mut only_records(unmark));
+
+        // A journal cannot say that a key is gone whose tombstone was purged.
+        let mut has_deleted_key = false;
+        let compare = |record: &Entry| {
+            host.with_store(&mut |store, wall_ms| {
+                has_deleted_key |= store.lacks(record, wall_ms);
+                store.mark_saved(record);
+            });
+        };
+        let is_read = pair.read_again(volume, cluster, &mut only_records(compare));
+        if !is_read || has_deleted_key || !pair.can_be_continued() {
+            return None;
+        }
 
         let mut own = Self::new(pair, Vec::new(), Vec::new());
-        let is_usable = is_read && pair.can_be_continued() && own.verify(volume).ok()?;
-        (is_usable && own.append(volume, host, None).is_ok()).then_some(own)
+        (own.verify(volume).ok()? && own.append(volume, host, None).is_ok()).then_some(own)
     }
 
     /// Appends the unsaved entries and the progress lines to the journal, and syncs it. After a

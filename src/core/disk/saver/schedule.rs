@@ -107,13 +107,7 @@ impl Schedule {
         self.look_again_ms.get_or_insert(now_ms + self.soon_ms);
     }
 
-    /// Makes a save due at once, whatever has failed before.
-    pub fn start_over(&mut self, now_ms: u64) {
-        self.retry = None;
-        self.look_again_at(now_ms);
-    }
-
-    /// Ends the back-off, since files have been removed and a snapshot may fit now.
+    /// Ends the pause after a failure, since the next attempt has a better chance.
     pub fn retry_now(&mut self, now_ms: u64) {
         if let Some(retry) = &mut self.retry {
             retry.at_ms = now_ms;

@@ -146,15 +146,12 @@ impl<'a> FileWriter<'a> {
         // The old files lack what only the new snapshot has, so nothing may be appended to them.
         let own = self.own.take().map(|own| own.pair()).filter(|own| own.name() == place.name);
         let old = own.or(place.files.map(|files| files.pair));
-        let placed = self.put_in_place(new, &temporary, old);
+        let whose = if own.is_some() { Replaced::Own } else { Replaced::Others };
+        let placed = self.put_in_place(new, &temporary, old, whose);
         remove_on_error(placed, self.volume, &temporary)?;
 
-        if own.is_none() {
+        if whose == Replaced::Others {
             self.inventory.add_notice(Notice::Claimed(place.name));
-
-            // The previous writer may hang just before renaming its own snapshot over this one.
-            let untouched_for_ms = if place.name == CURRENT { 0 } else { ABANDONED_AFTER_MS };
-            self.volume.remove_unfinished(untouched_for_ms);
         }
         Ok(())
     }
@@ -166,6 +163,7 @@ impl<'a> FileWriter<'a> {
         mut new: OwnFiles,
         temporary: &str,
         mut old: Option<FilePair>,
+        whose: Replaced,
     ) -> io::Result<()> {
         let name = new.pair().name();
         let flaw = old.and_then(|old| old.flaw());
@@ -178,10 +176,11 @@ impl<'a> FileWriter<'a> {
         }
 
         let has_receipts = self.host.ask(|store, _| !store.proof.receipts.all().is_empty());
-        let new_journal = match old {
+        let new_journal = match whose {
             _ if !has_receipts => NewJournal::NotNeeded,
-            Some(_) => begin_journal_with_receipts(&mut new, self.volume, self.host),
-            None => NewJournal::Postponed,
+            Replaced::Own => begin_journal_with_receipts(&mut new, self.volume, self.host),
+            // Pods that race for the files would mix up the journals that they have prepared.
+            Replaced::Others => NewJournal::Postponed,
         };
 
         expect_unchanged(old, self.volume)?;
@@ -191,6 +190,10 @@ impl<'a> FileWriter<'a> {
         };
         // A pod that takes over the current files removes the unfinished snapshots of all others.
         if_found(renamed)?.ok_or_else(overtaken)?;
+        if whose == Replaced::Others {
+            // The previous writer may hang just before renaming its own snapshot over this one.
+            self.volume.remove_unfinished(if name == CURRENT { 0 } else { ABANDONED_AFTER_MS });
+        }
         self.volume.sync_folder()?;
         self.host.with_store(&mut |store, _| store.unsaved.note_saved());
 
@@ -199,7 +202,9 @@ impl<'a> FileWriter<'a> {
             self.inventory.reject_journal(name, Flaw::Damaged, self.volume, self.host)?;
         }
         match new_journal {
-            NewJournal::Written => put_new_journal_in_place(self.volume, name)?,
+            NewJournal::Written => {
+                if_found(put_new_journal_in_place(self.volume, name))?.ok_or_else(overtaken)?
+            }
             NewJournal::NotNeeded | NewJournal::Postponed => remove_journals(self.volume, name)?,
         }
         *self.own = Some(new);
@@ -281,6 +286,13 @@ impl<'a> FileWriter<'a> {
             }
         }
     }
+}
+
+/// Whose files, if any, a new snapshot replaces.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Replaced {
+    Own,
+    Others,
 }
 
 /// How the changes get onto the disk.
