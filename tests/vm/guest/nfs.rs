@@ -110,15 +110,18 @@ struct Group {
 }
 
 impl Group {
-    /// Starts the first pod alone, so that it gets the lock and has only the files to go by.
+    /// The first pod gets the lock. In a new group, the others look for the files before it has saved
+    /// any, and their machines cache that there are none.
     fn start(written: usize) -> Self {
         let start = |pod| {
             let process = start_sidecar(pod);
-            let is_ready = || ask(pod, &get("/readyz")).is_some_and(|(status, _)| status == 200);
-            assert!(eventually(is_ready), "pod {pod} does not turn ready");
+            assert!(eventually(|| logs().contains("/mnt/1/")), "the first pod reads no files");
             process
         };
         let group = Self { processes: PODS.into_iter().map(start).collect(), written };
+
+        let is_ready = |pod| ask(pod, &get("/readyz")).is_some_and(|(status, _)| status == 200);
+        assert!(eventually(|| PODS.into_iter().all(is_ready)), "a pod does not turn ready");
 
         if written > 0 {
             let (_, keys) = ask(PODS[0], &get("/keys?limit=10000")).expect("the pod answers");
@@ -173,7 +176,6 @@ fn start_sidecar(pod: u16) -> Child {
         .env("PEER_PORT", (5000 + pod).to_string())
         .env("CLIENT_PORT", (4000 + pod).to_string())
         .env("SNAPSHOT_FILE", format!("/mnt/{pod}/map"))
-        .envs((pod == PODS[0]).then_some(("READY_TIMEOUT", "1s")))
         .stderr(log)
         .spawn()
         .unwrap()
@@ -201,6 +203,7 @@ fn files() -> Vec<String> {
 
 /// What the pods have logged about the volume.
 fn logs() -> String {
-    let text = PODS.map(|pod| fs::read_to_string(format!("/tmp/log-{pod}")).unwrap()).concat();
+    let read = |pod| fs::read_to_string(format!("/tmp/log-{pod}")).unwrap_or_default();
+    let text = PODS.map(read).concat();
     text.split_inclusive('\n').filter(|line| line.contains("/mnt/")).collect()
 }
