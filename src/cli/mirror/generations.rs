@@ -173,9 +173,8 @@ impl Generations {
         let published = self.published().path(name);
         if kind_of(&published).is_some_and(|kind| kind.is_file()) {
             let unfinished = self.folder.join(UNFINISHED);
-            self.home.make_parents(name)?;
             fs::hard_link(&published, &unfinished)?;
-            fs::rename(&unfinished, self.home.path(name))?;
+            self.home.take(&unfinished, name)?;
 
             // The rename has done nothing if a killed mirror had got this far already.
             remove_all(&unfinished)?;

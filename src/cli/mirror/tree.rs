@@ -106,10 +106,12 @@ impl Tree {
 
     /// Removes the file or link if there is one, and the folders that this leaves empty.
     pub fn remove(&self, name: &str) -> io::Result<()> {
-        if !self.remove_entry(name)? {
+        let path = self.path(name);
+        if kind_of(&path).is_none_or(|kind| kind.is_dir()) {
             return Ok(());
         }
 
+        fs::remove_file(path)?;
         self.remove_empty_parents(name)
     }
 
@@ -124,23 +126,25 @@ impl Tree {
         Ok(())
     }
 
-    pub fn make_parents(&self, name: &str) -> io::Result<()> {
-        parents(name).next().map_or(Ok(()), |parent| self.mode.create_folder(&self.path(parent)))
+    /// Renames a file to this name, in place of any old one.
+    pub fn take(&self, source: &Path, name: &str) -> io::Result<()> {
+        self.prepare(name)?;
+        fs::rename(source, self.path(name))
     }
 
     fn make_room(&self, name: &str) -> io::Result<PathBuf> {
-        self.remove_entry(name)?;
-        self.make_parents(name)?;
+        self.prepare(name)?;
+        remove_all(&self.path(name))?;
         Ok(self.path(name))
     }
 
-    /// Returns whether there was a file or a link.
-    fn remove_entry(&self, name: &str) -> io::Result<bool> {
+    /// Makes the parents. A folder with the name itself was left empty by a mirror that was killed.
+    fn prepare(&self, name: &str) -> io::Result<()> {
         let path = self.path(name);
-        if kind_of(&path).is_none_or(|kind| kind.is_dir()) {
-            return Ok(false);
+        if kind_of(&path).is_some_and(|kind| kind.is_dir()) {
+            fs::remove_dir_all(path)?;
         }
-        fs::remove_file(path).map(|()| true)
+        parents(name).next().map_or(Ok(()), |parent| self.mode.create_folder(&self.path(parent)))
     }
 }
 

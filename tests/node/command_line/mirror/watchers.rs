@@ -152,6 +152,21 @@ fn the_files_outlast_their_link_to_the_data_even_without_a_sidecar() {
 }
 
 #[test]
+fn empty_hidden_folders_that_a_kill_has_left_are_in_no_way() {
+    let node = Node::alone(&[]);
+    let folder = Scratch::new();
+    stdout_of(&node, &["mirror", PREFIX, &folder.path, "--once"]);
+    for tree in ["..mirror-files", "..data"] {
+        fs::create_dir_all(format!("{}/{tree}/a/b", folder.path)).unwrap();
+    }
+
+    let files = contents(&[("a", "1")]);
+    write_together(&node, &files);
+    stdout_of(&node, &["mirror", PREFIX, &folder.path, "--once"]);
+    assert_eq!(read_folder(folder.path.as_ref()).unwrap(), files);
+}
+
+#[test]
 fn a_folder_changes_its_layout_in_place() {
     let node = Node::alone(&[]);
     let folder = Scratch::new();
