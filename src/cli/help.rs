@@ -158,7 +158,7 @@ const COMMANDS: &[Command] = &[
     Command {
         synopsis: "mirror PREFIX DIR",
         summary: "keep a folder equal to the keys with a prefix, a file for each",
-        example: "mirror nginx/ /etc/nginx/live --reload-process nginx",
+        example: "mirror nginx/ /etc/nginx/live --exec 'nginx -s reload'",
     },
     Command {
         synopsis: "export [PREFIX]",

@@ -382,7 +382,7 @@ def init_containers(documents, kind):
 
 def the_mirror_runs_between_sidecar_and_application():
     expected = [("gossip-sidecar", "Always"), ("gossip-mirror-once", None), ("gossip-mirror", "Always"), ("migrate", None)]
-    [for_prefix] = documented_patches("args: [mirror, nginx/")
+    [for_prefix] = documented_patches("args: [mirror")
 
     for kind, component in COMPONENT_FOR.items():
         folder = "" if kind == "Deployment" else f"{component}/"

@@ -64,13 +64,13 @@ gossip-mirror{{ with .name }}-{{ . }}{{ end }}
 {{- $token := ternary "API_TOKEN_FILE" "API_READ_TOKEN_FILE" (empty $values.token.existingReadSecret) -}}
 {{- $tokenVolume := ternary "gossip-token" "gossip-read-token" (empty $values.token.existingReadSecret) -}}
 {{- $settings := merge (deepCopy $values.settings) (include "gossip-sidecar.settings" .chart | fromYaml) -}}
-{{- $program := include "gossip-sidecar.program" .chart | fromYaml -}}
+{{- $program := include "gossip-sidecar.program" .chart -}}
 {{- if hasKey .mirror "runAsUser" -}}
 {{- $user := dict "runAsUser" (int64 .mirror.runAsUser) "runAsNonRoot" (ne (int64 .mirror.runAsUser) 0) -}}
-{{- $_ := mergeOverwrite ($program.securityContext | default dict) $user | set $program "securityContext" -}}
+{{- $program = mergeOverwrite (fromYaml $program) (dict "securityContext" $user) | toYaml -}}
 {{- end -}}
 {{- $memory := .mirror.memory | default (include "gossip-sidecar.mirrorMemory" ($settings.MAX_VALUE_BYTES | default "1MiB")) -}}
-{{ toYaml $program }}
+{{ $program }}
 env:
   {{- if contains "$(MY_POD_IP)" ($settings.CLIENT_BIND | default "") }}
   - {name: MY_POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}

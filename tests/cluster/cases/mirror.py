@@ -113,7 +113,7 @@ def a_put_reloads_programs_in_another_pod(group):
     """With the manual's patch for a signal, and the argument of its patch for a URL."""
     [patch] = yaml.safe_load(block("deploy/README.md", "--reload-process"))["patches"]
     [url] = re.findall(r'"--reload-url=.*?"', block("deploy/README.md", "--reload-url"))
-    patch["patch"] = patch["patch"].replace("--reload-process", f"{url}, --reload-process")
+    patch["patch"] = patch["patch"].replace('"--reload-process', f'{url}, "--reload-process')
 
     def add_programs(deployment, pod):
         deployment["spec"]["replicas"] = 2
