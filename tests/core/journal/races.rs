@@ -1,6 +1,6 @@
 //! One pod is halted at each step of a save in turn, while the others go on and save.
 
-use super::pod::Pod;
+use super::pod::{JOURNAL, Pod};
 use super::sharing::FEW_SECONDS_MS;
 use super::volume_sharers::{Health, Locks, SURVEY_MS, Sharers};
 use gossip_sidecar::disk::{Occasion, SaveOutcome};
@@ -190,4 +190,27 @@ fn two_pods_that_replace_the_current_files_at_once_leave_no_mismatched_pair() {
         let rejected = Pod::start_as(&group.disk, 9, group.start).rejected;
         assert_eq!(rejected, [""; 0], "after {first_steps} and {second_steps} steps");
     }
+}
+
+#[test]
+fn a_pod_that_hangs_before_it_opens_its_journal_leaves_that_of_its_successor_alone() {
+    let mut group = Sharers::new(2, Locks::Work);
+    group.pod(1).put("first", "value", None);
+    group.run_for(1_000);
+
+    let mut successor = group.pods.remove(&2).expect("the pod runs").pod;
+    let take_over = move || {
+        successor.saver.take_over(&mut successor.process);
+        successor.save();
+        successor.put("second", "value", None);
+        successor.save();
+    };
+    group.disk.pause_after(0, Box::new(take_over));
+    group.pod(1).put("late", "value", None);
+    group.pod(1).try_save(Occasion::Running);
+    assert!(!group.disk.call_off_pause(), "the successor has not saved");
+
+    let journal = String::from_utf8_lossy(&group.disk.read(JOURNAL)).into_owned();
+    assert!(journal.contains("second") && !journal.contains("late"), "{journal}");
+    group.assert_heals("");
 }
