@@ -57,7 +57,8 @@ impl Watchdog<'_> {
                 return abort();
             }
             if elapsed >= warn_after {
-                let (name, seconds) = (self.name, elapsed.as_secs());
+                let name = self.name;
+                let seconds = elapsed.as_secs();
                 note(&format!(
                     "{name} has run for {seconds} s, and changes wait; see --time-limit"
                 ));
