@@ -4,6 +4,7 @@
 
 use super::client;
 use super::command_line::Flags;
+use super::export_line::{Destination, export_line};
 use crate::api::encoding::format_key_count;
 use crate::sys::signals::Signals;
 use std::io::{self, Write};
@@ -84,6 +85,11 @@ fn introduce(sidecars: &[Sidecar]) -> io::Result<()> {
     }
 
     let [first, second, third] = sidecars else { return Ok(()) };
+    let node_1 =
+        Destination { address: Some(first.http), is_port_picked: true, ..Destination::default() };
+    say("\nThis line points the command line, such as `gossip-sidecar ls`, at node 1:\n")?;
+    say(&format!("  {}", export_line(&node_1)))?;
+
     say(&format!(
         "
 Paste this into another terminal. It writes a key to node 1 and reads it from node 2, then kills

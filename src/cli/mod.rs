@@ -9,6 +9,8 @@ mod command_line;
 mod error;
 mod output;
 mod input;
+#[cfg(feature = "processes")]
+mod export_line;
 
 // Talking to a sidecar.
 #[warn(missing_docs)]

@@ -1,6 +1,7 @@
 //! `gossip-sidecar demo`: it starts three nodes as child processes, narrates what they do, and must
 //! leave none of them behind.
 
+use super::run_after_pasting;
 use crate::support::{Client, binary, eventually, find, same, signal};
 use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader};
@@ -43,6 +44,15 @@ fn the_demo_shows_a_write_and_a_recovery_and_cleans_up() {
     end_demo(&mut demo, "INT");
     demo.wait_for("nothing is left behind");
     assert_gone(&children);
+}
+
+#[test]
+fn the_line_that_the_demo_prints_points_a_shell_at_its_first_node() {
+    let demo = Demo::start_without_restarts();
+
+    let put = run_after_pasting(&demo.printed(), "gossip-sidecar put a b");
+    assert!(put.status.success(), "{put:?}");
+    assert_eq!(Client::connect(demo.nodes()[0].http).get("/map?k=a").body, b"a=b\n");
 }
 
 #[test]

@@ -22,7 +22,7 @@ mod addresses;
 mod demo;
 
 use crate::support::{Node, binary, run_with_input};
-use std::process::{Child, Output, Stdio};
+use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 /// Runs a client command against the node to its end, with this standard input.
@@ -44,6 +44,16 @@ fn spawn(node: &Node, arguments: &[&str]) -> Child {
     let mut command = binary();
     command.args(["--server", &node.http.to_string()]).args(arguments);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+}
+
+/// Runs a script in a fresh shell, after the `export` line that `demo` or `dev` has printed.
+fn run_after_pasting(printed: &str, script: &str) -> Output {
+    let is_export = |line: &&str| line.trim_start().starts_with("export ");
+    let line = printed.lines().find(is_export).expect("a line begins with export");
+
+    let mut shell = Command::new("/bin/sh");
+    shell.env_clear().current_dir("/").args(["-c", &format!("{line}\n{script}")]);
+    shell.output().expect("there is a shell")
 }
 
 fn stderr(output: &Output) -> String {
