@@ -46,7 +46,7 @@ pub fn get(
         return Ok(response);
     }
     if found.is_empty() {
-        return Ok(none_present());
+        return Ok(none_present(store, keys, wall_ms));
     }
 
     let now_ms = store.cluster_time_ms(wall_ms);
@@ -179,7 +179,7 @@ fn nothing_deleted(store: &Store, keys: &[String], wall_ms: u64) -> Response {
                       be deleted";
         return Response::problem(404, reason);
     }
-    none_present()
+    none_present(store, keys, wall_ms)
 }
 
 /// Deletes all keys with a prefix, or none. Defaults are not affected.
@@ -258,8 +258,13 @@ fn etag_of(entry: Option<&Entry>) -> Option<ETag> {
     entry.map(|entry| ETag::Version(entry.version))
 }
 
-fn none_present() -> Response {
-    Response::problem(404, "none of these keys is present")
+/// The 404 for absent keys. For a single key it tells of the deletion, while the store knows of one.
+fn none_present(store: &Store, keys: &[String], wall_ms: u64) -> Response {
+    let deletion = match keys {
+        [key] => store.find_deletion(key, wall_ms),
+        _ => None,
+    };
+    Response { deletion, ..Response::problem(404, "none of these keys is present") }
 }
 
 /// The 507 for a write or deletion that the store has refused.

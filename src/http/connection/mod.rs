@@ -260,19 +260,19 @@ impl HttpConnection {
             self.rules.persistence = Persistence::Close;
         }
 
-        match response.written_by {
-            Some(writer) => self.encode(response, node.pod_names().get(writer)),
+        match response.author() {
+            Some(author) => self.encode(response, node.pod_names().get(author)),
             None => self.encode(response, None),
         }
     }
 
-    fn encode(&mut self, response: &mut Response, writing_pod: Option<&str>) {
+    fn encode(&mut self, response: &mut Response, author_pod: Option<&str>) {
         // No request can follow an unread body.
         if self.has_unread_body() {
             self.rules.persistence = Persistence::Close;
         }
 
-        response_head::encode(&mut self.output.head, response, writing_pod, self.rules.persistence);
+        response_head::encode(&mut self.output.head, response, author_pod, self.rules.persistence);
         if !self.rules.omits_body {
             self.output.body = std::mem::take(&mut response.body);
         }

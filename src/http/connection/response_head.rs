@@ -40,15 +40,15 @@ const STATUSES: [(u16, &str); 23] = [
     (507, "507 Insufficient Storage"),
 ];
 
-/// Appends the head of a response whose body is complete. `writing_pod` is the name that goes with
-/// its `written_by`.
+/// Appends the head of a response whose body is complete. `author_pod` is the name that goes with
+/// [`Response::author`].
 pub fn encode(
     head: &mut String,
     response: &Response,
-    writing_pod: Option<&str>,
+    author_pod: Option<&str>,
     persistence: Persistence,
 ) {
-    encode_status_and_fields(head, response, writing_pod);
+    encode_status_and_fields(head, response, author_pod);
     if persistence == Persistence::Close {
         head.push_str("Connection: close\r\n");
     }
@@ -75,12 +75,12 @@ pub fn of_feed(version: HttpVersion) -> String {
 }
 
 /// Everything but the fields that say where the response ends.
-fn encode_status_and_fields(head: &mut String, response: &Response, writing_pod: Option<&str>) {
+fn encode_status_and_fields(head: &mut String, response: &Response, author_pod: Option<&str>) {
     let now = clock::now();
     encode_status_line(head, response.status);
     encode_general_fields(head, response, now);
     encode_caching_fields(head, response, now);
-    encode_map_fields(head, response, writing_pod);
+    encode_map_fields(head, response, author_pod);
 }
 
 fn encode_status_line(head: &mut String, status: u16) {
@@ -133,13 +133,16 @@ fn encode_caching_fields(head: &mut String, response: &Response, now: SystemTime
 }
 
 /// The fields that describe a value, a page of keys, or a deletion.
-fn encode_map_fields(head: &mut String, response: &Response, writing_pod: Option<&str>) {
+fn encode_map_fields(head: &mut String, response: &Response, author_pod: Option<&str>) {
     if let Some(node) = response.written_by {
-        write!(head, "Written-By: {node:08x}\r\n");
+        encode_author(head, "Written-By", node, author_pod);
     }
-    if let Some(pod) = writing_pod {
-        head.extend(["Written-By-Pod: ", pod, "\r\n"]);
+    if let Some(version) = response.deletion {
+        let time = UNIX_EPOCH + Duration::from_millis(version.ms());
+        write!(head, "Deleted-At: {}\r\n", humantime::format_rfc3339_millis(time));
+        encode_author(head, "Deleted-By", version.node(), author_pod);
     }
+
     if let Some(ttl_ms) = response.ttl_ms {
         write!(head, "Ttl: {ttl_ms}ms\r\n");
     }
@@ -159,5 +162,15 @@ fn encode_map_fields(head: &mut String, response: &Response, writing_pod: Option
 
     if let Some(count) = response.deleted {
         write!(head, "Deleted: {count}\r\n");
+    }
+}
+
+/// A field with the node's id and, if the name is known, a second field with the node's pod.
+fn encode_author(head: &mut String, field: &str, node: u32, pod: Option<&str>) {
+    head.push_str(field);
+    write!(head, ": {node:08x}\r\n");
+
+    if let Some(pod) = pod {
+        head.extend([field, "-Pod: ", pod, "\r\n"]);
     }
 }
