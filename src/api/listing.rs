@@ -1,11 +1,14 @@
 //! Dividing the keys with a prefix into pages, and `GET /keys`, which returns one page.
+//!
+//! With a separator, a listing shows one level, as in S3 and Consul: all keys that are the same up
+//! to the first separator behind the prefix are rolled up into one *folder*.
 
 use crate::api::body::{self, Allocate, BodyWriter, NeedsMemory};
 use crate::api::encoding::{Sink, percent_encode};
 use crate::api::json;
 use crate::api::preconditions::{ETag, Preconditions};
 use crate::api::response::{Response, TextFormat};
-use crate::core::store::{Entry, InOrder};
+use crate::core::store::{Entry, InOrder, key_hash};
 
 pub const DEFAULT_PAGE_KEYS: usize = 1_000;
 
@@ -15,17 +18,22 @@ pub const MAX_PAGE_KEYS: usize = 10_000;
 /// The longest encoded page, unless it holds a single key.
 pub const MAX_PAGE_BYTES: usize = 1024 * 1024;
 
+/// The longest separator.
+pub const MAX_SEPARATOR_BYTES: usize = 64;
+
 /// The page of keys that a request asks for.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Listing {
     pub prefix: String,
-    /// Only keys that sort after this one.
+    /// What ends the name of a folder; never empty. Without it, every key is listed.
+    pub separator: Option<String>,
+    /// Only keys and folders that sort after this name.
     pub after: Option<String>,
-    /// The most keys on the page.
+    /// The most keys and folders on the page.
     pub limit: usize,
 }
 
-/// The entries of one page, in order.
+/// The entries of one page, in order. A folder is represented by its first entry.
 pub struct Page<'a> {
     pub entries: Vec<&'a Entry>,
     /// An upper bound on what the entries take in a response.
@@ -44,7 +52,7 @@ impl Listing {
         wall_ms: u64,
     ) -> Page<'a> {
         let mut page = Page { entries: Vec::new(), bytes: 0, has_more: false };
-        for entry in store.values(&self.prefix, self.after.as_deref(), wall_ms) {
+        for entry in self.entries(store, wall_ms) {
             let bytes = page.bytes + bytes_of(entry);
             let is_too_long = bytes > max_bytes && !page.entries.is_empty();
             if is_too_long || page.entries.len() == self.limit {
@@ -57,11 +65,54 @@ impl Listing {
         }
         page
     }
+
+    /// The entries of this page and all later ones. Of a folder, only the first entry is read.
+    pub fn entries<'a>(
+        &'a self,
+        store: InOrder<'a>,
+        wall_ms: u64,
+    ) -> impl Iterator<Item = &'a Entry> {
+        let after = self.after.as_deref();
+        let mut walk = store.values(&self.prefix, after, wall_ms);
+        let mut finished_folder = after.and_then(|after| self.folder_of(after));
+
+        std::iter::from_fn(move || {
+            if let Some(folder) = finished_folder.take() {
+                walk.skip_folder(folder);
+            }
+
+            let entry = walk.next()?;
+            if self.separator.is_some() {
+                finished_folder = self.folder_of(entry.key());
+            }
+            Some(entry)
+        })
+    }
+
+    /// The folder that a key is rolled up into, with the prefix and the separator.
+    pub fn folder_of<'k>(&self, key: &'k str) -> Option<&'k str> {
+        let separator = self.separator.as_deref()?;
+        let (_, inside) = key.strip_prefix(&self.prefix)?.split_once(separator)?;
+        Some(&key[..key.len() - inside.len()])
+    }
+
+    /// What is listed for an entry: its folder, or else its key.
+    pub fn name_of<'e>(&self, entry: &'e Entry) -> &'e str {
+        let key = entry.key();
+        self.folder_of(key).unwrap_or(key)
+    }
+
+    /// Changes whenever a key with the prefix does, even one in a folder or on another page.
+    fn etag(&self, store: InOrder<'_>, wall_ms: u64) -> ETag {
+        let digest = store.digest(&self.prefix, wall_ms);
+
+        // The same keys make another list with each separator, which must not share a tag.
+        let separator_hash = self.separator.as_deref().map_or(0, key_hash);
+        ETag::Digest { hash: digest.xor ^ separator_hash, keys: digest.count as u64 }
+    }
 }
 
-/// The response to `GET /keys`: a JSON object, or one percent-encoded key per line.
-///
-/// Its ETag changes whenever a key with the prefix does, even a key on another page.
+/// The response to `GET /keys`: a JSON object, or one percent-encoded name per line.
 pub fn list(
     store: InOrder<'_>,
     listing: &Listing,
@@ -70,45 +121,45 @@ pub fn list(
     allocate: Allocate<'_>,
     wall_ms: u64,
 ) -> Result<Response, NeedsMemory> {
-    let etag = Some(ETag::of_prefix(store, &listing.prefix, wall_ms));
+    let etag = Some(listing.etag(store, wall_ms));
     if let Some(response) = Response::instead_of_read(preconditions, etag) {
         return Ok(response);
     }
 
-    let page = listing.page(store, MAX_PAGE_BYTES, &encoded_key_bytes, wall_ms);
+    let bytes_of = |entry: &Entry| encoded_bytes(listing.name_of(entry));
+    let page = listing.page(store, MAX_PAGE_BYTES, &bytes_of, wall_ms);
     let write = |out: &mut BodyWriter| match format {
-        TextFormat::Plain => write_lines(out, &page),
-        TextFormat::Json => write_json(out, &page),
+        TextFormat::Plain => write_lines(out, listing, &page),
+        TextFormat::Json => write_json(out, listing, &page),
     };
 
-    let separator_bytes = page.entries.len();
+    let delimiter_bytes = page.entries.len();
     let framing_bytes = r#"{"keys":[],"more":false}\n"#.len();
-    let body = body::build(page.bytes + separator_bytes + framing_bytes, allocate, &write)?;
+    let body = body::build(page.bytes + delimiter_bytes + framing_bytes, allocate, &write)?;
     Ok(Response { etag, has_more: Some(page.has_more), ..Response::text(body, format) })
 }
 
-/// The length of a key in the longer of the two formats, so that pages are the same in both.
-fn encoded_key_bytes(entry: &Entry) -> usize {
-    let key = entry.key();
-    let as_line = body::measure(&|out| percent_encode(out, key));
-    let as_json = body::measure(&|out| json::string(out, key));
+/// The length of a name in the longer of the two formats, so that pages are the same in both.
+fn encoded_bytes(name: &str) -> usize {
+    let as_line = body::measure(&|out| percent_encode(out, name));
+    let as_json = body::measure(&|out| json::string(out, name));
     as_line.max(as_json)
 }
 
-fn write_json(out: &mut BodyWriter, page: &Page<'_>) {
+fn write_json(out: &mut BodyWriter, listing: &Listing, page: &Page<'_>) {
     out.push_str("{\"keys\":[");
     for (index, entry) in page.entries.iter().enumerate() {
         if index > 0 {
             out.push_str(",");
         }
-        json::string(out, entry.key());
+        json::string(out, listing.name_of(entry));
     }
     writeln!(out, "],\"more\":{}}}", page.has_more);
 }
 
-fn write_lines(out: &mut BodyWriter, page: &Page<'_>) {
+fn write_lines(out: &mut BodyWriter, listing: &Listing, page: &Page<'_>) {
     for entry in &page.entries {
-        percent_encode(out, entry.key_bytes());
+        percent_encode(out, listing.name_of(entry));
         out.push_str("\n");
     }
 }
@@ -146,7 +197,8 @@ mod tests {
 
     /// The keys of a page, followed by "…" if there are more.
     fn page(store: &mut Store, prefix: &str, after: Option<&str>, limit: usize) -> Vec<String> {
-        let listing = Listing { prefix: prefix.into(), after: after.map(str::to_owned), limit };
+        let after = after.map(str::to_owned);
+        let listing = Listing { prefix: prefix.into(), separator: None, after, limit };
         let response = respond(store, &listing, TextFormat::Plain);
         assert_eq!(respond(store, &listing, TextFormat::Json).has_more, response.has_more);
 
@@ -181,7 +233,7 @@ mod tests {
     #[test]
     fn the_tag_changes_with_every_key_of_the_prefix_and_with_no_other() {
         let mut store = store(&["a/1", "a/2", "b"]);
-        let listing = Listing { prefix: "a/".into(), after: None, limit: 1 };
+        let listing = Listing { prefix: "a/".into(), limit: 1, ..Listing::default() };
         let tag = |store: &mut Store| respond(store, &listing, TextFormat::Plain).etag;
 
         let first = tag(&mut store);

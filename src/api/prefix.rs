@@ -210,7 +210,7 @@ mod tests {
             let _ = store.put(key, vec![b'x'; length], None, WALL_MS);
         }
 
-        let listing = Listing { prefix: String::new(), after: None, limit: 10 };
+        let listing = Listing { limit: 10, ..Listing::default() };
         let query = PrefixQuery {
             listing,
             representation: Representation::Json,

@@ -8,7 +8,7 @@ use crate::api::accept::{
     acceptable_labels, negotiate_text_format, preferred, prefers_json, text_format_or_plain,
 };
 use crate::api::decoding::decode_path;
-use crate::api::listing::{DEFAULT_PAGE_KEYS, Listing, MAX_PAGE_KEYS};
+use crate::api::listing::{DEFAULT_PAGE_KEYS, Listing, MAX_PAGE_KEYS, MAX_SEPARATOR_BYTES};
 use crate::api::pairs::PairsFormat;
 use crate::api::position::Position;
 use crate::api::preconditions::Preconditions;
@@ -555,10 +555,11 @@ fn get_values(
 /// `GET /keys`.
 fn list_keys(head: &Head<'_>, parameters: &mut Parameters<'_>) -> Routed {
     let prefix = parameters.text("prefix")?.unwrap_or_default();
-    let listing = listing(prefix, parameters)?;
+    let listing = Listing { separator: separator(parameters)?, ..listing(prefix, parameters)? };
     let wait_ms = parameters.duration_ms("wait", 0..=MAX_WAIT_MS)?;
-    parameters
-        .refuse_unread("GET /keys takes only the parameters prefix, after, limit and wait")?;
+    parameters.refuse_unread(
+        "GET /keys takes only the parameters prefix, separator, after, limit and wait",
+    )?;
 
     let format = negotiate_text_format(&head.accept())?;
     let preconditions = head.etag_preconditions()?;
@@ -582,7 +583,16 @@ fn listing(prefix: Cow<'_, str>, parameters: &mut Parameters<'_>) -> Result<List
     let prefix = checked_key(prefix, MAX_KEY_BYTES)?;
     let after = after(parameters)?;
     let limit = parameters.number("limit", MAX_PAGE_KEYS)?.unwrap_or(DEFAULT_PAGE_KEYS);
-    Ok(Listing { prefix, after, limit })
+    Ok(Listing { prefix, separator: None, after, limit })
+}
+
+fn separator(parameters: &mut Parameters<'_>) -> Result<Option<String>, Response> {
+    match parameters.text("separator")? {
+        Some(text) if text.is_empty() || text.len() > MAX_SEPARATOR_BYTES => Err(invalid(
+            format_args!("separator must have 1 to {MAX_SEPARATOR_BYTES} bytes: separator=/"),
+        )),
+        text => Ok(text.map(Cow::into_owned)),
+    }
 }
 
 fn after(parameters: &mut Parameters<'_>) -> Result<Option<String>, Response> {

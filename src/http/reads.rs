@@ -303,7 +303,9 @@ impl<'r> ReadHandler<'r> {
 }
 
 fn is_long_page(store: InOrder<'_>, listing: &Listing) -> bool {
-    has_many_keys(store, &listing.prefix, listing.after.as_deref(), listing.limit)
+    // Each folder costs a few dozen keys, so even a low limit does not make a level short.
+    let limit = if listing.separator.is_some() { usize::MAX } else { listing.limit };
+    has_many_keys(store, &listing.prefix, listing.after.as_deref(), limit)
 }
 
 /// Whether work on up to `limit` keys with the prefix needs a long turn.

@@ -202,7 +202,7 @@ impl Cluster {
 
 impl Poller {
     fn query(&self, after: Option<String>, limit: usize) -> PrefixQuery {
-        let listing = Listing { prefix: self.prefix.to_owned(), after, limit };
+        let listing = Listing { prefix: self.prefix.to_owned(), separator: None, after, limit };
         PrefixQuery {
             listing,
             representation: Representation::Lines,

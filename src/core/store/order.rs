@@ -208,8 +208,7 @@ impl Order {
     /// The sum of the [`list_digest`]s of the values whose keys start with `prefix`. Only the ranges
     /// at the two ends of the prefix are read.
     pub fn digest(&self, shards: &Shards, prefix: &str) -> Digest {
-        let end_of_prefix = [prefix.as_bytes(), &[AFTER_ALL_TEXT]].concat();
-        let mut digest = self.digest_below(shards, &end_of_prefix);
+        let mut digest = self.digest_below(shards, &end_of_prefix(prefix));
         digest.subtract(self.digest_below(shards, prefix.as_bytes()));
         digest
     }
@@ -295,6 +294,8 @@ pub struct Walk<'a> {
     span: Span<'a>,
     /// Values that have expired by this time are left out.
     now_ms: u64,
+    /// Keys with this prefix are left out too.
+    skipped: Option<&'a str>,
     next_range: Option<Place>,
     /// What is left of the current range, in reverse, so that the next value can be popped.
     values: Vec<&'a Entry>,
@@ -316,26 +317,43 @@ impl<'a> Walk<'a> {
             shards,
             span,
             now_ms,
+            skipped: None,
             next_range: Some(order.ranges.find(start)),
             values: Vec::with_capacity(MAX_RANGE_KEYS),
             defaults: span.within(defaults.sorted()),
         }
     }
 
+    /// Moves on behind all keys that start with `folder`, without reading the ranges in between.
+    /// The walk must have reached the folder: no key that is still to come may sort before it.
+    pub fn skip_folder(&mut self, folder: &'a str) {
+        let is_inside = |entry: &Entry| entry.key_bytes().starts_with(folder.as_bytes());
+        self.skipped = Some(folder);
+        self.defaults = &self.defaults[self.defaults.partition_point(is_inside)..];
+        self.values.truncate(self.values.partition_point(|entry| !is_inside(entry)));
+
+        let Some(next_range) = self.next_range.filter(|_| self.values.is_empty()) else { return };
+        let last_range_of_folder = self.order.ranges.find(&end_of_prefix(folder));
+        self.next_range = Some(next_range.max(last_range_of_folder));
+    }
+
     /// The next stored value. Reads further ranges until it finds one.
     fn peek_value(&mut self) -> Option<&'a Entry> {
-        let Self { order, shards, .. } = *self;
+        let Self { order, shards, span, now_ms, skipped, .. } = *self;
+        let is_wanted = |entry: &Entry| {
+            let is_skipped = |folder: &str| entry.key_bytes().starts_with(folder.as_bytes());
+            span.contains(entry) && entry.has_value(now_ms) && !skipped.is_some_and(is_skipped)
+        };
+
         while self.values.is_empty() {
             let place = self.next_range?;
-            let is_wanted =
-                |entry: &Entry| self.span.contains(entry) && entry.has_value(self.now_ms);
             order.read_sorted(shards, place, &is_wanted, &mut self.values);
             self.values.reverse();
 
             // The next range starts at `end`, which sorts after the bare prefix. Unless `end` has
             // the prefix, it also sorts after all keys with the prefix, and the walk is over.
             let (_, end) = order.ranges.bounds(place);
-            let goes_on = end.is_some_and(|end| end.starts_with(self.span.prefix));
+            let goes_on = end.is_some_and(|end| end.starts_with(span.prefix));
             self.next_range = if goes_on { order.ranges.next(place) } else { None };
         }
         self.values.last().copied()
@@ -384,6 +402,11 @@ fn mix(mut mixed: u64) -> u64 {
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     mixed ^ (mixed >> 31)
+}
+
+/// A bound that sorts after all keys with the prefix, and before any later key.
+fn end_of_prefix(prefix: &str) -> Vec<u8> {
+    [prefix.as_bytes(), &[AFTER_ALL_TEXT]].concat()
 }
 
 /// How many bytes the two keys have in common at their start.

@@ -55,7 +55,7 @@ impl Group {
 }
 
 /// The indices of a range in the list. They are valid until ranges are split or joined.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
     group: usize,
     range: usize,

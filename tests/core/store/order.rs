@@ -5,7 +5,7 @@ use crate::support::{COLLIDING, WALL_MS, contents};
 use fastrand::Rng;
 use gossip_sidecar::api::{self, Feed, FeedStep, Listing, Response, TextFormat};
 use gossip_sidecar::{Defaults, Entry, Limits, MAX_RANGE_KEYS, SHARDS, Scope, Store, Version};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The most entries that reading one range of the order visits.
 const RANGE: u64 = MAX_RANGE_KEYS as u64;
@@ -63,6 +63,44 @@ fn assert_agrees(store: &mut Store, rng: &mut Rng, numbers: u32, wall_ms: u64) {
     }
 }
 
+/// Asserts that the pages of some random levels agree with rolling up every key of a sorted map.
+fn assert_levels_agree(store: &mut Store, rng: &mut Rng, numbers: u32, wall_ms: u64) {
+    let all = visible(store, wall_ms);
+    for _ in 0..3 {
+        let prefix: String = any_key(rng, numbers).chars().take(rng.usize(..4)).collect();
+        let separator = rng.choice(["/", "/1", "1", "11", "7", "é"]).unwrap();
+        let after = rng.bool().then(|| any_key(rng, numbers));
+
+        let roll_up = |rest: &str| match rest.split_once(separator) {
+            Some((folder, _)) => format!("{prefix}{folder}{separator}"),
+            None => format!("{prefix}{rest}"),
+        };
+        let names = all.keys().filter_map(|key| key.strip_prefix(&prefix)).map(roll_up);
+        let wanted: BTreeSet<String> = names.filter(|name| Some(name) > after.as_ref()).collect();
+
+        let limit = 1 + rng.usize(..=wanted.len().min(1_000));
+        let listing = Listing { prefix, separator: Some(separator.to_owned()), after, limit };
+        assert!(all_pages(store, listing.clone(), wall_ms).iter().eq(&wanted), "{listing:?}");
+    }
+}
+
+/// The names on all pages, each of which begins after the last name of the one before.
+fn all_pages(store: &mut Store, mut listing: Listing, wall_ms: u64) -> Vec<String> {
+    let mut names = Vec::new();
+    loop {
+        let response = respond(store, &listing, TextFormat::Json, wall_ms);
+        let body: serde_json::Value = serde_json::from_slice(&response.body).unwrap();
+        let page = body["keys"].as_array().unwrap();
+        names.extend(page.iter().map(|name| name.as_str().unwrap().to_owned()));
+        if response.has_more == Some(false) {
+            return names;
+        }
+
+        assert_eq!(page.len(), listing.limit);
+        listing.after = names.last().cloned();
+    }
+}
+
 /// Deletes or writes a random key. One write in five expires.
 fn change_any_key(
     store: &mut Store,
@@ -81,7 +119,7 @@ fn change_any_key(
 }
 
 #[test]
-fn walks_and_digests_agree_with_a_sorted_map_whatever_changes_between_the_steps() {
+fn walks_levels_and_digests_agree_with_a_sorted_map_whatever_changes_between_the_steps() {
     for seed in 0..24 {
         let rng = &mut Rng::with_seed(seed);
         // The largest maps have several groups of ranges, and shards that are scanned in slices.
@@ -112,6 +150,7 @@ fn walks_and_digests_agree_with_a_sorted_map_whatever_changes_between_the_steps(
             while store.purge_expired(wall_ms - 300) > 0 {}
             if round > 0 {
                 assert_agrees(&mut store, rng, numbers, wall_ms);
+                assert_levels_agree(&mut store, rng, numbers, wall_ms);
             }
         }
     }
@@ -134,10 +173,13 @@ fn visited_by(store: &mut Store, act: impl FnOnce(&mut Store)) -> u64 {
 }
 
 fn list(store: &mut Store, prefix: &str, after: Option<String>, limit: usize) -> Response {
-    let listing = Listing { prefix: prefix.to_owned(), after, limit };
+    let listing = Listing { prefix: prefix.to_owned(), separator: None, after, limit };
+    respond(store, &listing, TextFormat::Plain, WALL_MS)
+}
+
+fn respond(store: &mut Store, listing: &Listing, format: TextFormat, wall_ms: u64) -> Response {
     let allocate = &mut |_| Some(Vec::new());
-    api::list(store.in_order(), &listing, TextFormat::Plain, &Default::default(), allocate, WALL_MS)
-        .unwrap()
+    api::list(store.in_order(), listing, format, &Default::default(), allocate, wall_ms).unwrap()
 }
 
 /// Follows a feed until it is up to date, and returns the number of its `put` events.
@@ -208,6 +250,26 @@ fn a_handful_of_keys_costs_the_same_in_any_map() {
             assert!(followed <= 2 * RANGE, "{followed}");
             assert!(deleted <= 4 * RANGE, "{deleted}");
         }
+    }
+}
+
+#[test]
+fn a_level_costs_the_same_however_many_keys_its_folders_hide() {
+    for count in [3_000, 300_000] {
+        let mut store = empty_store(1);
+        for number in 0..count {
+            let _ = store.put(&format!("top/{}/{number}", number % 3), Vec::new(), None, WALL_MS);
+        }
+        let _ = store.in_order();
+
+        let separator = Some("/".to_owned());
+        let listing = Listing { prefix: "top/".to_owned(), separator, after: None, limit: 10 };
+        let visited = visited_by(&mut store, |store| {
+            assert_eq!(all_pages(store, listing, WALL_MS), ["top/0/", "top/1/", "top/2/"]);
+        });
+
+        // At most two ranges where each folder begins, one at the end, and two for the ETag.
+        assert!(visited <= 9 * RANGE, "{visited} of {count}");
     }
 }
 

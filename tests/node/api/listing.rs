@@ -1,7 +1,7 @@
 //! `GET /keys`: sorted lists of percent-encoded keys, page by page.
 
 use super::etag;
-use crate::support::{FORM, KIB, Node, assert_beats_timeout, assert_refused};
+use crate::support::{FORM, KIB, Node, assert_beats_timeout, assert_refused, eventually, same};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
@@ -42,6 +42,56 @@ fn keys_are_listed_in_order_page_by_page() {
     }
 
     assert_eq!(client.request("GET", "/keys", &[("If-None-Match", &etag(&all))], &[]).status, 304);
+}
+
+#[test]
+fn a_separator_rolls_keys_up_into_folders() {
+    let node = Node::alone(&[]);
+    let mut client = node.client();
+    for key in ["a", "a/", "a//x", "a/1", "a/b/1", "a/b/2", "a0", "b::c::d", "gone/1"] {
+        node.write(key, "v");
+    }
+    assert_eq!(client.request("DELETE", "/map/gone/1", &[], &[]).status, 204);
+
+    for (query, names, has_more) in [
+        ("separator=/", "a a/ a0 b::c::d", "false"),
+        ("separator=/&limit=2", "a a/", "true"),
+        ("separator=/&limit=2&after=a/", "a0 b::c::d", "false"),
+        ("separator=/&prefix=a/", "a/ a// a/1 a/b/", "false"),
+        ("separator=/&prefix=a/&after=a/&limit=3", "a// a/1 a/b/", "false"),
+        ("separator=::&prefix=b", "b::", "false"),
+    ] {
+        let page = client.get(&format!("/keys?{query}"));
+        let lines = page.text().replace("%2F", "/").replace("%3A", ":");
+        assert_eq!(lines, names.replace(' ', "\n") + "\n", "{query}");
+        assert_eq!(page.header("Has-More"), Some(has_more), "{query}");
+    }
+
+    assert_eq!(client.get(&format!("/keys?separator={}", "x".repeat(64))).status, 200);
+    let too_long = format!("/keys?separator={}", "x".repeat(65));
+    for target in ["/keys?separator=", &too_long, "/map?prefix=a&separator=/"] {
+        assert_refused(&client.get(target), 422);
+    }
+}
+
+#[test]
+fn a_level_has_a_tag_of_its_own_and_can_be_waited_for() {
+    let node = Node::alone(&[]);
+    let mut client = node.client();
+    node.write("a/1", "v");
+
+    let level = etag(&client.get("/keys?separator=/"));
+    for (target, status) in [("/keys?separator=/", 304), ("/keys?separator=1", 200), ("/keys", 200)]
+    {
+        let response = client.request("GET", target, &[("If-None-Match", &level)], &[]);
+        assert_eq!(response.status, status, "{target}");
+    }
+
+    client
+        .send(format!("GET /keys?separator=/&wait=1m HTTP/1.1\r\nIf-None-Match: {level}\r\n\r\n"));
+    eventually("the query is blocked", || same(node.count("blockedRequests"), 1));
+    node.write("b/1", "v");
+    assert_eq!(client.response().text(), "a%2F\nb%2F\n");
 }
 
 #[test]
