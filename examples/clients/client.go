@@ -1,158 +1,589 @@
-// The sidecar from Go, with the standard library only.
+// Package sidecar is a client for Gossip Sidecar, for Go 1.19 or later. Copy this file into a folder of your project: it needs
+// only the standard library.
 //
-// Usage: go run client.go [SERVER [WAIT_SECONDS]]
-// SERVER is a URL or the absolute path of a Unix socket.
-package main
+// A Client reads and writes keys, and Client.Follow returns a LiveCopy of a prefix. Goroutines may share both.
+package sidecar
 
 import (
+	"bufio"
+	"bytes"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log"
 	"net"
 	"net/http"
 	"net/url"
-	"os"
-	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
-const absent = "(absent)"
+// DefaultAddress is where an application finds the sidecar of its pod.
+const DefaultAddress = "http://localhost:4747"
 
-var (
-	base   = "http://localhost:8081"
-	wait   = 30
-	client http.Client
+const (
+	heartbeat = 5 * time.Second
+	// A sidecar that is silent for this long, beyond a request's Wait, counts as dead.
+	silence        = 3 * heartbeat
+	reconnectDelay = 500 * time.Millisecond
+	// The sidecar closes idle connections after 75 s, and a write must not race that.
+	idleTimeout = 30 * time.Second
 )
 
-func ask(method, path, body, tag string) (status int, newTag, text string, err error) {
-	request, err := http.NewRequest(method, base+path, strings.NewReader(body))
-	if err != nil {
-		return 0, "", "", err
-	}
-	if tag != "" {
-		request.Header.Set("If-None-Match", tag)
-	}
-	answer, err := client.Do(request)
-	if err != nil {
-		return 0, "", "", err
-	}
-	defer answer.Body.Close()
-	bytes, err := io.ReadAll(answer.Body)
-	return answer.StatusCode, answer.Header.Get("ETag"), string(bytes), err
+// Error is a refusal by the sidecar. A request that got no answer fails with the error of net/http instead.
+type Error struct {
+	Status int
+	Reason string
 }
 
-func pathOf(key string) string { return "/map/" + url.PathEscape(key) }
+func (e *Error) Error() string { return fmt.Sprintf("%d %s", e.Status, e.Reason) }
 
-func put(key, value string, ttl time.Duration) error {
-	path := pathOf(key)
-	if ttl > 0 {
-		path += fmt.Sprintf("?ttl=%dms", ttl.Milliseconds())
+// StatusOf returns the status with which the sidecar has refused a request, or 0 for any other error.
+func StatusOf(err error) int {
+	var refusal *Error
+	if errors.As(err, &refusal) {
+		return refusal.Status
 	}
-	status, _, reason, err := ask("PUT", path, value, "")
-	if err == nil && status != http.StatusCreated && status != http.StatusNoContent {
-		err = fmt.Errorf("%d %s", status, reason)
-	}
-	return err
+	return 0
 }
 
-func get(key string) (value string, found bool, err error) {
-	status, _, value, err := ask("GET", pathOf(key), "", "")
-	return value, status == http.StatusOK, err
+// Entry is a value, which may hold any bytes, and the ETag that names its version for IfMatch.
+type Entry struct {
+	Value string
+	ETag  string
 }
 
-func remove(key string) error {
-	_, _, _, err := ask("DELETE", pathOf(key), "", "")
-	return err
+// Options are the optional parts of a request. Nil stands for none.
+type Options struct {
+	TTL time.Duration
+	// Replicas is a number, "ready" or "all". If these pods have not confirmed a write within Wait, it fails with 504, but is kept.
+	Replicas string
+	// Wait is how long a write waits for Replicas, or a read for its key to appear.
+	Wait time.Duration
+	// IfMatch and IfAbsent are preconditions. One that fails gives 412.
+	IfMatch  string
+	IfAbsent bool
 }
 
-// watch calls back with the value now and after each change, until that returns false.
-func watch(key string, changed func(value string, found bool) bool) {
-	tag, seconds := "", 0
-	for {
-		path := fmt.Sprintf("%s?wait=%ds", pathOf(key), seconds)
-		status, newTag, value, err := ask("GET", path, "", tag)
-		if err != nil {
-			fmt.Println("no answer, trying again")
-			waitUntilReady()
-			continue
-		}
-		goOn := true
-		switch status {
-		case http.StatusOK:
-			tag = newTag
-			goOn = changed(value, true)
-		case http.StatusNotFound:
-			if tag != "" || seconds == 0 {
-				goOn = changed("", false)
-			}
-			tag = ""
-		case http.StatusNotModified:
-		default: // 503: too many blocked requests, or still starting
-			time.Sleep(time.Second)
-		}
-		if !goOn {
-			return
-		}
-		seconds = wait
-	}
+// Client talks to one sidecar.
+type Client struct {
+	base  string
+	token string
+	http  http.Client
 }
 
-// A restarted sidecar is empty until it has synced with a peer.
-func waitUntilReady() {
-	for {
-		if status, _, _, err := ask("GET", "/readyz", "", ""); err == nil && status == http.StatusOK {
-			return
-		}
-		time.Sleep(200 * time.Millisecond)
-	}
-}
-
-func check(err error) {
-	if err != nil {
-		log.Fatal(err)
-	}
-}
-
-func show(key string) {
-	value, found, err := get(key)
-	check(err)
-	if !found {
-		value = absent
-	}
-	fmt.Println(key, "=", value)
-}
-
-func main() {
-	if len(os.Args) > 1 {
-		base = os.Args[1]
-	}
-	if len(os.Args) > 2 {
-		seconds, err := strconv.Atoi(os.Args[2])
-		check(err)
-		wait = seconds
-	}
-	if socket := base; strings.HasPrefix(socket, "/") {
+// New takes a URL such as DefaultAddress, or the absolute path of a Unix socket. The token may be empty.
+func New(address, token string) *Client {
+	// Unlike the default transport, this one uses no proxy from the environment.
+	transport := &http.Transport{IdleConnTimeout: idleTimeout}
+	base := strings.TrimSuffix(address, "/")
+	if strings.HasPrefix(address, "/") {
 		base = "http://localhost"
-		client.Transport = &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", socket)
-		}}
-	}
-	client.Timeout = time.Duration(wait+10) * time.Second
-
-	check(put("demo/go", "blue", 0))
-	show("demo/go")
-	check(put("demo/go", "red", time.Minute))
-	show("demo/go")
-	check(remove("demo/go"))
-	show("demo/go")
-
-	watch("flag", func(value string, found bool) bool {
-		if !found {
-			value = absent
+		transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", address)
 		}
-		fmt.Println("flag =", value)
-		return value != "end"
+	}
+	return &Client{base: base, token: strings.TrimSpace(token), http: http.Client{Transport: transport}}
+}
+
+// Get returns the key's entry, and whether the key is there.
+func (c *Client) Get(ctx context.Context, key string, options *Options) (entry Entry, found bool, err error) {
+	header, body, err := c.do(ctx, keyRequest("GET", key, options))
+	if StatusOf(err) == http.StatusNotFound {
+		return Entry{}, false, nil
+	}
+	return Entry{string(body), header.Get("ETag")}, err == nil, err
+}
+
+// Entries returns all keys that begin with the prefix.
+func (c *Client) Entries(ctx context.Context, prefix string) (map[string]Entry, error) {
+	entries := map[string]Entry{}
+	query := url.Values{"prefix": {prefix}}
+	for {
+		header, body, err := c.do(ctx, readRequest("/map", query, "application/x-ndjson"))
+		if err != nil {
+			return nil, err
+		}
+
+		for lines := json.NewDecoder(bytes.NewReader(body)); lines.More(); {
+			var line record
+			if err := lines.Decode(&line); err != nil {
+				return nil, err
+			}
+			if entry := line.entry(); entry != nil {
+				entries[line.Key] = *entry
+			}
+			query.Set("after", line.Key)
+		}
+
+		if header.Get("Has-More") != "true" {
+			return entries, nil
+		}
+	}
+}
+
+// Put writes the key, and returns its new ETag.
+func (c *Client) Put(ctx context.Context, key, value string, options *Options) (etag string, err error) {
+	put := keyRequest("PUT", key, options)
+	put.body = value
+	header, _, err := c.do(ctx, put)
+	return header.Get("ETag"), err
+}
+
+// Delete returns whether the key was there.
+func (c *Client) Delete(ctx context.Context, key string, options *Options) (found bool, err error) {
+	_, _, err = c.do(ctx, keyRequest("DELETE", key, options))
+	if StatusOf(err) == http.StatusNotFound {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// Follow starts a live copy of the keys that begin with the prefix. The callbacks run in the copy's goroutine, and may be nil.
+//
+// onChange gets each key of the first copy, and then each key that is written or gone (nil), also if that happened while the
+// sidecar was away. onError gets the reason why the copy is not current, and the panics of onChange. Without it, these are logged.
+func (c *Client) Follow(prefix string, onChange func(key string, entry *Entry), onError func(error)) *LiveCopy {
+	if onChange == nil {
+		onChange = func(string, *Entry) {}
+	}
+	if onError == nil {
+		onError = func(err error) { log.Printf("live copy of %s: %v", prefix, err) }
+	}
+
+	live := &LiveCopy{client: c, prefix: prefix, onChange: onChange, onError: onError, status: Loading}
+	live.open, live.cancel = context.WithCancel(context.Background())
+	live.waiting, live.endWait = context.WithCancel(live.open)
+	go live.run()
+	return live
+}
+
+// Status says how far a live copy can be trusted.
+type Status string
+
+const (
+	Loading     Status = "loading" // The first copy has not arrived.
+	Current     Status = "current"
+	Stale       Status = "stale"        // The sidecar is away, or the copy is closed. The last values are kept.
+	KeysMissing Status = "keys_missing" // The sidecar has started without the map. Keys that it lacks keep their last values.
+)
+
+// LiveCopy has the keys under a prefix in memory. A goroutine follows the sidecar's feed, and reconnects until Close is called.
+type LiveCopy struct {
+	client   *Client
+	prefix   string
+	onChange func(string, *Entry)
+	onError  func(error)
+	open     context.Context // Ends with Close.
+	cancel   context.CancelFunc
+	waiting  context.Context // Ends when Wait is to return.
+	endWait  context.CancelFunc
+
+	// Guards the three fields that other goroutines read.
+	mutex   sync.RWMutex
+	status  Status
+	failure error
+	entries map[string]Entry
+
+	// A new copy while it is arriving. It begins with all old keys as gone.
+	incoming map[string]*Entry
+	// The keys of the old copy that the sidecar has not mentioned. They stay as they are while it may lack keys.
+	kept        map[string]bool
+	mayLackKeys bool
+}
+
+// Status returns how far the copy can be trusted now.
+func (l *LiveCopy) Status() Status {
+	l.mutex.RLock()
+	defer l.mutex.RUnlock()
+
+	if l.isClosed() {
+		return Stale
+	}
+	return l.status
+}
+
+// Wait returns once the first copy has arrived and onChange has seen it. It fails at once if the sidecar refuses the token.
+func (l *LiveCopy) Wait(ctx context.Context) error {
+	select {
+	case <-l.waiting.Done():
+	case <-ctx.Done():
+	}
+
+	l.mutex.RLock()
+	defer l.mutex.RUnlock()
+	return l.checkLoaded()
+}
+
+// Get returns the key's entry, and whether the key is there. Like Entries, it fails until the first copy has arrived.
+func (l *LiveCopy) Get(key string) (entry Entry, found bool, err error) {
+	l.mutex.RLock()
+	defer l.mutex.RUnlock()
+
+	entry, found = l.entries[key]
+	return entry, found, l.checkLoaded()
+}
+
+// Entries returns all keys, in a map that later changes do not touch.
+func (l *LiveCopy) Entries() (map[string]Entry, error) {
+	l.mutex.RLock()
+	defer l.mutex.RUnlock()
+
+	entries := make(map[string]Entry, len(l.entries))
+	for key, entry := range l.entries {
+		entries[key] = entry
+	}
+	return entries, l.checkLoaded()
+}
+
+// Close ends the callbacks and the connection.
+func (l *LiveCopy) Close() { l.cancel() }
+
+func (l *LiveCopy) isClosed() bool { return l.open.Err() != nil }
+
+func (l *LiveCopy) checkLoaded() error {
+	if l.entries != nil {
+		return nil
+	}
+	if l.failure != nil {
+		return l.failure
+	}
+	return fmt.Errorf("the first copy of %s has not arrived", l.prefix)
+}
+
+func (l *LiveCopy) run() {
+	for !l.isClosed() {
+		if err := l.readFeed(); err != nil {
+			l.noteFailure(err)
+		}
+		time.Sleep(reconnectDelay)
+	}
+}
+
+// readFeed reads one connection, which begins with all keys. It returns nil once a sidecar that lacked keys has the map, to get
+// them all again.
+func (l *LiveCopy) readFeed() error {
+	// Only a sidecar that is ready knows whether it lacks keys. A starting one would accept the feed, and keep silent.
+	if _, _, err := l.client.do(l.open, readRequest("/readyz", nil, "*/*")); err != nil {
+		return err
+	}
+	mayLackKeys, err := l.askIfKeysMayLack()
+	if err != nil {
+		return err
+	}
+	l.mayLackKeys = mayLackKeys
+	askedAt := time.Now()
+
+	return l.client.events(l.open, l.prefix, func(name string, data record) (goOn bool, err error) {
+		switch name {
+		case "reset":
+			l.beginCopy()
+		case "synced":
+			l.finishCopy()
+		case "put", "delete", "expire":
+			l.take(data)
+		}
+
+		if l.mayLackKeys && time.Since(askedAt) >= heartbeat {
+			askedAt = time.Now()
+			return l.askIfKeysMayLack()
+		}
+		return !l.isClosed(), nil
 	})
+}
+
+func (l *LiveCopy) askIfKeysMayLack() (bool, error) {
+	var answer struct {
+		Problems []struct{ Name string }
+		Peers    []struct {
+			State    string
+			Failures int
+		}
+	}
+	if err := l.client.readJSON(l.open, "/problems", &answer); err != nil {
+		return false, err
+	}
+	has := map[string]bool{}
+	for _, problem := range answer.Problems {
+		has[problem.Name] = true
+	}
+	if has["keys_missing"] || !l.mayLackKeys {
+		return has["keys_missing"], nil
+	}
+
+	// The problem also ends after an hour, although the sidecar may still be cut off.
+	if err := l.client.readJSON(l.open, "/peers", &answer); err != nil {
+		return false, err
+	}
+	for _, peer := range answer.Peers {
+		if peer.State != "" && peer.Failures == 0 {
+			return false, nil
+		}
+	}
+	return len(answer.Peers) > 0 || has["dns_failing"] || has["not_listed"], nil
+}
+
+func (l *LiveCopy) beginCopy() {
+	l.incoming = map[string]*Entry{}
+	l.kept = map[string]bool{}
+	for key := range l.entries {
+		l.incoming[key] = nil
+		l.kept[key] = true
+	}
+	l.setStatus(Stale, l.failure)
+}
+
+func (l *LiveCopy) take(data record) {
+	// Only writes and deletions have a time. A default does not prove that the kept value is gone.
+	if data.ModifiedMs != nil {
+		delete(l.kept, data.Key)
+	}
+
+	if l.incoming != nil {
+		l.incoming[data.Key] = data.entry()
+	} else if !l.kept[data.Key] {
+		l.apply(map[string]*Entry{data.Key: data.entry()})
+	}
+}
+
+func (l *LiveCopy) finishCopy() {
+	if !l.mayLackKeys {
+		l.kept = nil
+	}
+
+	for key := range l.kept {
+		delete(l.incoming, key)
+	}
+	l.apply(l.incoming)
+	l.incoming = nil
+
+	if l.mayLackKeys {
+		l.setStatus(KeysMissing, nil)
+		l.report(errors.New("the sidecar has started without the map, so keys may be missing"))
+	} else {
+		l.setStatus(Current, nil)
+	}
+	l.endWait()
+}
+
+// apply lets readers see all updates at once, and before the first callback.
+func (l *LiveCopy) apply(updates map[string]*Entry) {
+	l.mutex.Lock()
+	if l.entries == nil {
+		l.entries = map[string]Entry{}
+	}
+	for key, entry := range updates {
+		old, wasThere := l.entries[key]
+		switch {
+		case entry == nil && wasThere:
+			delete(l.entries, key)
+		case entry != nil && *entry != old:
+			l.entries[key] = *entry
+		default:
+			delete(updates, key)
+		}
+	}
+	l.mutex.Unlock()
+
+	for key, entry := range updates {
+		l.callBack(key, entry)
+	}
+}
+
+func (l *LiveCopy) callBack(key string, entry *Entry) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			l.report(fmt.Errorf("the callback for %s has panicked: %v", key, cause))
+		}
+	}()
+	if !l.isClosed() {
+		l.onChange(key, entry)
+	}
+}
+
+// noteFailure reports an outage when it begins or its cause changes, and not at each attempt.
+func (l *LiveCopy) noteFailure(failure error) {
+	isNews := l.failure == nil || StatusOf(l.failure) != StatusOf(failure)
+	l.setStatus(Stale, failure)
+	if isNews {
+		l.report(failure)
+	}
+	if status := StatusOf(failure); status != 0 && status < 500 {
+		l.endWait()
+	}
+}
+
+func (l *LiveCopy) setStatus(status Status, failure error) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+
+	if l.entries != nil {
+		l.status = status
+	}
+	l.failure = failure
+}
+
+func (l *LiveCopy) report(err error) {
+	// If onError panics there is nobody left to tell, and the copy must go on.
+	defer func() { _ = recover() }()
+	if !l.isClosed() {
+		l.onError(err)
+	}
+}
+
+type request struct {
+	method, path, body string
+	query              url.Values
+	header             http.Header
+	wait               time.Duration
+}
+
+func readRequest(path string, query url.Values, accept string) request {
+	return request{method: "GET", path: path, query: query, header: http.Header{"Accept": {accept}}}
+}
+
+func keyRequest(method, key string, options *Options) request {
+	r := request{method: method, path: "/map/" + url.PathEscape(key), query: url.Values{}, header: http.Header{}}
+	if options == nil {
+		return r
+	}
+
+	if options.TTL != 0 {
+		r.query.Set("ttl", duration(options.TTL))
+	}
+	if options.Replicas != "" {
+		r.query.Set("replicas", options.Replicas)
+	}
+	if options.Wait != 0 {
+		r.query.Set("wait", duration(options.Wait))
+		r.wait = options.Wait
+	}
+	if options.IfMatch != "" {
+		r.header.Set("If-Match", options.IfMatch)
+	}
+	if options.IfAbsent {
+		r.header.Set("If-None-Match", "*")
+	}
+	return r
+}
+
+// send returns a response only if the sidecar has accepted the request.
+func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
+	outgoing, err := http.NewRequestWithContext(ctx, r.method, c.base+r.path+"?"+r.query.Encode(), strings.NewReader(r.body))
+	if err != nil {
+		return nil, err
+	}
+	outgoing.Header = r.header
+	if c.token != "" {
+		outgoing.Header.Set("Authorization", "Bearer "+c.token)
+	}
+
+	response, err := c.http.Do(outgoing)
+	if err != nil || response.StatusCode < 300 {
+		return response, err
+	}
+
+	defer response.Body.Close()
+	reason, _ := io.ReadAll(response.Body) // The status matters even if the reason is cut short.
+	return nil, &Error{response.StatusCode, strings.TrimSpace(string(reason))}
+}
+
+func (c *Client) do(ctx context.Context, r request) (http.Header, []byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.wait+silence)
+	defer cancel()
+
+	response, err := c.send(ctx, r)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer response.Body.Close()
+
+	body, err := io.ReadAll(response.Body)
+	return response.Header, body, err
+}
+
+func (c *Client) readJSON(ctx context.Context, path string, into any) error {
+	_, body, err := c.do(ctx, readRequest(path, nil, "application/json"))
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(body, into)
+}
+
+// events passes on each event and heartbeat of a feed, until visit says to stop. It fails when the feed ends.
+func (c *Client) events(ctx context.Context, prefix string, visit func(name string, data record) (goOn bool, err error)) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	watchdog := time.AfterFunc(silence, cancel)
+	defer watchdog.Stop()
+
+	query := url.Values{"prefix": {prefix}, "heartbeat": {duration(heartbeat)}}
+	response, err := c.send(ctx, readRequest("/map", query, "text/event-stream"))
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+
+	lines := bufio.NewReader(response.Body)
+	name := ""
+	for goOn := true; goOn && err == nil; {
+		watchdog.Reset(silence)
+		line, readErr := lines.ReadString('\n')
+		if !watchdog.Stop() {
+			return fmt.Errorf("the sidecar has been silent for %v", silence)
+		}
+		if readErr != nil {
+			return fmt.Errorf("the sidecar has ended the feed: %w", readErr)
+		}
+
+		var data record
+		switch field, text, _ := strings.Cut(line, ": "); field {
+		case "event":
+			name = strings.TrimSpace(text)
+		case "data":
+			if err = json.Unmarshal([]byte(text), &data); err == nil {
+				goOn, err = visit(name, data)
+			}
+		default:
+			goOn, err = visit("heartbeat", data)
+		}
+	}
+	return err
+}
+
+// record is a key in the sidecar's JSON. One that is gone has no value.
+type record struct {
+	Key        string
+	Value      *jsonValue
+	Version    string
+	ModifiedMs *int64
+}
+
+func (r record) entry() *Entry {
+	if r.Value == nil {
+		return nil
+	}
+	return &Entry{string(*r.Value), `"` + r.Version + `"`}
+}
+
+// jsonValue is sent as a string, or as {"base64": …} if it is not text.
+type jsonValue string
+
+func (v *jsonValue) UnmarshalJSON(text []byte) error {
+	if bytes.HasPrefix(text, []byte(`"`)) {
+		return json.Unmarshal(text, (*string)(v))
+	}
+
+	var binary struct{ Base64 []byte }
+	err := json.Unmarshal(text, &binary)
+	*v = jsonValue(binary.Base64)
+	return err
+}
+
+// duration rounds up to whole milliseconds.
+func duration(d time.Duration) string {
+	return fmt.Sprintf("%dms", (d + time.Millisecond - 1).Milliseconds())
 }

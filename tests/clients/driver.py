@@ -1,0 +1,88 @@
+"""Lets scenarios.py use client.py. `Driver` in harness.py describes the lines that this reads and writes."""
+
+import json
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+from client import DEFAULT_ADDRESS, Client, SidecarError
+
+
+def show_entry(entry):
+    return entry and {"hex": entry.value.hex(), "etag": entry.etag}
+
+
+def show_entries(entries):
+    return {key: show_entry(entry) for key, entry in entries.items()}
+
+
+def show_error(error):
+    return {"status": error.status or 0, "reason": error.reason} if isinstance(error, SidecarError) else {"status": 0, "reason": str(error)}
+
+
+class Calls:
+    def __init__(self):
+        self.changes = []
+        self.errors = []
+
+    def default_address(self):
+        return DEFAULT_ADDRESS
+
+    def connect(self, address, token):
+        self.client = Client(address, token)
+
+    def get(self, key, **options):
+        return self.client.get(key, **options)
+
+    def entry(self, key):
+        return show_entry(self.client.entry(key))
+
+    def entries(self, key):
+        return show_entries(self.client.entries(key))
+
+    def put(self, key, hex, **options):
+        return self.client.put(key, bytes.fromhex(hex), **options)
+
+    def delete(self, key, **options):
+        return self.client.delete(key, **options)
+
+    def put_at_once(self, keys):
+        with ThreadPoolExecutor(len(keys)) as pool:
+            return list(pool.map(lambda key: self.client.put(key, key), keys))
+
+    def follow(self, key, throws=False, logs=False):
+        def on_change(key, entry):
+            self.changes.append([key, show_entry(entry)])
+            if throws:
+                raise TypeError("the application's own bug")
+
+        def on_error(error):
+            self.errors.append(show_error(error))
+            if throws:
+                raise TypeError("another bug")
+
+        self.copy = self.client.follow(key, on_change, None if logs else on_error)
+
+    def copy_wait(self, wait):
+        self.copy.wait(wait)
+
+    def copy_get(self, key):
+        return self.copy.get(key)
+
+    def copy_entries(self):
+        return show_entries(self.copy.entries())
+
+    def copy_state(self):
+        return {"status": self.copy.status.value, "changes": self.changes, "errors": self.errors}
+
+    def copy_close(self):
+        self.copy.close()
+
+
+calls = Calls()
+for line in sys.stdin:
+    arguments = json.loads(line)
+    try:
+        answer = {"result": getattr(calls, arguments.pop("call"))(**arguments)}
+    except SidecarError as error:
+        answer = {"error": show_error(error)}
+    print(json.dumps(answer), flush=True)
