@@ -10,7 +10,7 @@
 //! | an empty `seen`, then `keeps` | the next record deletes an ephemeral value with this expiry |
 //! | two `at` lines | the first is a receipt; older releases heed only the last |
 //! | two `cut` lines | the isolated sender asks how far we have seen all processes, not only one |
-//! | two `starting` lines | the initiator skips optional lines, so `?map` need not wait for version 2 |
+//! | two `starting` lines | the initiator skips optional lines, which need not wait for version 2 |
 //!
 //! A [`Dialect`] translates between these forms and what they mean, in both directions.
 
@@ -25,6 +25,10 @@ pub const USUAL_TOMBSTONE_TTL_MS: u64 = 24 * 3_600_000;
 /// The first protocol version that has [extensions](Extension).
 const VERSION_WITH_EXTENSIONS: u64 = 2;
 
+/// Version 1 sends the same `del` for a deletion and for an expiry. A `del` that was written no
+/// longer ago than this is taken for a deletion, since a value has had no time to live and expire.
+const FRESH_DELETION_MS: u64 = 1_000;
+
 /// How one side of one exchange reads and writes its lines.
 #[derive(Default)]
 pub struct Dialect {
@@ -34,6 +38,10 @@ pub struct Dialect {
     version: u64,
     /// The protocol version of the next exchange on this connection.
     next_version: u64,
+    /// The initiator's clock at the hello.
+    began_ms: u64,
+    /// Whether this side, as the responder, has announced version 2 ahead of its records.
+    has_announced_early: bool,
 
     /// What the lines directly before have said about the next record.
     ephemeral_mark: Option<EphemeralMark>,
@@ -94,7 +102,13 @@ enum EphemeralMark {
 impl Dialect {
     /// The dialect of the exchange that `hello` opens, for a node that speaks up to `own_version`.
     pub fn new(hello: &Hello, own_version: u64) -> Self {
-        Self { own_version, version: hello.version, next_version: hello.version, ..Self::default() }
+        Self {
+            own_version,
+            version: hello.version,
+            next_version: hello.version,
+            began_ms: hello.clock_ms,
+            ..Self::default()
+        }
     }
 
     /// The protocol version for the next hello on this connection.
@@ -127,9 +141,20 @@ impl Dialect {
         }
     }
 
-    /// Counts a `starting` line that the responder has heard.
-    pub fn note_initiator_starting(&mut self) {
+    /// Answers a `starting` line that the responder has heard. After the second one, the responder
+    /// announces version 2 at once, and its records have their attributes. So a new pod can tell
+    /// deletions from expiries in the map that it copies.
+    pub fn answer_initiator_starting(&mut self, out: &mut Vec<u8>, tombstone_ttl_ms: u64) {
         self.initiator_startings = self.initiator_startings.saturating_add(1);
+
+        if self.initiator_startings > 1 && self.has_version_to_announce() {
+            self.write_ttl_and_version(out, tombstone_ttl_ms);
+            self.has_announced_early = true;
+        }
+    }
+
+    fn has_version_to_announce(&self) -> bool {
+        self.next_version < self.own_version && !self.has_announced_early
     }
 
     /// Takes the peer's next message after the hello.
@@ -165,6 +190,7 @@ impl Dialect {
 
     fn hear_record(&mut self, record: Entry, mark: Option<EphemeralMark>) -> Entry {
         let record = match mark {
+            None if self.may_be_expiry(&record) => record.to_tombstone_from(record.version.ms()),
             None => record,
             Some(EphemeralMark::WithExpiry(ms)) if record.is_tombstone() => {
                 record.to_tombstone_from(ms).with_ephemeral(true)
@@ -176,6 +202,14 @@ impl Dialect {
             self.has_heard_expired = true;
         }
         record
+    }
+
+    /// Whether the record is a bare `del` that may stand for an expiry. It is then kept for as long
+    /// as a deletion, but not reported as one.
+    fn may_be_expiry(&self, record: &Entry) -> bool {
+        let peer_sends_attributes = self.has_extensions() || self.is_upgrading();
+        let is_fresh = record.version.ms().abs_diff(self.began_ms) <= FRESH_DELETION_MS;
+        record.state() == EntryState::Deleted && !peer_sends_attributes && !is_fresh
     }
 
     fn hear_cut(&mut self, node: u32) -> Heard {
@@ -220,7 +254,7 @@ impl Dialect {
 
     /// Appends a record, with those of its attributes that this exchange can carry.
     pub fn write_record(&self, out: &mut Vec<u8>, entry: &Entry) {
-        if self.has_extensions() {
+        if self.has_extensions() || self.has_announced_early {
             write_record(out, entry);
             return;
         }
@@ -260,13 +294,7 @@ impl Dialect {
     pub fn write_closing(&self, out: &mut Vec<u8>, closing: &Closing, extensions: Vec<Extension>) {
         let Closing { node, ahead_ms, taken, tombstone_ttl_ms, .. } = *closing;
 
-        if tombstone_ttl_ms != USUAL_TOMBSTONE_TTL_MS {
-            Message::Keeps(tombstone_ttl_ms).write(out);
-        }
-        let announces_version = self.next_version < self.own_version;
-        if announces_version {
-            Message::Keeps(tombstone_ttl_ms).write(out);
-        }
+        self.write_ttl_and_version(out, tombstone_ttl_ms);
 
         if let Some(until_ms) = closing.legacy_until_ms.filter(|_| self.has_heard_expired) {
             self.write_extensions(out, vec![Extension::Legacy(until_ms)]);
@@ -280,5 +308,14 @@ impl Dialect {
             Message::At(revision_at_hello).write(out);
         }
         Message::Done { node, ahead_ms, taken }.write(out);
+    }
+
+    fn write_ttl_and_version(&self, out: &mut Vec<u8>, tombstone_ttl_ms: u64) {
+        if tombstone_ttl_ms != USUAL_TOMBSTONE_TTL_MS {
+            Message::Keeps(tombstone_ttl_ms).write(out);
+        }
+        if self.has_version_to_announce() {
+            Message::Keeps(tombstone_ttl_ms).write(out);
+        }
     }
 }

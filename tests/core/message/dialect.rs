@@ -1,7 +1,10 @@
 //! What the forms that exist only for older releases mean.
 
-use gossip_sidecar::{Closing, Dialect, Entry, Heard, Hello, Message, USUAL_TOMBSTONE_TTL_MS};
+use gossip_sidecar::{
+    Closing, Dialect, Entry, Heard, Hello, Message, USUAL_TOMBSTONE_TTL_MS, Version,
+};
 
+const HELLO_MS: u64 = 5_000;
 const DONE: &str = "done 00000002 0 0\n";
 const DEL: &str = "del 0000000000010002-00000003 1\nk\n";
 
@@ -9,7 +12,7 @@ const DEL: &str = "del 0000000000010002-00000003 1\nk\n";
 /// the version of the next exchange.
 fn hear(version: u64, lines: &str) -> (Heard, u64) {
     let cluster = "default".into();
-    let hello = Hello { version, cluster, node: 1, clock_ms: 0, count: 0, root: 0 };
+    let hello = Hello { version, cluster, node: 1, clock_ms: HELLO_MS, count: 0, root: 0 };
     let mut dialect = Dialect::new(&hello, version);
 
     let mut input = lines.as_bytes();
@@ -56,6 +59,24 @@ fn an_empty_seen_marks_only_the_record_directly_behind_it() {
     for lines in ["", "seen\nmissing\n", "seen\n\n", &format!("seen\n{DEL}")] {
         assert!(!tombstone_after(lines).is_ephemeral(), "{lines:?}");
     }
+}
+
+#[test]
+fn a_del_is_a_deletion_only_if_it_is_fresh_or_its_sender_would_have_marked_an_expiry() {
+    let is_deletion = |version, lines: &str, written_ms| {
+        let del = format!("del {} 1\nk\n", Version::new(written_ms, 0, 3));
+        let (Heard::Record(record), _) = hear(version, &format!("{lines}{del}")) else { panic!() };
+
+        // The tombstone lasts as long either way.
+        assert_eq!(record.tombstone_start_ms().unwrap_or(written_ms), written_ms);
+        record.is_deletion(HELLO_MS)
+    };
+
+    assert!(is_deletion(1, "", HELLO_MS - 1_000));
+    assert!(!is_deletion(1, "", HELLO_MS - 1_001));
+    assert!(!is_deletion(1, "", HELLO_MS + 1_001));
+    assert!(is_deletion(1, "keeps 86400000\n", 0));
+    assert!(is_deletion(2, "", 0));
 }
 
 #[test]
