@@ -42,6 +42,8 @@ impl Display for ETag {
 pub struct Preconditions {
     if_match: Option<Tags>,
     if_none_match: Option<Tags>,
+    /// Whether `If-Match` lists a weak tag, which can never match.
+    has_weak_if_match: bool,
     /// `If-Unmodified-Since`, in Unix seconds.
     unmodified_since_s: Option<u64>,
 }
@@ -52,6 +54,7 @@ impl Preconditions {
         let mut parsed = Self::default();
         if let Some(text) = if_match {
             parsed.if_match = Some(Tags::parse(text, TagComparison::Strong)?);
+            parsed.has_weak_if_match = text.contains("W/\"");
         }
         if let Some(text) = if_none_match {
             parsed.if_none_match = Some(Tags::parse(text, TagComparison::Weak)?);
@@ -79,6 +82,10 @@ impl Preconditions {
 
     pub fn has_if_match(&self) -> bool {
         self.if_match.is_some()
+    }
+
+    pub fn has_weak_if_match(&self) -> bool {
+        self.has_weak_if_match
     }
 
     pub fn has_if_none_match(&self) -> bool {

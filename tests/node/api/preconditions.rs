@@ -22,8 +22,11 @@ fn preconditions_are_checked_against_the_current_version() {
     // A write needs the current ETag, as a strong one.
     let second = request("PUT", ("If-Match", &etag(&first)), b"still mine");
     assert_eq!(second.status, 204);
-    assert_refused(&request("PUT", ("If-Match", &etag(&first)), b"late"), 412);
-    assert_refused(&request("PUT", ("If-Match", &format!("W/{}", etag(&second))), b"weak"), 412);
+    let late = request("PUT", ("If-Match", &etag(&first)), b"late");
+    let weak = request("PUT", ("If-Match", &format!("W/{}", etag(&second))), b"weak");
+    assert_refused(&late, 412);
+    assert_refused(&weak, 412);
+    assert!(weak.text().contains("weak ETag") && !late.text().contains("weak"));
     assert_refused(&request("PUT", ("If-Match", "no quotes"), b"v"), 400);
     assert_refused(&request("DELETE", ("If-Match", &etag(&first)), b""), 412);
     assert_eq!(node.read("lock"), "still mine");
