@@ -30,7 +30,7 @@ promtool_passes() { python3 tests/scripts/lib/sites.py "$@" >"$scratch/test.yaml
 promtool_passes alerts
 check $? "and does so for each cluster by itself"
 promtool_passes dashboard "$scratch/metrics"
-check $? "the dashboard shows the chosen cluster, and series without one"
+check $? "the dashboard shows the chosen cluster, series without one, and each endpoint under the operator"
 
 alert_names() { grep -oE 'GossipSidecar\w+' "$1" | sort -u; }
 same "$(alert_names docs/METRICS.md)" "$(alert_names deploy/monitoring/alerts.yaml)" "docs/METRICS.md explains every alert, and no other"

@@ -41,10 +41,18 @@ def dashboard_tests(metrics):
 
     # Not ==, since the order of a sum changes its last digits.
     comparisons = [f"abs({total(query, 'north', 'shop')} - {total(query, everywhere, 'unlabelled')}) < bool 1e-6" for query in queries]
+
+    # The Prometheus operator sets a label `endpoint` of its own, and so the sidecar's becomes `exported_endpoint`.
+    scraped_by_operator = metrics.replace('endpoint="', 'endpoint="health",exported_endpoint="')
+    [by_endpoint] = [query for query in queries if "endpoint" in query]
+    lines = [total(by_endpoint, everywhere, namespace).replace("sum", "count", 1) for namespace in ["operator", "unlabelled"]]
+    comparisons += [f"{lines[0]} == bool {lines[1]}", f"{lines[0]} > bool 1"]
+
     test = {
         "interval": "1m",
         "input_series": [
             *series_of(metrics, 'namespace="unlabelled"', power=1),
+            *series_of(scraped_by_operator, 'namespace="operator"', power=1),
             *series_of(metrics, 'namespace="shop", cluster="north"', power=1),
             *series_of(metrics, 'namespace="shop", cluster="south"', power=3),
         ],
