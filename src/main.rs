@@ -2,8 +2,12 @@
 
 #![forbid(unsafe_code)]
 
-use std::process::ExitCode;
-
-fn main() -> ExitCode {
+#[cfg(target_os = "linux")]
+fn main() -> std::process::ExitCode {
     gossip_sidecar::run()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn main() {
+    compile_error!("gossip-sidecar builds only on Linux: run it with Docker, as the README shows");
 }
