@@ -77,11 +77,14 @@ record() {
     printf '%-8s %-13s %4d s  %s\n' "${@:1:4}" | tee -a "$results/report"
 }
 
+# explain EXIT_CODE: 124 is what `timeout` returns.
+explain() { if [ "$1" -eq 124 ]; then echo 'ran out of time, and was stopped'; else echo "exit code $1"; fi; }
+
 # part COMMAND...: runs one of the commands that a step consists of.
 part() {
     echo "--- $*"
     "$@" && return
-    echo "error: exit code $? of $*"
+    echo "error: $*: $(explain $?)"
     has_failed_part=true
 }
 
@@ -135,7 +138,7 @@ run_step() {
     fi
     read -r p f s < <(counts "$log") || p=$((status == 0)) f=0 s=0
     if [ "$f" -eq 0 ] && ((status != 0 || p + s == 0)); then
-        echo "error: exit code $status after $p tests" >>"$log"
+        echo "error: after $p tests: $(explain $status)" >>"$log"
         f=1
     fi
     local result=ok
