@@ -52,6 +52,10 @@ impl Credential {
         Ok(Some(Self { token, challenge }))
     }
 
+    pub fn token(&self) -> &[u8] {
+        &self.token
+    }
+
     /// A token in both lists can only read, so that one which was handed out for reading never
     /// writes.
     pub fn rights(&self, tokens: &[String], read_tokens: &[String]) -> Result<Rights, Response> {

@@ -6,7 +6,7 @@ use crate::api::pod_names::PodNames;
 use crate::api::preconditions::{ETag, Preconditions};
 use crate::api::representation::{KeyState, Representation};
 use crate::api::response::{JSON, OCTET_STREAM, Response, TextFormat};
-use crate::core::store::{Entry, Pairs, Put, Store, WallTime};
+use crate::core::store::{Entry, Observer, Pairs, Put, Store, WallTime};
 
 /// If tombstones take this share of a full store, the error names them instead of advising the
 /// client to delete more.
@@ -122,6 +122,7 @@ pub fn put(
     ttl_ms: Option<u64>,
     preconditions: &Preconditions,
     wall: WallTime,
+    observer: Observer<'_>,
 ) -> Response {
     if store.is_closed_to_writes() {
         return Response::draining();
@@ -130,7 +131,7 @@ pub fn put(
         return Response::precondition_failed(preconditions);
     }
 
-    let (status, version) = match store.put(key, value, ttl_ms, wall) {
+    let (status, version) = match store.put_observed(key, value, ttl_ms, wall, observer) {
         Put::Created(version) => (201, version),
         Put::Replaced(version) => (204, version),
         refused => return refusal(store, refused),
@@ -139,12 +140,18 @@ pub fn put(
 }
 
 /// Writes all values, or none.
-pub fn put_form(store: &mut Store, form: Pairs, ttl_ms: Option<u64>, wall: WallTime) -> Response {
+pub fn put_form(
+    store: &mut Store,
+    form: Pairs,
+    ttl_ms: Option<u64>,
+    wall: WallTime,
+    observer: Observer<'_>,
+) -> Response {
     if store.is_closed_to_writes() {
         return Response::draining();
     }
 
-    match store.put_all(form, ttl_ms, wall) {
+    match store.put_all(form, ttl_ms, wall, observer) {
         Ok(()) => Response::empty(204),
         Err(refused) => refusal(store, refused),
     }
@@ -156,6 +163,7 @@ pub fn delete(
     keys: &[String],
     preconditions: &Preconditions,
     wall: WallTime,
+    observer: Observer<'_>,
 ) -> Response {
     if store.is_closed_to_writes() {
         return Response::draining();
@@ -164,7 +172,7 @@ pub fn delete(
         return Response::precondition_failed(preconditions);
     }
 
-    match store.delete_all(keys, wall) {
+    match store.delete_all(keys, wall, observer) {
         Ok(0) => nothing_deleted(store, keys, wall.ms),
         Ok(_) if keys.len() == 1 => Response::empty(204),
         Ok(count) => Response { deleted: Some(count), ..Response::empty(204) },
@@ -188,12 +196,13 @@ pub fn delete_prefix(
     prefix: &str,
     format: TextFormat,
     wall: WallTime,
+    observer: Observer<'_>,
 ) -> Response {
     if store.is_closed_to_writes() {
         return Response::draining();
     }
 
-    let deleted = match delete_in_batches(store, prefix, wall) {
+    let deleted = match delete_in_batches(store, prefix, wall, observer) {
         Ok(deleted) => deleted,
         Err(refused) => return refusal(store, refused),
     };
@@ -205,7 +214,12 @@ pub fn delete_prefix(
 }
 
 /// Returns the number of keys deleted.
-fn delete_in_batches(store: &mut Store, prefix: &str, wall: WallTime) -> Result<usize, Put> {
+fn delete_in_batches(
+    store: &mut Store,
+    prefix: &str,
+    wall: WallTime,
+    observer: Observer<'_>,
+) -> Result<usize, Put> {
     let is_written = |entry: &&Entry| !entry.is_default();
 
     // A deletion fails only if the key's version is the greatest possible, and if any key has that
@@ -213,7 +227,7 @@ fn delete_in_batches(store: &mut Store, prefix: &str, wall: WallTime) -> Result<
     let values = store.in_order().values(prefix, None, wall.ms).filter(is_written);
     let newest = values.max_by_key(|entry| entry.version);
     let newest_key = newest.map(|entry| entry.key().to_owned());
-    let mut deleted = store.delete_all(newest_key.as_slice(), wall)?;
+    let mut deleted = store.delete_all(newest_key.as_slice(), wall, observer)?;
 
     let mut after = None;
     loop {
@@ -226,7 +240,7 @@ fn delete_in_batches(store: &mut Store, prefix: &str, wall: WallTime) -> Result<
                 break;
             }
         }
-        deleted += store.delete_all(&batch, wall)?;
+        deleted += store.delete_all(&batch, wall, observer)?;
 
         let was_last_batch = batch_bytes < BATCH_KEY_BYTES;
         if was_last_batch {
@@ -289,7 +303,7 @@ fn refusal(store: &Store, refused: Put) -> Response {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::store::{END_OF_TIME_MS, Limits, Merged, Version};
+    use crate::core::store::{END_OF_TIME_MS, Limits, Merged, UNOBSERVED, Version};
 
     #[test]
     fn a_store_that_is_full_of_tombstones_says_so() {
@@ -317,7 +331,9 @@ mod tests {
         let last = Version::new(END_OF_TIME_MS - 1, u16::MAX, 2);
         assert_eq!(store.merge(Entry::lasting("a/last", last, []), WALL_MS), Merged::Taken);
 
-        assert_eq!(delete_prefix(&mut store, "a/", TextFormat::Plain, WALL_MS.into()).status, 507);
+        let response =
+            delete_prefix(&mut store, "a/", TextFormat::Plain, WALL_MS.into(), UNOBSERVED);
+        assert_eq!(response.status, 507);
         assert_eq!(store.live(), 501);
     }
 }

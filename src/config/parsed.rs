@@ -79,6 +79,8 @@ pub struct Config {
     pub is_ready_timeout_set: bool,
     pub drain_timeout: Duration,
     pub log_level: log::LevelFilter,
+    /// `LOG_CHANGES`.
+    pub logged_prefixes: Vec<String>,
 }
 
 impl Config {
@@ -135,6 +137,7 @@ impl Config {
             is_ready_timeout_set: setting("READY_TIMEOUT").is_set,
             drain_timeout: setting("DRAIN_TIMEOUT").duration(Duration::ZERO, HOUR)?,
             log_level: setting("LOG_LEVEL").log_level()?,
+            logged_prefixes: setting("LOG_CHANGES").prefixes()?,
         })
     }
 

@@ -11,7 +11,7 @@ pub struct Setting {
 }
 
 /// All settings, in the order in which `--help` lists them.
-pub const SETTINGS: [Setting; 34] = [
+pub const SETTINGS: [Setting; 35] = [
     // The application's side: the HTTP API.
     Setting {
         name: "CLIENT_PORT",
@@ -202,6 +202,12 @@ pub const SETTINGS: [Setting; 34] = [
         name: "LOG_LEVEL",
         default: "info",
         help: "how much to log: off, error, warn, info, debug or trace",
+    },
+    Setting {
+        name: "LOG_CHANGES",
+        default: "",
+        help: "key prefixes, comma-separated; each write and deletion under them is logged, with the \
+               values",
     },
 ];
 

@@ -8,9 +8,22 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The suffixes of sizes, each with its number of bytes.
-const SIZE_UNITS: [(&str, u64); 4] =
-    [("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("", 1)];
+/// The suffixes of sizes, each with its number of bytes: ours, and those of Kubernetes.
+const SIZE_UNITS: [(&str, u64); 13] = [
+    ("", 1),
+    ("KiB", 1 << 10),
+    ("MiB", 1 << 20),
+    ("GiB", 1 << 30),
+    ("Ki", 1 << 10),
+    ("Mi", 1 << 20),
+    ("Gi", 1 << 30),
+    ("k", 1_000),
+    ("M", 1_000_000),
+    ("G", 1_000_000_000),
+    ("e3", 1_000),
+    ("e6", 1_000_000),
+    ("e9", 1_000_000_000),
+];
 
 /// The longest DNS name, including a final dot.
 const MAX_DNS_NAME_BYTES: usize = 254;
@@ -46,7 +59,7 @@ impl SettingText {
     }
 
     pub fn boolean(&self) -> Result<bool, ConfigError> {
-        self.or_invalid(self.value.parse().ok(), "true or false")
+        self.or_invalid(self.value.to_ascii_lowercase().parse().ok(), "true or false")
     }
 
     pub fn port(&self) -> Result<u16, ConfigError> {
@@ -93,6 +106,19 @@ impl SettingText {
         self.or_invalid(names, "comma-separated DNS names without a port, such as map.example")
     }
 
+    /// No prefix is empty, so that a stray comma does not stand for all keys. `*` alone does.
+    pub fn prefixes(&self) -> Result<Vec<String>, ConfigError> {
+        let prefixes = self.parse_list(|item| match item {
+            "*" => Some(String::new()),
+            _ if item.is_empty() || item.ends_with('*') => None,
+            _ => Some(item.to_owned()),
+        });
+        self.or_invalid(
+            prefixes,
+            "comma-separated prefixes, such as flags/,config/, or * for all keys",
+        )
+    }
+
     pub fn cluster_name(&self) -> Result<Box<str>, ConfigError> {
         let name = is_cluster_name(&self.value).then(|| self.value.as_str().into());
         let expected =
@@ -132,8 +158,10 @@ impl SettingText {
 
     pub fn size(&self, max_bytes: u64) -> Result<u64, ConfigError> {
         let bytes = parse_size(&self.value).filter(|bytes| (1..=max_bytes).contains(bytes));
-        let range = format!("from 1 to {max_bytes} bytes (or KiB, MiB, GiB)");
-        self.or_invalid(bytes, &format!("a size {range}, such as {}", self.default))
+        let expected = unambiguous_sizes(&self.value).unwrap_or_else(|| {
+            format!("a size from 1 to {max_bytes} bytes (or Ki, Mi, Gi), such as {}", self.default)
+        });
+        self.or_invalid(bytes, &expected)
     }
 
     pub fn key_mode(mut self) -> Result<KeyMode, ConfigError> {
@@ -256,15 +284,39 @@ fn parse_dns_name(text: &str) -> Option<String> {
     is_name.then(|| text.to_owned())
 }
 
-/// Parses a size such as `4096` or `64KiB` into bytes.
+/// Parses a size such as `4096`, `64KiB` or `1.5Mi` into whole bytes.
 fn parse_size(text: &str) -> Option<u64> {
-    // Rust's parser of numbers would accept the sign.
-    if text.starts_with('+') {
+    let (number, unit) = split_size(text);
+    let (_, unit_bytes) = SIZE_UNITS.iter().find(|(name, _)| *name == unit)?;
+
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let without_point: u64 = format!("{whole}{fraction}").parse().ok()?;
+    let divisor = 10_u64.checked_pow(fraction.len().try_into().ok()?)?;
+
+    // There is no half byte, so `1.5` has lost its unit.
+    let lacks_unit = unit.is_empty() && !fraction.is_empty();
+    if lacks_unit { None } else { Some(without_point.checked_mul(*unit_bytes)? / divisor) }
+}
+
+/// The two things that a size such as `64MB` or `64m` may mean. `None` for any other size.
+fn unambiguous_sizes(text: &str) -> Option<String> {
+    let (number, unit) = split_size(text);
+    let is_number = parse_size(&format!("{number}k")).is_some();
+    if !is_number || parse_size(text).is_some() {
         return None;
     }
 
-    SIZE_UNITS.iter().find_map(|&(unit, unit_bytes)| {
-        let number: u64 = text.strip_suffix(unit)?.parse().ok()?;
-        number.checked_mul(unit_bytes)
-    })
+    let (binary, decimal) = match unit.trim().to_ascii_lowercase().trim_end_matches(['i', 'b']) {
+        "k" => ("Ki", "k"),
+        "m" => ("Mi", "M"),
+        "g" => ("Gi", "G"),
+        _ => return None,
+    };
+    Some(format!("{number}{binary} for powers of 1024, or {number}{decimal} for powers of 1000"))
+}
+
+/// The number and the unit.
+fn split_size(text: &str) -> (&str, &str) {
+    let unit = text.trim_start_matches(|char: char| char.is_ascii_digit() || char == '.');
+    text.split_at(text.len() - unit.len())
 }

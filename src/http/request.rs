@@ -6,6 +6,7 @@ use crate::api::routes::Routed;
 use crate::api::{self, Head, Operation, Response};
 use crate::core::store::room_behind_value;
 use crate::http::connection::{HttpConnection, Upload};
+use crate::http::logged_client::LoggedClient;
 use crate::http::pause::{Interrupt, Pause};
 use crate::http::watch::Watch;
 use crate::node::memory::{Need, RequestReservation, UNKNOWN_BYTES};
@@ -24,6 +25,8 @@ pub struct Request {
     pub wait: RequestWait,
     /// Set if the request needed a token.
     pub credential: Option<Credential>,
+    /// Set if the request may change a key under `LOG_CHANGES`.
+    pub logged_client: Option<LoggedClient>,
     /// The label of the request in the metrics.
     kind: RequestKind,
     began: Instant,
@@ -61,7 +64,18 @@ impl Request {
 
         let mut credential = None;
         let routed = route(node, head, transport, &mut credential);
-        Ok(Self::new(routed, credential, bytes))
+        let mut request = Self::new(routed, credential, bytes);
+
+        let prefixes = &node.config.logged_prefixes;
+        if request
+            .routed
+            .as_ref()
+            .is_ok_and(|operation| LoggedClient::is_needed(prefixes, operation))
+        {
+            request.logged_client =
+                Some(LoggedClient::new(node, head, request.credential.as_ref()));
+        }
+        Ok(request)
     }
 
     /// A request for which only the refusal remains to be sent.
@@ -76,6 +90,7 @@ impl Request {
             routed,
             wait: RequestWait { operation_bytes, watch: None, write: None },
             credential,
+            logged_client: None,
             began: Instant::now(),
         }
     }

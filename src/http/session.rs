@@ -145,7 +145,12 @@ impl HttpSession {
         });
 
         match (read, &mut request) {
-            (Ok(()), Some(request)) => self.read_body(server, request),
+            (Ok(()), Some(request)) => {
+                if let Some(client) = &mut request.logged_client {
+                    client.note_address(self.connection.socket());
+                }
+                self.read_body(server, request)
+            }
             // A client that has only stopped sending may have yet to read an earlier response.
             (Ok(()), None) => NextState::Continue(RequestState::Closing),
             (Err(Interrupt::Paused(pause)), _) => {

@@ -1,7 +1,8 @@
 //! The log: logfmt on standard error, without ever blocking the caller.
 //!
 //! A write to a pipe that nobody reads blocks for ever. So lines go into a short queue, the
-//! backlog, and a thread of its own writes them.
+//! backlog, and a thread of its own writes them. The lines of `LOG_CHANGES` come by the thousand,
+//! and wait in a second queue, so that they displace no others.
 
 use crate::sys::clock;
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
@@ -11,7 +12,7 @@ use log::{LevelFilter, Log, Metadata, Record};
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::panic::PanicHookInfo;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::thread::ThreadId;
 use std::time::Duration;
@@ -25,11 +26,21 @@ pub static LOST_LINES: AtomicU64 = AtomicU64::new(0);
 /// A full backlog drops its oldest line, since the newest may say why the process ended.
 const MAX_QUEUED_LINES: usize = 64;
 
+/// The memory for lines about changes that are not written yet: enough for 1 000 deletions, even of
+/// values that have to be cut.
+pub const CHANGE_BACKLOG_BYTES: usize = 2 * 1024 * 1024;
+
+/// What such a line takes beyond its text: its place in the queue, and the allocator's share.
+const CHANGE_OVERHEAD_BYTES: usize = 128;
+
 /// How much of a key or prefix a line shows.
 const MAX_QUOTED_CHARS: usize = 100;
 
 /// How long an exiting process waits for its last lines to be written.
 const MAX_WAIT_AT_EXIT: Duration = Duration::from_secs(1);
+
+/// False in a program that calls `serve`, or that has set a logger of its own.
+static IS_OUR_LOGGER: AtomicBool = AtomicBool::new(false);
 
 static BACKLOG: Mutex<LogBacklog> = Mutex::new(LogBacklog::new());
 static BACKLOG_CHANGED: Condvar = Condvar::new();
@@ -45,6 +56,7 @@ pub fn start(level: LevelFilter) -> io::Result<()> {
         return Ok(());
     }
 
+    IS_OUR_LOGGER.store(true, Relaxed);
     std::panic::set_hook(Box::new(report_panic));
     supervise("log", keep_writing)
 }
@@ -53,6 +65,27 @@ pub fn start(level: LevelFilter) -> io::Result<()> {
 pub fn print(line: String) {
     lock(&BACKLOG).push(line);
     BACKLOG_CHANGED.notify_all();
+}
+
+/// Logs the fields of a change, at any level. `fields` is not called if the line would be dropped.
+pub fn log_change(fields: &dyn Fn() -> String) {
+    if !IS_OUR_LOGGER.load(Relaxed) {
+        log::info!("{}", fields());
+        return;
+    }
+
+    // The line is formatted without the lock, which the report of a panic would need.
+    let is_admitted = lock(&BACKLOG).changes.admit();
+    if is_admitted {
+        let line = stamped("info", &fields());
+        lock(&BACKLOG).changes.push(line);
+    }
+    BACKLOG_CHANGED.notify_all();
+}
+
+fn stamped(level: &str, fields: &str) -> String {
+    let now = humantime::format_rfc3339_millis(clock::now());
+    format!("ts={now} level={level} {fields}")
 }
 
 /// Drops the lines of all other threads from now on, so that the caller writes the last line.
@@ -80,16 +113,17 @@ impl Log for Logger {
             return;
         }
 
-        let now = humantime::format_rfc3339_millis(clock::now());
         let level = record.level().as_str().to_ascii_lowercase();
         let text = record.args().to_string();
         // Debug formatting adds quotes, and escapes line feeds.
-        print(format!("ts={now} level={level} msg={text:?}"));
+        print(stamped(&level, &format!("msg={text:?}")));
     }
 
     /// Waits up to [`MAX_WAIT_AT_EXIT`] for the backlog to be written.
     fn flush(&self) {
-        let is_busy = |backlog: &mut LogBacklog| backlog.is_writing || !backlog.lines.is_empty();
+        let is_busy = |backlog: &mut LogBacklog| {
+            backlog.is_writing || !backlog.lines.is_empty() || !backlog.changes.queue.is_empty()
+        };
         let _ = BACKLOG_CHANGED.wait_timeout_while(lock(&BACKLOG), MAX_WAIT_AT_EXIT, is_busy);
     }
 }
@@ -134,6 +168,7 @@ struct LogBacklog {
     lines: VecDeque<String>,
     /// The number of lines dropped since the last one was written.
     lost: u64,
+    changes: ChangeBacklog,
     /// Whether a line has left the queue but is not written yet.
     is_writing: bool,
     /// Once the process is exiting, the only thread whose lines are accepted.
@@ -142,7 +177,13 @@ struct LogBacklog {
 
 impl LogBacklog {
     const fn new() -> Self {
-        Self { lines: VecDeque::new(), lost: 0, is_writing: false, only_thread: None }
+        Self {
+            lines: VecDeque::new(),
+            lost: 0,
+            changes: ChangeBacklog { queue: VecDeque::new(), bytes: 0 },
+            is_writing: false,
+            only_thread: None,
+        }
     }
 
     fn push(&mut self, line: String) {
@@ -160,11 +201,60 @@ impl LogBacklog {
 
     /// The next line to write. It says how many lines were dropped before it, if any were.
     fn pop(&mut self) -> Option<String> {
-        let line = self.lines.pop_front()?;
+        let Some(line) = self.lines.pop_front() else {
+            return self.changes.pop().map(|line| line + "\n");
+        };
+
         Some(match std::mem::take(&mut self.lost) {
             0 => line + "\n",
             lost => format!("{line} lost_before={lost}\n"),
         })
+    }
+}
+
+/// The lines about changes. A full backlog drops the newest, because the first change of a key has
+/// the value that somebody will want back.
+struct ChangeBacklog {
+    queue: VecDeque<QueuedChange>,
+    bytes: usize,
+}
+
+enum QueuedChange {
+    Line(Box<str>),
+    /// Stands in the place of this many lines.
+    Dropped(u64),
+}
+
+impl ChangeBacklog {
+    /// Whether there is room for another line. If not, the line counts as dropped.
+    fn admit(&mut self) -> bool {
+        if self.bytes < CHANGE_BACKLOG_BYTES {
+            return true;
+        }
+
+        LOST_LINES.fetch_add(1, Relaxed);
+        match self.queue.back_mut() {
+            Some(QueuedChange::Dropped(count)) => *count += 1,
+            _ => self.queue.push_back(QueuedChange::Dropped(1)),
+        }
+        false
+    }
+
+    fn push(&mut self, line: String) {
+        self.bytes += line.len() + CHANGE_OVERHEAD_BYTES;
+        self.queue.push_back(QueuedChange::Line(line.into()));
+    }
+
+    fn pop(&mut self) -> Option<String> {
+        match self.queue.pop_front()? {
+            QueuedChange::Line(line) => {
+                self.bytes -= line.len() + CHANGE_OVERHEAD_BYTES;
+                Some(line.into())
+            }
+            QueuedChange::Dropped(count) => {
+                Some(stamped("warn", &format!("msg=\"changes not logged\" dropped={count}")))
+            }
+        }
     }
 }
 
@@ -184,6 +274,31 @@ mod tests {
         for line in 3..lines {
             assert_eq!(backlog.pop(), Some(format!("{line}\n")));
         }
+        assert_eq!(backlog.pop(), None);
+    }
+
+    #[test]
+    fn changes_give_way_to_other_lines_and_those_that_were_dropped_are_counted_in_their_place() {
+        let mut backlog = LogBacklog::new();
+        let log_change = |backlog: &mut LogBacklog, line: String| {
+            if backlog.changes.admit() {
+                backlog.changes.push(line);
+            }
+        };
+
+        let half = "x".repeat(CHANGE_BACKLOG_BYTES / 2);
+        for _ in 0..5 {
+            log_change(&mut backlog, half.clone());
+        }
+        backlog.push("other".into());
+
+        assert_eq!(backlog.pop().as_deref(), Some("other\n"));
+        assert_eq!(backlog.pop(), Some(format!("{half}\n")));
+        log_change(&mut backlog, "later".into());
+
+        assert_eq!(backlog.pop(), Some(format!("{half}\n")));
+        assert!(backlog.pop().unwrap().ends_with(" dropped=3\n"));
+        assert_eq!(backlog.pop().as_deref(), Some("later\n"));
         assert_eq!(backlog.pop(), None);
     }
 

@@ -12,6 +12,7 @@ use crate::core::exchange::{FULL_TURN_BYTES, MAX_TURN_OVERRUN_BYTES};
 use crate::core::gossip::MAX_OPENED;
 use crate::core::news::MAX_DIRECT_PEERS;
 use crate::core::store::{MAX_DEFAULTS, MAX_DEFAULTS_BYTES, ceiling};
+use crate::sys::logger::CHANGE_BACKLOG_BYTES;
 
 pub const KIB: u64 = 1024;
 pub const MIB: u64 = 1024 * KIB;
@@ -106,6 +107,7 @@ pub struct MemoryBudget {
     defaults_bytes: u64,
     /// The part of a snapshot that is being written.
     snapshot_bytes: u64,
+    change_log_bytes: u64,
     exchange_bytes: u64,
     waiting_bytes: u64,
     /// How many connections may be open, admitted or not.
@@ -142,6 +144,7 @@ impl MemoryBudget {
             response_bytes: body_bytes,
             defaults_bytes: defaults_bytes(config),
             snapshot_bytes: snapshot_bytes(config),
+            change_log_bytes: change_log_bytes(config),
             exchange_bytes: exchange_bytes(config),
             waiting_bytes: shares * SHARE_BYTES + 2 * config.max_value_bytes as u64,
             sockets: connections + MAX_UNADMITTED as u64,
@@ -209,7 +212,7 @@ impl MemoryBudget {
     }
 
     /// Each purpose, with the bytes that are set aside for it.
-    fn rows(&self) -> [(&'static str, u64); 10] {
+    fn rows(&self) -> [(&'static str, u64); 11] {
         [
             ("the process at rest", IDLE_BYTES),
             ("the map at 1.25 times MAX_STORE_BYTES, and the allocator's share", self.store_bytes),
@@ -220,6 +223,7 @@ impl MemoryBudget {
             ("bodies of responses, twice MAX_VALUE_BYTES and 128 KiB", self.response_bytes),
             ("defaults from DEFAULTS_DIR, and those that replace them", self.defaults_bytes),
             ("writing SNAPSHOT_FILE", self.snapshot_bytes),
+            ("lines of LOG_CHANGES that wait to be written", self.change_log_bytes),
             (
                 "exchanges with peers, their buffers, and four times MAX_VALUE_BYTES",
                 self.exchange_bytes,
@@ -250,6 +254,10 @@ fn snapshot_bytes(config: &Config) -> u64 {
     }
 
     (2 * SNAPSHOT_BUFFER_BYTES + config.max_value_bytes) as u64
+}
+
+fn change_log_bytes(config: &Config) -> u64 {
+    if config.logged_prefixes.is_empty() { 0 } else { CHANGE_BACKLOG_BYTES as u64 }
 }
 
 fn exchange_bytes(config: &Config) -> u64 {

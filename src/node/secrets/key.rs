@@ -10,6 +10,7 @@ const KEY_BYTES: usize = 32;
 
 const HASH_BYTES: usize = 32;
 const FINGERPRINT_BYTES: usize = 8;
+const TOKEN_FINGERPRINT_BYTES: usize = 2;
 
 #[derive(Clone, PartialEq, Eq)]
 pub struct Key([u8; KEY_BYTES]);
@@ -48,15 +49,27 @@ impl Key {
 
     /// A truncated hash in hex, which identifies the key without revealing it.
     pub fn fingerprint(&self) -> String {
-        let mut hash = [0; HASH_BYTES];
-        if let Some(mut hasher) = Primitives.resolve_hash(&HashChoice::Blake2s) {
-            hasher.input(b"gossip-sidecar fingerprint of a key");
-            hasher.input(self.bytes());
-            hasher.result(&mut hash);
-        }
-
-        hash[..FINGERPRINT_BYTES].iter().map(|byte| format!("{byte:02x}")).collect()
+        short_hash(&[b"gossip-sidecar fingerprint of a key", self.bytes()], FINGERPRINT_BYTES)
     }
+}
+
+/// Tells a few tokens apart in the log, and is too short to help in guessing one. An operator gets
+/// the same digits from `openssl dgst -blake2s256`.
+pub fn token_fingerprint(token: &[u8]) -> String {
+    short_hash(&[token], TOKEN_FINGERPRINT_BYTES)
+}
+
+/// The first `bytes` of the parts' BLAKE2s hash, in hex.
+fn short_hash(parts: &[&[u8]], bytes: usize) -> String {
+    let mut hash = [0; HASH_BYTES];
+    if let Some(mut hasher) = Primitives.resolve_hash(&HashChoice::Blake2s) {
+        for part in parts {
+            hasher.input(part);
+        }
+        hasher.result(&mut hash);
+    }
+
+    hash[..bytes].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Shows only the fingerprint, so that no key ends up in a log.

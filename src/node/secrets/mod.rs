@@ -5,7 +5,7 @@
 mod parse;
 mod key;
 
-pub use key::{Key, KeyRing, Primitives};
+pub use key::{Key, KeyRing, Primitives, token_fingerprint};
 pub use parse::SecretKind;
 
 use crate::api::Response;

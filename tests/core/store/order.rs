@@ -4,7 +4,9 @@
 use crate::support::{COLLIDING, WALL_MS, contents};
 use fastrand::Rng;
 use gossip_sidecar::api::{self, Feed, FeedStep, Listing, Response, TextFormat};
-use gossip_sidecar::{Defaults, Entry, Limits, MAX_RANGE_KEYS, SHARDS, Scope, Store, Version};
+use gossip_sidecar::{
+    Defaults, Entry, Limits, MAX_RANGE_KEYS, SHARDS, Scope, Store, UNOBSERVED, Version,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most entries that reading one range of the order visits.
@@ -239,8 +241,13 @@ fn a_handful_of_keys_costs_the_same_in_any_map() {
             let followed =
                 visited_by(&mut store, |store| assert_eq!(follow_until_synced(store, &prefix), 3));
             let deleted = visited_by(&mut store, |store| {
-                let response =
-                    api::delete_prefix(store, &prefix, TextFormat::Plain, WALL_MS.into());
+                let response = api::delete_prefix(
+                    store,
+                    &prefix,
+                    TextFormat::Plain,
+                    WALL_MS.into(),
+                    UNOBSERVED,
+                );
                 assert_eq!(response.deleted, Some(3));
             });
 
@@ -280,7 +287,8 @@ fn deleted_keys_cost_a_reader_nothing() {
 
     let deleting = visited_by(&mut store, |store| {
         assert_eq!(
-            api::delete_prefix(store, "key/", TextFormat::Plain, WALL_MS.into()).deleted,
+            api::delete_prefix(store, "key/", TextFormat::Plain, WALL_MS.into(), UNOBSERVED)
+                .deleted,
             Some(50_000)
         );
     });
@@ -331,7 +339,7 @@ fn the_newest_values_are_known_without_a_search_until_most_of_them_are_deleted()
     assert_eq!(newest(&store), names(9_976..10_000));
 
     // Old values that arrive late do not take the place of the deleted ones.
-    assert_eq!(store.delete_all(&names(9_000..10_000), WALL_MS), Ok(1_000));
+    assert_eq!(store.delete_all(&names(9_000..10_000), WALL_MS, UNOBSERVED), Ok(1_000));
     for number in 0..30 {
         let old = Entry::lasting(&number.to_string(), Version::new(1, number, 2), []);
         let _ = store.merge(old, WALL_MS);

@@ -3,7 +3,9 @@
 
 use super::{bytes, store_with_quota, visible_state};
 use crate::support::{WALL_MS, assert_consistent, contents, tombstone, value};
-use gossip_sidecar::{ENTRY_OVERHEAD_BYTES, EXPIRY_OVERHEAD_BYTES, Merged, Put, Version};
+use gossip_sidecar::{
+    ENTRY_OVERHEAD_BYTES, EXPIRY_OVERHEAD_BYTES, Merged, Put, UNOBSERVED, Version,
+};
 
 /// What a value of this length counts under a key of one byte. It counts at least as much as the
 /// tombstone that may replace it.
@@ -136,11 +138,11 @@ fn a_batch_is_written_if_its_end_result_fits_the_quota() {
 
     let before = contents(&store);
     let too_much = vec![pair("x", 1), pair("a", 1000), pair("b", 2000)];
-    assert_eq!(store.put_all(too_much, None, WALL_MS.into()), Err(Put::Full));
+    assert_eq!(store.put_all(too_much, None, WALL_MS.into(), UNOBSERVED), Err(Put::Full));
     assert_eq!(contents(&store), before);
 
     let fits = vec![pair("x", 1), pair("a", 1000), pair("b", 1)];
-    assert_eq!(store.put_all(fits, None, WALL_MS.into()), Ok(()));
+    assert_eq!(store.put_all(fits, None, WALL_MS.into(), UNOBSERVED), Ok(()));
     assert_eq!(store.live(), 3);
     assert_eq!(store.get("b", WALL_MS), Some(&[1][..]));
     assert_consistent(&store);

@@ -2,7 +2,7 @@
 
 use super::{TTL_MS, bytes, roomy_store, visible_state};
 use crate::support::{WALL_MS, assert_consistent, value};
-use gossip_sidecar::{END_OF_TIME_MS, Entry, Merged, Put, Store, Version};
+use gossip_sidecar::{END_OF_TIME_MS, Entry, Merged, Put, Store, UNOBSERVED, Version};
 
 #[test]
 fn a_key_is_created_replaced_deleted_and_created_again() {
@@ -57,14 +57,14 @@ fn nothing_beats_the_last_possible_version() {
     // A batch that includes the key is refused as a whole.
     let before = visible_state(&store, WALL_MS);
     let pairs = ["new", "k", "other"].map(|key| (key.to_owned(), bytes("later")));
-    assert_eq!(store.put_all(pairs.into(), None, WALL_MS.into()), Err(Put::EndOfTime));
+    assert_eq!(store.put_all(pairs.into(), None, WALL_MS.into(), UNOBSERVED), Err(Put::EndOfTime));
     let keys = ["other", "k"].map(str::to_owned);
-    assert_eq!(store.delete_all(&keys, WALL_MS), Err(Put::EndOfTime));
+    assert_eq!(store.delete_all(&keys, WALL_MS, UNOBSERVED), Err(Put::EndOfTime));
     assert_eq!(visible_state(&store, WALL_MS), before);
 
     let other_keys = ["absent", "other"].map(str::to_owned);
-    assert_eq!(store.delete_all(&other_keys, WALL_MS), Ok(1));
-    assert_eq!(store.delete_all(&other_keys, WALL_MS), Ok(0));
+    assert_eq!(store.delete_all(&other_keys, WALL_MS, UNOBSERVED), Ok(1));
+    assert_eq!(store.delete_all(&other_keys, WALL_MS, UNOBSERVED), Ok(0));
 }
 
 #[test]
@@ -78,11 +78,20 @@ fn several_keys_need_as_many_versions_before_the_end_of_time() {
     }
 
     let before = visible_state(&store, WALL_MS);
-    assert_eq!(store.put_all(pairs(), None, END_OF_TIME_MS.into()), Err(Put::EndOfTime));
+    assert_eq!(
+        store.put_all(pairs(), None, END_OF_TIME_MS.into(), UNOBSERVED),
+        Err(Put::EndOfTime)
+    );
     assert_eq!(visible_state(&store, WALL_MS), before);
 
-    assert_eq!(store.put_all(pairs()[..1].to_vec(), None, END_OF_TIME_MS.into()), Ok(()));
-    assert_eq!(store.delete_all(&["k".to_owned()], END_OF_TIME_MS), Err(Put::EndOfTime));
+    assert_eq!(
+        store.put_all(pairs()[..1].to_vec(), None, END_OF_TIME_MS.into(), UNOBSERVED),
+        Ok(())
+    );
+    assert_eq!(
+        store.delete_all(&["k".to_owned()], END_OF_TIME_MS, UNOBSERVED),
+        Err(Put::EndOfTime)
+    );
 }
 
 /// `Aa` and `BB` have the same Java hash code, and so have `id-1P` and `id-21`.
@@ -123,7 +132,7 @@ fn a_revision_counts_what_was_written_here_and_what_was_taken() {
 
     let _ = store.put("k", bytes("v"), None, WALL_MS);
     let two = vec![("a".into(), bytes("1")), ("b".into(), bytes("2"))];
-    let _ = store.put_all(two, None, WALL_MS.into());
+    let _ = store.put_all(two, None, WALL_MS.into(), UNOBSERVED);
     let _ = store.delete("k", WALL_MS);
     assert_eq!(store.revision(), 4);
     assert_eq!(store.delete("k", WALL_MS), None);

@@ -15,6 +15,7 @@ mod replicas;
 mod waits;
 mod peers;
 mod writers;
+mod changes;
 mod page;
 mod prefixes;
 mod feeds;

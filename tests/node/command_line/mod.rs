@@ -21,9 +21,8 @@ mod environment;
 mod addresses;
 mod demo;
 
-use crate::support::{Node, binary, run_with_input};
+use crate::support::{Node, Scratch, binary, run_with_input};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 /// Runs a client command against the node to its end, with this standard input.
 fn run_client(node: &Node, arguments: &[&str], input: &[u8]) -> Output {
@@ -104,32 +103,4 @@ fn saved_forms(text: &str) -> Vec<Vec<u8>> {
         forms.push(text.encode_utf16().flat_map(u16::to_be_bytes).collect());
     }
     forms
-}
-
-/// A temporary directory, removed when dropped.
-struct Scratch {
-    path: String,
-}
-
-impl Scratch {
-    fn new() -> Self {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let name = format!("gossip-cli-{}-{}", std::process::id(), NEXT.fetch_add(1, Relaxed));
-        let path = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&path).unwrap();
-        Self { path: path.display().to_string() }
-    }
-
-    /// Writes a file, and returns its path.
-    fn file(&self, name: &str, content: impl AsRef<[u8]>) -> String {
-        let path = format!("{}/{name}", self.path);
-        std::fs::write(&path, content).unwrap();
-        path
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.path);
-    }
 }

@@ -6,7 +6,7 @@ use gossip_sidecar::SETTINGS;
 use std::net::{IpAddr, TcpListener};
 
 /// For each setting: its name, invalid values, and the valid example that the error must show.
-const BAD_SETTINGS: [(&str, &[&str], &str); 26] = [
+const BAD_SETTINGS: [(&str, &[&str], &str); 29] = [
     ("CLIENT_PORT", &["0", "65536", "-1", "http", "off", "80 ", "8080,8081"], "8080"),
     (
         "CLIENT_BIND",
@@ -14,7 +14,7 @@ const BAD_SETTINGS: [(&str, &[&str], &str); 26] = [
         "127.0.0.1,::1",
     ),
     ("CLIENT_SOCKET_MODE", &["rw", "680", "1777"], "such as 660"),
-    ("CLIENT_INSECURE", &["1", "yes", "True", " true"], "true or false"),
+    ("CLIENT_INSECURE", &["1", "yes", " true"], "true or false"),
     ("PEER_PORT", &["0", "65536", "-1", "gossip", " 1"], "8080"),
     ("PEER_BIND", &["*", "eth0", "0.0.0.0/0", ","], "127.0.0.1,::1"),
     (
@@ -31,10 +31,13 @@ const BAD_SETTINGS: [(&str, &[&str], &str); 26] = [
     ("DNS_CACHE_TIME", &["30", "-1s", "2h", "soon"], "30s"),
     ("MY_POD_IP", &["pod", "10.0.0", "10.0.0.7:80", "10.0.0.7,10.0.0.8"], "10.0.0.7"),
     ("CLUSTER", &["a b", "a/b", "ä", "line\nfeed", LONG_NAME], "shop-eu.1"),
-    ("GUEST", &["1", "yes", "True"], "true or false"),
+    ("GUEST", &["1", "yes"], "true or false"),
+    ("LOG_CHANGES", &["flags/,", ",", "flags/*"], "such as flags/,config/"),
     ("GOSSIP_KEY_MODE", &["off", "Require", "accept,send", " send"], "accept, send or require"),
     ("SYNC_INTERVAL", &["0s", "9ms", "2h", "1", "soon", "-1s"], "such as 1s"),
-    ("MAX_KEY_BYTES", &["0", "65KiB", "1kb", "x", "-1", "1.5KiB", "+1", "1 KiB"], "such as 1KiB"),
+    ("MAX_KEY_BYTES", &["0", "65KiB", "65Ki", "x", "-1", "1.5", "1.2.3Ki", "+1"], "such as 1KiB"),
+    ("MAX_KEY_BYTES", &["1kb", "1K", "1 KiB", "1ki"], "1Ki for powers of 1024, or 1k for"),
+    ("MAX_STORE_BYTES", &["16MB", "16m", "16mb"], "16Mi for powers of 1024, or 16M for"),
     ("MAX_VALUE_BYTES", &["0", "17MiB", "1GiB", "x", "MiB"], "such as 1MiB"),
     ("ALLOWED_HOSTS", &["map.example:80", "a,,b", "a b", "http://map.example"], "map.example"),
     (
@@ -123,7 +126,8 @@ fn the_smallest_and_largest_values_of_each_setting_are_accepted() {
         ("CLIENT_PORT", &["1", "65535"][..]),
         ("CLIENT_BIND", &["::1", "127.0.0.1, ::1", "0.0.0.0"]),
         ("METRICS_BIND", &["127.0.0.1:1", "0.0.0.0:65535, [::]:9464", ",[::]:9464"]),
-        ("CLIENT_INSECURE", &["true", "false"]),
+        ("CLIENT_INSECURE", &["true", "false", "True", "FALSE"]),
+        ("LOG_CHANGES", &["*", "flags/", "a b, c"]),
         ("PEER_PORT", &["1", "65535"]),
         ("SERVICE_DNS_NAME", &["a", "a.b.c.", "a:1,10.0.0.7,[::1]:1, ::1", "10.0.0.7:65535"]),
         ("MY_POD_IP", &["10.0.0.7", "fd00::7"]),
@@ -145,6 +149,25 @@ fn the_smallest_and_largest_values_of_each_setting_are_accepted() {
         for value in values {
             assert_accepted(&[(name, value)]);
         }
+    }
+}
+
+#[test]
+fn sizes_mean_what_they_do_in_kubernetes() {
+    for (size, bytes) in [
+        ("4MiB", 4 << 20),
+        ("4Mi", 4 << 20),
+        ("512Ki", 512 << 10),
+        ("1.5Gi", 3 << 29),
+        ("300k", 300_000),
+        ("4M", 4_000_000),
+        ("129e6", 129_000_000),
+    ] {
+        assert_eq!(
+            Node::alone(&[("MAX_STORE_BYTES", size)]).count("maxStoreBytes"),
+            bytes,
+            "{size}"
+        );
     }
 }
 

@@ -13,6 +13,7 @@ mod addresses;
 mod polling;
 mod proxy;
 mod checks;
+mod scratch;
 
 pub use crate::harness::http::{Response, find, request_bytes};
 pub use addresses::*;
@@ -24,3 +25,4 @@ pub use node::*;
 pub use polling::*;
 pub use process::*;
 pub use proxy::*;
+pub use scratch::*;

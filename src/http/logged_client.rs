@@ -1,0 +1,65 @@
+//! The client of a request that may change keys under the prefixes of `LOG_CHANGES`.
+//!
+//! Only the pod that takes a request knows its client, so each change is logged once in the group.
+
+use crate::api::access::Credential;
+use crate::api::{Head, Operation, change_line};
+use crate::core::store::LocalChange;
+use crate::node::{Node, token_fingerprint};
+use crate::sys::logger;
+use socket2::Socket;
+
+/// How much of the `User-Agent` is logged. A browser's has about 120 characters.
+const MAX_AGENT_CHARS: usize = 160;
+
+/// What the log says about the client. It is noted at the request's head, which is gone by the time
+/// that the body has arrived.
+pub struct LoggedClient {
+    fields: String,
+}
+
+impl LoggedClient {
+    /// Whether the operation can change a key that is logged.
+    pub fn is_needed(prefixes: &[String], operation: &Operation) -> bool {
+        prefixes.iter().any(|logged| match operation {
+            Operation::Put { key, .. } => key.starts_with(logged),
+            Operation::Delete { keys, .. } => keys.iter().any(|key| key.starts_with(logged)),
+            Operation::DeletePrefix { prefix, .. } => {
+                prefix.starts_with(logged) || logged.starts_with(prefix)
+            }
+            // The keys of a form are in its body.
+            _ => !operation.only_reads(),
+        })
+    }
+
+    pub fn new(node: &Node, head: &Head<'_>, credential: Option<&Credential>) -> Self {
+        let mut fields = String::new();
+        if let Some(pod) = &node.config.pod_name {
+            fields += &format!(" pod={}", change_line::quoted(pod));
+        }
+        if let Some(credential) = credential {
+            fields += &format!(" token={}", token_fingerprint(credential.token()));
+        }
+        if let Some(agent) = head.header("User-Agent") {
+            let start: String = agent.chars().take(MAX_AGENT_CHARS).collect();
+            fields += &format!(" agent={}", change_line::quoted(&start));
+        }
+        Self { fields }
+    }
+
+    /// Adds the client's address. A client on the Unix socket has none.
+    pub fn note_address(&mut self, socket: &Socket) {
+        if let Some(address) = socket.peer_addr().ok().and_then(|address| address.as_socket()) {
+            self.fields += &format!(" client={}", address.ip().to_canonical());
+        }
+    }
+
+    /// Logs a change that the client makes, if its key has one of the prefixes.
+    pub fn log(&self, prefixes: &[String], change: &LocalChange<'_>) {
+        let key = change.new.key();
+        if prefixes.iter().any(|logged| key.starts_with(logged)) && !change_line::is_renewal(change)
+        {
+            logger::log_change(&|| change_line::describe(change) + &self.fields);
+        }
+    }
+}
