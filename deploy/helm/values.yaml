@@ -21,9 +21,9 @@ image:
   digest: ""
   pullPolicy: IfNotPresent
 
-# The size of the map.
+# The size of the map, such as 16Mi or 16MiB.
 maxStoreBytes: 4MiB
-# Request and limit. If empty, what a 4MiB map needs with the features below: 31Mi to 36Mi. For other sizes, take it from
+# Request and limit. If empty, what a 4MiB map needs with the features below: 31Mi to 38Mi. For other sizes, take it from
 # `gossip-sidecar sizing`. `check` says if it is too low.
 memory: ""
 cpu:
@@ -94,6 +94,9 @@ snapshots:
 # ConfigMaps whose entries are the defaults of keys. Here its entry new-shop is that of flags/new-shop:
 #   - {configMap: my-shop-flags, prefix: flags/}
 defaults: []
+
+# Key prefixes under which each write and deletion is logged, with its values: docs/OPERATIONS.md. Such as [flags/].
+logChanges: []
 
 # Folders that hold the keys under a prefix as files. Your container mounts the volume gossip-mirror, or gossip-mirror-NAME:
 #   - {prefix: nginx/}

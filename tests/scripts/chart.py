@@ -28,7 +28,7 @@ ANNOTATIONS = '      annotations: {{- include "gossip-sidecar.annotations" . | n
 # The settings that have values of their own, or that the chart derives.
 OWN_SETTINGS = {
     "CLIENT_PORT", "CLIENT_SOCKET", "API_TOKEN_FILE", "API_READ_TOKEN_FILE", "METRICS_BIND", "PEER_PORT", "MY_POD_IP", "MY_POD_NAME",
-    "CLUSTER", "GOSSIP_KEY_FILE", "GOSSIP_KEY_MODE", "MAX_STORE_BYTES", "DEFAULTS_DIR", "SNAPSHOT_FILE",
+    "CLUSTER", "GOSSIP_KEY_FILE", "GOSSIP_KEY_MODE", "MAX_STORE_BYTES", "DEFAULTS_DIR", "SNAPSHOT_FILE", "LOG_CHANGES",
 }
 
 # Variables that only Kubernetes reads, to put the names in DNS together.
@@ -46,7 +46,10 @@ MISTAKES = [
     ({"readyService": True}, "readyService"),
     ({"group": "My.Shop"}, "group"),
     ({"maxStoreBytes": "16MB", "memory": "64Mi"}, "maxStoreBytes"),
+    ({"maxStoreBytes": "16m", "memory": "64Mi"}, "Mi or Gi for powers of 1024"),
     ({"maxStoreBytes": "16MiB"}, "memory"),
+    ({"logChanges": "flags/"}, "logChanges"),
+    ({"logChanges": ["flags/*"]}, "logChanges"),
     ({"memory": "64m"}, "memory"),
     ({"settings": {"MAX_VALUE_BYTES": "4MiB"}}, "MAX_VALUE_BYTES"),
     ({"settings": {"TOMBSTONE_TLL": "1h"}}, "TOMBSTONE_TLL"),
@@ -303,11 +306,22 @@ def check_ready_service(chart):
 
 
 def check_memory(chart):
-    for has_key, has_snapshots, has_defaults in itertools.product([False, True], repeat=3):
-        defaults = [{"configMap": "flags"}] * has_defaults
-        objects = chart.render({"encryption": {"enabled": has_key}, "snapshots": {"enabled": has_snapshots}, "defaults": defaults})
+    features = [
+        {"encryption": {"enabled": False}}, {"snapshots": {"enabled": True}}, {"defaults": [{"configMap": "flags"}]}, {"logChanges": ["a/"]},
+    ]
+    for choice in itertools.product([False, True], repeat=len(features)):
+        values = {name: value for feature in itertools.compress(features, choice) for name, value in feature.items()}
+        objects = chart.render(values)
         memory = [it["memory"] for it in sidecar_of(objects)["resources"].values()]
-        chart.same(f"the memory is what sizing prints: {has_key}, {has_snapshots}, {has_defaults}", memory, [needed_memory(objects)] * 2)
+        chart.same(f"the memory is what sizing prints: {list(values)}", memory, [needed_memory(objects)] * 2)
+
+    usual = sidecar_of(chart.render({}))["resources"]
+    chart.same("4Mi is the usual size", sidecar_of(chart.render({"maxStoreBytes": "4Mi"}))["resources"], usual)
+
+    settings = {"MAX_KEY_BYTES": "2k", "MAX_VALUE_BYTES": "1.5Mi", "GUEST": "False"}
+    objects = chart.render({"maxStoreBytes": "16Mi", "memory": "64MiB", "settings": settings, "mirror": [{"prefix": "a/"}]})
+    limits = [containers_of(objects)[name]["resources"]["limits"]["memory"] for name in ["gossip-sidecar", "gossip-mirror"]]
+    chart.same("sizes in either spelling suit both Kubernetes and the program", [limits, bool(needed_memory(objects))], [["64Mi", "38Mi"], True])
 
 
 def check_all_values(chart):
@@ -326,6 +340,7 @@ def check_all_values(chart):
         "token": {"existingSecret": "tokens", "existingReadSecret": "readers"},
         "snapshots": {"enabled": True, "claim": {"existing": "mine"}},
         "defaults": [{"configMap": "flags", "prefix": "flags/"}, {"configMap": "limits", "prefix": "a/b/", "optional": True}],
+        "logChanges": ["flags/", "config/"],
         "socket": {"enabled": True},
         "mesh": {"enabled": True, "otherOutboundPorts": [5432]},
         "clusterDomain": "edge.example",
@@ -342,6 +357,7 @@ def check_all_values(chart):
     expected = {
         "SERVICE_DNS_NAME": "shop-gossip.shop.svc.edge.example.", "MAX_STORE_BYTES": "16777216", "MAX_VALUE_BYTES": "2097152",
         "DNS_CACHE_TIME": "1m30s", "CLIENT_INSECURE": "false", "LOG_LEVEL": "off", "CLIENT_PORT": "off", "PEER_PORT": "9090",
+        "LOG_CHANGES": "flags/,config/",
     }
     chart.same("all values: the settings", {name: settings[name] for name in expected}, expected)
     chart.same("all values: the program takes them, and there are no others", bool(needed_memory(objects)), settings.keys() >= OWN_SETTINGS)

@@ -67,8 +67,15 @@ securityContext:
 {{- /* Helm removes a key that is left empty. */ -}}
 {{- $_ := set $values "settings" ($values.settings | default dict) -}}
 
+{{- range $name, $most := dict "MAX_KEY_BYTES" "64Ki" "MAX_VALUE_BYTES" "16Mi" -}}
+{{- $bytes := include "gossip-sidecar.bytes" (list (print "settings." $name) (get $values.settings $name | default 1)) -}}
+{{- if gt (int64 $bytes) (include "gossip-sidecar.bytes" (list $name $most) | int64) -}}
+{{- fail (printf "gossip-sidecar.settings.%s may be at most %s" $name $most) -}}
+{{- end -}}
+{{- end -}}
+
 {{- $sized := pick $values.settings "MAX_VALUE_BYTES" "MAX_CONNECTIONS" | keys | sortAlpha -}}
-{{- if ne (toString $values.maxStoreBytes) "4MiB" -}}
+{{- if ne (include "gossip-sidecar.bytes" (list "maxStoreBytes" $values.maxStoreBytes)) "4194304" -}}
 {{- $sized = prepend $sized "maxStoreBytes" -}}
 {{- end -}}
 {{- if and $sized (not $values.memory) -}}
@@ -86,7 +93,7 @@ securityContext:
 {{- fail "gossip-sidecar.token.existingReadSecret needs token.existingSecret, or anybody could write without a token" -}}
 {{- end -}}
 
-{{- $mayExpose := or $values.token.existingSecret (eq (toString $values.settings.CLIENT_INSECURE) "true") -}}
+{{- $mayExpose := or $values.token.existingSecret (eq (toString $values.settings.CLIENT_INSECURE | lower) "true") -}}
 {{- range splitList "," ($values.settings.CLIENT_BIND | default "::1") -}}
 {{- if not (or $mayExpose (regexMatch `^(127\.|\[?::1\]?$)` (trim .))) -}}
 {{- fail "gossip-sidecar.settings.CLIENT_BIND exposes the map: set token.existingSecret, or settings.CLIENT_INSECURE" -}}

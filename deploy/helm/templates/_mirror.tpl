@@ -52,9 +52,8 @@ gossip-mirror{{ with .name }}-{{ . }}{{ end }}
 
 {{/* Takes MAX_VALUE_BYTES. A value passes through the mirror as JSON, as bytes and as a file that is not written out yet. */}}
 {{- define "gossip-sidecar.mirrorMemory" -}}
-{{- $size := toString (ternary (int64 .) . (kindIs "float64" .)) -}}
-{{- $unit := get (dict "" 1 "KiB" 1024 "MiB" 1048576 "GiB" 1073741824) (regexFind "[A-Za-z]*$" $size) -}}
-{{- $mebibytes := div (add (mul (regexFind "[0-9]+" $size | atoi) $unit) 1048575) 1048576 -}}
+{{- $bytes := include "gossip-sidecar.bytes" (list "settings.MAX_VALUE_BYTES" .) -}}
+{{- $mebibytes := div (add $bytes 1048575) 1048576 -}}
 {{- add 26 (mul 6 $mebibytes) }}Mi
 {{- end -}}
 

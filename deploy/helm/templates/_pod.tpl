@@ -81,19 +81,19 @@ config.linkerd.io/skip-outbound-ports: {{ $outbound }}
   {{- end }}
 {{- end -}}
 
-{{/* Takes a dict of cpu and memory. */}}
+{{/* Takes a dict of cpu and memory. Kubernetes writes 64MiB as 64Mi. */}}
 {{- define "gossip-sidecar.resources" -}}
 resources:
   requests:
     {{- with .cpu.request }}
     cpu: {{ quote . }}
     {{- end }}
-    memory: {{ .memory }}
+    memory: {{ trimSuffix "B" .memory }}
   limits:
     {{- with .cpu.limit }}
     cpu: {{ quote . }}
     {{- end }}
-    memory: {{ .memory }}
+    memory: {{ trimSuffix "B" .memory }}
 {{- end -}}
 
 {{/* For the pod's volumes. */}}
@@ -198,6 +198,9 @@ SNAPSHOT_FILE: /snapshot/map
 {{- if $values.defaults }}
 DEFAULTS_DIR: /defaults
 {{- end }}
+{{- with $values.logChanges }}
+LOG_CHANGES: {{ join "," . | quote }}
+{{- end }}
 {{- end -}}
 
 {{/* The startup probe must outlast the sidecar's wait for peers. */}}
@@ -224,11 +227,25 @@ DEFAULTS_DIR: /defaults
 {{- div $milliseconds 1000 -}}
 {{- end -}}
 
+{{/* Takes the name of a value and its size, such as 4096, 4MiB or 1.5Mi, and gives the bytes. */}}
+{{- define "gossip-sidecar.bytes" -}}
+{{- $size := toString (ternary (int64 (last .)) (last .) (kindIs "float64" (last .))) -}}
+{{- $number := regexFind "^[0-9.]+" $size -}}
+{{- $units := dict "" 1 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "k" 1e3 "M" 1e6 "G" 1e9 -}}
+{{- $unit := trimPrefix $number $size | replace "iB" "i" | get $units -}}
+{{- if not $unit -}}
+{{- $cure := "write Ki, Mi or Gi for powers of 1024, or k, M or G for powers of 1000" -}}
+{{- fail (printf "gossip-sidecar.%s: the unit of %s is unclear: %s" (first .) $size $cure) -}}
+{{- end -}}
+{{- mulf $number $unit | int64 -}}
+{{- end -}}
+
 {{/* What `gossip-sidecar sizing` prints for a 4MiB map, from its parts in KiB. */}}
 {{- define "gossip-sidecar.usualMemory" -}}
 {{- $values := index .Values "gossip-sidecar" -}}
 {{- $key := ternary 1152 0 $values.encryption.enabled -}}
 {{- $snapshots := ternary 1152 0 $values.snapshots.enabled -}}
 {{- $defaults := ternary 0 2298 (empty $values.defaults) -}}
-{{- div (add 31424 $key $snapshots $defaults 1023) 1024 }}Mi
+{{- $changes := ternary 0 2048 (empty $values.logChanges) -}}
+{{- div (add 31424 $key $snapshots $defaults $changes 1023) 1024 }}Mi
 {{- end -}}
