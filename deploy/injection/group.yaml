@@ -100,7 +100,7 @@ spec:
         - protocol: TCP
           port: 46747
     - ports:
-        # Common ports are listed singly, since some network plugins read only the first port of a range (Cilium before 1.16). If your
+        # Common ports are listed singly, since some network plugins read only the first port of a range. If your
         # application serves another, add it, or leave this policy out: docs/KUBERNETES.md.
         - {protocol: TCP, port: 80}
         - {protocol: TCP, port: 443}
