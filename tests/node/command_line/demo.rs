@@ -24,8 +24,8 @@ fn the_demo_shows_a_write_and_a_recovery_and_cleans_up() {
     children.sort();
     assert_eq!(children, printed_pids);
 
-    let put = Client::connect(nodes[0].http).put("/map?k=greeting", b"hello");
-    assert_eq!(put.status, 201);
+    let put = run_after_pasting(&demo.printed(), "gossip-sidecar put greeting hello");
+    assert!(put.status.success(), "{put:?}");
     demo.wait_for("a write has reached all three");
     assert!(demo.printed().contains("ms or less: 1 key\n"), "{}", demo.printed());
     for node in &nodes {
@@ -44,15 +44,6 @@ fn the_demo_shows_a_write_and_a_recovery_and_cleans_up() {
     end_demo(&mut demo, "INT");
     demo.wait_for("nothing is left behind");
     assert_gone(&children);
-}
-
-#[test]
-fn the_line_that_the_demo_prints_points_a_shell_at_its_first_node() {
-    let demo = Demo::start_without_restarts();
-
-    let put = run_after_pasting(&demo.printed(), "gossip-sidecar put a b");
-    assert!(put.status.success(), "{put:?}");
-    assert_eq!(Client::connect(demo.nodes()[0].http).get("/map?k=a").body, b"a=b\n");
 }
 
 #[test]
