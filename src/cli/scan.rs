@@ -66,9 +66,9 @@ pub fn read_key(reader: &dyn Reader, key: &str) -> CommandResult<Option<JsonLine
     Ok(Some(JsonLine {
         key: key.to_owned(),
         value: Some(response.value_of(key).to_vec()),
+        ttl: response.header("Ttl").map(str::to_owned),
+        is_default: response.is_default(),
         version: response.etag.unwrap_or_default(),
-        ttl: response.ttl,
-        is_default: response.is_default,
     }))
 }
 

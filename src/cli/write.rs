@@ -50,7 +50,7 @@ pub fn delete(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
         let response = client.delete(map_target(batch.iter().copied()))?;
 
         let found_none = response.status == 404;
-        let found_only_some = response.deleted.is_some_and(|count| count < batch.len());
+        let found_only_some = response.deleted().is_some_and(|count| count < batch.len());
         if found_none || found_only_some {
             suggest_decoding(client, batch);
         }
@@ -81,7 +81,7 @@ pub fn delete(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
 
 /// How many keys a successful request has deleted; `None` if the sidecar is too old to say.
 fn deleted_count(response: &ClientResponse, batch: &[&str]) -> Option<usize> {
-    match response.deleted {
+    match response.deleted() {
         // No sidecar sends a count for a single key.
         None if batch.len() == 1 => Some(1),
         count => count,
@@ -112,7 +112,7 @@ pub fn delete_prefix(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
     }
 
     let response = client.delete(target)?.require_success()?;
-    let count = response.deleted.unwrap_or(0);
+    let count = response.deleted().unwrap_or(0);
     note_deleted(count);
     succeed_if(count > 0)
 }

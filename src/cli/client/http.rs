@@ -1,13 +1,18 @@
 //! Just enough HTTP/1.1 to talk to a sidecar: every body has a `Content-Length`.
 
 use crate::api::MAX_WAIT_MS;
+use crate::api::decoding::{decode_field, split_fields};
 use crate::cli::error::{CommandResult, failed};
+use crate::config::parse_duration;
 use socket2::Socket;
 use std::io::{self, ErrorKind, Read, Write};
 use std::time::Duration;
 
 /// The timeout for connecting, and for each read and write of a probe.
 pub const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a sidecar waits for replicas if the request has no `wait`.
+const USUAL_REPLICAS_WAIT: Duration = Duration::from_secs(2);
 
 const MAX_HEADERS: usize = 32;
 const MAX_HEAD_BYTES: usize = 16 * 1024;
@@ -24,38 +29,71 @@ pub struct ClientRequest<'a> {
 }
 
 impl ClientRequest<'_> {
-    /// Sends the request and reads its response. `timeout` applies to each read and write.
+    /// Sends the request and reads its response. `timeout` applies to each read and write, and
+    /// begins only after the time for which the request asks the sidecar to wait.
     pub fn send(&self, mut socket: &Socket, timeout: Duration) -> io::Result<ClientResponse> {
-        // The sidecar holds back its response to a request that asks it to wait.
-        let wait_ms = if self.target.contains("&wait=") { MAX_WAIT_MS } else { 0 };
-        let read_timeout = timeout + Duration::from_millis(wait_ms);
+        let read_timeout = timeout + requested_wait(self.target);
         socket.set_read_timeout(Some(read_timeout))?;
         socket.set_write_timeout(Some(timeout))?;
 
-        // The sidecar may respond and close the connection without reading a body that it rejects.
-        // An error in writing therefore counts only if there is no response.
-        let written = self.write(socket);
-        read_response(&mut socket).map_err(|read_error| {
-            let first_error = written.err().unwrap_or(read_error);
-            explain_timeout(first_error, read_timeout)
-        })
+        self.exchange(&mut socket).map_err(|error| explain_timeout(error, read_timeout))
     }
 
-    fn write(&self, mut socket: &Socket) -> io::Result<()> {
+    /// Like [`Self::send`], on a stream that has its own timeouts.
+    pub fn exchange(&self, stream: &mut (impl Read + Write)) -> io::Result<ClientResponse> {
+        let head = self.head()?;
+
+        // The sidecar may respond and close the connection without reading a body that it rejects.
+        // An error in writing therefore counts only if there is no response.
+        let written = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(self.body));
+        read_response(stream, self.method).map_err(|read_error| written.err().unwrap_or(read_error))
+    }
+
+    /// Fails if a part could end its line, and so add a header or a request of its own.
+    fn head(&self) -> io::Result<String> {
         let Self { method, target, headers, body } = *self;
+        let has_control = |text: &str| text.bytes().any(|byte| byte.is_ascii_control());
+        let is_word = |text: &str| !text.is_empty() && text.bytes().all(is_token_byte);
+
+        if !is_word(method) || has_control(target) {
+            return Err(invalid_request("expected a method such as GET, and an encoded target"));
+        }
 
         let mut head = format!("{method} {target} HTTP/1.1\r\nContent-Length: {}\r\n", body.len());
         for (name, value) in headers {
+            if !is_word(name) || has_control(value) {
+                return Err(invalid_request("a header has a character that HTTP does not allow"));
+            }
             head += &format!("{name}: {value}\r\n");
         }
-        head += "\r\n";
-
-        socket.write_all(head.as_bytes())?;
-        socket.write_all(body)
+        Ok(head + "\r\n")
     }
 }
 
-/// A response, with the headers that the commands use.
+/// Whether the byte may occur in a method or in the name of a header (RFC 9110, section 5.6.2).
+fn is_token_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte)
+}
+
+pub fn invalid_request(why: &str) -> io::Error {
+    io::Error::new(ErrorKind::InvalidInput, format!("invalid HTTP request: {why}"))
+}
+
+/// For how long the sidecar may hold back its response to this target.
+fn requested_wait(target: &str) -> Duration {
+    let (_, query) = target.split_once('?').unwrap_or_default();
+    let parameter = |wanted| split_fields(query).find(|(name, _)| *name == wanted);
+
+    let wait = match (parameter("wait"), parameter("replicas")) {
+        (Some((_, text)), _) => decode_field(text).ok().and_then(|text| parse_duration(&text)),
+        (None, Some(_)) => Some(USUAL_REPLICAS_WAIT),
+        (None, None) => None,
+    };
+    // The sidecar refuses an invalid or longer wait at once.
+    wait.unwrap_or_default().min(Duration::from_millis(MAX_WAIT_MS))
+}
+
+/// A sidecar's response.
 #[derive(Debug)]
 pub struct ClientResponse {
     /// The status code.
@@ -68,17 +106,27 @@ pub struct ClientResponse {
     pub is_delta: bool,
     /// The whole body.
     pub body: Vec<u8>,
-    /// Whether the value comes from `DEFAULTS_DIR`, not from a write.
-    pub(crate) is_default: bool,
-    /// The value's remaining time to live, such as `1500ms`.
-    pub(crate) ttl: Option<String>,
-    /// The number of deleted keys. Version 0.1 does not send it.
-    pub(crate) deleted: Option<usize>,
-    /// Whether the sidecar closes the connection after this response.
-    pub(super) closes: bool,
+    /// The status line and the headers.
+    head: String,
 }
 
 impl ClientResponse {
+    /// The value of a header, whose name may be in any case. An `ETag` has its quotes here, as
+    /// `If-Match` needs them.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        find_header(&self.head, name)
+    }
+
+    /// Whether the value comes from `DEFAULTS_DIR`, not from a write.
+    pub(crate) fn is_default(&self) -> bool {
+        self.header("Default") == Some("true")
+    }
+
+    /// The number of deleted keys. Version 0.1 does not send it.
+    pub(crate) fn deleted(&self) -> Option<usize> {
+        self.header("Deleted")?.parse().ok()
+    }
+
     pub(crate) fn is_success(&self) -> bool {
         matches!(self.status, 200..300)
     }
@@ -121,9 +169,12 @@ struct ResponseHead {
     body_len: usize,
 }
 
-fn read_response(stream: &mut impl Read) -> io::Result<ClientResponse> {
+fn read_response(stream: &mut impl Read, method: &str) -> io::Result<ClientResponse> {
     let mut received = Vec::new();
     let ResponseHead { response, head_len, body_len } = read_head(stream, &mut received)?;
+    if method == "HEAD" {
+        return Ok(response);
+    }
 
     let mut body = received.split_off(head_len);
     let missing = body_len.saturating_sub(body.len());
@@ -164,11 +215,9 @@ fn parse_head(bytes: &[u8]) -> io::Result<Option<ResponseHead>> {
     let progress = head.parse(bytes).map_err(|error| not_http(&error.to_string()))?;
     let httparse::Status::Complete(head_len) = progress else { return Ok(None) };
 
-    let header = |name: &str| {
-        let found = head.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
-        std::str::from_utf8(found.value).ok()
-    };
     let status = head.code.ok_or_else(|| not_http("it has no status"))?;
+    let head = String::from_utf8_lossy(&bytes[..head_len]).into_owned();
+    let header = |name| find_header(&head, name);
     let body_len = match header("Content-Length").and_then(|length| length.parse().ok()) {
         Some(length) => length,
         // A 304 has no body.
@@ -182,12 +231,15 @@ fn parse_head(bytes: &[u8]) -> io::Result<Option<ResponseHead>> {
         has_more: header("Has-More") == Some("true"),
         is_delta: header("Delta-Base").is_some(),
         body: Vec::new(),
-        is_default: header("Default") == Some("true"),
-        ttl: header("Ttl").map(str::to_owned),
-        deleted: header("Deleted").and_then(|count| count.parse().ok()),
-        closes: header("Connection") == Some("close"),
+        head,
     };
     Ok(Some(ResponseHead { response, head_len, body_len }))
+}
+
+fn find_header<'a>(head: &'a str, wanted: &str) -> Option<&'a str> {
+    let mut headers = head.split('\n').filter_map(|line| line.split_once(':'));
+    let (_, value) = headers.find(|(name, _)| name.eq_ignore_ascii_case(wanted))?;
+    Some(value.trim_ascii())
 }
 
 fn not_http(why: &str) -> io::Error {
@@ -221,7 +273,7 @@ mod tests {
     #[test]
     fn an_answer_is_read_however_it_is_split() {
         let mut stream = Trickle { unread: ANSWER, was_interrupted: false };
-        let response = read_response(&mut stream).unwrap();
+        let response = read_response(&mut stream, "GET").unwrap();
 
         assert_eq!(response.status, 200);
         assert_eq!(response.body, b"hello");
@@ -230,17 +282,40 @@ mod tests {
     #[test]
     fn a_truncated_answer_is_an_error() {
         for length in 0..ANSWER.len() {
-            assert!(read_response(&mut &ANSWER[..length]).is_err(), "{length} bytes");
+            assert!(read_response(&mut &ANSWER[..length], "GET").is_err(), "{length} bytes");
+        }
+    }
+
+    #[test]
+    fn the_response_to_head_has_no_body_whatever_its_length_says() {
+        let head = ANSWER.strip_suffix(b"hello").unwrap();
+        let response = read_response(&mut &head[..], "HEAD").unwrap();
+        assert_eq!(response.header("content-length"), Some("5"));
+    }
+
+    #[test]
+    fn the_wait_is_found_anywhere_in_the_query() {
+        for (target, seconds) in [
+            ("/map/a?wait=30s", 30),
+            ("/map?k=a&wait=30s&meta=true", 30),
+            ("/map/a?replicas=1&wait=0m%2010s", 10),
+            ("/map/a?replicas=all", 2),
+            ("/map/a?wait=100years", 60),
+            ("/map/a?wait=soon", 0),
+            ("/map/a&wait=30s", 0),
+            ("/map?k=wait%3D30s&await=30s", 0),
+        ] {
+            assert_eq!(requested_wait(target), Duration::from_secs(seconds), "{target}");
         }
     }
 
     #[test]
     fn other_protocols_are_rejected() {
-        assert!(read_response(&mut &b"refuse grammar\n"[..]).is_err());
-        assert!(read_response(&mut &b"HTTP/1.1 200 OK\r\n\r\n"[..]).is_err());
+        assert!(read_response(&mut &b"refuse grammar\n"[..], "GET").is_err());
+        assert!(read_response(&mut &b"HTTP/1.1 200 OK\r\n\r\n"[..], "GET").is_err());
 
         let endless = vec![b'a'; 2 * MAX_HEAD_BYTES];
         let head = [b"HTTP/1.1 200 OK\r\nx: ".to_vec(), endless].concat();
-        assert!(read_response(&mut &head[..]).is_err());
+        assert!(read_response(&mut &head[..], "GET").is_err());
     }
 }

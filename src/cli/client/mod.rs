@@ -2,8 +2,10 @@
 
 mod server_address;
 mod http;
+mod public;
 
 pub use self::http::ClientResponse;
+pub use self::public::{request, request_with};
 
 use self::http::{ClientRequest, Header, SHORT_TIMEOUT};
 use self::server_address::ServerAddress;
@@ -16,7 +18,6 @@ use crate::daemon;
 use socket2::Socket;
 use std::cell::{Cell, RefCell};
 use std::io;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 /// The timeout for all commands but the probes, `health` and `check`. A sidecar may wait 5 s for
@@ -158,7 +159,7 @@ impl<'a> ApiClient<'a> {
         let socket = self.reuse_or_connect().map_err(no_response)?;
         let response = request.send(&socket, timeout).map_err(no_response)?;
 
-        if !response.closes {
+        if response.header("Connection") != Some("close") {
             self.idle.set(Some(IdleConnection { socket, since: Instant::now() }));
         }
         Ok(response)
@@ -196,20 +197,6 @@ fn authorization(line: &CommandLine) -> CommandResult<Option<String>> {
 /// The user may give a version with or without quotes, or `*`.
 fn to_etag(version: &str) -> String {
     if version == "*" { version.to_owned() } else { format!("\"{}\"", version.trim_matches('"')) }
-}
-
-/// Sends one request over a new connection, and reads the response.
-pub fn request(
-    server: SocketAddr,
-    method: &str,
-    target: &str,
-    body: &[u8],
-) -> io::Result<ClientResponse> {
-    let socket = ServerAddress::Tcp(server).connect()?;
-
-    let host = server.to_string();
-    let headers = &[("Host", host.as_str()), ("Connection", "close")];
-    ClientRequest { method, target, headers, body }.send(&socket, SHORT_TIMEOUT)
 }
 
 /// The request target for these keys: `/map?k=…&k=…`.

@@ -122,7 +122,7 @@ impl<'a> BatchWriter<'a> {
         }
 
         let current = self.client.get(&map_target([item.key.as_str()]))?;
-        if current.is_default && current.value_of(&item.key) == item.value {
+        if current.is_default() && current.value_of(&item.key) == item.value {
             self.tally.same_defaults += 1;
             return Ok(());
         }

@@ -20,6 +20,7 @@ mod terminal;
 mod environment;
 mod addresses;
 mod demo;
+mod library;
 
 use crate::support::{Node, Scratch, binary, run_with_input};
 use std::process::{Child, Command, Output, Stdio};
