@@ -1,20 +1,23 @@
 # Completion for bash: source it, or put it into /etc/bash_completion.d/gossip-sidecar.
 # In zsh: autoload -U +X compinit bashcompinit && compinit && bashcompinit, and then the same.
 _gossip_sidecar() {
-    local word=${COMP_WORDS[COMP_CWORD]} command=${COMP_WORDS[1]} key
+    local word=${COMP_WORDS[COMP_CWORD]} command=${COMP_WORDS[1]} file key
     COMPREPLY=()
     if [ "$COMP_CWORD" = 1 ]; then
         # shellcheck disable=SC2207 # no command has a blank in it
-        COMPREPLY=($(compgen -W 'serve demo get put del list watch mirror export import stats peers check health sizing keygen help version' -- "$word"))
+        COMPREPLY=($(compgen -W 'serve demo dev get put del list du watch mirror export import stats peers check health sizing keygen
+            help version' -- "$word"))
     elif [[ $word == -* ]]; then
         # shellcheck disable=SC2207
-        COMPREPLY=($(compgen -W '--server --keys --prefix --all --dry-run --encoded --null --json --values --changed --until
+        COMPREPLY=($(compgen -W '--server --keys --prefix --separator --all --dry-run --encoded --null --json --values --changed --until
             --no-defaults --expect-keys --salvage --from --ttl --replicas --wait --if-match --if-absent --empty
             --exec --retry --check --reload-url --reload-process --reload-signal --time-limit --plain-files --file-mode
             --once --settle --service --ready' -- "$word"))
+    elif [ "$command" = import ]; then
+        while read -r file; do COMPREPLY+=("$file"); done < <(compgen -f -- "$word")
     else
         case $command in
-        get | put | del | list | ls | watch | mirror | export) ;;
+        get | put | del | list | ls | du | watch | mirror | export) ;;
         *) return ;;
         esac
         # Keys are listed percent-encoded. In zsh a bare % would only match at the end.

@@ -4,6 +4,7 @@ use super::client::{self, ApiClient, ClientResponse};
 use super::command_line::CommandLine;
 use super::error::{Cause, CommandError, CommandResult, failed, usage};
 use super::output::{note, print};
+use crate::api::json;
 use crate::api::problems::PENDING_MARK;
 use crate::config::{Config, Host};
 use crate::daemon::look_up_once;
@@ -12,7 +13,7 @@ use crate::daemon::look_up_once;
 const USUAL_METRICS_PORT: u16 = 46748;
 
 pub fn run(line: &CommandLine) -> CommandResult {
-    let mut report = Report::default();
+    let mut report = Report { is_json: line.has("json"), ..Report::default() };
     let all_clear = match line.option("service") {
         Some(service) => {
             ask_every_pod(line, service, &mut report)?;
@@ -27,7 +28,7 @@ pub fn run(line: &CommandLine) -> CommandResult {
     };
 
     if report.problem_lines.is_empty() {
-        return print(all_clear.as_bytes());
+        return if report.is_json { Ok(()) } else { print(all_clear.as_bytes()) };
     }
 
     // An error in printing is not returned: that of a closed pipe has exit code 0, which would make
@@ -80,6 +81,7 @@ fn parse_hosts(service: &str, default_port: u16) -> CommandResult<Vec<Host>> {
 
 #[derive(Default)]
 struct Report {
+    is_json: bool,
     /// How many pods behind the Service were asked.
     pods: usize,
     problem_lines: String,
@@ -98,13 +100,26 @@ impl Report {
         for line in String::from_utf8_lossy(&response.body).lines() {
             match line.strip_prefix(PENDING_MARK) {
                 Some(pending) => note(&format!("for now: {label}{pending}")),
-                None => self.problem_lines += &format!("{label}{line}\n"),
+                None => self.add_problem(label, line),
             }
         }
     }
 
     /// A pod that does not list its problems fails the check, since it may have some.
     fn add_unknown(&mut self, label: &str, reason: &str) {
-        self.problem_lines += &format!("{label}unknown: {reason}\n");
+        self.add_problem(label, &format!("unknown: {reason}"));
+    }
+
+    /// `problem` is `NAME: MESSAGE`.
+    fn add_problem(&mut self, label: &str, problem: &str) {
+        if !self.is_json {
+            self.problem_lines += &format!("{label}{problem}\n");
+            return;
+        }
+
+        let (name, message) = problem.split_once(": ").unwrap_or((problem, ""));
+        let members = [("address", label.trim_end()), ("name", name), ("message", message)];
+        let object = json::object(&members.map(|(member, text)| (member, json::quoted(text))));
+        self.problem_lines += &(object + "\n");
     }
 }

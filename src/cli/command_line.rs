@@ -4,9 +4,10 @@
 //! *setting*, such as `--client-port`, configures the sidecar, and can also come from an
 //! environment variable (`CLIENT_PORT`).
 
+use super::dev_container::dev_host;
 use super::error::{CommandResult, usage};
 use super::help::{command_names, find_command};
-use super::options::{DURATION, OPTIONS, commands_with, find_option};
+use super::options::{DURATION, OPTIONS, PREFIX_COMMANDS, commands_with, find_option};
 use super::output::note;
 use crate::api::decoding::decode_path;
 use crate::config::{SETTINGS, flag, parse_duration};
@@ -39,6 +40,7 @@ impl CommandLine {
             command => check_command(command)?,
         }
         line.check_options()?;
+        line.move_prefix_to_arguments()?;
 
         if line.has("encoded") {
             for key in line.words.iter_mut().skip(1) {
@@ -49,7 +51,11 @@ impl CommandLine {
     }
 
     pub fn command(&self) -> &str {
-        self.words.first().map_or("serve", String::as_str)
+        match self.words.first() {
+            Some(command) => command,
+            None if dev_host().is_some() => "dev",
+            None => "serve",
+        }
     }
 
     /// The words after the command.
@@ -117,6 +123,20 @@ impl CommandLine {
         }
     }
 
+    /// `ls --prefix P` means `ls P`.
+    fn move_prefix_to_arguments(&mut self) -> CommandResult {
+        let takes_prefix = PREFIX_COMMANDS.contains(&self.command());
+        let Some(prefix) = self.option("prefix").filter(|_| takes_prefix) else { return Ok(()) };
+
+        let other_arguments = if self.command() == "mirror" { 1 } else { 0 };
+        if self.arguments().len() > other_arguments {
+            return Err(usage("give the prefix either as an argument or with --prefix, not both"));
+        }
+
+        self.words.insert(1, prefix.to_owned());
+        Ok(())
+    }
+
     /// The message for options that do not go together, if there are any.
     fn conflict(&self) -> Option<&'static str> {
         let has = |name| self.has(name);
@@ -132,8 +152,10 @@ impl CommandLine {
             "del" if has("dry-run") && has("if-match") => {
                 "--dry-run cannot be used with --if-match"
             }
-            "ls" | "list" if has("json") && !has("values") => "list --json needs --values",
-            "ls" | "list" if has("null") && has("values") => "-0 cannot be used with --values",
+            "ls" | "list" if has("null") && (has("values") || has("json")) => {
+                "-0 cannot be used with --values or --json"
+            }
+            "watch" if has("json") && has("exec") => "--json cannot be used with --exec",
             "get" | "watch" if has("prefix") && (has("wait") || has("until")) => {
                 "--wait and --until need a key, not --prefix"
             }
@@ -142,7 +164,10 @@ impl CommandLine {
                 "--reload-signal needs --reload-process"
             }
             "check" if has("server") && has("service") => "--server cannot be used with --service",
-            _ if has("prefix") && has("encoded") => "--encoded applies to keys, not to --prefix",
+            "get" | "del" | "watch" if has("prefix") && has("encoded") => {
+                "--encoded applies to keys, not to --prefix"
+            }
+            _ if self.option("separator") == Some("") => "--separator is empty: give one such as /",
             _ => return None,
         };
         Some(message)

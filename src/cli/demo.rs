@@ -6,6 +6,7 @@ use super::client;
 use super::command_line::Flags;
 use super::export_line::{Destination, export_line};
 use crate::api::encoding::format_key_count;
+use crate::sys::listeners::ANY_PORT;
 use crate::sys::signals::Signals;
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -16,9 +17,6 @@ const NODES: usize = 3;
 
 /// The HTTP ports count up from here. One that is taken is replaced by any free port.
 const FIRST_HTTP_PORT: u16 = 8081;
-
-/// Binding to this port makes the system choose a free one.
-const ANY_PORT: u16 = 0;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 

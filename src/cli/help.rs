@@ -1,5 +1,6 @@
 //! The texts of `--help` and `--version`.
 
+use super::dev_container::DEV_HOST;
 use super::options::{CLIENT_COMMANDS, CommandOption, OPTIONS};
 use crate::api::encoding::Sink;
 use crate::config::{COMMIT, SETTINGS, VERSION, WIRE_VERSIONS};
@@ -41,13 +42,15 @@ Commands:
 {commands}
 Options of commands:
 {options}
-All commands but serve, demo, sizing and keygen talk to the sidecar at CLIENT_BIND:CLIENT_PORT,
+All commands but serve, demo, dev, sizing and keygen talk to the sidecar at CLIENT_BIND:CLIENT_PORT,
 or at --server HOST:PORT. Exit codes: 0, success; 1, nothing found, request
 refused, sidecar unreachable, or output not written; 2, invalid command line
 or setting, or no value on standard input.
 
 With CLIENT_SOCKET or --server unix:PATH they use that socket instead. get KEY --wait needs no
 DURATION. After -- nothing is an option: gossip-sidecar put -- \"$KEY\" \"$VALUE\".
+
+In a container, {DEV_HOST}=NAME runs dev, open to the network as http://NAME:4747.
 
 Settings, from the environment or as a flag (CLIENT_PORT=8080 or --client-port 8080):
 {settings}"
@@ -133,6 +136,12 @@ const COMMANDS: &[Command] = &[
     #[cfg(feature = "processes")]
     Command { synopsis: "demo", summary: "run three sidecars on this machine", example: "demo" },
     Command {
+        synopsis: "dev",
+        summary: "run one sidecar without peers on localhost:4747, and print its URL; port 0 takes \
+                  a free one",
+        example: "dev --client-port 0",
+    },
+    Command {
         synopsis: "get KEY…",
         summary: "print the value of a key, or KEY=VALUE for each of several or with --keys",
         example: "get flags/new-shop",
@@ -148,6 +157,11 @@ const COMMANDS: &[Command] = &[
         synopsis: "list [PREFIX]",
         summary: "list keys, percent-encoded, or with --values KEY=VALUE; ls is short for it",
         example: "list flags/ --values",
+    },
+    Command {
+        synopsis: "du [PREFIX]",
+        summary: "print how many keys and bytes each folder has, the largest first",
+        example: "du cart/",
     },
     Command {
         synopsis: "watch KEY",
@@ -166,7 +180,7 @@ const COMMANDS: &[Command] = &[
         example: "export flags/ >flags.ndjson",
     },
     Command {
-        synopsis: "import",
+        synopsis: "import [FILE|-]",
         summary: "write what export printed, or the contents of a snapshot file, or other JSON",
         example: "import <flags.ndjson",
     },

@@ -49,7 +49,7 @@ fn read_up_to(value: &mut Vec<u8>, length: usize) -> CommandResult {
 }
 
 pub fn unreadable(error: io::Error) -> CommandError {
-    usage(format!("cannot read standard input: {error}"))
+    usage(format!("cannot read the input: {error}"))
 }
 
 /// Prints the error's message, reads the input to its end, and returns the error without the

@@ -1,6 +1,7 @@
 //! The command line: runs the sidecar, or talks to one that is running.
 
 // Reading the command line.
+mod dev_container;
 mod options;
 mod help;
 mod command_line;
@@ -9,7 +10,6 @@ mod command_line;
 mod error;
 mod output;
 mod input;
-#[cfg(feature = "processes")]
 mod export_line;
 
 // Talking to a sidecar.
@@ -22,10 +22,12 @@ mod follow_prefix;
 // The commands.
 mod read;
 mod write;
+mod du;
 mod watch;
 mod mirror;
 mod import;
 mod check;
+mod dev;
 #[cfg(feature = "processes")]
 mod exec;
 #[cfg(feature = "processes")]
@@ -36,7 +38,7 @@ use self::command_line::CommandLine;
 use self::error::{Cause, CommandError, CommandResult, failed, usage};
 use self::output::{note, print};
 use crate::config::{self, Config};
-use crate::daemon::{self, Secrets};
+use crate::daemon::{self, OnReady, Secrets};
 use crate::sys::logger;
 use std::process::ExitCode;
 
@@ -60,7 +62,11 @@ fn dispatch(line: &CommandLine) -> CommandResult {
     match (line.command(), arguments.as_slice()) {
         ("help", topic) => print(help::help(topic.first().copied()).as_bytes()),
         ("version", []) => print(help::version().as_bytes()),
-        ("serve", []) => serve(line),
+        ("serve", []) => serve(read_config(line)?, &|name| line.setting(name), &|_| {}),
+        ("dev", []) => {
+            let announce = |config: &Config| dev::announce(line, config);
+            serve(dev::read_config(line)?, &|name| dev::setting(line, name), &announce)
+        }
         #[cfg(feature = "processes")]
         ("demo", []) => run_demo(line),
         ("sizing", []) => print_sizing(line),
@@ -92,10 +98,11 @@ fn dispatch_to_sidecar(line: &CommandLine, arguments: &[&str]) -> CommandResult 
         ("del", [], None) if line.has("all") => write::delete_prefix(&client()?, ""),
         ("del", keys @ [_, ..], None) if !line.has("all") => write::delete(&client()?, keys),
 
-        ("ls" | "list", [] | [_], _) if line.has("values") => {
+        ("ls" | "list", [] | [_], _) if line.has("values") || line.has("json") => {
             read::list_values(&client()?, prefix_argument)
         }
         ("ls" | "list", [] | [_], _) => read::list_keys(&client()?, prefix_argument),
+        ("du", [] | [_], _) => du::run(&client()?, prefix_argument),
 
         ("watch", [], Some(prefix)) => watch::watch_prefix(&client()?, prefix),
         ("watch", [key], None) => watch::watch_key(&client()?, key),
@@ -103,31 +110,38 @@ fn dispatch_to_sidecar(line: &CommandLine, arguments: &[&str]) -> CommandResult 
         ("mirror", [prefix, folder], _) => mirror::run(&client()?, prefix, folder.as_ref()),
 
         ("export", [] | [_], _) => read::export(&client()?, prefix_argument),
-        ("import", [], _) => import::run(&client()?),
+        ("import", [] | ["-"], _) => import::run(&client()?, None),
+        ("import", [path], _) => import::run(&client()?, Some(path)),
 
+        ("get" | "del" | "watch", [_, ..], Some(_)) => {
+            Err(usage(format!("{} takes either keys or --prefix, not both", line.command())))
+        }
         (command, ..) => Err(usage(format!(
             "wrong number of arguments for {command}; see `gossip-sidecar help {command}`"
         ))),
     }
 }
 
-fn serve(line: &CommandLine) -> CommandResult {
-    let config = read_config(line)?;
+fn serve(
+    config: Config,
+    setting: &dyn Fn(&str) -> Option<String>,
+    on_ready: OnReady<'_>,
+) -> CommandResult {
     logger::start(config.log_level).map_err(failed)?;
-    for warning in config::warnings(&|name| line.setting(name)) {
+    for warning in config::warnings(setting) {
         log::warn!("{warning}");
     }
 
-    let result = run_daemon(config);
+    let result = run_daemon(config, on_ready);
     log::logger().flush();
     result
 }
 
-fn run_daemon(config: Config) -> CommandResult {
+fn run_daemon(config: Config, on_ready: OnReady<'_>) -> CommandResult {
     config.check().map_err(usage)?;
     let secrets = Secrets::load(&config).map_err(usage)?;
 
-    daemon::serve(config, secrets).map_err(|error| {
+    daemon::serve(config, secrets, on_ready).map_err(|error| {
         // Through the logger, so that a blocked stderr cannot prevent the exit.
         logger::print(format!("gossip-sidecar: {error}"));
         CommandError::silent(Cause::Failed)

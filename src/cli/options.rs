@@ -5,12 +5,26 @@ pub const OPTIONS: &[CommandOption] = &[
     with_value("server", "HOST:PORT", CLIENT_COMMANDS, "the sidecar to talk to"),
     switch("keys", &["get"], "print KEY=VALUE for a single key too"),
     with_value("prefix", "PREFIX", &["get", "watch", "del"], "all keys that start with it"),
+    with_value("prefix", "PREFIX", PREFIX_COMMANDS, "the same as the argument PREFIX"),
     with_value("prefix", "PREFIX", &["import"], "put it before each key, such as flags/"),
+    with_value(
+        "separator",
+        "TEXT",
+        &["list", "ls"],
+        "one level of folders that end with it, such as /",
+    ),
+    with_value("separator", "TEXT", &["du"], "what the name of a folder ends with [/]"),
     switch("all", &["del"], "delete every key"),
     switch("dry-run", &["del"], "only list the keys that would be deleted"),
     switch("encoded", &["get", "del"], "the keys are percent-encoded, as list prints them"),
+    switch(
+        "encoded",
+        &["list", "ls", "du", "export", "watch"],
+        "the argument is percent-encoded, as list prints it",
+    ),
     switch("null", &["list", "ls"], "or -0: print keys unencoded and NUL-terminated, for xargs -0"),
     switch("json", &["get", "list", "ls"], "JSON, with version, time and origin of each value"),
+    switch("json", &["du", "watch", "export", "stats", "peers", "check"], "print JSON"),
     switch("values", &["list", "ls"], "print the values too"),
     switch("changed", &["watch"], "leave out a write of the value that the key already had"),
     with_value("until", "VALUE", &["watch"], "exit once the key has this value"),
@@ -80,9 +94,12 @@ pub const OPTIONS: &[CommandOption] = &[
 
 /// The commands that talk to a sidecar.
 pub const CLIENT_COMMANDS: &[&str] = &[
-    "get", "put", "del", "list", "ls", "watch", "mirror", "export", "import", "stats", "peers",
-    "check", "health",
+    "get", "put", "del", "list", "ls", "du", "watch", "mirror", "export", "import", "stats",
+    "peers", "check", "health",
 ];
+
+/// The commands whose first argument is a prefix.
+pub const PREFIX_COMMANDS: &[&str] = &["list", "ls", "du", "export", "mirror"];
 
 /// The placeholder of the options whose value is a duration.
 pub const DURATION: &str = "DURATION";

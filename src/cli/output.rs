@@ -38,6 +38,11 @@ pub fn print_pair(key: &str, value: Option<&[u8]>) -> CommandResult {
     print(&text)
 }
 
+/// The text with escapes for whatever would disturb the display, or end the line.
+pub fn printable(text: &str) -> String {
+    escape(text.as_bytes(), &[])
+}
+
 fn write_and_flush(bytes: &[u8]) -> io::Result<()> {
     let mut stdout = io::stdout();
     stdout.write_all(bytes)?;

@@ -4,8 +4,10 @@ use super::client::{ApiClient, ClientResponse, map_target, with_parameter};
 use super::error::{Cause, CommandResult, failed, succeed_if};
 use super::follow::{LongPoller, RetryPolicy, wait_for_value};
 use super::output::{note, print, print_pair, stdout_is_terminal};
-use super::scan::scan;
+use super::scan::{folder_of, scan};
 use crate::api::decoding::decode_path;
+use crate::api::json;
+use crate::api::response::JSON;
 
 pub fn get(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
     let line = client.command_line();
@@ -22,6 +24,13 @@ pub fn get(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
     };
     if response.status == 404 {
         suggest_decoding(client, keys);
+    }
+
+    if let (Some(deletion), [key]) = (describe_deletion(&response), keys) {
+        return Err(failed(format!("{}: {key:?} {deletion}", response.reason())));
+    }
+    if keys.len() > 1 && matches!(response.status, 200 | 404) {
+        note_deletions(client, keys);
     }
     let response = response.require_success()?;
 
@@ -50,6 +59,27 @@ fn read_when_present(
             return Ok(response);
         }
     }
+}
+
+/// Says which of the keys were deleted. Only the response for a single key tells.
+fn note_deletions(client: &ApiClient<'_>, keys: &[&str]) {
+    for &key in keys {
+        // The values have been read, and are worth more than these notes.
+        let Ok(response) = client.head(&map_target([key])) else { return };
+
+        if let Some(deletion) = describe_deletion(&response) {
+            note(&format!("{key:?} {deletion}"));
+        }
+    }
+}
+
+/// When an absent key was deleted and by whom, if the sidecar knows.
+fn describe_deletion(response: &ClientResponse) -> Option<String> {
+    let time = response.header("Deleted-At")?;
+    Some(match response.header("Deleted-By-Pod") {
+        Some(pod) => format!("was deleted at {time} by the pod {pod}"),
+        None => format!("was deleted at {time} by the sidecar {}", response.header("Deleted-By")?),
+    })
 }
 
 /// A pipe gets exactly the value. A terminal also gets a newline, for the prompt that follows.
@@ -90,7 +120,8 @@ pub fn suggest_decoding(client: &ApiClient<'_>, keys: &[&str]) {
 
 /// Prints the body of the response, whatever its status, and succeeds if that is 200.
 pub fn show(client: &ApiClient<'_>, target: &str) -> CommandResult {
-    let response = client.get(target)?;
+    let accept = client.command_line().has("json").then_some(("Accept", JSON));
+    let response = client.get_with_headers(target, accept.as_slice())?;
 
     match print(&response.body) {
         Err(error) if error.cause != Cause::OutputClosed => Err(error),
@@ -99,9 +130,13 @@ pub fn show(client: &ApiClient<'_>, target: &str) -> CommandResult {
     }
 }
 
-/// Prints the keys, and fails if there are none.
+/// Prints the keys, or with `--separator` one level of keys and folders. Fails if there are none.
 pub fn list_keys(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
-    let first_page = with_parameter("/keys", "prefix", prefix);
+    let mut first_page = with_parameter("/keys", "prefix", prefix);
+    if let Some(separator) = client.command_line().option("separator") {
+        first_page = with_parameter(&first_page, "separator", separator);
+    }
+
     let mut response = client.get(&first_page)?.require_success()?;
     succeed_if(!response.body.is_empty())?;
 
@@ -133,26 +168,45 @@ fn print_nul_terminated(page: &str) -> CommandResult {
     print(decoded.as_bytes())
 }
 
-/// Prints the keys with their values, and fails if there are none.
+/// Prints the keys with their values, and fails if there are none. With `--separator`, a folder
+/// stands for all its keys.
 pub fn list_values(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
-    let mut found_any = false;
+    let is_json = client.command_line().has("json");
+    let separator = client.command_line().option("separator");
+
+    let mut last_printed = None;
     scan(client, prefix, &mut |text, line| {
-        found_any = true;
-        if client.command_line().has("json") {
-            print(text.as_bytes())
-        } else {
-            print_pair(&line.key, line.value.as_deref())
+        let folder = separator.and_then(|separator| folder_of(&line.key, prefix, separator));
+        match folder {
+            None if is_json => print(text.as_bytes())?,
+            None => print_pair(&line.key, line.value.as_deref())?,
+            Some(_) if folder == last_printed.as_deref() => return Ok(()),
+            Some(folder) if is_json => {
+                print(format!("{{\"folder\":{}}}\n", json::quoted(folder)).as_bytes())?;
+            }
+            Some(folder) => print_pair(folder, None)?,
         }
+
+        last_printed = Some(folder.unwrap_or(&line.key).to_owned());
+        Ok(())
     })?;
-    succeed_if(found_any)
+    succeed_if(last_printed.is_some())
 }
 
 pub fn export(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
     let skips_defaults = client.command_line().has("no-defaults");
+    let mut found_any = false;
     scan(client, prefix, &mut |_, line| {
+        found_any = true;
         if line.is_default && skips_defaults {
             return Ok(());
         }
         print(line.to_export_line().as_bytes())
-    })
+    })?;
+
+    // Whoever types `export FILE`, as for `import`, must not believe to have a backup.
+    if !found_any && !prefix.is_empty() {
+        note(&format!("no key starts with {prefix:?}; for a file, write export >FILE"));
+    }
+    Ok(())
 }

@@ -5,8 +5,9 @@ use super::command_line::CommandLine;
 use super::error::{CommandResult, failed};
 use super::follow::{LongPoller, RetryPolicy, follow_key};
 use super::follow_prefix::{PrefixFollower, Rewrites};
-use super::output::print_pair;
+use super::output::{print, print_pair};
 use super::scan::JsonLine;
+use crate::api::json;
 use crate::sys::threads::supervise;
 use rustix::event::{PollFd, PollFlags, poll};
 use std::collections::{BTreeSet, HashMap};
@@ -71,8 +72,19 @@ fn report_key(line: &CommandLine, key: &str, value: Option<&[u8]>) -> CommandRes
     match line.option("exec") {
         #[cfg(feature = "processes")]
         Some(command) => super::exec::run_for_key(command, key, value),
+        _ if line.has("json") => print_json(key, value),
         _ => print_pair(key, value),
     }
+}
+
+/// The value of an absent key is `null`.
+fn print_json(key: &str, value: Option<&[u8]>) -> CommandResult {
+    let mut text = format!("{{\"key\":{},\"value\":", json::quoted(key));
+    match value {
+        Some(value) => json::value(&mut text, value),
+        None => text += "null",
+    }
+    print((text + "}\n").as_bytes())
 }
 
 /// What tells the states of a key apart; `None` if the key is absent.

@@ -41,6 +41,8 @@ pub struct Config {
 
     /// Where the node listens for peers: `PEER_BIND` with `PEER_PORT`. Never empty.
     pub peer_bind_addresses: Vec<SocketAddr>,
+    /// Whether the node has no peers and no port for them. No setting says so, only `dev`.
+    pub is_solitary: bool,
     /// Where to look for peers: `SERVICE_DNS_NAME`.
     pub service: Vec<Host>,
     pub is_service_set: bool,
@@ -106,6 +108,7 @@ impl Config {
             metrics_addresses: setting("METRICS_BIND").socket_addresses()?,
 
             peer_bind_addresses: setting("PEER_BIND").ips_with_port(peer_port)?,
+            is_solitary: false,
             service: setting("SERVICE_DNS_NAME").hosts(peer_port)?,
             is_service_set: setting("SERVICE_DNS_NAME").is_set,
             ready_service: setting("READY_DNS_NAME").hosts(peer_port)?,

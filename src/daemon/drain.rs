@@ -105,6 +105,9 @@ fn log_exit(node: &Node, exit: Option<Exit>, saving: Option<SaveStatus>) {
         _ if is_alone && saving == Some(SaveStatus::InJournal) => {
             log::info!("exiting without a peer: the snapshot and its journal have everything");
         }
+        Some(Exit::Alone) if node.config.is_solitary && saving.is_none() => {
+            log::info!("exiting: without SNAPSHOT_FILE the map ends here");
+        }
         Some(Exit::Alone) => warn_of_loss("without a peer"),
         Some(Exit::TimedOut) => warn_of_loss("after DRAIN_TIMEOUT"),
         None => warn_of_loss("at once after a second signal"),

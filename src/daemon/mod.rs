@@ -8,6 +8,7 @@ mod reload;
 mod drain;
 
 use crate::config::Config;
+use crate::core::store::{Entry, Version};
 use crate::node::{Key, MemoryBudget, SecretFile, SecretKind};
 use crate::sys::signals::Signals;
 use start::Running;
@@ -18,8 +19,11 @@ pub use crate::core::disk::{BadJournal, Rejection, is_journal, is_snapshot, read
 pub use crate::node::Secrets;
 pub use crate::peer::dns::look_up_once;
 
+/// Is called once the node is ready, with the settings and the ports that the node has got.
+pub type OnReady<'a> = &'a dyn Fn(&Config);
+
 /// Serves until a signal asks the process to exit.
-pub fn serve(config: Config, secrets: Secrets) -> io::Result<()> {
+pub fn serve(config: Config, secrets: Secrets, on_ready: OnReady<'_>) -> io::Result<()> {
     // This comes first, because as PID 1 a process ignores signals for which it has no handler.
     let signals = Signals::new()
         .map_err(|error| io::Error::other(format!("cannot handle signals: {error}")))?;
@@ -27,12 +31,20 @@ pub fn serve(config: Config, secrets: Secrets) -> io::Result<()> {
         return Ok(());
     };
 
+    let mut was_ready = false;
     let signal = loop {
+        if !was_ready && node.not_ready_reason().is_none() {
+            was_ready = true;
+            on_ready(&node.config);
+        }
         if let Some(signal) = start::wait_a_heartbeat(&node, snapshots.as_deref(), &signals) {
             break signal;
         }
     };
-    log::info!("{}: draining, the last writes are being pushed to peers", signal.name);
+
+    if !node.config.is_solitary {
+        log::info!("{}: draining, the last writes are being pushed to peers", signal.name);
+    }
     drain::drain(&node, snapshots.as_deref(), &signals);
 
     if let Some(path) = &node.config.client_socket {
@@ -44,6 +56,12 @@ pub fn serve(config: Config, secrets: Secrets) -> io::Result<()> {
 /// The memory that a container with these settings needs, as a table.
 pub fn sizing(config: &Config) -> String {
     MemoryBudget::of(config).text()
+}
+
+/// What a key with this value counts against `MAX_STORE_BYTES`.
+pub fn cost_in_store(key: &str, value: Vec<u8>, expires: bool) -> u64 {
+    // The version and the time of expiry take the same room whatever they are.
+    Entry::new(key, Version::new(0, 0, 0), value, expires.then_some(0)).cost()
 }
 
 /// The token that the command line sends: the first of `API_TOKEN_FILE` or, if that is unset, of

@@ -1,6 +1,7 @@
 //! Starts a node: binds its ports, and starts its threads in the order that they depend on.
 
 use crate::config::{Config, VERSION};
+use crate::core::disk::Occasion;
 use crate::core::store::HEARTBEAT_MS;
 use crate::daemon::reload;
 use crate::http::server::{self, Server};
@@ -22,8 +23,13 @@ pub struct Running {
 }
 
 /// Binds the ports and starts all threads. `None` if a signal arrives while the snapshot is read.
-pub fn start(config: Config, secrets: Secrets, signals: &Signals) -> io::Result<Option<Running>> {
+pub fn start(
+    mut config: Config,
+    secrets: Secrets,
+    signals: &Signals,
+) -> io::Result<Option<Running>> {
     let listeners = Listeners::bind(&config)?;
+    config.client_addresses = addresses(&listeners.clients);
     let node = Arc::new(Node::new(config, secrets, signals.waker.clone()));
     log_start(&node, &listeners);
 
@@ -31,6 +37,10 @@ pub fn start(config: Config, secrets: Secrets, signals: &Signals) -> io::Result<
     let defaults = node.config.defaults_dir.as_ref().map(|dir| DefaultsDir::load(&node, dir));
     warn_if_exposed(&node.config);
     let snapshots = Snapshots::start(&node)?;
+    if node.config.is_solitary {
+        // Its list of pods is known without a look-up, and makes it ready.
+        dns::start(&node)?;
+    }
     node.poll_readiness();
 
     let links = Arc::new(Links::new(node.clone()));
@@ -49,8 +59,21 @@ pub fn start(config: Config, secrets: Secrets, signals: &Signals) -> io::Result<
 
     responder::start(listeners.peers, &node, &links)?;
     gossip::start(&node, &links)?;
-    dns::start(&node)?;
+    if node.config.is_solitary {
+        hasten_readiness(&node, snapshots.as_deref());
+    } else {
+        dns::start(&node)?;
+    }
     Ok(Some(Running { node, snapshots }))
+}
+
+/// After reading its snapshot, a solitary node waits only for its first save. The end of a save
+/// that was asked for wakes the main thread.
+fn hasten_readiness(node: &Node, snapshots: Option<&Snapshots>) {
+    if let Some(snapshots) = snapshots {
+        node.poll_readiness();
+        snapshots.save_now(Occasion::Running);
+    }
 }
 
 struct Listeners {
@@ -62,9 +85,14 @@ struct Listeners {
 
 impl Listeners {
     fn bind(config: &Config) -> io::Result<Self> {
-        let peers = bind_all(&config.peer_bind_addresses, SHORT_BACKLOG, "PEER_PORT", "PEER_BIND")?;
+        let peer_addresses = if config.is_solitary { &[] } else { &config.peer_bind_addresses[..] };
+        let peers = bind_all(peer_addresses, SHORT_BACKLOG, "PEER_PORT", "PEER_BIND")?;
+
+        let port_setting =
+            if config.is_solitary { "CLIENT_PORT (0 takes a free one)" } else { "CLIENT_PORT" };
         let clients =
-            bind_all(&config.client_addresses, CLIENT_BACKLOG, "CLIENT_PORT", "CLIENT_BIND")?;
+            bind_all(&config.client_addresses, CLIENT_BACKLOG, port_setting, "CLIENT_BIND")?;
+
         let metrics =
             bind_all(&config.metrics_addresses, SHORT_BACKLOG, "METRICS_BIND", "METRICS_BIND")?;
         let unix_clients = match &config.client_socket {
@@ -140,7 +168,7 @@ fn log_encryption(node: &Node) {
         log::info!("gossip keys {fingerprints}, mode {}", node.config.key_mode.name());
     }
 
-    if !node.secrets.requires_encryption() {
+    if !node.secrets.requires_encryption() && !node.config.is_solitary {
         let port = node.config.peer_bind_addresses[0].port();
         log::info!(
             "unencrypted: anyone who reaches port {port} can read and write the map; \

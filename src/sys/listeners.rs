@@ -16,6 +16,12 @@ pub const CLIENT_BACKLOG: i32 = u16::MAX as i32;
 /// How many connections may wait to be accepted on the ports for peers and metrics.
 pub const SHORT_BACKLOG: i32 = 128;
 
+/// Binding to this port makes the system choose a free one.
+pub const ANY_PORT: u16 = 0;
+
+/// How many ports the system may choose until one is free on all addresses.
+const MAX_PORT_CHOICES: usize = 20;
+
 /// The pause after accepting has failed, usually for lack of descriptors.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -33,10 +39,28 @@ impl Transport {
 }
 
 /// Listens on all `addresses`. Duplicates, and addresses that a wildcard covers, share a socket. On
-/// a host without IPv6, an IPv6 address is skipped unless nothing else would be left.
+/// a host without IPv6, an IPv6 address is skipped unless nothing else would be left. All addresses
+/// with [`ANY_PORT`] get the same port.
 ///
 /// An error advises the operator to change `port_setting` or `bind_setting`.
 pub fn bind_all(
+    addresses: &[SocketAddr],
+    backlog: i32,
+    port_setting: &str,
+    bind_setting: &str,
+) -> io::Result<Vec<TcpListener>> {
+    let is_any_port = addresses.iter().any(|address| address.port() == ANY_PORT);
+    let mut choices_left = if is_any_port { MAX_PORT_CHOICES } else { 1 };
+    loop {
+        let listeners = bind_each(addresses, backlog, port_setting, bind_setting);
+        choices_left -= 1;
+        if listeners.is_ok() || choices_left == 0 {
+            return listeners;
+        }
+    }
+}
+
+fn bind_each(
     addresses: &[SocketAddr],
     backlog: i32,
     port_setting: &str,
@@ -55,8 +79,11 @@ pub fn bind_all(
 
         match bind_tcp(address, backlog) {
             Ok(listener) => {
-                listeners.push(listener);
                 unbound.retain(|other| !covers(address, *other));
+                for other in unbound.iter_mut().filter(|other| other.port() == ANY_PORT) {
+                    other.set_port(listener.local_addr()?.port());
+                }
+                listeners.push(listener);
             }
             Err(error) if is_optional && is_family_missing(&error) => {
                 log::debug!("no IPv6 here: not listening on {address}");

@@ -1,5 +1,6 @@
-"""The image as it is delivered: its size, what it takes at rest, and compose.yaml."""
+"""The image as it is delivered: its size, what it takes at rest, compose.yaml, and `dev`."""
 
+import contextlib
 import os
 import re
 import shutil
@@ -8,7 +9,7 @@ import tempfile
 from pathlib import Path
 
 from checks import HANG_LIMIT_SECS, check, until
-from pod import IMAGE, Pod, docker, group, request
+from pod import IMAGE, Pod, docker, group, network_of, request
 
 ROOT = Path(__file__).resolve().parents[2]
 HOST = "127.0.0.1"
@@ -57,10 +58,10 @@ def three_pods():
         check(last.fact(".State.ExitCode") == "0", "three pods: one exits with 0 on SIGTERM", last.log())
 
 
-def compose():
-    """Starts compose.yaml as it is, and follows a write to the client and to all three sidecars. Takes the ports 8081 to 8083."""
+@contextlib.contextmanager
+def compose_project(**variables):
+    """Yields an empty folder, and a function that runs Compose there."""
     project = f"gossip-compose-{os.getpid()}"
-    built = f"{project}:built"
     has_plugin = subprocess.run(["docker", "compose", "version"], capture_output=True, check=False).returncode == 0
     program = ["docker", "compose"] if has_plugin else ["docker-compose"]
 
@@ -68,16 +69,25 @@ def compose():
 
         def run(*arguments):
             command = [*program, "--project-name", project, *arguments]
-            return subprocess.run(command, cwd=folder, env=os.environ | {"IMAGE": built}, capture_output=True, text=True, check=False)
+            return subprocess.run(command, cwd=folder, env=os.environ | variables, capture_output=True, text=True, check=False)
 
-        # The real Dockerfile would pull a compiler. This one only renames the image, which needs no BuildKit.
-        shutil.copy(ROOT / "compose.yaml", folder)
-        Path(folder, "Dockerfile.scratch").write_text(f"FROM {IMAGE}\n")
         try:
-            check_compose(run)
+            yield Path(folder), run
         finally:
             run("down", "--volumes", "--timeout", "10")
-            subprocess.run(["docker", "image", "rm", built], capture_output=True, check=False)
+
+
+def compose():
+    """Starts compose.yaml as it is, and follows a write to the client and to all three sidecars. Takes the ports 8081 to 8083."""
+    built = f"gossip-compose-{os.getpid()}:built"
+    try:
+        with compose_project(IMAGE=built) as (folder, run):
+            # The real Dockerfile would pull a compiler. This one only renames the image, which needs no BuildKit.
+            shutil.copy(ROOT / "compose.yaml", folder)
+            (folder / "Dockerfile.scratch").write_text(f"FROM {IMAGE}\n")
+            check_compose(run)
+    finally:
+        subprocess.run(["docker", "image", "rm", built], capture_output=True, check=False)
 
 
 def check_compose(run):
@@ -95,4 +105,38 @@ def check_compose(run):
     check(done.returncode == 0, "compose: the check finds no problem", done)
 
 
-CASES = [the_image, three_pods, compose]
+def dev_in_compose():
+    """Starts the lines of docs/DEVELOPMENT.md, and a second service that waits for the health check and writes by the name."""
+    documented = re.search(r"```yaml\n# compose.yaml\n(.*?)```", (ROOT / "docs/DEVELOPMENT.md").read_text(), re.DOTALL)[1]
+    writer = f"""
+  writer:
+    image: {IMAGE}
+    command: [put, greeting, hello, --replicas, all, --server, "sidecar:4747"]
+    depends_on: {{sidecar: {{condition: service_healthy}}}}
+"""
+
+    with compose_project() as (folder, run):
+        (folder / "compose.yaml").write_text(re.sub(r"image: \S+", f"image: {IMAGE}", documented) + writer)
+        written = run("run", "--rm", "-T", "writer")
+        check(written.returncode == 0, "dev in Compose: it turns healthy, and another service writes to it", written)
+
+        read = run("exec", "-T", "sidecar", "/gossip-sidecar", "get", "greeting")
+        check(read.stdout == "hello", "dev in Compose: a command in its container finds it", read)
+
+        container = run("ps", "--quiet", "sidecar").stdout.strip()
+        ip = docker("inspect", "--format={{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", container)
+        with network_of(docker("inspect", "--format={{.State.Pid}}", container)):
+            statuses = [request(ip, 4747, "GET", "/keys", headers={"Host": f"{name}:4747"})[0] for name in ["sidecar", "other.example"]]
+        check(statuses == [200, 403], "dev in Compose: it serves the name of its service, and no other", statuses)
+
+
+def dev_as_the_command():
+    container = docker("run", "--detach", "--network=none", "--health-interval=1s", IMAGE, "dev")
+    try:
+        is_healthy = until(lambda: docker("inspect", "--format={{.State.Health.Status}}", container) == "healthy")
+        check(is_healthy, "dev as the command: the health check passes", docker("logs", container))
+    finally:
+        docker("rm", "--force", container)
+
+
+CASES = [the_image, three_pods, compose, dev_in_compose, dev_as_the_command]

@@ -73,6 +73,11 @@ impl<'a> ApiClient<'a> {
         self.send(ClientRequest { method: "GET", target, headers, body: &[] })
     }
 
+    /// Like [`Self::get`], without the body.
+    pub fn head(&self, target: &str) -> CommandResult<ClientResponse> {
+        self.send(ClientRequest { method: "HEAD", target, headers: &[], body: &[] })
+    }
+
     pub fn put(
         &self,
         target: String,

@@ -2,6 +2,7 @@
 
 use super::http::SHORT_TIMEOUT;
 use crate::cli::command_line::CommandLine;
+use crate::cli::dev_container::{DEV_PORT, is_in_dev_container};
 use crate::cli::error::{CommandError, CommandResult, failed, usage};
 use crate::config::Config;
 use crate::sys::health_socket;
@@ -37,7 +38,11 @@ impl ServerAddress {
             return Ok(Self::Unix(socket_path));
         }
 
-        let config = Config::new(|name| line.setting_among(TCP_SETTINGS, name)).map_err(usage)?;
+        let setting = |name: &str| match line.setting_among(TCP_SETTINGS, name) {
+            None if name == "CLIENT_PORT" && is_in_dev_container() => Some(DEV_PORT.to_owned()),
+            given => given,
+        };
+        let config = Config::new(setting).map_err(usage)?;
         Ok(Self::Tcp(health_socket::reachable(config.client_addresses[0])))
     }
 

@@ -9,7 +9,7 @@ const RECORD: &str = r#"{"key":"…","value":"…"}"#;
 
 /// The error for a line. `what_is_wrong` completes the sentence, as in "is not JSON".
 pub fn invalid_line(line_number: usize, what_is_wrong: &dyn Display) -> CommandError {
-    usage(format!("line {line_number} of standard input {what_is_wrong}"))
+    usage(format!("line {line_number} of the input {what_is_wrong}"))
 }
 
 /// Ends the import. It is displayed as the rest of the sentence in [`invalid_line`].

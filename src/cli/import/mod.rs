@@ -1,4 +1,4 @@
-//! `import`: writes the keys that standard input holds, as JSON or as a snapshot file.
+//! `import`: writes the keys that a file or standard input holds, as JSON or as a snapshot file.
 
 // Reading the input.
 mod snapshot;
@@ -19,12 +19,19 @@ use super::input::{report_and_discard_input, unreadable};
 use super::output::note;
 use crate::api::encoding::format_key_count;
 use crate::daemon::{BadJournal, is_journal, is_snapshot};
-use std::io::{self, BufRead, BufReader};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read};
 
-pub fn run(client: &ApiClient<'_>) -> CommandResult {
+/// Reads the file at `path`, or else standard input.
+pub fn run(client: &ApiClient<'_>, path: Option<&str>) -> CommandResult {
     let line = client.command_line();
+    let input: &mut dyn Read = match path {
+        Some(path) => &mut open(path)?,
+        None => &mut io::stdin(),
+    };
+
     let mut writer = BatchWriter::new(client, line.duration("ttl")?);
-    let read = read_input(client, &mut writer);
+    let read = read_input(input, client, &mut writer);
     // The keys before a mistake in the input are still written.
     let flushed = writer.flush();
 
@@ -32,12 +39,18 @@ pub fn run(client: &ApiClient<'_>) -> CommandResult {
     let mut summary = summarize(tally);
     if let Err(CommandError { cause, message }) = flushed.and(read) {
         let message = format!("{}; {summary}", message.unwrap_or_default());
-        return Err(report_and_discard_input(CommandError { cause, message: Some(message) }));
+        return Err(match path {
+            Some(path) => CommandError { cause, message: Some(format!("{path:?}: {message}")) },
+            None => report_and_discard_input(CommandError { cause, message: Some(message) }),
+        });
     }
 
     let lacks_expected_keys = tally.is_empty() && line.has("expect-keys");
     if tally.is_empty() {
-        summary += ": standard input is empty (kubectl exec needs -i), or has no keys";
+        summary += match path {
+            Some(_) => ": the file has no keys",
+            None => ": standard input is empty (kubectl exec needs -i), or has no keys",
+        };
     }
     // etcd leaves out an empty value, so only the whole input tells that from a missing one.
     if line.option("from") == Some("etcd") && tally.written > 0 && !tally.has_content {
@@ -52,18 +65,29 @@ pub fn run(client: &ApiClient<'_>) -> CommandResult {
     Ok(())
 }
 
-fn read_input(client: &ApiClient<'_>, writer: &mut BatchWriter<'_>) -> CommandResult {
+fn open(path: &str) -> CommandResult<File> {
+    File::open(path).map_err(|error| {
+        let advice = "under kubectl exec, pass a file of your machine with -i and import <FILE";
+        usage(format!("cannot open {path:?}: {error}; {advice}"))
+    })
+}
+
+fn read_input(
+    input: &mut dyn Read,
+    client: &ApiClient<'_>,
+    writer: &mut BatchWriter<'_>,
+) -> CommandResult {
     let line = client.command_line();
     let format = format_option(line)?;
 
-    let mut stdin = BufReader::with_capacity(BATCH_BYTES, io::stdin());
-    let beginning = stdin.fill_buf().map_err(unreadable)?;
+    let mut input = BufReader::with_capacity(BATCH_BYTES, input);
+    let beginning = input.fill_buf().map_err(unreadable)?;
     if is_snapshot(beginning) || is_journal(beginning) {
         let is_salvaging = line.has("salvage");
         let bad_journal = if is_salvaging { BadJournal::Salvage } else { BadJournal::Refuse };
-        snapshot::import(&mut stdin, bad_journal, writer)
+        snapshot::import(&mut input, bad_journal, writer)
     } else {
-        json::import(&mut stdin, format, client, writer)
+        json::import(&mut input, format, client, writer)
     }
 }
 

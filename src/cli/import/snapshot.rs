@@ -89,7 +89,7 @@ fn visit_records(
         return Err(error);
     }
     if let Some(why) = read.map_err(unusable)? {
-        note(&format!("salvaging the snapshot on standard input: {why}"));
+        note(&format!("salvaging the snapshot: {why}"));
     }
     Ok(())
 }
@@ -114,5 +114,5 @@ fn unusable(why: Rejection) -> CommandError {
         }
         _ => "",
     };
-    usage(format!("cannot use the snapshot on standard input: {why}{way_out}"))
+    usage(format!("cannot use the snapshot: {why}{way_out}"))
 }

@@ -228,7 +228,7 @@ impl JsonPiece {
         Json::parse_all(&self.text).find_map(Result::err)
     }
 
-    /// The rest of a sentence that begins with "line N of standard input".
+    /// The rest of a sentence that begins with "line N of the input".
     fn explain(&self, error: &SyntaxError) -> String {
         let first_line = self.text.lines().next().unwrap_or_default().trim();
         if !first_line.starts_with(['{', '[']) {

@@ -22,6 +22,8 @@ fn help_lists_every_command_and_every_setting_with_its_default() {
         for command in [
             "serve",
             "demo",
+            "dev",
+            "du [PREFIX]",
             "get KEY",
             "put KEY",
             "del KEY",

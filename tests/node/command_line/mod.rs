@@ -1,4 +1,4 @@
-//! The command line: settings, arguments, the built-in client and the demo.
+//! The command line: settings, arguments, the built-in client, `demo` and `dev`.
 //!
 //! The tests run the real binary. It exits with 1 if what it was asked to do has failed, and with 2
 //! if its arguments, settings or input are invalid.
@@ -11,7 +11,9 @@ mod client;
 mod check;
 mod values;
 mod habits;
+mod analogies;
 mod mistakes;
+mod folders;
 mod reconnecting;
 mod mirror;
 mod import;
@@ -20,6 +22,7 @@ mod terminal;
 mod environment;
 mod addresses;
 mod demo;
+mod dev;
 mod library;
 
 use crate::support::{Node, Scratch, binary, run_with_input};

@@ -54,19 +54,19 @@ fn invalid_combinations_of_arguments_are_named() {
     let node = Node::alone(&[]);
     for (command, named) in [
         (&["get", "--prefix", "a", "b"][..], "get"),
-        (&["list", "--json"], "--values"),
+        (&["list", "--json", "-0"], "--json"),
         (&["list", "a", "b"], "list"),
         (&["ls", "a", "b"], "ls"),
         (
             &["put", "a", "b", "--prefix", "c"],
-            "--prefix is an option of get, watch, del, import only",
+            "--prefix is an option of get, watch, del, list, ls, du, export, mirror, import only",
         ),
         (&["get", "a", "--exec", "true"], "--exec is an option of watch, mirror only"),
         (&["get", "a", "--changed"], "--changed is an option of watch only"),
         (&["get", "--prefix"], "--prefix"),
         (&["watch"], "watch"),
         (&["watch", "a", "--prefix", "b"], "watch"),
-        (&["import", "file"], "import"),
+        (&["import", "file", "another"], "import"),
     ] {
         assert_fails(&run_client(&node, command, b""), 2, &[named]);
     }

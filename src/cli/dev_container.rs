@@ -1,0 +1,24 @@
+//! `dev` as the program of a container.
+//!
+//! The image's health check and `docker exec` start commands beside it. These get the container's
+//! variables, but not its arguments, and have to find `dev`'s port all the same.
+
+use std::{env, fs};
+
+/// The port of `dev`, unless `CLIENT_PORT` is set. Sidecars in pods use it too.
+pub const DEV_PORT: &str = "4747";
+
+/// The names by which other containers reach this one. With this variable the default command is
+/// `dev`, open to the network. It is no argument, since GitHub Actions pass none to a service.
+pub const DEV_HOST: &str = "GOSSIP_SIDECAR_DEV_HOST";
+
+pub fn dev_host() -> Option<String> {
+    env::var(DEV_HOST).ok().filter(|names| !names.is_empty())
+}
+
+/// Whether this process runs in a container whose program is `dev`.
+pub fn is_in_dev_container() -> bool {
+    // Process 1 is the program, or an init that has the program's arguments among its own.
+    let arguments = fs::read_to_string("/proc/1/cmdline").unwrap_or_default();
+    dev_host().is_some() || arguments.contains("/gossip-sidecar\0dev\0")
+}

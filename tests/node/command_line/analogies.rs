@@ -1,0 +1,113 @@
+//! Commands as people type them who know another command, or have read the help.
+
+use super::running::Running;
+use super::{Scratch, assert_fails, assert_notes, run_client, stdout, stdout_of};
+use crate::support::Node;
+use serde_json::{Value, json};
+
+const RECORD: &str = "{\"key\":\"flags/a\",\"value\":\"on\"}\n";
+
+#[test]
+fn a_prefix_can_be_an_option_wherever_it_is_an_argument() {
+    let node = Node::alone(&[]);
+    node.write("flags/a", "on");
+    node.write("other", "1");
+
+    for command in ["ls", "list", "export", "du"] {
+        let by_option = stdout_of(&node, &[command, "--prefix", "flags/"]);
+        assert_eq!(by_option, stdout_of(&node, &[command, "flags/"]));
+        assert_ne!(by_option, stdout_of(&node, &[command]));
+    }
+
+    let scratch = Scratch::new();
+    let folder = format!("{}/live", scratch.path);
+    run_client(&node, &["mirror", &folder, "--prefix", "flags/", "--once"], b"");
+    assert_eq!(std::fs::read(format!("{folder}/a")).unwrap(), b"on");
+
+    for arguments in [
+        &["ls", "a"][..],
+        &["export", "a"],
+        &["du", "a"],
+        &["mirror", "a", &folder],
+        &["get", "a"],
+        &["del", "a"],
+    ] {
+        let both = run_client(&node, &[arguments, &["--prefix", "b"]].concat(), b"");
+        assert_fails(&both, 2, &["--prefix", "not both"]);
+    }
+}
+
+#[test]
+fn whatever_prints_a_state_prints_json_too() {
+    let node = Node::alone(&[("DEFAULTS_DIR", "/no/such/folder")]);
+    node.write("flags/a", "on");
+    let json_of = |command| -> Value {
+        serde_json::from_slice(&run_client(&node, &[command, "--json"], b"").stdout).unwrap()
+    };
+
+    assert_eq!(json_of("ls")["key"], "flags/a");
+    assert_eq!(json_of("export"), json!({"key": "flags/a", "value": "on"}));
+    assert_eq!(json_of("stats")["keys"], 1);
+    assert_eq!(json_of("peers"), json!({"peers": []}));
+    assert_eq!(json_of("check")["name"], "defaults_unreadable");
+    assert_eq!(run_client(&node, &["check", "--json"], b"").status.code(), Some(1));
+
+    let mut watch = Running::start(&node, &["watch", "--prefix", "flags/", "--json"]);
+    watch.assert_prints(RECORD);
+    stdout_of(&node, &["del", "flags/a"]);
+    watch.assert_prints("{\"key\":\"flags/a\",\"value\":null}\n");
+}
+
+#[test]
+fn import_reads_a_file_or_standard_input() {
+    let node = Node::alone(&[]);
+    let scratch = Scratch::new();
+
+    let file = scratch.file("map.ndjson", RECORD);
+    assert_notes(&run_client(&node, &["import", &file], b"not read"), &["imported 1 key"]);
+    let from_stdin = run_client(&node, &["import", "-", "--prefix", "old/"], RECORD.as_bytes());
+    assert_notes(&from_stdin, &["imported 1 key"]);
+    assert_eq!(stdout_of(&node, &["ls", "--values"]), "flags/a=on\nold/flags/a=on\n");
+
+    let malformed = scratch.file("malformed", format!("{RECORD}nonsense\n"));
+    for (path, named) in
+        [("/no/such/file", "cannot open"), (&scratch.path, "directory"), (&malformed, "line 2")]
+    {
+        assert_fails(&run_client(&node, &["import", path], b""), 2, &[path, named]);
+    }
+}
+
+#[test]
+fn export_does_not_take_the_name_of_a_file_in_silence() {
+    let node = Node::alone(&[]);
+    node.write("a", "1");
+    assert_notes(&run_client(&node, &["export", "map.ndjson"], b""), &["map.ndjson", ">FILE"]);
+}
+
+#[test]
+fn get_says_when_an_absent_key_was_deleted() {
+    let node = Node::alone(&[("MY_POD_NAME", "pod-1")]);
+    node.write("kept", "1");
+    node.write("gone", "1");
+    stdout_of(&node, &["del", "gone"]);
+
+    let response = node.client().get("/map/gone");
+    let time = response.header("Deleted-At").unwrap();
+    let deletion = format!("\"gone\" was deleted at {time} by the pod pod-1");
+    assert_fails(&run_client(&node, &["get", "gone"], b""), 1, &[&deletion]);
+    assert_fails(&run_client(&node, &["get", "gone", "--json"], b""), 1, &[&deletion]);
+
+    let several = run_client(&node, &["get", "never", "gone", "kept"], b"");
+    assert_eq!((several.status.code(), stdout(&several).as_str()), (Some(0), "kept=1\n"));
+    assert_eq!(several.stderr, format!("gossip-sidecar: {deletion}\n").as_bytes());
+}
+
+#[test]
+fn get_names_the_id_of_a_deleter_without_a_name() {
+    let node = Node::alone(&[]);
+    node.write("gone", "1");
+    stdout_of(&node, &["del", "gone"]);
+
+    let deleter = format!("by the sidecar {}", node.stats()["node"]);
+    assert_fails(&run_client(&node, &["get", "gone"], b""), 1, &[&deleter]);
+}
