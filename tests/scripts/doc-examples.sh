@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs the examples of a document and compares their output with what the document shows. An example is a line "$ COMMAND"
 # in a block of ```console, perhaps continued in lines "> MORE", and its output follows. One shell runs all of them in order,
-# against three nodes like those of the demo. A block of ```python that starts with "# NAME.py" is saved under that name first.
+# as a reader would: against `demo`, after the `export` line that it prints, in a folder that has the project's examples/.
+# A block of ```python that starts with "# NAME.py" is saved under that name first.
 #
 # Usage: tests/scripts/doc-examples.sh DOCUMENT BINARY
 #
@@ -9,9 +10,10 @@
 # of peers, and times in /peers match any other of their kind; a Ttl matches if it is less than 5 s off.
 usage='usage: tests/scripts/doc-examples.sh DOCUMENT BINARY'
 document=$(realpath "${1:?$usage}")
+root=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
 suite=$(basename "${document,,}" .md)
 # shellcheck source=tests/scripts/lib/nodes.sh
-source "$(dirname "${BASH_SOURCE[0]}")/lib/nodes.sh" "$suite" "${2:?$usage}"
+source "$root/tests/scripts/lib/nodes.sh" "$suite" "${2:?$usage}"
 
 # normalize: replaces what differs from run to run.
 normalize() {
@@ -35,11 +37,10 @@ normalize() {
 run() {
     local got want pattern ended status
     ran=$((ran + 1))
-    # The document shows the addresses of the demo's nodes.
-    sed -E "s/localhost:808([123])/$net.\1:8081/g" <<<"$2" >"$scratch/command"
+    sed "$to_demo" <<<"$2" >"$scratch/command"
     echo . >&"${shell[1]}"
     if read -rt 90 ended <&"${shell[0]}" && [ "$ended" = ended ]; then
-        got=$(sed -E "s/${net//./\\.}\.([123]):8081/localhost:808\1/g" "$scratch/output" | normalize)
+        got=$(sed "$from_demo" "$scratch/output" | normalize)
     else
         got='the command does not end'
     fi
@@ -52,21 +53,38 @@ run() {
     [ $status -eq 0 ] || diff <(echo "$want") <(echo "$got") | sed 's/^/# /'
 }
 
-start_nodes 1 2 3
+exec {demo_output}< <(exec python3 -B "$root/tests/scripts/lib/demo.py" "$binary")
+demo=$!
+trap '{ kill $demo; wait $demo; clean_up; } 2>/dev/null' EXIT
+read -ru "$demo_output" -a addresses && read -ru "$demo_output" export_line
+check $? "the demo runs"
+[ $failed -eq 0 ] || finish
+
+# The document shows the demo's usual addresses. These scripts for sed translate.
+to_demo=
+from_demo=
+for node in 1 2 3; do
+    url[$node]=http://${addresses[node - 1]}
+    to_demo+="s/localhost:808$node/${addresses[node - 1]}/g;"
+    from_demo+="s/${addresses[node - 1]}\b/localhost:808$node/g;"
+done
+
+# shellcheck disable=SC2317 # called by eventually
 know_each_other() { [ "$(fetch "${url[1]}/peers" | grep -vc unknown)" = 2 ]; }
 eventually "node 1 knows the others" know_each_other
 
-mkdir "$scratch/bin" "$scratch/work"
-ln -s "$binary" "$scratch/bin/gossip-sidecar"
-awk -v folder="$scratch/work" '
+mkdir "$scratch/work"
+ln -s "$root/examples" "$scratch/work"
+sed "$to_demo" "$document" | awk -v folder="$scratch/work" '
     /^```/ { file = "" }
     previous == "```python" && /^# [a-z]+\.py$/ { file = folder "/" $2 }
     file { print > file }
-    { previous = $0 }' "$document"
+    { previous = $0 }'
 # Each command has an output file of its own, because background jobs of earlier ones may still write.
 coproc shell {
     cd "$scratch/work" || exit
-    PATH=$scratch/bin:$PATH
+    eval "$export_line"
+    # shellcheck disable=SC2317 # called by the examples; curl shows no progress on a terminal either
     curl() { command curl --silent --show-error --max-time 75 "$@"; }
     while read -r _; do
         rm -f "$scratch/output"

@@ -1,4 +1,6 @@
-"""The code in docs/RECIPES.md, taken from the page: under contention, and with the programs that it is written for.
+"""The code in docs/RECIPES.md, taken from the page: against the demo, under contention, and with the programs it is written for.
+
+doc-examples.sh runs the page's `console` blocks.
 
 Usage: tests/scripts/recipes.py BINARY    Needs the Python of `.ci/install python-clients`, and nginx, traefik and prometheus.
 
@@ -14,20 +16,24 @@ import http.server
 import logging
 import multiprocessing
 import os
-import queue
 import re
 import shutil
 import signal
 import socket
 import subprocess
+import sys
 import tempfile
 import threading
-import urllib.request
 from pathlib import Path
 from unittest import mock
 
 import requests
+from lib.demo import running_demo
 from lib.nodes import BINARY, HANG_LIMIT_SECS, NET, ROOT, Node, finish, put, same, until
+
+# The recipes import the client from the reader's folder.
+sys.path.append(str(ROOT / "examples/clients"))
+from client import Client, SidecarError
 
 PAGE = (ROOT / "docs/RECIPES.md").read_text()
 PODS = [f"{NET}.{place}" for place in (1, 2, 3)]
@@ -100,6 +106,24 @@ class Group:
         return f"{PODS[0]}:{server.server_port}"
 
 
+def check_demo():
+    """The commands that need no other program work in a reader's shell, which has only the line that the demo prints."""
+    scripts = ["offer.sh", "leads.sh", "route.sh"]
+    commands = re.findall(r"`((?:gossip-sidecar|sh) [^`]+)`", PAGE)
+
+    with running_demo(BINARY) as demo, tempfile.TemporaryDirectory() as folder:
+        for name in scripts:
+            Path(folder, name).write_text(recipe(name))
+
+        for command in ["sh offer.sh", "sh route.sh", *commands]:
+            shell = ["sh", "-c", f"{demo.export_line}\n{command.replace('send-report', 'true')}"]
+            result = subprocess.run(shell, env={"PATH": os.environ["PATH"]}, cwd=folder, check=False, timeout=HANG_LIMIT_SECS)
+            same(f"demo: {command}", result.returncode, 0)
+
+        folders = {key.partition("/")[0] for key in Client(f"http://{demo.addresses[0]}").entries("")}
+        same("demo: the commands have reached its first sidecar", folders, {"files", "flags", "leader", "traefik"})
+
+
 def check_openfeature(group):
     writer, reader, _ = group.pods
     same("the recipe for flags has fewer than ten lines", len(recipe("shop.py").splitlines()) < 10, True)
@@ -110,49 +134,43 @@ def check_openfeature(group):
     same("a flag that is set on one pod changes the application on another", [before, page()], ["old shop", "new shop"])
 
 
-def check_feed(group):
-    writer, reader, _ = group.pods
-    changes = queue.Queue()
-
-    def on_change(key, value):
-        changes.put((key, value))
-        raise TypeError("the application's own bug")
-
-    flags = module("flags.py")["Flags"](reader.url, on_change)
-    flags.ready.wait(HANG_LIMIT_SECS)
-    put(writer.url, "flags/kill-switch", "on")
-    until("the change", lambda: changes.get(timeout=HANG_LIMIT_SECS) == ("flags/kill-switch", "on"))
-    same("the feed's recipe survives a callback that raises", flags.values.get("flags/kill-switch"), "on")
-
-
 def check_cache(group):
     writer, reader, _ = group.pods
-    evict, cache = module("stale.py")["evict"], {"kept": 1}
+    cache = {"kept": 1}
+    copy = module("stale.py")["keep_fresh"](Client(reader.url), cache)
+    group.stack.callback(copy.close)
+    copy.wait(HANG_LIMIT_SECS)
 
-    etag = evict(reader.url, cache, None)
-    same("the cache's recipe starts anew without a position", cache, {})
+    for text in ["it evicts what is named", "also when the same value is written again"]:
+        cache["product"] = 2
+        put(writer.url, "stale/product", "1")
+        eventually(f"cache: {text}", lambda: cache == {"kept": 1})
 
-    cache |= {"kept": 1, "product": 2}
-    etag = evict(reader.url, cache, etag, wait="10ms")
-    put(writer.url, "stale/product", "1")
-    evict(reader.url, cache, etag)
-    same("it keeps the cache after a 304, and evicts what is named", cache, {"kept": 1})
+    cache["product"] = 3
+    reader.kill()
+    Client(writer.url).put("stale/product", "1")
+    Node(group.stack, reader.ip, PODS)
+    eventually("cache: and when that happened while the sidecar was away", lambda: cache == {"kept": 1})
 
 
 def offer_requests(url, all_started):
     """One worker process. Returns how many requests it has admitted, and how often another worker was first."""
     outcomes = collections.Counter()
 
-    class Collisions(urllib.request.BaseHandler):
-        def http_error_412(self, *_):
-            outcomes["collisions"] += 1
+    class CountingClient(Client):
+        def put(self, *arguments, **options):
+            try:
+                return super().put(*arguments, **options)
+            except SidecarError as error:
+                outcomes["collisions"] += error.status == 412
+                raise
 
-    urllib.request.install_opener(urllib.request.build_opener(Collisions))
     allow = module("limit.py")["allow"]
+    sidecar = CountingClient(url)
 
     all_started.wait()
     with mock.patch("time.time", return_value=0):  # so that the window does not end during the test
-        outcomes["admitted"] = sum(allow(url, "pod-1", "acme", limit=100, seconds=3600) for _ in range(100))
+        outcomes["admitted"] = sum(allow(sidecar, "pod-1", "acme", limit=100, seconds=3600) for _ in range(100))
     return outcomes
 
 
@@ -415,13 +433,14 @@ def main():
 
     # The rate limit is first, since it forks, and the others leave threads behind.
     with_programs = [check_nginx, check_nginx_stop, check_prometheus, check_traefik, check_traefik_with_files]
-    for check in [check_rate_limit, check_openfeature, check_feed, check_cache, check_rollout, *with_programs]:
+    for check in [check_rate_limit, check_openfeature, check_cache, check_rollout, *with_programs]:
         with contextlib.ExitStack() as stack:
             check(Group(stack))
 
     with contextlib.ExitStack() as stack:
         check_leader(Group(stack, READY_DNS_NAME=",".join(PODS[:2])))
 
+    check_demo()
     finish("recipes")
 
 
