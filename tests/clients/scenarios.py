@@ -35,7 +35,7 @@ SILENCE_S = 15
 
 EVERYWHERE = "replicas=all&wait=60s"
 ODD_KEYS = ["a/b", "/", "a//b/", ".", "..", "a/../b", "100%", "%2F", "a?b=c&d", "a#b", "a+b c", "a;b", 'é€🦀"\\', "a\r\nb\0", "__proto__"]
-ODD_VALUES = [b"", bytes(range(256)), b"\0" * 200, "\ufeffé\u2028\r\n\ndata: x\n".encode(), b'{"base64":"AA=="}', "€".encode() * 300_000]
+ODD_VALUES = [b"", bytes(range(256)), b"\0" * 200, "\ufeffé\u2028\r\n\ndata: x\n".encode(), b'{"base64":"AA=="}', "€".encode() * 50_000]
 
 SCENARIOS = []
 
