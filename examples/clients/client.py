@@ -90,6 +90,9 @@ class Client:
         A precondition that fails raises 412. `replicas` is a number, "ready" or "all": if these pods have not confirmed the write
         within `wait`, that raises 504, but the write is kept.
         """
+        if not isinstance(value, (str, bytes)):
+            raise TypeError("the value must be str or bytes")
+
         query = {"ttl": _duration(ttl), "replicas": replicas}
         headers = {"If-Match": if_match, "If-None-Match": "*" if if_absent else None}
         body = value.encode() if isinstance(value, str) else value
