@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 HANG_LIMIT_SECS = int(os.environ.get("HANG_LIMIT", "120s").removesuffix("s"))
 USUAL_PORTS = [8081, 8082, 8083]
-MAX_ATTEMPTS = 5
+MAX_ATTEMPTS = 20
 
 
 class Demo(NamedTuple):
@@ -33,12 +33,14 @@ def running_demo(binary):
                 stack.callback(process.terminate)
                 introduction = read_until(process, "Ctrl-C stops")
 
-            if "is gone" in read_until(process, "found each other|is gone"):
+            addresses = re.findall(r"\d: http://(\S+)", introduction)
+            has_usual_port = any(address.endswith(f":{port}") for address in addresses for port in USUAL_PORTS)
+            if has_usual_port or "is gone" in read_until(process, "found each other|is gone"):
                 continue
 
             # The demo would stop at a full pipe.
             threading.Thread(target=process.stdout.read, daemon=True).start()
-            yield Demo(re.findall(r"\d: http://(\S+)", introduction), re.search(r"^ *(export .*)", introduction, re.MULTILINE)[1])
+            yield Demo(addresses, re.search(r"^ *(export .*)", introduction, re.MULTILINE)[1])
             return
     raise RuntimeError(f"{MAX_ATTEMPTS} demos have failed to start")
 
