@@ -6,6 +6,7 @@ import os
 import random
 import re
 import subprocess
+import sys
 import time
 
 from systems import (REPO, Connection, Processes, ask_redis, fill, fill_redis, is_ready, new_addresses, redis_command, sidecars,
@@ -108,16 +109,21 @@ def features(options):
 
 def offer(rate, windows, ip):
     """Calls the recipe's limiter at random moments; returns how many calls it admitted in each second."""
+    # In this worker process, the recipe's client takes the place of the benchmarks' own.
+    sys.path.insert(0, str(REPO / "examples/clients"))
+    sys.modules.pop("client", None)
+    from client import Client
+
+    sidecar = Client(f"http://{ip}:8080")
     recipe = {}
     exec(re.search(r"# limit\.py\n(.*?)```", (REPO / "docs/RECIPES.md").read_text(), re.DOTALL)[1], recipe)
-    os.environ["no_proxy"] = "*"
     admitted, due = [0] * len(windows), windows[0]
     while True:
         due += random.expovariate(rate)
         time.sleep(max(0, due - time.time()))
         if (second := int(time.time())) not in windows:
             return admitted
-        admitted[second - windows[0]] += recipe["allow"](f"http://{ip}:8080", ip, "acme", limit=100, seconds=1)
+        admitted[second - windows[0]] += recipe["allow"](sidecar, ip, "acme", limit=100, seconds=1)
 
 
 def simulated(options):
