@@ -247,7 +247,8 @@ impl Sidecar {
             .env("CLIENT_PORT", http.port().to_string())
             .env("PEER_BIND", peer.ip().to_string())
             .env("PEER_PORT", peer.port().to_string())
-            .env("MY_POD_NAME", &name)
+            // The name of a pod has no spaces.
+            .env("MY_POD_NAME", name.replace("node ", "pod-"))
             .stdin(Stdio::null());
 
         let child = command.spawn()?;

@@ -15,13 +15,12 @@ suite=$(basename "${document,,}" .md)
 # shellcheck source=tests/scripts/lib/nodes.sh
 source "$root/tests/scripts/lib/nodes.sh" "$suite" "${2:?$usage}"
 
-# normalize: replaces what differs from run to run. Writers' names are dropped, since the demo's, such as "node 1", name no pod.
+# normalize: replaces what differs from run to run.
 normalize() {
     tr -d '\r' | awk '
         /^(Date|X-Content-Type-Options): / { next }
         /^Ttl: [0-9]+ms$/ { $0 = "Ttl: " 5 * int(($2 + 4999) / 5000) "s or up to 5 s less" }
         { print }' | sed -E '
-        /^Written-By-Pod: /d; s/"pod":"pod-[123]",//
         s/[0-9a-f]{16}-[0-9a-f]{8}\b/VERSION/g
         s/"[0-9a-f]{16}-([0-9a-f]+)"/"TAG-\1"/g
         s/("|^id: )[0-9a-f]{8}-[0-9]+("?)$/\1POSITION\2/g
