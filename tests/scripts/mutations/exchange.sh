@@ -8,6 +8,8 @@ mishap "progress earns no time" src/core/exchange/pace.rs 'bytes * 1000 / MIN_BY
 mishap "a revision that we have not reached is believed" src/core/exchange/isolation.rs 'item.revision <= store.revision()' 'true'
 expiry "a new connection loses the ephemeral mark" src/core/wire/dialect.rs \
     'Some(_) => record.with_ephemeral(true)' 'Some(_) => record'
+expiry "a missed expiry passes for a deletion" src/core/wire/dialect.rs '&& !peer_sends_attributes &&' '&& false && !peer_sends_attributes &&'
+expiry "a newcomer is sent bare tombstones" src/core/wire/dialect.rs 'self.has_extensions() || self.has_announced_early' 'self.has_extensions()'
 expiry "older releases are sent the same tombstones again and again" src/core/wire/dialect.rs \
     'legacy_until_ms.unwrap_or(u64::MAX)' 'legacy_until_ms.unwrap_or(0)'
 mutation "expiry: a current peer is taken for an older release" src/core/wire/dialect.rs \
