@@ -1,4 +1,4 @@
-"""What reads by prefix cost: a handful of keys in a large map, and the whole map."""
+"""What reads by prefix cost: a handful of keys in a large map, one level of folders, and the whole map."""
 
 import argparse
 import itertools
@@ -123,6 +123,43 @@ def median_cpu_us(server: Server, operation: Operation, keys: int, repeats: int)
         time.sleep(SETTLING_S)
         samples.append(cpu_us(server.process) - before)
     return statistics.median(samples)
+
+
+def levels(options: argparse.Namespace) -> Iterator[Sample]:
+    """The CPU time for listing a folder whose three subfolders hold the whole map. A small and a large map take turns."""
+    counts = [1_000, 2_000] if options.smoke else [30_000, 400_000]
+    with Processes() as processes:
+        maps = [folders(processes, options.binaries["sidecar"], count) for count in counts]
+        processes.wait_until_quiet()
+
+        rounds = [[level_cpu_us(*sidecar) for sidecar in maps] for _ in range(5 if options.smoke else REPEATS)]
+        small_us, large_us = map(statistics.median, zip(*rounds, strict=True))
+
+    yield f"3 subfolders of {counts[0]:,} keys: CPU µs", "sidecar", small_us
+    yield f"3 subfolders of {counts[1]:,} keys: CPU µs", "sidecar", large_us
+    yield "3 subfolders, the large map against the small one: ratio", "sidecar", large_us / small_us
+
+
+def folders(processes: Processes, binary: os.PathLike[str], count: int) -> tuple[Process, Connection]:
+    """Starts a sidecar whose keys are shared out among the subfolders of `top/`, and sorted."""
+    (process,), (ip,) = systems.sidecars(processes, binary, 1)
+    client = Connection((ip, PORT))
+    for first in range(0, count, 1_000):
+        form = "&".join(f"top/{number % HANDFUL}/{number:016}={VALUE.decode()}" for number in range(first, first + 1_000))
+        ask(client, "POST", "/map", form.encode())
+
+    ask(client, "GET", "/keys?limit=1")
+    return process, client
+
+
+def level_cpu_us(process: Process, client: Connection) -> float:
+    time.sleep(SETTLING_S)
+    before = cpu_us(process)
+    status, names = client.http("GET", "/keys?prefix=top/&separator=/", b"")
+    assert (status, len(names.split())) == (200, HANDFUL), names
+
+    time.sleep(SETTLING_S)
+    return cpu_us(process) - before
 
 
 def scans(options: argparse.Namespace) -> Iterator[Sample]:
