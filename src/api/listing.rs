@@ -7,10 +7,13 @@ use crate::api::body::{self, Allocate, BodyWriter, NeedsMemory};
 use crate::api::encoding::{Sink, percent_encode};
 use crate::api::json;
 use crate::api::preconditions::{ETag, Preconditions};
+use crate::api::request::{Parameters, checked_key, invalid};
 use crate::api::response::{Response, TextFormat};
 use crate::core::store::{Entry, InOrder, key_hash};
+use crate::core::wire::MAX_KEY_BYTES;
+use std::borrow::Cow;
 
-pub const DEFAULT_PAGE_KEYS: usize = 1_000;
+const DEFAULT_PAGE_KEYS: usize = 1_000;
 
 /// The largest `limit` of a page.
 pub const MAX_PAGE_KEYS: usize = 10_000;
@@ -18,8 +21,12 @@ pub const MAX_PAGE_KEYS: usize = 10_000;
 /// The longest encoded page, unless it holds a single key.
 pub const MAX_PAGE_BYTES: usize = 1024 * 1024;
 
+/// A page ends once this many entries were read for it, since the store is locked meanwhile. Only
+/// a page of large folders gets that far, each of which costs a few dozen entries.
+const MAX_PAGE_VISITS: u64 = 64_000;
+
 /// The longest separator.
-pub const MAX_SEPARATOR_BYTES: usize = 64;
+const MAX_SEPARATOR_CHARS: usize = 64;
 
 /// The page of keys that a request asks for.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -42,6 +49,17 @@ pub struct Page<'a> {
 }
 
 impl Listing {
+    /// A listing without a separator, from the parameters `after` and `limit`.
+    pub(crate) fn parse(
+        prefix: Cow<'_, str>,
+        parameters: &mut Parameters<'_>,
+    ) -> Result<Self, Response> {
+        let prefix = checked_key(prefix, MAX_KEY_BYTES)?;
+        let after = parse_key(parameters, "after")?;
+        let limit = parameters.number("limit", MAX_PAGE_KEYS)?.unwrap_or(DEFAULT_PAGE_KEYS);
+        Ok(Self { prefix, separator: None, after, limit })
+    }
+
     /// As many entries as fit in `max_bytes`, by the measure of `bytes_of`. The first entry is
     /// included even if it is larger, so that a client always makes progress.
     pub fn page<'a>(
@@ -52,9 +70,12 @@ impl Listing {
         wall_ms: u64,
     ) -> Page<'a> {
         let mut page = Page { entries: Vec::new(), bytes: 0, has_more: false };
+        let max_visited = store.store().entries_visited() + MAX_PAGE_VISITS;
+
         for entry in self.entries(store, wall_ms) {
             let bytes = page.bytes + bytes_of(entry);
-            let is_too_long = bytes > max_bytes && !page.entries.is_empty();
+            let is_over_budget = bytes > max_bytes || store.store().entries_visited() > max_visited;
+            let is_too_long = is_over_budget && !page.entries.is_empty();
             if is_too_long || page.entries.len() == self.limit {
                 page.has_more = true;
                 break;
@@ -110,6 +131,25 @@ impl Listing {
         let separator_hash = self.separator.as_deref().map_or(0, key_hash);
         ETag::Digest { hash: digest.xor ^ separator_hash, keys: digest.count as u64 }
     }
+}
+
+/// Reads a parameter that holds a key, or the beginning of one.
+pub fn parse_key(
+    parameters: &mut Parameters<'_>,
+    name: &'static str,
+) -> Result<Option<String>, Response> {
+    parameters.text(name)?.map(|key| checked_key(key, MAX_KEY_BYTES)).transpose()
+}
+
+pub fn parse_separator(parameters: &mut Parameters<'_>) -> Result<Option<String>, Response> {
+    let Some(separator) = parameters.text("separator")? else { return Ok(None) };
+
+    if !(1..=MAX_SEPARATOR_CHARS).contains(&separator.chars().count()) {
+        return Err(invalid(format_args!(
+            "separator must have 1 to {MAX_SEPARATOR_CHARS} characters: separator=/"
+        )));
+    }
+    Ok(Some(separator.into_owned()))
 }
 
 /// The response to `GET /keys`: a JSON object, or one percent-encoded name per line.

@@ -8,7 +8,7 @@ use crate::api::accept::{
     acceptable_labels, negotiate_text_format, preferred, prefers_json, text_format_or_plain,
 };
 use crate::api::decoding::decode_path;
-use crate::api::listing::{DEFAULT_PAGE_KEYS, Listing, MAX_PAGE_KEYS, MAX_SEPARATOR_BYTES};
+use crate::api::listing::{Listing, parse_separator};
 use crate::api::pairs::PairsFormat;
 use crate::api::position::Position;
 use crate::api::preconditions::Preconditions;
@@ -17,7 +17,10 @@ use crate::api::representation::Representation;
 use crate::api::request::{
     Head, MAX_TARGET_BYTES, Parameters, TargetParts, checked_key, invalid, target_too_long,
 };
-use crate::api::response::{EVENT_STREAM, FORM, JSON, NDJSON, OCTET_STREAM, Response, TextFormat};
+use crate::api::response::{
+    EVENT_STREAM, FORM, JSON, NDJSON, OCTET_STREAM, PLAIN_TEXT, Response, TextFormat,
+};
+use crate::api::status_page::View;
 use crate::core::gossip::ReplicaCount;
 use crate::core::store::Scope;
 use crate::core::wire::MAX_KEY_BYTES;
@@ -55,9 +58,7 @@ pub type Routed = Result<Operation, Response>;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Operation {
     /// Show the status page, for a browser.
-    StatusPage,
-    /// Show the keys that have a prefix and sort after `after`, for a browser.
-    SearchPage { prefix: String, after: Option<String> },
+    StatusPage(View),
     /// Read these keys, in this order.
     Get {
         keys: Vec<String>,
@@ -127,8 +128,7 @@ impl Operation {
             | Self::Delete { .. }
             | Self::DeletePrefix { .. } => false,
 
-            Self::StatusPage
-            | Self::SearchPage { .. }
+            Self::StatusPage(_)
             | Self::Get { .. }
             | Self::GetValues { .. }
             | Self::Feed { .. }
@@ -523,7 +523,7 @@ fn get_values(
     media_type: Option<&str>,
 ) -> Routed {
     let changed_only = parameters.flag("changed")?;
-    let listing = listing(prefix, &mut parameters)?;
+    let listing = Listing::parse(prefix, &mut parameters)?;
     let wait_ms = parameters.duration_ms("wait", 0..=MAX_WAIT_MS)?;
     parameters.refuse_unread(
         "GET /map?prefix=PREFIX takes only the parameters prefix, after, limit, wait and changed",
@@ -555,7 +555,8 @@ fn get_values(
 /// `GET /keys`.
 fn list_keys(head: &Head<'_>, parameters: &mut Parameters<'_>) -> Routed {
     let prefix = parameters.text("prefix")?.unwrap_or_default();
-    let listing = Listing { separator: separator(parameters)?, ..listing(prefix, parameters)? };
+    let separator = parse_separator(parameters)?;
+    let listing = Listing { separator, ..Listing::parse(prefix, parameters)? };
     let wait_ms = parameters.duration_ms("wait", 0..=MAX_WAIT_MS)?;
     parameters.refuse_unread(
         "GET /keys takes only the parameters prefix, separator, after, limit and wait",
@@ -566,35 +567,30 @@ fn list_keys(head: &Head<'_>, parameters: &mut Parameters<'_>) -> Routed {
     Ok(Operation::List { listing, format, preconditions, wait_ms })
 }
 
-/// `GET /`.
+/// `GET /`. The page's links to a raw value stay on this route, since a browser has no token for
+/// any other.
 fn get_page(parameters: &mut Parameters<'_>) -> Routed {
-    let prefix = parameters.text("prefix")?;
-    let after = after(parameters)?;
-    parameters.refuse_unread("the page takes only the parameters prefix and after")?;
+    let operation = if let Some(key) = parameters.text("text")? {
+        get_raw_value(key, vec![PLAIN_TEXT])?
+    } else if let Some(key) = parameters.text("download")? {
+        get_raw_value(key, Vec::new())?
+    } else {
+        Operation::StatusPage(View::parse(parameters)?)
+    };
 
-    if prefix.is_none() && after.is_none() {
-        return Ok(Operation::StatusPage);
-    }
-    let prefix = checked_key(prefix.unwrap_or_default(), MAX_KEY_BYTES)?;
-    Ok(Operation::SearchPage { prefix, after })
+    parameters.refuse_unread(
+        "the page takes one of the parameters folder, prefix, key, text and download, and after \
+         with the first two",
+    )?;
+    Ok(operation)
 }
 
-fn listing(prefix: Cow<'_, str>, parameters: &mut Parameters<'_>) -> Result<Listing, Response> {
-    let prefix = checked_key(prefix, MAX_KEY_BYTES)?;
-    let after = after(parameters)?;
-    let limit = parameters.number("limit", MAX_PAGE_KEYS)?.unwrap_or(DEFAULT_PAGE_KEYS);
-    Ok(Listing { prefix, separator: None, after, limit })
-}
-
-fn separator(parameters: &mut Parameters<'_>) -> Result<Option<String>, Response> {
-    match parameters.text("separator")? {
-        Some(text) if text.is_empty() || text.len() > MAX_SEPARATOR_BYTES => Err(invalid(
-            format_args!("separator must have 1 to {MAX_SEPARATOR_BYTES} bytes: separator=/"),
-        )),
-        text => Ok(text.map(Cow::into_owned)),
-    }
-}
-
-fn after(parameters: &mut Parameters<'_>) -> Result<Option<String>, Response> {
-    parameters.text("after")?.map(|key| checked_key(key, MAX_KEY_BYTES)).transpose()
+fn get_raw_value(key: Cow<'_, str>, labels: Vec<&'static str>) -> Routed {
+    Ok(Operation::Get {
+        keys: vec![checked_key(key, MAX_KEY_BYTES)?],
+        representation: Representation::Value,
+        preconditions: Preconditions::default(),
+        labels,
+        wait_ms: None,
+    })
 }

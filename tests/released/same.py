@@ -121,6 +121,10 @@ def words_of_help(binary):
     return re.findall(r"^  (--[\w-]+|\w+)(?= )", run(binary, ["--help"])[1].decode(), re.MULTILINE)
 
 
+# Since 0.5.0 the page uses the manual's words.
+RENAMED_ON_PAGE = {b"Node": b"Id", b"Cluster": b"Group", b"Members": b"Peers", b"this node": b"this pod"}
+
+
 def texts(binary):
     """The lines of --help and of the pages of a sidecar with one key, with numbers and ids masked."""
     # The wording of a setting's or a metric's help is no interface. Its name, and a setting's default, are.
@@ -130,6 +134,10 @@ def texts(binary):
         sidecar.request("PUT", "/map/greeting", b"hello")
         found |= {page: sidecar.request("GET", page)[1] for page in ["/stats", "/metrics", "/"]}
     found["/metrics"] = re.sub(rb"^(# HELP \S+) .*", rb"\1", found["/metrics"], flags=re.MULTILINE)
+    # Nor are the page's markup and style. What it says is.
+    found["/"] = re.sub(rb"<style>.*</style>|<[^>]*>", b" ", found["/"], flags=re.DOTALL)
+    for old, new in RENAMED_ON_PAGE.items() if binary == OLD else []:
+        found["/"] = found["/"].replace(old, new)
     varying = r"\b[0-9a-f]{7,}\b(-dirty)?|\bunknown\b|\d[\d.]*( ?m?s\b)?"
     return {name: re.sub(varying, "N", text.decode()).splitlines() for name, text in found.items()}
 

@@ -1,101 +1,50 @@
 #!/usr/bin/env bash
-# The page at / in a browser: light and dark, at the width of a desktop and of a phone, and with keys that try to run a script.
-# Usage: tests/scripts/page.sh BINARY [FOLDER]    Needs chromium and curl. The screenshots are kept in FOLDER, if one is given.
+# The page at / in a browser: its links, keys that try to run a script, a token and a proxy, light and dark, a desktop and a phone.
+# Usage: tests/scripts/page.sh BINARY [FOLDER]    Needs chromium, python3 and curl. The screenshots are kept in FOLDER, if one is
+# given. Its page.png is the picture in docs/.
+scripts=$(dirname "${BASH_SOURCE[0]}")
 # shellcheck source=tests/scripts/lib/nodes.sh
-source "$(dirname "${BASH_SOURCE[0]}")/lib/nodes.sh" page "$1"
+source "$scripts/lib/nodes.sh" page "$1"
 shots=${2:-$scratch/shots}
 mkdir -p "$shots" || exit 1
-shots=$(realpath "$shots")
 
-# Without the sandbox, which root cannot have, and with a profile of its own.
-chromium=(timeout "$hang_limit" chromium --headless --no-sandbox --disable-gpu --disable-dev-shm-usage --hide-scrollbars
-    --no-first-run --disable-background-networking --user-data-dir="$scratch/profile")
-browse() { "${chromium[@]}" "$@" 2>>"$scratch/browser"; }
-dom() { browse --dump-dom --virtual-time-budget=2000 "$1"; }
-
-# The value of preferredColorScheme in Chromium.
-declare -A scheme=([dark]=0 [light]=1)
-# shoot NAME SCHEME WIDTH HEIGHT [QUERY]
-shoot() {
-    browse --screenshot="$shots/$1.png" --window-size="$3,$4" --virtual-time-budget=2000 \
-        --blink-settings=preferredColorScheme="${scheme[$2]}" "${url[1]}/${5:-}"
-}
-# brightness FILE: of the first pixel of a PNG, from 0 to 255. No filter changes the first pixel.
-brightness() {
-    python3 -c '
-import struct, sys, zlib
-png, at, data = open(sys.argv[1], "rb").read(), 8, b""
-while at < len(png):
-    (length,) = struct.unpack(">I", png[at : at + 4])
-    data += png[at + 8 : at + 8 + length] if png[at + 4 : at + 8] == b"IDAT" else b""
-    at += length + 12
-print(sum(zlib.decompress(data)[1:4]) // 3)' "$1"
+# tour NAME NODE DESCRIPTION
+tour() {
+    timeout "$hang_limit" python3 -B "$scripts/lib/page-tours.py" "$1" "${url[$2]}" "$shots" 2>"$scratch/browser"
+    local status=$?
+    [ $status -eq 0 ] || grep -v dbus "$scratch/browser" | sed 's/^/# browser: /'
+    check $status "$3"
 }
 
-start_nodes 1 2 3
-know_each_other() { [ "$(fetch "${url[1]}/peers" | grep -vc unknown)" = 2 ]; }
-eventually "node 1 knows the others" know_each_other
-for key in flags%2Fnew-shop flags%2Fdark-mode alive%2Fpod-1 alive%2Fpod-2 config%2Flimits cache%2Finvalidated; do
-    same "$(put_text $((RANDOM % 3 + 1)) "$key" "{\"value\":$RANDOM,\"by\":\"page\"}")" 201 "a key: $key"
-done
-same "$(fetch -X PUT -d here -o "$scratch/none" -w '%{http_code}' "${url[2]}/map/session%2F42?ttl=90s")" 201 "one that expires"
-printf '\xff\xfe\x00\x01binary' >"$scratch/binary"
-same "$(put 3 binary "$scratch/binary")" 201 "one that is not UTF-8"
-head -c 20000 /dev/zero | tr '\0' x >"$scratch/long"
-same "$(put 2 long "$scratch/long")" 201 "a long one"
-plain='<script>document.title="owned"</script>'
-attribute='"><img src=x onerror=document.title="owned">'
-for text in "$plain" "$attribute" "</table></title></style>$plain"; do
-    printf %s "$text" >"$scratch/hostile"
-    key=$(python3 -c 'import sys, urllib.parse; print(urllib.parse.quote(sys.argv[1], safe=""))' "$text")
-    same "$(put 3 "$key&replicas=2" "$scratch/hostile")" 201 "a hostile key and value: $text"
-done
+# write NODE KEY VALUE [PARAMETERS]
+write() {
+    local target="${url[$1]}/map/$2?replicas=2&wait=1m${4:-}"
+    same "$(fetch -X PUT --data-binary "$3" -o "$scratch/none" -w '%{http_code}' "$target")" 201 "a key: $2"
+}
 
-fetch --dump-header "$scratch/head" "${url[1]}/" >"$scratch/page.html"
-same "$(($(wc -c <"$scratch/page.html") < 10000))" 1 "the page is under 10 KB"
-grep -qi '^content-security-policy: default-src' "$scratch/head"
-check $? "its head forbids scripts"
+suite=shop start_nodes 1 2 3
+write 2 flags/old-checkout on
+fetch -X DELETE "${url[3]}/map/flags/old-checkout?replicas=2&wait=1m"
+write 1 config/shop '{"currency":"EUR","banner":"Winter sale","limits":{"cart":50,"rate":100},"regions":["eu-west-1","eu-central-1"]}'
+write 3 flags/dark-mode on
+write 2 bans/203.0.113.7 'too many logins' '&ttl=1h'
+write 3 cart/4711 '["hat","scarf"]'
+write 2 flags/new-checkout off
 
-dom "${url[1]}/" >"$scratch/dom"
-grep -q '<title>pod-1</title>' "$scratch/dom"
-check $? "the browser shows the page, and no planted script has changed its title"
-grep -qE '<(script|img)' "$scratch/dom"
-same $? 1 "nothing that was planted is an element"
-grep -qF '&lt;script&gt;document.title="owned"&lt;/script&gt;' "$scratch/dom"
-check $? "it is text"
+# shellcheck disable=SC2317 # called by eventually
+do_peers_agree() { fetch "${url[1]}/" | grep -q '2 of 2 agree'; }
+eventually "both peers agree" do_peers_agree
+bad_requests=$(stat_of 1 nBadHttpReqs)
+tour picture 1 "the front page has its sections"
+tour reloading 1 "it loads itself again, and again"
+same "$(stat_of 1 nBadHttpReqs)" "$bad_requests" "and asks for nothing that is not there"
 
-dom "${url[1]}/?prefix=%22%3E%3Cimg" >"$scratch/dom"
-grep -qF 'onerror=document.title' "$scratch/dom" && ! grep -qE '<img( |>)' "$scratch/dom"
-check $? "a search finds a hostile key, and its prefix stays inside the form"
+tour links 1 "links lead to a whole value, to a search, and back"
+tour markup 1 "markup in keys and values is text in every view"
+tour policy 1 "unescaped, a script would run, and the page's policy alone would stop it"
+tour widths 1 "on a desktop and a phone, light and dark, no view overflows and no name breaks"
 
-# The same without escapes, to see that these checks can fail, and that the second fence holds alone.
-hostile=$scratch/hostile.html
-echo "<title>mine</title>$plain" >"$hostile"
-dom "file://$hostile" | grep -q '<title>owned</title>'
-check $? "unescaped, the script would run"
-policy=$(tr -d '\r' <"$scratch/head" | sed -n 's/^Content-Security-Policy: //p')
-echo "<meta http-equiv=Content-Security-Policy content=\"$policy\"><title>mine</title>$plain" >"$hostile"
-dom "file://$hostile" | grep -q '<title>mine</title>'
-check $? "and the page's policy alone would stop it"
-
-loads() { fetch "${url[1]}/metrics" | sed -n 's/^gossip_sidecar_http_requests_total{outcome="good"} //p'; }
-bad=$(stat_of 1 nBadHttpReqs)
-before=$(loads)
-"${chromium[@]}" --remote-debugging-port=0 "${url[1]}/" >>"$scratch/browser" 2>&1 &
-browser=$!
-looks=0
-# Each look is a request too.
-has_loaded_again() { looks=$((looks + 1)) && [ $(($(loads) - before - looks)) -ge 3 ]; }
-eventually "the page loads itself again, and again" has_loaded_again
-kill $browser
-{ wait $browser; } 2>/dev/null
-same "$(stat_of 1 nBadHttpReqs)" "$bad" "and asks for nothing that is not there"
-
-for scheme in light dark; do
-    shoot "$scheme" "$scheme" 1400 1000
-    shoot "$scheme-phone" "$scheme" 500 1200
-done
-shoot search light 1400 600 '?prefix=flags/'
-same "$(($(brightness "$shots/light.png") > 200)) $(($(brightness "$shots/dark.png") < 60))" '1 1' "light is light, and dark is dark"
-[ $failed -eq 0 ] || sed 's/^/# browser: /' <(grep -v dbus "$scratch/browser")
+echo the-token-of-the-page >"$scratch/token"
+API_TOKEN_FILE=$scratch/token service=$net.4 ready_timeout=0s start_nodes 4
+tour proxy 4 "the links work with a token, and behind a proxy that adds a path"
 finish

@@ -21,6 +21,8 @@ const CHART_WIDTH: usize = COLUMN_WIDTH * BUCKETS;
 const CHART_HEIGHT: u64 = BASELINE_Y + 20;
 
 pub fn write_delays(out: &mut String, delays: &Histogram) {
+    out.push_str("<h2>Propagation delay</h2>\n");
+
     let cumulative = delays.cumulative();
     let total = cumulative[BUCKETS - 1];
     if total == 0 {

@@ -2,12 +2,20 @@
 //! and durations in the units that read best.
 
 use crate::api::encoding::Sink;
+use crate::api::pod_names::PodNames;
 use crate::api::unprintable::is_invisible;
+use std::time::{Duration, UNIX_EPOCH};
 
-/// How much of a key or value an [`Excerpt`] keeps.
-pub const MAX_KEPT_BYTES: usize = 256;
+/// The longest page, and the memory that is reserved for each.
+pub const MAX_HTML_BYTES: usize = 64 * 1024;
 
-/// How many bytes of binary data are shown.
+/// How much of the name of a key, a folder, a pod or a group is shown in a list.
+pub const NAME_COLUMNS: usize = 64;
+
+/// Stands in for the keys of a pod that is starting.
+pub const NOT_CAUGHT_UP: &str = "<p>This pod has not caught up with its peers yet.</p>\n";
+
+/// How many bytes of binary data an excerpt shows.
 const MAX_HEX_BYTES: usize = 12;
 
 const KIB: u64 = 1024;
@@ -27,83 +35,98 @@ const TWO_DAYS_MS: u64 = 2 * DAY_MS;
 pub fn escape(out: &mut String, text: &str, columns: usize) -> bool {
     let mut columns_left = columns;
     for char in text.chars() {
-        let width = if is_invisible(char) { char.escape_default().len() } else { 1 };
+        let width = if is_spelled_out(char) { char.escape_default().len() } else { 1 };
         if width > columns_left {
             return false;
         }
-        columns_left -= width;
 
-        match char {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&#34;"),
-            '\'' => out.push_str("&#39;"),
-            _ if is_invisible(char) => out.extend(char.escape_default()),
-            _ => out.push(char),
-        }
+        columns_left -= width;
+        escape_char(out, char);
     }
     true
 }
 
-/// The beginning of a key or value, copied out of the store.
-pub struct Excerpt {
-    beginning: Box<[u8]>,
-    whole_len: usize,
+pub fn escape_char(out: &mut String, char: char) {
+    match char {
+        '&' => out.push_str("&amp;"),
+        '<' => out.push_str("&lt;"),
+        '>' => out.push_str("&gt;"),
+        '"' => out.push_str("&#34;"),
+        '\'' => out.push_str("&#39;"),
+        _ if is_spelled_out(char) => out.extend(char.escape_default()),
+        _ => out.push(char),
+    }
 }
 
-impl Excerpt {
-    pub fn of(whole: &[u8]) -> Self {
-        let beginning = &whole[..whole.len().min(MAX_KEPT_BYTES)];
-        Self { beginning: beginning.into(), whole_len: whole.len() }
+fn is_spelled_out(char: char) -> bool {
+    // The first test settles nearly all characters, and is much cheaper than the second.
+    !char.is_ascii_graphic() && is_invisible(char)
+}
+
+/// Appends a key or a part of it. Here and elsewhere the page's own remarks are set in `<i>`, which
+/// escaped text cannot imitate.
+pub fn write_name(out: &mut String, name: &str, columns: usize) {
+    if name.is_empty() {
+        out.push_str("<i>no name</i>");
+    } else if !escape(out, name, columns) {
+        out.push_str("<i>…</i>");
     }
+}
 
-    /// All the bytes, if none were left out.
-    pub fn whole(&self) -> Option<&[u8]> {
-        (!self.is_partial()).then_some(&self.beginning)
-    }
-
-    /// Appends the excerpt as HTML, followed by the full size if anything is left out. The page's
-    /// own remarks are set in `<i>`, which escaped text cannot imitate.
-    pub fn write(&self, out: &mut String, columns: usize) {
-        let has_fitted = match self.text() {
-            Some("") => return out.push_str("<i>empty</i>"),
-            Some(text) => escape(out, text, columns),
-            None => self.write_hex(out),
-        };
-
-        if !has_fitted || self.is_partial() {
-            write!(out, "… <i>{}</i>", readable_size(self.whole_len as u64));
+/// Appends the beginning of a value, followed by its size if anything is left out.
+pub fn write_excerpt(out: &mut String, value: &[u8], columns: usize) {
+    let has_fitted = match leading_text(value, columns * size_of::<char>()) {
+        Some("") => return out.push_str("<i>empty</i>"),
+        Some(text) => escape(out, text, columns) && text.len() == value.len(),
+        None => {
+            out.push_str("<i>not UTF-8:</i>");
+            for byte in value.iter().take(MAX_HEX_BYTES) {
+                write!(out, " {byte:02x}");
+            }
+            value.len() <= MAX_HEX_BYTES
         }
-    }
+    };
 
-    /// Returns whether all bytes have fitted.
-    fn write_hex(&self, out: &mut String) -> bool {
-        out.push_str("<i>not UTF-8:</i>");
-        for byte in self.beginning.iter().take(MAX_HEX_BYTES) {
-            write!(out, " {byte:02x}");
-        }
-        self.whole_len <= MAX_HEX_BYTES
+    if !has_fitted {
+        write!(out, "… <i>{}</i>", readable_size(value.len() as u64));
     }
+}
 
-    /// The excerpt as UTF-8, without a last character that was split by taking the excerpt.
-    fn text(&self) -> Option<&str> {
-        let error = match std::str::from_utf8(&self.beginning) {
-            Ok(text) => return Some(text),
-            Err(error) => error,
-        };
+/// The whole characters within the first `max_bytes` of a value; `None` if those are not UTF-8.
+pub fn leading_text(value: &[u8], max_bytes: usize) -> Option<&str> {
+    let beginning = &value[..value.len().min(max_bytes)];
+    let error = match std::str::from_utf8(beginning) {
+        Ok(text) => return Some(text),
+        Err(error) => error,
+    };
 
-        let ends_within_character = error.error_len().is_none();
-        if ends_within_character && self.is_partial() {
-            std::str::from_utf8(&self.beginning[..error.valid_up_to()]).ok()
-        } else {
-            None
-        }
+    let has_split_character = error.error_len().is_none() && beginning.len() < value.len();
+    if has_split_character { leading_text(value, error.valid_up_to()) } else { None }
+}
+
+/// Names the pod that a sidecar's id belongs to. Such a name needs no escaping.
+pub fn pod_name(node: u32, own_node: Option<u32>, names: &PodNames) -> String {
+    match names.get(node) {
+        Some(name) => name.to_owned(),
+        None if own_node == Some(node) => "this pod".to_owned(),
+        None => format!("{node:08x}"),
     }
+}
 
-    fn is_partial(&self) -> bool {
-        self.beginning.len() < self.whole_len
+/// Appends a list of labels with their facts.
+pub fn write_facts(out: &mut String, facts: &[(&str, String)]) {
+    out.push_str("<dl>");
+    for (label, fact) in facts {
+        write!(out, "<div><dt>{label}</dt><dd>");
+        escape(out, fact, NAME_COLUMNS);
+        out.push_str("</dd></div>");
     }
+    out.push_str("</dl>\n");
+}
+
+/// A point in time as the log writes it, such as `2026-03-01T12:00:00.123Z`.
+pub fn readable_time(unix_ms: u64) -> String {
+    humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(unix_ms)).to_string()
 }
 
 /// A size such as `2.5 KiB`, rounded to the nearest tenth.
@@ -190,7 +213,7 @@ mod tests {
 
     fn shown(whole: &[u8]) -> String {
         let mut out = String::new();
-        Excerpt::of(whole).write(&mut out, 20);
+        write_excerpt(&mut out, whole, 20);
         out
     }
 

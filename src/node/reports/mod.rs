@@ -1,9 +1,6 @@
-//! How a node reports on itself: `/stats`, `/metrics` and the status page.
+//! How a node reports on itself: `/stats` and `/metrics`.
 
 mod gauges;
-mod status_page;
-
-pub use status_page::{try_search_page, try_status_page};
 
 use self::gauges::gauges;
 use crate::api::problems::ProblemKind;

@@ -8,6 +8,7 @@ use gossip_sidecar::{
     Defaults, Entry, Limits, MAX_RANGE_KEYS, SHARDS, Scope, Store, UNOBSERVED, Version,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::BufRead;
 
 /// The most entries that reading one range of the order visits.
 const RANGE: u64 = MAX_RANGE_KEYS as u64;
@@ -278,6 +279,26 @@ fn a_level_costs_the_same_however_many_keys_its_folders_hide() {
         // At most two ranges where each folder begins, one at the end, and two for the ETag.
         assert!(visited <= 9 * RANGE, "{visited} of {count}");
     }
+}
+
+#[test]
+fn a_page_of_very_many_large_folders_ends_early_and_the_next_goes_on() {
+    let mut store = empty_store(1);
+    for number in 0..200_000 {
+        let _ = store.put(&format!("top/{:04}/{number}", number / 100), Vec::new(), None, WALL_MS);
+    }
+    let _ = store.in_order();
+
+    let separator = Some("/".to_owned());
+    let mut listing = Listing { prefix: "top/".to_owned(), separator, after: None, limit: 10_000 };
+
+    let first = respond(&mut store, &listing, TextFormat::Plain, WALL_MS);
+    let listed = first.body.lines().count();
+    assert!(first.has_more == Some(true) && (500..1_500).contains(&listed), "{listed}");
+
+    listing.after = Some(format!("top/{:04}/", listed - 1));
+    let second = respond(&mut store, &listing, TextFormat::Plain, WALL_MS);
+    assert!(second.body.starts_with(format!("top%2F{listed:04}%2F\n").as_bytes()));
 }
 
 #[test]

@@ -360,13 +360,13 @@ fn the_page_marks_defaults_and_the_values_that_hide_one() {
     node.write("flags/b", "on");
     node.write("flags/c", "on");
 
-    for target in ["/", "/?prefix=flags/"] {
+    for target in ["/?folder=flags/", "/?prefix=flags/"] {
         let page = node.request("GET", target, &[]).text();
-        assert_eq!(page.matches("<tr><td class=k>").count(), 3, "{page}");
+        assert_eq!(page.matches("<tr><td class=name>").count(), 3, "{page}");
         for row in [
-            r#"flags/a<td class=k>off<td class=n>–<td class="n w"><i>default</i>"#,
-            "flags/b<td class=k>on <i class=a>hides the default</i> &lt;b&gt;<td",
-            "flags/c<td class=k>on<td",
+            r#"a</a><td class=value>off<td><td class="number pod"><i>default</i>"#,
+            "b</a><td class=value>on <i class=a>hides the default</i> &lt;b&gt;<td",
+            "c</a><td class=value>on<td",
         ] {
             assert!(page.contains(row), "{row} in {page}");
         }
@@ -374,12 +374,30 @@ fn the_page_marks_defaults_and_the_values_that_hide_one() {
 }
 
 #[test]
+fn the_page_of_a_key_shows_its_default_under_a_value_and_after_a_deletion() {
+    let folder = ConfigMap::new(&[("flags/a", b"off")]);
+    let node = Node::alone(&folder.setting());
+    let assert_shows = |parts: &[&str]| {
+        let page = node.request("GET", "/?key=flags/a", &[]).text();
+        assert!(parts.iter().all(|part| page.contains(part)), "{parts:?} in {page}");
+    };
+    assert_shows(&["readers get this default.</p>\n<pre>\noff</pre>"]);
+
+    node.write("flags/a", "on");
+    assert_shows(&["Value</h2>\n<pre>\non</pre>", "hides this default.</p>\n<pre>\noff</pre>"]);
+
+    assert_eq!(node.request("DELETE", "/map/flags/a", &[]).status, 204);
+    assert_shows(&["deleted", "by <b>this pod</b>", "readers get this default.</p>\n<pre>\noff"]);
+}
+
+#[test]
 fn the_page_of_a_starting_pod_shows_no_default() {
     let folder = ConfigMap::new(&[("flags/a", b"off")]);
     let node = Cluster::addresses(2).start(0, &[folder.setting()[0], ("READY_TIMEOUT", "1h")]);
 
-    for target in ["/", "/?prefix="] {
+    for target in ["/", "/?prefix=", "/?folder=flags/", "/?key=flags/a"] {
         let page = node.request("GET", target, &[]).text();
-        assert!(page.contains("not ready") && !page.contains("flags/a"), "{page}");
+        assert!(page.contains("not ready") && page.contains("has not caught up"), "{page}");
+        assert!(!page.contains("?key=") && !page.contains("<pre"), "{page}");
     }
 }

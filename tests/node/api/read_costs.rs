@@ -43,8 +43,9 @@ fn blocked_lists_and_the_status_page_do_not_scan_the_map_after_a_write() {
     let expected_visits = QUERIES * 10..=QUERIES * 4 * 64;
     assert!(expected_visits.contains(&(after - before)), "{before} to {after}");
 
-    assert!(node.client().get("/").text().contains("k/025000<td class=k>new"));
-    assert_eq!(node.count(VISITED), after);
+    // The page looks at both ends of the only folder.
+    assert!(node.client().get("/").text().contains("k/025000</a><td class=value>new"));
+    assert!(node.count(VISITED) - after <= 2 * 64);
 }
 
 #[test]

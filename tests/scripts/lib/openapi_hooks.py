@@ -65,6 +65,13 @@ def before_call(context, case, kwargs):
                 case.query = query
             for name in "If-Match", "If-None-Match":
                 case.headers.pop(name, None)
+    if case.operation.path == "/":
+        # The page shows one thing at a time, and only a list has further pages.
+        views = [name for name in ("key", "text", "download", "folder", "prefix") if name in query]
+        for name in views[1:]:
+            del query[name]
+        if query.keys() & {"key", "text", "download"}:
+            query.pop("after", None)
     keys = query.get("k")
     if isinstance(keys, list) and len(keys) > 1:
         # A request for several keys must not have these.

@@ -1,0 +1,153 @@
+//! The peers on the status page, and whether each has the same map as this pod.
+
+use super::text::{pod_name, readable_duration};
+use crate::api::encoding::Sink;
+use crate::api::pod_names::PodNames;
+use crate::core::gossip::{Member, Members};
+use std::net::SocketAddr;
+
+/// The most rows of the table. Peers that agree come last, so they are omitted first.
+const MAX_SHOWN_PEERS: usize = 12;
+
+const COLUMN_TITLES: &str = "<tr><th>Address<th>Pod<th>State<th class=number>Last exchange\
+                             <th class=\"number optional\">Clock</tr>\n";
+
+/// Stands in a cell whose content is not known.
+const UNKNOWN: &str = "–";
+
+type Peer = Member<SocketAddr>;
+
+#[derive(PartialEq, Eq)]
+enum State {
+    Unknown,
+    Failing,
+    Differs,
+    Agrees,
+}
+
+impl State {
+    fn of(peer: &Peer) -> Self {
+        match &peer.process {
+            _ if peer.is_failing() => Self::Failing,
+            None => Self::Unknown,
+            Some(process) if process.agreed => Self::Agrees,
+            Some(_) => Self::Differs,
+        }
+    }
+}
+
+pub fn write_peers(
+    out: &mut String,
+    members: &Members<SocketAddr>,
+    names: &PodNames,
+    uptime_ms: u64,
+) {
+    out.push_str("<h2>Peers</h2>\n");
+    let peers = members.all();
+    if peers.is_empty() {
+        return out.push_str("<p>No other pod is listed in DNS.</p>\n");
+    }
+
+    let agreeing = peers.iter().filter(|peer| State::of(peer) == State::Agrees);
+    let others = peers.iter().filter(|peer| State::of(peer) != State::Agrees);
+    writeln!(out, "<p>{} of {} agree with this pod.</p>", agreeing.clone().count(), peers.len());
+
+    write!(out, "<table>{COLUMN_TITLES}");
+    for peer in others.chain(agreeing).take(MAX_SHOWN_PEERS) {
+        write_row(out, peer, names, uptime_ms);
+    }
+    out.push_str("</table>\n");
+
+    let omitted = peers.len().saturating_sub(MAX_SHOWN_PEERS);
+    if omitted > 0 {
+        writeln!(out, "<p>And {omitted} more, all of them in <a href=peers>/peers</a>.</p>");
+    }
+}
+
+fn write_row(out: &mut String, peer: &Peer, names: &PodNames, uptime_ms: u64) {
+    let pod = peer.node().map(|node| pod_name(node, None, names));
+    write!(out, "<tr><td class=name>{}", peer.address);
+    write!(out, "<td class=pod>{}", pod.as_deref().unwrap_or(UNKNOWN));
+
+    match State::of(peer) {
+        State::Unknown => out.push_str("<td>unknown"),
+        State::Failing => write!(out, "<td class=r>failed ×{}", peer.failures()),
+        State::Differs => out.push_str("<td class=a>differs"),
+        State::Agrees => out.push_str("<td class=g>agrees"),
+    }
+
+    let last_exchange = last_exchange(peer, uptime_ms);
+    write!(out, "<td class=number>{}", last_exchange.as_deref().unwrap_or(UNKNOWN));
+
+    let offset = clock_offset(peer);
+    writeln!(out, "<td class=\"number optional\">{}</tr>", offset.as_deref().unwrap_or(UNKNOWN));
+}
+
+fn last_exchange(peer: &Peer, uptime_ms: u64) -> Option<String> {
+    let elapsed_ms = uptime_ms.saturating_sub(peer.process.as_ref()?.exchanged_at_ms);
+    Some(format!("{} ago", readable_duration(elapsed_ms)))
+}
+
+fn clock_offset(peer: &Peer) -> Option<String> {
+    let offset_ms = peer.process.as_ref()?.clock_offset_ms?;
+    let sign = if offset_ms < 0 { "−" } else { "+" };
+    Some(format!("{sign}{}", readable_duration(offset_ms.unsigned_abs())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::exchange::{Completeness, Summary};
+    use crate::core::gossip::Failure;
+
+    fn address(number: u16) -> SocketAddr {
+        SocketAddr::from(([127, 0, 0, 1], number))
+    }
+
+    fn listed(count: u16) -> Members<SocketAddr> {
+        let mut members = Members::default();
+        members.set_listed(&(0..count).map(address).collect::<Vec<_>>(), 0);
+        members
+    }
+
+    fn exchange(peer: u16, completeness: Completeness) -> Summary {
+        let clock_offset_ms = Some(-700);
+        Summary { peer: Some(peer.into()), completeness, clock_offset_ms, ..Summary::default() }
+    }
+
+    fn section(members: &Members<SocketAddr>, uptime_ms: u64) -> String {
+        let mut out = String::new();
+        write_peers(&mut out, members, &PodNames::default(), uptime_ms);
+        out
+    }
+
+    #[test]
+    fn a_peer_that_does_not_agree_comes_first() {
+        let mut members = listed(20);
+        for peer in 0..20 {
+            let completeness =
+                if peer == 18 { Completeness::Incomplete } else { Completeness::Complete };
+            members.record_exchange(Some(address(peer)), &exchange(peer, completeness), 4_000);
+        }
+        members.record_failed_exchange(address(19), Failure::default(), 5_000);
+        members.record_failed_exchange(address(19), Failure::default(), 5_000);
+
+        let shown = section(&members, 64_000);
+        assert!(shown.contains("18 of 20 agree") && shown.contains("And 8 more"), "{shown}");
+
+        let rows: Vec<&str> = shown.lines().filter(|row| row.starts_with("<tr><td")).collect();
+        assert_eq!(rows.len(), MAX_SHOWN_PEERS);
+        assert!(
+            rows[0].contains("00000012<td class=a>differs<td class=number>1 min ago"),
+            "{shown}"
+        );
+        assert!(rows[1].contains("<td class=r>failed ×2"), "{shown}");
+        assert!(rows[2].contains("<td class=g>agrees") && rows[2].contains("−700 ms"), "{shown}");
+    }
+
+    #[test]
+    fn a_pod_that_has_met_nobody_says_so() {
+        assert!(section(&listed(0), 0).contains("No other pod is listed in DNS."));
+        assert!(section(&listed(1), 0).contains("<td class=pod>–<td>unknown<td class=number>–"));
+    }
+}
