@@ -9,6 +9,9 @@ use std::net::SocketAddr;
 /// The most rows of the table. Peers that agree come last, so they are omitted first.
 const MAX_SHOWN_PEERS: usize = 12;
 
+/// A difference that exchanges have not removed in this time is no longer just a transfer.
+const LASTING_DIFFERENCE_MS: u64 = 10_000;
+
 const COLUMN_TITLES: &str = "<tr><th>Address<th>Pod<th>State<th class=number>Last exchange\
                              <th class=\"number optional\">Clock</tr>\n";
 
@@ -22,15 +25,21 @@ enum State {
     Unknown,
     Failing,
     Differs,
+    CatchingUp,
     Agrees,
 }
 
 impl State {
-    fn of(peer: &Peer) -> Self {
-        match &peer.process {
-            _ if peer.is_failing() => Self::Failing,
-            None => Self::Unknown,
-            Some(process) if process.agreed => Self::Agrees,
+    /// Under writes, most exchanges begin with a difference. What counts is whether one is left.
+    fn of(peer: &Peer, uptime_ms: u64) -> Self {
+        if peer.is_failing() {
+            return Self::Failing;
+        }
+        let Some(process) = &peer.process else { return Self::Unknown };
+
+        match process.incomplete_since_ms {
+            None => Self::Agrees,
+            Some(since_ms) if uptime_ms < since_ms + LASTING_DIFFERENCE_MS => Self::CatchingUp,
             Some(_) => Self::Differs,
         }
     }
@@ -48,8 +57,8 @@ pub fn write_peers(
         return out.push_str("<p>No other pod is listed in DNS.</p>\n");
     }
 
-    let agreeing = peers.iter().filter(|peer| State::of(peer) == State::Agrees);
-    let others = peers.iter().filter(|peer| State::of(peer) != State::Agrees);
+    let agreeing = peers.iter().filter(|peer| State::of(peer, uptime_ms) == State::Agrees);
+    let others = peers.iter().filter(|peer| State::of(peer, uptime_ms) != State::Agrees);
     writeln!(out, "<p>{} of {} agree with this pod.</p>", agreeing.clone().count(), peers.len());
 
     write!(out, "<table>{COLUMN_TITLES}");
@@ -69,10 +78,11 @@ fn write_row(out: &mut String, peer: &Peer, names: &PodNames, uptime_ms: u64) {
     write!(out, "<tr><td class=name>{}", peer.address);
     write!(out, "<td class=pod>{}", pod.as_deref().unwrap_or(UNKNOWN));
 
-    match State::of(peer) {
+    match State::of(peer, uptime_ms) {
         State::Unknown => out.push_str("<td>unknown"),
         State::Failing => write!(out, "<td class=r>failed ×{}", peer.failures()),
         State::Differs => out.push_str("<td class=a>differs"),
+        State::CatchingUp => out.push_str("<td>catching up"),
         State::Agrees => out.push_str("<td class=g>agrees"),
     }
 
@@ -143,6 +153,22 @@ mod tests {
         );
         assert!(rows[1].contains("<td class=r>failed ×2"), "{shown}");
         assert!(rows[2].contains("<td class=g>agrees") && rows[2].contains("−700 ms"), "{shown}");
+    }
+
+    #[test]
+    fn only_a_difference_that_outlasts_its_exchanges_is_amber() {
+        let mut members = listed(1);
+        for (completeness, now_ms, state) in [
+            (Completeness::Complete, 0, "<td class=g>agrees"),
+            (Completeness::CutShort, 20_000, "<td>catching up"),
+            (Completeness::Incomplete, 29_999, "<td>catching up"),
+            (Completeness::Incomplete, 30_000, "<td class=a>differs"),
+            (Completeness::Complete, 31_000, "<td class=g>agrees"),
+        ] {
+            let with_writes = Summary { taken: 3, given: 2, ..exchange(0, completeness) };
+            members.record_exchange(Some(address(0)), &with_writes, now_ms);
+            assert!(section(&members, now_ms).contains(state), "{state} at {now_ms}");
+        }
     }
 
     #[test]

@@ -305,6 +305,8 @@ pub struct Process {
     pub exchanged_at_ms: u64,
     /// Whether the last exchange found that neither side had anything that the other lacked.
     pub agreed: bool,
+    /// Since when every exchange has left something out; `None` if the last one left out nothing.
+    pub incomplete_since_ms: Option<u64>,
     /// How far its clock is ahead of ours, once a prompt response has shown that.
     pub clock_offset_ms: Option<i64>,
     pub(super) release: Release,
@@ -353,6 +355,8 @@ impl Process {
         let has_moved_nothing = summary.given == 0 && summary.taken == 0 && summary.purged == 0;
         self.exchanged_at_ms = now_ms;
         self.agreed = summary.is_complete() && has_moved_nothing;
+        self.incomplete_since_ms =
+            if summary.is_complete() { None } else { self.incomplete_since_ms.or(Some(now_ms)) };
         self.clock_offset_ms = summary.clock_offset_ms.or(self.clock_offset_ms);
         self.is_draining |= summary.peer_is_draining;
 

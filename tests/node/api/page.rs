@@ -84,6 +84,19 @@ fn the_front_page_shows_peers_and_writes_and_may_load_and_run_nothing() {
 }
 
 #[test]
+fn a_peer_agrees_although_each_exchange_carries_writes() {
+    let [near, far] = named_pair();
+
+    // A value of this size is not sent as news, but by an exchange.
+    eventually("an exchange has begun with a difference", || {
+        assert!(far.request("PUT", "/map/large", &[b'x'; 20 * KIB]).status < 300);
+        assert!(!page(&near, "").contains("differs"));
+        same(near.request("GET", "/peers", &[]).text().contains("state=differ"), true)
+    });
+    assert!(page(&near, "").contains("1 of 1 agree"));
+}
+
+#[test]
 fn a_large_folder_buries_no_other_and_the_latest_writes_come_first() {
     let node = Node::alone(&[]);
     node.write("flags/dark", "on");
