@@ -4,6 +4,7 @@ use super::client::{self, ApiClient, ClientResponse};
 use super::command_line::CommandLine;
 use super::error::{Cause, CommandError, CommandResult, failed, usage};
 use super::output::{note, print};
+use crate::api::encoding::Sink;
 use crate::api::json;
 use crate::api::problems::PENDING_MARK;
 use crate::config::{Config, Host};
@@ -113,13 +114,16 @@ impl Report {
     /// `problem` is `NAME: MESSAGE`.
     fn add_problem(&mut self, label: &str, problem: &str) {
         if !self.is_json {
-            self.problem_lines += &format!("{label}{problem}\n");
-            return;
+            return writeln!(self.problem_lines, "{label}{problem}");
         }
 
-        let (name, message) = problem.split_once(": ").unwrap_or((problem, ""));
-        let members = [("address", label.trim_end()), ("name", name), ("message", message)];
-        let object = json::object(&members.map(|(member, text)| (member, json::quoted(text))));
-        self.problem_lines += &(object + "\n");
+        let (name, message) = problem.split_once(':').unwrap_or((problem, ""));
+        let mut opening = '{';
+        for (member, text) in [("address", label), ("name", name), ("message", message)] {
+            write!(self.problem_lines, "{opening}\"{member}\":");
+            json::string(&mut self.problem_lines, text.trim());
+            opening = ',';
+        }
+        self.problem_lines += "}\n";
     }
 }

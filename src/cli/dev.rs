@@ -12,42 +12,62 @@ use crate::config::Config;
 use crate::sys::health_socket::reachable;
 use crate::sys::listeners::ANY_PORT;
 
-pub fn read_config(line: &CommandLine) -> CommandResult<Config> {
-    let only_dev_host = |name: &str| dev_host().filter(|_| name == "ALLOWED_HOSTS");
-    let Ok(Config { allowed_hosts: dev_hosts, .. }) = Config::new(only_dev_host) else {
-        return Err(usage(format!(
-            "{DEV_HOST} is invalid: expected comma-separated names without a port, such as sidecar"
-        )));
-    };
+/// The settings for peers, which `dev` replaces. An empty one counts as unset.
+const FIXED_SETTINGS: [(&str, &str); 9] = [
+    // The address by which the sidecar knows itself. Nothing listens there, or calls it.
+    ("SERVICE_DNS_NAME", "127.0.0.1"),
+    ("PEER_BIND", "127.0.0.1"),
+    ("PEER_PORT", "1"),
+    ("READY_DNS_NAME", ""),
+    ("READY_TIMEOUT", ""),
+    ("MY_POD_IP", ""),
+    ("GUEST", ""),
+    ("GOSSIP_KEY_FILE", ""),
+    ("GOSSIP_KEY_MODE", ""),
+];
 
-    let mut config = Config::new(|name| setting(line, name)).map_err(usage)?;
+/// Adds to the configuration what no setting can say.
+pub fn complete(line: &CommandLine, config: &mut Config) -> CommandResult {
     config.is_solitary = true;
-    config.allowed_hosts.extend(dev_hosts);
+
     if wants_free_port(line) {
         for address in &mut config.client_addresses {
             address.set_port(ANY_PORT);
         }
     }
-    Ok(config)
+
+    for name in dev_host().unwrap_or_default().split_terminator(',') {
+        config.allowed_hosts.push(checked_host(name.trim())?);
+    }
+    Ok(())
+}
+
+fn checked_host(name: &str) -> CommandResult<String> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
+    if name.is_empty() || !name.bytes().all(is_allowed) {
+        let expected = "expected comma-separated names without a port, such as sidecar";
+        return Err(usage(format!("{DEV_HOST} is invalid: {expected}")));
+    }
+    Ok(name.to_owned())
 }
 
 /// A setting as `dev` sees it.
 pub fn setting(line: &CommandLine, name: &str) -> Option<String> {
-    let given = line.setting(name).filter(|text| !text.is_empty());
-    let is_open_to_network = dev_host().is_some();
-
-    match name {
-        // The address by which the sidecar knows itself. Nothing listens there, or calls it.
-        "PEER_BIND" | "SERVICE_DNS_NAME" => Some("127.0.0.1".into()),
-        "PEER_PORT" => Some("1".into()),
-        "READY_DNS_NAME" | "READY_TIMEOUT" | "MY_POD_IP" | "GUEST" => None,
-        "GOSSIP_KEY_FILE" | "GOSSIP_KEY_MODE" => None,
-
-        "CLIENT_PORT" => given.filter(|port| is_own_port(line, port)).or(Some(DEV_PORT.into())),
-        "CLIENT_BIND" if is_open_to_network => given.or(Some("::,0.0.0.0".into())),
-        "CLIENT_INSECURE" if is_open_to_network => given.or(Some("true".into())),
-        _ => given,
+    if let Some(&(_, value)) = FIXED_SETTINGS.iter().find(|(fixed, _)| *fixed == name) {
+        return Some(value.to_owned());
     }
+
+    let default = match name {
+        "CLIENT_PORT" => DEV_PORT,
+        "CLIENT_BIND" if dev_host().is_some() => "::,0.0.0.0",
+        "CLIENT_INSECURE" if dev_host().is_some() => "true",
+        _ => return line.setting(name),
+    };
+
+    let counts =
+        |text: &str| !text.is_empty() && (name != "CLIENT_PORT" || is_own_port(line, text));
+    let given = line.setting(name);
+    Some(given.as_deref().filter(|text| counts(text)).unwrap_or(default).to_owned())
 }
 
 fn wants_free_port(line: &CommandLine) -> bool {
@@ -58,9 +78,9 @@ fn wants_free_port(line: &CommandLine) -> bool {
 /// port of another sidecar, and a link to a container called `client` sets `tcp://…`.
 fn is_own_port(line: &CommandLine, port: &str) -> bool {
     let is_flag = line.setting_flags().iter().any(|(name, _)| *name == "CLIENT_PORT");
-    let is_pasted = !is_flag && std::env::var(AUTO_PORT).is_ok_and(|picked| picked == port);
+    let is_pasted = !is_flag && line.setting(AUTO_PORT).as_deref() == Some(port);
 
-    !is_pasted && !port.contains("://") && !wants_free_port(line)
+    !is_pasted && !port.starts_with("tcp:") && port != "0"
 }
 
 /// Prints where the sidecar listens, now that it is ready. Test suites read the first line.
@@ -73,12 +93,13 @@ pub fn announce(line: &CommandLine, config: &Config) {
     };
 
     // An IP address, since `localhost` may also mean one on which the sidecar does not listen.
-    let url = match (destination.address, destination.socket) {
-        (None, Some(socket)) => format!("unix:{}", socket.display()),
-        (Some(address), _) => format!("http://{}", reachable(address)),
-        (None, None) => return,
+    let mut text = match destination.address {
+        Some(address) => format!("http://{}\n", reachable(address)),
+        None => format!("unix:{}\n", destination.socket.unwrap_or("".as_ref()).display()),
     };
+    text += &export_line(&destination);
+    text.push('\n');
 
     // The sidecar serves even if nobody reads its output.
-    let _ = print(format!("{url}\n{}\n", export_line(&destination)).as_bytes());
+    let _ = print(text.as_bytes());
 }

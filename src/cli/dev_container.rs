@@ -13,12 +13,13 @@ pub const DEV_PORT: &str = "4747";
 pub const DEV_HOST: &str = "GOSSIP_SIDECAR_DEV_HOST";
 
 pub fn dev_host() -> Option<String> {
-    env::var(DEV_HOST).ok().filter(|names| !names.is_empty())
+    let names = env::var_os(DEV_HOST).filter(|names| !names.is_empty())?;
+    Some(names.to_string_lossy().into_owned())
 }
 
 /// Whether this process runs in a container whose program is `dev`.
 pub fn is_in_dev_container() -> bool {
     // Process 1 is the program, or an init that has the program's arguments among its own.
-    let arguments = fs::read_to_string("/proc/1/cmdline").unwrap_or_default();
-    dev_host().is_some() || arguments.contains("/gossip-sidecar\0dev\0")
+    let arguments = fs::read("/proc/1/cmdline").unwrap_or_default();
+    dev_host().is_some() || String::from_utf8_lossy(&arguments).contains("/gossip-sidecar\0dev\0")
 }

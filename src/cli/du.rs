@@ -5,7 +5,7 @@
 
 use super::client::ApiClient;
 use super::error::CommandResult;
-use super::output::{print, printable};
+use super::output::{note, print, printable};
 use super::scan::{folder_of, scan};
 use crate::api::encoding::Sink;
 use crate::api::json;
@@ -23,11 +23,10 @@ pub fn run(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
     let line = client.command_line();
     let separator = line.option("separator").unwrap_or(DEFAULT_SEPARATOR);
 
-    let report = measure(client, prefix, separator)?;
-    let deleted = Deleted::ask(client)?;
+    let mut report = measure(client, prefix, separator)?;
+    report.deleted = ask_for_deleted(client)?;
 
-    let text =
-        if line.has("json") { report.json(&deleted) } else { report.table(prefix, &deleted) };
+    let text = if line.has("json") { report.json() } else { report.table(prefix) };
     print(text.as_bytes())
 }
 
@@ -72,28 +71,27 @@ impl Usage {
         self.bytes += more.bytes;
     }
 
-    fn json_members(self) -> String {
-        format!("\"keys\":{},\"bytes\":{}", self.keys, self.bytes)
+    fn write_line(self, table: &mut String, label: &str) {
+        writeln!(table, "{:>10} {:>12}  {label}", self.keys, self.bytes);
+    }
+
+    /// Adds the last members of an object, which begins with `opening`.
+    fn write_json(self, text: &mut String, opening: &str) {
+        write!(text, "{opening}\"keys\":{},\"bytes\":{}}}", self.keys, self.bytes);
     }
 }
 
 /// The tombstones of the whole map. They cannot be listed, and so not be counted by folder.
-struct Deleted {
-    keys: u64,
-    /// A sidecar before version 0.5 does not report them.
-    bytes: Option<u64>,
-}
+fn ask_for_deleted(client: &ApiClient<'_>) -> CommandResult<Usage> {
+    let stats = client.get("/stats")?.require_success()?;
+    let number = |name| stats.stat(name)?.parse().ok();
 
-impl Deleted {
-    fn ask(client: &ApiClient<'_>) -> CommandResult<Self> {
-        let stats = client.get("/stats")?.require_success()?;
-        let number = |name| stats.stat(name)?.parse().ok();
-        Ok(Self { keys: number("tombstones").unwrap_or(0), bytes: number("tombstoneBytes") })
+    let keys = number("tombstones").unwrap_or(0);
+    let bytes = number("tombstoneBytes");
+    if keys > 0 && bytes.is_none() {
+        note("this sidecar is too old to report the bytes of deleted keys; they are shown as 0");
     }
-
-    fn bytes_or(&self, unknown: &str) -> String {
-        self.bytes.map_or(unknown.to_owned(), |bytes| bytes.to_string())
-    }
+    Ok(Usage { keys, bytes: bytes.unwrap_or(0) })
 }
 
 #[derive(Default)]
@@ -103,6 +101,7 @@ struct Report {
     /// The sum of the rows that were too small to be kept.
     others: Usage,
     total: Usage,
+    deleted: Usage,
 }
 
 struct Row {
@@ -129,42 +128,34 @@ impl Report {
         }
     }
 
-    fn table(&self, prefix: &str, deleted: &Deleted) -> String {
+    fn table(&self, prefix: &str) -> String {
         let mut table = "      keys        bytes  folder\n".to_owned();
-        let mut add_line = |keys: u64, bytes: String, label: &str| {
-            writeln!(table, "{keys:>10} {bytes:>12}  {label}");
-        };
-
         for Row { folder, usage } in &self.rows {
             let label = if folder == prefix { "(in no folder)" } else { &printable(folder) };
-            add_line(usage.keys, usage.bytes.to_string(), label);
+            usage.write_line(&mut table, label);
         }
         if self.others.keys > 0 {
-            add_line(self.others.keys, self.others.bytes.to_string(), "(all smaller folders)");
+            self.others.write_line(&mut table, "(all smaller folders)");
         }
-        add_line(self.total.keys, self.total.bytes.to_string(), "total");
 
-        let label = "deleted keys that still take room, in the whole map";
-        add_line(deleted.keys, deleted.bytes_or("?"), label);
+        self.total.write_line(&mut table, "total");
+        self.deleted.write_line(&mut table, "deleted keys that still take room, in the whole map");
         table
     }
 
-    fn json(&self, deleted: &Deleted) -> String {
-        let mut text = "{\"folders\":[".to_owned();
+    fn json(&self) -> String {
+        let mut text = r#"{"folders":["#.to_owned();
         let mut comma = "";
         for Row { folder, usage } in &self.rows {
-            write!(text, "{comma}{{\"folder\":{},{}}}", json::quoted(folder), usage.json_members());
+            write!(text, r#"{comma}{{"folder":"#);
+            json::string(&mut text, folder);
+            usage.write_json(&mut text, ",");
             comma = ",";
         }
 
-        writeln!(
-            text,
-            "],\"others\":{{{}}},\"total\":{{{}}},\"deleted\":{{\"keys\":{},\"bytes\":{}}}}}",
-            self.others.json_members(),
-            self.total.json_members(),
-            deleted.keys,
-            deleted.bytes_or("null"),
-        );
-        text
+        self.others.write_json(&mut text, r#"],"others":{"#);
+        self.total.write_json(&mut text, r#","total":{"#);
+        self.deleted.write_json(&mut text, r#","deleted":{"#);
+        text + "}\n"
     }
 }

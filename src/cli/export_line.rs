@@ -2,12 +2,14 @@
 //! `export CLIENT_PORT=4747`. After that line, a command such as `gossip-sidecar put a b` finds
 //! both the program and the sidecar.
 
+use crate::api::encoding::Sink;
 use crate::sys::health_socket::reachable;
-use std::env;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::{env, fs};
 
-const PROGRAM: &str = "gossip-sidecar";
+const PROGRAM_IN_FOLDER: &str = "/gossip-sidecar";
 
 /// Repeats a `CLIENT_PORT` that the program has picked. A later `dev` in the same shell can then
 /// tell that the user has not asked for this port.
@@ -24,59 +26,80 @@ pub struct Destination<'a> {
 }
 
 pub fn export_line(destination: &Destination<'_>) -> String {
-    let address = destination.address.map(reachable);
-    let port = address.map_or("off".to_owned(), |address| address.port().to_string());
-    let unusual_ip = address.map(|address| address.ip()).filter(|ip| *ip != Ipv4Addr::LOCALHOST);
-    let only_socket = destination.socket.filter(|_| address.is_none());
-
-    let mut line = format!("export CLIENT_PORT={port}");
-    line += &assignment("CLIENT_BIND", unusual_ip.map(|ip| ip.to_string()));
-    line += &assignment("CLIENT_SOCKET", only_socket.map(absolute));
-    line += &assignment("API_TOKEN_FILE", destination.token_file.map(absolute));
-    if destination.is_port_picked {
-        line += &assignment(AUTO_PORT, Some(port));
+    let mut line = "export".to_owned();
+    match destination.address {
+        Some(address) => add_address(&mut line, reachable(address), destination.is_port_picked),
+        None => add(&mut line, "CLIENT_PORT", "off"),
     }
+
+    let only_socket = destination.socket.filter(|_| destination.address.is_none());
+    add_path(&mut line, "CLIENT_SOCKET", only_socket);
+    add_path(&mut line, "API_TOKEN_FILE", destination.token_file);
+
     if let Some(folder) = folder_missing_from_path() {
-        line += &format!(" PATH={}:\"$PATH\"", quote(&folder));
+        add(&mut line, "PATH", &folder);
+        line += ":\"$PATH\"";
     }
     line
 }
 
-/// A variable that needs no value is emptied if this shell has it, since the next one may have too.
-fn assignment(name: &str, value: Option<String>) -> String {
-    match value {
-        Some(value) => format!(" {name}={}", quote(&value)),
-        None if env::var_os(name).is_some() => format!(" {name}="),
-        None => String::new(),
+fn add_address(line: &mut String, address: SocketAddr, is_port_picked: bool) {
+    let port = address.port().to_string();
+    add(line, "CLIENT_PORT", &port);
+    if is_port_picked {
+        add(line, AUTO_PORT, &port);
+    }
+
+    if address.ip() == Ipv4Addr::LOCALHOST {
+        clear_if_set_here(line, "CLIENT_BIND");
+    } else {
+        add(line, "CLIENT_BIND", &address.ip().to_string());
     }
 }
 
-/// The shell that gets the line may be in another folder.
-fn absolute(path: &Path) -> String {
-    let absolute = env::current_dir().unwrap_or_default().join(path);
-    absolute.to_string_lossy().into_owned()
+fn add_path(line: &mut String, name: &str, path: Option<&Path>) {
+    // The shell that gets the line may be in another folder.
+    match path.map(|path| env::current_dir().unwrap_or_default().join(path)) {
+        Some(absolute) => add(line, name, &absolute.to_string_lossy()),
+        None => clear_if_set_here(line, name),
+    }
+}
+
+/// Empties a variable that this shell has, since the shell that gets the line may have it too.
+fn clear_if_set_here(line: &mut String, name: &str) {
+    if env::var_os(name).is_some() {
+        add(line, name, "");
+    }
+}
+
+/// Adds `NAME=VALUE`, as one word of `sh`.
+fn add(line: &mut String, name: &str, value: &str) {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/.:_-".contains(&byte);
+    let quote = if value.bytes().all(is_plain) { "" } else { "'" };
+
+    write!(line, " {name}={quote}");
+    for char in value.chars() {
+        match char {
+            '\'' => line.push_str(r"'\''"),
+            _ => line.push(char),
+        }
+    }
+    line.push_str(quote);
 }
 
 /// The folder of this program, if a shell needs that on its `PATH` to find the program by name.
 fn folder_missing_from_path() -> Option<String> {
     let program = env::current_exe().ok()?;
-    let search_path = env::var("PATH").unwrap_or_default();
+    let folder = program.to_str()?.strip_suffix(PROGRAM_IN_FOLDER)?;
 
-    let folders = search_path.split(':').filter(|folder| folder.starts_with('/'));
-    let found = folders.flat_map(|folder| Path::new(folder).join(PROGRAM).canonicalize()).next();
-    if found.as_ref() == Some(&program) || !program.ends_with(PROGRAM) {
-        return None;
-    }
+    let identity = |folder: &str| {
+        let file = fs::metadata(format!("{folder}{PROGRAM_IN_FOLDER}")).ok()?;
+        Some((file.dev(), file.ino()))
+    };
+    let search_path = env::var_os("PATH").unwrap_or_default();
+    let search_path = search_path.to_string_lossy();
+    let found = search_path.split(':').filter(|entry| entry.starts_with('/')).find_map(identity);
 
-    program.parent()?.to_str().map(str::to_owned)
-}
-
-/// The text as one word of `sh`.
-fn quote(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/.:_-".contains(&byte);
-    if text.bytes().all(is_plain) {
-        return text.to_owned();
-    }
-
-    format!("'{}'", text.replace('\'', r"'\''"))
+    // The image has the program in its root, and no shell.
+    (found != identity(folder) && !folder.is_empty()).then(|| folder.to_owned())
 }

@@ -38,7 +38,7 @@ use self::command_line::CommandLine;
 use self::error::{Cause, CommandError, CommandResult, failed, usage};
 use self::output::{note, print};
 use crate::config::{self, Config};
-use crate::daemon::{self, OnReady, Secrets};
+use crate::daemon::{self, Secrets};
 use crate::sys::logger;
 use std::process::ExitCode;
 
@@ -62,11 +62,7 @@ fn dispatch(line: &CommandLine) -> CommandResult {
     match (line.command(), arguments.as_slice()) {
         ("help", topic) => print(help::help(topic.first().copied()).as_bytes()),
         ("version", []) => print(help::version().as_bytes()),
-        ("serve", []) => serve(read_config(line)?, &|name| line.setting(name), &|_| {}),
-        ("dev", []) => {
-            let announce = |config: &Config| dev::announce(line, config);
-            serve(dev::read_config(line)?, &|name| dev::setting(line, name), &announce)
-        }
+        ("serve" | "dev", []) => serve(line),
         #[cfg(feature = "processes")]
         ("demo", []) => run_demo(line),
         ("sizing", []) => print_sizing(line),
@@ -122,26 +118,28 @@ fn dispatch_to_sidecar(line: &CommandLine, arguments: &[&str]) -> CommandResult 
     }
 }
 
-fn serve(
-    config: Config,
-    setting: &dyn Fn(&str) -> Option<String>,
-    on_ready: OnReady<'_>,
-) -> CommandResult {
+fn serve(line: &CommandLine) -> CommandResult {
+    let config = read_config(line)?;
     logger::start(config.log_level).map_err(failed)?;
-    for warning in config::warnings(setting) {
+    for warning in config::warnings(&|name| setting(line, name)) {
         log::warn!("{warning}");
     }
 
-    let result = run_daemon(config, on_ready);
+    let result = run_daemon(line, config);
     log::logger().flush();
     result
 }
 
-fn run_daemon(config: Config, on_ready: OnReady<'_>) -> CommandResult {
+fn run_daemon(line: &CommandLine, config: Config) -> CommandResult {
     config.check().map_err(usage)?;
     let secrets = Secrets::load(&config).map_err(usage)?;
 
-    daemon::serve(config, secrets, on_ready).map_err(|error| {
+    let on_ready = |config: &Config| {
+        if config.is_solitary {
+            dev::announce(line, config);
+        }
+    };
+    daemon::serve(config, secrets, &on_ready).map_err(|error| {
         // Through the logger, so that a blocked stderr cannot prevent the exit.
         logger::print(format!("gossip-sidecar: {error}"));
         CommandError::silent(Cause::Failed)
@@ -167,5 +165,13 @@ fn print_sizing(line: &CommandLine) -> CommandResult {
 }
 
 fn read_config(line: &CommandLine) -> CommandResult<Config> {
-    Config::new(|name| line.setting(name)).map_err(usage)
+    let mut config = Config::new(|name| setting(line, name)).map_err(usage)?;
+    if line.command() == "dev" {
+        dev::complete(line, &mut config)?;
+    }
+    Ok(config)
+}
+
+fn setting(line: &CommandLine, name: &str) -> Option<String> {
+    if line.command() == "dev" { dev::setting(line, name) } else { line.setting(name) }
 }

@@ -19,11 +19,9 @@ pub use crate::core::disk::{BadJournal, Rejection, is_journal, is_snapshot, read
 pub use crate::node::Secrets;
 pub use crate::peer::dns::look_up_once;
 
-/// Is called once the node is ready, with the settings and the ports that the node has got.
-pub type OnReady<'a> = &'a dyn Fn(&Config);
-
-/// Serves until a signal asks the process to exit.
-pub fn serve(config: Config, secrets: Secrets, on_ready: OnReady<'_>) -> io::Result<()> {
+/// Serves until a signal asks the process to exit. `on_ready` is called once the node is ready, with
+/// the ports that it has got.
+pub fn serve(config: Config, secrets: Secrets, on_ready: &dyn Fn(&Config)) -> io::Result<()> {
     // This comes first, because as PID 1 a process ignores signals for which it has no handler.
     let signals = Signals::new()
         .map_err(|error| io::Error::other(format!("cannot handle signals: {error}")))?;

@@ -237,9 +237,9 @@ fn parse_head(bytes: &[u8]) -> io::Result<Option<ResponseHead>> {
 }
 
 fn find_header<'a>(head: &'a str, wanted: &str) -> Option<&'a str> {
-    let mut headers = head.split('\n').filter_map(|line| line.split_once(':'));
+    let mut headers = head.lines().filter_map(|line| line.split_once(':'));
     let (_, value) = headers.find(|(name, _)| name.eq_ignore_ascii_case(wanted))?;
-    Some(value.trim_ascii())
+    Some(value.trim())
 }
 
 fn not_http(why: &str) -> io::Error {

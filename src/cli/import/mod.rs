@@ -20,15 +20,13 @@ use super::output::note;
 use crate::api::encoding::format_key_count;
 use crate::daemon::{BadJournal, is_journal, is_snapshot};
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader};
+use std::os::fd::AsFd;
 
 /// Reads the file at `path`, or else standard input.
 pub fn run(client: &ApiClient<'_>, path: Option<&str>) -> CommandResult {
     let line = client.command_line();
-    let input: &mut dyn Read = match path {
-        Some(path) => &mut open(path)?,
-        None => &mut io::stdin(),
-    };
+    let input = open(path)?;
 
     let mut writer = BatchWriter::new(client, line.duration("ttl")?);
     let read = read_input(input, client, &mut writer);
@@ -65,18 +63,18 @@ pub fn run(client: &ApiClient<'_>, path: Option<&str>) -> CommandResult {
     Ok(())
 }
 
-fn open(path: &str) -> CommandResult<File> {
+fn open(path: Option<&str>) -> CommandResult<File> {
+    let Some(path) = path else {
+        return io::stdin().as_fd().try_clone_to_owned().map(File::from).map_err(unreadable);
+    };
+
     File::open(path).map_err(|error| {
         let advice = "under kubectl exec, pass a file of your machine with -i and import <FILE";
         usage(format!("cannot open {path:?}: {error}; {advice}"))
     })
 }
 
-fn read_input(
-    input: &mut dyn Read,
-    client: &ApiClient<'_>,
-    writer: &mut BatchWriter<'_>,
-) -> CommandResult {
+fn read_input(input: File, client: &ApiClient<'_>, writer: &mut BatchWriter<'_>) -> CommandResult {
     let line = client.command_line();
     let format = format_option(line)?;
 

@@ -6,7 +6,9 @@ use gossip_sidecar::{ENTRY_OVERHEAD_BYTES, EXPIRY_OVERHEAD_BYTES};
 use serde_json::{Value, json};
 
 fn du(node: &Node, arguments: &[&str]) -> Value {
-    serde_json::from_str(&stdout_of(node, &[&["du", "--json"], arguments].concat())).unwrap()
+    let output = run_client(node, &[&["du", "--json"], arguments].concat(), b"");
+    assert!(output.status.success(), "{output:?}");
+    serde_json::from_slice(&output.stdout).unwrap()
 }
 
 /// The name and the number of keys in each row.
