@@ -29,10 +29,11 @@ pub fn gauges(node: &Node) -> Vec<Gauge> {
     groups.concat()
 }
 
-fn store_gauges(node: &Node) -> [Gauge; 11] {
+fn store_gauges(node: &Node) -> [Gauge; 12] {
     let store = node.store();
     let keys = store.live();
     let tombstones = store.tombstones();
+    let tombstone_bytes = store.tombstone_bytes();
     let entries_visited = store.entries_visited();
     let store_bytes = store.bytes();
     let is_full = store.is_full();
@@ -47,6 +48,12 @@ fn store_gauges(node: &Node) -> [Gauge; 11] {
             series: "tombstones",
             help: "deleted keys that are still remembered (TOMBSTONE_TTL)",
             value: tombstones as u64,
+        },
+        Gauge {
+            stat: "tombstoneBytes",
+            series: "tombstone_bytes",
+            help: "the part of the map's size that deleted keys take",
+            value: tombstone_bytes,
         },
         Gauge {
             stat: "nEntriesVisited",

@@ -60,7 +60,7 @@ fn the_total_and_the_tombstones_are_what_the_store_counts() {
     let tombstone_bytes = "gone".len() as u64 + ENTRY_OVERHEAD_BYTES + EXPIRY_OVERHEAD_BYTES;
     let live_bytes = node.count("storeBytes") - tombstone_bytes;
     assert_eq!(report["total"], json!({"keys": 5, "bytes": live_bytes}));
-    assert_eq!(report["deleted"]["keys"], 1);
+    assert_eq!(report["deleted"], json!({"keys": 1, "bytes": tombstone_bytes}));
 }
 
 #[test]
