@@ -135,6 +135,7 @@ fn the_version_is_the_same_everywhere() {
         "compose.yaml",
         "Dockerfile.scratch",
         "README.md",
+        "docs/DEVELOPMENT.md",
         "docs/ENCRYPTION.md",
         "docs/HELM.md",
         "docs/KUBERNETES.md",

@@ -317,7 +317,7 @@ COMMANDS = [
     ["ls", "none"],
     ["list", "--values"],
     ["list", "--values", "--json"],
-    ["list", "--json"],
+    # ["list", "--json"] was refused until 0.5.0, and now means the line above.
     ["export"],
     ["import", b'{"key":"d","value":"4"}\n{"key":"e","value":{"base64":"/w=="}}\n'],
     ["import", "--ttl", "1h", b'{"key":"d","value":"4"}\n'],
