@@ -110,11 +110,9 @@ impl Listing {
         })
     }
 
-    /// The folder that a key is rolled up into, with the prefix and the separator.
+    /// The folder that a key is rolled up into, if this listing has folders.
     pub fn folder_of<'k>(&self, key: &'k str) -> Option<&'k str> {
-        let separator = self.separator.as_deref()?;
-        let (_, inside) = key.strip_prefix(&self.prefix)?.split_once(separator)?;
-        Some(&key[..key.len() - inside.len()])
+        folder_of(key, &self.prefix, self.separator.as_deref()?)
     }
 
     /// What is listed for an entry: its folder, or else its key.
@@ -150,6 +148,12 @@ pub fn parse_separator(parameters: &mut Parameters<'_>) -> Result<Option<String>
         )));
     }
     Ok(Some(separator.into_owned()))
+}
+
+/// A key's folder: its beginning, up to and including the first separator after the prefix.
+pub fn folder_of<'k>(key: &'k str, prefix: &str, separator: &str) -> Option<&'k str> {
+    let (_, inside) = key.strip_prefix(prefix)?.split_once(separator)?;
+    Some(&key[..key.len() - inside.len()])
 }
 
 /// The response to `GET /keys`: a JSON object, or one percent-encoded name per line.

@@ -6,10 +6,11 @@
 use super::client::ApiClient;
 use super::error::CommandResult;
 use super::output::{note, print, printable};
-use super::scan::{folder_of, scan};
+use super::scan::scan;
 use crate::api::encoding::Sink;
 use crate::api::json;
-use crate::daemon::cost_in_store;
+use crate::api::listing::folder_of;
+use crate::daemon::cost_of;
 
 const DEFAULT_SEPARATOR: &str = "/";
 
@@ -39,7 +40,8 @@ fn measure(client: &ApiClient<'_>, prefix: &str, separator: &str) -> CommandResu
     scan(client, prefix, &mut |_, line| {
         // Defaults do not count against `MAX_STORE_BYTES`.
         let Some(value) = line.value.filter(|_| !line.is_default) else { return Ok(()) };
-        let usage = Usage { keys: 1, bytes: cost_in_store(&line.key, value, line.ttl.is_some()) };
+        let bytes = cost_of(line.key.len(), value.len(), line.ttl.is_some());
+        let usage = Usage { keys: 1, bytes };
 
         match folder_of(&line.key, prefix, separator) {
             None => outside_folders.add(usage),

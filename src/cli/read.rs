@@ -4,9 +4,10 @@ use super::client::{ApiClient, ClientResponse, map_target, with_parameter};
 use super::error::{Cause, CommandResult, failed, succeed_if};
 use super::follow::{LongPoller, RetryPolicy, wait_for_value};
 use super::output::{note, print, print_pair, stdout_is_terminal};
-use super::scan::{folder_of, scan};
+use super::scan::scan;
 use crate::api::decoding::decode_path;
 use crate::api::json;
+use crate::api::listing::folder_of;
 use crate::api::response::JSON;
 
 pub fn get(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {

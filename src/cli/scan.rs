@@ -72,12 +72,6 @@ pub fn read_key(reader: &dyn Reader, key: &str) -> CommandResult<Option<JsonLine
     }))
 }
 
-/// The *folder* of a key: its beginning, up to and including the first separator after the prefix.
-pub fn folder_of<'a>(key: &'a str, prefix: &str, separator: &str) -> Option<&'a str> {
-    let (_, below_folder) = key.strip_prefix(prefix)?.split_once(separator)?;
-    Some(&key[..key.len() - below_folder.len()])
-}
-
 /// The key that a 413 names. A pod with a higher `MAX_VALUE_BYTES` has written its value.
 fn key_too_large_for_a_page(response: &ClientResponse) -> CommandResult<String> {
     let reason = response.reason();

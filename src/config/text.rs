@@ -302,7 +302,7 @@ fn parse_size(text: &str) -> Option<u64> {
 fn unambiguous_sizes(text: &str) -> Option<String> {
     let (number, unit) = split_size(text);
     let is_number = parse_size(&format!("{number}k")).is_some();
-    if !is_number || parse_size(text).is_some() {
+    if !is_number || SIZE_UNITS.iter().any(|(name, _)| *name == unit) {
         return None;
     }
 

@@ -8,7 +8,6 @@ mod reload;
 mod drain;
 
 use crate::config::Config;
-use crate::core::store::{Entry, Version};
 use crate::node::{Key, MemoryBudget, SecretFile, SecretKind};
 use crate::sys::signals::Signals;
 use start::Running;
@@ -16,6 +15,7 @@ use std::io;
 use std::path::Path;
 
 pub use crate::core::disk::{BadJournal, Rejection, is_journal, is_snapshot, read_records};
+pub use crate::core::store::cost_of;
 pub use crate::node::Secrets;
 pub use crate::peer::dns::look_up_once;
 
@@ -54,12 +54,6 @@ pub fn serve(config: Config, secrets: Secrets, on_ready: &dyn Fn(&Config)) -> io
 /// The memory that a container with these settings needs, as a table.
 pub fn sizing(config: &Config) -> String {
     MemoryBudget::of(config).text()
-}
-
-/// What a key with this value counts against `MAX_STORE_BYTES`.
-pub fn cost_in_store(key: &str, value: Vec<u8>, expires: bool) -> u64 {
-    // The version and the time of expiry take the same room whatever they are.
-    Entry::new(key, Version::new(0, 0, 0), value, expires.then_some(0)).cost()
 }
 
 /// The token that the command line sends: the first of `API_TOKEN_FILE` or, if that is unset, of

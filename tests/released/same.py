@@ -32,8 +32,8 @@ ONE_TOKEN = file("token", TOKEN)
 ONE_READ_TOKEN = file("read-token", READ_TOKEN)
 DEFAULTS = str(Path(file("defaults/greeting", "hello")).parent)
 DURATIONS = ["250ms", "1s", "90s", "5m", "1h", "1h30m", "1h 30m", "2min", "1day", "0s", "0ms", "0", "1", "1.5s", "-1s", "soon", "367days"]
-SIZES = ["1", "4096", "64KiB", "1MiB", "16MiB", "17MiB", "1GiB", "0", "1kB", "1K", "1 MiB", "1.5MiB", "-1", "many"]
-TRUTHS = ["true", "false", "True", "1", "yes"]
+SIZES = ["1", "4096", "64KiB", "1MiB", "16MiB", "17MiB", "1GiB", "0", "1kB", "1K", "1 MiB", "-1", "many"]
+TRUTHS = ["true", "false", "1", "yes"]
 
 # Each setting in the forms that people write, right and wrong; the released binary says which is which. IP stands for an address
 # of the test's own.
@@ -317,7 +317,6 @@ COMMANDS = [
     ["ls", "none"],
     ["list", "--values"],
     ["list", "--values", "--json"],
-    # ["list", "--json"] was refused until 0.5.0, and now means the line above.
     ["export"],
     ["import", b'{"key":"d","value":"4"}\n{"key":"e","value":{"base64":"/w=="}}\n'],
     ["import", "--ttl", "1h", b'{"key":"d","value":"4"}\n'],

@@ -64,6 +64,9 @@ same "$(flags)" '' "the prefix is deleted"
 go_back 'flags/*'
 same "$(flags)" "$before" "the deleted prefix is back, byte for byte"
 
+grep -q 'key="flags/shop" .* agent="gossip-sidecar/[0-9.]* (import)"' log-1
+check $? "the log names the command that has put the values back"
+
 everywhere 1 put flags/young yes
 go_back 'flags/*'
 says '"flags/young" had no value then'

@@ -13,7 +13,7 @@ use crate::api::encoding::percent_encode;
 use crate::api::response::FORM;
 use crate::cli::command_line::CommandLine;
 use crate::cli::error::{CommandResult, failed, usage};
-use crate::config::MAX_VALUE_BYTES;
+use crate::config::{MAX_VALUE_BYTES, VERSION};
 use crate::daemon;
 use socket2::Socket;
 use std::cell::{Cell, RefCell};
@@ -147,11 +147,13 @@ impl<'a> ApiClient<'a> {
         if has_new_token { self.send_once(request) } else { Ok(response) }
     }
 
-    /// Sends a request with `Host` and `Authorization` added.
+    /// Sends a request with `Host`, `User-Agent` and `Authorization` added.
     fn send_once(&self, request: ClientRequest<'_>) -> CommandResult<ClientResponse> {
         let host = self.server.host();
         let authorization = self.authorization.borrow();
-        let mut headers = vec![("Host", host.as_str())];
+        // The log of changes then tells an import from a single write.
+        let agent = format!("gossip-sidecar/{VERSION} ({})", self.command_line.command());
+        let mut headers = vec![("Host", host.as_str()), ("User-Agent", &agent)];
         headers.extend(request.headers);
         if let Some(authorization) = &*authorization {
             headers.push(("Authorization", authorization));
