@@ -312,8 +312,22 @@ fn describe(error: lexopt::Error) -> String {
         UnexpectedOption(word) if may_be_value(&word) => {
             "an argument starts with a dash, but is not an option; put -- before it".into()
         }
+        UnexpectedOption(word) => format!("invalid option '{word}'; {}", advice_for(&word)),
         UnexpectedValue { option, .. } => format!("{option} takes no value"),
         NonUnicodeValue(_) => "an argument is not UTF-8; pass such values on standard input".into(),
         error => format!("{error}; see `gossip-sidecar --help`"),
     }
+}
+
+/// People leave out a part of a setting's name, as in `--port` or `--snapshot`.
+fn advice_for(unknown_option: &str) -> String {
+    let name = unknown_option.trim_start_matches('-');
+    let flags = SETTINGS.iter().map(flag);
+    let similar: Vec<String> =
+        flags.filter(|flag| flag.split('-').any(|part| part == name)).collect();
+
+    if similar.is_empty() {
+        return "see `gossip-sidecar --help`".into();
+    }
+    format!("did you mean --{}?", similar.join(" or --"))
 }

@@ -24,7 +24,7 @@ pub fn get(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
         client.get(&target)?
     };
     if response.status == 404 {
-        suggest_decoding(client, keys);
+        explain_absence(client, keys);
     }
 
     if let (Some(deletion), [key]) = (describe_deletion(&response), keys) {
@@ -105,8 +105,13 @@ fn print_one_by_one(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
     Ok(())
 }
 
-/// Points out a key that was probably copied from `ls`, which prints keys percent-encoded.
-pub fn suggest_decoding(client: &ApiClient<'_>, keys: &[&str]) {
+/// Points out a key that was probably meant as a prefix, or copied from `ls`, which prints keys
+/// percent-encoded.
+pub fn explain_absence(client: &ApiClient<'_>, keys: &[&str]) {
+    if let [key] = keys {
+        suggest_prefix(key);
+    }
+
     for key in keys.iter().filter(|key| key.contains('%')) {
         let Ok(decoded) = decode_path(key) else { continue };
 
@@ -116,6 +121,15 @@ pub fn suggest_decoding(client: &ApiClient<'_>, keys: &[&str]) {
             note(&format!("there is no {key:?}, but there is {decoded:?}: {advice}"));
             return;
         }
+    }
+}
+
+pub fn suggest_prefix(key: &str) {
+    let prefix = key.trim_end_matches('*');
+    if prefix.ends_with('/') {
+        note(&format!(
+            "{key:?} is taken as one key; for all keys under it, use --prefix {prefix:?}"
+        ));
     }
 }
 

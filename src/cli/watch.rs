@@ -6,6 +6,7 @@ use super::error::{CommandResult, failed};
 use super::follow::{LongPoller, RetryPolicy, follow_key};
 use super::follow_prefix::{PrefixFollower, Rewrites};
 use super::output::{print, print_pair};
+use super::read::suggest_prefix;
 use super::scan::JsonLine;
 use crate::api::json;
 use crate::sys::threads::supervise;
@@ -18,6 +19,8 @@ use std::time::Duration;
 pub fn watch_key(client: &ApiClient<'_>, key: &str) -> CommandResult {
     let line = client.command_line();
     exit_when_stdout_closes(line)?;
+    suggest_prefix(key);
+
     let awaited_value = line.option("until").map(str::as_bytes);
     let reports_rewrites = !line.has("changed");
 

@@ -5,7 +5,7 @@ use super::command_line::CommandLine;
 use super::error::{CommandResult, failed, succeed_if, usage};
 use super::input::read_value;
 use super::output::{note, print};
-use super::read::suggest_decoding;
+use super::read::explain_absence;
 use super::scan::{JsonLine, read_key, scan};
 use crate::api::encoding::{format_key_count, percent_encode};
 use crate::api::flags::boolean_meant_by;
@@ -52,7 +52,7 @@ pub fn delete(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
         let found_none = response.status == 404;
         let found_only_some = response.deleted().is_some_and(|count| count < batch.len());
         if found_none || found_only_some {
-            suggest_decoding(client, batch);
+            explain_absence(client, batch);
         }
 
         if found_none {

@@ -85,7 +85,9 @@ impl SnapshotFolder {
     pub fn advice(&self, error: &io::Error) -> String {
         let advice = match error.kind() {
             ErrorKind::PermissionDenied => return self.advice_on_permissions(),
-            ErrorKind::NotFound | ErrorKind::NotADirectory => "mount a volume at its folder",
+            ErrorKind::NotFound | ErrorKind::NotADirectory => {
+                "create its folder, or mount a volume there"
+            }
             ErrorKind::ReadOnlyFilesystem => "mount a volume at its folder, without readOnly",
             ErrorKind::ResourceBusy => "mount its folder, and not the file itself",
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {

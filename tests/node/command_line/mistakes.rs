@@ -1,7 +1,7 @@
 //! What keeps a user from a mistake, or points one out.
 
 use super::{Scratch, assert_fails, assert_notes, run_client, stderr, stdout, stdout_of};
-use crate::support::Node;
+use crate::support::{Node, run};
 
 /// A node with a default for `flags/plain` and for `flags/hidden`, and a value over the latter.
 fn node_with_defaults(defaults: &Scratch) -> Node {
@@ -69,4 +69,19 @@ fn put_can_leave_an_existing_value_alone() {
     let second = run_client(&node, &["put", "leader", "second", "--if-absent"], b"");
     assert_fails(&second, 1, &["\"leader\" has a value already"]);
     assert_eq!(node.read("leader"), "first");
+}
+
+#[test]
+fn a_folder_in_the_place_of_a_key_and_half_a_flag_name_get_their_cure() {
+    let node = Node::alone(&[]);
+    node.write("flags/shop", "on");
+
+    for arguments in [["get", "flags/"], ["del", "flags/*"]] {
+        let output = run_client(&node, &arguments, b"");
+        assert_eq!(output.status.code(), Some(1));
+        assert!(stderr(&output).contains(r#"use --prefix "flags/""#), "{output:?}");
+    }
+    assert_eq!(node.read("flags/shop"), "on");
+
+    assert_fails(&run(&["dev", "--port", "0"], &[]), 2, &["--client-port or --peer-port?"]);
 }

@@ -34,7 +34,7 @@ fn a_missing_folder_is_named_at_once_and_until_a_save_succeeds() {
     let start = || start_alone(&volume, &[("SNAPSHOT_FILE", &missing)]);
     let nodes = [start(), start()];
     for node in &nodes {
-        assert_names_cure(node, "mount a volume at its folder");
+        assert_names_cure(node, "create its folder, or mount a volume there");
     }
 
     fs::create_dir(volume.path("later")).unwrap();
