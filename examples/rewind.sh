@@ -23,7 +23,7 @@ first_changes=$(jq --null-input --raw-input --compact-output --arg time "${1?$us
     | (.[] | select(.old_cut_from) | refuse("the log has only the start of \(.key | tojson): take that value from a backup")), .[]')
 
 printf '%s\n' "$first_changes" |
-    jq --raw-output 'select(.old // .old_base64 | not) | "rewind.sh: \(.key | tojson) had no value then: delete it yourself"' >&2
+    jq --raw-output 'select(.old // .old_base64 | not) | "rewind.sh: \(.key | tojson) had no value then, and is left as it is"' >&2
 
 printf '%s\n' "$first_changes" |
     jq --compact-output 'select(.old // .old_base64) | {key, value: (.old // {base64: .old_base64})} + ({ttl: .old_ttl} | del(.[] | nulls))'
