@@ -3,7 +3,7 @@
 //! The fields are logfmt. Text from a client is always a JSON string, so that no value can forge a
 //! field or a line, and a script gets the exact bytes back.
 
-use crate::api::encoding::{Sink, base64};
+use crate::api::encoding::{Sink, base64, leading_text};
 use crate::api::json;
 use crate::api::unprintable::is_invisible;
 use crate::core::store::{Entry, LocalChange};
@@ -34,33 +34,21 @@ pub fn describe(&LocalChange { old, new, now_ms }: &LocalChange<'_>) -> String {
 /// nothing for a tombstone.
 fn write_value(line: &mut String, name: &str, entry: &Entry, now_ms: u64) {
     let Some(value) = entry.value() else { return };
-    let is_cut = value.len() > MAX_VALUE_BYTES;
-    let shown = if is_cut { &value[..MAX_VALUE_BYTES] } else { value };
 
-    match as_text(shown, is_cut) {
+    match leading_text(value, MAX_VALUE_BYTES) {
         Some(text) => write!(line, " {name}={}", quoted(text)),
         None => {
             write!(line, " {name}_base64=\"");
-            base64::encode(line, shown);
+            base64::encode(line, &value[..value.len().min(MAX_VALUE_BYTES)]);
             line.push('"');
         }
     }
 
-    if is_cut {
+    if value.len() > MAX_VALUE_BYTES {
         write!(line, " {name}_cut_from={}", value.len());
     }
     if let Some(expires_ms) = entry.value_expires_ms() {
         write!(line, " {name}_ttl={}ms", expires_ms.saturating_sub(now_ms));
-    }
-}
-
-/// The bytes as text, without a last character that the cut has split. `None` if they are binary.
-fn as_text(bytes: &[u8], is_cut: bool) -> Option<&str> {
-    match std::str::from_utf8(bytes) {
-        Err(error) if is_cut && error.error_len().is_none() => {
-            std::str::from_utf8(&bytes[..error.valid_up_to()]).ok()
-        }
-        text => text.ok(),
     }
 }
 

@@ -1,5 +1,5 @@
-//! Writing text to a [`Sink`], a count of keys as text, and two encodings of bytes as text:
-//! percent-encoding and base64.
+//! Writing text to a [`Sink`], a count of keys as text, and bytes as text: as far as they are
+//! UTF-8, percent-encoded, or as base64.
 
 use std::fmt;
 
@@ -64,6 +64,18 @@ pub mod base64 {
     pub fn decode(text: &str) -> Option<Vec<u8>> {
         STANDARD.decode(text).ok()
     }
+}
+
+/// The whole characters within the first `max_bytes` of a value; `None` if those are not UTF-8.
+pub fn leading_text(value: &[u8], max_bytes: usize) -> Option<&str> {
+    let beginning = &value[..value.len().min(max_bytes)];
+    let error = match std::str::from_utf8(beginning) {
+        Ok(text) => return Some(text),
+        Err(error) => error,
+    };
+
+    let has_split_character = error.error_len().is_none() && beginning.len() < value.len();
+    if has_split_character { leading_text(value, error.valid_up_to()) } else { None }
 }
 
 /// "1 key" or "2 keys".

@@ -1,7 +1,7 @@
 //! How the status page shows things to a person: arbitrary text and bytes safely in HTML, and sizes
 //! and durations in the units that read best.
 
-use crate::api::encoding::Sink;
+use crate::api::encoding::{Sink, leading_text};
 use crate::api::pod_names::PodNames;
 use crate::api::unprintable::is_invisible;
 use std::time::{Duration, UNIX_EPOCH};
@@ -90,18 +90,6 @@ pub fn write_excerpt(out: &mut String, value: &[u8], columns: usize) {
     if !has_fitted {
         write!(out, "… <i>{}</i>", readable_size(value.len() as u64));
     }
-}
-
-/// The whole characters within the first `max_bytes` of a value; `None` if those are not UTF-8.
-pub fn leading_text(value: &[u8], max_bytes: usize) -> Option<&str> {
-    let beginning = &value[..value.len().min(max_bytes)];
-    let error = match std::str::from_utf8(beginning) {
-        Ok(text) => return Some(text),
-        Err(error) => error,
-    };
-
-    let has_split_character = error.error_len().is_none() && beginning.len() < value.len();
-    if has_split_character { leading_text(value, error.valid_up_to()) } else { None }
 }
 
 /// Names the pod that a sidecar's id belongs to. Such a name needs no escaping.

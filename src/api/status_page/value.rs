@@ -1,7 +1,7 @@
 //! A whole value on the status page: text as it is, JSON indented, and other bytes as a hex dump.
 
-use super::text::{MAX_HTML_BYTES, escape_char, leading_text};
-use crate::api::encoding::Sink;
+use super::text::{MAX_HTML_BYTES, escape_char};
+use crate::api::encoding::{Sink, leading_text};
 use crate::api::json_input::Json;
 
 const DUMP_LINES: usize = 16;
