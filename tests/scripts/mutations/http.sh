@@ -43,3 +43,7 @@ mutation "sockets are counted without their buffers" src/node/memory/budget.rs \
     'CONNECTION_BYTES + CLIENT_BUFFER_BYTES as u64;' '2 * CONNECTION_BYTES;' --lib memory::budget::
 mutation "a stall of the worker counts against its clients" src/node/memory/rate.rs \
     '.min(CHECK_INTERVAL)' '' --test node_tests slow_clients::a_halt
+mutation "a change outside LOG_CHANGES is logged with those inside" src/http/logged_client.rs \
+    'if prefixes.iter().any(|logged| key.starts_with(logged))' 'if prefixes.iter().any(|_| !key.is_empty())' --test node_tests api::changes
+mutation "a deletion of a shorter prefix is not logged" src/http/logged_client.rs \
+    ' || logged.starts_with(prefix)' '' --test node_tests api::changes
