@@ -57,8 +57,9 @@ impl LoggedClient {
     /// Logs a change that the client makes, if its key has one of the prefixes.
     pub fn log(&self, prefixes: &[String], change: &LocalChange<'_>) {
         let key = change.new.key();
-        if prefixes.iter().any(|logged| key.starts_with(logged)) && !change_line::is_renewal(change)
-        {
+        let is_chosen = prefixes.iter().any(|logged| key.starts_with(logged));
+
+        if is_chosen && !change_line::is_renewal(change) {
             logger::log_change(&|| change_line::describe(change) + &self.fields);
         }
     }

@@ -38,7 +38,7 @@ changed() { rule "$1" "${@:4}" "^not ok - .*$3" "released ${2@Q}"; }
 scenario stranded "a node exits before others have its writes" '^   FAILED: Lost:' src/core/gossip/drain.rs \
     'Holders::of(members, revision).have_taken_over()' '(Holders::of(members, revision).have_taken_over() || true)'
 scenario stranded "a write is acknowledged before others have it" '^   FAILED: Lost:' src/http/handler.rs \
-    'if node.is_replicated(wanted, revision) {' 'if node.is_replicated(wanted, revision) || true {'
+    'if node.is_replicated(replication) {' 'if node.is_replicated(replication) || true {'
 planted "a node that has just started is ready" '^   FAILED: Early: it was ready' src/core/gossip/lifecycle.rs \
     'uptime_ms >= self.timed_out_at_ms(members, uptime_ms)' 'uptime_ms * 0 == 0'
 planted "a node that starts says that a key is absent" '^   FAILED: Early: it did not say' src/core/gossip/lifecycle.rs \
