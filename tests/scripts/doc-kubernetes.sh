@@ -56,6 +56,9 @@ docker() {
 # tests/cluster runs these.
 helm() { :; }
 
+# way-back.sh runs this one. Here it only has to give the next command its input.
+examples/rewind.sh() { "$binary" export --server "$net.1:8081"; }
+
 # render: completes the kustomization on standard input with the keys that it lacks, and prints the manifests.
 render() {
     local line

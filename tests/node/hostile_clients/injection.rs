@@ -17,6 +17,8 @@ fn nothing_from_a_request_is_echoed_into_a_header() {
         "Last-Modified",
         "Cache-Control",
         "Written-By",
+        "Deleted-At",
+        "Deleted-By",
         "Vary",
         "X-Content-Type-Options",
     ];
