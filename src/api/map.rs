@@ -92,9 +92,8 @@ fn add_metadata(response: &mut Response, entry: &Entry, now_ms: u64) {
     }
 }
 
-/// Gives a raw value the first of `media_types` that its content fits, JSON or plain text. This is
-/// for clients that do not accept raw bytes, since the map stores no media types. A value that
-/// fits none gets a 406.
+/// Gives a raw value the first of `media_types` that its content fits: JSON, plain text or bytes.
+/// The map stores no media types. A value that fits none gets a 406.
 pub fn with_fitting_media_type(response: Response, media_types: &[&'static str]) -> Response {
     if response.status != 200 {
         return response;
@@ -110,7 +109,7 @@ fn is_valid_as(media_type: &str, value: &[u8]) -> bool {
     match std::str::from_utf8(value) {
         Ok(text) if media_type == JSON => Json::parse(text).is_ok(),
         Ok(_) => true,
-        Err(_) => false,
+        Err(_) => media_type == OCTET_STREAM,
     }
 }
 

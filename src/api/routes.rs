@@ -64,8 +64,8 @@ pub enum Operation {
         keys: Vec<String>,
         representation: Representation,
         preconditions: Preconditions,
-        /// The media types that the value may be labelled with, best first. Empty unless `Accept`
-        /// excludes raw bytes.
+        /// The media types that the value may be labelled with, best first. Empty if raw bytes
+        /// are what the client wants.
         labels: Vec<&'static str>,
         wait_ms: Option<u64>,
     },
@@ -571,7 +571,7 @@ fn list_keys(head: &Head<'_>, parameters: &mut Parameters<'_>) -> Routed {
 /// any other.
 fn get_page(parameters: &mut Parameters<'_>) -> Routed {
     let operation = if let Some(key) = parameters.text("text")? {
-        get_raw_value(key, vec![PLAIN_TEXT])?
+        get_raw_value(key, vec![PLAIN_TEXT, OCTET_STREAM])?
     } else if let Some(key) = parameters.text("download")? {
         get_raw_value(key, Vec::new())?
     } else {

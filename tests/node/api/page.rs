@@ -267,3 +267,14 @@ fn the_page_takes_no_other_parameters_and_no_writes() {
     assert_refused(&node.request("GET", "/index.html", &[]), 404);
     assert_refused(&node.request("DELETE", "/?key=a", &[]), 405);
 }
+
+#[test]
+fn a_value_that_only_begins_as_text_is_offered_as_bytes() {
+    let node = Node::alone(&[]);
+    let value = [&[b'x'; 100_000][..], b"\xff"].concat();
+    node.write("mixed", &value);
+
+    let response = node.request("GET", "/?text=mixed", &[]);
+    assert_eq!(response.header("Content-Type"), Some("application/octet-stream"));
+    assert!(response.body == value);
+}
