@@ -190,6 +190,11 @@ fn stems_from(entry: &Entry, source: &Entry) -> bool {
         return true;
     }
 
+    // A `del` of protocol version 1 may stand for an expiry, and is then kept as one.
+    if source.is_tombstone() && *entry == source.to_tombstone_from(source.version.ms()) {
+        return true;
+    }
+
     // An expiry that no peer's clock backs leaves a tombstone just below the value.
     if entry.written_version() == source.version {
         source.version = entry.version;
