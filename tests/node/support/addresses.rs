@@ -1,6 +1,7 @@
 //! Addresses and ports that no other test uses.
 
-use std::net::{IpAddr, Ipv4Addr, TcpListener};
+use socket2::{Domain, Socket, Type};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 /// The tests of one process take some hundreds.
@@ -36,9 +37,17 @@ pub fn free_port(addresses: &[IpAddr]) -> u16 {
         let offset = std::process::id().wrapping_add(TRIED.fetch_add(1, Relaxed)) % PORT_COUNT;
         let port = FIRST_PORT + offset as u16;
 
-        let is_free = |&ip: &IpAddr| TcpListener::bind((ip, port)).is_ok();
-        if addresses.iter().all(is_free) {
+        if addresses.iter().all(|&ip| is_free((ip, port).into())) {
             return port;
         }
     }
+}
+
+/// Binds without listening. A child that another test is starting holds a copy of the socket for a
+/// moment, and only a copy that listens would keep the port taken.
+fn is_free(address: SocketAddr) -> bool {
+    let probe = Socket::new(Domain::for_address(address), Type::STREAM, None);
+    probe.is_ok_and(|probe| {
+        probe.set_reuse_address(true).is_ok() && probe.bind(&address.into()).is_ok()
+    })
 }

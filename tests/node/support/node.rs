@@ -97,7 +97,7 @@ impl Node {
 
             if let Some(status) = self.process.try_wait() {
                 // The port was free a moment ago, but a child process that another test was
-                // starting may have inherited the socket with which `free_port` tried it.
+                // starting may have inherited a listener that this test has closed since.
                 let log = self.log();
                 let is_port_taken = log.contains("another process has it");
                 assert!(is_port_taken && starts < MAX_STARTS, "the node ended: {status}: {log}");
