@@ -45,7 +45,7 @@ fn a_free_port_is_the_same_in_both_families_of_localhost() {
     assert_eq!(dev.url(), format!("http://127.0.0.1:{port}"));
 
     let has_ipv6 = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
-    assert_eq!(dev.listening_ports(), vec![port; 1 + usize::from(has_ipv6)]);
+    dev.assert_listens_on(&vec![port; 1 + usize::from(has_ipv6)]);
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn it_has_no_peers_whatever_the_settings_say() {
 
     assert_eq!(dev.client().put("/map/a?replicas=all&wait=0s", b"1").status, 201);
     assert_eq!(dev.client().get("/problems").body, b"");
-    assert_eq!(dev.listening_ports(), [dev.address().port()]);
+    dev.assert_listens_on(&[dev.address().port()]);
     let threads = dev.thread_names();
     assert!(threads.contains("gossip\n") && !threads.contains("resolve"), "{threads}");
 
@@ -232,6 +232,11 @@ impl Dev {
     fn thread_names(&self) -> String {
         let threads = fs::read_dir(self.process.proc_dir().path.join("task")).unwrap().flatten();
         threads.flat_map(|thread| fs::read_to_string(thread.path().join("comm"))).collect()
+    }
+
+    /// The kernel's table repeats or skips a row if other sockets come and go while it is read.
+    fn assert_listens_on(&self, ports: &[u16]) {
+        eventually("these are all its ports", || same(&self.listening_ports()[..], ports));
     }
 
     /// The port of each TCP socket on which the process listens.
