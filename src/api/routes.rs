@@ -36,7 +36,8 @@ pub const MAX_TTL_MS: u64 = 366 * 24 * 3_600_000;
 /// The most replicas that a write can wait for.
 pub const MAX_REPLICAS: usize = 1_000;
 
-const DEFAULT_REPLICAS_WAIT_MS: u64 = 2_000;
+/// How long a write waits for replicas if the request has no `wait`.
+pub const DEFAULT_REPLICAS_WAIT_MS: u64 = 2_000;
 
 /// The route of the OpenFeature Remote Evaluation Protocol.
 const FLAGS_ROUTE: &str = "ofrep/v1/evaluate/flags";

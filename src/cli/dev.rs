@@ -8,7 +8,7 @@ use super::dev_container::{DEV_HOST, DEV_PORT, dev_host};
 use super::error::{CommandResult, usage};
 use super::export_line::{AUTO_PORT, Destination, export_line};
 use super::output::print;
-use crate::config::Config;
+use crate::config::{Config, parse_dns_name};
 use crate::sys::health_socket::reachable;
 use crate::sys::listeners::ANY_PORT;
 
@@ -43,12 +43,8 @@ pub fn complete(line: &CommandLine, config: &mut Config) -> CommandResult {
 }
 
 fn checked_host(name: &str) -> CommandResult<String> {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
-    if name.is_empty() || !name.bytes().all(is_allowed) {
-        let expected = "expected comma-separated names without a port, such as sidecar";
-        return Err(usage(format!("{DEV_HOST} is invalid: {expected}")));
-    }
-    Ok(name.to_owned())
+    let expected = "expected comma-separated names without a port, such as sidecar";
+    parse_dns_name(name).ok_or_else(|| usage(format!("{DEV_HOST} is invalid: {expected}")))
 }
 
 /// A setting as `dev` sees it.

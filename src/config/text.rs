@@ -278,7 +278,7 @@ fn parse_host(text: &str, default_port: u16) -> Option<Host> {
     }
 }
 
-fn parse_dns_name(text: &str) -> Option<String> {
+pub fn parse_dns_name(text: &str) -> Option<String> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
     let is_name = (1..=MAX_DNS_NAME_BYTES).contains(&text.len()) && text.bytes().all(is_allowed);
     is_name.then(|| text.to_owned())

@@ -1,7 +1,7 @@
 //! Just enough HTTP/1.1 to talk to a sidecar: every body has a `Content-Length`.
 
-use crate::api::MAX_WAIT_MS;
 use crate::api::decoding::{decode_field, split_fields};
+use crate::api::routes::{DEFAULT_REPLICAS_WAIT_MS, MAX_WAIT_MS};
 use crate::cli::error::{CommandResult, failed};
 use crate::config::parse_duration;
 use socket2::Socket;
@@ -10,9 +10,6 @@ use std::time::Duration;
 
 /// The timeout for connecting, and for each read and write of a probe.
 pub const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How long a sidecar waits for replicas if the request has no `wait`.
-const USUAL_REPLICAS_WAIT: Duration = Duration::from_secs(2);
 
 const MAX_HEADERS: usize = 32;
 const MAX_HEAD_BYTES: usize = 16 * 1024;
@@ -86,7 +83,7 @@ fn requested_wait(target: &str) -> Duration {
 
     let wait = match (parameter("wait"), parameter("replicas")) {
         (Some((_, text)), _) => decode_field(text).ok().and_then(|text| parse_duration(&text)),
-        (None, Some(_)) => Some(USUAL_REPLICAS_WAIT),
+        (None, Some(_)) => Some(Duration::from_millis(DEFAULT_REPLICAS_WAIT_MS)),
         (None, None) => None,
     };
     // The sidecar refuses an invalid or longer wait at once.
