@@ -7,7 +7,7 @@
 mod support;
 
 use gossip_sidecar::{
-    Bucket, Entry, Errand, Exchange, KnownToHave, Limits, Merged, Message, Next, Put, Store,
+    Bucket, Entry, Exchange, ExchangeKind, KnownToHave, Limits, Merged, Message, Next, Put, Store,
     Version, write_record,
 };
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
@@ -255,7 +255,7 @@ fn exchange(stores: [&mut Store; 2]) {
         member(),
         stores[0],
         support::WALL_MS,
-        Errand::default(),
+        ExchangeKind::default(),
         KnownToHave::default(),
     );
     let mut sides = [initiator, Exchange::respond(member())];

@@ -5,9 +5,9 @@
 
 use gossip_sidecar::news::NewsReader;
 use gossip_sidecar::{
-    Claim, Entry, Errand, Exchange, FULL_TURN_BYTES, Identity, KnownToHave, MAX_CLOCK_LEAD_MS,
-    MAX_PURGED_AT_ONCE, MAX_TURNS, Message, NewsSupport, Next, ResponderTrust, Store, Summary,
-    Version, WIRE_VERSIONS,
+    Claim, Entry, Exchange, ExchangeKind, FULL_TURN_BYTES, Identity, KnownToHave,
+    MAX_CLOCK_LEAD_MS, MAX_PURGED_AT_ONCE, MAX_TURNS, Message, NewsSupport, Next, ResponderTrust,
+    Store, Summary, Version, WIRE_VERSIONS,
 };
 use gossip_sidecar_fuzz::{
     TOMBSTONE_TTL_MS, WALL_MS, assert_consistent, contents, peak_bytes, store,
@@ -123,12 +123,12 @@ fn run_exchange(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry
     let mut records = Vec::new();
     let mut turns = 0;
     let mut exchange = if scene.is_initiator {
-        let errand = Errand::Deliver { height: 3 };
+        let kind = ExchangeKind::Push { height: 3 };
         let mut exchange = Exchange::initiate(
             identity(scene.is_isolated),
             store,
             WALL_MS,
-            errand,
+            kind,
             KnownToHave::default(),
         );
         assert_ne!(speak(&mut exchange, store), Next::Over);
@@ -255,7 +255,7 @@ fn honest_exchange(initiator: &mut Store, responder: &mut Store) {
         member.clone(),
         initiator,
         WALL_MS,
-        Errand::default(),
+        ExchangeKind::default(),
         KnownToHave::default(),
     );
     let mut speaker = Side { exchange: asking, store: initiator };

@@ -55,7 +55,7 @@ pub struct PrefixFollower<'a> {
     /// What the sidecar has instead, for some of the kept keys.
     defaults: Vec<JsonLine>,
     /// Set while the sidecar may lack keys: when it was last asked about that.
-    doubted_at: Option<Instant>,
+    keys_missing_at: Option<Instant>,
 }
 
 impl<'a> PrefixFollower<'a> {
@@ -78,18 +78,18 @@ impl<'a> PrefixFollower<'a> {
             present,
             kept: BTreeSet::new(),
             defaults: Vec::new(),
-            doubted_at: None,
+            keys_missing_at: None,
         }
     }
 
     /// Whether the sidecar may lack keys, so that none is taken for gone unless it is seen to go.
     pub fn is_keeping(&self) -> bool {
-        self.doubted_at.is_some()
+        self.keys_missing_at.is_some()
     }
 
     /// Goes on from an earlier follower that was keeping keys.
     pub fn resume_keeping(&mut self) {
-        self.doubted_at = Some(Instant::now());
+        self.keys_missing_at = Some(Instant::now());
     }
 
     /// Visits the next changes, for which it waits up to `wait`. The first call visits all keys.
@@ -125,8 +125,8 @@ impl<'a> PrefixFollower<'a> {
 
         self.etag = response.etag.or(self.etag.take());
 
-        if self.doubted_at.is_some_and(|at| at.elapsed() >= ASK_AGAIN_AFTER) {
-            self.doubted_at = Some(Instant::now());
+        if self.keys_missing_at.is_some_and(|at| at.elapsed() >= ASK_AGAIN_AFTER) {
+            self.keys_missing_at = Some(Instant::now());
             if !self.may_lack_keys()? {
                 self.rescan(visit)?;
                 return Ok(FollowerState::Behind);
@@ -150,7 +150,7 @@ impl<'a> PrefixFollower<'a> {
         })?;
 
         if may_lack_keys_before || self.may_lack_keys()? {
-            self.doubted_at = Some(Instant::now());
+            self.keys_missing_at = Some(Instant::now());
             note(&format!(
                 "the sidecar may lack keys (keys_missing), so none is taken for gone until it has \
                  the map or reaches a peer; keeping {}",
@@ -159,7 +159,7 @@ impl<'a> PrefixFollower<'a> {
             return Ok(());
         }
 
-        if self.doubted_at.take().is_some() {
+        if self.keys_missing_at.take().is_some() {
             note(
                 "the sidecar no longer says that keys may be missing; those that it lacks are gone",
             );

@@ -1,7 +1,7 @@
 //! The *drain* before the process exits: the node hands its last writes over to the remaining
 //! peers, and saves its last snapshot. A second signal cuts both short.
 
-use crate::core::disk::Occasion;
+use crate::core::disk::SaveReason;
 use crate::core::gossip::{Drain, Event, Exit, Holders};
 use crate::node::{Node, SaveStatus, Snapshots};
 use crate::sys::logger;
@@ -26,7 +26,7 @@ pub fn drain(node: &Node, snapshots: Option<&Snapshots>, signals: &Signals) {
     // An extra snapshot is saved before the hand-over. When all pods stop together, the hand-over
     // takes its full time, and a SIGKILL may come before the last snapshot is saved.
     if let Some(snapshots) = snapshots {
-        snapshots.save_now(Occasion::Running);
+        snapshots.save_now(SaveReason::Running);
     }
     let exit = wait_for_hand_over(node, &drain, signals);
 
@@ -73,7 +73,7 @@ fn wait_for_hand_over(node: &Node, drain: &Drain, signals: &Signals) -> Option<E
 }
 
 fn save_last_snapshot(snapshots: &Snapshots, exit: Option<Exit>, signals: &Signals) -> SaveStatus {
-    snapshots.save_now(Occasion::Exit);
+    snapshots.save_now(SaveReason::Exit);
 
     let was_interrupted = exit.is_none();
     let began = Instant::now();

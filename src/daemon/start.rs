@@ -1,7 +1,7 @@
 //! Starts a node: binds its ports, and starts its threads in the order that they depend on.
 
 use crate::config::{Config, VERSION};
-use crate::core::disk::Occasion;
+use crate::core::disk::SaveReason;
 use crate::core::store::HEARTBEAT_MS;
 use crate::daemon::reload;
 use crate::http::server::{self, Server};
@@ -72,7 +72,7 @@ pub fn start(
 fn hasten_readiness(node: &Node, snapshots: Option<&Snapshots>) {
     if let Some(snapshots) = snapshots {
         node.poll_readiness();
-        snapshots.save_now(Occasion::Running);
+        snapshots.save_now(SaveReason::Running);
     }
 }
 

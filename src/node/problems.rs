@@ -6,7 +6,7 @@
 use super::members::join_abridged;
 use super::memory::Shortage;
 use super::state::Node;
-use super::warnings::{CLOCK_WARNING_MS, describe_doubt};
+use super::warnings::{CLOCK_WARNING_MS, describe_missing_keys};
 use crate::api::problems::{Problem, ProblemKind, ProblemList};
 use crate::config::Host;
 use crate::core::gossip::{Member, Members};
@@ -187,8 +187,8 @@ impl Inspection<'_> {
     }
 
     fn keys_missing(&self) -> Option<Symptom> {
-        let cause = self.node.lifecycle().doubt()?;
-        Some(Symptom::Problem(describe_doubt(cause)))
+        let cause = self.node.lifecycle().degraded_cause()?;
+        Some(Symptom::Problem(describe_missing_keys(cause)))
     }
 
     fn peers_unreachable(&self) -> Option<Symptom> {

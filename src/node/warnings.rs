@@ -188,7 +188,7 @@ impl DroppedKeys {
 }
 
 /// What the log and the problem `keys_missing` say about a doubt.
-pub fn describe_doubt(cause: Cause) -> String {
+pub fn describe_missing_keys(cause: Cause) -> String {
     let circumstance = match cause {
         Cause::UnreachedPod => "by a timeout while another pod was listed but had not sent the map",
         Cause::UnreadFiles => "while another pod could not read its SNAPSHOT_FILE",

@@ -152,8 +152,8 @@ impl Links {
     ) {
         let node = &*self.node;
         node.publish_readiness(orders.ready);
-        if orders.has_doubt_changed {
-            node.publish_doubt();
+        if orders.has_degraded_changed {
+            node.publish_degraded();
         }
         node.is_resting.store(state.gossip.is_resting(), Relaxed);
         if state.gossip.holds_writes() {

@@ -36,8 +36,8 @@ serving() {
 claim() {
     mutation "claims: $1" "src/core/$2" "${@:3}" --test core_tests exchange::claims
 }
-doubt() {
-    mutation "doubts: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::doubts
+degraded() {
+    mutation "degraded: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::degraded
 }
 # The swarms of replacements and boots must find these by themselves.
 last_copy() {

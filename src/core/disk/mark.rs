@@ -23,7 +23,7 @@ const MAX_LINES: usize = 64;
 pub enum Worth {
     Unready,
     /// The doubt expires at this Unix millisecond.
-    Doubted {
+    Degraded {
         until_ms: u64,
     },
     /// The node is ready, and knows of no other map. A doubt may yet begin.
@@ -34,7 +34,7 @@ pub enum Worth {
 impl Worth {
     pub fn of(lifecycle: &Lifecycle, uptime_ms: u64, wall_ms: u64) -> Self {
         match lifecycle.claim(uptime_ms) {
-            Claim::Doubted { left_ms } => Self::Doubted { until_ms: wall_ms + left_ms },
+            Claim::Degraded { left_ms } => Self::Degraded { until_ms: wall_ms + left_ms },
             Claim::Whole => Self::Map,
             _ if lifecycle.is_ready() => Self::Unproven,
             _ => Self::Unready,
@@ -49,7 +49,7 @@ pub enum Mark {
     #[default]
     Absent,
     Unready,
-    Doubted,
+    Degraded,
     /// The files hold the map, so the mark is from a doubt that has expired.
     Outdated,
     /// The files hold the map. Later saves only add to it.
@@ -67,10 +67,10 @@ impl Mark {
             return (Self::Needless, Loaded::Snapshot);
         }
 
-        match read_end_of_doubt(volume).map(|until_ms| until_ms.saturating_sub(wall_ms)) {
+        match read_degraded_until_ms(volume).map(|until_ms| until_ms.saturating_sub(wall_ms)) {
             None => (Self::Unready, Loaded::UnreadySnapshot),
             Some(0) => (Self::Outdated, Loaded::Snapshot),
-            Some(left_ms) => (Self::Doubted, Loaded::DoubtedSnapshot { left_ms }),
+            Some(left_ms) => (Self::Degraded, Loaded::DegradedSnapshot { left_ms }),
         }
     }
 
@@ -79,8 +79,8 @@ impl Mark {
     pub fn before_save(&mut self, volume: &mut dyn Volume, worth: Worth) {
         let (marked, text) = match (*self, worth) {
             (Self::Absent, Worth::Unready) => (Self::Unready, String::new()),
-            (Self::Absent | Self::Unready, Worth::Doubted { until_ms }) => {
-                (Self::Doubted, format!("doubted {until_ms}\n"))
+            (Self::Absent | Self::Unready, Worth::Degraded { until_ms }) => {
+                (Self::Degraded, format!("doubted {until_ms}\n"))
             }
             _ => return,
         };
@@ -95,7 +95,7 @@ impl Mark {
         let unmarked = match (*self, worth) {
             (_, Worth::Map) | (Self::Outdated | Self::Needless, _) => Self::Needless,
             (_, Worth::Unproven) => Self::Absent,
-            (_, Worth::Unready | Worth::Doubted { .. }) => return,
+            (_, Worth::Unready | Worth::Degraded { .. }) => return,
         };
 
         if !matches!(self, Self::Absent | Self::Needless) {
@@ -113,7 +113,7 @@ fn append(volume: &mut dyn Volume, text: &str) -> io::Result<()> {
 }
 
 /// The latest end of a doubt that the mark names.
-fn read_end_of_doubt(volume: &mut dyn Volume) -> Option<u64> {
+fn read_degraded_until_ms(volume: &mut dyn Volume) -> Option<u64> {
     let (file, _) = volume.open(MARK, 0).ok()?;
     let mut file = BufReader::new(file);
 

@@ -24,6 +24,6 @@ pub use contents::Rejection;
 pub use journal::is_journal;
 pub use mark::{Mark, Worth};
 pub use restore::{FoundFiles, restore};
-pub use saver::{Notice, Occasion, SaveOutcome, Saver, SaverHost, VolumeLock};
+pub use saver::{Notice, SaveOutcome, SaveReason, Saver, SaverHost, VolumeLock};
 pub use snapshot::{SNAPSHOT_BUFFER_BYTES, SNAPSHOT_STEP_BYTES, SnapshotWriter, is_snapshot};
 pub use volume::{CURRENT, FileId, Volume, WrittenFile};

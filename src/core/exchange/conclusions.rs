@@ -154,8 +154,8 @@ impl Conclusions<'_> {
         self.summary.has_caught_up = has_caught_up;
 
         // A group in doubt has no better copy, so a pod in doubt can show that we lack no record.
-        let is_doubted = matches!(self.summary.claim_of_peer(), Claim::Doubted { .. });
-        if has_caught_up || (is_doubted && self.summary.has_all_of_peer) {
+        let is_degraded = matches!(self.summary.claim_of_peer(), Claim::Degraded { .. });
+        if has_caught_up || (is_degraded && self.summary.has_all_of_peer) {
             store.clear_full_flag(self.summary.peer_is_full);
         }
     }

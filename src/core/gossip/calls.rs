@@ -40,8 +40,8 @@ pub(super) struct OpenCall<P> {
     /// What was wanted of this peer alone when the exchange began.
     pub wanted: Option<Priority>,
     pub began_ms: u64,
-    late_at_ms: u64,
-    pub is_late: bool,
+    slow_at_ms: u64,
+    pub is_slow: bool,
 }
 
 /// Why an exchange was opened.
@@ -63,8 +63,8 @@ impl<P: Copy + PartialEq> OpenCalls<P> {
             purpose,
             wanted: member.wanted,
             began_ms: now_ms,
-            late_at_ms: now_ms + self.timeout_ms(member),
-            is_late: false,
+            slow_at_ms: now_ms + self.timeout_ms(member),
+            is_slow: false,
         });
     }
 
@@ -104,25 +104,25 @@ impl<P: Copy + PartialEq> OpenCalls<P> {
     }
 
     fn taken_slots(&self) -> usize {
-        let late = self.open.iter().filter(|call| call.is_late).count();
+        let late = self.open.iter().filter(|call| call.is_slow).count();
         self.open.len() - late.min(MAX_LATE)
     }
 
     /// The exchanges that are not late.
     pub fn on_time(&self) -> impl Iterator<Item = &OpenCall<P>> {
-        self.open.iter().filter(|call| !call.is_late)
+        self.open.iter().filter(|call| !call.is_slow)
     }
 
     /// Marks one exchange that has just become late, and returns its peer.
     pub fn mark_next_late(&mut self, now_ms: u64) -> Option<P> {
-        let call = self.open.iter_mut().find(|call| !call.is_late && now_ms >= call.late_at_ms)?;
-        call.is_late = true;
+        let call = self.open.iter_mut().find(|call| !call.is_slow && now_ms >= call.slow_at_ms)?;
+        call.is_slow = true;
         Some(call.peer)
     }
 
     /// When the next exchange becomes late.
     pub fn next_late_at_ms(&self) -> Option<u64> {
-        self.on_time().map(|call| call.late_at_ms).min()
+        self.on_time().map(|call| call.slow_at_ms).min()
     }
 }
 

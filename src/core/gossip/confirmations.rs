@@ -110,7 +110,7 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
 
     /// Whether the member holds the revision, or can be expected to confirm it.
     fn can_hold(&self, member: &Member<P>) -> bool {
-        let may_confirm = !member.is_gone() && !self.has_taken_what_fits(member);
+        let may_confirm = !member.is_unavailable() && !self.has_taken_what_fits(member);
         may_confirm || self.include(member)
     }
 
@@ -122,7 +122,7 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
     /// Whether `replicas=ready` waits for the member: it answers, or else may be serving.
     fn counts_as_ready(&self, member: &Member<P>, now_ms: u64) -> bool {
         let members = self.members;
-        if !member.is_silent() {
+        if !member.is_suspect() {
             return !member.is_draining();
         }
 

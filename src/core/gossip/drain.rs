@@ -119,7 +119,7 @@ impl Drain {
 fn know_of_our_drain<P: Copy + Ord>(members: &Members<P>) -> bool {
     members.all().iter().all(|member| {
         let knows = member.process.as_ref().is_some_and(|process| process.knows_of_our_drain);
-        knows || member.is_draining() || member.is_silent() || member.is_late
+        knows || member.is_draining() || member.is_suspect() || member.is_slow
     })
 }
 

@@ -11,7 +11,7 @@ use super::lifecycle::{Lifecycle, Ready};
 use super::members::{Members, TableChange};
 use super::recovery::Recovery;
 use super::scheduler::{Action, Scheduler, Waiting, want_unserved};
-use crate::core::exchange::Errand;
+use crate::core::exchange::ExchangeKind;
 use crate::core::news::{Address, Batch, Outbox};
 use crate::core::store::Store;
 
@@ -91,7 +91,7 @@ pub struct Orders<P> {
     /// Set if the node has just become ready.
     pub ready: Option<Ready>,
     /// Whether the node has begun or ceased to say that keys may be missing.
-    pub has_doubt_changed: bool,
+    pub has_degraded_changed: bool,
     pub have_members_changed: bool,
     /// Whether a look-up was brought forward, so that the resolvers must be woken.
     pub are_look_ups_due: bool,
@@ -106,7 +106,7 @@ pub struct Orders<P> {
 #[derive(Clone, Copy)]
 pub struct Call<P> {
     pub peer: P,
-    pub errand: Errand,
+    pub kind: ExchangeKind,
 }
 
 // Sending news.
@@ -290,12 +290,12 @@ impl<P: Address> GossipLoop<P> {
         }
         orders.have_members_changed = self.scheduler.follow_members(members, outbox, now_ms);
 
-        let had_doubt = lifecycle.doubt().is_some();
+        let was_degraded = lifecycle.degraded_cause().is_some();
         orders.ready = lifecycle.poll_readiness(members, now_ms);
-        orders.has_doubt_changed = lifecycle.doubt().is_some() != had_doubt;
+        orders.has_degraded_changed = lifecycle.degraded_cause().is_some() != was_degraded;
 
         // Only our own calls bring the evidence that ends a doubt.
-        if lifecycle.doubt().is_some() {
+        if lifecycle.degraded_cause().is_some() {
             self.scheduler.end_rest(now_ms);
         }
         if members.seems_alone() {
@@ -327,7 +327,7 @@ impl<P: Address> GossipLoop<P> {
         let knew_of_news = self.scheduler.knows_of_news();
         let scheduled_ms = loop {
             match self.scheduler.step(members, &mut self.outbox, now_ms) {
-                Action::Exchange { peer, errand } => orders.calls.push(Call { peer, errand }),
+                Action::Exchange { peer, kind } => orders.calls.push(Call { peer, kind }),
                 Action::WaitUntil(time_ms) => break time_ms,
             }
         };
@@ -365,7 +365,7 @@ impl<P> Orders<P> {
         Self {
             calls: Vec::new(),
             ready: None,
-            has_doubt_changed: false,
+            has_degraded_changed: false,
             have_members_changed: false,
             are_look_ups_due: false,
             needs_news_event: false,

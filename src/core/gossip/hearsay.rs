@@ -20,7 +20,7 @@ pub fn prepare_call<P: Address>(
 
     // A new pod asks even about those that it has yet to call, since the peers that know of their
     // leaving may be the next to go.
-    let is_silent = |member: &&Member<P>| member.is_failing() || member.is_late;
+    let is_silent = |member: &&Member<P>| member.is_failing() || member.is_slow;
     let is_untried = |member: &&Member<P>| is_new && member.process.is_none() && !is_silent(member);
     let all = members.all().iter();
     let unheard = all.clone().filter(is_silent).chain(all.filter(is_untried));

@@ -69,14 +69,14 @@ pub struct Member<P> {
     /// Whether the peer cannot pass news on, since it is of an older release or is full.
     pub(super) is_leaf: bool,
     /// Whether an exchange or an `ack` has taken too long. The next successful exchange clears it.
-    pub(super) is_late: bool,
+    pub(super) is_slow: bool,
 }
 
 /// How our last call went.
 enum Health {
     Untried,
     /// Responses are numbered across all members, which tells who has responded after whom.
-    Responsive {
+    Alive {
         response: u64,
     },
     Failing(Box<FailureStreak>),
@@ -140,12 +140,12 @@ impl<P> Member<P> {
             news: NewsAgreement::Undecided,
             is_opening_link: false,
             is_leaf: false,
-            is_late: false,
+            is_slow: false,
         }
     }
 
     pub(super) fn record_success(&mut self, response: u64, summary: &Summary) {
-        self.health = Health::Responsive { response };
+        self.health = Health::Alive { response };
         self.refused_at_ms = None;
         self.has_hung_up = false;
         self.back_off.reset();
@@ -171,7 +171,7 @@ impl<P> Member<P> {
 
     /// Records how long a successful call took.
     pub(super) fn record_duration(&mut self, duration_ms: u64) {
-        self.is_late = false;
+        self.is_slow = false;
         if let Some(process) = &mut self.process {
             process.last_call_ms = Some(duration_ms);
         }
@@ -183,20 +183,20 @@ impl<P> Member<P> {
     }
 
     /// Whether our last call succeeded.
-    pub(super) fn is_responsive(&self) -> bool {
+    pub(super) fn is_alive(&self) -> bool {
         self.has_responded_since(0)
     }
 
     /// Whether our last call succeeded, and not before the response with this number.
     pub(super) fn has_responded_since(&self, earliest: u64) -> bool {
-        matches!(self.health, Health::Responsive { response } if response >= earliest)
+        matches!(self.health, Health::Alive { response } if response >= earliest)
     }
 
     /// Set while our calls to the address keep failing.
     pub fn failing(&self) -> Option<&FailureStreak> {
         match &self.health {
             Health::Failing(streak) => Some(streak),
-            Health::Untried | Health::Responsive { .. } => None,
+            Health::Untried | Health::Alive { .. } => None,
         }
     }
 
@@ -206,7 +206,7 @@ impl<P> Member<P> {
     }
 
     /// Whether our last call failed, and nothing has been heard of the peer since.
-    pub(super) fn is_silent(&self) -> bool {
+    pub(super) fn is_suspect(&self) -> bool {
         self.is_failing() && self.back_off.has_begun()
     }
 
@@ -250,7 +250,7 @@ impl<P> Member<P> {
     }
 
     /// Whether the member fails to respond, or is about to exit.
-    pub(super) fn is_gone(&self) -> bool {
+    pub(super) fn is_unavailable(&self) -> bool {
         self.is_failing() || self.is_draining()
     }
 
@@ -261,7 +261,7 @@ impl<P> Member<P> {
 
     /// Whether the member responds, and has nothing that we lack.
     pub(super) fn is_compared(&self) -> bool {
-        self.is_responsive() && self.fetched_process().is_some()
+        self.is_alive() && self.fetched_process().is_some()
     }
 
     /// Whether the member's keys are lost to this node if the member goes now. A pod that has
@@ -282,12 +282,12 @@ impl<P> Member<P> {
 
     /// The member's process, if it responds and is not draining.
     pub(super) fn staying_process(&self) -> Option<&Process> {
-        self.process.as_deref().filter(|process| self.is_responsive() && !process.is_draining)
+        self.process.as_deref().filter(|process| self.is_alive() && !process.is_draining)
     }
 
     /// Whether the peer can be relied on to pass news on. A peer that was never called can.
     pub(super) fn may_forward(&self) -> bool {
-        !self.is_leaf && !self.is_late && !self.is_failing()
+        !self.is_leaf && !self.is_slow && !self.is_failing()
     }
 }
 

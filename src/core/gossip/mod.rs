@@ -17,7 +17,7 @@ mod confirmations;
 mod transitions;
 
 // The life of this node.
-mod doubt;
+mod degraded;
 mod lifecycle;
 mod recovery;
 mod drain;
@@ -31,8 +31,8 @@ mod calls;
 
 pub use calls::{MAX_OPENED, TokenBucket};
 pub use confirmations::{Holders, ReplicaCount};
+pub use degraded::{Cause, MAX_DEGRADED_MS};
 pub use discovery::{Discovery, Environment, NameKind, Resolution};
-pub use doubt::{Cause, MAX_DOUBT_MS};
 pub use drain::{Drain, Exit};
 pub use events::{Event, Outcome, record_exchange};
 pub use gossip_loop::{

@@ -86,7 +86,7 @@ impl<P: Copy + Ord> Transitions<P> {
 fn next_report<P>(member: &Member<P>, earlier: Option<Reported>) -> Option<(Reported, Transition)> {
     use Reported::{FailingAfterJoining, FailingFromTheStart, Responding};
 
-    if member.is_responsive() {
+    if member.is_alive() {
         match earlier {
             Some(Responding) => None,
             Some(FailingAfterJoining) => Some((Responding, Transition::Back)),

@@ -26,7 +26,7 @@ pub(super) const NOT_ON_DISK_BYTES: u64 = 56;
 
 /// The summary of all unsaved changes. All times are uptimes.
 pub struct Unsaved {
-    duty: Duty,
+    scope: SaveScope,
     interval: SaveInterval,
     urgency: Urgency,
     /// Whether an entry was *lost*: purged here, while a restore would bring a value of its key
@@ -78,7 +78,7 @@ pub enum SaveInterval {
 
 /// Which changes a process has to see onto the disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Duty {
+pub enum SaveScope {
     /// None: there is no disk.
     Nothing,
     /// All: the process writes the files.
@@ -106,7 +106,7 @@ pub struct UnsavedCursor {
 impl Default for Unsaved {
     fn default() -> Self {
         Self {
-            duty: Duty::Nothing,
+            scope: SaveScope::Nothing,
             interval: SaveInterval::Default { ms: 0 },
             urgency: Urgency::Never,
             has_lost_entry: false,
@@ -130,7 +130,7 @@ impl Unsaved {
         old: Option<&Entry>,
         now_ms: u64,
     ) {
-        if self.duty == Duty::Nothing {
+        if self.scope == SaveScope::Nothing {
             entry.set_unsaved(false);
             return;
         }
@@ -139,10 +139,10 @@ impl Unsaved {
         let has_merely_expired = old.is_some_and(|old| old.version >= entry.version);
         let can_wait = has_merely_expired || is_short_lived(entry, old, now_ms);
         let urgency = if can_wait { Urgency::Eventually } else { Urgency::Soon };
-        let calls_for_mark = self.duty.calls_for_mark(entry, urgency);
+        let calls_for_mark = self.scope.calls_for_mark(entry, urgency);
         if calls_for_mark {
             self.note_change(urgency);
-        } else if self.duty.covers(entry) {
+        } else if self.scope.covers(entry) {
             self.defer(entry, now_ms);
         }
 
@@ -174,7 +174,7 @@ impl Unsaved {
             // These follow only values with an expiry, so a value on disk ends by itself.
             EntryState::EphemeralTombstone { .. } | EntryState::EarlyTombstone { .. } => false,
         };
-        if self.duty == Duty::Everything && restore_could_revive_key {
+        if self.scope == SaveScope::Everything && restore_could_revive_key {
             self.has_lost_entry = true;
             self.note_change(Urgency::Soon);
         }
@@ -213,16 +213,16 @@ impl Unsaved {
 impl Unsaved {
     /// Marks all changes from now on.
     pub fn track(&mut self, interval: SaveInterval) {
-        self.duty = Duty::Everything;
+        self.scope = SaveScope::Everything;
         self.interval = interval;
     }
 
-    pub fn set_duty(&mut self, duty: Duty) {
-        self.duty = duty;
+    pub fn set_scope(&mut self, scope: SaveScope) {
+        self.scope = scope;
     }
 
     pub(super) fn has_disk(&self) -> bool {
-        self.duty != Duty::Nothing
+        self.scope != SaveScope::Nothing
     }
 
     /// About what the unsaved entries will take on disk.
@@ -233,7 +233,7 @@ impl Unsaved {
     /// How soon a save is needed. Only the process that writes the files saves its proof.
     pub(super) fn urgency(&self, of_proof: Urgency) -> Urgency {
         let mut urgency = self.urgency;
-        if self.duty == Duty::Everything {
+        if self.scope == SaveScope::Everything {
             urgency = urgency.max(of_proof);
         }
         if !self.deferred.is_empty() {
@@ -383,15 +383,15 @@ impl Unsaved {
         }
     }
 
-    /// Leaves only those marks in a shard that a narrower [`Duty`] calls for. What the last save took
+    /// Leaves only those marks in a shard that a narrower [`SaveScope`] calls for. What the last save took
     /// is marked again, since the pod that saves from now on may have missed that.
     pub(super) fn narrow_marks(&mut self, shards: &mut Shards, shard: usize, now_ms: u64) {
         for entry in shards.entries_mut(shard) {
             let is_open = entry.is_unsaved() || entry.was_taken();
             if is_open {
-                let is_our_duty =
-                    self.duty.calls_for_mark(entry, urgency_beside(entry, None, now_ms));
-                self.set_mark(shard, entry, is_our_duty);
+                let is_in_scope =
+                    self.scope.calls_for_mark(entry, urgency_beside(entry, None, now_ms));
+                self.set_mark(shard, entry, is_in_scope);
             }
         }
     }
@@ -429,7 +429,7 @@ impl SaveInterval {
     }
 }
 
-impl Duty {
+impl SaveScope {
     fn covers(self, entry: &Entry) -> bool {
         match self {
             Self::Nothing => false,

@@ -46,7 +46,7 @@ pub enum Claim {
     /// `unread`: the node cannot read its volume yet, and the map may be there.
     Unread,
     /// `doubted MS`: the node may lack keys, and will say so for this much longer.
-    Doubted { left_ms: u64 },
+    Degraded { left_ms: u64 },
     /// `whole`: the node has the map.
     Whole,
 }
@@ -76,7 +76,7 @@ fn parse_claim(words: &mut Words<'_>) -> Option<Claim> {
     match words.text()? {
         "starting" => Some(Claim::Starting),
         "unread" => Some(Claim::Unread),
-        "doubted" => Some(Claim::Doubted { left_ms: words.number()? }),
+        "doubted" => Some(Claim::Degraded { left_ms: words.number()? }),
         "whole" => Some(Claim::Whole),
         _ => None,
     }
@@ -98,7 +98,7 @@ impl fmt::Display for Extension {
             Self::Legacy(until_ms) => write!(f, "?legacy {until_ms}"),
             Self::Map(Claim::Starting) => f.write_str("?map starting"),
             Self::Map(Claim::Unread) => f.write_str("?map unread"),
-            Self::Map(Claim::Doubted { left_ms }) => write!(f, "?map doubted {left_ms}"),
+            Self::Map(Claim::Degraded { left_ms }) => write!(f, "?map doubted {left_ms}"),
             Self::Map(Claim::Whole) => f.write_str("?map whole"),
             Self::Silent(addresses) => {
                 f.write_str("?silent")?;

@@ -15,7 +15,7 @@ use super::metrics::Counter;
 use super::problems::describe_overdue_save;
 use super::state::Node;
 use crate::api::problems::ProblemKind;
-use crate::core::disk::Occasion;
+use crate::core::disk::SaveReason;
 use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
 use load::{Loading, save_interval};
@@ -74,8 +74,8 @@ impl Snapshots {
     }
 
     /// Asks the thread to save all changes now, even those that are not due yet.
-    pub fn save_now(&self, occasion: Occasion) {
-        lock(&self.requests).request(occasion);
+    pub fn save_now(&self, reason: SaveReason) {
+        lock(&self.requests).request(reason);
         self.node.shared_store.wake_snapshot_thread();
     }
 

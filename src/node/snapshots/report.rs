@@ -4,7 +4,7 @@
 
 use super::folder::SnapshotFolder;
 use crate::api::problems::ProblemKind;
-use crate::core::disk::{CURRENT, FoundFiles, Notice, Occasion, Rejection, Saver};
+use crate::core::disk::{CURRENT, FoundFiles, Notice, Rejection, SaveReason, Saver};
 use crate::node::metrics::Counter;
 use crate::node::state::Node;
 use crate::sys::limiter::Limiter;
@@ -155,7 +155,7 @@ impl<'a> Reporter<'a> {
         self.node.incidents.withdraw(ProblemKind::SnapshotFailing);
     }
 
-    pub fn report_failure(&self, error: &io::Error, occasion: Occasion) {
+    pub fn report_failure(&self, error: &io::Error, reason: SaveReason) {
         let advice = self.folder.advice(error);
         let message =
             format!("cannot write the snapshot {}: {error}; {advice}", self.path(self.own_name));
@@ -166,7 +166,7 @@ impl<'a> Reporter<'a> {
         match self.failures.admit_line() {
             Some(suppressed_note) => log::warn!("{message}{suppressed_note}"),
             // No save follows the one at the exit, so its failure is never suppressed.
-            None if occasion == Occasion::Exit => log::warn!("{message}"),
+            None if reason == SaveReason::Exit => log::warn!("{message}"),
             None => {}
         }
     }

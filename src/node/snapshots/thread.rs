@@ -4,7 +4,7 @@ use super::folder::{FileLock, SnapshotFolder};
 use super::load::{Loading, save_interval};
 use super::report::Reporter;
 use crate::core::disk::{
-    CURRENT, Mark, Occasion, SaveOutcome, Saver, SaverHost, Volume, VolumeLock, Worth,
+    CURRENT, Mark, SaveOutcome, SaveReason, Saver, SaverHost, Volume, VolumeLock, Worth,
 };
 use crate::core::gossip::Recovery;
 use crate::core::store::Store;
@@ -32,7 +32,7 @@ pub struct SnapshotThread<'a> {
     saver: Saver,
     mark: Mark,
     /// Whether the node was in doubt when the last save began.
-    was_in_doubt: bool,
+    was_degraded: bool,
     reporter: Reporter<'a>,
 }
 
@@ -83,7 +83,7 @@ impl<'a> SnapshotThread<'a> {
             ),
             Err(error) => {
                 saver.record_failure(node.uptime_ms());
-                reporter.report_failure(&error, Occasion::Running);
+                reporter.report_failure(&error, SaveReason::Running);
             }
         }
 
@@ -99,7 +99,7 @@ impl<'a> SnapshotThread<'a> {
             known_lock: lock,
             saver,
             mark,
-            was_in_doubt: false,
+            was_degraded: false,
             reporter,
         }
     }
@@ -120,7 +120,7 @@ impl<'a> SnapshotThread<'a> {
                 lock(self.requests).answer(status);
                 self.node.main_thread.wake();
             }
-            if request == Some(Occasion::Exit) && status != SaveStatus::Unfinished {
+            if request == Some(SaveReason::Exit) && status != SaveStatus::Unfinished {
                 return;
             }
         }
@@ -131,9 +131,11 @@ impl<'a> SnapshotThread<'a> {
     fn wait_until_due(&mut self) {
         loop {
             let is_requested = lock(self.requests).is_new;
-            let has_doubt_changed = self.node.lifecycle().doubt().is_some() != self.was_in_doubt;
+            let has_degraded_changed =
+                self.node.lifecycle().degraded_cause().is_some() != self.was_degraded;
             let readiness_awaits_save = self.node.lifecycle().awaits_save();
-            if is_requested || has_doubt_changed || readiness_awaits_save || self.has_new_lock() {
+            if is_requested || has_degraded_changed || readiness_awaits_save || self.has_new_lock()
+            {
                 return;
             }
 
@@ -158,10 +160,10 @@ impl<'a> SnapshotThread<'a> {
     }
 
     /// Saves, and keeps the mark on files that do not hold the map.
-    fn save_and_mark(&mut self, request: Option<Occasion>) -> SaveStatus {
+    fn save_and_mark(&mut self, request: Option<SaveReason>) -> SaveStatus {
         let lifecycle = self.node.lifecycle();
         let worth = Worth::of(&lifecycle, self.node.uptime_ms(), wall_ms());
-        self.was_in_doubt = lifecycle.doubt().is_some();
+        self.was_degraded = lifecycle.degraded_cause().is_some();
         drop(lifecycle);
 
         self.mark.before_save(&mut self.folder, worth);
@@ -173,12 +175,12 @@ impl<'a> SnapshotThread<'a> {
     }
 
     /// Saves and reports the outcome. A failure to open the lock file counts as a failed save.
-    fn save(&mut self, request: Option<Occasion>) -> SaveStatus {
-        let occasion = request.unwrap_or(Occasion::Running);
+    fn save(&mut self, request: Option<SaveReason>) -> SaveStatus {
+        let reason = request.unwrap_or(SaveReason::Running);
         let host = &mut Pacer::new(self.node);
 
         let outcome = match self.follow_lock(host) {
-            Ok(()) => self.saver.save(&mut self.folder, host, occasion),
+            Ok(()) => self.saver.save(&mut self.folder, host, reason),
             Err(error) => {
                 self.saver.record_failure(self.node.uptime_ms());
                 Err(error)
@@ -195,7 +197,7 @@ impl<'a> SnapshotThread<'a> {
             }
             // The problem stays until a snapshot succeeds, since the journal only ever grows.
             Ok(SaveOutcome::AppendedInstead(error)) => {
-                self.reporter.report_failure(&error, occasion);
+                self.reporter.report_failure(&error, reason);
                 SaveStatus::InJournal
             }
             Ok(SaveOutcome::AppendedMeanwhile) => SaveStatus::InJournal,
@@ -205,7 +207,7 @@ impl<'a> SnapshotThread<'a> {
             }
             Ok(SaveOutcome::Awaited) => SaveStatus::Unfinished,
             Err(error) => {
-                self.reporter.report_failure(&error, occasion);
+                self.reporter.report_failure(&error, reason);
                 SaveStatus::Failed
             }
         }
@@ -264,7 +266,7 @@ pub enum SaveStatus {
 
 /// The latest request of the main thread for a save.
 pub struct Requests {
-    occasion: Occasion,
+    reason: SaveReason,
     /// Whether the snapshot thread has yet to see the request. The request stays unfinished after
     /// that for as long as the thread waits for another pod.
     is_new: bool,
@@ -273,13 +275,13 @@ pub struct Requests {
 
 impl Default for Requests {
     fn default() -> Self {
-        Self { occasion: Occasion::Running, is_new: false, status: SaveStatus::InSnapshot }
+        Self { reason: SaveReason::Running, is_new: false, status: SaveStatus::InSnapshot }
     }
 }
 
 impl Requests {
-    pub fn request(&mut self, occasion: Occasion) {
-        *self = Self { occasion, is_new: true, status: SaveStatus::Unfinished };
+    pub fn request(&mut self, reason: SaveReason) {
+        *self = Self { reason, is_new: true, status: SaveStatus::Unfinished };
     }
 
     pub fn status(&self) -> SaveStatus {
@@ -287,9 +289,9 @@ impl Requests {
     }
 
     /// Call this as a save begins. Returns the request that the save answers, if there is one.
-    fn take_up(&mut self) -> Option<Occasion> {
+    fn take_up(&mut self) -> Option<SaveReason> {
         self.is_new = false;
-        (self.status == SaveStatus::Unfinished).then_some(self.occasion)
+        (self.status == SaveStatus::Unfinished).then_some(self.reason)
     }
 
     /// Notes how that save has ended, unless another request has come meanwhile.

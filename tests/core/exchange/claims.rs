@@ -7,7 +7,7 @@ use gossip_sidecar::{Claim, Identity, Version};
 
 #[test]
 fn an_initiator_without_the_map_hears_the_claim_even_in_a_connections_first_exchange() {
-    let claims = [Claim::Starting, Claim::Unread, Claim::Doubted { left_ms: 7 }, Claim::Whole];
+    let claims = [Claim::Starting, Claim::Unread, Claim::Degraded { left_ms: 7 }, Claim::Whole];
     for (claim, protocol_version) in claims.into_iter().flat_map(|claim| [(claim, 1), (claim, 2)]) {
         let newcomer = Identity { protocol_version, claim: Claim::Starting, ..member() };
         let responder = Identity { claim, ..member() };
@@ -24,7 +24,7 @@ fn an_initiator_without_the_map_hears_the_claim_even_in_a_connections_first_exch
 #[test]
 fn an_initiator_that_may_run_the_first_release_hears_no_optional_line() {
     let caller = Identity { protocol_version: 1, ..member() };
-    let responder = Identity { claim: Claim::Doubted { left_ms: 7 }, ..member() };
+    let responder = Identity { claim: Claim::Degraded { left_ms: 7 }, ..member() };
 
     let summary =
         exchange_as((&mut store(1), caller), (&mut store(2), responder), WALL_MS).initiator;

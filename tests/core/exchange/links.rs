@@ -6,7 +6,7 @@
 use crate::support::{Outcome, WALL_MS, contents, finish_exchange, member, store_with, values};
 use gossip_sidecar::NewsSupport::{self, Agreed, Offered};
 use gossip_sidecar::{
-    Errand, Exchange, Identity, KnownToHave, Message, NewsAgreement, Next, Refusal, Store,
+    Exchange, ExchangeKind, Identity, KnownToHave, Message, NewsAgreement, Next, Refusal, Store,
 };
 use std::ops::ControlFlow::Continue;
 
@@ -18,9 +18,13 @@ fn equal_stores() -> [Store; 2] {
     [1, 2].map(|node| store_with(node, &values("key", 5_000)))
 }
 
-fn run(errand: Errand, [initiator, responder]: [Identity; 2], stores: &mut [Store; 2]) -> Outcome {
+fn run(
+    kind: ExchangeKind,
+    [initiator, responder]: [Identity; 2],
+    stores: &mut [Store; 2],
+) -> Outcome {
     let asking =
-        Exchange::initiate(initiator, &mut stores[0], WALL_MS, errand, KnownToHave::default());
+        Exchange::initiate(initiator, &mut stores[0], WALL_MS, kind, KnownToHave::default());
     let sides = [asking, Exchange::respond(responder)];
     finish_exchange(sides, stores.each_mut(), WALL_MS, &mut |_, _, _| Continue(()))
 }
@@ -36,7 +40,7 @@ fn the_second_exchange_on_a_connection_agrees_on_news_if_both_sides_speak_it() {
         (speaking(2, Offered), speaking(2, older), NewsAgreement::Declined, 1),
         (speaking(2, older), speaking(2, Offered), NewsAgreement::Declined, 0),
     ] {
-        let outcome = run(Errand::Compare, [initiator, responder], &mut equal_stores());
+        let outcome = run(ExchangeKind::AntiEntropy, [initiator, responder], &mut equal_stores());
 
         let transcript = outcome.transcript();
         assert_eq!(outcome.initiator.news, agreement, "{transcript}");
@@ -52,7 +56,7 @@ fn the_second_exchange_on_a_connection_agrees_on_news_if_both_sides_speak_it() {
 fn a_repair_is_asked_for_from_version_2_on() {
     for (version, news, height) in [(1, Offered, 0), (2, Offered, 9), (2, Agreed, 9)] {
         let sides = [speaking(version, news), speaking(2, news)];
-        let outcome = run(Errand::Deliver { height: 9 }, sides, &mut equal_stores());
+        let outcome = run(ExchangeKind::Push { height: 9 }, sides, &mut equal_stores());
         assert_eq!(outcome.responder.height_to_repair, height);
         assert_eq!(outcome.initiator.height_to_repair, 0);
     }
@@ -67,7 +71,7 @@ fn late_answers_to_news_are_skipped_only_on_a_link() {
             identity,
             &mut store,
             WALL_MS,
-            Errand::Compare,
+            ExchangeKind::AntiEntropy,
             KnownToHave::default(),
         );
         assert_eq!(asking.receive(&mut store, Message::Ack(3), WALL_MS), expected);
@@ -76,7 +80,7 @@ fn late_answers_to_news_are_skipped_only_on_a_link() {
 
 #[test]
 fn a_round_repeats_only_the_updates_that_may_still_be_on_their_way() {
-    for (errand, sent) in [(Errand::Compare, 1), (Errand::default(), 2)] {
+    for (kind, sent) in [(ExchangeKind::AntiEntropy, 1), (ExchangeKind::default(), 2)] {
         let mut stores = equal_stores();
         for (key, ms_ago) in [("arrived", 51), ("on its way", 50)] {
             let _ = stores[0].put(key, Vec::new(), None, WALL_MS - ms_ago);
@@ -84,7 +88,7 @@ fn a_round_repeats_only_the_updates_that_may_still_be_on_their_way() {
             let _ = stores[1].merge(record, WALL_MS);
         }
 
-        assert_eq!(run(errand, [member(), member()], &mut stores).initiator.sent, sent);
+        assert_eq!(run(kind, [member(), member()], &mut stores).initiator.sent, sent);
     }
 }
 
@@ -97,7 +101,7 @@ fn a_node_that_lags_by_a_burst_catches_up_in_one_round_trip_without_a_comparison
             let _ = stores[1].put(&key, vec![b'x'; 100], None, WALL_MS);
         }
 
-        let outcome = run(Errand::Compare, [member(), member()], &mut stores);
+        let outcome = run(ExchangeKind::AntiEntropy, [member(), member()], &mut stores);
         assert!(outcome.initiator.is_complete() && contents(&stores[0]) == contents(&stores[1]));
         assert_eq!((outcome.round_trips(), outcome.responder.sent), (1, keys));
     }

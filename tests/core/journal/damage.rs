@@ -5,7 +5,7 @@ use super::{let_witness_see_all, rejoin};
 use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{WALL_MS, exchange, store};
 use fastrand::Rng;
-use gossip_sidecar::disk::{BadJournal, Occasion, Rejection, Volume, read_records};
+use gossip_sidecar::disk::{BadJournal, Rejection, SaveReason, Volume, read_records};
 use std::collections::BTreeMap;
 
 type Values = BTreeMap<String, Vec<u8>>;
@@ -98,7 +98,7 @@ fn check_recoveries(disk: &ForgetfulDisk, saved: &Values, originals: &[Vec<u8>],
 
             let mut pod = Pod::start(&disk, 2);
             pod.put("next", "value", None);
-            let is_saved = pod.try_save(Occasion::Running);
+            let is_saved = pod.try_save(SaveReason::Running);
             let has_struck = match mishap {
                 Mishap::PowerCut | Mishap::FullDisk => !is_saved,
                 Mishap::Error => !disk.call_off_fault(),
@@ -187,7 +187,7 @@ fn an_error_at_any_step_of_a_start_from_sound_files_loses_nothing() {
         disk.fail_after(step);
         let mut unlucky = Pod::start(&disk, 2);
         unlucky.put("next", "value", None);
-        unlucky.try_save(Occasion::Exit);
+        unlucky.try_save(SaveReason::Exit);
         let has_struck = !disk.call_off_fault();
 
         disk.reboot(&mut Rng::with_seed(step));
@@ -274,15 +274,15 @@ fn a_value_that_looks_like_a_journal_is_never_taken_for_one() {
 #[test]
 fn damage_is_told_again_after_a_crash_but_not_after_a_minute_or_a_clean_stop() {
     let (pod, _) = with_four_saves();
-    for (uptime_ms, occasion, is_told_again) in [
-        (1_000, Occasion::Running, true),
-        (61_000, Occasion::Running, false),
-        (1_000, Occasion::Exit, false),
+    for (uptime_ms, reason, is_told_again) in [
+        (1_000, SaveReason::Running, true),
+        (61_000, SaveReason::Running, false),
+        (1_000, SaveReason::Exit, false),
     ] {
         let mut next = Pod::start(&flip_in(&pod.disk, JOURNAL, "first"), 2);
         next.save();
         next.process.uptime_ms = uptime_ms;
-        assert!(next.try_save(occasion));
+        assert!(next.try_save(reason));
         assert_eq!(!Pod::start(&next.disk, 3).rejected.is_empty(), is_told_again);
     }
 }
@@ -301,7 +301,7 @@ fn repeated_damage_keeps_the_first_file_and_the_last() {
         damaged.push(pod.disk.read(JOURNAL));
     }
 
-    assert!(pod.try_save(Occasion::Exit));
+    assert!(pod.try_save(SaveReason::Exit));
     assert_eq!(pod.disk.names(), [SNAPSHOT, ".rejected.2.journal", ".rejected.journal"]);
     assert!(is_somewhere(&pod.disk, &damaged[0]) && is_somewhere(&pod.disk, &damaged[3]));
 }
@@ -351,7 +351,7 @@ fn two_generations(successor: Successor) -> [(Vec<u8>, Vec<u8>); 2] {
     }
 
     pod.put("key", "between", None);
-    assert!(pod.try_save(Occasion::Exit));
+    assert!(pod.try_save(SaveReason::Exit));
     [older, write_journal(&mut pod)]
 }
 
@@ -431,7 +431,7 @@ fn a_journal_without_its_aside_snapshot_is_told_and_kept_unless_the_map_has_all_
     assert_eq!(next.moved_files(), [".rejected.journal"]);
 
     pod.store().purge("first");
-    assert!(pod.try_save(Occasion::Exit));
+    assert!(pod.try_save(SaveReason::Exit));
     assert_eq!(Pod::start(&beside_snapshot_of(&pod), 3).rejected, [""; 0]);
 }
 

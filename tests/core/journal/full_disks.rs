@@ -4,7 +4,7 @@ use super::let_witness_see_all;
 use super::pod::{JOURNAL, Pod, SNAPSHOT};
 use crate::support::{WALL_MS, exchange, seeds, store};
 use fastrand::Rng;
-use gossip_sidecar::disk::{Occasion, SaveOutcome};
+use gossip_sidecar::disk::{SaveOutcome, SaveReason};
 
 const AMPLE_BYTES: u64 = 1 << 30;
 
@@ -32,7 +32,7 @@ fn confirm(pod: &mut Pod) {
 
 #[test]
 fn a_disk_on_which_deleting_makes_no_room_loses_only_what_was_written_since() {
-    for occasion in [Occasion::Running, Occasion::Exit] {
+    for reason in [SaveReason::Running, SaveReason::Exit] {
         let mut pod = with_a_journal();
         pod.fill(50, 10);
         pod.save();
@@ -41,10 +41,10 @@ fn a_disk_on_which_deleting_makes_no_room_loses_only_what_was_written_since() {
         // As on ext4, where the blocks that a user frees go to root's reserve.
         pod.disk.set_capacity(0);
         pod.put("unsaved", "value", None);
-        assert!(!pod.try_save(occasion));
+        assert!(!pod.try_save(reason));
 
         pod.disk.reboot(&mut Rng::with_seed(0));
-        assert!(Pod::start(&pod.disk, 2).values() == saved, "{occasion:?}");
+        assert!(Pod::start(&pod.disk, 2).values() == saved, "{reason:?}");
     }
 }
 
@@ -59,7 +59,7 @@ fn without_room_for_a_snapshot_changes_are_appended_on_time_until_there_is_room(
         pod.put("counter", second.to_string(), None);
         assert_eq!(pod.due_in_ms(), Some(0));
 
-        match pod.save_as(Occasion::Running) {
+        match pod.save_as(SaveReason::Running) {
             Ok(SaveOutcome::AppendedInstead(_)) => attempts += 1,
             Ok(SaveOutcome::AppendedMeanwhile) if second > 0 => {}
             _ => panic!("second {second}: the save fails, or hides that no snapshot fits"),
@@ -71,7 +71,7 @@ fn without_room_for_a_snapshot_changes_are_appended_on_time_until_there_is_room(
     // Even an idle pod notices that there is room again.
     pod.disk.set_capacity(AMPLE_BYTES);
     pod.process.uptime_ms += pod.due_in_ms().expect("a snapshot is still to be tried");
-    assert!(matches!(pod.save_as(Occasion::Running), Ok(SaveOutcome::Written)));
+    assert!(matches!(pod.save_as(SaveReason::Running), Ok(SaveOutcome::Written)));
     assert_eq!(pod.disk.names(), [SNAPSHOT]);
     assert_eq!(pod.due_in_ms(), None);
     pod.assert_is_on_disk();
@@ -84,7 +84,7 @@ fn without_room_for_a_snapshot_the_last_save_is_appended_and_the_next_process_go
 
     for id in 2..5 {
         pod.put(&format!("before {id}"), "value", None);
-        assert!(matches!(pod.save_as(Occasion::Exit), Ok(SaveOutcome::AppendedInstead(_))));
+        assert!(matches!(pod.save_as(SaveReason::Exit), Ok(SaveOutcome::AppendedInstead(_))));
         pod.assert_is_on_disk();
         pod = Pod::start(&pod.disk, id);
     }
@@ -101,12 +101,12 @@ fn what_a_failed_save_has_taken_is_appended_once_it_fits_and_nothing_else() {
         store.purge_expired(wall_ms);
     }));
 
-    assert!(!pod.try_save(Occasion::Running));
+    assert!(!pod.try_save(SaveReason::Running));
     assert_eq!(pod.process.store.tombstones(), 1);
     assert_eq!(pod.disk.read(JOURNAL).len(), journal_bytes, "the torn batch takes no room");
 
     pod.disk.fill_up_to(6_000);
-    assert!(matches!(pod.save_as(Occasion::Running), Ok(SaveOutcome::AppendedInstead(_))));
+    assert!(matches!(pod.save_as(SaveReason::Running), Ok(SaveOutcome::AppendedInstead(_))));
     pod.assert_is_on_disk();
 }
 
@@ -127,7 +127,7 @@ fn a_map_that_grows_to_half_the_volume_always_has_room_for_its_snapshot() {
             pod.save();
 
             pod.fill(300 + growth, VALUE_BYTES);
-            let outcome = pod.save_as(Occasion::Running);
+            let outcome = pod.save_as(SaveReason::Running);
             assert!(matches!(outcome, Ok(SaveOutcome::Written)), "{growth} {rewritten}");
         }
     }
@@ -153,8 +153,8 @@ fn check_history(seed: u64, steps: u64, outcomes: &mut [u32; 3]) -> bool {
         }
 
         pod.process.uptime_ms += 1_000;
-        let occasion = if rng.u8(..4) == 0 { Occasion::Exit } else { Occasion::Running };
-        let outcome = pod.save_as(occasion);
+        let reason = if rng.u8(..4) == 0 { SaveReason::Exit } else { SaveReason::Running };
+        let outcome = pod.save_as(reason);
         if outcome.is_ok() {
             saved = pod.values();
         }
@@ -195,7 +195,7 @@ fn a_journal_that_a_crash_has_left_under_its_next_name_is_kept_on_a_full_disk() 
         let mut pod = with_a_journal();
         confirm(&mut pod);
         pod.disk.cut_after(steps);
-        pod.try_save(Occasion::Exit);
+        pod.try_save(SaveReason::Exit);
         pod.disk.resume();
 
         let has_stray = pod.disk.names() == [SNAPSHOT, JOURNAL, ".journal-next"];
@@ -204,7 +204,7 @@ fn a_journal_that_a_crash_has_left_under_its_next_name_is_kept_on_a_full_disk() 
         let mut next = Pod::start(&pod.disk, 2);
         next.disk.fill_up_to(2_000);
         next.put("later", "value", None);
-        assert!(next.try_save(Occasion::Running), "cut after {steps}");
+        assert!(next.try_save(SaveReason::Running), "cut after {steps}");
         next.assert_is_on_disk();
     }
     assert!(strays > 0);
@@ -219,7 +219,7 @@ fn a_passing_fault_does_not_make_the_journal_take_the_room_of_the_snapshot() {
 
     pod.fill(90, 1_000);
     pod.disk.cut_after(0);
-    assert!(!pod.try_save(Occasion::Running));
+    assert!(!pod.try_save(SaveReason::Running));
     pod.disk.resume();
 
     pod.save();
@@ -230,12 +230,12 @@ fn a_passing_fault_does_not_make_the_journal_take_the_room_of_the_snapshot() {
 fn receipts_that_fit_only_once_the_old_files_are_gone_are_saved_then() {
     let mut measured = with_a_journal();
     confirm(&mut measured);
-    assert!(measured.try_save(Occasion::Exit));
+    assert!(measured.try_save(SaveReason::Exit));
 
     let mut pod = with_a_journal();
     confirm(&mut pod);
     pod.disk.fill_up_to(measured.disk.read(SNAPSHOT).len() as u64 + 10);
-    assert!(matches!(pod.save_as(Occasion::Exit), Ok(SaveOutcome::Written)));
+    assert!(matches!(pod.save_as(SaveReason::Exit), Ok(SaveOutcome::Written)));
 
     pod.assert_is_on_disk();
     assert!(!Pod::start(&pod.disk, 2).process.store.proof.receipts.all().is_empty());

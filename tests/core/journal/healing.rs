@@ -6,7 +6,7 @@ use super::sharing::{FEW_SECONDS_MS, FORGETFUL, OWN};
 use super::volume_sharers::{Health, Locks, SURVEY_MS, Sharers};
 use fastrand::Rng;
 use gossip_sidecar::Limits;
-use gossip_sidecar::disk::{Occasion, Rejection, SaveOutcome, Volume};
+use gossip_sidecar::disk::{Rejection, SaveOutcome, SaveReason, Volume};
 
 fn keys(pod: &Pod) -> Vec<String> {
     pod.values().into_keys().collect()
@@ -100,7 +100,7 @@ fn a_problem_ends_when_its_file_is_deleted() {
 
 /// A pod that starts on an empty volume, and then finds the snapshot of `writer` there.
 fn finding_files_of(writer: &mut Pod, start: Start) -> Pod {
-    assert!(writer.try_save(Occasion::Exit));
+    assert!(writer.try_save(SaveReason::Exit));
 
     let mut finder = Pod::start_as(&Default::default(), 9, start);
     finder.save();
@@ -288,12 +288,12 @@ fn a_power_cut_at_any_step_of_that_loses_nothing() {
 
             group.disk.cut_after(steps);
             for _ in 0..2 {
-                pod.try_save(Occasion::Running);
+                pod.try_save(SaveReason::Running);
                 pod.process.uptime_ms += SURVEY_MS;
                 pod.survey_if_due();
             }
             pod.put("key 99", [b'v'; 1_000], None);
-            let is_done = matches!(pod.save_as(Occasion::Running), Ok(SaveOutcome::Written));
+            let is_done = matches!(pod.save_as(SaveReason::Running), Ok(SaveOutcome::Written));
 
             group.disk.reboot(&mut Rng::with_seed(steps));
             let restored = Pod::start_as(&group.disk, 5, group.start).values();
@@ -332,11 +332,11 @@ fn files_with_a_key_that_was_deleted_since_are_not_continued() {
     group.pod(2).delete("key 0");
     group.pod(2).store().expiry.note_alone();
     group.run_for(45_000);
-    assert!(group.pod(2).try_save(Occasion::Exit));
+    assert!(group.pod(2).try_save(SaveReason::Exit));
 
     group.disk.fill_up_to(20_000);
     let mut pod = Pod::start_as(&group.disk, 3, group.start);
-    assert!(matches!(pod.save_as(Occasion::Running), Ok(SaveOutcome::AppendedInstead(_))));
+    assert!(matches!(pod.save_as(SaveReason::Running), Ok(SaveOutcome::AppendedInstead(_))));
     assert_eq!((group.snapshots().len(), group.after_power_cut().len()), (1, 99));
 }
 
@@ -355,7 +355,7 @@ fn a_pod_that_saves_nothing_also_removes_the_marker_of_damage_that_it_has_report
 fn adopted_files_prove_no_more_than_their_new_writer_has_had() {
     let group = two_pairs_on_a_tight_volume(5, 20_000);
     let mut pod = Pod::start_as(&group.disk, 4, group.start);
-    assert!(matches!(pod.save_as(Occasion::Running), Ok(SaveOutcome::AppendedInstead(_))));
+    assert!(matches!(pod.save_as(SaveReason::Running), Ok(SaveOutcome::AppendedInstead(_))));
 
     let checkpoint_lines = |name| {
         let text = String::from_utf8_lossy(&group.disk.read(name)).into_owned();

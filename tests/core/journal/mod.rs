@@ -16,7 +16,7 @@ mod races;
 
 use crate::support::{WALL_MS, exchange, exchange_as, member, store};
 use gossip_sidecar::Store;
-use gossip_sidecar::disk::{Occasion, SaveInterval};
+use gossip_sidecar::disk::{SaveInterval, SaveReason};
 use pod::{INTERVAL_MS, JOURNAL, Pod, ROOMY, SNAPSHOT, Start, USUAL};
 
 /// Has the witness call the pod until it has all entries and has seen the pod's latest revision.
@@ -40,7 +40,7 @@ fn the_last_save_leaves_everything_in_the_snapshot() {
     pod.save();
     assert_eq!(pod.disk.names(), [SNAPSHOT, JOURNAL]);
 
-    assert!(pod.try_save(Occasion::Exit));
+    assert!(pod.try_save(SaveReason::Exit));
     assert_eq!(pod.disk.names(), [SNAPSHOT]);
     let restarted = Pod::start(&pod.disk, 2);
     assert_eq!(restarted.process.store.root(), pod.process.store.root());
@@ -100,7 +100,7 @@ fn a_change_is_overdue_from_when_it_is_due_until_a_save_succeeds() {
         for _ in 0..50 {
             pod.put("key", "value", ttl_ms);
             pod.disk.cut_after(0);
-            assert!(!pod.try_save(Occasion::Running));
+            assert!(!pod.try_save(SaveReason::Running));
             pod.disk.resume();
             pod.process.uptime_ms += 1_000;
         }
@@ -168,7 +168,7 @@ fn a_failed_save_keeps_the_files_and_is_repeated_ever_more_slowly() {
     pod.put("new", "value", None);
 
     for pause_ms in [750, 1_500, 3_000, 6_000, 12_000, 24_000, 30_000, 30_000] {
-        assert!(!pod.try_save(Occasion::Running));
+        assert!(!pod.try_save(SaveReason::Running));
         assert_eq!(pod.due_in_ms(), Some(pause_ms));
         assert_eq!(Pod::start(&pod.disk, 2).values().len(), 1);
     }

@@ -4,7 +4,7 @@ use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{WALL_MS, assert_consistent};
 use fastrand::Rng;
 use gossip_sidecar::disk::{
-    Notice, Occasion, SaveInterval, SaveOutcome, Saver, SaverHost, VolumeLock, restore,
+    Notice, SaveInterval, SaveOutcome, SaveReason, Saver, SaverHost, VolumeLock, restore,
 };
 use gossip_sidecar::{Limits, Recovery, SHARDS, Store};
 use std::collections::BTreeMap;
@@ -148,19 +148,19 @@ impl Pod {
         }
     }
 
-    pub fn save_as(&mut self, occasion: Occasion) -> io::Result<SaveOutcome> {
-        self.saver.save(&mut self.disk, &mut self.process, occasion)
+    pub fn save_as(&mut self, reason: SaveReason) -> io::Result<SaveOutcome> {
+        self.saver.save(&mut self.disk, &mut self.process, reason)
     }
 
     /// Returns whether all changes are on the disk.
-    pub fn try_save(&mut self, occasion: Occasion) -> bool {
-        self.save_as(occasion).is_ok()
+    pub fn try_save(&mut self, reason: SaveReason) -> bool {
+        self.save_as(reason).is_ok()
     }
 
     /// Saves, and asserts that nothing fails.
     #[track_caller]
     pub fn save(&mut self) {
-        let outcome = self.save_as(Occasion::Running);
+        let outcome = self.save_as(SaveReason::Running);
         assert!(matches!(outcome, Ok(SaveOutcome::Written | SaveOutcome::NothingToWrite)));
     }
 

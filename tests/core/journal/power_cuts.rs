@@ -3,7 +3,7 @@
 use super::pod::{JOURNAL, Pod, SNAPSHOT};
 use crate::support::{WALL_MS, exchange, seeds, store};
 use fastrand::Rng;
-use gossip_sidecar::disk::Occasion;
+use gossip_sidecar::disk::SaveReason;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -39,8 +39,8 @@ fn check_history(seed: u64, steps: u64) -> bool {
     for round in 0..12 {
         change_some_keys(&mut pod, &mut rng, &mut allowed);
 
-        let occasion = if rng.u8(..6) == 0 { Occasion::Exit } else { Occasion::Running };
-        if !pod.try_save(occasion) {
+        let reason = if rng.u8(..6) == 0 { SaveReason::Exit } else { SaveReason::Running };
+        if !pod.try_save(reason) {
             break;
         }
         for states in allowed.values_mut() {
@@ -110,7 +110,7 @@ fn the_journal_goes_on_while_a_large_snapshot_is_written() {
         }));
 
         pod.disk.cut_after(steps);
-        let is_done = pod.try_save(Occasion::Running);
+        let is_done = pod.try_save(SaveReason::Running);
         let is_rewritten = pod.disk.names() == [SNAPSHOT];
 
         pod.disk.reboot(&mut Rng::with_seed(steps));
@@ -174,7 +174,7 @@ fn a_second_power_cut_does_not_turn_a_torn_tail_into_damage() {
             let mut next = Pod::start(&disk, 2);
             next.put("b", "value", None);
             disk.cut_after(steps);
-            if next.try_save(Occasion::Running) {
+            if next.try_save(SaveReason::Running) {
                 assert!(steps > 2, "the save has only {steps} steps");
                 break;
             }
@@ -207,7 +207,7 @@ fn the_journal_vouches_for_no_entry_that_it_lacks() {
             }));
 
             pod.disk.cut_after(steps);
-            let is_done = pod.try_save(Occasion::Running) && pod.try_save(Occasion::Running);
+            let is_done = pod.try_save(SaveReason::Running) && pod.try_save(SaveReason::Running);
 
             pod.disk.reboot(&mut Rng::with_seed(steps));
             let next = Pod::start(&pod.disk, 2);

@@ -4,7 +4,7 @@ use super::pod::Pod;
 use crate::support::values;
 use fastrand::Rng;
 use gossip_sidecar::NodeRevision;
-use gossip_sidecar::disk::Occasion;
+use gossip_sidecar::disk::SaveReason;
 /// The peer that gives a receipt, and its revision at that time.
 const WITNESS: NodeRevision = NodeRevision { node: 7, revision: 70 };
 
@@ -21,7 +21,7 @@ fn receipts_outlast_a_power_cut_at_any_step_of_a_rewrite() {
             pod.put("later", "value", None);
 
             pod.disk.cut_after(steps);
-            is_finished = pod.try_save(Occasion::Exit);
+            is_finished = pod.try_save(SaveReason::Exit);
             pod.disk.reboot(&mut Rng::with_seed(seed));
 
             let mut next = Pod::start(&pod.disk, 2);

@@ -3,7 +3,7 @@
 use super::pod::{JOURNAL, Pod};
 use super::sharing::FEW_SECONDS_MS;
 use super::volume_sharers::{Health, Locks, SURVEY_MS, Sharers};
-use gossip_sidecar::disk::{Occasion, SaveOutcome};
+use gossip_sidecar::disk::{SaveOutcome, SaveReason};
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -27,7 +27,7 @@ fn race(prepare: fn() -> Sharers, slow: u32, quick: u32) {
         halted.pod.put("slow", "value", None);
         disk.pause_after(steps, Box::new(meanwhile));
         for _ in 0..FEW_SECONDS_MS / 250 {
-            if matches!(halted.pod.save_as(Occasion::Running), Ok(SaveOutcome::Written)) {
+            if matches!(halted.pod.save_as(SaveReason::Running), Ok(SaveOutcome::Written)) {
                 break;
             }
             halted.pod.process.uptime_ms += 250;
@@ -180,11 +180,11 @@ fn two_pods_that_replace_the_current_files_at_once_leave_no_mismatched_pair() {
         let meanwhile = move || {
             second.pod.put("second", "value", None);
             disk.cut_after(second_steps);
-            second.pod.try_save(Occasion::Running);
+            second.pod.try_save(SaveReason::Running);
             disk.resume();
         };
         group.disk.pause_after(first_steps, Box::new(meanwhile));
-        first.pod.try_save(Occasion::Running);
+        first.pod.try_save(SaveReason::Running);
         group.disk.call_off_pause();
 
         let rejected = Pod::start_as(&group.disk, 9, group.start).rejected;
@@ -207,7 +207,7 @@ fn a_pod_that_hangs_before_it_opens_its_journal_leaves_that_of_its_successor_alo
     };
     group.disk.pause_after(0, Box::new(take_over));
     group.pod(1).put("late", "value", None);
-    group.pod(1).try_save(Occasion::Running);
+    group.pod(1).try_save(SaveReason::Running);
     assert!(!group.disk.call_off_pause(), "the successor has not saved");
 
     let journal = String::from_utf8_lossy(&group.disk.read(JOURNAL)).into_owned();

@@ -6,7 +6,7 @@ use super::{let_witness_see_all, rejoin};
 use crate::support::{WALL_MS, store};
 use fastrand::Rng;
 use gossip_sidecar::Limits;
-use gossip_sidecar::disk::Occasion;
+use gossip_sidecar::disk::SaveReason;
 
 /// Leaves a snapshot, and a journal with one more key.
 fn good_files() -> Pod {
@@ -38,7 +38,7 @@ fn files_that_were_set_aside_come_back_with_what_was_saved_meanwhile_whenever_th
         assert_eq!(corrected.values(), expected);
 
         good.disk.cut_after(steps);
-        let is_done = corrected.try_save(Occasion::Running);
+        let is_done = corrected.try_save(SaveReason::Running);
         corrected.assert_is_on_disk();
         if is_done {
             assert_eq!(good.disk.names(), [SNAPSHOT]);
@@ -54,7 +54,7 @@ fn a_power_cut_while_files_are_set_aside_loses_neither() {
             let good = good_files();
             good.disk.cut_after(steps);
             Pod::start_as(&good.disk, 2, Start { cluster: "typo", ..USUAL })
-                .try_save(Occasion::Running);
+                .try_save(SaveReason::Running);
 
             good.disk.reboot(&mut Rng::with_seed(seed));
             let restored = Pod::start(&good.disk, 3).values();
@@ -105,7 +105,7 @@ fn files_of_this_cluster_are_not_overwritten_when_all_names_are_taken() {
     let names = good.disk.names();
 
     let mut mistaken = Pod::start_as(&good.disk, 2, TOO_SMALL);
-    let error = mistaken.save_as(Occasion::Running).err().expect("there is no place to save to");
+    let error = mistaken.save_as(SaveReason::Running).err().expect("there is no place to save to");
     assert!(error.to_string().contains("all four .aside files"));
     assert_eq!(good.disk.names(), names);
     good.assert_is_on_disk();

@@ -4,7 +4,7 @@ use super::pod::{Pod, ROOMY, SNAPSHOT, Start, USUAL};
 use super::volume_sharers::{Health, Locks, Sharers, TICK_MS};
 use fastrand::Rng;
 use gossip_sidecar::Limits;
-use gossip_sidecar::disk::{Occasion, Rejection, SaveInterval, SaveOutcome};
+use gossip_sidecar::disk::{Rejection, SaveInterval, SaveOutcome, SaveReason};
 
 /// By then a pod has saved its write itself.
 pub const FEW_SECONDS_MS: u64 = 4_500;
@@ -166,7 +166,7 @@ fn renewals_make_no_second_writer_whatever_becomes_of_their_keys() {
             match rng.u8(..8) {
                 0 => group.pod(1).delete(&key),
                 // This replaces the journal by a snapshot.
-                1 => assert!(group.pod(1).try_save(Occasion::Exit)),
+                1 => assert!(group.pod(1).try_save(SaveReason::Exit)),
                 _ => group.pod(rng.u32(1..=3)).put(&key, "", ttl_ms),
             }
             group.run_for(rng.u64(1..10_000));
@@ -186,7 +186,7 @@ fn a_write_that_the_holder_has_not_synced_does_not_count_as_saved() {
 
         // The holder hangs in the middle of its save, and never gets to undo it.
         group.disk.cut_after(steps);
-        group.pod(1).try_save(Occasion::Running);
+        group.pod(1).try_save(SaveReason::Running);
         group.disk.resume();
         group.sharer(1).health = Health::Halted;
 
@@ -313,8 +313,8 @@ fn a_stale_file_brings_no_deleted_key_back() {
             group.run_for(45_000);
             assert_eq!(group.pod(fresh).store().tombstones(), 0);
             group.pod(fresh).put("later", "value", None);
-            let occasion = if is_rewritten { Occasion::Exit } else { Occasion::Running };
-            assert!(matches!(group.pod(fresh).save_as(occasion), Ok(SaveOutcome::Written)));
+            let reason = if is_rewritten { SaveReason::Exit } else { SaveReason::Running };
+            assert!(matches!(group.pod(fresh).save_as(reason), Ok(SaveOutcome::Written)));
 
             let keys = Vec::from_iter(group.after_power_cut().into_keys());
             assert_eq!(keys, ["kept", "later", "only in the stale file"], "pod {stale} is stale");

@@ -4,7 +4,7 @@ use super::pod::{JOURNAL, Pod, SNAPSHOT, Start, USUAL};
 use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{exchange_as, member};
 use fastrand::Rng;
-use gossip_sidecar::disk::{Occasion, SaveOutcome, Volume, VolumeLock};
+use gossip_sidecar::disk::{SaveOutcome, SaveReason, Volume, VolumeLock};
 use gossip_sidecar::{Identity, SHARDS};
 use std::collections::BTreeMap;
 
@@ -126,7 +126,7 @@ impl Sharers {
     pub fn stop(&mut self, id: u32) -> u64 {
         let began_ms = self.now_ms();
         while matches!(
-            self.pod(id).save_as(Occasion::Exit).expect("it works"),
+            self.pod(id).save_as(SaveReason::Exit).expect("it works"),
             SaveOutcome::Awaited
         ) {
             self.run_for(TICK_MS);
@@ -240,7 +240,7 @@ impl Sharer {
             if self.pod.due_in_ms() != Some(0) {
                 return;
             }
-            match self.pod.save_as(Occasion::Running) {
+            match self.pod.save_as(SaveReason::Running) {
                 Ok(
                     SaveOutcome::NothingToWrite | SaveOutcome::LeftToAnother | SaveOutcome::Awaited,
                 ) => {}

@@ -53,7 +53,7 @@ fn the_text_of_each_message_is_pinned() {
         (Message::Extension(Extension::Uptime(61_000)), b"?uptime 61000\n"),
         (Message::Extension(Extension::Map(Claim::Starting)), b"?map starting\n"),
         (Message::Extension(Extension::Map(Claim::Unread)), b"?map unread\n"),
-        (Message::Extension(Extension::Map(Claim::Doubted { left_ms: 9 })), b"?map doubted 9\n"),
+        (Message::Extension(Extension::Map(Claim::Degraded { left_ms: 9 })), b"?map doubted 9\n"),
         (Message::Extension(Extension::Map(Claim::Whole)), b"?map whole\n"),
         (
             Message::Extension(Extension::Silent(vec![[10, 0, 0, 1].into(), [10, 0, 0, 2].into()])),

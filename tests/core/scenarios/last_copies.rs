@@ -216,9 +216,9 @@ impl Group {
         self.pods().into_iter().all(has_all)
     }
 
-    fn pods_in_doubt(&self) -> Vec<usize> {
+    fn degraded_pods(&self) -> Vec<usize> {
         let mut pods = self.pods();
-        pods.retain(|&pod| self.simulator.nodes[pod].doubt().is_some());
+        pods.retain(|&pod| self.simulator.nodes[pod].degraded_cause().is_some());
         pods
     }
 }
@@ -288,9 +288,9 @@ fn replace_pods(seed: u64, tally: &mut Tally) {
     let story = format!("{replacement:?} of {old_pods} pods, {fault:?}, {visitor:?}");
     if fault.is_none() || is_healed_in_time || (can_stall && !is_endless) {
         assert!(group.has_keys(), "{story}: the map is lost");
-        assert!(group.pods_in_doubt().is_empty(), "{story}: a false alarm");
+        assert!(group.degraded_pods().is_empty(), "{story}: a false alarm");
     } else if !group.has_keys() {
-        assert_eq!(group.pods_in_doubt(), group.pods(), "{story}: a loss in silence");
+        assert_eq!(group.degraded_pods(), group.pods(), "{story}: a loss in silence");
     }
 
     add_counts(tally, [("maps lost", u64::from(!group.has_keys()))]);
@@ -360,7 +360,7 @@ fn boot_site(seed: u64, tally: &mut Tally) {
 
     group.simulator.check_ready();
     assert!(group.has_keys(), "{visitor:?}: the files were given up");
-    assert!(group.pods_in_doubt().is_empty(), "{visitor:?}: a false alarm");
+    assert!(group.degraded_pods().is_empty(), "{visitor:?}: a false alarm");
     add_counts(tally, group.tally);
 }
 

@@ -92,7 +92,7 @@ fn hindered_roll_out(seed: u64, tally: &mut Tally) {
         let new = surge.get(old).copied().unwrap_or_else(|| simulator.join());
         assert!(time_to_ready_us(&mut simulator, new, MINUTE_US).is_some(), "{new} is not ready");
         assert!(simulator.nodes[new].has_value("key"), "{new} is ready, and empty");
-        assert_eq!(simulator.nodes[new].doubt(), None);
+        assert_eq!(simulator.nodes[new].degraded_cause(), None);
 
         simulator.run_for(draw.u64(SECOND_US..3 * SECOND_US));
         simulator.drain(old, DRAIN_US);
@@ -130,7 +130,7 @@ fn a_first_start_is_as_quick_with_the_second_service_and_raises_no_doubt() {
             let all_ready_us = simulator.now_us();
 
             simulator.run_for(SECOND_US);
-            assert!(simulator.nodes.iter().all(|pod| pod.doubt().is_none()));
+            assert!(simulator.nodes.iter().all(|pod| pod.degraded_cause().is_none()));
             all_ready_us
         });
         assert!(with_us <= without_us + 10_000, "{with_us} µs instead of {without_us}");
@@ -147,7 +147,7 @@ fn the_replacements_of_dead_pods_serve_once_kubernetes_has_noticed_and_admit_the
         assert_eq!(time_to_ready_us(&mut simulator, replacements[0], 45 * SECOND_US), None);
         simulator.run_for(75 * SECOND_US);
         simulator.check_ready();
-        assert!(replacements.iter().all(|&pod| simulator.nodes[pod].doubt().is_some()));
+        assert!(replacements.iter().all(|&pod| simulator.nodes[pod].degraded_cause().is_some()));
     }
 }
 
@@ -159,7 +159,7 @@ fn pods_that_all_restart_do_not_wait_for_one_another_though_they_are_listed_as_s
 
     simulator.run_for(SECOND_US);
     simulator.check_ready();
-    assert!(simulator.nodes.iter().all(|pod| pod.doubt().is_none()));
+    assert!(simulator.nodes.iter().all(|pod| pod.degraded_cause().is_none()));
 }
 
 #[test]
@@ -180,10 +180,10 @@ fn nobody_waits_for_longer_than_15_minutes() {
         assert_eq!(waited_us.map(|us| us / SECOND_US), Some(15 * 60));
 
         simulator.run_for(59 * MINUTE_US);
-        assert_eq!(simulator.nodes[pod].doubt(), Some(doubt));
+        assert_eq!(simulator.nodes[pod].degraded_cause(), Some(doubt));
 
         simulator.run_for(2 * MINUTE_US);
-        assert_eq!(simulator.nodes[pod].doubt(), None, "an hour has passed");
+        assert_eq!(simulator.nodes[pod].degraded_cause(), None, "an hour has passed");
     }
 }
 
@@ -201,7 +201,7 @@ fn without_the_second_service_a_pod_doubts_until_it_has_reached_an_old_one() {
         simulator.run_for(3 * MINUTE_US);
         simulator.check_ready();
         for pod in pods {
-            let cause = simulator.nodes[pod].doubt().expect("the other is as new");
+            let cause = simulator.nodes[pod].degraded_cause().expect("the other is as new");
             assert_eq!(cause == Cause::SilentDns, is_dns_silent, "{cause:?}");
         }
 
@@ -209,7 +209,7 @@ fn without_the_second_service_a_pod_doubts_until_it_has_reached_an_old_one() {
         simulator.run_for(MINUTE_US);
         for pod in pods {
             assert!(simulator.nodes[pod].has_value("key"));
-            assert_eq!(simulator.nodes[pod].doubt(), None);
+            assert_eq!(simulator.nodes[pod].degraded_cause(), None);
         }
     }
 }
@@ -227,7 +227,8 @@ fn after_a_roll_out_that_has_lost_the_map_every_pod_keeps_saying_so() {
 
     simulator.end_faults();
     simulator.run_for(5 * MINUTE_US);
-    let doubts: Vec<_> = simulator.live().map(|pod| simulator.nodes[pod].doubt()).collect();
+    let doubts: Vec<_> =
+        simulator.live().map(|pod| simulator.nodes[pod].degraded_cause()).collect();
     assert_eq!(doubts, [Cause::SilentDns, Cause::Inherited, Cause::Inherited].map(Some));
 }
 

@@ -9,7 +9,7 @@ use super::sorted;
 use crate::support::{WALL_MS, store};
 use gossip_sidecar::news::Batch;
 use gossip_sidecar::{
-    Action, Errand, Event, NewsAgreement, Outcome, Store, Subtree, Summary, Waiting,
+    Action, Event, ExchangeKind, NewsAgreement, Outcome, Store, Subtree, Summary, Waiting,
 };
 
 /// A pod that writes, and whose only links are those that a test gives it.
@@ -277,7 +277,7 @@ fn a_repair_is_handed_to_the_forwarders_below() {
 
     let expected = [(4, 16 + 2), (2, 16 + 1), (1, 0)];
     for (peer, height) in expected {
-        assert_eq!(writer.step(), Action::Exchange { peer, errand: Errand::Deliver { height } });
+        assert_eq!(writer.step(), Action::Exchange { peer, kind: ExchangeKind::Push { height } });
     }
     assert!(writer.calls_at(0).is_empty());
 }

@@ -137,7 +137,7 @@ fn an_old_answer_does_not_tell_who_all_are() {
 }
 
 #[test]
-fn look_ups_slow_down_at_rest_only_if_nothing_is_in_doubt() {
+fn look_ups_slow_down_at_rest_only_if_nothing_is_degraded() {
     for (answer, caller, pause_ms) in [
         (Complete(vec![OWN]), None, 30_000),
         (Complete(vec![OWN]), Some(2), 10_000),

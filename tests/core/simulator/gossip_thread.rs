@@ -118,8 +118,8 @@ impl Simulator {
             self.schedule_look_up(node);
         }
 
-        for Call { peer, errand } in orders.calls {
-            self.call(node, peer, errand);
+        for Call { peer, kind } in orders.calls {
+            self.call(node, peer, kind);
         }
     }
 

@@ -39,7 +39,7 @@ fn a_doubt_outlasts_a_restart_until_a_peer_has_given_the_map() {
     let addresses = Cluster::addresses(2);
     let [own, other] = [0, 1].map(|index| addresses.list_of(&[index]));
     let mark = || fs::read_to_string(volume.path("map.unready")).ok();
-    let is_in_doubt = |node: &Node| node.client().get("/problems").text().contains("keys_missing");
+    let is_degraded = |node: &Node| node.client().get("/problems").text().contains("keys_missing");
 
     let mut node = volume.start(&addresses, 0, &[("READY_TIMEOUT", "0s")]);
     write_and_await_save(&node, &volume, "since");
@@ -50,13 +50,13 @@ fn a_doubt_outlasts_a_restart_until_a_peer_has_given_the_map() {
 
     let mut node = volume.start(&addresses, 0, &[("SERVICE_DNS_NAME", &own)]);
     node.wait_until_ready();
-    assert!(is_in_doubt(&node), "{}", node.log());
+    assert!(is_degraded(&node), "{}", node.log());
     node.kill();
 
     let node = volume.start(&addresses, 0, &[("READY_TIMEOUT", "0s")]);
-    eventually("it is still in doubt", || same(is_in_doubt(&node), true));
+    eventually("it is still in doubt", || same(is_degraded(&node), true));
 
     // No key changes, so only the end of the doubt can remove the mark.
     let _peer = addresses.start(1, &[("SERVICE_DNS_NAME", &other)]);
-    eventually("the doubt is over", || same((is_in_doubt(&node), mark()), (false, None)));
+    eventually("the doubt is over", || same((is_degraded(&node), mark()), (false, None)));
 }

@@ -11,7 +11,7 @@ serving "a starting pod counts as one" members.rs ' && !is_compared(address))' '
 serving "one out of reach is not waited for" confirmations.rs ' && !is_assumed_to_have_left' ' && false && !is_assumed_to_have_left'
 serving "a write needs no holder" confirmations.rs '(has_holder || members' '(has_holder || true || members'
 serving "one leaves without a word" drain.rs 'if has_time_for_farewell &&' 'if has_time_for_farewell && false &&'
-serving "any pod ends the doubt" doubt.rs 'peer.claim == Claim::Whole && is' 'is'
+serving "any pod ends the doubt" degraded.rs 'peer.claim == Claim::Whole && is' 'is'
 serving "a new pod skips one that it never met" confirmations.rs 'is_group_mixed && member' '(is_group_mixed || true) && member'
 serving "older releases must give evidence" members.rs 'self.departures.note_mixed(0, now_ms);' ''
 serving "nobody hears that the group was mixed" hearsay.rs '=> members.departures.note_mixed(ago_ms, now_ms),' '=> drop(ago_ms),'
@@ -19,43 +19,43 @@ serving "nobody hears who has left" members.rs 'self.update(address, |member| me
 serving "the last pod needs a holder" confirmations.rs ' || members.have_all_left(now_ms)' ''
 serving "a pod that is cut off takes itself for the last" members.rs '.all(has_drained)' '.all(|address| has_drained(address) || true)'
 serving "a guest takes itself for the last pod" members.rs 'self.discovery.is_pod()' 'true'
-serving "a guest is not introduced" members.rs '!member.is_listed && !member.is_failing()' '!member.is_listed && !member.is_gone()'
+serving "a guest is not introduced" members.rs '!member.is_listed && !member.is_failing()' '!member.is_listed && !member.is_unavailable()'
 serving "a drain excuses an address for ever" members.rs '!may_be_successor || self' 'true || !may_be_successor || self'
 serving "one that only the second Service names is no peer" members.rs 'if !self.discovery.is_ready_name_silent() {' 'if false {'
 serving "the second Service is looked up on demand only" discovery.rs 'self.pause_ms(&self.ready_names[index], now_ms)' '86_400_000'
 
-last_copy "a timeout gives the map" gossip/doubt.rs 'self.grounds = find_cause(members).map_or(Grounds::None, Grounds::Found);' 'self.ends_ms = 0;'
-last_copy "a doubt is not inherited" gossip/lifecycle.rs 'self.inherit_doubt(members, uptime_ms);' ''
+last_copy "a timeout gives the map" gossip/degraded.rs 'self.grounds = find_cause(members).map_or(Grounds::None, Grounds::Found);' 'self.ends_ms = 0;'
+last_copy "a doubt is not inherited" gossip/lifecycle.rs 'self.inherit_degraded(members, uptime_ms);' ''
 last_copy "a pod in doubt claims the map" gossip/lifecycle.rs 'if self.has_map() && self.role' 'if self.is_ready() && self.role'
 last_copy "a pod may leave DNS unreached" gossip/members.rs '|= member.is_missed()' '|= false && member.is_missed()'
-last_copy "any doubt ends by a comparison" gossip/doubt.rs '(has_restored_map || is' '(true || has_restored_map || is'
-last_copy "a restored map is no evidence" gossip/doubt.rs '(has_restored_map || is' '(has_restored_map && false || is'
-last_copy "a peer with the map is no evidence" gossip/doubt.rs 'peer.claim == Claim::Whole && is' 'false && is'
+last_copy "any doubt ends by a comparison" gossip/degraded.rs '(has_restored_map || is' '(true || has_restored_map || is'
+last_copy "a restored map is no evidence" gossip/degraded.rs '(has_restored_map || is' '(has_restored_map && false || is'
+last_copy "a peer with the map is no evidence" gossip/degraded.rs 'peer.claim == Claim::Whole && is' 'false && is'
 last_copy "unread files are taken for none" gossip/lifecycle.rs '=> Claim::Unread,' '=> Claim::Starting,'
 last_copy "a pod gives up its files for any peer's keys" gossip/hearsay.rs 'process.claim == Claim::Whole' 'process.claim == Claim::Whole || true'
 last_copy "a drain counts a guest" exchange/mod.rs 'store.is_draining() || self.identity.is_guest' 'store.is_draining()'
 last_copy "a guest makes up a map" gossip/lifecycle.rs ' if is_guest =>' ' if is_guest && false =>'
 last_copy "a guest that is cut off gives the map" gossip/lifecycle.rs ' && self.role != Role::CutOffGuest' ''
 
-doubt "a pod in doubt ends the wait for a serving one" gossip/lifecycle.rs '&& has_left(address)' '&& (has_left(address) || true)'
-doubt "an outdated list is watched" gossip/doubt.rs ' || may_go_unnoticed {' ' || (may_go_unnoticed && false) {'
-doubt "an outdated list excuses a pod" gossip/members.rs 'was_listed_beside_us |= !omits_us' 'was_listed_beside_us = !omits_us'
-doubt "a pod that waits passes none on" gossip/lifecycle.rs 'Doubt::while_waiting(members, uptime_ms).or(' 'None.or('
-doubt "a group in doubt waits for dead pods" gossip/lifecycle.rs 'if has_peer_in_doubt &&' 'if false && has_peer_in_doubt &&'
-doubt "a group in doubt waits for pods that have left" gossip/lifecycle.rs '&& has_left(address)' '&& has_left(address) && false'
-doubt "the first peer in doubt ends the wait" gossip/lifecycle.rs ' && has_tried_all()' ' && (has_tried_all() || true)'
-doubt "each pod has an hour of its own" gossip/doubt.rs 'left_ms.min(MAX_DOUBT_MS)' 'left_ms.max(MAX_DOUBT_MS)'
-doubt "a pod inherits its own doubt" gossip/doubt.rs 'own.cause().is_none() || self' 'true || own.cause().is_none() || self'
-doubt "an earlier doubt is ignored" gossip/doubt.rs 'self.ends_ms + SAME_DOUBT_MS < own.ends_ms' 'false'
-doubt "pods that turn up late are no evidence" gossip/doubt.rs '|| is_nothing_elsewhere)' '|| (is_nothing_elsewhere && false))'
-doubt "a peer's unread files raise none" gossip/doubt.rs '} else if has_unread_files(members) {' '} else if false {'
-doubt "a peer's unread files are compared" gossip/doubt.rs ' && !has_unread_files(members)' ''
-doubt "a pod with unread files is sent the map in vain" exchange/mod.rs 'self.say_full(0);' ''
-doubt "a restart ends it" disk/mark.rs '(Self::Doubted, format!("doubted {until_ms}\n"))' '(Self::Doubted, format!("{until_ms}\n"))'
-doubt "a file keeps it for ever" disk/mark.rs 'until_ms.saturating_sub(wall_ms)' 'until_ms.saturating_sub(wall_ms * 0)'
-doubt "a failing second Service holds everybody back" gossip/lifecycle.rs ' && !has_asked_all)' ' && (!has_asked_all || true))'
-doubt "a failing second Service holds nobody back" gossip/lifecycle.rs ' && !has_asked_all)' ' && !has_asked_all && false)'
-mutation "a younger pod of an earlier release ends a doubt" src/core/gossip/doubt.rs '=> self.cause().is_none(),' '=> true,' --lib lifecycle::
+degraded "a pod in doubt ends the wait for a serving one" gossip/lifecycle.rs '&& has_left(address)' '&& (has_left(address) || true)'
+degraded "an outdated list is watched" gossip/degraded.rs ' || may_go_unnoticed {' ' || (may_go_unnoticed && false) {'
+degraded "an outdated list excuses a pod" gossip/members.rs 'was_listed_beside_us |= !omits_us' 'was_listed_beside_us = !omits_us'
+degraded "a pod that waits passes none on" gossip/lifecycle.rs 'Degraded::while_waiting(members, uptime_ms).or(' 'None.or('
+degraded "a group in doubt waits for dead pods" gossip/lifecycle.rs 'if has_degraded_peer &&' 'if false && has_degraded_peer &&'
+degraded "a group in doubt waits for pods that have left" gossip/lifecycle.rs '&& has_left(address)' '&& has_left(address) && false'
+degraded "the first peer in doubt ends the wait" gossip/lifecycle.rs ' && has_tried_all()' ' && (has_tried_all() || true)'
+degraded "each pod has an hour of its own" gossip/degraded.rs 'left_ms.min(MAX_DEGRADED_MS)' 'left_ms.max(MAX_DEGRADED_MS)'
+degraded "a pod inherits its own doubt" gossip/degraded.rs 'own.cause().is_none() || self' 'true || own.cause().is_none() || self'
+degraded "an earlier doubt is ignored" gossip/degraded.rs 'self.ends_ms + SAME_ORIGIN_MS < own.ends_ms' 'false'
+degraded "pods that turn up late are no evidence" gossip/degraded.rs '|| is_nothing_elsewhere)' '|| (is_nothing_elsewhere && false))'
+degraded "a peer's unread files raise none" gossip/degraded.rs '} else if has_unread_files(members) {' '} else if false {'
+degraded "a peer's unread files are compared" gossip/degraded.rs ' && !has_unread_files(members)' ''
+degraded "a pod with unread files is sent the map in vain" exchange/mod.rs 'self.say_full(0);' ''
+degraded "a restart ends it" disk/mark.rs '(Self::Degraded, format!("doubted {until_ms}\n"))' '(Self::Degraded, format!("{until_ms}\n"))'
+degraded "a file keeps it for ever" disk/mark.rs 'until_ms.saturating_sub(wall_ms)' 'until_ms.saturating_sub(wall_ms * 0)'
+degraded "a failing second Service holds everybody back" gossip/lifecycle.rs ' && !has_asked_all)' ' && (!has_asked_all || true))'
+degraded "a failing second Service holds nobody back" gossip/lifecycle.rs ' && !has_asked_all)' ' && !has_asked_all && false)'
+mutation "a younger pod of an earlier release ends a doubt" src/core/gossip/degraded.rs '=> self.cause().is_none(),' '=> true,' --lib lifecycle::
 mutation "a pod in doubt ends the wait for one that hangs up" src/core/gossip/member.rs ' && !self.has_hung_up' '' --test core_tests scenarios::roll_outs
 mutation "a snapshot forgets the processes before its writer" src/core/gossip/recovery.rs \
     'if self.is_returning_from_file() { newest }' 'if false { newest }' --test core_tests snapshot::a_node_that
@@ -101,8 +101,8 @@ cache "callers are not remembered" members.rs 'self.acquaintances.note_met(addre
 cache "what a peer names is ignored" members.rs 'self.acquaintances.note_named(address, now_ms);' ''
 cache "an old answer removes the pods of a fresh one" members.rs 'if may_be_there {' 'if may_be_there && false {'
 cache "an omitted pod takes no introductions" members.rs 'self.discovery.omits_us() || self.listed()' 'self.listed()'
-cache "a pod whose peers are gone takes none" members.rs 'self.listed().all(Member::is_gone)' 'false'
-cache "every pod takes them" members.rs 'self.listed().all(Member::is_gone)' 'true'
+cache "a pod whose peers are gone takes none" members.rs 'self.listed().all(Member::is_unavailable)' 'false'
+cache "every pod takes them" members.rs 'self.listed().all(Member::is_unavailable)' 'true'
 cache "a new pod that is listed asks for none" members.rs 'if is_new || self.takes' 'if is_new && false || self.takes'
 cache "contact prolongs an acquaintance" acquaintances.rs 'now_ms < acquaintance.expires_ms' 'now_ms < acquaintance.forgotten_ms'
 cache "the next contact counts as the first" acquaintances.rs 'acquaintance.forgotten_ms = now_ms + lifetime_ms;' ''
@@ -133,7 +133,7 @@ mutation "a node that has met nobody waits for others" src/core/gossip/drain.rs 
     --lib gossip::drain::
 mutation "a node counts once for each of its addresses" src/core/gossip/confirmations.rs 'nodes.dedup();' '' --test core_tests scheduler::members
 mutation "a holder that no longer responds counts" src/core/gossip/member.rs \
-    'self.health = Health::Failing(Box::new(streak));' 'if !self.is_responsive() { self.health = Health::Failing(Box::new(streak)); }' --test core_tests scheduler::members
+    'self.health = Health::Failing(Box::new(streak));' 'if !self.is_alive() { self.health = Health::Failing(Box::new(streak)); }' --test core_tests scheduler::members
 mutation "a holder need not respond again after a newcomer" src/core/gossip/members.rs \
     'has_responded_since(self.newcomer_response)' 'has_responded_since(0)' --test core_tests scheduler::members
 mutation "nodes that all drain let each other go" src/core/gossip/confirmations.rs '0 => false,' '0 => members.iter().all(needs_no_more),' --test core_tests scheduler::members
@@ -153,7 +153,7 @@ mutation "a peer has everything, says a node of which none has" src/core/gossip/
 promise "nodes that drain count on each other" src/core/gossip/confirmations.rs '0 => false,' '0 => members.iter().all(needs_no_more),'
 promise "a node is counted once for each of its addresses" src/core/gossip/confirmations.rs 'nodes.dedup();' ''
 promise "a holder that was replaced still counts" src/core/gossip/members.rs 'has_responded_since(self.newcomer_response)' 'has_responded_since(0)'
-promise "a holder that is gone still counts" src/core/gossip/member.rs 'self.health = Health::Failing(Box::new(streak));' 'if !self.is_responsive() { self.health = Health::Failing(Box::new(streak)); }'
+promise "a holder that is gone still counts" src/core/gossip/member.rs 'self.health = Health::Failing(Box::new(streak));' 'if !self.is_alive() { self.health = Health::Failing(Box::new(streak)); }'
 promise "a node exits before others have everything, as the swarm sees it" src/core/gossip/drain.rs \
     'Holders::of(members, revision).have_taken_over()' '(Holders::of(members, revision).have_taken_over() || elapsed_ms > 0)'
 mutation "a second exchange is opened with a peer" src/core/gossip/calls.rs \
@@ -181,7 +181,7 @@ mutation "rest: rounds form no ring" src/core/gossip/rounds.rs \
     'self.cycle.extend(members.ring().next());' '' --test core_tests scenarios::rest
 mutation "rest: the interval outgrows the tombstones" src/core/gossip/rounds.rs \
     'tombstone_ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL' 'tombstone_ttl_ms' --test core_tests scenarios::rest
-news "a late forwarder stays" gossip/member.rs ' && !self.is_late' ''
+news "a late forwarder stays" gossip/member.rs ' && !self.is_slow' ''
 news "the rounds of a large group leave the ring" gossip/rounds.rs 'self.has_news && self.is_in_order' 'self.has_news && self.is_in_order && false'
 mutation "a node rests before it has seen every peer" src/core/gossip/member.rs \
     'self.agreed_revision == revision' 'self.agreed_revision <= revision' --test core_tests scenarios::rest

@@ -4,11 +4,11 @@
 //! other pods add to their files, and ticks the entries off as it finds them there. So it relies
 //! neither on the lock nor on gossip, and works beside any release.
 
-use super::host::{Occasion, SaverHost};
+use super::host::{SaveReason, SaverHost};
 use crate::core::disk::contents::only_records;
 use crate::core::disk::file_pair::FilePair;
 use crate::core::disk::volume::{PLACES, Volume, if_found, journal_of};
-use crate::core::store::{Duty, SHARDS, UnsavedCursor};
+use crate::core::store::{SHARDS, SaveScope, UnsavedCursor};
 use std::io;
 
 /// How long a change may be overdue before the follower saves. A slow card takes up to 1.5 s.
@@ -47,9 +47,9 @@ pub(super) enum WriteStatus {
 }
 
 impl Follower {
-    /// From now on the store marks only the entries that `duty` covers. None of them are in `read`.
-    pub fn begin(host: &mut dyn SaverHost, duty: Duty, read: Vec<FilePair>) -> Self {
-        host.with_store(&mut |store, _| store.unsaved.set_duty(duty));
+    /// From now on the store marks only the entries that `scope` covers. None of them are in `read`.
+    pub fn begin(host: &mut dyn SaverHost, scope: SaveScope, read: Vec<FilePair>) -> Self {
+        host.with_store(&mut |store, _| store.unsaved.set_scope(scope));
         for shard in 0..SHARDS {
             host.with_store(&mut |store, wall_ms| store.narrow_marks(shard, wall_ms));
         }
@@ -58,7 +58,7 @@ impl Follower {
 
     /// From now on the store marks every change. Only a new snapshot saves the unmarked ones so far.
     pub fn end(self, host: &mut dyn SaverHost) {
-        host.with_store(&mut |store, _| store.unsaved.set_duty(Duty::Everything));
+        host.with_store(&mut |store, _| store.unsaved.set_scope(SaveScope::Everything));
         host.put_back(self.taken.unwrap_or_default());
     }
 
@@ -67,10 +67,10 @@ impl Follower {
         cluster: &str,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
-        occasion: Occasion,
+        reason: SaveReason,
     ) -> WriteStatus {
         let now_ms = host.uptime_ms();
-        if occasion == Occasion::Exit {
+        if reason == SaveReason::Exit {
             self.exit_began_ms.get_or_insert(now_ms);
         }
 

@@ -40,7 +40,7 @@ impl dyn SaverHost + '_ {
 
 /// Why the map is being saved.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Occasion {
+pub enum SaveReason {
     Running,
     /// The last save leaves everything in the snapshot, since release 0.2.0 reads no journal.
     Exit,

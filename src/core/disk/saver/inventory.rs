@@ -7,7 +7,7 @@
 //!   Each start tries them again.
 //! - Damaged files are *rejected*, and never read again.
 
-use super::host::{Occasion, SaverHost};
+use super::host::{SaveReason, SaverHost};
 use super::merge::MergedFiles;
 use crate::core::disk::contents::Rejection;
 use crate::core::disk::file_pair::Flaw;
@@ -315,10 +315,10 @@ impl Inventory {
         &mut self,
         volume: &mut dyn Volume,
         uptime_ms: u64,
-        occasion: Occasion,
+        reason: SaveReason,
     ) {
         let Some(due_ms) = self.remove_marker_ms else { return };
-        if occasion == Occasion::Exit || uptime_ms >= due_ms {
+        if reason == SaveReason::Exit || uptime_ms >= due_ms {
             // If this fails, the next process reports the damage once more.
             let _ = volume.remove(DAMAGE_MARKER);
             self.remove_marker_ms = None;

@@ -17,14 +17,14 @@ mod own_files;
 mod writer;
 mod follower;
 
-pub use host::{Occasion, SaveOutcome, SaverHost};
+pub use host::{SaveOutcome, SaveReason, SaverHost};
 pub use inventory::Notice;
 
 use super::contents::Rejection;
 use super::file_pair::FilePair;
 use super::restore::FoundFiles;
 use super::volume::{ASIDE, CURRENT, PLACES, Volume, is_overtaken, lacks_room};
-use crate::core::store::{Duty, SaveInterval, Store};
+use crate::core::store::{SaveInterval, SaveScope, Store};
 use follower::{Follower, WriteStatus};
 use inventory::{Inventory, SavePlace, remove_lone_journal};
 use own_files::OwnFiles;
@@ -123,18 +123,18 @@ impl Saver {
         &mut self,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
-        occasion: Occasion,
+        reason: SaveReason,
     ) -> io::Result<SaveOutcome> {
         let began_ms = host.uptime_ms();
         self.schedule.begin_save();
 
-        let outcome = self.write_or_follow(volume, host, occasion);
+        let outcome = self.write_or_follow(volume, host, reason);
         self.schedule.end_save(&outcome, began_ms, host.uptime_ms());
         if let Ok(SaveOutcome::LeftToAnother | SaveOutcome::Awaited) | Err(_) = outcome {
             return outcome;
         }
 
-        let tidied = self.tidy(volume, host, occasion);
+        let tidied = self.tidy(volume, host, reason);
         tidied.inspect_err(|_| self.record_failure(host.uptime_ms())).and(outcome)
     }
 
@@ -167,7 +167,7 @@ impl Saver {
         if is_own_changed || !self.untidy_places(now_ms).is_empty() {
             self.schedule.look_again_at(now_ms);
         }
-        self.inventory.remove_damage_marker(volume, now_ms, Occasion::Running);
+        self.inventory.remove_damage_marker(volume, now_ms, SaveReason::Running);
         self.survey_due_ms = now_ms + SURVEY_EVERY_MS;
     }
 
@@ -198,11 +198,11 @@ impl Saver {
         &mut self,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
-        occasion: Occasion,
+        reason: SaveReason,
     ) -> io::Result<SaveOutcome> {
         self.check_own_files(volume, host)?;
         if let Some(follower) = &mut self.follower {
-            match follower.look(&self.cluster, volume, host, occasion) {
+            match follower.look(&self.cluster, volume, host, reason) {
                 WriteStatus::Saved => return Ok(SaveOutcome::LeftToAnother),
                 WriteStatus::Pending { look_again_ms } => {
                     self.schedule.look_again_at(look_again_ms);
@@ -214,7 +214,7 @@ impl Saver {
 
         let place = self.choose_place(volume, host)?;
         self.stop_following(host);
-        let written = self.write(place, volume, host, occasion);
+        let written = self.write(place, volume, host, reason);
         let checked = self.check_own_files(volume, host);
 
         let is_displaced = self.follower.is_some();
@@ -288,11 +288,11 @@ impl Saver {
         place: SavePlace,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
-        occasion: Occasion,
+        reason: SaveReason,
     ) -> io::Result<SaveOutcome> {
         let Self { cluster, own, schedule, inventory, .. } = self;
         let mut writer = FileWriter::new(cluster, own, schedule, inventory, volume, host);
-        let error = match writer.write(place, occasion) {
+        let error = match writer.write(place, reason) {
             Err(error) if lacks_room(&error) && self.lock == Lock::Held => error,
             written => return written,
         };
@@ -317,7 +317,7 @@ impl Saver {
         &mut self,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
-        occasion: Occasion,
+        reason: SaveReason,
     ) -> io::Result<()> {
         let Some(own) = &self.own else { return Ok(()) };
         if own.pair().name() != CURRENT {
@@ -333,7 +333,7 @@ impl Saver {
                 self.schedule.retry_now(host.uptime_ms());
             }
         }
-        self.inventory.remove_damage_marker(volume, host.uptime_ms(), occasion);
+        self.inventory.remove_damage_marker(volume, host.uptime_ms(), reason);
         Ok(())
     }
 
@@ -386,13 +386,13 @@ impl Saver {
 
     /// Leaves the saving to other pods. None of this pod's unsaved writes are in `read`.
     fn follow(&mut self, read: Vec<FilePair>, host: &mut dyn SaverHost) {
-        let duty = if self.lock == Lock::NotHeld {
-            Duty::WatchWritesOf(host.ask(|store, _| store.node()))
+        let scope = if self.lock == Lock::NotHeld {
+            SaveScope::WatchWritesOf(host.ask(|store, _| store.node()))
         } else {
             // No other pod may be responsible for writes that come from pods without this volume.
-            Duty::WatchAll
+            SaveScope::WatchAll
         };
-        self.follower = Some(Follower::begin(host, duty, read));
+        self.follower = Some(Follower::begin(host, scope, read));
     }
 
     fn stop_following(&mut self, host: &mut dyn SaverHost) {

@@ -3,7 +3,7 @@
 //! Appending to the journal wears the disk least. But all files together should fit into twice the
 //! size of the map, even while a new snapshot is being written beside the old one.
 
-use super::host::{Occasion, SaveOutcome, SaverHost};
+use super::host::{SaveOutcome, SaveReason, SaverHost};
 use super::inventory::{Inventory, Notice, SavePlace};
 use super::own_files::{OpenSnapshot, OwnFiles};
 use super::schedule::Schedule;
@@ -61,7 +61,7 @@ impl<'a> FileWriter<'a> {
     }
 
     /// Saves the changes to this place. Unless that fails, its files are this pod's own afterwards.
-    pub fn write(&mut self, place: SavePlace, occasion: Occasion) -> io::Result<SaveOutcome> {
+    pub fn write(&mut self, place: SavePlace, reason: SaveReason) -> io::Result<SaveOutcome> {
         let mut changes = UnsavedChanges::take(self.host);
 
         let Some(files) = self.own.as_ref().map(OwnFiles::pair) else {
@@ -72,36 +72,36 @@ impl<'a> FileWriter<'a> {
         };
 
         let is_put_off = self.schedule.is_snapshot_put_off(self.host.uptime_ms());
-        if is_put_off && occasion == Occasion::Running {
+        if is_put_off && reason == SaveReason::Running {
             // If the changes need a snapshot, the retry will see to that.
             self.append_any_changes()?;
             return Ok(SaveOutcome::AppendedMeanwhile);
         }
         changes.needs_snapshot |= place.name != files.name() || self.schedule.has_failed();
 
-        let must_empty_journal = occasion == Occasion::Exit && !files.journal_end().is_empty();
+        let must_empty_journal = reason == SaveReason::Exit && !files.journal_end().is_empty();
         if !changes.has_any && !changes.needs_snapshot && !must_empty_journal {
             return Ok(SaveOutcome::NothingToWrite);
         }
 
-        let method = match occasion {
-            Occasion::Running => changes.method(&files, self.volume.free_bytes()),
-            Occasion::Exit => SaveMethod::Rewrite(RewritePace::InOneGo),
+        let method = match reason {
+            SaveReason::Running => changes.method(&files, self.volume.free_bytes()),
+            SaveReason::Exit => SaveMethod::Rewrite(RewritePace::InOneGo),
         };
         match method {
             SaveMethod::Append => self.append(None).map(|()| SaveOutcome::Written),
             SaveMethod::Rewrite(pace) => match self.rewrite(place, pace) {
                 Ok(()) => Ok(SaveOutcome::Written),
-                Err(error) => self.append_instead(error, occasion),
+                Err(error) => self.append_instead(error, reason),
             },
         }
     }
 
     /// Appends the changes after a new snapshot has failed with this error, unless a retry is better.
-    fn append_instead(&mut self, error: io::Error, occasion: Occasion) -> io::Result<SaveOutcome> {
+    fn append_instead(&mut self, error: io::Error, reason: SaveReason) -> io::Result<SaveOutcome> {
         // An append may take the snapshot's room for good. So after an error that may pass, the
         // snapshot is tried again instead, if there is still time for that.
-        let is_only_way = lacks_room(&error) || occasion == Occasion::Exit;
+        let is_only_way = lacks_room(&error) || reason == SaveReason::Exit;
         if !is_only_way || self.own.is_none() || is_overtaken(&error) {
             return Err(error);
         }

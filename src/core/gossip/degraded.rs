@@ -14,14 +14,14 @@ use super::members::Members;
 use crate::core::wire::Claim;
 
 /// After this time a node stops saying that keys may be missing: their pods will not come back.
-pub const MAX_DOUBT_MS: u64 = 3_600_000;
+pub const MAX_DEGRADED_MS: u64 = 3_600_000;
 
 /// A peer's doubt counts as an earlier one only by this margin. Otherwise a node could inherit its
 /// own doubt back, since no two clocks run at the same rate.
-const SAME_DOUBT_MS: u64 = 1_000;
+const SAME_ORIGIN_MS: u64 = 1_000;
 
 #[derive(Clone, Copy)]
-pub(super) struct Doubt {
+pub(super) struct Degraded {
     grounds: Grounds,
     /// The uptime at which the doubt expires.
     ends_ms: u64,
@@ -64,12 +64,12 @@ pub(super) enum End {
 }
 
 // How a doubt begins.
-impl Doubt {
+impl Degraded {
     /// The doubt of a node that becomes ready now, and has fetched the map from nobody. DNS has
     /// until `answer_due_ms` for its first answer.
     pub fn begin(answer_due_ms: u64, now_ms: u64) -> Self {
         let grounds = Grounds::Undecided { until_ms: answer_due_ms };
-        Self { grounds, ends_ms: now_ms + MAX_DOUBT_MS }
+        Self { grounds, ends_ms: now_ms + MAX_DEGRADED_MS }
     }
 
     /// The doubt of a node that is not ready yet, if a serving pod is out of its reach, or a pod
@@ -81,32 +81,34 @@ impl Doubt {
             members.has_missed_pod() || members.discovery.ready_addresses().any(is_missed);
 
         let grounds = Grounds::Found(Cause::UnreachedPod);
-        is_map_out_of_reach.then_some(Self { grounds, ends_ms: now_ms + MAX_DOUBT_MS })
+        is_map_out_of_reach.then_some(Self { grounds, ends_ms: now_ms + MAX_DEGRADED_MS })
     }
 
     /// The doubt that a peer or a file had at `then_ms`, with `left_ms` to go.
     pub fn inherit(left_ms: u64, then_ms: u64) -> Self {
         let grounds = Grounds::Found(Cause::Inherited);
-        Self { grounds, ends_ms: then_ms + left_ms.min(MAX_DOUBT_MS) }
+        Self { grounds, ends_ms: then_ms + left_ms.min(MAX_DEGRADED_MS) }
     }
 
     /// The earliest current doubt among the peers whose stores the node has fetched.
     pub fn of_peers<P: Copy + Ord>(members: &Members<P>, now_ms: u64) -> Option<Self> {
-        let doubts = fetched_processes(members).filter_map(|process| match process.claim {
-            Claim::Doubted { left_ms } => Some(Self::inherit(left_ms, process.responded_ms)),
+        let states = fetched_processes(members).filter_map(|process| match process.claim {
+            Claim::Degraded { left_ms } => Some(Self::inherit(left_ms, process.responded_ms)),
             Claim::Starting | Claim::Unread | Claim::Whole => None,
         });
-        doubts.filter(|doubt| doubt.left_ms(now_ms) > 0).min_by_key(|doubt| doubt.ends_ms)
+        states
+            .filter(|degraded| degraded.left_ms(now_ms) > 0)
+            .min_by_key(|degraded| degraded.ends_ms)
     }
 
     /// Whether this inherited doubt takes the place of the node's `own`.
     pub fn replaces(self, own: Self) -> bool {
-        own.cause().is_none() || self.ends_ms + SAME_DOUBT_MS < own.ends_ms
+        own.cause().is_none() || self.ends_ms + SAME_ORIGIN_MS < own.ends_ms
     }
 }
 
 // How a doubt goes on, and ends.
-impl Doubt {
+impl Degraded {
     /// Why keys may be missing, if there is a reason to think so.
     pub fn cause(self) -> Option<Cause> {
         match self.grounds {

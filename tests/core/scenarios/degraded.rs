@@ -12,7 +12,7 @@ use gossip_sidecar::Cause;
 const READY_NAME: usize = 1;
 
 fn doubts(simulator: &Simulator) -> Vec<Option<Cause>> {
-    simulator.live().map(|pod| simulator.nodes[pod].doubt()).collect()
+    simulator.live().map(|pod| simulator.nodes[pod].degraded_cause()).collect()
 }
 
 /// A pod that has just become ready in the place of a dead one, which stays listed.
@@ -22,7 +22,7 @@ fn after_a_loss(settings: Settings) -> (Simulator, usize) {
 
     let pod = simulator.join();
     time_to_ready_us(&mut simulator, pod, 3 * MINUTE_US).expect("the timeout passes");
-    assert!(simulator.nodes[pod].doubt().is_some());
+    assert!(simulator.nodes[pod].degraded_cause().is_some());
     (simulator, pod)
 }
 
@@ -33,7 +33,7 @@ fn a_group_in_doubt_scales_and_rolls_without_waiting() {
         let start = |simulator: &mut Simulator| {
             let pod = simulator.join();
             assert!(time_to_ready_us(simulator, pod, SECOND_US).is_some(), "seed {seed}: {pod}");
-            assert_eq!(simulator.nodes[pod].doubt(), Some(Cause::Inherited));
+            assert_eq!(simulator.nodes[pod].degraded_cause(), Some(Cause::Inherited));
             pod
         };
 
@@ -143,20 +143,20 @@ fn a_job_that_has_found_no_service_gives_nobody_the_map() {
     simulator.run_for(5 * MINUTE_US);
 
     let job = &simulator.nodes[job];
-    assert!(job.is_ready() && job.doubt().is_none() && !job.has_map());
+    assert!(job.is_ready() && job.degraded_cause().is_none() && !job.has_map());
 }
 
 #[test]
 fn a_file_that_was_saved_in_doubt_keeps_the_doubt_until_that_ends() {
     /// Restarts the only pod, which finds itself alone. Returns its doubt.
-    fn doubt_after_restart(simulator: &mut Simulator, disks: &mut [Disk]) -> Option<Cause> {
+    fn degraded_after_restart(simulator: &mut Simulator, disks: &mut [Disk]) -> Option<Cause> {
         simulator.run_with_disks(disks, 5 * SECOND_US, |_| {});
         simulator.power_off(0, &mut disks[0]);
         simulator.power_on(0, &mut disks[0]);
 
         simulator.run_with_disks(disks, SECOND_US, |_| {});
         assert!(simulator.nodes[0].is_ready() && simulator.nodes[0].has_value("key"));
-        simulator.nodes[0].doubt()
+        simulator.nodes[0].degraded_cause()
     }
 
     for minutes_off in [0, 60] {
@@ -167,11 +167,11 @@ fn a_file_that_was_saved_in_doubt_keeps_the_doubt_until_that_ends() {
         simulator.run_with_disks(&mut disks, MINUTE_US, |_| {});
 
         simulator.repair_dns();
-        assert_eq!(doubt_after_restart(&mut simulator, &mut disks), Some(Cause::Inherited));
+        assert_eq!(degraded_after_restart(&mut simulator, &mut disks), Some(Cause::Inherited));
 
         simulator.jump_clock(0, minutes_off * 60_000);
-        let is_in_doubt = doubt_after_restart(&mut simulator, &mut disks).is_some();
-        assert_eq!(is_in_doubt, minutes_off == 0);
+        let is_degraded = degraded_after_restart(&mut simulator, &mut disks).is_some();
+        assert_eq!(is_degraded, minutes_off == 0);
     }
 }
 
@@ -203,7 +203,7 @@ fn a_pod_that_the_second_service_listed_last_still_holds_back() {
 }
 
 #[test]
-fn a_pod_whose_peer_cannot_read_its_files_is_in_doubt_until_the_volume_answers() {
+fn a_pod_whose_peer_cannot_read_its_files_is_degraded_until_the_volume_answers() {
     let mut simulator = Simulator::new(Settings { nodes: 1, dns_cache_us: 0, ..settings(1, true) });
     let mut disks = simulator.attach_disks();
     simulator.put(0, "key", b"value");

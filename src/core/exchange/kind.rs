@@ -11,26 +11,26 @@ use crate::core::wire::{Dialect, Message, announcement_bytes};
 
 /// What an exchange is opened for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Errand {
+pub enum ExchangeKind {
     /// To compare the stores. The peer is expected to have had our recent updates as news.
-    Compare,
+    AntiEntropy,
     /// To bring the peer our recent updates. The peer passes them on by calling the nodes on levels
     /// 1 to `height` of its own [news tree](crate::core::news); with 0 it calls none.
-    Deliver { height: u8 },
+    Push { height: u8 },
 }
 
-impl Default for Errand {
+impl Default for ExchangeKind {
     fn default() -> Self {
-        Self::Deliver { height: 0 }
+        Self::Push { height: 0 }
     }
 }
 
-impl Errand {
+impl ExchangeKind {
     /// Up to which level of the news tree the peer is asked to pass our updates on.
     pub(super) fn height(self) -> u8 {
         match self {
-            Self::Compare => 0,
-            Self::Deliver { height } => height,
+            Self::AntiEntropy => 0,
+            Self::Push { height } => height,
         }
     }
 
@@ -38,8 +38,8 @@ impl Errand {
     /// and entries of equal size keep the order of the updates.
     pub(super) fn entries(self, store: &Store, wall_ms: u64, known: KnownToHave) -> Vec<&Entry> {
         let max_age_ms = match self {
-            Self::Compare => IN_FLIGHT_FOR_MS,
-            Self::Deliver { .. } => RECENT_FOR_MS,
+            Self::AntiEntropy => IN_FLIGHT_FOR_MS,
+            Self::Push { .. } => RECENT_FOR_MS,
         };
 
         let mut entries: Vec<&Entry> = Vec::new();
