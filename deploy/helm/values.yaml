@@ -1,16 +1,18 @@
 # In your own values, all of this goes under the key `gossip-sidecar`. docs/HELM.md has the lines for your templates.
 
-# If false, the includes give nothing.
+# If false, the includes render nothing.
 enabled: true
 
-# The pods with one group share a map. It names the Service (GROUP-gossip), and everything selects by it. If empty, it is made
-# of the names of the release and of your chart: `helm install eu ./my-shop` gives eu-my-shop. Changing it starts an empty map.
+# Pods with the same group name share a map. The name is part of the Service's name (GROUP-gossip) and of all selectors. If empty,
+# it is made of the names of the release and of your chart: `helm install eu ./my-shop` gives eu-my-shop. Changing the name starts
+# an empty map.
 group: ""
 
-# The namespace of your pods, if it is not the release's. If empty, your chart's own namespaceOverride.
+# The namespace of your pods, if it is not the release's namespace. If empty, your chart's own namespaceOverride is used.
 namespaceOverride: ""
 
-# For a subchart that you cannot edit: the paths of its values that take labels, container, volumes and, in a mesh, annotations.
+# Adds the sidecar to a subchart that you cannot edit. Under labels, container, volumes and, in a service mesh, annotations, give
+# the path of the subchart's value for each, such as `labels: web.podLabels`: deploy/README.md.
 copyTo: {}
 
 image:
@@ -21,18 +23,18 @@ image:
   digest: ""
   pullPolicy: IfNotPresent
 
-# The size of the map, such as 16Mi or 16MiB.
+# The maximum size of the map, such as 16Mi or 16MiB.
 maxStoreBytes: 4MiB
-# Request and limit. If empty, what a 4MiB map needs with the features below: 31Mi to 38Mi. For other sizes, take it from
-# `gossip-sidecar sizing`. `check` says if it is too low.
+# The sidecar's memory request and limit. If empty, the chart sets what a 4MiB map needs with the features that you turn on below:
+# 31Mi to 38Mi. For other map sizes, use the limit that `gossip-sidecar sizing` prints. `check` reports a limit that is too low.
 memory: ""
 cpu:
   request: 5m
-  # None, since throttling would delay responses. A Guaranteed pod or a quota needs one.
+  # No limit by default, since throttling would delay responses. Set one for the Guaranteed QoS class, or if a quota requires it.
   limit: ""
 
-# Of the sidecar, the mirrors and the test. A field that is "" is left out, as OpenShift needs for both ids. Do not use null: Helm
-# may ignore that, depending on its version and on the file that says it.
+# Applies to the sidecar, the mirror containers and the test pod. Set a field to "" to omit it, as OpenShift requires for runAsUser
+# and runAsGroup. Do not use null: Helm may ignore a null, depending on its version and on which values file contains it.
 securityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -49,41 +51,42 @@ livenessProbe:
   enabled: true
 
 readyService:
-  # A second Service, GROUP-ready. With it, a roll-out stalls instead of deleting the last copy of the map: docs/KUBERNETES.md.
-  # Turn it on, except for a DaemonSet.
+  # A second Service, GROUP-ready, which lists only ready pods. A new pod waits until it has copied the map from one of them, so a
+  # roll-out stalls instead of losing the map: docs/KUBERNETES.md. Turn it on, except for a DaemonSet.
   enabled: false
 
-# How long the sidecar may take to get the map. It is raised to 30 more than DNS_CACHE_TIME and READY_TIMEOUT, and to 960 with
-# readyService or READY_DNS_NAME.
+# How many seconds the startup probe gives the sidecar to copy the map. The chart raises this to at least DNS_CACHE_TIME + 30 and
+# READY_TIMEOUT + 30, and to at least 960 with readyService or READY_DNS_NAME.
 startupSeconds: 60
 
 ports:
   # The application finds the map at http://localhost:4747/map.
   client: 4747
-  # Changing it starts an empty map.
+  # The port on which the sidecars talk to each other. Changing it starts an empty map.
   peer: 46747
   # Probes and metrics.
   health: 46748
 
 encryption:
   enabled: true
-  # A Secret with the entry gossip.keys, from `gossip-sidecar keygen`. If empty, GROUP-gossip. The chart never makes one.
+  # The name of a Secret whose entry gossip.keys holds the output of `gossip-sidecar keygen`. If empty, the name is GROUP-gossip.
+  # The chart never creates this Secret.
   existingSecret: ""
-  # accept and send are for switching a group that is running: docs/ENCRYPTION.md.
+  # The modes accept and send are steps for turning encryption on or off in a running group: docs/ENCRYPTION.md.
   mode: require
 
 token:
-  # A Secret with the entry `tokens`. With it, the application has to send one of them.
+  # The name of a Secret with the entry `tokens`. If set, the application must send one of these tokens.
   existingSecret: ""
-  # A second such Secret, whose tokens can only read. The mirrors then get no other.
+  # The name of a second such Secret, with read-only tokens. If set, the mirror containers get only the read-only tokens.
   existingReadSecret: ""
 
 snapshots:
-  # An emptyDir in each pod, unless there is a claim: docs/SNAPSHOTS.md says which survives what.
+  # Saves the map to an emptyDir in each pod, or to the claim below. docs/SNAPSHOTS.md says which failures each volume survives.
   enabled: false
   claim:
-    # One volume for all pods: yours, or a new one called GROUP-gossip, which neither `helm uninstall` nor Argo CD deletes.
-    # A new volume often needs `fsGroup: 65532` in the pod's securityContext.
+    # One PersistentVolumeClaim for all pods. Name an existing claim, or let the chart create GROUP-gossip, which neither `helm
+    # uninstall` nor Argo CD deletes. A new volume often needs `fsGroup: 65532` in the pod's securityContext.
     existing: ""
     create: false
     size: 1Gi
@@ -91,11 +94,11 @@ snapshots:
     # ReadWriteOnce means one node, not one pod.
     accessMode: ReadWriteOnce
 
-# ConfigMaps whose entries are the defaults of keys. Here its entry new-shop is that of flags/new-shop:
+# ConfigMaps that hold default values for keys. In this example, the entry new-shop is the default of the key flags/new-shop:
 #   - {configMap: my-shop-flags, prefix: flags/}
 defaults: []
 
-# Key prefixes under which each write and deletion is logged, with its values: docs/OPERATIONS.md. Such as [flags/].
+# Key prefixes, such as [flags/]. Each write and deletion under them is logged with the old and new value: docs/OPERATIONS.md.
 logChanges: []
 
 # Folders that hold the keys under a prefix as files. Your container mounts the volume gossip-mirror, or gossip-mirror-NAME:
@@ -103,11 +106,11 @@ logChanges: []
 #   - prefix: tls/
 #     name: tls
 #     memory: 32Mi         # follows settings.MAX_VALUE_BYTES by default
-#     settle: 50ms         # at most 30s
-#     plainFiles: true     # for programs that cannot live with links
+#     settle: 50ms         # how long to wait for further changes; at most 30s
+#     plainFiles: true     # for programs that cannot handle symbolic links
 #     fileMode: "0644"     # by default the runtime's umask decides
 #     reload: {url: "http://localhost:9090/-/reload", process: nginx, signal: HUP}    # either or both: docs/HELM.md
-#     runAsUser: 101       # that of the process, or the mirror may not signal it
+#     runAsUser: 101       # the user of that process; otherwise the mirror is not allowed to signal it
 mirror: []
 
 socket:
@@ -116,32 +119,33 @@ socket:
   enabled: false
 
 mesh:
-  # Takes the sidecar's ports out of Istio and Linkerd. It needs encryption, and the include of gossip-sidecar.annotations.
+  # Makes the sidecar's ports bypass the proxy of Istio or Linkerd. This needs encryption, and the include of
+  # gossip-sidecar.annotations.
   enabled: false
-  # Those that you exclude already, since the annotations replace yours.
+  # The ports that you already exclude from the mesh. List them here, since the chart's annotations replace yours.
   otherInboundPorts: []
   otherOutboundPorts: []
 
 clusterDomain: cluster.local
 
 monitoring:
-  # For the Prometheus operator. The alerts are installed once for each cluster: deploy/monitoring.
+  # Creates a PodMonitor for the Prometheus operator. Install the alerts separately, once per cluster, from deploy/monitoring.
   podMonitor: false
-  # Those by which your Prometheus selects it.
+  # The labels by which your Prometheus selects the PodMonitor.
   labels: {}
 
 networkPolicy:
   enabled: true
-  # Your application's TCP ports, for network plugins that ignore ranges: docs/KUBERNETES.md.
+  # Your application's TCP ports, for network plugins that do not support port ranges: docs/KUBERNETES.md.
   extraPorts: []
 
 podDisruptionBudget:
-  # Turn it off for a DaemonSet, and if you have a budget for these pods already.
+  # Turn it off for a DaemonSet, or if these pods already have a PodDisruptionBudget.
   enabled: true
 
 helmTest:
   enabled: true
-  # Added to the spec of the test's pod, such as tolerations. It gets your chart's imagePullSecrets by itself.
+  # Fields to add to the test pod's spec, such as tolerations. The pod gets your chart's imagePullSecrets automatically.
   podSpec: {}
 
 # Any other setting of docs/SETTINGS.md, such as `TOMBSTONE_TTL: 1h`.
