@@ -94,7 +94,10 @@ impl Report {
     fn add_response(&mut self, label: &str, response: &ClientResponse) {
         match response.status {
             200 => {}
-            404 => return self.add_unknown(label, "a sidecar before version 0.3 keeps no list"),
+            404 => {
+                return self
+                    .add_unknown(label, "a sidecar before version 0.3 keeps no list of problems");
+            }
             _ => return self.add_unknown(label, &response.reason()),
         }
 

@@ -245,7 +245,9 @@ fn is_at_double_dash(parser: &mut Parser) -> bool {
 fn take_put_value(parser: &mut Parser) -> Option<String> {
     let value = take_word_if(parser, &|word| !is_known_flag(word))?;
     if looks_like_option(&value) {
-        note("the value looks like an option, but is stored; put -- before it to confirm");
+        note(
+            "the value looks like an option, but is stored; put -- before it to avoid this warning",
+        );
     }
     Some(value)
 }

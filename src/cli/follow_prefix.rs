@@ -152,8 +152,8 @@ impl<'a> PrefixFollower<'a> {
         if may_lack_keys_before || self.may_lack_keys()? {
             self.keys_missing_at = Some(Instant::now());
             note(&format!(
-                "the sidecar may lack keys (keys_missing), so none is taken for gone until it has \
-                 the map or reaches a peer; keeping {}",
+                "the sidecar may lack keys (keys_missing), so absent keys are not treated as \
+                 deleted until the sidecar has the map or reaches a peer; keeping {}",
                 self.kept.len()
             ));
             return Ok(());
@@ -161,7 +161,8 @@ impl<'a> PrefixFollower<'a> {
 
         if self.keys_missing_at.take().is_some() {
             note(
-                "the sidecar no longer says that keys may be missing; those that it lacks are gone",
+                "the sidecar no longer says that keys may be missing; keys that it lacks are \
+                 treated as deleted",
             );
         }
         for default in std::mem::take(&mut self.defaults) {

@@ -24,7 +24,7 @@ fn help_of(command: &Command) -> String {
         writeln!(text, "{heading}{}", describe_option(option));
         heading = "";
     }
-    text + "\n`gossip-sidecar help` has all commands, the exit codes and the settings.\n"
+    text + "\n`gossip-sidecar help` lists all commands, the exit codes and the settings.\n"
 }
 
 fn whole_help() -> String {
@@ -47,8 +47,8 @@ or at --server HOST:PORT. Exit codes: 0, success; 1, nothing found, request
 refused, sidecar unreachable, or output not written; 2, invalid command line
 or setting, or no value on standard input.
 
-With CLIENT_SOCKET or --server unix:PATH they use that socket instead. get KEY --wait needs no
-DURATION. After -- nothing is an option: gossip-sidecar put -- \"$KEY\" \"$VALUE\".
+With CLIENT_SOCKET or --server unix:PATH they use that Unix socket instead. get KEY --wait needs no
+DURATION, and then waits for ever. After -- nothing is an option: gossip-sidecar put -- \"$KEY\" \"$VALUE\".
 
 In a container, {DEV_HOST}=NAME runs dev, open to the network as http://NAME:4747.
 
@@ -137,25 +137,26 @@ const COMMANDS: &[Command] = &[
     Command { synopsis: "demo", summary: "run three sidecars on this machine", example: "demo" },
     Command {
         synopsis: "dev",
-        summary: "run one sidecar without peers on localhost:4747, and print its URL; port 0 takes \
-                  a free one",
+        summary: "run one sidecar without peers on localhost:4747, and print its URL; port 0 \
+                  picks a free port",
         example: "dev --client-port 0",
     },
     Command {
         synopsis: "get KEY…",
-        summary: "print the value of a key, or KEY=VALUE for each of several or with --keys",
+        summary: "print the value of a key, or KEY=VALUE lines for several keys or with --keys",
         example: "get flags/new-shop",
     },
     Command {
         synopsis: "put KEY [VALUE|-]",
-        summary: "write a value; - or none reads it from standard input, which may be empty only \
-                  with --empty",
+        summary: "write a value; without VALUE or with -, read the value from standard input (if \
+                  empty, add --empty)",
         example: "put alive/pod-7 yes --ttl 30s",
     },
     Command { synopsis: "del KEY…", summary: "delete keys", example: "del a b" },
     Command {
         synopsis: "list [PREFIX]",
-        summary: "list keys, percent-encoded, or with --values KEY=VALUE; ls is short for it",
+        summary: "list keys, percent-encoded, or with --values print KEY=VALUE lines; ls is short \
+                  for list",
         example: "list flags/ --values",
     },
     Command {
@@ -165,23 +166,23 @@ const COMMANDS: &[Command] = &[
     },
     Command {
         synopsis: "watch KEY",
-        summary: "print KEY=VALUE now and after each change, KEY alone once it is gone; or of all \
-                  keys with --prefix",
+        summary: "print KEY=VALUE now and after each change, or only KEY if it is absent; \
+                  --prefix watches many keys",
         example: "watch --prefix flags/",
     },
     Command {
         synopsis: "mirror PREFIX DIR",
-        summary: "keep a folder equal to the keys with a prefix, a file for each",
+        summary: "keep DIR in sync with the keys under PREFIX, as one file per key",
         example: "mirror nginx/ /etc/nginx/live --exec 'nginx -s reload'",
     },
     Command {
         synopsis: "export [PREFIX]",
-        summary: "print keys and values, a JSON object a line",
+        summary: "print keys and values, as one JSON object per line",
         example: "export flags/ >flags.ndjson",
     },
     Command {
         synopsis: "import [FILE|-]",
-        summary: "write what export printed, or the contents of a snapshot file, or other JSON",
+        summary: "write keys from the output of export, from a snapshot file, or from other JSON",
         example: "import <flags.ndjson",
     },
     Command { synopsis: "stats", summary: "print counters and gauges", example: "stats" },
@@ -203,7 +204,7 @@ const COMMANDS: &[Command] = &[
     },
     Command {
         synopsis: "keygen",
-        summary: "print a new gossip key, a line for GOSSIP_KEY_FILE",
+        summary: "print a new gossip encryption key, as a line for GOSSIP_KEY_FILE",
         example: "keygen > gossip.keys",
     },
 ];

@@ -173,6 +173,6 @@ impl FlagCheck {
         }
 
         let cure = boolean_meant_by(value)?;
-        Some(format!("the flag {key:?} is a string, not a boolean; for that, write {cure}"))
+        Some(format!("the flag {key:?} is a string, not a boolean; for a boolean, write {cure}"))
     }
 }

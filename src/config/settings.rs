@@ -16,13 +16,13 @@ pub const SETTINGS: [Setting; 35] = [
     Setting {
         name: "CLIENT_PORT",
         default: "80",
-        help: "port on which your application reaches the HTTP API; the value off leaves only \
+        help: "port of the HTTP API for your application; set to off to serve only on \
                CLIENT_SOCKET",
     },
     Setting {
         name: "CLIENT_BIND",
         default: "127.0.0.1,::1",
-        help: "IP addresses of the HTTP API, comma-separated; any but loopback exposes the map",
+        help: "IP addresses of the HTTP API, comma-separated; non-loopback ones expose the map",
     },
     Setting {
         name: "CLIENT_SOCKET",
@@ -43,24 +43,24 @@ pub const SETTINGS: [Setting; 35] = [
     Setting {
         name: "API_READ_TOKEN_FILE",
         default: "",
-        help: "file of further tokens, which can only read; the sidecar needs API_TOKEN_FILE too",
+        help: "file of read-only tokens; the sidecar then needs API_TOKEN_FILE too",
     },
     Setting {
         name: "CLIENT_INSECURE",
         default: "false",
-        help: "set to true to serve the HTTP API beyond loopback without API_TOKEN_FILE",
+        help: "set to true to serve the HTTP API on a non-loopback address without API_TOKEN_FILE",
     },
     Setting {
         name: "ALLOWED_HOSTS",
         default: "",
-        help: "names allowed in the Host header, comma-separated; localhost and IP addresses \
-               always are",
+        help: "names allowed in the Host header besides localhost and IP addresses, \
+               comma-separated",
     },
     Setting {
         name: "METRICS_BIND",
         default: "",
-        help: "extra IP:PORT for metrics, probes and /problems only, such as 0.0.0.0:9464; \
-               comma-separated",
+        help: "comma-separated IP:PORT that serve only metrics, probes and /problems, such as \
+               0.0.0.0:9464",
     },
     // The other sidecars.
     Setting {
@@ -81,14 +81,14 @@ pub const SETTINGS: [Setting; 35] = [
     Setting {
         name: "READY_DNS_NAME",
         default: "",
-        help: "a headless Service of only the ready pods; a new pod stays unready while they have \
-               the map",
+        help: "headless Service that lists only ready pods; a new pod waits to copy the map from \
+               one of them",
     },
     Setting {
         name: "DNS_CACHE_TIME",
         default: "30s",
-        help: "how long your DNS caches answers; once set, a new pod waits this plus 5 s to be \
-               listed",
+        help: "how long your DNS caches answers; if set, a new pod waits 5 s more than this to \
+               appear in DNS",
     },
     Setting {
         name: "MY_POD_IP",
@@ -98,7 +98,8 @@ pub const SETTINGS: [Setting; 35] = [
     Setting {
         name: "MY_POD_NAME",
         default: "",
-        help: "name of this pod, shown in /stats, on the status page and as the writer of its values",
+        help: "name of this pod, shown in /stats, on the status page and as the writer of its \
+               values",
     },
     Setting {
         name: "CLUSTER",
@@ -108,26 +109,26 @@ pub const SETTINGS: [Setting; 35] = [
     Setting {
         name: "GUEST",
         default: "false",
-        help: "set to true in a Job that only visits the group: no peer then counts on it to keep \
-               the map",
+        help: "set to true in a Job's pod, so that the other sidecars never rely on that pod to \
+               keep the map",
     },
     Setting {
         name: "GOSSIP_KEY_FILE",
         default: "",
-        help: "file of base64 keys that encrypt gossip, one per line; the first is used, all are \
-               accepted",
+        help: "file of base64 encryption keys, one per line; the first encrypts gossip, and any \
+               can decrypt",
     },
     Setting {
         name: "GOSSIP_KEY_MODE",
         default: "require",
-        help: "accept: call peers unencrypted; send: encrypted; require: also refuse unencrypted \
+        help: "accept: call peers unencrypted; send: call encrypted; require: also refuse plain \
                calls",
     },
     Setting {
         name: "SYNC_INTERVAL",
         default: "1s",
-        help: "average time between comparisons of the map with a peer; if unset, grows to 30 s \
-               while idle",
+        help: "average time between anti-entropy rounds; if unset, it grows to 30 s while the map \
+               is idle",
     },
     // Limits.
     Setting {
@@ -138,30 +139,32 @@ pub const SETTINGS: [Setting; 35] = [
     Setting {
         name: "MAX_VALUE_BYTES",
         default: "1MiB",
-        help: "longest value or form that clients can write, at most 16MiB; a longer one gets 413",
+        help: "longest value or form body that clients can write, at most 16MiB; a longer one \
+               gets HTTP 413",
     },
     Setting {
         name: "MAX_STORE_BYTES",
         default: "64MiB",
-        help: "size limit of the map; a client's write that would exceed it gets 507",
+        help: "size limit of the map; a client's write that would exceed the limit gets HTTP 507",
     },
     Setting {
         name: "MAX_CONNECTIONS",
         default: "",
-        help: "most client connections served at once, while others wait; if unset, what memory \
+        help: "limit on client connections; further clients wait; if unset, as many as memory \
                allows",
     },
     Setting {
         name: "HTTP_THREADS",
         default: "",
-        help: "threads that serve clients, from 1 to 4; if unset, one less than the processors",
+        help: "threads that serve clients, from 1 to 4; if unset, the number of processors minus \
+               one",
     },
     // Defaults, flags and snapshots.
     Setting {
         name: "DEFAULTS_DIR",
         default: "",
-        help: "directory of default values, one file per key; a default is served while the map \
-               has no value",
+        help: "directory of default values, one file per key; served for keys that have no value \
+               in the map",
     },
     Setting {
         name: "FLAGS_PREFIX",
@@ -177,21 +180,21 @@ pub const SETTINGS: [Setting; 35] = [
     Setting {
         name: "SNAPSHOT_INTERVAL",
         default: "30s",
-        help: "how often short-lived keys are saved to SNAPSHOT_FILE; once set, it applies to all \
-               writes",
+        help: "how often keys with a short ttl are saved to disk; if set, all writes are saved \
+               only so often",
     },
     // Timeouts and logging.
     Setting {
         name: "TOMBSTONE_TTL",
         default: "24h",
-        help: "how long deletions are remembered; a pod cut off for half as long asks peers what \
-               was deleted",
+        help: "how long deletions are remembered; a pod cut off for half this time asks peers for \
+               deletions",
     },
     Setting {
         name: "READY_TIMEOUT",
         default: "10s",
-        help: "how long a new pod waits for a peer's map before it is ready anyway; can be longer \
-               if unset",
+        help: "how long a new pod waits for the map before it is ready anyway; if unset, it may \
+               wait longer",
     },
     Setting {
         name: "DRAIN_TIMEOUT",
@@ -206,8 +209,8 @@ pub const SETTINGS: [Setting; 35] = [
     Setting {
         name: "LOG_CHANGES",
         default: "",
-        help: "key prefixes, comma-separated; each write and deletion under them is logged, with the \
-               values",
+        help: "key prefixes, comma-separated, whose writes and deletions are logged with old and \
+               new value",
     },
 ];
 

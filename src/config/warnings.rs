@@ -28,8 +28,8 @@ pub fn warnings(lookup: Lookup<'_>) -> Vec<String> {
     let is_set = |name| lookup(name).is_some_and(|text| !text.is_empty());
     if is_set("READY_TIMEOUT") && is_set("READY_DNS_NAME") {
         warnings.push(
-            "READY_TIMEOUT is set, so READY_DNS_NAME holds no new pod back, and a roll-out can \
-             lose the map; unset READY_TIMEOUT unless that is meant"
+            "READY_TIMEOUT is set, so new pods do not wait for the pods in READY_DNS_NAME, and a \
+             roll-out can lose the map; unset READY_TIMEOUT unless you accept that risk"
                 .to_owned(),
         );
     }
@@ -55,7 +55,7 @@ fn variable_warning(variable: &str, value: &str) -> Option<String> {
         let service = variable.trim_end_matches("_PORT").to_ascii_lowercase();
         return Some(format!(
             "ignoring {variable}, which Kubernetes has set for the Service {service:?}; \
-             set {variable} yourself, or enableServiceLinks: false"
+             set {variable} yourself, or set enableServiceLinks: false in the pod's spec"
         ));
     }
     if is_setting || is_from_kubernetes {

@@ -38,7 +38,7 @@ pub enum Mistake {
 impl Display for Mistake {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotAnObject => f.write_str(r#"is no object such as {"KEY":"VALUE"}"#),
+            Self::NotAnObject => f.write_str(r#"is not an object such as {"KEY":"VALUE"}"#),
             Self::Ambiguous(ambiguity) => {
                 write!(f, "{ambiguity}; to write each member as a key, use --from object")
             }
@@ -51,7 +51,7 @@ impl Display for Mistake {
             Self::MissingMember(name) => {
                 write!(f, "is not {RECORD}, as export prints it: it has no {name}")
             }
-            Self::UnquotedKey => f.write_str("has a key that is no text: put it in quotes"),
+            Self::UnquotedKey => f.write_str("has a key that is not a string: put it in quotes"),
             Self::UnstorableValue(why) => write!(f, "has a value that {why}"),
             Self::TtlWithoutUnit(number) => {
                 write!(f, r#"has a ttl without a unit: write "{number}s" or "{number}ms""#)
@@ -60,7 +60,7 @@ impl Display for Mistake {
             Self::NotConsulRecord => f.write_str(
                 r#"is not {"key":"…","flags":0,"value":"…"}, as consul kv export prints it"#,
             ),
-            Self::ConsulKeyNotText => f.write_str("has a key that is no text"),
+            Self::ConsulKeyNotText => f.write_str("has a key that is not a string"),
             Self::NotEtcdRecord => f.write_str(
                 "is not what etcdctl get -w json prints: it lacks key or create_revision",
             ),
@@ -101,7 +101,7 @@ impl Display for Ambiguity {
             }
             Self::KubernetesObject { kind } => write!(
                 f,
-                "is an object of Kubernetes whose kind is {kind}: give one ConfigMap, from \
+                "is a Kubernetes object whose kind is {kind}: give one ConfigMap, from \
                  kubectl get configmap NAME -o json"
             ),
             Self::EtcdOutput => f.write_str("looks like the output of etcdctl: use --from etcd"),
@@ -110,7 +110,7 @@ impl Display for Ambiguity {
                 "has the member {member}, but is not {RECORD}: rename its members with jq"
             ),
             Self::ValuesWithMetadata => {
-                f.write_str("has values with their metadata: make it with export instead")
+                f.write_str("has values with their metadata: create the input with export instead")
             }
             Self::NestedRecords { member } => {
                 write!(f, "has records in {member}: take them out with jq '.[{member}]'")
@@ -134,15 +134,15 @@ impl Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::UnknownMember(name) => {
-                write!(f, "ignoring the member {name}; key, value and ttl count")
+                write!(f, "ignoring the member {name}; only key, value and ttl are imported")
             }
             Self::LooksLikeEtcd => f.write_str(
-                "it looks like the output of etcdctl, whose values are base64, and is stored as it \
-                 is; to decode it, use --from etcd",
+                "the input looks like the output of etcdctl, so its values are stored still in \
+                 base64; to decode them, use --from etcd",
             ),
             Self::LooksLikeConsul => f.write_str(
-                "it looks like consul kv export, whose values are base64, and is stored as it is; \
-                 to decode it, use --from consul",
+                "the input looks like consul kv export, so its values are stored still in base64; \
+                 to decode them, use --from consul",
             ),
             Self::ConsulFlags => f.write_str("ignoring Consul's flags"),
             Self::EtcdLease => f.write_str("ignoring a lease: the key expires only with --ttl"),

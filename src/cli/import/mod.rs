@@ -69,7 +69,7 @@ fn open(path: Option<&str>) -> CommandResult<File> {
     };
 
     File::open(path).map_err(|error| {
-        let advice = "under kubectl exec, pass a file of your machine with -i and import <FILE";
+        let advice = "under kubectl exec, pass a local file with kubectl exec -i and import <FILE";
         usage(format!("cannot open {path:?}: {error}; {advice}"))
     })
 }
@@ -103,7 +103,7 @@ fn summarize(tally: Tally) -> String {
     let mut summary = format!("imported {}", format_key_count(tally.written));
     if tally.same_defaults > 0 {
         let skipped = format_key_count(tally.same_defaults);
-        summary += &format!("; skipped {skipped} with the same default here");
+        summary += &format!("; skipped {skipped} with the same default on this sidecar");
     }
     if tally.former_defaults > 0 {
         let former = format_key_count(tally.former_defaults);

@@ -110,7 +110,7 @@ impl<'a> Saved<'a> {
 fn unusable(why: Rejection) -> CommandError {
     let way_out = match why {
         Rejection::DamagedJournal | Rejection::NewerJournal | Rejection::LoneJournal => {
-            "; import --salvage takes all that is whole"
+            "; import --salvage imports the intact records"
         }
         _ => "",
     };

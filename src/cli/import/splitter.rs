@@ -216,7 +216,7 @@ impl JsonPiece {
         let why = match self.syntax_error() {
             Some(error) if !error.is_eof() => self.explain(&error),
             _ => format!(
-                "begins more than {MAX_HELD_MIB} MiB of JSON: give one record a line, as \
+                "begins more than {MAX_HELD_MIB} MiB of JSON: give one record per line, as \
                  jq -c '{}' does",
                 jq_filter_for(&self.text)
             ),

@@ -128,7 +128,7 @@ impl<'a> BatchWriter<'a> {
         }
 
         self.tally.former_defaults += 1;
-        let change = "was a default, and now hides any default until it is deleted";
+        let change = "was a default in the export, and is now a written value that hides any default until the key is deleted";
         self.note(item.line_number, &format!("{:?} {change}", item.key));
         self.add(item)
     }

@@ -83,7 +83,7 @@ impl<'a> Files<'a> {
 
     fn obstacle(&self, name: &str) -> Option<&'static str> {
         let is_folder = || self.folder.will_have_folder(name);
-        fault(name).or_else(|| is_folder().then_some("other keys need its name for their folder"))
+        fault(name).or_else(|| is_folder().then_some("other keys need a folder of the same name"))
     }
 
     fn key_of(&self, name: &str) -> String {

@@ -253,7 +253,9 @@ fn lock(folder: &Path) -> io::Result<File> {
     let file = File::open(folder)?;
     match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(file),
-        Err(rustix::io::Errno::WOULDBLOCK) => Err(io::Error::other("another mirror keeps it")),
+        Err(rustix::io::Errno::WOULDBLOCK) => {
+            Err(io::Error::other("another mirror is using this folder"))
+        }
         Err(error) => Err(error.into()),
     }
 }
@@ -267,7 +269,8 @@ fn warn_if_links_are_protected(folder: &Path) -> io::Result<()> {
     let is_like_tmp = found.mode() & STICKY_AND_WRITABLE_BY_ALL == STICKY_AND_WRITABLE_BY_ALL;
     if is_like_tmp && found.uid() != rustix::process::geteuid().as_raw() {
         note(&format!(
-            "{folder:?} is sticky, like an emptyDir in memory, so under fs.protected_symlinks other \
+            "{folder:?} is sticky, like an emptyDir in memory, so under fs.protected_symlinks \
+             other \
              users cannot follow the links there; use --plain-files, or a subfolder"
         ));
     }

@@ -216,7 +216,7 @@ pub fn fault(name: &str) -> Option<&'static str> {
     } else if parts().any(|part| matches!(part, "" | "." | "..")) {
         "a part of its path is empty, . or .."
     } else if name.starts_with(RESERVED) {
-        "names that begin with .. are the mirror's own"
+        "names that begin with .. are reserved for the mirror"
     } else if name.len() > MAX_NAME_BYTES || parts().any(|part| part.len() > MAX_PART_BYTES) {
         "it is too long: 1024 bytes in all, and 255 for each part"
     } else if parts().count() > MAX_PARTS {

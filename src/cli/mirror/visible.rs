@@ -242,7 +242,10 @@ impl Visible {
 
     fn note_obstacle(&mut self, name: &str, moment: Moment) {
         if moment == Moment::Published && self.obstacles.insert(name.to_owned()) {
-            note(&format!("{:?} is not the mirror's, and stays as it is", self.root.join(name)));
+            note(&format!(
+                "{:?} was not created by the mirror, so the mirror leaves it unchanged",
+                self.root.join(name)
+            ));
         }
     }
 

@@ -60,7 +60,8 @@ impl Watchdog<'_> {
                 let name = self.name;
                 let seconds = elapsed.as_secs();
                 note(&format!(
-                    "{name} has run for {seconds} s, and changes wait; see --time-limit"
+                    "{name} has run for {seconds} s, and further changes wait for it; see \
+                     --time-limit"
                 ));
                 warn_after = 2 * elapsed;
             }

@@ -50,7 +50,7 @@ fn a_command_that_hangs_is_logged_and_ended_with_its_children_at_the_limit() {
         same(fs::read_link(format!("/proc/{}/exe", pid.trim())).is_ok(), false)
     });
 
-    unlimited.wait_until_it_says("and changes wait; see --time-limit");
+    unlimited.wait_until_it_says("and further changes wait for it; see --time-limit");
 }
 
 #[test]
