@@ -1,6 +1,6 @@
-//! The command line, and how it is parsed.
+//! Parses the command line into a command, its arguments and its flags.
 //!
-//! It has two kinds of flags. An *option*, such as `--ttl`, belongs to certain commands. A
+//! There are two kinds of flags. An *option*, such as `--ttl`, belongs to certain commands. A
 //! *setting*, such as `--client-port`, configures the sidecar, and can also come from an
 //! environment variable (`CLIENT_PORT`).
 

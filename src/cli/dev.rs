@@ -1,7 +1,7 @@
 //! `dev`: one sidecar without peers, for development and tests.
 //!
-//! It is an ordinary sidecar whose list of pods names only itself. So it has the map from the
-//! start, and has nobody to wait for when it writes or stops.
+//! `dev` runs an ordinary sidecar whose list of peers names only the sidecar itself. So the sidecar
+//! is ready at once, without an initial sync, and waits for no peer when it writes or stops.
 
 use super::command_line::CommandLine;
 use super::dev_container::{DEV_HOST, DEV_PORT, dev_host};

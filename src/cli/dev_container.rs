@@ -1,7 +1,8 @@
-//! `dev` as the program of a container.
+//! Support for running `dev` as the main process of a container.
 //!
-//! The image's health check and `docker exec` start commands beside it. These get the container's
-//! variables, but not its arguments, and have to find `dev`'s port all the same.
+//! The image's health check and `docker exec` run client commands in the same container. Those
+//! commands inherit the container's environment variables but not `dev`'s arguments, and still have
+//! to find the port on which `dev` listens.
 
 use std::{env, fs};
 

@@ -1,7 +1,8 @@
 //! `du`: what fills the map, folder by folder.
 //!
-//! Keys arrive in order, so those of a folder come together, and one folder is counted at a time.
-//! Only the largest are remembered: under `kubectl exec` a command shares the sidecar's memory.
+//! The sidecar sends the keys in sorted order, so the keys of a folder arrive together and `du`
+//! counts one folder at a time. `du` remembers only the largest folders, because under `kubectl
+//! exec` a command shares the sidecar's memory limit.
 
 use super::client::ApiClient;
 use super::error::CommandResult;

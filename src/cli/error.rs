@@ -1,4 +1,4 @@
-//! How a command ends early, and with which exit code.
+//! The error with which a command ends early, and the exit code for each cause.
 
 pub type CommandResult<T = ()> = Result<T, CommandError>;
 

@@ -1,6 +1,6 @@
-//! The line that `demo` and `dev` print for the user to paste into a shell:
-//! `export CLIENT_PORT=4747`. After that line, a command such as `gossip-sidecar put a b` finds
-//! both the program and the sidecar.
+//! The line that `demo` and `dev` print for the user to paste into a shell: `export
+//! CLIENT_PORT=4747`. The line sets the variables, including `PATH` if needed, with which a command
+//! such as `gossip-sidecar put a b` finds both the binary and the running sidecar.
 
 use crate::api::encoding::Sink;
 use crate::sys::health_socket::reachable;

@@ -1,8 +1,8 @@
-//! Following a key across restarts of the sidecar.
+//! Follows the value of one key by long polling, across restarts of the sidecar.
 //!
-//! In a long poll the client sends the ETag that it has, and the sidecar holds back its response
-//! until there is something newer or the time is up. So a client that has lost its connection only
-//! has to ask again to learn what it has missed.
+//! In a long poll the client sends the last ETag that it has seen, and the sidecar delays its
+//! response until the key changes or the wait times out. So a client that has lost its connection
+//! only has to repeat the request to learn what it has missed.
 
 use super::client::{ApiClient, ClientResponse, map_target};
 use super::error::{CommandError, CommandResult, failed};

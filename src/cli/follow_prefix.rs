@@ -1,11 +1,13 @@
-//! Following all keys with a prefix.
+//! Follows all keys with a prefix by long polling, for `watch --prefix` and `mirror`.
 //!
-//! The sidecar tells what has changed since an ETag. If it cannot, because it has restarted or too
-//! much has changed, all keys are read again, and those that are no longer among them are gone.
+//! The follower sends an ETag, and the sidecar answers with the changes since that ETag. The
+//! sidecar cannot do so after a restart, or if too much has changed. The follower then reads all
+//! keys again, and reports as deleted each key that it knew before and no longer finds.
 //!
-//! That conclusion is wrong if the sidecar has started without the map. So while it has the problem
-//! `keys_missing`, the follower *keeps* such keys: it reports neither their absence nor their
-//! defaults. Writes and deletions that it sees happen are reported as always.
+//! But a sidecar that has started without the map lacks keys that nobody has deleted. So while the
+//! sidecar reports the problem `keys_missing`, the follower *keeps* the keys that it no longer
+//! finds: it does not report them as deleted, and does not replace their values by defaults. Writes
+//! and deletions that happen while the follower is watching are reported as usual.
 
 use super::client::with_parameter;
 use super::error::{CommandResult, failed};

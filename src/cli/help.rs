@@ -48,7 +48,8 @@ refused, sidecar unreachable, or output not written; 2, invalid command line
 or setting, or no value on standard input.
 
 With CLIENT_SOCKET or --server unix:PATH they use that Unix socket instead. get KEY --wait needs no
-DURATION, and then waits for ever. After -- nothing is an option: gossip-sidecar put -- \"$KEY\" \"$VALUE\".
+DURATION, and then has no time limit. After -- nothing is an option:
+gossip-sidecar put -- \"$KEY\" \"$VALUE\".
 
 In a container, {DEV_HOST}=NAME runs dev, open to the network as http://NAME:4747.
 

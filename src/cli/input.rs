@@ -1,7 +1,7 @@
 //! Reading standard input.
 //!
-//! Under `kubectl exec` a command shares the sidecar's memory limit, so it holds no more of its
-//! input than the sidecar could accept.
+//! Under `kubectl exec` a command shares the sidecar's memory limit. So a command never buffers
+//! more input than the sidecar could accept.
 
 use super::client::ApiClient;
 use super::error::{CommandError, CommandResult, failed, usage};

@@ -1,7 +1,7 @@
 //! Results go to standard output, and messages for the user to standard error.
 //!
-//! Anybody may have written the keys and values. On a terminal they must not be able to send
-//! commands, or to look like further lines of output.
+//! Keys and values are untrusted, since any client may have written them. On a terminal they are
+//! escaped, so that they cannot send control sequences or fake further lines of output.
 
 use super::error::{Cause, CommandError, CommandResult, failed};
 use crate::api::encoding::Sink;

@@ -1,5 +1,5 @@
-//! Reading all keys with a prefix, page by page. The sidecar sends them as NDJSON, with one JSON
-//! object per line and key, and `export` prints them so.
+//! Reads all keys with a prefix, page by page. The sidecar sends each page as NDJSON, one line with
+//! a JSON object for each key. `export` prints NDJSON too.
 
 use super::client::{ApiClient, ClientResponse, map_target, with_parameter};
 use super::error::{CommandResult, failed};

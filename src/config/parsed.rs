@@ -1,4 +1,5 @@
-//! [`Config`]: all settings, parsed into their types, and the combinations that are refused.
+//! [`Config`]: all settings, parsed into their types, and the checks that refuse unsafe or
+//! conflicting combinations of settings.
 
 use super::settings::{Lookup, is_service_link};
 use super::text::{ConfigError, Host, KeyMode, SettingText};

@@ -109,7 +109,7 @@ pub const SETTINGS: [Setting; 35] = [
     Setting {
         name: "GUEST",
         default: "false",
-        help: "set to true in a Job's pod, so that the other sidecars never rely on that pod to \
+        help: "set to true in a Job's pod, so that other sidecars never rely on that pod to \
                keep the map",
     },
     Setting {

@@ -1,4 +1,4 @@
-//! Just enough HTTP/1.1 to talk to a sidecar: every body has a `Content-Length`.
+//! A minimal HTTP/1.1 client. It relies on the sidecar giving every body a `Content-Length`.
 
 use crate::api::decoding::{decode_field, split_fields};
 use crate::api::routes::{DEFAULT_REPLICAS_WAIT_MS, MAX_WAIT_MS};

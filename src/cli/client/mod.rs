@@ -1,4 +1,4 @@
-//! A small HTTP client for the command line and the probes: a scratch image has no curl.
+//! A small HTTP client for the command line and the probes, since the sidecar's image has no curl.
 
 mod server_address;
 mod http;

@@ -1,4 +1,4 @@
-//! The client that the crate offers to other programs: one request a connection.
+//! The HTTP client that the crate offers to other programs. Each request opens its own connection.
 
 use super::http::{ClientRequest, ClientResponse, Header, SHORT_TIMEOUT, invalid_request};
 use super::server_address::ServerAddress;

@@ -1,4 +1,4 @@
-//! Where the sidecar listens, according to `--server` or the settings, and connecting to it.
+//! Finds the sidecar's address in `--server` or in the settings, and connects to that address.
 
 use super::http::SHORT_TIMEOUT;
 use crate::cli::command_line::CommandLine;

@@ -1,4 +1,5 @@
-//! Importing JSON: splits the input into documents, finds the records in each, and writes them.
+//! Imports JSON: splits the input into documents, finds the records in each document, and writes
+//! the records to the sidecar.
 //!
 //! A document is a JSON value at the top level of the input. A record is a key with its value.
 

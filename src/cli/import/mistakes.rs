@@ -1,4 +1,4 @@
-//! What can be wrong with valid JSON as the input of `import`, and how that is put to the user.
+//! The errors and warnings for input that is valid JSON, but not in a shape that `import` expects.
 
 use crate::api::json_input::Unstorable;
 use crate::cli::error::{CommandError, usage};
@@ -137,11 +137,11 @@ impl Display for Warning {
                 write!(f, "ignoring the member {name}; only key, value and ttl are imported")
             }
             Self::LooksLikeEtcd => f.write_str(
-                "the input looks like the output of etcdctl, so its values are stored still in \
-                 base64; to decode them, use --from etcd",
+                "the input looks like the output of etcdctl, so its values are stored as \
+                 base64 text; to decode them, use --from etcd",
             ),
             Self::LooksLikeConsul => f.write_str(
-                "the input looks like consul kv export, so its values are stored still in base64; \
+                "the input looks like consul kv export, so its values are stored as base64 text; \
                  to decode them, use --from consul",
             ),
             Self::ConsulFlags => f.write_str("ignoring Consul's flags"),

@@ -1,4 +1,5 @@
-//! `import`: writes the keys that a file or standard input holds, as JSON or as a snapshot file.
+//! `import`: reads JSON or a snapshot from a file or standard input, and writes its keys to the
+//! map.
 
 // Reading the input.
 mod snapshot;
@@ -69,7 +70,7 @@ fn open(path: Option<&str>) -> CommandResult<File> {
     };
 
     File::open(path).map_err(|error| {
-        let advice = "under kubectl exec, pass a local file with kubectl exec -i and import <FILE";
+        let advice = "under kubectl exec, pass a local file with -i and import <FILE";
         usage(format!("cannot open {path:?}: {error}; {advice}"))
     })
 }

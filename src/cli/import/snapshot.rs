@@ -1,6 +1,6 @@
 //! Importing a snapshot file, as a sidecar with `SNAPSHOT_FILE` writes it.
 //!
-//! The file is a sequence of records. A key may have several, of which the last counts.
+//! The file is a sequence of records. If a key has several records, the last one wins.
 
 use super::writer::{BatchItem, BatchWriter};
 use crate::cli::error::{CommandError, CommandResult, usage};

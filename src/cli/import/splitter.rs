@@ -1,7 +1,8 @@
-//! Splits the input of `import` into pieces of valid JSON, holding as little of it as possible.
+//! Splits the input of `import` into pieces of valid JSON, and buffers as little input as possible.
 //!
-//! A line that is complete JSON is a piece by itself, so NDJSON of any length can be streamed. A
-//! line that leaves a value open, as in an indented file, forms one piece with all that follows.
+//! A line that is complete JSON is a piece by itself, so NDJSON of any length can be streamed. If a
+//! line ends in the middle of a JSON value, as in an indented file, that line and the whole rest of
+//! the input form one piece.
 
 use super::mistakes::invalid_line;
 use crate::api::json_input::{Json, SyntaxError};

@@ -1,5 +1,5 @@
-//! Writes the keys of an import to the sidecar in batches, counts what becomes of them, and
-//! keeps the user informed on stderr.
+//! Writes the keys of an import to the sidecar in batches, counts how many were written, skipped or
+//! rejected, and prints progress and warnings on stderr.
 
 use super::mistakes::Warning;
 use crate::api::encoding::{format_key_count, percent_encode};
@@ -128,7 +128,8 @@ impl<'a> BatchWriter<'a> {
         }
 
         self.tally.former_defaults += 1;
-        let change = "was a default in the export, and is now a written value that hides any default until the key is deleted";
+        let change = "was a default in the export, and is now a written value that hides any \
+                      default until the key is deleted";
         self.note(item.line_number, &format!("{:?} {change}", item.key));
         self.add(item)
     }

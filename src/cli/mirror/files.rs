@@ -1,7 +1,8 @@
-//! Turns keys into the files of a folder, and warns of those that cannot be one.
+//! Turns keys into the files of a folder, and warns about keys that cannot become a file.
 //!
-//! The keys `a` and `a/b` cannot both be files. The folder wins, whichever came first: otherwise
-//! one key could hide any number of others.
+//! The keys `a` and `a/b` cannot both be files, since `a/b` needs `a` to be a folder. `a/b` gets
+//! its file, whichever key was written first. Otherwise the one key `a` could hide any number of
+//! keys.
 
 use super::folder::MirrorFolder;
 use super::tree::{fault, parents};

@@ -1,7 +1,9 @@
-//! The user's folder: changes are staged where no reader sees them, and then published.
+//! The folder that `mirror` writes to. Changes are first staged in a hidden subfolder, and then
+//! published to readers.
 //!
-//! The folder has one of two layouts. With links it looks like a mounted ConfigMap, and a batch
-//! appears [at one instant](super::generations). With plain files, each is replaced by a rename.
+//! The folder has one of two layouts. With symlinks it looks like a mounted ConfigMap, and a batch
+//! of changes appears [atomically](super::generations). With plain files, the mirror replaces the
+//! files one by one, each by a rename.
 
 use super::generations::{Generations, published_number};
 use super::tree::{FileMode, STAGED, Tree, UNFINISHED, remove_all};
@@ -269,8 +271,7 @@ fn warn_if_links_are_protected(folder: &Path) -> io::Result<()> {
     let is_like_tmp = found.mode() & STICKY_AND_WRITABLE_BY_ALL == STICKY_AND_WRITABLE_BY_ALL;
     if is_like_tmp && found.uid() != rustix::process::geteuid().as_raw() {
         note(&format!(
-            "{folder:?} is sticky, like an emptyDir in memory, so under fs.protected_symlinks \
-             other \
+            "{folder:?} is sticky, like an emptyDir in memory, so under fs.protected_symlinks other \
              users cannot follow the links there; use --plain-files, or a subfolder"
         ));
     }

@@ -1,4 +1,4 @@
-//! The hidden part of a folder of links, through which many files change at one instant:
+//! The hidden symlinks and folders through which the mirror changes many files atomically:
 //!
 //! ```text
 //! app.conf -> ..data/app.conf                                 what the program opens
@@ -8,13 +8,14 @@
 //! ..mirror-files/app.conf                                     the file's home
 //! ```
 //!
-//! Both trees lead to the same file, so a batch costs what it changes, and touches no published
-//! file. A new version of a file is written into the staged tree, in place of the link. Publishing
-//! turns `..data` to that tree, and then moves the new version home. So a file's real path stays the
-//! same, which matters to programs that cache it.
+//! The published and the staged tree link to the same real file, in the file's *home*. So the work
+//! for a batch grows only with the files that change, and staging touches no published file. The
+//! mirror writes a new version of a file into the staged tree, in place of the link. To publish,
+//! the mirror points `..data` at the staged tree, and then moves the new version to its home. So a
+//! file's real path stays the same, which matters to programs that cache resolved paths.
 //!
-//! Only `..data` says what holds. [`Generations::open`] derives the rest from it, so the process may
-//! be killed at any moment.
+//! The link `..data` alone decides which tree is published. [`Generations::open`] rebuilds
+//! everything else from that link, so the process may be killed at any moment.
 
 use super::tree::{
     FileMode, STAGED, Tree, UNFINISHED, kind_of, link_target, make_link, names_in, parents,

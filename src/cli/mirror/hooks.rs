@@ -1,7 +1,8 @@
-//! What the mirror runs around a batch: a check before it is published, and reloads afterwards.
+//! The mirror's hooks: a check before a batch of changes is published, and reloads afterwards.
 //!
-//! A hook that fails is logged, and tried again with growing pauses. With `--once` it ends the
-//! mirror instead. One hook runs at a time, and the files do not change meanwhile.
+//! The mirror logs a failed hook and retries it with exponential back-off (`--exec` only with
+//! `--retry`). With `--once`, a failed hook ends the mirror instead. One hook runs at a time, and
+//! the files do not change while a hook runs.
 
 use super::signal::ProcessSignal;
 use super::url::ReloadUrl;

@@ -1,7 +1,9 @@
-//! `mirror`: keeps a folder equal to the keys with a prefix, for programs that only read files.
+//! `mirror`: keeps a folder in sync with the keys under a prefix, for programs that only read
+//! files.
 //!
-//! Changes are staged as they arrive, where no reader sees them. After a moment of quiet they are
-//! checked and published together, as one batch, and the program is told to reload.
+//! The mirror stages each change in a hidden subfolder as the change arrives. Once no key has
+//! changed for `--settle` (a debounce), the mirror checks the staged changes, publishes them
+//! together as one *batch*, and tells the program to reload.
 
 mod files;
 mod folder;

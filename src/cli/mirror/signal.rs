@@ -1,7 +1,7 @@
-//! `--reload-process`: tells a program to reload by a signal. It is found by its name in `/proc`.
+//! `--reload-process`: finds a process by its name in `/proc`, and sends it a signal to reload.
 //!
-//! A signal ends a process that has no handler for it, as every program does for its first moments.
-//! So the signal is held back until the process shows a handler.
+//! A signal kills a process that has no handler for it, and no program has a handler in its first
+//! moments. So the mirror delays the signal until `/proc` shows that the process has a handler.
 
 use super::watchdog::HookResult;
 use crate::cli::error::{CommandResult, usage};

@@ -1,7 +1,7 @@
-//! A hidden folder that is the mirror's alone, and the rules for the names of files.
+//! [`Tree`], a hidden subfolder that only the mirror writes to, and the rules for file names.
 //!
-//! A file's name is its key without the prefix, and is a path within the folder. Anybody may have
-//! written the key, so not every name is allowed.
+//! A file's name is its key without the prefix, and is used as a path within the folder. Keys are
+//! untrusted, so names such as `../x`, which would lead out of the folder, are refused.
 
 use rustix::io::Errno;
 use std::fs::{self, File, FileType, Permissions};

@@ -1,8 +1,9 @@
 //! What programs see of the folder: real subfolders, with a link or a plain file for each key.
 //!
-//! A subfolder stays when its last file goes, because a program may be watching it. Whatever the
-//! mirror has not made is left alone. Its links show by their targets that they are its own. Its
-//! subfolders and plain files are listed in a hidden file, each before it is made.
+//! A subfolder stays when its last file is removed, because a program may be watching the
+//! subfolder. The mirror never touches what it has not created. It recognises its own links by
+//! their targets. It recognises its own subfolders and plain files from a list in a hidden file,
+//! and adds each name to that list before it creates the subfolder or file.
 
 use super::generations::DATA;
 use super::tree::{FileMode, UNFINISHED, kind_of, link_target, make_link, names_in, parents};

@@ -1,4 +1,4 @@
-//! Logs a check or a reload that takes long, and ends it at its time limit.
+//! Logs a warning if a check or a reload takes long, and aborts the hook at its time limit.
 
 use crate::cli::output::note;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};

@@ -86,7 +86,7 @@ fn check_that_files_of_others_stay(layout: &[&str]) {
         &theirs.clone().into_iter().chain(contents(&[("ours", "4")])).collect(),
     );
     for name in ["file", "empty", "link"] {
-        mirror.wait_until_it_says(&format!("/{name}\" is not the mirror's"));
+        mirror.wait_until_it_says(&format!("/{name}\" was not created by the mirror"));
     }
 
     for name in keys.keys() {
@@ -202,7 +202,7 @@ fn a_subfolder_gives_way_to_a_key_once_others_have_taken_their_file_out() {
     delete(&node, "a/b");
     let files = contents(&[("a", "2")]);
     write_together(&node, &files);
-    mirror.wait_until_it_says("stays as it is");
+    mirror.wait_until_it_says("leaves it unchanged");
 
     fs::remove_file(format!("{}/a/theirs", folder.path)).unwrap();
     wait_for_files(&folder, &files);

@@ -133,7 +133,7 @@ fn removed_files_come_back() {
         mirror.wait_until_it_says("writing them again");
         mirror.assert_prints("\n");
         assert_eq!(read_folder(folder.path.as_ref()).unwrap(), files);
-        assert!(!mirror.said().contains("is not the mirror's"));
+        assert!(!mirror.said().contains("was not created by the mirror"));
     }
 }
 
