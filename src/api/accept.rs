@@ -1,7 +1,7 @@
 //! Content negotiation: choosing a media type by the `Accept` header (RFC 9110, section 12.5.1).
 //!
-//! The header lists media ranges, such as `text/*;q=0.5`. The `q` is the range's weight, from 0 (not
-//! acceptable) to 1.
+//! The header lists media ranges, such as `text/*;q=0.5`. The `q` is the range's weight, from 0
+//! (not acceptable) to 1.
 
 use crate::api::response::{JSON, OCTET_STREAM, PLAIN_TEXT, Response, TextFormat};
 

@@ -1,4 +1,5 @@
-//! Who may make a request: bearer tokens, and protection from other sites in a browser.
+//! Decides who may make a request. Checks bearer tokens, and the `Host` and `Origin` headers, which
+//! keep other web sites from reaching the sidecar through a browser (DNS rebinding, CSRF).
 
 use crate::api::encoding::base64;
 use crate::api::request::Head;

@@ -1,8 +1,8 @@
 //! Building the body of a response within the memory budget.
 //!
-//! Memory for a response is reserved before it is allocated, so its length has to be known first.
-//! Each body therefore has one function that writes it, and that function can be run twice:
-//! by [`measure`], which only counts the bytes, and by [`build`], which keeps them.
+//! Memory for a response is reserved before it is allocated, so the body's length has to be known
+//! first. The function that writes a body can therefore be run twice: by [`measure`], which only
+//! counts the bytes, and by [`build`], which keeps them.
 
 use crate::api::encoding::Sink;
 use std::fmt;

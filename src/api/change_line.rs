@@ -1,4 +1,4 @@
-//! What the log says about a client's write or deletion under a prefix of `LOG_CHANGES`.
+//! Formats the log line for a client's write or deletion of a key under a prefix of `LOG_CHANGES`.
 //!
 //! The fields are logfmt. Text from a client is always a JSON string, so that no value can forge a
 //! field or a line, and a script gets the exact bytes back.

@@ -1,8 +1,8 @@
 //! Decoding percent-encoded text (RFC 3986, section 2.1): paths, queries and forms.
 //!
-//! A query or a form consists of fields, `NAME=VALUE&NAME=VALUE`. In a field `+` stands for a
-//! space, as it does in k8s-gossipcar, the sidecar that this one can replace. In a path, `+` stands
-//! for itself.
+//! A query or a form consists of fields, `NAME=VALUE&NAME=VALUE`. In a field, `+` stands for a
+//! space, as it does in k8s-gossipcar (another project, for which this sidecar is a replacement).
+//! In a path, `+` is a plus sign.
 
 use crate::api::response::Response;
 use std::borrow::Cow;

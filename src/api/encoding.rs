@@ -1,5 +1,5 @@
-//! Writing text to a [`Sink`], a count of keys as text, and bytes as text: as far as they are
-//! UTF-8, percent-encoded, or as base64.
+//! Helpers for writing text: the [`Sink`] that receives it, a formatter for a number of keys, and
+//! three ways to show bytes as text (their valid UTF-8, percent-encoding and base64).
 
 use std::fmt;
 

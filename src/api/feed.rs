@@ -1,17 +1,18 @@
-//! A feed: the keys with a prefix, then their changes, as Server-Sent Events (WHATWG HTML, section
-//! 9.2).
+//! The change feed. It sends all keys with a prefix, and then their changes, as Server-Sent Events
+//! (WHATWG HTML, section 9.2).
 //!
 //! A new client gets a `reset` event, then the state (a `put` for every key), then a `synced`
-//! event. From there on it gets a `put`, `delete` or `expire` for each change; pending changes of
-//! one key are coalesced. A client that applies the events has a copy of the prefix whenever the
-//! feed is up to date.
+//! event. After that the client gets a `put`, `delete` or `expire` for each change. Unsent changes
+//! of one key are coalesced. A client that applies the events has an exact copy of the prefix
+//! whenever the feed has caught up.
 //!
-//! An event's id is the [`Position`] from which the client can resume. If the store has forgotten
-//! the changes since then, the client gets a `reset` and the whole state again: a feed may repeat
-//! itself, but never skips anything.
+//! An event's id is the [`Position`] from which the client can resume. If the store no longer has
+//! the changes since that position, the client gets a `reset` and the whole state again. So a feed
+//! may repeat itself, but never skips anything.
 //!
-//! An expired value stays in the feed until it is purged, which counts as a change. Going by the
-//! clock instead would miss a value that reappears because the clock was set back.
+//! The feed reports an expiry when the store purges the expired value, which counts as a change. If
+//! the feed went by the clock instead, it would miss a value that reappears because the clock was
+//! set back.
 
 use crate::api::body::NeedsMemory;
 use crate::api::encoding::Sink;

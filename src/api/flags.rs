@@ -1,8 +1,8 @@
-//! Feature flags, by the OpenFeature Remote Evaluation Protocol (OFREP).
+//! Serves feature flags over the OpenFeature Remote Evaluation Protocol (OFREP).
 //!
-//! A flag is a key under a configured prefix, and has the same value for every user, so the
-//! evaluation context in a request is not read. The requests come from the application's
-//! OpenFeature provider.
+//! The requests come from the application's OpenFeature provider. A flag is a key under a
+//! configured prefix. It has the same value for every user, so the sidecar ignores the evaluation
+//! context in a request.
 
 use crate::api::body::{self, Allocate, BodyWriter, NeedsMemory};
 use crate::api::decoding::without_byte_order_mark;

@@ -1,7 +1,8 @@
 //! Reading JSON (RFC 8259), with `serde_json`.
 //!
-//! The text is validated once, and then taken apart one level at a time, as slices of itself. No
-//! tree is built, so numbers keep their exact text, and a deep or large document takes no memory.
+//! The text is validated once. Then each object or array is split, one level at a time, into slices
+//! of the original text. No tree is built, so numbers keep their exact text, and a deep or large
+//! document takes no extra memory.
 
 use crate::api::encoding::base64;
 use serde_core::Deserializer as _;

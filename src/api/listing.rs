@@ -1,7 +1,7 @@
-//! Dividing the keys with a prefix into pages, and `GET /keys`, which returns one page.
+//! Pagination of the keys with a prefix, and `GET /keys`, which returns one page.
 //!
-//! With a separator, a listing shows one level, as in S3 and Consul: all keys that are the same up
-//! to the first separator behind the prefix are rolled up into one *folder*.
+//! With a separator, a listing shows one level of a hierarchy, as in S3 and Consul. Keys that are
+//! identical up to the first separator after the prefix are listed once, as a *folder*.
 
 use crate::api::body::{self, Allocate, BodyWriter, NeedsMemory};
 use crate::api::encoding::{Sink, percent_encode};

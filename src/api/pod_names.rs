@@ -1,6 +1,7 @@
-//! The names of the pods behind the ids of nodes, by which responses say who wrote a value.
+//! Maps node ids to pod names, so that a response can say which pod wrote a value.
 //!
-//! A version carries only the id. The names of other pods are learned in exchanges.
+//! A value's version contains only the id of the node that wrote it. A node learns the names of
+//! other pods when it synchronises with its peers.
 
 use crate::core::wire::is_cluster_name;
 

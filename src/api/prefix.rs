@@ -1,8 +1,8 @@
 //! `GET /map?prefix=PREFIX`: a page of keys with their values, or only the keys that changed.
 //!
-//! Every response has a [`Position`] as its ETag: the number of changes that the store has had. A
-//! client polls by sending the ETag back in `If-None-Match`, together with `wait`, and then gets
-//! the changes since that position.
+//! Every response has a [`Position`] as its ETag: the number of changes that the store has had. To
+//! long-poll, a client sends the ETag back in `If-None-Match` and adds `wait`. It then gets the
+//! changes since that position.
 
 use crate::api::body::{self, Allocate, NeedsMemory};
 use crate::api::encoding::{Sink, percent_encode};

@@ -1,7 +1,7 @@
 //! What can be wrong with a sidecar, and the response to `GET /problems` as text and as JSON.
 //!
-//! The port at `METRICS_BIND` serves the list without a token, so it must never hold a key, a value
-//! or a secret.
+//! The port at `METRICS_BIND` serves the list of problems without a token, so the list must never
+//! contain a key, a value or a secret.
 
 use crate::api::json;
 

@@ -1,5 +1,5 @@
-//! What the head of a request says: its target, its headers, and the parameters in its query, such
-//! as `k=KEY&wait=30s`. Each is checked as it is read.
+//! Reads the parts of a request's head: the target, the headers, and the query parameters, such as
+//! `k=KEY&wait=30s`. Each part is validated when it is read.
 
 use crate::api::decoding::{decode_field, split_fields};
 use crate::api::preconditions::Preconditions;

@@ -1,8 +1,8 @@
-//! Routing: the head of a request in, an [`Operation`] or a 4xx response out.
+//! Routing: turns the head of a request into an [`Operation`], or into a 4xx response.
 //!
 //! [`parse`] chooses a route by path and method, and the route checks its parameters and headers.
-//! Some routes come from k8s-gossipcar, the sidecar that this one can replace, and are as lenient
-//! as they are there.
+//! Some routes come from k8s-gossipcar (another project, for which this sidecar is a replacement).
+//! Those routes are as lenient as k8s-gossipcar is, so that its clients keep working.
 
 use crate::api::accept::{
     acceptable_labels, negotiate_text_format, preferred, prefers_json, text_format_or_plain,

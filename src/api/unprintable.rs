@@ -1,7 +1,7 @@
 //! The characters that are spelled out as escapes when a key or value is shown to a person.
 //!
-//! There are two sets, and the second includes the first. The command line escapes only what could
-//! disturb a terminal. The status page escapes everything that cannot be seen.
+//! There are two sets of them. The command line escapes only the characters that could disturb a
+//! terminal. The status page also escapes all other invisible characters.
 
 /// Whether a character changes how the text around it is displayed.
 pub fn disturbs_display(char: char) -> bool {

@@ -1,5 +1,5 @@
-//! The *drain* before the process exits: the node hands its last writes over to the remaining
-//! peers, and saves its last snapshot. A second signal cuts both short.
+//! Graceful shutdown, called the *drain*. Before the process exits, the node hands its last writes
+//! over to the remaining peers and saves its last snapshot. A second signal cuts both steps short.
 
 use crate::core::disk::SaveReason;
 use crate::core::gossip::{Drain, Event, Exit, Holders};

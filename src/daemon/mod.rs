@@ -1,7 +1,7 @@
-//! The life of the process: start, serve, drain, exit.
+//! The life cycle of the process: start, serve, shut down gracefully (drain), exit.
 //!
-//! The command line may not import the folders that make up a node, so the few things that it needs
-//! from them are passed on here too.
+//! The code in `cli/` may not import the folders that make up a node. So this module also
+//! re-exports the few items that `cli/` needs from those folders.
 
 mod start;
 mod reload;

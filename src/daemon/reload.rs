@@ -1,7 +1,7 @@
-//! The thread that reloads the files with keys, tokens and defaults.
+//! The thread that reloads the files with encryption keys, tokens and defaults.
 //!
-//! Changes come in bursts, so the files are checked often after the start and after a change.
-//! Otherwise they are checked rarely, so that an idle node stays asleep.
+//! One change to these files is often followed by more. So the thread polls often just after the
+//! start and after a change. At other times it polls rarely, so that an idle node stays asleep.
 
 use crate::node::{ChangeCheck, DefaultsDir, Node};
 use crate::sys::threads::supervise;

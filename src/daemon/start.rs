@@ -1,4 +1,4 @@
-//! Starts a node: binds its ports, and starts its threads in the order that they depend on.
+//! Starts a node: binds its ports, and starts each thread after the threads that it depends on.
 
 use crate::config::{Config, VERSION};
 use crate::core::disk::SaveReason;

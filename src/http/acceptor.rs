@@ -1,7 +1,8 @@
-//! One worker's view of the listeners for clients.
+//! Accepts client connections for one worker thread.
 //!
-//! A worker accepts only while there is room. Otherwise it postpones the listener, whose clients
-//! then wait in the kernel's accept queue, where they cost the container no memory.
+//! A worker accepts only while the node has room for another connection. Otherwise the worker
+//! leaves the listener alone for a while (back-pressure). New clients then wait in the kernel's
+//! accept queue, where they cost the container no memory.
 
 use crate::api::problems::ProblemKind;
 use crate::node::memory::CLIENT_BUFFER_BYTES;

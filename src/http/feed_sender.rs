@@ -1,7 +1,8 @@
-//! Sends a feed until the client leaves, reads too slowly or loses its token, or the node drains.
+//! Sends a change feed to one client. The feed ends when the client disconnects, reads too slowly
+//! or has its token revoked, or when the node shuts down.
 //!
-//! `api::feed` formats the events, as many at a time as fit into the reserved memory. This file
-//! sends them, and pauses in between.
+//! `api::feed` formats the events in batches that fit into the reserved memory. This file sends
+//! each batch, and pauses between batches.
 
 use crate::api::access::Credential;
 use crate::api::feed::{Feed, FeedStep, KEEP_ALIVE_COMMENT};

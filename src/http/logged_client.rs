@@ -1,6 +1,8 @@
-//! The client of a request that may change keys under the prefixes of `LOG_CHANGES`.
+//! Remembers which client sent a request, and logs the keys that the request changes under the
+//! prefixes of `LOG_CHANGES`.
 //!
-//! Only the pod that takes a request knows its client, so each change is logged once in the group.
+//! Only the pod that receives a request knows the client. So that pod logs the change, and its
+//! peers do not.
 
 use crate::api::access::Credential;
 use crate::api::{Head, Operation, change_line};

@@ -1,4 +1,5 @@
-//! How a call says that it cannot go on, since no worker may wait for a client.
+//! A worker thread must never block on one client. So a call that cannot continue returns a
+//! [`Pause`], much like `WouldBlock`, which says what the call waits for.
 
 use crate::api::Response;
 use crate::node::memory::{InQueue, NoMemory};

@@ -1,9 +1,9 @@
-//! Serves `/healthz`, `/readyz`, `/problems` and `/metrics` on `METRICS_BIND` and the health
-//! sockets, apart from the application's connections.
+//! Serves `/healthz`, `/readyz`, `/problems` and `/metrics`, separately from the application's
+//! connections: on `METRICS_BIND`, and on the Unix sockets that the `health` command connects to.
 //!
-//! Kubernetes restarts a sidecar whose probe goes unanswered. So this has a thread of its own,
-//! which never blocks on one client. `METRICS_BIND` is open to the network, so connections are few
-//! and short: each carries one request, and a new one displaces the oldest.
+//! Kubernetes restarts a sidecar whose probe goes unanswered. So this server has its own thread,
+//! which never blocks on one client. `METRICS_BIND` is open to the network, so its connections are
+//! few and short. Each carries one request, and at the limit a new connection evicts the oldest.
 
 use crate::api::{self, Head, Operation, Response, TextFormat};
 use crate::http::connection::HttpConnection;

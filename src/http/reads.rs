@@ -1,8 +1,9 @@
 //! The operations that read the store.
 //!
-//! A read must not wait while it has the store locked. If it cannot finish, it unlocks the store,
-//! pauses and later begins again. It pauses for the memory that its response needs, for a long turn
-//! or, if it is a *blocking query* (`?wait=`), for a change.
+//! A read must not wait while it holds the store's lock. If a read cannot finish, it unlocks the
+//! store, pauses, and later starts over. It may wait for three things: memory for its response, its
+//! turn among the worker's long-running requests, or, in a long poll (a *blocking query*,
+//! `?wait=`), a change.
 
 use crate::api::listing::MAX_PAGE_BYTES;
 use crate::api::{

@@ -1,7 +1,7 @@
 //! The responses that describe the node: health, stats, peers, problems and metrics.
 //!
-//! `/healthz` says that the process is alive, `/readyz` that it should get work. These two probes
-//! need no token and next to no memory, so any thread can answer them at any time.
+//! `/healthz` says that the process is alive, and `/readyz` says that it is ready for requests.
+//! These two probes need no token and almost no memory, so any thread can answer them at any time.
 
 use crate::api::response::PLAIN_TEXT;
 use crate::api::{Head, Response, TextFormat};

@@ -1,5 +1,5 @@
-//! A request between its head and its response: authorised, routed to an operation, and perhaps
-//! still receiving its body.
+//! A request whose head has been read, but which has no response yet. It has been authorised and
+//! routed to an operation, and its body may still be arriving.
 
 use crate::api::access::{self, Credential};
 use crate::api::routes::Routed;

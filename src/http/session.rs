@@ -1,7 +1,7 @@
-//! A session: one connection, and how far its current request has got.
+//! A session is the state machine of one connection: it knows how far the current request has got.
 //!
-//! It serves its requests in order, until it has to pause. Its worker runs it again later. Most
-//! requests go from their head to the end of their response in one run.
+//! A session serves its requests in order, until it has to wait for something. It then pauses, and
+//! its worker thread runs it again later. Most requests are read and answered without a pause.
 
 use crate::api::Response;
 use crate::http::connection::{Buffers, HttpConnection, INPUT_BYTES, Unsent};

@@ -1,7 +1,8 @@
-//! Gathers what the status page shows, one lock at a time. `api::status_page` turns that into HTML.
+//! Gathers the data for the status page, holding one lock at a time. `api::status_page` turns the
+//! data into HTML.
 //!
-//! Sorting the keys and finding the latest writes may take many short steps. After each of them the
-//! request pauses, and the page is begun again.
+//! Sorting the keys and finding the latest writes may take many short steps. After each step the
+//! request pauses, so that other requests can run, and then starts the page over.
 
 use crate::api::Response;
 use crate::api::response::HTML;

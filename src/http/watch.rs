@@ -1,7 +1,9 @@
-//! What a blocking query, a feed or a write with `replicas` waits for.
+//! A watch is a request's subscription to an event. Long polls (blocking queries) and feeds watch
+//! for changes, and a write with `replicas` watches for confirmations from peers.
 //!
-//! A watch is registered with whoever can end the wait, until it is dropped: with the store for a
-//! change, and with the node for replicas. They wake its session, which then looks for itself.
+//! Until it is dropped, a watch for changes is registered with the store, and a watch for
+//! confirmations with the node. The store or the node wakes the request's session, which then
+//! checks whether the wait is over.
 
 use crate::core::store::{Sleeper, Topic, WakeAt};
 use crate::node::memory::BlockedPermit;
@@ -10,7 +12,8 @@ use crate::sys::sync::{Counted, lock};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How often a write looks at its replicas by itself, since a pod may count as gone with time.
+/// How often a write checks its replicas without being woken. Time alone can make a pod count as
+/// absent, and the write then stops waiting for that pod.
 const REPLICAS_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Watch {

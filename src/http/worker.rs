@@ -1,10 +1,12 @@
-//! A worker: one thread that serves many connections, and waits only in its poller.
+//! A worker is an event loop: one thread that serves many connections, and blocks only in epoll.
 //!
-//! It runs an [`HttpSession`] until that pauses. Three things make it run the session again: an event
-//! on the socket, the session's timer, and a wake-up from whoever has changed the map or freed memory.
+//! The worker runs an [`HttpSession`] until the session pauses. Three things make the worker run
+//! the session again: an event on the socket, the session's timer, or a wake-up from a thread that
+//! has changed the map or freed memory.
 //!
-//! Sessions with long work take turns in a *backlog*, and between their turns the worker serves all
-//! others. So a short request waits for about one long one, however many there are.
+//! Sessions with long-running work take turns in a queue, the *backlog*. Between two turns, the
+//! worker serves all other sessions. So a short request waits for about one long request, however
+//! many long ones are queued.
 
 use crate::http::acceptor::{ClientAcceptor, FIRST_LISTENER_TOKEN, report_near_limit};
 use crate::http::connection::Buffers;

@@ -1,4 +1,5 @@
-//! The writes that wait for replicas, so that a confirmation wakes only those that it completes.
+//! The list of writes that wait for replicas. When a peer confirms a revision, the node uses the
+//! list to wake only the writes that then have enough confirmations.
 
 use super::workers::SessionId;
 use crate::core::gossip::{Holders, Members, ReplicaCount};

@@ -1,5 +1,5 @@
-//! Formats the members, which are the addresses at which this node contacts its peers: in full for
-//! `/peers`, and abridged for messages.
+//! Formats the list of members: in full for `/peers`, and shortened for log and error messages. A
+//! *member* is an address at which this node contacts a peer.
 
 use crate::api::{TextFormat, json};
 use crate::core::gossip::{Holders, Member, Members, ReplicaCount};

@@ -1,7 +1,8 @@
 //! Finds what is wrong with the node, for `/problems`, the metrics and the status page.
 //!
-//! The node's state is inspected anew each time somebody asks, so the list cannot go stale. Events
-//! that leave no state behind are looked up among the node's incidents instead.
+//! The node's state is inspected anew each time somebody asks, so the list cannot go stale. An
+//! event that leaves no trace in the state, such as a refused write, is recorded as an *incident*
+//! when it happens, and is listed until the incident expires.
 
 use super::members::join_abridged;
 use super::memory::Shortage;

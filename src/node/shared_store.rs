@@ -1,10 +1,10 @@
 //! The store behind its lock. Unlocking it wakes the threads that wait for changes.
 //!
-//! A plain mutex wakes one waiter, which wakes the next only after it has been scheduled. When the
-//! holder is preempted on a busy processor, workers and exchanges queue up, and that convoy takes
-//! long to clear. So here only one thread, the *front waiter*, waits on the mutex itself.
-//! The others, the *sleepers*, wait on a condition variable, and the front waiter wakes them all at
-//! once when it has had its turn.
+//! The lock is built to avoid a lock convoy. A plain mutex wakes one waiter, and that waiter wakes
+//! the next only after it has been scheduled. If the holder is preempted on a busy CPU, the HTTP
+//! and gossip threads queue up, and the queue takes long to clear. So here only one thread, the
+//! *front waiter*, waits on the mutex itself. The other threads, the *sleepers*, wait on a
+//! condition variable. The front waiter wakes them all at once when it has had its turn.
 
 use super::workers::Workers;
 use crate::core::store::{Store, Urgency, WatcherId};

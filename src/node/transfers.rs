@@ -1,8 +1,9 @@
-//! Keeps large records from crowding a slow link.
+//! Keeps large records from saturating a slow network link.
 //!
-//! A node and its peer each call the other, and both exchanges would carry the same record at half
-//! the speed. So a peer is sent one large record at a time, which also leaves the other connection
-//! to small ones. All times are uptimes.
+//! Two nodes can each open an exchange with the other at the same time. Both exchanges would then
+//! carry the same large record, each at half the speed. So a node sends each peer only one large
+//! record at a time, which also keeps the second connection free for small records. All times in
+//! this file are the node's uptime.
 
 use crate::sys::sync::lock;
 use std::net::IpAddr;

@@ -1,5 +1,5 @@
-//! What the node tells its operator of events that leave no state behind, and what it has to
-//! remember so as to say each thing once.
+//! Warnings for the operator about one-off events, such as a refused write or a deletion by prefix.
+//! This file also remembers what has been reported, so that the log does not repeat itself.
 
 use super::members::join_abridged;
 use crate::api::encoding::format_key_count;
@@ -187,7 +187,7 @@ impl DroppedKeys {
     }
 }
 
-/// What the log and the problem `keys_missing` say about a doubt.
+/// What the log and the problem `keys_missing` say about a degraded node.
 pub fn describe_missing_keys(cause: Cause) -> String {
     let circumstance = match cause {
         Cause::UnreachedPod => "by a timeout while another pod was listed but had not sent the map",

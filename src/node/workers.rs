@@ -1,7 +1,8 @@
 //! How any thread gives work to the workers, the threads that serve HTTP.
 //!
-//! Work is left for a worker under a lock, and its poller is woken. Frequent events name the
-//! sessions that they concern, so they wake no other worker, and cost the same however many wait.
+//! The sender queues the work under a lock, and wakes the worker's poller. A frequent event names
+//! the sessions (client connections) that it concerns. So the event wakes only the workers of those
+//! sessions, and its cost does not depend on how many other sessions are waiting.
 
 use crate::config::MAX_HTTP_THREADS;
 use crate::core::store::WatcherId;

@@ -1,12 +1,14 @@
-//! The kernel's buffers for a connection with a peer, where the container is charged for them.
+//! Sizes the kernel's socket buffers for a connection with a peer, if these buffers count towards
+//! the container's memory limit.
 //!
-//! Left to itself, the kernel grows each buffer to megabytes. So each connection gets the size that
-//! the budget has for it. That happens before the handshake, which announces the window: TCP cannot
-//! take a window back, and drops what no longer fits.
+//! By default, the kernel grows each buffer to megabytes. So each connection gets the fixed size
+//! that the memory budget allows. The size is set before the TCP handshake announces the receive
+//! window, because TCP cannot shrink a window, and drops the data that no longer fits.
 //!
-//! Two buffers may have to carry a whole map over a long distance. A long turn is sent with a
-//! *wide* buffer, if one is free. And a newcomer leaves the receive buffer of its *first fetch* to
-//! the kernel, since many systems cap a size that is set at about 400 KiB.
+//! Two kinds of buffer may be larger, since they may have to carry a whole map over a link with
+//! high latency. A node that has much to send uses a large (*wide*) send buffer, if one is free.
+//! And for its initial sync (the *first fetch*), a new node lets the kernel auto-tune the receive
+//! buffer, since many systems cap an explicitly set size at about 400 KiB.
 
 use crate::node::memory::{INCOMING_BUFFER_BYTES, OUTGOING_BUFFER_BYTES, UNBOUNDED_BUFFER_BYTES};
 use crate::node::{Memory, Node};

@@ -1,4 +1,4 @@
-//! The connections that we have opened and keep for reuse, while no exchange is running on them.
+//! The connection pool: idle connections that this node has opened to peers, and keeps for reuse.
 
 use crate::core::exchange::{NewsSupport, STALL_MS};
 use crate::core::gossip::LinkStatus;

@@ -1,8 +1,9 @@
-//! The lock around the core's [`GossipLoop`], what each thread does under it, and the TCP
-//! connections on which the loop sends [news](crate::core::news).
+//! The lock around the core's [`GossipLoop`], the operations that threads do under that lock, and
+//! the *links*: the TCP connections on which the loop pushes fresh writes
+//! ([news](crate::core::news)) to peers.
 //!
-//! The loop never waits for a peer, so whichever thread has news or has ended a call runs it. The
-//! gossip thread does what is left.
+//! The loop never waits for a peer. So any thread runs the loop itself after it has made a write or
+//! finished an exchange. The gossip thread does the remaining work.
 
 use crate::core::gossip::{
     Call, Event, Failure, GossipHost, GossipLoop, GossipState, LinkClosed, LinkStatus, Orders,

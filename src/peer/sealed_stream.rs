@@ -1,9 +1,9 @@
-//! Runs an encrypted [`Session`] over a socket, so that its user reads and writes plain bytes.
+//! Runs an encrypted [`Session`] over a socket, so that the caller reads and writes plaintext.
 //!
 //! The handshake has three messages: the initiator's *call*, the responder's *answer*, and the
-//! initiator's *proof* that the call was no replay. The first two also carry the first bytes of
-//! the exchange, so every read and write begins by completing the step of the handshake that is
-//! due.
+//! initiator's *proof* that the call was not a replay. The call and the answer also carry the first
+//! bytes of the exchange. So there is no separate handshake phase: every read and write first
+//! completes the step of the handshake that is due.
 
 use crate::core::wire::{Refusal, is_safe_to_replay};
 use crate::node::{Key, Node};
@@ -191,8 +191,9 @@ impl SealedStream {
         }
 
         // A peer without a key reads our call as a line, and refuses it only at a line feed.
-        // Without that refusal, a starting node would take the peer for silent and become ready. So
-        // it starts new sessions until the call's random bytes happen to contain a line feed.
+        // Without that refusal, a starting node would think that the peer does not answer, and
+        // become ready. So a starting node begins new sessions until the call's random bytes happen
+        // to contain a line feed.
         let is_call = matches!(self.session.state(), New(_));
         let needs_line_feed = is_call && !socket.node.lifecycle().is_ready();
         loop {

@@ -1,16 +1,16 @@
 //! The Noise session that encrypts a connection: a state machine without I/O.
 //!
-//! Both sides hold the gossip key, and each session derives keys of its own from it. The handshake
-//! is a *call* and its *answer*. Anybody can replay a call, so the responder trusts the initiator
-//! only after a third message, the *proof*.
+//! Both sides hold the gossip key, from which each session derives its own keys. The handshake
+//! consists of the initiator's *call* and the responder's *answer*. Anybody can replay a recorded
+//! call, so the responder trusts the initiator only after a third message, the *proof*.
 //!
 //! ```text
 //! initiator:  New ──call──► Called ──────────────────► Open ──proof──►
 //! responder:             Answering ──answer──► Unproven ─────────────► Open
 //! ```
 //!
-//! To *seal* a *payload* is to encrypt it into a *message*, and to *open* is the reverse. On the
-//! wire, a *frame* is a message behind its length.
+//! To *seal* is to encrypt a *payload* into a *message*, and to *open* is to decrypt the message. A
+//! *frame* is a message on the wire, with its length prefix.
 
 use crate::node::{Key, KeyRing, Primitives};
 use snow::params::{

@@ -1,7 +1,8 @@
 //! The TCP socket under a connection to a peer. It puts a deadline on every wait, and counts the
 //! traffic.
 //!
-//! A caller's first line must come soon. After that, the exchange's [`Pace`] sets the deadlines.
+//! A peer must send its first line within a short timeout. After that, the deadlines depend on the
+//! progress of the exchange: see [`Pace`].
 
 use crate::core::exchange::{
     EXCHANGE_GRACE_MS, MAX_SILENCE_MS, ONE_PACKET_BYTES, Pace, SMALL_SEGMENT_BYTES,

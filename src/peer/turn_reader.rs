@@ -1,7 +1,7 @@
 //! Reads a peer's messages from a connection, and bounds the memory that they take.
 //!
-//! A turn is all that the peer sends before it waits for us. A step is a run of messages that
-//! is handled under one lock of the store.
+//! A *turn* is all that the peer sends before it waits for our reply. A *step* is a batch of
+//! messages that is handled without releasing the store's lock.
 
 use crate::core::exchange::{FULL_TURN_BYTES, LARGE_VALUE_BYTES};
 use crate::core::wire::{

@@ -1,7 +1,7 @@
-//! The duty of process 1: to wait for the processes whose parents have ended before them.
+//! Reaps orphaned processes, as PID 1 has to.
 //!
-//! In a container, a command that leaves a process in the background makes it such an orphan. It
-//! stays a zombie after its end until process 1 has waited for it.
+//! If a command in the container exits and leaves a background process behind, PID 1 becomes the
+//! parent of that orphan. When the orphan exits, it stays a zombie until PID 1 waits for it.
 
 use super::sync::lock;
 use super::threads::supervise;

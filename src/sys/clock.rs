@@ -1,4 +1,4 @@
-//! The wall clock, also on 32-bit boards after January 2038.
+//! Reads the wall clock, in a way that still works on 32-bit boards after January 2038.
 
 use rustix::time::{ClockId, clock_gettime};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

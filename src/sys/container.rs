@@ -1,7 +1,7 @@
-//! The memory of the container, as its control group (version 1 or 2) reports it.
+//! Reads the container's memory limit and usage from its cgroup (version 1 or 2).
 //!
-//! Its limit may change while the process runs. Its usage includes what no budget of ours can bound:
-//! the responses that clients leave unread on Unix sockets.
+//! The limit may change while the process runs. The usage includes memory that our own budget
+//! cannot limit: responses that clients leave unread on Unix sockets.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;

@@ -1,9 +1,10 @@
-//! The socket on which the `health` command reaches a sidecar, past the application's connections.
+//! The socket through which the `health` command reaches a sidecar without queueing behind the
+//! application's connections.
 //!
-//! A probe that connected to the HTTP listener would wait in its accept queue, behind however many
-//! connections the application has opened. So beside each listener there is an abstract Unix socket
-//! that is named after it. An abstract socket needs no file and no setting, and exists only in the
-//! pod's network namespace.
+//! A probe that connected to the HTTP listener would wait in the accept queue, behind however many
+//! connections the application has opened. So each HTTP listener has an abstract Unix socket beside
+//! it, whose name is derived from the listener's address. An abstract socket needs no file and no
+//! setting, and exists only in the pod's network namespace.
 
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::io::{self, ErrorKind};

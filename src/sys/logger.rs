@@ -1,8 +1,9 @@
 //! The log: logfmt on standard error, without ever blocking the caller.
 //!
-//! A write to a pipe that nobody reads blocks for ever. So lines go into a short queue, the
-//! backlog, and a thread of its own writes them. The lines of `LOG_CHANGES` come by the thousand,
-//! and wait in a second queue, so that they displace no others.
+//! A write to a pipe that nobody reads blocks for ever. So callers put their lines into a short
+//! queue, the *backlog*, and a dedicated thread writes them out. `LOG_CHANGES` can produce
+//! thousands of lines at once. Those lines wait in a second queue, so that they cannot crowd out
+//! other lines.
 
 use crate::sys::clock;
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};

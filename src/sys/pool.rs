@@ -1,10 +1,10 @@
 //! A pool of threads that grows and shrinks with demand.
 //!
-//! Its last thread never exits. So a process that may start no more threads still gets through its
-//! tasks, one after the other.
+//! The pool's last thread never exits. So even if the process cannot start any more threads, the
+//! tasks still run, one after the other.
 //!
-//! The pool limits its threads, but not the tasks that wait for one. Its user does that: gossip has
-//! one task for each exchange in flight.
+//! The pool limits the number of threads, but not the number of queued tasks. The caller has to
+//! limit those: gossip, for example, has only one task for each exchange in flight.
 
 use crate::sys::sync::lock;
 use crate::sys::threads::spawn;

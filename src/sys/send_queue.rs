@@ -1,7 +1,8 @@
-//! How much of what was written to a TCP socket the other side has yet to acknowledge.
+//! Finds out how many of the bytes written to a TCP socket the other side has not acknowledged yet.
 //!
-//! The system calls that say so need `unsafe`, so this reads the kernel's table of sockets. That
-//! takes milliseconds: ask only about a socket that has been waited on for long.
+//! The system calls for this need `unsafe`, so this file reads the kernel's table of sockets in
+//! `/proc` instead. Reading the table takes milliseconds, so ask only about a socket on which you
+//! have already waited for a long time.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};

@@ -1,7 +1,8 @@
 //! The signals that ask the process to exit: SIGTERM and SIGINT.
 //!
-//! A signal handler may do very little. Ours sets a flag for its signal and writes a byte to a
-//! pipe, on which the main thread waits. Other threads can end that wait too, with a [`Waker`].
+//! A signal handler may do very little. Ours sets a flag for the signal and writes a byte to a
+//! pipe, on which the main thread waits (the self-pipe trick). Other threads can also wake the main
+//! thread, with a [`Waker`].
 
 use crate::sys::sync::lock;
 use signal_hook::consts::{SIGINT, SIGPIPE, SIGTERM};

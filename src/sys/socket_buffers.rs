@@ -1,7 +1,8 @@
-//! The size of the kernel's buffers for a socket, in the bytes that a container is charged.
+//! Sets the size of a socket's kernel buffers. Sizes are given in the bytes that count towards the
+//! container's memory limit.
 //!
-//! The kernel grows a buffer by itself until its size is set, and never afterwards. It doubles the
-//! size that it is given, and caps it at `net.core.rmem_max` or `net.core.wmem_max`.
+//! The kernel auto-tunes a buffer only until a size is set for it. The kernel doubles the requested
+//! size, and caps it at `net.core.rmem_max` or `net.core.wmem_max`.
 
 use socket2::SockRef;
 use std::os::fd::AsFd;

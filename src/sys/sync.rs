@@ -1,4 +1,4 @@
-//! What threads coordinate with: locking that ignores poisoning, a queue, a semaphore and a count.
+//! Synchronisation primitives: locking that ignores poisoning, a queue, a semaphore and a counter.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};

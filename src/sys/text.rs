@@ -1,5 +1,5 @@
-//! Reads text line by line, in the encodings that editors and shells save files in. A line can be
-//! read in parts, so that a huge one need not fit into memory.
+//! Reads text line by line, as UTF-8 or UTF-16, since editors and shells save files in either. A
+//! line can be read in parts, so that a huge line need not fit into memory.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 

@@ -1,4 +1,5 @@
-//! How long the writes of other pods took to arrive here: a sentence and a bar chart in SVG.
+//! Shows the replication delay, which is how long the writes of other pods took to arrive here, as
+//! a sentence and as a bar chart in SVG.
 //!
 //! The histogram has a bucket for each bound in `DELAY_BOUNDS_MS`, and one more for longer delays.
 

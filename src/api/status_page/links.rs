@@ -1,7 +1,7 @@
-//! The links between the views of the status page, and the trail that leads back from a key.
+//! The links between the views of the status page, and the breadcrumbs that lead back from a key.
 //!
-//! Names travel in the query and never in the path, where a browser would resolve `..` and a proxy
-//! might merge slashes.
+//! A link puts the name of a key or folder in the query, never in the path. In a path, a browser
+//! would resolve `..` and a proxy might merge slashes.
 
 use super::text::{NAME_COLUMNS, write_name};
 use crate::api::encoding::percent_encode;

@@ -1,6 +1,7 @@
 //! The lists of keys on the status page: the top level, the latest writes, a folder and a search.
 //!
-//! Each takes the store as `None` while the pod is starting, and then says so.
+//! While the pod is starting, these functions get `None` instead of the store, and write a notice
+//! that the pod has not caught up yet.
 
 use super::links::{MAX_PARAMETER_BYTES, SEPARATOR, enclosing_folder, open_link, write_trail};
 use super::text::{

@@ -1,11 +1,11 @@
 //! The status page at `/`, on which a person can look at one pod and browse the map.
 //!
 //! Each [`View`] is a single HTML document without scripts or external resources. All links are
-//! relative, so the page also works behind a proxy that serves it under a path, and those that lead
-//! to keys stay on `/`, the only route for which a browser can send a token.
+//! relative, so the page also works behind a proxy that serves it under a path. Links to keys stay
+//! on the route `/`, because that is the only route to which a browser can send a token.
 //!
-//! A page is written in sections, since the store and the peers have locks of their own. Each
-//! section bounds its size, so that the whole stays within [`MAX_HTML_BYTES`].
+//! A page is written in sections, since the store and the list of peers have separate locks. Each
+//! section limits its own size, so that the page stays within [`MAX_HTML_BYTES`].
 
 mod overview;
 mod peers;

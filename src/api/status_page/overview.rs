@@ -1,4 +1,4 @@
-//! The top of the status page: the name and the state of this pod, facts about it, and its problems.
+//! The top of the status page: this pod's name, state, main figures and problems.
 
 use super::text::{NAME_COLUMNS, escape, readable_duration, readable_size, write_facts};
 use crate::api::encoding::Sink;

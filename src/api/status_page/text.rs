@@ -1,5 +1,5 @@
-//! How the status page shows things to a person: arbitrary text and bytes safely in HTML, and sizes
-//! and durations in the units that read best.
+//! Formats text for the status page: escapes arbitrary text and bytes for HTML, and shows sizes and
+//! durations in readable units.
 
 use crate::api::encoding::{Sink, leading_text};
 use crate::api::pod_names::PodNames;

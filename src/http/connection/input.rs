@@ -1,7 +1,8 @@
 //! The buffered input of a connection.
 //!
-//! Bytes are first buffered, so that they can be examined, and then consumed. A call that ends
-//! in a [`Pause`] consumes nothing, so it can simply be repeated later.
+//! Bytes are first read into a buffer, where the caller can examine them, and are consumed
+//! afterwards. A call that would have to wait returns a [`Pause`] and consumes nothing, so the
+//! caller can simply repeat it later.
 
 use crate::http::pause::Pause;
 use crate::node::Memory;

@@ -1,11 +1,12 @@
 //! One client connection: it reads heads and bodies, sends responses, and closes.
 //!
 //! A *head* is the request line with its header fields. No call waits for the client: it returns a
-//! [`Pause`] instead, and is made again later. The connection holds the memory of its current
-//! request and response, and gives up on a client that keeps that from others.
+//! [`Pause`] instead, and is repeated later. The connection holds the memory that is reserved for
+//! its current request and response. If a slow client holds memory that other clients are waiting
+//! for, its connection is closed.
 //!
-//! Where the container is charged for them, the kernel's buffers are memory like any other: small by
-//! default, and larger only against a reservation.
+//! If the kernel's socket buffers count towards the container's memory limit, they are budgeted
+//! too. They are small by default, and grow only when memory has been reserved for them.
 
 mod input;
 mod request_head;

@@ -1,9 +1,10 @@
 //! Writing to a client that may be slow.
 //!
-//! Left to itself, the kernel queues megabytes for a client that does not read, and keeps them even
-//! after we have closed. With a short queue it takes only one packet more than the client has room
-//! for, and a large response counts as sent only when that packet has left too. So the response's
-//! reservation pays for all that the kernel holds.
+//! By default, the kernel queues megabytes for a client that does not read, and keeps them even
+//! after we have closed the socket. So we keep the send queue short: the kernel then takes only one
+//! packet more than the client has room for. A large response counts as sent only when that last
+//! packet has left too. The memory reserved for the response therefore covers all that the kernel
+//! holds.
 
 use crate::node::memory::{RateMeter, ResponseReservation, SMALL_RESPONSE_BYTES};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};

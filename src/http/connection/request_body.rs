@@ -1,5 +1,5 @@
 //! Reads the body of a request, up to its announced length or chunk by chunk (RFC 9112, sections 6
-//! and 7.1). It is kept in memory if the operation needs it, and otherwise discarded.
+//! and 7.1). The body is kept in memory if the operation needs it, and is otherwise discarded.
 //!
 //! Reading can pause at any byte, to wait for the client or for memory, and continues later.
 

@@ -1,7 +1,7 @@
 //! Reads the head of a request: its request line and header fields.
 //!
-//! Anything that a proxy might frame differently is refused, even where httparse would accept it,
-//! because such disagreements are how requests get smuggled.
+//! To prevent request smuggling, a request is refused if a proxy might disagree about where it
+//! ends, even if httparse would accept it.
 
 use super::input::{CRLF, Input, InputError, MAX_FIELDS};
 use crate::api::{Head, Response};

@@ -1,7 +1,8 @@
 //! Loads `DEFAULTS_DIR`: each file's relative path is a key, and its content is the default value.
 //!
 //! The directory is usually a mounted ConfigMap, which the kubelet updates by swapping the symbolic
-//! link `..data`. The swap can come in mid-scan, so a change is applied only once two scans agree.
+//! link `..data`. The swap can happen in the middle of a scan, so a change is applied only once two
+//! scans have given the same result.
 
 mod scan;
 

@@ -1,4 +1,4 @@
-//! One walk over `DEFAULTS_DIR`. A file that cannot become a default is left out with a warning.
+//! Scans `DEFAULTS_DIR` once. A file that cannot be used as a default is skipped with a warning.
 
 use crate::config::Config;
 use crate::core::store::{Defaults, MAX_DEFAULTS, MAX_DEFAULTS_BYTES, NoRoom};

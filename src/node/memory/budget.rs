@@ -1,7 +1,8 @@
-//! The memory budget: a limit, derived from the settings, for everything that clients and peers can
-//! make grow. `gossip-sidecar sizing` prints it.
+//! The memory budget: a limit for each kind of memory use that clients or peers can increase. The
+//! limits are derived from the settings, and `gossip-sidecar sizing` prints them.
 //!
-//! The *quota* is `MAX_STORE_BYTES`. A *blocked* request waits for a change or for replicas.
+//! In this file, the *quota* is `MAX_STORE_BYTES`, and a *blocked* request is one that waits for a
+//! change (a long poll) or for replicas.
 //!
 //! The costs were measured on the static binary, as a container's cgroup counts them.
 

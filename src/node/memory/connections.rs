@@ -1,12 +1,13 @@
-//! The limit on client connections, from `MAX_CONNECTIONS`, memory and file descriptors, and what
-//! happens at it.
+//! Admission control for client connections. The limit is derived from `MAX_CONNECTIONS`, the
+//! memory limit and the limit on file descriptors.
 //!
-//! The limit applies to admitted connections. A few more are accepted and queue for a place, so
-//! that a health probe among them can still be answered. The rest is the backlog, which waits in
-//! the kernel's accept queue.
+//! The limit counts *admitted* connections. A few more connections are accepted and queue for
+//! admission, so that a health probe among them can still be answered. All further connections, the
+//! *backlog*, wait in the kernel's accept queue.
 //!
-//! Near the limit each response closes its connection, so a burst passes by itself. Idle connections
-//! are closed only if the queue does not move, since their clients may be just about to use them.
+//! Near the limit, the server closes each connection after its response, so a spike of connections
+//! clears by itself. Idle connections are closed only if the admission queue stops moving, since
+//! their clients may be just about to use them.
 
 use super::queue::{InQueue, Ticket, WaitQueue};
 use crate::node::SessionId;

@@ -1,8 +1,9 @@
 //! Keeps the process within its memory limit.
 //!
-//! [`MemoryBudget`] derives from the settings how much each kind of work may use. [`Memory`] holds
-//! the parts of that budget. A client's connection takes three things from it, and may have to queue
-//! for each: a [`ConnectionPlace`], a [`RequestReservation`] and a [`ResponseReservation`].
+//! [`MemoryBudget`] derives from the settings how much memory each kind of work may use. [`Memory`]
+//! tracks how much of each share is in use. A client's connection acquires three things from
+//! [`Memory`], and may have to queue for each: a [`ConnectionPlace`], a [`RequestReservation`] and
+//! a [`ResponseReservation`].
 
 mod budget;
 mod queue;

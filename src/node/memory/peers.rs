@@ -1,4 +1,5 @@
-//! The memory for peers: how many may call at once, and permits for large records and wide buffers.
+//! Limits the memory that peers can use: the number of inbound connections, and the permits for
+//! large records and for large (*wide*) socket buffers.
 
 use super::budget::{LARGE_RECORDS, MAX_WIDE_BYTES, SocketLimits};
 use crate::sys::sync::{Permit, Semaphore};

@@ -1,10 +1,11 @@
-//! The queue in which a client waits for what is scarce: a place among the connections, or memory.
+//! The queue in which a client waits for a scarce resource: a connection slot, or memory.
 //!
-//! Nobody blocks here. A client that cannot be served stays in the queue, and its session is woken
-//! when it has its turn.
+//! No thread blocks here. A client that cannot be served stays in the queue, and its session is
+//! woken when the client's turn comes.
 //!
-//! A client may pass those that need more than it does, but all that have passed must together
-//! leave enough for each of those. So a stream of small requests cannot starve a large one.
+//! A client may overtake waiting clients that need more than it does. But the overtaking clients
+//! together must leave enough of the capacity for each client that they have overtaken. So a stream
+//! of small requests cannot starve a large one.
 
 use crate::node::{SessionId, Workers};
 use crate::sys::sync::lock;

@@ -1,7 +1,8 @@
-//! Measures whether a client sends or reads too slowly to keep memory that others wait for.
+//! Measures a client's transfer rate. A client that sends or reads too slowly loses its memory
+//! reservation if other clients are waiting for memory.
 //!
-//! A transfer also stands still while its worker gets no processor, and that is not the client's
-//! fault. So the time by which a check comes late does not count.
+//! A transfer also stands still while the worker thread gets no CPU time, and that is not the
+//! client's fault. So if a periodic check runs late, the delay does not count against the client.
 
 use std::time::{Duration, Instant};
 

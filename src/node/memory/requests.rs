@@ -1,12 +1,14 @@
-//! The memory for long heads and bodies, which requests reserve as their bytes arrive.
+//! The memory for long request heads and bodies. A request reserves it as its bytes arrive.
 //!
-//! Requests that hold some memory and wait for more could block each other for ever. So requests
-//! that are still growing, and may ask again, share only a small part of the budget. Once that part
-//! is used up, a request has to make a final reservation, after which it never asks or waits again.
-//! That covers all that the request can still need, but is capped at the rest of the budget. So it
-//! always fits once the earlier final ones are released, and some request can always finish.
+//! Requests that hold some memory and wait for more could deadlock. So the requests that are still
+//! growing, and may ask again, share only a small part of the budget. Once that part is used up, a
+//! request has to make a *final* reservation, after which it never asks or waits again. A final
+//! reservation covers all that the request can still need, but is capped at the remaining part of
+//! the budget. So it always fits once the earlier final reservations are released, and some request
+//! can always finish.
 //!
-//! Another small part is left to short bodies of known length, so that long ones never delay them.
+//! Another small part of the budget is kept for short bodies of known length, so that long bodies
+//! never delay them.
 
 use super::queue::{InQueue, Ticket, WaitQueue};
 use super::rate::RateMeter;

@@ -1,9 +1,10 @@
-//! The memory for the bodies of responses, from before they are formatted until the kernel has
-//! passed them on.
+//! The memory for response bodies. It is reserved before a body is formatted, and released when the
+//! kernel has sent the body.
 //!
-//! A slow reader loses its part of the budget to those who wait. Feeds and reports try the spare
-//! memory first, which nobody waits for. So a feed may be slow, and an operator can still see why
-//! requests wait.
+//! A client that reads slowly loses its reservation if other requests are waiting for memory. Feeds
+//! and reports (such as `/metrics`) first try a separate pool, the *spare* memory, for which no
+//! request waits. So a feed's client may be slow, and an operator can still get the reports that
+//! show why requests are waiting.
 //!
 //! Large buffers are cached, because musl unmaps one as soon as it is freed, and mapping a new one
 //! takes longer than all the rest of a request. Cached buffers count against the budget, and are

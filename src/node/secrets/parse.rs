@@ -1,6 +1,7 @@
 //! Reads the secrets from a key or token file, and explains what is wrong with an invalid one.
 //!
-//! No message quotes a line, since even an invalid line may be a secret with a typo.
+//! No error message quotes a line of the file, since even an invalid line may be a secret with a
+//! typo.
 
 use super::key::Key;
 use crate::api::encoding::base64;

@@ -1,4 +1,4 @@
-//! The real files behind [`Volume`]: `SNAPSHOT_FILE` and the files beside it.
+//! Implements [`Volume`] on the real file system: `SNAPSHOT_FILE` and the files beside it.
 //!
 //! A file's name here is a suffix of the snapshot's path: with `SNAPSHOT_FILE=/data/map`, the
 //! name `.lock` stands for `/data/map.lock`, and the empty name for the snapshot itself.

@@ -1,7 +1,8 @@
 //! Restores the map from the snapshot files when the node starts, and notices if the volume hangs.
 //!
-//! The files are read into a store of their own, which the node adopts at the end. If the reading
-//! stalls, that store is freed, so that there is room for the map that a peer may send instead.
+//! The files are read into a temporary store, which the node adopts when the reading is complete.
+//! If the reading stalls, the temporary store is freed, so that there is room to fetch the map from
+//! a peer instead.
 
 use super::folder::SnapshotFolder;
 use crate::config::Config;

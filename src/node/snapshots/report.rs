@@ -1,6 +1,7 @@
-//! Reports what happens on the volume: in the log, in the metrics and among the problems.
+//! Reports the results of loading and saving snapshots: in the log, the metrics and `/problems`.
 //!
-//! The log comes last, so that whoever reads of a problem there also finds it in the list.
+//! The log line is written last, so that whoever sees a problem in the log also finds it in
+//! `/problems`.
 
 use super::folder::SnapshotFolder;
 use crate::api::problems::ProblemKind;

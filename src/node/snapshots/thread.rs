@@ -31,7 +31,7 @@ pub struct SnapshotThread<'a> {
     known_lock: VolumeLock,
     saver: Saver,
     mark: Mark,
-    /// Whether the node was in doubt when the last save began.
+    /// Whether the node was degraded when the last save began.
     was_degraded: bool,
     reporter: Reporter<'a>,
 }

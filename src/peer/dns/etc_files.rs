@@ -1,4 +1,4 @@
-//! Reads the two files that steer a look-up: resolv.conf(5) and hosts(5).
+//! Reads the two files that configure DNS look-ups: resolv.conf(5) and hosts(5).
 
 use crate::peer::dns::message::encode_name;
 use std::io::{BufRead, BufReader, Read};

@@ -1,8 +1,8 @@
-//! DNS messages (RFC 1035), as far as a look-up of addresses needs them.
+//! Encodes and decodes the parts of DNS messages (RFC 1035) that a look-up of addresses needs.
 //!
-//! A message is a header, the question, and records; its numbers are 16-bit *words*. Names are
-//! handled in wire format, uncompressed and in lower case: each label follows its length, and an
-//! empty label ends the name.
+//! A message consists of a header, the question, and records. Its numbers are 16-bit *words*. Names
+//! are handled in wire format, uncompressed and in lower case: each label is preceded by its
+//! length, and an empty label ends the name.
 
 use std::net::IpAddr;
 

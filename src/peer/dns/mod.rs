@@ -1,5 +1,6 @@
-//! The threads that look up the names of `SERVICE_DNS_NAME` and `READY_DNS_NAME` again and again,
-//! and hand the results to the node's members. A name is identified by its index among them all.
+//! Peer discovery: the threads that periodically look up the names in `SERVICE_DNS_NAME` and
+//! `READY_DNS_NAME`, and update the node's list of members. A name is identified by its index in
+//! the combined list of both settings.
 
 mod resolver;
 mod system;

@@ -1,8 +1,9 @@
 //! Asks one nameserver for the IPv4 and IPv6 addresses of one name: over UDP, and over TCP if the
 //! reply is too long or UDP fails.
 //!
-//! Silence may mean a lost packet, a blocked port or a slow server. So a query is resent early, and
-//! TCP is tried after a second, but each reply may take as long as resolv.conf allows.
+//! If no reply comes, the packet may be lost, the port blocked or the server slow. So the query is
+//! resent early, and TCP is tried after a second. But each attempt still waits for its reply for as
+//! long as resolv.conf allows.
 //!
 //! EDNS0 is the extension that allows UDP replies of more than 512 bytes.
 

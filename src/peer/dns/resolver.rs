@@ -1,12 +1,13 @@
-//! Looks up one name again and again, through the system's resolver and the nameservers.
+//! Looks up one name repeatedly, both through the system's resolver and by asking the nameservers
+//! directly.
 //!
-//! The system's resolver comes first, since it knows hosts files and mDNS. But it cannot tell "no
-//! such name" from a failure, and walks the search list every time. With musl it also drops a good
-//! A reply over a bad AAAA reply, and cuts long lists short without saying so.
+//! The system's resolver is asked first, since it knows hosts files and mDNS. But that resolver
+//! cannot tell "no such name" from a failure, and walks the search list every time. With musl it
+//! also discards a good A reply if the AAAA reply is bad, and silently truncates long lists.
 //!
 //! So the nameservers are asked directly too, and one rule decides: **a nameserver's addresses
-//! replace those of the system, unless the name is in /etc/hosts.** Once a question to a nameserver
-//! has brought addresses, later look-ups repeat only that question.
+//! replace those from the system's resolver, unless the name is in /etc/hosts.** Once a nameserver
+//! has returned addresses, later look-ups repeat only that query to that nameserver.
 
 use crate::core::gossip::Resolution;
 use crate::peer::dns::etc_files::{SearchOrder, is_in_hosts_file};

@@ -1,4 +1,5 @@
-//! What the operating system offers for a look-up, and its resolver with a deadline.
+//! The operating system's part in a DNS look-up, and a wrapper that puts a deadline on the system's
+//! resolver.
 
 use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
