@@ -47,7 +47,8 @@ impl Credential {
         let challenge =
             if is_for_status_page(head) { r#"Basic realm="gossip-sidecar""# } else { "Bearer" };
         let Some(token) = presented_token(head) else {
-            let reason = "no token: Authorization: Bearer TOKEN, with a line of API_TOKEN_FILE";
+            let reason = "no token: send Authorization: Bearer TOKEN, where TOKEN is a line of \
+                          API_TOKEN_FILE";
             return Err(unauthorized(challenge, reason));
         };
         Ok(Some(Self { token, challenge }))

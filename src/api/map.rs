@@ -182,8 +182,8 @@ pub fn delete(
 fn nothing_deleted(store: &Store, keys: &[String], wall_ms: u64) -> Response {
     // A key that is still present after a deletion can only have a default.
     if keys.iter().any(|key| store.find(key, wall_ms).is_some()) {
-        let reason = "none of these keys is present but by a default (DEFAULTS_DIR), which cannot \
-                      be deleted";
+        let reason = "none of these keys is present, except as a default from DEFAULTS_DIR, and \
+                      defaults cannot be deleted";
         return Response::problem(404, reason);
     }
     none_present(store, keys, wall_ms)
@@ -285,12 +285,13 @@ fn refusal(store: &Store, refused: Put) -> Response {
     let tombstone_percent = 100 * store.tombstone_bytes() / store.bytes().max(1);
 
     let reason = if matches!(refused, Put::EndOfTime) {
-        "a key's version is the greatest possible, and nothing can replace or delete it: use \
-         another key"
+        "a key's version is the greatest possible, so the key cannot be overwritten or deleted: \
+         use another key"
     } else if tombstone_percent >= NOTABLE_TOMBSTONE_PERCENT {
         &format!(
             "the store is full (MAX_STORE_BYTES), and {tombstone_percent} % of it are the \
-             tombstones of {} deleted keys: wait for TOMBSTONE_TTL, shorten it, or raise the limit",
+             tombstones of {} deleted keys: wait for TOMBSTONE_TTL to pass, shorten TOMBSTONE_TTL, \
+             or raise the limit",
             store.tombstones()
         )
     } else {

@@ -187,9 +187,11 @@ fn too_large_alone(key: &str, bytes: usize, max_bytes: usize, position: Position
     let mut encoded_key = String::new();
     percent_encode(&mut encoded_key, key);
 
+    // The command line, also that of released versions, reads `after=KEY` up to a comma or space.
     let reason = format!(
         "the next key alone would take {bytes} bytes; the limit is {max_bytes}: read it at \
-         /map/{encoded_key}, and go on with after={encoded_key}, or when polling with this ETag"
+         /map/{encoded_key}, and go on with after={encoded_key}, or, if you are polling, with the \
+         ETag of this response"
     );
     Response { etag: Some(ETag::Position(position)), ..Response::problem(413, reason) }
 }

@@ -48,13 +48,13 @@ problem_kinds! {
     }
     NoneReady {
         name: "none_ready",
-        remedy: "apply the second Service or correct READY_DNS_NAME, and check the application's \
-                 readiness probe",
+        remedy: "apply the Service that lists only ready pods, or correct READY_DNS_NAME; also \
+                 check the application's readiness probe",
     }
     HeldBack {
         name: "held_back",
-        remedy: "mend DNS or the network between the pods, or undo the roll-out, before the wait \
-                 ends and the pods with the map are deleted",
+        remedy: "fix DNS or the network between the pods, or undo the roll-out; otherwise this \
+                 pod stops waiting, and the old pods that have the map are deleted",
     }
     Refused {
         name: "refused",
@@ -63,8 +63,8 @@ problem_kinds! {
     }
     KeysMissing {
         name: "keys_missing",
-        remedy: "let this pod reach the older ones before they are deleted; if they are gone, \
-                 write the keys again or import a backup",
+        remedy: "let this pod reach the older pods before they are deleted; if they are already \
+                 gone, write the keys again or import a backup",
     }
     PeersUnreachable {
         name: "peers_unreachable",
@@ -74,16 +74,18 @@ problem_kinds! {
     }
     SlowLink {
         name: "slow_link",
-        remedy: "a transfer fills a slow link; wait until it has ended, or write less",
+        remedy: "a large transfer is saturating a slow network link; wait until it has ended, or \
+                 write less",
     }
     SnapshotFailing {
         name: "snapshot_failing",
-        remedy: "until then, what is not saved is lost when all pods stop",
+        remedy: "until saving works again, unsaved writes are lost if all pods stop",
     }
     SnapshotSetAside {
         name: "snapshot_set_aside",
-        remedy: "undo any unwanted change of CLUSTER, MAX_STORE_BYTES or the user, and restart a \
-                 pod, or else delete the file; after damage, import a backup",
+        remedy: "undo any unwanted change of CLUSTER, MAX_STORE_BYTES or the sidecar's user, and \
+                 restart a pod; delete the file if you do not need it; if it is damaged, import a \
+                 backup",
     }
     Full {
         name: "full",
@@ -91,7 +93,7 @@ problem_kinds! {
     }
     MemoryLimit {
         name: "memory_limit",
-        remedy: "raise the limit, or lower MAX_STORE_BYTES or MAX_VALUE_BYTES",
+        remedy: "raise the memory limit, or lower MAX_STORE_BYTES or MAX_VALUE_BYTES",
     }
     ConnectionLimit {
         name: "connection_limit",
@@ -108,7 +110,7 @@ problem_kinds! {
     }
     ClockOffset {
         name: "clock_offset",
-        remedy: "synchronise the clocks of the nodes",
+        remedy: "synchronise the clocks of the Kubernetes nodes",
     }
     SmallMtu {
         name: "small_mtu",

@@ -532,7 +532,7 @@ fn get_values(
 
     let preconditions = head.etag_preconditions()?;
     if wait_ms.is_some() && listing.after.is_some() {
-        return Err(invalid("wait is for all keys with a prefix, not for a page"));
+        return Err(invalid("wait is for all keys with a prefix, not for a page: leave out after"));
     }
     if preconditions.has_if_match() {
         return Err(invalid("If-Match needs exactly one key: GET /map?k=KEY"));
@@ -580,8 +580,8 @@ fn get_page(parameters: &mut Parameters<'_>) -> Routed {
     };
 
     parameters.refuse_unread(
-        "the page takes one of the parameters folder, prefix, key, text and download, and after \
-         with the first two",
+        "the page takes one of the parameters folder, prefix, key, text and download; the \
+         parameter after needs folder or prefix",
     )?;
     Ok(operation)
 }

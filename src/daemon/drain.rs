@@ -106,7 +106,7 @@ fn log_exit(node: &Node, exit: Option<Exit>, saving: Option<SaveStatus>) {
             log::info!("exiting without a peer: the snapshot and its journal have everything");
         }
         Some(Exit::Alone) if node.config.is_solitary && saving.is_none() => {
-            log::info!("exiting: without SNAPSHOT_FILE the map ends here");
+            log::info!("exiting: the map is lost, since SNAPSHOT_FILE is not set");
         }
         Some(Exit::Alone) => warn_of_loss("without a peer"),
         Some(Exit::TimedOut) => warn_of_loss("after DRAIN_TIMEOUT"),

@@ -72,6 +72,6 @@ pub fn client_token(setting: &dyn Fn(&str) -> Option<String>) -> Result<Option<S
 pub fn fresh_key() -> io::Result<String> {
     match Key::generate() {
         Some(key) => Ok(key.to_base64() + "\n"),
-        None => Err(io::Error::other("the system's random generator gives nothing")),
+        None => Err(io::Error::other("the system's random number generator has failed")),
     }
 }

@@ -155,7 +155,7 @@ pub fn report_near_limit(node: &Node, are_most_silent: impl FnOnce() -> bool) {
 fn warn_of_limit(node: &Node, are_most_silent: bool) {
     let connections = &node.memory.connections;
     let cause = if are_most_silent {
-        "most are silent, so the application leaks them or keeps too large a pool"
+        "most are idle, so the application leaks them or keeps too large a pool"
     } else {
         "most are new, so the application sends a burst of requests or leaks them quickly"
     };
@@ -171,8 +171,8 @@ fn warn_of_limit(node: &Node, are_most_silent: bool) {
 
     node.metrics.count(Counter::ConnectionLimitReached);
     log::warn!(
-        "client connections are at their limit of {}: {cause}; \
-         further ones are served in turn; to allow more, raise {remedy}",
+        "client connections are at their limit of {}: {cause}; further connections have to queue; \
+         to allow more, raise {remedy}",
         connections.limit()
     );
 }

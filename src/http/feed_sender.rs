@@ -117,8 +117,8 @@ impl FeedSender {
             Err(Stop::TooSlow) => {
                 node.metrics.count(Counter::FeedsCutOff);
                 CUT_OFF_LOG.warn(format_args!(
-                    "a feed was cut off: its client reads too slowly for the changes, \
-                     or for the size of the values"
+                    "a feed was cut off: its client reads too slowly for the rate of changes or \
+                     the size of the values"
                 ));
             }
         }

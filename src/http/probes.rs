@@ -158,7 +158,7 @@ fn route(node: &Node, head: &Head<'_>, serves_metrics: bool) -> Response {
         "/metrics" if serves_metrics => reports::metrics(node),
         "/problems" => list_problems(node, head),
         _ => {
-            let reason = "only /metrics, /healthz and /readyz are served here, and /problems";
+            let reason = "only /metrics, /healthz, /readyz and /problems are served here";
             Response::problem(404, reason)
         }
     }

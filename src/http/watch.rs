@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How often a write checks its replicas without being woken. Time alone can make a pod count as
-/// absent, and the write then stops waiting for that pod.
+/// having left, and the write then stops waiting for that pod.
 const REPLICAS_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Watch {

@@ -43,13 +43,13 @@ pub fn describe_missing_replicas(
         return "no other pod is known so far".to_owned();
     }
     if let Some(reason) = members.why_incomplete() {
-        return format!("cannot know all pods: {reason}");
+        return format!("the list of pods may be incomplete: {reason}");
     }
 
     let count = count_of(members.all().len());
     let lacking = holders.lacking(wanted, uptime_ms);
     let addresses = join_abridged(lacking.map(|address| address.to_string()));
-    if addresses.is_empty() { count } else { format!("{count}, and not {addresses}") }
+    if addresses.is_empty() { count } else { format!("{count}; no confirmation from {addresses}") }
 }
 
 /// Joins the first few addresses or names of peers with commas, and adds how many others there are.

@@ -79,7 +79,9 @@ impl Symptom {
     fn pending_for(left_ms: u64, seen: String) -> Self {
         match left_ms.div_ceil(1000) {
             0 => Self::Problem(seen),
-            left_s => Self::Pending(format!("{seen}; a problem if it lasts {left_s} s more")),
+            left_s => {
+                Self::Pending(format!("{seen}; this becomes a problem if it lasts {left_s} s more"))
+            }
         }
     }
 }
@@ -207,11 +209,13 @@ impl Inspection<'_> {
         }
 
         let offset_s = offset_ms / 1000;
-        Some(Symptom::Problem(format!("the clock of a peer is {offset_s} s from this pod's")))
+        Some(Symptom::Problem(format!(
+            "the clock of a peer is {offset_s} s ahead of or behind this pod's clock"
+        )))
     }
 
     fn full(&self) -> Option<Symptom> {
-        let seen = "records from peers are refused, so this pod lacks what others have";
+        let seen = "records from peers are refused, so this pod lacks writes that other pods have";
         self.is_full.then(|| Symptom::Problem(seen.to_owned()))
     }
 

@@ -78,8 +78,8 @@ impl FlagWarnings {
         let ending =
             if named.len() == MAX_FLAG_WARNINGS { "; no further flags are named" } else { "" };
         log::warn!(
-            "the flag {} is a string, so an application that asks for a boolean gets its own \
-             default: write {cure} in lower case, or put the value in double quotes if it is meant \
+            "the flag {} is a string, so an application that asks for a boolean gets its fallback \
+             value: write {cure} in lower case, or put the value in double quotes if it is meant \
              as a string{ending}",
             abridged(flag.key())
         );
@@ -181,7 +181,8 @@ impl DroppedKeys {
             let peers = join_abridged(peers.iter().map(SocketAddr::to_string));
             let keys = if count == 1 { "key" } else { "keys" };
             log::warn!(
-                "dropped {count} {keys} deleted while this pod was away, as proved by peer {peers}"
+                "dropped {count} {keys} deleted while this pod was cut off; the deletion was \
+                 proved by peer {peers}"
             );
         }
     }
@@ -190,11 +191,15 @@ impl DroppedKeys {
 /// What the log and the problem `keys_missing` say about a degraded node.
 pub fn describe_missing_keys(cause: Cause) -> String {
     let circumstance = match cause {
-        Cause::UnreachedPod => "by a timeout while another pod was listed but had not sent the map",
+        Cause::UnreachedPod => {
+            "by a timeout while another pod was listed in DNS but had not sent the map"
+        }
         Cause::UnreadFiles => "while another pod could not read its SNAPSHOT_FILE",
-        Cause::MissedPod => "without the keys of a pod that was serving or has left since",
+        Cause::MissedPod => {
+            "without copying the map from a pod that was serving, or that has left since"
+        }
         Cause::SilentDns => "by a timeout while DNS did not answer",
-        Cause::Inherited => "with the keys of a pod, or of a file, that may have lacked some",
+        Cause::Inherited => "after copying its keys from a pod or file that may have lacked some",
     };
     format!("keys may be missing: this pod became ready {circumstance}")
 }
@@ -210,7 +215,7 @@ pub fn warn_of_clock(peer: u32, offset_ms: i64) {
 pub fn warn_of_full_store() {
     static LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
     LOG.warn(format_args!(
-        "full: records from peers are refused, and this pod lacks what others have; \
+        "full: records from peers are refused, and this pod lacks writes that other pods have; \
          delete something, or raise MAX_STORE_BYTES"
     ));
 }

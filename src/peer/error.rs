@@ -89,13 +89,13 @@ pub enum SealFailure {
 impl fmt::Display for SealFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Plain => "it is not encrypted, as GOSSIP_KEY_MODE requires",
+            Self::Plain => "it is not encrypted, but GOSSIP_KEY_MODE requires encryption",
             Self::Key => "it is encrypted with none of our keys, or for another cluster",
             Self::Unproven => "the handshake was not completed, so it may be a replay",
             Self::Message => "a message was altered, repeated or dropped in transit",
             Self::Refused => {
-                "the peer does not accept our key: GOSSIP_KEY_FILE there lacks it, or CLUSTER \
-                 differs"
+                "the peer does not accept our key: the peer's GOSSIP_KEY_FILE lacks it, or \
+                 CLUSTER differs"
             }
         })
     }

@@ -285,7 +285,7 @@ impl GossipHost<SocketAddr> for TcpHost {
 
 impl TcpHost {
     fn close_broken(&mut self, peer: SocketAddr, error: &io::Error) -> LinkClosed {
-        log::debug!("news to peer {peer} failed: {error}");
+        log::debug!("pushing writes to peer {peer} failed: {error}");
         self.node.metrics.count(Counter::ConnectionsReplaced);
 
         drop(self.kept.take(peer, Instant::now()));

@@ -387,7 +387,7 @@ impl Read for PeerSocket {
             (&*socket.tcp).read(buffer)
         })?;
         if self.is_stale() {
-            return Err(io::Error::other("this process was halted meanwhile"));
+            return Err(io::Error::other("this process was halted during the connection"));
         }
 
         self.peeked_bytes = self.peeked_bytes.saturating_sub(received);

@@ -27,7 +27,7 @@ pub fn write_delays(out: &mut String, delays: &Histogram) {
     let cumulative = delays.cumulative();
     let total = cumulative[BUCKETS - 1];
     if total == 0 {
-        return out.push_str("<p>No write of another pod has arrived yet.</p>\n");
+        return out.push_str("<p>No write from another pod has arrived yet.</p>\n");
     }
 
     let half = describe_percentile(&cumulative, total, 50);

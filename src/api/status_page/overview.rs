@@ -52,7 +52,7 @@ impl Overview<'_> {
             out.push_str("<b class=a>not ready</b> – ");
             escape(out, reason, REASON_COLUMNS);
         } else if self.is_full {
-            out.push_str("<b class=a>full</b> – this pod lacks what others have");
+            out.push_str("<b class=a>full</b> – this pod lacks writes that other pods have");
         } else if self.problems.is_empty() {
             out.push_str("<b class=g>ready</b>");
         } else {

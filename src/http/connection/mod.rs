@@ -203,16 +203,17 @@ impl HttpConnection {
             Some(waited)
                 if waited >= time_limit || node.memory.connections.needs_place_after(waited) =>
             {
-                Response::problem(503, "too many long requests are being read: try again later")
+                Response::problem(503, "too many large requests are being read: try again later")
             }
             Some(_) => {
                 // The wait must not count against the client.
                 self.input.allow(time_limit);
                 return interrupt;
             }
-            None if self.input.must_give_way() => {
-                Response::problem(408, "the request came too slowly while others were waiting")
-            }
+            None if self.input.must_give_way() => Response::problem(
+                408,
+                "the request came too slowly while other requests were waiting for memory",
+            ),
             None => return interrupt,
         };
 

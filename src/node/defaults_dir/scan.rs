@@ -88,7 +88,9 @@ impl<'a> DirScan<'a> {
         self.names_listed += names.len();
 
         if has_dropped_names {
-            let problem = format!("has names beyond the {MAX_NAMES} that are read in all");
+            let problem = format!(
+                "is read only in part, since at most {MAX_NAMES} file names are read in total"
+            );
             self.warnings.push(format!("{} {problem}: use fewer files", dir.display()));
         }
         Ok(names.into_sorted_vec())
@@ -181,7 +183,8 @@ impl fmt::Display for LeftOut {
             Self::NoRoom(NoRoom::TooMany) => write!(f, "there are {MAX_DEFAULTS} defaults already"),
             Self::NoRoom(NoRoom::TooLarge) => write!(
                 f,
-                "with it all keys and values would have more than {MAX_DEFAULTS_BYTES} bytes"
+                "it would bring the total size of the defaults to more than {MAX_DEFAULTS_BYTES} \
+                 bytes"
             ),
         }
     }

@@ -222,7 +222,7 @@ impl MemoryBudget {
                 self.body_bytes,
             ),
             ("bodies of responses, twice MAX_VALUE_BYTES and 128 KiB", self.response_bytes),
-            ("defaults from DEFAULTS_DIR, and those that replace them", self.defaults_bytes),
+            ("defaults from DEFAULTS_DIR, and a second copy during a reload", self.defaults_bytes),
             ("writing SNAPSHOT_FILE", self.snapshot_bytes),
             ("lines of LOG_CHANGES that wait to be written", self.change_log_bytes),
             (
@@ -231,10 +231,10 @@ impl MemoryBudget {
             ),
             ("connections of the application", self.sockets * CONNECTION_BYTES),
             (
-                "blocked requests, and what waits in the buffers of those connections",
+                "blocked requests, and the socket buffers of the application's connections",
                 self.waiting_bytes,
             ),
-            ("events of feeds, reports, and wide buffers for uploads", SPARE_BYTES),
+            ("events of feeds, reports, and large socket buffers for uploads", SPARE_BYTES),
         ]
     }
 }

@@ -103,8 +103,8 @@ impl SnapshotFolder {
         let owner = fs::metadata(self.directory()).map_or(0, |directory| directory.uid());
         let user = rustix::process::geteuid().as_raw();
         format!(
-            "the folder belongs to user {owner}, and the sidecar runs as {user}: \
-             set fsGroup in the pod's securityContext, or chown the folder, as a hostPath needs"
+            "the folder belongs to user {owner}, and the sidecar runs as {user}: set fsGroup in \
+             the pod's securityContext, or chown the folder (a hostPath needs chown)"
         )
     }
 }

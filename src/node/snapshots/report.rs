@@ -98,7 +98,7 @@ impl<'a> Reporter<'a> {
             }
             Notice::SetAside(name) => {
                 let path = self.path(name);
-                log::warn!("moved {current} to {path}, where each start tries it again");
+                log::warn!("moved {current} to {path}; a pod tries to load it again at each start");
             }
             Notice::Rejected { name, to, why } => {
                 let fault = self.describe(name, &why);
@@ -117,13 +117,21 @@ impl<'a> Reporter<'a> {
             Notice::Displaced(name) => {
                 self.own_name = CURRENT;
                 let path = self.path(name);
-                log::info!("another pod has taken over from {path}, and saves for this one");
+                log::info!(
+                    "another pod has taken over from {path}, and saves this pod's writes too"
+                );
             }
             Notice::Discarded(name) => {
-                log::warn!("removed {} of another CLUSTER, to free its name", self.path(name));
+                log::warn!(
+                    "removed {}, which belonged to another CLUSTER, since its file name is needed",
+                    self.path(name)
+                );
             }
             Notice::Absorbed(name) => {
-                log::info!("removed {}: this pod has saved all that it held", self.path(name));
+                log::info!(
+                    "removed {}: this pod has saved everything that was in the file",
+                    self.path(name)
+                );
             }
         }
     }

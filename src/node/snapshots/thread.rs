@@ -78,7 +78,7 @@ impl<'a> SnapshotThread<'a> {
         match tested {
             Ok(()) if lock == VolumeLock::Ours => node.lifecycle().require_save_before_ready(),
             Ok(()) => log::info!(
-                "another pod writes {}; this one takes over when that one goes",
+                "another pod writes {}; this pod takes over when that pod stops",
                 reporter.path(CURRENT)
             ),
             Err(error) => {

@@ -161,9 +161,9 @@ impl LookUpLog<'_> {
         let effect = if self.has_worked {
             "keeping the previous addresses"
         } else if node.members().all().is_empty() {
-            "this pod knows no other, and its writes stay here"
+            "this pod knows no other pod, so its writes are not replicated"
         } else {
-            "only the other names are in use"
+            "only the other names in SERVICE_DNS_NAME are used"
         };
         log::warn!("look-up of SERVICE_DNS_NAME fails: {}: {reason}; {effect}", self.name);
     }

@@ -318,7 +318,7 @@ fn the_number_and_the_total_size_of_defaults_are_limited() {
 
     let node = Node::alone(&folder.setting());
     node.wait_for_log(
-        "/b is left out: with it all keys and values would have more than 1048576 bytes",
+        "/b is left out: it would bring the total size of the defaults to more than 1048576 bytes",
     );
     node.wait_for_log("/n0999 is left out: there are 1000 defaults already");
     node.wait_for_log("/n1000 is left out");
@@ -328,7 +328,7 @@ fn the_number_and_the_total_size_of_defaults_are_limited() {
     for number in 0..1_000 {
         fs::write(folder.path.join(format!("more{number:04}")), "").expect("there is room");
     }
-    node.wait_for_log("names beyond the 2000 that are read in all");
+    node.wait_for_log("at most 2000 file names are read in total");
 }
 
 #[test]

@@ -103,8 +103,9 @@ fn a_write_for_all_waits_for_every_listed_node_and_names_who_lacks_it() {
     let late = cluster.nodes[0].request("PUT", "/map?k=late&replicas=all&wait=2s", b"v");
     assert_refused(&late, 504);
     let dead_peer = cluster.nodes[2].peer;
-    let missing =
-        format!("1 of 2 other pods have confirmed the write so far, and not {dead_peer};");
+    let missing = format!(
+        "1 of 2 other pods have confirmed the write so far; no confirmation from {dead_peer};"
+    );
     assert!(late.text().starts_with(&missing), "{late:?}");
     assert_eq!(cluster.nodes[0].read("late"), "v", "the value is written all the same");
 }
@@ -130,7 +131,10 @@ fn a_write_for_the_ready_nodes_does_without_a_dead_one_only_if_that_is_not_liste
 
     let late = write(&cluster.nodes[0], "1s");
     assert_refused(&late, 504);
-    assert!(late.text().contains(&format!("and not {};", cluster.nodes[2].peer)), "{late:?}");
+    assert!(
+        late.text().contains(&format!("no confirmation from {};", cluster.nodes[2].peer)),
+        "{late:?}"
+    );
 
     let all: Vec<String> = cluster.nodes.iter().map(|node| node.peer.to_string()).collect();
     let (listed, ready) = (all.join(","), all[..2].join(","));

@@ -233,7 +233,7 @@ fn a_new_upload_evicts_no_more_stalled_ones_than_it_needs_and_they_are_told_so()
 
     let refusals = Vec::from_iter(responses.iter().filter(|response| response.status >= 300));
     let [evicted] = refusals[..] else { panic!("not exactly one was refused: {refusals:?}") };
-    assert!(evicted.status == 408 && evicted.text().contains("others were waiting"), "{evicted:?}");
+    assert!(evicted.status == 408 && evicted.text().contains("waiting for memory"), "{evicted:?}");
 }
 
 #[test]

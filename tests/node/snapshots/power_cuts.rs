@@ -163,7 +163,8 @@ fn survives_a_stale_file(keys: usize) {
         assert_eq!(node.count("keys"), keys as u64);
     }
 
-    let line = "dropped 1 key deleted while this pod was away, as proved by peer 127.";
+    let line =
+        "dropped 1 key deleted while this pod was cut off; the deletion was proved by peer 127.";
     cluster.nodes[2].wait_for_log(line);
     assert_eq!(cluster.nodes[2].log().matches("dropped").count(), 1);
 }

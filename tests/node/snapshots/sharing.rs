@@ -124,8 +124,8 @@ fn a_pod_saves_for_itself_while_the_holder_is_halted() {
 
     nodes[0].signal("CONT");
     wait_for_one_writer(&volume, &nodes);
-    nodes[0].wait_for_log("this pod has saved all that it held");
-    nodes[1].wait_for_log("saves for this one");
+    nodes[0].wait_for_log("this pod has saved everything that was in the file");
+    nodes[1].wait_for_log("saves this pod's writes too");
     assert!(!nodes[1].client().get("/problems").text().contains("snapshot"));
 }
 
@@ -204,7 +204,7 @@ fn an_idle_group_gets_what_a_gone_pod_has_saved_and_removes_its_files() {
         let read = || ["new", "key"].map(|key| node.read(key));
         eventually("the changes arrive", || same(read(), ["value", "(absent)"].map(String::from)));
     }
-    nodes[0].wait_for_log("this pod has saved all that it held");
+    nodes[0].wait_for_log("this pod has saved everything that was in the file");
     assert!(volume.holds("new"));
 }
 
@@ -228,7 +228,7 @@ fn old_writes_in_a_file_are_a_problem_until_a_start_merges_them() {
     let _newcomer = volume.start(&addresses, 1, &forgetful);
     eventually("the key arrives", || same(next.read("theirs"), "value".into()));
     eventually("the problem is gone", || same(has_problem(), false));
-    next.wait_for_log("this pod has saved all that it held");
+    next.wait_for_log("this pod has saved everything that was in the file");
     assert!(volume.holds("theirs") && !volume.names().contains(&"map.aside-1".into()));
 }
 
