@@ -1,4 +1,4 @@
-//! A histogram as Prometheus has them: values are counted in buckets with fixed upper bounds.
+//! A Prometheus-style histogram: values are counted in buckets with fixed upper bounds.
 
 /// The upper bounds of the buckets for the time that a write takes to reach this node.
 pub const DELAY_BOUNDS_MS: [u64; 12] = [1, 2, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 10_000];

@@ -1,8 +1,10 @@
-//! What each side may conclude when an exchange has ended.
+//! What a node records when an exchange has ended: whether it has caught up, whether the peer has
+//! confirmed its writes, the peer's clock offset, and which revisions it has seen.
 //!
-//! Anybody can call us, so most conclusions are drawn only by an initiator, and only if it called
-//! the address of a member. A receipt is a revision at which the responder had all our entries;
-//! [`super::isolation`] uses it to prove that a key was deleted.
+//! Anybody can call us, so only an initiator records most of these, and only if it called the
+//! address of a member. A *receipt* is an acknowledgement: a revision of the responder's store at
+//! which the responder had all our entries. [`super::isolation`] uses receipts to prove that a key
+//! was deleted.
 
 use super::identity::{Identity, NewsSupport, Role};
 use super::summary::{Completeness, NewsAgreement, Summary};
@@ -42,9 +44,9 @@ impl Conclusions<'_> {
         self.summary.given = self.summary.sent;
         self.draw_on_either_side(Role::Responder, store);
 
-        // After an exchange of several round trips that brought us records, another exchange
-        // follows and says the revisions, unless the peer is about to exit. A connection's first
-        // exchange leaves the receipt to the next in the same way.
+        // The revisions are left out after an exchange of several round trips that brought us
+        // records, since another exchange follows and reports them. Likewise, the first exchange on
+        // a connection gives no receipt. A peer that is about to exit gets both now.
         let is_last_chance = self.summary.peer_is_draining;
         let was_long_repair = self.peer_turns != 1 && self.summary.taken > 0;
         let says_revision = !was_long_repair || is_last_chance;
@@ -153,14 +155,16 @@ impl Conclusions<'_> {
         let has_caught_up = self.summary.has_all_of_peer && !self.summary.peer_is_starting;
         self.summary.has_caught_up = has_caught_up;
 
-        // A group in doubt has no better copy, so a pod in doubt can show that we lack no record.
+        // A degraded group has no better copy, so a degraded peer is enough to show that we lack no
+        // record.
         let is_degraded = matches!(self.summary.claim_of_peer(), Claim::Degraded { .. });
         if has_caught_up || (is_degraded && self.summary.has_all_of_peer) {
             store.clear_full_flag(self.summary.peer_is_full);
         }
     }
 
-    /// If we now have all that the responder had, we have seen the responder and all that it saw.
+    /// If we now have all the responder's entries, adds its revision and its version vector to our
+    /// own version vector.
     fn record_seen_revisions(&mut self, store: &mut Store, closing: &Closing) {
         if self.gaps.we_will_lack {
             return;

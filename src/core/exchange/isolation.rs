@@ -1,12 +1,12 @@
 //! The `cut` and `seen` lines, which keep an isolated node from bringing deleted keys back.
 //!
 //! A node is *isolated* if it has been out of touch for so long that its peers may have purged the
-//! tombstones of keys which it still holds. It says `cut`. The peer answers with `seen`: up to
-//! which revision it has had all changes of each process. If that proves that the peer once had a
-//! value which it now lacks, the value was deleted.
+//! tombstones of keys which it still holds. The node then sends `cut`. The peer answers with
+//! `seen`, its version vector: the revision up to which it has had all changes of each process. If
+//! the vector proves that the peer once had a value which it now lacks, the value was deleted.
 //!
-//! The proof may also go through a *witness*: a third process that has given us a *receipt* for our
-//! entries, and that the peer has seen since.
+//! The proof may also go through a *witness*: a third process that has acknowledged our entries
+//! with a *receipt*, and all of whose entries the peer has received since.
 
 use super::identity::{Identity, Role};
 use super::turn::Turn;
@@ -20,8 +20,8 @@ pub(super) struct Evidence {
     saw_us_at: Option<u64>,
     /// The other processes that the peer has seen, each with the revision.
     saw_others_at: Vec<NodeRevision>,
-    /// The witnesses: each had confirmed entries of ours, and the peer has
-    /// seen it since. With the witness's revision at that time.
+    /// The witnesses, each with the revision at which the peer has seen it. Each witness had
+    /// confirmed entries of ours by that revision.
     saw_witnesses_at: Vec<NodeRevision>,
 }
 
@@ -39,8 +39,8 @@ pub(super) fn say_if_isolated(identity: &Identity, store: &Store, turn: &mut Tur
     turn.say(Message::Isolated(store.node()));
 }
 
-/// Tells an isolated peer how far we have seen `node`. A responder adds all other processes unasked,
-/// since the peer adopts their revisions from a node that it has called.
+/// Tells an isolated peer how far we have seen `node`. A responder adds all other processes
+/// unasked, since the peer adopts their revisions from a node that it has called.
 pub(super) fn answer_isolated(role: Role, store: &Store, turn: &mut Turn, node: u32) {
     let mut seen = store.seen_for_peer();
     if role == Role::Initiator {

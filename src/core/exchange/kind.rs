@@ -1,4 +1,5 @@
-//! Why a node opens an exchange, and which of its recent updates therefore go with the hello.
+//! The two kinds of exchange, anti-entropy and push, and which recent updates each kind piggybacks
+//! on the hello.
 //!
 //! The first turn fits into one packet. An update goes into it either as a whole record, or as a
 //! `recent` line, which only announces the key and the version.
@@ -12,7 +13,8 @@ use crate::core::wire::{Dialect, Message, announcement_bytes};
 /// What an exchange is opened for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExchangeKind {
-    /// To compare the stores. The peer is expected to have had our recent updates as news.
+    /// A routine comparison of the stores. The peer is expected to have had our recent updates as
+    /// news.
     AntiEntropy,
     /// To bring the peer our recent updates. The peer passes them on by calling the nodes on levels
     /// 1 to `height` of its own [news tree](crate::core::news); with 0 it calls none.

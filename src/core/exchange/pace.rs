@@ -1,8 +1,9 @@
-//! When an exchange is given up. Only a lack of progress counts, never how long the exchange takes,
-//! so a large value crosses a slow link.
+//! The timeouts of an exchange: an idle timeout and a minimum throughput. There is no limit on the
+//! total duration, so a large value can cross a slow link.
 //!
-//! There are two limits. The peer must not be silent for too long. And each byte earns a little
-//! time, which ends an exchange that is only kept alive by a trickle. All times are uptimes.
+//! The idle timeout limits how long the peer may be silent. For the minimum throughput, each byte
+//! that is sent or received *earns* the exchange a little more time, so an exchange that only
+//! trickles runs out of time. All times are uptimes.
 
 use super::turn::ONE_PACKET_BYTES;
 
@@ -15,15 +16,16 @@ pub const MAX_SILENCE_MS: u64 = 30_000;
 /// A sixteenth of 64 kbit/s, since several connections may share such a link unevenly.
 const MIN_BYTES_PER_S: u64 = 500;
 
-/// A transfer may be silent for this multiple of the time for which it has moved. On a full link a
-/// lost packet costs seconds, while a fast link still shows at once that its peer is gone.
+/// A transfer may be silent for this multiple of the time for which it has made progress. On a
+/// congested link a lost packet costs seconds, while on a fast link a dead peer is still noticed at
+/// once.
 const SILENCE_FACTOR: u64 = 4;
 
 /// A transfer is slow if it has lasted this long, and stays below [`SLOW_BYTES_PER_S`].
 const SLOW_AFTER_MS: u64 = 1_000;
 const SLOW_BYTES_PER_S: u64 = 256 * 1024;
 
-/// An exchange with less traffic is no transfer, but a conversation.
+/// An exchange counts as a *transfer* from this much traffic on, and as a *conversation* below it.
 const MIN_TRANSFER_BYTES: u64 = 3 * ONE_PACKET_BYTES as u64;
 
 /// The progress of one exchange, seen from one side.
@@ -49,8 +51,9 @@ impl Pace {
         self.earn(bytes * 1000 / MIN_BYTES_PER_S);
     }
 
-    /// Records that the latest bytes begin the peer's answer to ours. On a full link a round trip
-    /// takes long however little it carries, and an exchange has only so many.
+    /// Records that the latest bytes begin the peer's answer to our turn, which earns extra time.
+    /// On a congested link a round trip takes long however little it carries, and the number of
+    /// round trips is limited.
     pub fn record_answer(&mut self) {
         self.earn(EXCHANGE_GRACE_MS);
     }
@@ -61,7 +64,8 @@ impl Pace {
         self.moved_at_ms += delay_ms;
     }
 
-    /// No more can be saved up than the longest silence, so a burst does not pay for a trickle.
+    /// Extends the deadline, but by no more than the longest allowed silence. So a fast start does
+    /// not pay for a trickle afterwards.
     fn earn(&mut self, earned_ms: u64) {
         let most_ms = self.moved_at_ms + self.silence_ms(EXCHANGE_GRACE_MS);
         self.earned_until_ms = most_ms.min(self.earned_until_ms + earned_ms);
@@ -71,7 +75,8 @@ impl Pace {
         MAX_SILENCE_MS.min(stall_ms + SILENCE_FACTOR * self.transfer_ms())
     }
 
-    /// When to give up a wait that began at `since_ms`. A conversation may be silent for `stall_ms`.
+    /// When to give up a wait that began at `since_ms`. A conversation may be silent for
+    /// `stall_ms`.
     pub fn deadline_ms(&self, since_ms: u64, stall_ms: u64) -> u64 {
         let silent_since_ms = since_ms.max(self.moved_at_ms);
         self.earned_until_ms.min(silent_since_ms + self.silence_ms(stall_ms))

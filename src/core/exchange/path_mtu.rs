@@ -1,8 +1,9 @@
-//! Falls back to small packets on a path that silently drops large ones.
+//! Path MTU black hole detection: falls back to small packets on a path that silently drops large
+//! ones.
 //!
 //! With a misconfigured MTU (a "black hole", RFC 2923) short turns arrive, but the first long turn
-//! hangs and blocks every write behind it. Holding large records back would not help: a burst of
-//! small records, or the map that a new node fetches, fills packets too.
+//! hangs and blocks every write behind it. Holding large records back would not help: many small
+//! records at once, or the map that a new node fetches, fill packets too.
 
 /// After this much silence an exchange with full-size packets counts as stalled.
 pub const STALL_MS: u64 = 1_000;

@@ -1,11 +1,13 @@
-//! Our next turn: queued while the peer's turn comes in, and then handed out in pieces.
+//! The send queue of an exchange: our next turn is queued while the peer's turn comes in, and is
+//! then serialized in pieces.
 //!
-//! A turn is all that one side says before the other speaks again. It has its questions first, then
-//! the small records, and last those that are longer than a packet, so that they cannot hold up the
-//! small ones. Between two pieces the caller releases the store's lock and sends the bytes.
+//! A *turn* is all that one side sends before it listens again. The questions come first, then the
+//! small records, and last the records that are longer than a packet, so that long records cannot
+//! hold up small ones (head-of-line blocking). Between two pieces the caller releases the store's
+//! lock and sends the bytes.
 //!
-//! The limits below bound the time and the memory of a turn. The peer is told if they leave
-//! something out, and the next exchange finds it again.
+//! The limits below bound the time and the memory of a turn. If a limit leaves entries out, the
+//! peer is told, and the next exchange finds those entries again.
 
 use crate::core::store::{Bucket, Entry, MAX_DEPTH, SHARD_DEPTH, Store, shard_of};
 use crate::core::wire::{MAX_LINE_ITEMS, Message};
@@ -80,7 +82,7 @@ pub(super) struct Gaps {
     pub we_will_lack: bool,
     /// Whether the peer will still lack something of ours.
     pub peer_will_lack: bool,
-    /// Whether that may be entries which the comparison has not reached.
+    /// Whether the peer may lack entries that the comparison has not reached.
     pub is_cut_short: bool,
 }
 

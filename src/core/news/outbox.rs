@@ -1,12 +1,13 @@
-//! What this node has yet to send to each peer in its [tree](super::tree), and whether a link can
-//! carry it or an exchange is needed.
+//! The sending side of eager push: which updates this node has yet to send to each peer in its
+//! [broadcast tree](super::tree), and whether a link can carry them or an exchange is needed.
 //!
 //! The outbox holds no records. For each peer it has a cursor into the store's list of recent
 //! updates, so a slow peer costs no memory. A batch may end with the line `ack NUMBER`, which the
-//! peer repeats once it has read that far.
+//! peer echoes once it has read that far.
 //!
-//! What a link cannot carry, because it is too large or has dropped off the list, goes by a
-//! *repair*: an exchange, which a forwarder repeats with the levels below it.
+//! A link cannot carry a record that is too large, or an update that has dropped off the list.
+//! Those go by a *repair*: an exchange with the peer. If the peer is a forwarder, it then opens
+//! such exchanges with the levels of the tree below it.
 
 use super::tree::Branch;
 use crate::core::exchange::{FULL_PIECE_BYTES, NewsAgreement, SMALL_SEGMENT_BYTES};
@@ -227,9 +228,9 @@ impl<P: Copy + PartialEq> Outbox<P> {
         height
     }
 
-    /// Notes that the exchange takes over the link, and will skip the answers that are on their
-    /// way. It makes up for what a leaf has missed, but not for what a forwarder should have passed
-    /// on, so a forwarder is sent its unacknowledged news again.
+    /// Notes that an exchange takes over the link, and will skip the `ack` answers that are on
+    /// their way. The exchange gives the peer whatever it has missed, but does not make a forwarder
+    /// pass that on. So a forwarder is sent its unacknowledged news again.
     pub fn lend_link(&mut self, peer: P) {
         match self.cursor(peer) {
             Some(cursor) if cursor.is_leaf() => cursor.last_ack = None,
@@ -297,7 +298,7 @@ impl<P: Copy + PartialEq> Outbox<P> {
         self.cursors = cursors;
     }
 
-    /// A new branch takes over all that the old ones on its level have yet to deliver.
+    /// A new branch takes over all the news that the old branches on its level have yet to deliver.
     fn new_cursor(&self, branch: Branch<P>) -> Cursor<P> {
         let on_level = || self.cursors.iter().filter(|old| old.branch.level == branch.level);
         let delivered = on_level().map(|old| old.delivered).min().unwrap_or(self.end);

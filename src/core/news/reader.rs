@@ -1,9 +1,10 @@
-//! The receiving end of a link: merges the records that a peer pushes between two exchanges.
+//! The receiving side of eager push: merges the records that a peer pushes over a link between two
+//! exchanges.
 //!
-//! A batch is either bare records, or `pass HEIGHT`, records and `ack NUMBER`. The second form
-//! asks this node to forward the records to its part of the [tree](super::tree): the peers whose
-//! addresses differ from its own only in the lowest HEIGHT bits. An `ack` is answered by
-//! repeating it.
+//! A batch is either bare records, or `pass HEIGHT`, records and `ack NUMBER`. The second form asks
+//! this node to forward the records to its part of the [broadcast tree](super::tree): the peers
+//! whose addresses differ from its own only in the lowest HEIGHT bits. This node answers an `ack`
+//! by echoing the line.
 
 use crate::core::exchange::{Identity, Summary};
 use crate::core::store::{Entry, Merged, Store};

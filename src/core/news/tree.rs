@@ -1,10 +1,12 @@
-//! The tree along which news spreads: which peers a node sends it to, and which of them pass it on.
+//! The broadcast tree along which news spreads: which peers a node pushes a write to, and which of
+//! those peers forward it.
 //!
-//! Addresses are the leaves of a binary trie. Seen from one node, the others fall into *levels*:
-//! the place of the highest bit in which their address differs from its own. The node sends news to
-//! one *forwarder* on each level, which does the same for the levels below (as in El-Ansary et al.,
-//! "Efficient Broadcast in Structured P2P Networks", 2003). A peer that passes nothing on is a
-//! *leaf*. A site or a machine is a subnet, and so a subtree, which a write enters only once.
+//! Addresses are the leaves of a binary trie. A node sorts its peers into *levels*, like Kademlia's
+//! buckets: a peer's level is the position of the highest bit in which the two addresses differ.
+//! The node sends news to one *forwarder* on each level, which does the same for the levels below
+//! (as in El-Ansary et al., "Efficient Broadcast in Structured P2P Networks", 2003). A peer that
+//! forwards nothing is a *leaf*. The pods of a site or a machine share a subnet, and so form a
+//! subtree, which a write enters only once.
 //!
 //! Levels follow from two addresses alone, so nodes need not have the same list of peers.
 

@@ -1,4 +1,5 @@
-//! A change of a key, and a queue of such changes that knows how far back it reaches.
+//! The change log behind blocking queries and feeds: a queue of changed keys, which remembers up to
+//! which change it has dropped older ones.
 
 use std::collections::VecDeque;
 

@@ -1,7 +1,8 @@
-//! The log of recently changed keys, for *watchers*: blocking queries and feeds.
+//! Change notification for *watchers*: blocking queries (long polls) and change feeds.
 //!
-//! A watcher takes the number of changes so far, reads the map, and later asks for the changes
-//! since that number, or to be woken at the next. So it misses nothing between the two steps.
+//! The store numbers its changes. A watcher notes the current number and reads the map. Later it
+//! asks for the changes since that number, or to be woken at the next change. So the watcher misses
+//! no change that happens between its read and its wait.
 
 use super::change_log::{Change, ChangeKind, ChangeLog, Scope};
 use super::entry::Entry;
@@ -21,10 +22,11 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Notes what watchers are told, if anything, when `new` replaces `old`.
+    /// Logs the change for watchers when `new` replaces `old`, unless both leave the key without a
+    /// value.
     pub(super) fn note_stored(&mut self, new: &Entry, old: Option<&Entry>, now_ms: u64) {
-        // Watchers learn of an expiry when the value becomes a tombstone, and not by the clock.
-        // Until then an expired value is not gone for them.
+        // Watchers learn of an expiry when the value becomes a tombstone, and not at the expiry
+        // time. Until then they treat the expired value as present.
         let was_gone = old.is_none_or(Entry::is_tombstone);
         if was_gone && new.is_tombstone() {
             return;
@@ -87,12 +89,13 @@ impl Changes {
         self.count
     }
 
-    /// Whether a watcher that has seen `seen` changes is far from losing any.
+    /// Whether a watcher that has seen `seen` changes is in no danger yet that the log drops a
+    /// change which it has not read.
     pub fn has_headroom(&self, seen: u64) -> bool {
         has_headroom(&self.log, seen)
     }
 
-    /// The changes in the scope after the first `seen` of all; `None` if some are no longer kept.
+    /// The changes in the scope whose numbers are above `seen`; `None` if some are no longer kept.
     pub fn since<'a>(
         &'a self,
         seen: u64,

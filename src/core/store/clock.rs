@@ -1,7 +1,7 @@
-//! The clock that issues the versions of a node's writes.
+//! The hybrid logical clock (HLC) that issues the versions of a node's writes.
 //!
-//! It is a hybrid logical clock (Kulkarni et al., "Logical Physical Clocks", 2014): it follows the
-//! wall clock, but never goes back, and moves ahead of the versions that it sees from other nodes.
+//! The clock follows the wall clock, but never goes back, and moves ahead of the versions that it
+//! sees from other nodes (Kulkarni et al., "Logical Physical Clocks", 2014).
 
 use super::version::{END_OF_TIME_MS, FRACTION_BITS, Version};
 use std::time::Duration;

@@ -1,19 +1,20 @@
-//! Decides when a shard is *compacted*: its entries are copied to new allocations, so that the
-//! allocator can give the memory of removed entries back.
+//! Heap defragmentation: decides when a shard is *compacted*. Its entries are then copied to new
+//! allocations, so that the allocator can return the memory of removed entries to the system.
 //!
 //! The allocator keeps entries of about one size together in blocks, and frees a block only when
-//! all of it is unused. If a few keys outlive their neighbours, they pin many times their size, and
-//! no value of another size can use that memory. Copying them fills the gaps in some blocks and
-//! empties the rest.
+//! the whole block is unused. If a few entries outlive their neighbours, they pin many times their
+//! size, and no value of another size can use that memory. Copying the surviving entries fills the
+//! gaps in some blocks and empties the other blocks.
 //!
-//! Only gaps that stay call for this. The next entry of about the same size fills a gap, so keys
-//! that come and go at a steady rate cause no copying.
+//! Only lasting gaps trigger a compaction. The next entry of about the same size fills a gap, so
+//! keys that come and go at a steady rate cause no copying.
 
 use super::digest::SHARDS;
 use super::entry::OWN_MAPPING_BYTES;
 
-/// How often each shard is compacted while a whole quota's worth of gaps is left. So the gaps stay
-/// below about an eighth of the quota, and a byte of a gap costs at most eight copied bytes.
+/// How often each shard is compacted while removed entries leave gaps that add up to the quota. So
+/// the gaps stay below about an eighth of the quota, and a byte of a gap costs at most eight copied
+/// bytes.
 const SWEEPS_PER_QUOTA: u64 = 8;
 
 /// This much in gaps is left for later entries to fill. It is enough for any one entry.
@@ -27,11 +28,13 @@ const CLASSES_PER_DOUBLING: usize = 8;
 
 const CLASSES: usize = size_class(OWN_MAPPING_BYTES);
 
-/// Takes the shards in turn, at the pace at which gaps are left.
+/// Picks the shards to compact round-robin, at a rate proportional to the rate at which gaps
+/// appear.
 pub struct Compaction {
     /// How many bytes of gaps make the next shard due.
     bytes_per_shard: u64,
-    /// For each size class, the gaps that no entry has filled and no compaction has answered.
+    /// For each size class, the gaps that no entry has filled and that have not yet triggered a
+    /// compaction.
     gap_bytes: [u64; CLASSES],
     /// The sum of `gap_bytes`.
     total_gap_bytes: u64,

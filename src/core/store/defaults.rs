@@ -1,7 +1,7 @@
-//! Defaults: what readers see where the map has no value.
+//! Defaults: the fallback values that readers see where the map has no value.
 //!
-//! They come from the configuration, are replaced as a whole, and are never sent to peers. A
-//! default's version is a hash of its content, and older than that of any write.
+//! Defaults come from the configuration, are replaced as a whole, and are never sent to peers. A
+//! default's version is a hash of its content, and is older than the version of any write.
 
 use super::digest::key_hash;
 use super::entry::Entry;

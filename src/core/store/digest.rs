@@ -1,12 +1,14 @@
-//! Key hashes, buckets and digests, by which two nodes compare their entries without sending them.
+//! The Merkle tree by which two nodes compare their entries without sending them: key hashes,
+//! buckets and digests.
 //!
-//! A *bucket* is the set of all 64-bit key hashes that start with the same hex digits. Buckets form
-//! a trie, which peers descend to find the keys in which they differ: the root has no digits, and
-//! each further digit selects one of a bucket's 16 children.
+//! A *bucket* is a node of the tree: the set of all 64-bit key hashes that start with the same hex
+//! digits. The root has no digits, and each further digit selects one of a bucket's 16 children, so
+//! the tree is a trie. Peers descend it to find the keys in which they differ.
 //!
-//! An entry's *fingerprint* is a hash of its key hash and its version. The *digest* of a set of
-//! entries is the XOR of their fingerprints, so it is kept up to date in constant time. All hashes
-//! here are part of the protocol: every node must agree on them.
+//! An entry's *fingerprint* is a hash of its key hash and its version. The *digest* of a bucket is
+//! the XOR of its entries' fingerprints, and not a hash of its children as in a classic Merkle
+//! tree. So a write updates a digest in constant time. All hashes here are part of the protocol:
+//! every node must compute the same ones.
 
 use super::version::{Version, parse_hex};
 use siphasher::sip::SipHasher13;

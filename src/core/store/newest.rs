@@ -1,5 +1,5 @@
-//! An index of the values with the greatest versions, so that the status page can show the latest
-//! writes without reading the whole map, which takes about 8 ms for a million keys.
+//! A top-N index of the values with the greatest versions. With it, the status page can show the
+//! latest writes without a scan of the whole map, which takes about 8 ms for a million keys.
 
 use super::digest::{Item, SHARDS};
 use super::entry::Entry;

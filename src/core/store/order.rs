@@ -1,12 +1,13 @@
-//! The sorted index of the keys, which serves everything that reads or deletes by key prefix.
+//! The sorted index of the keys, called the *order*. It is a secondary index beside the hash
+//! tables, and serves everything that reads or deletes by key prefix.
 //!
-//! The keys that have a value are divided into *ranges* of a few dozen neighbours. A range holds a
-//! [handle](super::shards::Handle) for each of its keys instead of a copy, so the index takes about
-//! 8 bytes a key. Within a range the handles are unsorted: a write need not read any other key, and
-//! a reader sorts just what it returns.
+//! The keys that have a value are divided into *ranges* of a few dozen consecutive keys, like the
+//! leaves of a B-tree. A range holds a [handle](super::shards::Handle) for each of its keys instead
+//! of a copy, so the index takes about 8 bytes a key. Within a range the handles are unsorted: a
+//! write need not read any other key, and a reader sorts only the keys that it returns.
 //!
-//! The order is built when it is first needed, in short steps that go through the hash tables by
-//! ascending hash. From then on it follows every change.
+//! The index is built lazily, when it is first needed, in short steps that go through the hash
+//! tables by ascending hash. From then on every change updates it.
 
 use super::defaults::Defaults;
 use super::digest::Digest;
@@ -205,8 +206,8 @@ impl Order {
         }
     }
 
-    /// The sum of the [`list_digest`]s of the values whose keys start with `prefix`. Only the ranges
-    /// at the two ends of the prefix are read.
+    /// The sum of the [`list_digest`]s of the values whose keys start with `prefix`. Only the
+    /// ranges at the two ends of the prefix are read.
     pub fn digest(&self, shards: &Shards, prefix: &str) -> Digest {
         let mut digest = self.digest_below(shards, &end_of_prefix(prefix));
         digest.subtract(self.digest_below(shards, prefix.as_bytes()));

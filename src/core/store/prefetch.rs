@@ -5,7 +5,8 @@
 //! has no prefetch instruction, so the bytes are XORed into a result that [`black_box`] keeps the
 //! compiler from optimising away.
 //!
-//! With a million keys, this more than halves the time that a comparison, a list or a snapshot takes.
+//! With a million keys, this more than halves the time that a comparison, a list or a snapshot
+//! takes.
 
 use super::entry::Entry;
 use std::hint::black_box;

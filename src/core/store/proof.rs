@@ -1,30 +1,34 @@
-//! Keeps a node that was cut off for long from bringing deleted keys back.
+//! The proof of deletion: a version vector keeps a node that was cut off for long from resurrecting
+//! deleted keys.
 //!
-//! An isolated node may hold values whose tombstones the others have already purged. It drops a
-//! value that a peer lacks, but only if the peer provably had it:
+//! A node is *isolated* if it was cut off for so long that it may hold values whose tombstones its
+//! peers have already purged. Such a node drops a value that a peer lacks, but only if the peer
+//! provably had the value once:
 //!
 //! 1. The node announces that it is isolated ([`LastComplete`](super::LastComplete)).
-//! 2. The peer lists processes, each with a revision at which the peer had received all entries of
-//!    that process ([`SeenRevisions`]).
+//! 2. The peer sends its version vector ([`SeenRevisions`]): a list of processes, each with the
+//!    revision up to which the peer has received all entries of that process.
 //! 3. The list proves that the peer had the value if it names either
 //!    - the node itself, with a revision at which the value existed ([`Checkpoints`]), or
 //!    - another process, with a revision at which that process had the value ([`Receipts`]).
 //!
-//! Two things can make such a proof false, so they limit it:
+//! Two faults could make such a proof false, so the proof is restricted:
 //!
 //! - A peer with a fast clock lacks values that it has expired early. So a value with a TTL is
 //!   never dropped.
-//! - A process whose virtual machine is reverted to a snapshot counts its revisions a second time,
-//!   for other changes. So what a process has counted on its own proves nothing: it drops only
-//!   values that were confirmed before its absence, and vouches only for receipts that it remembers
-//!   giving. Its receipts are void for those who have seen its revision go back.
+//! - A process whose virtual machine is reverted to a snapshot uses the same revision numbers a
+//!   second time, for other changes. So a process's own count proves nothing. The process drops
+//!   only values that a peer confirmed before its absence, and reports its own revision only up to
+//!   the last receipt that it remembers giving. A node that has seen a peer's revision go back
+//!   ignores that peer's receipts.
 //!
-//! Without this proof the two merge as usual: a deleted key may return, but no live key is lost.
+//! Without a proof, the node and the peer merge as usual: a deleted key may return, but no live key
+//! is lost.
 //!
 //! Anybody can open an exchange with us. So only the exchanges that we opened record revisions,
-//! drop values or end an isolation. In an incoming exchange, a value that the proof covers is kept
-//! but not sent. All that a caller can achieve is that we count as [in touch](super::expiry), and so
-//! purge tombstones when their TTL ends instead of keeping them longer.
+//! drop values or end an isolation. In an incoming exchange, a value that is proved deleted is kept
+//! but not sent. At most, a caller can make us count as [in touch](super::expiry), so that we purge
+//! tombstones when their TTL ends instead of keeping them longer.
 
 use super::entry::{Entry, EntryState};
 use super::unsaved::Urgency;
@@ -33,7 +37,7 @@ use super::version::Version;
 /// The most processes remembered.
 pub const MAX_SEEN: usize = 1024;
 
-/// The place in a full list whose process is forgotten when a new one needs the room.
+/// The index of the process that is evicted from a full list when another process needs the room.
 const EVICTION_INDEX: usize = MAX_SEEN / 2;
 
 /// The most checkpoints kept. Older ones lie further apart. Even among a million revisions, the gap
@@ -46,13 +50,14 @@ const RATIO_SCALE: u64 = 1 << 16;
 /// The most receipts kept, each from another process.
 pub const MAX_RECEIPTS: usize = 16;
 
-/// Nobody has seen a process at this revision, yet the journal of every release can hold it.
+/// A revision so high that no process reaches it, but low enough for every release to read it from
+/// a journal.
 const UNREACHABLE_REVISION: u64 = 1 << 62;
 
 /// What a store knows about who has had which entries.
 #[derive(Default)]
 pub struct Proof {
-    /// Up to which revisions we have had everything of other processes.
+    /// The version vector: up to which revision we have received all entries of each other process.
     pub seen_revisions: SeenRevisions,
     /// Since when we have had our entries.
     pub(crate) checkpoints: Checkpoints,
@@ -82,8 +87,9 @@ impl Proof {
     pub fn record_receipt(&mut self, node: u32, revision: u64, our_revision: u64) {
         let Some(checkpoint) = self.checkpoints.at(our_revision) else { return };
 
-        // A peer whose revision has gone back was reverted. Others may have seen it at any of its
-        // revisions before that, so none of its receipts proves anything from now on.
+        // A peer whose revision has gone back was reverted to a snapshot of its machine. Other
+        // nodes may have seen the same revisions before the revert, so none of this peer's receipts
+        // proves anything from now on.
         let is_later = |earlier: &Receipt| earlier.node == node && earlier.revision > revision;
         let was_reverted = self.receipts.all().iter().any(is_later);
         let revision = if was_reverted { UNREACHABLE_REVISION } else { revision };
@@ -91,12 +97,12 @@ impl Proof {
         self.receipts.record(Receipt { node, revision, oldest_since: checkpoint.oldest_since });
     }
 
-    /// Records that we have told a peer that we have had its entries by our `revision`.
+    /// Records that we have given a peer a receipt: we had all of its entries at our `revision`.
     pub fn record_receipt_given(&mut self, revision: u64) {
         self.receipts.last_given = revision;
     }
 
-    /// The seen revisions, after our `own`.
+    /// The version vector, with our `own` revision first.
     pub(super) fn seen_including(&self, own: NodeRevision) -> Vec<NodeRevision> {
         let others = self.seen_revisions.all().filter(|other| other.node != own.node);
 
@@ -107,13 +113,14 @@ impl Proof {
         seen
     }
 
-    /// The same list for a peer. Our own revision in it has only to match the receipts that we have
-    /// given. Any later one is from before this process was reverted, and must not match.
+    /// The version vector for a peer. It gives our own revision only up to the last receipt that we
+    /// remember giving. If the peer holds a receipt with a later revision, we gave that receipt
+    /// before this process was reverted, and it must not count as a proof.
     pub(super) fn seen_for_peer(&self, own_node: u32) -> Vec<NodeRevision> {
         self.seen_including(NodeRevision { node: own_node, revision: self.receipts.last_given })
     }
 
-    /// How soon what we have learned should be on disk.
+    /// How soon the changes to the version vector and the receipts should be on disk.
     pub(super) fn urgency(&self) -> Urgency {
         let of_seen =
             if self.seen_revisions.is_unsaved { Urgency::Eventually } else { Urgency::Never };
@@ -126,8 +133,9 @@ impl Proof {
     }
 }
 
-/// For each process id, a revision of its store up to which this node has had everything: each
-/// entry that the process held then, or a newer one for the key, has been in our store.
+/// A version vector. For each process id, it holds a revision of that process's store up to which
+/// this node has had everything: each entry that the process held then, or a newer one for the key,
+/// has been in our store.
 ///
 /// The list is filled from both ends and evicts in the middle. Processes met lately are at the
 /// front. Those known for long are at the back, so that no number of short-lived pods displaces
@@ -202,8 +210,8 @@ impl SeenRevisions {
     pub fn restore(&mut self, saved: &[NodeRevision]) {
         self.inherit(saved);
 
-        // `inherit` skips the processes that do not fit. A snapshot's list always fits, so those
-        // come from the journal, and are recent enough to evict others.
+        // `inherit` skips the processes that do not fit. A snapshot's list always fits, so any
+        // skipped processes come from the journal, and are recent enough to evict others.
         for &NodeRevision { node, revision } in saved {
             if self.index_of(node).is_none() {
                 self.record(node, revision);
@@ -254,7 +262,7 @@ pub struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// Whether a current entry with this version existed at `revision`. False if in doubt.
+    /// Whether a current entry with this version existed at `revision`. False if that is uncertain.
     pub fn existed_at(&self, revision: u64, version: Version) -> bool {
         let Some(checkpoint) = self.at(revision) else { return false };
         checkpoint.oldest_since.is_none_or(|oldest| version < oldest)
@@ -284,10 +292,11 @@ impl Checkpoints {
         self.all().last().map(|checkpoint| checkpoint.revision)
     }
 
-    /// Follows a save on disk at this revision, and returns the revision from which to count on.
+    /// Applies a save that was read from disk and has this revision. Returns the revision from
+    /// which the store counts on.
     ///
-    /// Most saves come without checkpoints. The earlier ones then stay, since noting the save's
-    /// records has kept them up to date.
+    /// Most saves come without checkpoints. The earlier checkpoints then stay, since they were
+    /// updated as the save's records were restored.
     pub fn resume(&mut self, revision: u64, saved: &[Checkpoint]) -> u64 {
         if !saved.is_empty() {
             self.by_revision = saved.to_vec();
@@ -353,7 +362,7 @@ pub struct Receipt {
 }
 
 impl Receipt {
-    /// Whether the peer had our current entry with this version. False if in doubt.
+    /// Whether the peer had our current entry with this version. False if that is uncertain.
     pub fn covers(&self, version: Version) -> bool {
         self.oldest_since.is_none_or(|oldest| version < oldest)
     }
@@ -395,7 +404,8 @@ impl Receipts {
         }
     }
 
-    /// The version up to which any receipt covers our entries, of which none exceeds `newest`.
+    /// The greatest version up to which some receipt covers our entries. `newest` is an upper bound
+    /// for the versions of all our entries.
     pub fn confirmed_up_to(&self, newest: Version) -> Option<Version> {
         let bound = |receipt: &Receipt| receipt.oldest_since.map_or(newest, Version::just_below);
         self.receipts.iter().map(bound).max()
@@ -414,7 +424,8 @@ impl Receipts {
         &self.receipts
     }
 
-    /// The receipt that also holds for a peer which has had everything up to `seen`.
+    /// Our receipt from the process `seen.node`, if its revision is at most `seen.revision`. A peer
+    /// that has seen that revision has also had the entries which the receipt covers.
     pub fn implied_by(&self, seen: NodeRevision) -> Option<&Receipt> {
         self.receipts
             .iter()

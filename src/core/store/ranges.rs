@@ -1,8 +1,9 @@
-//! The sorted list of the [order](super::order)'s ranges, each with a few dozen neighbouring keys.
+//! The ranges of the [sorted index](super::order), each with a few dozen consecutive keys, in a
+//! two-level list that resembles a shallow B-tree.
 //!
-//! The list is divided into *groups*, so that inserting a range moves only a few others. Each range
-//! and each group keeps the digest of its values. The digest of all keys with some prefix is then a
-//! short sum.
+//! The list is divided into *groups*, so that inserting a range moves only a few other ranges. Each
+//! range and each group keeps the digest of its values. The digest of all keys with some prefix is
+//! then the sum of a few such digests.
 
 use super::digest::Digest;
 use super::shards::Handle;

@@ -1,4 +1,4 @@
-//! The hash tables that hold a store's entries.
+//! The sharded hash table that holds a store's entries.
 //!
 //! The first two hex digits of a key's hash select one of 256 *shards*, each a table with its own
 //! digest. The third digit selects one of the shard's 16 *slices*. Entries remember that digit, so

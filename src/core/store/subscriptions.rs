@@ -1,15 +1,17 @@
-//! Who watches which keys.
+//! Publish/subscribe within the process: which watchers (blocking queries and feeds) wait for which
+//! keys.
 //!
-//! A write looks its key up here, so it wakes only the watchers that it concerns, and costs the
-//! same however many others there are.
+//! A write looks its key up here, so it wakes only the watchers of that key, and costs the same
+//! however many other watchers there are.
 //!
-//! The store's log of changes is short, and a burst of writes can replace all of it. So a
-//! subscription *rescues* its own changes as they drop out of that log. Writes to other keys then
-//! cannot make its watchers miss anything.
+//! The store's change log is short, and many writes in quick succession can replace all of it. So a
+//! subscription *rescues* the changes of its own keys: it copies them as they drop out of the log.
+//! Writes to other keys then cannot make its watchers miss a change.
 
 use super::change_log::{Change, ChangeKind, ChangeLog, Scope};
 
-/// The size of all rescued changes together. Beyond it, the subscription with the most loses half.
+/// The limit for all rescued changes together. Beyond it, the subscription that has rescued the
+/// most bytes drops the older half of its changes.
 const MAX_RESCUED_BYTES: usize = 192 * 1024;
 
 /// The size of a rescued change besides its key.
@@ -98,7 +100,8 @@ impl Subscription {
 }
 
 impl Subscriptions {
-    /// The store has had `count` changes, and its log has all of them after `logged_after`.
+    /// Subscribes a watcher. `count` is the store's number of changes so far, and the store's log
+    /// holds all changes after `logged_after`.
     pub fn add_watcher(&mut self, topic: &Topic, count: u64, logged_after: u64) {
         let index = self.find(topic.sort_key()).unwrap_or_else(|index| {
             let subscription = Subscription {
@@ -234,7 +237,7 @@ fn for_each_concerned(
     kind: ChangeKind,
     visit: &mut dyn FnMut(&mut Subscription),
 ) {
-    // The topics that are left to find are prefixes of this, and so sort no later than it.
+    // The topics that are left to find are prefixes of `stem`, and so sort no later than `stem`.
     let mut stem = key.as_bytes();
     loop {
         let end = list.partition_point(|subscription| subscription.topic.text() <= stem);

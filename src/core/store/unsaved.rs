@@ -1,12 +1,17 @@
-//! Which entries have changed since they were last written to disk, and how urgent that is.
+//! Dirty tracking: which entries have changed since they were last written to disk, and how soon
+//! they must be saved.
 //!
-//! Each unsaved entry carries a mark in a spare bit, and its shard is marked too. That costs no
+//! Each unsaved entry has a dirty bit, called its *mark*, and so has its shard. The marks cost no
 //! memory however many changes pile up, and a key that changes a thousand times is written once.
 //!
 //! A save walks over the marked entries in short steps, between which the store can be unlocked.
-//! The walk *takes* each entry: it marks the entry as saved before the disk has it, so that a later
-//! change shows. If the save fails, the entries are put back. A pod that does not write the files
-//! makes the same walk, and then *ticks off* each taken entry when it finds the entry on disk.
+//! The walk *takes* each entry: it clears the dirty bit before the disk has the entry, so that a
+//! later change sets the bit again, and it sets a second bit, *taken*. If the save fails, the taken
+//! entries are *put back*: marked as unsaved again.
+//!
+//! On a shared volume one pod writes the files, and the other pods are *followers*. A follower
+//! makes the same walk but writes nothing. It reads the saving pod's files, and *ticks off* each
+//! taken entry that it finds there, by clearing the *taken* bit.
 
 use super::digest::{Item, SHARDS};
 use super::entry::{Entry, EntryState};
@@ -29,25 +34,26 @@ pub struct Unsaved {
     scope: SaveScope,
     interval: SaveInterval,
     urgency: Urgency,
-    /// Whether an entry was *lost*: purged here, while a restore would bring a value of its key
-    /// back. The journal cannot express a purge, so a new snapshot is needed.
+    /// Whether an entry was *lost*: purged from the store, while the files may still hold a value
+    /// of its key. The journal cannot record a purge, so only a new snapshot keeps a restore from
+    /// bringing that value back.
     has_lost_entry: bool,
     /// About what the unsaved entries will take on disk.
     bytes: u64,
     /// For each shard, whether it may hold unsaved entries.
     marked_shards: [bool; SHARDS],
     uptime_ms: u64,
-    /// When the first of the changes is due that no save has taken yet.
+    /// When the most urgent change is due on disk, among the changes that no save has taken yet.
     due_ms: Option<u64>,
-    /// The same for the changes that were taken, until a save succeeds.
+    /// When the most urgent of the taken changes is due on disk. A successful save clears this.
     taken_due_ms: Option<u64>,
-    /// The first and the last deferred write that have not been seen on disk yet. A save takes all
-    /// that its process has, so the two stand for those between.
+    /// The first and the last deferred write that have not been found on disk yet. The saving pod
+    /// always saves all the changes that it has, so the writes between these two are not checked.
     deferred: Vec<DeferredWrite>,
 }
 
-/// A write whose saving may wait, such as a heartbeat, while another process saves for this one. It
-/// cannot be marked, since such a process expects a marked entry on disk at once.
+/// A follower's write that need not be saved at once, such as a heartbeat. Its entry is not marked
+/// as unsaved, since a follower expects to find every marked entry on disk at once.
 struct DeferredWrite {
     item: Item,
     due_ms: u64,
@@ -59,11 +65,12 @@ pub enum Urgency {
     /// There are no changes.
     #[default]
     Never,
-    /// Losing the changes would cost little: they are renewals, expiries, or knowledge about peers.
+    /// Losing the changes would cost little: they are renewals, expiries, or what the node knows
+    /// about its peers.
     Eventually,
-    /// A peer's first receipt for a lasting write is among the changes.
+    /// The changes include a peer's first receipt for a value without a TTL.
     Shortly,
-    /// A lasting write or a deletion is among the changes.
+    /// The changes include a deletion, or a write that is not short-lived.
     Soon,
 }
 
@@ -76,16 +83,17 @@ pub enum SaveInterval {
     Chosen { ms: u64 },
 }
 
-/// Which changes a process has to see onto the disk.
+/// The changes for which this process must make sure that they reach the disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum SaveScope {
-    /// None: there is no disk.
+    /// No changes: the map is not saved to disk.
     Nothing,
-    /// All: the process writes the files.
+    /// All changes: this process writes the files.
     Everything,
-    /// All, although another process writes the files.
+    /// All changes. Another process writes the files, and this process checks them.
     WatchAll,
-    /// The writes of this process, while another process writes the files.
+    /// Only the writes of the process with this id, which is our own. Another process writes the
+    /// files, and this process checks them.
     WatchWritesOf(u32),
 }
 
@@ -120,7 +128,7 @@ impl Default for Unsaved {
     }
 }
 
-/// Following the store.
+/// Tracking the store's changes.
 impl Unsaved {
     /// Marks an entry that is about to replace `old`, if it has to be saved.
     pub(super) fn note_stored(
@@ -155,7 +163,8 @@ impl Unsaved {
             self.marked_shards[shard_of(hash)] = true;
         }
 
-        // The save that has taken the value may still fail.
+        // The new entry inherits the *taken* bit, since the save that has taken the old entry may
+        // still fail.
         entry.set_taken(old.is_some_and(Entry::was_taken));
 
         self.bytes += unsaved_bytes(entry);
@@ -171,7 +180,8 @@ impl Unsaved {
             EntryState::Lasting | EntryState::Expiring { .. } => true,
             // If the tombstone never reached the disk, the value that it replaced is still there.
             EntryState::Deleted | EntryState::Expired { .. } => entry.is_unsaved(),
-            // These follow only values with an expiry, so a value on disk ends by itself.
+            // These tombstones replace only values with a TTL, so a value on disk expires by
+            // itself.
             EntryState::EphemeralTombstone { .. } | EntryState::EarlyTombstone { .. } => false,
         };
         if self.scope == SaveScope::Everything && restore_could_revive_key {
@@ -191,7 +201,8 @@ impl Unsaved {
         self.uptime_ms = uptime_ms;
     }
 
-    /// Expects another process to save an entry in time, unless the entry expires before it is due.
+    /// Records a deferred write, which the saving pod is expected to save within the interval. A
+    /// value that expires before then is not recorded.
     fn defer(&mut self, entry: &Entry, now_ms: u64) {
         let wait_ms = self.interval.wait_ms(Urgency::Eventually);
         if entry.has_value(now_ms.saturating_add(wait_ms)) {
@@ -201,7 +212,8 @@ impl Unsaved {
         }
     }
 
-    /// Ends the wait for this entry and for older ones of its key: it is on disk, or was purged.
+    /// Stops waiting for the deferred writes of this entry's key, up to the entry's version. The
+    /// entry has been found on disk, or was purged.
     fn settle_deferred(&mut self, entry: &Entry) {
         let is_settled =
             |item: Item| item.version <= entry.written_version() && item.hash == entry.hash();
@@ -230,7 +242,8 @@ impl Unsaved {
         self.bytes
     }
 
-    /// How soon a save is needed. Only the process that writes the files saves its proof.
+    /// How soon a save is needed. `of_proof` is the urgency of the version vector and the receipts,
+    /// which counts only in the process that writes the files.
     pub(super) fn urgency(&self, of_proof: Urgency) -> Urgency {
         let mut urgency = self.urgency;
         if self.scope == SaveScope::Everything {
@@ -259,16 +272,18 @@ impl Unsaved {
         self.deferred.first().map(|write| write.due_ms)
     }
 
-    /// Notes that this process has brought all changes which it took onto the disk.
+    /// Notes that this process has saved all the changes that it has taken.
     pub(crate) fn note_saved(&mut self) {
         self.taken_due_ms = None;
 
-        // After leaving the saving to another, a process begins with a whole snapshot.
+        // A follower that starts to save writes a whole snapshot first, which includes its deferred
+        // writes.
         self.deferred.clear();
     }
 
-    /// Counts the entries that are marked now as urgent changes of this moment, and forgets all
-    /// earlier ones, lost entries too. For a store whose marks another process's saves take off.
+    /// Restarts a follower's wait for the saving pod. The entries that are marked now count as
+    /// urgent changes of this moment. All earlier deadlines are forgotten, and so is the note of a
+    /// lost entry.
     pub(crate) fn restart_wait(&mut self) {
         self.due_ms = None;
         self.taken_due_ms = None;
@@ -279,7 +294,8 @@ impl Unsaved {
         }
     }
 
-    /// Like [`Self::restart_wait`], but the changes that were not taken get at most so much younger.
+    /// Like [`Self::restart_wait`], but takes at most `by_ms` off the time for which the changes
+    /// that no walk has taken have been overdue.
     pub(crate) fn shorten_wait(&mut self, by_ms: u64) {
         let waited_ms = self.due_ms.map_or(0, |due_ms| self.uptime_ms.saturating_sub(due_ms));
         let still_counted_ms = waited_ms.saturating_sub(by_ms);
@@ -318,12 +334,13 @@ impl Unsaved {
                 return false;
             };
 
-            // Unmarked on entering, so that a change behind the cursor marks the shard again.
+            // The shard's mark is cleared on entering, so that a change behind the cursor sets it
+            // again.
             marked_shards[shard] = false;
             cursor.shard = shard;
             cursor.entered.push(shard);
 
-            // What an earlier walk took is on the disk by now, or was put back.
+            // The entries that an earlier walk took are on the disk by now, or were put back.
             shards.taken(shard).for_each(|entry| entry.set_taken(false));
         }
 
@@ -358,7 +375,8 @@ impl Unsaved {
         true
     }
 
-    /// Notes that another process has saved this record, after the walk `taken` has ended.
+    /// Notes that a follower has found this record in the saving pod's files, so that it can stop
+    /// waiting for the key's entry. The walk `taken` must have ended.
     pub(super) fn tick_off(
         &mut self,
         shards: &mut Shards,
@@ -377,14 +395,16 @@ impl Unsaved {
             self.set_mark(shard_of(hash), entry, false);
         }
 
-        // A key that keeps changing is never on disk as it is now, but soon newer than it was.
+        // The files never hold the current version of a key that keeps changing. It is enough that
+        // they hold a version at least as new as every entry that the walk took.
         if is_saved || Some(record.version) >= taken.newest {
             entry.set_taken(false);
         }
     }
 
-    /// Leaves only those marks in a shard that a narrower [`SaveScope`] calls for. What the last save took
-    /// is marked again, since the pod that saves from now on may have missed that.
+    /// Clears the marks in a shard that the current [`SaveScope`] does not need, after this pod has
+    /// become a follower. Entries in scope that the last save took are marked again, since the pod
+    /// that saves from now on may lack them.
     pub(super) fn narrow_marks(&mut self, shards: &mut Shards, shard: usize, now_ms: u64) {
         for entry in shards.entries_mut(shard) {
             let is_open = entry.is_unsaved() || entry.was_taken();
@@ -396,7 +416,7 @@ impl Unsaved {
         }
     }
 
-    /// Puts the mark on a stored entry of this shard, or takes it off.
+    /// Sets or clears the dirty bit of a stored entry of this shard.
     pub(super) fn set_mark(&mut self, shard: usize, entry: &mut Entry, is_unsaved: bool) {
         self.bytes -= unsaved_bytes(entry);
         entry.set_unsaved(is_unsaved);
@@ -406,8 +426,9 @@ impl Unsaved {
 }
 
 impl UnsavedCursor {
-    /// Takes one step of finding out whether all entries of the walk are ticked off, and drops a
-    /// shard from the walk once its entries are. Returns the answer, or `None` for another step.
+    /// Takes one step in checking whether a follower has found all taken entries on disk. Each step
+    /// checks one shard, and drops that shard from the walk if none of its entries is still
+    /// awaited. Returns the answer, or `None` if another step is needed.
     pub(super) fn is_all_ticked_off(&mut self, shards: &Shards) -> Option<bool> {
         let Some(&shard) = self.entered.last() else { return Some(true) };
         if shards.entries(shard).any(Entry::was_taken) {

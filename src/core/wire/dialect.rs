@@ -1,7 +1,9 @@
-//! All that an exchange owes to protocol version 1 and to older releases.
+//! Backward compatibility and version negotiation: how an exchange works with protocol version 1
+//! and with older releases.
 //!
-//! Every connection starts in version 1, which refuses any line that it does not know. So some
-//! later facts travel in forms that the older releases accept, but never send:
+//! Every connection starts in version 1, in which a node refuses any line that it does not know. So
+//! some information that was added later is encoded in line sequences that older releases accept,
+//! but never send:
 //!
 //! | lines | meaning |
 //! |---|---|
@@ -25,8 +27,9 @@ pub const USUAL_TOMBSTONE_TTL_MS: u64 = 24 * 3_600_000;
 /// The first protocol version that has [extensions](Extension).
 const VERSION_WITH_EXTENSIONS: u64 = 2;
 
-/// Version 1 sends the same `del` for a deletion and for an expiry. A `del` that was written no
-/// longer ago than this is taken for a deletion, since a value has had no time to live and expire.
+/// Version 1 sends the same `del` for a deletion and for an expiry. A `del` whose version is at
+/// most this old counts as a deletion, since a value can hardly have been written and expired in
+/// that time.
 const FRESH_DELETION_MS: u64 = 1_000;
 
 /// How one side of one exchange reads and writes its lines.

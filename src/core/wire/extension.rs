@@ -1,8 +1,9 @@
-//! The optional lines: those that begin with `?`, and that a node skips if it does not know them.
+//! The protocol's extensions: optional lines, which begin with `?`. A node skips an optional line
+//! that it does not know, so the protocol can grow and stay forward compatible.
 //!
-//! This is how the protocol grows. A new line is added to the enum, its parser and its `Display`
-//! below, and is then said and heard in [`Exchange`](crate::core::exchange::Exchange).
-//! [`Dialect`](super::Dialect) keeps it from peers that would refuse it.
+//! To add a line, extend the enum, its parser and its `Display` below, and then send and handle the
+//! line in [`Exchange`](crate::core::exchange::Exchange). [`Dialect`](super::Dialect) does not send
+//! it to peers that would refuse it.
 
 use super::words::{Words, parse_address};
 use std::fmt;
@@ -24,7 +25,7 @@ pub enum Extension {
     /// `?legacy UNTIL`: the responder understands `?expired`, but ignores that attribute until the
     /// Unix millisecond UNTIL, because one of its peers runs an older release.
     Legacy(u64),
-    /// `?map CLAIM`: what the responder's copy of the map is worth.
+    /// `?map CLAIM`: whether the responder has the whole map.
     Map(Claim),
     /// `?silent ADDRESS …`: these pods have not answered the initiator. It asks whether they have
     /// left.
@@ -45,7 +46,8 @@ pub enum Claim {
     Starting,
     /// `unread`: the node cannot read its volume yet, and the map may be there.
     Unread,
-    /// `doubted MS`: the node may lack keys, and will say so for this much longer.
+    /// `doubted MS`: the node is degraded, so it may lack keys. It stays so for at most MS more
+    /// milliseconds.
     Degraded { left_ms: u64 },
     /// `whole`: the node has the map.
     Whole,

@@ -1,7 +1,8 @@
-//! What a responder can tell from the raw bytes of a caller's first turn, before it parses them.
+//! Checks that a responder makes on the raw bytes of a caller's first turn, before it parses them:
+//! whether a replay of the turn is harmless, and whether the caller has the map.
 //!
-//! In every wire version the turn begins with `hello VERSION CLUSTER`, followed by the line
-//! `starting` if the caller lacks the map. An empty line ends it.
+//! In every protocol version the turn begins with `hello VERSION CLUSTER`, followed by the line
+//! `starting` if the caller lacks the map. An empty line ends the turn.
 
 /// Whether the turn only introduces the caller, and has nothing that the responder would act on.
 pub fn is_safe_to_replay(turn: &[u8]) -> bool {

@@ -1,4 +1,5 @@
-//! The messages of the protocol, the limits on their lengths, and how many are handled at once.
+//! The messages of the protocol, the limits on their lengths, and how many messages are handled
+//! under one lock of the store.
 
 use super::extension::Extension;
 use crate::core::store::{Bucket, Entry, FAN_OUT, Item, NodeRevision, Version, shard_of};

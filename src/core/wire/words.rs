@@ -1,4 +1,5 @@
-//! Splits a line into words, and parses the kinds of words that the grammar has.
+//! The tokenizer of the wire protocol: splits a line into words, and parses the kinds of words that
+//! the grammar has.
 //!
 //! Each value has one canonical form. The parsers return `None` for any other form, such as a
 //! leading zero or upper-case hex digits.
