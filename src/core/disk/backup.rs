@@ -1,5 +1,5 @@
-//! Reads a copy of the files for an import: a snapshot of any cluster, and its journal if that
-//! follows in the same input. If a key has several records, the last is the newest.
+//! Reads a backup for `import`: a snapshot of any cluster, and its journal if the journal follows
+//! in the same input. If a key has several records, the last is the newest.
 
 use super::contents::{Part, Rejection};
 use super::file_pair::{judge_foreign_journal, read_journal};
@@ -55,7 +55,9 @@ pub fn read_records(
         has_gap |= matches!(part, Part::Gap);
         if has_gap && !is_salvaging { Ok(()) } else { visit_record(part) }
     };
-    // Only its end shows whether the journal is the newer file, so an older one must do no harm.
+    // Whether a journal of another snapshot is newer than this snapshot shows only at the journal's
+    // end. So only records newer than the whole snapshot are visited, which is harmless if the
+    // journal is the older file.
     let visit_foreign = &mut |part| match &part {
         Part::Record(record) if is_salvaging && Some(record.version) > newest => visit_record(part),
         _ => Ok(()),

@@ -1,5 +1,6 @@
-//! What the readers of snapshots and journals share: the parts that they hand to their caller, the
-//! reasons for which they refuse a file, and the reading of records, which are as on the wire.
+//! What the parsers of snapshots and journals share: the [`Part`]s that they pass to their caller,
+//! the reasons for which they reject a file, and the parsing of records, which have the same format
+//! as on the wire.
 
 use super::progress::Progress;
 use crate::core::store::{Entry, NodeRevision};
@@ -14,7 +15,8 @@ pub(super) enum Part {
     Seen(Vec<NodeRevision>),
     /// The state of the writer after the records that precede this part.
     Progress(Progress),
-    /// A batch is missing here. Later records are real, but nothing later proves what the writer had.
+    /// A batch is missing here. Later records are valid, but later `seen` and progress lines no
+    /// longer prove which entries the writer had.
     Gap,
 }
 

@@ -1,6 +1,7 @@
-//! A snapshot together with its journal: reads both, and remembers the state in which they were.
+//! A snapshot together with its journal: reads both files, and remembers their identity and length.
 //!
-//! The saver needs that state to go on with the files, and to notice if anybody else changes them.
+//! The saver needs that state to append to the journal, and to notice if another process changes
+//! either file.
 
 use super::contents::{Part, Rejection, Visitor};
 use super::history::History;
@@ -122,7 +123,8 @@ impl FilePair {
         let journal = open_journal(volume, &journal_of(name), 0);
         let Some((mut file, id)) = if_found(volume.open(name, 0)).map_err(Rejection::Unreadable)?
         else {
-            // In other places a lone journal may be harmless, which only a start looks into.
+            // Under an `.aside` name, a journal without a snapshot may be harmless. Only a starting
+            // process checks whether it is.
             let is_lone = name == CURRENT && may_hold_saves(journal);
 
             // Another pod may just have set both files aside.
@@ -181,8 +183,8 @@ impl FilePair {
         Ok(())
     }
 
-    /// Visits what has been appended to the journal since. Returns `None`, perhaps after some visits,
-    /// if the files have changed in any other way.
+    /// Visits what has been appended to the journal since. Returns `None`, perhaps after some
+    /// visits, if the files have changed in any other way.
     pub fn read_on(mut self, volume: &mut dyn Volume, visit: Visitor<'_>) -> Option<Self> {
         let offset = self.journal_end.bytes;
         let journal = open_journal(volume, &journal_of(self.name), offset).ok()?;
@@ -210,7 +212,7 @@ impl FilePair {
         is_whole.then_some(Self { journal: Some(id), flaw: None, stray: None, ..self })
     }
 
-    /// Whether these files are as `other` was, and can be appended to.
+    /// Whether these files have the same content as `other` had, and can be appended to.
     pub fn has_same_content(&self, other: &Self) -> bool {
         self.journal_end == other.journal_end && self.flaw.is_none() && self.stray.is_none()
     }
@@ -226,10 +228,11 @@ impl FilePair {
         self.flaw.is_none() && self.stray != Some(Stray::Elsewhere)
     }
 
-    /// Renames a journal that still has its first name, which the next rewrite would overwrite.
+    /// Renames a journal that still has its temporary name, where the next rewrite would overwrite
+    /// it.
     pub fn finish_renaming(&mut self, volume: &mut dyn Volume) -> io::Result<()> {
         if self.stray == Some(Stray::Next) {
-            // Its snapshot must be in place for good before the previous journal goes.
+            // The new snapshot's name must be durable before the previous journal is replaced.
             volume.sync_folder()?;
             put_new_journal_in_place(volume, self.name)?;
             self.journal = volume.identify(&journal_of(self.name));
@@ -238,9 +241,9 @@ impl FilePair {
         Ok(())
     }
 
-    /// Opens the journal, which has this name so far, at its valid end. Fails if another pod has
-    /// changed the files. The check comes after the opening, since a name may lead to another file
-    /// from one moment to the next.
+    /// Opens the journal, whose present name is `name`, at the end of its valid part. Fails if
+    /// another pod has changed the files. The check comes after the opening, since a name may lead
+    /// to another file from one moment to the next.
     pub fn open_for_appending(
         &self,
         name: &str,
@@ -275,8 +278,8 @@ impl FilePair {
 
     /// Notes that `writer` has appended up to `end`, and that the file was then `synced`.
     pub fn note_append(&mut self, end: JournalEnd, synced: FileId, writer: u32) {
-        // Without working locks, another pod may have appended at the same time. The file then counts
-        // as changed by that pod.
+        // Without working locks, another pod may have appended at the same time. The file then
+        // counts as changed by that pod.
         self.journal = Some(synced).filter(|journal| journal.bytes == end.bytes);
         self.journal_end = end;
         self.writer = Some(writer);
@@ -299,8 +302,9 @@ impl FilePair {
     }
 }
 
-/// Reads the journal that lies beside a snapshot, whose `history` and empty journal's `end` are
-/// given. The parts go to `visit`, or to `visit_foreign` if the journal is another snapshot's.
+/// Reads the journal that lies beside a snapshot. `history` is the snapshot's, and `end` is the end
+/// of an empty journal for that snapshot. The parts go to `visit`, or to `visit_foreign` if the
+/// journal was written for another snapshot.
 pub(super) fn read_journal(
     input: &mut dyn BufRead,
     end: &mut JournalEnd,
@@ -320,7 +324,8 @@ pub(super) fn read_journal(
     Ok((state == JournalState::Damaged).then_some(Flaw::Damaged))
 }
 
-/// A journal that is older than the snapshot is no flaw. A crash, a roll-back or a backup leaves one.
+/// A journal that is older than the snapshot is no flaw. A crash, a roll-back or a backup leaves
+/// one.
 pub(super) fn judge_foreign_journal(
     reader: JournalReader<'_>,
     snapshot: &History,

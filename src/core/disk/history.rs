@@ -1,8 +1,9 @@
-//! What the lines between the records of a snapshot and its journal prove: which of two files is the
-//! newer, and which of a file's entries another store has had.
+//! The causal history of a snapshot and its journal, from the version vectors and progress lines in
+//! them. It tells which of two files is the newer, and which of a file's entries another store has
+//! had.
 //!
-//! This is the [proof](crate::core::store) that peers give each other, drawn from files. A store
-//! that has had an entry, and lacks it now, has seen its key deleted.
+//! This is the same [proof of deletion](crate::core::store) that peers give each other, but read
+//! from files: if a store has had an entry and lacks it now, the key was deleted.
 
 use super::contents::Part;
 use crate::core::store::{Checkpoints, NodeRevision, Receipts, SeenRevisions, Version};
@@ -29,7 +30,7 @@ pub(super) enum Had {
 }
 
 impl Had {
-    /// For a moment since which nothing older than this version has been stored.
+    /// The entries that existed at a checkpoint or a receipt with this `oldest_since`.
     fn all_before(oldest_since: Option<Version>) -> Self {
         oldest_since.map_or(Self::Everything, Self::OlderThan)
     }
@@ -66,7 +67,8 @@ impl History {
         self.writers.first().map(|writer| writer.node)
     }
 
-    /// For each process, the revision up to which the writer has had everything of it.
+    /// The writer's version vector: for each process, the revision up to which the writer has had
+    /// all of its entries.
     pub fn seen(&self) -> Vec<NodeRevision> {
         self.seen.all().collect()
     }
@@ -87,7 +89,8 @@ impl History {
         proofs.flatten().max().unwrap_or(Had::Nothing)
     }
 
-    /// Whether this journal was left behind by the time that another snapshot was written.
+    /// Whether the journal with this history is older than `snapshot`, which it was not written
+    /// for.
     pub fn precedes(&self, snapshot: &Self) -> bool {
         // Without a finished save, the journal has nothing that counted as saved.
         let Some(last) = self.writers.first() else { return true };

@@ -1,13 +1,16 @@
-//! The journal's format: what has changed since the snapshot, in checksummed *batches*.
+//! The format of the journal, an append-only log like a write-ahead log: the changes since the
+//! snapshot, in checksummed *batches*.
 //!
-//! Each checksum is keyed by the previous checksum, and the first by that of the snapshot. So a
-//! batch is valid only after all earlier batches, and only beside the snapshot it was written for.
+//! The checksums form a hash chain: each is keyed by the previous checksum, and the first by the
+//! snapshot's checksum. So a batch is valid only after all earlier batches, and only beside the
+//! snapshot that it was written for.
 //!
-//! One *save* appends one or more batches of records. Its last batch goes on, after an empty line,
-//! with the writer's [`Progress`].
+//! One *save* appends one or more batches of records. The last batch of a save ends with an empty
+//! line and the writer's [`Progress`].
 //!
-//! A bad batch at the very end is *torn*: its save never ended, so nothing is lost with it. A bad
-//! batch that something follows is *damage*, and so is a file that does not begin like a journal.
+//! An invalid batch at the very end is a *torn* write: its save never finished, so no saved change
+//! is lost with it. An invalid batch with more data after it is *damage*, and so is a file that
+//! does not begin like a journal.
 
 use super::contents::{Ending, Part, Rejection, Visitor, read_line, read_messages};
 use super::progress::{Progress, parse_number};
@@ -114,7 +117,8 @@ struct PreviousWriter {
 impl<'a> JournalReader<'a> {
     /// For an input that is at the start of the journal.
     pub fn at_start(input: &'a mut dyn BufRead) -> io::Result<Self> {
-        // By its length and not by its line feed, so that damage does not shift the batches.
+        // The first line is read by its length and not up to its line feed, so that damage to it
+        // does not shift the batches.
         let mut line = Vec::new();
         input.take(FIRST_LINE_BYTES).read_to_end(&mut line)?;
 
@@ -131,7 +135,7 @@ impl<'a> JournalReader<'a> {
         Ok(Self { input, snapshot: None, state: JournalState::Whole, next })
     }
 
-    /// Whether the journal goes on from this end of an empty one. The first batch shows that even if
+    /// Whether the input continues a journal that ends at `end`. The first batch shows that even if
     /// the first line is damaged.
     pub fn continues(&self, end: JournalEnd) -> bool {
         self.snapshot == Some(end.checksum)
@@ -140,8 +144,8 @@ impl<'a> JournalReader<'a> {
 
     /// Visits the parts of the valid batches that follow `end`, and moves `end` behind them.
     ///
-    /// After damage it visits a [`Part::Gap`], and then the valid batches to which the stated lengths
-    /// lead. It does not search for further ones, since a value may look like a batch.
+    /// After damage it visits a [`Part::Gap`], and then the valid batches to which the stated
+    /// lengths lead. It does not search for further ones, since a value may look like a batch.
     pub fn replay(
         self,
         end: &mut JournalEnd,
@@ -199,7 +203,8 @@ fn checksum_of(batch: &[u8], previous_checksum: u64) -> u64 {
     SipHasher13::new_with_keys(previous_checksum, 0).hash(batch)
 }
 
-/// Whether no torn write explains this first line. That would leave it short, or with zeros in it.
+/// Whether this first line is damaged in a way that no torn write explains. A torn write would
+/// leave it short, or with zeros in it.
 fn is_garbled(line: &[u8]) -> bool {
     let Some(last_byte) = line.get(FIRST_LINE_BYTES as usize - 1) else { return false };
 

@@ -1,11 +1,12 @@
-//! The file that says that the snapshot beside it is not the map.
+//! The *mark*: the marker file `.unready`, which says that the snapshot beside it may not hold the
+//! whole map.
 //!
 //! An empty mark says that the pod which saved the snapshot was never ready. A line `doubted MS`
-//! says that the pod was in doubt, which expires at that Unix millisecond. Such a snapshot is
-//! restored like any other, but is no evidence that the node has the map.
+//! says that the pod was degraded, and that this state expires at the Unix millisecond MS. Such a
+//! snapshot is restored like any other, but is no evidence that the node has the map.
 //!
-//! The mark is a file of its own because released versions must go on reading the snapshot. One
-//! that is left over only prolongs a wait or a doubt.
+//! The mark is a separate file because released versions must still be able to read the snapshot. A
+//! stale mark only makes a pod wait longer, or stay degraded for longer.
 
 use super::contents::read_line;
 use super::volume::Volume;
@@ -18,15 +19,16 @@ const MARK: &str = ".unready";
 /// Pods that share the volume each append a line. Only so many are read.
 const MAX_LINES: usize = 64;
 
-/// What a node's store is worth on disk.
+/// Whether a snapshot of the node's store would count as the whole map.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Worth {
     Unready,
-    /// The doubt expires at this Unix millisecond.
+    /// The node is degraded, at most until this Unix millisecond.
     Degraded {
         until_ms: u64,
     },
-    /// The node is ready, and knows of no other map. A doubt may yet begin.
+    /// The node is ready, and knows of no other copy of the map. It may yet turn out to be
+    /// degraded.
     Unproven,
     Map,
 }
@@ -50,14 +52,14 @@ pub enum Mark {
     Absent,
     Unready,
     Degraded,
-    /// The files hold the map, so the mark is from a doubt that has expired.
+    /// The files count as the map: the mark is from a degraded state that has expired.
     Outdated,
     /// The files hold the map. Later saves only add to it.
     Needless,
 }
 
 impl Mark {
-    /// Looks for the mark at the start, and says what the files that were restored are worth.
+    /// Looks for the mark at the start, and says whether the restored files count as the whole map.
     pub fn find(volume: &mut dyn Volume, has_restored: bool, wall_ms: u64) -> (Self, Loaded) {
         let is_marked = volume.identify(MARK).is_some();
         if !has_restored {
@@ -74,8 +76,8 @@ impl Mark {
         }
     }
 
-    /// Call this before a save. If the volume fails, the save reports that, and the next tries
-    /// again.
+    /// Writes the mark if `worth` needs one. Call this before a save. If the volume fails, the save
+    /// reports the failure, and the next call tries again.
     pub fn before_save(&mut self, volume: &mut dyn Volume, worth: Worth) {
         let (marked, text) = match (*self, worth) {
             (Self::Absent, Worth::Unready) => (Self::Unready, String::new()),
@@ -90,7 +92,8 @@ impl Mark {
         }
     }
 
-    /// Call this after a save has succeeded, with what the store was worth before that save.
+    /// Removes the mark if it is no longer needed. Call this after a save has succeeded, with the
+    /// `worth` from before that save.
     pub fn after_save(&mut self, volume: &mut dyn Volume, worth: Worth) {
         let unmarked = match (*self, worth) {
             (_, Worth::Map) | (Self::Outdated | Self::Needless, _) => Self::Needless,
@@ -112,7 +115,7 @@ fn append(volume: &mut dyn Volume, text: &str) -> io::Result<()> {
     volume.sync_folder()
 }
 
-/// The latest end of a doubt that the mark names.
+/// The latest time in the mark's `doubted` lines: when the degraded state expires.
 fn read_degraded_until_ms(volume: &mut dyn Volume) -> Option<u64> {
     let (file, _) = volume.open(MARK, 0).ok()?;
     let mut file = BufReader::new(file);

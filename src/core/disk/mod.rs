@@ -1,6 +1,8 @@
-//! The map on disk: a *snapshot* of the whole map, and a *journal* of what has changed since.
+//! Persistence: a *snapshot* of the whole map, and a *journal* of the changes since. The journal is
+//! like a write-ahead log, except that a change is appended after the client's write was
+//! acknowledged (write-behind).
 //!
-//! The files are reached through [`Volume`], so tests can cut the power at every step.
+//! All file access goes through [`Volume`], so tests can simulate a power cut at every step.
 //! `docs/internals/PROTOCOL.md` shows the formats.
 
 // The files and their formats.

@@ -1,9 +1,10 @@
-//! The lines that follow the records in a file, and say how far the file's writer had got.
+//! The *progress lines*: the metadata after the records in a file, which says what state the file's
+//! writer had reached.
 //!
-//! With them a restored node can tell which of its entries a peer once had, and so which of them
-//! were deleted while it was down. A *revision* counts the changes of a store. A *checkpoint* tells
-//! which entries existed at an earlier revision, and a *receipt* which entries a peer has
-//! confirmed.
+//! From these lines a restored node can tell which of its entries a peer once had, and so which
+//! entries were deleted while the node was down. A *revision* counts the changes of a store. A
+//! *checkpoint* tells which entries existed at an earlier revision, and a *receipt* tells which
+//! entries a peer has confirmed.
 
 use crate::core::gossip::MAX_FORMER_IDS;
 use crate::core::store::{

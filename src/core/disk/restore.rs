@@ -1,7 +1,9 @@
-//! Reads the files on the volume when the process starts.
+//! Crash recovery: when the process starts, loads the snapshots on the volume and replays their
+//! journals.
 //!
-//! Besides the current snapshot there may be others: an earlier start has set them aside, or a pod
-//! could not leave the saving to another. All that can be read now are merged into one store.
+//! Besides `SNAPSHOT_FILE` there may be snapshots with `.aside-N` names. Either an earlier start
+//! could not use them and renamed them, or a pod wrote them because the saving pod did not save its
+//! writes. All snapshots that can be read now are merged into one store.
 
 use super::contents::{Part, Rejection, only_records};
 use super::file_pair::{FilePair, read_lone_journal};
@@ -60,8 +62,8 @@ pub fn restore(
     empty_store: &dyn Fn() -> Store,
     wall_ms: u64,
 ) -> (Option<Recovery>, FoundFiles) {
-    // The current files come last. If their writer removes other files meanwhile, it has saved the
-    // entries of those first.
+    // The current files are read last. If their writer removes an `.aside` file meanwhile, it has
+    // first saved that file's entries in the current files.
     let mut names = ASIDE.to_vec();
     names.retain(|name| volume.may_exist(name));
     if volume.may_exist(CURRENT) || volume.may_exist(&journal_of(CURRENT)) {
@@ -182,7 +184,8 @@ pub(super) fn lacks_lone_journal(
 }
 
 /// Drops the keys that one pair of files has brought back, although the writer of another pair, the
-/// *witness*, had deleted them. If all pods start from these files, no peer is left to prove that.
+/// *witness*, had deleted them. If all pods start from these files, no peer is left to prove the
+/// deletions.
 fn drop_deleted_keys(
     volume: &mut dyn Volume,
     files: &ReadFiles,

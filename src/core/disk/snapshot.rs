@@ -1,7 +1,8 @@
-//! The snapshot's format: the whole map in one file.
+//! The snapshot's format: the whole map in one file. It is a fuzzy snapshot, since writes go on
+//! while it is written.
 //!
 //! The file has a header of three lines, then the records, an empty line, and a trailer. The last
-//! line of the trailer is `end RECORDS CHECKSUM`, and the checksum covers every byte before itself.
+//! line of the trailer is `end RECORDS CHECKSUM`, and the checksum covers every byte before it.
 
 use super::contents::{Part, Rejection, Visitor, read_line, read_messages};
 use super::progress::{Progress, checkpoint_lines, mark_revision, parse_node};
@@ -29,10 +30,10 @@ pub const SNAPSHOT_STEP_BYTES: usize = 1024;
 /// Writes a snapshot in short steps, between which requests may lock and change the store. The
 /// caller alternates between [`Self::step`] and [`Self::flush`].
 ///
-/// The file must not claim more than it holds. Its `seen` lines say whose changes the store has
-/// had, so they are taken before the first record, when the store already holds those changes. Its
-/// checkpoints say which entries are new, so they are taken after the last record, when they
-/// account for every entry that arrived during the writing.
+/// The file's metadata must not claim entries that the file lacks. The `seen` lines say whose
+/// changes the store has had, so they are read from the store before the first record, when the
+/// store already holds those changes. The checkpoints say which entries are new, so they are read
+/// after the last record, when they account for every entry that arrived during the writing.
 #[derive(Default)]
 pub struct SnapshotWriter {
     next_step: NextStep,

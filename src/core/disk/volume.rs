@@ -1,4 +1,4 @@
-//! What saving and restoring need of a file system, and the names of the files.
+//! The file system interface that saving and restoring use, and the names of the files.
 
 use std::io::{self, ErrorKind, Read, Write};
 
@@ -72,8 +72,8 @@ pub struct FileId {
 /// The name of the snapshot that the holder of the volume's lock writes.
 pub const CURRENT: &str = "";
 
-/// The names of the other snapshots that a start reads, in the order in which they are given to files
-/// that are set aside.
+/// The names of the other snapshots that a start reads, in the order in which they are given to
+/// files that are set aside.
 pub(super) const ASIDE: [&str; 4] = [".aside-1", ".aside-2", ".aside-3", ".aside-4"];
 
 /// The names that a pod may save to, in the order in which it tries them. That order is the reverse

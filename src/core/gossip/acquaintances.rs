@@ -1,19 +1,21 @@
-//! What this node remembers of pods, whether or not they are in its table of members.
+//! Peer discovery beyond DNS: the unlisted pods and the process ids that this node remembers,
+//! whether or not they are in its table of members.
 //!
 //! An *acquaintance* is a pod that DNS does not list, but that has called us or that a peer has
 //! named.
 //!
-//! A DNS cache can be older than a whole roll-out, so pods that have met stay in touch for a
-//! limited time. Further contact does not prolong that time: staging and production often share a
-//! `CLUSTER` name, and one reused address must not join the two groups for good.
+//! A cached DNS answer can be older than a whole roll-out, so pods that have met keep calling each
+//! other for a limited time. Further contact does not prolong that time: staging and production
+//! often share a `CLUSTER` name, and one reused address must not join the two groups for good.
 
 use super::member::BackOff;
 use std::collections::VecDeque;
 
-/// The most acquaintances. The oldest makes room.
+/// The most acquaintances. Beyond that, the oldest is evicted.
 const MAX_ADDRESSES: usize = 64;
 
-/// The most process ids. Each restart of a peer adds one, and the oldest makes room.
+/// The most process ids. Each restart of a peer adds one, and evicts the oldest if the list is
+/// full.
 const MAX_PROCESSES: usize = 1024;
 
 /// All lists have the oldest first.
@@ -29,8 +31,8 @@ struct Acquaintance<P> {
     /// Whether the pod has called us or responded to us, and was not just named by a peer.
     is_met: bool,
     standing: Standing,
-    /// A proxy keeps calling us, but never answers a call. This keeps it from becoming a member
-    /// again with each of its calls.
+    /// A proxy keeps calling us, but never answers a call. The back-off keeps its address from
+    /// becoming a member again with each of its calls.
     back_off: BackOff,
     /// One lifetime after the first contact. From then on the address is neither called nor named
     /// to others.
@@ -133,7 +135,8 @@ impl<P: Copy + Ord> Acquaintances<P> {
             .map(|acquaintance| acquaintance.address)
     }
 
-    /// The addresses to name to others, newest first. Hearsay is not passed on.
+    /// The addresses to name to other nodes, newest first. An address that we know only from a peer
+    /// is not passed on.
     pub fn met(&self, now_ms: u64) -> impl Iterator<Item = P> + '_ {
         self.unexpired(now_ms)
             .filter(|acquaintance| acquaintance.is_met)

@@ -1,14 +1,15 @@
-//! The exchanges that this node has open, and the limits on them.
+//! The concurrency limit on the exchanges that this node opens, and a token bucket for their rate.
 //!
-//! An exchange is *late* once it has taken much longer than the last. It goes on, but gives up its
-//! slot, so that a few dead peers do not delay the exchanges with the others.
+//! An exchange counts as *slow* once it has taken much longer than the previous exchange with its
+//! peer. A slow exchange goes on, but frees its slot, so that a few dead peers do not delay the
+//! exchanges with the other peers.
 
 use super::member::{Member, Priority};
 
-/// The most open exchanges, not counting late ones.
+/// The most open exchanges, not counting slow ones.
 const MAX_ON_TIME: usize = 4;
 
-/// How many late exchanges may be open on top of that.
+/// How many slow exchanges may be open in addition.
 const MAX_LATE: usize = 4;
 
 /// The most exchanges that a node has open at a time.
@@ -17,13 +18,14 @@ pub const MAX_OPENED: usize = MAX_ON_TIME + MAX_LATE;
 /// How many of the slots only deliveries of news may use.
 const RESERVED_FOR_DELIVERIES: usize = 2;
 
-/// No exchange is late before this time, since its threads may be waiting for a processor.
+/// No exchange counts as slow before this time, since its threads may be waiting for a processor.
 pub const MIN_TIMEOUT_MS: u64 = 50;
 
 /// A distant peer gets this multiple of the time that its last exchange took.
 const LAST_DURATION_FACTOR: u64 = 3;
 
-/// The most time that a peer gets in that way: its last exchange may have been a large transfer.
+/// The upper limit for that multiple, since the peer's last exchange may have been a large
+/// transfer.
 const MAX_TIMEOUT_MS: u64 = 2_000;
 
 /// All open exchanges, at most one for each peer.
@@ -37,7 +39,7 @@ pub(super) struct OpenCalls<P> {
 pub(super) struct OpenCall<P> {
     peer: P,
     pub purpose: Purpose,
-    /// What was wanted of this peer alone when the exchange began.
+    /// The priority with which a call to this particular peer was wanted when the exchange began.
     pub wanted: Option<Priority>,
     pub began_ms: u64,
     slow_at_ms: u64,
@@ -78,14 +80,14 @@ impl<P: Copy + PartialEq> OpenCalls<P> {
         self.last_duration_ms = duration_ms;
     }
 
-    /// After how long an answer from this member is late. One that has never responded is taken to
-    /// be as far away as the last that has.
+    /// How long this member may take to answer before it counts as slow. For a member that has
+    /// never responded, the last successful exchange with any peer is the estimate.
     pub fn timeout_ms(&self, member: &Member<P>) -> u64 {
         let usual_ms = member.last_call_ms().unwrap_or(self.last_duration_ms);
         (LAST_DURATION_FACTOR * usual_ms).clamp(MIN_TIMEOUT_MS, MAX_TIMEOUT_MS)
     }
 
-    /// Whether no exchange is open, except for at most one that is late.
+    /// Whether no exchange is open, except for at most one that is slow.
     pub fn are_idle(&self) -> bool {
         self.open.len() <= 1 && self.on_time().next().is_none()
     }
@@ -108,19 +110,19 @@ impl<P: Copy + PartialEq> OpenCalls<P> {
         self.open.len() - late.min(MAX_LATE)
     }
 
-    /// The exchanges that are not late.
+    /// The exchanges that are not slow.
     pub fn on_time(&self) -> impl Iterator<Item = &OpenCall<P>> {
         self.open.iter().filter(|call| !call.is_slow)
     }
 
-    /// Marks one exchange that has just become late, and returns its peer.
+    /// Marks one exchange that has just become slow, and returns its peer.
     pub fn mark_next_late(&mut self, now_ms: u64) -> Option<P> {
         let call = self.open.iter_mut().find(|call| !call.is_slow && now_ms >= call.slow_at_ms)?;
         call.is_slow = true;
         Some(call.peer)
     }
 
-    /// When the next exchange becomes late.
+    /// When the next exchange becomes slow.
     pub fn next_late_at_ms(&self) -> Option<u64> {
         self.on_time().map(|call| call.slow_at_ms).min()
     }

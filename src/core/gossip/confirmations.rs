@@ -1,8 +1,9 @@
-//! Which members hold our writes. The drain relies on this, and so do writes that await replicas.
+//! Replica acknowledgements: which members hold our writes. The drain and writes with `replicas`
+//! wait for these.
 //!
-//! A peer *confirms* a revision of our store, and so becomes a *holder* of it, in a complete
-//! exchange that we opened while the peer was not draining. A confirmation counts once per process,
-//! and only while the process responds at a member's address.
+//! A peer *confirms* a revision of our store, and so becomes a *holder* of that revision, in a
+//! complete exchange that we opened while the peer was not draining. A confirmation counts once per
+//! process, and only while the process responds at a member's address.
 
 use super::member::Member;
 use super::members::Members;
@@ -32,7 +33,8 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
         Self { members, revision }
     }
 
-    /// Whether the wanted pods hold the revision. `all` and `ready` go by a current list of pods.
+    /// Whether the wanted pods hold the revision. `all` and `ready` also need a current list of
+    /// pods.
     pub fn suffice(&self, wanted: ReplicaCount, now_ms: u64) -> bool {
         if let ReplicaCount::AtLeast(wanted) = wanted {
             return self.count(wanted) >= wanted;
@@ -70,7 +72,7 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
         all_holders.min(listed_holders + places_for_unlisted)
     }
 
-    /// The members for which a write waits that wants all pods, or all ready ones.
+    /// The members that a write with `replicas=all` or `replicas=ready` still waits for.
     pub fn lacking(&self, wanted: ReplicaCount, now_ms: u64) -> impl Iterator<Item = P> + '_ {
         let members = self.members.all().iter();
         members
@@ -126,8 +128,9 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
             return !member.is_draining();
         }
 
-        // After a roll-out, a cache lists pods that had left before this one could meet them. Peers
-        // vouch for that, but older releases do not, so among those it has to be assumed.
+        // After a roll-out, a DNS cache lists pods that had left before this pod could meet them.
+        // Peers report such departures, but older releases do not. So in a group with an older
+        // release, a pod that we have never reached is assumed to have left.
         let is_group_mixed = members.departures.mixed_ago_ms(now_ms).is_some();
         let is_assumed_to_have_left =
             is_group_mixed && member.process.is_none() && self.may_ready_list_predate_us(now_ms);

@@ -1,29 +1,33 @@
-//! The state of a node that cannot be sure that it has the map.
+//! The *degraded* state: the node is ready, but has no evidence that it has the whole map.
 //!
-//! A timeout makes a node ready, but gives it no keys. So each timeout begins a *doubt*, and a node
-//! that fetches the store of a doubting peer inherits that doubt. It ends on evidence:
+//! A timeout makes a node ready, but gives it no keys. So a node that becomes ready by timeout is
+//! degraded, and a node that fetches the store of a degraded peer inherits that state. Either kind
+//! of evidence ends the state:
 //!
 //! - The node has fetched the store of a peer that has the map.
-//! - The node has been compared with every pod, and knows of no other place where keys could be.
+//! - The node has compared its store with every pod, and knows of no other place where keys could
+//!   be.
 //!
-//! Otherwise it ends an hour after the first timeout. If several nodes doubt, the one that began
-//! first decides for all, since the others may not have seen the pods that it has missed.
+//! Without evidence, the state ends an hour after the first timeout. If several nodes are degraded,
+//! they all adopt the state of the node that was degraded first, since the later nodes may never
+//! have seen the pods that it failed to reach.
 
 use super::member::{Member, Process, Release};
 use super::members::Members;
 use crate::core::wire::Claim;
 
-/// After this time a node stops saying that keys may be missing: their pods will not come back.
+/// After this time a node stops saying that keys may be missing: the pods that had them will not
+/// come back.
 pub const MAX_DEGRADED_MS: u64 = 3_600_000;
 
-/// A peer's doubt counts as an earlier one only by this margin. Otherwise a node could inherit its
-/// own doubt back, since no two clocks run at the same rate.
+/// A peer counts as degraded earlier than this node only if it leads by this margin. Otherwise a
+/// node could inherit its own state back from a peer, since no two clocks run at the same rate.
 const SAME_ORIGIN_MS: u64 = 1_000;
 
 #[derive(Clone, Copy)]
 pub(super) struct Degraded {
     grounds: Grounds,
-    /// The uptime at which the doubt expires.
+    /// The uptime at which the degraded state expires.
     ends_ms: u64,
 }
 
@@ -33,8 +37,8 @@ enum Grounds {
     Undecided {
         until_ms: u64,
     },
-    /// Nothing suggests that keys are missing. Such a doubt is no problem, and is not inherited. It
-    /// only keeps the node from claiming the map.
+    /// Nothing suggests that keys are missing. The state is then not reported as a problem, and
+    /// peers do not inherit it. It only keeps the node from claiming to have the map.
     None,
     Found(Cause),
 }
@@ -50,31 +54,31 @@ pub enum Cause {
     MissedPod,
     /// DNS did not say which pods there were.
     SilentDns,
-    /// The keys have come from a pod, or from a file, that was in doubt.
+    /// The keys have come from a degraded pod, or from a file that a degraded pod has saved.
     Inherited,
 }
 
-/// How a doubt has ended.
+/// How the degraded state has ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum End {
     /// A peer has given the map.
     MapFetched,
-    /// No pod has more, or the hour is over.
+    /// No pod has keys that this node lacks, or the hour is over.
     NothingToFetch,
 }
 
-// How a doubt begins.
+// How a node becomes degraded.
 impl Degraded {
-    /// The doubt of a node that becomes ready now, and has fetched the map from nobody. DNS has
+    /// The state of a node that becomes ready now, and has fetched the map from nobody. DNS has
     /// until `answer_due_ms` for its first answer.
     pub fn begin(answer_due_ms: u64, now_ms: u64) -> Self {
         let grounds = Grounds::Undecided { until_ms: answer_due_ms };
         Self { grounds, ends_ms: now_ms + MAX_DEGRADED_MS }
     }
 
-    /// The doubt of a node that is not ready yet, if a serving pod is out of its reach, or a pod
-    /// has left unreached. A newer node may never see that pod, and would conclude that there is no
-    /// map.
+    /// The state of a node that is not ready yet, if it cannot reach a serving pod, or if a pod has
+    /// left before the node reached it. Peers must hear of this: a newer node may never see that
+    /// pod, and would conclude that there is no map.
     pub fn while_waiting<P: Copy + Ord>(members: &Members<P>, now_ms: u64) -> Option<Self> {
         let is_missed = |address| members.get(address).is_some_and(Member::is_missed);
         let is_map_out_of_reach =
@@ -84,13 +88,15 @@ impl Degraded {
         is_map_out_of_reach.then_some(Self { grounds, ends_ms: now_ms + MAX_DEGRADED_MS })
     }
 
-    /// The doubt that a peer or a file had at `then_ms`, with `left_ms` to go.
+    /// The state inherited from a peer or a file that, at `then_ms`, had `left_ms` left to be
+    /// degraded.
     pub fn inherit(left_ms: u64, then_ms: u64) -> Self {
         let grounds = Grounds::Found(Cause::Inherited);
         Self { grounds, ends_ms: then_ms + left_ms.min(MAX_DEGRADED_MS) }
     }
 
-    /// The earliest current doubt among the peers whose stores the node has fetched.
+    /// The state inherited from the peer that was degraded first, among the peers that are still
+    /// degraded and whose stores the node has fetched.
     pub fn of_peers<P: Copy + Ord>(members: &Members<P>, now_ms: u64) -> Option<Self> {
         let states = fetched_processes(members).filter_map(|process| match process.claim {
             Claim::Degraded { left_ms } => Some(Self::inherit(left_ms, process.responded_ms)),
@@ -101,13 +107,13 @@ impl Degraded {
             .min_by_key(|degraded| degraded.ends_ms)
     }
 
-    /// Whether this inherited doubt takes the place of the node's `own`.
+    /// Whether this inherited state replaces the node's `own`.
     pub fn replaces(self, own: Self) -> bool {
         own.cause().is_none() || self.ends_ms + SAME_ORIGIN_MS < own.ends_ms
     }
 }
 
-// How a doubt goes on, and ends.
+// How the degraded state goes on, and ends.
 impl Degraded {
     /// Why keys may be missing, if there is a reason to think so.
     pub fn cause(self) -> Option<Cause> {
@@ -121,7 +127,8 @@ impl Degraded {
         self.ends_ms.saturating_sub(now_ms)
     }
 
-    /// Weighs what a ready node knows now. Returns how the doubt has ended, if it has.
+    /// Updates the state from what a ready node knows now. Returns how the state has ended, if it
+    /// has.
     pub fn follow<P: Copy + Ord>(
         &mut self,
         members: &Members<P>,
@@ -163,7 +170,7 @@ impl Degraded {
     fn is_ended_by(self, peer: &Process) -> bool {
         let is_believable = match peer.release {
             Release::Current | Release::Earlier { is_older: true } => true,
-            // Such a peer may claim the map for having met us.
+            // A peer of an older release may claim the map only because it has fetched our store.
             Release::Unknown | Release::Earlier { is_older: false } => self.cause().is_none(),
         };
         peer.claim == Claim::Whole && is_believable
@@ -194,7 +201,7 @@ fn has_unread_files<P: Copy + Ord>(members: &Members<P>) -> bool {
     fetched_processes(members).any(|process| process.claim == Claim::Unread)
 }
 
-/// The processes whose stores this node has fetched, even if they are gone by now.
+/// The processes whose stores this node has fetched, even if they are unavailable by now.
 fn fetched_processes<P: Copy + Ord>(members: &Members<P>) -> impl Iterator<Item = &Process> {
     members.all().iter().filter_map(Member::fetched_process)
 }

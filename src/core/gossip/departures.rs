@@ -1,19 +1,19 @@
-//! Which pods have drained lately, by their own word or by a peer's.
+//! Graceful leaves: which pods have drained lately, as the pod itself or a peer has told us.
 //!
-//! DNS caches go on listing a pod that has left. Such a pod is silent, just like one that serves
-//! out of our reach, and only evidence tells the two apart. The evidence expires, since the address
-//! may go to a new pod.
+//! DNS caches go on listing a pod that has left. Such a pod does not answer, just like a serving
+//! pod that we cannot reach, and only a report of its drain tells the two cases apart. A report
+//! expires, since the address may be given to a new pod.
 
-/// The most addresses: a large group replaces many pods within the lifetime of a DNS cache. The
-/// oldest makes room.
+/// The most addresses: a large group replaces many pods within the lifetime of a DNS cache. Beyond
+/// that, the oldest is evicted.
 const MAX_ADDRESSES: usize = 1024;
 
-/// Times are kept as the moment at which the evidence expires, since the event itself may precede
-/// the start of this process.
+/// Times are kept as the moment at which a report expires, since the drain itself may precede the
+/// start of this process.
 pub(super) struct Departures<P> {
     drained: Vec<(P, u64)>,
     /// Until then the group counts as *mixed*: it has had a pod of a release up to 0.4.0, which
-    /// keeps its evidence to itself.
+    /// does not report the drains of other pods.
     mixed_until_ms: u64,
     lifetime_ms: u64,
 }
@@ -34,7 +34,7 @@ impl<P: Copy + Ord> Departures<P> {
         self.drained.push((address, self.expiry_ms(ago_ms, now_ms)));
     }
 
-    /// Notes that a pod which stays has been heard at this address.
+    /// Forgets a drain, because a pod that is not draining has been heard at this address.
     pub fn forget(&mut self, address: P) {
         self.drained.retain(|&(other, _)| other != address);
     }
@@ -43,7 +43,7 @@ impl<P: Copy + Ord> Departures<P> {
         self.drained_ago_ms(address, now_ms).is_some()
     }
 
-    /// How long ago the pod at this address was draining, unless the evidence has expired.
+    /// How long ago the pod at this address was draining, unless the report has expired.
     pub fn drained_ago_ms(&self, address: P, now_ms: u64) -> Option<u64> {
         let &(_, until_ms) = self.drained.iter().find(|&&(other, _)| other == address)?;
         self.age_ms(until_ms, now_ms)

@@ -1,11 +1,12 @@
-//! What DNS says about the pods, and when to ask again.
+//! DNS-based service discovery: what DNS says about the pods, and when to look them up again.
 //!
-//! The names in `SERVICE_DNS_NAME` list every pod, dead or alive. Those in `READY_DNS_NAME`, the
-//! *ready names*, list the pods that Kubernetes takes for serving. All names are looked up alike,
-//! since a cache that serves expired answers refreshes only what it is asked for.
+//! The names in `SERVICE_DNS_NAME` list every pod, dead or alive. The names in `READY_DNS_NAME`,
+//! the *ready names*, list the pods that Kubernetes considers ready. All names are looked up on the
+//! same schedule, since a cache that serves expired answers refreshes only the names that it is
+//! asked for.
 //!
-//! Only a complete answer removes an address that works. An answer that is truncated or empty adds
-//! to the earlier ones.
+//! Only a complete answer removes an address that works. A truncated or empty answer only adds to
+//! the addresses of earlier answers.
 //!
 //! Look-ups are rare while nothing changes. Any hint that the list of pods is out of date *hurries*
 //! them: the next look-up is brought forward, and for a while the pauses stay short.
@@ -167,7 +168,7 @@ impl<P: Copy + Ord> Discovery<P> {
     /// The time until the next look-up of a name that has just been looked up.
     fn pause_ms(&self, name: &ServiceName<P>, now_ms: u64) -> u64 {
         let awaits_own_record = self.omits_us() && now_ms < self.unlisted_since_ms + self.lag_ms();
-        // After a hurry, a cache may go on hiding the change that caused it.
+        // After a hurry, a DNS cache may still hide the change that caused the hurry.
         let is_hurry_long_over = now_ms >= self.hurry_until_ms + self.lag_ms();
         let is_complete = |name: &ServiceName<P>| name.coverage == Some(Coverage::Complete);
         let is_settled = self.lists_us()
@@ -401,7 +402,8 @@ impl<P: Copy + Ord> Discovery<P> {
 
 /// For how long after `since_ms` all of these names have had empty answers; `None` if one has not.
 ///
-/// The time ends at the latest look-up. A cached absence must not count beyond its last sighting.
+/// The time ends at the latest look-up, since a cached empty answer says nothing about the time
+/// after it.
 fn empty_for_ms<P>(names: &[ServiceName<P>], since_ms: u64) -> Option<u64> {
     let durations = names.iter().map(|name| {
         let empty_since_ms = name.empty_since_ms?.max(since_ms);
@@ -505,8 +507,9 @@ impl<P: Copy + Ord> ServiceName<P> {
         is_sooner
     }
 
-    /// Takes an answer in the place of all earlier ones, even an empty one: it says that no pod is
-    /// ready. Returns whether anything has changed that a starting node may be waiting for.
+    /// Replaces all earlier answers with this one, even if it is empty: an empty answer says that
+    /// no pod is ready. Returns whether anything has changed that a starting node may be waiting
+    /// for.
     fn replace_answer(&mut self, resolution: Resolution<P>, now_ms: u64) -> bool {
         let was_failing = self.failing_since_ms.is_some();
         let Some(answer) = self.note_look_up(resolution, now_ms) else { return !was_failing };

@@ -1,4 +1,5 @@
-//! The drain: a node that was told to exit first hands its writes over to peers that stay.
+//! The *drain*, or graceful shutdown: a node that was told to exit first hands its writes over to
+//! peers that keep running.
 
 use super::confirmations::Holders;
 use super::lifecycle::Lifecycle;
@@ -9,8 +10,9 @@ use crate::core::store::Store;
 /// eviction, the replacement starts only once the old pod has been told to exit.
 const SUCCESSOR_WAIT_MS: u64 = 5_000;
 
-/// How long a node that could exit goes on telling its members that it is leaving. Those that
-/// know do not take it for a serving pod out of reach, and turn to the pods that it has named.
+/// How long a node that could exit goes on telling its members that it is leaving. A member that
+/// knows this does not mistake the node for an unreachable serving pod, and calls the pods that the
+/// node has named.
 const FAREWELL_MS: u64 = 1_000;
 
 /// A drain in progress.

@@ -1,9 +1,9 @@
-//! The loop that drives gossip: it sends news, takes in events, and says whom to call.
+//! The event loop that drives gossip: it sends news, handles events, and says which peers to call.
 //!
-//! Whichever thread has written or has an event runs the loop itself, so that no second thread has
-//! to be woken. The gossip thread runs it when a timer is due, or when another thread has left
-//! something to it. The node is behind [`GossipHost`], so the sidecar and the simulator run the
-//! same loop.
+//! A thread that has written to the map or has an event runs the loop itself, so that no second
+//! thread has to be woken. The gossip thread runs the loop when a timer is due, or when another
+//! thread has left work to it. The loop reaches the node only through [`GossipHost`], so the
+//! sidecar and the simulator run the same loop.
 
 use super::calls::MIN_TIMEOUT_MS;
 use super::events::Event;
@@ -21,14 +21,16 @@ const MAX_SLEEP_MS: u64 = 10_000;
 /// The most batches that a peer is sent before the others have their turn.
 const MAX_BATCHES_AT_ONCE: usize = 16;
 
-/// The longest time for which a write is held back, and the pause before a full link is tried again.
+/// The longest time for which a write is held back, and the pause before a full link is tried
+/// again.
 const BATCH_MS: u64 = 4;
 
-/// A flood begins with more updates than this within [`BATCH_MS`].
+/// A *flood* of writes, which are then sent in batches, begins with more updates than this within
+/// [`BATCH_MS`].
 const FLOOD_BEGINS_ABOVE: u64 = 12;
 
-/// A flood ends with at most this many. With a single threshold, a client that is slowed down by the
-/// sending would swing in and out of the flood.
+/// A flood ends with at most this many. With a single threshold, a client that is slowed down by
+/// the sending would swing in and out of the flood.
 const FLOOD_ENDS_AT: u64 = FLOOD_BEGINS_ABOVE / 2;
 
 pub struct GossipLoop<P> {
@@ -90,7 +92,7 @@ pub struct Orders<P> {
     pub calls: Vec<Call<P>>,
     /// Set if the node has just become ready.
     pub ready: Option<Ready>,
-    /// Whether the node has begun or ceased to say that keys may be missing.
+    /// Whether the node has begun or ceased to report that it is degraded, and so may lack keys.
     pub has_degraded_changed: bool,
     pub have_members_changed: bool,
     /// Whether a look-up was brought forward, so that the resolvers must be woken.
@@ -130,7 +132,8 @@ impl<P: Address> GossipLoop<P> {
         self.orders_after_sending(host)
     }
 
-    /// Passes on the news that has just been read. The writer has held it back already, if at all.
+    /// Forwards the news that has just been read, without batching: the writer has batched it
+    /// already if that was needed.
     pub fn pass_on(&mut self, host: &mut impl GossipHost<P>) -> Orders<P> {
         let now_ms = host.uptime_ms();
         let peers = host.with_store(|store| self.outbox.poll_peers_with_news(store, now_ms));
@@ -294,7 +297,8 @@ impl<P: Address> GossipLoop<P> {
         orders.ready = lifecycle.poll_readiness(members, now_ms);
         orders.has_degraded_changed = lifecycle.degraded_cause().is_some() != was_degraded;
 
-        // Only our own calls bring the evidence that ends a doubt.
+        // A degraded node does not rest, since only its own calls bring the evidence that it has
+        // the map.
         if lifecycle.degraded_cause().is_some() {
             self.scheduler.end_rest(now_ms);
         }

@@ -1,5 +1,19 @@
-//! One row of the table of peers: an address, how our calls to it have gone, what is known of the
-//! process there, and what is wanted of it.
+//! One row of the table of peers, and its failure detector: an address, how our calls to it have
+//! gone, what is known of the process there, and whether a call to it is wanted.
+//!
+//! Only our own calls decide whether a peer is failing. Unlike in SWIM, there are no indirect
+//! probes. A peer can be in several of these states at once, and is in none of the first four
+//! before our first call ends:
+//!
+//! | state | meaning |
+//! |---|---|
+//! | alive | our last call succeeded |
+//! | failing | our last call failed |
+//! | suspect | failing, and the peer has not called us since |
+//! | dead | our last three calls failed |
+//! | slow | an exchange or an `ack` was overdue, and no call of ours has succeeded since |
+//! | draining | the peer is shutting down, or is a guest |
+//! | unavailable | failing or draining |
 
 use crate::core::exchange::{NewsAgreement, Summary};
 use crate::core::store::KnownToHave;
@@ -8,8 +22,8 @@ use crate::core::wire::Claim;
 /// An address counts as dead after this many failures in a row.
 const DEAD_AFTER_FAILURES: u32 = 3;
 
-/// How long an address must fail, or be missing from DNS, before that is taken to last. DNS lags
-/// behind every roll-out, so shorter spells are normal.
+/// How long an address must fail, or be missing from DNS, before that counts as lasting. DNS lags
+/// behind every roll-out, so shorter periods are normal.
 pub const SETTLED_MS: u64 = 10_000;
 
 /// The pause after a first failure. It doubles with each further failure.
@@ -24,11 +38,12 @@ const GIVE_UP_AT_PAUSE_MS: u64 = 4 * MIN_PAUSE_MS;
 /// An address belongs to one process if this many connections in a row reach the same process.
 const PROBES: u8 = 8;
 
-/// An address counts as balanced once its node id has changed this often without such a streak.
+/// An address counts as load-balanced once its node id has changed this often without a streak of
+/// [`PROBES`] connections to the same process.
 const BALANCED_AFTER_CHANGES: u8 = 4;
 
-/// The streak that clears an address which counts as balanced. It is longer than [`PROBES`] since,
-/// given time, a balancer produces a short streak by chance.
+/// The streak after which an address no longer counts as load-balanced. It is longer than
+/// [`PROBES`] since, given time, a balancer produces a short streak by chance.
 const PROBES_ONCE_BALANCED: u8 = 4 * PROBES;
 
 /// One address of a peer.
@@ -36,8 +51,8 @@ pub struct Member<P> {
     pub address: P,
     /// Whether DNS lists the address. Otherwise it is an [acquaintance](super::acquaintances).
     pub is_listed: bool,
-    /// Whether an answer that lists this node has listed the address too. The pods in any other
-    /// answer may have been gone before this node started.
+    /// Whether a DNS answer that lists this node has listed the address too. The pods in any other
+    /// answer may have left before this node started.
     pub(super) was_listed_beside_us: bool,
     pub(super) added_ms: u64,
     health: Health,
@@ -47,13 +62,14 @@ pub struct Member<P> {
     pub(super) has_hung_up: bool,
     /// The process that last responded at the address.
     pub process: Option<Box<Process>>,
-    /// Whether the last pod that was heard of at the address is draining. That matters while our
-    /// calls reach no process there.
+    /// Whether the last pod known at the address was reported as draining, by itself or by a peer.
+    /// That matters while our calls reach no process there.
     pub(super) is_said_to_drain: bool,
     pub(super) balancing: Balancing,
 
     // When to call.
-    /// An exchange that is wanted of this member alone, and has not begun yet.
+    /// The priority of an exchange that is wanted with this particular member, and has not begun
+    /// yet.
     pub(super) wanted: Option<Priority>,
     /// What our last call asked about.
     pub(super) asked: Question,
@@ -75,7 +91,8 @@ pub struct Member<P> {
 /// How our last call went.
 enum Health {
     Untried,
-    /// Responses are numbered across all members, which tells who has responded after whom.
+    /// Our last call succeeded. Responses are numbered across all members, which tells who has
+    /// responded after whom.
     Alive {
         response: u64,
     },
@@ -110,7 +127,8 @@ pub(super) enum Priority {
     News,
 }
 
-/// A point in this node's history, about which a member has been asked or is to be asked.
+/// A point in this node's history, given by a call and a revision. A member has to be called again
+/// if its last call was before the point that is wanted.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Question {
     /// The number of a call. Calls are numbered from 1 as they begin, across all members.
@@ -223,7 +241,7 @@ impl<P> Member<P> {
         self.failing().is_some_and(|streak| streak.latest_ms >= streak.since_ms + SETTLED_MS)
     }
 
-    /// Asks for an exchange that begins from now on. Returns whether that is news to the scheduler.
+    /// Asks for an exchange that begins from now on. Returns whether this has raised the priority.
     pub(super) fn want(&mut self, priority: Priority) -> bool {
         let is_more_urgent = Some(priority) > self.wanted;
         self.wanted = self.wanted.max(Some(priority));
@@ -231,7 +249,7 @@ impl<P> Member<P> {
     }
 }
 
-// What the member is good for.
+// What the member can be relied on for.
 impl<P> Member<P> {
     /// The id of the process that last responded at the address.
     pub fn node(&self) -> Option<u32> {
@@ -264,8 +282,8 @@ impl<P> Member<P> {
         self.is_alive() && self.fetched_process().is_some()
     }
 
-    /// Whether the member's keys are lost to this node if the member goes now. A pod that has
-    /// drained without ever answering us has handed its keys to others.
+    /// Whether the member may have keys that this node would never get if the member left now. A
+    /// pod that has drained without ever answering us has handed its keys to other pods.
     pub(super) fn is_missed(&self) -> bool {
         let may_have_keys = match &self.process {
             Some(process) => !process.has_given_all,
@@ -274,8 +292,8 @@ impl<P> Member<P> {
         may_have_keys && self.was_listed_beside_us && self.is_failing()
     }
 
-    /// Whether our last call has found nobody at the address. A peer that hangs up is there, and
-    /// may be refusing this node without words.
+    /// Whether our last call has found nobody at the address. A peer that closes the connection is
+    /// there, and may be refusing this node without a `refuse` line.
     pub(super) fn seems_absent(&self) -> bool {
         self.is_failing() && !self.has_hung_up
     }
@@ -294,8 +312,8 @@ impl<P> Member<P> {
 /// What is known about the process that responds at an address, and how the last exchange with it
 /// went, whoever opened it.
 ///
-/// A process is identified by its node id, which it draws when it starts. The revisions are those of
-/// our own store: one number says how much of it a process holds.
+/// A process is identified by its node id, which it draws when it starts. The revisions are those
+/// of our own store: one number says how much of it a process holds.
 #[derive(Clone, Default)]
 pub struct Process {
     pub(super) node: u32,
@@ -331,14 +349,14 @@ pub struct Process {
     agreed_revision: u64,
 }
 
-/// Whether a process tells what its map is worth, and which pods have left.
+/// Whether the process's release reports if it has the map, and which pods have left.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Release {
     /// The second exchange on a connection tells, at the latest.
     #[default]
     Unknown,
     Current,
-    /// A release up to 0.4.0. Such a process claims the map even if it has only met pods in doubt,
+    /// A release up to 0.4.0. Such a process claims the map even if it has only met degraded pods,
     /// so it matters whether it has started before ours.
     Earlier {
         is_older: bool,
@@ -378,7 +396,8 @@ impl Process {
         if summary.peer_claim.is_some() {
             self.release = Release::Current;
         } else if self.release == Release::Unknown && summary.news != NewsAgreement::Undecided {
-            // Releases before 0.4.0 leave their uptime out, and are what a roll-out replaces.
+            // Releases before 0.4.0 send no uptime. They count as older, since they are the pods
+            // that a roll-out replaces.
             let is_older = summary.peer_uptime_ms.is_none_or(|ms| ms > summary.began_at_uptime_ms);
             self.release = Release::Earlier { is_older };
         }
@@ -406,7 +425,8 @@ impl Process {
     }
 }
 
-/// For how long an address is left alone after a call that did not succeed. The default is no pause.
+/// Exponential back-off: for how long an address is not called after a call that did not succeed.
+/// The default is no pause.
 #[derive(Default)]
 pub(super) struct BackOff {
     until_ms: u64,

@@ -1,15 +1,17 @@
-//! Rounds: the exchanges that a timer opens. Convergence rests on them alone.
+//! *Rounds*: the periodic anti-entropy exchanges, which a timer opens. They alone guarantee that
+//! the maps converge.
 //!
-//! Each round contacts the next peer of a shuffled *cycle*, which reaches everyone in O(log N)
-//! rounds (Karp et al., "Randomized Rumor Spreading", 2000).
+//! Each round calls the next peer of a shuffled list, the *cycle*. In this way a write reaches all
+//! N nodes in O(log N) rounds (Karp et al., "Randomized Rumor Spreading", 2000).
 //!
-//! While all peers agree, a node *rests*: its interval doubles with each round, up to a limit. Any
-//! news, failure or change of peers ends the rest.
+//! While all peers agree, a node *rests*: its interval backs off, doubling with each round up to a
+//! limit. Any news, failure or change of peers ends the rest.
 //!
-//! While a node rests, most of its rounds go to its successor by address instead of the cycle.
-//! The successors form a *ring*, so one interval still reveals any difference or dead node, on
-//! connections that stay open and rarely cross between sites. A large group also keeps to the ring
-//! while news is flowing and the rounds find nothing to repair.
+//! While a node rests, most of its rounds call the peer with the next higher address, its
+//! successor, instead of following the cycle. The successors form a *ring*, so one interval still
+//! reveals any difference or dead node, over connections that stay open and rarely cross between
+//! sites. A large group also uses the ring while news is flowing and the rounds find nothing to
+//! repair.
 
 use super::calls::{OpenCalls, Purpose};
 use super::member::Member;
@@ -102,7 +104,7 @@ impl<P: Copy + Ord> Rounds<P> {
             self.begin(members, now_ms);
         }
 
-        // The round tries its next peer only when the previous try has failed or is late.
+        // The round tries its next peer only when the previous try has failed or is slow.
         let is_trying = calls.on_time().any(|call| call.purpose == Purpose::Round);
         if self.tries_left == 0 || is_trying {
             return None;

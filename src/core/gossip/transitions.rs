@@ -1,4 +1,5 @@
-//! What the log has said about each peer, and what it has yet to say.
+//! Membership events for the log: which peers have joined, left, kept failing or come back. Each
+//! change is reported once.
 
 use super::member::{Member, SETTLED_MS};
 use super::members::Members;

@@ -1,8 +1,10 @@
-//! Checks that this pod's writes reach the disk while another pod saves.
+//! A *follower* is a pod on a shared volume that leaves the saving to another pod, and checks that
+//! its own writes reach the disk.
 //!
-//! A follower takes the unsaved entries as any save does. But instead of writing them, it reads what
-//! other pods add to their files, and ticks the entries off as it finds them there. So it relies
-//! neither on the lock nor on gossip, and works beside any release.
+//! The follower collects (*takes*) its unsaved entries as a save does, but does not write them.
+//! Instead it tails the other pods' files, and stops waiting for each entry that it finds there
+//! (*ticks it off*). So the follower trusts neither the lock nor gossip, and works beside a saving
+//! pod of any release.
 
 use super::host::{SaveReason, SaverHost};
 use crate::core::disk::contents::only_records;
@@ -11,30 +13,35 @@ use crate::core::disk::volume::{PLACES, Volume, if_found, journal_of};
 use crate::core::store::{SHARDS, SaveScope, UnsavedCursor};
 use std::io;
 
-/// How long a change may be overdue before the follower saves. A slow card takes up to 1.5 s.
+/// How long a change may be overdue before the follower saves the map itself. A save to a slow
+/// memory card takes up to 1.5 s.
 const GIVE_UP_AFTER_MS: u64 = 2_500;
 
-/// Each process waits up to this much longer. The first to give up then often saves for all.
+/// Each follower waits up to this much longer, as jitter. The first follower to give up then often
+/// saves the writes of the others too.
 const MAX_STAGGER_MS: u32 = 500;
 
-/// How long a write usually takes to show on disk. Once the awaited writes have been found, those
-/// that came meanwhile get this much more time: only the age of the oldest is known, and that write
-/// may be on disk already.
+/// How long a write usually takes to appear on disk. Once the awaited writes have been found, the
+/// writes that were made meanwhile get this much more time. Only the age of the oldest of them is
+/// known, and that write may be on disk already.
 const USUAL_WAIT_MS: u64 = 1_250;
 
-/// How long an exit waits, whatever `SNAPSHOT_INTERVAL` is. A whole snapshot may have to follow.
+/// How long an exiting follower waits for the saving pod, whatever `SNAPSHOT_INTERVAL` is. It may
+/// have to write a whole snapshot afterwards.
 const GIVE_UP_AT_EXIT_MS: u64 = 1_500;
 
-/// The pause between two looks at the files.
+/// The pause between two polls of the files.
 const LOOK_EVERY_MS: u64 = 500;
 const EXIT_LOOK_EVERY_MS: u64 = 20;
 
 pub(super) struct Follower {
     /// How far the files have been read.
     read: Vec<FilePair>,
-    /// The entries that are being waited for. Later ones wait for their turn.
+    /// The entries that the follower is waiting to find on disk. Later changes are taken only once
+    /// these have all been found.
     taken: Option<UnsavedCursor>,
-    /// Whether the files have been read from their start for those entries.
+    /// Whether the follower has gone back to the start of the files to look for the `taken`
+    /// entries.
     has_started_over: bool,
     exit_began_ms: Option<u64>,
 }
@@ -47,7 +54,8 @@ pub(super) enum WriteStatus {
 }
 
 impl Follower {
-    /// From now on the store marks only the entries that `scope` covers. None of them are in `read`.
+    /// Starts following: from now on the store marks only the entries that `scope` covers as
+    /// unsaved. `read` are the files that were read already, which hold none of those entries.
     pub fn begin(host: &mut dyn SaverHost, scope: SaveScope, read: Vec<FilePair>) -> Self {
         host.with_store(&mut |store, _| store.unsaved.set_scope(scope));
         for shard in 0..SHARDS {
@@ -56,7 +64,8 @@ impl Follower {
         Self { read, taken: None, has_started_over: false, exit_began_ms: None }
     }
 
-    /// From now on the store marks every change. Only a new snapshot saves the unmarked ones so far.
+    /// Stops following: from now on the store marks every change as unsaved. Only a new snapshot
+    /// saves the earlier changes that were not marked.
     pub fn end(self, host: &mut dyn SaverHost) {
         host.with_store(&mut |store, _| store.unsaved.set_scope(SaveScope::Everything));
         host.put_back(self.taken.unwrap_or_default());
@@ -80,7 +89,8 @@ impl Follower {
             if is_saved && !is_deferred_write_due(now_ms, host) {
                 break;
             }
-            // Files that cannot be read save nothing, and the follower will give up in time.
+            // An error is ignored. The writes are then not found, so the follower will save them
+            // itself in time.
             let _ = self.read_additions(name, cluster, &taken, volume, host);
             is_saved = is_all_ticked_off(&mut taken, host);
         }
@@ -123,7 +133,8 @@ impl Follower {
                 return WriteStatus::Overdue;
             }
 
-            // The record that settles an entry may have been read before the entry was stored.
+            // The entry's record may have been read from the files before the entry reached our
+            // store. So the files are read once more from their start.
             self.read.clear();
             return WriteStatus::Pending { look_again_ms: now_ms };
         }
@@ -134,8 +145,9 @@ impl Follower {
         WriteStatus::Pending { look_again_ms }
     }
 
-    /// Ticks off the records that the files with this name have gained. The files are synced first,
-    /// since their writer may hang between writing and syncing.
+    /// Reads the records that were added to the files with this name, and stops waiting for their
+    /// entries. The files are synced first, since their writer may hang between writing and
+    /// syncing.
     fn read_additions(
         &mut self,
         name: &'static str,

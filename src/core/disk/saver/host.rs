@@ -1,4 +1,5 @@
-//! What the saver needs of the running node, why it is asked to save, and what it answers.
+//! The saver's interface to the running node: the [`SaverHost`] trait, the reason for a save, and
+//! its outcome.
 
 use crate::core::gossip::Recovery;
 use crate::core::store::{Store, UnsavedCursor};
@@ -25,7 +26,8 @@ impl dyn SaverHost + '_ {
         result.expect("the host runs the step")
     }
 
-    /// Takes every unsaved entry, one shard for each lock of the store.
+    /// Takes every unsaved entry, and so clears its dirty bit. The store is locked for one shard at
+    /// a time.
     pub(super) fn take_all(&mut self) -> UnsavedCursor {
         let mut taken = self.ask(|store, _| store.begin_saving());
         while self.ask(|store, _| store.take_unsaved(&mut taken, &mut |_| true)) {}

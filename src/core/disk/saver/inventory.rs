@@ -1,11 +1,13 @@
-//! Keeps track of the files on the volume that this pod does not write, and tidies them up.
+//! Keeps track of the files on the volume that this pod does not write, and removes them once they
+//! are redundant.
 //!
 //! Files are replaced or removed only once this pod has [merged](super::merge) all that they hold.
-//! Other files are kept. If the current files are in the way, they are renamed:
+//! All other files are kept. If `SNAPSHOT_FILE` and its journal (the *current files*) must be kept,
+//! but a new snapshot needs their names, they are renamed:
 //!
-//! - Good files that cannot be used now, for example because of a wrong setting, are *set aside*.
-//!   Each start tries them again.
-//! - Damaged files are *rejected*, and never read again.
+//! - Undamaged files that cannot be used now, for example because of a wrong setting, are *set
+//!   aside* as `.aside-N`. Each start tries them again.
+//! - Damaged files are *rejected*: they are quarantined as `.rejected`, and never read again.
 
 use super::host::{SaveReason, SaverHost};
 use super::merge::MergedFiles;
@@ -45,7 +47,8 @@ struct Examined {
     finding: Result<Option<MergedFiles>, Rejection>,
     snapshot: Option<FileId>,
     at_ms: u64,
-    /// Whether this process has found the files under the current name.
+    /// Whether this process found the files under the name `SNAPSHOT_FILE`, even if it has set them
+    /// aside since.
     was_current: bool,
 }
 
@@ -53,13 +56,14 @@ struct Examined {
 #[derive(Clone, Copy)]
 pub(super) struct SavePlace {
     pub name: &'static str,
-    /// The files that the snapshot replaces, unless they are this pod's own.
+    /// The files that the snapshot replaces; `None` if there are none, or if they are this pod's
+    /// own.
     pub files: Option<MergedFiles>,
 }
 
 /// An event on the volume, for the log.
 pub enum Notice {
-    /// The files with this name had changes that the store lacked, and has now.
+    /// The files with this name had changes that the store lacked, and those were merged.
     Merged(&'static str),
     /// The current files were set aside under this name.
     SetAside(&'static str),
@@ -67,7 +71,8 @@ pub enum Notice {
     Rejected { name: &'static str, to: String, why: Rejection },
     /// This pod writes the files with this name from now on.
     Claimed(&'static str),
-    /// Another pod has replaced or removed the files that this pod wrote, and saves for both.
+    /// Another pod has replaced or removed the files that this pod wrote, and now saves this pod's
+    /// writes too.
     Displaced(&'static str),
     /// These files were removed, since this pod has saved all that they held.
     Absorbed(&'static str),
@@ -77,7 +82,7 @@ pub enum Notice {
 
 /// Reading.
 impl Inventory {
-    /// Begins with what the start has found.
+    /// Begins with the files that the restore has found.
     pub fn new(cluster: &str, found: FoundFiles, at_ms: u64) -> Self {
         let read = found.read.into_iter().map(|pair| {
             let finding = Ok(Some(MergedFiles::new(pair)));
@@ -96,8 +101,8 @@ impl Inventory {
         }
     }
 
-    /// Examines all files but this pod's `own`. A pod that saves nothing reads the current files only
-    /// until it has merged them once: gossip brings their changes much sooner.
+    /// Examines all files but this pod's `own`. A pod without files of its own reads the current
+    /// files only until it has merged them once: gossip brings their changes much sooner.
     pub fn survey(&mut self, own: Option<&str>, volume: &mut dyn Volume, host: &mut dyn SaverHost) {
         let is_current_merged = self.get(CURRENT).is_some_and(|current| current.fault().is_none());
         let skips_current = own.is_none() && is_current_merged;
@@ -111,7 +116,8 @@ impl Inventory {
         }
     }
 
-    /// Merges what is new in the files with this name, and says what they are like now.
+    /// Merges what is new in the files with this name. Returns their state, or why they cannot be
+    /// merged.
     pub fn examine(
         &mut self,
         name: &'static str,
@@ -135,7 +141,8 @@ impl Inventory {
         self.examined[0].finding.as_ref().copied()
     }
 
-    /// The place with this name, if its files hold nothing that this pod lacks.
+    /// The place with this name, if a snapshot may go there: any files there hold nothing that this
+    /// pod lacks.
     pub fn replaceable(
         &mut self,
         name: &'static str,
@@ -175,14 +182,14 @@ impl Inventory {
         files.filter(|files| files.waiting.is_none()).collect()
     }
 
-    /// The good files that hold keys which this pod may lack, each with the reason.
+    /// The undamaged files that hold keys which this pod may lack, each with the reason.
     pub fn faults(&self) -> impl Iterator<Item = (&'static str, &Rejection)> {
         PLACES.into_iter().filter_map(|name| {
             let examined = self.get(name)?;
             let why = examined.fault().filter(|why| why.is_worth_retrying())?;
 
-            // The setting may have been changed on purpose, so files that were set aside for it are a
-            // problem only in the pod that has moved them.
+            // A setting such as `CLUSTER` may have been changed on purpose. So files that were set
+            // aside because of a setting are a problem only in the pod that has moved them.
             let is_problem = examined.was_current || !why.is_due_to_setting();
             is_problem.then_some((name, why))
         })
@@ -221,8 +228,9 @@ impl Inventory {
         }
     }
 
-    /// If no name is free, files of another cluster are removed: those with the highest number, since
-    /// the lowest holds the map from before a series of mistakes. Failing that, nothing is moved.
+    /// Renames the current files to a free `.aside` name. If no name is free, it first removes the
+    /// files of another cluster that have the highest number: the lowest number holds the map from
+    /// before a series of mistakes. If there are no such files either, nothing is moved.
     fn set_aside(&mut self, volume: &mut dyn Volume, host: &mut dyn SaverHost) -> io::Result<()> {
         if free_aside_name(volume).is_none() {
             let is_of_other_cluster = |name: &&'static str| {
@@ -275,7 +283,7 @@ impl Inventory {
         Ok(())
     }
 
-    /// Whether [`Self::tidy`] has something to do with the files of this name.
+    /// Whether [`Self::tidy`] would remove or reject the files with this name.
     pub fn is_untidy(&self, name: &str, uptime_ms: u64) -> bool {
         self.get(name).is_some_and(|examined| match &examined.finding {
             Ok(Some(files)) => files.waiting.is_none() && !files.is_in_use(uptime_ms),
@@ -296,7 +304,7 @@ impl Inventory {
             self.reject_both(name, volume, host)?;
             return Ok(false);
         };
-        // The next survey merges what their writer has added.
+        // Their writer has added to the files, so they stay. The next survey merges the additions.
         if !pair.is_unchanged(volume) {
             return Ok(false);
         }
@@ -425,7 +433,8 @@ fn move_files(volume: &mut dyn Volume, from: &str, to: &str, moved: Moved) -> io
     Ok(())
 }
 
-/// The snapshot goes first, since without its journal it would bring back what was deleted since.
+/// Removes a snapshot and its journal. The snapshot goes first, since a snapshot without its
+/// journal would bring back the keys that the journal deletes.
 fn remove_files(volume: &mut dyn Volume, name: &str) -> io::Result<()> {
     if_found(volume.remove(name))?;
     volume.sync_folder()?;

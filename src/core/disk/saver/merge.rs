@@ -1,13 +1,16 @@
 //! Merges the files of other pods into the running store, as if their records came from a peer.
 //!
 //! A value that a file has and the store lacks is either a write that gossip has missed, or a key
-//! that was deleted since. Three rules tell the two apart:
+//! that was deleted since. Three rules tell these cases apart:
 //!
 //! 1. If the store has [provably had](crate::core::disk::history) the value, its key was deleted.
-//! 2. A recent value is merged. Had its key been deleted, the tombstone would still be there.
-//! 3. Any other value waits for the next start, which asks the peers for their proof.
+//! 2. A value younger than half of the tombstone TTL is merged. If its key had been deleted, the
+//!    store would still have the tombstone.
+//! 3. Any other value stays in the file until a pod next starts. That pod asks its peers for a
+//!    proof of deletion.
 //!
-//! Deletions are merged at any age, as those of a returning peer are. They bring no key back.
+//! Tombstones are merged at any age, like those of a peer that returns from an isolation, since a
+//! tombstone cannot bring a key back.
 
 use super::host::SaverHost;
 use crate::core::disk::contents::{Rejection, only_records};
@@ -17,15 +20,16 @@ use crate::core::disk::volume::Volume;
 use crate::core::store::{Entry, Item, Merged, Version};
 use std::io;
 
-/// Files count as in use for this long after they have had news for this pod. Their writer is
-/// probably cut off, and would have to write a whole snapshot each time that they are removed.
+/// Files count as in use for this long after this pod has merged a record from them. Their writer
+/// is probably cut off, and would have to write a whole snapshot each time that they are removed.
 const IN_USE_MS: u64 = 10_000;
 
-/// A snapshot and its journal, of which the store has all that may be merged.
+/// A snapshot and its journal, from which the store has merged every record that it may merge.
 #[derive(Clone, Copy)]
 pub(super) struct MergedFiles {
     pub pair: FilePair,
-    /// One of the values that wait for a start, if any do.
+    /// One of the values that could not be merged and must wait for the next start, if there are
+    /// any.
     pub waiting: Option<Item>,
     /// The uptime at which a record was last merged.
     pub merged_ms: Option<u64>,

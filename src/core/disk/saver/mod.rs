@@ -1,13 +1,17 @@
-//! Keeps the files up to date, and decides which pod on a volume does so.
+//! The background writer: keeps the snapshot and the journal up to date, and decides which pod on a
+//! shared volume writes them.
 //!
-//! The store marks each changed entry as unsaved. A save usually appends the marked entries to the
-//! journal. Once the journal has grown long, a new snapshot replaces both files. Whenever the power
-//! fails, the volume holds a whole snapshot and a valid beginning of its journal.
+//! The store sets a dirty bit on each changed entry. A save usually appends the dirty entries to
+//! the journal. Once the journal has grown long, a new snapshot replaces both files (log
+//! compaction). After a power cut at any moment, the volume holds a whole snapshot and a valid
+//! beginning of its journal.
 //!
-//! On a shared volume, the holder of the lock saves to the current files, and the other pods
-//! [watch](follower) their writes arrive there. A pod whose writes do not arrive saves the map
-//! itself, under another name if there is room. Every pod [merges](merge) the files that it finds
-//! under such names, and a pod that has saved all of their contents [removes](inventory) them.
+//! On a shared volume, the pod that holds the volume's lock writes the *current files*:
+//! `SNAPSHOT_FILE` and its journal. The other pods are [followers](follower), which check that
+//! their writes appear in those files. A follower whose writes do not appear saves the map itself,
+//! under an `.aside-N` name if there is room. Every pod [merges](merge) the files that it finds
+//! under such names, and a pod that has saved all of their contents [removes](inventory) those
+//! files.
 
 mod host;
 mod schedule;
@@ -32,16 +36,19 @@ use schedule::Schedule;
 use std::io;
 use writer::FileWriter;
 
-/// The pause between two [surveys](Saver::survey). No event tells of a file on a network volume.
+/// The pause between two [surveys](Saver::survey). The saver polls, since a network volume sends no
+/// notification when a file appears.
 const SURVEY_EVERY_MS: u64 = 5_000;
 
-/// Sees this pod's changes onto the disk. All times are uptimes.
+/// Makes sure that this pod's changes reach the disk, whichever pod writes them. All times are
+/// uptimes.
 pub struct Saver {
     cluster: Box<str>,
     lock: Lock,
     /// The files that the next changes are appended to.
     own: Option<OwnFiles>,
-    /// Set while other pods save. With neither own files nor a follower, a new snapshot is due.
+    /// Set while this pod leaves the saving to other pods. If both `own` and `follower` are `None`,
+    /// a new snapshot is due.
     follower: Option<Follower>,
     schedule: Schedule,
     inventory: Inventory,
@@ -58,7 +65,7 @@ pub enum VolumeLock {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Lock {
     Held,
-    /// This pod holds the lock, but another pod has taken over its files all the same.
+    /// This pod holds the lock, but another pod has taken over the files all the same.
     Bypassed,
     NotHeld,
 }
@@ -142,8 +149,8 @@ impl Saver {
         self.survey_due_ms
     }
 
-    /// Merges what other pods have saved under other names. Makes a save due if files can be
-    /// removed after it, or if somebody has changed this pod's own.
+    /// Polls the volume, and merges what other pods have saved under other names. Makes a save due
+    /// if files can be removed after that save, or if somebody has changed this pod's own files.
     pub fn survey(&mut self, volume: &mut dyn Volume, host: &mut dyn SaverHost) {
         let own = self.own.as_ref().map(OwnFiles::pair);
         let own_name = own.map(|own| own.name());
@@ -156,7 +163,8 @@ impl Saver {
 
         let now_ms = host.uptime_ms();
         if self.lock == Lock::Bypassed {
-            // The pod that has bypassed the lock may be gone, and nobody else would tidy up.
+            // The pod that has bypassed the lock may have died, and no other pod would remove the
+            // `.aside` files.
             let is_aside = |name| own_name == Some(name) || self.inventory.is_untidy(name, now_ms);
             let has_aside = ASIDE.into_iter().any(is_aside);
             if has_aside && !self.inventory.is_in_use(CURRENT, volume, host) {
@@ -184,7 +192,8 @@ impl Saver {
         self.stop_following(host);
     }
 
-    /// The good files on the volume that this pod cannot merge at present, each with the reason.
+    /// The undamaged files on the volume that this pod cannot merge at present, each with the
+    /// reason.
     pub fn faults(&self) -> impl Iterator<Item = (&'static str, &Rejection)> {
         self.inventory.faults()
     }
@@ -220,11 +229,13 @@ impl Saver {
         let is_displaced = self.follower.is_some();
         let was_overtaken = written.as_ref().is_err_and(is_overtaken);
         if self.own.is_none() && !is_displaced {
-            // Against a pod that keeps appending, a long snapshot would lose the race for ever.
+            // If another pod keeps appending to the files, a snapshot that takes long to write
+            // could never replace them. So this pod treats the lock as bypassed.
             if was_overtaken && self.inventory.has_grown(place, volume, host) {
                 self.note_other_writer();
             }
-            // A pod that cannot save has to notice when another saves its writes after all.
+            // A pod that cannot save becomes a follower, to notice if another pod saves its writes
+            // after all.
             if self.lock != Lock::Held {
                 self.follow(Vec::new(), host);
             }
@@ -266,8 +277,9 @@ impl Saver {
         };
         let separate = own_place.or_else(|| names.iter().find_map(unused));
 
-        // A pair of files needs twice the map's size. With less, a second pair would fill the volume
-        // for good: neither writer could save what it needs to remove the other pair.
+        // A snapshot and its journal need twice the map's size. With less room, a second pair of
+        // files would fill the volume for good: neither writer could save the other pair's
+        // contents, which it must do before it removes that pair.
         let room_bytes = volume.free_bytes() + own.map_or(0, |own| own.bytes());
         if room_bytes < 2 * host.ask(|store, _| store.bytes()) {
             let mut earlier = PLACES.into_iter().take_while(|&name| Some(name) != own_name);
@@ -297,7 +309,8 @@ impl Saver {
             written => return written,
         };
 
-        // Once one pair has the whole map, the others can go, which may make room for a snapshot.
+        // There is no room for a snapshot. So this pod appends to an existing pair of files until
+        // that pair has the whole map. The other pairs can then be removed, which may make room.
         let mut others = inventory.fully_merged();
         others
             .retain(|files| own.as_ref().is_none_or(|own| own.pair().name() != files.pair.name()));
@@ -312,7 +325,8 @@ impl Saver {
         Ok(SaveOutcome::AppendedInstead(error))
     }
 
-    /// Tidies the volume, now that this pod's own files hold all that it has merged.
+    /// Removes the files that have become redundant, now that this pod's own files hold all that it
+    /// has merged.
     fn tidy(
         &mut self,
         volume: &mut dyn Volume,
@@ -338,8 +352,8 @@ impl Saver {
     }
 
     /// The names of the files that this pod may remove after its next save. A pod removes only
-    /// later [`PLACES`] than its own, or two pods could remove each other's files at the same time.
-    /// The current files are the exception, since the holder of the lock answers for them.
+    /// files that come after its own in [`PLACES`], or two pods could remove each other's files at
+    /// the same time. The exception is the current files, which the holder of the lock may remove.
     fn untidy_places(&self, uptime_ms: u64) -> Vec<&'static str> {
         let Some(own) = self.own.as_ref().map(|own| own.pair().name()) else { return Vec::new() };
 
@@ -348,7 +362,8 @@ impl Saver {
         later.chain(current).filter(|name| self.inventory.is_untidy(name, uptime_ms)).collect()
     }
 
-    /// Gives up the own files if somebody else has changed them, and follows if that was a pod.
+    /// Stops writing this pod's own files if somebody else has changed them. If another pod has
+    /// changed them, this pod becomes a follower.
     fn check_own_files(
         &mut self,
         volume: &mut dyn Volume,
@@ -384,12 +399,14 @@ impl Saver {
         }
     }
 
-    /// Leaves the saving to other pods. None of this pod's unsaved writes are in `read`.
+    /// Makes this pod a follower, which leaves the saving to other pods. `read` are the files that
+    /// it has read already, which hold none of its unsaved writes.
     fn follow(&mut self, read: Vec<FilePair>, host: &mut dyn SaverHost) {
         let scope = if self.lock == Lock::NotHeld {
             SaveScope::WatchWritesOf(host.ask(|store, _| store.node()))
         } else {
-            // No other pod may be responsible for writes that come from pods without this volume.
+            // This pod holds the lock, so it checks all changes. Otherwise no pod might check the
+            // writes that come from pods without this volume.
             SaveScope::WatchAll
         };
         self.follower = Some(Follower::begin(host, scope, read));

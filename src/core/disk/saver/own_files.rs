@@ -1,9 +1,10 @@
-//! The files that this pod writes, and how the unsaved entries are appended to their journal.
+//! The snapshot and journal that this pod writes, and how it appends the dirty entries to the
+//! journal.
 //!
-//! The store is locked only for short steps, and may change between them. The journal must not
-//! claim more than it holds. So the `seen` revisions, which say whose changes the store has had,
-//! are taken before the first record and written after the last. The store's own revision is taken
-//! after the last record, so that it also counts the records that arrived during the save.
+//! The store is locked only for short steps, and may change between them. The journal's metadata
+//! must not claim entries that the journal lacks. So the version vector (the `seen` lines) is read
+//! from the store before the first record, and written after the last. The store's own revision is
+//! read after the last record, so that it also counts the records that arrived during the save.
 
 use super::host::SaverHost;
 use crate::core::disk::contents::only_records;
@@ -69,8 +70,8 @@ impl OwnFiles {
         Ok(true)
     }
 
-    /// Goes on with the files as they were `found`, if their content is the same. Network file
-    /// systems may change the time of a file after it was written.
+    /// Keeps using the files as they were `found`, if their content is unchanged. Network file
+    /// systems may change the modification time of a file after it was written.
     pub fn accept_if_same(&mut self, found: FilePair) -> bool {
         let is_same = found.has_same_content(&self.pair);
         if is_same {
@@ -91,7 +92,8 @@ impl OwnFiles {
             host.with_store(&mut |store, _| store.mark_all_unsaved(shard));
         }
 
-        // A journal cannot say that a key is gone whose tombstone was purged.
+        // A journal cannot record a deletion whose tombstone was purged. So files that still hold
+        // such a key cannot be taken over.
         let mut has_deleted_key = false;
         let compare = |record: &Entry| {
             host.with_store(&mut |store, wall_ms| {
@@ -121,7 +123,7 @@ impl OwnFiles {
         Ok(())
     }
 
-    /// Appends to the journal, which has this name so far.
+    /// Appends to the journal, whose present name is `name`.
     pub fn append_to(
         &mut self,
         name: &str,

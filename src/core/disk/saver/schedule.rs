@@ -1,13 +1,14 @@
 //! When the next save is due. All times are uptimes.
 //!
-//! While no new snapshot fits onto the volume, the saver goes on appending, and retries the snapshot
-//! with an exponential back-off.
+//! While no new snapshot fits onto the volume, the saver goes on appending, and retries the
+//! snapshot with an exponential back-off.
 
 use super::host::SaveOutcome;
 use crate::core::store::{SaveInterval, Store, Urgency};
 use std::io;
 
-/// A receipt waits this long after a save, so that under steady writes it needs no save of its own.
+/// A receipt is saved this long after the previous save, so that under steady writes it joins the
+/// next save and needs none of its own.
 const SHORTLY_MS: u64 = 1_200;
 
 /// The least time between two saves, unless `SNAPSHOT_INTERVAL` is set. A write is to be on the
@@ -54,20 +55,20 @@ impl Schedule {
         self.retry.filter(|retry| !retry.appends_meanwhile).map(|retry| retry.at_ms)
     }
 
-    /// For a pod that has files of its own.
+    /// When the next save is due, for a pod that writes files of its own.
     pub fn writer_due_ms(&self, store: &Store) -> Option<u64> {
         let retry_ms = self.retry.map(|retry| retry.at_ms);
         let append_ms = self.append_due_ms(store.urgency());
         [retry_ms, append_ms, self.look_again_ms].into_iter().flatten().min()
     }
 
-    /// For a pod that leaves the saving to another.
+    /// When a follower next has to check the saving pod's files.
     pub fn follower_due_ms(&self, store: &Store) -> Option<u64> {
         let at_once_ms = (store.urgency() == Urgency::Soon).then_some(0);
         self.look_again_ms.or(at_once_ms).or(store.unsaved.deferred_due_ms())
     }
 
-    /// For a pod that has to save, and has no files of its own yet.
+    /// When the first snapshot is due, for a pod that has to save and has no files of its own yet.
     pub fn first_snapshot_due_ms(&self) -> u64 {
         self.look_again_ms.unwrap_or(self.saved_at_ms + self.soon_ms)
     }
@@ -83,7 +84,7 @@ impl Schedule {
         }
     }
 
-    /// Whether a failure has yet to be made good by a new snapshot.
+    /// Whether a save has failed, and no new snapshot has been written since.
     pub fn has_failed(&self) -> bool {
         self.retry.is_some()
     }
@@ -97,12 +98,13 @@ impl Schedule {
         self.look_again_ms = Some(at_ms);
     }
 
-    /// For files that another pod is working on.
+    /// Plans another look soon at files that another pod is working on.
     pub fn look_again_shortly(&mut self, now_ms: u64) {
         self.look_again_at(now_ms + LOOK_AGAIN_MS);
     }
 
-    /// For files that another pod may change at any time. A look that is planned already will do.
+    /// Plans another look at files that another pod may change at any time, unless a look is
+    /// planned already.
     pub fn keep_looking(&mut self, now_ms: u64) {
         self.look_again_ms.get_or_insert(now_ms + self.soon_ms);
     }

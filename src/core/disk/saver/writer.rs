@@ -1,4 +1,4 @@
-//! Writes one save: it appends to the journal, or replaces both files by a new snapshot.
+//! Writes one save: either appends to the journal, or compacts both files into a new snapshot.
 //!
 //! Appending to the journal wears the disk least. But all files together should fit into twice the
 //! size of the map, even while a new snapshot is being written beside the old one.
@@ -37,8 +37,9 @@ const PAUSE_MS: u64 = 64;
 /// An unfinished snapshot that nobody has written to for this long was left by a crash.
 const ABANDONED_AFTER_MS: u64 = 600_000;
 
-/// Writes one save. It borrows the saver's parts, since a long snapshot appends by the schedule
-/// meanwhile, and may have to move a flawed journal out of its way.
+/// Writes one save. It borrows the saver's schedule, since changes are still appended on time while
+/// a long snapshot is written. It borrows the inventory, since it may have to rename a flawed
+/// journal.
 pub(super) struct FileWriter<'a> {
     cluster: &'a str,
     own: &'a mut Option<OwnFiles>,
@@ -65,7 +66,7 @@ impl<'a> FileWriter<'a> {
         let mut changes = UnsavedChanges::take(self.host);
 
         let Some(files) = self.own.as_ref().map(OwnFiles::pair) else {
-            // The store may hold changes that it did not mark while it followed.
+            // While this pod was a follower, the store did not mark every change as unsaved.
             self.host.with_store(&mut |store, _| store.unsaved.note_change(Urgency::Soon));
             self.rewrite(place, RewritePace::InOneGo)?;
             return Ok(SaveOutcome::Written);
@@ -97,10 +98,11 @@ impl<'a> FileWriter<'a> {
         }
     }
 
-    /// Appends the changes after a new snapshot has failed with this error, unless a retry is better.
+    /// Appends the changes after a new snapshot has failed with this error, unless a retry is
+    /// better.
     fn append_instead(&mut self, error: io::Error, reason: SaveReason) -> io::Result<SaveOutcome> {
-        // An append may take the snapshot's room for good. So after an error that may pass, the
-        // snapshot is tried again instead, if there is still time for that.
+        // An append may use up the room that a snapshot needs, for good. So after an error that may
+        // be transient, the snapshot is retried instead, unless the process is exiting.
         let is_only_way = lacks_room(&error) || reason == SaveReason::Exit;
         if !is_only_way || self.own.is_none() || is_overtaken(&error) {
             return Err(error);
@@ -123,9 +125,9 @@ impl<'a> FileWriter<'a> {
 
     /// Replaces the snapshot in this place atomically, and begins a new journal.
     ///
-    /// The new snapshot is written under a temporary name, synced, and then renamed. Only after that
-    /// are the files removed whose contents it has taken over. If it cannot be written, the old files
-    /// and the marks of the unsaved entries are as before.
+    /// The new snapshot is written under a temporary name, synced, and then renamed. Only after
+    /// that are the files removed whose contents it has taken over. If it cannot be written, the
+    /// old files and the marks of the unsaved entries are as before.
     fn rewrite(&mut self, place: SavePlace, pace: RewritePace) -> io::Result<()> {
         // The snapshot begins after this, so it will hold all entries that are unsaved now.
         let taken = match pace {
@@ -136,7 +138,8 @@ impl<'a> FileWriter<'a> {
             }
         };
 
-        // Each process has its own name, so that none puts another's half-written file in place.
+        // Each process has its own temporary name, so that no process renames another's
+        // half-written file into place.
         let temporary = format!(".tmp-{:08x}", self.host.ask(|store, _| store.node()));
         let written = self.write_snapshot(&temporary, place, pace);
         let new = remove_on_error(written, self.volume, &temporary).inspect_err(|_| {
@@ -169,7 +172,8 @@ impl<'a> FileWriter<'a> {
         let flaw = old.and_then(|old| old.flaw());
         expect_unchanged(old, self.volume)?;
 
-        // Beside the new snapshot, this journal would pass for an outdated one.
+        // The journal belongs to another snapshot, and is renamed first. Beside the new snapshot it
+        // would be mistaken for an outdated journal, and ignored.
         if flaw == Some(Flaw::Foreign) {
             self.inventory.reject_journal(name, Flaw::Foreign, self.volume, self.host)?;
             old = old.map(FilePair::without_journal);
@@ -348,9 +352,9 @@ impl UnsavedChanges {
     fn method(&self, files: &FilePair, free_bytes: u64) -> SaveMethod {
         let journal_bytes = files.journal_end().bytes + self.changed_bytes;
 
-        // The journal must not take the room that the next snapshot will need, since it cannot be
-        // removed before that snapshot is written. The map may grow to half the volume by then, so
-        // the files must leave as much free as they take.
+        // The journal must not take the room that the next snapshot will need, since the journal
+        // cannot be removed before that snapshot is written. The map may grow to half the volume by
+        // then, so the files must leave as much room free as they take.
         let next_snapshot_bytes = self.snapshot_bytes.max(files.bytes() + self.changed_bytes);
         let needed_bytes = self.changed_bytes + next_snapshot_bytes + OVERHEAD_BYTES;
         let Some(spare_bytes) = free_bytes.checked_sub(needed_bytes) else {
@@ -371,8 +375,9 @@ impl UnsavedChanges {
         }
     }
 
-    /// The journal gets what the old and a new snapshot leave of the budget, but at most the length
-    /// of a snapshot. The minimum overrides both limits.
+    /// How long the journal may grow. All files together have a budget of twice the map's size. The
+    /// journal gets what the old and a new snapshot leave of that budget, but at most the length of
+    /// a snapshot. The minimum length overrides both limits.
     fn max_journal_bytes(&self, old_snapshot_bytes: u64) -> u64 {
         let budget_bytes = 2 * self.store_bytes;
         let left_bytes = budget_bytes.saturating_sub(old_snapshot_bytes + self.snapshot_bytes);
@@ -382,7 +387,7 @@ impl UnsavedChanges {
     }
 }
 
-/// Whether a new snapshot has a journal waiting under [its first name](next_journal_of).
+/// Whether a new snapshot has a journal waiting under [its temporary name](next_journal_of).
 #[derive(PartialEq, Eq)]
 enum NewJournal {
     NotNeeded,
@@ -398,8 +403,8 @@ fn begin_journal_with_receipts(
     volume: &mut dyn Volume,
     host: &mut dyn SaverHost,
 ) -> NewJournal {
-    // On a tight volume, the room may be there only once the old files are gone. So a failure does
-    // not keep the snapshot from its place.
+    // On a nearly full volume, there may be room for the journal only once the old files are
+    // removed. So if this fails, the snapshot is put in place all the same.
     let name = next_journal_of(new.pair().name());
     let mut with_journal = new.clone();
     let _ = volume.remove(&name);
