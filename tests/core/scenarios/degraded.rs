@@ -1,4 +1,4 @@
-//! How a doubt passes from pod to pod and over a restart, and what ends it.
+//! How the degraded state passes from pod to pod and over a restart, and what ends it.
 
 use super::SECOND_US;
 use super::serving_pods::{CACHE_US, DRAIN_US, MINUTE_US, serving, settings, time_to_ready_us};
@@ -11,7 +11,7 @@ use gossip_sidecar::Cause;
 /// The index of the second Service among the DNS names.
 const READY_NAME: usize = 1;
 
-fn doubts(simulator: &Simulator) -> Vec<Option<Cause>> {
+fn degraded_causes(simulator: &Simulator) -> Vec<Option<Cause>> {
     simulator.live().map(|pod| simulator.nodes[pod].degraded_cause()).collect()
 }
 
@@ -27,7 +27,7 @@ fn after_a_loss(settings: Settings) -> (Simulator, usize) {
 }
 
 #[test]
-fn a_group_in_doubt_scales_and_rolls_without_waiting() {
+fn a_degraded_group_scales_and_rolls_without_waiting() {
     for (seed, has_ready_service) in seeds(20).zip([false, true].into_iter().cycle()) {
         let (mut simulator, first) = after_a_loss(settings(seed, has_ready_service));
         let start = |simulator: &mut Simulator| {
@@ -50,7 +50,7 @@ fn a_group_in_doubt_scales_and_rolls_without_waiting() {
 }
 
 #[test]
-fn a_doubt_ends_an_hour_after_the_first_timeout_however_many_pods_it_has_passed_through() {
+fn the_degraded_state_ends_an_hour_after_the_first_timeout_however_many_pods_inherit_it() {
     let (mut simulator, mut pod) = after_a_loss(settings(1, true));
     let ends_us = simulator.now_us() + 60 * MINUTE_US;
 
@@ -63,18 +63,18 @@ fn a_doubt_ends_an_hour_after_the_first_timeout_however_many_pods_it_has_passed_
     }
 
     simulator.run_for(ends_us - SECOND_US - simulator.now_us());
-    assert_eq!(doubts(&simulator), [Some(Cause::Inherited)]);
+    assert_eq!(degraded_causes(&simulator), [Some(Cause::Inherited)]);
 
     simulator.run_for(3 * SECOND_US);
-    assert_eq!(doubts(&simulator), [None]);
+    assert_eq!(degraded_causes(&simulator), [None]);
 }
 
 #[test]
-fn a_pod_in_doubt_does_not_keep_a_newcomer_from_a_pod_that_has_the_map() {
+fn a_degraded_pod_does_not_keep_a_newcomer_from_a_pod_that_has_the_map() {
     for seed in seeds(40) {
         let mut simulator = serving(Settings { nodes: 1, ..settings(seed, false) });
-        let doubter = simulator.join();
-        simulator.cut_between(&[0], &[doubter]);
+        let degraded_pod = simulator.join();
+        simulator.cut_between(&[0], &[degraded_pod]);
         simulator.run_for(2 * MINUTE_US);
 
         simulator.halt(0, SECOND_US / 4);
@@ -84,7 +84,7 @@ fn a_pod_in_doubt_does_not_keep_a_newcomer_from_a_pod_that_has_the_map() {
 
         // The newcomer is evidence, although it is the younger pod.
         simulator.run_for(MINUTE_US);
-        assert_eq!(doubts(&simulator), [None; 3], "seed {seed}");
+        assert_eq!(degraded_causes(&simulator), [None; 3], "seed {seed}");
     }
 }
 
@@ -96,16 +96,16 @@ fn pods_of_a_first_installation_that_reach_each_other_late_have_lost_nothing() {
         simulator.run_for(seed * SECOND_US);
         simulator.restart(2, 0);
         simulator.run_for(MINUTE_US);
-        assert_eq!(doubts(&simulator), [Some(Cause::UnreachedPod); 3]);
+        assert_eq!(degraded_causes(&simulator), [Some(Cause::UnreachedPod); 3]);
 
         simulator.heal();
         simulator.run_for(MINUTE_US);
-        assert_eq!(doubts(&simulator), [None; 3], "seed {seed}");
+        assert_eq!(degraded_causes(&simulator), [None; 3], "seed {seed}");
     }
 }
 
 #[test]
-fn a_later_pod_does_not_end_a_doubt_about_a_pod_that_it_never_saw() {
+fn a_later_pod_that_never_saw_the_missed_pod_does_not_end_the_degraded_state() {
     let mut simulator = serving(Settings { nodes: 1, dns_cache_us: 0, ..settings(1, false) });
     let first = simulator.join();
     simulator.partition(&[first]);
@@ -116,11 +116,11 @@ fn a_later_pod_does_not_end_a_doubt_about_a_pod_that_it_never_saw() {
     let second = simulator.join();
     simulator.partition(&[second]);
     simulator.run_for(MINUTE_US);
-    assert_eq!(doubts(&simulator), [Some(Cause::MissedPod), Some(Cause::UnreachedPod)]);
+    assert_eq!(degraded_causes(&simulator), [Some(Cause::MissedPod), Some(Cause::UnreachedPod)]);
 
     simulator.heal();
     simulator.run_for(MINUTE_US);
-    assert_eq!(doubts(&simulator), [Some(Cause::MissedPod), Some(Cause::Inherited)]);
+    assert_eq!(degraded_causes(&simulator), [Some(Cause::MissedPod), Some(Cause::Inherited)]);
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn a_pod_that_is_held_back_until_the_serving_one_is_deleted_says_so() {
     simulator.drain(0, DRAIN_US);
     time_to_ready_us(&mut simulator, pod, MINUTE_US).expect("nobody serves any more");
     simulator.run_for(MINUTE_US);
-    assert_eq!(doubts(&simulator), [Some(Cause::MissedPod)]);
+    assert_eq!(degraded_causes(&simulator), [Some(Cause::MissedPod)]);
 }
 
 #[test]
@@ -147,8 +147,8 @@ fn a_job_that_has_found_no_service_gives_nobody_the_map() {
 }
 
 #[test]
-fn a_file_that_was_saved_in_doubt_keeps_the_doubt_until_that_ends() {
-    /// Restarts the only pod, which finds itself alone. Returns its doubt.
+fn a_file_that_a_degraded_pod_has_saved_keeps_that_state_until_it_ends() {
+    /// Restarts the only pod, which finds itself alone. Returns why it is degraded, if it is.
     fn degraded_after_restart(simulator: &mut Simulator, disks: &mut [Disk]) -> Option<Cause> {
         simulator.run_with_disks(disks, 5 * SECOND_US, |_| {});
         simulator.power_off(0, &mut disks[0]);
@@ -186,7 +186,7 @@ fn a_failing_second_service_holds_nobody_back_once_all_pods_have_answered() {
         simulator.heal();
         simulator.run_for(10 * SECOND_US);
         simulator.check_ready();
-        assert_eq!(doubts(&simulator), [None; 3]);
+        assert_eq!(degraded_causes(&simulator), [None; 3]);
     }
 }
 
@@ -220,13 +220,13 @@ fn a_pod_whose_peer_cannot_read_its_files_is_degraded_until_the_volume_answers()
     let bytes_before = simulator.counters.bytes;
     simulator.run_for(10 * SECOND_US);
     assert!(simulator.counters.bytes < bytes_before + 50_000, "the value is sent again and again");
-    assert_eq!(doubts(&simulator), [None, Some(Cause::UnreadFiles)]);
+    assert_eq!(degraded_causes(&simulator), [None, Some(Cause::UnreadFiles)]);
     assert!(!simulator.nodes[stalled].is_ready());
 
     simulator.load(stalled, &mut disks[stalled]);
     simulator.run_for(10 * SECOND_US);
     assert!(simulator.is_equal() && simulator.nodes[empty].has_value("key"));
-    assert_eq!(doubts(&simulator), [None; 2]);
+    assert_eq!(degraded_causes(&simulator), [None; 2]);
 }
 
 #[test]
@@ -263,12 +263,16 @@ fn a_pod_that_waits_for_the_map_keeps_a_newer_one_from_claiming_that_there_is_no
         simulator.run_for(3 * SECOND_US);
         simulator.nodes[first].cached_answer = None;
         simulator.run_for(MINUTE_US);
-        assert!(doubts(&simulator).iter().all(Option::is_some), "{:?}", doubts(&simulator));
+        assert!(
+            degraded_causes(&simulator).iter().all(Option::is_some),
+            "{:?}",
+            degraded_causes(&simulator)
+        );
     }
 }
 
 #[test]
-fn pods_that_restart_one_by_one_while_they_are_listed_as_serving_end_up_without_a_doubt() {
+fn pods_that_restart_one_by_one_while_they_are_listed_as_serving_do_not_stay_degraded() {
     for seed in seeds(20) {
         let mut simulator = serving(settings(seed, true));
         simulator.freeze_serving_pods();
@@ -278,7 +282,7 @@ fn pods_that_restart_one_by_one_while_they_are_listed_as_serving_end_up_without_
 
         simulator.run_for(2 * MINUTE_US);
         simulator.check_ready();
-        assert_eq!(doubts(&simulator), [None; 3], "seed {seed}");
+        assert_eq!(degraded_causes(&simulator), [None; 3], "seed {seed}");
     }
 }
 
@@ -300,6 +304,6 @@ fn a_pod_that_is_deleted_behind_an_outdated_answer_is_missed() {
 
         simulator.nodes[pod].cached_answer = None;
         simulator.run_for(MINUTE_US);
-        assert_eq!(doubts(&simulator), [Some(Cause::MissedPod)]);
+        assert_eq!(degraded_causes(&simulator), [Some(Cause::MissedPod)]);
     }
 }

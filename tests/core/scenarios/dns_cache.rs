@@ -237,7 +237,7 @@ fn the_only_pod_waits_for_its_successor() {
 }
 
 #[test]
-fn a_pod_that_dns_never_lists_is_ready_in_time_and_admits_its_doubt_until_the_cache_is_over() {
+fn a_pod_that_dns_never_lists_is_ready_in_time_but_may_lack_keys_until_the_cache_is_over() {
     for (declares_dns_cache, ready_s) in [(false, 28), (true, 35)] {
         let settings = Settings { declares_dns_cache, starts_ready: false, ..Settings::default() };
         let mut simulator = Simulator::new(Settings { dns_cache_us: CACHE_US, ..settings });

@@ -11,7 +11,7 @@ use fastrand::Rng;
 /// How often the kubelet and the Jobs look at their sidecars.
 const TICK_US: u64 = SECOND_US / 4;
 
-/// A healed group has this long to end its doubts.
+/// This long after a group has healed, none of its pods may still be degraded.
 const SETTLING_US: u64 = 2 * MINUTE_US;
 
 /// Longer than any wait for readiness.
@@ -305,7 +305,7 @@ enum BootStep {
 }
 
 /// Boots a site whose DNS, machines and volumes come up in any order, and of whose volumes all but
-/// one may be empty. Two minutes later every pod must have the map, and none may doubt that.
+/// one may be empty. Two minutes later every pod must have the map, and none may be degraded.
 fn boot_site(seed: u64, tally: &mut Tally) {
     let mut draw = Rng::with_seed(!seed);
     let settings = draw_settings(seed, &mut draw);

@@ -117,7 +117,7 @@ fn a_swarm_of_hindered_roll_outs_loses_nothing() {
 }
 
 #[test]
-fn a_first_start_is_as_quick_with_the_second_service_and_raises_no_doubt() {
+fn a_first_start_is_as_quick_with_the_second_service_and_degrades_no_pod() {
     for (nodes, dns_lag_us) in [(1, 0), (3, 0), (1, SECOND_US), (3, SECOND_US)] {
         let [without_us, with_us] = [false, true].map(|has_ready_service| {
             let settings = Settings { nodes: 0, dns_lag_us, ..settings(1, has_ready_service) };
@@ -170,7 +170,7 @@ fn nobody_waits_for_longer_than_15_minutes() {
         (Simulator::break_dns, Cause::SilentDns),
     ];
 
-    for (begin_outage, doubt) in outages {
+    for (begin_outage, cause) in outages {
         let mut simulator = serving(settings(1, true));
         begin_outage(&mut simulator);
         (0..3).for_each(|pod| simulator.kill(pod));
@@ -180,7 +180,7 @@ fn nobody_waits_for_longer_than_15_minutes() {
         assert_eq!(waited_us.map(|us| us / SECOND_US), Some(15 * 60));
 
         simulator.run_for(59 * MINUTE_US);
-        assert_eq!(simulator.nodes[pod].degraded_cause(), Some(doubt));
+        assert_eq!(simulator.nodes[pod].degraded_cause(), Some(cause));
 
         simulator.run_for(2 * MINUTE_US);
         assert_eq!(simulator.nodes[pod].degraded_cause(), None, "an hour has passed");
@@ -188,7 +188,7 @@ fn nobody_waits_for_longer_than_15_minutes() {
 }
 
 #[test]
-fn without_the_second_service_a_pod_doubts_until_it_has_reached_an_old_one() {
+fn without_the_second_service_a_pod_is_degraded_until_it_has_reached_an_old_one() {
     for is_dns_silent in [false, true] {
         let mut simulator = serving(settings(1, false));
         let pods = [(); 2].map(|()| simulator.join());
@@ -227,9 +227,9 @@ fn after_a_roll_out_that_has_lost_the_map_every_pod_keeps_saying_so() {
 
     simulator.end_faults();
     simulator.run_for(5 * MINUTE_US);
-    let doubts: Vec<_> =
+    let causes: Vec<_> =
         simulator.live().map(|pod| simulator.nodes[pod].degraded_cause()).collect();
-    assert_eq!(doubts, [Cause::SilentDns, Cause::Inherited, Cause::Inherited].map(Some));
+    assert_eq!(causes, [Cause::SilentDns, Cause::Inherited, Cause::Inherited].map(Some));
 }
 
 #[test]

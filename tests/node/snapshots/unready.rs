@@ -1,4 +1,4 @@
-//! The mark on files that a pod has saved before it was ever ready, or while it was in doubt.
+//! The mark on files that a pod has saved before it was ever ready, or while it was degraded.
 
 use super::Volume;
 use crate::support::{Cluster, Node, eventually, same};
@@ -34,7 +34,7 @@ fn files_are_marked_until_a_ready_node_has_saved_them() {
 }
 
 #[test]
-fn a_doubt_outlasts_a_restart_until_a_peer_has_given_the_map() {
+fn the_degraded_state_outlasts_a_restart_until_a_peer_has_given_the_map() {
     let volume = Volume::new();
     let addresses = Cluster::addresses(2);
     let [own, other] = [0, 1].map(|index| addresses.list_of(&[index]));
@@ -54,9 +54,9 @@ fn a_doubt_outlasts_a_restart_until_a_peer_has_given_the_map() {
     node.kill();
 
     let node = volume.start(&addresses, 0, &[("READY_TIMEOUT", "0s")]);
-    eventually("it is still in doubt", || same(is_degraded(&node), true));
+    eventually("it is still degraded", || same(is_degraded(&node), true));
 
-    // No key changes, so only the end of the doubt can remove the mark.
+    // No key changes, so only the end of the degraded state can remove the mark.
     let _peer = addresses.start(1, &[("SERVICE_DNS_NAME", &other)]);
-    eventually("the doubt is over", || same((is_degraded(&node), mark()), (false, None)));
+    eventually("it is no longer degraded", || same((is_degraded(&node), mark()), (false, None)));
 }

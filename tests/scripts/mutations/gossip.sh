@@ -11,7 +11,7 @@ serving "a starting pod counts as one" members.rs ' && !is_compared(address))' '
 serving "one out of reach is not waited for" confirmations.rs ' && !is_assumed_to_have_left' ' && false && !is_assumed_to_have_left'
 serving "a write needs no holder" confirmations.rs '(has_holder || members' '(has_holder || true || members'
 serving "one leaves without a word" drain.rs 'if has_time_for_farewell &&' 'if has_time_for_farewell && false &&'
-serving "any pod ends the doubt" degraded.rs 'peer.claim == Claim::Whole && is' 'is'
+serving "any pod ends the degraded state" degraded.rs 'peer.claim == Claim::Whole && is' 'is'
 serving "a new pod skips one that it never met" confirmations.rs 'is_group_mixed && member' '(is_group_mixed || true) && member'
 serving "older releases must give evidence" members.rs 'self.departures.note_mixed(0, now_ms);' ''
 serving "nobody hears that the group was mixed" hearsay.rs '=> members.departures.note_mixed(ago_ms, now_ms),' '=> drop(ago_ms),'
@@ -25,10 +25,10 @@ serving "one that only the second Service names is no peer" members.rs 'if !self
 serving "the second Service is looked up on demand only" discovery.rs 'self.pause_ms(&self.ready_names[index], now_ms)' '86_400_000'
 
 last_copy "a timeout gives the map" gossip/degraded.rs 'self.grounds = find_cause(members).map_or(Grounds::None, Grounds::Found);' 'self.ends_ms = 0;'
-last_copy "a doubt is not inherited" gossip/lifecycle.rs 'self.inherit_degraded(members, uptime_ms);' ''
-last_copy "a pod in doubt claims the map" gossip/lifecycle.rs 'if self.has_map() && self.role' 'if self.is_ready() && self.role'
+last_copy "the degraded state is not inherited" gossip/lifecycle.rs 'self.inherit_degraded(members, uptime_ms);' ''
+last_copy "a degraded pod claims the map" gossip/lifecycle.rs 'if self.has_map() && self.role' 'if self.is_ready() && self.role'
 last_copy "a pod may leave DNS unreached" gossip/members.rs '|= member.is_missed()' '|= false && member.is_missed()'
-last_copy "any doubt ends by a comparison" gossip/degraded.rs '(has_restored_map || is' '(true || has_restored_map || is'
+last_copy "any degraded state ends by a comparison" gossip/degraded.rs '(has_restored_map || is' '(true || has_restored_map || is'
 last_copy "a restored map is no evidence" gossip/degraded.rs '(has_restored_map || is' '(has_restored_map && false || is'
 last_copy "a peer with the map is no evidence" gossip/degraded.rs 'peer.claim == Claim::Whole && is' 'false && is'
 last_copy "unread files are taken for none" gossip/lifecycle.rs '=> Claim::Unread,' '=> Claim::Starting,'
@@ -37,16 +37,16 @@ last_copy "a drain counts a guest" exchange/mod.rs 'store.is_draining() || self.
 last_copy "a guest makes up a map" gossip/lifecycle.rs ' if is_guest =>' ' if is_guest && false =>'
 last_copy "a guest that is cut off gives the map" gossip/lifecycle.rs ' && self.role != Role::CutOffGuest' ''
 
-degraded "a pod in doubt ends the wait for a serving one" gossip/lifecycle.rs '&& has_left(address)' '&& (has_left(address) || true)'
+degraded "a degraded pod ends the wait for a serving one" gossip/lifecycle.rs '&& has_left(address)' '&& (has_left(address) || true)'
 degraded "an outdated list is watched" gossip/degraded.rs ' || may_go_unnoticed {' ' || (may_go_unnoticed && false) {'
 degraded "an outdated list excuses a pod" gossip/members.rs 'was_listed_beside_us |= !omits_us' 'was_listed_beside_us = !omits_us'
 degraded "a pod that waits passes none on" gossip/lifecycle.rs 'Degraded::while_waiting(members, uptime_ms).or(' 'None.or('
-degraded "a group in doubt waits for dead pods" gossip/lifecycle.rs 'if has_degraded_peer &&' 'if false && has_degraded_peer &&'
-degraded "a group in doubt waits for pods that have left" gossip/lifecycle.rs '&& has_left(address)' '&& has_left(address) && false'
-degraded "the first peer in doubt ends the wait" gossip/lifecycle.rs ' && has_tried_all()' ' && (has_tried_all() || true)'
+degraded "a degraded group waits for dead pods" gossip/lifecycle.rs 'if has_degraded_peer &&' 'if false && has_degraded_peer &&'
+degraded "a degraded group waits for pods that have left" gossip/lifecycle.rs '&& has_left(address)' '&& has_left(address) && false'
+degraded "the first degraded peer ends the wait" gossip/lifecycle.rs ' && has_tried_all()' ' && (has_tried_all() || true)'
 degraded "each pod has an hour of its own" gossip/degraded.rs 'left_ms.min(MAX_DEGRADED_MS)' 'left_ms.max(MAX_DEGRADED_MS)'
-degraded "a pod inherits its own doubt" gossip/degraded.rs 'own.cause().is_none() || self' 'true || own.cause().is_none() || self'
-degraded "an earlier doubt is ignored" gossip/degraded.rs 'self.ends_ms + SAME_ORIGIN_MS < own.ends_ms' 'false'
+degraded "a pod inherits its own degraded state" gossip/degraded.rs 'own.cause().is_none() || self' 'true || own.cause().is_none() || self'
+degraded "an earlier degraded state is ignored" gossip/degraded.rs 'self.ends_ms + SAME_ORIGIN_MS < own.ends_ms' 'false'
 degraded "pods that turn up late are no evidence" gossip/degraded.rs '|| is_nothing_elsewhere)' '|| (is_nothing_elsewhere && false))'
 degraded "a peer's unread files raise none" gossip/degraded.rs '} else if has_unread_files(members) {' '} else if false {'
 degraded "a peer's unread files are compared" gossip/degraded.rs ' && !has_unread_files(members)' ''
@@ -55,8 +55,8 @@ degraded "a restart ends it" disk/mark.rs '(Self::Degraded, format!("doubted {un
 degraded "a file keeps it for ever" disk/mark.rs 'until_ms.saturating_sub(wall_ms)' 'until_ms.saturating_sub(wall_ms * 0)'
 degraded "a failing second Service holds everybody back" gossip/lifecycle.rs ' && !has_asked_all)' ' && (!has_asked_all || true))'
 degraded "a failing second Service holds nobody back" gossip/lifecycle.rs ' && !has_asked_all)' ' && !has_asked_all && false)'
-mutation "a younger pod of an earlier release ends a doubt" src/core/gossip/degraded.rs '=> self.cause().is_none(),' '=> true,' --lib lifecycle::
-mutation "a pod in doubt ends the wait for one that hangs up" src/core/gossip/member.rs ' && !self.has_hung_up' '' --test core_tests scenarios::roll_outs
+mutation "a younger pod of an earlier release ends the degraded state" src/core/gossip/degraded.rs '=> self.cause().is_none(),' '=> true,' --lib lifecycle::
+mutation "a degraded pod ends the wait for one that hangs up" src/core/gossip/member.rs ' && !self.has_hung_up' '' --test core_tests scenarios::roll_outs
 mutation "a snapshot forgets the processes before its writer" src/core/gossip/recovery.rs \
     'if self.is_returning_from_file() { newest }' 'if false { newest }' --test core_tests snapshot::a_node_that
 mutation "a snapshot is sent before the peers were asked" src/core/gossip/recovery.rs \
@@ -101,7 +101,7 @@ cache "callers are not remembered" members.rs 'self.acquaintances.note_met(addre
 cache "what a peer names is ignored" members.rs 'self.acquaintances.note_named(address, now_ms);' ''
 cache "an old answer removes the pods of a fresh one" members.rs 'if may_be_there {' 'if may_be_there && false {'
 cache "an omitted pod takes no introductions" members.rs 'self.discovery.omits_us() || self.listed()' 'self.listed()'
-cache "a pod whose peers are gone takes none" members.rs 'self.listed().all(Member::is_unavailable)' 'false'
+cache "a pod whose peers are unavailable takes none" members.rs 'self.listed().all(Member::is_unavailable)' 'false'
 cache "every pod takes them" members.rs 'self.listed().all(Member::is_unavailable)' 'true'
 cache "a new pod that is listed asks for none" members.rs 'if is_new || self.takes' 'if is_new && false || self.takes'
 cache "contact prolongs an acquaintance" acquaintances.rs 'now_ms < acquaintance.expires_ms' 'now_ms < acquaintance.forgotten_ms'
@@ -181,7 +181,7 @@ mutation "rest: rounds form no ring" src/core/gossip/rounds.rs \
     'self.cycle.extend(members.ring().next());' '' --test core_tests scenarios::rest
 mutation "rest: the interval outgrows the tombstones" src/core/gossip/rounds.rs \
     'tombstone_ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL' 'tombstone_ttl_ms' --test core_tests scenarios::rest
-news "a late forwarder stays" gossip/member.rs ' && !self.is_slow' ''
+news "a slow forwarder stays" gossip/member.rs ' && !self.is_slow' ''
 news "the rounds of a large group leave the ring" gossip/rounds.rs 'self.has_news && self.is_in_order' 'self.has_news && self.is_in_order && false'
 mutation "a node rests before it has seen every peer" src/core/gossip/member.rs \
     'self.agreed_revision == revision' 'self.agreed_revision <= revision' --test core_tests scenarios::rest
