@@ -123,6 +123,15 @@ def words_of_help(binary):
 
 # Since 0.5.0 the page uses the manual's words.
 RENAMED_ON_PAGE = {b"Node": b"Id", b"Cluster": b"Group", b"Members": b"Peers", b"this node": b"this pod"}
+RENAMED_ON_PAGE[b"No write of another"] = b"No write from another"
+
+# The commands and options whose descriptions 0.5.0 has reworded. Their names and arguments, and the commands that take them, still count.
+REWORDED_IN_HELP = re.compile(
+    rb"""^(\ \ (?:get|put|list|watch|mirror|export|import
+                 |--(?:prefix|changed|replicas|wait|salvage|from|if-match|empty|exec|settle|service))
+           (?:\ [\[A-Z]\S*)*)\ .*?(\ \([a-z, ]+\))?$""",
+    re.MULTILINE | re.VERBOSE,
+)
 
 
 def texts(binary):
@@ -138,6 +147,10 @@ def texts(binary):
     found["/"] = re.sub(rb"<style>.*</style>|<[^>]*>", b" ", found["/"], flags=re.DOTALL)
     for old, new in RENAMED_ON_PAGE.items() if binary == OLD else []:
         found["/"] = found["/"].replace(old, new)
+    if binary == OLD:
+        found["--help"] = REWORDED_IN_HELP.sub(rb"\1\2", found["--help"])
+        # This example has moved to a line of its own.
+        found["--help"] = found["--help"].replace(b" gossip-sidecar put --", b"\ngossip-sidecar put --")
     varying = r"\b[0-9a-f]{7,}\b(-dirty)?|\bunknown\b|\d[\d.]*( ?m?s\b)?"
     return {name: re.sub(varying, "N", text.decode()).splitlines() for name, text in found.items()}
 
@@ -210,7 +223,7 @@ if RELEASE >= (0, 3, 0):
         ("POST", "/ofrep/v1/evaluate/flags/second"),
     ]
 if RELEASE >= (0, 4, 0):
-    REQUESTS += [("PUT", "/map/confirmed?replicas=ready&wait=10ms", b"value"), ("GET", "/?prefix=flags/&after=flags/a")]
+    REQUESTS += [("PUT", "/map/confirmed?replicas=ready&wait=1s", b"value"), ("GET", "/?prefix=flags/&after=flags/a")]
 # Counters, and what else differs between two runs of one binary or between two builds.
 OF_THIS_RUN = re.compile(r"n[A-Z]\w*|up\w*|node|version|digest|connections|bodyBytes|responseBytes")
 
