@@ -7,8 +7,8 @@
 mod support;
 
 use gossip_sidecar::{
-    Bucket, Entry, Exchange, ExchangeKind, KnownToHave, Limits, Merged, Message, Next, Put, Store,
-    Version, write_record,
+    Bucket, Entry, Exchange, ExchangeKind, Fresh, KnownToHave, Limits, Merged, Message, Next, Put,
+    Store, Version, write_record,
 };
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 use std::alloc::System;
@@ -269,7 +269,12 @@ fn exchange(stores: [&mut Store; 2]) {
             let mut input = &piece.bytes[..];
             while !input.is_empty() {
                 let message = Message::read(&mut input).expect("it reads what the other writes");
-                let heard = sides[listener].receive(stores[listener], message, support::WALL_MS);
+                let heard = sides[listener].receive(
+                    stores[listener],
+                    message,
+                    Fresh::IN_A_TEST,
+                    support::WALL_MS,
+                );
                 let _ = heard.expect("no side is refused");
             }
         }

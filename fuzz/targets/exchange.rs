@@ -5,7 +5,7 @@
 
 use gossip_sidecar::news::NewsReader;
 use gossip_sidecar::{
-    Claim, Entry, Exchange, ExchangeKind, FULL_TURN_BYTES, Identity, KnownToHave,
+    Claim, Entry, Exchange, ExchangeKind, FULL_TURN_BYTES, Fresh, Identity, KnownToHave,
     MAX_CLOCK_LEAD_MS, MAX_PURGED_AT_ONCE, MAX_TURNS, Message, NewsSupport, Next, ResponderTrust,
     Store, Summary, Version, WIRE_VERSIONS,
 };
@@ -146,7 +146,7 @@ fn run_exchange(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry
         if matches!(message, Message::Keeps(_)) {
             continue;
         }
-        match exchange.receive(store, message, WALL_MS) {
+        match exchange.receive(store, message, Fresh::IN_A_TEST, WALL_MS) {
             Ok(Next::Listen) => {}
             Ok(Next::Speak) => {
                 turns += 1;
@@ -173,6 +173,7 @@ fn read_news(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry> {
             store,
             &identity(scene.is_isolated),
             message,
+            Fresh::IN_A_TEST,
             WALL_MS,
             &mut Summary::default(),
         );
@@ -267,7 +268,8 @@ fn honest_exchange(initiator: &mut Store, responder: &mut Store) {
         let mut input = &turn[..];
         while !input.is_empty() {
             let message = Message::read(&mut input).expect("a side reads what the other writes");
-            let next = listener.exchange.receive(listener.store, message, WALL_MS);
+            let next =
+                listener.exchange.receive(listener.store, message, Fresh::IN_A_TEST, WALL_MS);
             if next.expect("neither side is refused") == Next::Over {
                 return;
             }

@@ -68,7 +68,7 @@ fn wait_for_hand_over(node: &Node, drain: &Drain, signals: &Signals) -> Option<E
         if wait_for_second_signal(signals) {
             return None;
         }
-        node.observe_halt();
+        node.heartbeat();
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::config::{Config, VERSION};
 use crate::core::disk::SaveReason;
-use crate::core::store::HEARTBEAT_MS;
+use crate::core::gossip::HEARTBEAT_MS;
 use crate::daemon::reload;
 use crate::http::server::{self, Server};
 use crate::node::{DefaultsDir, Node, Secrets, Snapshots};
@@ -125,7 +125,7 @@ pub fn wait_a_heartbeat(
     snapshots: Option<&Snapshots>,
     signals: &Signals,
 ) -> Option<Signal> {
-    node.observe_halt();
+    node.heartbeat();
     let signal = signals.wait(Duration::from_millis(HEARTBEAT_MS));
     node.tend_memory();
     lock(&node.deletion_log).tend(node.uptime_ms());

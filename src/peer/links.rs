@@ -237,7 +237,7 @@ impl GossipHost<SocketAddr> for TcpHost {
     }
 
     fn is_isolated(&self) -> bool {
-        self.node.is_isolated()
+        self.node.recovery().is_isolated(self.node.now())
     }
 
     fn take_events(&mut self) -> Vec<Event<SocketAddr>> {
@@ -250,15 +250,11 @@ impl GossipHost<SocketAddr> for TcpHost {
     }
 
     fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_, SocketAddr>) -> T) -> T {
-        let node = &self.node;
-        let awaited_revision = lock(&node.blocked_writes).latest_revision();
+        self.node.with_state(action)
+    }
 
-        action(GossipState {
-            members: &mut node.members(),
-            lifecycle: &mut node.lifecycle(),
-            recovery: &mut lock(&node.recovery),
-            awaited_revision,
-        })
+    fn awaited_revision(&self) -> Option<u64> {
+        lock(&self.node.blocked_writes).latest_revision()
     }
 
     fn has_link(&mut self, peer: SocketAddr) -> bool {

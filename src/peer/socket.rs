@@ -5,8 +5,9 @@
 //! progress of the exchange: see [`Pace`].
 
 use crate::core::exchange::{
-    EXCHANGE_GRACE_MS, MAX_SILENCE_MS, ONE_PACKET_BYTES, Pace, SMALL_SEGMENT_BYTES,
+    EXCHANGE_GRACE_MS, Fresh, MAX_SILENCE_MS, ONE_PACKET_BYTES, Pace, SMALL_SEGMENT_BYTES,
 };
+use crate::core::gossip::Epoch;
 use crate::node::{Counter, Node};
 use crate::peer::buffers::KernelBuffers;
 use crate::sys::send_queue::unacknowledged_bytes;
@@ -47,9 +48,8 @@ pub struct PeerSocket {
     tcp: Arc<TcpStream>,
     /// `None` if they are left to the kernel.
     buffers: Option<KernelBuffers>,
-    /// When the latest halt of this process had ended, as of opening the connection. A further halt
-    /// makes the socket [stale](Self::is_stale).
-    pub resumed_at_ms: u64,
+    /// The epoch in which the connection was opened.
+    pub epoch: Epoch,
     /// How long the peer may be silent after its first line.
     pub stall_ms: u64,
     /// Whether the peer has called us, and has yet to send its very first line. Until then it earns
@@ -116,7 +116,7 @@ impl PeerSocket {
             node: node.clone(),
             buffers,
             tcp,
-            resumed_at_ms: node.observe_halt(),
+            epoch: node.heartbeat(),
             stall_ms: EXCHANGE_GRACE_MS,
             is_unproven_caller: false,
             read_timeout_ms: 0,
@@ -244,7 +244,13 @@ impl PeerSocket {
     /// Whether this process was halted, as by a VM pause, since the connection was opened. The
     /// socket's input may then be arbitrarily old.
     pub fn is_stale(&self) -> bool {
-        self.node.observe_halt() != self.resumed_at_ms
+        self.check_input().is_err()
+    }
+
+    /// Vouches for what has been read so far, unless the socket is stale.
+    pub fn check_input(&self) -> io::Result<Fresh> {
+        let checked = self.node.recovery().check_input(self.epoch, self.node.uptime_ms());
+        checked.map_err(io::Error::other)
     }
 }
 
@@ -386,9 +392,6 @@ impl Read for PeerSocket {
             }
             (&*socket.tcp).read(buffer)
         })?;
-        if self.is_stale() {
-            return Err(io::Error::other("this process was halted during the connection"));
-        }
 
         self.peeked_bytes = self.peeked_bytes.saturating_sub(received);
         self.progress.received_bytes += received as u64;

@@ -3,7 +3,7 @@
 //! A *turn* is all that the peer sends before it waits for our reply. A *step* is a batch of
 //! messages that is handled without releasing the store's lock.
 
-use crate::core::exchange::{FULL_TURN_BYTES, LARGE_VALUE_BYTES};
+use crate::core::exchange::{FULL_TURN_BYTES, Fresh, LARGE_VALUE_BYTES};
 use crate::core::wire::{
     MAX_KEY_BYTES, MAX_LINE_BYTES, MAX_VALUE_BYTES, Message, Placement, ReadError, Refusal, Step,
 };
@@ -57,8 +57,10 @@ impl<'a> TurnReader<'a> {
 
     /// Waits for the next message, and returns it with those of the same step that have already
     /// been received. The caller drains them.
-    pub fn read_step(&mut self) -> Result<&mut Vec<Message>, ExchangeError> {
+    pub fn read_step(&mut self) -> Result<(&mut Vec<Message>, Fresh), ExchangeError> {
         let first = self.read_message()?;
+        let fresh = self.connection.socket.check_input()?;
+
         let mut step = Step::default();
         step.add(&first);
         self.messages.push(first);
@@ -75,7 +77,7 @@ impl<'a> TurnReader<'a> {
             self.consume(length);
             self.messages.push(message);
         }
-        Ok(&mut self.messages)
+        Ok((&mut self.messages, fresh))
     }
 
     /// Reads one message, and refuses a peer that does not speak the protocol.

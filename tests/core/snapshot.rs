@@ -6,13 +6,13 @@
 
 use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{
-    WALL_MS, assert_consistent, contents, exchange, exchange_as, has_all, isolated_member, keys_in,
-    member, store, store_with, tombstone, value, values,
+    WALL_MS, assert_consistent, contents, exchange, exchange_as, has_all, identity_at,
+    isolated_member, keys_in, member, new_recovery, store, store_with, tombstone, value, values,
 };
 use gossip_sidecar::disk::{self, CURRENT, SNAPSHOT_STEP_BYTES, SnapshotWriter};
 use gossip_sidecar::{
     Bucket, Claim, Completeness, Identity, Limits, MAX_CLOCK_LEAD_MS, MAX_PENDING, Members,
-    Recovery, SHARDS, Store, Summary, Version,
+    NodeRevision, Recovery, SHARDS, SaveInterval, Store, Summary, USUAL_TOMBSTONE_TTL_MS, Version,
 };
 
 /// A node that has started from a snapshot.
@@ -22,13 +22,17 @@ struct Restored {
 }
 
 impl Restored {
+    fn without_past(store: Store) -> Self {
+        Self { store, recovery: new_recovery(USUAL_TOMBSTONE_TTL_MS) }
+    }
+
     /// Calls a peer that is ready and not isolated.
     fn rejoin(&mut self, peer: &mut Store) -> Summary {
         self.call(peer, member())
     }
 
     fn call(&mut self, peer: &mut Store, peer_identity: Identity) -> Summary {
-        let identity = self.recovery.amend_identity(member());
+        let identity = identity_at(&mut self.recovery, 0);
         exchange_as((&mut self.store, identity), (peer, peer_identity), WALL_MS).initiator
     }
 
@@ -41,19 +45,18 @@ impl Restored {
     /// Records an exchange that this node opened. DNS lists the nodes 2 and 4.
     fn record(&mut self, members: &mut Members<u32>, summary: &Summary) {
         members.set_listed(&[2, 4], 0);
-        members.record_exchange(summary.peer, summary, 0);
-        self.recovery.record_exchange(members, true, summary);
+        self.recovery.record_exchange(members, summary.peer, summary, 0);
     }
 }
 
 /// Writes a snapshot; `meanwhile` runs after the given number of steps.
 fn save_while(
     store: &mut Store,
-    recovery: &Recovery,
+    former_ids: &[NodeRevision],
     steps: usize,
     mut meanwhile: impl FnMut(&mut Store),
 ) -> Vec<u8> {
-    let mut writer = SnapshotWriter::new(store, "default", recovery);
+    let mut writer = SnapshotWriter::new(store, "default", former_ids);
     let mut file = Vec::new();
 
     for step in 0.. {
@@ -76,7 +79,7 @@ fn save_while(
 }
 
 fn save(store: &mut Store) -> Vec<u8> {
-    save_while(store, &Recovery::default(), 0, |_| {})
+    save_while(store, &[], 0, |_| {})
 }
 
 /// Starts from a volume that has only this snapshot.
@@ -86,15 +89,17 @@ fn read(file: &[u8], mut into: Store, wall_ms: u64) -> Result<Restored, String> 
 
     let with_store = &mut |step: &mut dyn FnMut(&mut Store)| step(&mut into);
     let after_rejection = &|| store(0);
-    let (recovery, found) =
+    let (former_ids, found) =
         disk::restore(&mut volume, "default", with_store, after_rejection, wall_ms);
 
     let mut fault = String::new();
     found.for_each_fault(|_, why| fault = why.to_string());
-    match recovery {
-        Some(recovery) => Ok(Restored { store: into, recovery }),
-        None => Err(fault),
-    }
+    let former_ids = former_ids.ok_or(fault)?;
+
+    let mut node = Restored::without_past(store(into.node()));
+    let interval = SaveInterval::Default { ms: 1_000 };
+    node.recovery.resume_from_disk(&mut node.store, into, former_ids, interval);
+    Ok(node)
 }
 
 fn restore(file: &[u8], node: u32) -> Restored {
@@ -135,13 +140,12 @@ fn a_shard_that_shrinks_or_grows_while_it_is_copied_loses_nothing() {
         // A full table, in which many entries lie beyond their slot and move back when it grows.
         let (stable, others) = records[10 * round..].split_at(112);
         let steps = 1 + round % 3;
-        let recovery = Recovery::default();
-        let shrunk = save_while(&mut store_with(1, &records), &recovery, steps, |store| {
+        let shrunk = save_while(&mut store_with(1, &records), &[], steps, |store| {
             for record in others {
                 store.purge(record.key());
             }
         });
-        let grown = save_while(&mut store_with(1, stable), &recovery, steps, |store| {
+        let grown = save_while(&mut store_with(1, stable), &[], steps, |store| {
             for record in others {
                 let _ = store.merge(record.clone(), WALL_MS);
             }
@@ -214,7 +218,7 @@ fn a_clock_at_1970_resumes_after_the_file_but_follows_no_version_from_the_future
 #[test]
 fn an_entry_that_arrives_during_a_snapshot_is_not_taken_for_deleted() {
     let (mut node, mut witness) = node_and_witness(3);
-    let file = save_while(&mut node, &Recovery::default(), 0, |node| {
+    let file = save_while(&mut node, &[], 0, |node| {
         let _ = node.put("new", Vec::new(), None, WALL_MS);
     });
 
@@ -227,7 +231,7 @@ fn an_entry_that_arrives_during_a_snapshot_is_not_taken_for_deleted() {
 fn a_file_does_not_vouch_for_an_entry_that_arrived_after_its_shard_was_written() {
     let mut node = store(1);
     let mut writer = store_with(2, &values("late", 1));
-    let file = save_while(&mut node, &Recovery::default(), SHARDS, |node| {
+    let file = save_while(&mut node, &[], SHARDS, |node| {
         exchange(node, &mut writer, WALL_MS);
         assert_eq!(node.proof.seen_revisions.revision_of(2), Some(1));
     });
@@ -262,19 +266,21 @@ fn what_a_peer_saw_after_the_snapshot_says_nothing_about_the_next_process() {
 #[test]
 fn a_node_that_restarts_again_and_again_in_isolation_is_still_recognized() {
     let (node, mut witness) = node_and_witness(3);
-    let mut restored = Restored { store: node, recovery: Recovery::default() };
+    let mut restored = Restored::without_past(node);
 
     for id in 10..50 {
         let _ = restored.store.put(&format!("boot {id}"), Vec::new(), None, WALL_MS);
-        restored = restore(&save_while(&mut restored.store, &restored.recovery, 0, |_| {}), id);
+        restored = restore(
+            &save_while(&mut restored.store, &restored.recovery.ids_to_save(), 0, |_| {}),
+            id,
+        );
     }
 
-    let called = restored.recovery.amend_identity(member());
+    let called = identity_at(&mut restored.recovery, 0);
     exchange_as((&mut witness, member()), (&mut restored.store, called), WALL_MS);
     assert_eq!(restored.rejoin(&mut witness).purged, 1);
 
-    restored.recovery = Recovery::default();
-    restored.rejoin(&mut witness);
+    exchange(&mut restored.store, &mut witness, WALL_MS);
     assert_eq!([restored.store.live(), witness.live()], [2 + 40; 2]);
 }
 
@@ -314,7 +320,7 @@ fn only_an_established_peer_with_the_same_entries_ends_the_withholding() {
         restored.record(&mut Members::default(), &summary);
 
         assert!(summary.is_complete());
-        assert_eq!(restored.recovery.amend_identity(member()).withholds_up_to.is_some(), withholds);
+        assert_eq!(identity_at(&mut restored.recovery, 0).withholds_up_to.is_some(), withholds);
     }
 }
 
@@ -357,9 +363,14 @@ fn a_node_that_is_only_ever_called_keeps_deleted_keys_to_itself() {
     for uptime_ms in [0, 3_600_000] {
         // Each caller knows only the former process.
         let (_, mut witness) = node_and_witness(3);
-        let identity = recovery.amend_identity(Identity { uptime_ms, ..isolated_member() });
+        let identity = identity_at(&mut recovery, uptime_ms);
         let outcome = exchange_as((&mut witness, member()), (&mut restored, identity), WALL_MS);
-        recovery.record_exchange(&Members::<u32>::default(), false, &outcome.responder);
+        recovery.record_exchange(
+            &mut Members::<u32>::default(),
+            None,
+            &outcome.responder,
+            uptime_ms,
+        );
 
         assert_eq!([restored.live(), witness.live()], [3, 2]);
     }
@@ -386,8 +397,7 @@ fn a_node_has_not_caught_up_by_an_incomplete_exchange_that_dropped_keys() {
     witness.purge("old-0");
     let _ = node.put("too large", vec![0; 2_000], None, WALL_MS + 1_000);
     let Restored { store: mut restored, mut recovery } = restore(&save(&mut node), 3);
-    let ours =
-        (&mut restored, Identity { withholds_up_to: None, ..recovery.amend_identity(member()) });
+    let ours = (&mut restored, Identity { withholds_up_to: None, ..identity_at(&mut recovery, 0) });
     let summary = exchange_as(ours, (&mut witness, member()), WALL_MS).initiator;
 
     assert_eq!((summary.purged, summary.is_complete(), summary.has_caught_up), (1, false, false));
@@ -402,20 +412,19 @@ fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minute
     let mut newcomer = store(4);
 
     for (uptime_ms, keys_sent) in [(60_000, 0), (64_000, 0), (65_000, 3)] {
-        let identity = recovery.amend_identity(Identity { uptime_ms, ..member() });
+        let identity = identity_at(&mut recovery, uptime_ms);
         let starting = Identity { claim: Claim::Starting, ..isolated_member() };
         let summary =
             exchange_as((&mut restored, identity), (&mut newcomer, starting), WALL_MS).initiator;
-        members.record_exchange(Some(4), &summary, uptime_ms);
-        recovery.record_exchange(&members, true, &summary);
+        recovery.record_exchange(&mut members, Some(4), &summary, uptime_ms);
 
         assert_eq!(newcomer.live(), keys_sent);
     }
 
-    let identity = recovery.amend_identity(Identity { uptime_ms: 600_000, ..member() });
+    let identity = identity_at(&mut recovery, 600_000);
     let outcome = exchange_as((&mut witness, member()), (&mut restored, identity), WALL_MS);
     assert!(outcome.transcript().contains("cut 00000001") && witness.entry("old-0").is_none());
-    assert!(!recovery.amend_identity(Identity { uptime_ms: 660_000, ..member() }).is_isolated);
+    assert!(!identity_at(&mut recovery, 660_000).is_isolated);
 }
 
 #[test]

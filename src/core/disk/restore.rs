@@ -10,7 +10,6 @@ use super::file_pair::{FilePair, read_lone_journal};
 use super::history::{Had, History};
 use super::progress::Progress;
 use super::volume::{ASIDE, CURRENT, DAMAGE_MARKER, FileId, Volume, journal_of};
-use crate::core::gossip::Recovery;
 use crate::core::store::{Entry, EntryState, Merged, NodeRevision, Store, Version};
 
 /// Runs one step on the store that is being filled. The volume is never touched within a step, so
@@ -53,15 +52,16 @@ impl FoundFiles {
     }
 }
 
-/// Reads all usable snapshots and their journals into a store that is empty at first. Returns a
-/// recovery if there were any. Changes nothing on the volume.
+/// Reads all usable snapshots and their journals into a store that is empty at first. Changes
+/// nothing on the volume. If there were any files, it returns the processes that wrote them, for
+/// [`Recovery::resume_from_disk`](crate::core::gossip::Recovery::resume_from_disk).
 pub fn restore(
     volume: &mut dyn Volume,
     cluster: &str,
     with_store: WithStore<'_>,
     empty_store: &dyn Fn() -> Store,
     wall_ms: u64,
-) -> (Option<Recovery>, FoundFiles) {
+) -> (Option<Vec<NodeRevision>>, FoundFiles) {
     // The current files are read last. If their writer removes an `.aside` file meanwhile, it has
     // first saved that file's entries in the current files.
     let mut names = ASIDE.to_vec();
@@ -88,13 +88,13 @@ pub fn restore(
         with_store(&mut |store| *store = empty_store());
     };
 
-    let mut recovery = None;
     if files.len() > 1 {
         drop_deleted_keys(volume, &files, cluster, with_store);
     }
     if !files.is_empty() {
-        with_store(&mut |store| recovery = Some(loader.finish(store)));
+        with_store(&mut |store| store.finish_restore(loader.clock_ms, loader.newest_version));
     }
+    let former_ids = (!files.is_empty()).then_some(loader.former_ids);
 
     // After a crash in the middle of setting files aside, a lone journal is the current snapshot's.
     let is_current_rejected = rejected.iter().any(|files| files.name == CURRENT);
@@ -107,7 +107,7 @@ pub fn restore(
 
     let read = files.into_iter().map(|(pair, _)| pair).collect();
     let has_damage_marker = volume.identify(DAMAGE_MARKER).is_some();
-    (recovery, FoundFiles { read, rejected, has_damage_marker })
+    (former_ids, FoundFiles { read, rejected, has_damage_marker })
 }
 
 type ReadFiles = Vec<(FilePair, History)>;
@@ -294,12 +294,6 @@ impl Loader {
     fn end_files(&mut self) {
         self.reading = Reading::LaterFiles;
         self.has_gap = false;
-    }
-
-    /// Returns what the store needs to rejoin its cluster safely.
-    fn finish(&self, store: &mut Store) -> Recovery {
-        store.finish_restore(self.clock_ms, self.newest_version);
-        Recovery::after_restore(self.former_ids.clone(), store)
     }
 
     fn merge_record(&mut self, store: &mut Store, record: Entry) -> Result<(), Rejection> {

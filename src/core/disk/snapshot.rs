@@ -6,7 +6,6 @@
 
 use super::contents::{Part, Rejection, Visitor, read_line, read_messages};
 use super::progress::{Progress, checkpoint_lines, mark_revision, parse_node};
-use crate::core::gossip::Recovery;
 use crate::core::store::{Bucket, NodeRevision, SHARD_DEPTH, ShardCursor, Store, parse_hex};
 use crate::core::wire::{write_record, write_seen};
 use siphasher::sip::SipHasher13;
@@ -63,12 +62,12 @@ impl Default for NextStep {
 }
 
 impl SnapshotWriter {
-    pub fn new(store: &Store, cluster: &str, recovery: &Recovery) -> Self {
+    pub fn new(store: &Store, cluster: &str, former_ids: &[NodeRevision]) -> Self {
         let node = store.node();
         let mut out = format!("{FIRST_LINE}\ncluster {cluster}\nnode {node:08x}\n").into_bytes();
         write_seen(&mut out, &store.seen_including_self());
 
-        Self { former_ids: recovery.ids_to_save(), out, ..Self::default() }
+        Self { former_ids: former_ids.to_vec(), out, ..Self::default() }
     }
 
     /// Copies the next part of the store into memory. Returns whether another step has to follow.

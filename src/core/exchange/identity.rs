@@ -1,10 +1,11 @@
-//! What a node brings to an exchange besides its store.
+//! What a node tells a peer about itself in an exchange, and which records it therefore holds back.
 
 use crate::core::store::{Entry, NodeRevision, Store, Version};
 use crate::core::wire::Claim;
 use std::net::IpAddr;
 
-/// How this node presents itself in an exchange.
+/// How this node presents itself in an exchange. A node gets it from
+/// [`Recovery::identity`](crate::core::gossip::Recovery::identity).
 #[derive(Clone, Debug, Default)]
 pub struct Identity {
     /// For an initiator, the protocol version in which it opens. For a responder, its latest.
@@ -32,7 +33,7 @@ pub struct Identity {
     pub is_guest: bool,
     pub news: NewsSupport,
 
-    // What only an initiator knows: see `gossip::prepare_call`.
+    // What only an initiator knows: see `GossipState::prepare_call`.
     /// A responder trusts nobody, whatever this says.
     pub trust: ResponderTrust,
     /// Whether the responder had the map at our last call.

@@ -10,10 +10,10 @@ use super::member::{Member, Priority};
 const MAX_ON_TIME: usize = 4;
 
 /// How many slow exchanges may be open in addition.
-const MAX_LATE: usize = 4;
+const MAX_SLOW: usize = 4;
 
 /// The most exchanges that a node has open at a time.
-pub const MAX_OPENED: usize = MAX_ON_TIME + MAX_LATE;
+pub const MAX_OPENED: usize = MAX_ON_TIME + MAX_SLOW;
 
 /// How many of the slots only deliveries of news may use.
 const RESERVED_FOR_DELIVERIES: usize = 2;
@@ -106,8 +106,8 @@ impl<P: Copy + PartialEq> OpenCalls<P> {
     }
 
     fn taken_slots(&self) -> usize {
-        let late = self.open.iter().filter(|call| call.is_slow).count();
-        self.open.len() - late.min(MAX_LATE)
+        let slow = self.open.iter().filter(|call| call.is_slow).count();
+        self.open.len() - slow.min(MAX_SLOW)
     }
 
     /// The exchanges that are not slow.
@@ -116,14 +116,14 @@ impl<P: Copy + PartialEq> OpenCalls<P> {
     }
 
     /// Marks one exchange that has just become slow, and returns its peer.
-    pub fn mark_next_late(&mut self, now_ms: u64) -> Option<P> {
+    pub fn mark_next_slow(&mut self, now_ms: u64) -> Option<P> {
         let call = self.open.iter_mut().find(|call| !call.is_slow && now_ms >= call.slow_at_ms)?;
         call.is_slow = true;
         Some(call.peer)
     }
 
     /// When the next exchange becomes slow.
-    pub fn next_late_at_ms(&self) -> Option<u64> {
+    pub fn next_slow_at_ms(&self) -> Option<u64> {
         self.on_time().map(|call| call.slow_at_ms).min()
     }
 }

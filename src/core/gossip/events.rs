@@ -1,10 +1,7 @@
-//! What the other threads tell the scheduler, and what they record when an exchange has succeeded.
+//! The events that other threads send to the scheduler, such as the outcome of an exchange.
 
 use super::member::Failure;
-use super::members::Members;
-use super::recovery::Recovery;
 use crate::core::exchange::Summary;
-use crate::core::store::LastComplete;
 use crate::core::wire::Subtree;
 
 #[derive(Debug)]
@@ -89,23 +86,4 @@ impl Outcome {
     pub(super) fn is_eventful(self) -> bool {
         self != Self::Complete { was_news: false }
     }
-}
-
-/// Records a successful exchange. `contacted` is the member that we called, if we opened it.
-pub fn record_exchange<P: Copy + Ord>(
-    members: &mut Members<P>,
-    recovery: &mut Recovery,
-    last_complete: &mut LastComplete,
-    contacted: Option<P>,
-    summary: &Summary,
-    uptime_ms: u64,
-) {
-    // Anybody can call us, so only our own calls end an isolation.
-    if summary.is_complete() && contacted.is_some() {
-        last_complete.record(summary.began_at_uptime_ms, summary.began_at_wall_ms);
-    }
-    members.record_exchange(contacted, summary, uptime_ms);
-
-    let is_trusted = contacted.is_some_and(|address| members.is_listed(address));
-    recovery.record_exchange(members, is_trusted, summary);
 }

@@ -7,10 +7,10 @@
 
 use super::calls::MIN_TIMEOUT_MS;
 use super::events::Event;
-use super::lifecycle::{Lifecycle, Ready};
+use super::lifecycle::Ready;
 use super::members::{Members, TableChange};
-use super::recovery::Recovery;
 use super::scheduler::{Action, Scheduler, Waiting, want_unserved};
+use super::state::GossipState;
 use crate::core::exchange::ExchangeKind;
 use crate::core::news::{Address, Batch, Outbox};
 use crate::core::store::Store;
@@ -60,20 +60,15 @@ pub trait GossipHost<P> {
     /// Runs `action` while all parts of the state are locked.
     fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_, P>) -> T) -> T;
 
+    /// The latest revision that a write has waited for, while any write waits for replicas.
+    fn awaited_revision(&self) -> Option<u64>;
+
     fn has_link(&mut self, peer: P) -> bool;
 
     /// Reads what has arrived on the link.
     fn poll_link(&mut self, peer: P) -> Result<LinkStatus, LinkClosed>;
 
     fn transmit(&mut self, peer: P, batch: &Batch) -> Result<(), LinkClosed>;
-}
-
-pub struct GossipState<'a, P> {
-    pub members: &'a mut Members<P>,
-    pub lifecycle: &'a mut Lifecycle,
-    pub recovery: &'a mut Recovery,
-    /// The latest revision that a write has waited for, while any write waits for replicas.
-    pub awaited_revision: Option<u64>,
 }
 
 pub struct LinkStatus {
@@ -272,8 +267,9 @@ impl<P: Address> GossipLoop<P> {
 
         let drained_revision =
             host.with_store(|store| store.is_draining().then(|| store.hand_over_revision()));
+        let awaited_revision = host.awaited_revision();
         host.with_state(|mut state| {
-            self.follow_waiting(&mut state, drained_revision, now_ms);
+            self.follow_waiting(&mut state, drained_revision, awaited_revision, now_ms);
             self.choose_calls(state, &mut orders, now_ms);
         });
         orders
@@ -282,28 +278,25 @@ impl<P: Address> GossipLoop<P> {
     fn take_in(
         &mut self,
         events: Vec<Event<P>>,
-        state: GossipState<'_, P>,
+        mut state: GossipState<'_, P>,
         orders: &mut Orders<P>,
         now_ms: u64,
     ) {
-        let GossipState { members, lifecycle, recovery, .. } = state;
+        let members = &mut *state.members;
         let outbox = &mut self.outbox;
         for event in events {
             self.scheduler.handle(event, members, outbox, now_ms);
         }
         orders.have_members_changed = self.scheduler.follow_members(members, outbox, now_ms);
 
-        let was_degraded = lifecycle.degraded_cause().is_some();
-        orders.ready = lifecycle.poll_readiness(members, now_ms);
-        orders.has_degraded_changed = lifecycle.degraded_cause().is_some() != was_degraded;
+        let was_degraded = state.lifecycle.degraded_cause().is_some();
+        orders.ready = state.poll_readiness(now_ms);
+        orders.has_degraded_changed = state.lifecycle.degraded_cause().is_some() != was_degraded;
 
         // A degraded node does not rest, since only its own calls bring the evidence that it has
         // the map.
-        if lifecycle.degraded_cause().is_some() {
+        if state.lifecycle.degraded_cause().is_some() {
             self.scheduler.end_rest(now_ms);
-        }
-        if members.seems_alone() {
-            recovery.note_alone();
         }
     }
 
@@ -311,9 +304,10 @@ impl<P: Address> GossipLoop<P> {
         &mut self,
         state: &mut GossipState<'_, P>,
         drained_revision: Option<u64>,
+        awaited_revision: Option<u64>,
         now_ms: u64,
     ) {
-        let GossipState { members, lifecycle, recovery, awaited_revision } = state;
+        let GossipState { members, lifecycle, recovery } = state;
         let waiting = if lifecycle.is_draining() || recovery.keeps_peers_waiting(now_ms) {
             Waiting::LastChance
         } else if awaited_revision.is_some() || lifecycle.is_searching() {
@@ -322,7 +316,7 @@ impl<P: Address> GossipLoop<P> {
             Waiting::Nobody
         };
 
-        let revision = drained_revision.max(*awaited_revision).unwrap_or(0);
+        let revision = drained_revision.max(awaited_revision).unwrap_or(0);
         self.scheduler.follow_waiting(waiting, revision, members, now_ms);
     }
 

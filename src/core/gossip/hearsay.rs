@@ -1,6 +1,8 @@
-//! What nodes tell each other about third pods: which ones exist beyond DNS, and which have left.
+//! Membership gossip that supplements DNS: nodes tell each other of pods that DNS does not list,
+//! and of pods that have left.
 //!
-//! The wire names a pod by its IP address alone, so only pods with the responder's port are named.
+//! The protocol identifies a pod by its IP address alone. So a node mentions only pods that listen
+//! on the same port as the responder.
 
 use super::member::Member;
 use super::members::Members;
@@ -9,7 +11,7 @@ use crate::core::news::Address;
 use crate::core::wire::{Claim, Extension, MAX_SILENT_ADDRESSES};
 
 /// Completes the identity of a node that is about to call `peer`.
-pub fn prepare_call<P: Address>(
+pub(super) fn complete_identity<P: Address>(
     identity: Identity,
     members: &Members<P>,
     peer: P,
@@ -20,10 +22,11 @@ pub fn prepare_call<P: Address>(
 
     // A new pod asks even about those that it has yet to call, since the peers that know of their
     // leaving may be the next to go.
-    let is_silent = |member: &&Member<P>| member.is_failing() || member.is_slow;
-    let is_untried = |member: &&Member<P>| is_new && member.process.is_none() && !is_silent(member);
+    let is_unanswering = |member: &&Member<P>| member.is_failing() || member.is_slow;
+    let is_untried =
+        |member: &&Member<P>| is_new && member.process.is_none() && !is_unanswering(member);
     let all = members.all().iter();
-    let unheard = all.clone().filter(is_silent).chain(all.filter(is_untried));
+    let unheard = all.clone().filter(is_unanswering).chain(all.filter(is_untried));
 
     let unexplained = unheard.filter(|member| members.may_be_serving(member, now_ms));
     let addresses = unexplained.map(|member| member.address);
@@ -64,7 +67,7 @@ pub fn answer_about_peers<P: Address>(
 }
 
 /// Notes what `peer`, which we have called, has said about other pods.
-pub fn record_hearsay<P: Address>(
+pub(super) fn record_hearsay<P: Address>(
     exchange: &Exchange,
     members: &mut Members<P>,
     peer: P,

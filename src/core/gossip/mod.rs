@@ -1,13 +1,16 @@
-//! Which peers exist, which to call and when, and what they are known to hold.
+//! Membership and scheduling: which peers exist, which to call and when, and which of our writes
+//! each is known to hold.
 //!
-//! [`Members`] is the one table of peers, which all threads share under a lock. The [`Scheduler`]
-//! decides from it whom to call, and the [`GossipLoop`] drives the scheduler and the news.
+//! [`Members`] is the one table of peers, which all threads share under a lock. [`GossipState`]
+//! keeps that table in step with the node's own state. The [`Scheduler`] decides from the table whom
+//! to call, and the [`GossipLoop`] drives the scheduler and pushes fresh writes to peers.
 //!
 //! Throughout this folder, `P` is the type of a peer's address, and time is the uptime of the
 //! process in milliseconds.
 
 // Who the peers are.
 mod discovery;
+mod own_address;
 mod member;
 mod acquaintances;
 mod departures;
@@ -19,8 +22,10 @@ mod transitions;
 // The life of this node.
 mod degraded;
 mod lifecycle;
+mod isolation;
 mod recovery;
 mod drain;
+mod state;
 
 // Whom to call, and when.
 mod gossip_loop;
@@ -34,14 +39,15 @@ pub use confirmations::{Holders, ReplicaCount};
 pub use degraded::{Cause, MAX_DEGRADED_MS};
 pub use discovery::{Discovery, Environment, NameKind, Resolution};
 pub use drain::{Drain, Exit};
-pub use events::{Event, Outcome, record_exchange};
-pub use gossip_loop::{
-    Batching, Call, GossipHost, GossipLoop, GossipState, LinkClosed, LinkStatus, Orders,
-};
-pub use hearsay::{answer_about_peers, prepare_call, record_hearsay};
+pub use events::{Event, Outcome};
+pub use gossip_loop::{Batching, Call, GossipHost, GossipLoop, LinkClosed, LinkStatus, Orders};
+pub use hearsay::answer_about_peers;
+pub use isolation::{Epoch, HEARTBEAT_MS, Halted, Now};
 pub use lifecycle::{Lifecycle, Loaded, Ready, ReadyTimeout};
 pub use member::{Failure, Member, Process, SETTLED_MS};
 pub use members::Members;
-pub use recovery::{MAX_FORMER_IDS, Recovery};
+pub use own_address::is_own_address;
+pub use recovery::{MAX_FORMER_IDS, NodeSettings, Recovery};
 pub use scheduler::{Action, Scheduler, Waiting};
+pub use state::{CallEffects, GossipState};
 pub use transitions::{Transition, Transitions};

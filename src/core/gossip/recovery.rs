@@ -1,17 +1,21 @@
 //! How a node that was away rejoins its cluster without bringing deleted keys back.
 //!
-//! A node was away if it was cut off or halted for long, or if it has started from a snapshot. It
-//! then presents itself as *isolated* (see `store/proof.rs`), and each peer that it calls gives
-//! a *verdict*: which of the node's old entries were deleted meanwhile. Until the verdicts are in,
-//! the node *withholds* its old entries from its peers. This whole procedure is called a *return*.
+//! A node was away if it was cut off or halted for long, or if it has started from a snapshot. Its
+//! peers may have garbage-collected tombstones meanwhile. So the node presents itself as *isolated*
+//! (see `store/proof.rs`), and each peer that it calls gives a *verdict*: which of the node's old
+//! entries were deleted. Until the verdicts are in, the node *withholds* its old entries from its
+//! peers. This whole procedure is called a *return*.
 //!
 //! A node that starts from a snapshot continues the revisions and checkpoints of the process that
 //! wrote the file. The file's age is never used: clocks are often wrong after a power cut, and a
 //! fresh file may come from a node that was cut off for days.
 
+use super::isolation::{Epoch, Halted, Halts, LastComplete, Now};
+use super::lifecycle::Lifecycle;
 use super::members::Members;
-use crate::core::exchange::{Completeness, Identity, Summary};
-use crate::core::store::{NodeRevision, Store, Version};
+use crate::core::exchange::{Completeness, Fresh, Identity, ResponderTrust, Summary};
+use crate::core::store::{NodeRevision, SaveInterval, Store, Version};
+use crate::core::wire::WIRE_VERSIONS;
 
 /// How many predecessors of its process a node remembers.
 pub const MAX_FORMER_IDS: usize = 16;
@@ -25,9 +29,13 @@ const MAX_WITHHOLDING_MS: u64 = 5_000;
 /// is a limit because the exchanges of an isolated node are more expensive.
 const MAX_RECOVERY_MS: u64 = 600_000;
 
-/// What a node knows of its past. The default is for a node that has none.
-#[derive(Clone, Default)]
+/// What a node knows of its own past. It is the only source of the [`Identity`] with which the node
+/// begins an exchange, so the node cannot forget to say that it was away.
+#[derive(Clone)]
 pub struct Recovery {
+    settings: NodeSettings,
+    last_complete: LastComplete,
+    halts: Halts,
     /// The node id and the last revision of each process whose store this one continues, newest
     /// first. After two crashes in a row, peers may know only an earlier process.
     former_ids: Vec<NodeRevision>,
@@ -36,11 +44,18 @@ pub struct Recovery {
     state: State,
 }
 
-#[derive(Clone, Default)]
+/// The settings that a node tells its peers.
+#[derive(Clone)]
+pub struct NodeSettings {
+    pub cluster: Box<str>,
+    pub pod_name: Option<Box<str>>,
+    pub tombstone_ttl_ms: u64,
+}
+
+#[derive(Clone)]
 enum State {
     /// The node has no verdicts to ask for. It has had no exchange and no snapshot, so nobody can
     /// have deleted its keys; or it is alone; or it has given up on a return.
-    #[default]
     New,
     /// The node is in touch with its peers.
     Present {
@@ -85,8 +100,31 @@ struct Verdict {
     was_exchange_complete: bool,
 }
 
+// Starting, and noticing an absence.
 impl Recovery {
-    pub fn after_restore(former_ids: Vec<NodeRevision>, store: &Store) -> Self {
+    /// For a node that has no past.
+    pub fn new(settings: NodeSettings) -> Self {
+        Self {
+            settings,
+            last_complete: LastComplete::default(),
+            halts: Halts::default(),
+            former_ids: Vec::new(),
+            confirmed_up_to: None,
+            state: State::New,
+        }
+    }
+
+    /// Replaces the node's empty `store` with one that was `restored` from disk, and begins the
+    /// return. `former_ids` are the processes that wrote the files.
+    pub fn resume_from_disk(
+        &mut self,
+        store: &mut Store,
+        restored: Store,
+        former_ids: Vec<NodeRevision>,
+        save_interval: SaveInterval,
+    ) {
+        store.adopt(restored, save_interval);
+
         let has_entries = store.root().count > 0;
         let newest = store.newest_version();
         let withholds_up_to = has_entries.then_some(newest);
@@ -95,16 +133,62 @@ impl Recovery {
 
         let from_file =
             Return { withholds_up_to, confirmed_up_to, is_from_file: true, ..Return::default() };
-        Self { former_ids, confirmed_up_to, state: State::Returning(from_file) }
+        self.state = State::Returning(from_file);
+        self.former_ids = former_ids;
+        self.confirmed_up_to = confirmed_up_to;
     }
 
-    /// Adds the node's past to the identity that it presents in an exchange. If that identity is
-    /// isolated, a return begins.
-    pub fn amend_identity(&mut self, mut identity: Identity) -> Identity {
+    /// Notes that the process is running, and returns the epoch of a connection that opens now.
+    /// Without heartbeats the node takes every pause for a halt, and closes its connections.
+    pub fn heartbeat(&mut self, uptime_ms: u64) -> Epoch {
+        self.halts.observe(uptime_ms)
+    }
+
+    /// Returns the epoch of a call that a listener has just accepted. `listener` is the epoch of
+    /// that listener's previous call, and is updated.
+    ///
+    /// After an error, close this call and all others in the accept queue: they may have arrived
+    /// during the halt.
+    pub fn accept(&mut self, listener: &mut Epoch, uptime_ms: u64) -> Result<Epoch, Halted> {
+        let epoch = self.heartbeat(uptime_ms);
+        let is_first_since_halt = std::mem::replace(listener, epoch) != epoch;
+
+        if is_first_since_halt && epoch.has_just_begun(uptime_ms) { Err(Halted) } else { Ok(epoch) }
+    }
+
+    /// Vouches for what has just been read from a connection of this epoch.
+    pub fn check_input(&mut self, connection: Epoch, uptime_ms: u64) -> Result<Fresh, Halted> {
+        if self.heartbeat(uptime_ms) == connection { Ok(Fresh::CHECKED) } else { Err(Halted) }
+    }
+
+    /// Whether the node has completed no call within half of the tombstone TTL.
+    pub fn is_isolated(&self, now: Now) -> bool {
+        self.last_complete.is_isolated(now, self.settings.tombstone_ttl_ms)
+    }
+}
+
+// The return.
+impl Recovery {
+    /// How the node presents itself to a peer now. If the node has become isolated since it last
+    /// did so, its return begins.
+    pub fn identity(&mut self, lifecycle: &Lifecycle, now: Now) -> Identity {
+        let mut identity = Identity {
+            protocol_version: *WIRE_VERSIONS.end(),
+            cluster: self.settings.cluster.clone(),
+            pod_name: self.settings.pod_name.clone(),
+            uptime_ms: now.uptime_ms,
+            is_isolated: self.is_isolated(now),
+            confirmed_up_to: self.confirmed_up_to,
+            tombstone_ttl_ms: self.settings.tombstone_ttl_ms,
+            claim: lifecycle.claim(now.uptime_ms),
+            is_guest: lifecycle.is_guest(),
+            trust: ResponderTrust::Trusted,
+            ..Identity::default()
+        };
+
         if identity.is_isolated {
             self.begin_return();
         }
-        identity.confirmed_up_to = self.confirmed_up_to;
         let State::Returning(returning) = &mut self.state else { return identity };
 
         let uptime_ms = identity.uptime_ms;
@@ -137,14 +221,22 @@ impl Recovery {
         }
     }
 
-    /// Records a successful exchange, which `members` must have recorded already. An exchange
-    /// `is_trusted` if we opened it with a listed peer.
+    /// Records a successful exchange, here and in `members`. `called` is the member that we called,
+    /// if we opened the exchange.
     pub fn record_exchange<P: Copy + Ord>(
         &mut self,
-        members: &Members<P>,
-        is_trusted: bool,
+        members: &mut Members<P>,
+        called: Option<P>,
         summary: &Summary,
+        uptime_ms: u64,
     ) {
+        members.record_exchange(called, summary, uptime_ms);
+        let is_trusted = called.is_some_and(|address| members.is_listed(address));
+
+        // Anybody can call us, so only our own calls end an isolation.
+        if summary.is_complete() && called.is_some() {
+            self.last_complete.record(summary.began_at_uptime_ms, summary.began_at_wall_ms);
+        }
         if summary.is_confirmed_by_peer {
             self.confirmed_up_to = self.confirmed_up_to.max(summary.newest_version);
         }
@@ -168,7 +260,7 @@ impl Recovery {
 
     /// Notes that DNS lists no other pod. A node that has run all along then has nobody to ask for
     /// a verdict, and must not keep the pod that replaces it waiting.
-    pub fn note_alone(&mut self) {
+    pub(super) fn note_alone(&mut self) {
         if !self.is_returning_from_file() {
             self.state = State::New;
         }
@@ -230,6 +322,7 @@ impl Return {
         self.withholds_up_to
     }
 
+    /// An exchange `is_trusted` if we opened it with a listed peer.
     fn record_exchange<P: Copy + Ord>(
         &mut self,
         members: &Members<P>,
@@ -275,7 +368,7 @@ impl Return {
         }
     }
 
-    /// Keeps only the latest verdict of each process, and none of processes that are gone.
+    /// Keeps only the latest verdict of each process, and none of processes that DNS no longer lists.
     fn add_verdict<P: Copy + Ord>(&mut self, members: &Members<P>, verdict: Verdict) {
         let is_listed = |node| members.listed().any(|member| member.node() == Some(node));
         self.verdicts.retain(|earlier| earlier.node != verdict.node && is_listed(earlier.node));

@@ -6,7 +6,7 @@
 //! whose addresses differ from its own only in the lowest HEIGHT bits. This node answers an `ack`
 //! by echoing the line.
 
-use crate::core::exchange::{Identity, Summary};
+use crate::core::exchange::{Fresh, Identity, Summary};
 use crate::core::store::{Entry, Merged, Store};
 use crate::core::wire::{Extension, Message, Refusal};
 
@@ -36,6 +36,7 @@ impl NewsReader {
         store: &mut Store,
         identity: &Identity,
         message: Message,
+        _: Fresh,
         wall_ms: u64,
         summary: &mut Summary,
     ) -> Result<Option<Message>, Refusal> {

@@ -5,10 +5,10 @@
 //! peers have already purged. Such a node drops a value that a peer lacks, but only if the peer
 //! provably had the value once:
 //!
-//! 1. The node announces that it is isolated ([`LastComplete`](super::LastComplete)).
+//! 1. The node announces that it is isolated (see `gossip/isolation.rs`).
 //! 2. The peer sends its version vector ([`SeenRevisions`]): a list of processes, each with the
 //!    revision up to which the peer has received all entries of that process.
-//! 3. The list proves that the peer had the value if it names either
+//! 3. The peer provably had one of the node's values if the version vector names either
 //!    - the node itself, with a revision at which the value existed ([`Checkpoints`]), or
 //!    - another process, with a revision at which that process had the value ([`Receipts`]).
 //!

@@ -70,14 +70,13 @@ impl Loading {
             state.has_advanced = true;
             state.store.as_mut().map(step);
         };
-        let (recovery, found) = restore(folder, &node.config.cluster, with_store, &empty, now_ms);
+        let (former_ids, found) = restore(folder, &node.config.cluster, with_store, &empty, now_ms);
 
-        let mut restored = lock(&self.state).store.take()?;
+        let restored = lock(&self.state).store.take()?;
         let mut store = Some(node.store()).filter(|store| is_untouched(store))?;
-        if let Some(recovery) = recovery {
-            restored.unsaved.track(save_interval(&node.config));
-            store.adopt(restored);
-            *lock(&node.recovery) = recovery;
+        if let Some(former_ids) = former_ids {
+            let interval = save_interval(&node.config);
+            node.recovery().resume_from_disk(&mut store, restored, former_ids, interval);
         }
         Some(found)
     }

@@ -6,8 +6,7 @@ use super::report::Reporter;
 use crate::core::disk::{
     CURRENT, Mark, SaveOutcome, SaveReason, Saver, SaverHost, Volume, VolumeLock, Worth,
 };
-use crate::core::gossip::Recovery;
-use crate::core::store::Store;
+use crate::core::store::{NodeRevision, Store};
 use crate::node::state::{Node, wall_ms};
 use crate::sys::sync::lock;
 use std::io;
@@ -335,8 +334,8 @@ impl SaverHost for Pacer<'_> {
         step(&mut self.node.store(), wall_ms());
     }
 
-    fn recovery(&self) -> Recovery {
-        lock(&self.node.recovery).clone()
+    fn former_ids(&self) -> Vec<NodeRevision> {
+        self.node.recovery().ids_to_save()
     }
 
     fn uptime_ms(&self) -> u64 {

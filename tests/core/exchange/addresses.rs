@@ -2,7 +2,7 @@
 
 use super::{hello, turn};
 use crate::support::{
-    WALL_MS, call, contents, exchange_as, isolated_member, member, store, store_with, values,
+    FRESH, WALL_MS, call, contents, exchange_as, isolated_member, member, store, store_with, values,
 };
 use gossip_sidecar::{Bucket, Claim, Exchange, Identity, Message, Next, Refusal, ResponderTrust};
 
@@ -14,7 +14,10 @@ fn a_request_for_addresses_is_accepted_in_the_first_turn_and_addresses_never() {
 
     let mut initiator = call(member(), &mut ours, WALL_MS);
     turn(&mut initiator, &mut ours);
-    assert_eq!(initiator.receive(&mut ours, addresses.clone(), WALL_MS), Err(Refusal::Grammar));
+    assert_eq!(
+        initiator.receive(&mut ours, addresses.clone(), FRESH, WALL_MS),
+        Err(Refusal::Grammar)
+    );
 
     let mut responder = Exchange::respond(member());
     for (message, verdict) in [
@@ -24,7 +27,7 @@ fn a_request_for_addresses_is_accepted_in_the_first_turn_and_addresses_never() {
         (Message::End, Ok(Next::Speak)),
         (request, Err(Refusal::Grammar)),
     ] {
-        assert_eq!(responder.receive(&mut ours, message, WALL_MS), verdict);
+        assert_eq!(responder.receive(&mut ours, message, FRESH, WALL_MS), verdict);
     }
 }
 

@@ -2,7 +2,7 @@
 //! prompt.
 
 use super::{hello, turn};
-use crate::support::{WALL_MS, call, member, store};
+use crate::support::{FRESH, WALL_MS, call, member, store};
 use gossip_sidecar::{Exchange, MAX_CLOCK_AGE_MS, Message};
 
 /// The offset that an initiator measures if a responder reports `ahead_ms`, `took_ms` after the
@@ -21,7 +21,7 @@ fn offset_after_jump_ms(ahead_ms: i64, took_ms: u64, set_by_ms: i64) -> Option<i
     let done = Message::Done { node: 2, ahead_ms, taken: 0 };
     let wall_ms = (WALL_MS + took_ms).saturating_add_signed(set_by_ms);
     ours.note_time(wall_ms, took_ms);
-    let _ = initiator.receive(&mut ours, done, wall_ms);
+    let _ = initiator.receive(&mut ours, done, FRESH, wall_ms);
 
     assert!(initiator.summary().is_complete());
     initiator.summary().clock_offset_ms
@@ -38,8 +38,12 @@ fn a_responder_says_how_far_its_clock_is_ahead_of_the_hello() {
         let mut responder = Exchange::respond(member());
         let mut input = &said[..];
         while let Ok(message) = Message::read(&mut input) {
-            let _ =
-                responder.receive(&mut theirs, message, WALL_MS.saturating_add_signed(ahead_ms));
+            let _ = responder.receive(
+                &mut theirs,
+                message,
+                FRESH,
+                WALL_MS.saturating_add_signed(ahead_ms),
+            );
         }
         let said = turn(&mut responder, &mut theirs);
 
@@ -82,7 +86,7 @@ fn an_initiators_clock_is_not_believed() {
     for node in 2..9 {
         let mut responder = Exchange::respond(member());
         for message in [hello(node), Message::End] {
-            let _ = responder.receive(&mut ours, message, late_ms);
+            let _ = responder.receive(&mut ours, message, FRESH, late_ms);
         }
         turn(&mut responder, &mut ours);
         assert_eq!(responder.summary().clock_offset_ms, None);

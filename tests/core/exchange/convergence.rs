@@ -2,8 +2,8 @@
 
 use super::{any_learned, any_step, hello, store_that_learned, turn, written};
 use crate::support::{
-    WALL_MS, assert_consistent, contents, exchange, exchange_with, fixed_seed, freshest, keys_in,
-    member, store, store_with, values,
+    FRESH, WALL_MS, assert_consistent, contents, exchange, exchange_with, fixed_seed, freshest,
+    keys_in, member, store, store_with, values,
 };
 use gossip_sidecar::{
     Bucket, END_OF_TIME_MS, Exchange, KnownToHave, MAX_LISTED_ENTRIES, Message, Next, Put,
@@ -249,13 +249,13 @@ fn wanting_an_absent_key_is_not_an_error() {
     let mut responder = Exchange::respond(member());
     let want = Message::Want(vec![1, key_hash("key-1"), u64::MAX]);
 
-    assert_eq!(responder.receive(&mut ours, hello(2), WALL_MS), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Ok(Next::Listen));
     // The roots differ, and the responder lists what it has.
-    assert_eq!(responder.receive(&mut ours, Message::End, WALL_MS), Ok(Next::Speak));
+    assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL_MS), Ok(Next::Speak));
     turn(&mut responder, &mut ours);
 
-    assert_eq!(responder.receive(&mut ours, want, WALL_MS), Ok(Next::Listen));
-    assert_eq!(responder.receive(&mut ours, Message::End, WALL_MS), Ok(Next::Speak));
+    assert_eq!(responder.receive(&mut ours, want, FRESH, WALL_MS), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL_MS), Ok(Next::Speak));
     turn(&mut responder, &mut ours);
     assert_eq!(responder.summary().sent, 1);
 }

@@ -2,8 +2,8 @@
 
 use super::{FIRST_WRITE_MS, any_learned, hello, keys, store_that_learned, turn};
 use crate::support::{
-    WALL_MS, assert_consistent, call, contents, exchange, fixed_seed, freshest, member, tombstone,
-    value,
+    FRESH, WALL_MS, assert_consistent, call, contents, exchange, fixed_seed, freshest, member,
+    tombstone, value,
 };
 use gossip_sidecar::{
     Bucket, END_OF_TIME_MS, Exchange, FULL_TURN_BYTES, Item, MAX_LINE_ITEMS, Message, Next,
@@ -102,7 +102,7 @@ fn receive_and_check(side: &mut Exchange, ours: &mut Store, message: Message) ->
         _ => before.clone(),
     };
 
-    let next = side.receive(ours, message, WALL_MS);
+    let next = side.receive(ours, message, FRESH, WALL_MS);
     if next.is_ok() {
         assert_eq!(contents(ours), expected);
     } else {

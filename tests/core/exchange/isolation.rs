@@ -5,8 +5,9 @@
 
 use super::{Learned, any_learned, any_step, hello, store_that_learned, turn};
 use crate::support::{
-    Contents, WALL_MS, assert_consistent, call, contents, exchange_as, exchange_with, fixed_seed,
-    freshest, isolated_member, keys_in, member, store, store_with, tombstone, value, values,
+    Contents, FRESH, WALL_MS, assert_consistent, call, contents, exchange_as, exchange_with,
+    fixed_seed, freshest, isolated_member, keys_in, member, store, store_with, tombstone, value,
+    values,
 };
 use gossip_sidecar::{
     Bucket, Entry, Exchange, FULL_TURN_BYTES, Identity, Limits, MAX_CLOCK_LEAD_MS, Merged, Message,
@@ -239,9 +240,9 @@ fn whoever_contacts_an_isolated_node_cannot_make_it_drop_anything() {
         Message::Seen(vec![NodeRevision { node: 1, revision }]),
         Message::List(Bucket::ROOT, vec![]),
     ] {
-        assert_eq!(responder.receive(&mut ours, message, WALL_MS), Ok(Next::Listen));
+        assert_eq!(responder.receive(&mut ours, message, FRESH, WALL_MS), Ok(Next::Listen));
     }
-    assert_eq!(responder.receive(&mut ours, Message::End, WALL_MS), Ok(Next::Speak));
+    assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL_MS), Ok(Next::Speak));
 
     let records =
         said(&mut responder, &mut ours).iter().filter(|m| matches!(m, Message::Record(_))).count();
@@ -308,9 +309,9 @@ fn a_peer_asks_for_what_an_isolated_node_may_have_to_drop() {
     let item = gossip_sidecar::Item { hash, version: before("lone").version };
 
     for message in [hello(1), Message::Isolated(1), Message::List(Bucket::ROOT, vec![item])] {
-        assert_eq!(responder.receive(&mut peer, message, WALL_MS), Ok(Next::Listen));
+        assert_eq!(responder.receive(&mut peer, message, FRESH, WALL_MS), Ok(Next::Listen));
     }
-    assert_eq!(responder.receive(&mut peer, Message::End, WALL_MS), Ok(Next::Speak));
+    assert_eq!(responder.receive(&mut peer, Message::End, FRESH, WALL_MS), Ok(Next::Speak));
 
     let said = said(&mut responder, &mut peer);
     assert!(said.contains(&Message::Lack(vec![hash])), "{said:?}");
@@ -383,7 +384,7 @@ fn an_exchange_during_which_the_clock_is_mad_does_not_take_later_writes_along() 
     let said = turn(&mut initiator, &mut ours);
     let mut input = &said[..];
     while let Ok(message) = Message::read(&mut input) {
-        let _ = responder.receive(&mut theirs, message, WALL_MS);
+        let _ = responder.receive(&mut theirs, message, FRESH, WALL_MS);
     }
 
     let _ = ours.put("key", [1].into(), None, WALL_MS);

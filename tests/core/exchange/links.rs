@@ -3,7 +3,9 @@
 //! News are records that are pushed between exchanges. A link is a connection whose two sides have
 //! agreed to send news.
 
-use crate::support::{Outcome, WALL_MS, contents, finish_exchange, member, store_with, values};
+use crate::support::{
+    FRESH, Outcome, WALL_MS, contents, finish_exchange, member, store_with, values,
+};
 use gossip_sidecar::NewsSupport::{self, Agreed, Offered};
 use gossip_sidecar::{
     Exchange, ExchangeKind, Identity, KnownToHave, Message, NewsAgreement, Next, Refusal, Store,
@@ -74,7 +76,7 @@ fn late_answers_to_news_are_skipped_only_on_a_link() {
             ExchangeKind::AntiEntropy,
             KnownToHave::default(),
         );
-        assert_eq!(asking.receive(&mut store, Message::Ack(3), WALL_MS), expected);
+        assert_eq!(asking.receive(&mut store, Message::Ack(3), FRESH, WALL_MS), expected);
     }
 }
 

@@ -5,8 +5,8 @@
 
 use super::{hello, turn};
 use crate::support::{
-    Outcome, WALL_MS, call, contents, exchange, exchange_as, exchange_knowing, isolated_member,
-    member, store_with, tombstone, value, values,
+    FRESH, Outcome, WALL_MS, call, contents, exchange, exchange_as, exchange_knowing,
+    isolated_member, member, store_with, tombstone, value, values,
 };
 use gossip_sidecar::{
     Exchange, KnownToHave, MAX_RECENT_KEY_BYTES, MAX_RECENT_UPDATES, Message, Next,
@@ -268,13 +268,13 @@ fn the_first_turn_has_few_updates_whole_or_announced() {
         for one_more in [announce(), whole()] {
             let (mut ours, _) = pair();
             let mut responder = Exchange::respond(member());
-            assert_eq!(responder.receive(&mut ours, hello(2), WALL_MS), Ok(Next::Listen));
+            assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Ok(Next::Listen));
             for index in 0..MAX_RECENT_UPDATES {
                 let update = if index < announced { announce() } else { whole() };
-                assert_eq!(responder.receive(&mut ours, update, WALL_MS), Ok(Next::Listen));
+                assert_eq!(responder.receive(&mut ours, update, FRESH, WALL_MS), Ok(Next::Listen));
             }
 
-            let verdict = responder.receive(&mut ours, one_more.clone(), WALL_MS);
+            let verdict = responder.receive(&mut ours, one_more.clone(), FRESH, WALL_MS);
             assert_eq!(verdict, Err(Refusal::Grammar), "{announced} announced, then {one_more:?}");
         }
     }
@@ -286,12 +286,12 @@ fn announcements_come_first() {
     let (mut ours, _) = pair();
     // An announcement is accepted neither in a later turn nor from a responder.
     let mut responder = Exchange::respond(member());
-    assert_eq!(responder.receive(&mut ours, hello(2), WALL_MS), Ok(Next::Listen));
-    assert_eq!(responder.receive(&mut ours, Message::End, WALL_MS), Ok(Next::Speak));
+    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL_MS), Ok(Next::Speak));
     turn(&mut responder, &mut ours);
-    assert_eq!(responder.receive(&mut ours, announce(), WALL_MS), Err(Refusal::Grammar));
+    assert_eq!(responder.receive(&mut ours, announce(), FRESH, WALL_MS), Err(Refusal::Grammar));
 
     let mut initiator = call(member(), &mut ours, WALL_MS);
     turn(&mut initiator, &mut ours);
-    assert_eq!(initiator.receive(&mut ours, announce(), WALL_MS), Err(Refusal::Grammar));
+    assert_eq!(initiator.receive(&mut ours, announce(), FRESH, WALL_MS), Err(Refusal::Grammar));
 }

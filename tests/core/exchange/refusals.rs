@@ -1,7 +1,7 @@
 //! What ends an exchange: other clusters, the node itself, and messages out of place.
 
 use super::{hello, turn};
-use crate::support::{WALL_MS, call, contents, member, store, store_with, value, values};
+use crate::support::{FRESH, WALL_MS, call, contents, member, store, store_with, value, values};
 use gossip_sidecar::{
     Bucket, Exchange, FAN_OUT, Identity, Message, Next, Refusal, Subtree, Version,
 };
@@ -31,7 +31,7 @@ fn every_message_before_the_hello_is_refused() {
     ] {
         let mut ours = store(1);
         let mut responder = Exchange::respond(member());
-        let answer = responder.receive(&mut ours, early.clone(), WALL_MS);
+        let answer = responder.receive(&mut ours, early.clone(), FRESH, WALL_MS);
         assert_eq!(answer, Err(Refusal::Grammar), "{early:?}");
         assert!(contents(&ours).is_empty());
     }
@@ -41,30 +41,35 @@ fn every_message_before_the_hello_is_refused() {
 fn another_cluster_and_our_own_node_id_are_refused_at_the_hello() {
     let mut ours = store(1);
     let mut responder = Exchange::respond(Identity { cluster: "another".into(), ..member() });
-    assert_eq!(responder.receive(&mut ours, hello(2), WALL_MS), Err(Refusal::Cluster));
+    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Err(Refusal::Cluster));
 
     let mut responder = Exchange::respond(member());
-    assert_eq!(responder.receive(&mut ours, hello(1), WALL_MS), Err(Refusal::OwnAddress));
+    assert_eq!(responder.receive(&mut ours, hello(1), FRESH, WALL_MS), Err(Refusal::OwnAddress));
 }
 
 #[test]
 fn a_second_hello_and_messages_of_the_wrong_role_are_refused() {
     let mut ours = store(1);
     let mut responder = Exchange::respond(member());
-    assert_eq!(responder.receive(&mut ours, hello(2), WALL_MS), Ok(Next::Listen));
-    assert_eq!(responder.receive(&mut ours, hello(2), WALL_MS), Err(Refusal::Grammar));
+    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Err(Refusal::Grammar));
 
     let mut responder = Exchange::respond(member());
-    assert_eq!(responder.receive(&mut ours, hello(2), WALL_MS), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Ok(Next::Listen));
     assert_eq!(
-        responder.receive(&mut ours, Message::Done { node: 2, ahead_ms: 0, taken: 0 }, WALL_MS),
+        responder.receive(
+            &mut ours,
+            Message::Done { node: 2, ahead_ms: 0, taken: 0 },
+            FRESH,
+            WALL_MS
+        ),
         Err(Refusal::Grammar)
     );
 
     let mut initiator = call(member(), &mut ours, WALL_MS);
-    assert_eq!(initiator.receive(&mut ours, hello(2), WALL_MS), Err(Refusal::Grammar));
+    assert_eq!(initiator.receive(&mut ours, hello(2), FRESH, WALL_MS), Err(Refusal::Grammar));
     let check = Message::Check(Bucket::of(0, 2), None);
-    assert_eq!(initiator.receive(&mut ours, check, WALL_MS), Err(Refusal::Grammar));
+    assert_eq!(initiator.receive(&mut ours, check, FRESH, WALL_MS), Err(Refusal::Grammar));
 }
 
 #[test]
@@ -73,7 +78,7 @@ fn a_subtree_that_an_older_release_delegates_is_noted() {
     let mut theirs = store(2);
     let mut responder = Exchange::respond(member());
     for message in [hello(1), Message::Relay(subtree)] {
-        assert!(responder.receive(&mut theirs, message, WALL_MS).is_ok());
+        assert!(responder.receive(&mut theirs, message, FRESH, WALL_MS).is_ok());
     }
 
     assert_eq!(responder.summary().subtree, Some(subtree));
@@ -85,10 +90,10 @@ fn a_refusal_ends_the_exchange_in_either_role() {
         let mut ours = store(1);
         let mut initiator = call(member(), &mut ours, WALL_MS);
         let refuse = Message::Refuse(refusal);
-        assert_eq!(initiator.receive(&mut ours, refuse.clone(), WALL_MS), Err(refusal));
+        assert_eq!(initiator.receive(&mut ours, refuse.clone(), FRESH, WALL_MS), Err(refusal));
 
         let mut responder = Exchange::respond(member());
-        assert_eq!(responder.receive(&mut ours, refuse, WALL_MS), Err(refusal));
+        assert_eq!(responder.receive(&mut ours, refuse, FRESH, WALL_MS), Err(refusal));
 
         assert!(!initiator.summary().is_complete() && !responder.summary().is_complete());
     }
@@ -114,18 +119,21 @@ fn buckets_must_ascend_within_a_turn() {
         let mut ours = store_with(1, &values("key", 20));
         let mut initiator = call(member(), &mut ours, WALL_MS);
         let mut responder = Exchange::respond(member());
-        assert_eq!(responder.receive(&mut ours, hello(2), WALL_MS), Ok(Next::Listen));
+        assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Ok(Next::Listen));
         for side in [&mut initiator, &mut responder] {
             let [first, second] = questions.clone();
-            assert_eq!(side.receive(&mut ours, first.clone(), WALL_MS), Ok(Next::Listen));
-            assert_eq!(side.receive(&mut ours, second, WALL_MS), verdict, "{questions:?}");
+            assert_eq!(side.receive(&mut ours, first.clone(), FRESH, WALL_MS), Ok(Next::Listen));
+            assert_eq!(side.receive(&mut ours, second, FRESH, WALL_MS), verdict, "{questions:?}");
         }
 
         // The order starts over with each turn.
         let mut initiator = call(member(), &mut ours, WALL_MS);
         for _ in 0..2 {
-            assert_eq!(initiator.receive(&mut ours, row(0x20, 1), WALL_MS), Ok(Next::Listen));
-            assert_eq!(initiator.receive(&mut ours, Message::End, WALL_MS), Ok(Next::Speak));
+            assert_eq!(
+                initiator.receive(&mut ours, row(0x20, 1), FRESH, WALL_MS),
+                Ok(Next::Listen)
+            );
+            assert_eq!(initiator.receive(&mut ours, Message::End, FRESH, WALL_MS), Ok(Next::Speak));
             turn(&mut initiator, &mut ours);
         }
     }

@@ -5,11 +5,11 @@
 //! the writer is the returning node, and the witness is the peer that gave the receipt.
 
 use crate::support::{
-    WALL_MS, exchange, exchange_as, exchange_with, isolated_member, member, store, store_with,
-    tombstone, value, values,
+    WALL_MS, exchange, exchange_as, exchange_with, identity_at, isolated_member, member,
+    new_recovery, store, store_with, tombstone, value, values,
 };
 use gossip_sidecar::{
-    Identity, Limits, MAX_SEEN, Members, NodeRevision, Recovery, Store, Summary, Version,
+    Identity, Limits, MAX_SEEN, Members, NodeRevision, SaveInterval, Store, Summary, Version,
 };
 use std::ops::ControlFlow;
 
@@ -260,13 +260,16 @@ fn the_process_known_for_longest_is_passed_on_from_a_full_list() {
 
 #[test]
 fn a_return_that_is_cut_off_again_begins_anew() {
-    let mut recovery = Recovery::after_restore(Vec::new(), &store_with(1, &values("old", 1)));
-    let identity_at = |uptime_ms| with_ttl(Identity { uptime_ms, ..isolated_member() });
+    let mut recovery = new_recovery(TTL_MS);
+    let from_disk = store_with(1, &values("old", 1));
+    let interval = SaveInterval::Default { ms: 1_000 };
+    recovery.resume_from_disk(&mut store(1), from_disk, Vec::new(), interval);
+
     let incomplete = Summary { peer: Some(2), ..Summary::default() };
     let mut members = Members::default();
     members.set_listed(&[2, 3], 0);
-    recovery.record_exchange(&members, true, &incomplete);
+    recovery.record_exchange(&mut members, Some(2), &incomplete, 0);
 
-    assert!(recovery.amend_identity(identity_at(TTL_MS / 2)).withholds_up_to.is_none());
-    assert!(recovery.amend_identity(identity_at(TTL_MS / 2 + 1)).withholds_up_to.is_some());
+    assert!(identity_at(&mut recovery, TTL_MS / 2).withholds_up_to.is_none());
+    assert!(identity_at(&mut recovery, TTL_MS / 2 + 1).withholds_up_to.is_some());
 }

@@ -1,6 +1,6 @@
 //! Large records never hold up small ones.
 
-use crate::support::{WALL_MS, call, exchange, member, store, store_with, value, values};
+use crate::support::{FRESH, WALL_MS, call, exchange, member, store, store_with, value, values};
 use gossip_sidecar::{Bucket, Entry, FULL_TURN_BYTES, Message, Next};
 
 /// Three records of `large_bytes` each, and twenty small ones.
@@ -15,7 +15,7 @@ fn small_records_leave_first_and_in_a_piece_of_their_own() {
     let mut initiator = call(member(), &mut ours, WALL_MS);
     assert_eq!(initiator.reply(&mut ours).next, Next::Listen);
     for message in [Message::List(Bucket::ROOT, Vec::new()), Message::End] {
-        assert!(initiator.receive(&mut ours, message, WALL_MS).is_ok());
+        assert!(initiator.receive(&mut ours, message, FRESH, WALL_MS).is_ok());
     }
 
     let pieces = std::iter::repeat_with(|| initiator.reply(&mut ours).bytes);

@@ -1,6 +1,8 @@
 //! How the two sides of a connection agree on a protocol version, and what version 2 adds.
 
-use crate::support::{Outcome, WALL_MS, call, exchange_as, member, store, store_with, values};
+use crate::support::{
+    FRESH, Outcome, WALL_MS, call, exchange_as, member, store, store_with, values,
+};
 use gossip_sidecar::{
     Entry, Exchange, Identity, Limits, MAX_LINE_BYTES, Message, Next, ReadError, Refusal, Store,
     USUAL_TOMBSTONE_TTL_MS, Version,
@@ -61,11 +63,11 @@ fn a_line_that_only_later_nodes_understand_is_skipped_in_version_2_and_refused_i
             let hello =
                 format!("hello {version} default 00000002 018bcfe56800 0 0000000000000000\n");
             let hello = Message::read(&mut hello.as_bytes()).expect("both are understood");
-            assert_eq!(responder.receive(&mut ours, hello, WALL_MS), Ok(Next::Listen));
+            assert_eq!(responder.receive(&mut ours, hello, FRESH, WALL_MS), Ok(Next::Listen));
 
             for mut side in [initiator, responder] {
                 let unknown = Message::read(&mut line(length).as_bytes()).expect("it is a line");
-                assert_eq!(side.receive(&mut ours, unknown, WALL_MS), verdict);
+                assert_eq!(side.receive(&mut ours, unknown, FRESH, WALL_MS), verdict);
             }
         }
     }

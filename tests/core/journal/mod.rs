@@ -14,7 +14,7 @@ mod healing;
 mod sharing_at_random;
 mod races;
 
-use crate::support::{WALL_MS, exchange, exchange_as, member, store};
+use crate::support::{WALL_MS, exchange, exchange_as, identity_at, member, store};
 use gossip_sidecar::Store;
 use gossip_sidecar::disk::{SaveInterval, SaveReason};
 use pod::{INTERVAL_MS, JOURNAL, Pod, ROOMY, SNAPSHOT, Start, USUAL};
@@ -28,7 +28,7 @@ fn let_witness_see_all(witness: &mut Store, pod: &mut Pod) {
 
 /// A restored pod calls a peer. Returns how many entries the pod has dropped.
 fn rejoin(pod: &mut Pod, peer: &mut Store) -> u64 {
-    let identity = pod.process.recovery.amend_identity(member());
+    let identity = identity_at(&mut pod.process.recovery, 0);
     exchange_as((&mut pod.process.store, identity), (peer, member()), WALL_MS).initiator.purged
 }
 

@@ -1,12 +1,12 @@
 //! A pod without a network: a store, its saver, and a disk that forgets what was not synced.
 
 use crate::simulator::forgetful::ForgetfulDisk;
-use crate::support::{WALL_MS, assert_consistent};
+use crate::support::{WALL_MS, assert_consistent, new_recovery};
 use fastrand::Rng;
 use gossip_sidecar::disk::{
     Notice, SaveInterval, SaveOutcome, SaveReason, Saver, SaverHost, VolumeLock, restore,
 };
-use gossip_sidecar::{Limits, Recovery, SHARDS, Store};
+use gossip_sidecar::{Limits, NodeRevision, Recovery, SHARDS, Store, USUAL_TOMBSTONE_TTL_MS};
 use std::collections::BTreeMap;
 use std::io;
 
@@ -46,8 +46,8 @@ impl SaverHost for Process {
         step(&mut self.store, wall_ms);
     }
 
-    fn recovery(&self) -> Recovery {
-        self.recovery.clone()
+    fn former_ids(&self) -> Vec<NodeRevision> {
+        self.recovery.ids_to_save()
     }
 
     fn uptime_ms(&self) -> u64 {
@@ -98,10 +98,10 @@ impl Pod {
         let Start { cluster, limits, wall_ms, interval, lock } = start;
         let mut disk = disk.clone();
         let empty = || Store::new(id, id.into(), limits);
-        let mut store = empty();
-        let with_store = &mut |step: &mut dyn FnMut(&mut Store)| step(&mut store);
-        let (recovery, sources) = restore(&mut disk, cluster, with_store, &empty, wall_ms);
-        assert_consistent(&store);
+        let mut restored = empty();
+        let with_store = &mut |step: &mut dyn FnMut(&mut Store)| step(&mut restored);
+        let (former_ids, sources) = restore(&mut disk, cluster, with_store, &empty, wall_ms);
+        assert_consistent(&restored);
 
         let mut rejected = Vec::new();
         sources.for_each_fault(|name, why| rejected.push(format!("{name}: {why}")));
@@ -109,7 +109,12 @@ impl Pod {
             rejected.push("untold damage".to_owned());
         }
 
-        let recovery = recovery.unwrap_or_default();
+        let mut store = empty();
+        let mut recovery = new_recovery(USUAL_TOMBSTONE_TTL_MS);
+        if let Some(former_ids) = former_ids {
+            recovery.resume_from_disk(&mut store, restored, former_ids, interval);
+        }
+
         let mut process =
             Process { store, recovery, started_ms: wall_ms, uptime_ms: 0, meanwhile: None };
         let saver = Saver::new(cluster, interval, sources, lock, &mut process);

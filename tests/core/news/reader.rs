@@ -1,6 +1,6 @@
 //! What the receiver of news does with it.
 
-use crate::support::{WALL_MS, member, store, store_with, tombstone, value};
+use crate::support::{FRESH, WALL_MS, member, store, store_with, tombstone, value};
 use gossip_sidecar::news::NewsReader;
 use gossip_sidecar::{
     Entry, Extension, Identity, Limits, Message, Refusal, Store, Summary, Version,
@@ -28,8 +28,9 @@ fn read(
     let mut reader = NewsReader::new(7);
     let mut summary = Summary::default();
 
-    let receive =
-        |message| reader.receive(store, identity, message, WALL_MS, &mut summary).transpose();
+    let receive = |message| {
+        reader.receive(store, identity, message, FRESH, WALL_MS, &mut summary).transpose()
+    };
     let answers = messages.into_iter().filter_map(receive).collect();
     (answers, summary)
 }

@@ -133,9 +133,8 @@ impl Simulator {
     fn purge_what_is_due(&mut self, node: usize) {
         let wall_ms = self.note_time(node).ms;
         let process = &mut self.nodes[node];
-        process.members.release_tombstones(&mut process.store);
 
-        let purged = process.store.purge_expired(wall_ms);
+        let purged = process.members.purge_store(&mut process.store, wall_ms);
         if process.members.seems_alone() {
             self.counters.purged_alone += purged as u64;
         }

@@ -7,11 +7,11 @@ use super::connections::Fate;
 use super::event::LinkAnswer;
 use super::node::Notice;
 use super::session::BYTE_TIMEOUT_US;
-use super::{Event, Node, Simulator, node_at};
+use super::{Event, Simulator, node_at};
 use gossip_sidecar::news::{Batch, NewsReader};
 use gossip_sidecar::{
-    GossipHost, GossipState, LinkClosed, LinkStatus, Message, NewsSupport, SMALL_SEGMENT_BYTES,
-    Store, Summary,
+    Fresh, GossipHost, GossipState, LinkClosed, LinkStatus, Message, NewsSupport,
+    SMALL_SEGMENT_BYTES, Store, Summary,
 };
 
 /// A batch on its way.
@@ -42,7 +42,7 @@ impl GossipHost<u32> for Host<'_> {
     }
 
     fn is_isolated(&self) -> bool {
-        self.simulator.is_isolated(self.node)
+        self.simulator.nodes[self.node].recovery.is_isolated(self.simulator.now(self.node))
     }
 
     fn take_events(&mut self) -> Vec<Notice> {
@@ -54,9 +54,11 @@ impl GossipHost<u32> for Host<'_> {
     }
 
     fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_, u32>) -> T) -> T {
-        let Node { members, lifecycle, recovery, life, .. } = &mut self.simulator.nodes[self.node];
-        let awaited_revision = life.awaited.last().map(|write| write.revision);
-        action(GossipState { members, lifecycle, recovery, awaited_revision })
+        action(self.simulator.nodes[self.node].parts().1)
+    }
+
+    fn awaited_revision(&self) -> Option<u64> {
+        self.simulator.nodes[self.node].life.awaited.last().map(|write| write.revision)
     }
 
     fn has_link(&mut self, peer: u32) -> bool {
@@ -214,7 +216,8 @@ impl Simulator {
             let wall_ms = self.note_time(node).ms;
             let arrival = self.before_merge(node, &message, &summary);
             let store = &mut self.nodes[node].store;
-            let answer = reader.receive(store, &identity, message, wall_ms, &mut summary);
+            let answer =
+                reader.receive(store, &identity, message, Fresh::IN_A_TEST, wall_ms, &mut summary);
             self.check_merge(node, arrival, &summary);
 
             match answer {

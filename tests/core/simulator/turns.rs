@@ -5,8 +5,8 @@ use super::node::Notice;
 use super::session::Side;
 use super::{Simulator, node_at};
 use gossip_sidecar::{
-    Exchange, Message, NewsAgreement, NewsSupport, Next, Outcome, Placement, Refusal, Step,
-    Summary, answer_about_peers, record_hearsay,
+    Exchange, Fresh, Message, NewsAgreement, NewsSupport, Next, Outcome, Placement, Refusal, Step,
+    Summary, answer_about_peers,
 };
 
 /// How the reading of a turn has ended.
@@ -71,8 +71,7 @@ impl Simulator {
         caller: u32,
         summary: &Summary,
     ) {
-        self.record_exchange(node, None, summary);
-
+        self.note_time(node);
         let uptime_ms = self.uptime_ms(node);
         let process = &mut self.nodes[node];
         let has_learned_address = !std::mem::replace(&mut process.has_advertise_address, true);
@@ -80,8 +79,11 @@ impl Simulator {
             process.members.add_own_address(own_address);
         }
 
-        let concerns_scheduler = process.members.record_caller(caller, summary, uptime_ms);
-        let has_urgent_notice = process.inbox.iter().any(|notice| !matches!(notice, Notice::News));
+        let concerns_scheduler = process.parts().1.record_answer(caller, summary, uptime_ms);
+        self.forward_notices(node, summary);
+
+        let inbox = &self.nodes[node].inbox;
+        let has_urgent_notice = inbox.iter().any(|notice| !matches!(notice, Notice::News));
         if has_learned_address || concerns_scheduler || has_urgent_notice {
             self.run_gossip(node);
         }
@@ -165,7 +167,9 @@ impl Simulator {
         let arrival = self.before_merge(node, &message, &exchange.summary());
 
         let purged_before = exchange.summary().purged;
-        let next = exchange.receive(&mut self.nodes[node].store, message, wall_ms);
+        // `put_off_if_halted` has turned away what waited during a halt.
+        let next =
+            exchange.receive(&mut self.nodes[node].store, message, Fresh::IN_A_TEST, wall_ms);
         self.note_purged(node, exchange.summary().purged - purged_before);
 
         // A node that has called itself refuses the hello, and then no exchange begins.
@@ -189,18 +193,11 @@ impl Simulator {
         self.keep_connection(node, connection);
         self.close(id, Side::Initiator);
 
-        self.take_hearsay(node, peer, exchange);
-        let member = self.nodes[node].has_member(peer).then_some(peer);
-        self.record_exchange(node, member, &summary);
-        self.end_call(node, peer, Outcome::of(&summary));
-    }
-
-    fn take_hearsay(&mut self, node: usize, peer: u32, exchange: &Exchange) {
         self.counters.addresses_named += exchange.received_addresses().len() as u64;
         self.counters.departures_named += exchange.received_departures().len() as u64;
 
-        let uptime_ms = self.uptime_ms(node);
-        record_hearsay(exchange, &mut self.nodes[node].members, peer, uptime_ms);
+        self.record_call(node, peer, exchange);
+        self.end_call(node, peer, Outcome::of(&summary));
     }
 
     fn notice_reset(&mut self, id: u64, side: Side, node: usize) {

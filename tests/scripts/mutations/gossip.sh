@@ -162,7 +162,7 @@ mutation "a second exchange is opened with a peer" src/core/gossip/calls.rs \
 mutation "a forwarder that does not respond is waited for" src/core/gossip/calls.rs \
     'now_ms + self.timeout_ms(' 'now_ms + 100 * self.timeout_ms(' --test core_tests scheduler::
 mutation "exchanges that take long leave no room" src/core/gossip/calls.rs \
-    'late.min(MAX_LATE)' 'late.min(0)' --test core_tests scheduler::
+    'slow.min(MAX_SLOW)' 'late.min(0)' --test core_tests scheduler::
 mutation "a busy peer has failed" src/core/gossip/scheduler.rs \
     'now_ms + BUSY_BACK_OFF_MS' 'now_ms + 1_000' --test core_tests scheduler::back_off
 mutation "what a busy peer has left is forgotten until the next round" src/core/gossip/scheduler.rs \

@@ -2,7 +2,7 @@
 # The rules of src/peer that ../mutations.sh breaks.
 
 mutation "an exchange goes on after a halt" src/peer/socket.rs \
-    'if self.is_stale() {' 'if self.is_stale() && false {' --test node_tests peer_port::halts
+    'checked.map_err(io::Error::other)' 'checked.or(Ok(Fresh::IN_A_TEST))' --test node_tests peer_port::halts
 mutation "calls that queued up during a halt are served" src/peer/responder.rs \
     'MAX_BACKLOG: usize = 4096' 'MAX_BACKLOG: usize = 0' --test node_tests peer_port::halts
 mutation "strangers take all slots" src/peer/admission.rs \

@@ -66,11 +66,11 @@ mutation "the others' clocks are forgotten between rare rounds" src/core/store/p
         if jump_ms != 0 {' --test core_tests scenarios::clocks
 mutation "a node that comes back elsewhere has two votes" src/core/store/peer_clocks.rs \
     'peers.clamp(1, MAX_CLOCKS)' 'peers.max(MAX_CLOCKS)' --lib peer_clocks::
-mutation "an isolation of any length counts" src/core/store/isolation.rs \
+mutation "an isolation of any length counts" src/core/gossip/isolation.rs \
     'passed_ms > tombstone_ttl_ms / 2' 'passed_ms > 0' \
     --lib isolation::
-mutation "a halted process reads what waited in its sockets" src/core/store/isolation.rs \
-    'self.resumed_at_ms = uptime_ms;' '' --test core_tests scenarios::isolation::records_that_waited
+mutation "a halted process reads what waited in its sockets" src/core/gossip/isolation.rs \
+    'self.epoch = Epoch { began_at_uptime_ms: uptime_ms };' '' --test core_tests scenarios::isolation::records_that_waited
 mutation "digests are truncated without the salt" src/core/store/digest.rs \
     'self.xor.wrapping_mul(salt | 1)' 'self.xor.wrapping_mul(salt * 0 | 1)' --test core_tests digest::
 mutation "digests are truncated to their lower half" src/core/store/digest.rs \
@@ -160,7 +160,7 @@ news "a lag is compared key by key" store/recent_updates.rs 'undone == differenc
 absence "an offline node purges its deletions" store/expiry.rs 'until_ms < uptime_ms' 'false && until_ms < uptime_ms'
 absence "a late deletion is purged at once" store/map.rs 'if is_late &&' 'if false && is_late &&'
 absence "a node does not speak for its own past" store/map.rs 'node: self.node(), revision: self.revision' 'node: self.node(), revision: 0'
-absence "a suspended machine is not isolated" store/isolation.rs '.max(by_wall_clock_ms)' '.max(by_wall_clock_ms.min(0))'
+absence "a suspended machine is not isolated" gossip/isolation.rs '.max(by_wall_clock_ms)' '.max(by_wall_clock_ms.min(0))'
 returning "any revision honours a receipt" store/proof.rs '&& receipt.revision <= seen.revision' '&& seen.revision < u64::MAX'
 returning "a receipt covers what came later" store/proof.rs 'self.receipts.note_stored(entry.version);' ''
 returning "an old tombstone voids the proof" store/map.rs 'if needs_confirmation {' 'if needs_confirmation || true {'

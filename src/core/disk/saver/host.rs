@@ -1,8 +1,7 @@
 //! The saver's interface to the running node: the [`SaverHost`] trait, the reason for a save, and
 //! its outcome.
 
-use crate::core::gossip::Recovery;
-use crate::core::store::{Store, UnsavedCursor};
+use crate::core::store::{NodeRevision, Store, UnsavedCursor};
 use std::io;
 
 /// The node whose map is saved. Tests have their own implementations.
@@ -10,7 +9,8 @@ pub trait SaverHost {
     /// Locks the store for one short step. The step is also given the wall clock in milliseconds.
     fn with_store(&mut self, step: &mut dyn FnMut(&mut Store, u64));
 
-    fn recovery(&self) -> Recovery;
+    /// See [`Recovery::ids_to_save`](crate::core::gossip::Recovery::ids_to_save).
+    fn former_ids(&self) -> Vec<NodeRevision>;
 
     fn uptime_ms(&self) -> u64;
 

@@ -230,7 +230,7 @@ impl OpenSave {
         self.batch.extend(self.node_lines.bytes());
 
         // Only the first save of a process has its predecessors and its checkpoints.
-        let former_ids = if own.has_own_batch { Vec::new() } else { host.recovery().ids_to_save() };
+        let former_ids = if own.has_own_batch { Vec::new() } else { host.former_ids() };
 
         let mut receipts = Vec::new();
         host.with_store(&mut |store, wall_ms| {

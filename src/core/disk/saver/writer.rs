@@ -235,9 +235,9 @@ impl<'a> FileWriter<'a> {
     ) -> io::Result<OwnFiles> {
         if_found(self.volume.remove(name))?;
         let file = self.volume.create(name)?;
-        let recovery = self.host.recovery();
+        let former_ids = self.host.former_ids();
         let (mut writer, seen, node) = self.host.ask(|store, _| {
-            let writer = SnapshotWriter::new(store, self.cluster, &recovery);
+            let writer = SnapshotWriter::new(store, self.cluster, &former_ids);
             (writer, store.seen_including_self(), store.node())
         });
 

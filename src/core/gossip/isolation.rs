@@ -1,0 +1,151 @@
+//! The two ways in which a node notices that it may have missed deletions. Both are parts of
+//! [`Recovery`](super::Recovery).
+//!
+//! A node is *isolated* if it was cut off for so long that its peers may have purged tombstones
+//! which the node has never seen.
+//!
+//! A process may also have been *halted*: stopped or frozen for a while, and then resumed. Records
+//! that waited in its sockets meanwhile look like fresh writes, although their keys may have been
+//! deleted and purged since.
+
+use std::fmt;
+
+/// A running process calls [`Recovery::heartbeat`](super::Recovery::heartbeat) at least this often.
+pub const HEARTBEAT_MS: u64 = 1_000;
+
+/// A longer gap between two heartbeats means that the process was halted.
+const MAX_HEARTBEAT_GAP_MS: u64 = HEARTBEAT_MS * 3 / 2;
+
+/// A connection that is accepted within this time after a halt may have queued up during the halt.
+const BACKLOG_WINDOW_MS: u64 = 1_000;
+
+/// A reading of both of a node's clocks.
+#[derive(Clone, Copy, Default)]
+pub struct Now {
+    pub wall_ms: u64,
+    pub uptime_ms: u64,
+}
+
+/// The time between two halts of the process. A connection may be read only in the epoch in which
+/// it was opened. The default is the first epoch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Epoch {
+    began_at_uptime_ms: u64,
+}
+
+impl Epoch {
+    /// Whether calls that queued up during the halt may still be waiting to be accepted.
+    pub(super) fn has_just_begun(self, uptime_ms: u64) -> bool {
+        uptime_ms < self.began_at_uptime_ms + BACKLOG_WINDOW_MS
+    }
+}
+
+/// The process was halted, so what waits in a socket may be arbitrarily old.
+#[derive(Debug)]
+pub struct Halted;
+
+impl fmt::Display for Halted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("this process was halted during the connection")
+    }
+}
+
+impl std::error::Error for Halted {}
+
+/// When the latest complete exchange that we opened began. Its start counts and not its end,
+/// because a halted process may read the last message much later.
+#[derive(Clone, Copy, Default)]
+pub(super) struct LastComplete {
+    /// By our uptime, which never jumps. `None` if there was no such exchange yet.
+    uptime_ms: Option<u64>,
+    /// By the wall clock, which also runs while the machine is suspended.
+    wall_ms: u64,
+}
+
+impl LastComplete {
+    /// Records a complete exchange. Concurrent exchanges may end in any order.
+    pub fn record(&mut self, began_at_uptime_ms: u64, began_at_wall_ms: u64) {
+        let is_latest = self.uptime_ms.is_none_or(|last_ms| last_ms <= began_at_uptime_ms);
+        if is_latest {
+            *self = Self { uptime_ms: Some(began_at_uptime_ms), wall_ms: began_at_wall_ms };
+        }
+    }
+
+    /// Whether no exchange was completed within half of the tombstone TTL. It is enough that one of
+    /// the two clocks says so, since a false alarm does no harm.
+    pub fn is_isolated(self, now: Now, tombstone_ttl_ms: u64) -> bool {
+        let Some(began_at_uptime_ms) = self.uptime_ms else { return true };
+
+        let by_uptime_ms = now.uptime_ms.saturating_sub(began_at_uptime_ms);
+        let by_wall_clock_ms = now.wall_ms.saturating_sub(self.wall_ms);
+        let passed_ms = by_uptime_ms.max(by_wall_clock_ms);
+        passed_ms > tombstone_ttl_ms / 2
+    }
+}
+
+/// Finds halts as gaps between heartbeats. All times are uptimes.
+#[derive(Clone, Default)]
+pub(super) struct Halts {
+    last_heartbeat_ms: u64,
+    epoch: Epoch,
+}
+
+impl Halts {
+    /// Records a heartbeat, and returns the current epoch.
+    pub fn observe(&mut self, uptime_ms: u64) -> Epoch {
+        if uptime_ms > self.last_heartbeat_ms + MAX_HEARTBEAT_GAP_MS {
+            self.epoch = Epoch { began_at_uptime_ms: uptime_ms };
+        }
+        self.last_heartbeat_ms = self.last_heartbeat_ms.max(uptime_ms);
+
+        self.epoch
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TTL_MS: u64 = 100;
+
+    fn at(uptime_ms: u64, wall_ms: u64) -> Now {
+        Now { wall_ms, uptime_ms }
+    }
+
+    #[test]
+    fn half_of_the_tombstone_ttl_without_a_peer_isolates_a_node() {
+        let mut last = LastComplete::default();
+        assert!(last.is_isolated(at(5, 0), TTL_MS), "it never had a peer");
+
+        last.record(1_000, 0);
+        assert!(!last.is_isolated(at(1_050, 0), TTL_MS));
+        assert!(last.is_isolated(at(1_051, 0), TTL_MS));
+        assert!(!last.is_isolated(at(999, 0), TTL_MS), "another thread read the clock later");
+    }
+
+    #[test]
+    fn an_exchange_that_began_before_an_isolation_does_not_end_it() {
+        let mut last = LastComplete::default();
+        last.record(1_000, 0);
+        last.record(1_010, 0);
+        last.record(1_005, 0);
+        assert!(!last.is_isolated(at(1_060, 0), TTL_MS), "the latest counts, whichever ends last");
+        assert!(last.is_isolated(at(9_000, 0), TTL_MS));
+
+        last.record(1_011, 0);
+        assert!(last.is_isolated(at(9_000, 0), TTL_MS), "its last message was only read now");
+
+        last.record(8_999, 0);
+        assert!(!last.is_isolated(at(9_000, 0), TTL_MS));
+    }
+
+    #[test]
+    fn a_machine_that_was_suspended_is_isolated() {
+        let mut last = LastComplete::default();
+        last.record(1_000, 70_000);
+
+        assert!(!last.is_isolated(at(1_001, 70_050), TTL_MS));
+        assert!(last.is_isolated(at(1_001, 70_051), TTL_MS));
+        assert!(!last.is_isolated(at(1_001, 5), TTL_MS), "its clock was set back");
+    }
+}

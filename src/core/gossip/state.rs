@@ -1,0 +1,80 @@
+//! The calls that keep a node's parts in step.
+//!
+//! The members, the lifecycle and the recovery are separate objects, because the sidecar reads each
+//! under a lock of its own. But most events concern all three, and a part that misses one can bring
+//! deleted keys back. So each such event is one method here, and the sidecar, the simulator and
+//! `examples/minimal.rs` all call these methods.
+
+use super::hearsay::{complete_identity, record_hearsay};
+use super::isolation::Now;
+use super::lifecycle::{Lifecycle, Ready};
+use super::members::Members;
+use super::recovery::Recovery;
+use crate::core::exchange::{Exchange, Identity, Summary};
+use crate::core::news::Address;
+use crate::core::store::{KnownToHave, Store, key_hash};
+use std::fmt::Display;
+
+/// What a node knows besides its store, borrowed for one step.
+pub struct GossipState<'a, P> {
+    pub members: &'a mut Members<P>,
+    pub lifecycle: &'a mut Lifecycle,
+    pub recovery: &'a mut Recovery,
+}
+
+/// What a call of ours has changed, as far as other threads must hear of it.
+pub struct CallEffects {
+    /// Set if the call has made the node ready.
+    pub ready: Option<Ready>,
+    /// Whether our wall clock or the peer's has jumped.
+    pub has_clock_jumped: bool,
+}
+
+impl<P: Address> GossipState<'_, P> {
+    /// Draws the conclusions from the latest look-ups and calls. Returns the reason if the node has
+    /// become ready.
+    pub fn poll_readiness(&mut self, uptime_ms: u64) -> Option<Ready> {
+        if self.members.seems_alone() {
+            self.recovery.note_alone();
+        }
+        self.lifecycle.poll_readiness(self.members, uptime_ms)
+    }
+
+    /// Returns what [`Exchange::initiate`] needs for a call to `peer`.
+    pub fn prepare_call(&mut self, peer: P, now: Now) -> (Identity, KnownToHave) {
+        let identity = self.recovery.identity(self.lifecycle, now);
+        let identity = complete_identity(identity, self.members, peer, now.uptime_ms);
+
+        (identity, self.members.known(peer))
+    }
+
+    /// Records a successful exchange that this node has opened with `peer`.
+    pub fn record_call(
+        &mut self,
+        store: &mut Store,
+        peer: P,
+        exchange: &Exchange,
+        uptime_ms: u64,
+    ) -> CallEffects
+    where
+        P: Display,
+    {
+        let summary = &exchange.summary();
+        let member = exchange.has_called_member().then_some(peer);
+
+        record_hearsay(exchange, self.members, peer, uptime_ms);
+        self.recovery.record_exchange(self.members, member, summary, uptime_ms);
+        let has_clock_jumped =
+            self.members.record_clock(store, key_hash(&peer.to_string()), summary);
+
+        let ready = if summary.has_caught_up { self.lifecycle.catch_up(uptime_ms) } else { None };
+        CallEffects { ready, has_clock_jumped }
+    }
+
+    /// Records a successful exchange that a peer has opened. `caller` is the address at which that
+    /// peer listens. Returns whether the exchange may change whom to call.
+    pub fn record_answer(&mut self, caller: P, summary: &Summary, uptime_ms: u64) -> bool {
+        self.recovery.record_exchange(self.members, None, summary, uptime_ms);
+        self.members.record_caller(caller, summary, uptime_ms)
+    }
+}
