@@ -42,7 +42,14 @@ use crate::daemon::{self, Secrets};
 use crate::sys::logger;
 use std::process::ExitCode;
 
-/// Runs the command given in the process's arguments.
+/// Runs the `gossip-sidecar` command that the process's arguments name, and returns its exit code.
+/// Without a command, it runs a sidecar that takes its settings from the environment and the flags.
+///
+/// ```no_run
+/// fn main() -> std::process::ExitCode {
+///     gossip_sidecar::run()
+/// }
+/// ```
 pub fn run() -> ExitCode {
     let result = CommandLine::parse(lexopt::Parser::from_env()).and_then(|line| dispatch(&line));
     let Err(error) = result else { return ExitCode::SUCCESS };
