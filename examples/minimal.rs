@@ -1,0 +1,485 @@
+//! The whole design in one file: a real node, which forms a group with its own kind or with sidecars.
+//!
+//! A pool of threads serves the map over HTTP, from a hash map behind a mutex. Every second, another
+//! thread looks the peers up in DNS, picks one at random, and runs a blocking *push-pull exchange*
+//! with it: the two nodes compare hashes of their maps, and send each other the entries that differ.
+//! For each key, both keep the entry with the greater version: the time of the write, and then the
+//! writer's id. This file has the threads and sockets. The rules are those of the sidecar's core.
+//!
+//! ```sh
+//! cargo build --example minimal
+//! export SERVICE_DNS_NAME=127.0.0.1:7001,127.0.0.1:7002
+//! CLIENT_PORT=8001 PEER_PORT=7001 target/debug/examples/minimal &
+//! CLIENT_PORT=8002 PEER_PORT=7002 target/debug/examples/minimal &
+//! sleep 1; curl -X PUT -d blue 'http://localhost:8001/map?k=sky'
+//! sleep 2; curl 'http://localhost:8002/map?k=sky'    # prints sky=blue
+//! ```
+//!
+//! It also takes the sidecar's settings `CLUSTER`, `CLIENT_BIND`, `PEER_BIND` and `TOMBSTONE_TTL`.
+//! Its map holds 64 MiB. Clients can only `PUT` and `GET`; deletions and expiry come from sidecars.
+//!
+//! Deploy the sidecar, not this file. The sidecar pushes a write to its peers in a millisecond
+//! instead of waiting for a round. It adds the rest of the API, probes, metrics, snapshots,
+//! encryption, tokens, and limits on memory and connections. It also has its own HTTP server, since
+//! one bad request can crash `tiny_http`. For that reason this program serves HTTP on loopback only.
+
+use gossip_sidecar::{
+    Discovery, Drain, Environment, Epoch, Exchange, ExchangeKind, Failure, GossipState,
+    HEARTBEAT_MS, Identity, Lifecycle, Limits, Members, Message, NameKind, Next, NodeSettings, Now,
+    Put, ReadyTimeout, Recovery, Resolution, Store, is_cluster_name, is_own_address,
+};
+use signal_hook::consts::{SIGINT, SIGTERM};
+use std::error::Error;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
+use std::str::FromStr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::thread;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+use tiny_http::{Method, Request, Response, Server};
+
+const HTTP_THREADS: usize = 4;
+const ROUND_MS: u64 = 1_000;
+const READY_TIMEOUT_MS: u64 = 10_000;
+const DRAIN_TIMEOUT_MS: u64 = 5_000;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Longer than a sidecar keeps an idle connection.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
+
+const MAX_KEY_BYTES: usize = 1 << 10;
+const MAX_VALUE_BYTES: usize = 1 << 20;
+const MAX_STORE_BYTES: u64 = 64 << 20;
+
+type Result<T, E = Box<dyn Error>> = std::result::Result<T, E>;
+
+/// All state, behind one mutex.
+struct Node {
+    /// The hash map: each key's value and version. A deleted key leaves a *tombstone* for a day.
+    store: Store,
+    /// The peers that DNS lists.
+    members: Members<SocketAddr>,
+    /// Whether this node has copied the map yet. Until then, it tells its peers that it is starting.
+    lifecycle: Lifecycle,
+    /// Notices if this node was away for so long that its peers may have dropped tombstones. The node
+    /// then holds back its old keys, and drops each key that a peer provably had and now lacks.
+    recovery: Recovery,
+    own: SocketAddr,
+    started: Instant,
+    /// When the lock was taken. The core reads no clock itself.
+    now: Now,
+}
+
+fn main() -> Result<()> {
+    let is_stopping = Arc::new(AtomicBool::new(false));
+    signal_hook::flag::register(SIGTERM, is_stopping.clone())?;
+    signal_hook::flag::register(SIGINT, is_stopping.clone())?;
+
+    let service: String = setting("SERVICE_DNS_NAME", "gossip-sidecar")?;
+    let names: Vec<&str> = service.split(',').map(str::trim).collect();
+    let own = SocketAddr::new(setting("PEER_BIND", "0.0.0.0")?, setting("PEER_PORT", "46747")?);
+    let http = SocketAddr::new(setting("CLIENT_BIND", "127.0.0.1")?, setting("CLIENT_PORT", "80")?);
+    if !http.ip().is_loopback() {
+        return Err("CLIENT_BIND must be a loopback address".into());
+    }
+
+    let node = &Mutex::new(Node::new(own, names.len())?);
+    let server = Server::http(http).map_err(|error| format!("{http}: {error}"))?;
+    let listener = TcpListener::bind(own).map_err(|error| format!("{own}: {error}"))?;
+
+    thread::scope(|threads| {
+        for _ in 0..HTTP_THREADS {
+            threads.spawn(|| server.incoming_requests().for_each(|request| serve(node, request)));
+        }
+        threads.spawn(|| gossip(node, &names, own.port()));
+        threads.spawn(|| listen(node, &listener));
+        threads.spawn(|| notice_freezes(node));
+
+        while !is_stopping.load(Ordering::Relaxed) {
+            thread::sleep(POLL_INTERVAL);
+        }
+        hand_over(node);
+        std::process::exit(0)
+    })
+}
+
+// --- Gossip ---
+
+/// Each round looks the peers up, and makes the map equal to that of one peer.
+fn gossip(node: &Mutex<Node>, names: &[&str], peer_port: u16) {
+    loop {
+        let answers = names.iter().map(|name| look_up(name, peer_port)).collect();
+        let peers = lock(node).begin_round(answers);
+        call_all(node, peers);
+        lock(node).end_round();
+
+        thread::sleep(Duration::from_millis(fastrand::u64(ROUND_MS / 2..ROUND_MS * 3 / 2)));
+    }
+}
+
+/// Resolves `HOST:PORT` or `HOST`. A headless Service has one address for each pod.
+fn look_up(name: &str, peer_port: u16) -> Resolution<SocketAddr> {
+    match name.to_socket_addrs().or_else(|_| (name, peer_port).to_socket_addrs()) {
+        Ok(addresses) => Resolution::Complete(addresses.collect()),
+        Err(_) => Resolution::Unknown,
+    }
+}
+
+fn call_all(node: &Mutex<Node>, peers: Vec<SocketAddr>) {
+    thread::scope(|threads| {
+        for peer in peers {
+            threads.spawn(move || {
+                call(node, peer).map_err(|error| lock(node).fail_call(peer, &*error))
+            });
+        }
+    });
+}
+
+fn call(node: &Mutex<Node>, peer: SocketAddr) -> Result<()> {
+    let epoch = lock(node).heartbeat();
+    let tcp = TcpStream::connect_timeout(&peer, PEER_TIMEOUT)?;
+
+    // DNS lists this node too.
+    if is_own_address(&[lock(node).own], tcp.local_addr()?.ip(), peer) {
+        lock(node).members.add_own_address(peer);
+        return Ok(());
+    }
+
+    // The first exchange is in version 1 of the protocol, which every release speaks. The second, in
+    // the version that the peer has offered, confirms what the peer holds. `Recovery` needs that.
+    let mut connection = BufReader::new(&tcp);
+    let mut version = 1;
+    for _ in 0..2 {
+        let mut exchange = lock(node).begin_call(peer, version);
+        converse(node, &mut connection, epoch, &mut exchange, Next::Speak)?;
+        lock(node).end_call(peer, &exchange);
+        version = exchange.summary().next_protocol_version;
+    }
+    Ok(())
+}
+
+/// Answers each peer in a thread of its own.
+fn listen(node: &Mutex<Node>, listener: &TcpListener) {
+    let mut listener_epoch = Epoch::default();
+    thread::scope(|threads| {
+        for tcp in listener.incoming().flatten() {
+            let accepted = lock(node).accept(&mut listener_epoch);
+            if let Some(epoch) = accepted {
+                threads.spawn(move || answer(node, &tcp, epoch).map_err(log));
+            } else if listener.set_nonblocking(true).is_ok() {
+                // Hang up on all calls that have queued up while this process was frozen.
+                listener.incoming().map_while(Result::ok).for_each(drop);
+                let _ = listener.set_nonblocking(false);
+            }
+        }
+    });
+}
+
+/// A caller may use its connection for one exchange after another.
+fn answer(node: &Mutex<Node>, tcp: &TcpStream, epoch: Epoch) -> Result<()> {
+    let mut connection = BufReader::new(tcp);
+    loop {
+        tcp.set_read_timeout(Some(IDLE_TIMEOUT))?;
+        if connection.fill_buf().unwrap_or_default().is_empty() {
+            return Ok(());
+        }
+
+        let mut exchange = Exchange::respond(lock(node).identity());
+        converse(node, &mut connection, epoch, &mut exchange, Next::Listen)?;
+        lock(node).end_answer(tcp.peer_addr()?.ip(), &exchange);
+    }
+}
+
+/// Runs one exchange, on either side. The lock is never held while waiting for the peer.
+///
+/// ```text
+/// > hello 1 default ID CLOCK COUNT HASH    the caller's hash of its whole map
+/// < row …                                  the hash differs: here are the hashes of 16 parts
+/// > list 1 …                               part 1 differs: here are my versions of its keys
+/// < put VERSION …                          an entry that the caller lacks, or has an older version of
+/// < done …
+/// ```
+fn converse(
+    node: &Mutex<Node>,
+    connection: &mut BufReader<&TcpStream>,
+    epoch: Epoch,
+    exchange: &mut Exchange,
+    mut next: Next,
+) -> Result<()> {
+    let mut tcp = *connection.get_ref();
+    tcp.set_nodelay(true)?;
+    tcp.set_read_timeout(Some(PEER_TIMEOUT))?;
+    tcp.set_write_timeout(Some(PEER_TIMEOUT))?;
+
+    loop {
+        next = match next {
+            Next::Speak => {
+                let piece = exchange.reply(&mut lock(node).store);
+                tcp.write_all(&piece.bytes)?;
+                piece.next
+            }
+            Next::Listen => {
+                let message = Message::read(connection)?;
+                let received = {
+                    let Node { store, recovery, now, .. } = &mut *lock(node);
+                    let fresh = recovery.check_input(epoch, now.uptime_ms)?;
+                    exchange.receive(store, message, fresh, now.wall_ms)
+                };
+
+                // Tell the peer why the exchange ends, for example because its `CLUSTER` differs.
+                received.inspect_err(|&refusal| {
+                    let mut line = Vec::new();
+                    Message::Refuse(refusal).write(&mut line);
+                    let _ = tcp.write_all(&line);
+                })?
+            }
+            Next::Over => return Ok(()),
+        };
+    }
+}
+
+/// A gap between two heartbeats shows that the process was frozen, and begins a new *epoch*. Input
+/// from a connection of an earlier epoch is rejected, since its keys may have been deleted meanwhile.
+fn notice_freezes(node: &Mutex<Node>) {
+    loop {
+        lock(node).heartbeat();
+        thread::sleep(Duration::from_millis(HEARTBEAT_MS / 2));
+    }
+}
+
+/// The last exchange, with every peer. It is repeated until peers have confirmed all writes.
+fn hand_over(node: &Mutex<Node>) {
+    let drain = {
+        let Node { store, members, lifecycle, now, .. } = &mut *lock(node);
+        Drain::begin(store, members, lifecycle, now.uptime_ms, DRAIN_TIMEOUT_MS)
+    };
+
+    loop {
+        let peers = lock(node).members.addresses();
+        call_all(node, peers);
+
+        let exit = {
+            let Node { store, members, now, .. } = &mut *lock(node);
+            drain.poll(store, members, now.uptime_ms)
+        };
+        match exit {
+            Some(reason) => return log(format_args!("exiting: {reason:?}")),
+            None => thread::sleep(POLL_INTERVAL),
+        }
+    }
+}
+
+// --- The map over HTTP ---
+
+/// A status, and a line that explains it.
+type Problem = (u16, &'static str);
+
+fn serve(node: &Mutex<Node>, mut request: Request) {
+    let (status, body) = match route(node, &mut request) {
+        Ok(success) => success,
+        Err((status, reason)) => (status, format!("{reason}\n").into_bytes()),
+    };
+    let _ = request.respond(Response::from_data(body).with_status_code(status));
+}
+
+fn route(node: &Mutex<Node>, request: &mut Request) -> Result<(u16, Vec<u8>), Problem> {
+    let (path, query) = request.url().split_once('?').unwrap_or((request.url(), ""));
+    if path != "/map" {
+        return Err((404, "no such path; the only path is /map"));
+    }
+
+    let fields = query.split('&').filter(|field| !field.is_empty());
+    let has_other_fields = fields.clone().any(|field| !field.starts_with("k="));
+    let keys = fields.filter_map(|field| field.strip_prefix("k=")).map(decode_key);
+    let keys: Vec<String> = keys.collect::<Result<_, _>>()?;
+
+    match (request.method(), keys.as_slice()) {
+        (Method::Get, [_, ..]) => Ok((200, get(node, &keys)?)),
+        (Method::Get, []) => Err((422, "no key: GET /map?k=KEY, or several: ?k=A&k=B")),
+        (Method::Put, [key]) if !has_other_fields => Ok((put(node, key, request)?, Vec::new())),
+        (Method::Put, _) => Err((422, "a PUT takes one key and nothing else: PUT /map?k=KEY")),
+        _ => Err((405, "this path supports GET and PUT")),
+    }
+}
+
+/// Returns a line `KEY=VALUE` for each key that is present.
+fn get(node: &Mutex<Node>, keys: &[String]) -> Result<Vec<u8>, Problem> {
+    let node = lock(node);
+    let now = node.now;
+
+    let mut lines = Vec::new();
+    for key in keys {
+        match node.store.get(key, now.wall_ms) {
+            Some(value) => lines.extend([key.as_bytes(), b"=", value, b"\n"].concat()),
+            None if node.lifecycle.may_lack_keys(&node.members, now.uptime_ms) => {
+                return Err((503, "starting: the map has not been copied from a peer yet"));
+            }
+            None => {}
+        }
+    }
+    if lines.is_empty() { Err((404, "none of these keys is present")) } else { Ok(lines) }
+}
+
+/// Writes to this node's map only. The peers get the value in later exchanges.
+fn put(node: &Mutex<Node>, key: &str, request: &mut Request) -> Result<u16, Problem> {
+    // `tiny_http` would pass a chunked body that breaks off as if it were complete.
+    if request.headers().iter().any(|header| header.field.equiv("Transfer-Encoding")) {
+        return Err((411, "send the value with a Content-Length"));
+    }
+    let length = request.body_length().unwrap_or(0);
+    if length > MAX_VALUE_BYTES {
+        return Err((413, "the value is larger than 1 MiB"));
+    }
+
+    let mut value = vec![0; length];
+    request.as_reader().read_exact(&mut value).map_err(|_| (400, "the body is incomplete"))?;
+
+    let mut node = lock(node);
+    if node.store.is_closed_to_writes() {
+        return Err((503, "draining: writes are no longer accepted"));
+    }
+
+    let (ttl, wall_ms) = (None, node.now.wall_ms);
+    match node.store.put(key, value, ttl, wall_ms) {
+        Put::Created(_) => Ok(201),
+        Put::Replaced(_) => Ok(204),
+        Put::Full | Put::EndOfTime => Err((507, "the store cannot take this write")),
+    }
+}
+
+fn decode_key(encoded: &str) -> Result<String, Problem> {
+    const INVALID: Problem = (400, "a key is percent-encoded UTF-8 of at most 1 KiB");
+
+    let encoded = encoded.replace('+', " ");
+    let mut parts = encoded.split('%');
+    let mut key = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        let (hex, rest) = part.split_at_checked(2).ok_or(INVALID)?;
+        key.push(u8::from_str_radix(hex, 16).map_err(|_| INVALID)?);
+        key.extend(rest.as_bytes());
+    }
+    String::from_utf8(key).ok().filter(|key| key.len() <= MAX_KEY_BYTES).ok_or(INVALID)
+}
+
+// --- The calls into the core ---
+
+/// Locks the node, and reads the clocks for it.
+fn lock(node: &Mutex<Node>) -> MutexGuard<'_, Node> {
+    let mut node = node.lock().expect("no thread panics with the lock");
+    let wall_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+    let uptime_ms = node.started.elapsed().as_millis() as u64;
+
+    node.now = Now { wall_ms, uptime_ms };
+    node.store.note_time(wall_ms, uptime_ms);
+    node
+}
+
+impl Node {
+    fn new(own: SocketAddr, name_count: usize) -> Result<Self> {
+        let cluster: Box<str> = setting::<String>("CLUSTER", "default")?.into();
+        if !is_cluster_name(&cluster) {
+            return Err("CLUSTER must be a name of letters, digits and ._-".into());
+        }
+
+        // Sidecars adopt a longer time from their peers, so a typo here would affect the whole group.
+        let tombstone_ttl: humantime::Duration = setting("TOMBSTONE_TTL", "24h")?;
+        if !(1..=366 * 86_400).contains(&tombstone_ttl.as_secs()) {
+            return Err("TOMBSTONE_TTL must be from 1s to 366d".into());
+        }
+
+        let tombstone_ttl_ms = tombstone_ttl.as_millis() as u64;
+        let limits = Limits { max_store_bytes: MAX_STORE_BYTES, tombstone_ttl_ms };
+        let (id, hash_seed) = (fastrand::u32(..), fastrand::u64(..));
+        let names = vec![NameKind::Dns; name_count];
+        Ok(Self {
+            store: Store::new(id, hash_seed, limits),
+            members: Members::new(Discovery::new(&names, ROUND_MS, Environment::Standalone)),
+            lifecycle: Lifecycle::new(ReadyTimeout::Fixed(READY_TIMEOUT_MS)),
+            recovery: Recovery::new(NodeSettings { cluster, pod_name: None, tombstone_ttl_ms }),
+            own,
+            started: Instant::now(),
+            now: Now::default(),
+        })
+    }
+
+    fn parts(&mut self) -> (&mut Store, GossipState<'_, SocketAddr>, Now) {
+        let Self { store, members, lifecycle, recovery, now, .. } = self;
+        (store, GossipState { members, lifecycle, recovery }, *now)
+    }
+
+    /// Returns whom to call: one random peer, or all while this node is starting or has been away.
+    fn begin_round(&mut self, answers: Vec<Resolution<SocketAddr>>) -> Vec<SocketAddr> {
+        for (name, answer) in answers.into_iter().enumerate() {
+            self.members.record_look_up(name, answer, self.now.uptime_ms);
+        }
+        // While DNS is out of date, pods that have called us count as peers too.
+        self.members.follow_acquaintances(self.now.uptime_ms);
+
+        let peers = self.members.addresses();
+        if self.identity().is_isolated || !self.lifecycle.has_map() {
+            return peers;
+        }
+        fastrand::choice(peers).into_iter().collect()
+    }
+
+    /// Makes the node ready if no peer is left to wait for, and drops old tombstones.
+    fn end_round(&mut self) {
+        let (store, mut state, now) = self.parts();
+        if let Some(reason) = state.poll_readiness(now.uptime_ms) {
+            log(format_args!("ready: {reason:?}"));
+        }
+        while state.members.purge_store(store, now.wall_ms) > 0 {}
+    }
+
+    /// What this node tells a peer about itself, such as that it is starting or has been away.
+    fn identity(&mut self) -> Identity {
+        self.recovery.identity(&self.lifecycle, self.now)
+    }
+
+    fn begin_call(&mut self, peer: SocketAddr, protocol_version: u64) -> Exchange {
+        let (store, mut state, now) = self.parts();
+        let (identity, known_to_peer) = state.prepare_call(peer, now);
+
+        let identity = Identity { protocol_version, ..identity };
+        Exchange::initiate(identity, store, now.wall_ms, ExchangeKind::AntiEntropy, known_to_peer)
+    }
+
+    fn end_call(&mut self, peer: SocketAddr, exchange: &Exchange) {
+        let (store, mut state, now) = self.parts();
+        if let Some(reason) = state.record_call(store, peer, exchange, now.uptime_ms).ready {
+            log(format_args!("ready: {reason:?}"));
+        }
+    }
+
+    fn fail_call(&mut self, peer: SocketAddr, error: &dyn Error) {
+        log(format_args!("call to {peer}: {error}"));
+        let failure = Failure { reason: error.to_string(), is_refusal: false };
+        self.members.record_failed_exchange(peer, failure, self.now.uptime_ms);
+    }
+
+    fn end_answer(&mut self, caller: IpAddr, exchange: &Exchange) {
+        // All pods of a Service listen on the same port. Elsewhere this guess finds no peer.
+        let caller = SocketAddr::new(caller.to_canonical(), self.own.port());
+        let (_, mut state, now) = self.parts();
+        state.record_answer(caller, &exchange.summary(), now.uptime_ms);
+    }
+
+    fn heartbeat(&mut self) -> Epoch {
+        self.recovery.heartbeat(self.now.uptime_ms)
+    }
+
+    fn accept(&mut self, listener: &mut Epoch) -> Option<Epoch> {
+        self.recovery.accept(listener, self.now.uptime_ms).ok()
+    }
+}
+
+fn setting<T: FromStr<Err: Error>>(name: &str, default: &str) -> Result<T> {
+    let text = std::env::var(name).unwrap_or(default.into());
+    text.parse().map_err(|error| format!("{name}={text}: {error}").into())
+}
+
+/// Unlike `eprintln!`, this does not panic if nobody reads the log any more.
+fn log(line: impl std::fmt::Display) {
+    let _ = writeln!(std::io::stderr(), "{line}");
+}

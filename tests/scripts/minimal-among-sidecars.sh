@@ -1,0 +1,98 @@
+#!/usr/bin/env bash
+# examples/minimal.rs does no harm to a group of sidecars. Nodes 1 and 2 are sidecars, and node 3 is the example.
+# Usage: tests/scripts/minimal-among-sidecars.sh SIDECAR EXAMPLE
+# shellcheck disable=SC2317 # `eventually` calls the functions
+# shellcheck source=tests/scripts/lib/nodes.sh
+source "$(dirname "${BASH_SOURCE[0]}")/lib/nodes.sh" minimal "${1:?usage: tests/scripts/minimal-among-sidecars.sh SIDECAR EXAMPLE}"
+example=$(realpath "$2")
+nodes=(1 2 3)
+export TOMBSTONE_TTL=8s
+
+start_example() {
+    : >"$scratch/log-3"
+    binary=$example start 3
+}
+
+delete() { fetch --request DELETE --output /dev/null --write-out '%{http_code}' "${url[$1]}/map?k=$2"; }
+has_logged() { grep -q "$2" "$scratch/log-$1"; }
+has_problem() { [[ $(fetch "${url[$1]}/problems") = *$2* ]]; }
+has_reached() { [ "$(stat_of "$1" "$2")" -ge "$3" ]; }
+has_no_tombstones() { [ "$(stat_of "$1" tombstones)" = 0 ]; }
+
+all_lack() {
+    local node
+    for node in "${nodes[@]}"; do answers "$node" "/map?k=$1" 404 || return 1; done
+}
+
+# --- bad settings ---
+for setting in CLIENT_BIND=0.0.0.0 'CLUSTER=a b' TOMBSTONE_TTL=100y PEER_PORT=many; do
+    error=$(env CLIENT_BIND="$net.3" CLIENT_PORT=8081 PEER_BIND="$net.3" SERVICE_DNS_NAME="$net.3" "$setting" "$example" 2>&1)
+    [[ $? = 1 && $error = *"${setting%=*}"* ]]
+    check $? "the example refuses $setting: $error"
+done
+
+# --- writes, deletions and expiry ---
+start_example
+start_nodes 1 2
+same "$(put_text 1 from-sidecar v) $(put_text 3 from-example v)" '201 201' "both kinds of node take a key"
+eventually "the sidecar's key is everywhere" all_have_text from-sidecar v
+eventually "the example's key is everywhere" all_have_text from-example v
+
+same "$(fetch --upload-file - --output /dev/null --write-out '%{http_code}' "${url[3]}/map?k=x" <<<v)" 411 "the example refuses a chunked body"
+
+same "$(delete 2 from-example)" 204 "a sidecar deletes the example's key"
+eventually "the key is gone everywhere" all_lack from-example
+
+same "$(put_text 1 'brief&ttl=8s' v)" 201 "a sidecar takes a key with a ttl"
+eventually "the example has the key" has_text 3 brief v
+eventually "the key has expired everywhere" all_lack brief
+
+# --- a restart ---
+same "$(put_text 3 last-words kept)" 201 "the example takes a key just before SIGTERM"
+stop 3
+same $? 0 "the example ends with exit code 0"
+has_text 1 last-words kept && has_text 2 last-words kept
+check $? "both sidecars have the key"
+
+service=$service,not-a-name: start_example
+eventually "the example gets the map back, although one name does not resolve" all_have_text last-words kept
+
+# --- a freeze that outlasts the tombstones ---
+same "$(put_text 1 deleted-meanwhile v)" 201 "a sidecar takes a key"
+eventually "the key is everywhere" all_have_text deleted-meanwhile v
+
+# A deletion can be proved only to a node that has called a peer since it got the key. Without node 2, only the example calls node 1.
+stop 2
+eventually "the example has called again" has_reached 1 nInSyncs $(($(stat_of 1 nInSyncs) + 4))
+start_nodes 2
+
+kill -STOP "${pid[3]}"
+same "$(put_text 1 'in-a-socket&replicas=2&wait=3s' v)" 504 "a write is sent to the frozen example, which cannot confirm it"
+same "$(delete 1 deleted-meanwhile) $(delete 1 in-a-socket)" '204 204' "both keys are deleted"
+for node in 1 2; do eventually "node $node has purged the tombstones" has_no_tombstones "$node"; done
+kill -CONT "${pid[3]}"
+
+eventually "the example drops the key that was deleted meanwhile" answers 3 '/map?k=deleted-meanwhile' 404
+same "$(put_text 3 after-the-freeze v)" 201 "the example takes a key"
+eventually "the key is everywhere" all_have_text after-the-freeze v
+all_lack deleted-meanwhile && all_lack in-a-socket
+check $? "no deleted key has come back"
+all_have_text from-sidecar v
+check $? "the other keys have stayed"
+
+# --- a start without the map, while the only pod that has the map is out of reach ---
+stop 2 KILL
+stop 3 KILL
+kill -STOP "${pid[1]}"
+start_example
+eventually "the example does not say that a key is absent" answers 3 '/map?k=from-sidecar' 503
+eventually "the example gives up waiting" has_logged 3 'ready: TimedOut'
+
+ready_timeout=1h start_nodes 2
+has_problem 2 keys_missing
+check $? "a new sidecar learns from the example that keys may be missing"
+
+kill -CONT "${pid[1]}"
+eventually "all nodes get the map" all_have_text from-sidecar v
+
+finish
