@@ -1,13 +1,14 @@
-# A Job that writes to the map of the group my-shop. The same pod template serves in a CronJob.
+# A Job that writes to the map of the group my-shop. The same pod template works in a CronJob.
 #
 #   kubectl apply -f deploy/job.yaml    # with your image, and your group in place of my-shop
 #   kubectl wait --for=condition=complete job/my-shop-publish --timeout=120s
 #   kubectl exec deployment/my-shop -c gossip-sidecar -- /gossip-sidecar check
 #
-# Its pod is a guest: its sidecar calls the group, but the Service does not list it. A member would stay in cached DNS answers after
-# it has finished, and every write with replicas=all would wait for it.
+# The Job's pod is a guest: its sidecar connects to the group's pods, but the group's Service does not list the pod. A listed pod
+# would stay in cached DNS answers after the Job has finished, and every write with replicas=all would wait for that pod.
 #
-# If the group is in a service mesh, give this pod the annotations of mesh/kustomization.yaml too, or keep the proxy out of it.
+# If the group is in a service mesh, give this pod the annotations of mesh/kustomization.yaml too, or turn off the injection of the
+# mesh's proxy for this pod.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -16,13 +17,13 @@ spec:
   template:
     metadata:
       labels:
-        # Lets it through the group's network policy. Do not add gossip-sidecar/group.
+        # This label lets the pod through the group's NetworkPolicy. Do not add the label gossip-sidecar/group.
         gossip-sidecar/guest-of: my-shop
     spec:
       restartPolicy: Never
       containers:
-        # Or your own program, which finds the map at http://localhost:4747/map. With replicas=1 the Job succeeds only once a pod of
-        # the group has the write.
+        # You can run your own program here instead; it finds the map at http://localhost:4747/map. With replicas=1, the Job
+        # succeeds only after a pod of the group has received the write.
         - name: publish
           image: registry.example.com/gossip-sidecar:0.5.0
           args: [put, flags/new-shop, "on", --replicas, "1", --wait, 30s, --server, "localhost:4747"]
@@ -39,17 +40,17 @@ spec:
         - name: gossip-sidecar
           image: registry.example.com/gossip-sidecar:0.5.0
           restartPolicy: Always
-          # No MY_POD_IP: a sidecar that knows its address expects DNS to list it.
+          # Do not set MY_POD_IP: a sidecar that knows its own address expects DNS to list that address.
           env:
-            # Without this, stopping pods may hand the map to the Job, which takes it along.
+            # Without GUEST, the group's pods may hand the map to this pod when they stop, and the map is lost when the Job ends.
             - {name: GUEST, value: "true"}
             - {name: CLIENT_PORT, value: "4747"}
             - {name: SERVICE_DNS_NAME, value: my-shop-gossip}
             - {name: CLUSTER, value: my-shop}
             - {name: DNS_CACHE_TIME, value: 30s}
-            # As in the group, and so is the memory: a guest fetches the whole map.
+            # Use the same size and the same memory limit as in the group's pods, because a guest copies the whole map.
             - {name: MAX_STORE_BYTES, value: 4MiB}
-            # If the group has a key, uncomment the key lines here and below.
+            # If the group uses encryption, uncomment the next line and the volumeMounts and volumes below.
             # - {name: GOSSIP_KEY_FILE, value: /etc/gossip/gossip.keys}
           # volumeMounts:
           #   - {name: gossip-key, mountPath: /etc/gossip, readOnly: true}

@@ -1,10 +1,10 @@
-# Adds the sidecar, and the objects that it needs, to a Deployment of yours. In the kustomization.yaml of your application:
+# Adds the sidecar, and the objects that it needs, to your Deployment. In the kustomization.yaml of your application:
 #
 #   resources:
 #     - deployment.yaml
 #   components:
 #     - ../gossip-sidecar/deploy/component   # the path to this folder from your kustomization.yaml, or a git URL
-#     - ../gossip-sidecar/deploy/ready       # recommended: keeps a roll-out from deleting the last copy of the map
+#     - ../gossip-sidecar/deploy/ready       # recommended: keeps a roll-out from deleting the last pod that has the map
 #     - ../gossip-sidecar/deploy/encryption  # recommended for a new group; create its Secret first
 #
 # ../example is a complete example; docs/KUBERNETES.md shows how to change settings. Then, for a Deployment `shop`:
@@ -13,22 +13,22 @@
 #   kubectl rollout status deployment/shop
 #   kubectl exec deployment/shop -c gossip-sidecar -- /gossip-sidecar check
 #
-# The namespace and all names follow from the Deployment's. Its name becomes a part of a Service's, so it must begin with a letter,
-# and have no dot and at most 56 characters; ../README.md has a patch for other names.
-#   the Service          shop-gossip, a headless one
-#   the label            gossip-sidecar/group: shop, added to the pods; Service, budget and policy select it. Your own labels
-#                        and spec.selector, which nobody can change once the Deployment exists, stay as they are.
-#   CLUSTER              shop, from the label: only sidecars with the same one talk to each other
+# The added objects take their namespace and their names from the Deployment. The Deployment's name becomes part of a Service's
+# name, so it must begin with a letter, and have no dot and at most 56 characters. ../README.md has a patch for other names.
+#   the Service          shop-gossip, a headless Service
+#   the label            gossip-sidecar/group: shop, added to the pods. The Service, the PodDisruptionBudget and the NetworkPolicy
+#                        select pods by this label. Your own labels and the Deployment's immutable spec.selector stay unchanged.
+#   CLUSTER              shop, taken from that label. The sidecar refuses peers with a different CLUSTER.
 #
 # Common problems
 #   "new root cannot be absolute": write the path relative to your kustomization.yaml.
 #   "nothing selected by Deployment": your resources have no Deployment. See ../statefulset and ../daemonset.
-#   One Deployment per kustomization: with two, kustomize says "multiple matches for selector Deployment". Give each
-#   application a kustomization.yaml of its own.
-#   HTTP is on port 4747, not 80: the containers of a pod share their ports, and an application that listens on :80 itself
-#   would crash-loop, since the sidecar starts first. sidecar.yaml says how to change it.
-#   A budget of your own for the same pods: see pdb.yaml.
-#   When you take the component out again, `kubectl apply -k` leaves behind what it added. Delete it by its label:
+#   "multiple matches for selector Deployment": the component supports only one Deployment per kustomization. Give each application
+#   its own kustomization.yaml.
+#   The sidecar serves HTTP on port 4747, not 80. The containers of a pod share their ports, and the sidecar starts first, so an
+#   application that listens on port 80 would crash-loop. sidecar.yaml says how to change the port.
+#   Evictions fail if you already have a PodDisruptionBudget for the same pods: see pdb.yaml.
+#   If you remove the component, `kubectl apply -k` does not delete the objects that the component added. Delete them by label:
 #     kubectl delete service,poddisruptionbudget,networkpolicy -l gossip-sidecar/group=shop
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
@@ -40,7 +40,8 @@ patches:
   - path: sidecar.yaml
     target:
       kind: Deployment
-# namePrefix and nameSuffix change the Service's name, also in the label by which the sidecar finds it and the budget selects.
+# If namePrefix or nameSuffix renames the Service, kustomize must also update the label gossip-sidecar/service. The sidecar reads
+# the Service's name from that label, and the PodDisruptionBudget selects pods by it.
 configurations:
   - names.yaml
 replacements:
@@ -50,7 +51,8 @@ replacements:
     targets:
       - select: {kind: Deployment}
         fieldPaths: [spec.template.metadata.labels.gossip-sidecar/group]
-      # Lets a patch target the workload whatever its kind. Not the group's label: overlays delete objects by that one.
+      # This label lets a patch target the workload, whatever its kind. The workload must not get the label gossip-sidecar/group
+      # instead, because overlays delete objects by that label.
       - select: {kind: Deployment}
         fieldPaths: [metadata.labels.gossip-sidecar/workload]
         options: {create: true}
@@ -74,7 +76,7 @@ replacements:
       - select: {kind: PodDisruptionBudget, name: GROUP-gossip}
         fieldPaths: [spec.selector.matchLabels.gossip-sidecar/service]
         options: {delimiter: "-", index: 0}
-  # For ./namespace, which removes the annotation again.
+  # This annotation marks the objects for the transformers in ./namespace, which remove it afterwards.
   - source:
       kind: Deployment
       fieldPath: metadata.name
@@ -94,6 +96,6 @@ replacements:
         fieldPaths: [metadata.name]
         # Replaces the part before the first hyphen.
         options: {delimiter: "-", index: 0}
-# These run after the replacements.
+# kustomize runs transformers after replacements.
 transformers:
   - namespace

@@ -1,5 +1,6 @@
-# The fields that refer to the Service by name. A path cannot single out one variable of one container, so the name is kept in a
-# label of the pods. An annotation would be lost to each JSON patch that adds /spec/template/metadata/annotations.
+# The fields that refer to the Service by name. A path here cannot select one environment variable of one container, so the
+# Service's name is kept in a pod label. An annotation would not do: any JSON patch that adds /spec/template/metadata/annotations
+# would overwrite it.
 nameReference:
   - kind: Service
     version: v1

@@ -1,7 +1,8 @@
-# Only the group's pods and guests may reach the peer port. A policy denies whatever it does not list, so this one lists all other
-# ports too, to leave them as open as they were. If another policy of yours selects these pods, what it denies is open again
-# through this one: then delete the second rule, and keep the first. It takes effect only with a network plugin that enforces
+# Only the group's pods and its guests (Jobs that write to the map) may reach the peer port. A NetworkPolicy denies whatever it does
+# not list, so this policy also lists all other ports, to keep them open. It takes effect only with a network plugin that enforces
 # policies.
+# If a NetworkPolicy of yours already restricts these pods, delete the second ingress rule below, and keep the first. Policies add
+# up, so the second rule would reopen the ports that your policy closes.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -18,7 +19,8 @@ spec:
         - podSelector:
             matchLabels:
               gossip-sidecar/group: GROUP
-        # Jobs that write to the map, as in deploy/job.yaml. Not matchLabels, to which kustomize adds labels that the Jobs lack.
+        # Jobs that write to the map, as in deploy/job.yaml. This selector avoids matchLabels, because kustomize would add labels
+        # there that the Jobs lack.
         - podSelector:
             matchExpressions:
               - {key: gossip-sidecar/guest-of, operator: In, values: [GROUP]}
@@ -26,8 +28,8 @@ spec:
         - protocol: TCP
           port: 46747
     - ports:
-        # Common ports are listed singly, since some network plugins read only the first port of a range. If your
-        # application serves another, add it, or leave this policy out: docs/KUBERNETES.md.
+        # Common ports are listed one by one, since some network plugins read only the first port of a range. If your application
+        # listens on another port, add that port, or omit this policy: see docs/KUBERNETES.md.
         - {protocol: TCP, port: 80}
         - {protocol: TCP, port: 443}
         - {protocol: TCP, port: 3000}

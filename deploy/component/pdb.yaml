@@ -1,7 +1,8 @@
-# While nodes are drained, pods stop one at a time, so that each can hand its writes to others.
+# A node drain evicts only one pod at a time, so that each pod can hand its writes to the others.
 #
-# If you have a budget for these pods already, drop this one: with two that select the same pod, evictions fail ("This pod has
-# more than one PodDisruptionBudget, which the eviction subresource does not support"). In your kustomization.yaml:
+# If you already have a PodDisruptionBudget for these pods, remove this one. If two budgets select the same pod, evictions fail
+# ("This pod has more than one PodDisruptionBudget, which the eviction subresource does not support"). To remove it, add to your
+# kustomization.yaml:
 #   patches:
 #     - target: {kind: PodDisruptionBudget, labelSelector: gossip-sidecar/group}
 #       patch: "{$patch: delete, kind: PodDisruptionBudget, metadata: {name: any}}"
@@ -16,8 +17,8 @@ spec:
   selector:
     matchLabels:
       gossip-sidecar/group: GROUP
-      # Variants by namePrefix or nameSuffix are one group, but each has its own Service and budget.
+      # Variants of a Deployment that differ by namePrefix or nameSuffix form one group, but each has its own Service and budget.
       gossip-sidecar/service: GROUP-gossip
-    # A Job's pod with the group's label would forbid every eviction for as long as it exists.
+    # Excludes the pods of Jobs. Such a pod with the group's label would block every eviction for as long as it exists.
     matchExpressions:
       - {key: batch.kubernetes.io/job-name, operator: DoesNotExist}

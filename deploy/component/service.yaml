@@ -1,8 +1,8 @@
-# A headless Service: its name resolves to the address of every pod of the group. publishNotReadyAddresses lists pods before
-# they are ready. Without it the first pods would not find each other, and would give up waiting, each with a map of its own.
+# A headless Service: its name resolves to the address of every pod of the group. publishNotReadyAddresses lists pods before they
+# are ready. Without that field, the first pods would not find each other. Each would time out and start with a separate map.
 #
-# On a dual-stack cluster this lists one address per pod, of the cluster's first family, and that is enough: with
-# ipFamilyPolicy: PreferDualStack every pod would be listed, and contacted, twice.
+# On a dual-stack cluster this Service lists one address per pod, of the cluster's primary IP family, which is enough. With
+# ipFamilyPolicy: PreferDualStack, every pod would be listed, and contacted, twice.
 apiVersion: v1
 kind: Service
 metadata:

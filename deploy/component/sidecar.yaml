@@ -1,7 +1,7 @@
-# What is added to the Deployment. Needs Kubernetes 1.29 or later (native sidecars).
+# The patch that adds the sidecar to the Deployment. It needs Kubernetes 1.29 or later (native sidecars).
 #
-# Nothing is set for the pod as a whole: runAsNonRoot there would keep an image from starting that runs as root, and the
-# sidecar needs neither a sysctl nor a service account. Its own container has all that it needs.
+# The patch sets no pod-wide options. The sidecar needs neither a sysctl nor a service account, and its container has its own
+# securityContext. A pod-wide runAsNonRoot would keep your image from starting if it runs as root.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -11,7 +11,7 @@ spec:
     metadata:
       labels:
         gossip-sidecar/group: GROUP
-        # kustomize changes it together with the Service's name (namePrefix, nameSuffix).
+        # kustomize updates this label when namePrefix or nameSuffix renames the Service.
         gossip-sidecar/service: GROUP-gossip
     spec:
       initContainers:
@@ -30,16 +30,16 @@ spec:
             - name: health
               protocol: TCP
               containerPort: 46748
-          # JSON patches address these by position, so new ones go last.
+          # JSON patches address these variables by position, so add further variables at the end.
           env:
-            # The map is at http://localhost:4747/map. Neither 80 nor 8080, where applications listen; whatever you choose
-            # must be free in the pod. Below 1024 the pod needs the sysctl net.ipv4.ip_unprivileged_port_start=0.
+            # The map is at http://localhost:4747/map. The port is neither 80 nor 8080, because applications often listen there. Any
+            # port that is free in the pod works, but one below 1024 needs the sysctl net.ipv4.ip_unprivileged_port_start=0.
             - name: CLIENT_PORT
               value: "4747"
-            # Peers connect to it directly, so it must be the same on all pods, also during a rolling update.
+            # Peers connect to this port directly, so it must be the same on all pods, even during a rolling update.
             - name: PEER_PORT
               value: "46747"
-            # Peers with another value are refused, in case a pod's address is reused by another application.
+            # The sidecar refuses peers with a different CLUSTER, in case another application reuses a pod's address.
             - name: CLUSTER
               valueFrom:
                 fieldRef:
@@ -56,25 +56,25 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            # A plain value, so that an overlay can name another Service.
+            # This variable uses value rather than valueFrom, so that an overlay can set it to the name of another Service.
             - name: GOSSIP_SERVICE
               value: $(MY_POD_SERVICE)
-            # Fully qualified, with the trailing dot: 2 DNS queries per look-up instead of 8. Change cluster.local if your
-            # cluster's domain is another.
+            # The fully qualified name, with the trailing dot, takes 2 DNS queries per look-up instead of 8. If your cluster has a
+            # different domain, replace cluster.local.
             - name: SERVICE_DNS_NAME
               value: $(GOSSIP_SERVICE).$(MY_POD_NAMESPACE).svc.cluster.local.
             # Serves probes and metrics, but not the map. Periodic exec probes would use ten times the CPU of the idle sidecar.
             - name: METRICS_BIND
               value: "[::]:46748,0.0.0.0:46748"
-            # The memory limit below follows from this and MAX_VALUE_BYTES: gossip-sidecar sizing --max-store-bytes 4MiB
+            # The memory limit below depends on this size and on MAX_VALUE_BYTES: gossip-sidecar sizing --max-store-bytes 4MiB
             - name: MAX_STORE_BYTES
               value: 4MiB
             - name: MY_POD_NAME
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            # How old DNS's answers can be. A pod that DNS does not list waits that long, and 5 s more, before it serves alone. The
-            # startup probe must allow for it.
+            # How long the cluster's DNS caches answers. A pod that DNS does not list yet waits this long, plus 5 s, before it
+            # becomes ready without peers. The startup probe must allow for this wait.
             - name: DNS_CACHE_TIME
               value: 30s
             # To survive a reboot of all nodes, add the component ../snapshots.
@@ -85,8 +85,8 @@ spec:
             # No CPU limit: throttling would delay responses, and the sidecar uses next to no CPU.
             limits:
               memory: 31Mi
-          # The application starts once this succeeds: when the map has arrived, or after at most 35 s without peers.
-          # It runs only during startup, so exec is cheap here.
+          # The application starts once this probe succeeds: when the sidecar has copied the map, or after at most 35 s if the
+          # sidecar reaches no peer. The probe runs only during startup, so exec is cheap here.
           startupProbe:
             exec:
               command: ["/gossip-sidecar", "health", "--ready"]
@@ -98,7 +98,7 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 2
             failureThreshold: 2
-          # Not /readyz: a sidecar that has lost its peers must not be restarted, or its copy of the map is lost too.
+          # Do not use /readyz here: a sidecar that has lost its peers must not be restarted, or its copy of the map is lost too.
           livenessProbe:
             httpGet: {path: /healthz, port: 46748}
             periodSeconds: 10

@@ -1,4 +1,4 @@
-# ../component for a DaemonSet: in the kustomization.yaml of your application, which has no other workload,
+# ../component for a DaemonSet. In the kustomization.yaml of your application, which must have no other workload:
 #
 #   components:
 #     - ../gossip-sidecar/deploy/daemonset
@@ -6,14 +6,14 @@
 #
 # After the roll-out: kubectl exec daemonset/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
-# A roll-out ends the pod of a node before it starts the new one, unless the DaemonSet says otherwise as ../example/daemonset does;
-# the other nodes keep the map meanwhile. A single node needs that setting to keep its map. There is no disruption budget:
-# draining a node leaves DaemonSets alone.
+# By default, a roll-out stops the old pod on a node before it starts the new pod, and the pods on the other nodes keep the map
+# meanwhile. With a single node the map would be lost, so set maxSurge as ../example/daemonset does. This component adds no
+# PodDisruptionBudget, because a node drain does not evict the pods of DaemonSets.
 #
-# There is no variant of ../ready: it would hold up the pod of each node that starts while it is cut off, or before the cluster's DNS
-# does, for 15 minutes.
+# ../ready has no variant for DaemonSets. It would delay a pod by 15 minutes whenever the pod's node starts while disconnected, or
+# before the cluster's DNS is up.
 #
-# The DaemonSet is turned into a Deployment for the component, and then turned back.
+# ../component patches only Deployments, so this file turns the DaemonSet into a Deployment, and afterwards back again.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:

@@ -1,4 +1,4 @@
-# What is added to the sidecar that ../component adds.
+# This patch turns on encryption in the sidecar that ../component adds.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -14,11 +14,11 @@ spec:
           env:
             - name: GOSSIP_KEY_FILE
               value: /etc/gossip/gossip.keys
-            # accept and send are for switching a group that is running.
+            # The other modes, accept and send, are for turning on encryption in a running group.
             - name: GOSSIP_KEY_MODE
               value: require
           volumeMounts:
-            # The whole folder: a subPath would stay as it is when the Secret changes.
+            # Mount the whole Secret: Kubernetes does not update a subPath mount when the Secret changes.
             - name: gossip-key
               mountPath: /etc/gossip
               readOnly: true
@@ -31,5 +31,5 @@ spec:
       volumes:
         - name: gossip-key
           secret:
-            # Keep the default mode, 0644, since the sidecar is not root. Only its container mounts the volume.
+            # Keep the default mode, 0644, since the sidecar is not root. Only the sidecar mounts the volume.
             secretName: GROUP-gossip

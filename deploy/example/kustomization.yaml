@@ -1,4 +1,4 @@
-# Adds the sidecar to an unchanged Deployment, and names its image.
+# Adds the sidecar to an unchanged Deployment, and sets the sidecar's image.
 #
 #   kubectl apply -k deploy/example
 #   kubectl rollout status deployment/my-shop

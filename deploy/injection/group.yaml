@@ -1,18 +1,18 @@
-# What the injected sidecars of one group need besides the container: two headless Services, a disruption budget and a network
-# policy. Put the group's name, which is the value of the label gossip-sidecar/group, in place of GROUP:
+# The objects that each group of injected sidecars needs: two headless Services, a PodDisruptionBudget and a NetworkPolicy. Replace
+# GROUP with the group's name, which is the value of the label gossip-sidecar/group:
 #
 #   sed s/GROUP/my-shop/ deploy/injection/group.yaml | kubectl apply -n NAMESPACE -f -
 #
-# They outlive the Deployment. To delete them:
+# Deleting the Deployment leaves these objects behind. To delete them:
 #
 #   kubectl delete service,pdb,networkpolicy -l gossip-sidecar/group=my-shop
 #   kubectl delete service -l gossip-sidecar/ready-of=my-shop
 ---
-# A headless Service: its name resolves to the address of every pod of the group. publishNotReadyAddresses lists pods before
-# they are ready. Without it the first pods would not find each other, and would give up waiting, each with a map of its own.
+# A headless Service: its name resolves to the address of every pod of the group. publishNotReadyAddresses lists pods before they
+# are ready. Without that field, the first pods would not find each other. Each would time out and start with a separate map.
 #
-# On a dual-stack cluster this lists one address per pod, of the cluster's first family, and that is enough: with
-# ipFamilyPolicy: PreferDualStack every pod would be listed, and contacted, twice.
+# On a dual-stack cluster this Service lists one address per pod, of the cluster's primary IP family, which is enough. With
+# ipFamilyPolicy: PreferDualStack, every pod would be listed, and contacted, twice.
 apiVersion: v1
 kind: Service
 metadata:
@@ -32,15 +32,15 @@ spec:
       # Tells a service mesh not to guess the protocol.
       appProtocol: tcp
 ---
-# A second headless Service, without publishNotReadyAddresses: its name lists only the pods that are serving. So a new pod that
-# reaches nobody can tell whether somebody has the map.
+# A second headless Service, which lists only ready pods. A new pod waits until it has copied the map from one of them, so a
+# roll-out stalls instead of deleting the last pod that has the map.
 apiVersion: v1
 kind: Service
 metadata:
-  # No longer than GROUP-gossip, so it fits wherever that does.
+  # This name is shorter than GROUP-gossip, so it is within the length limit whenever that name is.
   name: GROUP-ready
   labels:
-    # Not the group's label: overlays rename the first Service by that one.
+    # This Service must not have the label gossip-sidecar/group, because overlays use that label to rename the first Service.
     gossip-sidecar/ready-of: GROUP
 spec:
   clusterIP: None
@@ -53,10 +53,11 @@ spec:
       targetPort: 46747
       appProtocol: tcp
 ---
-# While nodes are drained, pods stop one at a time, so that each can hand its writes to others.
+# A node drain evicts only one pod at a time, so that each pod can hand its writes to the others.
 #
-# If you have a budget for these pods already, delete this one from the file before you apply it: with two that select the same
-# pod, evictions fail ("This pod has more than one PodDisruptionBudget, which the eviction subresource does not support").
+# If you already have a PodDisruptionBudget for these pods, delete this one from the file before you apply the file. If two budgets
+# select the same pod, evictions fail ("This pod has more than one PodDisruptionBudget, which the eviction subresource does not
+# support").
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -68,14 +69,15 @@ spec:
   selector:
     matchLabels:
       gossip-sidecar/group: GROUP
-    # A Job's pod with the group's label would forbid every eviction for as long as it exists.
+    # Excludes the pods of Jobs. Such a pod with the group's label would block every eviction for as long as it exists.
     matchExpressions:
       - {key: batch.kubernetes.io/job-name, operator: DoesNotExist}
 ---
-# Only the group's pods and guests may reach the peer port. A policy denies whatever it does not list, so this one lists all other
-# ports too, to leave them as open as they were. If another policy of yours selects these pods, what it denies is open again
-# through this one: then delete the second rule, and keep the first. It takes effect only with a network plugin that enforces
+# Only the group's pods and its guests (Jobs that write to the map) may reach the peer port. A NetworkPolicy denies whatever it does
+# not list, so this policy also lists all other ports, to keep them open. It takes effect only with a network plugin that enforces
 # policies.
+# If a NetworkPolicy of yours already restricts these pods, delete the second ingress rule below, and keep the first. Policies add
+# up, so the second rule would reopen the ports that your policy closes.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -92,7 +94,8 @@ spec:
         - podSelector:
             matchLabels:
               gossip-sidecar/group: GROUP
-        # Jobs that write to the map, as in deploy/job.yaml. Not matchLabels, to which kustomize adds labels that the Jobs lack.
+        # Jobs that write to the map, as in deploy/job.yaml. This selector avoids matchLabels, because kustomize would add labels
+        # there that the Jobs lack.
         - podSelector:
             matchExpressions:
               - {key: gossip-sidecar/guest-of, operator: In, values: [GROUP]}
@@ -100,8 +103,8 @@ spec:
         - protocol: TCP
           port: 46747
     - ports:
-        # Common ports are listed singly, since some network plugins read only the first port of a range. If your
-        # application serves another, add it, or leave this policy out: docs/KUBERNETES.md.
+        # Common ports are listed one by one, since some network plugins read only the first port of a range. If your application
+        # listens on another port, add that port, or omit this policy: see docs/KUBERNETES.md.
         - {protocol: TCP, port: 80}
         - {protocol: TCP, port: 443}
         - {protocol: TCP, port: 3000}

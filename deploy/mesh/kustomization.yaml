@@ -1,4 +1,4 @@
-# For pods in Istio or Linkerd: takes the sidecar's ports out of the mesh. In the kustomization.yaml of your application:
+# For pods in Istio or Linkerd: excludes the sidecar's ports from the mesh. In the kustomization.yaml of your application:
 #
 #   components:
 #     - ../gossip-sidecar/deploy/component
@@ -7,15 +7,16 @@
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
-# A proxy that is an ordinary container starts after the sidecar and stops before it. Through such a proxy a new pod cannot fetch
-# the map, and an old one cannot hand over its last writes. The port of the probes is left out too, but Istio sends the probes through
-# its proxy all the same. Then a slow init container gets the sidecar restarted, unless you remove the liveness probe with the patch
-# in ../README.md.
+# If the mesh's proxy runs as an ordinary container, it starts after the sidecar and stops before the sidecar. Through such a proxy,
+# a new pod could not copy the map, and an old pod could not hand over its last writes.
+# The probes' port is excluded too, but Istio still sends the probes through its proxy. So while a slow init container delays such a
+# proxy, the sidecar's liveness probe fails, and Kubernetes restarts the sidecar. ../README.md has a patch that removes the probe.
 #
-# The mesh no longer encrypts the peer port, so this includes ../encryption: create its Secret first.
+# The mesh does not encrypt an excluded port, so this component includes ../encryption. Create the key's Secret first.
 #
-# Ports that the pod template already excludes are kept. Those that are excluded for a whole mesh or namespace are not: repeat them
-# in the template. The annotations follow the documentation of both meshes, and were tested with a mock proxy, not with a real mesh.
+# Ports that your pod template already excludes stay excluded. But the annotations override exclusions for a whole mesh or
+# namespace, so repeat those ports in the pod template. The annotations follow the documentation of both meshes, and were tested
+# with a mock proxy, not with a real mesh.
 #
 # Without kustomize, add "46747,46748" to the four annotations of the pod template that are listed below.
 apiVersion: kustomize.config.k8s.io/v1alpha1

@@ -1,4 +1,4 @@
-# What is added beside the sidecar. kustomization.yaml gives both containers the sidecar's image, security context and port.
+# This patch adds the mirror's two containers. kustomization.yaml gives both the sidecar's image, security context and port.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -7,9 +7,9 @@ spec:
   template:
     spec:
       initContainers:
-        # kustomize puts the containers that a patch names first, and the sidecar must stay ahead of these two.
+        # kustomize moves the containers that a patch names to the front. The sidecar is named here so that it still starts first.
         - name: gossip-sidecar
-        # An ordinary init container: nothing after it starts until the files are there.
+        # An ordinary init container: later containers do not start until it has written the files.
         - name: gossip-mirror-once
           args: [mirror, files/, /mirror, --once]
           env:
@@ -19,7 +19,8 @@ spec:
           resources:
             requests: {cpu: 5m, memory: 32Mi}
             limits: {memory: 32Mi}
-        # Keeps them up to date. It has no probes: while the sidecar is away, the application is best served by the last files.
+        # Keeps the files up to date. This container has no probes, because while the sidecar is down, the application should keep
+        # running with the files that it has.
         - name: gossip-mirror
           restartPolicy: Always
           args: [mirror, files/, /mirror]
@@ -28,11 +29,11 @@ spec:
           volumeMounts:
             - {name: gossip-mirror, mountPath: /mirror}
           resources:
-            # Mostly for the kernel's caches of the files, which are charged to the container that writes them. Add 6Mi for each
-            # MiB by which the sidecar's MAX_VALUE_BYTES exceeds 1MiB.
+            # This memory is mostly for the kernel's caches of the files, which are charged to the container that writes the files.
+            # Add 6Mi for each MiB by which the sidecar's MAX_VALUE_BYTES exceeds 1MiB.
             requests: {cpu: 5m, memory: 32Mi}
             limits: {memory: 32Mi}
       volumes:
-        # On disk: in memory, each file would take at least 4 KiB of the limit for good.
+        # The volume is on disk. With medium: Memory, each file would permanently take at least 4 KiB of the memory limit.
         - name: gossip-mirror
           emptyDir: {}

@@ -1,22 +1,23 @@
-# Keeps the keys under files/ as files in the volume gossip-mirror, for a program that only reads files. In the kustomization.yaml of
-# your application:
+# Mirrors the keys with the prefix files/ as files in the volume gossip-mirror, for a program that only reads files. In the
+# kustomization.yaml of your application:
 #
 #   components:
 #     - ../gossip-sidecar/deploy/component
 #     - ../gossip-sidecar/deploy/ready
-#     - ../gossip-sidecar/deploy/mirror   # before or after the other additions
+#     - ../gossip-sidecar/deploy/mirror   # before or after the other optional components
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
-# Mount the volume in your own container. docs/KUBERNETES.md shows that, and ../README.md has the patches for another prefix,
-# and for telling your program to reload by a URL or a signal.
+# Mount the volume in your own container, as docs/KUBERNETES.md shows. ../README.md has the patches for another prefix, and for
+# telling your program to reload, by an HTTP request or a signal.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
   - path: containers.yaml
     target:
       kind: Deployment
-# Copied and not repeated, since a base may have changed them. The patch has put the sidecar first, and the mirror's containers next.
+# The mirror's containers copy these fields from the sidecar, because a base may have changed the sidecar's values. After the patch
+# above, the sidecar is init container 0, and the mirror's containers are 1 and 2.
 replacements:
   - source: {kind: Deployment, fieldPath: spec.template.spec.initContainers.0.image}
     targets:

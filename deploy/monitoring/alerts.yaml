@@ -1,6 +1,6 @@
 # Alert rules for Prometheus. With the Prometheus operator, put `groups` under the spec of a PrometheusRule.
-# `promtool test rules deploy/monitoring/alerts-test.yaml` shows each of them fire and stay silent.
-# The label `cluster` tells the sites of a central Prometheus apart; series without it count as one site.
+# `promtool test rules deploy/monitoring/alerts-test.yaml` tests that each alert fires when it should, and only then.
+# If a central Prometheus monitors several sites, the label `cluster` tells them apart. Series without that label count as one site.
 groups:
   - name: gossip-sidecar
     rules:
@@ -11,7 +11,7 @@ groups:
         annotations:
           summary: "{{ $labels.pod }} has the problem {{ $labels.name }}"
           description: Run `gossip-sidecar check` in the pod to read what was seen and what to do.
-      # gossip_sidecar_group is the pods' label gossip-sidecar/group: see podmonitor.yaml. A group of one pod is alone by right.
+      # gossip_sidecar_group is the pod label gossip-sidecar/group: see podmonitor.yaml. A group of one pod raises no alert.
       - alert: GossipSidecarAlone
         expr: >-
           gossip_sidecar_peers == 0
@@ -28,8 +28,8 @@ groups:
         annotations:
           summary: "{{ $labels.pod }} cannot reach {{ $value }} of its peers"
           description: A network policy, a partition, or another cluster at that address; its log names the peers and the reason.
-      # Not gossip_sidecar_peers_agreeing: under steady writes every exchange has something to tell, and no peer agrees. The range
-      # must hold several scrapes and several times SYNC_INTERVAL.
+      # This alert does not use gossip_sidecar_peers_agreeing. Under steady writes, every exchange with a peer finds a new write, so
+      # that gauge is 0 even in a healthy group. The range [2m] must cover several scrapes and several times SYNC_INTERVAL.
       - alert: GossipSidecarCutOff
         expr: >-
           gossip_sidecar_peers > 0

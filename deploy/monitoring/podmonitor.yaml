@@ -1,30 +1,31 @@
-# For the Prometheus operator: scrapes every container named gossip-sidecar on the port that the manifests call `health`, or
-# `metrics` where an older one of yours does. It serves /metrics, /healthz and /readyz, and nothing of the map.
+# For the Prometheus operator. Scrapes every container named gossip-sidecar on the port named `health`, or on the port named
+# `metrics` in older manifests. That port serves /metrics, /healthz and /readyz, but not the map.
 #
-# Without the operator, Prometheus finds the pods by annotations of the pod template, if it is configured for them as its Helm chart is:
+# Without the operator, add these annotations to the pod template. Prometheus must be configured to discover pods by annotations, as
+# it is in its Helm chart:
 #
 #   annotations:
 #     prometheus.io/scrape: "true"
 #     prometheus.io/port: "46748"
 #
-# That configuration skips pods that are still Pending, so no alert tells of a stalled roll-out.
+# That configuration skips pods that are still Pending, so no alert reports a stalled roll-out.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: gossip-sidecar
 spec:
-  # Without it, only pods in the PodMonitor's own namespace are found.
+  # Without this line, only pods in the PodMonitor's own namespace are found.
   namespaceSelector: {any: true}
   selector:
     matchExpressions:
       - key: gossip-sidecar/group
         operator: Exists
-  # The alerts tell the groups apart by it.
+  # The alerts tell the groups apart by this label.
   podTargetLabels: [gossip-sidecar/group]
   podMetricsEndpoints:
     - port: health
       interval: 15s
-      # The application may have ports of these names too.
+      # Keeps only the sidecar's container, since the application may also have ports named health or metrics.
       relabelings:
         - {action: keep, sourceLabels: [__meta_kubernetes_pod_container_name], regex: gossip-sidecar}
     - port: metrics

@@ -1,5 +1,5 @@
-# Makes a roll-out stall, instead of deleting the last copy of the map, when the new pods cannot reach the old ones. In the
-# kustomization.yaml of your application:
+# If the new pods cannot reach the old pods, this component makes the roll-out stall, instead of deleting the last pod that has the
+# map. In the kustomization.yaml of your application:
 #
 #   components:
 #     - ../gossip-sidecar/deploy/component
@@ -7,11 +7,12 @@
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
-# For a Deployment `shop` this adds the Service shop-ready, names it in READY_DNS_NAME, and lets the startup probe wait for 16 minutes.
-# A running group takes it in an ordinary roll-out. docs/KUBERNETES.md says how a stalled roll-out looks, and ../README.md has the
-# patches for another name and for a cluster whose domain is not cluster.local.
+# For a Deployment `shop`, this component adds the Service shop-ready, sets READY_DNS_NAME to that Service, and lets the startup
+# probe wait for 16 minutes. You can add the component to a running group in an ordinary roll-out. docs/KUBERNETES.md shows how to
+# recognise a stalled roll-out. ../README.md has the patches for another Service name, and for a cluster domain other than
+# cluster.local.
 #
-# When you take the component out again: kubectl delete service -l gossip-sidecar/ready-of=shop
+# If you remove the component, also delete its Service: kubectl delete service -l gossip-sidecar/ready-of=shop
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
@@ -26,7 +27,7 @@ patches:
 configurations:
   - names.yaml
 replacements:
-  # Not the Deployment's name: a base may have changed that, or the label.
+  # The group's name comes from the pod label, not from the Deployment's name, because a base may have changed either of them.
   - source:
       kind: Deployment
       fieldPath: spec.template.metadata.labels.gossip-sidecar/group
@@ -37,7 +38,7 @@ replacements:
       kind: Deployment
       fieldPath: metadata.name
     targets:
-      # For ../component/namespace, which removes the annotation again.
+      # This annotation marks the objects for the transformers in ../component/namespace, which remove it afterwards.
       - select: {kind: Deployment}
         fieldPaths: [metadata.annotations.gossip-sidecar/place]
         options: {create: true}
@@ -52,6 +53,6 @@ replacements:
       - select: {kind: Service, name: GROUP-ready}
         fieldPaths: [metadata.name]
         options: {delimiter: "-", index: 0}
-# These run after the replacements.
+# kustomize runs transformers after replacements.
 transformers:
   - ../component/namespace

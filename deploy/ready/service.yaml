@@ -1,12 +1,12 @@
-# A second headless Service, without publishNotReadyAddresses: its name lists only the pods that are serving. So a new pod that
-# reaches nobody can tell whether somebody has the map.
+# A second headless Service, which lists only ready pods. A new pod waits until it has copied the map from one of them, so a
+# roll-out stalls instead of deleting the last pod that has the map.
 apiVersion: v1
 kind: Service
 metadata:
-  # No longer than GROUP-gossip, so it fits wherever that does.
+  # This name is shorter than GROUP-gossip, so it is within the length limit whenever that name is.
   name: GROUP-ready
   labels:
-    # Not the group's label: overlays rename the first Service by that one.
+    # This Service must not have the label gossip-sidecar/group, because overlays use that label to rename the first Service.
     gossip-sidecar/ready-of: GROUP
 spec:
   clusterIP: None

@@ -1,4 +1,4 @@
-# What is changed in the sidecar that ../component adds, apart from the variables in variables.yaml.
+# This patch changes the sidecar that ../component adds. The environment variables are in a separate patch, variables.yaml.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -7,12 +7,13 @@ spec:
   template:
     metadata:
       labels:
-        # kustomize changes it together with the Service's name (namePrefix, nameSuffix).
+        # kustomize updates this label when namePrefix or nameSuffix renames the Service.
         gossip-sidecar/ready-service: GROUP-ready
     spec:
       initContainers:
         - name: gossip-sidecar
-          # The sidecar waits for up to 15 minutes, and a restart would begin that wait anew. The other probes start afterwards.
+          # The sidecar waits up to 15 minutes for the map, and the wait would start over if this probe restarted the sidecar. The
+          # other probes begin only after this one has succeeded.
           startupProbe:
             periodSeconds: 1
             failureThreshold: 960

@@ -1,5 +1,6 @@
-# A JSON patch, since a merge would put these first: there $(MY_POD_NAMESPACE) is not known yet, and the other variables would lose
-# the positions by which overlays address them. The merge of sidecar.yaml has put the sidecar first.
+# This is a JSON patch, because a strategic merge patch would put the added variables first. There, $(MY_POD_NAMESPACE) is not
+# defined yet, and the other variables would move from the positions by which overlays address them.
+# The sidecar is init container 0, because the patch sidecar.yaml has moved it to the front.
 - {op: test, path: /spec/template/spec/initContainers/0/name, value: gossip-sidecar}
 - op: add
   path: /spec/template/spec/initContainers/0/env/-
@@ -8,8 +9,8 @@
     valueFrom:
       fieldRef:
         fieldPath: metadata.labels['gossip-sidecar/ready-service']
-# Fully qualified, with the trailing dot. While no pod is ready, a short name would be passed on to the resolvers outside the cluster,
-# and their silence would hold up a first start.
+# Keep the name fully qualified, with the trailing dot. While no pod is ready, a query for a short name would be forwarded to
+# resolvers outside the cluster. If those did not answer, the group's first pods would wait up to 15 minutes.
 - op: add
   path: /spec/template/spec/initContainers/0/env/-
   value:

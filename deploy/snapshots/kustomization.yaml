@@ -1,4 +1,5 @@
-# Keeps the map in an emptyDir of each pod, so that it survives a power cut of all nodes. In the kustomization.yaml of your application:
+# Saves the map in an emptyDir of each pod, so that the map survives a power cut of all nodes. In the kustomization.yaml of your
+# application:
 #
 #   components:
 #     - ../gossip-sidecar/deploy/component
@@ -7,9 +8,9 @@
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
-# An emptyDir goes with its pod. So the map does not survive scaling to zero, a graceful shutdown of all nodes, or their being off for
-# so long that Kubernetes evicts the pods: use ./claim for that. `kubectl drain` asks for --delete-emptydir-data.
-# More is in docs/SNAPSHOTS.md.
+# An emptyDir is deleted with its pod. So the map is lost if you scale to zero, if all nodes shut down gracefully, or if all nodes
+# stay off for so long that Kubernetes evicts the pods. To keep the map in these cases, use ./claim.
+# With an emptyDir, `kubectl drain` needs --delete-emptydir-data. docs/SNAPSHOTS.md has the details.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:

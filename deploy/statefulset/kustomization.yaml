@@ -1,4 +1,4 @@
-# ../component for a StatefulSet: in the kustomization.yaml of your application, which has no other workload,
+# ../component for a StatefulSet. In the kustomization.yaml of your application, which must have no other workload:
 #
 #   components:
 #     - ../gossip-sidecar/deploy/statefulset
@@ -7,10 +7,10 @@
 #
 # After the roll-out: kubectl exec statefulset/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
-# Its pods are replaced one after the other, and each takes the map from the others before the next one goes. With `replicas: 1`
-# the map is gone after each roll-out.
+# A roll-out replaces the pods one at a time, and each new pod copies the map from its peers before the next pod is stopped. With
+# `replicas: 1`, every roll-out loses the map.
 #
-# The StatefulSet is turned into a Deployment for the component, and then turned back.
+# ../component patches only Deployments, so this file turns the StatefulSet into a Deployment, and afterwards back again.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:

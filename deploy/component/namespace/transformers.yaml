@@ -1,11 +1,11 @@
-# Puts the objects that a component adds into the namespace that the Deployment names, if it names one. The component has given them
-# and the Deployment the annotation gossip-sidecar/place, and no others are touched.
+# Puts the objects that a component adds into the Deployment's namespace, if the Deployment names one. The component has marked
+# those objects and the Deployment with the annotation gossip-sidecar/place. Objects without the annotation stay unchanged.
 #
-# A replacement cannot read a field that is missing, but it can prepend a placeholder to one. So the Deployment's namespace is given
-# a placeholder for a moment, and where nothing follows the placeholder, there was no namespace.
+# A kustomize replacement cannot read a missing field, but it can prepend text to one. So the Deployment's namespace temporarily
+# gets a placeholder as its prefix. If nothing follows the placeholder, the Deployment had no namespace.
 ---
-# A JSON patch makes kustomize remember that an object had no namespace, so patches of yours that name none still find it. The
-# quoted number keeps a namespace such as "2024" a string.
+# With a JSON patch, kustomize remembers that an object originally had no namespace. So your own patches still find the object if
+# they name no namespace. The quoted "0" makes the field a string, so that a namespace such as "2024" does not become a number.
 apiVersion: builtin
 kind: PatchTransformer
 metadata: {name: add-namespace}
@@ -27,7 +27,7 @@ replacements:
     targets:
       - select: {annotationSelector: gossip-sidecar/place}
         fieldPaths: [metadata.annotations.gossip-sidecar/place]
-  # All get "prod".
+  # All marked objects, including the Deployment, get the namespace "prod".
   - source:
       kind: Deployment
       fieldPath: metadata.namespace

@@ -7,7 +7,8 @@ spec:
   selector:
     matchLabels:
       app: my-agent
-  # The new pod of a node takes the map before the old one ends. Not with hostNetwork or a hostPort: both pods would need the port.
+  # On each node, the new pod copies the map before the old pod stops. This does not work with hostNetwork or a hostPort, because
+  # both pods would need the same port.
   updateStrategy:
     rollingUpdate:
       maxSurge: 1

@@ -1,4 +1,4 @@
-# An application that shares a volume with the sidecar, for its socket.
+# An application that shares a volume with the sidecar. The volume holds the sidecar's Unix socket.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -14,8 +14,8 @@ spec:
         app: my-shop
     spec:
       securityContext:
-        # The sidecar's group, which may connect (CLIENT_SOCKET_MODE is 660). If your entrypoint switches users and drops this
-        # group, as nginx does, set the mode to "666".
+        # Members of the sidecar's Unix group may connect to the socket (CLIENT_SOCKET_MODE is 660). If your entrypoint switches
+        # users and drops this group, as nginx does, set CLIENT_SOCKET_MODE to "666".
         supplementalGroups: [65532]
       containers:
         - name: my-shop

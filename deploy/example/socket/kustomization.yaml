@@ -28,7 +28,7 @@ patches:
               - name: gossip-sidecar
                 env:
                   - {name: CLIENT_SOCKET, value: /run/gossip/http.sock}
-                  # The quotes keep YAML from reading it as false.
+                  # The quotes keep YAML from reading off as the boolean false.
                   - {name: CLIENT_PORT, value: "off"}
                 volumeMounts:
                   - {name: gossip-socket, mountPath: /run/gossip}

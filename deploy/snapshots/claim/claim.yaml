@@ -9,9 +9,9 @@ metadata:
     argocd.argoproj.io/sync-options: Prune=false
 spec:
   # ReadWriteOnce means one node, not one pod: all pods must run on the node that has the volume. For pods on several nodes, patch
-  # in ReadWriteMany and a storageClassName that offers it, before the claim is created.
+  # the claim before it is created: set ReadWriteMany, and a storageClassName that supports that mode.
   accessModes: [ReadWriteOnce]
   resources:
     requests:
-      # Twice the map's size is enough, but many provisioners make nothing smaller than this.
+      # Twice the map's size is enough, but many provisioners create no volume smaller than 1Gi.
       storage: 1Gi

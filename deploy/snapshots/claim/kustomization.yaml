@@ -1,5 +1,5 @@
-# Keeps the map on a persistent volume that all pods share, so that it also survives when no pod is left. In the kustomization.yaml of
-# your application, in place of deploy/snapshots:
+# Saves the map on a persistent volume that all pods share, so that the map survives even when no pod is left. In the
+# kustomization.yaml of your application, in place of deploy/snapshots:
 #
 #   components:
 #     - ../gossip-sidecar/deploy/component
@@ -8,15 +8,18 @@
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
-# For a Deployment `shop` this adds the PersistentVolumeClaim shop-gossip, of the default storage class. One pod writes to it, and
-# another takes over when that one goes. The claim is ReadWriteOnce, which means one node: see claim.yaml.
+# For a Deployment `shop`, this component adds the PersistentVolumeClaim shop-gossip, of the default storage class. One pod writes
+# to the volume, and another takes over when that pod stops. The claim is ReadWriteOnce, so all pods must run on one node: see
+# claim.yaml.
 #
 # Common problems
-#   `check` says snapshot_failing: a new volume often belongs to root, and the sidecar is not root. Set `fsGroup: 65532` in the
-#   pod's securityContext. This component does not, since that changes the group of your application's volumes too.
-#   Set it before the first roll-out: the kubelet does not apply it to a `local` volume while an older pod has that mounted.
-#   Later, `chown 65532` the volume's folder on the node instead, then `kubectl rollout restart`. That keeps the map.
-#   `kubectl delete -k` deletes the claim, and with most storage classes the map.
+#   `check` reports snapshot_failing: a new volume often belongs to root, and the sidecar does not run as root. Set `fsGroup: 65532`
+#   in the pod's securityContext. This component does not set fsGroup, since that would also change the group that owns your
+#   application's volumes.
+#   Set fsGroup before the first roll-out: the kubelet does not apply it to a `local` volume that an older pod still has mounted. If
+#   pods are already running, `chown 65532` the volume's folder on the node instead, and then run `kubectl rollout restart`. The map
+#   survives this repair.
+#   `kubectl delete -k` deletes the claim. Most storage classes then delete the volume, and the map is lost.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
@@ -43,7 +46,7 @@ replacements:
     targets:
       - select: {kind: PersistentVolumeClaim, name: GROUP-gossip}
         fieldPaths: [metadata.labels.gossip-sidecar/group]
-      # For ../../component/namespace, which removes the annotation again.
+      # This annotation marks the objects for the transformers in ../../component/namespace, which remove it afterwards.
       - select: {kind: Deployment}
         fieldPaths: [metadata.annotations.gossip-sidecar/place]
         options: {create: true}
@@ -58,6 +61,6 @@ replacements:
       - select: {kind: PersistentVolumeClaim, name: GROUP-gossip}
         fieldPaths: [metadata.name]
         options: {delimiter: "-", index: 0}
-# These run after the replacements.
+# kustomize runs transformers after replacements.
 transformers:
   - ../../component/namespace

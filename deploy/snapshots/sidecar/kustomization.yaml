@@ -1,11 +1,12 @@
-# Internal: what the emptyDir and the claim have in common. Each of them adds the volume.
+# Internal: the part that deploy/snapshots and deploy/snapshots/claim share. Each of those components adds its own volume.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
   - path: sidecar.yaml
     target:
       kind: Deployment
-  # A key and snapshots together need more than either. ../../encryption has the same patch, so their order does not matter.
+  # Encryption and snapshots together need more memory than either alone. ../../encryption has the same patch, so the order of the
+  # two components does not matter.
   - target: {kind: Deployment, labelSelector: gossip-sidecar/encryption}
     patch: |-
       apiVersion: apps/v1

@@ -1,4 +1,4 @@
-# What is added to the sidecar that ../../component adds.
+# This patch turns on snapshots in the sidecar that ../../component adds.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -15,7 +15,7 @@ spec:
             - name: SNAPSHOT_FILE
               value: /snapshot/map
           volumeMounts:
-            # The whole folder: the sidecar keeps further files beside the snapshot.
+            # Mount a folder, not a file: the sidecar keeps other files beside the snapshot.
             - name: gossip-snapshot
               mountPath: /snapshot
           resources:

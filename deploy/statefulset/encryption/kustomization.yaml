@@ -1,4 +1,4 @@
-# ../../encryption for a StatefulSet. Its comments say how to make the key.
+# ../../encryption for a StatefulSet. The comments in that folder say how to create the key.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:

@@ -1,4 +1,4 @@
-# ../../mesh for a StatefulSet. It includes the encryption.
+# ../../mesh for a StatefulSet. It includes the encryption component.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:

@@ -1,4 +1,4 @@
-# ../../../snapshots/claim for a DaemonSet. On more than one node, the claim must be patched to ReadWriteMany.
+# ../../../snapshots/claim for a DaemonSet. If the pods run on more than one node, patch the claim to ReadWriteMany.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:
