@@ -7,6 +7,8 @@ source "$(dirname "${BASH_SOURCE[0]}")/lib/nodes.sh" minimal "${1:?usage: tests/
 example=$(realpath "$2")
 nodes=(1 2 3)
 export TOMBSTONE_TTL=8s
+# On a slow machine, the example may hang up on a hand-made call before this script has finished it.
+trap '' PIPE
 
 start_example() {
     : >"$scratch/log-3"
@@ -18,6 +20,10 @@ has_logged() { grep -q "$2" "$scratch/log-$1"; }
 has_problem() { [[ $(fetch "${url[$1]}/problems") = *$2* ]]; }
 has_reached() { [ "$(stat_of "$1" "$2")" -ge "$3" ]; }
 has_no_tombstones() { [ "$(stat_of "$1" tombstones)" = 0 ]; }
+
+# The two halves of a turn in which a peer pushes a key.
+say_hello() { printf 'hello 1 %s a11ce001 %012x 1 1e474eeb021405b4\n' "$suite" "$(now_ms)"; }
+say_key() { printf 'put %012x0000-a11ce001 %d 1\n%sv\n\n' "$(now_ms)" ${#1} "$1"; }
 
 all_lack() {
     local node
@@ -66,17 +72,30 @@ stop 2
 eventually "the example has called again" has_reached 1 nInSyncs $(($(stat_of 1 nInSyncs) + 4))
 start_nodes 2
 
+# Writes that wait in the example's sockets during the freeze may be deleted meanwhile too, so the example must not take them.
+exec 7<>"/dev/tcp/$net.3/46747" 8<>"/dev/tcp/$net.3/46747"
+say_hello >&7
+{ say_hello && say_key before-the-freeze; } >&8
+eventually "the running example takes a key from such a call" has_text 3 before-the-freeze v
+
 kill -STOP "${pid[3]}"
-same "$(put_text 1 'in-a-socket&replicas=2&wait=3s' v)" 504 "a write is sent to the frozen example, which cannot confirm it"
-same "$(delete 1 deleted-meanwhile) $(delete 1 in-a-socket)" '204 204' "both keys are deleted"
+exec 9<>"/dev/tcp/$net.3/46747"
+say_key in-an-open-connection >&7
+{ say_hello && say_key in-the-accept-queue; } >&9
+
+same "$(delete 1 deleted-meanwhile)" 204 "a sidecar deletes the key"
+eventually "the other sidecar has the deletion" answers 2 '/map?k=deleted-meanwhile' 404
 for node in 1 2; do eventually "node $node has purged the tombstones" has_no_tombstones "$node"; done
 kill -CONT "${pid[3]}"
 
 eventually "the example drops the key that was deleted meanwhile" answers 3 '/map?k=deleted-meanwhile' 404
 same "$(put_text 3 after-the-freeze v)" 201 "the example takes a key"
 eventually "the key is everywhere" all_have_text after-the-freeze v
-all_lack deleted-meanwhile && all_lack in-a-socket
-check $? "no deleted key has come back"
+for key in deleted-meanwhile in-an-open-connection in-the-accept-queue; do
+    all_lack "$key"
+    check $? "no node has the key $key"
+done
+exec 7<&- 8<&- 9<&-
 all_have_text from-sidecar v
 check $? "the other keys have stayed"
 
