@@ -122,3 +122,14 @@ fn nodes_on_busy_processors_hand_over_everything_in_time() {
         simulator.check_all_hold(&expected);
     }
 }
+
+#[test]
+fn a_node_that_has_never_met_another_exits_without_waiting_for_its_timeout() {
+    let mut simulator = Simulator::new(Settings { nodes: 1, ..Settings::default() });
+    simulator.run_for(SECOND_US);
+    simulator.put(0, "key", b"value");
+
+    simulator.drain(0, 60 * SECOND_US);
+    simulator.run_for(10 * SECOND_US);
+    assert_eq!(simulator.counters.left_alone, 1);
+}
