@@ -273,3 +273,23 @@ fn a_return_that_is_cut_off_again_begins_anew() {
     assert!(identity_at(&mut recovery, TTL_MS / 2).withholds_up_to.is_none());
     assert!(identity_at(&mut recovery, TTL_MS / 2 + 1).withholds_up_to.is_some());
 }
+
+#[test]
+fn a_node_that_was_cut_off_keeps_its_old_keys_from_a_newcomer() {
+    let mut node = store_with(1, &values("old", 3));
+    let mut recovery = new_recovery(TTL_MS);
+    let mut members = Members::default();
+    members.set_listed(&[2], 0);
+
+    let ours = (&mut node, identity_at(&mut recovery, 0));
+    let last_call = exchange_as(ours, (&mut store(2), member()), WALL_MS).initiator;
+    recovery.record_exchange(&mut members, Some(2), &last_call, 0);
+
+    for (uptime_ms, keys_given) in [(TTL_MS / 2, 3), (TTL_MS / 2 + 1, 0)] {
+        let mut newcomer = store(3);
+        let ours = (&mut node, identity_at(&mut recovery, uptime_ms));
+        exchange_as((&mut newcomer, member()), ours, WALL_MS);
+
+        assert_eq!(newcomer.live(), keys_given, "after {uptime_ms} ms");
+    }
+}

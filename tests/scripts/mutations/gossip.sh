@@ -162,7 +162,7 @@ mutation "a second exchange is opened with a peer" src/core/gossip/calls.rs \
 mutation "a forwarder that does not respond is waited for" src/core/gossip/calls.rs \
     'now_ms + self.timeout_ms(' 'now_ms + 100 * self.timeout_ms(' --test core_tests scheduler::
 mutation "exchanges that take long leave no room" src/core/gossip/calls.rs \
-    'slow.min(MAX_SLOW)' 'late.min(0)' --test core_tests scheduler::
+    'slow.min(MAX_SLOW)' 'slow.min(0)' --test core_tests scheduler::
 mutation "a busy peer has failed" src/core/gossip/scheduler.rs \
     'now_ms + BUSY_BACK_OFF_MS' 'now_ms + 1_000' --test core_tests scheduler::back_off
 mutation "what a busy peer has left is forgotten until the next round" src/core/gossip/scheduler.rs \
@@ -187,6 +187,6 @@ mutation "a node rests before it has seen every peer" src/core/gossip/member.rs 
     'self.agreed_revision == revision' 'self.agreed_revision <= revision' --test core_tests scenarios::rest
 mutation "a node that has been alone purges for ever" src/core/gossip/members.rs \
     'store.expiry.note_others_listed();' '' --test core_tests isolation::a_node_that_has_been_alone
-absence "a node that was cut off asks nobody first" gossip/recovery.rs 'withholds_up_to: Some(newest)' 'withholds_up_to: Some(newest).filter(|_| false)'
+returning "a node that was cut off asks nobody first" gossip/recovery.rs 'withholds_up_to: Some(newest)' 'withholds_up_to: Some(newest).filter(|_| false)'
 mutation "return: news during a drain is saved unconfirmed" src/core/gossip/drain.rs \
     'store.close_to_peers();' '' --test core_tests scenarios::absences
