@@ -26,7 +26,7 @@
 use gossip_sidecar::{
     Discovery, Drain, Environment, Epoch, Exchange, ExchangeKind, Failure, GossipState,
     HEARTBEAT_MS, Identity, Lifecycle, Limits, Members, Message, NameKind, Next, NodeSettings, Now,
-    Put, ReadyTimeout, Recovery, Resolution, Store, is_cluster_name, is_own_address,
+    Put, ReadyTimeout, Recovery, Resolution, Store, Summary, is_cluster_name, is_own_address,
 };
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::error::Error;
@@ -147,14 +147,14 @@ fn call(node: &Mutex<Node>, peer: SocketAddr) -> Result<()> {
     }
 
     // The first exchange is in version 1 of the protocol, which every release speaks. The second, in
-    // the version that the peer has offered, confirms what the peer holds. `Recovery` needs that.
+    // the version that the peer has offered, brings the receipt that proves deletions later.
     let mut connection = BufReader::new(&tcp);
-    let mut version = 1;
+    let mut previous = Summary { next_protocol_version: 1, ..Summary::default() };
     for _ in 0..2 {
-        let mut exchange = lock(node).begin_call(peer, version);
+        let mut exchange = lock(node).begin_call(peer, &previous);
         converse(node, &mut connection, epoch, &mut exchange, Next::Speak)?;
         lock(node).end_call(peer, &exchange);
-        version = exchange.summary().next_protocol_version;
+        previous = exchange.summary();
     }
     Ok(())
 }
@@ -437,11 +437,12 @@ impl Node {
         self.recovery.identity(&self.lifecycle, self.now)
     }
 
-    fn begin_call(&mut self, peer: SocketAddr, protocol_version: u64) -> Exchange {
+    fn begin_call(&mut self, peer: SocketAddr, previous: &Summary) -> Exchange {
         let (store, mut state, now) = self.parts();
         let (identity, known_to_peer) = state.prepare_call(peer, now);
 
-        let identity = Identity { protocol_version, ..identity };
+        let protocol_version = previous.next_protocol_version;
+        let identity = Identity { protocol_version, marks_told: previous.marks_told, ..identity };
         Exchange::initiate(identity, store, now.wall_ms, ExchangeKind::AntiEntropy, known_to_peer)
     }
 

@@ -100,6 +100,8 @@ pub struct Outbound {
     /// The wire version in which the next exchange begins.
     pub version: u64,
     pub news: NewsSupport,
+    /// See [`Summary::marks_told`](crate::core::exchange::Summary).
+    pub marks_told: Option<u64>,
     /// Whether the segment size is limited, because the path seems to drop large packets.
     pub has_small_packets: bool,
     /// Since when the socket has had no room for news.
@@ -112,6 +114,7 @@ impl Outbound {
             connection,
             version: *WIRE_VERSIONS.start(),
             news: NewsSupport::Offered,
+            marks_told: None,
             has_small_packets,
             full_since: None,
         }

@@ -8,13 +8,17 @@
 
 use crate::core::gossip::MAX_FORMER_IDS;
 use crate::core::store::{
-    Checkpoint, MAX_CHECKPOINTS, NodeRevision, Receipt, Store, Version, parse_hex,
+    Checkpoint, ExpiryMarks, MAX_CHECKPOINTS, NodeRevision, Receipt, Store, UNREACHABLE_REVISION,
+    Version, parse_hex,
 };
 
 const NODE_DIGITS: usize = 8;
 const TIME_DIGITS: usize = 12;
 
 const OUT_OF_TOUCH: &str = "out-of-touch";
+
+/// Stands for the expiry marks of a store in which nothing has expired yet.
+const NO_MARK_MS: u64 = 0;
 
 /// The state of the process that wrote a snapshot, or one save in a journal.
 #[derive(Default)]
@@ -36,6 +40,9 @@ pub(super) struct Progress {
     pub checkpoints: Vec<Checkpoint>,
     /// Only a journal has them, since release 0.2.0 would reject a snapshot with receipts.
     pub receipts: Vec<Receipt>,
+    /// The writer's expiry marks; `None` if an older release has appended this save. A snapshot has
+    /// no line for marks, and so holds no marked evidence that would need them.
+    pub marks: Option<ExpiryMarks>,
 }
 
 impl Progress {
@@ -85,8 +92,15 @@ impl Progress {
                 self.node = parse_node(node)?;
                 self.purged_until_ms = parse_hex(purged_until, TIME_DIGITS)?;
             }
-            "receipt" => self.receipts.push(parse_receipt(arguments)?),
+            "receipt" => self.receipts.push(parse_receipt(arguments, self.marks.is_some())?),
             _ => self.apply_line(verb, arguments)?,
+        }
+
+        if verb == "revision" && self.revision == UNREACHABLE_REVISION {
+            let marks = self.marks.get_or_insert_default();
+            if self.clock_ms != NO_MARK_MS {
+                marks.raise(self.clock_ms);
+            }
         }
         Some(())
     }
@@ -125,19 +139,40 @@ pub(super) fn checkpoint_lines(store: &Store) -> String {
     text
 }
 
-pub(super) fn receipt_line(receipt: &Receipt) -> String {
-    let Receipt { node, revision, oldest_since } = *receipt;
+/// The lines with the store's expiry marks and with these receipts. They precede the `revision`
+/// line. The receipts that follow the marks are the marked ones.
+///
+/// Older releases take an unknown line for damage, but heed only the last `revision` line. So each
+/// mark is the time of an earlier `revision` line, with a revision that no process reaches.
+pub(super) fn evidence_lines(store: &Store, receipts: &[Receipt]) -> String {
+    let marks_ms = match store.proof.marks.all() {
+        [] => &[NO_MARK_MS],
+        marks_ms => marks_ms,
+    };
+
+    let mut text = String::new();
+    text.extend(receipts.iter().filter(|receipt| !receipt.is_marked).map(receipt_line));
+    for mark_ms in marks_ms {
+        text += &format!("revision {UNREACHABLE_REVISION} {mark_ms:012x}\n");
+    }
+    text.extend(receipts.iter().filter(|receipt| receipt.is_marked).map(receipt_line));
+    text
+}
+
+fn receipt_line(receipt: &Receipt) -> String {
+    let Receipt { node, revision, oldest_since, .. } = *receipt;
     format!("receipt {node:08x}:{revision} {}\n", format_optional_version(oldest_since))
 }
 
 /// Parses `NODE:REVISION VERSION`.
-fn parse_receipt(arguments: &str) -> Option<Receipt> {
+fn parse_receipt(arguments: &str, is_marked: bool) -> Option<Receipt> {
     let (node_and_revision, oldest_since) = arguments.split_once(' ')?;
     let (node, revision) = node_and_revision.split_once(':')?;
     Some(Receipt {
         node: parse_node(node)?,
         revision: parse_number(revision)?,
         oldest_since: parse_optional_version(oldest_since)?,
+        is_marked,
     })
 }
 

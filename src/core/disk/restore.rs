@@ -7,10 +7,10 @@
 
 use super::contents::{Part, Rejection, only_records};
 use super::file_pair::{FilePair, read_lone_journal};
-use super::history::{Had, History};
+use super::history::History;
 use super::progress::Progress;
 use super::volume::{ASIDE, CURRENT, DAMAGE_MARKER, FileId, Volume, journal_of};
-use crate::core::store::{Entry, EntryState, Merged, NodeRevision, Store, Version};
+use crate::core::store::{Entry, Had, Merged, NodeRevision, Store, Version};
 
 /// Runs one step on the store that is being filled. The volume is never touched within a step, so
 /// the caller can free that store while the volume hangs, and skip all further steps.
@@ -178,9 +178,9 @@ pub(super) fn lacks_lone_journal(
         return true;
     };
 
-    let mut had = Had::Nothing;
+    let mut had = Had::default();
     with_store(&mut |store| had = history.had_by(&store.seen_including_self()));
-    newest_lacking.is_some_and(|version| !had.covers(version))
+    newest_lacking.is_some_and(|version| !had.includes(version))
 }
 
 /// Drops the keys that one pair of files has brought back, although the writer of another pair, the
@@ -198,7 +198,7 @@ fn drop_deleted_keys(
 
         for (other, history) in files.iter().filter(|(other, _)| other.name() != witness.name()) {
             let had = history.had_by(&seen);
-            if had == Had::Nothing {
+            if had == Had::default() {
                 continue;
             }
 
@@ -206,8 +206,7 @@ fn drop_deleted_keys(
                 volume,
                 cluster,
                 &mut only_records(|record| {
-                    // A value with a TTL may also be missing because the witness's clock was wrong.
-                    if record.state() == EntryState::Lasting && had.covers(record.version) {
+                    if had.proves_deletion(record, history.marks(), witness_history.marks()) {
                         let this_version = |stored| (stored == record.version).then_some(true);
                         with_store(&mut |store| store.mark_deleted(record, this_version));
                     }
@@ -320,6 +319,7 @@ impl Loader {
         // Entries expire by the writer's clock here. Our own may show 1970, and would bring back
         // every expired value in the journal.
         store.replay_purges(progress.purged_until_ms, progress.was_out_of_touch);
+        store.proof.restore_marks(progress.marks.as_ref());
         self.clock_ms = self.clock_ms.max(progress.clock_ms);
 
         if self.reading == Reading::LaterFiles {

@@ -6,7 +6,9 @@
 
 use super::contents::{Part, Rejection, Visitor, read_line, read_messages};
 use super::progress::{Progress, checkpoint_lines, mark_revision, parse_node};
-use crate::core::store::{Bucket, NodeRevision, SHARD_DEPTH, ShardCursor, Store, parse_hex};
+use crate::core::store::{
+    Bucket, ExpiryMarks, NodeRevision, SHARD_DEPTH, SeenRevision, ShardCursor, Store, parse_hex,
+};
 use crate::core::wire::{write_record, write_seen};
 use siphasher::sip::SipHasher13;
 use std::hash::Hasher;
@@ -65,7 +67,7 @@ impl SnapshotWriter {
     pub fn new(store: &Store, cluster: &str, former_ids: &[NodeRevision]) -> Self {
         let node = store.node();
         let mut out = format!("{FIRST_LINE}\ncluster {cluster}\nnode {node:08x}\n").into_bytes();
-        write_seen(&mut out, &store.seen_including_self());
+        write_seen(&mut out, &seen_in_snapshot(store));
 
         Self { former_ids: former_ids.to_vec(), out, ..Self::default() }
     }
@@ -163,6 +165,12 @@ impl SnapshotWriter {
     }
 }
 
+/// The version vector as a snapshot holds it. The snapshot has no line for expiry marks, so the
+/// first save in the journal repeats the items that are marked.
+pub(super) fn seen_in_snapshot(store: &Store) -> Vec<SeenRevision> {
+    store.seen_including_self().into_iter().map(SeenRevision::unmarked).collect()
+}
+
 /// Whether a file that begins with these bytes is meant as a snapshot, in whichever format.
 pub fn is_snapshot(start: &[u8]) -> bool {
     start.starts_with(b"gossip-sidecar snapshot ")
@@ -219,7 +227,8 @@ fn read_header(input: &mut dyn BufRead, cluster: Option<&str>) -> Result<u32, Re
 
 /// Reads the trailer up to and including the word `end`.
 fn read_progress(input: &mut dyn BufRead, node: u32) -> Option<Progress> {
-    let mut progress = Progress { node, ..Progress::default() };
+    let mut progress =
+        Progress { node, marks: Some(ExpiryMarks::default()), ..Progress::default() };
     loop {
         let verb = read_word(input).ok()?;
         if verb == "end" {

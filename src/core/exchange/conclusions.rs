@@ -6,10 +6,11 @@
 //! which the responder had all our entries. [`super::isolation`] uses receipts to prove that a key
 //! was deleted.
 
-use super::identity::{Identity, NewsSupport, Role};
+use super::identity::{Identity, NewsSupport};
+use super::isolation::Evidence;
 use super::summary::{Completeness, NewsAgreement, Summary};
 use super::turn::Gaps;
-use crate::core::store::{END_OF_TIME_MS, MAX_CLOCK_AGE_MS, NodeRevision, Store};
+use crate::core::store::{END_OF_TIME_MS, MAX_CLOCK_AGE_MS, SeenRevision, Store};
 use crate::core::wire::{Claim, Closing, Dialect};
 
 /// The clocks at the hello.
@@ -32,8 +33,7 @@ pub(super) struct Conclusions<'a> {
     pub wall_ms: u64,
     /// The number of turns that the peer has ended with an empty line.
     pub peer_turns: u32,
-    /// The other processes that the peer has seen, each with the revision.
-    pub others_seen_by_peer: &'a [NodeRevision],
+    pub evidence: &'a Evidence,
     /// Whether we sent a tombstone that release 0.1.0 would have purged by now.
     pub has_sent_overdue_tombstone: bool,
 }
@@ -42,7 +42,7 @@ impl Conclusions<'_> {
     /// Ends the exchange on the responder's side, and returns what it tells the initiator.
     pub fn draw_as_responder(mut self, store: &mut Store) -> Closing {
         self.summary.given = self.summary.sent;
-        self.draw_on_either_side(Role::Responder, store);
+        self.draw_on_either_side();
 
         // The revisions are left out after an exchange of several round trips that brought us
         // records, since another exchange follows and reports them. Likewise, the first exchange on
@@ -71,7 +71,13 @@ impl Conclusions<'_> {
     pub fn draw_as_initiator(mut self, store: &mut Store, closing: &Closing) {
         self.summary.peer = Some(closing.node);
         self.summary.given = closing.taken;
-        self.draw_on_either_side(Role::Initiator, store);
+        self.draw_on_either_side();
+
+        // The marks are adopted from any responder, since it will not repeat them on this
+        // connection. Marks can only make a node keep a value.
+        if let Some(peer_marks) = self.evidence.peer_marks() {
+            store.proof.marks.merge(peer_marks);
+        }
 
         if self.identity.trusts_peer() {
             self.summary.clock_offset_ms = self.clock_offset_ms(store, closing.ahead_ms);
@@ -83,7 +89,7 @@ impl Conclusions<'_> {
     }
 
     /// Records what may be concluded whoever the peer is.
-    fn draw_on_either_side(&mut self, role: Role, store: &mut Store) {
+    fn draw_on_either_side(&mut self) {
         self.summary.next_protocol_version = self.dialect.next_version();
 
         // News is offered in an optional line, which may have to wait for the next exchange.
@@ -96,8 +102,6 @@ impl Conclusions<'_> {
         self.summary.completeness = self.completeness();
         // Postponed records count as lacking only from here on.
         self.gaps.we_will_lack |= self.summary.postponed > 0;
-
-        self.record_tombstones_passed_on(role, store);
     }
 
     fn completeness(&self) -> Completeness {
@@ -109,22 +113,6 @@ impl Conclusions<'_> {
             Completeness::OnlyPostponedLeft
         } else {
             Completeness::Complete
-        }
-    }
-
-    /// A store purges tombstones only while it knows that a peer has them and can pass them on.
-    fn record_tombstones_passed_on(&self, role: Role, store: &mut Store) {
-        // Two isolated nodes may be cut off together, and then cannot pass anything on.
-        let are_both_isolated = self.identity.is_isolated && self.summary.peer_is_isolated;
-        if self.gaps.peer_will_lack || are_both_isolated {
-            return;
-        }
-
-        // A responder speaks last, so it does not learn whether its records have arrived.
-        if role == Role::Responder && self.summary.sent > 0 {
-            store.expiry.record_all_offered(self.began.uptime_ms);
-        } else {
-            store.expiry.record_all_delivered(self.began.uptime_ms);
         }
     }
 
@@ -170,9 +158,13 @@ impl Conclusions<'_> {
             return;
         }
 
-        store.proof.seen_revisions.inherit(self.others_seen_by_peer);
+        store.proof.seen_revisions.inherit(self.evidence.others_seen_by_peer());
         if let Some(revision) = closing.revision_at_hello {
-            store.record_seen(closing.node, revision, self.wall_ms);
+            let is_marked = self.summary.marks_told.is_some();
+            store.record_seen(
+                SeenRevision { node: closing.node, revision, is_marked },
+                self.wall_ms,
+            );
 
             // In an exchange of several round trips, news may reach the responder after the hello,
             // so that this revision is out of date by now.
@@ -190,6 +182,12 @@ impl Conclusions<'_> {
 
         if let Some(final_revision) = closing.final_revision {
             store.proof.record_receipt(closing.node, final_revision, self.summary.revision);
+        }
+
+        // Two isolated nodes may be cut off together, and then cannot pass a tombstone on.
+        let are_both_isolated = self.identity.is_isolated && self.summary.peer_is_isolated;
+        if !are_both_isolated {
+            store.expiry.record_all_delivered(self.began.uptime_ms);
         }
     }
 

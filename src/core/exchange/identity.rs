@@ -24,6 +24,8 @@ pub struct Identity {
     /// Values up to this version are neither sent nor stored, because they may have been deleted
     /// while the node was isolated. See [`Recovery`](crate::core::gossip::Recovery).
     pub withholds_up_to: Option<Version>,
+    /// The processes from which nothing is withheld any more, since they have waited long enough.
+    pub released_to: Vec<u32>,
     /// A peer had confirmed our values up to this version before the node became isolated. Later
     /// ones are never taken for deleted.
     pub confirmed_up_to: Option<Version>,
@@ -32,6 +34,8 @@ pub struct Identity {
     /// Whether the node only visits the group, and so holds nothing for its peers.
     pub is_guest: bool,
     pub news: NewsSupport,
+    /// [`Summary::marks_told`](super::Summary) of the previous exchange on the connection.
+    pub marks_told: Option<u64>,
 
     // What only an initiator knows: see `GossipState::prepare_call`.
     /// A responder trusts nobody, whatever this says.

@@ -1,28 +1,28 @@
-//! The `cut` and `seen` lines, which keep an isolated node from bringing deleted keys back.
+//! The `cut`, `seen` and `?marks` lines, which keep an isolated node from bringing deleted keys
+//! back.
 //!
 //! A node is *isolated* if it has been out of touch for so long that its peers may have purged the
-//! tombstones of keys which it still holds. The node then sends `cut`. The peer answers with
-//! `seen`, its version vector: the revision up to which it has had all changes of each process. If
-//! the vector proves that the peer once had a value which it now lacks, the value was deleted.
-//!
-//! The proof may also go through a *witness*: a third process that has acknowledged our entries
-//! with a *receipt*, and all of whose entries the peer has received since.
+//! tombstones of keys which it still holds. The node then sends `cut`. The peer answers with its
+//! evidence: its version vector in `seen` lines, and its expiry marks. From those, [`Had`] tells
+//! which of the values that the peer lacks were deleted.
 
 use super::identity::{Identity, Role};
 use super::turn::Turn;
-use crate::core::store::{Entry, EntryState, MAX_RECEIPTS, MAX_SEEN, NodeRevision, Store, Version};
+use crate::core::store::{Entry, ExpiryMarks, Had, MAX_RECEIPTS, MAX_SEEN, SeenRevision, Store};
 use crate::core::wire::{Dialect, Message, write_seen};
+
+/// Room for our process, its predecessors and the givers of our receipts, even if some come twice.
+const MAX_ITEMS_ABOUT_US: usize = 4 * MAX_RECEIPTS;
 
 /// What the peer has told us of the revisions that it has seen.
 #[derive(Default)]
 pub(super) struct Evidence {
-    /// The revision at which the peer has seen our store.
-    saw_us_at: Option<u64>,
-    /// The other processes that the peer has seen, each with the revision.
-    saw_others_at: Vec<NodeRevision>,
-    /// The witnesses, each with the revision at which the peer has seen it. Each witness had
-    /// confirmed entries of ours by that revision.
-    saw_witnesses_at: Vec<NodeRevision>,
+    /// The items that name this process, a predecessor, or a peer that has given us a receipt.
+    about_us: Vec<SeenRevision>,
+    /// The other processes that a trusted peer has seen.
+    about_others: Vec<SeenRevision>,
+    /// `None` unless the peer has said `?marks` in this exchange, which older releases never do.
+    peer_marks: Option<ExpiryMarks>,
 }
 
 pub(super) fn say_if_isolated(identity: &Identity, store: &Store, turn: &mut Turn) {
@@ -57,56 +57,63 @@ pub(super) fn answer_request_for_all_seen(role: Role, store: &Store, turn: &mut 
 }
 
 impl Evidence {
-    pub fn hear_seen(&mut self, identity: &Identity, store: &Store, seen: &[NodeRevision]) {
+    pub fn hear_seen(&mut self, identity: &Identity, store: &Store, seen: &[SeenRevision]) {
         for &item in seen {
-            // Our store continues that of a former process, but only up to the revision that was
-            // saved. Beyond that revision the two stores have counted different changes.
-            let former = identity.former_ids.iter().find(|former| former.node == item.node);
-            if let Some(saved) = former {
-                self.note_peer_saw_us_at(item.revision.min(saved.revision));
-            }
-
-            let is_witness = store.proof.receipts.implied_by(item).is_some();
-            if is_witness && self.saw_witnesses_at.len() < MAX_RECEIPTS {
-                self.saw_witnesses_at.push(item);
-            }
-
-            if item.node == store.node() {
+            let is_this_process = item.node == store.node();
+            let is_about_us = if is_this_process {
                 // A revision that we have not reached is from before this process was reverted.
-                if item.revision <= store.revision() {
-                    self.note_peer_saw_us_at(item.revision);
-                }
-            } else if identity.trusts_peer() && self.saw_others_at.len() < MAX_SEEN {
-                self.saw_others_at.push(item);
+                item.revision <= store.revision()
+            } else {
+                last_revision_of(identity, store, item.node).is_some()
+                    || store.proof.receipts.implied_by(item.process()).is_some()
+            };
+
+            if is_about_us && self.about_us.len() < MAX_ITEMS_ABOUT_US {
+                self.about_us.push(item);
+            }
+            if !is_this_process && identity.trusts_peer() && self.about_others.len() < MAX_SEEN {
+                self.about_others.push(item);
             }
         }
     }
 
-    /// The other processes that a trusted peer has seen, each with the revision.
-    pub fn others_seen_by_peer(&self) -> &[NodeRevision] {
-        &self.saw_others_at
+    pub fn hear_marks(&mut self, marks: &ExpiryMarks) {
+        self.peer_marks.get_or_insert_default().merge(marks);
+    }
+
+    pub fn peer_marks(&self) -> Option<&ExpiryMarks> {
+        self.peer_marks.as_ref()
+    }
+
+    /// The other processes that a trusted peer has seen.
+    pub fn others_seen_by_peer(&self) -> &[SeenRevision] {
+        &self.about_others
     }
 
     /// Whether an entry that the peer lacks is a value that was deleted while we were isolated.
     pub fn was_deleted_at_peer(&self, identity: &Identity, store: &Store, entry: &Entry) -> bool {
         let was_confirmed = Some(entry.version) <= identity.confirmed_up_to;
-        let may_be_dropped = entry.state() == EntryState::Lasting && was_confirmed;
-        identity.is_isolated && may_be_dropped && self.peer_once_had(store, entry.version)
-    }
+        if !identity.is_isolated || !was_confirmed || entry.is_tombstone() {
+            return false;
+        }
 
-    /// Whether the peer provably had our entry with this version, from us or through a witness.
-    fn peer_once_had(&self, store: &Store, version: Version) -> bool {
-        let we_had_it_at = |revision| store.proof.checkpoints.existed_at(revision, version);
-        let witness_had_it = |&witness: &NodeRevision| {
-            store.proof.receipts.implied_by(witness).is_some_and(|receipt| receipt.covers(version))
-        };
-
-        self.saw_us_at.is_some_and(we_had_it_at) || self.saw_witnesses_at.iter().any(witness_had_it)
+        let proof = &store.proof;
+        let had = Had::new(&self.about_us, &proof.checkpoints, &proof.receipts, |node| {
+            last_revision_of(identity, store, node)
+        });
+        match &self.peer_marks {
+            Some(peer_marks) => had.proves_deletion(entry, &proof.marks, peer_marks),
+            None => entry.value_expires_ms().is_none() && had.includes(entry.version),
+        }
     }
+}
 
-    fn note_peer_saw_us_at(&mut self, revision: u64) {
-        self.saw_us_at = self.saw_us_at.max(Some(revision));
+/// The last revision of this process, or of a former one whose store this process continues.
+fn last_revision_of(identity: &Identity, store: &Store, node: u32) -> Option<u64> {
+    if node == store.node() {
+        return Some(store.revision());
     }
+    identity.former_ids.iter().find(|former| former.node == node).map(|former| former.revision)
 }
 
 #[cfg(test)]
@@ -131,7 +138,7 @@ mod tests {
                 "it may never have had it"
             );
 
-            evidence.saw_us_at = Some(revision);
+            evidence.about_us.push(SeenRevision { node: 1, revision, is_marked: false });
             assert_eq!(evidence.was_deleted_at_peer(&identity, &store, entry), is_isolated);
         }
     }

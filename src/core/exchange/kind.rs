@@ -96,7 +96,7 @@ fn try_pack_whole(
     later_bytes: usize,
     dialect: &Dialect,
 ) -> bool {
-    if entry.size() >= ONE_PACKET_BYTES {
+    if entry.size() >= ONE_PACKET_BYTES || dialect.would_hide_expiry(entry) {
         return false;
     }
 

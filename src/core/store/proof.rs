@@ -1,36 +1,11 @@
-//! The proof of deletion: a version vector keeps a node that was cut off for long from resurrecting
-//! deleted keys.
+//! The evidence for the proof of deletion: who has had which entries.
 //!
-//! A node is *isolated* if it was cut off for so long that it may hold values whose tombstones its
-//! peers have already purged. Such a node drops a value that a peer lacks, but only if the peer
-//! provably had the value once:
-//!
-//! 1. The node announces that it is isolated (see `gossip/isolation.rs`).
-//! 2. The peer sends its version vector ([`SeenRevisions`]): a list of processes, each with the
-//!    revision up to which the peer has received all entries of that process.
-//! 3. The peer provably had one of the node's values if the version vector names either
-//!    - the node itself, with a revision at which the value existed ([`Checkpoints`]), or
-//!    - another process, with a revision at which that process had the value ([`Receipts`]).
-//!
-//! Two faults could make such a proof false, so the proof is restricted:
-//!
-//! - A peer with a fast clock lacks values that it has expired early. So a value with a TTL is
-//!   never dropped.
-//! - A process whose virtual machine is reverted to a snapshot uses the same revision numbers a
-//!   second time, for other changes. So a process's own count proves nothing. The process drops
-//!   only values that a peer confirmed before its absence, and reports its own revision only up to
-//!   the last receipt that it remembers giving. A node that has seen a peer's revision go back
-//!   ignores that peer's receipts.
-//!
-//! Without a proof, the node and the peer merge as usual: a deleted key may return, but no live key
-//! is lost.
-//!
-//! Anybody can open an exchange with us. So only the exchanges that we opened record revisions,
-//! drop values or end an isolation. In an incoming exchange, a value that is proved deleted is kept
-//! but not sent. At most, a caller can make us count as [in touch](super::expiry), so that we purge
-//! tombstones when their TTL ends instead of keeping them longer.
+//! A node that was away for long may hold values whose tombstones its peers have purged. The node
+//! drops such a value only if a peer lacks the value, and provably had it once. This file collects
+//! the evidence, and [`super::verdict`] judges it. `docs/internals/DELETIONS.md` has the argument.
 
-use super::entry::{Entry, EntryState};
+use super::entry::Entry;
+use super::expiry_marks::ExpiryMarks;
 use super::unsaved::Urgency;
 use super::version::Version;
 
@@ -52,7 +27,7 @@ pub const MAX_RECEIPTS: usize = 16;
 
 /// A revision so high that no process reaches it, but low enough for every release to read it from
 /// a journal.
-const UNREACHABLE_REVISION: u64 = 1 << 62;
+pub const UNREACHABLE_REVISION: u64 = 1 << 62;
 
 /// What a store knows about who has had which entries.
 #[derive(Default)]
@@ -63,6 +38,8 @@ pub struct Proof {
     pub(crate) checkpoints: Checkpoints,
     /// Which peers have had our entries.
     pub receipts: Receipts,
+    /// Which values a clock may have removed, here or in a store whose evidence we have adopted.
+    pub marks: ExpiryMarks,
 }
 
 /// A process id, and a revision of that process's store.
@@ -72,13 +49,39 @@ pub struct NodeRevision {
     pub revision: u64,
 }
 
+/// An item of a version vector: a store has had everything of a process up to this revision.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SeenRevision {
+    pub node: u32,
+    pub revision: u64,
+    /// Whether the expiry marks of that process, and of all who passed the item on, came with it.
+    /// Only then does the item prove anything about values with a TTL.
+    pub is_marked: bool,
+}
+
+impl SeenRevision {
+    pub fn new(process: NodeRevision, is_marked: bool) -> Self {
+        Self { node: process.node, revision: process.revision, is_marked }
+    }
+
+    pub fn process(self) -> NodeRevision {
+        NodeRevision { node: self.node, revision: self.revision }
+    }
+
+    pub fn unmarked(self) -> Self {
+        Self { is_marked: false, ..self }
+    }
+}
+
 impl Proof {
     /// Notes that an entry was written or merged, which no checkpoint or receipt so far covers.
-    pub(super) fn note_unconfirmed(&mut self, entry: &Entry) {
+    pub(super) fn note_unconfirmed(&mut self, entry: &Entry, tombstone_ttl_ms: u64) {
         self.checkpoints.note_stored(entry.version);
         self.receipts.note_stored(entry.version);
 
-        if entry.state() == EntryState::Lasting {
+        // Any other value has expired by the time that the tombstone of its deletion is purged.
+        let may_need_proof = entry.has_value(entry.version.ms().saturating_add(tombstone_ttl_ms));
+        if may_need_proof {
             self.receipts.unconfirmed = self.receipts.unconfirmed.max(Some(entry.version));
         }
     }
@@ -94,7 +97,8 @@ impl Proof {
         let was_reverted = self.receipts.all().iter().any(is_later);
         let revision = if was_reverted { UNREACHABLE_REVISION } else { revision };
 
-        self.receipts.record(Receipt { node, revision, oldest_since: checkpoint.oldest_since });
+        let oldest_since = checkpoint.oldest_since;
+        self.receipts.record(Receipt { node, revision, oldest_since, is_marked: true });
     }
 
     /// Records that we have given a peer a receipt: we had all of its entries at our `revision`.
@@ -103,7 +107,8 @@ impl Proof {
     }
 
     /// The version vector, with our `own` revision first.
-    pub(super) fn seen_including(&self, own: NodeRevision) -> Vec<NodeRevision> {
+    pub(super) fn seen_including(&self, own: NodeRevision) -> Vec<SeenRevision> {
+        let own = SeenRevision::new(own, true);
         let others = self.seen_revisions.all().filter(|other| other.node != own.node);
 
         let mut seen: Vec<_> = std::iter::once(own).chain(others).collect();
@@ -116,8 +121,20 @@ impl Proof {
     /// The version vector for a peer. It gives our own revision only up to the last receipt that we
     /// remember giving. If the peer holds a receipt with a later revision, we gave that receipt
     /// before this process was reverted, and it must not count as a proof.
-    pub(super) fn seen_for_peer(&self, own_node: u32) -> Vec<NodeRevision> {
+    pub(super) fn seen_for_peer(&self, own_node: u32) -> Vec<SeenRevision> {
         self.seen_including(NodeRevision { node: own_node, revision: self.receipts.last_given })
+    }
+
+    /// Takes in the expiry marks of one save in a file. A save without marks is that of an older
+    /// release, whose clock may have removed any value that the evidence so far speaks of.
+    pub fn restore_marks(&mut self, saved: Option<&ExpiryMarks>) {
+        if let Some(marks) = saved {
+            self.marks.merge(marks);
+            return;
+        }
+
+        self.seen_revisions.seen.iter_mut().for_each(|seen| seen.item.is_marked = false);
+        self.receipts.receipts.iter_mut().for_each(|receipt| receipt.is_marked = false);
     }
 
     /// How soon the changes to the version vector and the receipts should be on disk.
@@ -148,22 +165,19 @@ pub struct SeenRevisions {
 }
 
 struct Seen {
-    node: u32,
-    revision: u64,
+    item: SeenRevision,
     /// When the process first responded to us, if it ever did.
     met_at_uptime_ms: Option<u64>,
 }
 
 impl SeenRevisions {
-    /// Records that we have everything that `node` had at `revision`.
-    pub fn record(&mut self, node: u32, revision: u64) {
-        if self.revision_of(node) != Some(revision) {
-            self.is_unsaved = true;
-        }
-
-        match self.index_of(node) {
+    /// Records that we have everything that a process had at a revision.
+    pub fn record(&mut self, item: SeenRevision) {
+        match self.index_of(item.node) {
             Some(index) => {
-                self.seen[index].revision = revision;
+                self.is_unsaved |= self.seen[index].item != item;
+                self.seen[index].item = item;
+
                 // A process in the back half stays there, out of the way of new processes.
                 if index < EVICTION_INDEX {
                     self.move_to_front(index);
@@ -173,7 +187,8 @@ impl SeenRevisions {
                 if self.seen.len() == MAX_SEEN {
                     self.seen.remove(EVICTION_INDEX);
                 }
-                self.seen.insert(0, Seen { node, revision, met_at_uptime_ms: None });
+                self.seen.insert(0, Seen { item, met_at_uptime_ms: None });
+                self.is_unsaved = true;
             }
         }
     }
@@ -190,15 +205,17 @@ impl SeenRevisions {
     }
 
     /// Adopts the list of a peer whose entries we now hold in full. Evicts none of our own.
-    pub fn inherit(&mut self, inherited: &[NodeRevision]) {
-        for &NodeRevision { node, revision } in inherited {
-            match self.index_of(node) {
-                Some(index) if self.seen[index].revision < revision => {
-                    self.seen[index].revision = revision;
+    pub fn inherit(&mut self, inherited: &[SeenRevision]) {
+        let strength = |item: SeenRevision| (item.revision, item.is_marked);
+
+        for &item in inherited {
+            match self.index_of(item.node) {
+                Some(index) if strength(self.seen[index].item) < strength(item) => {
+                    self.seen[index].item = item;
                     self.is_unsaved = true;
                 }
                 None if self.seen.len() < MAX_SEEN => {
-                    self.seen.push(Seen { node, revision, met_at_uptime_ms: None });
+                    self.seen.push(Seen { item, met_at_uptime_ms: None });
                     self.is_unsaved = true;
                 }
                 _ => {}
@@ -207,20 +224,20 @@ impl SeenRevisions {
     }
 
     /// Adopts revisions from disk.
-    pub fn restore(&mut self, saved: &[NodeRevision]) {
+    pub fn restore(&mut self, saved: &[SeenRevision]) {
         self.inherit(saved);
 
         // `inherit` skips the processes that do not fit. A snapshot's list always fits, so any
         // skipped processes come from the journal, and are recent enough to evict others.
-        for &NodeRevision { node, revision } in saved {
-            if self.index_of(node).is_none() {
-                self.record(node, revision);
+        for &item in saved {
+            if self.index_of(item.node).is_none() {
+                self.record(item);
             }
         }
     }
 
-    pub fn all(&self) -> impl Iterator<Item = NodeRevision> {
-        self.seen.iter().map(|seen| NodeRevision { node: seen.node, revision: seen.revision })
+    pub fn all(&self) -> impl Iterator<Item = SeenRevision> {
+        self.seen.iter().map(|seen| seen.item)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -228,11 +245,11 @@ impl SeenRevisions {
     }
 
     pub fn revision_of(&self, node: u32) -> Option<u64> {
-        self.index_of(node).map(|index| self.seen[index].revision)
+        self.index_of(node).map(|index| self.seen[index].item.revision)
     }
 
     fn index_of(&self, node: u32) -> Option<usize> {
-        self.seen.iter().position(|seen| seen.node == node)
+        self.seen.iter().position(|seen| seen.item.node == node)
     }
 
     fn move_to_front(&mut self, index: usize) {
@@ -262,12 +279,6 @@ pub struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// Whether a current entry with this version existed at `revision`. False if that is uncertain.
-    pub fn existed_at(&self, revision: u64, version: Version) -> bool {
-        let Some(checkpoint) = self.at(revision) else { return false };
-        checkpoint.oldest_since.is_none_or(|oldest| version < oldest)
-    }
-
     /// A time such that all current entries written before it existed at `revision`.
     pub(super) fn all_existed_before_ms(&self, revision: u64) -> u64 {
         match self.at(revision) {
@@ -325,6 +336,8 @@ impl Checkpoints {
             return;
         }
 
+        debug_assert!(self.last_revision() < Some(revision), "a store's revision never goes back");
+
         if self.by_revision.len() == MAX_CHECKPOINTS {
             self.drop_one(revision);
         }
@@ -359,6 +372,8 @@ pub struct Receipt {
     pub revision: u64,
     /// The oldest version that we have stored since. Only older entries are certain to be covered.
     pub oldest_since: Option<Version>,
+    /// Whether the process that was given the receipt kept expiry marks, as older releases do not.
+    pub is_marked: bool,
 }
 
 impl Receipt {
@@ -375,7 +390,7 @@ pub struct Receipts {
     receipts: Vec<Receipt>,
     /// How soon the latest receipts should be on disk.
     urgency: Urgency,
-    /// The newest value without a TTL that no receipt covers yet.
+    /// The newest long-lived value that no receipt covers yet.
     unconfirmed: Option<Version>,
     /// Our revision in the last receipt that we have given to a peer.
     last_given: u64,
@@ -436,23 +451,36 @@ impl Receipts {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::store::Had;
     use proptest::prelude::*;
 
     const FLOOD_SIZE: u32 = 2 * MAX_SEEN as u32;
 
+    fn at(node: u32, revision: u64) -> SeenRevision {
+        SeenRevision { node, revision, is_marked: true }
+    }
+
+    impl Checkpoints {
+        /// Whether the verdict takes an entry with this version to have existed at `revision`.
+        fn existed_at(&self, revision: u64, version: Version) -> bool {
+            let seen = [at(1, revision)];
+            Had::new(&seen, self, &Receipts::default(), |_| Some(u64::MAX)).includes(version)
+        }
+    }
+
     /// Records more processes than the list can hold.
     fn flood(seen: &mut SeenRevisions, first_node: u32) {
         for node in first_node..first_node + FLOOD_SIZE {
-            seen.record(node, 1);
+            seen.record(at(node, 1));
         }
     }
 
     #[test]
     fn the_latest_exchange_with_a_process_counts() {
         let mut seen = SeenRevisions::default();
-        seen.record(1, 5);
-        seen.record(2, 7);
-        seen.record(1, 6);
+        seen.record(at(1, 5));
+        seen.record(at(2, 7));
+        seen.record(at(1, 6));
 
         assert_eq!(seen.revision_of(1), Some(6));
         assert_eq!(seen.revision_of(2), Some(7));
@@ -462,17 +490,14 @@ mod tests {
     #[test]
     fn an_inherited_list_lowers_no_revision_and_evicts_no_process() {
         let mut seen = SeenRevisions::default();
-        seen.record(1, 5);
-        seen.inherit(&[
-            NodeRevision { node: 1, revision: 4 },
-            NodeRevision { node: 2, revision: 9 },
-        ]);
-        seen.inherit(&[NodeRevision { node: 1, revision: 8 }]);
+        seen.record(at(1, 5));
+        seen.inherit(&[at(1, 4), at(2, 9)]);
+        seen.inherit(&[at(1, 8)]);
         assert_eq!(seen.revision_of(1), Some(8));
         assert_eq!(seen.revision_of(2), Some(9));
 
         flood(&mut seen, 10_000);
-        seen.inherit(&[NodeRevision { node: 3, revision: 1 }]);
+        seen.inherit(&[at(3, 1)]);
         assert_eq!(seen.all().count(), MAX_SEEN);
         assert_eq!(seen.revision_of(3), None);
     }
@@ -486,7 +511,7 @@ mod tests {
         let mut seen = SeenRevisions::default();
         flood(&mut seen, 10_000);
         for (node, known_for_ms) in [(SHORT_LIVED, LONG_MS - 1), (LONG_KNOWN, LONG_MS)] {
-            seen.record(node, 1);
+            seen.record(at(node, 1));
             seen.note_response(node, 5_000, LONG_MS);
             seen.note_response(node, 5_000 + known_for_ms, LONG_MS);
         }
@@ -494,7 +519,7 @@ mod tests {
         // The protection also holds on a node that has inherited the list.
         let mut inherited = SeenRevisions::default();
         inherited.inherit(&Vec::from_iter(seen.all()));
-        inherited.record(LONG_KNOWN, 2);
+        inherited.record(at(LONG_KNOWN, 2));
         flood(&mut inherited, 20_000);
 
         assert_eq!(inherited.revision_of(SHORT_LIVED), None);

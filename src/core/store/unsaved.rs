@@ -68,7 +68,7 @@ pub enum Urgency {
     /// Losing the changes would cost little: they are renewals, expiries, or what the node knows
     /// about its peers.
     Eventually,
-    /// The changes include a peer's first receipt for a value without a TTL.
+    /// The changes include a peer's first receipt for a long-lived value.
     Shortly,
     /// The changes include a deletion, or a write that is not short-lived.
     Soon,

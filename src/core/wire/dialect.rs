@@ -10,16 +10,18 @@
 //! | `keeps` with a TTL that the initiator already assumes | the responder speaks version 2 |
 //! | an empty `seen` | the next record is ephemeral |
 //! | an empty `seen`, then `keeps` | the next record deletes an ephemeral value with this expiry |
+//! | an empty `seen`, then `seen` | the items of that line come with expiry marks |
 //! | two `at` lines | the first is a receipt; older releases heed only the last |
 //! | two `cut` lines | the isolated sender asks how far we have seen all processes, not only one |
 //! | two `starting` lines | the initiator skips optional lines, which need not wait for version 2 |
+//! | `keeps 0` from the initiator | the initiator reads `?marks` at once, and sends no expiry as a bare `del` |
 //!
 //! A [`Dialect`] translates between these forms and what they mean, in both directions.
 
 use super::extension::Extension;
 use super::message::{Hello, Message};
 use super::write::{write_record, write_without_attributes};
-use crate::core::store::{END_OF_TIME_MS, Entry, EntryState};
+use crate::core::store::{END_OF_TIME_MS, Entry, EntryState, SeenRevision};
 
 /// The tombstone TTL of a peer that sends no `keeps` line.
 pub const USUAL_TOMBSTONE_TTL_MS: u64 = 24 * 3_600_000;
@@ -31,6 +33,10 @@ const VERSION_WITH_EXTENSIONS: u64 = 2;
 /// most this old counts as a deletion, since a value can hardly have been written and expired in
 /// that time.
 const FRESH_DELETION_MS: u64 = 1_000;
+
+/// The number in the `keeps` line by which an initiator says that it keeps expiry marks. No
+/// tombstone TTL is so short.
+const SIGN_OF_MARKS: u64 = 0;
 
 /// How one side of one exchange reads and writes its lines.
 #[derive(Default)]
@@ -45,6 +51,9 @@ pub struct Dialect {
     began_ms: u64,
     /// Whether this side, as the responder, has announced version 2 ahead of its records.
     has_announced_early: bool,
+    /// Whether the peer has shown that it keeps expiry marks. Such a peer reads `?marks` and the
+    /// attributes of records even in version 1, and sends those attributes.
+    peer_keeps_marks: bool,
 
     /// What the lines directly before have said about the next record.
     ephemeral_mark: Option<EphemeralMark>,
@@ -65,6 +74,10 @@ pub struct Dialect {
 pub enum Heard {
     /// A record with all its attributes.
     Record(Entry),
+    /// A line of the peer's version vector.
+    Seen(Vec<SeenRevision>),
+    /// The initiator keeps expiry marks.
+    SignOfMarks,
     /// An isolated peer asks how far we have seen all processes.
     RequestForAllSeen,
     /// The responder has ended the exchange.
@@ -136,6 +149,17 @@ impl Dialect {
         self.has_extensions() || self.initiator_startings > 1
     }
 
+    /// Whether [`Dialect::write_record`] would leave out the time of an expiry. Without that time,
+    /// the peer could not raise its marks when it purges the tombstone.
+    pub fn would_hide_expiry(&self, entry: &Entry) -> bool {
+        let is_expiry = entry.tombstone_start_ms().is_some() && !entry.is_early_tombstone();
+        is_expiry && !self.carries_attributes()
+    }
+
+    fn carries_attributes(&self) -> bool {
+        self.has_extensions() || self.has_announced_early || self.peer_keeps_marks
+    }
+
     /// Appends the initiator's `starting`, in a form that lets the responder answer with `?map`.
     pub fn write_initiator_starting(&mut self, out: &mut Vec<u8>) {
         self.initiator_startings = if self.has_extensions() { 1 } else { 2 };
@@ -156,6 +180,21 @@ impl Dialect {
         }
     }
 
+    /// Appends the initiator's sign that it keeps expiry marks. The evidence of a connection's
+    /// first exchange needs the marks too, and a connection may never get a second exchange.
+    pub fn write_sign_of_marks(&self, out: &mut Vec<u8>) {
+        if !self.has_extensions() {
+            Message::Keeps(SIGN_OF_MARKS).write(out);
+        }
+    }
+
+    /// Accepts [`Heard::SignOfMarks`], as the responder. The answer is a `?marks` line, which also
+    /// announces version 2.
+    pub fn accept_sign_of_marks(&mut self) {
+        self.peer_keeps_marks = self.own_version >= VERSION_WITH_EXTENSIONS;
+        self.has_announced_early |= self.peer_keeps_marks;
+    }
+
     fn has_version_to_announce(&self) -> bool {
         self.next_version < self.own_version && !self.has_announced_early
     }
@@ -174,11 +213,21 @@ impl Dialect {
             Message::Seen(seen) if seen.is_empty() => {
                 self.ephemeral_mark = Some(EphemeralMark::Plain);
             }
+            Message::Seen(seen) => {
+                let items = seen.into_iter().map(|item| SeenRevision::new(item, mark.is_some()));
+                return Heard::Seen(items.collect());
+            }
+            Message::Keeps(SIGN_OF_MARKS) if mark.is_none() => return Heard::SignOfMarks,
             Message::Keeps(ms) => self.hear_keeps(ms, mark),
             Message::At(revision) => self.earlier_at = self.last_at.replace(revision),
 
             claim @ Message::Extension(Extension::Map(_)) if self.carries_claim() => {
                 return Heard::Plain(claim);
+            }
+            marks @ Message::Extension(Extension::Marks(_)) => {
+                self.peer_keeps_marks = true;
+                self.next_version = VERSION_WITH_EXTENSIONS;
+                return Heard::Plain(marks);
             }
             // A later release may say more as soon as it has announced its version.
             Message::Extension(Extension::Unknown(_)) if self.is_upgrading() => {}
@@ -210,7 +259,8 @@ impl Dialect {
     /// Whether the record is a bare `del` that may stand for an expiry. It is then kept for as long
     /// as a deletion, but not reported as one.
     fn may_be_expiry(&self, record: &Entry) -> bool {
-        let peer_sends_attributes = self.has_extensions() || self.is_upgrading();
+        let peer_sends_attributes =
+            self.has_extensions() || self.is_upgrading() || self.peer_keeps_marks;
         let is_fresh = record.version.ms().abs_diff(self.began_ms) <= FRESH_DELETION_MS;
         record.state() == EntryState::Deleted && !peer_sends_attributes && !is_fresh
     }
@@ -257,7 +307,7 @@ impl Dialect {
 
     /// Appends a record, with those of its attributes that this exchange can carry.
     pub fn write_record(&self, out: &mut Vec<u8>, entry: &Entry) {
-        if self.has_extensions() || self.has_announced_early {
+        if self.carries_attributes() {
             write_record(out, entry);
             return;
         }
@@ -285,6 +335,7 @@ impl Dialect {
         for extension in extensions {
             let is_carried = match extension {
                 Extension::Map(_) => self.carries_claim(),
+                Extension::Marks(_) => self.has_extensions() || self.peer_keeps_marks,
                 _ => self.has_extensions(),
             };
             if is_carried {

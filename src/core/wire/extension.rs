@@ -5,7 +5,8 @@
 //! line in [`Exchange`](crate::core::exchange::Exchange). [`Dialect`](super::Dialect) does not send
 //! it to peers that would refuse it.
 
-use super::words::{Words, parse_address};
+use super::words::{Words, parse_address, parse_decimal};
+use crate::core::store::{ExpiryMarks, MAX_EXPIRY_MARKS};
 use std::fmt;
 use std::net::IpAddr;
 
@@ -34,6 +35,8 @@ pub enum Extension {
     Left { address: IpAddr, ago_ms: u64 },
     /// `?mixed MS`: the group had a pod of a release without `?left` so many milliseconds ago.
     Mixed { ago_ms: u64 },
+    /// `?marks MS …`: the sender's expiry marks.
+    Marks(ExpiryMarks),
     /// A whole line that this node does not know.
     Unknown(Box<str>),
 }
@@ -69,6 +72,7 @@ impl Extension {
             }
             "?left" => (parse_left(words), "?left ADDRESS MS"),
             "?mixed" => (words.number().map(|ago_ms| Self::Mixed { ago_ms }), "?mixed MS"),
+            "?marks" => (parse_marks(words).map(Self::Marks), "?marks MS …"),
             _ => return None,
         })
     }
@@ -90,6 +94,11 @@ fn parse_left(words: &mut Words<'_>) -> Option<Extension> {
     Some(Extension::Left { address, ago_ms })
 }
 
+fn parse_marks(words: &mut Words<'_>) -> Option<ExpiryMarks> {
+    let marks_ms = words.remaining(MAX_EXPIRY_MARKS, |word| parse_decimal(word.as_bytes()))?;
+    ExpiryMarks::from_ascending(marks_ms)
+}
+
 /// The line without its line feed.
 impl fmt::Display for Extension {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -108,6 +117,10 @@ impl fmt::Display for Extension {
             }
             Self::Left { address, ago_ms } => write!(f, "?left {address} {ago_ms}"),
             Self::Mixed { ago_ms } => write!(f, "?mixed {ago_ms}"),
+            Self::Marks(marks) => {
+                f.write_str("?marks")?;
+                marks.all().iter().try_for_each(|mark_ms| write!(f, " {mark_ms}"))
+            }
             Self::Unknown(line) => f.write_str(line),
         }
     }

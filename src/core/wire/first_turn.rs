@@ -16,7 +16,7 @@ pub fn is_safe_to_replay(turn: &[u8]) -> bool {
 fn only_describes_caller(line: &[u8]) -> bool {
     match line.strip_prefix(b"full ") {
         Some(room) => !room.is_empty() && room.iter().all(u8::is_ascii_digit),
-        None => matches!(line, b"starting" | b"draining" | b"peers"),
+        None => matches!(line, b"starting" | b"draining" | b"peers" | b"keeps 0"),
     }
 }
 
@@ -43,8 +43,15 @@ mod tests {
 
     #[test]
     fn a_turn_that_only_describes_the_caller_is_safe_to_replay() {
-        for states in ["", "starting\n", "draining\n", "full 0\n", "peers\n", "starting\nfull 17\n"]
-        {
+        for states in [
+            "",
+            "starting\n",
+            "draining\n",
+            "full 0\n",
+            "peers\n",
+            "keeps 0\n",
+            "starting\nfull 17\n",
+        ] {
             assert!(is_safe_to_replay(format!("{HELLO}{states}\n").as_bytes()), "{states:?}");
         }
     }

@@ -2,7 +2,8 @@
 
 use super::{hello, turn};
 use crate::support::{
-    FRESH, WALL_MS, call, contents, exchange_as, isolated_member, member, store, store_with, values,
+    FRESH, WALL_MS, call, contents, exchange_as, isolated_member, member, seen, store, store_with,
+    values,
 };
 use gossip_sidecar::{Bucket, Claim, Exchange, Identity, Message, Next, Refusal, ResponderTrust};
 
@@ -60,7 +61,7 @@ fn no_entry_is_purged_on_the_word_of_an_unlisted_address() {
         let mut ours = store_with(1, &records);
         let mut theirs = store_with(2, &records[1..]);
         let revision = ours.set_checkpoint();
-        theirs.proof.seen_revisions.record(1, revision);
+        theirs.proof.seen_revisions.record(seen(1, revision));
         let isolated = Identity { trust, ..isolated_member() };
 
         let outcome = exchange_as((&mut ours, isolated), (&mut theirs, member()), WALL_MS);

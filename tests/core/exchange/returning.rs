@@ -6,7 +6,7 @@
 
 use crate::support::{
     WALL_MS, exchange, exchange_as, exchange_with, identity_at, isolated_member, member,
-    new_recovery, store, store_with, tombstone, value, values,
+    new_recovery, seen, store, store_with, tombstone, value, values,
 };
 use gossip_sidecar::{
     Identity, Limits, MAX_SEEN, Members, NodeRevision, SaveInterval, Store, Summary, Version,
@@ -76,7 +76,7 @@ fn a_peer_that_has_seen_more_of_us_than_there_is_proves_nothing() {
     for (seen_revision, dropped) in [(3, 3), (4, 0)] {
         let mut node = store_with(1, &values("old", 3));
         let mut peer = store(2);
-        peer.proof.seen_revisions.record(1, seen_revision);
+        peer.proof.seen_revisions.record(seen(1, seen_revision));
 
         assert_eq!(return_to(&mut node, &mut peer), dropped, "seen at {seen_revision}");
     }
@@ -224,13 +224,19 @@ fn a_full_node_keeps_no_deletion_beyond_its_time() {
 }
 
 #[test]
-fn a_deletion_in_the_last_turn_of_a_responder_may_not_have_arrived() {
+fn a_deletion_is_delivered_only_by_our_own_call_to_a_replica() {
     let mut node = node_with_a_deletion();
     let mut peer = store_with_ttl(2);
-
     let back_ms = WALL_MS + 10 * TTL_MS;
-    for purged in [0, 1] {
+
+    for _ in 0..2 {
         exchange_as((&mut peer, member()), (&mut node, with_ttl(isolated_member())), back_ms);
+        assert_eq!(node.purge_expired(back_ms), 0, "any caller may be a guest");
+    }
+
+    for (is_guest, purged) in [(true, 0), (false, 1)] {
+        let responder = Identity { is_guest, ..with_ttl(member()) };
+        exchange_as((&mut node, isolated_member()), (&mut peer, responder), back_ms);
         assert_eq!(node.purge_expired(back_ms), purged);
     }
 }
@@ -250,7 +256,7 @@ fn maps_that_differ_only_in_kept_deletions_still_yield_receipts() {
 fn the_process_known_for_longest_is_passed_on_from_a_full_list() {
     let mut node = store(1);
     for other in 2..2 + MAX_SEEN as u32 {
-        node.proof.seen_revisions.record(other, 7);
+        node.proof.seen_revisions.record(seen(other, 7));
     }
     let mut newcomer = store(9_999);
 
@@ -291,5 +297,25 @@ fn a_node_that_was_cut_off_keeps_its_old_keys_from_a_newcomer() {
         exchange_as((&mut newcomer, member()), ours, WALL_MS);
 
         assert_eq!(newcomer.live(), keys_given, "after {uptime_ms} ms");
+    }
+}
+
+#[test]
+fn a_visitor_that_has_waited_for_the_old_keys_does_not_get_them_for_others() {
+    let mut node = store(1);
+    let mut recovery = new_recovery(TTL_MS);
+    let interval = SaveInterval::Default { ms: 1_000 };
+    recovery.resume_from_disk(&mut node, store_with(1, &values("old", 3)), Vec::new(), interval);
+    let mut members = Members::default();
+    members.set_listed(&[2], 0);
+
+    for (caller, uptime_ms, keys_given) in [(7, 0, 0), (7, 5_000, 3), (8, 5_000, 0), (8, 10_000, 3)]
+    {
+        let mut visitor = store(caller);
+        let ours = (&mut node, identity_at(&mut recovery, uptime_ms));
+        let answer = exchange_as((&mut visitor, member()), ours, WALL_MS).responder;
+        recovery.record_exchange(&mut members, None, &answer, uptime_ms);
+
+        assert_eq!(visitor.live(), keys_given, "process {caller} after {uptime_ms} ms");
     }
 }

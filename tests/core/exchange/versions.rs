@@ -28,21 +28,38 @@ fn exchanges(responder_version: u64, tombstone_ttl_ms: u64) -> [Outcome; 4] {
 
 #[test]
 fn a_connection_stays_at_version_1_unless_the_responder_says_that_it_speaks_2() {
-    // A responder sends a `keeps` line in each exchange if its TTL is unusual, and one more in the
-    // first exchange to show that it speaks version 2.
+    // A responder sends a `keeps` line in each exchange if its TTL is unusual. In the first
+    // exchange it answers the initiator's sign with `?marks`, to show that it speaks version 2.
     for (tombstone_ttl_ms, for_ttl) in [(USUAL_TOMBSTONE_TTL_MS, 0), (3_600_000, 1)] {
         let keeps = format!("keeps {tombstone_ttl_ms}\n");
         for (responder_version, versions, for_version) in [(1, [1; 4], 0), (2, [1, 2, 2, 2], 1)] {
             let outcomes = exchanges(responder_version, tombstone_ttl_ms);
 
-            let keeps_lines = [for_ttl + for_version, for_ttl, for_ttl, for_ttl];
+            let marks_lines = [for_version, 0, 0, 0];
             for (index, outcome) in outcomes.iter().enumerate() {
                 let hello = String::from_utf8_lossy(&outcome.turns[0]);
                 let answer = String::from_utf8_lossy(&outcome.turns[1]);
                 assert!(hello.starts_with(&format!("hello {} ", versions[index])), "{hello}");
-                assert_eq!(answer.matches(&keeps).count(), keeps_lines[index], "{answer}");
+                assert_eq!(answer.matches(&keeps).count(), for_ttl, "{answer}");
+                assert_eq!(answer.matches("?marks").count(), marks_lines[index], "{answer}");
             }
         }
+    }
+}
+
+#[test]
+fn an_initiator_without_the_sign_is_told_of_version_2_by_one_more_keeps_line() {
+    for (tombstone_ttl_ms, keeps_lines) in [(USUAL_TOMBSTONE_TTL_MS, 1), (3_600_000, 2)] {
+        let mut ours = store(2);
+        let mut responder = Exchange::respond(Identity { tombstone_ttl_ms, ..member() });
+        let mut turn = &b"hello 1 default 00000001 018bcfe56800 0 0000000000000000\n\n"[..];
+        while let Ok(message) = Message::read(&mut turn) {
+            assert!(responder.receive(&mut ours, message, FRESH, WALL_MS).is_ok());
+        }
+
+        let answer = String::from_utf8(responder.reply(&mut ours).bytes).unwrap();
+        let keeps = format!("keeps {tombstone_ttl_ms}\n").repeat(keeps_lines);
+        assert_eq!(answer, format!("{keeps}at 0\ndone 00000002 0 0\n"));
     }
 }
 

@@ -4,6 +4,7 @@
 use super::pod::{JOURNAL, Pod, ROOMY, SNAPSHOT, Start, USUAL};
 use super::sharing::{FEW_SECONDS_MS, FORGETFUL, OWN};
 use super::volume_sharers::{Health, Locks, SURVEY_MS, Sharers};
+use crate::support::seen;
 use fastrand::Rng;
 use gossip_sidecar::Limits;
 use gossip_sidecar::disk::{Rejection, SaveOutcome, SaveReason, Volume};
@@ -140,7 +141,7 @@ fn a_recent_value_stays_out_if_the_pod_has_provably_deleted_it() {
     writer.put("later", "value", None);
 
     let mut finder = finding_files_of(&mut writer, USUAL);
-    finder.store().record_seen(1, revision, USUAL.wall_ms);
+    finder.store().record_seen(seen(1, revision), USUAL.wall_ms);
     survey(&mut finder);
     assert_eq!((keys(&finder), finder.faults()), (vec!["later".to_owned()], vec![]));
 }

@@ -7,6 +7,7 @@ mod power_cuts;
 mod full_disks;
 mod set_aside;
 mod proof;
+mod marks;
 mod damage;
 mod volume_sharers;
 mod sharing;

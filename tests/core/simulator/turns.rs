@@ -187,6 +187,7 @@ impl Simulator {
 
         let mut connection = self.sessions[&id].connection;
         connection.version = summary.next_protocol_version.min(self.latest_version(node));
+        connection.marks_told = summary.marks_told;
         if summary.news == NewsAgreement::Agreed {
             connection.news = NewsSupport::Agreed;
         }

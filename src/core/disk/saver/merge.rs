@@ -3,7 +3,7 @@
 //! A value that a file has and the store lacks is either a write that gossip has missed, or a key
 //! that was deleted since. Three rules tell these cases apart:
 //!
-//! 1. If the store has [provably had](crate::core::disk::history) the value, its key was deleted.
+//! 1. If the key was [provably deleted](Had::proves_deletion), the value is left out.
 //! 2. A value younger than half of the tombstone TTL is merged. If its key had been deleted, the
 //!    store would still have the tombstone.
 //! 3. Any other value stays in the file until a pod next starts. That pod asks its peers for a
@@ -15,9 +15,9 @@
 use super::host::SaverHost;
 use crate::core::disk::contents::{Rejection, only_records};
 use crate::core::disk::file_pair::FilePair;
-use crate::core::disk::history::Had;
+use crate::core::disk::history::History;
 use crate::core::disk::volume::Volume;
-use crate::core::store::{Entry, Item, Merged, Version};
+use crate::core::store::{Entry, ExpiryMarks, Had, Item, Merged, SeenRevision, Store};
 use std::io;
 
 /// Files count as in use for this long after this pod has merged a record from them. Their writer
@@ -48,27 +48,33 @@ impl MergedFiles {
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
     ) -> Result<Option<Self>, Rejection> {
-        // The checksum and the proof come after the records, so the first pass only compares.
+        // The checksum and the evidence come after the records, so the first pass only compares.
         let seen = host.ask(|store, _| store.seen_including_self());
         let mut lack = Lack::default();
-        let compare = &mut |record: &Entry| lack.compare(record, host);
+        let compare = &mut |record: &Entry| lack.compare(record, &Evidence::default(), host);
         let read = FilePair::read(volume, name, cluster, &mut only_records(compare))?;
         let Some((pair, history)) = read else { return Ok(None) };
 
-        let had = history.had_by(&seen);
-        let mut files = Self::new(pair);
-        if lack.is_explained_by(had) {
-            return Ok(Some(files));
+        let mut read_again = |visit: &mut dyn FnMut(&Entry)| {
+            if pair.read_again(volume, cluster, &mut only_records(visit)) {
+                return Ok(());
+            }
+            Err(Rejection::Unreadable(io::Error::other("it has changed while it was read")))
+        };
+
+        // Deleted keys need no room, so they are left out before the room is checked.
+        let evidence = Evidence::new(&history, &seen);
+        if lack.has_absent_key {
+            lack = Lack::default();
+            read_again(&mut |record| lack.compare(record, &evidence, host))?;
         }
         if lack.added_bytes > lack.freed_bytes + host.ask(|store, _| store.room()) {
             return Err(Rejection::CrowdedOut);
         }
 
-        let merge = &mut |record: &Entry| files.merge(record, had, host);
-        if !pair.read_again(volume, cluster, &mut only_records(merge)) {
-            return Err(Rejection::Unreadable(io::Error::other(
-                "it has changed while it was read",
-            )));
+        let mut files = Self::new(pair);
+        if lack.added_bytes > 0 {
+            read_again(&mut |record| files.merge(record, &evidence, host))?;
         }
         Ok(Some(files))
     }
@@ -77,7 +83,7 @@ impl MergedFiles {
     /// from their start: they were replaced, or a record needs the proof.
     pub fn read_on(mut self, volume: &mut dyn Volume, host: &mut dyn SaverHost) -> Option<Self> {
         let Self { pair, waiting, .. } = self;
-        let merge = &mut |record: &Entry| self.merge(record, Had::Nothing, host);
+        let merge = &mut |record: &Entry| self.merge(record, &Evidence::default(), host);
         let pair = pair.read_on(volume, &mut only_records(merge))?;
 
         (self.waiting == waiting).then_some(Self { pair, ..self })
@@ -87,11 +93,10 @@ impl MergedFiles {
         self.merged_ms.is_some_and(|merged_ms| uptime_ms < merged_ms + IN_USE_MS)
     }
 
-    fn merge(&mut self, record: &Entry, had: Had, host: &mut dyn SaverHost) {
+    fn merge(&mut self, record: &Entry, evidence: &Evidence, host: &mut dyn SaverHost) {
         let uptime_ms = host.uptime_ms();
         host.with_store(&mut |store, wall_ms| {
-            let was_deleted = store.entry(record.key()).is_none() && had.covers(record.version);
-            if was_deleted || !store.lacks(record, wall_ms) {
+            if !evidence.is_missed(record, store, wall_ms) {
                 return;
             }
 
@@ -105,37 +110,48 @@ impl MergedFiles {
     }
 }
 
-/// Sums up the records that the store lacks.
+/// What the files say of the values that the store has had. The default is nothing.
+#[derive(Default)]
+struct Evidence {
+    had: Had,
+    marks_of_files: ExpiryMarks,
+}
+
+impl Evidence {
+    fn new(history: &History, seen_by_store: &[SeenRevision]) -> Self {
+        Self { had: history.had_by(seen_by_store), marks_of_files: history.marks().clone() }
+    }
+
+    /// Whether the store lacks the record, and not because its key was provably deleted.
+    fn is_missed(&self, record: &Entry, store: &Store, wall_ms: u64) -> bool {
+        let was_deleted = store.entry(record.key()).is_none()
+            && self.had.proves_deletion(record, &self.marks_of_files, &store.proof.marks);
+        !was_deleted && store.lacks(record, wall_ms)
+    }
+}
+
+/// Sums up the records that the store has missed.
 #[derive(Default)]
 struct Lack {
-    /// Whether the store has an older entry for the key of any of them.
-    has_update: bool,
-    /// The newest version among those whose keys the store does not have.
-    newest_absent: Option<Version>,
+    /// Whether the store has no entry at all for the key of any of them.
+    has_absent_key: bool,
     /// What the records would take in the store, and what the entries take that they replace.
     added_bytes: u64,
     freed_bytes: u64,
 }
 
 impl Lack {
-    fn compare(&mut self, record: &Entry, host: &mut dyn SaverHost) {
+    fn compare(&mut self, record: &Entry, evidence: &Evidence, host: &mut dyn SaverHost) {
         host.with_store(&mut |store, wall_ms| {
-            if !store.lacks(record, wall_ms) {
+            if !evidence.is_missed(record, store, wall_ms) {
                 return;
             }
 
             self.added_bytes += record.cost();
-            if let Some(stored) = store.entry(record.key()) {
-                self.has_update = true;
-                self.freed_bytes += stored.cost();
-            } else {
-                self.newest_absent = self.newest_absent.max(Some(record.version));
+            match store.entry(record.key()) {
+                Some(stored) => self.freed_bytes += stored.cost(),
+                None => self.has_absent_key = true,
             }
         });
-    }
-
-    /// Whether the store lacks only keys that it has provably deleted.
-    fn is_explained_by(&self, had: Had) -> bool {
-        !self.has_update && self.newest_absent.is_none_or(|version| had.covers(version))
     }
 }

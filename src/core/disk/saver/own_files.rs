@@ -10,10 +10,10 @@ use super::host::SaverHost;
 use crate::core::disk::contents::only_records;
 use crate::core::disk::file_pair::FilePair;
 use crate::core::disk::journal::{FULL_BATCH_BYTES, JournalEnd};
-use crate::core::disk::progress::{checkpoint_lines, mark_revision, node_lines, receipt_line};
+use crate::core::disk::progress::{checkpoint_lines, evidence_lines, mark_revision, node_lines};
 use crate::core::disk::snapshot::{SNAPSHOT_STEP_BYTES, SnapshotWriter};
 use crate::core::disk::volume::{Volume, WrittenFile, journal_of};
-use crate::core::store::{Entry, NodeRevision, Receipt, SHARDS, UnsavedCursor};
+use crate::core::store::{Entry, Receipt, SHARDS, SeenRevision, UnsavedCursor};
 use crate::core::wire::{write_record, write_seen};
 use std::io::{self, Write};
 
@@ -22,7 +22,7 @@ use std::io::{self, Write};
 pub(super) struct OwnFiles {
     pair: FilePair,
     /// The `seen` revisions that the files hold already, so that a save need not repeat them.
-    seen: Vec<NodeRevision>,
+    seen: Vec<SeenRevision>,
     /// The receipts that the files hold.
     receipts: Vec<Receipt>,
     /// Whether this process has appended to the journal yet.
@@ -42,7 +42,7 @@ struct OpenSave {
     node: u32,
     cursor: UnsavedCursor,
     /// The store's `seen` revisions before the first record.
-    seen: Vec<NodeRevision>,
+    seen: Vec<SeenRevision>,
     /// The `node` and `out-of-touch` lines as of that same moment.
     node_lines: String,
     /// The batch that is being filled.
@@ -51,7 +51,7 @@ struct OpenSave {
 
 impl OwnFiles {
     /// Files that hold these `seen` revisions and receipts.
-    pub fn new(pair: FilePair, seen: Vec<NodeRevision>, receipts: Vec<Receipt>) -> Self {
+    pub fn new(pair: FilePair, seen: Vec<SeenRevision>, receipts: Vec<Receipt>) -> Self {
         Self { pair, seen, receipts, has_own_batch: false }
     }
 
@@ -218,8 +218,8 @@ impl OpenSave {
 
     /// Adds the `seen` revisions that the files do not hold yet.
     fn add_seen(&mut self, own: &OwnFiles) {
-        let is_unsaved = |item: &NodeRevision| !own.seen.contains(item);
-        let unsaved: Vec<NodeRevision> = self.seen.iter().copied().filter(is_unsaved).collect();
+        let is_unsaved = |item: &SeenRevision| !own.seen.contains(item);
+        let unsaved: Vec<SeenRevision> = self.seen.iter().copied().filter(is_unsaved).collect();
         write_seen(&mut self.batch, &unsaved);
     }
 
@@ -234,17 +234,15 @@ impl OpenSave {
 
         let mut receipts = Vec::new();
         host.with_store(&mut |store, wall_ms| {
+            receipts = store.proof.receipts.all().to_vec();
+            let mut unsaved = receipts.clone();
+            unsaved.retain(|receipt| !own.receipts.contains(receipt));
+
+            self.batch.extend(evidence_lines(store, &unsaved).bytes());
             self.batch.extend(mark_revision(store, &former_ids, wall_ms).bytes());
             if !own.has_own_batch {
                 self.batch.extend(checkpoint_lines(store).bytes());
             }
-
-            for receipt in store.proof.receipts.all() {
-                if !own.receipts.contains(receipt) {
-                    self.batch.extend(receipt_line(receipt).bytes());
-                }
-            }
-            receipts = store.proof.receipts.all().to_vec();
         });
         receipts
     }

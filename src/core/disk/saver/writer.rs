@@ -8,7 +8,7 @@ use super::inventory::{Inventory, Notice, SavePlace};
 use super::own_files::{OpenSnapshot, OwnFiles};
 use super::schedule::Schedule;
 use crate::core::disk::file_pair::{FilePair, Flaw};
-use crate::core::disk::snapshot::{SNAPSHOT_BUFFER_BYTES, SnapshotWriter};
+use crate::core::disk::snapshot::{SNAPSHOT_BUFFER_BYTES, SnapshotWriter, seen_in_snapshot};
 use crate::core::disk::volume::{
     CURRENT, Volume, WrittenFile, if_found, is_overtaken, journal_of, lacks_room, next_journal_of,
     overtaken, put_new_journal_in_place,
@@ -238,7 +238,7 @@ impl<'a> FileWriter<'a> {
         let former_ids = self.host.former_ids();
         let (mut writer, seen, node) = self.host.ask(|store, _| {
             let writer = SnapshotWriter::new(store, self.cluster, &former_ids);
-            (writer, store.seen_including_self(), store.node())
+            (writer, seen_in_snapshot(store), store.node())
         });
 
         let mut file = BufWriter::with_capacity(SNAPSHOT_BUFFER_BYTES, file);
@@ -396,8 +396,8 @@ enum NewJournal {
     Postponed,
 }
 
-/// The snapshot's format has no place for receipts, so they go into a new journal before the old
-/// journal is given up.
+/// The snapshot's format has no place for receipts and expiry marks, so they go into a new journal
+/// before the old journal is given up.
 fn begin_journal_with_receipts(
     new: &mut OwnFiles,
     volume: &mut dyn Volume,

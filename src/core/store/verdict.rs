@@ -1,0 +1,91 @@
+//! The one predicate that turns [evidence](super::proof) into a verdict: a value that a store
+//! provably had, and now lacks, was deleted.
+//!
+//! The *holder* is the store that still has the value, and the *reporter* is the store that lacks
+//! it. Either may be a running node or the files that a node has left. So a return, a restore and
+//! the merging of another pod's files all decide here.
+
+use super::entry::Entry;
+use super::expiry_marks::ExpiryMarks;
+use super::proof::{Checkpoints, Receipts, SeenRevision};
+use super::version::Version;
+
+/// Which of the holder's entries the reporter has provably had. The default is none.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub struct Had {
+    by_any_evidence: Versions,
+    /// By the evidence that came with expiry marks, which older releases do not keep.
+    by_marked_evidence: Versions,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+enum Versions {
+    #[default]
+    None,
+    OlderThan(Version),
+    All,
+}
+
+impl Had {
+    /// Compares what the reporter has `seen` with the holder's checkpoints and receipts.
+    /// `last_revision_of` knows the processes whose store the holder continues.
+    pub fn new(
+        seen: &[SeenRevision],
+        checkpoints: &Checkpoints,
+        receipts: &Receipts,
+        last_revision_of: impl Fn(u32) -> Option<u64>,
+    ) -> Self {
+        let mut had = Self::default();
+        for item in seen {
+            // Beyond its last saved revision, a former process has counted other changes.
+            let revision = last_revision_of(item.node).map(|last| item.revision.min(last));
+            if let Some(checkpoint) = revision.and_then(|revision| checkpoints.at(revision)) {
+                had.add(checkpoint.oldest_since, item.is_marked);
+            }
+
+            if let Some(receipt) = receipts.implied_by(item.process()) {
+                had.add(receipt.oldest_since, item.is_marked && receipt.is_marked);
+            }
+        }
+        had
+    }
+
+    /// Adds the entries that existed at a checkpoint or a receipt with this `oldest_since`.
+    fn add(&mut self, oldest_since: Option<Version>, is_marked: bool) {
+        let versions = oldest_since.map_or(Versions::All, Versions::OlderThan);
+
+        self.by_any_evidence = self.by_any_evidence.max(versions);
+        if is_marked {
+            self.by_marked_evidence = self.by_marked_evidence.max(versions);
+        }
+    }
+
+    /// Whether the reporter has had the holder's entry with this version.
+    pub fn includes(self, version: Version) -> bool {
+        self.by_any_evidence.include(version)
+    }
+
+    /// Whether the reporter can lack the holder's entry only because of a later write or deletion.
+    pub fn proves_deletion(
+        self,
+        entry: &Entry,
+        holder_marks: &ExpiryMarks,
+        reporter_marks: &ExpiryMarks,
+    ) -> bool {
+        let Some(expires_ms) = entry.value_expires_ms() else {
+            return self.includes(entry.version);
+        };
+
+        // The holder's marks count too. A holder that had expired the value may have been given a
+        // receipt without it, and then have restored the value from its files.
+        let may_have_expired = reporter_marks.may_have_removed(expires_ms)
+            || holder_marks.may_have_removed(expires_ms);
+        self.by_marked_evidence.include(entry.version) && !may_have_expired
+    }
+}
+
+impl Versions {
+    fn include(self, version: Version) -> bool {
+        Self::OlderThan(version) < self
+    }
+}

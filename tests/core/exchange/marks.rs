@@ -1,0 +1,151 @@
+//! The proof of deletion for values with a TTL, and the expiry marks that make it safe.
+//!
+//! In these tests the holder is away with a login, and the reporter lacks the login afterwards.
+
+use crate::support::{WALL_MS, exchange, exchange_as, isolated_member, member, seen};
+use gossip_sidecar::{Identity, Limits, SeenRevision, Store};
+
+const DAY_MS: u64 = 86_400_000;
+const LOGIN_TTL_MS: u64 = 30 * DAY_MS;
+
+fn store(node: u32) -> Store {
+    Store::new(node, 1, Limits { max_store_bytes: 1 << 20, tombstone_ttl_ms: DAY_MS })
+}
+
+/// The reporter has called the holder, and so has its login.
+fn holder_and_reporter() -> (Store, Store) {
+    let [mut holder, mut reporter] = [1, 2].map(store);
+    let _ = holder.put("login", Vec::new(), Some(LOGIN_TTL_MS), WALL_MS);
+    exchange(&mut reporter, &mut holder, WALL_MS);
+    (holder, reporter)
+}
+
+fn delete_and_purge(store: &mut Store) {
+    assert!(store.delete("login", WALL_MS).is_some());
+    store.purge("login");
+}
+
+fn expire_early(store: &mut Store) {
+    while store.purge_expired(WALL_MS + LOGIN_TTL_MS + DAY_MS) > 0 {}
+    assert_eq!(store.root().count, 0);
+}
+
+/// An isolated node calls a peer on a new connection. Returns how many values the node has dropped.
+fn return_to(node: &mut Store, peer: &mut Store) -> u64 {
+    let caller = Identity { protocol_version: 1, ..isolated_member() };
+    exchange_as((node, caller), (peer, member()), WALL_MS).initiator.purged
+}
+
+/// A new pod that has copied the map and the evidence of this store.
+fn successor_of(source: &mut Store) -> Store {
+    let mut successor = store(source.node() + 1);
+    return_to(&mut successor, source);
+    successor
+}
+
+#[test]
+fn a_deleted_login_is_dropped_also_after_a_roll_out() {
+    let (mut holder, mut reporter) = holder_and_reporter();
+    delete_and_purge(&mut reporter);
+
+    assert_eq!(return_to(&mut holder, &mut successor_of(&mut reporter)), 1);
+}
+
+#[test]
+fn a_login_that_a_fast_clock_has_removed_is_kept_also_after_a_roll_out() {
+    let (mut holder, mut reporter) = holder_and_reporter();
+    expire_early(&mut reporter);
+    let mut successor = successor_of(&mut reporter);
+
+    assert_eq!(return_to(&mut holder, &mut successor), 0);
+    assert!(successor.has_stored_value("login", WALL_MS));
+}
+
+#[test]
+fn an_isolated_responder_keeps_only_a_deleted_login_from_its_caller() {
+    for (lose_login, is_sent) in [(delete_and_purge as fn(&mut Store), false), (expire_early, true)]
+    {
+        let (mut holder, mut reporter) = holder_and_reporter();
+        lose_login(&mut reporter);
+        holder.proof.seen_revisions.record(seen(2, 0));
+
+        let caller = Identity { protocol_version: 1, ..member() };
+        exchange_as((&mut reporter, caller), (&mut holder, isolated_member()), WALL_MS);
+        assert_eq!(reporter.has_stored_value("login", WALL_MS), is_sent);
+    }
+}
+
+#[test]
+fn a_tombstone_of_an_early_expiry_raises_the_marks_of_whoever_purges_it() {
+    let [mut holder, mut fast, mut reporter] = [1, 2, 3].map(store);
+    let _ = holder.put("login", Vec::new(), Some(LOGIN_TTL_MS), WALL_MS);
+    let login = holder.entry("login").unwrap();
+    let _ = fast.merge(login.to_tombstone_from(WALL_MS + LOGIN_TTL_MS), WALL_MS);
+
+    // The tombstone is pushed on a new connection, so no marks come with it. It has the version of
+    // the login, so the reporter then agrees with the holder.
+    let caller = Identity { protocol_version: 1, ..member() };
+    exchange_as((&mut fast, caller), (&mut reporter, member()), WALL_MS);
+    exchange(&mut reporter, &mut holder, WALL_MS);
+    assert_eq!(reporter.tombstones(), 1);
+    reporter.purge("login");
+
+    assert_eq!(return_to(&mut holder, &mut reporter), 0);
+}
+
+#[test]
+fn an_older_release_proves_nothing_about_a_login_and_spoils_no_later_evidence() {
+    let older = || Identity { protocol_version: 1, ..member() };
+
+    for meets_holder_again in [false, true] {
+        let [mut holder, mut reporter] = [1, 2].map(store);
+        let _ = holder.put("lasting", Vec::new(), None, WALL_MS);
+        let _ = holder.put("login", Vec::new(), Some(LOGIN_TTL_MS), WALL_MS);
+        exchange_as((&mut reporter, older()), (&mut holder, older()), WALL_MS);
+        let evidence = Vec::from_iter(reporter.proof.seen_revisions.all());
+        assert_eq!(evidence, [SeenRevision { node: 1, revision: 2, is_marked: false }]);
+
+        if meets_holder_again {
+            exchange(&mut reporter, &mut holder, WALL_MS);
+        }
+        reporter.purge("lasting");
+        delete_and_purge(&mut reporter);
+        return_to(&mut holder, &mut successor_of(&mut reporter));
+
+        assert!(!holder.has_stored_value("lasting", WALL_MS));
+        assert_eq!(holder.has_stored_value("login", WALL_MS), !meets_holder_again);
+    }
+}
+
+#[test]
+fn a_heartbeat_that_has_expired_in_2040_does_not_end_the_proof() {
+    const IN_2040_MS: u64 = 2_210_000_000_000;
+    let mut board = store(7);
+    let _ = board.put("heartbeat", Vec::new(), Some(1_000), IN_2040_MS);
+    while board.purge_expired(IN_2040_MS + DAY_MS) > 0 {}
+
+    let (mut holder, mut reporter) = holder_and_reporter();
+    exchange(&mut reporter, &mut board, WALL_MS);
+    assert_eq!(reporter.proof.marks.all(), [IN_2040_MS + 1_000]);
+    delete_and_purge(&mut reporter);
+
+    assert_eq!(return_to(&mut holder, &mut reporter), 1);
+}
+
+#[test]
+fn a_responder_tells_its_marks_again_only_once_they_have_risen() {
+    let [mut initiator, mut responder] = [1, 2].map(store);
+    let mut marks_told = None;
+
+    for (mark_ms, is_told) in [(7, true), (7, false), (8, true)] {
+        responder.proof.marks.raise(mark_ms);
+        let identity = Identity { marks_told, ..member() };
+        let outcome =
+            exchange_as((&mut initiator, identity.clone()), (&mut responder, identity), WALL_MS);
+        marks_told = outcome.responder.marks_told;
+
+        assert_eq!(outcome.transcript().contains("?marks"), is_told);
+        assert!(initiator.proof.seen_revisions.all().all(|item| item.is_marked));
+        assert_eq!(initiator.proof.marks.all(), [mark_ms]);
+    }
+}

@@ -1,0 +1,137 @@
+//! Files prove the deletion of a value with a TTL, unless a clock may have removed the value.
+
+use super::pod::{JOURNAL, Pod, Start, USUAL};
+use super::sharing::FORGETFUL;
+use super::volume_sharers::{Health, Locks, Sharers};
+use crate::support::seen;
+use gossip_sidecar::disk::SaveReason;
+use gossip_sidecar::{Store, UNREACHABLE_REVISION};
+use siphasher::sip::SipHasher13;
+
+const DAY_MS: u64 = 86_400_000;
+const LOGIN_TTL_MS: u64 = 30 * DAY_MS;
+
+/// A pod with a mark, and with a receipt and a seen revision of this peer.
+fn add_evidence(pod: &mut Pod, peer: u32) {
+    pod.put("key", "value", None);
+    let store = pod.store();
+    let revision = store.set_checkpoint();
+    store.proof.record_receipt(peer, 70, revision);
+    store.proof.seen_revisions.record(seen(peer, 70));
+    store.proof.marks.raise(peer.into());
+}
+
+/// Whether the store's seen revision of this peer is marked, and whether its receipt is.
+fn is_marked(store: &Store, peer: u32) -> [bool; 2] {
+    let seen = store.proof.seen_revisions.all().find(|item| item.node == peer);
+    let receipt = store.proof.receipts.all().iter().find(|receipt| receipt.node == peer);
+    [seen.unwrap().is_marked, receipt.unwrap().is_marked]
+}
+
+/// Appends a save as release 0.5.0 writes it.
+fn append_save_without_marks(pod: &mut Pod) {
+    let journal = pod.disk.read(JOURNAL);
+    let text = String::from_utf8(journal).unwrap();
+    assert!(text.contains(&format!("revision {UNREACHABLE_REVISION} ")), "{text}");
+
+    let last_batch = text.lines().rfind(|line| line.starts_with("batch ")).unwrap();
+    let previous = u64::from_str_radix(last_batch.rsplit(' ').next().unwrap(), 16).unwrap();
+    let batch = "\nnode 00000009 000000000000\nrevision 1 000000000000\n";
+    let checksum = SipHasher13::new_with_keys(previous, 0).hash(batch.as_bytes());
+
+    let text = format!("{text}batch {} {checksum:016x}\n{batch}", batch.len());
+    pod.disk.replace(JOURNAL, text.as_bytes());
+}
+
+#[test]
+fn marked_evidence_and_its_marks_outlast_a_new_snapshot() {
+    for reason in [SaveReason::Running, SaveReason::Exit] {
+        let mut pod = Pod::new();
+        pod.save();
+        add_evidence(&mut pod, 7);
+        assert!(pod.try_save(reason));
+
+        let mut next = Pod::start(&pod.disk, 2);
+        assert_eq!(is_marked(next.store(), 7), [true, true]);
+        assert_eq!(next.store().proof.marks.all(), [7]);
+    }
+}
+
+#[test]
+fn a_roll_back_unmarks_the_evidence_so_far_for_good_and_no_later_evidence() {
+    for reason in [SaveReason::Running, SaveReason::Exit] {
+        let mut pod = Pod::new();
+        add_evidence(&mut pod, 7);
+        pod.save();
+        append_save_without_marks(&mut pod);
+
+        let mut upgraded = Pod::start(&pod.disk, 2);
+        add_evidence(&mut upgraded, 8);
+        assert!(upgraded.try_save(reason));
+
+        let mut next = Pod::start(&pod.disk, 3);
+        assert_eq!(next.rejected, [""; 0]);
+        assert_eq!(is_marked(next.store(), 7), [false, false]);
+        assert_eq!(is_marked(next.store(), 8), [true, true]);
+    }
+}
+
+#[test]
+fn a_receipt_is_saved_soon_only_for_a_value_that_can_outlast_its_tombstone() {
+    let tombstone_ttl_ms = USUAL.limits.tombstone_ttl_ms;
+    for (ttl_ms, is_soon) in [(tombstone_ttl_ms, false), (tombstone_ttl_ms + 1, true)] {
+        let mut pod = Pod::new();
+        pod.put("login", "value", Some(ttl_ms));
+        pod.save();
+
+        let revision = pod.store().set_checkpoint();
+        pod.store().proof.record_receipt(7, 70, revision);
+        assert_eq!(pod.due_in_ms().unwrap() <= 2_000, is_soon, "{ttl_ms}");
+    }
+}
+
+/// Two pods on one volume. The first has saved a login and hangs. The second has lost the login: to
+/// a logout, or to a clock that was fast for a moment.
+fn stale_files_with_a_login(start: Start, is_logged_out: bool) -> Sharers {
+    let mut group = Sharers::started_as(2, Locks::Work, start);
+    group.pod(1).put("login", "value", Some(LOGIN_TTL_MS));
+    group.run_for(2_000);
+    group.sharer(1).health = Health::Halted;
+
+    let fast_ms = group.now_ms() + LOGIN_TTL_MS + DAY_MS;
+    group.pod(2).store().expiry.note_alone();
+    if is_logged_out {
+        group.pod(2).delete("login");
+        group.run_for(45_000);
+    } else {
+        while group.pod(2).store().purge_expired(fast_ms) > 0 {}
+    }
+
+    assert_eq!(group.pod(2).store().root().count, 0);
+    group
+}
+
+#[test]
+fn a_restore_drops_the_login_in_stale_files_only_after_a_logout() {
+    for is_logged_out in [true, false] {
+        // The login is too old by now for the running pod to merge it.
+        let mut group = stale_files_with_a_login(FORGETFUL, is_logged_out);
+        group.run_for(45_000);
+        group.pod(2).put("later", "value", None);
+        group.run_for(10_000);
+
+        assert_eq!(group.snapshots().len(), 2);
+        assert_eq!(group.after_power_cut().contains_key("login"), !is_logged_out);
+    }
+}
+
+#[test]
+fn a_pod_that_takes_over_stale_files_leaves_their_login_out_only_after_a_logout() {
+    for (start, is_logged_out) in [(FORGETFUL, true), (USUAL, false)] {
+        let mut group = stale_files_with_a_login(start, is_logged_out);
+        group.kill(1);
+        group.assert_heals("");
+
+        assert_eq!(group.pod(2).values().contains_key("login"), !is_logged_out);
+    }
+}
