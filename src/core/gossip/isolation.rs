@@ -52,7 +52,7 @@ impl fmt::Display for Halted {
 
 impl std::error::Error for Halted {}
 
-/// When the latest complete exchange that we opened began. Its start counts and not its end,
+/// When our latest complete call to a replica began. Its start counts and not its end,
 /// because a halted process may read the last message much later.
 #[derive(Clone, Copy, Default)]
 pub(super) struct LastComplete {

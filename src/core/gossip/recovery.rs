@@ -2,7 +2,7 @@
 //!
 //! A node was away if it was cut off or halted for long, or if it has started from a snapshot. Its
 //! peers may have garbage-collected tombstones meanwhile. So the node presents itself as *isolated*
-//! (see `store/proof.rs`), and each peer that it calls gives a *verdict*: which of the node's old
+//! (see `exchange/isolation.rs`), and each peer that it calls gives a *verdict*: which of the node's old
 //! entries were deleted. Until the verdicts are in, the node *withholds* its old entries from its
 //! peers. This whole procedure is called a *return*.
 //!
@@ -28,6 +28,9 @@ const MAX_WITHHOLDING_MS: u64 = 5_000;
 /// The longest that a returning node presents itself as isolated while a verdict is missing. There
 /// is a limit because the exchanges of an isolated node are more expensive.
 const MAX_RECOVERY_MS: u64 = 600_000;
+
+/// The most visitors that a returning node remembers. One that is forgotten waits anew.
+const MAX_VISITORS: usize = 64;
 
 /// What a node knows of its own past. It is the only source of the [`Identity`] with which the node
 /// begins an exchange, so the node cannot forget to say that it was away.
@@ -84,6 +87,28 @@ struct Return {
     first_incomplete_ms: Option<u64>,
     last_exchange_ms: u64,
     verdicts: Vec<Verdict>,
+    /// The visitors that wait for what we withhold, the earliest first.
+    visitors: Vec<Visitor>,
+}
+
+/// What the peer of an exchange is to a returning node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    /// A listed pod that we have called. Only such a peer gives a verdict.
+    Listed,
+    /// Another pod that we have called.
+    Unlisted,
+    /// A peer that is no sign of the group being in reach: any caller, a guest, and for a guest a
+    /// pod that is cut off itself.
+    Visitor,
+}
+
+/// Each visitor has a wait of its own. Otherwise a Job beside a pod that is cut off would use up
+/// the time that the pod needs for its verdicts, once the network is repaired.
+#[derive(Clone)]
+struct Visitor {
+    node: u32,
+    waits_since_ms: u64,
 }
 
 /// Where a return stands after an exchange.
@@ -161,7 +186,7 @@ impl Recovery {
         if self.heartbeat(uptime_ms) == connection { Ok(Fresh::CHECKED) } else { Err(Halted) }
     }
 
-    /// Whether the node has completed no call within half of the tombstone TTL.
+    /// Whether the node has completed no call to a replica within half of the tombstone TTL.
     pub fn is_isolated(&self, now: Now) -> bool {
         self.last_complete.is_isolated(now, self.settings.tombstone_ttl_ms)
     }
@@ -204,6 +229,7 @@ impl Recovery {
         }
 
         identity.withholds_up_to = returning.withheld_at(uptime_ms);
+        identity.released_to = returning.released_at(uptime_ms);
         identity.confirmed_up_to = returning.confirmed_up_to;
         identity.is_isolated = true;
         identity.former_ids.clone_from(&self.former_ids);
@@ -232,9 +258,9 @@ impl Recovery {
     ) {
         members.record_exchange(called, summary, uptime_ms);
         let is_trusted = called.is_some_and(|address| members.is_listed(address));
+        let standing = Standing::of(members, called, summary);
 
-        // Anybody can call us, so only our own calls end an isolation.
-        if summary.is_complete() && called.is_some() {
+        if summary.is_complete() && summary.is_confirmed_by_peer && standing != Standing::Visitor {
             self.last_complete.record(summary.began_at_uptime_ms, summary.began_at_wall_ms);
         }
         if summary.is_confirmed_by_peer {
@@ -243,7 +269,7 @@ impl Recovery {
 
         let is_present = match &mut self.state {
             State::Returning(returning) => {
-                returning.record_exchange(members, is_trusted, summary) == ReturnStatus::Over
+                returning.record_exchange(members, standing, summary) == ReturnStatus::Over
             }
             State::Present { .. } => true,
             // A new node counts as isolated until a call of its own has succeeded.
@@ -258,7 +284,7 @@ impl Recovery {
         }
     }
 
-    /// Notes that DNS lists no other pod. A node that has run all along then has nobody to ask for
+    /// Notes that there is no other pod. A node that has run all along then has nobody to ask for
     /// a verdict, and must not keep the pod that replaces it waiting.
     pub(super) fn note_alone(&mut self) {
         if !self.is_returning_from_file() {
@@ -270,7 +296,10 @@ impl Recovery {
     /// all have failed during the absence, and their back-off may outlast the wait.
     pub(super) fn keeps_peers_waiting(&self, uptime_ms: u64) -> bool {
         let State::Returning(returning) = &self.state else { return false };
-        let Some(since_ms) = returning.first_incomplete_ms else { return false };
+        let latest_visitor_ms = returning.visitors.last().map(|visitor| visitor.waits_since_ms);
+        let Some(since_ms) = returning.first_incomplete_ms.or(latest_visitor_ms) else {
+            return false;
+        };
 
         returning.withholds_up_to.is_some() && uptime_ms < since_ms + MAX_WITHHOLDING_MS
     }
@@ -299,12 +328,35 @@ impl Recovery {
     }
 }
 
+impl Standing {
+    fn of<P: Copy + Ord>(members: &Members<P>, called: Option<P>, summary: &Summary) -> Self {
+        let Some(address) = called else { return Self::Visitor };
+
+        // A guest that copies the map of a pod which is cut off has missed the same deletions. A
+        // single replica always says that it is isolated, but has missed nothing.
+        let is_only_pod = || members.listed().all(|member| member.node() == summary.peer);
+        if summary.is_guest && summary.peer_is_isolated && !is_only_pod() {
+            Self::Visitor
+        } else if members.is_listed(address) {
+            Self::Listed
+        } else if summary.peer_is_draining {
+            Self::Visitor
+        } else {
+            Self::Unlisted
+        }
+    }
+}
+
 impl Return {
     fn start_over(&mut self, confirmed_up_to: Option<Version>) {
         self.confirmed_up_to = confirmed_up_to;
-        self.first_exchange_ms = None;
-        self.first_incomplete_ms = None;
-        self.verdicts.clear();
+
+        let has_begun = self.first_exchange_ms.take().is_some();
+        if has_begun {
+            self.first_incomplete_ms = None;
+            self.verdicts.clear();
+            self.visitors.clear();
+        }
     }
 
     fn is_overdue(&self, uptime_ms: u64) -> bool {
@@ -322,22 +374,49 @@ impl Return {
         self.withholds_up_to
     }
 
-    /// An exchange `is_trusted` if we opened it with a listed peer.
+    /// The visitors that have waited enough at this uptime.
+    fn released_at(&self, uptime_ms: u64) -> Vec<u32> {
+        let has_waited =
+            |visitor: &&Visitor| uptime_ms >= visitor.waits_since_ms + MAX_WITHHOLDING_MS;
+        self.visitors.iter().filter(has_waited).map(|visitor| visitor.node).collect()
+    }
+
+    fn note_waiting_visitor(&mut self, node: u32, uptime_ms: u64) {
+        if self.visitors.iter().any(|visitor| visitor.node == node) {
+            return;
+        }
+
+        if self.visitors.len() == MAX_VISITORS {
+            self.visitors.remove(0);
+        }
+        self.visitors.push(Visitor { node, waits_since_ms: uptime_ms });
+    }
+
     fn record_exchange<P: Copy + Ord>(
         &mut self,
         members: &Members<P>,
-        is_trusted: bool,
+        standing: Standing,
         summary: &Summary,
     ) -> ReturnStatus {
         let Some(peer) = summary.peer else { return ReturnStatus::Ongoing };
         let began_ms = summary.began_at_uptime_ms;
-        self.first_exchange_ms.get_or_insert(began_ms);
-        self.last_exchange_ms = began_ms;
+        let is_trusted = standing == Standing::Listed;
 
         // The limit on withholding starts to run only once the node can ask for verdicts, which it
         // cannot while DNS does not answer.
         let can_ask_peers = is_trusted || members.why_incomplete().is_none();
-        if !summary.is_complete() && can_ask_peers {
+        if standing == Standing::Visitor && can_ask_peers {
+            if !summary.is_complete() {
+                self.note_waiting_visitor(peer, began_ms);
+            }
+            return ReturnStatus::Ongoing;
+        }
+
+        self.first_exchange_ms.get_or_insert(began_ms);
+        self.last_exchange_ms = began_ms;
+
+        // No pod waits for a guest's old values, so a guest takes the time for all verdicts.
+        if !summary.is_complete() && can_ask_peers && !summary.is_guest {
             self.first_incomplete_ms.get_or_insert(began_ms);
         }
 

@@ -34,7 +34,7 @@ impl<P: Address> GossipState<'_, P> {
     /// Draws the conclusions from the latest look-ups and calls. Returns the reason if the node has
     /// become ready.
     pub fn poll_readiness(&mut self, uptime_ms: u64) -> Option<Ready> {
-        if self.members.seems_alone() {
+        if self.members.stays_alone() {
             self.recovery.note_alone();
         }
         self.lifecycle.poll_readiness(self.members, uptime_ms)
