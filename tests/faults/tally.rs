@@ -80,11 +80,9 @@ impl std::fmt::Display for Tally {
         let excused = |excuse| self.excused.get(&excuse).copied().unwrap_or(0);
         let unconfirmed = excused(Excuse::Unconfirmed);
         let two_parts = excused(Excuse::TwoParts);
-        let long_ttl = excused(Excuse::LongTtl);
         writeln!(
             f,
-            "deleted keys that may be back: {unconfirmed} unconfirmed, {two_parts} two parts, \
-             {long_ttl} with a long TTL"
+            "deleted keys that may be back: {unconfirmed} unconfirmed, {two_parts} two parts"
         )?;
 
         let Self { reads_checked, newcomers, within_promise, violations, .. } = self;

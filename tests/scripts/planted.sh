@@ -55,7 +55,7 @@ planted "a deletion is not told to others" '^   FAILED: (Resurrected|Stale)|same
     'Some(ours) => record = make_outlast' '_ if record.is_tombstone() => return Merged::Outdated,
             Some(ours) => record = make_outlast'
 absent "a returning node drops nothing" '^   FAILED: Resurrected' src/core/exchange/isolation.rs \
-    '&& self.peer_once_had(store, entry.version)' '&& self.peer_once_had(store, entry.version) && false'
+    '|| entry.is_tombstone() {' '|| true {'
 planted "If-Match is ignored" '^   FAILED: Condition:' src/api/preconditions.rs \
     'self.if_match.as_ref().is_some_and(|tags| !tags.include' 'self.if_match.as_ref().is_some_and(|tags| false && !tags.include'
 planted "a blocking query sleeps through a change" '^   FAILED: Wait:' src/http/reads.rs \

@@ -163,6 +163,9 @@ impl Simulator {
         }
 
         resolver.answer = Some(answer.clone());
+        if !is_ready_name && answer.iter().any(|&address| node_at(address) != node) {
+            process.life.touch.others_known_ms = Some(process.uptime_ms(self.now_us));
+        }
         self.counters.omitting_answers +=
             u64::from(!is_ready_name && !answer.contains(&(node as u32)));
         if answer.is_empty() {

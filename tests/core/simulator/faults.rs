@@ -69,9 +69,14 @@ impl Simulator {
     /// Kills a node, and starts and returns another at a new address. DNS follows with its lag.
     pub fn replace(&mut self, node: usize) -> usize {
         self.counters.replacements += 1;
+        self.remove(node);
+        self.join()
+    }
+
+    /// Kills a node for good. DNS follows with its lag.
+    pub fn remove(&mut self, node: usize) {
         self.kill(node);
         self.schedule(self.settings.dns_lag_us, Event::Unlist { node });
-        self.join()
     }
 
     /// Starts and returns a node at a new address. It finds the others before DNS lists it.

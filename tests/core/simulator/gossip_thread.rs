@@ -135,9 +135,6 @@ impl Simulator {
         let process = &mut self.nodes[node];
 
         let purged = process.members.purge_store(&mut process.store, wall_ms);
-        if process.members.seems_alone() {
-            self.counters.purged_alone += purged as u64;
-        }
         if purged > 0 {
             self.check_purged(node, purged);
         }

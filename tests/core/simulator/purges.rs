@@ -24,6 +24,7 @@ impl Simulator {
 
             let until_ms = version.ms() + self.settings.tombstone_ttl_ms(node);
             assert!(until_ms < now_ms, "node {node}, {key} {version}: purged too early");
+            self.check_may_purge(node, &key);
             self.counters.tombstones_purged += 1;
             if self.settings.deletes_stay {
                 self.check_stays_deleted(&key, version);
@@ -88,14 +89,19 @@ impl Simulator {
     }
 
     /// Asserts that each value which a node has dropped on its return from an isolation was deleted
-    /// meanwhile, or overwritten by one with a TTL.
+    /// meanwhile, was overwritten by one with a TTL, or has expired by the true time.
     pub(super) fn check_dropped_after_isolation(&mut self, node: usize) {
         let ends_the_key =
             |entry: &Entry| entry.is_tombstone() || entry.value_expires_ms().is_some();
 
         for (key, Held { version, is_value }) in self.take_missing(node) {
+            let expires_ms = self.oracle.written(&key, version).and_then(Entry::value_expires_ms);
+            let has_expired = expires_ms.is_some_and(|ms| ms <= self.true_time_ms());
+            self.counters.dropped_with_ttl += u64::from(expires_ms.is_some());
+
             assert!(
                 !is_value
+                    || has_expired
                     || self.oracle.written_since(&key, version.just_above()).any(ends_the_key),
                 "node {node} has dropped {key} {version}, which nobody has deleted"
             );

@@ -1,4 +1,4 @@
-//! The three cases in which a deleted value may come back, after an absence that has outlasted the
+//! The two cases in which a deleted value may come back, after an absence that has outlasted the
 //! deletion's tombstone.
 //!
 //! A node that returns drops an entry that its peers lack if it can *prove* that a peer once had
@@ -6,7 +6,7 @@
 //! after the entry was stored. Without it, the entry counts as a new write.
 
 use super::key::{Key, loses};
-use crate::history::{Absence, Departure, History, Kind, Micros, Operation};
+use crate::history::{Absence, Departure, History, Micros, Operation};
 
 /// Under load, a peer has confirmed what a node stored within this time: two sync intervals.
 pub const SEEN_AFTER: Micros = 2_000_000;
@@ -21,8 +21,6 @@ pub enum Excuse {
     Unconfirmed,
     /// Nodes that missed the deletion stayed in touch with one another.
     TwoParts,
-    /// The value's TTL outlasts the absence. A peer's lack of it could be due to a fast clock.
-    LongTtl,
 }
 
 /// Why the value of `write` may be back although `successor` came later, if it may.
@@ -63,21 +61,9 @@ fn excuse_by(
     if absence.has_served(deletion) {
         return None;
     }
-    if is_kept_by_its_ttl(absence, write, deletion) {
-        return Some(Excuse::LongTtl);
-    }
 
     let missed_deletion = may_be_at_or_after(deletion, unconfirmed_from(absence)?);
     (missed_deletion && is_unconfirmed(history, absence, write)).then_some(Excuse::Unconfirmed)
-}
-
-/// Whether the absent node had the value, missed its deletion, and returned before its expiry.
-fn is_kept_by_its_ttl(absence: &Absence, write: &Operation, deletion: &Operation) -> bool {
-    let Kind::PutFor(ttl_ms) = write.kind else { return false };
-
-    write.began <= absence.left
-        && was_deleted_apart(absence, deletion)
-        && absence.returned < write.ended + ttl_ms * 1000
 }
 
 fn was_deleted_apart(absence: &Absence, deletion: &Operation) -> bool {

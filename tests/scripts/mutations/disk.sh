@@ -35,8 +35,8 @@ journal "files with old writes are replaced" disk/saver/merge.rs 'self.waiting =
 journal "old writes are merged" disk/saver/merge.rs '|| store.is_recent(record.version, wall_ms)' '|| true'
 journal "old deletions wait for a start" disk/saver/merge.rs 'record.is_tombstone() ||' ''
 journal "writes from the future are merged" store/map.rs '(oldest_ms..=newest_ms)' '(oldest_ms..=newest_ms.max(u64::MAX))'
-journal "provably deleted keys are merged" disk/saver/merge.rs 'if was_deleted ||' 'if'
-journal "a part of a file that does not fit is merged" disk/saver/merge.rs 'if lack.added_bytes >' 'if 0 >'
+journal "provably deleted keys are merged" disk/saver/merge.rs '!was_deleted &&' '(!was_deleted || true) &&'
+journal "a part of a file that does not fit is merged" disk/saver/merge.rs 'if lack.added_bytes > lack' 'if 0 > lack'
 journal "a cut-off pod loses its files at once" disk/saver/merge.rs 'uptime_ms < merged_ms + IN_USE_MS' 'uptime_ms < merged_ms'
 journal "a second pair fills a tight volume" disk/saver/mod.rs 'if room_bytes < 2 *' 'if room_bytes < 0 *'
 journal "no difference is appended" disk/saver/mod.rs 'if lacks_room(&error) &&' 'if false &&'
@@ -59,4 +59,10 @@ mutation "a snapshot forgets what its node has seen" src/core/disk/restore.rs \
     'store.proof.seen_revisions.restore(&seen)' 'drop(seen)' --test core_tests power_cuts::
 mutation "a snapshot walks on through a rebuilt table" src/core/disk/snapshot.rs \
     '(&self.cursor) {' '(&self.cursor) && false {' --test core_tests snapshot::
-absence "receipts are not saved" disk/saver/own_files.rs 'if !own.receipts.contains(receipt) {' 'if !own.receipts.contains(receipt) && false {'
+absence "receipts are not saved" disk/saver/own_files.rs '|receipt| !own.receipts.contains(receipt)' '|_| false'
+journal "the expiry marks are not restored" store/proof.rs 'self.marks.merge(marks);' 'let _ = marks;'
+journal "a save of an older release leaves the evidence marked" disk/restore.rs \
+    'restore_marks(progress.marks.as_ref())' 'restore_marks(Some(&progress.marks.clone().unwrap_or_default()))'
+journal "a receipt of an older release is saved as a marked one" disk/progress.rs 'self.marks.is_some())?' 'true)?'
+journal "a restore ignores the marks of the witness" disk/restore.rs 'history.marks(), witness_history.marks()' 'history.marks(), history.marks()'
+journal "a merge ignores the marks of the store" disk/saver/merge.rs '&store.proof.marks)' '&self.marks_of_files)'

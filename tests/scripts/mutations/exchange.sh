@@ -1,15 +1,15 @@
 # shellcheck shell=bash
 # The rules of src/core/wire and src/core/exchange that ../mutations.sh breaks.
 
-mishap "a value that a fast clock has expired counts as deleted" src/core/exchange/isolation.rs \
-    'entry.state() == EntryState::Lasting' '(entry.state() == EntryState::Lasting || !entry.is_tombstone())'
-mishap "a reverted process drops what nobody has confirmed" src/core/exchange/isolation.rs '&& was_confirmed;' '&& (was_confirmed || true);'
+mishap "a value that a fast clock has expired counts as deleted" src/core/store/expiry_marks.rs \
+    'expires_ms <= self.marks_ms[index])' 'expires_ms <= self.marks_ms[index] && false)'
+mishap "a reverted process drops what nobody has confirmed" src/core/exchange/isolation.rs '|| !was_confirmed ||' '|| (!was_confirmed && false) ||'
 mishap "progress earns no time" src/core/exchange/pace.rs 'bytes * 1000 / MIN_BYTES_PER_S' 'bytes / MIN_BYTES_PER_S'
 mishap "a revision that we have not reached is believed" src/core/exchange/isolation.rs 'item.revision <= store.revision()' 'true'
 expiry "a new connection loses the ephemeral mark" src/core/wire/dialect.rs \
     'Some(_) => record.with_ephemeral(true)' 'Some(_) => record'
 expiry "a missed expiry passes for a deletion" src/core/wire/dialect.rs '&& !peer_sends_attributes &&' '&& false && !peer_sends_attributes &&'
-expiry "a newcomer is sent bare tombstones" src/core/wire/dialect.rs 'self.has_extensions() || self.has_announced_early' 'self.has_extensions()'
+expiry "a newcomer is sent bare tombstones" src/core/wire/dialect.rs 'self.has_extensions() || self.has_announced_early || self.peer_keeps_marks' 'self.has_extensions()'
 expiry "older releases are sent the same tombstones again and again" src/core/wire/dialect.rs \
     'legacy_until_ms.unwrap_or(u64::MAX)' 'legacy_until_ms.unwrap_or(0)'
 mutation "expiry: a current peer is taken for an older release" src/core/wire/dialect.rs \
@@ -26,22 +26,22 @@ mutation "a responder that speaks version 1 only is called in version 2" src/cor
 mutation "what only later nodes understand is refused in version 2" src/core/wire/dialect.rs \
     'Message::Extension(Extension::Unknown(_)) => {}' 'Message::Extension(Extension::Unknown(_)) => return Heard::Invalid,' --test core_tests exchange::versions
 mutation "an isolated node brings deleted keys back" src/core/exchange/isolation.rs \
-    '&& self.peer_once_had(store, entry.version)' '&& self.peer_once_had(store, entry.version) && false' --test core_tests exchange::isolation
+    '|| entry.is_tombstone() {' '|| true {' --test core_tests exchange::isolation
 mutation "a node that was not isolated drops what a peer lacks" src/core/exchange/isolation.rs \
-    'identity.is_isolated && may_be_dropped' 'may_be_dropped' --lib exchange::
-mutation "a peer that never had an entry makes an isolated node drop it" src/core/exchange/isolation.rs \
-    'saw_us_at.is_some_and(we_had_it_at)' 'saw_us_at.or(Some(u64::MAX)).is_some_and(we_had_it_at)' \
+    'if !identity.is_isolated || !was_confirmed' 'if !was_confirmed' --lib exchange::
+mutation "a peer that never had an entry makes an isolated node drop it" src/core/store/verdict.rs \
+    'let mut had = Self::default();' 'let mut had = Self::default(); had.add(None, true);' \
     --test core_tests isolation::
 mutation "whoever contacts an isolated node can make it purge" src/core/exchange/mod.rs \
     'if self.identity.trusts_peer() {
-            for key' 'if self.identity.trusts_peer() || true {
-            for key' --test core_tests exchange::isolation
+            debug_assert!(self.role == Role::Initiator' 'if self.identity.trusts_peer() || true {
+            debug_assert!(true' --test core_tests exchange::isolation
 mutation "an exchange that left something out counts as seen" src/core/exchange/conclusions.rs \
     'if self.gaps.we_will_lack {' 'if false {' --test core_tests exchange::isolation
 mutation "a node is ready while it withholds its snapshot" src/core/exchange/conclusions.rs \
     ' || self.identity.withholds_up_to.is_some()' '' --test core_tests snapshot::
-mutation "what was seen after a snapshot counts for the next process" src/core/exchange/isolation.rs \
-    'revision.min(saved.revision)' 'revision.max(saved.revision)' --test core_tests snapshot::what
+mutation "what was seen after a snapshot counts for the next process" src/core/store/verdict.rs \
+    'revision.min(last)' 'revision.max(last)' --test core_tests snapshot::what
 mutation "a node is ready with deleted keys of its snapshot" src/core/exchange/conclusions.rs \
     'self.summary.purged > 0 || ' '' --test core_tests snapshot::a_node_has
 mutation "the responder takes an exchange for a confirmation" src/core/exchange/conclusions.rs \
@@ -99,8 +99,8 @@ mutation "each message is received in a step of its own" src/core/wire/message.r
     'self.messages < MAX_STEP_MESSAGES' 'self.messages < MAX_STEP_MESSAGES.min(1)' --test core_tests exchange::turns::records
 mutation "each record is a piece by itself" src/core/exchange/turn.rs \
     'self.out.len() >= FULL_PIECE_BYTES' 'self.out.len() >= FULL_PIECE_BYTES.min(1)' --test core_tests exchange::small_first
-absence "an isolated node drops what its peer never had" exchange/isolation.rs \
-    'saw_us_at.is_some_and(we_had_it_at)' 'saw_us_at.or(Some(u64::MAX)).is_some_and(we_had_it_at)'
+absence "an isolated node drops what its peer never had" store/verdict.rs \
+    'let mut had = Self::default();' 'let mut had = Self::default(); had.add(None, true);'
 promise "a newcomer is ready through another newcomer" src/core/exchange/mod.rs \
     'self.summary.peer_is_starting = true;' ''
 mutation "the numbers of entries are not compared" src/core/exchange/comparison.rs \
@@ -129,7 +129,7 @@ returning "a hand-over leaves no receipt" exchange/conclusions.rs 'let is_last_c
 returning "an empty peer gets everything" exchange/comparison.rs 'if self.is_isolated && !store' 'if false && self.is_isolated && !store'
 returning "a tombstone that has run out is not missed" exchange/mod.rs 'if is_gone &&' 'if false && is_gone &&'
 returning "an old value is taken at once" exchange/mod.rs '&record, self.summary.peer_is_draining) {' '&record, self.summary.peer_is_draining) && false {'
-returning "two isolated nodes are in touch" exchange/conclusions.rs '|| are_both_isolated {' '|| are_both_isolated && false {'
+returning "two isolated nodes are in touch" exchange/conclusions.rs 'if !are_both_isolated {' 'if !are_both_isolated || true {'
 mutation "expiry: a newcomer forgets such a deletion" src/core/wire/dialect.rs 'Message::Keeps(expiry_ms).write(out);' 'let _ = expiry_ms;' --test core_tests exchange::versions
 claim "a first exchange carries none" wire/dialect.rs 'if self.has_extensions() { 1 } else { 2 }' '1'
 claim "unread files are given up for any caller" exchange/identity.rs ' && !self.keeps_room_for_files()' ''

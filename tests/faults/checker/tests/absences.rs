@@ -1,7 +1,7 @@
 //! Which deleted values may come back after an absence, and which may not.
 
 use super::story::{STEP, Story, broken, story};
-use crate::checker::Excuse::{self, LongTtl, TwoParts, Unconfirmed};
+use crate::checker::Excuse::{self, TwoParts, Unconfirmed};
 use crate::checker::survival::SPREAD;
 use crate::checker::{Broken, JOURNAL_DELAY, SEEN_AFTER, check};
 use crate::history::Departure::{self, CutOff, Drained, Halted, Killed};
@@ -89,10 +89,10 @@ fn no_permanent_value_may_come_back_after_a_drain() {
 }
 
 #[test]
-fn a_value_whose_ttl_outlasts_the_absence_may_come_back_if_its_deletion_was_missed() {
+fn a_ttl_is_no_excuse_for_a_value_to_come_back() {
     let written = || story().request(0, Kind::PutFor(60_000), Some("a")).later(OLD);
 
-    assert_eq!(written().depart(&[1], Drained).delete(0).comes_back(), Excused(LongTtl));
+    assert_eq!(written().depart(&[1], Drained).delete(0).comes_back(), RESURRECTED);
     assert_eq!(written().depart(&[1], CutOff).delete(1).comes_back(), RESURRECTED);
     assert_eq!(written().delete(0).later(OLD).depart(&[1], Drained).comes_back(), RESURRECTED);
 }

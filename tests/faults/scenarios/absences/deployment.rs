@@ -16,6 +16,8 @@ use std::time::{Duration, Instant};
 const SETTLED_AFTER: Duration = Duration::from_micros(SEEN_AFTER + JOURNAL_DELAY + 200_000);
 /// A tombstone that has run out is purged within this time.
 const PURGE_DELAY: Duration = Duration::from_millis(1500);
+/// A pod takes itself for alone once DNS has listed no other pod for so long.
+const ALONE_AFTER: Duration = Duration::from_secs(60);
 /// Pods that return together, or after a power cut, start at most this far apart.
 const MAX_STAGGER_MS: u64 = 200;
 
@@ -217,6 +219,18 @@ impl<'a, 'b> Deployment<'a, 'b> {
             + PURGE_DELAY
             + Duration::from_millis(self.run.random.u64(..500));
         self.run.cluster.endure(time.saturating_sub(self.last_deletion.elapsed()))
+    }
+
+    /// Waits until a pod without peers, which has started from its files, has forgotten that it
+    /// deleted this key.
+    pub fn wait_until_purged_alone(&mut self, pod: usize, key: &str) -> Result<(), String> {
+        let client = crate::http::client(self.run.cluster.nodes[pod].target.http);
+
+        self.run.cluster.wait("a lone pod purges", ALONE_AFTER + 2 * LOOK_UP_LIMIT, |_| {
+            let response = client.get(&format!("/map/{key}")).map_err(|_| "no response")?;
+            ensure(response.header("Deleted-At").is_none(), || format!("{key} has a tombstone"))
+        })?;
+        Ok(())
     }
 
     // --- pods that come and go for good ---------------------------------------------------------

@@ -116,6 +116,7 @@ fn pair(run: &mut Run) -> Result<Proof, Unfinished> {
 
     pods.set_pace(Pace::Writing);
     pods.delete(first, &old)?;
+    pods.wait_until_purged_alone(first, &old[0])?;
     pods.outlast_tombstones()?;
     pods.bring_back(&[second])?;
     pods.happened("scale down, restart, scale up");

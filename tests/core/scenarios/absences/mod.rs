@@ -1,22 +1,30 @@
 //! Pods are away for longer than tombstones are kept, and the group lives on meanwhile.
 //!
 //! No live key may be dropped, and no deleted key may return, except in three cases that
-//! CONSISTENCY.md lists. These cases, the *excuses*, are drawn too, and counted.
+//! DELETIONS.md lists. These cases, the *excuses*, are drawn too, and counted.
 //!
 //! In each *episode* one or two pods leave, the *present* pods delete keys, and the *absent* pods
 //! come back.
+
+mod guests;
+mod fast_clocks;
 
 use super::{SECOND_US, Tally, add_counts, draw_event, swarm, swarm_from_env};
 use crate::simulator::disks::{Disk, SNAPSHOT_INTERVAL_US};
 use crate::simulator::{Settings, Simulator};
 use fastrand::Rng;
 use gossip_sidecar::MAX_SEEN;
+use guests::Guest;
 use std::collections::{BTreeMap, BTreeSet};
 
 const TOMBSTONE_TTL_US: u64 = 12 * SECOND_US;
 
 /// How many keys each pod writes before an absence.
 const KEYS_A_POD: usize = 12;
+
+/// TTLs are drawn from this range, on a logarithmic scale: from a tenth of a second to a year.
+const MIN_TTL_MS: f64 = 100.0;
+const MAX_TTL_MS: f64 = 366.0 * 86_400_000.0;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Absence {
@@ -36,8 +44,8 @@ enum Excuse {
     Unconfirmed,
     /// The absent pods stayed in touch with each other, so that none of them was isolated.
     TwoParts,
-    /// An offline pod deleted the key, and purged the tombstone while DNS omitted its only peer.
-    Alone,
+    /// The key expires no later than a value that a fast clock has removed.
+    FastClock,
 }
 
 struct Group<'a> {
@@ -48,10 +56,15 @@ struct Group<'a> {
     present: Vec<usize>,
     absent: Vec<(usize, Absence)>,
     are_absent_in_touch: bool,
+    guests: Vec<Guest>,
     /// When the absent pods come back.
     return_us: u64,
-    /// Keys that must not be lost.
+    /// Keys that must not be lost before they expire.
     live: BTreeSet<String>,
+    /// When the keys with a TTL expire.
+    expiries_ms: BTreeMap<String, u64>,
+    /// The latest of those expiries that a fast clock has reached.
+    expired_early_up_to_ms: Option<u64>,
     /// Keys of which no present pod may have a value.
     deleted: BTreeSet<String>,
     /// Keys that an offline pod has deleted. They join `deleted` once that pod is back.
@@ -69,6 +82,12 @@ impl Group<'_> {
         self.simulator.nodes[node].has_value(key)
     }
 
+    /// Whether the key has so long to live that all pods can still be made to agree on it.
+    fn is_far_from_expiry(&self, key: &str) -> bool {
+        let soon_ms = self.simulator.true_time_ms() + 2_000;
+        self.expiries_ms.get(key).is_none_or(|&expires_ms| soon_ms < expires_ms)
+    }
+
     fn any_present(&mut self) -> usize {
         self.present[self.draw.usize(..self.present.len())]
     }
@@ -77,10 +96,11 @@ impl Group<'_> {
     fn run_for(&mut self, us: u64) {
         let has_no_excuse = |key: &&String| !self.excused.contains_key(*key);
         self.simulator.run_with_disks(&mut self.disks, us, |simulator| {
+            let now_ms = simulator.true_time_ms();
             for &node in &self.present {
                 let pod = &simulator.nodes[node];
                 let mut must_stay_deleted = self.deleted.iter().filter(has_no_excuse);
-                let back = must_stay_deleted.find(|key| pod.has_value(key));
+                let back = must_stay_deleted.find(|key| pod.store.has_stored_value(key, now_ms));
                 let absent = &self.absent;
                 assert_eq!(back, None, "a deleted key is back at {node}; absent: {absent:?}");
             }
@@ -110,10 +130,22 @@ impl Group<'_> {
         self.run_for(3 * SECOND_US + SNAPSHOT_INTERVAL_US);
     }
 
+    /// Writes a new key. Two in three have a TTL.
     fn write(&mut self, node: usize) -> String {
+        let ttl_ms = MIN_TTL_MS * (MAX_TTL_MS / MIN_TTL_MS).powf(self.draw.f64());
+        let has_ttl = self.draw.u32(..3) > 0;
+        self.write_for(node, has_ttl.then_some(ttl_ms as u64))
+    }
+
+    fn write_for(&mut self, node: usize, ttl_ms: Option<u64>) -> String {
         self.keys_written += 1;
         let key = format!("key {}", self.keys_written);
-        self.simulator.put(node, &key, b"value");
+        self.simulator.put_for(node, &key, b"value", ttl_ms);
+
+        let entry = self.simulator.nodes[node].store.entry(&key).expect("it was just written");
+        if let Some(expires_ms) = entry.value_expires_ms() {
+            self.expiries_ms.insert(key.clone(), expires_ms);
+        }
         self.live.insert(key.clone());
         key
     }
@@ -125,7 +157,8 @@ impl Group<'_> {
             if absence != Absence::Drained {
                 self.excused.insert(key.clone(), Excuse::Unconfirmed);
                 self.run_until("the last write has spread", |group| {
-                    group.present.iter().all(|&pod| group.has_value(pod, &key))
+                    !group.is_far_from_expiry(&key)
+                        || group.present.iter().all(|&pod| group.has_value(pod, &key))
                 });
             }
         }
@@ -149,8 +182,8 @@ impl Group<'_> {
     /// An offline pod deletes a key, writes some, and may reboot.
     fn work_offline(&mut self, node: usize) {
         if self.happens("deletions offline", 2) {
-            let key = self.live.iter().find(|key| self.has_value(node, key));
-            let key = key.cloned().expect("the pod has live keys");
+            let keys = self.deletable_at(node);
+            let key = self.draw.choice(keys).expect("the pod has live keys");
             self.simulator.delete(node, &key);
             self.live.remove(&key);
             self.deleted_offline.insert(key);
@@ -176,11 +209,15 @@ impl Group<'_> {
         }
     }
 
+    fn deletable_at(&self, node: usize) -> Vec<String> {
+        let is_deletable =
+            |key: &&String| self.has_value(node, key) && self.is_far_from_expiry(key);
+        self.live.iter().filter(is_deletable).cloned().collect()
+    }
+
     /// Deletes about half of the keys, or all, at the present pods, a few milliseconds apart.
     fn delete(&mut self, deletes_all: bool) {
-        let pod = &self.simulator.nodes[self.present[0]];
-        let mut keys: Vec<String> =
-            self.live.iter().filter(|key| pod.has_value(key)).cloned().collect();
+        let mut keys = self.deletable_at(self.present[0]);
         keys.retain(|_| deletes_all || self.draw.bool());
 
         for key in &keys {
@@ -201,7 +238,7 @@ impl Group<'_> {
         node
     }
 
-    /// Partitions the offline pods from all others, each alone or as a pair.
+    /// Partitions the offline pods from all others, each alone or as a pair, and with its guests.
     fn cut_off(&mut self) {
         let mut offline = Vec::new();
         for &(node, absence) in &self.absent {
@@ -213,7 +250,9 @@ impl Group<'_> {
         self.simulator.heal();
         let pods_a_part = if self.are_absent_in_touch { 2 } else { 1 };
         for part in offline.chunks(pods_a_part) {
-            self.simulator.partition(part);
+            let is_beside = |guest: &&Guest| guest.host.is_some_and(|host| part.contains(&host));
+            let guests = self.guests.iter().filter(is_beside).map(|guest| guest.node);
+            self.simulator.partition(&Vec::from_iter(guests.chain(part.iter().copied())));
         }
     }
 
@@ -235,7 +274,7 @@ impl Group<'_> {
         }
     }
 
-    /// Runs a *job*: a pod that joins, and is shut down two seconds later.
+    /// Runs a *job* that is no guest: a pod that joins, and is shut down two seconds later.
     fn run_job(&mut self) {
         let job = self.join();
         self.simulator.run_for(2 * SECOND_US);
@@ -288,6 +327,7 @@ impl Group<'_> {
 
         self.present.extend(self.absent.drain(..).map(|(node, _)| node));
         self.are_absent_in_touch = false;
+        self.end_guests();
     }
 
     /// Asserts that all pods have every live key and no deleted one, and counts the exceptions.
@@ -298,8 +338,16 @@ impl Group<'_> {
         self.simulator.check_stores();
 
         let pod = &self.simulator.nodes[self.present[0]];
-        assert_eq!(self.live.iter().find(|key| !pod.has_value(key)), None, "a live key is lost");
-        assert_eq!(pod.store.tombstones(), 0);
+        let lost = self.live.iter().find(|key| self.is_far_from_expiry(key) && !pod.has_value(key));
+        assert_eq!(lost, None, "a live key is lost");
+
+        // Only a key that expires about now may have a tombstone.
+        let long_ago_ms = self.simulator.true_time_ms() - 2 * TOMBSTONE_TTL_US / 1000;
+        for key in self.simulator.expected().keys().filter(|key| !pod.has_value(key)) {
+            let expires_ms = self.expiries_ms.get(key);
+            let is_expiring = expires_ms > Some(&long_ago_ms) && !self.is_far_from_expiry(key);
+            assert!(is_expiring, "the tombstone of {key} is still there");
+        }
 
         for (key, excuse) in std::mem::take(&mut self.excused) {
             if pod.has_value(&key) && self.deleted.remove(&key) {
@@ -315,6 +363,12 @@ impl Group<'_> {
         }
         self.run_until_confirmed();
 
+        for (key, &expires_ms) in &self.expiries_ms {
+            if Some(expires_ms) <= self.expired_early_up_to_ms && self.live.contains(key) {
+                self.excused.insert(key.clone(), Excuse::FastClock);
+            }
+        }
+
         let absence = self.draw_absence();
         let left_us = self.simulator.now_us();
         self.return_us = left_us + 6 * TOMBSTONE_TTL_US;
@@ -329,15 +383,10 @@ impl Group<'_> {
             self.maybe_stay_in_touch();
         }
 
-        let purged_alone_before = self.simulator.counters.purged_alone;
         self.live_through_absence(absence);
+        self.maybe_visit_offline_pod();
         self.come_back(left_us);
 
-        // An offline pod stays listed, so no other pod can have taken itself for alone.
-        if self.simulator.counters.purged_alone > purged_alone_before {
-            let keys = self.deleted_offline.iter().cloned();
-            self.excused.extend(keys.map(|key| (key, Excuse::Alone)));
-        }
         self.deleted.append(&mut self.deleted_offline);
         self.check();
     }
@@ -393,6 +442,10 @@ impl Group<'_> {
             self.run_job();
         }
 
+        if self.happens("a guest at the present pods", 4) {
+            self.start_guest(None);
+        }
+
         let returns_during_purge = self.happens("a return while tombstones run out", 3);
         self.return_us = self.return_us.max(self.simulator.now_us() + 2 * TOMBSTONE_TTL_US);
         if returns_during_purge {
@@ -411,7 +464,7 @@ impl Excuse {
         match self {
             Self::Unconfirmed => "keys back, excused as unconfirmed",
             Self::TwoParts => "keys back, excused by two parts",
-            Self::Alone => "keys back, excused as purged alone",
+            Self::FastClock => "keys back, excused by a fast clock",
         }
     }
 }
@@ -436,8 +489,11 @@ fn small_group(seed: u64, tally: &mut Tally) {
         present: (0..nodes).collect(),
         absent: Vec::new(),
         are_absent_in_touch: false,
+        guests: Vec::new(),
         return_us: 0,
         live: BTreeSet::new(),
+        expiries_ms: BTreeMap::new(),
+        expired_early_up_to_ms: None,
         deleted: BTreeSet::new(),
         deleted_offline: BTreeSet::new(),
         excused: BTreeMap::new(),
@@ -446,6 +502,9 @@ fn small_group(seed: u64, tally: &mut Tally) {
 
     group.run_until_present_agree();
     group.episode();
+    if group.happens("a fast clock", 3) {
+        group.fast_clock_episode();
+    }
     group.episode();
 
     let counters = &group.simulator.counters;
@@ -453,6 +512,8 @@ fn small_group(seed: u64, tally: &mut Tally) {
         tally,
         [
             ("dropped on return", counters.dropped_after_isolation),
+            ("dropped with a ttl", counters.dropped_with_ttl),
+            ("calls to guests", counters.calls_to_guests),
             ("old records put off", counters.records_postponed),
         ],
     );
@@ -461,14 +522,14 @@ fn small_group(seed: u64, tally: &mut Tally) {
 #[test]
 fn deleted_keys_stay_deleted_through_a_few_random_absences() {
     let tally = swarm("absences", 0..40, small_group);
-    assert!(tally["dropped on return"] > 0 && tally["deletions offline"] > 0, "{tally:?}");
+    for event in ["dropped with a ttl", "deletions offline", "calls to guests", "a fast clock"] {
+        assert!(tally[event] > 0, "{tally:?}");
+    }
 }
 
-/// A pod that is cut off looks the name up just while its only peer restarts.
 #[test]
-fn a_deletion_is_lost_if_its_only_holder_takes_itself_for_alone() {
-    let tally = swarm("absences", 1_029_175_126..1_029_175_127, small_group);
-    assert_eq!(tally[Excuse::Alone.name()], 1, "{tally:?}");
+fn a_pod_that_is_cut_off_while_its_only_peer_restarts_keeps_its_deletion() {
+    swarm("absences", 1_029_175_126..1_029_175_127, small_group);
 }
 
 #[test]

@@ -1,0 +1,67 @@
+//! Checks that guests change nothing: only a replica keeps a pod in touch with its group.
+//!
+//! The simulator knows which nodes are guests, and what DNS has really answered. From that alone it
+//! tells when a pod must say that it is isolated, and when the pod may purge a tombstone.
+
+use super::{Role, Simulator, node_at};
+use gossip_sidecar::{Identity, Summary};
+
+/// For how long DNS must list no other pod before a pod may take itself for alone.
+const ALONE_AFTER_MS: u64 = 60_000;
+
+/// When a process last had to do with other pods, by its uptime.
+#[derive(Default)]
+pub(super) struct Touch {
+    /// The start of the latest call in which a replica took all entries of the process.
+    delivered_ms: Option<u64>,
+    /// The start of the latest such call that also brought all entries of the replica.
+    compared_ms: Option<u64>,
+    /// When DNS last listed another pod. Files count too, since their writer may have had peers.
+    pub others_known_ms: Option<u64>,
+}
+
+impl Simulator {
+    pub(super) fn note_touch(&mut self, node: usize, peer: u32, summary: &Summary) {
+        let is_guest = self.nodes[node_at(peer)].role == Role::Guest;
+        if is_guest || !summary.is_confirmed_by_peer {
+            self.counters.calls_to_guests += u64::from(is_guest);
+            return;
+        }
+
+        let touch = &mut self.nodes[node].life.touch;
+        let began_ms = Some(summary.began_at_uptime_ms);
+        touch.delivered_ms = touch.delivered_ms.max(began_ms);
+        if summary.is_complete() {
+            touch.compared_ms = touch.compared_ms.max(began_ms);
+        }
+    }
+
+    /// Asserts that a node says that it is isolated, unless it has lately compared with a replica.
+    pub(super) fn check_isolation(&self, node: usize, identity: &Identity) {
+        let compared_ms = self.nodes[node].life.touch.compared_ms;
+        assert!(
+            identity.is_isolated || self.is_within_half_ttl(node, compared_ms),
+            "node {node} believes that it is in touch, since {compared_ms:?} ms"
+        );
+    }
+
+    /// Asserts that a node which purges an ordinary tombstone is in touch, has long been alone, or
+    /// may need the room.
+    pub(super) fn check_may_purge(&self, node: usize, key: &str) {
+        let touch = &self.nodes[node].life.touch;
+        let is_alone =
+            touch.others_known_ms.is_none_or(|ms| ms + ALONE_AFTER_MS <= self.uptime_ms(node));
+
+        assert!(
+            is_alone
+                || self.is_within_half_ttl(node, touch.delivered_ms)
+                || self.settings.quota(node).is_some(),
+            "node {node} has purged the tombstone of {key}, which no replica may have had"
+        );
+    }
+
+    fn is_within_half_ttl(&self, node: usize, since_ms: Option<u64>) -> bool {
+        let half_ttl_ms = self.settings.tombstone_ttl_ms(node) / 2;
+        since_ms.is_some_and(|since_ms| self.uptime_ms(node) <= since_ms + half_ttl_ms)
+    }
+}

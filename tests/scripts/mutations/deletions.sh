@@ -1,0 +1,39 @@
+# shellcheck shell=bash
+# The proof of deletion for values with a TTL, guests, and pods that are alone. Sourced by tests/scripts/mutations.sh.
+
+# Guards against a fast clock that are weaker than the expiry marks. Each drops a live key in the swarm of absences.
+absence "weaker guard: none" store/verdict.rs '&& !may_have_expired' '&& (!may_have_expired || true)'
+absence "weaker guard: the present clock" store/map.rs 'self.unsaved.note_time(uptime_ms);' \
+    'self.unsaved.note_time(uptime_ms); self.proof.marks = Default::default(); self.proof.marks.raise(self.cluster_time_ms(wall_ms));'
+absence "weaker guard: marks that are never passed on" exchange/conclusions.rs 'store.proof.marks.merge(peer_marks);' 'let _ = peer_marks;'
+absence "weaker guard: marks that are passed on only with seen" exchange/conclusions.rs \
+    '= self.evidence.peer_marks() {' '= self.evidence.peer_marks().filter(|_| self.identity.is_isolated) {'
+absence "weaker guard: only the marks of the peer" store/verdict.rs \
+    '|| holder_marks.may_have_removed(expires_ms)' '|| holder_marks.may_have_removed(expires_ms) && false'
+absence "the proof leaves out keys with a ttl" store/verdict.rs 'if is_marked {' 'if is_marked && false {'
+
+marks() {
+    mutation "marks: $1" "src/core/$2" "${@:3}" --test core_tests exchange::marks
+}
+marks "evidence of an older release covers keys with a ttl" store/verdict.rs 'if is_marked {' 'if is_marked || true {'
+marks "a purged tombstone raises none" store/map.rs 'self.proof.marks.raise(expired_ms);' 'let _ = expired_ms;'
+marks "a first turn hides the time of an expiry" exchange/kind.rs '|| dialect.would_hide_expiry(entry)' ''
+marks "there is only one" store/expiry_marks.rs 'ms / ERA_MS
+}' 'ms / END_OF_TIME_MS
+}'
+marks "they are told only once" exchange/mod.rs 'if self.summary.marks_told != level {' 'if self.summary.marks_told.is_none() {'
+
+absence "a guest ends an isolation" gossip/recovery.rs \
+    '&& summary.is_confirmed_by_peer && standing != Standing::Visitor' '&& called.is_some()'
+absence "a guest takes the only tombstones away" exchange/conclusions.rs \
+    'if !is_confirmed {' 'if !is_confirmed && self.gaps.peer_will_lack {'
+absence "a guest carries the keys of a pod that was cut off to the group" gossip/recovery.rs \
+    'if summary.is_guest && summary.peer_is_isolated' 'if false && summary.peer_is_isolated'
+returning "one visitor uses up the wait of all" gossip/recovery.rs 'if standing == Standing::Visitor &&' 'if false &&'
+
+lone_pod() {
+    mutation "lone pods: $1" "src/core/gossip/$2" "${@:3}" --test core_tests scenarios::lone_pods
+}
+lone_pod "one DNS answer makes a pod alone" members.rs 'has_lasted && self' '(has_lasted || true) && self'
+lone_pod "a DNS outage counts as being alone" members.rs '&& !self.discovery.is_silent() && !self.has_other_pod()' '&& !self.has_other_pod()'
+lone_pod "a guest keeps a pod from being alone" members.rs 'member.process.is_some() && !member.is_draining();' 'member.process.is_some();'
