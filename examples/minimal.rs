@@ -336,14 +336,11 @@ fn put(node: &Mutex<Node>, key: &str, request: &mut Request) -> Result<u16, Prob
     request.as_reader().read_exact(&mut value).map_err(|_| (400, "the body is incomplete"))?;
 
     let mut node = lock(node);
-    if node.store.is_closed_to_writes() {
-        return Err((503, "draining: writes are no longer accepted"));
-    }
-
     let (ttl, wall_ms) = (None, node.now.wall_ms);
     match node.store.put(key, value, ttl, wall_ms) {
         Put::Created(_) => Ok(201),
         Put::Replaced(_) => Ok(204),
+        Put::Closed => Err((503, "draining: writes are no longer accepted")),
         Put::Full | Put::EndOfTime => Err((507, "the store cannot take this write")),
     }
 }

@@ -123,11 +123,8 @@ pub fn put(
     wall: WallTime,
     observer: Observer<'_>,
 ) -> Response {
-    if store.is_closed_to_writes() {
-        return Response::draining();
-    }
     if !preconditions_hold(store, key, preconditions, wall.ms) {
-        return Response::precondition_failed(preconditions);
+        return failed_precondition(store, preconditions);
     }
 
     let (status, version) = match store.put_observed(key, value, ttl_ms, wall, observer) {
@@ -146,10 +143,6 @@ pub fn put_form(
     wall: WallTime,
     observer: Observer<'_>,
 ) -> Response {
-    if store.is_closed_to_writes() {
-        return Response::draining();
-    }
-
     match store.put_all(form, ttl_ms, wall, observer) {
         Ok(()) => Response::empty(204),
         Err(refused) => refusal(store, refused),
@@ -164,11 +157,8 @@ pub fn delete(
     wall: WallTime,
     observer: Observer<'_>,
 ) -> Response {
-    if store.is_closed_to_writes() {
-        return Response::draining();
-    }
     if !keys.iter().all(|key| preconditions_hold(store, key, preconditions, wall.ms)) {
-        return Response::precondition_failed(preconditions);
+        return failed_precondition(store, preconditions);
     }
 
     match store.delete_all(keys, wall, observer) {
@@ -197,10 +187,6 @@ pub fn delete_prefix(
     wall: WallTime,
     observer: Observer<'_>,
 ) -> Response {
-    if store.is_closed_to_writes() {
-        return Response::draining();
-    }
-
     let deleted = match delete_in_batches(store, prefix, wall, observer) {
         Ok(deleted) => deleted,
         Err(refused) => return refusal(store, refused),
@@ -267,6 +253,14 @@ fn preconditions_hold(
     !fails
 }
 
+/// The 412. A closed store gets 503 instead, so that the client asks a pod whose copy is current.
+fn failed_precondition(store: &Store, preconditions: &Preconditions) -> Response {
+    if store.is_closed_to_writes() {
+        return Response::draining();
+    }
+    Response::precondition_failed(preconditions)
+}
+
 fn etag_of(entry: Option<&Entry>) -> Option<ETag> {
     entry.map(|entry| ETag::Version(entry.version))
 }
@@ -280,8 +274,12 @@ fn none_present(store: &Store, keys: &[String], wall_ms: u64) -> Response {
     Response { deletion, ..Response::problem(404, "none of these keys is present") }
 }
 
-/// The 507 for a write or deletion that the store has refused.
+/// The 503 or 507 for a write or deletion that the store has refused.
 fn refusal(store: &Store, refused: Put) -> Response {
+    if refused == Put::Closed {
+        return Response::draining();
+    }
+
     let tombstone_percent = 100 * store.tombstone_bytes() / store.bytes().max(1);
 
     let reason = if matches!(refused, Put::EndOfTime) {
@@ -317,6 +315,31 @@ mod tests {
 
         let _ = store.delete("deleted", 1);
         assert!(reason(&store).contains("25 % of it are the tombstones"), "{}", reason(&store));
+    }
+
+    #[test]
+    fn a_closed_store_answers_503_before_412_and_404() {
+        let mut store =
+            Store::new(1, 1, Limits { max_store_bytes: 1_000, tombstone_ttl_ms: 1_000 });
+        let _ = store.put("present", Vec::new(), None, 1);
+        store.close_to_writes();
+
+        let store = &mut store;
+        let wall = WallTime::from(2);
+        let must_exist = Preconditions::parse(Some("*"), None).unwrap();
+        for preconditions in [&Preconditions::default(), &must_exist] {
+            for key in ["present", "absent"] {
+                let written = put(store, key, Vec::new(), None, preconditions, wall, UNOBSERVED);
+                let deleted = delete(store, &[key.to_owned()], preconditions, wall, UNOBSERVED);
+                let by_prefix = delete_prefix(store, key, TextFormat::Plain, wall, UNOBSERVED);
+                assert_eq!([written.status, deleted.status, by_prefix.status], [503; 3], "{key}");
+            }
+        }
+
+        let form = vec![("absent".to_owned(), Vec::new())];
+        assert_eq!(put_form(store, form, None, wall, UNOBSERVED).status, 503);
+        assert_eq!(store.delete("present", wall), None);
+        assert_eq!(store.revision(), 1);
     }
 
     #[test]
