@@ -161,12 +161,36 @@ pub fn delete(
         return failed_precondition(store, preconditions);
     }
 
-    match store.delete_all(keys, wall, observer) {
-        Ok(0) => nothing_deleted(store, keys, wall.ms),
+    let deleted = store.delete_all(keys, wall, observer);
+    deletion_response(store, keys, deleted, wall.ms)
+}
+
+/// The response to a DELETE of `keys` that has deleted so many of them, or was refused.
+pub fn deletion_response(
+    store: &Store,
+    keys: &[String],
+    deleted: Result<usize, Put>,
+    wall_ms: u64,
+) -> Response {
+    match deleted {
+        Ok(0) => nothing_deleted(store, keys, wall_ms),
         Ok(_) if keys.len() == 1 => Response::empty(204),
         Ok(count) => Response { deleted: Some(count), ..Response::empty(204) },
         Err(refused) => refusal(store, refused),
     }
+}
+
+/// For the 504 of a DELETE that could not ask its replicas for `missing` of its `named` keys.
+pub fn describe_undeleted(missing: usize, named: usize, is_store_full: bool) -> String {
+    let keys = match (missing, named) {
+        (_, 1) => "this key was".to_owned(),
+        (1, _) => format!("1 of the {named} keys was"),
+        _ => format!("{missing} of the {named} keys were"),
+    };
+
+    // A full store cannot take all of a replica's entries, however often it asks.
+    let place = if is_store_full { " on another pod, since this one is full" } else { "" };
+    format!("{keys} not deleted, and may exist on other pods: repeat the request{place}")
 }
 
 fn nothing_deleted(store: &Store, keys: &[String], wall_ms: u64) -> Response {

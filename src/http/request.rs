@@ -4,13 +4,14 @@
 use crate::api::access::{self, Credential};
 use crate::api::routes::Routed;
 use crate::api::{self, Head, Operation, Response};
+use crate::core::gossip::{Deletion, Replication};
 use crate::core::store::room_behind_value;
 use crate::http::connection::{HttpConnection, Upload};
 use crate::http::logged_client::LoggedClient;
 use crate::http::pause::{Interrupt, Pause};
 use crate::http::watch::Watch;
 use crate::node::memory::{Need, RequestReservation, UNKNOWN_BYTES};
-use crate::node::{Counter, Node, Replication, RequestKind};
+use crate::node::{Counter, Node, RequestKind};
 use crate::sys::listeners::Transport;
 use std::time::Instant;
 
@@ -38,13 +39,15 @@ pub struct RequestWait {
     pub operation_bytes: usize,
     /// Set from the request's first wait until its response.
     pub watch: Option<Box<Watch>>,
-    pub write: Option<Box<UnconfirmedWrite>>,
+    pub write: Option<Box<PendingWrite>>,
 }
 
-/// A write that has been made, and must not be repeated after the pause.
-pub struct UnconfirmedWrite {
-    pub response: Response,
-    pub replication: Replication,
+/// A write that waits for replicas, and must not begin anew after the pause.
+pub enum PendingWrite {
+    /// The write has been made, and gets this response once it is confirmed.
+    Made(Response, Replication),
+    /// A DELETE that may have yet to find some of its keys.
+    Deletion(Deletion),
 }
 
 impl Request {

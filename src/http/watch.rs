@@ -5,9 +5,10 @@
 //! confirmations with the node. The store or the node wakes the request's session, which then
 //! checks whether the wait is over.
 
+use crate::core::gossip::Replication;
 use crate::core::store::{Sleeper, Topic, WakeAt};
 use crate::node::memory::BlockedPermit;
-use crate::node::{Node, Replication, SessionId};
+use crate::node::{Node, SessionId};
 use crate::sys::sync::{Counted, lock};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -61,6 +62,19 @@ impl Watch {
             let sleeper = Sleeper { id: self.session.into(), seen, wake_at };
             self.node.shared_store.lock().changes.put_to_sleep(topic, sleeper);
         }
+    }
+
+    /// Goes on to wait for other confirmations, until the same time. Returns whether they differ.
+    pub fn switch_to(&mut self, replication: Replication) -> bool {
+        if matches!(self.watched, Watched::Replicas(old) if old == replication) {
+            return false;
+        }
+
+        self.watched = Watched::Replicas(replication);
+        let mut blocked_writes = lock(&self.node.blocked_writes);
+        blocked_writes.remove(self.session);
+        blocked_writes.add(self.session, replication);
+        true
     }
 
     /// When the session has to run even if nobody wakes it.

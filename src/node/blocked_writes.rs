@@ -2,25 +2,12 @@
 //! list to wake only the writes that then have enough confirmations.
 
 use super::workers::SessionId;
-use crate::core::gossip::{Holders, Members, ReplicaCount};
+use crate::core::gossip::{Members, Question, Replication};
 use std::net::SocketAddr;
 
 #[derive(Default)]
 pub struct BlockedWrites {
     writes: Vec<(SessionId, Replication)>,
-}
-
-/// What a write waits for: that the `wanted` peers confirm this revision of the store.
-#[derive(Clone, Copy)]
-pub struct Replication {
-    pub wanted: ReplicaCount,
-    pub revision: u64,
-}
-
-impl Replication {
-    pub fn is_complete(self, members: &Members<SocketAddr>, now_ms: u64) -> bool {
-        Holders::of(members, self.revision).suffice(self.wanted, now_ms)
-    }
 }
 
 impl BlockedWrites {
@@ -32,8 +19,9 @@ impl BlockedWrites {
         self.writes.retain(|&(other, _)| other != session);
     }
 
-    pub fn latest_revision(&self) -> Option<u64> {
-        self.writes.iter().map(|(_, replication)| replication.revision).max()
+    /// What all the writes together need of the members, so that they share the calls.
+    pub fn question(&self) -> Option<Question> {
+        self.writes.iter().map(|(_, replication)| replication.question).reduce(Question::join)
     }
 
     /// The sessions whose writes have all their confirmations.

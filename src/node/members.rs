@@ -2,7 +2,7 @@
 //! *member* is an address at which this node contacts a peer.
 
 use crate::api::{TextFormat, json};
-use crate::core::gossip::{Holders, Member, Members, ReplicaCount};
+use crate::core::gossip::{Member, Members, ReplicaCount, Replication};
 use std::net::SocketAddr;
 
 /// The most peers that a message names.
@@ -26,14 +26,17 @@ pub fn peers_text(members: &Members<SocketAddr>, format: TextFormat, uptime_ms: 
 /// Explains which confirmations a write lacked when its wait timed out.
 pub fn describe_missing_replicas(
     members: &Members<SocketAddr>,
-    wanted: ReplicaCount,
-    revision: u64,
+    replication: Replication,
     uptime_ms: u64,
 ) -> String {
-    let holders = Holders::of(members, revision);
+    let Replication { wanted, question } = replication;
+    let holders = replication.holders(members);
+
+    let is_fetching = question.call > 0;
+    let deed = if is_fetching { "compared all keys with this pod" } else { "confirmed the write" };
     let count_of = |pods| {
         let confirmed = holders.count(pods);
-        format!("{confirmed} of {pods} other pods have confirmed the write so far")
+        format!("{confirmed} of {pods} other pods have {deed} so far")
     };
     if let ReplicaCount::AtLeast(pods) = wanted {
         return count_of(pods);

@@ -7,7 +7,7 @@
 
 use crate::core::gossip::{
     Call, Event, Failure, GossipHost, GossipLoop, GossipState, LinkClosed, LinkStatus, Orders,
-    Outcome, Scheduler,
+    Outcome, Question, Scheduler,
 };
 use crate::core::news::{Batch, Outbox};
 use crate::core::store::Store;
@@ -253,8 +253,8 @@ impl GossipHost<SocketAddr> for TcpHost {
         self.node.with_state(action)
     }
 
-    fn awaited_revision(&self) -> Option<u64> {
-        lock(&self.node.blocked_writes).latest_revision()
+    fn awaited(&self) -> Option<Question> {
+        lock(&self.node.blocked_writes).question()
     }
 
     fn has_link(&mut self, peer: SocketAddr) -> bool {

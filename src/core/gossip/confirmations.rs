@@ -4,8 +4,11 @@
 //! A peer *confirms* a revision of our store, and so becomes a *holder* of that revision, in a
 //! complete exchange that we opened while the peer was not draining. A confirmation counts once per
 //! process, and only while the process responds at a member's address.
+//!
+//! A [deletion](super::deletion) of a key that this node lacks asks for more: a holder must also have
+//! given us all its entries, in a call that began after the request.
 
-use super::member::Member;
+use super::member::{Member, Question};
 use super::members::Members;
 
 /// How many other nodes must hold everything before a draining node exits, if that many exist.
@@ -15,6 +18,16 @@ const DRAIN_CONFIRMATIONS: usize = 2;
 pub struct Holders<'a, P> {
     members: &'a Members<P>,
     revision: u64,
+    /// A holder has given us all its entries in this call or a later one; 0 demands nothing.
+    first_call: u64,
+}
+
+/// What a write waits for: that the `wanted` peers hold the question's revision, and have given us
+/// all their entries since the question's call.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Replication {
+    pub wanted: ReplicaCount,
+    pub question: Question,
 }
 
 /// How many other pods must hold a write: the value of the `replicas` parameter.
@@ -28,9 +41,24 @@ pub enum ReplicaCount {
     Ready,
 }
 
+impl Replication {
+    /// For a write that has led to this revision of our store.
+    pub fn of_write(wanted: ReplicaCount, revision: u64) -> Self {
+        Self { wanted, question: Question { call: 0, revision } }
+    }
+
+    pub fn holders<P>(self, members: &Members<P>) -> Holders<'_, P> {
+        Holders { members, revision: self.question.revision, first_call: self.question.call }
+    }
+
+    pub fn is_complete<P: Copy + Ord>(self, members: &Members<P>, now_ms: u64) -> bool {
+        self.holders(members).suffice(self.wanted, now_ms)
+    }
+}
+
 impl<'a, P: Copy + Ord> Holders<'a, P> {
     pub fn of(members: &'a Members<P>, revision: u64) -> Self {
-        Self { members, revision }
+        Self { members, revision, first_call: 0 }
     }
 
     /// Whether the wanted pods hold the revision. `all` and `ready` also need a current list of
@@ -107,12 +135,16 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
 
     fn include(&self, member: &Member<P>) -> bool {
         let Some(process) = member.staying_process() else { return false };
-        self.members.is_still_there(member) && process.confirmed_revision >= self.revision
+        let is_fetched = process.fetched_call >= self.first_call;
+        let has_confirmed = process.confirmed_revision >= self.revision;
+        self.members.is_still_there(member) && is_fetched && has_confirmed
     }
 
     /// Whether the member holds the revision, or can be expected to confirm it.
     fn can_hold(&self, member: &Member<P>) -> bool {
-        let may_confirm = !member.is_unavailable() && !self.has_taken_what_fits(member);
+        // Revision 0 has no entries, and so needs no room.
+        let lacks_room = self.revision > 0 && self.has_taken_what_fits(member);
+        let may_confirm = !member.is_unavailable() && !lacks_room;
         may_confirm || self.include(member)
     }
 

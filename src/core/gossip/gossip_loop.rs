@@ -8,6 +8,7 @@
 use super::calls::MIN_TIMEOUT_MS;
 use super::events::Event;
 use super::lifecycle::Ready;
+use super::member::Question;
 use super::members::{Members, TableChange};
 use super::scheduler::{Action, Scheduler, Waiting, want_unserved};
 use super::state::GossipState;
@@ -60,8 +61,8 @@ pub trait GossipHost<P> {
     /// Runs `action` while all parts of the state are locked.
     fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_, P>) -> T) -> T;
 
-    /// The latest revision that a write has waited for, while any write waits for replicas.
-    fn awaited_revision(&self) -> Option<u64>;
+    /// What the writes that wait for replicas need of the members, if any write waits.
+    fn awaited(&self) -> Option<Question>;
 
     fn has_link(&mut self, peer: P) -> bool;
 
@@ -267,9 +268,9 @@ impl<P: Address> GossipLoop<P> {
 
         let drained_revision =
             host.with_store(|store| store.is_draining().then(|| store.hand_over_revision()));
-        let awaited_revision = host.awaited_revision();
+        let awaited = host.awaited();
         host.with_state(|mut state| {
-            self.follow_waiting(&mut state, drained_revision, awaited_revision, now_ms);
+            self.follow_waiting(&mut state, drained_revision, awaited, now_ms);
             self.choose_calls(state, &mut orders, now_ms);
         });
         orders
@@ -304,20 +305,21 @@ impl<P: Address> GossipLoop<P> {
         &mut self,
         state: &mut GossipState<'_, P>,
         drained_revision: Option<u64>,
-        awaited_revision: Option<u64>,
+        awaited: Option<Question>,
         now_ms: u64,
     ) {
         let GossipState { members, lifecycle, recovery } = state;
         let waiting = if lifecycle.is_draining() || recovery.keeps_peers_waiting(now_ms) {
             Waiting::LastChance
-        } else if awaited_revision.is_some() || lifecycle.is_searching() {
+        } else if awaited.is_some() || lifecycle.is_searching() {
             Waiting::Somebody
         } else {
             Waiting::Nobody
         };
 
-        let revision = drained_revision.max(awaited_revision).unwrap_or(0);
-        self.scheduler.follow_waiting(waiting, revision, members, now_ms);
+        let drained = Question { call: 0, revision: drained_revision.unwrap_or(0) };
+        let question = drained.join(awaited.unwrap_or_default());
+        self.scheduler.follow_waiting(waiting, question, members, now_ms);
     }
 
     fn choose_calls(&mut self, state: GossipState<'_, P>, orders: &mut Orders<P>, now_ms: u64) {

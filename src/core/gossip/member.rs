@@ -129,12 +129,19 @@ pub(super) enum Priority {
 
 /// A point in this node's history, given by a call and a revision. A member has to be called again
 /// if its last call was before the point that is wanted.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Question {
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub struct Question {
     /// The number of a call. Calls are numbered from 1 as they begin, across all members.
     pub call: u64,
     /// A revision of our store.
     pub revision: u64,
+}
+
+impl Question {
+    /// The earliest point that is before neither of the two.
+    pub fn join(self, other: Self) -> Self {
+        Self { call: self.call.max(other.call), revision: self.revision.max(other.revision) }
+    }
 }
 
 // How our calls have gone.
@@ -333,6 +340,8 @@ pub struct Process {
     pub(super) claim: Claim,
     /// Whether that call brought us everything that the process had.
     has_given_all: bool,
+    /// The number of the latest call that did so; 0 if none has.
+    pub(super) fetched_call: u64,
     /// Whether we have told the process that we are draining.
     pub(super) knows_of_our_drain: bool,
     /// A drain is never cancelled, so this is never reset.
@@ -386,8 +395,8 @@ impl Process {
         }
     }
 
-    /// Records what only an exchange that we opened can show.
-    pub(super) fn record_response(&mut self, summary: &Summary, now_ms: u64) {
+    /// Records what only an exchange that we opened can show. `call` is its number.
+    pub(super) fn record_response(&mut self, call: u64, summary: &Summary, now_ms: u64) {
         self.responded_ms = now_ms;
         self.claim = summary.claim_of_peer();
         self.has_given_all = summary.has_all_of_peer;
@@ -402,6 +411,9 @@ impl Process {
             self.release = Release::Earlier { is_older };
         }
 
+        if summary.has_all_of_peer {
+            self.fetched_call = self.fetched_call.max(call);
+        }
         if summary.is_confirmed_by_peer {
             self.confirmed_revision = self.confirmed_revision.max(summary.revision);
         } else if summary.peer_is_full && summary.given == 0 {

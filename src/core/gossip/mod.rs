@@ -17,6 +17,7 @@ mod departures;
 mod members;
 mod hearsay;
 mod confirmations;
+mod deletion;
 mod transitions;
 
 // The life of this node.
@@ -35,8 +36,9 @@ mod rounds;
 mod calls;
 
 pub use calls::{MAX_OPENED, TokenBucket};
-pub use confirmations::{Holders, ReplicaCount};
+pub use confirmations::{Holders, ReplicaCount, Replication};
 pub use degraded::{Cause, MAX_DEGRADED_MS};
+pub use deletion::Deletion;
 pub use discovery::{Discovery, Environment, NameKind, Resolution};
 pub use drain::{Drain, Exit};
 pub use events::{Event, Outcome};
@@ -44,7 +46,7 @@ pub use gossip_loop::{Batching, Call, GossipHost, GossipLoop, LinkClosed, LinkSt
 pub use hearsay::answer_about_peers;
 pub use isolation::{Epoch, HEARTBEAT_MS, Halted, Now};
 pub use lifecycle::{Lifecycle, Loaded, Ready, ReadyTimeout};
-pub use member::{Failure, Member, Process, SETTLED_MS};
+pub use member::{Failure, Member, Process, Question, SETTLED_MS};
 pub use members::Members;
 pub use own_address::is_own_address;
 pub use recovery::{MAX_FORMER_IDS, NodeSettings, Recovery};

@@ -5,7 +5,7 @@ use fastrand::Rng;
 use gossip_sidecar::news::Outbox;
 use gossip_sidecar::{
     Action, Completeness, Discovery, Environment, Event, Failure, Members, NameKind, NewsAgreement,
-    Outcome, Resolution, Scheduler, Subtree, Summary, Waiting,
+    Outcome, Question, Resolution, Scheduler, Subtree, Summary, Waiting,
 };
 
 pub struct Pod {
@@ -77,7 +77,8 @@ impl Pod {
         self.update_members();
 
         let Self { scheduler, members, outbox, .. } = self;
-        scheduler.follow_waiting(self.waiting, self.awaited_revision, members, now_ms);
+        let question = Question { call: 0, revision: self.awaited_revision };
+        scheduler.follow_waiting(self.waiting, question, members, now_ms);
         scheduler.step(members, outbox, now_ms)
     }
 

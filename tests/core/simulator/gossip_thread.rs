@@ -127,6 +127,7 @@ impl Simulator {
     pub(super) fn recheck_confirmations(&mut self, node: usize) {
         if self.nodes[node].is_up && !self.exit_if_drained(node) {
             self.confirm_replicas(node);
+            self.resume_deletions(node);
         }
     }
 

@@ -10,7 +10,7 @@ use super::session::BYTE_TIMEOUT_US;
 use super::{Event, Simulator, node_at};
 use gossip_sidecar::news::{Batch, NewsReader};
 use gossip_sidecar::{
-    Fresh, GossipHost, GossipState, LinkClosed, LinkStatus, Message, NewsSupport,
+    Fresh, GossipHost, GossipState, LinkClosed, LinkStatus, Message, NewsSupport, Question,
     SMALL_SEGMENT_BYTES, Store, Summary,
 };
 
@@ -57,8 +57,11 @@ impl GossipHost<u32> for Host<'_> {
         action(self.simulator.nodes[self.node].parts().1)
     }
 
-    fn awaited_revision(&self) -> Option<u64> {
-        self.simulator.nodes[self.node].life.awaited.last().map(|write| write.revision)
+    fn awaited(&self) -> Option<Question> {
+        let life = &self.simulator.nodes[self.node].life;
+        let write = life.awaited.last().map(|write| Question { call: 0, revision: write.revision });
+        let deletions = life.deletions.iter().map(|request| request.question());
+        deletions.chain(write).reduce(Question::join)
     }
 
     fn has_link(&mut self, peer: u32) -> bool {

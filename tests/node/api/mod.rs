@@ -12,6 +12,7 @@ mod preconditions;
 mod blocking_queries;
 mod read_costs;
 mod replicas;
+mod late_keys;
 mod waits;
 mod peers;
 mod writers;

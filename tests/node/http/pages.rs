@@ -259,7 +259,8 @@ fn requests_are_counted_by_their_duration_unless_they_were_blocked() {
     }
 
     // The DELETE fails before it waits, so it counts. The GET and the PUT wait, so they do not.
-    assert_eq!(client.request("DELETE", "/map/a?replicas=1&wait=1ms", &[], &[]).status, 404);
+    let if_match = [("If-Match", "*")];
+    assert_eq!(client.request("DELETE", "/map/a?replicas=1&wait=1ms", &if_match, &[]).status, 412);
     assert_eq!(client.get("/map/absent?wait=1ms").status, 404);
     assert_eq!(client.put("/map/a?replicas=1&wait=1ms", b"1").status, 504);
     assert_eq!((count("delete", "4xx"), count("get", "4xx"), count("put", "5xx")), (1, 1, 0));
