@@ -67,6 +67,9 @@ news() {
 absence() {
     mutation "absence: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::absences
 }
+deletion() {
+    mutation "confirmed DELETE: $1" "src/core/gossip/$2" "${@:3}" --test core_tests scenarios::confirmed_deletes
+}
 returning() {
     mutation "return: $1" "src/core/$2" "${@:3}" --test core_tests exchange::returning
 }

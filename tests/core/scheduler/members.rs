@@ -340,3 +340,18 @@ fn any_number_of_callers_costs_no_confirmation() {
     }
     assert_eq!(holders(&members, 5), 1);
 }
+
+/// A DELETE of a key that nobody has waits for revision 0.
+#[test]
+fn an_unlisted_pod_does_not_stand_in_for_a_listed_one_when_nothing_was_written() {
+    let mut members = listing(&[1]);
+    // A draining node calls the pods that are introduced to it.
+    members.drain();
+    members.introduce(2, 0);
+    members.follow_acquaintances(0);
+
+    call(&mut members, 1, confirming(7, 0));
+    call(&mut members, 2, confirming(8, 0));
+    assert_eq!(Holders::of(&members, 0).count(2), 1, "only the newcomer has responded lately");
+    assert_eq!(Holders::of(&members, 0).count(1), 0);
+}

@@ -1,0 +1,23 @@
+# shellcheck shell=bash
+# The rules that ../mutations.sh breaks of a DELETE with `replicas`, and of a store that is closed to writes.
+
+deletion "a replica counts without being asked" confirmations.rs 'process.fetched_call >= self.first_call' 'true'
+deletion "a call that left entries out counts" member.rs 'if summary.has_all_of_peer {' 'if true {'
+deletion "a call from before the request counts" deletion.rs 'first_call: members.next_call,' 'first_call: members.next_call - 1,'
+deletion "the fetch sits out the timer" member.rs 'self.call.max(other.call)' 'self.call'
+deletion "a key that is present is fetched too" deletion.rs 'if self.missing() > 0 { self.first_call }' 'if true { self.first_call }'
+deletion "a key is deleted twice" deletion.rs 'self.is_missing[index] && ' ''
+deletion "the deletion needs no confirmation" deletion.rs $'= false;\n            self.revision = store.revision();' '= false;'
+deletion "an earlier tombstone needs no confirmation" deletion.rs 'hash != self.tombstones_hash' 'false'
+deletion "other keys need a confirmation" deletion.rs 'hash != self.tombstones_hash' 'true'
+mutation "confirmed DELETE: an unlisted pod stands in for one that can be asked" src/core/gossip/confirmations.rs \
+    'self.revision > 0 && ' '' --test core_tests scheduler::members
+
+closed() {
+    mutation "closed store: $1" "${@:2}" --lib api::map::
+}
+closed "a value is written" src/core/store/map.rs 'return Put::Closed;' ''
+closed "a form is written" src/core/store/map.rs $'return Err(Put::Closed);\n        }\n\n' $'}\n'
+closed "keys are deleted" src/core/store/map.rs $'return Err(Put::Closed);\n        }\n        let wall' $'}\n        let wall'
+closed "one key is deleted" src/core/store/map.rs $'return None;\n        }\n        self.delete_observed' $'}\n        self.delete_observed'
+closed "412 comes before 503" src/api/map.rs 'if store.is_closed_to_writes() {' 'if false {'
