@@ -133,7 +133,7 @@ func (c *Client) Put(ctx context.Context, key, value string, options *Options) (
 	return header.Get("ETag"), err
 }
 
-// Delete returns whether the key was there.
+// Delete returns whether the key was there. After a 504 the key may be left: call again.
 func (c *Client) Delete(ctx context.Context, key string, options *Options) (found bool, err error) {
 	_, _, err = c.do(ctx, keyRequest("DELETE", key, options))
 	if StatusOf(err) == http.StatusNotFound {

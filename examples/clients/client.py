@@ -100,7 +100,7 @@ class Client:
             return response.headers["ETag"]
 
     def delete(self, key: str, *, replicas: int | str | None = None, wait: float | None = None, if_match: str | None = None) -> bool:
-        """Returns whether the key was there. The options are those of `put`."""
+        """Returns whether the key was there. The options are those of `put`, but after a 504 the key may be left: call again."""
         query = {"replicas": replicas}
         with self._request("DELETE", _path_of(key), query, {"If-Match": if_match}, wait=wait, may_be_absent=True) as response:
             return response.status != 404
