@@ -24,7 +24,8 @@ macro_rules! problem_kinds {
                 match self { $(Self::$kind => $name),* }
             }
 
-            /// What an operator should do about the problem.
+            /// What an operator should do about the problem, unless its circumstances call for
+            /// something else.
             pub fn remedy(self) -> &'static str {
                 match self { $(Self::$kind => $remedy),* }
             }
@@ -110,7 +111,8 @@ problem_kinds! {
     }
     ClockOffset {
         name: "clock_offset",
-        remedy: "synchronise the clocks of the Kubernetes nodes",
+        remedy: "synchronise the clocks of the Kubernetes nodes; this ends with the next call to \
+                 that peer after they agree",
     }
     SmallMtu {
         name: "small_mtu",
@@ -124,6 +126,15 @@ pub struct Problem {
     pub kind: ProblemKind,
     /// What the node has observed, in one line.
     pub seen: String,
+    /// What to do about it, in one line.
+    pub remedy: String,
+}
+
+impl Problem {
+    /// A problem with the usual remedy for its kind.
+    pub fn new(kind: ProblemKind, seen: String) -> Self {
+        Self { kind, seen, remedy: kind.remedy().to_owned() }
+    }
 }
 
 #[derive(Default)]
@@ -143,10 +154,10 @@ impl ProblemList {
     /// One line for each problem. Pending ones begin with [`PENDING_MARK`] and have no remedy.
     pub fn text(&self) -> String {
         let mut text = String::new();
-        for Problem { kind, seen } in &self.current {
-            text += &format!("{}: {seen}; {}\n", kind.name(), kind.remedy());
+        for Problem { kind, seen, remedy } in &self.current {
+            text += &format!("{}: {seen}; {remedy}\n", kind.name());
         }
-        for Problem { kind, seen } in &self.pending {
+        for Problem { kind, seen, .. } in &self.pending {
             text += &format!("{PENDING_MARK}{}: {seen}\n", kind.name());
         }
         text
@@ -168,6 +179,6 @@ fn json_object(problem: &Problem) -> String {
     json::object(&[
         ("name", json::quoted(problem.kind.name())),
         ("seen", json::quoted(&problem.seen)),
-        ("remedy", json::quoted(problem.kind.remedy())),
+        ("remedy", json::quoted(&problem.remedy)),
     ])
 }

@@ -6,11 +6,11 @@
 
 use super::members::join_abridged;
 use super::memory::Shortage;
-use super::state::Node;
-use super::warnings::{CLOCK_WARNING_MS, describe_missing_keys};
+use super::state::{Node, wall_ms};
+use super::warnings::{describe_missing_keys, describe_offset};
 use crate::api::problems::{Problem, ProblemKind, ProblemList};
 use crate::config::Host;
-use crate::core::gossip::{Member, Members};
+use crate::core::gossip::{CLOCK_WARNING_MS, ClockFault, Member, Members};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -22,18 +22,26 @@ const MAX_NONE_READY_MS: u64 = 5 * 60_000;
 
 /// The current problems of the node.
 pub fn problems(node: &Node) -> ProblemList {
-    let is_full = node.store().is_full();
+    let store = node.store();
+    let is_full = store.is_full();
+    let clock_fault = ClockFault::find(&node.members(), &store, wall_ms());
+    drop(store);
+
     let overdue_save =
         node.is_save_overdue.load(Relaxed).then(|| describe_overdue_save(node)).flatten();
     let members = node.members();
     let uptime_ms = node.uptime_ms();
-    let inspection = Inspection { node, members: &members, is_full, overdue_save, uptime_ms };
+    let inspection =
+        Inspection { node, members: &members, is_full, clock_fault, overdue_save, uptime_ms };
 
     let mut list = ProblemList::default();
     for &kind in ProblemKind::ALL {
         match inspection.find_in_state(kind).or_else(|| inspection.find_incident(kind)) {
-            Some(Symptom::Problem(seen)) => list.current.push(Problem { kind, seen }),
-            Some(Symptom::Pending(seen)) => list.pending.push(Problem { kind, seen }),
+            Some(Symptom::Problem(seen)) => list.current.push(Problem::new(kind, seen)),
+            Some(Symptom::Special { seen, remedy }) => {
+                list.current.push(Problem { kind, seen, remedy });
+            }
+            Some(Symptom::Pending(seen)) => list.pending.push(Problem::new(kind, seen)),
             None => {}
         }
     }
@@ -70,6 +78,11 @@ pub fn describe_none_ready(node: &Node, members: &Members<SocketAddr>) -> Option
 /// Something that is wrong, with a description of what was seen.
 enum Symptom {
     Problem(String),
+    /// A problem whose remedy depends on what was seen.
+    Special {
+        seen: String,
+        remedy: String,
+    },
     /// Normal during a roll-out, and a problem only if it lasts.
     Pending(String),
 }
@@ -91,6 +104,7 @@ struct Inspection<'a> {
     node: &'a Node,
     members: &'a Members<SocketAddr>,
     is_full: bool,
+    clock_fault: Option<ClockFault>,
     overdue_save: Option<String>,
     uptime_ms: u64,
 }
@@ -107,7 +121,7 @@ impl Inspection<'_> {
             ProblemKind::KeysMissing => self.keys_missing(),
             ProblemKind::PeersUnreachable if !self.is_link_slow() => self.peers_unreachable(),
             ProblemKind::SlowLink if self.is_link_slow() => self.peers_unreachable(),
-            ProblemKind::ClockOffset => self.clock_offset(),
+            ProblemKind::ClockOffset => self.clock_fault.map(describe_clock_fault),
             ProblemKind::SnapshotFailing => self.overdue_save.clone().map(Symptom::Problem),
             ProblemKind::Full => self.full(),
             ProblemKind::MemoryLimit => self.memory_limit(),
@@ -202,18 +216,6 @@ impl Inspection<'_> {
         self.node.transfers.is_link_slow(self.uptime_ms)
     }
 
-    fn clock_offset(&self) -> Option<Symptom> {
-        let offset_ms = self.members.listed_clock_offset_ms();
-        if offset_ms < CLOCK_WARNING_MS {
-            return None;
-        }
-
-        let offset_s = offset_ms / 1000;
-        Some(Symptom::Problem(format!(
-            "the clock of a peer is {offset_s} s ahead of or behind this pod's clock"
-        )))
-    }
-
     fn full(&self) -> Option<Symptom> {
         let seen = "records from peers are refused, so this pod lacks writes that other pods have";
         self.is_full.then(|| Symptom::Problem(seen.to_owned()))
@@ -275,6 +277,54 @@ impl Inspection<'_> {
     fn grace_left_ms(&self, since_ms: u64) -> u64 {
         let ends_at_ms = since_ms + self.members.discovery.lag_ms();
         ends_at_ms.saturating_sub(self.uptime_ms)
+    }
+}
+
+fn describe_clock_fault(fault: ClockFault) -> Symptom {
+    match fault {
+        ClockFault::ListedPeer { offset_ms } => Symptom::Problem(format!(
+            "the clock of a peer is {} s ahead of or behind this pod's clock",
+            offset_ms / 1000
+        )),
+        ClockFault::FormerPeer { ahead_ms, is_visitor } => {
+            let seen = format!(
+                "the clock of a pod that has left or does not answer was {} this pod's clock, \
+                 and this pod cannot tell which is right, so keys may expire at the wrong time",
+                describe_offset(ahead_ms)
+            );
+            let ending = if is_visitor {
+                "this ends by itself once DNS has listed no other pod for a while"
+            } else {
+                "this ends when the two clocks agree, or when another pod answers, so if the clock \
+                 is right already, run one more replica for a minute"
+            };
+            let remedy = format!("correct the clock of this pod's node if it is wrong; {ending}");
+            Symptom::Special { seen, remedy }
+        }
+        ClockFault::OwnVersions { ahead_ms } => {
+            let seen = format!(
+                "this pod dates its writes {} s ahead of its clock, so they can beat later \
+                 writes of other pods: a clock was ahead, or this one is behind",
+                ahead_ms / 1000
+            );
+            let remedy = format!(
+                "correct the clock of this pod's node if it is behind; otherwise this ends by \
+                 itself in {}, unless a peer dates its writes later still; with snapshots, a \
+                 restart does not end it",
+                describe_wait(ahead_ms - CLOCK_WARNING_MS)
+            );
+            Symptom::Special { seen, remedy }
+        }
+    }
+}
+
+/// Rounds up, so that the wait is over by the time that is named.
+fn describe_wait(ms: u64) -> String {
+    const TWO_DAYS_MINUTES: u64 = 2 * 24 * 60;
+
+    match ms / 60_000 + 1 {
+        minutes @ ..TWO_DAYS_MINUTES => format!("{minutes} min"),
+        minutes => format!("{} days", minutes.div_ceil(24 * 60)),
     }
 }
 

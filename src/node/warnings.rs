@@ -6,7 +6,7 @@ use crate::api::encoding::format_key_count;
 use crate::api::flags::boolean_meant_by;
 use crate::api::problems::ProblemKind;
 use crate::core::gossip::Cause;
-use crate::core::store::{Entry, key_hash};
+use crate::core::store::{ClockStep, Entry, key_hash};
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use crate::sys::logger::abridged;
 use crate::sys::sync::lock;
@@ -15,9 +15,6 @@ use std::sync::Mutex;
 
 /// How long a single event stays a problem: long enough for any scrape to see it.
 pub const INCIDENT_LASTS_MS: u64 = 60_000;
-
-/// A peer whose clock is off by this much is counted and logged.
-pub const CLOCK_WARNING_MS: u64 = 60_000;
 
 /// The most flags that a process warns of.
 const MAX_FLAG_WARNINGS: usize = 32;
@@ -207,9 +204,39 @@ pub fn describe_missing_keys(cause: Cause) -> String {
 pub fn warn_of_clock(peer: u32, offset_ms: i64) {
     static LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
 
-    let seconds = offset_ms.unsigned_abs() / 1000;
-    let side = if offset_ms > 0 { "ahead of" } else { "behind" };
-    LOG.warn(format_args!("the clock of node {peer:08x} is {seconds} s {side} this node's"));
+    let offset = describe_offset(offset_ms);
+    LOG.warn(format_args!("the clock of node {peer:08x} is {offset} this node's"));
+}
+
+/// Such as `90 s behind`.
+pub fn describe_offset(ahead_ms: i64) -> String {
+    let side = if ahead_ms > 0 { "ahead of" } else { "behind" };
+    format!("{} s {side}", nearest_seconds(ahead_ms))
+}
+
+pub fn warn_of_clock_step(step: &ClockStep) {
+    static LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
+
+    let wall = describe_step(step.wall_forward_ms);
+    let cluster = describe_step(step.cluster_forward_ms);
+    let keys = format_key_count(step.expired);
+    LOG.warn(format_args!(
+        "a step of the clock has expired {keys}: this pod's clock {wall}, and the time by which \
+         keys expire {cluster}"
+    ));
+}
+
+fn describe_step(forward_ms: i64) -> String {
+    match nearest_seconds(forward_ms) {
+        0 => "did not jump".to_owned(),
+        seconds if forward_ms > 0 => format!("jumped {seconds} s forward"),
+        seconds => format!("jumped {seconds} s back"),
+    }
+}
+
+/// Rounding down would turn a measured hour into 3599 s.
+fn nearest_seconds(ms: i64) -> u64 {
+    (ms.unsigned_abs() + 500) / 1000
 }
 
 pub fn warn_of_full_store() {

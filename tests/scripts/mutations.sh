@@ -39,6 +39,9 @@ claim() {
 degraded() {
     mutation "degraded: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::degraded
 }
+clocks() {
+    mutation "clocks: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::clocks
+}
 # The swarms of replacements and boots must find these by themselves.
 last_copy() {
     mutation "last copies: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::last_copies

@@ -127,7 +127,7 @@ mod tests {
 
     /// A whole page of a pod that has every problem, and `text` wherever it takes any.
     fn render(view: &View, store: &mut Store, text: &str) -> String {
-        let problem = |&kind| Problem { kind, seen: text.to_owned() };
+        let problem = |&kind| Problem::new(kind, text.to_owned());
         let problems: Vec<Problem> = ProblemKind::ALL.iter().map(problem).collect();
         let overview = Overview {
             pod: text,

@@ -86,7 +86,7 @@ impl Overview<'_> {
             if out.len() < max_len {
                 out.push_str(" – ");
                 escape(out, &problem.seen, OBSERVATION_COLUMNS);
-                write!(out, "; {}", problem.kind.remedy());
+                write!(out, "; {}", problem.remedy);
             }
             out.push_str("</p>\n");
         }

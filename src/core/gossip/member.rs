@@ -274,6 +274,12 @@ impl<P> Member<P> {
         }
     }
 
+    /// Whether the member's clock counts. A guest's does not, or any Job could shift the expiry of
+    /// a single replica's keys. A guest says `draining`, and DNS does not list it.
+    pub(super) fn has_clock_vote(&self) -> bool {
+        self.is_listed || !self.is_draining()
+    }
+
     /// Whether the member fails to respond, or is about to exit.
     pub(super) fn is_unavailable(&self) -> bool {
         self.is_failing() || self.is_draining()

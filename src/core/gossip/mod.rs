@@ -19,6 +19,7 @@ mod hearsay;
 mod confirmations;
 mod deletion;
 mod transitions;
+mod clock_fault;
 
 // The life of this node.
 mod degraded;
@@ -36,6 +37,7 @@ mod rounds;
 mod calls;
 
 pub use calls::{MAX_OPENED, TokenBucket};
+pub use clock_fault::{CLOCK_WARNING_MS, ClockFault};
 pub use confirmations::{Holders, ReplicaCount, Replication};
 pub use degraded::{Cause, MAX_DEGRADED_MS};
 pub use deletion::Deletion;

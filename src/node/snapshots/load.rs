@@ -55,15 +55,16 @@ impl Loading {
 
     /// Returns `None` if the attempt was given up.
     fn read(&self, node: &Node, folder: &mut SnapshotFolder) -> Option<FoundFiles> {
-        // The clock is read once. To a store that knew a later time, this one would precede its start.
-        let now_ms = wall_ms();
+        // The clocks are read once. To a store that knew a later time, this one would precede its
+        // start, and a later uptime would look like a step of the wall clock.
+        let (now_ms, uptime_ms) = (wall_ms(), node.uptime_ms());
         let id = node.store().node();
         let empty = || {
             let mut store = empty_store(&node.config, id);
-            store.note_time(now_ms, node.uptime_ms());
+            store.note_time(now_ms, uptime_ms);
             store
         };
-        lock(&self.state).store.as_mut()?.note_time(now_ms, node.uptime_ms());
+        lock(&self.state).store.as_mut()?.note_time(now_ms, uptime_ms);
 
         let with_store = &mut |step: &mut dyn FnMut(&mut Store)| {
             let mut state = lock(&self.state);

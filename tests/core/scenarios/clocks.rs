@@ -1,8 +1,15 @@
-//! Clocks that jump, and processes that stand still.
+//! Clocks that are wrong or jump, and processes that stand still.
 
+use super::serving_pods::{DRAIN_US, MINUTE_US};
 use super::{HOUR_MS, SECOND_US};
-use crate::simulator::{Settings, Simulator};
+use crate::simulator::{Role, Settings, Simulator};
 use crate::support::seeds;
+use gossip_sidecar::{CLOCK_WARNING_MS, ClockFault, MAX_CLOCK_LEAD_MS};
+
+const TWO_HOURS_MS: i64 = 2 * HOUR_MS as i64;
+
+/// Long enough for DNS to drop a pod that has left, and for the last pod to count as alone.
+const UNTIL_ALONE_US: u64 = 5 * MINUTE_US;
 
 /// How far the cluster time of a node is from its own wall clock, which is right in these tests.
 fn error_ms(simulator: &Simulator, node: usize) -> u64 {
@@ -155,4 +162,230 @@ fn newcomers_whose_clocks_are_fast_forget_nothing_before_they_have_heard_others(
         simulator.run_for(SECOND_US);
         assert_all_live(&simulator);
     }
+}
+
+fn single_replica(seed: u64) -> Simulator {
+    let mut simulator = Simulator::new(Settings { seed, nodes: 1, ..Settings::default() });
+    simulator.run_for(MINUTE_US);
+    simulator
+}
+
+/// Starts and returns a pod whose clock is this far ahead, and lets it meet the others.
+fn join_with_clock(simulator: &mut Simulator, ahead_ms: i64) -> usize {
+    let pod = simulator.join();
+    simulator.nodes[pod].wall.ahead_ms = ahead_ms;
+    simulator.run_for(MINUTE_US);
+    pod
+}
+
+fn leave(simulator: &mut Simulator, pod: usize) {
+    simulator.drain(pod, DRAIN_US);
+    simulator.run_for(UNTIL_ALONE_US);
+}
+
+fn hours(ms: i64) -> i64 {
+    (ms as f64 / HOUR_MS as f64).round() as i64
+}
+
+/// The steps that a node has yet to log: by how many hours its wall clock and its cluster time have
+/// jumped, and how many values have expired.
+fn take_steps(simulator: &mut Simulator, node: usize) -> Vec<(i64, i64, usize)> {
+    let wall_ms = simulator.wall_ms(node);
+    let steps = simulator.nodes[node].store.peer_clocks.take_steps(wall_ms).into_iter();
+    steps.map(|it| (hours(it.wall_forward_ms), hours(it.cluster_forward_ms), it.expired)).collect()
+}
+
+#[test]
+fn a_pod_that_is_alone_again_forgets_the_clock_of_a_visitor() {
+    for (seed, ahead_ms) in seeds(10).zip([-TWO_HOURS_MS, TWO_HOURS_MS].into_iter().cycle()) {
+        let mut simulator = single_replica(seed);
+        let visitor = join_with_clock(&mut simulator, ahead_ms);
+        assert!(matches!(simulator.clock_fault(0), Some(ClockFault::ListedPeer { .. })));
+        assert_eq!(error_ms(&simulator, 0) > HOUR_MS, ahead_ms < 0, "the slower clock counts");
+
+        leave(&mut simulator, visitor);
+        assert_eq!((error_ms(&simulator, 0), simulator.clock_fault(0)), (0, None), "seed {seed}");
+
+        simulator.put_for(0, "login", b"value", Some(HOUR_MS));
+        let successor = join_with_clock(&mut simulator, 0);
+        leave(&mut simulator, 0);
+        assert!(simulator.nodes[successor].has_value("login"), "seed {seed}");
+        assert_eq!(simulator.clock_fault(successor), None);
+    }
+}
+
+#[test]
+fn a_pod_that_was_never_alone_knows_a_visitor_by_its_uptime() {
+    let mut simulator = single_replica(1);
+    let survivor = join_with_clock(&mut simulator, 0);
+    let visitor = join_with_clock(&mut simulator, -TWO_HOURS_MS);
+    leave(&mut simulator, 0);
+    assert!(error_ms(&simulator, survivor) > HOUR_MS);
+
+    leave(&mut simulator, visitor);
+    assert_eq!((error_ms(&simulator, survivor), simulator.clock_fault(survivor)), (0, None));
+}
+
+#[test]
+fn a_visitor_that_is_killed_keeps_its_vote_only_while_it_is_listed() {
+    let mut simulator = single_replica(1);
+    let visitor = join_with_clock(&mut simulator, -TWO_HOURS_MS);
+    simulator.kill(visitor);
+    simulator.run_for(UNTIL_ALONE_US);
+    assert!(error_ms(&simulator, 0) > HOUR_MS && simulator.clock_fault(0).is_some());
+
+    simulator.nodes[0].cached_answer = Some(vec![0]);
+    simulator.run_for(UNTIL_ALONE_US);
+    assert_eq!((error_ms(&simulator, 0), simulator.clock_fault(0)), (0, None));
+}
+
+#[test]
+fn the_clock_of_a_guest_has_no_vote() {
+    let mut simulator = single_replica(1);
+    let guest = simulator.visit(Role::Guest);
+    simulator.nodes[guest].wall.ahead_ms = -TWO_HOURS_MS;
+    simulator.run_for(5 * SECOND_US);
+
+    simulator.put(guest, "result", b"value");
+    simulator.put_for(0, "code", b"value", Some(1_000));
+    simulator.run_for(5 * SECOND_US);
+    assert!(simulator.nodes[0].has_member(guest as u32) && simulator.nodes[0].has_value("result"));
+
+    assert_eq!((error_ms(&simulator, 0), simulator.clock_fault(0)), (0, None));
+    assert!(!simulator.nodes[0].has_value("code"), "the pod waits for the guest's clock");
+}
+
+/// A single replica that has replaced another, and has inherited a login of one hour.
+fn after_a_roll_out(old_ahead_ms: i64, new_ahead_ms: i64) -> (Simulator, usize) {
+    let mut simulator = Simulator::new(Settings { nodes: 1, ..Settings::default() });
+    simulator.nodes[0].wall.ahead_ms = old_ahead_ms;
+    simulator.run_for(MINUTE_US);
+    simulator.put_for(0, "login", b"value", Some(HOUR_MS));
+
+    let survivor = join_with_clock(&mut simulator, new_ahead_ms);
+    leave(&mut simulator, 0);
+    assert!(simulator.nodes[survivor].has_value("login"));
+
+    let Some(ClockFault::FormerPeer { ahead_ms, is_visitor }) = simulator.clock_fault(survivor)
+    else {
+        panic!("the clock of the old pod is not reported");
+    };
+    assert_eq!((hours(ahead_ms), is_visitor), (hours(old_ahead_ms - new_ahead_ms), false));
+    (simulator, survivor)
+}
+
+#[test]
+fn a_survivor_whose_clock_is_wrong_reports_the_old_clock_until_its_own_is_corrected() {
+    for ahead_ms in [TWO_HOURS_MS, -TWO_HOURS_MS] {
+        let (mut simulator, survivor) = after_a_roll_out(0, ahead_ms);
+
+        // The hybrid clock may have run ahead meanwhile.
+        simulator.jump_clock(survivor, -ahead_ms);
+        simulator.run_for(MAX_CLOCK_LEAD_MS * 1000 + ahead_ms.max(0) as u64 * 1000);
+        assert_eq!(simulator.clock_fault(survivor), None);
+    }
+}
+
+#[test]
+fn a_survivor_whose_clock_is_right_reports_the_old_clock_until_another_pod_answers() {
+    for ahead_ms in [TWO_HOURS_MS, -TWO_HOURS_MS] {
+        let (mut simulator, survivor) = after_a_roll_out(ahead_ms, 0);
+
+        let extra = join_with_clock(&mut simulator, 0);
+        leave(&mut simulator, extra);
+        simulator.run_for(MAX_CLOCK_LEAD_MS * 1000);
+        assert_eq!((error_ms(&simulator, survivor), simulator.clock_fault(survivor)), (0, None));
+    }
+}
+
+#[test]
+fn versions_that_are_ahead_are_reported_until_the_clock_has_caught_up_even_after_a_restart() {
+    let mut simulator = Simulator::new(Settings { nodes: 1, ..Settings::default() });
+    let mut disks = simulator.attach_disks();
+    simulator.jump_clock(0, TWO_HOURS_MS);
+    simulator.put(0, "key", b"value");
+    assert_eq!(simulator.clock_fault(0), None, "nothing shows that the clock is wrong");
+
+    simulator.jump_clock(0, -TWO_HOURS_MS);
+    simulator.shut_down(0, &mut disks[0]);
+    simulator.power_on(0, &mut disks[0]);
+    let Some(ClockFault::OwnVersions { ahead_ms }) = simulator.clock_fault(0) else {
+        panic!("the restart has ended the report");
+    };
+
+    simulator.run_for((ahead_ms - CLOCK_WARNING_MS) * 1000 - SECOND_US);
+    assert!(simulator.clock_fault(0).is_some());
+
+    simulator.run_for(2 * SECOND_US);
+    assert_eq!(simulator.clock_fault(0), None);
+}
+
+#[test]
+fn a_pod_that_copies_versions_from_the_future_reports_its_own_for_minutes() {
+    let mut simulator = single_replica(1);
+    simulator.jump_clock(0, TWO_HOURS_MS);
+    simulator.put(0, "key", b"value");
+    simulator.jump_clock(0, -TWO_HOURS_MS);
+
+    let copy = join_with_clock(&mut simulator, 0);
+    assert!(matches!(simulator.clock_fault(copy), Some(ClockFault::OwnVersions { .. })));
+
+    simulator.run_for(MAX_CLOCK_LEAD_MS * 1000);
+    assert_eq!(simulator.clock_fault(copy), None);
+    assert!(simulator.clock_fault(0).is_some());
+}
+
+/// Pods with three values that live for an hour, one that lives for a day, and one for 5 s.
+fn with_values_to_expire(nodes: usize) -> Simulator {
+    let mut simulator = Simulator::new(Settings { nodes, ..Settings::default() });
+    simulator.run_for(MINUTE_US);
+
+    for (key, ttl_ms) in [HOUR_MS, HOUR_MS, HOUR_MS, 24 * HOUR_MS, 5_000].into_iter().enumerate() {
+        simulator.put_for(0, &format!("key {key}"), b"value", Some(ttl_ms));
+    }
+    simulator.run_for(MINUTE_US);
+    simulator
+}
+
+#[test]
+fn a_step_counts_the_values_that_it_has_expired() {
+    let mut simulator = with_values_to_expire(1);
+    assert_eq!(take_steps(&mut simulator, 0), []);
+
+    simulator.jump_clock(0, TWO_HOURS_MS);
+    simulator.put_for(0, "written after the step", b"value", Some(5_000));
+    simulator.run_for(MINUTE_US);
+    simulator.jump_clock(0, -TWO_HOURS_MS);
+    simulator.run_for(MINUTE_US);
+
+    assert_eq!(take_steps(&mut simulator, 0), [(2, 2, 3), (-2, -2, 0)]);
+    assert_eq!(simulator.nodes[0].store.live(), 1);
+}
+
+#[test]
+fn a_step_expires_values_only_once_the_peer_has_made_it_too() {
+    let mut simulator = with_values_to_expire(2);
+    for node in [0, 1] {
+        simulator.jump_clock(node, TWO_HOURS_MS);
+        simulator.run_for(2 * MINUTE_US);
+    }
+
+    assert_eq!(take_steps(&mut simulator, 0), [(2, 0, 0), (0, 2, 3)]);
+    assert_eq!(take_steps(&mut simulator, 1), [(2, 2, 3)]);
+    assert_eq!([0, 1].map(|node| simulator.clock_fault(node)), [None; 2]);
+}
+
+#[test]
+fn a_pod_that_is_cut_off_keeps_the_clocks_of_younger_pods_and_reports_a_step_of_its_own() {
+    let mut simulator = single_replica(1);
+    join_with_clock(&mut simulator, 0);
+    simulator.put_for(0, "login", b"value", Some(HOUR_MS));
+    simulator.partition(&[0]);
+    simulator.run_for(UNTIL_ALONE_US);
+    assert_eq!(simulator.clock_fault(0), None);
+
+    simulator.jump_clock(0, TWO_HOURS_MS);
+    simulator.run_for(UNTIL_ALONE_US);
+    assert!(simulator.counters.unreachable > 0 && simulator.nodes[0].has_value("login"));
+    assert!(matches!(simulator.clock_fault(0), Some(ClockFault::FormerPeer { .. })));
 }

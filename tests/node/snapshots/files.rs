@@ -192,6 +192,31 @@ fn a_restored_node_that_is_alone_waits_for_no_other_clock() {
 }
 
 #[test]
+fn steps_of_the_clock_are_logged_and_timestamps_that_are_ahead_outlast_a_restart() {
+    let volume = Volume::faulty();
+    volume.begin_fault(Fault::ClockAt1970);
+    let mut node = start_alone(&volume, &[]);
+    assert_eq!(node.request("PUT", "/map/login?ttl=1h", b"v").status, 201);
+
+    volume.end_fault(Fault::ClockAt1970);
+    node.wait_for_log("a step of the clock has expired 1 key: this pod's clock jumped");
+    node.write("key", "written in the present");
+    volume.wait_for("written in the present");
+    assert_eq!(node.client().get("/problems").text(), "");
+
+    node.kill();
+    volume.begin_fault(Fault::ClockAt1970);
+    node.start_again(&[]);
+    node.wait_until_ready();
+    let text = node.client().get("/problems").text();
+    assert!(text.starts_with("clock_offset: this pod dates its writes"), "{text}");
+    assert!(text.contains("ends by itself in") && text.contains("a restart does not end it"));
+
+    volume.end_fault(Fault::ClockAt1970);
+    assert_eq!(node.client().get("/problems").text(), "");
+}
+
+#[test]
 fn a_directory_at_the_path_is_left_alone() {
     let volume = Volume::new();
     fs::create_dir(volume.path("map")).unwrap();

@@ -57,11 +57,11 @@ mutation "a resting node goes by old readings of clocks that were set" src/core/
     'ours_was_set || theirs_was_set' 'false && (ours_was_set || theirs_was_set)' \
     --test core_tests scenarios::clocks
 mutation "a newcomer forgets by its own clock" src/core/store/peer_clocks.rs \
-    'if self.awaits_clocks(wall_ms) {' 'if self.awaits_clocks(wall_ms) && wall_ms == 0 {' --lib peer_clocks::
+    'if self.awaits_clocks(wall_ms) { self' 'if self.awaits_clocks(wall_ms) && wall_ms == 0 { self' --lib peer_clocks::
 mutation "the others' clocks are forgotten between rare rounds" src/core/store/peer_clocks.rs \
     'if jump_ms != 0 {' 'if uptime_ms > 60_000 {
             self.clocks.clear();
-            self.update_median();
+            self.update_median(0);
         }
         if jump_ms != 0 {' --test core_tests scenarios::clocks
 mutation "a node that comes back elsewhere has two votes" src/core/store/peer_clocks.rs \
@@ -167,3 +167,18 @@ returning "an old tombstone voids the proof" store/map.rs 'if needs_confirmation
 mutation "short-lived pods displace those known for long" src/core/store/proof.rs 'self.seen.remove(EVICTION_INDEX);' 'self.seen.pop();' --lib proof::
 expiry "a deleted short-lived key leaves a lasting tombstone" src/core/store/map.rs 'ephemeral(true);' 'ephemeral(false);'
 expiry "its tombstone waits for no peer" src/core/store/expiry.rs 'if start_ms < self.confirmed_before_ms' 'if start_ms < u64::MAX'
+
+clocks "a visitor's clock outlasts the visit" gossip/members.rs 'store.peer_clocks.forget_visitors();' ''
+clocks "a survivor forgets its predecessor's clock" gossip/members.rs \
+    'peer_uptime_ms < summary.began_at_uptime_ms' 'peer_uptime_ms < u64::MAX'
+clocks "a visitor's uptime is forgotten" store/peer_clocks.rs \
+    'previous.map_or(self.has_been_alone, |clock| clock.is_visitor)' 'previous.is_none() && self.has_been_alone'
+mutation "clocks: a pod of an old release is never a visitor" src/core/store/peer_clocks.rs \
+    'self.has_been_alone = true;' '' --lib peer_clocks::
+clocks "a guest has a vote" gossip/member.rs 'self.is_listed || !self.is_draining()' 'true'
+clocks "a pod waits for a guest's clock" gossip/members.rs 'self.clock_voters().next().is_none()' 'self.members.is_empty()'
+clocks "a former peer's clock goes unreported" gossip/clock_fault.rs '.filter(|_| is_on_its_own)' '.filter(|_| is_on_its_own && false)'
+clocks "versions from the future go unreported" gossip/clock_fault.rs '(ahead_ms >= CLOCK_WARNING_MS).then_some' 'false.then_some'
+clocks "a step counts every expiry" store/peer_clocks.rs 'step.skipped_ms.contains(&expires_ms)' 'step.skipped_ms.start < expires_ms'
+clocks "a step by a peer's clock goes unreported" store/peer_clocks.rs '.max(cluster_forward_ms.unsigned_abs())' ''
+mutation "clocks: a step is reported before the purge" src/core/store/peer_clocks.rs 'return Vec::new();' '' --lib peer_clocks::
