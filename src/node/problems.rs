@@ -10,7 +10,7 @@ use super::state::{Node, wall_ms};
 use super::warnings::{describe_missing_keys, describe_offset};
 use crate::api::problems::{Problem, ProblemKind, ProblemList};
 use crate::config::Host;
-use crate::core::gossip::{CLOCK_WARNING_MS, ClockFault, Member, Members};
+use crate::core::gossip::{CLOCK_WARNING_MS, ClockFault, Member, Members, Shortfall};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -25,14 +25,22 @@ pub fn problems(node: &Node) -> ProblemList {
     let store = node.store();
     let is_full = store.is_full();
     let clock_fault = ClockFault::find(&node.members(), &store, wall_ms());
+    let oldest_record_age_ms = store.oldest_record_age_ms(wall_ms());
     drop(store);
 
     let overdue_save =
         node.is_save_overdue.load(Relaxed).then(|| describe_overdue_save(node)).flatten();
     let members = node.members();
     let uptime_ms = node.uptime_ms();
-    let inspection =
-        Inspection { node, members: &members, is_full, clock_fault, overdue_save, uptime_ms };
+    let inspection = Inspection {
+        node,
+        members: &members,
+        is_full,
+        clock_fault,
+        oldest_record_age_ms,
+        overdue_save,
+        uptime_ms,
+    };
 
     let mut list = ProblemList::default();
     for &kind in ProblemKind::ALL {
@@ -105,6 +113,7 @@ struct Inspection<'a> {
     members: &'a Members<SocketAddr>,
     is_full: bool,
     clock_fault: Option<ClockFault>,
+    oldest_record_age_ms: u64,
     overdue_save: Option<String>,
     uptime_ms: u64,
 }
@@ -204,8 +213,18 @@ impl Inspection<'_> {
     }
 
     fn keys_missing(&self) -> Option<Symptom> {
-        let cause = self.node.lifecycle().degraded_cause()?;
-        Some(Symptom::Problem(describe_missing_keys(cause)))
+        let lifecycle = self.node.lifecycle();
+        let seen = describe_missing_keys(lifecycle.degraded_cause()?);
+        let (shortfall, left_ms) =
+            lifecycle.shortfall(self.members, self.oldest_record_age_ms, self.uptime_ms)?;
+
+        let remedy = format!(
+            "{}; this ends when this pod reaches a pod that has the whole map, or by itself \
+             within {}",
+            advise_on(shortfall),
+            describe_wait(left_ms)
+        );
+        Some(Symptom::Special { seen, remedy })
     }
 
     fn peers_unreachable(&self) -> Option<Symptom> {
@@ -280,6 +299,24 @@ impl Inspection<'_> {
     }
 }
 
+fn advise_on(shortfall: Shortfall) -> &'static str {
+    match shortfall {
+        Shortfall::LatestWrites => {
+            "this pod has an earlier state of the map, from its volume or from a peer, and may \
+             lack only the latest writes: let it reach the other pods, if there are any"
+        }
+        Shortfall::WholeMap => ProblemKind::KeysMissing.remedy(),
+        Shortfall::Undecided => {
+            "not every pod has been heard yet, and in a new group nothing is missing: let this \
+             pod reach DNS and the other pods, and delete only pods that will never answer"
+        }
+        Shortfall::Unknown => {
+            "this pod has seen no older pod serve the map, and in a new group nothing is missing: \
+             only if keys that you need are absent, write those again or take them from a backup"
+        }
+    }
+}
+
 fn describe_clock_fault(fault: ClockFault) -> Symptom {
     match fault {
         ClockFault::ListedPeer { offset_ms } => Symptom::Problem(format!(
@@ -322,7 +359,7 @@ fn describe_clock_fault(fault: ClockFault) -> Symptom {
 fn describe_wait(ms: u64) -> String {
     const TWO_DAYS_MINUTES: u64 = 2 * 24 * 60;
 
-    match ms / 60_000 + 1 {
+    match ms.div_ceil(60_000).max(1) {
         minutes @ ..TWO_DAYS_MINUTES => format!("{minutes} min"),
         minutes => format!("{} days", minutes.div_ceil(24 * 60)),
     }

@@ -119,6 +119,10 @@ fn keys_may_be_missing_in_every_pod_that_has_its_keys_from_a_timeout() {
 
     let second = addresses.start(1, &[patient, ("READY_TIMEOUT", "1h")]);
     assert_only_problem(&second, "keys_missing", "may have lacked some");
+    for node in [&first, &second] {
+        let line = node.client().get("/problems").text();
+        assert!(line.contains("by itself within") && !line.contains("backup"), "{line}");
+    }
 
     let third = addresses.start(2, &[patient]);
     for node in [&first, &second, &third] {

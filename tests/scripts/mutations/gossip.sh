@@ -55,6 +55,12 @@ degraded "a restart ends it" disk/mark.rs '(Self::Degraded, format!("doubted {un
 degraded "a file keeps it for ever" disk/mark.rs 'until_ms.saturating_sub(wall_ms)' 'until_ms.saturating_sub(wall_ms * 0)'
 degraded "a failing second Service holds everybody back" gossip/lifecycle.rs ' && !has_asked_all)' ' && (!has_asked_all || true))'
 degraded "a failing second Service holds nobody back" gossip/lifecycle.rs ' && !has_asked_all)' ' && !has_asked_all && false)'
+degraded "a backup is advised after a restore" gossip/lifecycle.rs 'self.loaded == Loaded::Snapshot || has_inherited_map' 'has_inherited_map'
+degraded "a backup is advised for a copy of a restored map" gossip/degraded.rs 'age_ms > lasted_ms + SAME_ORIGIN_MS' 'age_ms > lasted_ms + MAX_DEGRADED_MS'
+degraded "no backup is advised for a copy of a lost map" gossip/degraded.rs 'age_ms > lasted_ms + SAME_ORIGIN_MS' 'age_ms > lasted_ms * 0'
+degraded "no backup is advised for a lost map" gossip/lifecycle.rs '|= misses_serving_pod(members)' '= misses_serving_pod(members)'
+degraded "a backup is advised in a new group" gossip/lifecycle.rs '|= misses_serving_pod(members)' '|= members.has_missed_pod()'
+degraded "a backup is advised while pods can answer" gossip/lifecycle.rs ' || !members.are_all_compared()' ''
 mutation "a younger pod of an earlier release ends the degraded state" src/core/gossip/degraded.rs '=> self.cause().is_none(),' '=> true,' --lib lifecycle::
 mutation "a degraded pod ends the wait for one that hangs up" src/core/gossip/member.rs ' && !self.has_hung_up' '' --test core_tests scenarios::roll_outs
 mutation "a snapshot forgets the processes before its writer" src/core/gossip/recovery.rs \
