@@ -215,6 +215,22 @@ fn a_pod_that_is_alone_again_forgets_the_clock_of_a_visitor() {
 }
 
 #[test]
+fn the_first_answer_without_a_visitor_that_has_drained_ends_its_vote() {
+    let mut simulator = single_replica(1);
+    let visitor = join_with_clock(&mut simulator, -TWO_HOURS_MS);
+    simulator.drain(visitor, DRAIN_US);
+    assert!(error_ms(&simulator, 0) > HOUR_MS);
+
+    // A guest does not keep the pod from being alone.
+    let guest = simulator.visit(Role::Guest);
+    let is_listed = |simulator: &Simulator| simulator.nodes[0].has_member(visitor as u32);
+    simulator.run_while(simulator.now_us() + UNTIL_ALONE_US, is_listed);
+    simulator.run_for(10 * SECOND_US);
+    assert!(simulator.nodes[0].has_member(guest as u32));
+    assert_eq!(error_ms(&simulator, 0), 0);
+}
+
+#[test]
 fn a_pod_that_was_never_alone_knows_a_visitor_by_its_uptime() {
     let mut simulator = single_replica(1);
     let survivor = join_with_clock(&mut simulator, 0);

@@ -169,6 +169,7 @@ expiry "a deleted short-lived key leaves a lasting tombstone" src/core/store/map
 expiry "its tombstone waits for no peer" src/core/store/expiry.rs 'if start_ms < self.confirmed_before_ms' 'if start_ms < u64::MAX'
 
 clocks "a visitor's clock outlasts the visit" gossip/members.rs 'store.peer_clocks.forget_visitors();' ''
+clocks "a visitor's clock outlasts its drain" gossip/members.rs 'store.peer_clocks.forget_drained_visitors();' ''
 clocks "a survivor forgets its predecessor's clock" gossip/members.rs \
     'peer_uptime_ms < summary.began_at_uptime_ms' 'peer_uptime_ms < u64::MAX'
 clocks "a visitor's uptime is forgotten" store/peer_clocks.rs \
