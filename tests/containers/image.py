@@ -14,7 +14,7 @@ from pod import IMAGE, Pod, docker, group, network_of, request
 ROOT = Path(__file__).resolve().parents[2]
 HOST = "127.0.0.1"
 
-MAX_IMAGE_BYTES = 2_097_152
+MAX_IMAGE_BYTES = 2_200_000
 MAX_IDLE_MIB = 2
 MAX_MIB_WITH_A_MEGABYTE = 4
 

@@ -477,9 +477,7 @@ fn check_seeds(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn whoever_folds_the_events_of_a_feed_has_what_the_store_has() {
-    // In a debug build a thousand histories take a minute.
-    let histories = if cfg!(debug_assertions) { 80 } else { 1_000 };
-    check_seeds(0..histories);
+    check_seeds(0..1_000);
 }
 
 #[test]

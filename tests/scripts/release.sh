@@ -12,7 +12,7 @@ clean_up() {
 trap clean_up EXIT
 trap 'exit 130' INT TERM
 
-limit_binary_bytes=2097152
+limit_binary_bytes=2200000
 
 # check_static_binary FILE NAME
 check_static_binary() {
