@@ -4,7 +4,7 @@ use crate::support::{Client, Cluster, Node, eventually, free_port, fresh_ips, ru
 use std::net::{IpAddr, Ipv6Addr, Shutdown, SocketAddr, TcpListener};
 
 #[test]
-fn two_nodes_converge_over_ipv6() {
+fn host_two_nodes_converge_over_ipv6() {
     let ip = IpAddr::from(Ipv6Addr::LOCALHOST);
     if let Err(error) = TcpListener::bind((ip, 0)) {
         return skip(&format!("no IPv6 on this machine: {error}"));
@@ -35,7 +35,7 @@ fn two_nodes_converge_over_ipv6() {
 }
 
 #[test]
-fn an_ipv4_client_of_a_dual_stack_socket_is_served_like_any_other() {
+fn host_an_ipv4_client_of_a_dual_stack_socket_is_served_like_any_other() {
     let v4 = IpAddr::from(fresh_ips(1)[0]);
     let unspecified = IpAddr::from(Ipv6Addr::UNSPECIFIED);
     if TcpListener::bind((unspecified, 0)).is_err() {
@@ -67,7 +67,7 @@ fn an_ipv4_client_of_a_dual_stack_socket_is_served_like_any_other() {
 }
 
 #[test]
-fn all_addresses_are_served_in_whatever_order_they_come() {
+fn host_all_addresses_are_served_in_whatever_order_they_come() {
     let v4 = IpAddr::from(fresh_ips(1)[0]);
     let v6 = IpAddr::from(Ipv6Addr::LOCALHOST);
     let unspecified = IpAddr::from(Ipv6Addr::UNSPECIFIED);
@@ -96,7 +96,7 @@ fn all_addresses_are_served_in_whatever_order_they_come() {
 }
 
 #[test]
-fn one_port_serves_both_address_families() {
+fn host_one_port_serves_both_address_families() {
     let v4 = IpAddr::from(fresh_ips(1)[0]);
     let v6 = IpAddr::from(Ipv6Addr::LOCALHOST);
     if TcpListener::bind((v6, 0)).is_err() {

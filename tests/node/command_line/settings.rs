@@ -214,7 +214,7 @@ fn an_empty_variable_counts_as_unset() {
 }
 
 #[test]
-fn the_environment_of_k8s_gossipcar_is_accepted() {
+fn host_the_environment_of_k8s_gossipcar_is_accepted() {
     let k8s_gossipcar = [
         ("PEER_PORT", "46747"),
         ("CLIENT_PORT", "80"),

@@ -20,7 +20,7 @@ const SCRIPT: &str = r#"
 "#;
 
 #[test]
-fn every_address_is_served_however_the_list_overlaps() {
+fn host_every_address_is_served_however_the_list_overlaps() {
     let in_namespace = |arguments: &[&str]| {
         let limit = HANG_LIMIT.as_secs().to_string();
         Command::new("timeout")

@@ -13,7 +13,7 @@ const LEAST_CALLS_EACH: usize = 3;
 const IGNORED: &str = "trace=!futex,clock_gettime";
 
 #[test]
-fn a_request_costs_one_wait_one_read_and_one_write_and_a_large_body_two_more_reads() {
+fn host_a_request_costs_one_wait_one_read_and_one_write_and_a_large_body_two_more_reads() {
     let node = Node::alone(&[]);
     let mut client = node.client();
     assert_eq!(client.get("/healthz").status, 200);

@@ -156,7 +156,7 @@ fn outside_ip() -> Option<IpAddr> {
 }
 
 #[test]
-fn strangers_without_end_do_not_delay_a_member() {
+fn host_strangers_without_end_do_not_delay_a_member() {
     let Some(outside) = outside_ip() else {
         return skip("this machine has no address but loopback");
     };

@@ -24,7 +24,9 @@ pub fn start(volumes: &[Volume], settings: &[(&str, &str)]) -> Cluster {
 
 pub fn cut_power(cluster: &mut Cluster) {
     let pids = cluster.nodes.iter().map(|node| node.pid().to_string());
-    assert!(Command::new("kill").arg("-KILL").args(pids).status().unwrap().success());
+    // The shell's own `kill`, since a small system lacks the program of that name.
+    let status = Command::new("sh").args(["-c", r#"kill -KILL "$@""#, "sh"]).args(pids).status();
+    assert!(status.unwrap().success());
 
     // The processes are dead already, and are only reaped here.
     cluster.nodes.iter_mut().for_each(Node::kill);

@@ -52,7 +52,7 @@ fn may_mount() -> bool {
 }
 
 #[test]
-fn another_owner_a_read_only_mount_and_a_mounted_file_are_named_with_their_cure() {
+fn host_another_owner_a_read_only_mount_and_a_mounted_file_are_named_with_their_cure() {
     if !may_mount() {
         return skip("mounting needs root and unshare");
     }
@@ -80,7 +80,7 @@ fn another_owner_a_read_only_mount_and_a_mounted_file_are_named_with_their_cure(
 }
 
 #[test]
-fn without_room_for_a_snapshot_the_journal_goes_on_and_the_pod_has_a_problem() {
+fn host_without_room_for_a_snapshot_the_journal_goes_on_and_the_pod_has_a_problem() {
     if !may_mount() {
         return skip("mounting needs root and unshare");
     }

@@ -9,7 +9,13 @@ pub const MIB: usize = 1024 * 1024;
 const MIN_REASON_BYTES: usize = 13;
 
 /// Reports that a test is left out because this machine lacks something. In CI that is a failure.
+///
+/// The name of such a test begins with `host_`. That moves it from `./test.sh rust`, which skips
+/// nothing, to `./test.sh host`.
 pub fn skip(reason: &str) {
+    let test = std::thread::current().name().unwrap_or_default().to_owned();
+    assert!(test.contains("::host_"), "{test} may be skipped, so its name must begin with host_");
+
     assert!(std::env::var_os("CI").is_none(), "{reason}");
     println!("skipped: {reason}");
 }

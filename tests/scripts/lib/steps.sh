@@ -185,8 +185,8 @@ verdict() {
     echo "=== $SECONDS s in total; the logs are in $logs"
     cat "$results/report"
     [ ${#missing[@]} -eq 0 ] || echo "To install the missing tools on Debian or Ubuntu: .ci/install ${missing[*]}"
-    if [ "$skipped" -gt 0 ] && [[ ${CI:-} = true || ($plan = single && ! -e $results/$command.ok) ]]; then
-        echo "Skipping counts as a failure with CI=true, and for a step that was asked for by name."
+    if [ "$skipped" -gt 0 ] && [[ ${CI:-} = true || $plan = commit || ($plan = single && ! -e $results/$command.ok) ]]; then
+        echo "Skipping counts as a failure with CI=true, without arguments, and for a step that was asked for by name."
         failed=$((failed + 1))
     fi
     echo "$passed passed, $failed failed$([ "$skipped" -eq 0 ] || echo ", $skipped skipped")"

@@ -161,7 +161,7 @@ fn a_signal_waits_for_the_process_and_for_its_handler() {
 }
 
 #[test]
-fn as_process_1_the_mirror_leaves_no_zombies() {
+fn host_as_process_1_the_mirror_leaves_no_zombies() {
     let unshare = || {
         let mut command = Command::new("unshare");
         command.args(["--user", "--map-root-user", "--pid", "--fork", "--kill-child"]);

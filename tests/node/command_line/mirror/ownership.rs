@@ -146,7 +146,7 @@ fn the_umask_decides_the_permissions_unless_a_mode_is_given() {
 }
 
 #[test]
-fn plain_files_are_advised_where_other_users_cannot_follow_links() {
+fn host_plain_files_are_advised_where_other_users_cannot_follow_links() {
     let node = Node::alone(&[]);
     let folder = Scratch::new();
     fs::set_permissions(&folder.path, Permissions::from_mode(0o1777)).unwrap();
