@@ -19,6 +19,12 @@ jobs:
           # The released versions are built from their commits.
           fetch-depth: 0
           persist-credentials: false
+      # A released version never changes, and tests/released/run.sh builds those that are missing.
+      - uses: actions/cache@v4
+        with:
+          path: target/released
+          key: released-bookworm-${{ hashFiles('tests/released/run.sh') }}
+          restore-keys: released-bookworm-
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -62,7 +62,7 @@ python=$(command -v "${PYTHON:-python3}") || exit 2
 
 # A shallow clone lacks the released versions, and so the upgrades from them.
 releases=
-if tests/released/run.sh --check; then releases=$(tests/released/run.sh --build) || exit 1; fi
+if tests/released/run.sh --check; then releases=$(tests/released/run.sh --build "${2:-}") || exit 1; fi
 
 trap clean_up EXIT
 trap 'exit 130' INT TERM

@@ -121,6 +121,20 @@ if RELEASE >= (0, 4, 0):
             "mesh": {"enabled": True},
         },
     }
+if RELEASE >= (0, 5, 0):
+    SHARING = '      shareProcessNamespace: {{ include "gossip-sidecar.sharesProcesses" . }}\n'
+    TEMPLATE = TEMPLATE.replace("      initContainers:", SHARING + "      initContainers:")
+    VALUES |= {
+        "a log of changes": {"logChanges": ["flags/", "limits/"]},
+        "a guest with threads": {"settings": {"GUEST": "True", "HTTP_THREADS": 2}},
+        "sizes as in Kubernetes": {"maxStoreBytes": "16Mi", "memory": "1.5GiB", "settings": {"MAX_KEY_BYTES": "4Ki"}},
+        "mirrors that reload": {
+            "mirror": [
+                {"prefix": "nginx/", "runAsUser": 101, "reload": {"process": "nginx", "signal": "USR1"}},
+                {"prefix": "rules/", "name": "rules", "plainFiles": True, "fileMode": "0644", "reload": {"url": "http://localhost:9090/"}},
+            ],
+        },
+    }
 
 # The group's name is derived from these, each in another way. Another name would start an empty map.
 RELEASE_NAMES = ["my-shop", "eu", "eu.1", "x" * 53]

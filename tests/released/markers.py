@@ -1,21 +1,25 @@
-"""Empty files beside the snapshot tell the next process what the last one knew: `.unready`, that the saved keys may not be the whole
+"""Files beside the snapshot tell the next process what the last one knew: `.unready`, that the saved keys may not be the whole
 map, and `.damage`, that damage has yet to be reported. One binary leaves each marker and crashes, and the other one has to heed it.
+Since 0.5.0, a line in `.unready` says until when the node that saved the keys is degraded.
 
 Usage: tests/released/markers.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "markers: N passed, N failed".
 """
 
 import functools
+import re
 import sys
 import tempfile
+import time
 from pathlib import Path
 
 import sidecar
-from sidecar import FILES, NET, Sidecar, compare, finish, until
+from sidecar import FILES, NET, Sidecar, check, compare, finish, until, version_of
 
 OLD, NEW = (str(Path(path).resolve()) for path in sys.argv[1:3])
 NODE, PEER = 1, 2
 SETTINGS = {"CLIENT_PORT": "8081", "DRAIN_TIMEOUT": "0s"}
 AWAITING_PEER = {"SERVICE_DNS_NAME": f"{NET}.{NODE},{NET}.{PEER}", "READY_TIMEOUT": "1h"}
+DEGRADED_SECS = 3600
 
 require = functools.partial(sidecar.require, "markers")
 
@@ -61,6 +65,30 @@ def check_unready(name, first, second):
             compare(f"{name}: the marked files were read", (200, b"value"), node.request("GET", "/map/first-key"))
 
 
+def check_degraded(name, first, second):
+    volume = new_volume()
+    marker = volume / "map.unready"
+
+    # The node gives up on its peer at once, and so is degraded for an hour.
+    with node_on(volume, first, AWAITING_PEER | {"READY_TIMEOUT": "0s"}) as node:
+        write_and_await_save(name, node, volume, "first-key")
+        require(f"{name}: a degraded node writes a line", until(lambda: marker.exists() and marker.read_text().endswith("\n")))
+        node.crash()
+
+    line = re.fullmatch(r"doubted (\d+)\n", marker.read_text())
+    is_true = line and 0 < int(line[1]) / 1000 - time.time() <= DEGRADED_SECS
+    check(f"{name}: the line has the end of that state in Unix milliseconds", None if is_true else marker.read_text())
+
+    # Without a peer to miss, only the line can make the next node degraded.
+    with node_on(volume, second) as node:
+        require(f"{name}: the next node is degraded too", until(lambda: "keys_missing" in problems_of(node)))
+        node.crash()
+
+    marker.write_text("doubted 1000\n")
+    with node_on(volume, second) as node:
+        compare(f"{name}: a line whose time is over has no effect", [], problems_of(node))
+
+
 def check_damage(name, first, second):
     volume = new_volume()
     marker = volume / "map.damage"
@@ -82,4 +110,6 @@ def check_damage(name, first, second):
 for direction, binaries in {"forward": (OLD, NEW), "back": (NEW, OLD)}.items():
     check_unready(direction, *binaries)
     check_damage(direction, *binaries)
+    if version_of(OLD) >= (0, 5, 0):
+        check_degraded(direction, *binaries)
 finish("markers")

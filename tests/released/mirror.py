@@ -1,6 +1,6 @@
 """The folder of `mirror` outlives the program that wrote it, and applications rely on its links. A released binary and a new one take
-turns on one folder, which must show the same files and links as if the released one had done it all. Only subfolders differ: the new
-binary makes real ones, where 0.4.0 has made links.
+turns on one folder, which must show the same files and links as if the released one had done it all. Only subfolders differ: 0.4.0
+has made links, and later versions make real ones.
 
 Usage: tests/released/mirror.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "mirror: N passed, N failed".
 """
@@ -11,9 +11,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-from sidecar import FILES, Sidecar, compare, finish, require, run, until
+from sidecar import FILES, Sidecar, compare, finish, require, run, until, version_of
 
 OLD, NEW = (str(Path(path).resolve()) for path in sys.argv[1:3])
+HAS_REAL_SUBFOLDERS = version_of(OLD) >= (0, 5, 0)
 
 # The changes before each turn. None deletes a key.
 TURNS = [
@@ -38,7 +39,13 @@ def links_in(folder):
     return sorted((it.name, str(it.readlink())) for it in folder.iterdir() if it.name == "..data" or it.is_symlink() and it.is_file())
 
 
-def check_turns(name, node, binaries):
+def kinds_in(folder):
+    """For each path that a program sees, whether it is a link and whether a folder."""
+    paths = (it for it in folder.rglob("*") if not str(it.relative_to(folder)).startswith(".."))
+    return sorted((str(it.relative_to(folder)), it.is_symlink(), it.is_dir()) for it in paths)
+
+
+def check_turns(name, node, binaries, options=()):
     shared, reference = FILES / name, FILES / f"{name}-reference"
     node.request("DELETE", "/map?prefix=files/")
     expected = {}
@@ -48,16 +55,32 @@ def check_turns(name, node, binaries):
             node.request("DELETE" if value is None else "PUT", f"/map/files/{key}", value)
         expected = {key: value for key, value in (expected | changes).items() if value is not None}
 
-        run(OLD, [*mirror_arguments(node, reference), "--once"])
+        run(OLD, [*mirror_arguments(node, reference), "--once", *options])
         # As docs/internals/VERSIONS.md says for a roll-back.
-        if binary == OLD and turn > 1:
+        if binary == OLD and turn > 1 and not HAS_REAL_SUBFOLDERS:
             shutil.rmtree(shared / "folder")
-        code, _, complaint = run(binary, [*mirror_arguments(node, shared), "--once"])
+        code, _, complaint = run(binary, [*mirror_arguments(node, shared), "--once", *options])
 
         compare(f"{name}, turn {turn}: the mirror continues the folder", (0, b""), (code, complaint))
         compare(f"{name}, turn {turn}: the files are the keys", sorted(expected.items()), files_in(shared))
-        compare(f"{name}, turn {turn}: so are those under ..data", sorted(expected.items()), files_in(shared / "..data"))
+        if "--plain-files" not in options:
+            compare(f"{name}, turn {turn}: so are those under ..data", sorted(expected.items()), files_in(shared / "..data"))
         compare(f"{name}, turn {turn}: the links are those of the release", links_in(reference), links_in(shared))
+        if HAS_REAL_SUBFOLDERS:
+            compare(f"{name}, turn {turn}: so are the subfolders and plain files", kinds_in(reference), kinds_in(shared))
+
+
+def check_staging(name, node, first, second):
+    """One binary leaves the files that its check has refused, and the other one takes over."""
+    folder = FILES / f"{name}-staged"
+    arguments = [*mirror_arguments(node, folder), "--once", "--check"]
+    show_staged = 'echo "$STAGED"; cat "$STAGED/stays"'
+    shown = f"{folder}/..mirror-staged\nsame".encode()
+
+    compare(f"{name}: a check sees the staged files", (1, shown), run(first, [*arguments, f"{show_staged}; false"])[:2])
+    compare(f"{name}: what it refuses is not published", [], files_in(folder))
+    compare(f"{name}: the other version stages them again", (0, shown), run(second, [*arguments, show_staged])[:2])
+    compare(f"{name}: and publishes them", b"same", dict(files_in(folder)).get("stays"))
 
 
 def check_lock(name, node, keeper, intruder):
@@ -78,4 +101,8 @@ with Sidecar(NEW, 1, {"CLIENT_PORT": "8081"}) as sidecar:
     for direction, (first, second) in {"forward": (OLD, NEW), "back": (NEW, OLD)}.items():
         check_turns(direction, sidecar, [first, second, first])
         check_lock(direction, sidecar, first, second)
+
+        if version_of(OLD) >= (0, 5, 0):
+            check_turns(f"{direction}-plain", sidecar, [first, second, first], ["--plain-files"])
+            check_staging(direction, sidecar, first, second)
 finish("mirror")

@@ -9,8 +9,10 @@ import json
 import random
 import re
 import select
+import shutil
 import subprocess
 import sys
+import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -107,6 +109,15 @@ if RELEASE >= (0, 4, 0):
         "READY_DNS_NAME": FORMS["SERVICE_DNS_NAME"],
     }
     ONLY_PARSED |= {"READY_DNS_NAME": ONLY_PARSED["SERVICE_DNS_NAME"]}
+if RELEASE >= (0, 5, 0):
+    FORMS |= {
+        "GUEST": [*TRUTHS, "True", "FALSE"],
+        "HTTP_THREADS": ["1", "2", "4", "0", "5", "many"],
+        "LOG_CHANGES": ["*", "flags/", "a, flags/", "flags/*", "a,"],
+        "CLIENT_INSECURE": [*TRUTHS, "True", "FALSE"],
+    }
+    for size_setting in ["MAX_KEY_BYTES", "MAX_VALUE_BYTES", "MAX_STORE_BYTES"]:
+        FORMS[size_setting] = [*FORMS[size_setting], "64Ki", "1Mi", "1.5Mi", "1Gi", "1M", "1m"]
 
 
 def flag(name):
@@ -145,9 +156,9 @@ def texts(binary):
     found["/metrics"] = re.sub(rb"^(# HELP \S+) .*", rb"\1", found["/metrics"], flags=re.MULTILINE)
     # Nor are the page's markup and style. What it says is.
     found["/"] = re.sub(rb"<style>.*</style>|<[^>]*>", b" ", found["/"], flags=re.DOTALL)
-    for old, new in RENAMED_ON_PAGE.items() if binary == OLD else []:
-        found["/"] = found["/"].replace(old, new)
-    if binary == OLD:
+    if binary == OLD and RELEASE < (0, 5, 0):
+        for old, new in RENAMED_ON_PAGE.items():
+            found["/"] = found["/"].replace(old, new)
         found["--help"] = REWORDED_IN_HELP.sub(rb"\1\2", found["--help"])
         # This example has moved to a line of its own.
         found["--help"] = found["--help"].replace(b" gossip-sidecar put --", b"\ngossip-sidecar put --")
@@ -409,6 +420,38 @@ if RELEASE >= (0, 4, 0):
         ["mirror", "once/", f"{FILES}/mirror", "--once", "--settle", "soon"],
         ["mirror", "once/"],
     ]
+if RELEASE >= (0, 5, 0):
+    MIRROR_ONCE = ["mirror", "--prefix", "tree/", f"{FILES}/mirror-of-tree", "--once"]
+    COMMANDS += [
+        ["import", file("tree.json", json.dumps({"tree/a/1": "one", "tree/a/2": "two\nlines", "tree/b:c": "3", "tree/gone": "4"}))],
+        ["import", "-", b'{"key":"tree/d e","value":"5"}\n'],
+        ["import", "/no/such/file"],
+        ["del", "tree/gone"],
+        ["get", "tree/gone"],
+        ["get", "tree/b:c", "tree/gone", "tree/a/2", "tree/b:c"],
+        ["get", "tree/a/1", "tree/a/2", "--json"],
+        ["ls", "tree/", "--separator", "/"],
+        ["ls", "tree/", "--separator", "/", "--values"],
+        ["ls", "--prefix", "tree/", "--separator", ":", "--json"],
+        ["ls", "--separator", ""],
+        ["ls", "--encoded", "tree/d%20"],
+        ["export", "--prefix", "tree/", "--json"],
+        ["du", "tree/"],
+        ["du", "--prefix", "tree/", "--separator", ":"],
+        ["du", "tree/", "--json"],
+        ["du", "--encoded", "tree/d%20"],
+        ["du", "none/"],
+        ["peers", "--json"],
+        ["check", "--json"],
+        [*MIRROR_ONCE, "--check", 'cat "$STAGED/a/1"', "--time-limit", "1m"],
+        [*MIRROR_ONCE, "--plain-files", "--file-mode", "0640", "--exec", f"stat --format=%A {FILES}/mirror-of-tree/a/1", "--retry"],
+        [*MIRROR_ONCE, "--exec", "exec sleep 60", "--time-limit", "100ms"],
+        [*MIRROR_ONCE, "--retry"],
+        [*MIRROR_ONCE, "--file-mode", "rw"],
+        [*MIRROR_ONCE, "--reload-url", "ftp://localhost/"],
+        [*MIRROR_ONCE, "--reload-process", "no-such-process", "--reload-signal", "USR1"],
+        [*MIRROR_ONCE, "--reload-signal", "USR1"],
+    ]
 
 
 def command_line(binary, place, on_socket=False):
@@ -416,6 +459,8 @@ def command_line(binary, place, on_socket=False):
     socket = f"{FILES}/commands.sock"
     settings = {"CLIENT_PORT": "off", "CLIENT_SOCKET": socket} if on_socket else {"CLIENT_PORT": "8081"}
     seen = {}
+    shutil.rmtree(FILES / "mirror-of-tree", ignore_errors=True)  # The other binary has left it.
+
     with Sidecar(binary, place, settings) as sidecar:
         until(lambda: sidecar.status("GET", "/readyz") == 200)
         server = ["--server", f"unix:{socket}" if on_socket else f"{sidecar.ip}:8081"]
@@ -428,6 +473,8 @@ def command_line(binary, place, on_socket=False):
             err = re.sub(rb'.*"g" was a default.*\n|; 1 key had only a default.*', b"", err)
             err = re.sub(rb"gossip-sidecar: (imported|deleted) \d+ keys?\n", b"", err)  # a count is no complaint
             out = re.sub(rb'(?<="ttl":")\d+', b"X", out)
+            # The tombstones that `du` counts are those of the whole map, of which some expire.
+            out = re.sub(rb' +\d+ +\d+(?=  deleted keys)|(?<="deleted":)\{"keys":\d+,"bytes":\d+\}', b"X", out)
             seen[f"{number} {command}"[:200]] = {"exit code": code, "prints": out, "complains": bool(err)}
         for words in [["watch", "b"], ["watch", "--prefix", "", "--changed"]]:
             watching = subprocess.Popen([binary, *words, *server], env={}, stdout=subprocess.PIPE)
@@ -529,6 +576,75 @@ def pod_names_and_defaults(binary, place):
     return seen
 
 
+def folders_and_deletions(binary, place):
+    """The responses that came with 0.5.0."""
+    with Sidecar(binary, place, {"CLIENT_PORT": "8081", "MY_POD_NAME": "pod-1"}) as sidecar:
+        until(lambda: sidecar.status("GET", "/readyz") == 200)
+        for key in ["shop/a/1", "shop/a/2", "shop/b", "shop/gone"]:
+            sidecar.request("PUT", f"/map/{key}", b"the-whole-value")
+        sidecar.request("DELETE", "/map/shop/gone")
+
+        seen = {}
+        for query in ["separator=/", "prefix=shop/&separator=/", "prefix=shop/&separator=/&after=shop/a/", "separator="]:
+            for media_type in ["text/plain", "application/json"]:
+                status, body = sidecar.request("GET", f"/keys?{query}", headers={"Accept": media_type})
+                seen[f"/keys?{query} as {media_type}"] = (status, content(status, body))
+
+        try:
+            urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{sidecar.ip}:8081/map/shop/gone")
+        except urllib.error.HTTPError as absence:
+            seen["Deleted-At"] = re.sub(r"\d", "N", absence.headers["Deleted-At"] or "")
+            seen["Deleted-By"] = absence.headers["Deleted-By"] == sidecar.stats()["node"]
+            seen["Deleted-By-Pod"] = absence.headers["Deleted-By-Pod"]
+
+        for key in ["shop/b", "shop/gone"]:
+            status, page = sidecar.request("GET", f"/?key={key}", headers={"Accept": "text/html"})
+            seen[f"the page of {key}"] = (status, b"the-whole-value" in page)
+
+        stats = run(binary, ["stats", "--json", "--server", f"{sidecar.ip}:8081"])[1]
+        seen["stats --json"] = {name: type(value) for name, value in json.loads(stats).items()}
+    return seen
+
+
+def logged_changes(binary, place):
+    """The fields of each line that LOG_CHANGES logs, with times masked."""
+    settings = {"CLIENT_PORT": "8081", "MY_POD_NAME": "pod-1", "LOG_CHANGES": "flags/", "LOG_LEVEL": "off", "API_TOKEN_FILE": ONE_TOKEN}
+    headers = {"Authorization": f"Bearer {TOKEN}", "User-Agent": "a client"}
+    changes = [("a", b"on"), ("a", b'two "quoted"\nlines'), ("a?ttl=1h", b"\xff"), ("a", b"v" * 2000), ("a", None), ("b%20c", b"")]
+
+    with Sidecar(binary, place, settings) as sidecar:
+        until(lambda: sidecar.status("GET", "/readyz") == 200)
+        for target, value in changes:
+            sidecar.request("DELETE" if value is None else "PUT", f"/map/flags/{target}", value, headers)
+        lines = sidecar.stop()[2].splitlines()
+
+    check(f"{Path(binary).name} logs each change", None if len(lines) == len(changes) else f"it logs {lines}")
+    seen = {}
+    for number, line in enumerate(lines):
+        fields = dict(re.findall(r'(\w+)=("(?:[^"\\]|\\.)*"|\S*)', line))
+        varying = fields.keys() & {"time", "ts", "version", "new_ttl", "old_ttl"}
+        seen[number] = fields | {name: re.sub(r"[0-9a-f]+", "N", fields[name]) for name in varying}
+    return seen
+
+
+def development(binary, place):
+    """What `dev` prints, and what its sidecar answers."""
+    command = [binary, "dev", "--client-port", "0"]
+    seen = {}
+
+    with subprocess.Popen(command, env={"CLIENT_BIND": f"{NET}.{place}"}, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as dev:
+        try:
+            url, export = (dev.stdout.readline().decode() for _ in range(2))
+            server = url.strip().removeprefix("http://")
+            seen["prints"] = (url + export).replace(NET, "NET").replace(server.rpartition(":")[2], "PORT")
+
+            for replicas in ["ready", "all", "1"]:
+                seen[f"replicas={replicas}"] = run(binary, ["put", "a", "1", "--replicas", replicas, "--wait", "10ms", "--server", server])[0]
+        finally:
+            dev.terminate()
+    return seen | {"exit code": dev.returncode}
+
+
 # --- all of it --------------------------------------------------------------------------------------------------------
 
 compare("--help lists every command, option and setting", set(words_of_help(OLD)), set(words_of_help(NEW)))
@@ -557,4 +673,8 @@ if RELEASE >= (0, 3, 0):
     compare("the routes answer the same", routes(OLD, 251), routes(NEW, 251))
 if RELEASE >= (0, 4, 0):
     compare("pod names and defaults show the same", pod_names_and_defaults(OLD, 252), pod_names_and_defaults(NEW, 252))
+if RELEASE >= (0, 5, 0):
+    compare("folders and deletions show the same", folders_and_deletions(OLD, 253), folders_and_deletions(NEW, 253))
+    compare("changes are logged the same", logged_changes(OLD, 253), logged_changes(NEW, 253))
+    compare("dev does the same", development(OLD, 254), development(NEW, 254))
 finish("same")

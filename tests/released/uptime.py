@@ -4,59 +4,18 @@ may lack keys. A released and a new node call each other through a tap, which re
 Usage: tests/released/uptime.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "uptime: N passed, N failed".
 """
 
-import contextlib
-import re
-import socket
 import sys
-import threading
 import time
 from pathlib import Path
 
 from sidecar import NET, Sidecar, check, finish, require, until
+from tap import Tap
 
 OLD, NEW = (str(Path(path).resolve()) for path in sys.argv[1:3])
-PEER_PORT = 46747
 SETTINGS = {"CLIENT_PORT": "8081", "SYNC_INTERVAL": "100ms", "DRAIN_TIMEOUT": "0s"}
 
 # The called node is at least this old, so that an uptime of 0, or in another unit, is noticed.
 HEAD_START_SECS = 1
-
-
-def in_background(function, *arguments):
-    threading.Thread(target=function, args=arguments, daemon=True).start()
-
-
-def forward(source, target, recording):
-    with contextlib.suppress(OSError):
-        while data := source.recv(65536):
-            recording += data
-            target.sendall(data)
-        target.shutdown(socket.SHUT_WR)
-
-
-class Tap:
-    """Passes connections on to a node. `responses` has what that node has said on each."""
-
-    def __init__(self, place, node):
-        self.ip = f"{NET}.{place}"
-        self.responses = []
-        in_background(self.serve, socket.create_server((self.ip, PEER_PORT)), node.ip)
-
-    def serve(self, listener, node_ip):
-        while True:
-            caller, (caller_ip, _) = listener.accept()
-
-            # From the caller's address, since a node may call back whoever has called it.
-            with contextlib.suppress(ConnectionRefusedError):
-                called = socket.create_connection((node_ip, PEER_PORT), source_address=(caller_ip, 0))
-                self.responses.append(bytearray())
-                in_background(forward, caller, called, bytearray())
-                in_background(forward, called, caller, self.responses[-1])
-
-    def find(self, pattern):
-        """The first match within one connection."""
-        matches = (re.search(pattern, bytes(it), re.DOTALL | re.MULTILINE) for it in self.responses)
-        return next(filter(None, matches), None)
 
 
 def check_call(name, caller_binary, called_binary, place):

@@ -1,0 +1,99 @@
+"""The lines that came with 0.5.0 in wire protocol 2. A called node says with `?map` whether it has the whole map. Asked with `?silent`,
+it says with `?left` that a pod has drained. With `?mixed` it tells of a pod of an earlier release. A released and a new node call each
+other through a tap, which records what the called one says.
+
+Usage: tests/released/claims.py RELEASED-BINARY NEW-BINARY BINARY-OF-0.4.0    The last line is the verdict: "claims: N passed, N failed".
+"""
+
+import functools
+import re
+import sys
+from pathlib import Path
+
+import sidecar
+from sidecar import NET, Sidecar, check, finish, until
+from tap import Tap
+
+OLD, NEW, EARLIER = (str(Path(path).resolve()) for path in sys.argv[1:4])
+SETTINGS = {"CLIENT_PORT": "8081", "SYNC_INTERVAL": "100ms", "DRAIN_TIMEOUT": "0s"}
+ABSENT_PEER = f"{NET}.255"
+DEGRADED_MS = 3_600_000
+
+require = functools.partial(sidecar.require, "claims")
+
+
+def listing(*ips):
+    return SETTINGS | {"SERVICE_DNS_NAME": ",".join(ips)}
+
+
+def is_ready(node):
+    return node.status("GET", "/readyz") == 200
+
+
+def lacks_keys(node):
+    return b"keys_missing" in node.request("GET", "/problems")[1]
+
+
+def await_line(name, tap, line):
+    """Waits until the called node has said the line, and the caller has gone on using that connection. Returns the match."""
+    require(name, until(lambda: tap.find(rb"^" + line + rb"\n.*^done .*^done ")))
+    return tap.find(rb"^" + line + rb"\n")
+
+
+def check_whole(name, caller_binary, called_binary, place):
+    with Sidecar(called_binary, place, SETTINGS) as called:
+        tap = Tap(place + 1, called)
+
+        with Sidecar(caller_binary, place + 2, listing(tap.ip) | {"READY_TIMEOUT": "1h"}) as caller:
+            await_line(f"{name}: a node with the map says so", tap, rb"\?map whole")
+            require(f"{name}: the caller then has the map", until(lambda: is_ready(caller)) and not lacks_keys(caller))
+
+
+def check_degraded(name, caller_binary, called_binary, place):
+    with Sidecar(called_binary, place, listing(f"{NET}.{place}", ABSENT_PEER) | {"READY_TIMEOUT": "0s"}) as called:
+        require(f"{name}: a node that gives up on its peer is degraded", until(lambda: lacks_keys(called)))
+        tap = Tap(place + 1, called)
+
+        with Sidecar(caller_binary, place + 2, listing(tap.ip) | {"READY_TIMEOUT": "1h"}) as caller:
+            left_ms = int(await_line(f"{name}: it says so", tap, rb"\?map doubted (\d+)")[1])
+            check(f"{name}: with the milliseconds that are left", None if DEGRADED_MS / 2 < left_ms <= DEGRADED_MS else left_ms)
+            require(f"{name}: the caller inherits that state", until(lambda: is_ready(caller) and lacks_keys(caller)))
+
+
+def check_starting(name, caller_binary, called_binary, place):
+    with Sidecar(called_binary, place, listing(f"{NET}.{place}", ABSENT_PEER) | {"READY_TIMEOUT": "1h"}) as called:
+        tap = Tap(place + 1, called)
+
+        with Sidecar(caller_binary, place + 2, listing(tap.ip)):
+            await_line(f"{name}: a node that waits for the map says so", tap, rb"\?map starting")
+
+
+def check_departure(name, caller_binary, called_binary, place):
+    called_ip, leaver_ip = f"{NET}.{place}", f"{NET}.{place + 3}"
+    group = listing(called_ip, leaver_ip) | {"DRAIN_TIMEOUT": "1m"}
+
+    with Sidecar(called_binary, place, group | {"DRAIN_TIMEOUT": "0s"}) as called:
+        with Sidecar(caller_binary, place + 3, group) as leaver:
+            require(f"{name}: two nodes have met", until(lambda: is_ready(called) and is_ready(leaver)))
+        tap = Tap(place + 1, called)
+
+        # The called node answers `?left` only to a `?silent` that it has understood.
+        with Sidecar(caller_binary, place + 2, listing(tap.ip, leaver_ip)):
+            await_line(f"{name}: a newcomer learns that one has left", tap, rb"\?left " + re.escape(leaver_ip).encode() + rb" \d+")
+
+
+def check_mixed(name, caller_binary, called_binary, place):
+    group = listing(f"{NET}.{place}", f"{NET}.{place + 3}")
+
+    with Sidecar(called_binary, place, group) as called, Sidecar(EARLIER, place + 3, group):
+        tap = Tap(place + 1, called)
+
+        with Sidecar(caller_binary, place + 2, listing(tap.ip, ABSENT_PEER)):
+            await_line(f"{name}: a newcomer learns of the pod of 0.4.0", tap, rb"\?mixed \d+")
+
+
+places = iter(range(1, 250, 4))
+for direction, binaries in {"a released node calls a new one": (OLD, NEW), "a new node calls a released one": (NEW, OLD)}.items():
+    for check_lines in [check_whole, check_degraded, check_starting, check_departure, check_mixed]:
+        check_lines(direction, *binaries, next(places))
+finish("claims")
