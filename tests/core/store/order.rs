@@ -123,7 +123,17 @@ fn change_any_key(
 
 #[test]
 fn walks_levels_and_digests_agree_with_a_sorted_map_whatever_changes_between_the_steps() {
-    for seed in 0..24 {
+    compare_with_sorted_map(1..24);
+}
+
+/// A test of its own, since it takes as long as all other seeds together.
+#[test]
+fn walks_levels_and_digests_agree_with_a_large_sorted_map() {
+    compare_with_sorted_map(0..1);
+}
+
+fn compare_with_sorted_map(seeds: std::ops::Range<u64>) {
+    for seed in seeds {
         let rng = &mut Rng::with_seed(seed);
         // The largest maps have several groups of ranges, and shards that are scanned in slices.
         let numbers = if seed == 0 { 60_000 } else { [30, 1_000, 6_000][seed as usize % 3] };
