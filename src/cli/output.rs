@@ -25,6 +25,19 @@ pub fn print(text: &[u8]) -> CommandResult {
 
 /// Prints `KEY=VALUE`, or `KEY` for an absent key.
 pub fn print_pair(key: &str, value: Option<&[u8]>) -> CommandResult {
+    print(&format_pair(key, value))
+}
+
+/// Like [`print_pair`] for each, but with a single write.
+pub fn print_pairs<'a>(pairs: impl Iterator<Item = (&'a str, &'a [u8])>) -> CommandResult {
+    let mut text = Vec::new();
+    for (key, value) in pairs {
+        text.append(&mut format_pair(key, Some(value)));
+    }
+    print(&text)
+}
+
+fn format_pair(key: &str, value: Option<&[u8]>) -> Vec<u8> {
     let mut text = match value {
         Some(value) => [key.as_bytes(), b"=", value].concat(),
         None => key.as_bytes().to_vec(),
@@ -35,7 +48,7 @@ pub fn print_pair(key: &str, value: Option<&[u8]>) -> CommandResult {
         text = escape(&text, &[]).into_bytes();
     }
     text.push(b'\n');
-    print(&text)
+    text
 }
 
 /// The text with escapes for whatever would disturb the display, or end the line.

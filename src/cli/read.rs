@@ -3,44 +3,135 @@
 use super::client::{ApiClient, ClientResponse, map_target, with_parameter};
 use super::error::{Cause, CommandResult, failed, succeed_if};
 use super::follow::{LongPoller, RetryPolicy, wait_for_value};
-use super::output::{note, print, print_pair, stdout_is_terminal};
+use super::output::{note, print, print_pair, print_pairs, stdout_is_terminal};
 use super::scan::scan;
 use crate::api::decoding::decode_path;
 use crate::api::json;
+use crate::api::json_input::Json;
 use crate::api::listing::folder_of;
 use crate::api::response::JSON;
+use std::collections::BTreeMap;
+
+/// The keys that are present, with their values.
+type Values = BTreeMap<String, Vec<u8>>;
 
 pub fn get(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
+    match keys {
+        [key] => get_one(client, key),
+        _ => get_several(client, keys),
+    }
+}
+
+fn get_one(client: &ApiClient<'_>, key: &str) -> CommandResult {
     let line = client.command_line();
-    let is_json = line.has("json");
-    let mut target = map_target(keys.iter().copied());
-    if is_json {
-        target.push_str("&meta=true");
-    }
+    let target = if line.has("json") { json_target(&[key]) } else { map_target([key]) };
 
-    let response = if line.has("wait") {
-        read_when_present(client, keys, &target)?
-    } else {
-        client.get(&target)?
-    };
-    if response.status == 404 {
-        explain_absence(client, keys);
-    }
-
-    if let (Some(deletion), [key]) = (describe_deletion(&response), keys) {
+    let response = read(client, &[key], &target)?;
+    if let Some(deletion) = describe_deletion(&response) {
         return Err(failed(format!("{}: {key:?} {deletion}", response.reason())));
-    }
-    if keys.len() > 1 && matches!(response.status, 200 | 404) {
-        note_deletions(client, keys);
     }
     let response = response.require_success()?;
 
-    match keys {
-        _ if is_json => print(&response.body),
-        [key] if !line.has("keys") => print_bare_value(response.value_of(key)),
-        _ if stdout_is_terminal() => print_one_by_one(client, keys),
-        _ => print(&response.body),
+    if line.has("json") {
+        print(&response.body)
+    } else if !line.has("keys") {
+        print_bare_value(response.value_of(key))
+    } else if stdout_is_terminal() {
+        print_pair(key, Some(response.value_of(key)))
+    } else {
+        print(&response.body)
     }
+}
+
+/// Reads the keys as JSON, even to print `KEY=VALUE` lines. In the sidecar's own lines, a newline
+/// in a value looks like the start of another key, so they do not show which keys are present.
+fn get_several(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
+    let is_json = client.command_line().has("json");
+
+    let response = read(client, keys, &json_target(keys))?;
+    if response.status == 404 {
+        note_deletions(client, keys, &Values::new());
+    }
+
+    match parse_values(&response) {
+        Some(values) => {
+            note_deletions(client, keys, &values);
+            if is_json { print(&response.body) } else { print_values(keys, &values) }
+        }
+        // JSON may be too long for a response although lines are not. examples/minimal.rs has only
+        // lines.
+        None if !is_json && matches!(response.status, 200 | 413) => get_as_lines(client, keys),
+        None => print(&response.require_success()?.body),
+    }
+}
+
+fn get_as_lines(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
+    let lines = read(client, keys, &map_target(keys.iter().copied()))?.require_success()?;
+
+    let mut values = Values::new();
+    read_in_halves(client, keys, &mut values)?;
+    note_deletions(client, keys, &values);
+
+    // A terminal needs the newlines in values escaped. A pipe gets the values of one instant.
+    if stdout_is_terminal() { print_values(keys, &values) } else { print(&lines.body) }
+}
+
+/// Adds the values of keys that cannot be read as one JSON object.
+fn read_in_halves(client: &ApiClient<'_>, keys: &[&str], values: &mut Values) -> CommandResult {
+    if let &[key] = keys {
+        let response = client.get(&map_target([key]))?;
+        if response.status != 404 {
+            values.insert(key.to_owned(), response.require_success()?.value_of(key).to_vec());
+        }
+        return Ok(());
+    }
+
+    for half in keys.chunks(keys.len().div_ceil(2)) {
+        let response = client.get(&json_target(half))?;
+        match parse_values(&response) {
+            Some(found) => values.extend(found),
+            None if response.status == 404 => {}
+            None => read_in_halves(client, half, values)?,
+        }
+    }
+    Ok(())
+}
+
+fn json_target(keys: &[&str]) -> String {
+    map_target(keys.iter().copied()) + "&meta=true"
+}
+
+/// The values in the response to a [`json_target`]; `None` if it is an error, or not JSON.
+fn parse_values(response: &ClientResponse) -> Option<Values> {
+    let text = std::str::from_utf8(&response.body).ok().filter(|_| response.status == 200)?;
+
+    let mut values = Values::new();
+    let visited: Result<(), ()> = Json::parse(text).ok()?.for_each(|name, entry| {
+        let key = name.and_then(Json::string).ok_or(())?;
+        let [value] = entry.members(["value"]);
+        values.insert(key, value.ok_or(())?.to_value().map_err(drop)?);
+        Ok(())
+    });
+    visited.is_ok().then_some(values)
+}
+
+/// Prints a line for each of the keys that is present, in their order.
+fn print_values(keys: &[&str], values: &Values) -> CommandResult {
+    print_pairs(keys.iter().filter_map(|&key| Some((key, values.get(key)?.as_slice()))))
+}
+
+/// Sends the request of a `get`, and gives advice if none of the keys is present.
+fn read(client: &ApiClient<'_>, keys: &[&str], target: &str) -> CommandResult<ClientResponse> {
+    let response = if client.command_line().has("wait") {
+        read_when_present(client, keys, target)?
+    } else {
+        client.get(target)?
+    };
+
+    if response.status == 404 {
+        explain_absence(client, keys);
+    }
+    Ok(response)
 }
 
 fn read_when_present(
@@ -62,9 +153,9 @@ fn read_when_present(
     }
 }
 
-/// Says which of the keys were deleted. Only the response for a single key tells.
-fn note_deletions(client: &ApiClient<'_>, keys: &[&str]) {
-    for &key in keys {
+/// Says which of the absent keys were deleted. Only the response for a single key tells.
+fn note_deletions(client: &ApiClient<'_>, keys: &[&str], present: &Values) {
+    for &key in keys.iter().filter(|&&key| !present.contains_key(key)) {
         // The values have been read, and are worth more than these notes.
         let Ok(response) = client.head(&map_target([key])) else { return };
 
@@ -88,19 +179,6 @@ fn print_bare_value(value: &[u8]) -> CommandResult {
     print(value)?;
     if stdout_is_terminal() {
         print(b"\n")?;
-    }
-    Ok(())
-}
-
-/// Reads each key with a request of its own, so that newlines in values can be escaped. In the
-/// response for several keys they cannot be told from the ends of lines.
-fn print_one_by_one(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
-    for &key in keys {
-        let response = client.get(&map_target([key]))?;
-        if response.status != 404 {
-            let response = response.require_success()?;
-            print_pair(key, Some(response.value_of(key)))?;
-        }
     }
     Ok(())
 }

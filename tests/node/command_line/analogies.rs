@@ -1,8 +1,8 @@
 //! Commands as people type them who know another command, or have read the help.
 
 use super::running::Running;
-use super::{Scratch, assert_fails, assert_notes, run_client, stdout, stdout_of};
-use crate::support::Node;
+use super::{Scratch, assert_fails, assert_notes, run_client, stderr, stdout, stdout_of};
+use crate::support::{MIB, Node};
 use serde_json::{Value, json};
 
 const RECORD: &str = "{\"key\":\"flags/a\",\"value\":\"on\"}\n";
@@ -100,6 +100,74 @@ fn get_says_when_an_absent_key_was_deleted() {
     let several = run_client(&node, &["get", "never", "gone", "kept"], b"");
     assert_eq!((several.status.code(), stdout(&several).as_str()), (Some(0), "kept=1\n"));
     assert_eq!(several.stderr, format!("gossip-sidecar: {deletion}\n").as_bytes());
+}
+
+/// A node with 1 000 keys, their names in descending order, and the lines that `get` prints.
+fn node_with_many_keys(settings: &[(&str, &str)]) -> (Node, Vec<String>, String) {
+    let node = Node::alone(settings);
+    let keys: Vec<String> = (0..1_000).rev().map(|number| format!("key-{number}")).collect();
+
+    let records: String = keys.iter().map(|key| RECORD.replace("flags/a", key)).collect();
+    assert!(run_client(&node, &["import"], records.as_bytes()).status.success());
+
+    let lines = keys.iter().map(|key| format!("{key}=on\n")).collect();
+    (node, keys, lines)
+}
+
+/// How many requests a `get` with these arguments makes, and what it prints.
+fn requests_of_get(node: &Node, keys: &[String], further: &[&str]) -> (u64, String) {
+    let answered = || node.count("nGoodHttpReqs") + node.count("nBadHttpReqs");
+    let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+
+    let [first, before] = [answered(), answered()];
+    let output = run_client(node, &[&["get"], &keys[..], further].concat(), b"");
+    let cost_of_counting = before - first;
+    (answered() - before - cost_of_counting, stdout(&output))
+}
+
+#[test]
+fn get_spends_no_request_on_a_key_that_is_present() {
+    let (node, keys, lines) = node_with_many_keys(&[]);
+
+    assert_eq!(requests_of_get(&node, &keys, &[]), (1, lines.clone()));
+    assert_eq!(requests_of_get(&node, &keys, &["absent"]), (2, lines));
+    assert_eq!(requests_of_get(&node, &keys, &["--json"]).0, 1);
+}
+
+#[test]
+fn get_needs_few_requests_if_the_keys_are_too_many_for_a_response_in_json() {
+    let (node, keys, lines) = node_with_many_keys(&[("MAX_VALUE_BYTES", "16KiB")]);
+
+    let (requests, printed) = requests_of_get(&node, &keys, &[]);
+    assert_eq!(printed, lines);
+    assert!((2..20).contains(&requests), "{requests} requests");
+}
+
+#[test]
+fn get_names_a_deleted_key_although_a_value_has_a_line_with_its_name() {
+    let node = Node::alone(&[]);
+    node.write("file", b"\xff\ngone=1");
+    node.write("gone", "1");
+    stdout_of(&node, &["del", "gone"]);
+
+    let output = run_client(&node, &["get", "file", "gone", "file"], b"");
+    assert_eq!(output.stdout, b"file=\xff\ngone=1\n".repeat(2));
+    assert!(stderr(&output).contains("\"gone\" was deleted"), "{output:?}");
+}
+
+#[test]
+fn get_prints_values_that_are_too_large_for_a_response_in_json() {
+    let node = Node::alone(&[]);
+    let value = "\0".repeat(MIB / 2);
+    let keys = ["a", "b", "c"];
+    keys.iter().for_each(|key| node.write(key, &value));
+    node.write("gone", "1");
+    stdout_of(&node, &["del", "gone"]);
+    assert_eq!(node.client().get("/map?k=a&k=b&k=c&meta=true").status, 413);
+
+    let output = run_client(&node, &["get", "a", "b", "c", "gone"], b"");
+    assert!(stdout(&output) == keys.map(|key| format!("{key}={value}\n")).concat());
+    assert!(stderr(&output).contains("\"gone\" was deleted"), "{}", stderr(&output));
 }
 
 #[test]
