@@ -7,13 +7,13 @@
 mod server;
 
 use crate::support::{eventually, free_port, fresh_ips, same};
-use gossip_sidecar::Resolution::{self, Complete, NotYet, Truncated, Unknown};
+use gossip_sidecar::Resolution::{self, Complete, NotYet, Truncated, Unconfirmed, Unknown};
 use gossip_sidecar::{Platform, Resolver};
 use server::Answer::{self, Addresses, NoData, NoSuchName, Refused, ServerFailure, Silence};
 use server::{Dns, Query};
 use std::io::{Cursor, Read};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -171,7 +171,13 @@ fn a_failure_is_not_taken_for_an_absent_name() {
         [ServerFailure, Refused, Silence, Answer::UseTcp, Answer::WrongId(v4(1)), endless_alias]
     {
         answer_by_family(&dns, a.clone(), NoData);
-        assert_eq!(pod.reports(), [Unknown], "{a:?}");
+
+        // On a busy machine, the second server's denial may come too late.
+        eventually(&format!("{a:?}"), || {
+            let reports = pod.reports();
+            assert!(reports.iter().all(|it| matches!(it, Unconfirmed | Unknown)), "{reports:?}");
+            same(reports.last(), Some(&Unconfirmed))
+        });
     }
     assert!(public.count(|_| true) > 0, "the second server has denied the name");
 
@@ -179,6 +185,105 @@ fn a_failure_is_not_taken_for_an_absent_name() {
         answer_by_family(&dns, a, aaaa);
         eventually("the name is absent", || same(pod.look_up(), NotYet));
     }
+}
+
+#[test]
+fn a_failing_second_nameserver_does_not_undo_a_denial() {
+    for bad in [Silence, ServerFailure, Refused] {
+        let (mut pod, [dns, second]) = Pod::new("gossip", KUBERNETES);
+        dns.set(|_| NoSuchName);
+        second.set(move |_| bad.clone());
+
+        eventually("the name is absent", || same(pod.look_up(), NotYet));
+        assert!(second.count(|_| true) > 0);
+    }
+}
+
+#[test]
+fn the_denial_of_a_server_that_has_had_the_name_counts_although_the_first_is_dead() {
+    let (mut pod, [dead, dns]) = Pod::new("gossip", KUBERNETES);
+    dead.set(|_| Silence);
+    dns.set(|_| Addresses(v4(2)));
+    pod.assert_finds(&v4(2));
+
+    dns.set(|_| NoSuchName);
+    eventually("the name is absent", || same(pod.look_up(), NotYet));
+}
+
+#[test]
+fn a_dead_nameserver_is_waited_for_once_and_not_in_every_domain_or_look_up() {
+    let timeout = Duration::from_secs(10);
+    let (mut pod, [dns, dead]) = Pod::new("gossip", &format!("{KUBERNETES} timeout:10"));
+    dns.set(|_| NoSuchName);
+    dead.hang_up_on_tcp();
+    dead.set(|_| Silence);
+
+    let began = Instant::now();
+    assert_eq!(pod.look_up(), NotYet);
+    assert_eq!(pod.look_up(), NotYet);
+
+    // Each look-up has four names, so eight timeouts would be possible.
+    assert!((timeout..3 * timeout).contains(&began.elapsed()), "{:?}", began.elapsed());
+    assert!(dead.count(|query| query.name == "gossip.test") > 0);
+}
+
+#[test]
+fn an_answer_is_reported_while_a_dead_nameserver_is_still_awaited() {
+    let answers = [(NoSuchName, Unconfirmed), (Addresses(v4(2)), Complete(peers(&v4(2))))];
+
+    for (answer, wanted) in answers {
+        eventually("a provisional and a final result", || {
+            let (mut pod, [dead, dns]) = Pod::new("gossip.test.", "");
+            let answer = answer.clone();
+            dead.set(|_| Silence);
+            dns.set(move |_| answer.clone());
+
+            same(pod.reports(), vec![wanted.clone(); 2])
+        });
+    }
+}
+
+#[test]
+fn a_slow_nameserver_is_heard_although_another_replies_sooner() {
+    let (mut pod, [public, slow]) = Pod::new("gossip.test.", "options timeout:30");
+    public.set(|_| NoSuchName);
+    slow.delay_by(SLOW);
+    slow.set(|_| Addresses(v4(2)));
+    assert_eq!(pod.look_up(), Complete(peers(&v4(2))));
+
+    let (mut pod, [slow, other]) = Pod::new("gossip.test.", "options timeout:30");
+    slow.delay_by(SLOW);
+    slow.set(|_| Addresses(v4(2)));
+    other.set(|_| Addresses(v4(3)));
+    assert_eq!(pod.look_up(), Complete(peers(&v4(2))));
+}
+
+#[test]
+fn a_nameserver_that_has_lost_all_early_queries_is_asked_again_within_the_look_up() {
+    let (mut pod, [dns, dead]) = Pod::new("gossip.test.", "options timeout:30");
+    dead.set(|_| Silence);
+
+    // The query over TCP is the last of the early ones.
+    let has_recovered = AtomicBool::new(false);
+    dns.hang_up_on_tcp();
+    dns.set(move |query| {
+        has_recovered.fetch_or(query.over_tcp, Relaxed);
+        if has_recovered.load(Relaxed) && !query.over_tcp { Addresses(v4(2)) } else { Silence }
+    });
+
+    assert_eq!(pod.look_up(), Complete(peers(&v4(2))));
+    assert!(dead.count(|_| true) > 0);
+}
+
+#[test]
+fn a_nameserver_that_was_dead_is_believed_again() {
+    let (mut pod, [dns, public]) = Pod::new("gossip", KUBERNETES);
+    dns.set(|_| Silence);
+    public.set(|_| NoSuchName);
+    eventually("only the second server replies", || same(pod.look_up(), Unconfirmed));
+
+    dns.set(|_| Addresses(v4(2)));
+    pod.assert_finds(&v4(2));
 }
 
 #[test]

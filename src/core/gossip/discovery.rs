@@ -83,6 +83,9 @@ pub enum Resolution<P> {
     Truncated(Vec<P>),
     /// NXDOMAIN or no data: what a headless Service answers until it has a pod.
     NotYet,
+    /// One nameserver denies the name, while another that may know it fails. A starting pod waits
+    /// as long as for `NotYet`; in all else this counts as `Unknown`.
+    Unconfirmed,
     /// An error or a timeout, which says nothing about the name.
     Unknown,
 }
@@ -456,7 +459,7 @@ impl<P> Resolution<P> {
             Self::Complete(addresses) | Self::Foreign(addresses) => (Coverage::Complete, addresses),
             Self::Truncated(addresses) => (Coverage::Truncated, addresses),
             Self::NotYet => (Coverage::Empty, Vec::new()),
-            Self::Unknown => return None,
+            Self::Unconfirmed | Self::Unknown => return None,
         };
         Some(Answer { coverage, addresses, can_list_us })
     }
@@ -478,6 +481,9 @@ impl<P: Copy + Ord> ServiceName<P> {
 
     /// Notes that a look-up has ended, and returns its answer if it has had one.
     fn note_look_up(&mut self, resolution: Resolution<P>, now_ms: u64) -> Option<Answer<P>> {
+        // The denial may be a cached one, which hides the pods.
+        self.should_list_us |= self.coverage.is_none() && resolution == Resolution::Unconfirmed;
+
         let answer = resolution.into_answer();
         self.looked_up_ms = now_ms;
         self.failing_since_ms = match answer {

@@ -66,7 +66,7 @@ pub enum Edns {
 }
 
 /// A nameserver's reply to a question.
-#[derive(PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub enum DnsReply {
     /// All addresses; empty for NXDOMAIN and for a name without any.
     Complete(Vec<IpAddr>),

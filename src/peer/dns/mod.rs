@@ -5,6 +5,7 @@
 mod resolver;
 mod system;
 mod etc_files;
+mod panel;
 mod nameservers;
 mod message;
 
@@ -90,7 +91,7 @@ fn record_look_up(node: &Node, name_index: usize, resolution: Resolution<SocketA
     // answer its single-label default name with an error. So an error counts as "no such name".
     let is_standalone = !node.config.is_service_set && node.config.pod_ip.is_none();
     let resolution = match resolution {
-        Resolution::Unknown if is_standalone => Resolution::NotYet,
+        Resolution::Unknown | Resolution::Unconfirmed if is_standalone => Resolution::NotYet,
         Resolution::Complete(addresses) if !could_list_this_pod(node, &addresses) => {
             Resolution::Foreign(addresses)
         }

@@ -3,7 +3,7 @@
 //!
 //! If no reply comes, the packet may be lost, the port blocked or the server slow. So the query is
 //! resent early, and TCP is tried after a second. But each attempt still waits for its reply for as
-//! long as resolv.conf allows.
+//! long as resolv.conf allows, and meanwhile the query is resent once a second.
 //!
 //! EDNS0 is the extension that allows UDP replies of more than 512 bytes.
 
@@ -18,7 +18,11 @@ use std::time::{Duration, Instant};
 const UDP_ATTEMPTS: [Edns; 3] = [Edns::Offered, Edns::Offered, Edns::Omitted];
 const UDP_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(330);
 
-/// One for each query of the two families.
+/// The pause between further queries, so that a network which has recovered is noticed before the
+/// timeout is over.
+const LATE_RESEND_EVERY: Duration = Duration::from_secs(1);
+
+/// One for each early query of the two families.
 const MAX_UDP_REPLIES: usize = 2 * UDP_ATTEMPTS.len();
 
 /// Enough to read a reply that has arrived, or that directly follows the other family's.
@@ -91,8 +95,26 @@ impl<'a> Inquiry<'a> {
         self.complete_over_tcp(timeout, buffer);
 
         if let (true, Ok(socket)) = (is_unanswered, socket) {
-            let _ = self.receive_late_replies(&socket, udp_deadline, buffer);
+            let _ = self.keep_asking_over_udp(&socket, udp_deadline, buffer);
         }
+    }
+
+    /// Resends the queries until the needed one has a reply, or the deadline has come.
+    fn keep_asking_over_udp(
+        &mut self,
+        socket: &UdpSocket,
+        deadline: Instant,
+        buffer: &mut [u8],
+    ) -> io::Result<()> {
+        self.receive_late_replies(socket, Instant::now(), buffer)?;
+
+        while self.needed_reply().calls_for_retry() && time_left(deadline).is_some() {
+            self.send_unanswered(socket, Edns::Offered)?;
+
+            let resend_at = deadline.min(Instant::now() + LATE_RESEND_EVERY);
+            self.receive_late_replies(socket, resend_at, buffer)?;
+        }
+        Ok(())
     }
 
     /// Returns the socket, on which replies may still arrive.
@@ -155,8 +177,11 @@ impl<'a> Inquiry<'a> {
             let wait = time_left(deadline).filter(|_| self.needed_reply().calls_for_retry());
             socket.set_read_timeout(Some(wait.unwrap_or(MIN_LATE_WAIT)))?;
 
-            let length = socket.recv(buffer)?;
-            self.take_reply(&buffer[..length]);
+            match socket.recv(buffer) {
+                Ok(length) => self.take_reply(&buffer[..length]),
+                Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => break,
+                Err(error) => return Err(error),
+            }
         }
         Ok(())
     }

@@ -8,11 +8,16 @@
 //! So the nameservers are asked directly too, and one rule decides: **a nameserver's addresses
 //! replace those from the system's resolver, unless the name is in /etc/hosts.** Once a nameserver
 //! has returned addresses, later look-ups repeat only that query to that nameserver.
+//!
+//! A nameserver that fails does not undo another's "no such name". But a public resolver denies all
+//! names of a cluster. So while a server fails, a denial is only certain if it comes from one that
+//! has had the name's addresses before, or else from the first in resolv.conf.
 
 use crate::core::gossip::Resolution;
 use crate::peer::dns::etc_files::{SearchOrder, is_in_hosts_file};
 use crate::peer::dns::message::DnsReply;
 use crate::peer::dns::nameservers::{self, Family};
+use crate::peer::dns::panel::{Panel, Replies, RepliesByServer, has_addresses};
 use crate::peer::dns::system::{Platform, SystemResolver};
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -48,7 +53,11 @@ pub struct Resolver {
     system: Arc<SystemResolver>,
     /// What resolv.conf said at the last look-up.
     order: SearchOrder,
+    panel: Arc<Panel>,
     answered_by: AnsweredBy,
+    /// The nameservers in `order` that have had addresses for the name.
+    informed_servers: Vec<IpAddr>,
+    is_first_look_up: bool,
     /// For how many look-ups the question has been a fallback: anything but the first search domain
     /// at the first nameserver. 0 while it is that first choice.
     fallback_uses: u64,
@@ -81,8 +90,15 @@ struct Found {
     is_truncated: bool,
 }
 
-/// The error says why nothing is known about the name.
-type LookUpResult = Result<Found, &'static str>;
+/// Why it is not known whether the name has addresses.
+#[derive(Clone, Copy)]
+struct Failure {
+    reason: &'static str,
+    /// Whether a nameserver that need not know the name has denied it.
+    is_denied: bool,
+}
+
+type LookUpResult = Result<Found, Failure>;
 
 impl Resolver {
     /// A resolver for `name`, whose addresses get `port`.
@@ -92,9 +108,12 @@ impl Resolver {
             name: name.to_owned(),
             port,
             system: Arc::new(SystemResolver::new(name, port, platform.clone())),
+            panel: Panel::new(SearchOrder::default(), platform.dns_port()),
             platform,
             order: SearchOrder::default(),
             answered_by: AnsweredBy::Nobody,
+            informed_servers: Vec::new(),
+            is_first_look_up: true,
             fallback_uses: 0,
             families: [no_addresses(), no_addresses()],
         }
@@ -107,7 +126,10 @@ impl Resolver {
         own_ip: Option<IpAddr>,
         report: &mut dyn FnMut(Resolution<SocketAddr>),
     ) -> Result<usize, &'static str> {
-        match self.find(own_ip, report) {
+        let result = self.find(own_ip, report);
+        self.is_first_look_up = false;
+
+        match result {
             Ok(found) if found.addresses.is_empty() => {
                 report(Resolution::NotYet);
                 Err("no such name, or no address")
@@ -117,8 +139,8 @@ impl Resolver {
                 report(found.into_resolution());
                 Ok(address_count)
             }
-            Err(reason) => {
-                report(Resolution::Unknown);
+            Err(Failure { reason, is_denied }) => {
+                report(if is_denied { Resolution::Unconfirmed } else { Resolution::Unknown });
                 Err(reason)
             }
         }
@@ -140,7 +162,14 @@ impl Resolver {
         }
 
         let mut from_system = self.ask_system(report);
-        let from_nameservers = self.search(own_ip);
+
+        // The first look-up waits for a dead nameserver, which may outlast a pod's wait for DNS.
+        let needs_provisional = self.is_first_look_up && from_system.is_empty();
+        let from_nameservers = self.search(own_ip, &mut |provisional| {
+            if needs_provisional {
+                report(provisional);
+            }
+        });
         if from_nameservers.as_ref().is_ok_and(|found| !found.addresses.is_empty()) {
             self.system.abandon();
             return from_nameservers;
@@ -159,16 +188,22 @@ impl Resolver {
     /// Forgets the nameserver if resolv.conf has changed: it may go on answering, wrongly.
     fn follow_resolv_conf(&mut self) {
         let order = SearchOrder::read(self.platform.open("/etc/resolv.conf"), &self.name);
-        if order != self.order && matches!(self.answered_by, AnsweredBy::Nameserver { .. }) {
+        if order == self.order {
+            return;
+        }
+
+        if matches!(self.answered_by, AnsweredBy::Nameserver { .. }) {
             self.answered_by = AnsweredBy::Nobody;
         }
+        self.informed_servers.clear();
+        self.panel = Panel::new(order.clone(), self.platform.dns_port());
         self.order = order;
     }
 
     fn find_in_hosts_file(&mut self) -> LookUpResult {
         let addresses = self.system.resolve(SYSTEM_TIMEOUT);
         if addresses.is_empty() {
-            return Err("/etc/hosts gives no address");
+            return Err(Failure { reason: "/etc/hosts gives no address", is_denied: false });
         }
 
         self.answered_by = AnsweredBy::System;
@@ -184,14 +219,21 @@ impl Resolver {
         if self.fallback_uses > 0 {
             self.fallback_uses += 1;
         }
-        let found = self.ask(&full_name, server, own_ip).ok()?;
+
+        let address = SocketAddr::new(server, self.platform.dns_port());
+        let own_family = self.own_family(own_ip);
+        let replies = nameservers::ask(address, &full_name, own_family, self.order.timeout);
+        if !has_addresses(&replies) {
+            return None;
+        }
+        let found = self.combine_families(&replies);
 
         // Before our own record existed, the search may have gone on to the same name in a later
         // search domain, which lists other pods. So while a fallback does not list this node, the
         // search is repeated, with exponential backoff.
         let lists_us = found.addresses.iter().any(|address| Some(address.ip()) == own_ip);
         let is_search_due = !lists_us && self.fallback_uses.is_power_of_two();
-        if found.addresses.is_empty() || is_search_due { None } else { Some(found) }
+        if is_search_due { None } else { Some(found) }
     }
 
     /// Asks the system's resolver, and reports its answer at once if there is none yet, so that a
@@ -212,22 +254,35 @@ impl Resolver {
         addresses
     }
 
-    /// Tries each search domain at each nameserver. The name counts as absent only if all of them
-    /// say so, because a public resolver denies the names of a cluster.
-    fn search(&mut self, own_ip: Option<IpAddr>) -> LookUpResult {
-        let SearchOrder { full_names, servers, .. } = self.order.clone();
-        let mut result = Ok(Found::default());
+    /// Tries each search domain at the nameservers. While a slow server is awaited, `report` gets
+    /// what the others have said.
+    fn search(
+        &mut self,
+        own_ip: Option<IpAddr>,
+        report: &mut dyn FnMut(Resolution<SocketAddr>),
+    ) -> LookUpResult {
+        let own_family = self.own_family(own_ip);
+        let panel = self.panel.clone();
+        let mut failure: Option<Failure> = None;
 
-        for full_name in &full_names {
-            for &server in &servers {
-                match self.ask(full_name, server, own_ip) {
-                    Ok(found) if found.addresses.is_empty() => {}
-                    Ok(found) => {
-                        self.remember_question(full_name, server);
-                        return Ok(found);
-                    }
-                    Err(reason) => result = Err(reason),
+        for (index, full_name) in self.order.full_names.clone().iter().enumerate() {
+            let replies = panel.ask(index, own_family, &mut |so_far| {
+                if let Some((_, listing)) = first_with_addresses(so_far) {
+                    report(self.combine_families(listing).into_resolution());
+                } else if so_far.iter().any(|replies| denial(replies, own_family).is_ok()) {
+                    report(Resolution::Unconfirmed);
                 }
+            });
+
+            if let Some((server_index, listing)) = first_with_addresses(&replies) {
+                self.remember_question(full_name, self.order.servers[server_index]);
+                return Ok(self.combine_families(listing));
+            }
+
+            // The name is denied only if it is denied in every search domain.
+            if let Err(latest) = self.weigh_denials(&replies, own_family) {
+                let is_denied = latest.is_denied && failure.is_none_or(|earlier| earlier.is_denied);
+                failure = Some(Failure { is_denied, ..latest });
             }
 
             // A passing failure of the name that worked is no reason to try the next search domain.
@@ -235,11 +290,33 @@ impl Resolver {
                 AnsweredBy::Nameserver { full_name: answered, .. } => answered == full_name,
                 AnsweredBy::Nobody | AnsweredBy::System => false,
             };
-            if has_worked && result.is_err() {
+            if has_worked && failure.is_some() {
                 break;
             }
         }
-        result
+        failure.map_or(Ok(Found::default()), Err)
+    }
+
+    /// Whether replies without any address show that a full name does not exist.
+    fn weigh_denials(&self, replies: &RepliesByServer, own_family: Family) -> Result<(), Failure> {
+        let mut is_denied = false;
+        let mut failure_reason = None;
+
+        for (&server, replies) in self.order.servers.iter().zip(replies) {
+            match denial(replies, own_family) {
+                Ok(()) if self.should_know_name(server) => return Ok(()),
+                Ok(()) => is_denied = true,
+                Err(reason) => failure_reason = failure_reason.or(Some(reason)),
+            }
+        }
+        failure_reason.map_or(Ok(()), |reason| Err(Failure { reason, is_denied }))
+    }
+
+    fn should_know_name(&self, server: IpAddr) -> bool {
+        if self.informed_servers.is_empty() {
+            return server == self.order.servers[0];
+        }
+        self.informed_servers.contains(&server)
     }
 
     fn remember_question(&mut self, full_name: &[u8], server: IpAddr) {
@@ -247,25 +324,9 @@ impl Resolver {
             full_name == self.order.full_names[0] && server == self.order.servers[0];
         self.fallback_uses = if is_first_choice { 0 } else { self.fallback_uses.max(1) };
         self.answered_by = AnsweredBy::Nameserver { server, full_name: full_name.to_vec() };
-    }
 
-    /// Asks one server for the addresses of both IP families.
-    fn ask(&mut self, full_name: &[u8], server: IpAddr, own_ip: Option<IpAddr>) -> LookUpResult {
-        let own_family = self.own_family(own_ip);
-        let server = SocketAddr::new(server, self.platform.dns_port());
-        let replies = nameservers::ask(server, full_name, own_family, self.order.timeout);
-
-        let has_addresses = |reply: &DnsReply| reply.addresses().is_some_and(|ips| !ips.is_empty());
-        if replies.iter().any(has_addresses) {
-            return Ok(self.combine_families(&replies));
-        }
-
-        // Only the reply for our own family tells an absent name from a failure.
-        match replies[own_family as usize] {
-            DnsReply::Complete(_) => Ok(Found::default()),
-            DnsReply::Truncated(_) => Err("the answer needs TCP, which fails"),
-            DnsReply::Failed(reason) => Err(reason),
-            _ => Err("no answer from a nameserver"),
+        if !self.informed_servers.contains(&server) {
+            self.informed_servers.push(server);
         }
     }
 
@@ -280,7 +341,7 @@ impl Resolver {
     }
 
     /// The addresses of both families. A family whose question has failed keeps its earlier ones.
-    fn combine_families(&mut self, replies: &[DnsReply; 2]) -> Found {
+    fn combine_families(&mut self, replies: &Replies) -> Found {
         let mut addresses = Vec::new();
         for (reply, family) in replies.iter().zip(&mut self.families) {
             let ips = reply.addresses();
@@ -293,6 +354,25 @@ impl Resolver {
 
         let is_truncated = replies.iter().any(|reply| matches!(reply, DnsReply::Truncated(_)));
         Found { addresses, is_truncated }
+    }
+}
+
+/// The index and the replies of the first server that has addresses.
+fn first_with_addresses(replies: &RepliesByServer) -> Option<(usize, &Replies)> {
+    let mut servers = replies.iter().enumerate();
+    servers.find_map(|(index, replies)| {
+        Some((index, replies.as_ref().filter(|it| has_addresses(it))?))
+    })
+}
+
+/// Whether a server that has given no address denies the name, or else why it has failed. Only the
+/// reply for our own family tells.
+fn denial(replies: &Option<Replies>, own_family: Family) -> Result<(), &'static str> {
+    match replies.as_ref().map(|replies| &replies[own_family as usize]) {
+        Some(DnsReply::Complete(_)) => Ok(()),
+        Some(DnsReply::Truncated(_)) => Err("the answer needs TCP, which fails"),
+        Some(DnsReply::Failed(reason)) => Err(reason),
+        _ => Err("no answer from a nameserver"),
     }
 }
 

@@ -2,7 +2,9 @@
 
 use super::OWN;
 use super::pod::Pod;
-use gossip_sidecar::Resolution::{self, Complete, Foreign, NotYet, Truncated, Unknown};
+use gossip_sidecar::Resolution::{
+    self, Complete, Foreign, NotYet, Truncated, Unconfirmed, Unknown,
+};
 use gossip_sidecar::api::ReplicaCount::All;
 use gossip_sidecar::{
     Discovery, Drain, Environment, Exit, Holders, Lifecycle, Limits, Loaded, Members, NameKind,
@@ -191,6 +193,14 @@ fn only_an_answer_that_should_list_the_pod_prolongs_its_wait() {
         members.record_look_up(0, Complete(vec![1]), 0);
         assert_eq!(time_to_ready_ms(&members, DEFAULT_TIMEOUT), 10_000);
     }
+}
+
+#[test]
+fn an_unconfirmed_denial_prolongs_the_wait_but_is_no_answer() {
+    let members = members_after(&[Unconfirmed]);
+
+    assert_eq!(time_to_ready_ms(&members, DEFAULT_TIMEOUT), 28_000);
+    assert!(!members.discovery.is_answered());
 }
 
 fn time_to_ready_ms(members: &Members<u32>, timeout: ReadyTimeout) -> u64 {
