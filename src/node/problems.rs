@@ -91,7 +91,7 @@ enum Symptom {
         seen: String,
         remedy: String,
     },
-    /// Normal during a roll-out, and a problem only if it lasts.
+    /// Worth a note, but no problem: mostly what is normal during a roll-out, unless it lasts.
     Pending(String),
 }
 
@@ -352,6 +352,13 @@ fn describe_clock_fault(fault: ClockFault) -> Symptom {
             );
             Symptom::Special { seen, remedy }
         }
+        // Nothing can be done about it, so it does not fail `check`.
+        ClockFault::EarlyExpiry { ahead_ms } => Symptom::Pending(format!(
+            "a clock that was ahead has expired keys early, so a deleted key that would expire \
+             within {} can come back with a pod that was away for longer than TOMBSTONE_TTL; this \
+             ends by itself after that time",
+            describe_wait(ahead_ms)
+        )),
     }
 }
 
@@ -445,6 +452,19 @@ mod tests {
         assert!(text.starts_with("none_ready: READY_DNS_NAME lists nobody under shop-ready"));
         assert!(text.contains("missing or misspelt") && text.contains("application is ready"));
         assert_eq!(look_up(&node, SECOND, listing(), 401), "");
+    }
+
+    #[test]
+    fn an_expiry_mark_ahead_of_the_clock_is_noted_unless_no_ttl_reaches_it() {
+        const DAY_MS: u64 = 86_400_000;
+        let node = lone_pod();
+
+        node.store().proof.marks.raise(wall_ms() + 5_000 * DAY_MS);
+        assert_eq!(problems(&node).text(), "");
+
+        node.store().proof.marks.raise(wall_ms() + 30 * DAY_MS);
+        let text = problems(&node).text();
+        assert!(text.starts_with("# clock_offset: ") && text.contains("within 30 days"), "{text}");
     }
 
     #[test]

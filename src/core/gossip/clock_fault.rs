@@ -22,6 +22,9 @@ pub enum ClockFault {
     /// The versions of our writes are this far ahead of our wall clock. A hybrid clock never goes
     /// back, so the wall clock has to catch up.
     OwnVersions { ahead_ms: u64 },
+    /// A fast clock has removed a value that expires this far in the future. Until then, the proof
+    /// of deletion leaves out the values that expire no later.
+    EarlyExpiry { ahead_ms: u64 },
 }
 
 impl ClockFault {
@@ -43,6 +46,11 @@ impl ClockFault {
         }
 
         let ahead_ms = store.newest_version().ms().saturating_sub(wall_ms);
-        (ahead_ms >= CLOCK_WARNING_MS).then_some(Self::OwnVersions { ahead_ms })
+        if ahead_ms >= CLOCK_WARNING_MS {
+            return Some(Self::OwnVersions { ahead_ms });
+        }
+
+        let ahead_ms = store.proof.marks.latest_within_reach_ms(wall_ms)?.saturating_sub(wall_ms);
+        (ahead_ms >= CLOCK_WARNING_MS).then_some(Self::EarlyExpiry { ahead_ms })
     }
 }

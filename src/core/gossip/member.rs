@@ -274,10 +274,10 @@ impl<P> Member<P> {
         }
     }
 
-    /// Whether the member's clock counts. A guest's does not, or any Job could shift the expiry of
-    /// a single replica's keys. A guest says `draining`, and DNS does not list it.
-    pub(super) fn has_clock_vote(&self) -> bool {
-        self.is_listed || !self.is_draining()
+    /// Whether the member is a guest: it says `draining`, and DNS does not list it. A pod that DNS
+    /// has dropped during its drain looks the same, and is as good as gone.
+    pub(super) fn is_guest(&self) -> bool {
+        !self.is_listed && self.is_draining()
     }
 
     /// Whether the member fails to respond, or is about to exit.

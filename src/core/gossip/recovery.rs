@@ -330,17 +330,19 @@ impl Recovery {
 
 impl Standing {
     fn of<P: Copy + Ord>(members: &Members<P>, called: Option<P>, summary: &Summary) -> Self {
-        let Some(address) = called else { return Self::Visitor };
+        let Some(peer) = called.and_then(|address| members.get(address)) else {
+            return Self::Visitor;
+        };
 
         // A guest that copies the map of a pod which is cut off has missed the same deletions. A
         // single replica always says that it is isolated, but has missed nothing.
         let is_only_pod = || members.listed().all(|member| member.node() == summary.peer);
-        if summary.is_guest && summary.peer_is_isolated && !is_only_pod() {
+        let is_cut_off_with_us = summary.is_guest && summary.peer_is_isolated && !is_only_pod();
+
+        if peer.is_guest() || is_cut_off_with_us {
             Self::Visitor
-        } else if members.is_listed(address) {
+        } else if peer.is_listed {
             Self::Listed
-        } else if summary.peer_is_draining {
-            Self::Visitor
         } else {
             Self::Unlisted
         }
