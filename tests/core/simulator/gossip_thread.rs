@@ -136,6 +136,11 @@ impl Simulator {
         let process = &mut self.nodes[node];
 
         let purged = process.members.purge_store(&mut process.store, wall_ms);
+
+        // A node that has forgotten its peers' clocks waits for clocks as a new node does.
+        if process.store.peer_clocks.furthest().is_none() {
+            process.first_clock_at_ms = None;
+        }
         if purged > 0 {
             self.check_purged(node, purged);
         }

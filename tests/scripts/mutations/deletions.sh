@@ -28,7 +28,7 @@ absence "a guest ends an isolation" gossip/recovery.rs \
 absence "a guest takes the only tombstones away" exchange/conclusions.rs \
     'if !is_confirmed {' 'if !is_confirmed && self.gaps.peer_will_lack {'
 absence "a guest carries the keys of a pod that was cut off to the group" gossip/recovery.rs \
-    'if summary.is_guest && summary.peer_is_isolated' 'if false && summary.peer_is_isolated'
+    '= summary.is_guest && summary.peer_is_isolated' '= false && summary.peer_is_isolated'
 returning "one visitor uses up the wait of all" gossip/recovery.rs 'if standing == Standing::Visitor &&' 'if false &&'
 
 lone_pod() {
@@ -36,4 +36,4 @@ lone_pod() {
 }
 lone_pod "one DNS answer makes a pod alone" members.rs 'has_lasted && self' '(has_lasted || true) && self'
 lone_pod "a DNS outage counts as being alone" members.rs '&& !self.discovery.is_silent() && !self.has_other_pod()' '&& !self.has_other_pod()'
-lone_pod "a guest keeps a pod from being alone" members.rs 'member.process.is_some() && !member.is_draining();' 'member.process.is_some();'
+lone_pod "a guest keeps a pod from being alone" members.rs 'member.process.is_some() && !member.is_guest();' 'member.process.is_some();'

@@ -14,6 +14,7 @@ use crate::simulator::disks::{Disk, SNAPSHOT_INTERVAL_US};
 use crate::simulator::{Settings, Simulator};
 use fastrand::Rng;
 use gossip_sidecar::MAX_SEEN;
+use gossip_sidecar::api::ReplicaCount;
 use guests::Guest;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -230,6 +231,19 @@ impl Group<'_> {
         self.deleted.extend(keys);
     }
 
+    /// Writes a key at one pod, and at once deletes it with `replicas` at a present pod. The
+    /// simulator checks the outcome, which depends on who can be asked.
+    fn log_in_and_out(&mut self) {
+        let writer = self.any_present();
+        let key = self.write(writer);
+        self.live.remove(&key);
+
+        let others = ReplicaCount::AtLeast(self.present.len() - 1);
+        let replicas = self.draw.choice([others, ReplicaCount::All]).expect("there are two");
+        let deleter = self.any_present();
+        self.simulator.delete_with_replicas(deleter, &key, replicas);
+    }
+
     /// Starts a pod that reaches only the present ones.
     fn join(&mut self) -> usize {
         let node = self.simulator.join();
@@ -361,6 +375,7 @@ impl Group<'_> {
         for node in self.present.repeat(KEYS_A_POD) {
             self.write(node);
         }
+        self.log_in_and_out();
         self.run_until_confirmed();
 
         for (key, &expires_ms) in &self.expiries_ms {
@@ -438,6 +453,7 @@ impl Group<'_> {
             }
         }
 
+        self.log_in_and_out();
         if self.happens("a job", 4) {
             self.run_job();
         }
@@ -513,6 +529,7 @@ fn small_group(seed: u64, tally: &mut Tally) {
         [
             ("dropped on return", counters.dropped_after_isolation),
             ("dropped with a ttl", counters.dropped_with_ttl),
+            ("late keys deleted with replicas", counters.deletes_of_late_keys),
             ("calls to guests", counters.calls_to_guests),
             ("old records put off", counters.records_postponed),
         ],
