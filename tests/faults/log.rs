@@ -21,7 +21,9 @@ struct Contents {
 impl Log {
     pub fn push(&self, line: &str) {
         let mut contents = self.contents();
-        if line.contains("level=warn") {
+
+        // A scenario may set the clock any number of times, and each step rightly gets a line.
+        if line.contains("level=warn") && !line.contains("a step of the clock") {
             contents.warnings += 1;
         }
         if line.contains("panicked") {
