@@ -405,3 +405,21 @@ fn a_pod_that_is_cut_off_keeps_the_clocks_of_younger_pods_and_reports_a_step_of_
     assert!(simulator.counters.unreachable > 0 && simulator.nodes[0].has_value("login"));
     assert!(matches!(simulator.clock_fault(0), Some(ClockFault::FormerPeer { .. })));
 }
+
+#[test]
+fn one_wrong_dns_answer_does_not_make_a_pod_that_is_cut_off_forget_clocks() {
+    let mut simulator = single_replica(1);
+    let peer = join_with_clock(&mut simulator, 0) as u32;
+    simulator.put_for(0, "login", b"value", Some(HOUR_MS));
+    simulator.partition(&[0]);
+    simulator.jump_clock(0, TWO_HOURS_MS);
+    simulator.run_for(UNTIL_ALONE_US);
+
+    simulator.nodes[0].cached_answer = Some(vec![0]);
+    simulator.run_while(simulator.now_us() + MINUTE_US, |it| it.nodes[0].has_member(peer));
+    assert!(!simulator.nodes[0].has_member(peer));
+
+    simulator.nodes[0].cached_answer = None;
+    simulator.run_for(UNTIL_ALONE_US);
+    assert!(simulator.nodes[0].has_value("login"));
+}
