@@ -39,7 +39,8 @@ impl Simulator {
         }
 
         // Only the responder's turn can end an exchange.
-        let session = &self.sessions[&id];
+        let session = self.session_mut(id);
+        session.connection.marks_told[side as usize] = exchange.summary().marks_told;
         let caller = session.party(Side::Initiator).node as u32;
         let own_address = session.address;
         self.send(id, side, bytes);
@@ -187,7 +188,7 @@ impl Simulator {
 
         let mut connection = self.sessions[&id].connection;
         connection.version = summary.next_protocol_version.min(self.latest_version(node));
-        connection.marks_told = summary.marks_told;
+        connection.marks_told[Side::Initiator as usize] = summary.marks_told;
         if summary.news == NewsAgreement::Agreed {
             connection.news = NewsSupport::Agreed;
         }

@@ -226,6 +226,11 @@ impl Group<'_> {
             self.simulator.delete(node, key);
             self.live.remove(key);
             self.simulator.run_for(5_000);
+
+            let is_below_mark = |&expires_ms: &u64| Some(expires_ms) <= self.expired_early_up_to_ms;
+            if self.expiries_ms.get(key).is_some_and(is_below_mark) {
+                self.excused.entry(key.clone()).or_insert(Excuse::FastClock);
+            }
         }
         self.run_until_present_agree();
         self.deleted.extend(keys);
@@ -377,12 +382,6 @@ impl Group<'_> {
         }
         self.log_in_and_out();
         self.run_until_confirmed();
-
-        for (key, &expires_ms) in &self.expiries_ms {
-            if Some(expires_ms) <= self.expired_early_up_to_ms && self.live.contains(key) {
-                self.excused.insert(key.clone(), Excuse::FastClock);
-            }
-        }
 
         let absence = self.draw_absence();
         let left_us = self.simulator.now_us();

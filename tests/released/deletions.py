@@ -1,0 +1,114 @@
+"""A pod is away for longer than tombstones last, while keys with and without a ttl are deleted. The group rolls forward and back
+around such absences, and each pod starts from the files that the other binary has left. No live key may be lost, and the keys
+that all binaries involved can prove deleted must stay deleted.
+
+Usage: tests/released/deletions.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "deletions: N passed, N failed".
+"""
+
+import functools
+import sys
+from pathlib import Path
+from urllib.parse import unquote
+
+import sidecar
+from sidecar import FILES, NET, Sidecar, compare, finish, until
+
+OLD, NEW = (str(Path(path).resolve()) for path in sys.argv[1:3])
+STAYING, ABSENT = [1, 2], 3
+PLACES = [*STAYING, ABSENT]
+SETTINGS = {"CLIENT_PORT": "8081", "TOMBSTONE_TTL": "4s", "SERVICE_DNS_NAME": ",".join(f"{NET}.{place}" for place in PLACES)}
+
+require = functools.partial(sidecar.require, "deletions")
+nodes = {}
+live = set()
+
+
+def start(place, binary):
+    volume = FILES / str(place)
+    volume.mkdir(exist_ok=True)
+    nodes[place] = Sidecar(binary, place, SETTINGS | {"SNAPSHOT_FILE": str(volume / "map")}).__enter__()
+
+
+def await_ready(name, place):
+    require(f"{name}: node {place} is ready", until(lambda: nodes[place].status("GET", "/readyz") == 200))
+    compare(f"{name}: node {place} has used its files", False, b"snapshot_" in nodes[place].request("GET", "/problems")[1])
+
+
+def restart(name, place, binary):
+    nodes.pop(place).stop()
+    start(place, binary)
+    await_ready(name, place)
+
+
+def confirmed(name, place, method, target, replicas, body=None):
+    """Repeats a write until so many peers have it."""
+    separator = "&" if "?" in target else "?"
+    request = functools.partial(nodes[place].status, method, f"{target}{separator}replicas={replicas}&wait=5s", body)
+    require(f"{name}: node {place} has replicas for {method} {target}", until(lambda: request() in (201, 204, 404)))
+
+
+def keys_of(place):
+    return set(unquote(nodes[place].request("GET", "/keys?prefix=key/")[1].decode()).split())
+
+
+def write(name):
+    for kind in ("kept", "deleted"):
+        confirmed(name, ABSENT, "PUT", f"/map/key/{name}/{kind}-flag", 2, b"on")
+        confirmed(name, ABSENT, "PUT", f"/map/key/{name}/{kind}-login?ttl=30d", 2, b"on")
+    live.update([f"key/{name}/kept-flag", f"key/{name}/kept-login"])
+
+
+def miss_deletions(name, returning_binary, proves_login):
+    """Deletes two of the keys that `write` has written, while one node is away."""
+    flag, login = f"key/{name}/deleted-flag", f"key/{name}/deleted-login"
+    nodes.pop(ABSENT).stop()
+
+    for place, key in zip(STAYING, [flag, login], strict=True):
+        confirmed(name, place, "DELETE", f"/map/{key}", 1)
+    require(f"{name}: the tombstones are purged", until(lambda: all(it.stats()["tombstones"] == "0" for it in nodes.values())))
+
+    start(ABSENT, returning_binary)
+    await_ready(name, ABSENT)
+    confirmed(name, ABSENT, "PUT", "/map/back", 2, b"on")
+
+    # Without a proof the login comes back, as it does among released pods.
+    if not proves_login:
+        live.add(login)
+    for place in PLACES:
+        compare(f"{name}: node {place} has the live keys and no others", sorted(live), sorted(keys_of(place)))
+
+
+def absence(name, returning_binary, proves_login):
+    write(name)
+    miss_deletions(name, returning_binary, proves_login)
+
+
+def roll(name, binary, places):
+    for place in places:
+        restart(name, place, binary)
+
+
+try:
+    for place in PLACES:
+        start(place, OLD)
+    for place in PLACES:
+        await_ready("first", place)
+
+    absence("old-files", NEW, proves_login=False)
+    absence("old-peers", NEW, proves_login=False)
+
+    roll("forward", NEW, STAYING)
+    absence("all-new", NEW, proves_login=True)
+    absence("rolled-back", OLD, proves_login=False)
+
+    roll("back", OLD, STAYING)
+    absence("all-old", OLD, proves_login=False)
+
+    # What the older binary has left behind spoils no later evidence, even about the logins that it has written.
+    write("written-by-old")
+    roll("forward again", NEW, PLACES)
+    miss_deletions("written-by-old", NEW, proves_login=True)
+finally:
+    for node in nodes.values():
+        node.crash()
+finish("deletions")
