@@ -2,9 +2,9 @@
 //!
 //! A node was away if it was cut off or halted for long, or if it has started from a snapshot. Its
 //! peers may have garbage-collected tombstones meanwhile. So the node presents itself as *isolated*
-//! (see `exchange/isolation.rs`), and each peer that it calls gives a *verdict*: which of the node's old
-//! entries were deleted. Until the verdicts are in, the node *withholds* its old entries from its
-//! peers. This whole procedure is called a *return*.
+//! (see `exchange/isolation.rs`), and each peer that it calls gives a *verdict*: which of the
+//! node's old entries were deleted. Until the verdicts are in, the node *withholds* its old entries
+//! from its peers. This whole procedure is called a *return*.
 //!
 //! A node that starts from a snapshot continues the revisions and checkpoints of the process that
 //! wrote the file. The file's age is never used: clocks are often wrong after a power cut, and a
@@ -29,8 +29,8 @@ const MAX_WITHHOLDING_MS: u64 = 5_000;
 /// is a limit because the exchanges of an isolated node are more expensive.
 const MAX_RECOVERY_MS: u64 = 600_000;
 
-/// The most visitors that a returning node remembers. One that is forgotten waits anew.
-const MAX_VISITORS: usize = 64;
+/// The most bystanders that a returning node remembers. One that is forgotten waits anew.
+const MAX_BYSTANDERS: usize = 64;
 
 /// What a node knows of its own past. It is the only source of the [`Identity`] with which the node
 /// begins an exchange, so the node cannot forget to say that it was away.
@@ -87,8 +87,8 @@ struct Return {
     first_incomplete_ms: Option<u64>,
     last_exchange_ms: u64,
     verdicts: Vec<Verdict>,
-    /// The visitors that wait for what we withhold, the earliest first.
-    visitors: Vec<Visitor>,
+    /// The bystanders that wait for what we withhold, the earliest first.
+    bystanders: Vec<Bystander>,
 }
 
 /// What the peer of an exchange is to a returning node.
@@ -100,13 +100,13 @@ enum Standing {
     Unlisted,
     /// A peer that is no sign of the group being in reach: any caller, a guest, and for a guest a
     /// pod that is cut off itself.
-    Visitor,
+    Bystander,
 }
 
-/// Each visitor has a wait of its own. Otherwise a Job beside a pod that is cut off would use up
+/// Each bystander has a wait of its own. Otherwise a Job beside a pod that is cut off would use up
 /// the time that the pod needs for its verdicts, once the network is repaired.
 #[derive(Clone)]
-struct Visitor {
+struct Bystander {
     node: u32,
     waits_since_ms: u64,
 }
@@ -260,7 +260,8 @@ impl Recovery {
         let is_trusted = called.is_some_and(|address| members.is_listed(address));
         let standing = Standing::of(members, called, summary);
 
-        if summary.is_complete() && summary.is_confirmed_by_peer && standing != Standing::Visitor {
+        if summary.is_complete() && summary.is_confirmed_by_peer && standing != Standing::Bystander
+        {
             self.last_complete.record(summary.began_at_uptime_ms, summary.began_at_wall_ms);
         }
         if summary.is_confirmed_by_peer {
@@ -296,8 +297,9 @@ impl Recovery {
     /// all have failed during the absence, and their back-off may outlast the wait.
     pub(super) fn keeps_peers_waiting(&self, uptime_ms: u64) -> bool {
         let State::Returning(returning) = &self.state else { return false };
-        let latest_visitor_ms = returning.visitors.last().map(|visitor| visitor.waits_since_ms);
-        let Some(since_ms) = returning.first_incomplete_ms.or(latest_visitor_ms) else {
+        let latest_bystander_ms =
+            returning.bystanders.last().map(|bystander| bystander.waits_since_ms);
+        let Some(since_ms) = returning.first_incomplete_ms.or(latest_bystander_ms) else {
             return false;
         };
 
@@ -331,7 +333,7 @@ impl Recovery {
 impl Standing {
     fn of<P: Copy + Ord>(members: &Members<P>, called: Option<P>, summary: &Summary) -> Self {
         let Some(peer) = called.and_then(|address| members.get(address)) else {
-            return Self::Visitor;
+            return Self::Bystander;
         };
 
         // A guest that copies the map of a pod which is cut off has missed the same deletions. A
@@ -340,7 +342,7 @@ impl Standing {
         let is_cut_off_with_us = summary.is_guest && summary.peer_is_isolated && !is_only_pod();
 
         if peer.is_guest() || is_cut_off_with_us {
-            Self::Visitor
+            Self::Bystander
         } else if peer.is_listed {
             Self::Listed
         } else {
@@ -357,7 +359,7 @@ impl Return {
         if has_begun {
             self.first_incomplete_ms = None;
             self.verdicts.clear();
-            self.visitors.clear();
+            self.bystanders.clear();
         }
     }
 
@@ -376,22 +378,22 @@ impl Return {
         self.withholds_up_to
     }
 
-    /// The visitors that have waited enough at this uptime.
+    /// The bystanders that have waited enough at this uptime.
     fn released_at(&self, uptime_ms: u64) -> Vec<u32> {
         let has_waited =
-            |visitor: &&Visitor| uptime_ms >= visitor.waits_since_ms + MAX_WITHHOLDING_MS;
-        self.visitors.iter().filter(has_waited).map(|visitor| visitor.node).collect()
+            |bystander: &&Bystander| uptime_ms >= bystander.waits_since_ms + MAX_WITHHOLDING_MS;
+        self.bystanders.iter().filter(has_waited).map(|bystander| bystander.node).collect()
     }
 
-    fn note_waiting_visitor(&mut self, node: u32, uptime_ms: u64) {
-        if self.visitors.iter().any(|visitor| visitor.node == node) {
+    fn note_waiting_bystander(&mut self, node: u32, uptime_ms: u64) {
+        if self.bystanders.iter().any(|bystander| bystander.node == node) {
             return;
         }
 
-        if self.visitors.len() == MAX_VISITORS {
-            self.visitors.remove(0);
+        if self.bystanders.len() == MAX_BYSTANDERS {
+            self.bystanders.remove(0);
         }
-        self.visitors.push(Visitor { node, waits_since_ms: uptime_ms });
+        self.bystanders.push(Bystander { node, waits_since_ms: uptime_ms });
     }
 
     fn record_exchange<P: Copy + Ord>(
@@ -407,9 +409,9 @@ impl Return {
         // The limit on withholding starts to run only once the node can ask for verdicts, which it
         // cannot while DNS does not answer.
         let can_ask_peers = is_trusted || members.why_incomplete().is_none();
-        if standing == Standing::Visitor && can_ask_peers {
+        if standing == Standing::Bystander && can_ask_peers {
             if !summary.is_complete() {
-                self.note_waiting_visitor(peer, began_ms);
+                self.note_waiting_bystander(peer, began_ms);
             }
             return ReturnStatus::Ongoing;
         }

@@ -301,7 +301,7 @@ fn a_node_that_was_cut_off_keeps_its_old_keys_from_a_newcomer() {
 }
 
 #[test]
-fn a_visitor_that_has_waited_for_the_old_keys_does_not_get_them_for_others() {
+fn a_caller_that_has_waited_for_the_old_keys_does_not_get_them_for_others() {
     let mut node = store(1);
     let mut recovery = new_recovery(TTL_MS);
     let interval = SaveInterval::Default { ms: 1_000 };

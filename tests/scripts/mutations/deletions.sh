@@ -24,12 +24,12 @@ marks "there is only one" store/expiry_marks.rs 'ms / ERA_MS
 marks "they are told only once" exchange/mod.rs 'if self.summary.marks_told != level {' 'if self.summary.marks_told.is_none() {'
 
 absence "a guest ends an isolation" gossip/recovery.rs \
-    '&& summary.is_confirmed_by_peer && standing != Standing::Visitor' '&& called.is_some()'
+    '&& summary.is_confirmed_by_peer && standing != Standing::Bystander' '&& called.is_some()'
 absence "a guest takes the only tombstones away" exchange/conclusions.rs \
     'if !is_confirmed {' 'if !is_confirmed && self.gaps.peer_will_lack {'
 absence "a guest carries the keys of a pod that was cut off to the group" gossip/recovery.rs \
     '= summary.is_guest && summary.peer_is_isolated' '= false && summary.peer_is_isolated'
-returning "one visitor uses up the wait of all" gossip/recovery.rs 'if standing == Standing::Visitor &&' 'if false &&'
+returning "one bystander uses up the wait of all" gossip/recovery.rs 'if standing == Standing::Bystander &&' 'if false &&'
 
 lone_pod() {
     mutation "lone pods: $1" "src/core/gossip/$2" "${@:3}" --test core_tests scenarios::lone_pods

@@ -157,7 +157,7 @@ feed "a deletion from another node is no change" src/core/store/changes.rs \
     'if was_gone && new.is_tombstone() {' 'if new.is_tombstone() && old.is_none_or(|old| old.version != new.version) {'
 news "a peer that falls behind goes unnoticed" store/recent_updates.rs 'number < self.dropped_news_before' 'number == u64::MAX'
 news "a lag is compared key by key" store/recent_updates.rs 'undone == difference' 'undone == difference && false'
-absence "an offline node purges its deletions" store/expiry.rs 'until_ms < uptime_ms' 'false && until_ms < uptime_ms'
+absence "an offline node purges its deletions" store/expiry.rs 'until_ms <= uptime_ms' 'false && until_ms < uptime_ms'
 absence "a late deletion is purged at once" store/map.rs 'if is_late &&' 'if false && is_late &&'
 absence "a node does not speak for its own past" store/map.rs 'node: self.node(), revision: self.revision' 'node: self.node(), revision: 0'
 absence "a suspended machine is not isolated" gossip/isolation.rs '.max(by_wall_clock_ms)' '.max(by_wall_clock_ms.min(0))'
@@ -176,7 +176,7 @@ clocks "a visitor's uptime is forgotten" store/peer_clocks.rs \
     'previous.map_or(self.has_been_alone, |clock| clock.is_visitor)' 'previous.is_none() && self.has_been_alone'
 mutation "clocks: a pod of an old release is never a visitor" src/core/store/peer_clocks.rs \
     'self.has_been_alone = true;' '' --lib peer_clocks::
-clocks "a guest has a vote" gossip/member.rs 'self.is_listed || !self.is_draining()' 'true'
+clocks "a guest has a vote" gossip/member.rs '!self.is_listed && self.is_draining()' 'false'
 clocks "a pod waits for a guest's clock" gossip/members.rs 'self.clock_voters().next().is_none()' 'self.members.is_empty()'
 clocks "a former peer's clock goes unreported" gossip/clock_fault.rs '.filter(|_| is_on_its_own)' '.filter(|_| is_on_its_own && false)'
 clocks "versions from the future go unreported" gossip/clock_fault.rs '(ahead_ms >= CLOCK_WARNING_MS).then_some' 'false.then_some'
