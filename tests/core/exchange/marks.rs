@@ -80,7 +80,8 @@ fn a_tombstone_of_an_early_expiry_raises_the_marks_of_whoever_purges_it() {
     let [mut holder, mut fast, mut reporter] = [1, 2, 3].map(store);
     let _ = holder.put("login", Vec::new(), Some(LOGIN_TTL_MS), WALL_MS);
     let login = holder.entry("login").unwrap();
-    let _ = fast.merge(login.to_tombstone_from(WALL_MS + LOGIN_TTL_MS), WALL_MS);
+    let tombstone = login.to_tombstone_from(WALL_MS + LOGIN_TTL_MS).with_ephemeral(false);
+    let _ = fast.merge(tombstone, WALL_MS);
 
     // The tombstone is pushed on a new connection, so no marks come with it. It has the version of
     // the login, so the reporter then agrees with the holder.

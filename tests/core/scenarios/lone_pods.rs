@@ -32,6 +32,8 @@ fn a_dns_answer_without_the_only_peer_loses_no_deletion() {
             group.nodes[0].look_ups_fail = true;
             group.run_for(120 * SECOND_US);
         }
+        assert_eq!(group.nodes[0].store.tombstones(), 1);
+
         group.nodes[0].look_ups_fail = false;
         group.nodes[0].cached_answer = None;
         group.heal();

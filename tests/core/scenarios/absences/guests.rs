@@ -1,6 +1,6 @@
 //! Jobs with `GUEST=true`, beside the present pods or beside a pod that is cut off.
 
-use super::{Absence, Group, SECOND_US};
+use super::{Group, SECOND_US};
 use crate::simulator::Role;
 
 /// A running guest.
@@ -32,15 +32,7 @@ impl Group<'_> {
 
     /// Lets a guest visit an offline pod at some time before the return. The guest leaves a moment
     /// before the network is repaired, or stays and meets the other pods.
-    pub(super) fn maybe_visit_offline_pod(&mut self) {
-        // A halt has a fixed end, which leaves no time for a visit.
-        let is_halt = |absence| matches!(absence, Absence::Halted | Absence::Suspended);
-        if self.absent.iter().any(|&(_, absence)| is_halt(absence)) {
-            return;
-        }
-
-        let offline = self.absent.iter().find(|&&(_, absence)| absence == Absence::Offline);
-        let Some(&(host, _)) = offline else { return };
+    pub(super) fn maybe_visit(&mut self, host: usize) {
         if !self.happens("a guest at a pod that is cut off", 2) {
             return;
         }

@@ -325,6 +325,24 @@ impl Group<'_> {
         }
     }
 
+    /// An offline pod, unless another pod is halted. A halt has a fixed end, which leaves no time.
+    fn pod_with_open_ended_cut(&self) -> Option<usize> {
+        let is_halt = |absence| matches!(absence, Absence::Halted | Absence::Suspended);
+        let has_halt = self.absent.iter().any(|&(_, absence)| is_halt(absence));
+
+        let offline = self.absent.iter().find(|&&(_, absence)| absence == Absence::Offline);
+        offline.map(|&(node, _)| node).filter(|_| !has_halt)
+    }
+
+    /// For as long as a cache keeps one answer, DNS tells an offline pod that it is the only pod.
+    fn maybe_hide_peers_from(&mut self, node: usize) {
+        if self.happens("a DNS answer without peers", 4) {
+            self.simulator.nodes[node].cached_answer = Some(vec![node as u32]);
+            self.run_for(30 * SECOND_US);
+            self.simulator.nodes[node].cached_answer = None;
+        }
+    }
+
     fn come_back(&mut self, left_us: u64) {
         let absent = self.absent.clone();
         self.run_for(self.return_us.saturating_sub(self.simulator.now_us() + SECOND_US / 10));
@@ -398,7 +416,10 @@ impl Group<'_> {
         }
 
         self.live_through_absence(absence);
-        self.maybe_visit_offline_pod();
+        if let Some(node) = self.pod_with_open_ended_cut() {
+            self.maybe_hide_peers_from(node);
+            self.maybe_visit(node);
+        }
         self.come_back(left_us);
 
         self.deleted.append(&mut self.deleted_offline);
@@ -541,11 +562,6 @@ fn deleted_keys_stay_deleted_through_a_few_random_absences() {
     for event in ["dropped with a ttl", "deletions offline", "calls to guests", "a fast clock"] {
         assert!(tally[event] > 0, "{tally:?}");
     }
-}
-
-#[test]
-fn a_pod_that_is_cut_off_while_its_only_peer_restarts_keeps_its_deletion() {
-    swarm("absences", 1_029_175_126..1_029_175_127, small_group);
 }
 
 #[test]
