@@ -206,7 +206,7 @@ fn drop_deleted_keys(
                 volume,
                 cluster,
                 &mut only_records(|record| {
-                    if had.proves_deletion(record, history.marks(), witness_history.marks()) {
+                    if had.proves_deletion(record, history.marks(), Some(witness_history.marks())) {
                         let this_version = |stored| (stored == record.version).then_some(true);
                         with_store(&mut |store| store.mark_deleted(record, this_version));
                     }

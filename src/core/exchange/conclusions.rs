@@ -194,7 +194,10 @@ impl Conclusions<'_> {
     /// Makes our store keep tombstones as long as the responder does. Otherwise the side that
     /// keeps them longer would send the same tombstones in every exchange.
     fn adopt_tombstone_ageing(&self, store: &mut Store, closing: &Closing) {
-        store.keep_tombstones_like_peer(closing.tombstone_ttl_ms, self.wall_ms);
+        // A guest's setting must not hold the room of a pod's tombstones.
+        if !self.summary.peer_is_draining {
+            store.keep_tombstones_like_peer(closing.tombstone_ttl_ms, self.wall_ms);
+        }
 
         if self.has_sent_overdue_tombstone {
             if let Some(until_ms) = closing.legacy_until_ms {

@@ -101,10 +101,7 @@ impl Evidence {
         let had = Had::new(&self.about_us, &proof.checkpoints, &proof.receipts, |node| {
             last_revision_of(identity, store, node)
         });
-        match &self.peer_marks {
-            Some(peer_marks) => had.proves_deletion(entry, &proof.marks, peer_marks),
-            None => entry.value_expires_ms().is_none() && had.includes(entry.version),
-        }
+        had.proves_deletion(entry, &proof.marks, self.peer_marks())
     }
 }
 

@@ -257,7 +257,7 @@ impl Recovery {
         uptime_ms: u64,
     ) {
         members.record_exchange(called, summary, uptime_ms);
-        let is_trusted = called.is_some_and(|address| members.is_listed(address));
+        let has_called_listed = called.is_some_and(|address| members.is_listed(address));
         let standing = Standing::of(members, called, summary);
 
         if summary.is_complete() && summary.is_confirmed_by_peer && standing != Standing::Bystander
@@ -274,7 +274,7 @@ impl Recovery {
             }
             State::Present { .. } => true,
             // A new node counts as isolated until a call of its own has succeeded.
-            State::New => is_trusted && summary.is_complete(),
+            State::New => has_called_listed && summary.is_complete(),
         };
         if !is_present {
             return;
@@ -404,12 +404,16 @@ impl Return {
     ) -> ReturnStatus {
         let Some(peer) = summary.peer else { return ReturnStatus::Ongoing };
         let began_ms = summary.began_at_uptime_ms;
-        let is_trusted = standing == Standing::Listed;
+        let gives_verdict = standing == Standing::Listed;
 
         // The limit on withholding starts to run only once the node can ask for verdicts, which it
         // cannot while DNS does not answer.
-        let can_ask_peers = is_trusted || members.why_incomplete().is_none();
-        if standing == Standing::Bystander && can_ask_peers {
+        let can_ask_peers = gives_verdict || members.why_incomplete().is_none();
+
+        // A single replica that has started from its files never gets a verdict. Its Jobs share one
+        // wait, or each of them would have to wait.
+        let expects_verdicts = can_ask_peers && !members.stays_alone();
+        if standing == Standing::Bystander && expects_verdicts {
             if !summary.is_complete() {
                 self.note_waiting_bystander(peer, began_ms);
             }
@@ -428,7 +432,7 @@ impl Return {
         // exchange will reach further entries.
         let has_more_to_compare =
             summary.completeness == Completeness::CutShort && summary.purged + summary.taken > 0;
-        if !is_trusted || has_more_to_compare {
+        if !gives_verdict || has_more_to_compare {
             return ReturnStatus::Ongoing;
         }
 

@@ -66,11 +66,12 @@ impl Had {
     }
 
     /// Whether the reporter can lack the holder's entry only because of a later write or deletion.
+    /// A reporter of an older release has no marks.
     pub fn proves_deletion(
         self,
         entry: &Entry,
         holder_marks: &ExpiryMarks,
-        reporter_marks: &ExpiryMarks,
+        reporter_marks: Option<&ExpiryMarks>,
     ) -> bool {
         let Some(expires_ms) = entry.value_expires_ms() else {
             return self.includes(entry.version);
@@ -78,7 +79,8 @@ impl Had {
 
         // The holder's marks count too. A holder that had expired the value may have been given a
         // receipt without it, and then have restored the value from its files.
-        let may_have_expired = reporter_marks.may_have_removed(expires_ms)
+        let may_have_expired = reporter_marks
+            .is_none_or(|marks| marks.may_have_removed(expires_ms))
             || holder_marks.may_have_removed(expires_ms);
         self.by_marked_evidence.include(entry.version) && !may_have_expired
     }

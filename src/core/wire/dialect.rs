@@ -55,7 +55,8 @@ pub struct Dialect {
     /// attributes of records even in version 1, and sends those attributes.
     peer_keeps_marks: bool,
 
-    /// What the lines directly before have said about the next record.
+    /// What the lines directly before have said about the next record. An empty `seen` line may
+    /// also precede a `seen` line, and then says that its items are marked.
     ephemeral_mark: Option<EphemeralMark>,
     /// Whether the peer has sent a record with `?expired`. A responder answers that with `?legacy`.
     has_heard_expired: bool,

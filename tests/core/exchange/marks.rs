@@ -3,7 +3,7 @@
 //! In these tests the holder is away with a login, and the reporter lacks the login afterwards.
 
 use crate::support::{WALL_MS, exchange, exchange_as, isolated_member, member, seen};
-use gossip_sidecar::{Identity, Limits, SeenRevision, Store};
+use gossip_sidecar::{Identity, Limits, Merged, SeenRevision, Store};
 
 const DAY_MS: u64 = 86_400_000;
 const LOGIN_TTL_MS: u64 = 30 * DAY_MS;
@@ -92,6 +92,17 @@ fn a_tombstone_of_an_early_expiry_raises_the_marks_of_whoever_purges_it() {
     reporter.purge("login");
 
     assert_eq!(return_to(&mut holder, &mut reporter), 0);
+}
+
+#[test]
+fn a_tombstone_of_an_early_expiry_raises_the_marks_of_whoever_ignores_it_as_outdated() {
+    let (holder, _) = holder_and_reporter();
+    let expires_ms = WALL_MS + LOGIN_TTL_MS;
+    let tombstone = holder.entry("login").unwrap().to_tombstone_from(expires_ms);
+
+    let mut fast = store(3);
+    assert_eq!(fast.merge(tombstone, expires_ms + 2 * DAY_MS), Merged::Outdated);
+    assert_eq!(fast.proof.marks.all(), [expires_ms]);
 }
 
 #[test]

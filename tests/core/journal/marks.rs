@@ -96,6 +96,9 @@ fn stale_files_with_a_login(start: Start, is_logged_out: bool) -> Sharers {
     let mut group = Sharers::started_as(2, Locks::Work, start);
     group.pod(1).put("login", "value", Some(LOGIN_TTL_MS));
     group.run_for(2_000);
+
+    // After a new snapshot, the second pod reads the files from their start, with their evidence.
+    assert!(group.pod(1).try_save(SaveReason::Exit));
     group.sharer(1).health = Health::Halted;
 
     let fast_ms = group.now_ms() + LOGIN_TTL_MS + DAY_MS;

@@ -1,7 +1,7 @@
 //! When a pod without reachable peers purges its tombstones: only once it has long been alone,
 //! and no sooner or later because of a guest.
 
-use super::SECOND_US;
+use super::{HOUR_MS, SECOND_US};
 use crate::simulator::{Role, Settings, Simulator};
 
 const TOMBSTONE_TTL_US: u64 = 12 * SECOND_US;
@@ -63,4 +63,45 @@ fn a_pod_that_stays_alone_purges_at_the_same_time_with_and_without_guests() {
 
     // A guest makes the pod look its name up sooner, and look-ups are otherwise 10 s apart.
     assert!(purged_after_s.iter().all(|seconds| (60..=80).contains(seconds)), "{purged_after_s:?}");
+}
+
+#[test]
+fn a_guest_with_a_longer_tombstone_ttl_delays_no_purge() {
+    let mut group = Simulator::new(Settings {
+        nodes: 1,
+        tombstone_ttl_ms: TOMBSTONE_TTL_US / 1000,
+        odd_tombstone_ttl_ms: Some(HOUR_MS),
+        ..Settings::default()
+    });
+    let guest = group.visit(Role::Guest);
+    group.run_for(5 * SECOND_US);
+    assert!(group.counters.calls_to_guests > 0);
+    group.kill(guest);
+
+    group.put(0, "key", b"value");
+    group.delete(0, "key");
+    group.run_for(TOMBSTONE_TTL_US + SECOND_US);
+    assert_eq!(group.nodes[0].store.tombstones(), 0);
+}
+
+#[test]
+fn only_the_first_job_waits_for_a_single_replica_that_has_started_from_its_files() {
+    let mut group =
+        Simulator::new(Settings { nodes: 1, starts_ready: false, ..Settings::default() });
+    let mut disks = group.attach_disks();
+    group.put(0, "key", b"value");
+    group.run_with_disks(&mut disks, 5 * SECOND_US, |_| {});
+    group.power_off(0, &mut disks[0]);
+    group.power_on(0, &mut disks[0]);
+    group.run_for(120 * SECOND_US);
+
+    for is_served_at_once in [false, true, true] {
+        let guest = group.visit(Role::Guest);
+        group.run_for(2 * SECOND_US);
+        assert_eq!(group.nodes[guest].has_value("key"), is_served_at_once);
+
+        group.run_for(10 * SECOND_US);
+        assert!(group.nodes[guest].has_value("key"));
+        group.kill(guest);
+    }
 }

@@ -16,7 +16,8 @@ marks() {
     mutation "marks: $1" "src/core/$2" "${@:3}" --test core_tests exchange::marks
 }
 marks "evidence of an older release covers keys with a ttl" store/verdict.rs 'if is_marked {' 'if is_marked || true {'
-marks "a purged tombstone raises none" store/map.rs 'self.proof.marks.raise(expired_ms);' 'let _ = expired_ms;'
+marks "a purged tombstone raises none" store/map.rs 'self.proof.marks.raise(start_ms);' 'let _ = start_ms;'
+marks "an outdated tombstone raises none" store/map.rs 'self.proof.marks.raise(expired_ms);' 'let _ = expired_ms;'
 marks "a first turn hides the time of an expiry" exchange/kind.rs '|| dialect.would_hide_expiry(entry)' ''
 marks "there is only one" store/expiry_marks.rs 'ms / ERA_MS
 }' 'ms / END_OF_TIME_MS
@@ -36,4 +37,6 @@ lone_pod() {
 }
 lone_pod "one DNS answer makes a pod alone" members.rs 'has_lasted && self' '(has_lasted || true) && self'
 lone_pod "a DNS outage counts as being alone" members.rs '&& !self.discovery.is_silent() && !self.has_other_pod()' '&& !self.has_other_pod()'
+lone_pod "a guest's TOMBSTONE_TTL is adopted" ../exchange/conclusions.rs 'if !self.summary.peer_is_draining {' 'if true {'
+lone_pod "each Job waits for a single replica" recovery.rs 'can_ask_peers && !members.stays_alone()' 'can_ask_peers'
 lone_pod "a guest keeps a pod from being alone" members.rs 'member.process.is_some() && !member.is_guest();' 'member.process.is_some();'

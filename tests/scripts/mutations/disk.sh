@@ -64,5 +64,5 @@ journal "the expiry marks are not restored" store/proof.rs 'self.marks.merge(mar
 journal "a save of an older release leaves the evidence marked" disk/restore.rs \
     'restore_marks(progress.marks.as_ref())' 'restore_marks(Some(&progress.marks.clone().unwrap_or_default()))'
 journal "a receipt of an older release is saved as a marked one" disk/progress.rs 'self.marks.is_some())?' 'true)?'
-journal "a restore ignores the marks of the witness" disk/restore.rs 'history.marks(), witness_history.marks()' 'history.marks(), history.marks()'
-journal "a merge ignores the marks of the store" disk/saver/merge.rs '&store.proof.marks)' '&self.marks_of_files)'
+journal "a restore ignores the marks of the witness" disk/restore.rs 'Some(witness_history.marks())' 'Some(history.marks())'
+journal "a merge ignores the marks of the store" disk/saver/merge.rs 'Some(&store.proof.marks)' 'Some(&self.marks_of_files)'

@@ -125,7 +125,7 @@ impl Evidence {
     /// Whether the store lacks the record, and not because its key was provably deleted.
     fn is_missed(&self, record: &Entry, store: &Store, wall_ms: u64) -> bool {
         let was_deleted = store.entry(record.key()).is_none()
-            && self.had.proves_deletion(record, &self.marks_of_files, &store.proof.marks);
+            && self.had.proves_deletion(record, &self.marks_of_files, Some(&store.proof.marks));
         !was_deleted && store.lacks(record, wall_ms)
     }
 }
