@@ -8,7 +8,7 @@ import sys
 import time
 from pathlib import Path
 
-from sidecar import NET, Sidecar, check, finish, require, until
+from sidecar import Sidecar, check, finish, require, until
 from tap import Tap
 
 OLD, NEW = (str(Path(path).resolve()) for path in sys.argv[1:3])
