@@ -233,9 +233,11 @@ fn an_answer_is_reported_while_a_dead_nameserver_is_still_awaited() {
 
     for (answer, wanted) in answers {
         eventually("a provisional and a final result", || {
-            let (mut pod, [dead, dns]) = Pod::new("gossip.test.", "");
+            let (mut pod, [dead, dns]) = Pod::new("gossip.test.", "options timeout:2");
             let answer = answer.clone();
             dead.set(|_| Silence);
+            // The answer comes after the head starts of both servers.
+            dns.delay_by(Duration::from_millis(800));
             dns.set(move |_| answer.clone());
 
             same(pod.reports(), vec![wanted.clone(); 2])

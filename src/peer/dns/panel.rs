@@ -50,7 +50,7 @@ impl Panel {
     }
 
     /// Asks for the full name with this index, until no further reply is worth waiting for. If that
-    /// takes longer than the head starts, `so_far` is first shown the replies that have come.
+    /// takes longer than the head starts, `so_far` is shown the replies as they come.
     pub fn ask(
         self: &Arc<Self>,
         name: usize,
@@ -71,12 +71,16 @@ impl Panel {
             }
         }
 
-        if !is_decided(&lock(&self.questions), name) {
-            so_far(&self.replies(name));
+        // This ends, since each question has a timeout.
+        while !is_decided(&lock(&self.questions), name) {
+            let shown = self.replies(name);
+            so_far(&shown);
 
-            // This ends, since each question has a timeout.
-            let is_open = |questions: &mut Vec<_>| !is_decided(questions, name);
-            drop(self.question_ended.wait_while(lock(&self.questions), is_open));
+            let is_as_shown = |questions: &mut Vec<Vec<Question>>| {
+                let replies = questions[name].iter().map(|question| &question.replies);
+                replies.eq(&shown) && !is_decided(questions, name)
+            };
+            drop(self.question_ended.wait_while(lock(&self.questions), is_as_shown));
         }
         self.replies(name)
     }
