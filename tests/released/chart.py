@@ -207,7 +207,7 @@ class Chart:
         if done.returncode != 0:
             raise ValueError(" ".join(done.stderr.split()))
 
-        text = done.stdout.replace(f':{self.version}"', ':VERSION"')
+        text = re.sub(rf':{re.escape(self.version)}(?="|$)', ":VERSION", done.stdout, flags=re.MULTILINE)
 
         # Unless the user sets it, the memory follows what the program needs.
         if "memory" not in values:
