@@ -636,6 +636,7 @@ def development(binary, place):
         try:
             url, export = (dev.stdout.readline().decode() for _ in range(2))
             server = url.strip().removeprefix("http://")
+            export = re.sub(r" PATH=.*", "", export)  # That depends on the program's name and folder.
             seen["prints"] = (url + export).replace(NET, "NET").replace(server.rpartition(":")[2], "PORT")
 
             for replicas in ["ready", "all", "1"]:
