@@ -11,6 +11,9 @@ const SPREAD_LIMIT: Duration = Duration::from_secs(20);
 /// Fewer packets would say nothing about the share that a fault affects.
 const MIN_PACKETS: u64 = 100;
 
+/// A value of this size needs full-size packets.
+const LARGE_VALUE_BYTES: usize = 3000;
+
 pub const SCENARIOS: &[Scenario] = &[
     scenario("one-way", "packets from one half to the other are lost, not those back", one_way),
     scenario("bridge", "two halves that only one node connects", bridge),
@@ -67,22 +70,37 @@ fn loss(run: &mut Run) -> Result<Proof, Unfinished> {
 }
 
 fn small_mtu(run: &mut Run) -> Result<Proof, Unfinished> {
-    let (dropped, proof) = drop_large_packets(run)?;
+    let (dropped, proof) = drop_large_packets(run, write_until_mtu_is_logged)?;
     ensure(dropped > 0, || "no packet was too long".into())?;
-
-    run.cluster.wait("the log names the cause", SPREAD_LIMIT, |cluster| {
-        let is_logged = cluster.nodes.iter().any(|node| node.log.lines_with("MTU") > 0);
-        ensure(is_logged, || "it does not".into())
-    })?;
     Ok(proof)
 }
 
+/// Not every stall proves a small MTU: a kept connection that never answers may just have died. So
+/// large values go to one node after the other, and thus over ever more paths.
+fn write_until_mtu_is_logged(run: &Run) -> Result<(), String> {
+    let clients = run.clients();
+    let key = clients.unique_key("large");
+    let is_logged = || run.cluster.nodes.iter().any(|node| node.log.lines_with("MTU") > 0);
+
+    for writer in run.cluster.nodes.iter().take_while(|_| !is_logged()) {
+        let value = writer.target.index.to_string().repeat(LARGE_VALUE_BYTES);
+        clients.put(&writer.target, &key, &value);
+        run.cluster.wait_for_each("has the next large value", |node| {
+            clients.get(&node.target, &key).value.as_deref() == Some(&value)
+        })?;
+    }
+    ensure(is_logged(), || "no log names the cause".into())
+}
+
 /// Lowers the MTU. A value that needs full-size packets must arrive nevertheless, and must not
-/// block the writes after it.
+/// block the writes after it. `before_healing` runs while the MTU is still low.
 ///
 /// Returns how many packets were dropped: none, if an earlier fault has made the nodes use small
 /// ones.
-pub fn drop_large_packets(run: &mut Run) -> Result<(u64, Proof), String> {
+pub fn drop_large_packets(
+    run: &mut Run,
+    before_healing: fn(&Run) -> Result<(), String>,
+) -> Result<(u64, Proof), String> {
     run.cluster.wait_until_ready()?;
 
     let mtu = run.random.usize(600..=1400);
@@ -92,7 +110,7 @@ pub fn drop_large_packets(run: &mut Run) -> Result<(u64, Proof), String> {
 
     run.disturbed(|run| {
         run.cluster.wire.set(Faults { mtu: Some(mtu), ..Faults::default() });
-        clients.put(&run.cluster.nodes[0].target, &key, &"x".repeat(3000));
+        clients.put(&run.cluster.nodes[0].target, &key, &"x".repeat(LARGE_VALUE_BYTES));
 
         let mut slowest = Duration::ZERO;
         for to in 1..run.cluster.nodes.len() {
@@ -101,6 +119,7 @@ pub fn drop_large_packets(run: &mut Run) -> Result<(u64, Proof), String> {
         run.cluster.wait_for_each("has the large value", |node| {
             clients.get(&node.target, &key).value.is_some()
         })?;
+        before_healing(run)?;
 
         let dropped = run.cluster.wire.counts().oversized - before;
         run.cluster.wire.heal();
