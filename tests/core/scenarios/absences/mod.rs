@@ -564,6 +564,13 @@ fn deleted_keys_stay_deleted_through_a_few_random_absences() {
     }
 }
 
+/// Few seeds need the marks that come with a receipt. Without them, this one drops a live key.
+#[test]
+fn deleted_keys_are_told_from_early_expiries_that_only_a_witness_knows_of() {
+    let tally = swarm("absences", 185..186, small_group);
+    assert!(tally["a fast clock"] > 0, "{tally:?}");
+}
+
 #[test]
 #[ignore = "run by ./test.sh swarm"]
 fn a_swarm_of_groups_keeps_deleted_keys_deleted() {
