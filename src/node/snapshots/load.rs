@@ -57,7 +57,9 @@ impl Loading {
     fn read(&self, node: &Node, folder: &mut SnapshotFolder) -> Option<FoundFiles> {
         // The clocks are read once. To a store that knew a later time, this one would precede its
         // start, and a later uptime would look like a step of the wall clock.
-        let (now_ms, uptime_ms) = (wall_ms(), node.uptime_ms());
+        let now_ms = wall_ms();
+        let uptime_ms = node.uptime_ms();
+
         let id = node.store().node();
         let empty = || {
             let mut store = empty_store(&node.config, id);
