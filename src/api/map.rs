@@ -304,7 +304,7 @@ fn refusal(store: &Store, refused: Put) -> Response {
         return Response::draining();
     }
 
-    let tombstone_percent = 100 * store.tombstone_bytes() / store.bytes().max(1);
+    let tombstone_percent = 100 * store.totals().tombstone_bytes / store.bytes().max(1);
 
     let reason = if matches!(refused, Put::EndOfTime) {
         "a key's version is the greatest possible, so the key cannot be overwritten or deleted: \

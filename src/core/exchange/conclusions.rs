@@ -8,8 +8,9 @@
 
 use super::identity::{Identity, NewsSupport};
 use super::isolation::Evidence;
+use super::room::Room;
 use super::summary::{Completeness, NewsAgreement, Summary};
-use super::turn::Gaps;
+use super::turn::{Gaps, Omission};
 use crate::core::store::{END_OF_TIME_MS, MAX_CLOCK_AGE_MS, SeenRevision, Store};
 use crate::core::wire::{Claim, Closing, Dialect};
 
@@ -34,6 +35,7 @@ pub(super) struct Conclusions<'a> {
     /// The number of turns that the peer has ended with an empty line.
     pub peer_turns: u32,
     pub evidence: &'a Evidence,
+    pub room: &'a Room,
     /// Whether we sent a tombstone that release 0.1.0 would have purged by now.
     pub has_sent_overdue_tombstone: bool,
 }
@@ -73,15 +75,10 @@ impl Conclusions<'_> {
         self.summary.given = closing.taken;
         self.draw_on_either_side();
 
-        // The marks are adopted from any responder, since it will not repeat them on this
-        // connection. Marks can only make a node keep a value.
-        if let Some(peer_marks) = self.evidence.peer_marks() {
-            store.proof.marks.merge(peer_marks);
-        }
-
         if self.identity.trusts_peer() {
             self.summary.clock_offset_ms = self.clock_offset_ms(store, closing.ahead_ms);
             self.conclude_whether_caught_up(store);
+            self.conclude_whether_outgrown(store);
             self.record_seen_revisions(store, closing);
             self.conclude_whether_confirmed(store, closing);
             self.adopt_tombstone_ageing(store, closing);
@@ -100,8 +97,17 @@ impl Conclusions<'_> {
         }
 
         self.summary.completeness = self.completeness();
+        self.summary.lacks_only_room = self.lacks_only_room();
+
         // Postponed records count as lacking only from here on.
         self.gaps.we_will_lack |= self.summary.postponed > 0;
+    }
+
+    fn lacks_only_room(&self) -> bool {
+        let may_await_files =
+            self.identity.keeps_room_for_files() || self.room.is_peer_full_without_size();
+        let gravest = self.gaps.ours.max(self.gaps.peers);
+        gravest == Omission::ForRoom && self.summary.postponed == 0 && !may_await_files
     }
 
     fn completeness(&self) -> Completeness {
@@ -147,7 +153,26 @@ impl Conclusions<'_> {
         // record.
         let is_degraded = matches!(self.summary.claim_of_peer(), Claim::Degraded { .. });
         if has_caught_up || (is_degraded && self.summary.has_all_of_peer) {
-            store.clear_full_flag(self.summary.peer_is_full);
+            let may_lack_the_same =
+                self.summary.peer_is_full || self.identity.lacks_entries_of_others;
+            store.clear_full_flag(may_lack_the_same);
+        }
+    }
+
+    /// A roll-out must not replace a pod by one that has no room for its values.
+    fn conclude_whether_outgrown(&mut self, store: &mut Store) {
+        let larger_peer = self.room.larger_peer(store).filter(|_| self.gaps.we_will_lack);
+        let Some(peer_size) = larger_peer else { return };
+
+        // The peer leaves its tombstones out unasked, so the store may have refused nothing itself.
+        store.record_refused(0);
+
+        let claim = self.summary.claim_of_peer();
+        let is_peer_serving = matches!(claim, Claim::Whole | Claim::Degraded { .. })
+            && !self.summary.peer_is_draining;
+        let lacks_values = store.totals().value_bytes() < peer_size.value_bytes;
+        if is_peer_serving && lacks_values && !self.identity.is_guest {
+            self.summary.outgrown_by = Some(peer_size);
         }
     }
 
@@ -174,14 +199,19 @@ impl Conclusions<'_> {
     }
 
     fn conclude_whether_confirmed(&mut self, store: &mut Store, closing: &Closing) {
-        let is_confirmed = !self.summary.peer_is_draining && !self.gaps.peer_will_lack;
+        let is_replica = !self.summary.peer_is_draining;
+        let is_confirmed = is_replica && !self.gaps.peer_will_lack;
         self.summary.is_confirmed_by_peer = is_confirmed;
-        if !is_confirmed {
-            return;
+        if let Some(final_revision) = closing.final_revision.filter(|_| is_confirmed) {
+            store.proof.record_receipt(closing.node, final_revision, self.summary.revision);
         }
 
-        if let Some(final_revision) = closing.final_revision {
-            store.proof.record_receipt(closing.node, final_revision, self.summary.revision);
+        // A full peer cannot pass on the tombstones that it had no room for. So it will do only if
+        // there is no better one.
+        let is_best_peer = is_confirmed || (is_replica && self.identity.are_all_pods_full);
+        self.summary.keeps_in_touch_despite_room = self.summary.lacks_only_room && is_best_peer;
+        if !is_confirmed && !self.summary.keeps_in_touch_despite_room {
+            return;
         }
 
         // Two isolated nodes may be cut off together, and then cannot pass a tombstone on.
@@ -191,12 +221,12 @@ impl Conclusions<'_> {
         }
     }
 
-    /// Makes our store keep tombstones as long as the responder does. Otherwise the side that
-    /// keeps them longer would send the same tombstones in every exchange.
-    fn adopt_tombstone_ageing(&self, store: &mut Store, closing: &Closing) {
+    /// Notes how long the responder keeps tombstones. Unless both sides purge together, the same
+    /// tombstones are sent in every exchange.
+    fn adopt_tombstone_ageing(&mut self, store: &mut Store, closing: &Closing) {
         // A guest's setting must not hold the room of a pod's tombstones.
         if !self.summary.peer_is_draining {
-            store.keep_tombstones_like_peer(closing.tombstone_ttl_ms, self.wall_ms);
+            self.summary.peer_tombstone_ttl_ms = Some(closing.tombstone_ttl_ms);
         }
 
         if self.has_sent_overdue_tombstone {

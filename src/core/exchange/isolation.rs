@@ -81,10 +81,6 @@ impl Evidence {
         self.peer_marks.get_or_insert_default().merge(marks);
     }
 
-    pub fn peer_marks(&self) -> Option<&ExpiryMarks> {
-        self.peer_marks.as_ref()
-    }
-
     /// The other processes that a trusted peer has seen.
     pub fn others_seen_by_peer(&self) -> &[SeenRevision] {
         &self.about_others
@@ -101,7 +97,7 @@ impl Evidence {
         let had = Had::new(&self.about_us, &proof.checkpoints, &proof.receipts, |node| {
             last_revision_of(identity, store, node)
         });
-        had.proves_deletion(entry, &proof.marks, self.peer_marks())
+        had.proves_deletion(entry, &proof.marks, self.peer_marks.as_ref())
     }
 }
 

@@ -96,7 +96,10 @@ fn try_pack_whole(
     later_bytes: usize,
     dialect: &Dialect,
 ) -> bool {
-    if entry.size() >= ONE_PACKET_BYTES || dialect.would_hide_expiry(entry) {
+    // The tombstone of an expiry has to come with its time and with our marks, and the first turn
+    // may not carry them.
+    let is_expiry = entry.tombstone_start_ms().is_some() && !entry.is_early_tombstone();
+    if entry.size() >= ONE_PACKET_BYTES || is_expiry {
         return false;
     }
 

@@ -72,7 +72,7 @@ pub(super) struct Turn {
 
     // These two last from turn to turn, so that their lines are said only once in an exchange.
     gaps: Gaps,
-    has_said_full: bool,
+    said_room: Option<u64>,
 }
 
 /// What the exchange leaves out, by the `missing` and `withheld` lines of both sides.
@@ -84,6 +84,21 @@ pub(super) struct Gaps {
     pub peer_will_lack: bool,
     /// Whether the peer may lack entries that the comparison has not reached.
     pub is_cut_short: bool,
+    /// The gravest reason for which we have left anything out.
+    pub ours: Omission,
+    /// The same for the peer. Older releases give no reason.
+    pub peers: Omission,
+}
+
+/// Why one side has left records out.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(super) enum Omission {
+    #[default]
+    None,
+    /// Only keys that the receiver lacks, or longer values, since it has no room for them.
+    ForRoom,
+    /// Anything, so that even a deletion may be among the records.
+    Other,
 }
 
 /// A bucket within one shard whose records are to be sent.
@@ -128,39 +143,49 @@ impl Turn {
     }
 
     pub fn say_full(&mut self, room: u64) {
-        if !self.has_said_full {
-            self.has_said_full = true;
+        if self.said_room.is_none() {
+            self.said_room = Some(room);
             self.say(Message::Full(room));
         }
     }
 
-    pub fn has_said_full(&self) -> bool {
-        self.has_said_full
+    /// The room in our `full` line, if we have said one.
+    pub fn said_room(&self) -> Option<u64> {
+        self.said_room
     }
 
-    /// Tells the peer, once, that we will still lack something after this exchange.
-    pub fn say_missing(&mut self) {
-        if !self.gaps.we_will_lack {
-            self.gaps.we_will_lack = true;
+    /// Tells the peer, once for each reason, that we will still lack something after this exchange.
+    pub fn say_missing(&mut self, reason: Omission) {
+        if !self.gaps.we_will_lack || reason > self.gaps.ours {
             self.say(Message::Missing);
         }
+        self.gaps.we_will_lack = true;
+        self.gaps.ours = self.gaps.ours.max(reason);
     }
 
-    /// Tells the peer, once, that it will still lack something after this exchange.
-    pub fn say_withheld(&mut self) {
-        if !self.gaps.peer_will_lack {
-            self.gaps.peer_will_lack = true;
+    /// Tells the peer, once for each reason, that it will still lack something after this exchange.
+    pub fn say_withheld(&mut self, reason: Omission) {
+        if !self.gaps.peer_will_lack || reason > self.gaps.ours {
             self.say(Message::Withheld);
         }
+        self.gaps.peer_will_lack = true;
+        self.gaps.ours = self.gaps.ours.max(reason);
     }
 
     pub fn hear_missing(&mut self) {
         self.gaps.peer_will_lack = true;
         self.gaps.is_cut_short = true;
+        self.gaps.peers = Omission::Other;
     }
 
     pub fn hear_withheld(&mut self) {
         self.gaps.we_will_lack = true;
+        self.gaps.peers = Omission::Other;
+    }
+
+    /// The `?room` line, which explains all of the peer's `missing` and `withheld` lines so far.
+    pub fn hear_room(&mut self) {
+        self.gaps.peers = Omission::ForRoom;
     }
 
     pub fn gaps(&self) -> Gaps {
@@ -170,7 +195,7 @@ impl Turn {
     /// Records that a limit has kept us from comparing or sending some of our entries.
     fn cut_short(&mut self) {
         self.gaps.is_cut_short = true;
-        self.say_withheld();
+        self.say_withheld(Omission::Other);
     }
 }
 
@@ -181,7 +206,7 @@ impl Turn {
             self.to_ask.push_back(bucket);
         } else {
             // Either side may have the newer entries in this bucket.
-            self.say_missing();
+            self.say_missing(Omission::Other);
             self.cut_short();
         }
     }
@@ -190,16 +215,18 @@ impl Turn {
         if self.can_queue() {
             self.wanted.push(hash);
         } else {
-            self.say_missing();
+            self.say_missing(Omission::Other);
         }
     }
 
     /// Requests a key that is absent here, unless the turn has `max_keys` such requests already.
     pub fn queue_lack(&mut self, hash: u64, max_keys: u64) {
-        if self.can_queue() && (self.lacked.len() as u64) < max_keys {
+        if self.lacked.len() as u64 >= max_keys {
+            self.say_missing(Omission::ForRoom);
+        } else if self.can_queue() {
             self.lacked.push(hash);
         } else {
-            self.say_missing();
+            self.say_missing(Omission::Other);
         }
     }
 
@@ -286,7 +313,7 @@ impl Turn {
 
     /// Returns the last piece, and begins the next turn.
     pub fn take_last_piece(&mut self) -> Vec<u8> {
-        let next = Self { gaps: self.gaps, has_said_full: self.has_said_full, ..Self::default() };
+        let next = Self { gaps: self.gaps, said_room: self.said_room, ..Self::default() };
         std::mem::replace(self, next).out
     }
 
@@ -311,7 +338,7 @@ impl Turn {
     pub fn withhold_deferred(&mut self) {
         self.sends_large_next = false;
         self.deferred.clear();
-        self.say_withheld();
+        self.say_withheld(Omission::Other);
     }
 
     /// The shard that has to be scanned for the next queued bucket, if any.
@@ -404,7 +431,7 @@ impl Turn {
         let dropped_records = std::mem::take(&mut self.to_send);
 
         if !dropped_questions.is_empty() {
-            self.say_missing();
+            self.say_missing(Omission::Other);
         }
         if !dropped_questions.is_empty() || !dropped_records.is_empty() {
             self.cut_short();

@@ -295,8 +295,14 @@ impl<P: Address> GossipLoop<P> {
         orders.has_degraded_changed = state.lifecycle.degraded_cause().is_some() != was_degraded;
 
         // A degraded node does not rest, since only its own calls bring the evidence that it has
-        // the map.
-        if state.lifecycle.degraded_cause().is_some() {
+        // the map. A node without room for the map calls only for the verdicts that it still needs.
+        let lacks_room = state.members.with_excess().next().is_some();
+        let needs_calls = if lacks_room {
+            state.recovery.is_returning()
+        } else {
+            state.lifecycle.degraded_cause().is_some()
+        };
+        if needs_calls {
             self.scheduler.end_rest(now_ms);
         }
     }

@@ -29,13 +29,20 @@ pub(super) fn complete_identity<P: Address>(
     let unheard = all.clone().filter(is_unanswering).chain(all.filter(is_untried));
 
     let unexplained = unheard.filter(|member| members.may_be_serving(member, now_ms));
-    let addresses = unexplained.map(|member| member.address);
+
+    // A pod's tombstone TTL counts until its drain is known, even if DNS has dropped the pod.
+    let is_silent = |&address: &P| members.get(address).is_none_or(Member::is_failing);
+    let silent_holders = members.tombstone_ttls.undrained().filter(is_silent);
+
+    let addresses = unexplained.map(|member| member.address).chain(silent_holders);
     let nameable = addresses.filter(|&address| address != peer && has_port_of(address, peer));
 
     let process = members.get(peer).and_then(|member| member.process.as_deref());
     Identity {
         trust,
         is_calling_map_holder: process.is_some_and(|process| process.claim == Claim::Whole),
+        are_all_pods_full: members.listed().all(|pod| pod.is_full() || pod.is_draining()),
+        lacks_entries_of_others: members.with_excess().any(|other| other != peer),
         silent_peers: nameable.take(MAX_SILENT_ADDRESSES).map(|address| address.ip()).collect(),
         ..identity
     }

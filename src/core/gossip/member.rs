@@ -16,7 +16,7 @@
 //! | unavailable | failing or draining |
 
 use crate::core::exchange::{NewsAgreement, Summary};
-use crate::core::store::KnownToHave;
+use crate::core::store::{Holder, KnownToHave, Size};
 use crate::core::wire::Claim;
 
 /// An address counts as dead after this many failures in a row.
@@ -176,6 +176,11 @@ impl<P> Member<P> {
         self.back_off.reset();
         self.asked.revision = self.asked.revision.max(summary.revision);
 
+        // A stalled roll-out may last for hours, and a starting node would call five times a second.
+        if summary.outgrown_by.is_some() && summary.taken == 0 {
+            self.back_off.retry_at(summary.began_at_uptime_ms + MAX_PAUSE_MS);
+        }
+
         self.news = summary.news;
         match summary.news {
             // A peer whose store is full cannot forward what it cannot store.
@@ -205,6 +210,10 @@ impl<P> Member<P> {
     /// How long our last successful call took, if there was one.
     pub(super) fn last_call_ms(&self) -> Option<u64> {
         self.process.as_ref()?.last_call_ms
+    }
+
+    pub(super) fn is_untried(&self) -> bool {
+        matches!(self.health, Health::Untried)
     }
 
     /// Whether our last call succeeded.
@@ -316,6 +325,11 @@ impl<P> Member<P> {
         self.process.as_deref().filter(|process| self.is_alive() && !process.is_draining)
     }
 
+    /// Whether the member stays, and has said in our last call that it is full.
+    pub(super) fn is_full(&self) -> bool {
+        self.staying_process().is_some_and(|process| process.is_full)
+    }
+
     /// Whether the peer can be relied on to pass news on. A peer that was never called can.
     pub(super) fn may_forward(&self) -> bool {
         !self.is_leaf && !self.is_slow && !self.is_failing()
@@ -336,6 +350,8 @@ pub struct Process {
     pub exchanged_at_ms: u64,
     /// Whether the last exchange found that neither side had anything that the other lacked.
     pub agreed: bool,
+    /// Whether the last exchange moved nothing, since one side has no room for what it lacks.
+    pub(super) is_in_stalemate: bool,
     /// Since when every exchange has left something out; `None` if the last one left out nothing.
     pub incomplete_since_ms: Option<u64>,
     /// How far its clock is ahead of ours, once a prompt response has shown that.
@@ -344,6 +360,12 @@ pub struct Process {
     /// When the process last responded, and what it claimed then.
     pub(super) responded_ms: u64,
     pub(super) claim: Claim,
+    /// Whether it said then that it is full.
+    is_full: bool,
+    /// See [`Summary::reported_holder`].
+    pub(super) holder: Option<Holder>,
+    /// See [`Summary::outgrown_by`].
+    pub(super) outgrown_size: Option<Size>,
     /// Whether that call brought us everything that the process had.
     has_given_all: bool,
     /// The number of the latest call that did so; 0 if none has.
@@ -388,6 +410,8 @@ impl Process {
         let has_moved_nothing = summary.given == 0 && summary.taken == 0 && summary.purged == 0;
         self.exchanged_at_ms = now_ms;
         self.agreed = summary.is_complete() && has_moved_nothing;
+        self.is_in_stalemate =
+            summary.is_either_side_full && !summary.is_complete() && has_moved_nothing;
         self.incomplete_since_ms =
             if summary.is_complete() { None } else { self.incomplete_since_ms.or(Some(now_ms)) };
         self.clock_offset_ms = summary.clock_offset_ms.or(self.clock_offset_ms);
@@ -405,6 +429,9 @@ impl Process {
     pub(super) fn record_response(&mut self, call: u64, summary: &Summary, now_ms: u64) {
         self.responded_ms = now_ms;
         self.claim = summary.claim_of_peer();
+        self.is_full = summary.peer_is_full;
+        self.holder = summary.reported_holder;
+        self.outgrown_size = summary.outgrown_by;
         self.has_given_all = summary.has_all_of_peer;
         self.knows_of_our_drain |= summary.has_said_draining;
 
@@ -436,10 +463,8 @@ impl Process {
         // We need to have seen the peer's current revision. Otherwise, should the peer become
         // isolated, we could not show it afterwards which of its keys were deleted.
         let is_up_to_date = self.agreed && self.agreed_revision == revision;
-        // A full peer never agrees, and should not attract the rounds of all other nodes.
-        let is_full = self.filled_revision > self.confirmed_revision;
 
-        !self.is_draining && (is_up_to_date || is_full)
+        !self.is_draining && (is_up_to_date || self.is_in_stalemate)
     }
 }
 

@@ -38,6 +38,9 @@ const MAX_BYSTANDERS: usize = 64;
 pub struct Recovery {
     settings: NodeSettings,
     last_complete: LastComplete,
+    /// The shortest tombstone TTL in the group as of that exchange. The other pods may go by it
+    /// during our absence, whatever our own is.
+    shortest_ttl_ms: u64,
     halts: Halts,
     /// The node id and the last revision of each process whose store this one continues, newest
     /// first. After two crashes in a row, peers may know only an earlier process.
@@ -122,7 +125,7 @@ enum ReturnStatus {
 #[derive(Clone)]
 struct Verdict {
     node: u32,
-    was_exchange_complete: bool,
+    was_conclusive: bool,
 }
 
 // Starting, and noticing an absence.
@@ -130,6 +133,7 @@ impl Recovery {
     /// For a node that has no past.
     pub fn new(settings: NodeSettings) -> Self {
         Self {
+            shortest_ttl_ms: settings.tombstone_ttl_ms,
             settings,
             last_complete: LastComplete::default(),
             halts: Halts::default(),
@@ -188,7 +192,7 @@ impl Recovery {
 
     /// Whether the node has completed no call to a replica within half of the tombstone TTL.
     pub fn is_isolated(&self, now: Now) -> bool {
-        self.last_complete.is_isolated(now, self.settings.tombstone_ttl_ms)
+        self.last_complete.is_isolated(now, self.shortest_ttl_ms)
     }
 }
 
@@ -218,7 +222,7 @@ impl Recovery {
 
         let uptime_ms = identity.uptime_ms;
         let silence_ms = uptime_ms.saturating_sub(returning.last_exchange_ms);
-        if silence_ms > identity.tombstone_ttl_ms / 2 {
+        if silence_ms > self.shortest_ttl_ms / 2 {
             // The node was cut off again before its return was over.
             returning.start_over(self.confirmed_up_to);
         }
@@ -260,9 +264,12 @@ impl Recovery {
         let has_called_listed = called.is_some_and(|address| members.is_listed(address));
         let standing = Standing::of(members, called, summary);
 
-        if summary.is_complete() && summary.is_confirmed_by_peer && standing != Standing::Bystander
-        {
+        let keeps_in_touch = (summary.is_complete() && summary.is_confirmed_by_peer)
+            || summary.keeps_in_touch_despite_room;
+        if keeps_in_touch && standing != Standing::Bystander {
             self.last_complete.record(summary.began_at_uptime_ms, summary.began_at_wall_ms);
+            self.shortest_ttl_ms =
+                members.tombstone_ttls.shortest_ms(self.settings.tombstone_ttl_ms);
         }
         if summary.is_confirmed_by_peer {
             self.confirmed_up_to = self.confirmed_up_to.max(summary.newest_version);
@@ -274,7 +281,7 @@ impl Recovery {
             }
             State::Present { .. } => true,
             // A new node counts as isolated until a call of its own has succeeded.
-            State::New => has_called_listed && summary.is_complete(),
+            State::New => has_called_listed && summary.is_conclusive(),
         };
         if !is_present {
             return;
@@ -323,6 +330,10 @@ impl Recovery {
             former_ids.remove(if self.is_returning_from_file() { newest } else { oldest });
         }
         former_ids
+    }
+
+    pub(super) fn is_returning(&self) -> bool {
+        matches!(self.state, State::Returning(_))
     }
 
     fn is_returning_from_file(&self) -> bool {
@@ -414,7 +425,7 @@ impl Return {
         // wait, or each of them would have to wait.
         let expects_verdicts = can_ask_peers && !members.stays_alone();
         if standing == Standing::Bystander && expects_verdicts {
-            if !summary.is_complete() {
+            if !summary.is_conclusive() {
                 self.note_waiting_bystander(peer, began_ms);
             }
             return ReturnStatus::Ongoing;
@@ -424,31 +435,32 @@ impl Return {
         self.last_exchange_ms = began_ms;
 
         // No pod waits for a guest's old values, so a guest takes the time for all verdicts.
-        if !summary.is_complete() && can_ask_peers && !summary.is_guest {
+        if !summary.is_conclusive() && can_ask_peers && !summary.is_guest {
             self.first_incomplete_ms.get_or_insert(began_ms);
         }
 
         // An exchange that was cut short but made progress is no verdict yet, since the next
         // exchange will reach further entries.
-        let has_more_to_compare =
-            summary.completeness == Completeness::CutShort && summary.purged + summary.taken > 0;
+        let is_cut_short =
+            summary.completeness == Completeness::CutShort && !summary.lacks_only_room;
+        let has_more_to_compare = is_cut_short && summary.purged + summary.taken > 0;
         if !gives_verdict || has_more_to_compare {
             return ReturnStatus::Ongoing;
         }
 
-        self.add_verdict(
-            members,
-            Verdict { node: peer, was_exchange_complete: summary.is_complete() },
-        );
+        self.add_verdict(members, Verdict { node: peer, was_conclusive: summary.is_conclusive() });
         let has_all_verdicts = members.listed().all(|member| self.has_verdict_of(member.node()));
         let is_peer_established = !summary.peer_is_starting && !summary.peer_is_isolated;
-        let is_vouched_for = summary.is_complete_except_postponed() && is_peer_established;
+        let has_peer_all = summary.is_complete_except_postponed()
+            || (summary.lacks_only_room && summary.is_confirmed_by_peer);
+        let is_vouched_for = has_peer_all && is_peer_established;
         if is_vouched_for || has_all_verdicts {
             self.withholds_up_to = None;
         }
 
-        let were_all_complete = self.verdicts.iter().all(|verdict| verdict.was_exchange_complete);
-        if (is_vouched_for && summary.is_complete()) || (has_all_verdicts && were_all_complete) {
+        let were_all_conclusive = self.verdicts.iter().all(|verdict| verdict.was_conclusive);
+        if (is_vouched_for && summary.is_conclusive()) || (has_all_verdicts && were_all_conclusive)
+        {
             ReturnStatus::Over
         } else {
             ReturnStatus::Ongoing

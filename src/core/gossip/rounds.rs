@@ -42,8 +42,8 @@ pub(super) struct Rounds<P> {
     base_interval_ms: u64,
     /// The current interval.
     interval_ms: u64,
-    /// The longest interval at rest.
-    max_interval_ms: u64,
+    /// Our tombstone TTL, if the node may rest.
+    tombstone_ttl_ms: Option<u64>,
     /// Rounds since the last news, failure or change of peers.
     quiet_rounds: u32,
     /// When the next round begins.
@@ -64,7 +64,7 @@ pub(super) struct Rounds<P> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Route {
     Ring,
-    Cycle,
+    Elsewhere,
 }
 
 impl<P: Copy + Ord> Rounds<P> {
@@ -75,7 +75,7 @@ impl<P: Copy + Ord> Rounds<P> {
             rng,
             base_interval_ms: interval_ms,
             interval_ms,
-            max_interval_ms: interval_ms,
+            tombstone_ttl_ms: None,
             quiet_rounds: 0,
             tries_left: 0,
             cycle: Vec::new(),
@@ -86,8 +86,15 @@ impl<P: Copy + Ord> Rounds<P> {
     }
 
     pub fn allow_rest(&mut self, tombstone_ttl_ms: u64) {
-        let longest_ms = MAX_REST_MS.min(tombstone_ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL);
-        self.max_interval_ms = longest_ms.max(self.base_interval_ms);
+        self.tombstone_ttl_ms = Some(tombstone_ttl_ms);
+    }
+
+    /// The longest interval at rest.
+    fn max_interval_ms(&self, members: &Members<P>) -> u64 {
+        let Some(own_ttl_ms) = self.tombstone_ttl_ms else { return self.base_interval_ms };
+
+        let ttl_ms = members.tombstone_ttls.shortest_ms(own_ttl_ms);
+        MAX_REST_MS.min(ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL).max(self.base_interval_ms)
     }
 
     /// The peer to call now, if a round is due or has tries left.
@@ -158,13 +165,14 @@ impl<P: Copy + Ord> Rounds<P> {
         }
 
         self.quiet_rounds = self.quiet_rounds.wrapping_add(1);
-        let is_rest_allowed = self.max_interval_ms > self.base_interval_ms;
+        let max_interval_ms = self.max_interval_ms(members);
+        let is_rest_allowed = max_interval_ms > self.base_interval_ms;
         if !is_rest_allowed || self.quiet_rounds <= QUIET_ROUNDS {
             return self.jittered_interval_ms();
         }
 
         // A node that nobody calls gets news only through its own rounds.
-        let longest_gap_ms = 3 * self.max_interval_ms / 2;
+        let longest_gap_ms = 3 * max_interval_ms / 2;
         let is_called = members.called_ms().is_some_and(|ms| now_ms < ms + longest_gap_ms);
         let gets_news = is_called && members.why_incomplete().is_none();
         let unsettled: Vec<P> = members.unsettled().collect();
@@ -177,12 +185,12 @@ impl<P: Copy + Ord> Rounds<P> {
     }
 
     fn plan_resting_round(&mut self, members: &Members<P>) -> u64 {
-        self.interval_ms = self.max_interval_ms.min(2 * self.interval_ms);
+        self.interval_ms = self.max_interval_ms(members).min(2 * self.interval_ms);
 
         match self.route_along_ring(members) {
             Route::Ring => self.jittered_interval_ms(),
             // This round skips our successor, which must not go uncalled for two long intervals.
-            Route::Cycle => self.base_interval_ms,
+            Route::Elsewhere => self.base_interval_ms,
         }
     }
 
@@ -201,12 +209,24 @@ impl<P: Copy + Ord> Rounds<P> {
     fn route_along_ring(&mut self, members: &Members<P>) -> Route {
         self.ring_rounds = self.ring_rounds.wrapping_add(1);
         if self.ring_rounds % CYCLE_EVERY_ROUNDS == 0 {
-            return Route::Cycle;
+            return Route::Elsewhere;
         }
 
-        if members.discovery.own_place().is_some() {
-            self.cycle.extend(members.ring().next());
+        if members.discovery.own_place().is_none() {
+            return Route::Ring;
         }
+
+        // Calls to a full successor alone would leave this node isolated, so every other round
+        // goes to the next peer that has room.
+        let successor = members.ring().next();
+        let has_room = |&peer: &P| !members.get(peer).is_some_and(Member::is_full);
+        let stand_in = members.ring().find(has_room).filter(|&peer| Some(peer) != successor);
+        if stand_in.is_some() && self.ring_rounds % 2 == 0 {
+            self.cycle.extend(stand_in);
+            return Route::Elsewhere;
+        }
+
+        self.cycle.extend(successor);
         Route::Ring
     }
 

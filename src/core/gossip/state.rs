@@ -8,6 +8,7 @@
 use super::hearsay::{complete_identity, record_hearsay};
 use super::isolation::Now;
 use super::lifecycle::{Lifecycle, Ready};
+use super::member::Member;
 use super::members::Members;
 use super::recovery::Recovery;
 use crate::core::exchange::{Exchange, Identity, Summary};
@@ -63,11 +64,19 @@ impl<P: Address> GossipState<'_, P> {
         let member = exchange.has_called_member().then_some(peer);
 
         record_hearsay(exchange, self.members, peer, uptime_ms);
+        self.members.tombstone_ttls.record(peer, summary, store.expiry.own_ttl_ms(), uptime_ms);
         self.recovery.record_exchange(self.members, member, summary, uptime_ms);
+        self.members.apply_tombstone_ttl(store, uptime_ms);
         let has_clock_jumped =
             self.members.record_clock(store, key_hash(&peer.to_string()), summary);
 
-        let ready = if summary.has_caught_up { self.lifecycle.catch_up(uptime_ms) } else { None };
+        // A full peer lacks keys itself, so another pod may yet show that they do not fit here.
+        let is_any_untried = || self.members.listed().any(Member::is_untried);
+        let may_be_outgrown =
+            || is_any_untried() || self.lifecycle.outgrown_by(self.members).is_some();
+        let has_map = summary.has_caught_up && !(summary.peer_is_full && may_be_outgrown());
+
+        let ready = if has_map { self.lifecycle.catch_up(uptime_ms) } else { None };
         CallEffects { ready, has_clock_jumped }
     }
 

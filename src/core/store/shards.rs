@@ -8,6 +8,7 @@ use super::compaction::Compaction;
 use super::digest::{Bucket, Digest, Item, SHARD_DEPTH, SHARDS, bits_below, digit_at};
 use super::entry::Entry;
 use super::prefetch::{PREFETCH_BATCH, prefetch_whole, visit_prefetched};
+use super::quota::Totals;
 use hashbrown::HashTable;
 
 /// A shard with more entries is scanned one slice at a time.
@@ -22,12 +23,7 @@ pub struct Shards {
     shards: Vec<Shard>,
     /// The digest of all shards.
     root: Digest,
-    /// What all entries count against the quota.
-    bytes: u64,
-    /// The tombstones' share of `bytes`.
-    tombstone_bytes: u64,
-    /// The number of entries that are not tombstones.
-    live: usize,
+    totals: Totals,
     compaction: Compaction,
 }
 
@@ -38,21 +34,14 @@ impl Shards {
         Self {
             shards: (0..SHARDS).map(|_| Shard::new(seed)).collect(),
             root: Digest::default(),
-            bytes: 0,
-            tombstone_bytes: 0,
-            live: 0,
+            totals: Totals::default(),
             compaction: Compaction::new(max_store_bytes),
         }
     }
 
     /// Inserts an entry whose key has this `hash`, and returns the previous one for its key.
     pub fn replace(&mut self, hash: u64, entry: Entry) -> Option<Entry> {
-        self.bytes += entry.cost();
-        if entry.is_tombstone() {
-            self.tombstone_bytes += entry.cost();
-        } else {
-            self.live += 1;
-        }
+        self.totals.add(&entry);
 
         let allocated_bytes = entry.allocation().len();
         let old = self.change_shard(hash, |shard| shard.replace(hash, entry));
@@ -80,13 +69,7 @@ impl Shards {
         self.root.update(digest_before, shard.digest);
 
         let old = displaced?;
-        self.bytes -= old.cost();
-        if old.is_tombstone() {
-            self.tombstone_bytes -= old.cost();
-        } else {
-            self.live -= 1;
-        }
-
+        self.totals.subtract(&old);
         self.compaction.note_freed(old.allocation().len());
         Some(old)
     }
@@ -148,16 +131,8 @@ impl Shards {
         self.root
     }
 
-    pub fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
-    pub fn tombstone_bytes(&self) -> u64 {
-        self.tombstone_bytes
-    }
-
-    pub fn live(&self) -> usize {
-        self.live
+    pub fn totals(&self) -> &Totals {
+        &self.totals
     }
 }
 

@@ -38,6 +38,9 @@ pub struct Unsaved {
     /// of its key. The journal cannot record a purge, so only a new snapshot keeps a restore from
     /// bringing that value back.
     has_lost_entry: bool,
+    /// What the entries would count against the quota that the store has dropped, but the files may
+    /// still hold. A restore with a longer tombstone TTL needs room for them.
+    dropped_bytes: u64,
     /// About what the unsaved entries will take on disk.
     bytes: u64,
     /// For each shard, whether it may hold unsaved entries.
@@ -118,6 +121,7 @@ impl Default for Unsaved {
             interval: SaveInterval::Default { ms: 0 },
             urgency: Urgency::Never,
             has_lost_entry: false,
+            dropped_bytes: 0,
             bytes: 0,
             marked_shards: [false; SHARDS],
             uptime_ms: 0,
@@ -172,22 +176,38 @@ impl Unsaved {
     }
 
     /// Notes that an entry was removed without a tombstone.
-    pub(super) fn note_purged(&mut self, entry: &Entry) {
+    pub(super) fn note_purged(&mut self, entry: &Entry, hid_unexpired_value: bool) {
         self.bytes -= unsaved_bytes(entry);
         self.settle_deferred(entry);
+        self.note_dropped(entry);
 
         let restore_could_revive_key = match entry.state() {
             EntryState::Lasting | EntryState::Expiring { .. } => true,
             // If the tombstone never reached the disk, the value that it replaced is still there.
             EntryState::Deleted | EntryState::Expired { .. } => entry.is_unsaved(),
-            // These tombstones replace only values with a TTL, so a value on disk expires by
-            // itself.
-            EntryState::EphemeralTombstone { .. } | EntryState::EarlyTombstone { .. } => false,
+            // These tombstones replace only values with a TTL, which expire by themselves.
+            EntryState::EphemeralTombstone { .. } | EntryState::EarlyTombstone { .. } => {
+                hid_unexpired_value && entry.is_unsaved()
+            }
         };
         if self.scope == SaveScope::Everything && restore_could_revive_key {
             self.has_lost_entry = true;
             self.note_change(Urgency::Soon);
         }
+    }
+
+    /// Notes that the files may hold an entry for a key that the store lacks.
+    pub(crate) fn note_dropped(&mut self, entry: &Entry) {
+        self.dropped_bytes += entry.cost();
+    }
+
+    /// Notes that a new snapshot lacks what the store had dropped when the snapshot began.
+    pub(crate) fn forget_dropped(&mut self, bytes: u64) {
+        self.dropped_bytes -= bytes;
+    }
+
+    pub(crate) fn dropped_bytes(&self) -> u64 {
+        self.dropped_bytes
     }
 
     /// Notes that there is something to save as of now.

@@ -150,13 +150,6 @@ impl Dialect {
         self.has_extensions() || self.initiator_startings > 1
     }
 
-    /// Whether [`Dialect::write_record`] would leave out the time of an expiry. Without that time,
-    /// the peer could not raise its marks when it purges the tombstone.
-    pub fn would_hide_expiry(&self, entry: &Entry) -> bool {
-        let is_expiry = entry.tombstone_start_ms().is_some() && !entry.is_early_tombstone();
-        is_expiry && !self.carries_attributes()
-    }
-
     fn carries_attributes(&self) -> bool {
         self.has_extensions() || self.has_announced_early || self.peer_keeps_marks
     }
@@ -229,6 +222,9 @@ impl Dialect {
                 self.peer_keeps_marks = true;
                 self.next_version = VERSION_WITH_EXTENSIONS;
                 return Heard::Plain(marks);
+            }
+            Message::Extension(line) if self.peer_keeps_marks && line.may_follow_marks() => {
+                return Heard::Plain(Message::Extension(line));
             }
             // A later release may say more as soon as it has announced its version.
             Message::Extension(Extension::Unknown(_)) if self.is_upgrading() => {}
@@ -331,15 +327,18 @@ impl Dialect {
         Message::Isolated(most_needed).write(out);
     }
 
+    /// Whether this exchange can carry the optional line by now.
+    pub fn carries(&self, extension: &Extension) -> bool {
+        match extension {
+            Extension::Map(_) => self.carries_claim(),
+            _ => self.has_extensions() || (self.peer_keeps_marks && extension.may_follow_marks()),
+        }
+    }
+
     /// Appends those of the optional lines that this exchange can carry.
     pub fn write_extensions(&self, out: &mut Vec<u8>, extensions: Vec<Extension>) {
         for extension in extensions {
-            let is_carried = match extension {
-                Extension::Map(_) => self.carries_claim(),
-                Extension::Marks(_) => self.has_extensions() || self.peer_keeps_marks,
-                _ => self.has_extensions(),
-            };
-            if is_carried {
+            if self.carries(&extension) {
                 Message::Extension(extension).write(out);
             }
         }

@@ -6,7 +6,7 @@
 //! it to peers that would refuse it.
 
 use super::words::{Words, parse_address, parse_decimal};
-use crate::core::store::{ExpiryMarks, MAX_EXPIRY_MARKS};
+use crate::core::store::{ExpiryMarks, MAX_EXPIRY_MARKS, Size};
 use std::fmt;
 use std::net::IpAddr;
 
@@ -37,6 +37,12 @@ pub enum Extension {
     Mixed { ago_ms: u64 },
     /// `?marks MS …`: the sender's expiry marks.
     Marks(ExpiryMarks),
+    /// `?keeps MS ADDRESS`: the responder goes by the tombstone TTL of this pod, which is silent.
+    Keeps { ttl_ms: u64, pod: IpAddr },
+    /// `?size LIMIT VALUES TOMBSTONES`: the sender's limit, and what its entries take, in bytes.
+    Size(Size),
+    /// `?room`: all that the sender has left out so far was left out for lack of room.
+    Room,
     /// A whole line that this node does not know.
     Unknown(Box<str>),
 }
@@ -57,6 +63,12 @@ pub enum Claim {
 }
 
 impl Extension {
+    /// Whether the line may stand even in a connection's first exchange, once the peer has shown
+    /// that it keeps expiry marks.
+    pub(super) fn may_follow_marks(&self) -> bool {
+        matches!(self, Self::Marks(_) | Self::Keeps { .. } | Self::Size(_) | Self::Room)
+    }
+
     /// Takes the words of a line that this node knows. Returns the extension if they are valid, and
     /// the grammar to report if they are not; `None` for an unknown `verb`.
     pub(super) fn parse(verb: &str, words: &mut Words<'_>) -> Option<(Option<Self>, &'static str)> {
@@ -73,6 +85,9 @@ impl Extension {
             "?left" => (parse_left(words), "?left ADDRESS MS"),
             "?mixed" => (words.number().map(|ago_ms| Self::Mixed { ago_ms }), "?mixed MS"),
             "?marks" => (parse_marks(words).map(Self::Marks), "?marks MS …"),
+            "?keeps" => (parse_keeps(words), "?keeps MS ADDRESS"),
+            "?size" => (parse_size(words).map(Self::Size), "?size LIMIT VALUES TOMBSTONES"),
+            "?room" => (Some(Self::Room), "?room"),
             _ => return None,
         })
     }
@@ -92,6 +107,19 @@ fn parse_left(words: &mut Words<'_>) -> Option<Extension> {
     let address = parse_address(words.text()?)?;
     let ago_ms = words.number()?;
     Some(Extension::Left { address, ago_ms })
+}
+
+fn parse_keeps(words: &mut Words<'_>) -> Option<Extension> {
+    let ttl_ms = words.number()?;
+    let pod = parse_address(words.text()?)?;
+    Some(Extension::Keeps { ttl_ms, pod })
+}
+
+fn parse_size(words: &mut Words<'_>) -> Option<Size> {
+    let max_bytes = words.number()?;
+    let value_bytes = words.number()?;
+    let tombstone_bytes = words.number()?;
+    Some(Size { max_bytes, value_bytes, tombstone_bytes })
 }
 
 fn parse_marks(words: &mut Words<'_>) -> Option<ExpiryMarks> {
@@ -121,6 +149,11 @@ impl fmt::Display for Extension {
                 f.write_str("?marks")?;
                 marks.all().iter().try_for_each(|mark_ms| write!(f, " {mark_ms}"))
             }
+            Self::Keeps { ttl_ms, pod } => write!(f, "?keeps {ttl_ms} {pod}"),
+            Self::Size(Size { max_bytes, value_bytes, tombstone_bytes }) => {
+                write!(f, "?size {max_bytes} {value_bytes} {tombstone_bytes}")
+            }
+            Self::Room => f.write_str("?room"),
             Self::Unknown(line) => f.write_str(line),
         }
     }

@@ -33,7 +33,7 @@ fn store_gauges(node: &Node) -> [Gauge; 12] {
     let store = node.store();
     let keys = store.live();
     let tombstones = store.tombstones();
-    let tombstone_bytes = store.tombstone_bytes();
+    let tombstone_bytes = store.totals().tombstone_bytes;
     let entries_visited = store.entries_visited();
     let store_bytes = store.bytes();
     let is_full = store.is_full();

@@ -4,7 +4,7 @@ use crate::support::{
     WALL_MS, assert_consistent, contents, exchange, exchange_as, has_all, isolated_member, member,
     seen, store, store_with, value, values,
 };
-use gossip_sidecar::{Entry, Limits, Merged, Outcome, Store, Summary, Version};
+use gossip_sidecar::{Entry, Limits, MAX_PENDING, Merged, Outcome, Store, Summary, Version};
 
 const LIMITS: Limits = Limits { max_store_bytes: 10_000, tombstone_ttl_ms: u64::MAX / 2 };
 
@@ -211,5 +211,50 @@ fn deletions_of_expiring_keys_are_kept_up_to_the_ceiling_and_not_confirmed_beyon
 
         checked_exchange(&mut small, &mut deleter, WALL_MS + 2);
         assert_eq!(small.is_full(), !has_room, "{value_bytes}");
+    }
+}
+
+#[test]
+fn a_deletion_reaches_a_full_node_that_lacks_more_keys_than_a_turn_can_queue() {
+    let mut large = store_with(1, &values("key", 7 * MAX_PENDING / 2));
+    let limits = Limits { max_store_bytes: 4 << 20, ..LIMITS };
+
+    for small_initiates in [true, false] {
+        // The small node holds a fair sample of the keys, and so has something in most buckets.
+        let mut small = Store::new(2, 1, limits);
+        for record in contents(&large).into_values().filter(|record| !record.is_tombstone()) {
+            let _ = small.merge(record, WALL_MS);
+        }
+        small.record_refused(200);
+
+        let last = contents(&small).into_values().max_by_key(Entry::hash).unwrap();
+        assert!(large.delete(last.key(), WALL_MS).is_some());
+
+        let outcome = if small_initiates {
+            exchange(&mut small, &mut large, WALL_MS + 1)
+        } else {
+            exchange(&mut large, &mut small, WALL_MS + 1)
+        };
+        assert!(!small.has_stored_value(last.key(), WALL_MS), "{small_initiates}");
+        assert!(outcome.initiator.lacks_only_room, "{small_initiates}");
+    }
+}
+
+#[test]
+fn a_comparison_that_is_too_long_to_finish_is_repeated_only_now_and_then() {
+    let limits = Limits { max_store_bytes: 8 << 20, ..LIMITS };
+    let [mut left, mut right] = [1, 2].map(|node| {
+        let mut full = Store::new(node, 1, limits);
+        for record in values(&format!("of {node}"), 5 * MAX_PENDING) {
+            let _ = full.merge(record, WALL_MS);
+        }
+        full.record_refused(200);
+        full
+    });
+
+    for (after_ms, is_compared) in [(1, true), (60_000, false), (3_600_000, true)] {
+        let outcome = exchange(&mut left, &mut right, WALL_MS + after_ms);
+        assert!(!outcome.initiator.is_conclusive());
+        assert_eq!(outcome.round_trips() > 1, is_compared, "after {after_ms} ms");
     }
 }

@@ -94,6 +94,42 @@ fn a_tombstone_of_an_early_expiry_raises_the_marks_of_whoever_purges_it() {
     assert_eq!(return_to(&mut holder, &mut reporter), 0);
 }
 
+/// Such a tombstone looks like that of a deletion, whose purge raises no marks.
+#[test]
+fn an_ephemeral_tombstone_of_an_early_expiry_brings_the_marks_along() {
+    let [mut holder, mut fast, mut reporter] = [1, 2, 3].map(store);
+    let _ = holder.put("login", Vec::new(), Some(LOGIN_TTL_MS), WALL_MS);
+    exchange(&mut fast, &mut holder, WALL_MS);
+    fast.peer_clocks.record(0, 0, 0, 1);
+    assert_eq!(fast.purge_expired(WALL_MS + LOGIN_TTL_MS), 1);
+
+    // The clock has been corrected since.
+    exchange(&mut fast, &mut reporter, WALL_MS);
+    exchange(&mut reporter, &mut holder, WALL_MS);
+    reporter.peer_clocks.stop_waiting();
+    reporter.expiry.note_alone();
+    assert_eq!(reporter.purge_expired(WALL_MS + 2 * DAY_MS), 1);
+
+    assert_eq!(return_to(&mut holder, &mut reporter), 0);
+}
+
+#[test]
+fn a_login_is_dropped_although_a_shorter_ttl_has_ended_its_tombstone_before_its_expiry() {
+    let mut holder = store(1);
+    let _ = holder.put("login", Vec::new(), Some(DAY_MS / 2), WALL_MS);
+    let mut deleter = successor_of(&mut holder);
+    assert!(deleter.delete("login", WALL_MS).is_some());
+
+    let mut reporter =
+        Store::new(3, 1, Limits { max_store_bytes: 1 << 20, tombstone_ttl_ms: 60_000 });
+    return_to(&mut reporter, &mut deleter);
+    reporter.peer_clocks.stop_waiting();
+    reporter.expiry.note_alone();
+    assert_eq!(reporter.purge_expired(WALL_MS + 60_001), 1);
+
+    assert_eq!(return_to(&mut holder, &mut reporter), 1);
+}
+
 #[test]
 fn a_tombstone_of_an_early_expiry_raises_the_marks_of_whoever_ignores_it_as_outdated() {
     let (holder, _) = holder_and_reporter();

@@ -4,7 +4,7 @@ use super::{assert_refused, read, written};
 use crate::support::{tombstone, value};
 use gossip_sidecar::{
     Bucket, Claim, Extension, FAN_OUT, Hello, Item, Message, NodeRevision, ReadError, Refusal,
-    Subtree, Version, WIRE_VERSIONS,
+    Size, Subtree, Version, WIRE_VERSIONS,
 };
 
 #[test]
@@ -25,7 +25,7 @@ fn the_text_of_each_message_is_pinned() {
     children[15] = Some(u32::MAX);
     let leaf = 0x00a1_c0ff_ee01_2345;
     let bucket = Bucket::of(leaf, 3);
-    let pins: [(Message, &[u8]); 51] = [
+    let pins: [(Message, &[u8]); 54] = [
         (Message::Hello(hello), b"hello 1 default 1a2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n"),
         (Message::Starting, b"starting\n"),
         (Message::Draining, b"draining\n"),
@@ -64,6 +64,19 @@ fn the_text_of_each_message_is_pinned() {
             b"?left 10.0.0.1 250\n",
         ),
         (Message::Extension(Extension::Mixed { ago_ms: 0 }), b"?mixed 0\n"),
+        (
+            Message::Extension(Extension::Keeps { ttl_ms: 7, pod: [10, 0, 0, 1].into() }),
+            b"?keeps 7 10.0.0.1\n",
+        ),
+        (
+            Message::Extension(Extension::Size(Size {
+                max_bytes: 9,
+                value_bytes: 5,
+                tombstone_bytes: 0,
+            })),
+            b"?size 9 5 0\n",
+        ),
+        (Message::Extension(Extension::Room), b"?room\n"),
         (Message::Pass(21), b"pass 21\n"),
         (Message::Ack(7), b"ack 7\n"),
         (

@@ -1,6 +1,6 @@
 //! Pods that keep tombstones for different times, as in a roll-out that changes `TOMBSTONE_TTL`.
 
-use super::{MINUTE_MS, SECOND_US};
+use super::{HOUR_MS, MINUTE_MS, SECOND_US};
 use crate::simulator::{Settings, Simulator};
 
 const NODES: usize = 6;
@@ -72,4 +72,26 @@ fn tombstones_that_some_pods_would_purge_earlier_are_not_sent_again_and_again() 
         "{} bytes a second under load",
         mixed.under_load
     );
+}
+
+#[test]
+fn a_pod_that_has_missed_a_drain_learns_of_it_from_a_peer() {
+    let mut simulator = Simulator::new(Settings {
+        tombstone_ttl_ms: 10_000,
+        odd_tombstone_ttl_ms: Some(HOUR_MS),
+        ..Settings::default()
+    });
+    simulator.put(0, "key", b"value");
+    simulator.delete(0, "key");
+    simulator.run_for(30 * SECOND_US);
+    assert_eq!(simulator.nodes[0].store.tombstones(), 1);
+
+    simulator.partition(&[0]);
+    simulator.drain(1, 5 * SECOND_US);
+    simulator.run_for(20 * SECOND_US);
+    assert!(!simulator.nodes[0].has_member(1), "DNS has dropped the old pod");
+
+    simulator.heal();
+    simulator.run_for(30 * SECOND_US);
+    assert!(simulator.live().all(|node| simulator.nodes[node].store.tombstones() == 0));
 }

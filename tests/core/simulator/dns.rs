@@ -61,13 +61,13 @@ impl Simulator {
     }
 
     /// Adds a node's addresses to DNS.
-    pub(super) fn list(&mut self, node: usize) {
+    pub fn list(&mut self, node: usize) {
         self.unlist(node);
         self.listed = self.listed.iter().copied().chain(self.settings.addresses(node)).collect();
     }
 
     /// Removes a node's addresses from DNS.
-    pub(super) fn unlist(&mut self, node: usize) {
+    pub fn unlist(&mut self, node: usize) {
         let others = self.listed.iter().copied().filter(|&address| node_at(address) != node);
         self.listed = others.collect();
     }

@@ -97,9 +97,9 @@ impl Simulator {
             None => record.is_tombstone(),
         };
 
-        let is_ttl_over = version.ms() + self.settings.tombstone_ttl_ms(node) <= now_ms;
+        let is_ttl_over = version.ms() + self.binding_ttl_ms(node) <= now_ms;
         // A node that is short of room may purge an ephemeral entry within its grace period.
-        let grace_clock_ms = if self.settings.quota(node).is_some() { u64::MAX } else { now_ms };
+        let grace_clock_ms = if self.nodes[node].can_run_out_of_room() { u64::MAX } else { now_ms };
         let is_due = is_ttl_over || self.oracle.may_vanish(key, version, grace_clock_ms);
 
         assert!(is_dead && is_due, "node {node} has not taken {key} {version}");

@@ -22,7 +22,7 @@ impl Simulator {
                 continue;
             }
 
-            let until_ms = version.ms() + self.settings.tombstone_ttl_ms(node);
+            let until_ms = version.ms() + self.binding_ttl_ms(node);
             assert!(until_ms < now_ms, "node {node}, {key} {version}: purged too early");
             self.check_may_purge(node, &key);
             self.counters.tombstones_purged += 1;
@@ -74,13 +74,13 @@ impl Simulator {
     /// Asserts that a node with a quota has made room only by purging tombstones that are due, or
     /// that are [ephemeral](super::oracle).
     pub(super) fn check_reclaimed(&mut self, node: usize) {
-        if self.settings.quota(node).is_none() {
+        if !self.nodes[node].can_run_out_of_room() {
             return;
         }
 
         let now_ms = self.cluster_ms(node);
         for (key, held) in self.take_missing(node) {
-            let is_due = held.version.ms() + self.settings.tombstone_ttl_ms(node) < now_ms;
+            let is_due = held.version.ms() + self.binding_ttl_ms(node) < now_ms;
             let is_ephemeral = self.oracle.may_vanish(&key, held.version, u64::MAX);
             let may_go = !held.is_value && (is_due || is_ephemeral);
             assert!(may_go, "node {node} has evicted {key} {held:?}");

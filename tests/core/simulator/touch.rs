@@ -5,9 +5,13 @@
 
 use super::{Role, Simulator, node_at};
 use gossip_sidecar::{Identity, Summary};
+use std::collections::BTreeMap;
 
 /// For how long DNS must list no other pod before a pod may take itself for alone.
 const ALONE_AFTER_MS: u64 = 60_000;
+
+/// For how long the `TOMBSTONE_TTL` of a pod binds the nodes that it has answered.
+const BINDS_FOR_MS: u64 = 3_600_000;
 
 /// When a process last had to do with other pods, by its uptime.
 #[derive(Default)]
@@ -18,12 +22,20 @@ pub(super) struct Touch {
     compared_ms: Option<u64>,
     /// When DNS last listed another pod. Files count too, since their writer may have had peers.
     pub others_known_ms: Option<u64>,
+    /// For each pod that has answered, the id of its process and the start of the latest call.
+    answers: BTreeMap<usize, (u32, u64)>,
 }
 
 impl Simulator {
     pub(super) fn note_touch(&mut self, node: usize, peer: u32, summary: &Summary) {
         let is_guest = self.nodes[node_at(peer)].role == Role::Guest;
-        if is_guest || !summary.is_confirmed_by_peer {
+        if let Some(id) = summary.peer.filter(|_| !is_guest) {
+            let answers = &mut self.nodes[node].life.touch.answers;
+            answers.insert(node_at(peer), (id, summary.began_at_uptime_ms));
+        }
+
+        let lacks_only_room = summary.keeps_in_touch_despite_room;
+        if is_guest || !(summary.is_confirmed_by_peer || lacks_only_room) {
             self.counters.calls_to_guests += u64::from(is_guest);
             return;
         }
@@ -31,9 +43,26 @@ impl Simulator {
         let touch = &mut self.nodes[node].life.touch;
         let began_ms = Some(summary.began_at_uptime_ms);
         touch.delivered_ms = touch.delivered_ms.max(began_ms);
-        if summary.is_complete() {
+        if summary.is_complete() || lacks_only_room {
             touch.compared_ms = touch.compared_ms.max(began_ms);
         }
+    }
+
+    /// For how long a node must keep a tombstone: for the `TOMBSTONE_TTL` of each pod that has
+    /// answered within an hour and has not drained, and for its own unless it is a guest.
+    pub(super) fn binding_ttl_ms(&self, node: usize) -> u64 {
+        let process = &self.nodes[node];
+        let mut ttl_ms =
+            if process.role == Role::Guest { 0 } else { process.limits.tombstone_ttl_ms };
+
+        for (&peer, &(id, answered_ms)) in &process.life.touch.answers {
+            let pod = &self.nodes[peer];
+            let is_recent = self.uptime_ms(node) < answered_ms + BINDS_FOR_MS;
+            if is_recent && pod.store.node() == id && !pod.store.is_draining() {
+                ttl_ms = ttl_ms.max(pod.limits.tombstone_ttl_ms);
+            }
+        }
+        ttl_ms
     }
 
     /// Asserts that a node says that it is isolated, unless it has lately compared with a replica.
@@ -46,7 +75,7 @@ impl Simulator {
     }
 
     /// Asserts that a node which purges an ordinary tombstone is in touch, has long been alone, or
-    /// may need the room.
+    /// lacks room.
     pub(super) fn check_may_purge(&self, node: usize, key: &str) {
         let touch = &self.nodes[node].life.touch;
         let is_alone =
@@ -55,13 +84,13 @@ impl Simulator {
         assert!(
             is_alone
                 || self.is_within_half_ttl(node, touch.delivered_ms)
-                || self.settings.quota(node).is_some(),
+                || self.nodes[node].store.is_full(),
             "node {node} has purged the tombstone of {key}, which no replica may have had"
         );
     }
 
     fn is_within_half_ttl(&self, node: usize, since_ms: Option<u64>) -> bool {
-        let half_ttl_ms = self.settings.tombstone_ttl_ms(node) / 2;
+        let half_ttl_ms = self.nodes[node].limits.tombstone_ttl_ms / 2;
         since_ms.is_some_and(|since_ms| self.uptime_ms(node) <= since_ms + half_ttl_ms)
     }
 }

@@ -4,11 +4,12 @@ use super::{TTL_MS, any_record, store_with_quota};
 use crate::support::{Contents, WALL_MS, assert_consistent, contents, expected_cost, fixed_seed};
 use gossip_sidecar::{
     Clock, EPHEMERAL_GRACE_MS, Entry, KnownToHave, MAX_RECENT_UPDATES, Merged, Put, RECENT_FOR_MS,
-    Store, Version,
+    REWRITE_SLACK_MS, Store, Version,
 };
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
+use std::collections::BTreeSet;
 
 proptest! {
     #![proptest_config(fixed_seed(400))]
@@ -92,6 +93,8 @@ struct Model {
     entries: Contents,
     clock: Clock,
     quota: u64,
+    /// The keys whose entries have a TTL, or are tombstones that have replaced such an entry.
+    had_ttl: BTreeSet<String>,
     wall_ms: u64,
     last_purge_ms: u64,
 }
@@ -102,6 +105,7 @@ impl Model {
             entries: Contents::new(),
             clock: Clock::new(1),
             quota,
+            had_ttl: BTreeSet::new(),
             wall_ms: WALL_MS,
             last_purge_ms: 0,
         }
@@ -117,8 +121,9 @@ impl Model {
         let mut entry = Entry::new(key, Version::new(0, 0, 0), value, expires_ms);
 
         let needed = self.growth_by(&entry);
-        if needed > 0 && self.bytes() + needed > self.quota {
-            let has_freed = self.reclaim(self.quota.saturating_sub(needed));
+        let bound = self.quota + if ttl_ms.is_none() { self.reserve() } else { 0 };
+        if needed > 0 && self.bytes() + needed > bound {
+            let has_freed = self.reclaim(bound.saturating_sub(needed));
             return if has_freed { self.put(key, value, ttl_ms) } else { Put::Full };
         }
 
@@ -128,10 +133,11 @@ impl Model {
         entry.version = version;
 
         let ends_no_later = |old: &Entry| {
-            old.is_ephemeral() && old.value_expires_ms().or(old.tombstone_start_ms()) <= expires_ms
+            let latest_ms = expires_ms.map(|ms| ms + REWRITE_SLACK_MS);
+            old.is_ephemeral() && old.value_expires_ms().or(old.tombstone_start_ms()) <= latest_ms
         };
         let is_ephemeral = current.is_none_or(ends_no_later);
-        self.entries.insert(key.into(), entry.with_ephemeral(is_ephemeral));
+        self.insert(entry.with_ephemeral(is_ephemeral));
 
         if had_value { Put::Replaced(version) } else { Put::Created(version) }
     }
@@ -146,7 +152,7 @@ impl Model {
             }
             _ => Entry::tombstone(key, version),
         };
-        self.entries.insert(key.into(), tombstone);
+        self.insert(tombstone);
         Some(version)
     }
 
@@ -173,17 +179,35 @@ impl Model {
             return if has_freed { self.merge(record) } else { Merged::Full(needed) };
         }
 
-        self.entries.insert(record.key().into(), record);
+        self.insert(record);
         Merged::Taken
+    }
+
+    fn insert(&mut self, entry: Entry) {
+        let key = entry.key().to_owned();
+        let has_time = entry.value_expires_ms().or(entry.tombstone_start_ms()).is_some();
+        let replaces_ttl = self.entries.contains_key(entry.key()) && self.had_ttl.contains(&key);
+
+        if has_time || (entry.is_tombstone() && replaces_ttl) {
+            self.had_ttl.insert(key);
+        } else {
+            self.had_ttl.remove(&key);
+        }
+        self.entries.insert(entry.key().into(), entry);
+    }
+
+    fn reserve(&self) -> u64 {
+        let passing = self.entries.values().filter(|entry| self.had_ttl.contains(entry.key()));
+        passing.map(expected_cost).sum::<u64>().min(self.quota / 16)
     }
 
     fn purge_expired(&mut self) -> usize {
         self.last_purge_ms = self.wall_ms;
         let mut changed = 0;
 
-        for (key, entry) in self.entries.clone() {
+        for entry in self.entries.clone().into_values() {
             if let Some(tombstone) = self.tombstone_if_expired(&entry) {
-                self.entries.insert(key, tombstone);
+                self.insert(tombstone);
                 changed += 1;
             }
         }
@@ -256,11 +280,19 @@ impl Model {
         if entry.is_ephemeral() {
             // Ephemeral tombstones leave at whole seconds.
             let whole_second_ms = self.wall_ms / 1_000 * 1_000;
-            entry.tombstone_start_ms().unwrap_or(0) + EPHEMERAL_GRACE_MS <= whole_second_ms
+            let start_ms = entry.tombstone_start_ms().unwrap_or(0);
+            start_ms + EPHEMERAL_GRACE_MS <= whole_second_ms
+                || is_past_deadline(entry, self.wall_ms)
         } else {
             ttl_start_ms(entry) + TTL_MS < self.wall_ms
         }
     }
+}
+
+/// Whether the entry is the tombstone of a deleted ephemeral value, and its TTL is over. In this
+/// model, only such an entry has a version that this store has not lowered to make it revocable.
+fn is_past_deadline(entry: &Entry, now_ms: u64) -> bool {
+    entry.is_ephemeral() && entry.version.node() == 1 && entry.version.ms() + TTL_MS < now_ms
 }
 
 /// From when an ordinary tombstone's TTL counts: its version or its value's expiry, whichever is

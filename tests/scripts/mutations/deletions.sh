@@ -5,9 +5,9 @@
 absence "weaker guard: none" store/verdict.rs '&& !may_have_expired' '&& (!may_have_expired || true)'
 absence "weaker guard: the present clock" store/map.rs 'self.unsaved.note_time(uptime_ms);' \
     'self.unsaved.note_time(uptime_ms); self.proof.marks = Default::default(); self.proof.marks.raise(self.cluster_time_ms(wall_ms));'
-absence "weaker guard: marks that are never passed on" exchange/conclusions.rs 'store.proof.marks.merge(peer_marks);' 'let _ = peer_marks;'
-absence "weaker guard: marks that are passed on only with seen" exchange/conclusions.rs \
-    '= self.evidence.peer_marks() {' '= self.evidence.peer_marks().filter(|_| self.identity.is_isolated) {'
+absence "weaker guard: marks that are never passed on" exchange/mod.rs 'store.proof.marks.merge(marks);' 'let _ = &store;'
+absence "weaker guard: marks that are passed on only with seen" exchange/mod.rs \
+    'store.proof.marks.merge(marks);' 'if self.identity.is_isolated { store.proof.marks.merge(marks); }'
 absence "weaker guard: only the marks of the peer" store/verdict.rs \
     '|| holder_marks.may_have_removed(expires_ms)' '|| holder_marks.may_have_removed(expires_ms) && false'
 absence "the proof leaves out keys with a ttl" store/verdict.rs 'if is_marked {' 'if is_marked && false {'
@@ -18,16 +18,18 @@ marks() {
 marks "evidence of an older release covers keys with a ttl" store/verdict.rs 'if is_marked {' 'if is_marked || true {'
 marks "a purged tombstone raises none" store/map.rs 'self.proof.marks.raise(start_ms);' 'let _ = start_ms;'
 marks "an outdated tombstone raises none" store/map.rs 'self.proof.marks.raise(expired_ms);' 'let _ = expired_ms;'
-marks "a first turn hides the time of an expiry" exchange/kind.rs '|| dialect.would_hide_expiry(entry)' ''
+marks "a first turn hides the time of an expiry" exchange/kind.rs '|| is_expiry {' '|| is_expiry && false {'
+marks "an ephemeral tombstone comes without them" exchange/mod.rs 'if may_be_expiry &&' 'if false && may_be_expiry &&'
+marks "a purged deletion raises them" store/map.rs '.filter(|_| !hid_unexpired_value)' ''
 marks "there is only one" store/expiry_marks.rs 'ms / ERA_MS
 }' 'ms / END_OF_TIME_MS
 }'
 marks "they are told only once" exchange/mod.rs 'if self.summary.marks_told != level {' 'if self.summary.marks_told.is_none() {'
 
 absence "a guest ends an isolation" gossip/recovery.rs \
-    '&& summary.is_confirmed_by_peer && standing != Standing::Bystander' '&& called.is_some()'
+    'if keeps_in_touch && standing != Standing::Bystander {' 'if keeps_in_touch || (summary.is_complete() && called.is_some()) {'
 absence "a guest takes the only tombstones away" exchange/conclusions.rs \
-    'if !is_confirmed {' 'if !is_confirmed && self.gaps.peer_will_lack {'
+    'if !is_confirmed && ' 'if self.gaps.peer_will_lack && '
 absence "a guest carries the keys of a pod that was cut off to the group" gossip/recovery.rs \
     '= summary.is_guest && summary.peer_is_isolated' '= false && summary.peer_is_isolated'
 returning "one bystander uses up the wait of all" gossip/recovery.rs 'if standing == Standing::Bystander &&' 'if false &&'

@@ -47,17 +47,17 @@ mutation "a node is ready with deleted keys of its snapshot" src/core/exchange/c
 mutation "the responder takes an exchange for a confirmation" src/core/exchange/conclusions.rs \
     'self.summary.given = self.summary.sent;' 'self.summary.given = self.summary.sent; self.summary.is_confirmed_by_peer = true;' --test core_tests exchange::confirmation
 mutation "a peer that drains confirms" src/core/exchange/conclusions.rs \
-    '!self.summary.peer_is_draining && !self.gaps.peer_will_lack;' '!self.gaps.peer_will_lack;' --test core_tests exchange::confirmation
+    'is_replica && !self.gaps.peer_will_lack;' '!self.gaps.peer_will_lack;' --test core_tests exchange::confirmation
 mutation "a responder that has begun to drain does not say so" src/core/exchange/mod.rs \
     'self.say_responder_state(store);' '' --test core_tests exchange::confirmation
-mutation "a full node is sent what it lacks" src/core/exchange/mod.rs \
-    'try_reserve_at_peer(entry.cost())' 'try_reserve_at_peer(entry.cost().min(0))' --test core_tests exchange::full
+mutation "a full node is sent what it lacks" src/core/exchange/room.rs \
+    'self.peer_free_bytes = Some(free_bytes);' 'self.peer_free_bytes = Some(free_bytes + (1 << 40));' --test core_tests exchange::full
 mutation "what a peer refuses for lack of room counts as held there" src/core/exchange/turn.rs \
     'self.gaps.peer_will_lack = true;
         self.gaps.is_cut_short = true;' '' --test core_tests exchange::full
 mutation "a full node confirms what it lacks, and its peer does not see it" src/core/exchange/mod.rs \
     'self.say_full(store.room());
-                self.turn.say_missing();' 'self.say_full(store.room());' --test core_tests scenarios::full
+                self.turn.say_missing(Omission::ForRoom);' 'self.say_full(store.room());' --test core_tests scenarios::full
 mutation "once there is something else that fits, a node no longer says that it is full" src/core/exchange/conclusions.rs \
     'if has_caught_up ||' 'if true ||' --test core_tests exchange::full
 mutation "whoever calls a node can make it full" src/core/exchange/mod.rs \
@@ -65,7 +65,7 @@ mutation "whoever calls a node can make it full" src/core/exchange/mod.rs \
                     store.record_refused(needed_bytes);' 'if self.identity.trusts_peer() || true {
                     store.record_refused(needed_bytes);' --test core_tests exchange::full
 mutation "an exchange that left something out confirms" src/core/exchange/conclusions.rs \
-    '!self.summary.peer_is_draining && !self.gaps.peer_will_lack;' '!self.summary.peer_is_draining;' --test core_tests exchange::turns
+    'is_replica && !self.gaps.peer_will_lack;' 'is_replica;' --test core_tests exchange::turns
 mutation "an exchange that left something out makes ready" src/core/exchange/conclusions.rs \
     '!self.gaps.we_will_lack && !may_hold' '!may_hold' --test core_tests exchange::turns
 mutation "an exchange with a peer that starts makes ready" src/core/exchange/conclusions.rs \
@@ -121,10 +121,10 @@ mutation "recent updates explain any difference" src/core/exchange/comparison.rs
 mutation "an address that a peer has told proves something" src/core/exchange/conclusions.rs \
     'if self.identity.trusts_peer() {' 'if self.identity.trusts_peer() || true {' \
     --test core_tests exchange::addresses
-news "version 1 is offered it" wire/dialect.rs '_ => self.has_extensions(),' '_ => true,'
+news "version 1 is offered it" wire/dialect.rs '_ => self.has_extensions() ||' '_ => true ||'
 mutation "only the first slice of a large shard is sent" src/core/exchange/turn.rs \
     'bucket.contains(next.first())' 'bucket.contains(next.first()) && false' --test core_tests exchange::turns
-returning "a full peer gives a receipt" exchange/conclusions.rs 'if !is_confirmed {' 'if false {'
+returning "a full peer gives a receipt" exchange/conclusions.rs 'final_revision.filter(|_| is_confirmed)' 'final_revision'
 returning "a hand-over leaves no receipt" exchange/conclusions.rs 'let is_last_chance = self.summary.peer_is_draining;' 'let is_last_chance = false;'
 returning "an empty peer gets everything" exchange/comparison.rs 'if self.is_isolated && !store' 'if false && self.is_isolated && !store'
 returning "a tombstone that has run out is not missed" exchange/mod.rs 'if is_gone &&' 'if false && is_gone &&'

@@ -70,7 +70,7 @@ mutation "a snapshot is sent before the peers were asked" src/core/gossip/recove
 mutation "any peer vouches for a snapshot" src/core/gossip/recovery.rs \
     '!summary.peer_is_starting && !summary.peer_is_isolated' 'true' --test core_tests snapshot::
 mutation "a peer vouches for entries of a snapshot that it lacks" src/core/gossip/recovery.rs \
-    'summary.is_complete_except_postponed() &&' '' --test core_tests snapshot::
+    '= has_peer_all &&' '= (has_peer_all || true) &&' --test core_tests snapshot::
 mutation "half a comparison is a verdict on a snapshot" src/core/gossip/recovery.rs \
     'summary.purged + summary.taken > 0' 'summary.purged > 0' --test core_tests snapshot::
 mutation "a restored node that is only ever called forgets its former ids" src/core/gossip/recovery.rs \
@@ -84,9 +84,9 @@ mutation "a node is ready as soon as it starts" src/core/gossip/lifecycle.rs \
 mutation "a node waits for a ready peer for ever" src/core/gossip/lifecycle.rs \
     'uptime_ms >= self.timed_out_at_ms(members, uptime_ms)' 'uptime_ms == u64::MAX' --lib lifecycle::
 mutation "a node is ready after a while though its peers refuse it" src/core/gossip/lifecycle.rs \
-    'refused_at_ms + self.silence_ms()' 'refused_at_ms * 0 + self.silence_ms()' --test core_tests scenarios::roll_outs
+    'blocked_at_ms + self.silence_ms()' 'blocked_at_ms * 0 + self.silence_ms()' --test core_tests scenarios::roll_outs
 mutation "a newcomer that could not hear the others lets more of them become ready" src/core/gossip/lifecycle.rs \
-    ' && !self.is_refused(members) {' ' {' --test core_tests scenarios::roll_outs
+    ' && self.blocked_at_ms(members).is_none() {' ' {' --test core_tests scenarios::roll_outs
 mutation "two newcomers that let each other in are ready though the others refuse them" src/core/gossip/members.rs \
     '&& !summary.peer_is_starting &&' '&&' --test core_tests scenarios::roll_outs
 mutation "a look-up that finds nothing says that a node is alone" src/core/gossip/members.rs \
@@ -184,9 +184,9 @@ mutation "truncated answers do not add up" src/core/gossip/discovery.rs \
 mutation "rest: a node rests although nobody calls it" src/core/gossip/rounds.rs \
     'is_called && members' '(is_called || true) && members' --test core_tests scenarios::rest
 mutation "rest: rounds form no ring" src/core/gossip/rounds.rs \
-    'self.cycle.extend(members.ring().next());' '' --test core_tests scenarios::rest
+    'self.cycle.extend(successor);' '' --test core_tests scenarios::rest
 mutation "rest: the interval outgrows the tombstones" src/core/gossip/rounds.rs \
-    'tombstone_ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL' 'tombstone_ttl_ms' --test core_tests scenarios::rest
+    'ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL' 'ttl_ms' --test core_tests scenarios::rest
 news "a slow forwarder stays" gossip/member.rs ' && !self.is_slow' ''
 news "the rounds of a large group leave the ring" gossip/rounds.rs 'self.has_news && self.is_in_order' 'self.has_news && self.is_in_order && false'
 mutation "a node rests before it has seen every peer" src/core/gossip/member.rs \

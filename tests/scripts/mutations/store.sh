@@ -13,9 +13,9 @@ mutation "of two writes with the same time the one with the smaller node id wins
 mutation "an expired tombstone is merged like any other" src/core/store/map.rs \
     'None if self.is_due_tombstone(' 'None if false && self.is_due_tombstone(' --test core_tests store::
 mutation "a tombstone is purged too early" src/core/store/expiry.rs \
-    '.saturating_add(self.ttl_ms(now_ms))' '.saturating_add(self.ttl_ms(now_ms) / 2)' --test core_tests store::
+    '.saturating_add(self.ttl_ms())' '.saturating_add(self.ttl_ms() / 2)' --test core_tests store::
 mutation "two settings of TOMBSTONE_TTL never agree" src/core/store/expiry.rs \
-    'if ttl_ms >= self.ttl_ms(now_ms) {' 'if ttl_ms == u64::MAX {' --test core_tests scenarios::tombstone_ttls
+    'self.holder = holder;' 'let _ = holder;' --test core_tests scenarios::tombstone_ttls
 mutation "an expired value is still readable" src/core/store/map.rs \
     'entry.has_value(self.cluster_time_ms(wall_ms))' \
     'entry.has_value(self.cluster_time_ms(wall_ms).min(0))' --test core_tests store::
@@ -157,7 +157,7 @@ feed "a deletion from another node is no change" src/core/store/changes.rs \
     'if was_gone && new.is_tombstone() {' 'if new.is_tombstone() && old.is_none_or(|old| old.version != new.version) {'
 news "a peer that falls behind goes unnoticed" store/recent_updates.rs 'number < self.dropped_news_before' 'number == u64::MAX'
 news "a lag is compared key by key" store/recent_updates.rs 'undone == difference' 'undone == difference && false'
-absence "an offline node purges its deletions" store/expiry.rs 'until_ms <= uptime_ms' 'false && until_ms < uptime_ms'
+absence "an offline node purges its deletions" store/expiry.rs 'ms.saturating_add(half_ttl_ms) <= uptime_ms' 'false && ms.saturating_add(half_ttl_ms) < uptime_ms'
 absence "a late deletion is purged at once" store/map.rs 'if is_late &&' 'if false && is_late &&'
 absence "a node does not speak for its own past" store/map.rs 'node: self.node(), revision: self.revision' 'node: self.node(), revision: 0'
 absence "a suspended machine is not isolated" gossip/isolation.rs '.max(by_wall_clock_ms)' '.max(by_wall_clock_ms.min(0))'

@@ -99,6 +99,9 @@ impl OwnFiles {
             host.with_store(&mut |store, wall_ms| {
                 has_deleted_key |= store.lacks(record, wall_ms);
                 store.mark_saved(record);
+                if store.entry(record.key()).is_none() {
+                    store.unsaved.note_dropped(record);
+                }
             });
         };
         let is_read = pair.read_again(volume, cluster, &mut only_records(compare));

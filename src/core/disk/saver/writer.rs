@@ -13,7 +13,7 @@ use crate::core::disk::volume::{
     CURRENT, Volume, WrittenFile, if_found, is_overtaken, journal_of, lacks_room, next_journal_of,
     overtaken, put_new_journal_in_place,
 };
-use crate::core::store::{UnsavedCursor, Urgency};
+use crate::core::store::{UnsavedCursor, Urgency, restorable_bytes};
 use std::io::{self, BufWriter, Write};
 
 /// A journal is always allowed to grow to this length.
@@ -140,7 +140,9 @@ impl<'a> FileWriter<'a> {
 
         // Each process has its own temporary name, so that no process renames another's
         // half-written file into place.
-        let temporary = format!(".tmp-{:08x}", self.host.ask(|store, _| store.node()));
+        let (node, dropped_bytes) =
+            self.host.ask(|store, _| (store.node(), store.unsaved.dropped_bytes()));
+        let temporary = format!(".tmp-{node:08x}");
         let written = self.write_snapshot(&temporary, place, pace);
         let new = remove_on_error(written, self.volume, &temporary).inspect_err(|_| {
             self.host.put_back(taken);
@@ -152,6 +154,7 @@ impl<'a> FileWriter<'a> {
         let whose = if own.is_some() { Replaced::Own } else { Replaced::Others };
         let placed = self.put_in_place(new, &temporary, old, whose);
         remove_on_error(placed, self.volume, &temporary)?;
+        self.host.with_store(&mut |store, _| store.unsaved.forget_dropped(dropped_bytes));
 
         if whose == Replaced::Others {
             self.inventory.add_notice(Notice::Claimed(place.name));
@@ -324,6 +327,9 @@ struct UnsavedChanges {
     /// Whether an append is not enough. The journal has no record for an entry that the store has
     /// dropped without a tombstone, and a restore would bring that entry back.
     needs_snapshot: bool,
+    /// Whether a restore might have no room for the files after another append. The files still
+    /// hold the tombstones that the store has purged, and whose room other entries have taken.
+    may_outgrow_quota: bool,
     /// About what the unsaved entries would add to the journal.
     changed_bytes: u64,
     /// About how long a new snapshot would be.
@@ -337,9 +343,15 @@ impl UnsavedChanges {
     fn take(host: &mut dyn SaverHost) -> Self {
         let mut changes = Self::default();
         host.with_store(&mut |store, _| {
+            // The margin is for the entries that arrive during the append.
+            let max_bytes = store.size().max_bytes;
+            let safe_bytes = restorable_bytes(max_bytes) - max_bytes / 8;
+            let dropped_bytes = store.unsaved.dropped_bytes();
+
             changes = Self {
                 has_any: store.urgency() > Urgency::Never,
                 needs_snapshot: store.unsaved.take_lost_entry(),
+                may_outgrow_quota: dropped_bytes > 0 && store.bytes() + dropped_bytes > safe_bytes,
                 changed_bytes: store.unsaved.bytes(),
                 snapshot_bytes: store.disk_bytes(),
                 store_bytes: store.bytes(),
@@ -350,6 +362,9 @@ impl UnsavedChanges {
 
     /// How a running node best brings these files up to date.
     fn method(&self, files: &FilePair, free_bytes: u64) -> SaveMethod {
+        if self.may_outgrow_quota {
+            return SaveMethod::Rewrite(RewritePace::InOneGo);
+        }
         let journal_bytes = files.journal_end().bytes + self.changed_bytes;
 
         // The journal must not take the room that the next snapshot will need, since the journal
