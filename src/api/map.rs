@@ -6,11 +6,8 @@ use crate::api::pod_names::PodNames;
 use crate::api::preconditions::{ETag, Preconditions};
 use crate::api::representation::{KeyState, Representation};
 use crate::api::response::{JSON, OCTET_STREAM, Response, TextFormat};
+use crate::api::room;
 use crate::core::store::{Entry, Observer, Pairs, Put, Store, WallTime};
-
-/// If tombstones take this share of a full store, the error names them instead of advising the
-/// client to delete more.
-const NOTABLE_TOMBSTONE_PERCENT: u64 = 10;
 
 /// A deletion by prefix copies about this many bytes of keys at a time. A copy of all its keys
 /// could be as large as the store.
@@ -130,7 +127,7 @@ pub fn put(
     let (status, version) = match store.put_observed(key, value, ttl_ms, wall, observer) {
         Put::Created(version) => (201, version),
         Put::Replaced(version) => (204, version),
-        refused => return refusal(store, refused),
+        refused => return refusal(store, refused, wall.ms),
     };
     Response { etag: Some(ETag::Version(version)), ..Response::empty(status) }
 }
@@ -145,7 +142,7 @@ pub fn put_form(
 ) -> Response {
     match store.put_all(form, ttl_ms, wall, observer) {
         Ok(()) => Response::empty(204),
-        Err(refused) => refusal(store, refused),
+        Err(refused) => refusal(store, refused, wall.ms),
     }
 }
 
@@ -176,7 +173,7 @@ pub fn deletion_response(
         Ok(0) => nothing_deleted(store, keys, wall_ms),
         Ok(_) if keys.len() == 1 => Response::empty(204),
         Ok(count) => Response { deleted: Some(count), ..Response::empty(204) },
-        Err(refused) => refusal(store, refused),
+        Err(refused) => refusal(store, refused, wall_ms),
     }
 }
 
@@ -213,7 +210,7 @@ pub fn delete_prefix(
 ) -> Response {
     let deleted = match delete_in_batches(store, prefix, wall, observer) {
         Ok(deleted) => deleted,
-        Err(refused) => return refusal(store, refused),
+        Err(refused) => return refusal(store, refused, wall.ms),
     };
     let text = match format {
         TextFormat::Plain => format!("{deleted}\n"),
@@ -299,47 +296,25 @@ fn none_present(store: &Store, keys: &[String], wall_ms: u64) -> Response {
 }
 
 /// The 503 or 507 for a write or deletion that the store has refused.
-fn refusal(store: &Store, refused: Put) -> Response {
-    if refused == Put::Closed {
-        return Response::draining();
+fn refusal(store: &Store, refused: Put, wall_ms: u64) -> Response {
+    match refused {
+        Put::Closed => Response::draining(),
+        Put::EndOfTime => Response::problem(
+            507,
+            "a key's version is the greatest possible, so the key cannot be overwritten or \
+             deleted: use another key",
+        ),
+        _ => {
+            let account = room::describe(store, wall_ms);
+            Response::problem(507, format_args!("the store is full: {account}"))
+        }
     }
-
-    let tombstone_percent = 100 * store.totals().tombstone_bytes / store.bytes().max(1);
-
-    let reason = if matches!(refused, Put::EndOfTime) {
-        "a key's version is the greatest possible, so the key cannot be overwritten or deleted: \
-         use another key"
-    } else if tombstone_percent >= NOTABLE_TOMBSTONE_PERCENT {
-        &format!(
-            "the store is full (MAX_STORE_BYTES), and {tombstone_percent} % of it are the \
-             tombstones of {} deleted keys: wait for TOMBSTONE_TTL to pass, shorten TOMBSTONE_TTL, \
-             or raise the limit",
-            store.tombstones()
-        )
-    } else {
-        "the store is full (MAX_STORE_BYTES): delete something, or raise the limit"
-    };
-    Response::problem(507, reason)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::core::store::{END_OF_TIME_MS, Limits, Merged, UNOBSERVED, Version};
-
-    #[test]
-    fn a_store_that_is_full_of_tombstones_says_so() {
-        let mut store =
-            Store::new(1, 1, Limits { max_store_bytes: 1_000, tombstone_ttl_ms: 1_000 });
-        let reason = |store: &Store| String::from_utf8(refusal(store, Put::Full).body).unwrap();
-
-        let _ = store.put("deleted", Vec::new(), None, 1);
-        let _ = store.put("kept", vec![0; 329], None, 1);
-        assert!(reason(&store).contains("delete something"));
-
-        let _ = store.delete("deleted", 1);
-        assert!(reason(&store).contains("25 % of it are the tombstones"), "{}", reason(&store));
-    }
 
     #[test]
     fn a_closed_store_answers_503_before_412_and_404() {

@@ -90,7 +90,7 @@ problem_kinds! {
     }
     Full {
         name: "full",
-        remedy: "delete something, or raise MAX_STORE_BYTES and the memory limit",
+        remedy: "raise MAX_STORE_BYTES and the memory limit, or undo the roll-out that lowered them",
     }
     MemoryLimit {
         name: "memory_limit",

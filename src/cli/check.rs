@@ -7,6 +7,7 @@ use super::output::{note, print};
 use crate::api::encoding::Sink;
 use crate::api::json;
 use crate::api::problems::PENDING_MARK;
+use crate::api::room::ROOM_HEADER;
 use crate::config::{Config, Host};
 use crate::daemon::look_up_once;
 
@@ -101,6 +102,9 @@ impl Report {
             _ => return self.add_unknown(label, &response.reason()),
         }
 
+        if let Some(account) = response.header(ROOM_HEADER) {
+            note(&format!("{label}nearly full: {account}"));
+        }
         for line in String::from_utf8_lossy(&response.body).lines() {
             match line.strip_prefix(PENDING_MARK) {
                 Some(pending) => note(&format!("for now: {label}{pending}")),

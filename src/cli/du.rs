@@ -4,13 +4,14 @@
 //! counts one folder at a time. `du` remembers only the largest folders, because under `kubectl
 //! exec` a command shares the sidecar's memory limit.
 
-use super::client::ApiClient;
+use super::client::{ApiClient, ClientResponse};
 use super::error::CommandResult;
 use super::output::{note, print, printable};
 use super::scan::scan;
 use crate::api::encoding::Sink;
 use crate::api::json;
 use crate::api::listing::folder_of;
+use crate::api::room::ROOM_HEADER;
 use crate::daemon::cost_of;
 
 const DEFAULT_SEPARATOR: &str = "/";
@@ -26,10 +27,16 @@ pub fn run(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
     let separator = line.option("separator").unwrap_or(DEFAULT_SEPARATOR);
 
     let mut report = measure(client, prefix, separator)?;
-    report.deleted = ask_for_deleted(client)?;
+    let stats = client.get("/stats")?.require_success()?;
+    report.deleted = deleted_in(&stats);
 
     let text = if line.has("json") { report.json() } else { report.table(prefix) };
-    print(text.as_bytes())
+    print(text.as_bytes())?;
+
+    if let Some(account) = stats.header(ROOM_HEADER) {
+        note(&format!("nearly full: {account}"));
+    }
+    Ok(())
 }
 
 fn measure(client: &ApiClient<'_>, prefix: &str, separator: &str) -> CommandResult<Report> {
@@ -85,8 +92,7 @@ impl Usage {
 }
 
 /// The tombstones of the whole map. They cannot be listed, and so not be counted by folder.
-fn ask_for_deleted(client: &ApiClient<'_>) -> CommandResult<Usage> {
-    let stats = client.get("/stats")?.require_success()?;
+fn deleted_in(stats: &ClientResponse) -> Usage {
     let number = |name| stats.stat(name)?.parse().ok();
 
     let keys = number("tombstones").unwrap_or(0);
@@ -94,7 +100,7 @@ fn ask_for_deleted(client: &ApiClient<'_>) -> CommandResult<Usage> {
     if keys > 0 && bytes.is_none() {
         note("this sidecar is too old to report the bytes of deleted keys; they are shown as 0");
     }
-    Ok(Usage { keys, bytes: bytes.unwrap_or(0) })
+    Usage { keys, bytes: bytes.unwrap_or(0) }
 }
 
 #[derive(Default)]

@@ -4,8 +4,8 @@
 //! These two probes need no token and almost no memory, so any thread can answer them at any time.
 
 use crate::api::response::PLAIN_TEXT;
-use crate::api::{Head, Response, TextFormat};
-use crate::node::{self, Node};
+use crate::api::{Head, ProblemKind, Response, TextFormat, room};
+use crate::node::{self, Node, wall_ms};
 use std::sync::atomic::Ordering::Relaxed;
 
 const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -40,7 +40,7 @@ pub fn readyz(node: &Node) -> Response {
 }
 
 pub fn stats(node: &Node, format: TextFormat) -> Response {
-    Response::text(node::stats(node, format), format)
+    Response { room: note_on_room(node), ..Response::text(node::stats(node, format), format) }
 }
 
 pub fn peers(node: &Node, format: TextFormat) -> Response {
@@ -53,7 +53,14 @@ pub fn problems(node: &Node, format: TextFormat) -> Response {
         TextFormat::Plain => problems.text(),
         TextFormat::Json => problems.json(),
     };
-    Response::text(body, format)
+
+    // Pipelines gate on the body, so a map that is only nearly full stays out of it.
+    let room = if problems.has(ProblemKind::Full) { None } else { note_on_room(node) };
+    Response { room, ..Response::text(body, format) }
+}
+
+fn note_on_room(node: &Node) -> Option<String> {
+    room::describe_if_nearly_full(&node.store(), wall_ms())
 }
 
 pub fn metrics(node: &Node) -> Response {

@@ -4,9 +4,9 @@
 //! Sorting the keys and finding the latest writes may take many short steps. After each step the
 //! request pauses, so that other requests can run, and then starts the page over.
 
-use crate::api::Response;
 use crate::api::response::HTML;
 use crate::api::status_page::{self as page, MAX_HTML_BYTES, MAX_LATEST, Overview, View};
+use crate::api::{Response, room};
 use crate::config::VERSION;
 use crate::http::connection::HttpConnection;
 use crate::http::pause::{Interrupt, Pause, Turn};
@@ -44,6 +44,7 @@ fn begin(out: &mut String, node: &Node, view: &View) {
     let not_ready = node.not_ready_reason();
 
     let store = node.store();
+    let room = room::describe_if_nearly_full(&store, wall_ms());
     let overview = Overview {
         pod: node.config.pod_name.as_deref().unwrap_or_default(),
         node: store.node(),
@@ -56,6 +57,8 @@ fn begin(out: &mut String, node: &Node, view: &View) {
         keys: store.live(),
         bytes: store.bytes(),
         max_bytes: node.config.max_store_bytes,
+        tombstone_bytes: store.totals().tombstone_bytes,
+        room: room.as_deref(),
     };
     drop(store);
 

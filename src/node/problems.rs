@@ -6,9 +6,11 @@
 
 use super::members::join_abridged;
 use super::memory::Shortage;
+use super::room::describe_larger_pod;
 use super::state::{Node, wall_ms};
 use super::warnings::{describe_missing_keys, describe_offset};
 use crate::api::problems::{Problem, ProblemKind, ProblemList};
+use crate::api::room;
 use crate::config::Host;
 use crate::core::gossip::{CLOCK_WARNING_MS, ClockFault, Member, Members, Shortfall};
 use std::net::SocketAddr;
@@ -24,6 +26,7 @@ const MAX_NONE_READY_MS: u64 = 5 * 60_000;
 pub fn problems(node: &Node) -> ProblemList {
     let store = node.store();
     let is_full = store.is_full();
+    let room = room::describe(&store, wall_ms());
     let clock_fault = ClockFault::find(&node.members(), &store, wall_ms());
     let oldest_record_age_ms = store.oldest_record_age_ms(wall_ms());
     drop(store);
@@ -36,6 +39,7 @@ pub fn problems(node: &Node) -> ProblemList {
         node,
         members: &members,
         is_full,
+        room,
         clock_fault,
         oldest_record_age_ms,
         overdue_save,
@@ -112,6 +116,7 @@ struct Inspection<'a> {
     node: &'a Node,
     members: &'a Members<SocketAddr>,
     is_full: bool,
+    room: String,
     clock_fault: Option<ClockFault>,
     oldest_record_age_ms: u64,
     overdue_save: Option<String>,
@@ -236,8 +241,17 @@ impl Inspection<'_> {
     }
 
     fn full(&self) -> Option<Symptom> {
-        let seen = "records from peers are refused, so this pod lacks writes that other pods have";
-        self.is_full.then(|| Symptom::Problem(seen.to_owned()))
+        if let Some(seen) = describe_larger_pod(self.members, &self.node.lifecycle()) {
+            return Some(Symptom::Problem(seen));
+        }
+
+        let seen = if self.is_full {
+            "records from peers are refused, so this pod lacks writes that other pods have"
+                .to_owned()
+        } else {
+            self.node.incidents.current(ProblemKind::Full, self.uptime_ms)?
+        };
+        Some(Symptom::Special { seen, remedy: self.room.clone() })
     }
 
     fn memory_limit(&self) -> Option<Symptom> {

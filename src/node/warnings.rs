@@ -239,14 +239,6 @@ fn nearest_seconds(ms: i64) -> u64 {
     (ms.unsigned_abs() + 500) / 1000
 }
 
-pub fn warn_of_full_store() {
-    static LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
-    LOG.warn(format_args!(
-        "full: records from peers are refused, and this pod lacks writes that other pods have; \
-         delete something, or raise MAX_STORE_BYTES"
-    ));
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

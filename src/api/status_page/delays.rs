@@ -3,8 +3,8 @@
 //!
 //! The histogram has a bucket for each bound in `DELAY_BOUNDS_MS`, and one more for longer delays.
 
-use super::text::readable_duration;
 use crate::api::encoding::Sink;
+use crate::api::units::readable_duration;
 use crate::core::duration::format_seconds;
 use crate::core::histogram::{DELAY_BOUNDS_MS, Histogram};
 use std::time::Duration;

@@ -87,6 +87,7 @@ pub fn begin(out: &mut String, view: &View, overview: &Overview<'_>) {
     if is_front {
         overview.write_facts(out);
     }
+    overview.write_room(out);
     overview.write_problems(out);
 }
 
@@ -141,6 +142,8 @@ mod tests {
             keys: usize::MAX,
             bytes: u64::MAX,
             max_bytes: u64::MAX,
+            tombstone_bytes: u64::MAX,
+            room: None,
         };
         let names = &PodNames::new(store.node(), Some(&"n".repeat(63)));
 

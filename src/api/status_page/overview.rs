@@ -1,8 +1,9 @@
 //! The top of the status page: this pod's name, state, main figures and problems.
 
-use super::text::{NAME_COLUMNS, escape, readable_duration, readable_size, write_facts};
+use super::text::{NAME_COLUMNS, escape, write_facts};
 use crate::api::encoding::Sink;
-use crate::api::problems::Problem;
+use crate::api::problems::{Problem, ProblemKind};
+use crate::api::units::{readable_duration, readable_size};
 
 /// The longest reason for not being ready, and observation of a problem, that are shown.
 const REASON_COLUMNS: usize = 100;
@@ -28,6 +29,9 @@ pub struct Overview<'a> {
     /// The size of the store, and its limit.
     pub bytes: u64,
     pub max_bytes: u64,
+    pub tombstone_bytes: u64,
+    /// The account of the map's room, if the map is nearly full.
+    pub room: Option<&'a str>,
 }
 
 impl Overview<'_> {
@@ -53,6 +57,8 @@ impl Overview<'_> {
             escape(out, reason, REASON_COLUMNS);
         } else if self.is_full {
             out.push_str("<b class=a>full</b> – this pod lacks writes that other pods have");
+        } else if self.room.is_some() {
+            out.push_str("<b class=a>ready, nearly full</b>");
         } else if self.problems.is_empty() {
             out.push_str("<b class=g>ready</b>");
         } else {
@@ -67,11 +73,20 @@ impl Overview<'_> {
             ("Up for", readable_duration(self.uptime_ms)),
             ("Keys", self.keys.to_string()),
             ("Stored", readable_size(self.bytes)),
+            ("In tombstones", readable_size(self.tombstone_bytes)),
             ("Limit", readable_size(self.max_bytes)),
             ("Group", self.cluster.to_owned()),
             ("Version", self.version.to_owned()),
         ];
         write_facts(out, &facts);
+    }
+
+    /// The problem `full` has the account already.
+    pub(super) fn write_room(&self, out: &mut String) {
+        let is_problem = self.problems.iter().any(|problem| problem.kind == ProblemKind::Full);
+        if let Some(account) = self.room.filter(|_| !is_problem) {
+            writeln!(out, "<p><b class=a>nearly full</b> – {account}</p>");
+        }
     }
 
     pub(super) fn write_problems(&self, out: &mut String) {

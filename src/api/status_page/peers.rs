@@ -1,8 +1,9 @@
 //! The peers on the status page, and whether each has the same map as this pod.
 
-use super::text::{pod_name, readable_duration};
+use super::text::pod_name;
 use crate::api::encoding::Sink;
 use crate::api::pod_names::PodNames;
+use crate::api::units::readable_duration;
 use crate::core::gossip::{Member, Members};
 use std::net::SocketAddr;
 

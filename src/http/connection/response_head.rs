@@ -4,6 +4,7 @@ use super::request_head::{HttpVersion, Persistence};
 use crate::api::ETag;
 use crate::api::encoding::Sink;
 use crate::api::response::{EVENT_STREAM, HTML, Response};
+use crate::api::room::ROOM_HEADER;
 use crate::sys::clock;
 use httpdate::HttpDate;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -132,7 +133,7 @@ fn encode_caching_fields(head: &mut String, response: &Response, now: SystemTime
     }
 }
 
-/// The fields that describe a value, a page of keys, or a deletion.
+/// The fields that describe a value, a page of keys, a deletion, or the map's room.
 fn encode_map_fields(head: &mut String, response: &Response, author_pod: Option<&str>) {
     if let Some(node) = response.written_by {
         encode_author(head, "Written-By", node, author_pod);
@@ -162,6 +163,9 @@ fn encode_map_fields(head: &mut String, response: &Response, author_pod: Option<
 
     if let Some(count) = response.deleted {
         write!(head, "Deleted: {count}\r\n");
+    }
+    if let Some(account) = &response.room {
+        write!(head, "{ROOM_HEADER}: {account}\r\n");
     }
 }
 

@@ -9,6 +9,7 @@ mod settings;
 mod arguments;
 mod client;
 mod check;
+mod room;
 mod values;
 mod habits;
 mod analogies;

@@ -1,0 +1,161 @@
+//! The account of the map's room that a 507, the log, `check`, `du` and the status page all give:
+//! what takes the room, and which step frees some now.
+
+use crate::api::encoding::{Sink, format_key_count};
+use crate::api::units::{readable_duration, readable_size};
+use crate::core::store::{Contact, Holder, Store};
+
+/// The header in which `/problems` and `/stats` carry the account of a nearly full map to `check` and `du`.
+pub const ROOM_HEADER: &str = "Room";
+
+/// The map is nearly full once less than the limit divided by this is left. A step is advised if it
+/// can free that much.
+const NOTABLE_DIVISOR: u64 = 10;
+
+/// The account, if the map is nearly full. That alone is no problem.
+pub fn describe_if_nearly_full(store: &Store, wall_ms: u64) -> Option<String> {
+    let max_bytes = store.size().max_bytes;
+    let is_nearly_full = store.bytes() >= max_bytes - max_bytes / NOTABLE_DIVISOR;
+    is_nearly_full.then(|| describe(store, wall_ms))
+}
+
+/// What takes the room.
+fn describe_use(store: &Store, wall_ms: u64) -> String {
+    let size = store.size();
+    let mut text = format!(
+        "the map takes {} % of MAX_STORE_BYTES ({}): {} for the values of {}, and {} for {} \
+         tombstones",
+        store.bytes().saturating_mul(100) / size.max_bytes.max(1),
+        readable_size(size.max_bytes),
+        readable_size(size.value_bytes),
+        format_key_count(store.live()),
+        readable_size(size.tombstone_bytes),
+        store.tombstones(),
+    );
+
+    if let Some(due_in_ms) = store.oldest_tombstone_due_in_ms(wall_ms) {
+        write!(text, ", of which the oldest ends in {}", readable_duration(due_in_ms));
+    }
+    text
+}
+
+/// The account, in one line.
+pub fn describe(store: &Store, wall_ms: u64) -> String {
+    let size = store.size();
+    let excess_bytes = store.bytes().saturating_sub(size.max_bytes);
+    let needed_bytes = excess_bytes + size.max_bytes / NOTABLE_DIVISOR;
+    let mut text = describe_use(store, wall_ms) + "; to make room, ";
+
+    let freeable_bytes = store.totals().freeable_bytes();
+    if freeable_bytes >= needed_bytes {
+        write!(text, "delete large values (up to {}), or ", readable_size(freeable_bytes));
+    }
+    if size.tombstone_bytes >= needed_bytes {
+        write_step_for_tombstones(&mut text, store, wall_ms);
+    }
+    text + "raise MAX_STORE_BYTES and the memory limit"
+}
+
+fn write_step_for_tombstones(text: &mut String, store: &Store, wall_ms: u64) {
+    let ttl = readable_duration(store.expiry.ttl_ms());
+
+    let is_longer = |holder: &Holder| holder.ttl_ms > store.expiry.own_ttl_ms();
+    let Some(holder) = store.expiry.holder().filter(is_longer) else {
+        return write!(text, "roll out a TOMBSTONE_TTL shorter than {ttl}, or ");
+    };
+
+    write!(
+        text,
+        "replace the pod at {}, whose TOMBSTONE_TTL of {ttl} holds the purge up",
+        holder.pod
+    );
+    let wait = match holder.contact {
+        Contact::Answers => return text.push_str(", or "),
+        Contact::Silent { until_ms } => {
+            readable_duration(until_ms.saturating_sub(store.uptime_ms(wall_ms)))
+        }
+        Contact::Hearsay => "up to 1 h".to_owned(),
+    };
+    write!(
+        text,
+        " (it does not answer; if it is gone, wait {wait} or restart all pods in turn), or "
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::store::Limits;
+
+    const NOW_MS: u64 = 1_700_000_000_000;
+    const RAISE: &str = "raise MAX_STORE_BYTES and the memory limit";
+
+    fn full_store(value_bytes: usize) -> Store {
+        let limits = Limits { max_store_bytes: 10_240, tombstone_ttl_ms: 600_000 };
+        let mut store = Store::new(1, 1, limits);
+        for number in 0..100 {
+            let _ = store.put(&format!("{number:04}"), vec![0; value_bytes], None, NOW_MS);
+        }
+        store
+    }
+
+    fn delete_all(store: &mut Store) {
+        for number in 0..100 {
+            store.delete(&format!("{number:04}"), NOW_MS);
+        }
+    }
+
+    fn steps(store: &Store) -> String {
+        let text = describe(store, NOW_MS);
+        text.split_once("; to make room, ").expect("there is always a step").1.to_owned()
+    }
+
+    #[test]
+    fn deleting_is_advised_only_if_it_frees_room() {
+        assert_eq!(steps(&full_store(40)), RAISE);
+
+        let mut store = full_store(924);
+        assert_eq!(steps(&store), format!("delete large values (up to 8.6 KiB), or {RAISE}"));
+
+        let before = store.bytes();
+        let freeable_bytes = store.totals().freeable_bytes();
+        delete_all(&mut store);
+        assert_eq!(before - store.bytes(), freeable_bytes);
+        assert_eq!(describe_if_nearly_full(&store, NOW_MS), None);
+    }
+
+    #[test]
+    fn a_map_of_tombstones_names_their_end_and_the_setting() {
+        let mut store = full_store(1);
+        delete_all(&mut store);
+
+        assert!(describe_if_nearly_full(&store, NOW_MS).is_some());
+        assert_eq!(
+            describe_use(&store, NOW_MS + 60_000),
+            "the map takes 99 % of MAX_STORE_BYTES (10.0 KiB): 0 B for the values of 0 keys, and \
+             10.0 KiB for 73 tombstones, of which the oldest ends in 9 min"
+        );
+        assert_eq!(
+            steps(&store),
+            format!("roll out a TOMBSTONE_TTL shorter than 10 min, or {RAISE}")
+        );
+    }
+
+    #[test]
+    fn a_pod_whose_longer_setting_applies_is_named() {
+        let mut store = full_store(1);
+        delete_all(&mut store);
+        store.note_time(NOW_MS, 0);
+
+        let mut holder =
+            Holder { ttl_ms: 7_200_000, pod: [10, 0, 0, 7].into(), contact: Contact::Answers };
+        store.expiry.follow(Some(holder));
+        assert!(
+            steps(&store).starts_with("replace the pod at 10.0.0.7, whose TOMBSTONE_TTL of 2 h")
+        );
+
+        holder.contact = Contact::Silent { until_ms: 120_000 };
+        store.expiry.follow(Some(holder));
+        assert!(steps(&store).contains("if it is gone, wait 2 min"), "{}", steps(&store));
+    }
+}
