@@ -5,6 +5,7 @@
 mod pod;
 mod power_cuts;
 mod full_disks;
+mod churn;
 mod set_aside;
 mod proof;
 mod marks;
@@ -16,8 +17,8 @@ mod sharing_at_random;
 mod races;
 
 use crate::support::{WALL_MS, exchange, exchange_as, identity_at, member, store};
-use gossip_sidecar::Store;
 use gossip_sidecar::disk::{SaveInterval, SaveReason};
+use gossip_sidecar::{Entry, Merged, Store, Version};
 use pod::{INTERVAL_MS, JOURNAL, Pod, ROOMY, SNAPSHOT, Start, USUAL};
 
 /// Has the witness call the pod until it has all entries and has seen the pod's latest revision.
@@ -192,6 +193,23 @@ fn an_entry_that_is_gone_without_a_record_stays_gone() {
 
     // A tombstone that runs out before the next save.
     pod.process.store.delete("key 1", WALL_MS);
+    pod.process.uptime_ms += 2 * ROOMY.tombstone_ttl_ms;
+    pod.tick();
+    assert_eq!(pod.process.store.root().count, 0);
+    pod.assert_is_on_disk();
+}
+
+#[test]
+fn a_deleted_login_stays_gone_if_its_tombstone_ends_before_the_next_save() {
+    let expires_ms = WALL_MS + 10 * ROOMY.tombstone_ttl_ms;
+    let mut pod = Pod::new();
+    pod.put("login", "user", Some(expires_ms - WALL_MS));
+    pod.save();
+
+    let deletion = Entry::tombstone("login", Version::new(WALL_MS + 1, 0, 9));
+    let logout = deletion.to_tombstone_from(expires_ms).with_ephemeral(true);
+    assert_eq!(pod.store().merge(logout, WALL_MS), Merged::Taken);
+
     pod.process.uptime_ms += 2 * ROOMY.tombstone_ttl_ms;
     pod.tick();
     assert_eq!(pod.process.store.root().count, 0);

@@ -1,0 +1,138 @@
+//! Roll-outs to a shorter `TOMBSTONE_TTL`, and to a smaller `MAX_STORE_BYTES`.
+
+use super::{ENTRY_BYTES, Group, SECOND_US, SHORT_TTL_MS, add_counts};
+use gossip_sidecar::{Limits, USUAL_TOMBSTONE_TTL_MS, ceiling};
+
+impl Group<'_> {
+    /// Tombstones of a day fill the map, and the operator does what the 507 says.
+    pub(super) fn shorten_ttl(&mut self) {
+        self.roll_out(Limits { tombstone_ttl_ms: USUAL_TOMBSTONE_TTL_MS, ..self.usual_limits() });
+        let guest = self.maybe_start_guest();
+        let keys = self.fill(self.pods[0], self.quota);
+        self.run_for_ms(5_000);
+
+        let has_bystander = self.pods.len() > 2;
+        if has_bystander && self.happens("an old pod that is cut off before a roll-out", 3) {
+            self.shorten_ttl_without_one_pod(&keys);
+        } else if has_bystander && self.happens("an old pod that vanishes in a roll-out", 2) {
+            self.shorten_ttl_while_one_pod_vanishes(&keys);
+        } else {
+            self.delete(self.pods[0], &keys);
+            self.run_for_ms(SHORT_TTL_MS);
+            self.roll_out(self.usual_limits());
+        }
+
+        self.run_until(60_000, "the room is free", |group| group.most_tombstones() == 0);
+        self.check_traffic_is_idle();
+        self.end_guest(guest);
+    }
+
+    /// No new pod ever meets the old pod, which still holds the keys and relies on tombstones.
+    fn shorten_ttl_without_one_pod(&mut self, keys: &[String]) {
+        let absent = self.pods.pop().expect("there are pods");
+        self.simulator.partition(&[absent]);
+        self.delete(self.pods[0], keys);
+
+        for old in self.pods.clone() {
+            let new = self.join(self.usual_limits());
+            self.simulator.heal();
+            self.simulator.partition(&[absent]);
+            self.replace(old, new);
+        }
+        self.check_tombstones_stay(keys.len());
+
+        self.simulator.heal();
+        self.pods.push(absent);
+        self.run_until_pods_agree();
+        self.shut_down(absent);
+    }
+
+    /// Only the first new pod meets the old pod, which then loses its network, or DNS omits it.
+    fn shorten_ttl_while_one_pod_vanishes(&mut self, keys: &[String]) {
+        let first = self.join(self.usual_limits());
+        self.run_for_ms(15_000);
+        self.replace(self.pods[0], first);
+
+        let vanished = self.pods.remove(0);
+        self.simulator.partition(&[vanished]);
+        self.simulator.unlist(vanished);
+        self.delete(first, keys);
+
+        for old in self.pods.clone().into_iter().filter(|&pod| pod != first) {
+            let new = self.join(self.usual_limits());
+            self.simulator.heal();
+            self.simulator.partition(&[vanished]);
+            self.replace(old, new);
+        }
+        self.check_tombstones_stay(keys.len());
+
+        if self.happens("a restart of all pods, since the old pod is gone", 4) {
+            self.simulator.kill(vanished);
+            return self.roll_out(self.usual_limits());
+        }
+
+        // After an hour the tombstones are gone, and the old pod has to ask what was deleted.
+        if self.happens("an old pod that is gone for an hour", 4) {
+            self.simulator.run_for(3_600 * SECOND_US);
+            assert_eq!(self.simulator.nodes[first].store.tombstones(), 0);
+        }
+
+        self.simulator.heal();
+        self.simulator.list(vanished);
+        self.pods.push(vanished);
+        self.run_until_pods_agree();
+        self.shut_down(vanished);
+    }
+
+    #[track_caller]
+    fn check_tombstones_stay(&mut self, count: usize) {
+        self.run_for_ms(4 * SHORT_TTL_MS);
+        self.check_traffic_is_idle();
+        for &pod in &self.pods {
+            assert_eq!(self.simulator.nodes[pod].store.tombstones(), count, "{}", self.describe());
+        }
+    }
+
+    /// The map has grown under a larger limit, by values or by tombstones, and the limit is lowered
+    /// again. The roll-out must stall if the values do not fit, and otherwise keep them all.
+    pub(super) fn roll_back(&mut self) {
+        let larger = Limits { max_store_bytes: 3 * self.quota, tombstone_ttl_ms: 3_600_000 };
+        self.roll_out(larger);
+
+        let writer = self.pods[0];
+        let bytes = self.draw.u64(self.quota..=larger.max_store_bytes);
+        let mut keys = self.fill(writer, bytes);
+        let deleted = keys.split_off(self.draw.usize(..=keys.len()));
+        self.delete(writer, &deleted);
+        self.run_until_pods_agree();
+
+        let smaller = Limits { max_store_bytes: self.quota, ..larger };
+        let size = self.simulator.nodes[writer].store.size();
+        if size.value_bytes > ceiling(self.quota) {
+            add_counts(self.tally, [("a roll-back that stalls", 1)]);
+            self.stall_until_deleted(smaller, &keys);
+            keys.clear();
+        } else if size.value_bytes + size.tombstone_bytes > ceiling(self.quota) {
+            add_counts(self.tally, [("a roll-back without room for tombstones", 1)]);
+        }
+
+        self.roll_out(smaller);
+        self.delete(self.pods[0], &keys);
+        self.run_for_ms(10_000);
+        self.roll_out(self.usual_limits());
+    }
+
+    /// A guest becomes ready all the same. The operator deletes keys, and starts over.
+    fn stall_until_deleted(&mut self, smaller: Limits, keys: &[String]) {
+        let new = self.join(smaller);
+        self.run_for_ms(90_000);
+        assert!(!self.simulator.nodes[new].is_ready() && self.simulator.is_outgrown(new));
+        let guest = self.maybe_start_guest();
+        self.end_guest(guest);
+
+        // The new pod's own tombstones of these keys would leave the other values no room.
+        self.delete(self.pods[0], keys);
+        self.shut_down(new);
+        assert!(self.live.len() as u64 * ENTRY_BYTES < self.quota);
+    }
+}

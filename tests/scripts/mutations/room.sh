@@ -1,0 +1,55 @@
+# shellcheck shell=bash
+# The room of a small map, and pods with other limits or another TOMBSTONE_TTL. Sourced by tests/scripts/mutations.sh.
+
+# The swarm of small maps must find these by itself.
+room() {
+    mutation "room: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::room
+}
+room_test() {
+    mutation "room: $1" "src/core/$2" "$3" "$4" --test core_tests "$5"
+}
+
+# Shortcuts that seem to make room, and are wrong.
+room "shortcut: a tombstone stays until its value would have expired" store/expiry.rs 'if has_deadline &&' 'if now_ms == u64::MAX && has_deadline &&'
+room "shortcut: a pod evicts its oldest tombstones" store/expiry.rs \
+    'let ttl_waits = [' 'self.last_horizon_ms += 1 << 32; let ttl_waits = ['
+room "shortcut: a setting is forgotten once DNS omits its pod" gossip/tombstone_ttls.rs \
+    'departures.has_drained(stated.address, now_ms);' \
+    'departures.has_drained(stated.address, now_ms) || !members.iter().any(|pod| pod.address == stated.address);'
+room "shortcut: tombstones count less" store/entry.rs 'value_cost.max(EXPIRY_OVERHEAD_BYTES)' 'value_cost'
+room "shortcut: tombstones use the margin for peers" store/quota.rs \
+    'return max_store_bytes;' 'return max_store_bytes + self.tombstone_bytes.min(max_store_bytes / 4);'
+room "shortcut: a live key is evicted" store/map.rs 'return Put::Full;' \
+    'let victim = (0..SHARDS).find_map(|it| Some(self.entries(it).next()?.key().to_owned())); self.purge(&victim.unwrap()); return Put::Full;'
+room "shortcut: only flags have a reserve" store/map.rs 'wall, self.bound_for_write(ttl_ms), observer)' \
+    'wall, self.bound_for_write(ttl_ms.or((!key.starts_with("flags/")).then_some(1))), observer)'
+room "shortcut: an absent key gets a tombstone" store/map.rs 'self.delete_observed(key, wall.into(), UNOBSERVED)' \
+    'let wall = wall.into(); if self.entry(key).is_none() { let _ = self.put(key, Vec::new(), None, wall); } self.delete_observed(key, wall, UNOBSERVED)'
+room "shortcut: every write with a ttl is ephemeral" store/map.rs 'outlasts_current && self' '(outlasts_current || true) && self'
+room "shortcut: a rewrite keeps the later expiry" store/map.rs 'start_ms.saturating_add(ttl_ms).min(END_OF_TIME_MS - 1)' \
+    '(start_ms + ttl_ms).max(current.and_then(Entry::value_expires_ms).unwrap_or(0))'
+room "shortcut: a full pod stays unready" exchange/conclusions.rs 'let Some(peer_size) = larger_peer else' \
+    'let huge = crate::core::store::Size { value_bytes: u64::MAX, ..store.size() }; let Some(peer_size) = larger_peer.or(store.is_full().then_some(huge)) else'
+
+room "the setting of a pod that has drained counts for an hour" gossip/tombstone_ttls.rs '(!stated.has_drained || unknown_pod.is_some())' 'true'
+room "a listed pod that has never answered holds nothing up" gossip/tombstone_ttls.rs ' || unknown_pod.is_some())' ')'
+room "a silent pod's setting is not passed on" exchange/mod.rs 'lines.push(Extension::Keeps { ttl_ms, pod });' 'let _ = (ttl_ms, pod);'
+room "a guest goes by its own setting" gossip/tombstone_ttls.rs ' || self.is_guest)' ')'
+room "a pod counts its absence by its own setting" gossip/recovery.rs 'is_isolated(now, self.shortest_ttl_ms)' 'is_isolated(now, self.settings.tombstone_ttl_ms)'
+room "deleted logins leave no reserve" store/map.rs 'entry.set_had_ttl(entry.is_tombstone() &&' 'entry.set_had_ttl(false &&'
+room "a rewrite has no slack" store/map.rs 'expires_ms + REWRITE_SLACK_MS' 'expires_ms + REWRITE_SLACK_MS * 0'
+room "a roll-back does not stall" gossip/lifecycle.rs '.max(outgrown_at_ms)' '.max(outgrown_at_ms.and(None))'
+room "tombstones crowd out values in a roll-back" exchange/room.rs 'record.is_tombstone()
+' 'false && record.is_tombstone()
+'
+room "a stalemate is compared again and again" exchange/comparison.rs 'if !is_known {' 'if !is_known || true {'
+room "a full pod is isolated" exchange/conclusions.rs 'self.summary.lacks_only_room && is_best_peer' 'false && is_best_peer'
+room "a pod rests by calling only its full successor" gossip/rounds.rs 'if stand_in.is_some() &&' 'if false &&'
+
+room_test "a group with a full pod never rests" gossip/member.rs ' || self.is_in_stalemate)' ')' scenarios::full
+room_test "a full peer makes an outgrown pod ready" gossip/state.rs '!(summary.peer_is_full &&' '!(false &&' scenarios::full
+room_test "nobody asks whether a silent pod has drained" gossip/hearsay.rs '.chain(silent_holders)' '.chain(silent_holders.take(0))' scenarios::tombstone_ttls
+room_test "what does not fit fills the queue" exchange/comparison.rs 'if is_small &&' 'if false && is_small &&' exchange::full
+room_test "a late deletion of a login ends at once" store/map.rs 'record.is_ephemeral() && !record.precedes_expiry(now_ms);' 'record.is_ephemeral();' store::tombstones
+room_test "the purge of a deleted login is not saved" store/unsaved.rs 'hid_unexpired_value && entry' 'false && hid_unexpired_value && entry' journal::
+room_test "files outgrow the limit" disk/saver/writer.rs 'if self.may_outgrow_quota {' 'if false && self.may_outgrow_quota {' journal::churn
