@@ -8,7 +8,7 @@ use crate::history::Contents;
 use crate::network::{Network, OTHER_SERVICE, SERVICE};
 use crate::node::{Node, Surroundings};
 use crate::recorder::Recorder;
-use crate::setup::{DNS_CACHE_TIME, Setup};
+use crate::setup::{DNS_CACHE_TIME, SMALL_MAP_BYTES, Setup};
 use crate::tally::Tally;
 use crate::target::Target;
 use crate::wire::{Faults, Link, Wire};
@@ -106,13 +106,13 @@ impl Cluster {
         empty_all_volumes()?;
         self.key = if setup == Setup::Sealed { Some(write_new_key()?) } else { None };
 
-        if setup == Setup::Absences {
+        if setup.has_absences() {
             self.start_first_alone()?;
         } else {
             self.start_all()?;
         }
         // Each scenario of these setups needs processes without a past.
-        self.needs_restart = matches!(setup, Setup::Fresh | Setup::Absences);
+        self.needs_restart = setup == Setup::Fresh || setup.has_absences();
         Ok(())
     }
 
@@ -189,10 +189,13 @@ impl Cluster {
 
         if self.setup.has_snapshots() {
             settings.push(("SNAPSHOT_FILE", format!("{}/map", self.volume(index))));
-            // These test the journal, and so keep the default interval.
-            if !matches!(self.setup, Setup::Absences | Setup::SharedVolume) {
+            // The other setups test the journal, and so keep the default interval.
+            if self.setup == Setup::Snapshots {
                 settings.push(("SNAPSHOT_INTERVAL", "1s".into()));
             }
+        }
+        if self.setup == Setup::SmallMap {
+            settings.push(("MAX_STORE_BYTES", SMALL_MAP_BYTES.to_string()));
         }
         if let Some(ttl) = self.setup.tombstone_ttl() {
             settings.push(("TOMBSTONE_TTL", format!("{}s", ttl.as_secs())));

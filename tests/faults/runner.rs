@@ -62,7 +62,7 @@ fn start_clients<'a>(scenario: &Scenario, cluster: &'a mut Cluster, seed: u64) -
     let targets = cluster.targets();
 
     let load = match scenario.setup {
-        Setup::Absences => Load::start_ageing(targets.clone(), &prefix, seed),
+        Setup::Absences | Setup::SmallMap => Load::start_ageing(targets.clone(), &prefix, seed),
         // Of two writes by different clocks, the later one need not win.
         Setup::Clocks => Load::start(targets.clone(), &prefix, Sharing::OneWriterAKey, seed),
         _ => Load::start(targets.clone(), &prefix, Sharing::SomeSharedKeys, seed),

@@ -9,6 +9,9 @@ const SHORT_TOMBSTONE_TTL: Duration = Duration::from_secs(6);
 /// two sync intervals.
 pub const ABSENCES_TOMBSTONE_TTL: Duration = Duration::from_secs(4);
 
+/// `MAX_STORE_BYTES` in [`Setup::SmallMap`].
+pub const SMALL_MAP_BYTES: u64 = 512 * 1024;
+
 /// `DNS_CACHE_TIME` in [`Setup::CachedDns`]: longer than a roll-out plus `READY_TIMEOUT`.
 pub const DNS_CACHE_TIME: Duration = Duration::from_secs(18);
 
@@ -38,20 +41,27 @@ pub enum Setup {
     /// One new pod, to which the scenario adds others. They have volumes, and keep tombstones for
     /// [`ABSENCES_TOMBSTONE_TTL`].
     Absences,
+    /// The same with a map of [`SMALL_MAP_BYTES`].
+    SmallMap,
 }
 
 impl Setup {
+    /// Whether a scenario begins with one new pod, and takes pods away.
+    pub fn has_absences(self) -> bool {
+        matches!(self, Self::Absences | Self::SmallMap)
+    }
+
     /// `TOMBSTONE_TTL`, if tombstones are purged while a fault lasts.
     pub fn tombstone_ttl(self) -> Option<Duration> {
         match self {
             Self::ShortTombstones => Some(SHORT_TOMBSTONE_TTL),
-            Self::Absences => Some(ABSENCES_TOMBSTONE_TTL),
+            Self::Absences | Self::SmallMap => Some(ABSENCES_TOMBSTONE_TTL),
             _ => None,
         }
     }
 
     pub fn has_snapshots(self) -> bool {
-        matches!(self, Self::Snapshots | Self::SharedVolume | Self::Absences)
+        matches!(self, Self::Snapshots | Self::SharedVolume) || self.has_absences()
     }
 
     /// When a write is on disk at the latest: after the time promised, and 2 s more for the disk.

@@ -19,6 +19,7 @@ pub const CASES: &[(&str, fn())] = &[
     ("leaked-connections", leaked_connections),
     ("many-uploads", || uploads(530, "100kB", Group::LARGE)),
     ("large-uploads", || uploads(50, "1MiB", Group::SMALL)),
+    ("uploads-beside-logouts", uploads_beside_logouts),
     ("throttled-uploads", throttled_uploads),
     ("unread-pipelines", unread_pipelines),
     ("many-connections", many_connections),
@@ -79,6 +80,11 @@ fn leaked_connections() {
 fn uploads(count: usize, key: &str, group: Group) {
     let _sidecar = Sidecar::full(group);
     check_uploads(count, key, group);
+}
+
+fn uploads_beside_logouts() {
+    let _sidecar = Sidecar::full_of_logouts(Group::SMALL);
+    check_uploads(50, "1MiB", Group::SMALL);
 }
 
 /// Through a small buffer, a client can send only as fast as the sidecar reads.

@@ -44,6 +44,21 @@ impl Sidecar {
         sidecar
     }
 
+    /// Like [`Sidecar::full`], but most of the map is the costliest kind of tombstone, that of a
+    /// deleted login. Lasting keys have used up their reserve too.
+    pub fn full_of_logouts(group: Group) -> Self {
+        let sidecar = Self::start(manifest_limit_bytes(), group, &[]);
+        write_values();
+        fill_with("login", "?ttl=8h", "");
+        assert_eq!(ask(&request("DELETE", "/map?prefix=login/", "", "")).status, 200);
+        assert!(metric("tombstones") > 15_000, "the logins have not filled the map");
+
+        fill_with("flag", "", "");
+        assert!(metric("store_bytes") > metric("store_max_bytes"), "the reserve is unused");
+        sidecar.peers.keep_writing();
+        sidecar
+    }
+
     pub fn start(limit_bytes: usize, group: Group, flags: &[&str]) -> Self {
         for sysctl in manifest("--sysctl=") {
             let (name, value) = sysctl.split_once('=').unwrap();
@@ -128,22 +143,30 @@ impl Drop for Sidecar {
 
 /// Leaves room for a few short keys only.
 fn fill_map() {
-    for (key, length) in VALUES.into_iter().chain([("room", 2000)]) {
+    write_values();
+    assert_eq!(ask(&put("room", &"v".repeat(2000))).status, 201);
+    fill_with("item", "", &"v".repeat(100));
+    assert_eq!(ask(&delete("room")).status, 204);
+}
+
+fn write_values() {
+    for (key, length) in VALUES {
         assert_eq!(ask(&put(key, &"v".repeat(length))).status, 201);
     }
+}
 
-    let value = "v".repeat(100);
-    let mut fields = (0..).map(|number| format!("item/{number}={value}"));
+/// Writes keys into this folder until the map is full.
+fn fill_with(folder: &str, query: &str, value: &str) {
+    let mut fields = (0..).map(|number| format!("{folder}/{number}={value}"));
     let header = "Content-Type: application/x-www-form-urlencoded\r\n";
     loop {
         let form = fields.by_ref().take(100).collect::<Vec<_>>().join("&");
-        match ask(&request("POST", "/map", header, &form)).status {
+        match ask(&request("POST", &format!("/map{query}"), header, &form)).status {
             204 => {}
-            507 => break,
+            507 => return,
             status => panic!("filling the map gets {status}"),
         }
     }
-    assert_eq!(ask(&delete("room")).status, 204);
 }
 
 /// Asks the port for metrics, which answers even while clients have to queue.

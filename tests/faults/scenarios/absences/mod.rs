@@ -4,6 +4,7 @@
 //! draws the size of the group, who departs and how, and what else happens meanwhile.
 
 mod deployment;
+mod small_map;
 
 use crate::cluster::LOOK_UP_LIMIT;
 use crate::history::Departure::{self, CutOff, Drained, Halted, Killed};
@@ -25,6 +26,8 @@ pub const SCENARIOS: &[Scenario] = &[
     situation("away-power", "the power fails while a pod is away", power),
     situation("away-parts", "two parts of a group are apart", two_parts),
     situation("away-anew", "a pod returns to a group that has begun anew", anew),
+    small_map::ABSENCE,
+    small_map::POWER_CUT,
 ];
 
 /// This situation takes several times as long as the others.
