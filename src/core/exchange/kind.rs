@@ -66,18 +66,19 @@ pub(super) struct Packed {
 /// Fills the packet with these entries: as whole records while they fit, else as announcements.
 pub(super) fn pack_updates(
     packet: &mut Vec<u8>,
+    store: &Store,
     entries: &[&Entry],
     identity: &Identity,
     dialect: &Dialect,
 ) -> Packed {
-    // An isolated node's entries may have been deleted elsewhere, so they are compared first.
-    let may_send_whole = !identity.is_isolated;
     let mut later_bytes: usize = entries.iter().map(|entry| announcement_bytes(entry)).sum();
     let mut packed = Packed::default();
 
     for entry in entries {
         later_bytes -= announcement_bytes(entry);
 
+        // An isolated node's entries may have been deleted elsewhere, so they are compared first.
+        let may_send_whole = !identity.is_isolated && !store.proof.marks.must_precede(entry);
         if may_send_whole && try_pack_whole(packet, entry, later_bytes, dialect) {
             packed.whole += 1;
         } else if packet.len() + announcement_bytes(entry) < ONE_PACKET_BYTES {
@@ -96,10 +97,7 @@ fn try_pack_whole(
     later_bytes: usize,
     dialect: &Dialect,
 ) -> bool {
-    // The tombstone of an expiry has to come with its time and with our marks, and the first turn
-    // may not carry them.
-    let is_expiry = entry.tombstone_start_ms().is_some() && !entry.is_early_tombstone();
-    if entry.size() >= ONE_PACKET_BYTES || is_expiry {
+    if entry.size() >= ONE_PACKET_BYTES || dialect.would_hide_expiry(entry) {
         return false;
     }
 

@@ -176,11 +176,6 @@ impl<P> Member<P> {
         self.back_off.reset();
         self.asked.revision = self.asked.revision.max(summary.revision);
 
-        // A stalled roll-out may last for hours, and a starting node would call five times a second.
-        if summary.outgrown_by.is_some() && summary.taken == 0 {
-            self.back_off.retry_at(summary.began_at_uptime_ms + MAX_PAUSE_MS);
-        }
-
         self.news = summary.news;
         match summary.news {
             // A peer whose store is full cannot forward what it cannot store.

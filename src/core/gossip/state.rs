@@ -16,6 +16,9 @@ use crate::core::news::Address;
 use crate::core::store::{KnownToHave, Store, key_hash};
 use std::fmt::Display;
 
+/// The pause between two calls to a peer while the node has no room for the group's values.
+const STALLED_PAUSE_MS: u64 = 5_000;
+
 /// What a node knows besides its store, borrowed for one step.
 pub struct GossipState<'a, P> {
     pub members: &'a mut Members<P>,
@@ -70,10 +73,14 @@ impl<P: Address> GossipState<'_, P> {
         let has_clock_jumped =
             self.members.record_clock(store, key_hash(&peer.to_string()), summary);
 
+        // A starting node calls five times a second, and a stalled roll-out may last for hours.
+        let is_outgrown = self.lifecycle.outgrown_by(self.members).is_some();
+        if is_outgrown && summary.taken == 0 {
+            self.members.update(peer, |pod| pod.back_off.retry_at(uptime_ms + STALLED_PAUSE_MS));
+        }
+
         // A full peer lacks keys itself, so another pod may yet show that they do not fit here.
-        let is_any_untried = || self.members.listed().any(Member::is_untried);
-        let may_be_outgrown =
-            || is_any_untried() || self.lifecycle.outgrown_by(self.members).is_some();
+        let may_be_outgrown = || is_outgrown || self.members.listed().any(Member::is_untried);
         let has_map = summary.has_caught_up && !(summary.peer_is_full && may_be_outgrown());
 
         let ready = if has_map { self.lifecycle.catch_up(uptime_ms) } else { None };

@@ -368,7 +368,7 @@ impl<P> Cursor<P> {
         let updates = &store.recent_updates;
         for (index, update) in updates.to_pass_on(self.sent, self.branch.level) {
             let Some(entry) = store.entry_stored_by(update) else { continue };
-            if entry.size() > MAX_NEWS_RECORD_BYTES {
+            if entry.size() > MAX_NEWS_RECORD_BYTES || store.proof.marks.must_precede(entry) {
                 self.ask_for_repair();
                 continue;
             }

@@ -7,6 +7,7 @@
 //! There is one mark for each *era* of about a year. With a single mark, one heartbeat that expired
 //! on a board which had booted in 2040 would keep the proof from covering any value until then.
 
+use super::entry::Entry;
 use super::version::END_OF_TIME_MS;
 
 /// The length of an era: 398 days, which is more than the longest TTL.
@@ -50,6 +51,13 @@ impl ExpiryMarks {
     /// Whether a value with this expiry may have been removed by a clock.
     pub fn may_have_removed(&self, expires_ms: u64) -> bool {
         self.index_of_era(expires_ms).is_ok_and(|index| expires_ms <= self.marks_ms[index])
+    }
+
+    /// Whether the entry may go to a peer only behind these marks. An ephemeral tombstone that a
+    /// fast clock has made looks like that of a deletion, whose purge raises no marks.
+    pub fn must_precede(&self, entry: &Entry) -> bool {
+        entry.is_ephemeral()
+            && entry.tombstone_start_ms().is_some_and(|ms| self.may_have_removed(ms))
     }
 
     /// The latest mark that can concern a value which is written at `now_ms`. Marks in later eras

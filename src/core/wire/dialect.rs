@@ -150,6 +150,13 @@ impl Dialect {
         self.has_extensions() || self.initiator_startings > 1
     }
 
+    /// Whether [`Dialect::write_record`] would leave out the time of an expiry. Without that time,
+    /// the peer could not raise its marks when it purges the tombstone.
+    pub fn would_hide_expiry(&self, entry: &Entry) -> bool {
+        let is_expiry = entry.tombstone_start_ms().is_some() && !entry.is_early_tombstone();
+        is_expiry && !self.carries_attributes()
+    }
+
     fn carries_attributes(&self) -> bool {
         self.has_extensions() || self.has_announced_early || self.peer_keeps_marks
     }

@@ -147,3 +147,24 @@ fn a_batch_is_written_if_its_end_result_fits_the_quota() {
     assert_eq!(store.get("b", WALL_MS), Some(&[1][..]));
     assert_consistent(&store);
 }
+
+#[test]
+fn only_keys_with_a_ttl_and_their_tombstones_open_the_reserve() {
+    const YEAR_MS: u64 = 366 * 86_400_000;
+
+    for (ttl_ms, reserve_bytes) in [(None, 0), (Some(YEAR_MS), 1_000)] {
+        let mut store = store_with_quota(16_000);
+        let keys = (0..).map(|number| format!("{number:064}"));
+        let mut fill = |ttl_ms| {
+            let is_new = |key: &String| store.entry(key).is_none();
+            let key = keys.clone().find(is_new).expect("there are always more");
+            let is_written = store.put(&key, Vec::new(), ttl_ms, WALL_MS) != Put::Full;
+            store.delete(&key, WALL_MS);
+            is_written.then_some(store.bytes())
+        };
+
+        assert_eq!(std::iter::from_fn(|| fill(ttl_ms)).last(), Some(16_000));
+        let most_bytes = std::iter::from_fn(|| fill(None)).last().unwrap_or(16_000);
+        assert_eq!(most_bytes, 16_000 + reserve_bytes);
+    }
+}

@@ -18,8 +18,10 @@ marks() {
 marks "evidence of an older release covers keys with a ttl" store/verdict.rs 'if is_marked {' 'if is_marked || true {'
 marks "a purged tombstone raises none" store/map.rs 'self.proof.marks.raise(start_ms);' 'let _ = start_ms;'
 marks "an outdated tombstone raises none" store/map.rs 'self.proof.marks.raise(expired_ms);' 'let _ = expired_ms;'
-marks "a first turn hides the time of an expiry" exchange/kind.rs '|| is_expiry {' '|| is_expiry && false {'
-marks "an ephemeral tombstone comes without them" exchange/mod.rs 'if may_be_expiry &&' 'if false && may_be_expiry &&'
+marks "a first turn hides the time of an expiry" exchange/kind.rs '|| dialect.would_hide_expiry(entry)' ''
+marks "an ephemeral tombstone comes without them" exchange/mod.rs 'if marks.must_precede(entry) &&' 'if false &&'
+marks "an ephemeral tombstone goes with the hello" exchange/kind.rs ' && !store.proof.marks.must_precede(entry)' ' && (store.live() < usize::MAX)'
+news "an ephemeral tombstone is news without its marks" news/outbox.rs ' || store.proof.marks.must_precede(entry)' ''
 marks "a purged deletion raises them" store/map.rs '.filter(|_| !hid_unexpired_value)' ''
 marks "there is only one" store/expiry_marks.rs 'ms / ERA_MS
 }' 'ms / END_OF_TIME_MS

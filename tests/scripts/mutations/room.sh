@@ -36,7 +36,6 @@ room "a listed pod that has never answered holds nothing up" gossip/tombstone_tt
 room "a silent pod's setting is not passed on" exchange/mod.rs 'lines.push(Extension::Keeps { ttl_ms, pod });' 'let _ = (ttl_ms, pod);'
 room "a guest goes by its own setting" gossip/tombstone_ttls.rs ' || self.is_guest)' ')'
 room "a pod counts its absence by its own setting" gossip/recovery.rs 'is_isolated(now, self.shortest_ttl_ms)' 'is_isolated(now, self.settings.tombstone_ttl_ms)'
-room "deleted logins leave no reserve" store/map.rs 'entry.set_had_ttl(entry.is_tombstone() &&' 'entry.set_had_ttl(false &&'
 room "a rewrite has no slack" store/map.rs 'expires_ms + REWRITE_SLACK_MS' 'expires_ms + REWRITE_SLACK_MS * 0'
 room "a roll-back does not stall" gossip/lifecycle.rs '.max(outgrown_at_ms)' '.max(outgrown_at_ms.and(None))'
 room "tombstones crowd out values in a roll-back" exchange/room.rs 'record.is_tombstone()
@@ -50,6 +49,7 @@ room_test "a group with a full pod never rests" gossip/member.rs ' || self.is_in
 room_test "a full peer makes an outgrown pod ready" gossip/state.rs '!(summary.peer_is_full &&' '!(false &&' scenarios::full
 room_test "nobody asks whether a silent pod has drained" gossip/hearsay.rs '.chain(silent_holders)' '.chain(silent_holders.take(0))' scenarios::tombstone_ttls
 room_test "what does not fit fills the queue" exchange/comparison.rs 'if is_small &&' 'if false && is_small &&' exchange::full
-room_test "a late deletion of a login ends at once" store/map.rs 'record.is_ephemeral() && !record.precedes_expiry(now_ms);' 'record.is_ephemeral();' store::tombstones
+room_test "deleted logins leave no reserve" store/map.rs 'set_had_ttl(entry.is_tombstone() &&' 'set_had_ttl(false &&' store::quota
+room_test "a late deletion of a login ends at once" store/expiry.rs '.filter(|_| !is_early_record(record, now_ms))' '' store::tombstones
 room_test "the purge of a deleted login is not saved" store/unsaved.rs 'hid_unexpired_value && entry' 'false && hid_unexpired_value && entry' journal::
 room_test "files outgrow the limit" disk/saver/writer.rs 'if self.may_outgrow_quota {' 'if false && self.may_outgrow_quota {' journal::churn
