@@ -83,14 +83,16 @@ impl<P: Address> TombstoneTtls<P> {
             now_ms < stated.until_ms && (!stated.has_drained || unknown_pod.is_some())
         });
 
+        // A guest keeps tombstones for nobody, and only has to purge in step with the pods.
+        let answers = |address| members.iter().any(|pod| pod.address == address && pod.is_alive());
+        if self.is_guest && self.stated.iter().any(|stated| answers(stated.address)) {
+            self.stated.retain(|stated| answers(stated.address));
+        }
+
         let known = self.stated.iter().max_by_key(|stated| stated.ttl_ms).map(|stated| {
             let address = unknown_pod.filter(|_| stated.has_drained).unwrap_or(stated.address);
-            let answers = members.iter().any(|pod| pod.address == address && pod.is_alive());
-            let contact = if answers {
-                Contact::Answers
-            } else {
-                Contact::Silent { until_ms: stated.until_ms }
-            };
+            let silent = Contact::Silent { until_ms: stated.until_ms };
+            let contact = if answers(address) { Contact::Answers } else { silent };
             Holder { ttl_ms: stated.ttl_ms, pod: address.ip(), contact }
         });
 

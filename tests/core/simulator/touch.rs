@@ -48,17 +48,19 @@ impl Simulator {
         }
     }
 
-    /// For how long a node must keep a tombstone: for the `TOMBSTONE_TTL` of each pod that has
-    /// answered within an hour and has not drained, and for its own unless it is a guest.
+    /// For how long a node must keep a tombstone. A pod is bound by its own `TOMBSTONE_TTL`, and by
+    /// that of each pod that has answered within an hour and has not drained. A guest is bound only
+    /// by the shortest setting that it has met.
     pub(super) fn binding_ttl_ms(&self, node: usize) -> u64 {
         let process = &self.nodes[node];
-        let mut ttl_ms =
-            if process.role == Role::Guest { 0 } else { process.limits.tombstone_ttl_ms };
+        let mut ttl_ms = process.limits.tombstone_ttl_ms;
 
         for (&peer, &(id, answered_ms)) in &process.life.touch.answers {
             let pod = &self.nodes[peer];
             let is_recent = self.uptime_ms(node) < answered_ms + BINDS_FOR_MS;
-            if is_recent && pod.store.node() == id && !pod.store.is_draining() {
+            if process.role == Role::Guest {
+                ttl_ms = ttl_ms.min(pod.limits.tombstone_ttl_ms);
+            } else if is_recent && pod.store.node() == id && !pod.store.is_draining() {
                 ttl_ms = ttl_ms.max(pod.limits.tombstone_ttl_ms);
             }
         }

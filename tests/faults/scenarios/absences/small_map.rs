@@ -92,8 +92,10 @@ fn wait_for_room(pods: &mut Deployment) -> Result<(), String> {
     let present = pods.present();
     pods.run.cluster.wait("the room returns", LOOK_UP_LIMIT, |cluster| {
         present.iter().try_for_each(|&pod| {
-            let bytes = cluster.nodes[pod].count("storeBytes");
-            ensure(bytes < SMALL_MAP_BYTES / 4, || format!("node {pod} stores {bytes} bytes"))
+            let bytes = cluster.nodes[pod].count("tombstoneBytes");
+            ensure(bytes < SMALL_MAP_BYTES / 16, || {
+                format!("node {pod} has {bytes} bytes of tombstones")
+            })
         })
     })?;
     Ok(())
