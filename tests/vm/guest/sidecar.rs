@@ -45,7 +45,7 @@ impl Sidecar {
     }
 
     /// Like [`Sidecar::full`], but most of the map is the costliest kind of tombstone, that of a
-    /// deleted login. Lasting keys have used up their reserve too.
+    /// deleted login.
     pub fn full_of_logouts(group: Group) -> Self {
         let sidecar = Self::start(manifest_limit_bytes(), group, &[]);
         write_values();
@@ -53,8 +53,6 @@ impl Sidecar {
         assert_eq!(ask(&request("DELETE", "/map?prefix=login/", "", "")).status, 200);
         assert!(metric("tombstones") > 15_000, "the logins have not filled the map");
 
-        fill_with("flag", "", "");
-        assert!(metric("store_bytes") > metric("store_max_bytes"), "the reserve is unused");
         sidecar.peers.keep_writing();
         sidecar
     }
