@@ -24,7 +24,7 @@
 //! one bad request can crash `tiny_http`. For that reason this program serves HTTP on loopback only.
 
 use gossip_sidecar::{
-    Discovery, Drain, Environment, Epoch, Exchange, ExchangeKind, Failure, GossipState,
+    Discovery, Drain, DrainPhase, Environment, Epoch, Exchange, ExchangeKind, Failure, GossipState,
     HEARTBEAT_MS, Identity, Lifecycle, Limits, Members, Message, NameKind, Next, NodeSettings, Now,
     Put, ReadyTimeout, Recovery, Resolution, Store, Summary, is_cluster_name, is_own_address,
 };
@@ -259,13 +259,13 @@ fn hand_over(node: &Mutex<Node>) {
         let peers = lock(node).members.addresses();
         call_all(node, peers);
 
-        let exit = {
+        let phase = {
             let Node { store, members, now, .. } = &mut *lock(node);
             drain.poll(store, members, now.uptime_ms)
         };
-        match exit {
-            Some(reason) => return log(format_args!("exiting: {reason:?}")),
-            None => thread::sleep(POLL_INTERVAL),
+        match phase {
+            DrainPhase::Over(reason) => return log(format_args!("exiting: {reason:?}")),
+            _ => thread::sleep(POLL_INTERVAL),
         }
     }
 }

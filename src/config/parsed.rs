@@ -14,6 +14,12 @@ const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3600);
 pub const DAY: Duration = Duration::from_secs(24 * 3600);
 
+/// With `AWAIT_REPLACEMENT`, a hand-over takes no longer than by the default of `DRAIN_TIMEOUT`.
+const USUAL_HAND_OVER: Duration = Duration::from_secs(5);
+
+/// Most of the 30 s that Kubernetes gives a pod by default.
+const USUAL_LAST_COPY_WAIT: Duration = Duration::from_secs(25);
+
 const TIB: u64 = 1 << 40;
 
 /// More threads would only queue for the store.
@@ -80,10 +86,18 @@ pub struct Config {
     pub ready_timeout: Duration,
     /// If unset, a pod waits longer while its peers refuse it, DNS omits it or others serve.
     pub is_ready_timeout_set: bool,
-    pub drain_timeout: Duration,
+    pub drain_timeouts: DrainTimeouts,
     pub log_level: log::LevelFilter,
     /// `LOG_CHANGES`.
     pub logged_prefixes: Vec<String>,
+}
+
+/// What `DRAIN_TIMEOUT` and `AWAIT_REPLACEMENT` allow. Both times count from the signal.
+#[derive(Clone, Copy, Debug)]
+pub struct DrainTimeouts {
+    pub hand_over: Duration,
+    /// For a pod that holds keys which no remaining pod has.
+    pub last_copy: Duration,
 }
 
 impl Config {
@@ -139,7 +153,7 @@ impl Config {
             tombstone_ttl: setting("TOMBSTONE_TTL").duration(SECOND, 366 * DAY)?,
             ready_timeout: setting("READY_TIMEOUT").duration(Duration::ZERO, HOUR)?,
             is_ready_timeout_set: setting("READY_TIMEOUT").is_set,
-            drain_timeout: setting("DRAIN_TIMEOUT").duration(Duration::ZERO, HOUR)?,
+            drain_timeouts: drain_timeouts(lookup)?,
             log_level: setting("LOG_LEVEL").log_level()?,
             logged_prefixes: setting("LOG_CHANGES").prefixes()?,
         })
@@ -241,6 +255,19 @@ fn client_addresses(lookup: Lookup<'_>) -> Result<Vec<SocketAddr>, ConfigError> 
     }
 
     SettingText::new("CLIENT_BIND", lookup).ips_with_port(port.port()?)
+}
+
+/// `AWAIT_REPLACEMENT` gives further time to the last copy alone. A longer hand-over would also keep
+/// a pod whose peer is dead, and let it accept writes for longer.
+fn drain_timeouts(lookup: Lookup<'_>) -> Result<DrainTimeouts, ConfigError> {
+    let setting = SettingText::new("DRAIN_TIMEOUT", lookup);
+    let timeout = setting.duration(Duration::ZERO, HOUR)?;
+    if !SettingText::new("AWAIT_REPLACEMENT", lookup).boolean()? {
+        return Ok(DrainTimeouts { hand_over: timeout, last_copy: timeout });
+    }
+
+    let last_copy = if setting.is_set { timeout } else { USUAL_LAST_COPY_WAIT };
+    Ok(DrainTimeouts { hand_over: timeout.min(USUAL_HAND_OVER), last_copy })
 }
 
 /// The addresses to listen on for one purpose, and the setting that chooses their port.

@@ -11,7 +11,7 @@ pub struct Setting {
 }
 
 /// All settings, in the order in which `--help` lists them.
-pub const SETTINGS: [Setting; 35] = [
+pub const SETTINGS: [Setting; 36] = [
     // The application's side: the HTTP API.
     Setting {
         name: "CLIENT_PORT",
@@ -200,6 +200,12 @@ pub const SETTINGS: [Setting; 35] = [
         name: "DRAIN_TIMEOUT",
         default: "5s",
         help: "how long a stopping pod may take after SIGTERM to hand its last writes to its peers",
+    },
+    Setting {
+        name: "AWAIT_REPLACEMENT",
+        default: "false",
+        help: "true lets the last pods with the map wait for new pods: for 25s, or DRAIN_TIMEOUT \
+               if set",
     },
     Setting {
         name: "LOG_LEVEL",

@@ -1,8 +1,9 @@
 //! Graceful shutdown, called the *drain*. Before the process exits, the node hands its last writes
-//! over to the remaining peers and saves its last snapshot. A second signal cuts both steps short.
+//! over to the remaining peers and saves its last snapshot. A pod with the last copy of its keys may
+//! then wait for its replacement. A second signal cuts all steps short.
 
 use crate::core::disk::SaveReason;
-use crate::core::gossip::{Drain, Event, Exit, Holders};
+use crate::core::gossip::{Drain, DrainPhase, Event, Exit, Holders};
 use crate::node::{Node, SaveStatus, Snapshots};
 use crate::sys::logger;
 use crate::sys::signals::Signals;
@@ -28,89 +29,109 @@ pub fn drain(node: &Node, snapshots: Option<&Snapshots>, signals: &Signals) {
     if let Some(snapshots) = snapshots {
         snapshots.save_now(SaveReason::Running);
     }
-    let exit = wait_for_hand_over(node, &drain, signals);
+    let mut waiter = Waiter { node, signals, has_second_signal: false };
+    let mut phase = waiter.wait_until(&drain, |phase| phase != DrainPhase::HandingOver);
 
     // The store refuses writes from here on, since one after the last snapshot would be lost.
     node.store().close_to_writes();
-    let saving = snapshots.map(|snapshots| save_last_snapshot(snapshots, exit, signals));
-
+    let saving = snapshots.map(|snapshots| waiter.save_last_snapshot(snapshots));
     lock(&node.deletion_log).end_minute();
+
+    // Kubernetes does not say how much of the grace period is left. So this wait comes last, when
+    // a SIGKILL can cost neither a file nor the warning.
+    if phase == DrainPhase::AwaitingReplacement {
+        log::warn!("waiting for a replacement to take the map: {}", describe_loss(node));
+        phase = waiter.wait_until(&drain, |phase| matches!(phase, DrainPhase::Over(_)));
+    }
+
     logger::silence_other_threads();
-    log_exit(node, exit, saving);
+    log_exit(node, phase, saving);
 }
 
 fn begin_hand_over(node: &Node) -> Drain {
-    let timeout_ms = node.config.drain_timeout.as_millis() as u64;
+    let timeouts = node.config.drain_timeouts;
 
     let drain = Drain::begin(
         &mut node.store(),
         &mut node.members(),
         &mut node.lifecycle(),
         node.uptime_ms(),
-        timeout_ms,
+        timeouts.hand_over.as_millis() as u64,
     );
 
     // This ends the clients' feeds.
     node.workers().wake_all_watchers();
-    drain
+    drain.with_last_copy_timeout(timeouts.last_copy.as_millis() as u64)
 }
 
-/// Returns how the hand-over has ended, or `None` if a second signal has interrupted it.
-fn wait_for_hand_over(node: &Node, drain: &Drain, signals: &Signals) -> Option<Exit> {
-    loop {
-        let exit = drain.poll(&mut node.store(), &node.members(), node.uptime_ms());
+/// Does the waiting of a drain. A second signal ends the current wait and all later ones.
+struct Waiter<'a> {
+    node: &'a Node,
+    signals: &'a Signals,
+    has_second_signal: bool,
+}
 
-        // This has the peers called, and asked about the writes that have come since.
-        node.send_event(Event::Changed);
-        if exit.is_some() {
-            return exit;
+impl Waiter<'_> {
+    /// Returns the phase that was waited for or, after a second signal, the current phase.
+    fn wait_until(&mut self, drain: &Drain, is_awaited: fn(DrainPhase) -> bool) -> DrainPhase {
+        let node = self.node;
+        loop {
+            let phase = drain.poll(&mut node.store(), &node.members(), node.uptime_ms());
+
+            // This has the peers called, and asked about the writes that have come since.
+            node.send_event(Event::Changed);
+            if is_awaited(phase) || self.wait_for_second_signal() {
+                return phase;
+            }
         }
-        if wait_for_second_signal(signals) {
-            return None;
+    }
+
+    fn save_last_snapshot(&mut self, snapshots: &Snapshots) -> SaveStatus {
+        snapshots.save_now(SaveReason::Exit);
+
+        let began = Instant::now();
+        while snapshots.save_status() == SaveStatus::Unfinished {
+            let is_out_of_time = began.elapsed() > MAX_WAIT_FOR_SNAPSHOT;
+            if is_out_of_time || self.wait_for_second_signal() {
+                log::warn!("the last snapshot is unfinished; SNAPSHOT_FILE keeps the previous one");
+                break;
+            }
         }
-        node.heartbeat();
+        snapshots.save_status()
+    }
+
+    /// Waits for at most [`POLL_INTERVAL`]. Returns whether a second signal has arrived.
+    fn wait_for_second_signal(&mut self) -> bool {
+        if !self.has_second_signal {
+            let signal = self.signals.wait(POLL_INTERVAL);
+            self.has_second_signal = signal.is_some_and(|signal| signal.is_second);
+            self.node.heartbeat();
+        }
+        self.has_second_signal
     }
 }
 
-fn save_last_snapshot(snapshots: &Snapshots, exit: Option<Exit>, signals: &Signals) -> SaveStatus {
-    snapshots.save_now(SaveReason::Exit);
-
-    let was_interrupted = exit.is_none();
-    let began = Instant::now();
-    while snapshots.save_status() == SaveStatus::Unfinished {
-        let is_out_of_time = began.elapsed() > MAX_WAIT_FOR_SNAPSHOT;
-        if was_interrupted || is_out_of_time || wait_for_second_signal(signals) {
-            log::warn!("the last snapshot is unfinished; SNAPSHOT_FILE keeps the previous one");
-            break;
-        }
-    }
-    snapshots.save_status()
-}
-
-/// Waits for at most [`POLL_INTERVAL`]. Returns whether a second signal has arrived.
-fn wait_for_second_signal(signals: &Signals) -> bool {
-    signals.wait(POLL_INTERVAL).is_some_and(|signal| signal.is_second)
-}
-
-fn log_exit(node: &Node, exit: Option<Exit>, saving: Option<SaveStatus>) {
+fn log_exit(node: &Node, phase: DrainPhase, saving: Option<SaveStatus>) {
     let is_alone = node.members().all().is_empty();
     let warn_of_loss = |reason: &str| log::warn!("exiting {reason}: {}", describe_loss(node));
 
-    match exit {
-        Some(Exit::NothingToHandOver) => log::info!("exiting: nothing to hand over"),
-        Some(Exit::HandedOver) => log::info!("exiting: peers have everything"),
+    match phase {
+        DrainPhase::Over(Exit::NothingToHandOver) => log::info!("exiting: nothing to hand over"),
+        DrainPhase::Over(Exit::HandedOver) => log::info!("exiting: peers have everything"),
         _ if is_alone && saving == Some(SaveStatus::InSnapshot) => {
             log::info!("exiting without a peer: the snapshot has everything");
         }
         _ if is_alone && saving == Some(SaveStatus::InJournal) => {
             log::info!("exiting without a peer: the snapshot and its journal have everything");
         }
-        Some(Exit::Alone) if node.config.is_solitary && saving.is_none() => {
+        DrainPhase::Over(Exit::Alone) if node.config.is_solitary && saving.is_none() => {
             log::info!("exiting: the map is lost, since SNAPSHOT_FILE is not set");
         }
-        Some(Exit::Alone) => warn_of_loss("without a peer"),
-        Some(Exit::TimedOut) => warn_of_loss("after DRAIN_TIMEOUT"),
-        None => warn_of_loss("at once after a second signal"),
+        DrainPhase::Over(Exit::Alone) => warn_of_loss("without a peer"),
+        DrainPhase::Over(Exit::TimedOut) => warn_of_loss("after DRAIN_TIMEOUT"),
+        DrainPhase::HandingOver | DrainPhase::AwaitingReplacement => {
+            warn_of_loss("at once after a second signal");
+        }
     }
 }
 

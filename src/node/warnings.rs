@@ -5,7 +5,7 @@ use super::members::join_abridged;
 use crate::api::encoding::format_key_count;
 use crate::api::flags::boolean_meant_by;
 use crate::api::problems::ProblemKind;
-use crate::core::gossip::Cause;
+use crate::core::gossip::{Cause, Ready};
 use crate::core::store::{ClockStep, Entry, key_hash};
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use crate::sys::logger::abridged;
@@ -199,6 +199,17 @@ pub fn describe_missing_keys(cause: Cause) -> String {
         Cause::Inherited => "after copying its keys from a pod or file that may have lacked some",
     };
     format!("keys may be missing: this pod became ready {circumstance}")
+}
+
+/// Without this line, the loss of all pods would read like a healthy start.
+pub fn log_empty_start(ready: Ready, keys: usize) {
+    let has_joined_group = matches!(ready, Ready::CaughtUp | Ready::CaughtUpDegraded);
+    if keys == 0 && !has_joined_group {
+        log::info!(
+            "starting with an empty map: unless this group is new, its keys were lost with the \
+             earlier pods, or are out of reach"
+        );
+    }
 }
 
 pub fn warn_of_clock(peer: u32, offset_ms: i64) {

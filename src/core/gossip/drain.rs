@@ -1,14 +1,17 @@
 //! The *drain*, or graceful shutdown: a node that was told to exit first hands its writes over to
 //! peers that keep running.
+//!
+//! A pod whose hand-over has found no taker holds the *last copy* of its keys. If such a pod has
+//! time left, it stays for the pod that replaces it, but takes no more writes.
 
 use super::confirmations::Holders;
 use super::lifecycle::Lifecycle;
 use super::members::Members;
 use crate::core::store::Store;
 
-/// How long a pod that has always been alone waits for the pod that replaces it. After an
-/// eviction, the replacement starts only once the old pod has been told to exit.
-const SUCCESSOR_WAIT_MS: u64 = 5_000;
+/// How long the hand-over of a pod that has always been alone goes on. After an eviction, the
+/// replacement starts only once the old pod has been told to exit.
+const LONE_HAND_OVER_MS: u64 = 5_000;
 
 /// How long a node that could exit goes on telling its members that it is leaving. A member that
 /// knows this does not mistake the node for an unreachable serving pod, and calls the pods that the
@@ -18,11 +21,23 @@ const FAREWELL_MS: u64 = 1_000;
 /// A drain in progress.
 pub struct Drain {
     began_ms: u64,
+    /// The limit of the hand-over.
     timeout_ms: u64,
+    /// The limit of the whole drain, for a pod with the last copy.
+    last_copy_timeout_ms: u64,
     /// The revision that the store had to hand over when the drain began.
     initial_revision: u64,
     /// How long the node may go on saying that it is leaving.
     farewell_ms: u64,
+}
+
+/// How far a drain has come.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DrainPhase {
+    HandingOver,
+    /// The hand-over has ended, and this pod holds the last copy. The store is closed to writes.
+    AwaitingReplacement,
+    Over(Exit),
 }
 
 /// Why a process exits.
@@ -53,11 +68,22 @@ impl Drain {
         // No peer counts on a guest, so none has to hear that it leaves.
         let farewell_ms = if lifecycle.is_guest() { 0 } else { FAREWELL_MS.min(timeout_ms / 2) };
         let initial_revision = store.hand_over_revision();
-        Self { began_ms: uptime_ms, timeout_ms, initial_revision, farewell_ms }
+        Self {
+            began_ms: uptime_ms,
+            timeout_ms,
+            last_copy_timeout_ms: timeout_ms,
+            initial_revision,
+            farewell_ms,
+        }
     }
 
-    /// Returns the reason to exit now, if there is one. In that case it also closes the store to
-    /// local writes.
+    /// Lets a pod with the last copy stay for longer than the hand-over may take.
+    pub fn with_last_copy_timeout(self, last_copy_timeout_ms: u64) -> Self {
+        Self { last_copy_timeout_ms, ..self }
+    }
+
+    /// Returns how far the drain has come. Closes the store to local writes when the hand-over
+    /// ends.
     ///
     /// A client that keeps writing must not keep the drain from ending. So the store also closes
     /// once peers hold what it had when the drain began, or halfway through the timeout.
@@ -66,7 +92,7 @@ impl Drain {
         store: &mut Store,
         members: &Members<P>,
         uptime_ms: u64,
-    ) -> Option<Exit> {
+    ) -> DrainPhase {
         let peers_hold_initial_writes =
             Holders::of(members, self.initial_revision).have_taken_over();
         if peers_hold_initial_writes {
@@ -78,7 +104,15 @@ impl Drain {
         if exit.is_some() || is_half_over || peers_hold_initial_writes {
             store.close_to_writes();
         }
-        exit
+
+        let has_time_left = self.elapsed_ms(uptime_ms) < self.last_copy_timeout_ms;
+        match exit {
+            None => DrainPhase::HandingOver,
+            Some(_) if has_time_left && is_pod_with_last_copy(store, members) => {
+                DrainPhase::AwaitingReplacement
+            }
+            Some(exit) => DrainPhase::Over(exit),
+        }
     }
 
     fn reason_to_exit<P: Copy + Ord>(
@@ -94,7 +128,7 @@ impl Drain {
         let is_list_current = discovery.is_answered() && discovery.is_fresh(uptime_ms);
         let awaits_successor = discovery.is_pod()
             && store.live() > 0
-            && elapsed_ms < SUCCESSOR_WAIT_MS.min(self.timeout_ms);
+            && elapsed_ms < LONE_HAND_OVER_MS.min(self.timeout_ms);
 
         let has_time_for_farewell = elapsed_ms < self.farewell_ms;
         if has_time_for_farewell && !know_of_our_drain(members) {
@@ -117,6 +151,13 @@ impl Drain {
     }
 }
 
+/// Whether this node has keys that no remaining peer has confirmed. Only a pod of the group counts,
+/// since nothing replaces a guest or a process outside Kubernetes.
+fn is_pod_with_last_copy<P: Copy + Ord>(store: &Store, members: &Members<P>) -> bool {
+    let unconfirmed = Holders::of(members, store.hand_over_revision()).unconfirmed();
+    members.discovery.is_pod() && store.live() > 0 && unconfirmed > 0
+}
+
 /// Whether every member that answers promptly has been told that this node is draining.
 fn know_of_our_drain<P: Copy + Ord>(members: &Members<P>) -> bool {
     members.all().iter().all(|member| {
@@ -127,6 +168,7 @@ fn know_of_our_drain<P: Copy + Ord>(members: &Members<P>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use super::DrainPhase::{HandingOver, Over};
     use super::*;
     use crate::core::exchange::{Completeness, Summary};
     use crate::core::gossip::ReadyTimeout;
@@ -156,7 +198,7 @@ mod tests {
             Self { drain, store, members }
         }
 
-        fn poll(&mut self, uptime_ms: u64) -> Option<Exit> {
+        fn poll(&mut self, uptime_ms: u64) -> DrainPhase {
             self.drain.poll(&mut self.store, &self.members, uptime_ms)
         }
 
@@ -177,11 +219,11 @@ mod tests {
     #[test]
     fn a_node_exits_once_others_have_everything() {
         let mut node = Draining::new(1, &[1]);
-        assert_eq!(node.poll(9_499), None);
+        assert_eq!(node.poll(9_499), HandingOver);
         assert!(!node.store.is_closed_to_writes());
 
         node.call_peer();
-        assert_eq!(node.poll(9_499), Some(Exit::HandedOver));
+        assert_eq!(node.poll(9_499), Over(Exit::HandedOver));
         assert!(node.store.is_closed_to_writes(), "nobody would get one more write");
     }
 
@@ -189,48 +231,48 @@ mod tests {
     fn writes_are_refused_once_others_have_what_there_was_when_the_drain_began() {
         let mut node = Draining::new(1, &[1]);
         let _ = node.store.put("key", [2].into(), None, 2_000);
-        assert_eq!(node.poll(7_001), None);
+        assert_eq!(node.poll(7_001), HandingOver);
         assert!(!node.store.is_closed_to_writes());
 
         node.call_peer();
-        assert_eq!(node.poll(7_002), None, "1 lacks the second write");
+        assert_eq!(node.poll(7_002), HandingOver, "1 lacks the second write");
         assert!(node.store.is_closed_to_writes());
     }
 
     #[test]
     fn writes_are_refused_from_half_of_the_drain_on_and_it_ends_in_any_case() {
         let mut node = Draining::new(1, &[1]);
-        assert_eq!(node.poll(9_500), None);
+        assert_eq!(node.poll(9_500), HandingOver);
         assert!(node.store.is_closed_to_writes());
 
-        assert_eq!(node.poll(11_999), None);
-        assert_eq!(node.poll(12_000), Some(Exit::TimedOut));
+        assert_eq!(node.poll(11_999), HandingOver);
+        assert_eq!(node.poll(12_000), Over(Exit::TimedOut));
     }
 
     #[test]
     fn a_node_without_writes_only_says_farewell() {
         let mut unheard = Draining::new(0, &[1]);
-        assert_eq!(unheard.poll(7_999), None);
-        assert_eq!(unheard.poll(8_000), Some(Exit::NothingToHandOver));
+        assert_eq!(unheard.poll(7_999), HandingOver);
+        assert_eq!(unheard.poll(8_000), Over(Exit::NothingToHandOver));
 
         let mut heard = Draining::new(0, &[1]);
         heard.call_peer();
-        assert_eq!(heard.poll(7_000), Some(Exit::NothingToHandOver));
+        assert_eq!(heard.poll(7_000), Over(Exit::NothingToHandOver));
         assert!(heard.store.is_closed_to_writes(), "nobody would get a write");
     }
 
     #[test]
     fn only_a_node_without_peers_exits_at_once() {
-        assert_eq!(Draining::new(1, &[]).poll(7_000), Some(Exit::Alone));
+        assert_eq!(Draining::new(1, &[]).poll(7_000), Over(Exit::Alone));
 
         let mut with_peer = Draining::new(1, &[1]);
-        assert_eq!(with_peer.poll(8_000), None);
+        assert_eq!(with_peer.poll(8_000), HandingOver);
     }
 
     #[test]
     fn a_node_that_exits_alone_takes_no_further_write() {
         let mut node = Draining::new(1, &[]);
-        assert_eq!(node.poll(7_000), Some(Exit::Alone));
+        assert_eq!(node.poll(7_000), Over(Exit::Alone));
         assert!(node.store.is_closed_to_writes());
     }
 }

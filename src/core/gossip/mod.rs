@@ -43,7 +43,7 @@ pub use confirmations::{Holders, ReplicaCount, Replication};
 pub use degraded::{Cause, MAX_DEGRADED_MS, Shortfall};
 pub use deletion::Deletion;
 pub use discovery::{Discovery, Environment, NameKind, Resolution};
-pub use drain::{Drain, Exit};
+pub use drain::{Drain, DrainPhase, Exit};
 pub use events::{Event, Outcome};
 pub use gossip_loop::{Batching, Call, GossipHost, GossipLoop, LinkClosed, LinkStatus, Orders};
 pub use hearsay::answer_about_peers;

@@ -1,7 +1,11 @@
 //! Nodes that exit in order lose nothing, even if all of them are replaced at once.
 
 use super::SECOND_US;
-use crate::simulator::{Settings, Simulator};
+use crate::simulator::{Role, Settings, Simulator};
+
+/// The times of the README's install.
+const HAND_OVER_US: u64 = 5 * SECOND_US;
+const LAST_COPY_US: u64 = 25 * SECOND_US;
 
 /// How the drains of some nodes ended.
 struct Drains {
@@ -124,12 +128,113 @@ fn nodes_on_busy_processors_hand_over_everything_in_time() {
 }
 
 #[test]
-fn a_node_that_has_never_met_another_exits_without_waiting_for_its_timeout() {
+fn a_pod_without_keys_that_has_never_met_another_exits_without_waiting_for_its_timeout() {
     let mut simulator = Simulator::new(Settings { nodes: 1, ..Settings::default() });
     simulator.run_for(SECOND_US);
     simulator.put(0, "key", b"value");
+    simulator.delete(0, "key");
 
     simulator.drain(0, 60 * SECOND_US);
     simulator.run_for(10 * SECOND_US);
     assert_eq!(simulator.counters.left_alone, 1);
+}
+
+/// Ready pods behind a DNS cache that has just been filled, with these keys.
+fn group_with(keys: &[&str], settings: Settings) -> Simulator {
+    let mut simulator = Simulator::new(Settings {
+        starts_ready: false,
+        has_ready_service: true,
+        dns_cache_us: 30 * SECOND_US,
+        declares_dns_cache: true,
+        ..settings
+    });
+    simulator.run_for(2 * SECOND_US);
+    simulator.check_ready();
+
+    for key in keys {
+        simulator.put(0, key, b"value");
+    }
+    simulator.run_for(SECOND_US);
+    simulator
+}
+
+/// Drains a node as the README's install does, and returns after how many whole seconds it exits.
+fn seconds_to_exit(simulator: &mut Simulator, node: usize) -> u64 {
+    let began_us = simulator.now_us();
+    simulator.drain_awaiting_replacement(node, HAND_OVER_US, LAST_COPY_US);
+    simulator.run_while(began_us + 2 * LAST_COPY_US, |simulator| simulator.nodes[node].is_up);
+    (simulator.now_us() - began_us) / SECOND_US
+}
+
+/// The simulator also asserts that no write is accepted after half of the hand-over.
+#[test]
+fn the_last_pods_wait_for_replacements_that_are_slow_to_start() {
+    for seed in 0..40 {
+        println!("seed {seed}");
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let nodes = rng.usize(1..5);
+        let mut simulator = group_with(&["key"], Settings { seed, nodes, ..Settings::default() });
+
+        for node in 0..nodes {
+            simulator.put(node, &format!("last write of {node}"), b"value");
+            simulator.drain_awaiting_replacement(node, HAND_OVER_US, LAST_COPY_US);
+        }
+        let expected = simulator.expected();
+
+        simulator.run_for(rng.u64(HAND_OVER_US..LAST_COPY_US - 2 * SECOND_US));
+        for node in 0..nodes {
+            assert!(simulator.nodes[node].store.is_closed_to_writes());
+            simulator.join();
+        }
+
+        simulator.run_for(2 * SECOND_US);
+        assert!(
+            simulator.live().all(|node| node >= nodes),
+            "an old pod waits although it need not"
+        );
+        assert!(simulator.run_until_equal(60 * SECOND_US), "the new pods do not converge");
+        simulator.check_all_hold(&expected);
+    }
+}
+
+#[test]
+fn the_wait_for_a_replacement_ends() {
+    let mut alone = group_with(&["key"], Settings { nodes: 1, ..Settings::default() });
+    assert_eq!(seconds_to_exit(&mut alone, 0), 25);
+
+    let mut survivor = group_with(&["key"], Settings { nodes: 2, ..Settings::default() });
+    survivor.kill(1);
+    assert_eq!(seconds_to_exit(&mut survivor, 0), 25);
+}
+
+#[test]
+fn a_pod_whose_peer_stays_waits_for_no_replacement() {
+    let mut healthy = group_with(&["key"], Settings::default());
+    assert_eq!(seconds_to_exit(&mut healthy, 0), 0);
+
+    // The hand-over waits for a second confirmation.
+    let mut damaged = group_with(&["key"], Settings::default());
+    damaged.kill(2);
+    assert_eq!(seconds_to_exit(&mut damaged, 0), 5);
+}
+
+#[test]
+fn a_pod_without_keys_waits_for_no_replacement() {
+    let mut simulator = group_with(&["key"], Settings { nodes: 2, ..Settings::default() });
+    simulator.kill(1);
+    simulator.delete(0, "key");
+    assert_eq!(seconds_to_exit(&mut simulator, 0), 5);
+}
+
+#[test]
+fn a_node_that_is_no_pod_of_the_group_waits_for_no_replacement() {
+    for role in [Role::Guest, Role::Job] {
+        let mut simulator = group_with(&["key"], Settings { nodes: 1, ..Settings::default() });
+        let visitor = simulator.visit(role);
+        simulator.run_for(SECOND_US);
+
+        simulator.kill(0);
+        simulator.put(visitor, "unconfirmed", b"value");
+        assert_eq!(seconds_to_exit(&mut simulator, visitor), 5, "{role:?}");
+    }
 }

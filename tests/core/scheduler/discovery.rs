@@ -7,8 +7,8 @@ use gossip_sidecar::Resolution::{
 };
 use gossip_sidecar::api::ReplicaCount::All;
 use gossip_sidecar::{
-    Discovery, Drain, Environment, Exit, Holders, Lifecycle, Limits, Loaded, Members, NameKind,
-    ReadyTimeout, Store, Summary,
+    Discovery, Drain, DrainPhase, Environment, Exit, Holders, Lifecycle, Limits, Loaded, Members,
+    NameKind, ReadyTimeout, Store, Summary,
 };
 
 const DEFAULT_TIMEOUT: ReadyTimeout = ReadyTimeout::Extensible(10_000);
@@ -58,11 +58,12 @@ fn only_an_answer_with_our_address_and_no_other_means_alone() {
         for (name, answer) in answers.iter().enumerate() {
             members.record_look_up(name, answer.clone(), 4_999);
         }
-        assert_eq!(drain.poll(&mut store, &members, 4_999), None, "a successor may be on its way");
+        let mut poll = |uptime_ms| drain.poll(&mut store, &members, uptime_ms);
+        assert_eq!(poll(4_999), DrainPhase::HandingOver, "a successor may be on its way");
 
-        let exit = drain.poll(&mut store, &members, 5_000);
         let has_nobody = is_alone || answers == [NotYet];
-        assert_eq!(exit, has_nobody.then_some(Exit::Alone), "{answers:?}");
+        assert_eq!(poll(5_000) == DrainPhase::AwaitingReplacement, has_nobody, "{answers:?}");
+        assert_eq!(poll(60_000) == DrainPhase::Over(Exit::Alone), has_nobody, "{answers:?}");
     }
 }
 

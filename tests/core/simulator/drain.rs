@@ -2,15 +2,21 @@
 
 use super::node::Notice;
 use super::{Event, Node, Simulator};
-use gossip_sidecar::{Drain, Exit, Holders, Version};
+use gossip_sidecar::{Drain, DrainPhase, Exit, Holders, Version};
 
 impl Simulator {
     /// A node gets SIGTERM: it hands over what it has, and exits.
     pub fn drain(&mut self, node: usize, timeout_us: u64) {
+        self.drain_awaiting_replacement(node, timeout_us, timeout_us);
+    }
+
+    /// Like [`Self::drain`], but a pod with the last copy may stay for `last_copy_us`.
+    pub fn drain_awaiting_replacement(&mut self, node: usize, timeout_us: u64, last_copy_us: u64) {
         let uptime_ms = self.uptime_ms(node);
         let process = &mut self.nodes[node];
         let Node { store, members, lifecycle, .. } = process;
-        process.drain = Some(Drain::begin(store, members, lifecycle, uptime_ms, timeout_us / 1000));
+        let drain = Drain::begin(store, members, lifecycle, uptime_ms, timeout_us / 1000);
+        process.drain = Some(drain.with_last_copy_timeout(last_copy_us / 1000));
 
         let held = process.held.iter().map(|(key, held)| (key.clone(), held.version));
         process.to_hand_over = held.collect();
@@ -19,6 +25,9 @@ impl Simulator {
         let incarnation = process.incarnation;
         self.schedule(timeout_us / 2, Event::PollDrain { node, incarnation });
         self.schedule(timeout_us, Event::PollDrain { node, incarnation });
+        if last_copy_us > timeout_us {
+            self.schedule(last_copy_us, Event::PollDrain { node, incarnation });
+        }
         self.notify(node, Notice::Changed);
     }
 
@@ -28,16 +37,16 @@ impl Simulator {
         let uptime_ms = self.uptime_ms(node);
         let process = &mut self.nodes[node];
         let Some(drain) = &process.drain else { return false };
-        let exit = drain.poll(&mut process.store, &process.members, uptime_ms);
+        let phase = drain.poll(&mut process.store, &process.members, uptime_ms);
+        let DrainPhase::Over(exit) = phase else { return false };
 
         match exit {
-            None => return false,
-            Some(Exit::NothingToHandOver | Exit::HandedOver) => {
+            Exit::NothingToHandOver | Exit::HandedOver => {
                 self.counters.drained += 1;
                 self.check_handed_over(node);
             }
-            Some(Exit::Alone) => self.counters.left_alone += 1,
-            Some(Exit::TimedOut) => {
+            Exit::Alone => self.counters.left_alone += 1,
+            Exit::TimedOut => {
                 self.counters.drains_timed_out += 1;
                 self.check_unconfirmed(node);
             }
