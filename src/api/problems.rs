@@ -8,6 +8,11 @@ use crate::api::json;
 /// In the plain-text list, marks the line of a [pending](ProblemList::pending) problem.
 pub const PENDING_MARK: &str = "# ";
 
+/// For pods that do not reach each other. The recommended install leaves the workload's own network
+/// policies as they are, and those may not know the sidecar's ports.
+pub const POLICY_ADVICE: &str = "if a NetworkPolicy restricts the pods' ingress, add the component \
+                                 deploy/allow-peers, or set allowPeers in the Helm chart";
+
 /// Defines [`ProblemKind`] from one table, so that no kind can lack its name, its remedy or its
 /// place in `ALL`.
 macro_rules! problem_kinds {
@@ -37,7 +42,8 @@ problem_kinds! {
     NotListed {
         name: "not_listed",
         remedy: "the Service must exist in this namespace, be headless, select this pod and set \
-                 publishNotReadyAddresses",
+                 publishNotReadyAddresses; the pod must use the cluster's DNS, so its dnsPolicy \
+                 must be ClusterFirst, or with hostNetwork ClusterFirstWithHostNet",
     }
     NotHeadless {
         name: "not_headless",
@@ -45,7 +51,8 @@ problem_kinds! {
     }
     DnsFailing {
         name: "dns_failing",
-        remedy: "check the cluster's DNS, and that the pod may reach it over UDP and TCP",
+        remedy: "check the cluster's DNS, that the pod's dnsPolicy uses it, and that the pod may \
+                 reach it over UDP and TCP",
     }
     NoneReady {
         name: "none_ready",

@@ -6,21 +6,35 @@ use super::error::{Cause, CommandError, CommandResult, failed, usage};
 use super::output::{note, print};
 use crate::api::encoding::Sink;
 use crate::api::json;
-use crate::api::problems::PENDING_MARK;
+use crate::api::problems::{PENDING_MARK, POLICY_ADVICE, ProblemKind};
 use crate::api::room::ROOM_HEADER;
 use crate::config::{Config, Host};
-use crate::daemon::look_up_once;
+use crate::daemon::{dns_lag_ms, look_up_once};
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::{Duration, Instant};
 
 /// The port of `METRICS_BIND` in the project's Kubernetes manifests.
 const USUAL_METRICS_PORT: u16 = 46748;
+
+/// The pause between look-ups while DNS may be out of date.
+const LOOK_UP_PAUSE: Duration = Duration::from_secs(1);
+
+/// The wait for DNS starts over when the list of pods changes, but lasts at most this many times as
+/// long as DNS may lag.
+const MAX_LAGS: u32 = 2;
 
 pub fn run(line: &CommandLine) -> CommandResult {
     let mut report = Report { is_json: line.has("json"), ..Report::default() };
     let all_clear = match line.option("service") {
         Some(service) => {
-            ask_every_pod(line, service, &mut report)?;
-            let noun = if report.pods == 1 { "pod" } else { "pods" };
-            format!("no problems in {} {noun}\n", report.pods)
+            let pods = ask_every_pod(line, service)?;
+            for pod in &pods {
+                report.add_pod(pod);
+            }
+
+            let noun = if pods.len() == 1 { "pod" } else { "pods" };
+            format!("no problems in {} {noun}\n", pods.len())
         }
         None => {
             let response = ApiClient::new(line)?.get("/problems")?;
@@ -39,29 +53,61 @@ pub fn run(line: &CommandLine) -> CommandResult {
     Err(CommandError::silent(Cause::Failed))
 }
 
-fn ask_every_pod(line: &CommandLine, service: &str, report: &mut Report) -> CommandResult {
-    for host in parse_hosts(service, metrics_port(line)?)? {
-        let addresses = look_up_once(&host)
-            .map_err(|why| failed(format!("cannot find the pods of {}: {why}", host.name)))?;
+/// Right after a roll-out, a DNS cache lists the old pods instead of the new ones. So while a pod
+/// suggests that the list is stale, this waits for DNS, until the list has outlasted any cache.
+fn ask_every_pod(line: &CommandLine, service: &str) -> CommandResult<Vec<AskedPod>> {
+    let settings = ["METRICS_BIND", "DNS_CACHE_TIME"];
+    let config = Config::new(|name| line.setting_among(&settings, name)).map_err(usage)?;
+    let port = config.metrics_addresses.first().map_or(USUAL_METRICS_PORT, SocketAddr::port);
+    let hosts = parse_hosts(service, port)?;
+    let lag = dns_lag(&hosts, &config);
 
-        for address in addresses {
-            let label = format!("{} ", address.ip());
-            match client::request(address, "GET", "/problems", &[]) {
-                Ok(response) => report.add_response(&label, &response),
-                Err(error) => {
-                    let reason = format!("no response on port {}: {error}", host.port);
-                    report.add_unknown(&label, &reason);
-                }
-            }
-            report.pods += 1;
+    let began = Instant::now();
+    let mut listed = look_up(&hosts)?;
+    let mut listed_since = began;
+    let mut has_told_of_wait = false;
+
+    while listed_since.elapsed() < lag && began.elapsed() < MAX_LAGS * lag {
+        if let Some(pods) = ask_unless_stale(&listed) {
+            return Ok(pods);
+        }
+        if !std::mem::replace(&mut has_told_of_wait, true) {
+            note("waiting for DNS: a listed pod does not answer, or a new pod is not listed yet");
+        }
+        std::thread::sleep(LOOK_UP_PAUSE);
+
+        let latest = look_up(&hosts)?;
+        if latest != listed {
+            listed = latest;
+            listed_since = Instant::now();
         }
     }
-    Ok(())
+    Ok(listed.into_iter().map(AskedPod::ask).collect())
 }
 
-fn metrics_port(line: &CommandLine) -> CommandResult<u16> {
-    let config = Config::new(|name| line.setting_among(&["METRICS_BIND"], name)).map_err(usage)?;
-    Ok(config.metrics_addresses.first().map_or(USUAL_METRICS_PORT, |address| address.port()))
+/// Gives up at the first sign of stale DNS, since each pod that has left costs a timeout.
+fn ask_unless_stale(listed: &[SocketAddr]) -> Option<Vec<AskedPod>> {
+    let pods = listed.iter().copied().map(AskedPod::ask);
+    pods.map(|pod| (!pod.suggests_stale_dns()).then_some(pod)).collect()
+}
+
+/// For how long the addresses of these hosts may be out of date.
+fn dns_lag(hosts: &[Host], config: &Config) -> Duration {
+    if hosts.iter().all(|host| host.name.parse::<IpAddr>().is_ok()) {
+        return Duration::ZERO;
+    }
+
+    let cache_ms = config.dns_cache_time.map(|time| time.as_millis() as u64);
+    Duration::from_millis(dns_lag_ms(cache_ms))
+}
+
+fn look_up(hosts: &[Host]) -> CommandResult<Vec<SocketAddr>> {
+    let mut addresses = Vec::new();
+    for host in hosts {
+        let cannot_find = |why| failed(format!("cannot find the pods of {}: {why}", host.name));
+        addresses.extend(look_up_once(host).map_err(cannot_find)?);
+    }
+    Ok(addresses)
 }
 
 /// `--service` has the syntax of `SERVICE_DNS_NAME`, and is parsed as that setting. A name without
@@ -81,15 +127,45 @@ fn parse_hosts(service: &str, default_port: u16) -> CommandResult<Vec<Host>> {
     }
 }
 
+/// A listed pod, and its response to `GET /problems`.
+struct AskedPod {
+    address: SocketAddr,
+    response: io::Result<ClientResponse>,
+}
+
+impl AskedPod {
+    fn ask(address: SocketAddr) -> Self {
+        Self { address, response: client::request(address, "GET", "/problems", &[]) }
+    }
+
+    /// Whether DNS may still list a pod that has left, or may not list a new pod yet.
+    fn suggests_stale_dns(&self) -> bool {
+        let Ok(response) = &self.response else { return true };
+
+        let not_listed_yet = format!("{PENDING_MARK}{}:", ProblemKind::NotListed.name());
+        String::from_utf8_lossy(&response.body).contains(&not_listed_yet)
+    }
+}
+
 #[derive(Default)]
 struct Report {
     is_json: bool,
-    /// How many pods behind the Service were asked.
-    pods: usize,
     problem_lines: String,
 }
 
 impl Report {
+    fn add_pod(&mut self, pod: &AskedPod) {
+        let label = format!("{} ", pod.address.ip());
+        match &pod.response {
+            Ok(response) => self.add_response(&label, response),
+            Err(error) => {
+                let port = pod.address.port();
+                let reason = format!("no response on port {port}: {error}; {POLICY_ADVICE}");
+                self.add_unknown(&label, &reason);
+            }
+        }
+    }
+
     /// Adds the problems that a sidecar has listed, with `label` before each. Those that are only
     /// pending go to stderr, and do not fail the check.
     fn add_response(&mut self, label: &str, response: &ClientResponse) {

@@ -15,6 +15,7 @@ use std::io;
 use std::path::Path;
 
 pub use crate::core::disk::{BadJournal, Rejection, is_journal, is_snapshot, read_records};
+pub use crate::core::gossip::dns_lag_ms;
 pub use crate::core::store::cost_of;
 pub use crate::node::Secrets;
 pub use crate::peer::dns::look_up_once;

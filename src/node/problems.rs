@@ -9,7 +9,7 @@ use super::memory::Shortage;
 use super::room::describe_larger_pod;
 use super::state::{Node, wall_ms};
 use super::warnings::{describe_missing_keys, describe_offset};
-use crate::api::problems::{Problem, ProblemKind, ProblemList};
+use crate::api::problems::{POLICY_ADVICE, Problem, ProblemKind, ProblemList};
 use crate::api::room;
 use crate::config::Host;
 use crate::core::gossip::{CLOCK_WARNING_MS, ClockFault, Member, Members, Shortfall};
@@ -57,7 +57,19 @@ pub fn problems(node: &Node) -> ProblemList {
             None => {}
         }
     }
+
+    if members.all().iter().any(|member| member.failing().is_some() && !is_refusing(member)) {
+        advise_on_policy(&mut list.current);
+    }
     list
+}
+
+/// Pods that a network policy keeps apart may report any of three problems first.
+fn advise_on_policy(problems: &mut [Problem]) {
+    let effects = [ProblemKind::HeldBack, ProblemKind::KeysMissing, ProblemKind::PeersUnreachable];
+    if let Some(first) = problems.iter_mut().find(|problem| effects.contains(&problem.kind)) {
+        first.remedy = format!("{}; {POLICY_ADVICE}", first.remedy);
+    }
 }
 
 /// Says that changes have not reached the disk for too long and why, if that is so.
@@ -126,7 +138,7 @@ struct Inspection<'a> {
 impl Inspection<'_> {
     fn find_in_state(&self, kind: ProblemKind) -> Option<Symptom> {
         match kind {
-            ProblemKind::NotListed => self.not_listed(),
+            ProblemKind::NotListed => self.not_listed().or_else(|| self.newcomer_not_listed()),
             ProblemKind::DnsFailing => self.dns_failing(),
             ProblemKind::NoneReady => self.none_ready(),
             ProblemKind::HeldBack => self.held_back(),
@@ -166,6 +178,13 @@ impl Inspection<'_> {
         let lasted_ms = discovery.lists_nobody_for_ms().filter(|_| expects_service)?;
         let left_ms = discovery.lag_ms().saturating_sub(lasted_ms);
         Some(Symptom::pending_for(left_ms, format!("DNS lists nobody under {names}")))
+    }
+
+    /// Tells `check --service` that DNS has yet to catch up. This never becomes a problem, since a
+    /// pod that stays unlisted reports that itself.
+    fn newcomer_not_listed(&self) -> Option<Symptom> {
+        let ip = self.members.unlisted_newcomer(self.uptime_ms)?.ip();
+        Some(Symptom::Pending(format!("DNS does not list the new pod {ip} yet")))
     }
 
     fn none_ready(&self) -> Option<Symptom> {

@@ -298,9 +298,9 @@ impl<P: Copy + Ord> Discovery<P> {
         self.declared_cache_ms.unwrap_or(USUAL_CACHE_MS)
     }
 
-    /// For how long after a pod's start or end DNS may fail to show the change.
+    /// See [`dns_lag_ms`].
     pub fn lag_ms(&self) -> u64 {
-        self.cache_ms() + CACHE_MARGIN_MS
+        dns_lag_ms(self.declared_cache_ms)
     }
 
     pub(super) fn is_cache_time_declared(&self) -> bool {
@@ -401,6 +401,12 @@ impl<P: Copy + Ord> Discovery<P> {
         };
         self.has_ready_names() && self.ready_names.iter().all(is_current)
     }
+}
+
+/// For how long after a pod's start or end DNS may fail to show the change. Takes `DNS_CACHE_TIME`,
+/// if that is set.
+pub fn dns_lag_ms(declared_cache_ms: Option<u64>) -> u64 {
+    declared_cache_ms.unwrap_or(USUAL_CACHE_MS) + CACHE_MARGIN_MS
 }
 
 /// For how long after `since_ms` all of these names have had empty answers; `None` if one has not.

@@ -42,7 +42,7 @@ pub use clock_fault::{CLOCK_WARNING_MS, ClockFault};
 pub use confirmations::{Holders, ReplicaCount, Replication};
 pub use degraded::{Cause, MAX_DEGRADED_MS, Shortfall};
 pub use deletion::Deletion;
-pub use discovery::{Discovery, Environment, NameKind, Resolution};
+pub use discovery::{Discovery, Environment, NameKind, Resolution, dns_lag_ms};
 pub use drain::{Drain, DrainPhase, Exit};
 pub use events::{Event, Outcome};
 pub use gossip_loop::{Batching, Call, GossipHost, GossipLoop, LinkClosed, LinkStatus, Orders};

@@ -2,7 +2,7 @@
 //! meet through a reused address.
 
 use super::{SECOND_US, Tally, add_counts, swarm, swarm_from_env};
-use crate::simulator::{Settings, Simulator};
+use crate::simulator::{Role, Settings, Simulator};
 use crate::support::seeds;
 use fastrand::Rng;
 use gossip_sidecar::api::ReplicaCount;
@@ -220,6 +220,23 @@ fn pods_that_met_by_a_fresh_answer_stay_in_touch_when_an_old_one_follows() {
     let key = workload.write(first);
     workload.run_for(STEP_US);
     assert!(workload.has(second, &key));
+}
+
+#[test]
+fn an_old_pod_knows_that_dns_lacks_a_new_pod_but_misses_no_guest() {
+    let mut workload = Workload::new(Settings { nodes: 1, ..Settings::default() });
+    let guest = workload.simulator.visit(Role::Guest);
+    workload.run_for(SECOND_US);
+    assert!(workload.has(guest, &workload.acknowledged[0]));
+    assert_eq!(workload.simulator.unlisted_newcomer(0), None);
+
+    let new = workload.start_pod();
+    workload.run_for(STEP_US);
+    assert_eq!(workload.simulator.unlisted_newcomer(0), Some(new as u32));
+
+    // Look-ups are 10 s apart.
+    workload.run_for(CACHE_US + 10 * SECOND_US);
+    assert_eq!(workload.simulator.unlisted_newcomer(0), None);
 }
 
 #[test]

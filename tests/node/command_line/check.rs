@@ -7,6 +7,7 @@ use super::{Scratch, assert_fails, run_client, stderr, stdout, stdout_of};
 use crate::support::{Client, Cluster, Node, eventually, free_port, fresh_ips, run, same};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::time::{Duration, Instant};
 
 /// With this setting, a pending problem counts after 5 s.
 const NO_CACHE: (&str, &str) = ("DNS_CACHE_TIME", "0s");
@@ -50,6 +51,13 @@ fn assert_recovers(node: &Node) {
     eventually("no problem is left", || same(problems(node).len(), 0));
 }
 
+#[track_caller]
+fn assert_advises_on_policy(node: &Node) {
+    eventually("`check` names the cure for a network policy", || {
+        same(stdout(&run_client(node, &["check"], b"")).contains("deploy/allow-peers"), true)
+    });
+}
+
 /// A pod whose name resolves, by the hosts file, to another address at which nothing listens.
 fn unlisted_pod(settings: &[(&str, &str)]) -> Node {
     let addresses = Cluster::addresses(1);
@@ -82,6 +90,7 @@ fn a_pod_that_dns_does_not_list_counts_only_after_the_cache_time() {
     eventually("the problem counts", || {
         same(problems(&node), vec!["not_listed".into(), "peers_unreachable".into()])
     });
+    assert!(node.client().get("/problems").text().contains("dnsPolicy"));
     node.wait_for_log("DNS does not list this pod");
     node.wait_until_ready();
     assert_eq!(node.client().get("/map/key").status, 404);
@@ -92,6 +101,7 @@ fn a_peer_that_stays_unreachable_counts_until_it_responds() {
     let addresses = Cluster::addresses(2);
     let node = addresses.start(0, &[NO_CACHE]);
     assert_only_problem(&node, "peers_unreachable", &format!("{}:", addresses.ips[1]));
+    assert_advises_on_policy(&node);
 
     let _peer = addresses.start(1, &[]);
     assert_recovers(&node);
@@ -104,6 +114,7 @@ fn a_pod_that_is_held_back_counts_until_it_has_the_map() {
     let settings = [NO_CACHE, ("SERVICE_DNS_NAME", &own), ("READY_DNS_NAME", &serving)];
     let node = addresses.start(0, &settings);
     assert_only_problem(&node, "held_back", "READY_DNS_NAME lists pods that are serving");
+    assert_advises_on_policy(&node);
 
     let _peer = addresses.start(1, &[("SERVICE_DNS_NAME", &serving)]);
     node.wait_until_ready();
@@ -116,6 +127,7 @@ fn keys_may_be_missing_in_every_pod_that_has_its_keys_from_a_timeout() {
     let patient = ("DNS_CACHE_TIME", "1h");
     let first = addresses.start(0, &[patient, ("READY_TIMEOUT", "0s")]);
     assert_only_problem(&first, "keys_missing", "another pod was listed");
+    assert_advises_on_policy(&first);
 
     let second = addresses.start(1, &[patient, ("READY_TIMEOUT", "1h")]);
     assert_only_problem(&second, "keys_missing", "may have lacked some");
@@ -258,4 +270,16 @@ fn every_pod_behind_a_name_is_asked() {
     for invalid in ["", "a b", "name:0"] {
         assert_fails(&run(&["check", "--service", invalid], &[]), 2, &["--service", "NAME:PORT"]);
     }
+}
+
+#[test]
+fn a_pod_that_stays_listed_and_silent_fails_the_check_once_dns_has_had_its_time() {
+    let port = free_port(&[IpAddr::from([127, 0, 0, 1])]);
+    let began = Instant::now();
+    let output = run(&["check", "--service", &format!("localhost:{port}")], &[NO_CACHE]);
+
+    assert_eq!(output.status.code(), Some(1));
+    assert!(stdout(&output).contains("unknown: no response"), "{}", stdout(&output));
+    assert_eq!(stderr(&output).matches("waiting for DNS").count(), 1);
+    assert!(began.elapsed() >= Duration::from_secs(5));
 }
