@@ -1,4 +1,5 @@
-# A Job that writes to the map of the group my-shop. The same pod template works in a CronJob.
+# A Job that writes to the map of the group my-shop, if that group has no key. For a group with a key, use encryption/job.yaml.
+# The same pod template works in a CronJob.
 #
 #   kubectl apply -f deploy/job.yaml    # with your image, and your group in place of my-shop
 #   kubectl wait --for=condition=complete job/my-shop-publish --timeout=120s
@@ -50,10 +51,6 @@ spec:
             - {name: DNS_CACHE_TIME, value: 30s}
             # Use the same size and the same memory limit as in the group's pods, because a guest copies the whole map.
             - {name: MAX_STORE_BYTES, value: 4MiB}
-            # If the group uses encryption, uncomment the next line and the volumeMounts and volumes below.
-            # - {name: GOSSIP_KEY_FILE, value: /etc/gossip/gossip.keys}
-          # volumeMounts:
-          #   - {name: gossip-key, mountPath: /etc/gossip, readOnly: true}
           resources:
             requests:
               cpu: 5m
@@ -67,5 +64,3 @@ spec:
             timeoutSeconds: 2
             failureThreshold: 60
           securityContext: *restricted
-      # volumes:
-      #   - {name: gossip-key, secret: {secretName: my-shop-gossip}}

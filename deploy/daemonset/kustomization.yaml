@@ -1,8 +1,5 @@
-# ../component for a DaemonSet. In the kustomization.yaml of your application, which must have no other workload:
-#
-#   components:
-#     - ../gossip-sidecar/deploy/daemonset
-#     - ../gossip-sidecar/deploy/daemonset/encryption
+# ../component for a DaemonSet. A new group should use ./sidecar instead, as ../README.md shows. Your kustomization.yaml must have no
+# other workload.
 #
 # After the roll-out: kubectl exec daemonset/NAME -c gossip-sidecar -- /gossip-sidecar check
 #

@@ -1,4 +1,4 @@
-# This patch turns on encryption in the sidecar that ../component adds.
+# This patch turns on encryption in the sidecar that ../component/core adds.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

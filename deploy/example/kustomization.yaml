@@ -1,4 +1,5 @@
-# Adds the sidecar to an unchanged Deployment, and sets the sidecar's image.
+# Adds the sidecar to an unchanged Deployment, and sets the sidecar's image. This example needs no key, so it has a network
+# policy. For a workload in production, follow the README instead.
 #
 #   kubectl apply -k deploy/example
 #   kubectl rollout status deployment/my-shop

@@ -131,13 +131,19 @@ clusterDomain: cluster.local
 monitoring:
   # Creates a PodMonitor for the Prometheus operator. Install the alerts separately, once per cluster, from deploy/monitoring.
   podMonitor: false
-  # The labels by which your Prometheus selects the PodMonitor.
+  # The labels by which your Prometheus selects the PodMonitor. kube-prometheus-stack needs `release`: docs/METRICS.md.
   labels: {}
 
 networkPolicy:
+  # Guards the peer port, and opens all other ports, even those that your own policy closes. Turn it off once encryption has the
+  # mode require.
   enabled: true
-  # Your application's TCP ports, for network plugins that do not support port ranges: docs/KUBERNETES.md.
+  # Your application's TCP ports, for network plugins that do not support port ranges: deploy/README.md.
   extraPorts: []
+
+# A policy that only admits the group and its guests to the sidecar's ports, in place of the policy above. Turn it on only if a
+# NetworkPolicy of yours restricts the ingress of these pods: alone it would close your application's ports.
+allowPeers: false
 
 podDisruptionBudget:
   # Turn it off for a DaemonSet, or if these pods already have a PodDisruptionBudget.

@@ -104,7 +104,7 @@ spec:
           port: 46747
     - ports:
         # Common ports are listed one by one, since some network plugins read only the first port of a range. If your application
-        # listens on another port, add that port, or omit this policy: see docs/KUBERNETES.md.
+        # listens on another port, add that port, or omit this policy: see deploy/README.md.
         - {protocol: TCP, port: 80}
         - {protocol: TCP, port: 443}
         - {protocol: TCP, port: 3000}

@@ -1,8 +1,7 @@
 # For pods in Istio or Linkerd: excludes the sidecar's ports from the mesh. In the kustomization.yaml of your application:
 #
 #   components:
-#     - ../gossip-sidecar/deploy/component
-#     - ../gossip-sidecar/deploy/ready
+#     - ../gossip-sidecar/deploy/sidecar
 #     - ../gossip-sidecar/deploy/mesh
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check

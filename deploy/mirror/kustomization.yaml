@@ -2,8 +2,7 @@
 # kustomization.yaml of your application:
 #
 #   components:
-#     - ../gossip-sidecar/deploy/component
-#     - ../gossip-sidecar/deploy/ready
+#     - ../gossip-sidecar/deploy/sidecar
 #     - ../gossip-sidecar/deploy/mirror   # before or after the other optional components
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check

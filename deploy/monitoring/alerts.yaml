@@ -1,4 +1,5 @@
 # Alert rules for Prometheus. With the Prometheus operator, put `groups` under the spec of a PrometheusRule.
+# kube-prometheus-stack ignores that object unless you add its label `release`: see docs/METRICS.md.
 # `promtool test rules deploy/monitoring/alerts-test.yaml` tests that each alert fires when it should, and only then.
 # If a central Prometheus monitors several sites, the label `cluster` tells them apart. Series without that label count as one site.
 groups:

@@ -1,4 +1,4 @@
-# This patch changes the sidecar that ../component adds. The environment variables are in a separate patch, variables.yaml.
+# This patch changes the sidecar that ../component/core adds. The environment variables are in a separate patch, variables.yaml.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -2,15 +2,15 @@
 # application:
 #
 #   components:
-#     - ../gossip-sidecar/deploy/component
-#     - ../gossip-sidecar/deploy/ready
-#     - ../gossip-sidecar/deploy/snapshots   # before or after ../encryption
+#     - ../gossip-sidecar/deploy/sidecar
+#     - ../gossip-sidecar/deploy/snapshots
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
 # An emptyDir is deleted with its pod. So the map is lost if you scale to zero, if all nodes shut down gracefully, or if all nodes
 # stay off for so long that Kubernetes evicts the pods. To keep the map in these cases, use ./claim.
-# With an emptyDir, `kubectl drain` needs --delete-emptydir-data. docs/SNAPSHOTS.md has the details.
+# With an emptyDir, `kubectl drain` needs --delete-emptydir-data, and the Cluster Autoscaler an annotation. docs/SNAPSHOTS.md has the
+# details.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:

@@ -1,9 +1,5 @@
-# ../component for a StatefulSet. In the kustomization.yaml of your application, which must have no other workload:
-#
-#   components:
-#     - ../gossip-sidecar/deploy/statefulset
-#     - ../gossip-sidecar/deploy/statefulset/ready
-#     - ../gossip-sidecar/deploy/statefulset/encryption
+# ../component for a StatefulSet. A new group should use ./sidecar instead, as ../README.md shows. Your kustomization.yaml must have no
+# other workload.
 #
 # After the roll-out: kubectl exec statefulset/NAME -c gossip-sidecar -- /gossip-sidecar check
 #

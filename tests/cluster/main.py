@@ -13,6 +13,7 @@ from pathlib import Path
 # Importing these registers their cases, which start in this order.
 import cases.changes
 import cases.dead_nodes
+import cases.existing_workloads
 import cases.helm
 import cases.installations
 import cases.mirror

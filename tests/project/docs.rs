@@ -125,7 +125,8 @@ fn the_version_is_the_same_everywhere() {
 
     for file in [
         "k8s-deploy.yaml",
-        "deploy/component/sidecar.yaml",
+        "deploy/component/core/sidecar.yaml",
+        "deploy/encryption/job.yaml",
         "deploy/example/kustomization.yaml",
         "deploy/example/helm.patch",
         "deploy/helm/Chart.yaml",

@@ -77,6 +77,7 @@ MISTAKES = [
     ({"mirror": [{"prefix": "a/", "fileMode": 420}]}, "fileMode"),
     ({"mirror": [{"prefix": "a/"}, {"prefix": "b/"}]}, "another name"),
     ({"mirror": [{"prefix": "a/"}, {"prefix": "b/", "name": "once"}]}, "another name"),
+    ({"allowPeers": True, "networkPolicy": {"enabled": True}}, "networkPolicy.enabled"),
     ({"copyTo": {"labels": "web.podLabels"}}, "container"),
 ]
 
@@ -226,6 +227,8 @@ def check_defaults(chart):
     objects = chart.render({})
     test = objects["Pod"]
     chart.same("the test's pod is no member", "gossip-sidecar/group" in test["metadata"]["labels"], False)
+    guest = chart.render({"allowPeers": True})["Pod"]["metadata"]["labels"]
+    chart.same("allowPeers lets it in as a guest", guest, test["metadata"]["labels"] | {"gossip-sidecar/guest-of": "my-shop"})
     chart.same("the workload's selector stays", "gossip-sidecar/group" in objects["Deployment"]["spec"]["selector"]["matchLabels"], False)
 
     volumes = pod_of(chart.render({"encryption": {"enabled": False}}, volumes=[{"name": "mine", "emptyDir": {}}]))["spec"]["volumes"]
@@ -233,13 +236,16 @@ def check_defaults(chart):
 
 
 def check_against_component(chart, top):
+    readme = ["sidecar", "await-replacement", "budget"]
     for components, values in [
-        ([], {"encryption": {"enabled": False}}),
-        (["encryption", "mirror"], {"mirror": [{"prefix": "files/"}]}),
-        (["encryption", "snapshots/claim"], {"snapshots": {"enabled": True, "claim": {"create": True}}}),
+        (["component", "ready", "await-replacement"], advice("encryption off")),
+        ([*readme, "mirror"], {"mirror": [{"prefix": "files/"}]}),
+        ([*readme, "allow-peers", "snapshots/claim"], {"allowPeers": True, "snapshots": {"enabled": True, "claim": {"create": True}}}),
     ]:
         overlay = Path(tempfile.mkdtemp(dir=top / "gossip-sidecar/deploy"))
-        fields = {"resources": ["../example"], "components": [f"../{it}" for it in components]}
+        shutil.copy(ROOT / "deploy/example/deployment.yaml", overlay)
+        image = {"name": "gossip-sidecar", "newName": "registry.example.com/gossip-sidecar"}
+        fields = {"resources": ["deployment.yaml"], "components": [f"../{it}" for it in components], "images": [image]}
         (overlay / "kustomization.yaml").write_text(json.dumps(fields))
         theirs, ours = by_kind(run("kubectl", "kustomize", overlay)), chart.render(values)
 
@@ -254,8 +260,9 @@ def check_against_component(chart, top):
 
         # Only kustomize makes variants of a group, and adds labels to selectors. Two of the component's selectors allow for that.
         del theirs["PodDisruptionBudget"]["spec"]["selector"]["matchLabels"]["gossip-sidecar/service"]
-        guests = theirs["NetworkPolicy"]["spec"]["ingress"][0]["from"][1]
-        guests["podSelector"] = {"matchLabels": {it["key"]: it["values"][0] for it in guests["podSelector"]["matchExpressions"]}}
+        if "NetworkPolicy" in theirs:
+            guests = theirs["NetworkPolicy"]["spec"]["ingress"][0]["from"][1]
+            guests["podSelector"] = {"matchLabels": {it["key"]: it["values"][0] for it in guests["podSelector"]["matchExpressions"]}}
 
         chart.same(f"container, volumes and objects are those of the component with {components}", comparable(ours), comparable(theirs))
 
@@ -345,7 +352,7 @@ def check_all_values(chart):
         "mesh": {"enabled": True, "otherOutboundPorts": [5432]},
         "clusterDomain": "edge.example",
         "monitoring": {"podMonitor": True, "labels": {"release": "prometheus"}},
-        "networkPolicy": {"extraPorts": [7000]},
+        "networkPolicy": {"enabled": True, "extraPorts": [7000]},
         "podDisruptionBudget": {"enabled": False},
         "helmTest": {"podSpec": {"tolerations": [{"operator": "Exists"}]}},
         "settings": {"MAX_VALUE_BYTES": 2097152, "DNS_CACHE_TIME": "1m30s", "CLIENT_INSECURE": False, "LOG_LEVEL": "off"},
@@ -384,13 +391,13 @@ def check_all_values(chart):
 
 def check_names(chart):
     releases = ["eu", "eu.1", "eu-1", "1", "x" * 52 + "a", "x" * 52 + "b"]
-    names = [by_kind(chart.text({}, release=it))["NetworkPolicy"]["metadata"]["name"] for it in releases]
+    names = [by_kind(chart.text({}, release=it))["PodDisruptionBudget"]["metadata"]["name"] for it in releases]
     chart.same("each release has a group of its own", (names[0], len(set(names))), ("eu-my-shop-gossip", len(releases)))
     chart.same("their names fit a Service", [it for it in names if not re.fullmatch("[a-z][-a-z0-9]{0,62}", it)], [])
 
 
 def check_namespaces(chart):
-    everything = {"snapshots": {"enabled": True, "claim": {"create": True}}, "monitoring": {"podMonitor": True}}
+    everything = {"snapshots": {"enabled": True, "claim": {"create": True}}, "monitoring": {"podMonitor": True}, "allowPeers": True}
 
     def namespaces(values, **other_values):
         objects = chart.render(everything | values, **other_values)
@@ -575,8 +582,10 @@ def check_mistakes(chart):
 
 
 def check_files():
-    changed = re.findall(r"^[-+](?![-+]{2} )", PATCH.read_text(), re.MULTILINE)
-    same("the example changes at most ten lines", len(changed) <= 10, True)
+    changed = re.findall(r"^[-+](?![-+]{2} )(.*)", PATCH.read_text(), re.MULTILINE)
+    choices = [line for line in changed if " # " in line]
+    same("the example changes at most ten lines, beside the user's choices", len(changed) - len(choices) <= 10, True)
+    same("the page has the same choices", [line in PAGE for line in choices], [True] * 4)
 
     values = yaml.safe_load((ROOT / "deploy/helm/values.yaml").read_text())
     same("the second Service is off unless it is asked for", values["readyService"], {"enabled": False})

@@ -110,7 +110,7 @@ check $? "the results are valid"
 grep -h 'name: my-shop-green$' "$scratch"/blocks/*.out.yml >>"$scratch/rendered.yaml"
 
 # Each kustomization that begins with the component is a new installation.
-for block in $(grep -l 'deploy/component' "$scratch"/blocks/*.yaml); do
+for block in $(grep -l 'deploy/sidecar' "$scratch"/blocks/*.yaml); do
     grep -q 'name: READY_DNS_NAME' "$block.out.yml"
     check $? "$(basename "$block" .yaml) has the second Service"
 done

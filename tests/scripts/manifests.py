@@ -232,8 +232,8 @@ def apply(pod, patch):
 
 # --- the checks -------------------------------------------------------------------------------------------------------
 
-delivered = ["k8s-deploy.yaml", "deploy/plain.yaml", "deploy/job.yaml", "deploy/injection/policy.yaml", "deploy/injection/group.yaml"]
-for path in delivered:
+delivered = ["k8s-deploy.yaml", "deploy/plain.yaml", "deploy/injection/policy.yaml", "deploy/injection/group.yaml"]
+for path in [*delivered, "deploy/job.yaml", "deploy/encryption/job.yaml"]:
     validate(path, load(path))
 
 # A validator that takes everything would be no use.
@@ -251,12 +251,14 @@ for path in ["k8s-deploy.yaml", "deploy/plain.yaml"]:
     validate(name, [one(documents, "Deployment")], VERSIONS[-1:])
     same(f"{name}: it has a key", "GOSSIP_KEY_FILE" in group_of(documents, name), True)
 
-job = yaml.safe_load(re.sub(r"# (?= *- \{|volume\w+:)", "", (ROOT / "deploy/job.yaml").read_text()))
-validate("deploy/job.yaml, uncommented", [job], VERSIONS[-1:])
+[job] = load("deploy/encryption/job.yaml")
 guest = job["spec"]["template"]
-same("deploy/job.yaml: its pod is a guest and no member", guest["metadata"]["labels"], {"gossip-sidecar/guest-of": "my-shop"})
+same("the Job's pod is a guest and no member", guest["metadata"]["labels"], {"gossip-sidecar/guest-of": "my-shop"})
 need = sizing({variable["name"]: variable["value"] for variable in sidecar(guest["spec"])["env"]})
-same("deploy/job.yaml: the memory is what sizing prints with a key", sidecar(guest["spec"])["resources"]["limits"]["memory"], f"{need}Mi")
+same("the Job's memory is what sizing prints with a key", sidecar(guest["spec"])["resources"]["limits"]["memory"], f"{need}Mi")
+
+del job["spec"]["activeDeadlineSeconds"], guest["spec"]["volumes"], sidecar(guest["spec"])["volumeMounts"], sidecar(guest["spec"])["env"][-1]
+same("the two Jobs differ only in the key and the deadline", [job], load("deploy/job.yaml"))
 
 # As the end of k8s-deploy.yaml says.
 old = load("k8s-deploy.yaml")
@@ -420,7 +422,7 @@ def inject(pod):
     return pod
 
 
-expected = sidecar(one(load("deploy/component/sidecar.yaml"), "Deployment")["spec"]["template"]["spec"])
+expected = sidecar(one(load("deploy/component/core/sidecar.yaml"), "Deployment")["spec"]["template"]["spec"])
 expected["image"] = IMAGE
 # No overlay can change an injected container.
 del expected["args"]
@@ -454,7 +456,7 @@ if merged:
     expected |= {"env": expected["env"] + ready["env"][-2:], "startupProbe": ready["startupProbe"]}
     same("it also gets what deploy/ready adds", sidecar(injected["spec"]), expected)
 
-files = ["component/service", "ready/service", "component/pdb", "component/networkpolicy"]
+files = ["component/core/service", "ready/service", "budget/pdb", "component/policy/networkpolicy"]
 component = [document for name in files for document in load(f"deploy/{name}.yaml")]
 # Injected pods lack the label that tells kustomize's variants apart.
 del one(component, "PodDisruptionBudget")["spec"]["selector"]["matchLabels"]["gossip-sidecar/service"]

@@ -194,7 +194,7 @@ def patches_for_released_versions_apply():
 def the_mesh_leaves_our_ports_alone():
     for kind, component in COMPONENT_FOR.items():
         folder = "" if kind == "Deployment" else f"{component}/"
-        for components in [[component, f"{folder}mesh"], [component, f"{folder}encryption", f"{folder}mesh"]]:
+        for components in [[f"{folder}sidecar", f"{folder}mesh"], [component, f"{folder}mesh"], [component, f"{folder}encryption", f"{folder}mesh"]]:
             meshed = one(render([workload(kind)], components), kind)
             pod = meshed["spec"]["template"]
 
@@ -444,6 +444,61 @@ def documented_patches_remove_only_what_they_name():
         same("and with that for OpenShift", init_containers(render(*given, patches=for_istio + for_openshift), kind), expected)
 
 
+def the_patch_for_the_autoscaler_names_every_local_volume():
+    [patches] = documented_patches("safe-to-evict")
+    with_socket = yaml.safe_load((ROOT / "deploy/example/socket/deployment.yaml").read_text())
+    pod = one(render([with_socket], ["sidecar", "mirror", "snapshots"], patches=patches), "Deployment")["spec"]["template"]
+
+    named = pod["metadata"]["annotations"]["cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes"].split(",")
+    same("the patch for the autoscaler", set(named), {it["name"] for it in pod["spec"]["volumes"] if "emptyDir" in it})
+
+
+def folders_for(kind, *parts):
+    return [it if kind == "Deployment" else f"{COMPONENT_FOR[kind]}/{it}" for it in parts]
+
+
+def the_new_install_is_the_old_without_policy_and_budget():
+    for kind, component in COMPONENT_FOR.items():
+        is_drained = kind != "DaemonSet"
+        old = [component, *folders_for(kind, *["ready"] * is_drained, "encryption")]
+
+        for metadata, fields in [({}, {}), ({"namespace": "2024"}, {"namePrefix": "new-", "nameSuffix": "-v2"})]:
+            given = [workload(kind, **metadata), *yaml.safe_load(NEIGHBOURS)]
+            expected = [it for it in render(given, old, **fields) if it["kind"] != "NetworkPolicy"]
+            found = render(given, folders_for(kind, "sidecar", *["budget"] * is_drained), **fields)
+            same(f"a {kind} with {metadata | fields}: with the budget, only the policy is gone", found, expected)
+
+            expected = [it for it in expected if it["kind"] != "PodDisruptionBudget"]
+            same("and without, the budget too", render(given, folders_for(kind, "sidecar"), **fields), expected)
+
+
+def allow_peers_admits_only_the_group_to_the_sidecar():
+    theirs = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "own"}, "spec": {"ingress": [{}, {}]}}
+
+    for kind, component in COMPONENT_FOR.items():
+        given = [workload(kind, namespace="prod")]
+        expected = one(render(given, [component]), "NetworkPolicy")
+        callers = expected["spec"]["ingress"][0]["from"]
+        expected["spec"]["ingress"] = [{"from": callers, "ports": [{"protocol": "TCP", "port": it} for it in [46747, 46748]]}]
+
+        # The claim is there because its component also renames what it takes for new.
+        documents = render([*given, theirs], folders_for(kind, "sidecar", "allow-peers", "snapshots/claim"))
+        same(f"allow-peers for a {kind}", [it for it in documents if it["kind"] == "NetworkPolicy"], [expected, theirs])
+
+
+def the_optional_lines_go_in_any_order_and_onto_a_base():
+    lines = ["await-replacement", "budget", "allow-peers"]
+    expected = render([workload()], ["sidecar", *lines], namePrefix="new-")
+
+    same("the optional lines in reverse", render([workload()], ["sidecar", *reversed(lines)], namePrefix="new-"), expected)
+    same("and on a renamed base", render(render([workload()], ["sidecar"], namePrefix="new-"), lines), expected)
+
+    before = init_containers(render([workload()], ["sidecar"]), "Deployment")[0]["env"]
+    added = {"name": "AWAIT_REPLACEMENT", "value": "true"}
+    same("await-replacement adds its variable at the end", init_containers(expected, "Deployment")[0]["env"], [*before, added])
+    same("nothing else has that variable", "AWAIT_REPLACEMENT" in str(before), False)
+
+
 objects_land_beside_the_workload()
 nothing_of_the_users_changes()
 the_claim_lands_beside_the_workload()
@@ -461,6 +516,10 @@ the_mirror_runs_between_sidecar_and_application()
 only_a_mirror_that_signals_shares_processes()
 the_mirror_follows_the_sidecar_of_a_base()
 documented_patches_remove_only_what_they_name()
+the_new_install_is_the_old_without_policy_and_budget()
+allow_peers_admits_only_the_group_to_the_sidecar()
+the_optional_lines_go_in_any_order_and_onto_a_base()
+the_patch_for_the_autoscaler_names_every_local_volume()
 
 print(f"overlays: {counts['passed']} passed, {counts['failed']} failed")
 sys.exit(counts["failed"] > 0)

@@ -89,6 +89,10 @@ securityContext:
 {{- fail "gossip-sidecar.encryption.existingSecret would be ignored: set encryption.enabled" -}}
 {{- end -}}
 
+{{- if and $values.allowPeers $values.networkPolicy.enabled -}}
+{{- fail "gossip-sidecar.allowPeers needs networkPolicy.enabled: false, since that policy reopens the ports that yours closes" -}}
+{{- end -}}
+
 {{- if and $values.token.existingReadSecret (not $values.token.existingSecret) -}}
 {{- fail "gossip-sidecar.token.existingReadSecret needs token.existingSecret, or anybody could write without a token" -}}
 {{- end -}}

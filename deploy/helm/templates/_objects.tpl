@@ -1,5 +1,5 @@
 {{/*
-The objects beside the workload. The files in deploy/component and deploy/ready give the reasons for their fields.
+The objects beside the workload. The files in deploy/component, deploy/budget and deploy/ready give the reasons for their fields.
 */}}
 
 {{/* All of them, for a template file of its own. */}}
@@ -16,7 +16,7 @@ The objects beside the workload. The files in deploy/component and deploy/ready 
 ---
 {{ include "gossip-sidecar.budget" . }}
 {{- end }}
-{{- if $values.networkPolicy.enabled }}
+{{- if or $values.networkPolicy.enabled $values.allowPeers }}
 ---
 {{ include "gossip-sidecar.policy" . }}
 {{- end }}
@@ -116,6 +116,9 @@ spec:
               gossip-sidecar/guest-of: {{ include "gossip-sidecar.group" . | quote }}
       ports:
         - {protocol: TCP, port: {{ $values.ports.peer }}}
+    {{- if $values.allowPeers }}
+        - {protocol: TCP, port: {{ $values.ports.health }}}
+    {{- else }}
     - ports:
         {{- range concat (list 80 443 3000 5000 8000 8080 8443 9090 9464 $values.ports.health) ($values.networkPolicy.extraPorts | default list) }}
         {{- if ne (int .) (int $values.ports.peer) }}
@@ -126,6 +129,7 @@ spec:
         - {protocol: TCP, port: {{ add $values.ports.peer 1 }}, endPort: 65535}
         - {protocol: UDP, port: 1, endPort: 65535}
         - {protocol: SCTP, port: 1, endPort: 65535}
+    {{- end }}
 {{- end -}}
 
 {{- define "gossip-sidecar.claim" -}}
@@ -179,12 +183,15 @@ metadata:
   # A proxy would never end, and neither would the test.
   labels:
     sidecar.istio.io/inject: "false"
+    {{- if $values.allowPeers }}
+    gossip-sidecar/guest-of: {{ include "gossip-sidecar.group" . | quote }}
+    {{- end }}
   annotations:
     linkerd.io/inject: disabled
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
 spec:
-  {{- /* Just after a roll-out, a DNS cache still lists pods that are gone. So a check that fails is repeated until this deadline. */}}
+  {{- /* Just after an install, DNS may not know the Service yet. So a check that fails is repeated until this deadline. */}}
   {{- $spec := dict "restartPolicy" "OnFailure" "activeDeadlineSeconds" 100 "automountServiceAccountToken" false }}
   {{- with .Values.imagePullSecrets }}
   {{- $_ := set $spec "imagePullSecrets" . }}

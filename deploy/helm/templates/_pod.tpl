@@ -1,5 +1,5 @@
 {{/*
-What goes into the pod template of a Deployment, StatefulSet or DaemonSet. deploy/component/sidecar.yaml gives the reasons for
+What goes into the pod template of a Deployment, StatefulSet or DaemonSet. deploy/component/core/sidecar.yaml gives the reasons for
 each field of the container.
 */}}
 

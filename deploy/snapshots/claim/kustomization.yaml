@@ -2,9 +2,8 @@
 # kustomization.yaml of your application, in place of deploy/snapshots:
 #
 #   components:
-#     - ../gossip-sidecar/deploy/component
-#     - ../gossip-sidecar/deploy/ready
-#     - ../gossip-sidecar/deploy/snapshots/claim   # before or after ../../encryption
+#     - ../gossip-sidecar/deploy/sidecar
+#     - ../gossip-sidecar/deploy/snapshots/claim
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #

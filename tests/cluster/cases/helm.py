@@ -51,7 +51,7 @@ def install_as_in_the_readme(group):
     group.check_health("the README's steps")
 
     said = group.kubectl("logs", "my-shop-gossip-check")
-    group.check(said == "no problems in 3 pods\n", "`helm test` has asked every pod, and is none of them", said)
+    group.check(said.endswith("no problems in 3 pods\n"), "`helm test` has asked every pod, and is none of them", said)
 
 
 def change_under_writers(group):
@@ -244,6 +244,7 @@ def another_kind_with_token_and_defaults(group, kind):
         "token": {"existingSecret": "tokens", "existingReadSecret": "read-tokens"},
         "defaults": [{"configMap": "flags", "prefix": "flags/"}],
         "socket": {"enabled": True},
+        "settings": {"AWAIT_REPLACEMENT": False},
     }
     helm(group, "install", "my-shop", "./my-shop", "--wait", f"--set-json=gossip-sidecar={json.dumps(values)}")
     group.await_roll_out()

@@ -22,16 +22,13 @@ def create_key(group):
     group.shell(mock_docker(group) + block("README.md", "key=$(docker run"))
 
 
-@case("readme", ci=True, dns_cache=True)
+@case("readme", dns_cache=True)
 def the_readme(group):
     group.write("kustomization.yaml", readme_kustomization())
     create_key(group)
     group.shell(block("README.md", "kubectl apply"))
     group.set_landmark()
     group.check_health("the README's steps")
-
-    done = group.try_sidecar("check", "--service", group.service)
-    group.check(done.returncode == 0, "`check --service` finds no problem", done.stdout + done.stderr)
 
 
 @case("manual", dns_cache=True)

@@ -1,7 +1,6 @@
 """Jobs, meshes, monitoring and unusual pods. Where the manual has a cure, a case first shows the symptom, then applies the cure."""
 
 import json
-import re
 import urllib.request
 
 import cluster
@@ -34,8 +33,8 @@ def patch_sidecar(group, **fields):
     group.customize(patches=[patch | {"patch": yaml.safe_dump(body)}])
 
 
-def run_guest_job(group):
-    group.shell(f"cd {group.repository}\n" + commands_in_head("deploy/job.yaml"))
+def run_guest_job(group, path="deploy/job.yaml"):
+    group.shell(f"cd {group.repository}\n" + commands_in_head(path))
     for pod in group.pods():
         value = group.sidecar("get", "flags/new-shop", "--wait", "60s", pod=pod)
         group.check(value == "on", "the Job's write has arrived", value)
@@ -49,14 +48,8 @@ def check_eviction(group, text):
     group.check_health(text)
 
 
-@case("job", False, ci=True, dns_cache=True)
-@case("job-with-key", True)
-def a_job_writes_as_a_guest(group, has_key):
-    if has_key:
-        create_key(group)
-        group.customize(components=manual_yaml("deploy/encryption")["components"])
-        job = group.repository / "deploy/job.yaml"
-        job.write_text(re.sub(r"# (?= *- \{|volume\w+:)", "", job.read_text()))
+@case("job", dns_cache=True)
+def a_job_writes_as_a_guest(group):
     group.install()
     until("DNS to list the group", lambda: len(group.dns_answer().addresses) == 3)
 

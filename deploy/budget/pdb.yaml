@@ -1,8 +1,7 @@
 # A node drain evicts only one pod at a time, so that each pod can hand its writes to the others.
 #
-# If you already have a PodDisruptionBudget for these pods, remove this one. If two budgets select the same pod, evictions fail
-# ("This pod has more than one PodDisruptionBudget, which the eviction subresource does not support"). To remove it, add to your
-# kustomization.yaml:
+# If two budgets select the same pod, evictions fail ("This pod has more than one PodDisruptionBudget, which the eviction
+# subresource does not support"). If you use ../component and have a budget of your own, remove this one in your kustomization.yaml:
 #   patches:
 #     - target: {kind: PodDisruptionBudget, labelSelector: gossip-sidecar/group}
 #       patch: "{$patch: delete, kind: PodDisruptionBudget, metadata: {name: any}}"

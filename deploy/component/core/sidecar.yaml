@@ -77,7 +77,7 @@ spec:
             # becomes ready without peers. The startup probe must allow for this wait.
             - name: DNS_CACHE_TIME
               value: 30s
-            # To survive a reboot of all nodes, add the component ../snapshots.
+            # To survive a reboot of all nodes, add the component deploy/snapshots.
           resources:
             requests:
               cpu: 5m

@@ -1,0 +1,12 @@
+# ../../sidecar for a DaemonSet, without the second Service. ../kustomization.yaml says why, and what a roll-out does.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+components:
+  - ../as-deployment
+  - ../../component/core
+  - ../../encryption
+patches:
+  - target: {group: apps, kind: Deployment}
+    patch: |-
+      - {op: replace, path: /kind, value: DaemonSet}
+    options: {allowKindChange: true}

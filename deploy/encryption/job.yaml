@@ -1,0 +1,73 @@
+# A Job that writes to the map of the encrypted group my-shop. The same spec works as the jobTemplate of a CronJob.
+#
+#   kubectl apply -f deploy/encryption/job.yaml    # with your image, and your group in place of my-shop
+#   kubectl wait --for=condition=complete job/my-shop-publish --timeout=180s
+#   kubectl exec deployment/my-shop -c gossip-sidecar -- /gossip-sidecar check
+#
+# The Job's pod is a guest: its sidecar connects to the group's pods, but the group's Service does not list the pod. A listed pod
+# would stay in cached DNS answers after the Job has finished, and every write with replicas=all would wait for that pod.
+#
+# If the group is in a service mesh, give this pod the annotations of ../mesh/kustomization.yaml too, or turn off the injection of
+# the mesh's proxy for this pod.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: my-shop-publish
+spec:
+  # A sidecar that lacks the group's key never becomes ready, and Kubernetes restarts it for ever. This deadline fails the Job instead.
+  # It includes your program's own time, so raise it for a longer program.
+  activeDeadlineSeconds: 180
+  template:
+    metadata:
+      labels:
+        # This label lets the pod through the group's NetworkPolicy. Do not add the label gossip-sidecar/group.
+        gossip-sidecar/guest-of: my-shop
+    spec:
+      restartPolicy: Never
+      containers:
+        # You can run your own program here instead; it finds the map at http://localhost:4747/map. With replicas=1, the Job
+        # succeeds only after a pod of the group has received the write.
+        - name: publish
+          image: registry.example.com/gossip-sidecar:0.6.0
+          args: [put, flags/new-shop, "on", --replicas, "1", --wait, 30s, --server, "localhost:4747"]
+          securityContext: &restricted
+            runAsNonRoot: true
+            runAsUser: 65532
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: ["ALL"]
+            seccompProfile:
+              type: RuntimeDefault
+      initContainers:
+        - name: gossip-sidecar
+          image: registry.example.com/gossip-sidecar:0.6.0
+          restartPolicy: Always
+          # Do not set MY_POD_IP: a sidecar that knows its own address expects DNS to list that address.
+          env:
+            # Without GUEST, the group's pods may hand the map to this pod when they stop, and the map is lost when the Job ends.
+            - {name: GUEST, value: "true"}
+            - {name: CLIENT_PORT, value: "4747"}
+            - {name: SERVICE_DNS_NAME, value: my-shop-gossip}
+            - {name: CLUSTER, value: my-shop}
+            - {name: DNS_CACHE_TIME, value: 30s}
+            # Use the same size and the same memory limit as in the group's pods, because a guest copies the whole map.
+            - {name: MAX_STORE_BYTES, value: 4MiB}
+            - {name: GOSSIP_KEY_FILE, value: /etc/gossip/gossip.keys}
+          volumeMounts:
+            - {name: gossip-key, mountPath: /etc/gossip, readOnly: true}
+          resources:
+            requests:
+              cpu: 5m
+              memory: 32Mi
+            limits:
+              memory: 32Mi
+          startupProbe:
+            exec:
+              command: ["/gossip-sidecar", "health", "--ready"]
+            periodSeconds: 1
+            timeoutSeconds: 2
+            failureThreshold: 60
+          securityContext: *restricted
+      volumes:
+        - {name: gossip-key, secret: {secretName: my-shop-gossip}}

@@ -1,0 +1,30 @@
+# Adds the sidecar to your Deployment, with encryption and both of its Services. It adds no NetworkPolicy and no PodDisruptionBudget,
+# so yours work as before. docs/KUBERNETES.md has the whole kustomization.yaml, and shows how to change settings.
+#
+# Create the key's Secret first, as ../encryption describes. Then, for a Deployment `shop`:
+#
+#   kubectl apply -k .
+#   kubectl rollout status deployment/shop
+#   kubectl exec deployment/shop -c gossip-sidecar -- /gossip-sidecar check
+#
+# The added objects take their namespace and their names from the Deployment. The Deployment's name becomes part of a Service's
+# name, so it must begin with a letter, and have no dot and at most 56 characters. ../README.md has a patch for other names.
+#   the Services         shop-gossip and shop-ready, both headless
+#   the label            gossip-sidecar/group: shop, added to the pods. The added objects select pods by this label. Your own labels
+#                        and the Deployment's immutable spec.selector stay unchanged.
+#   CLUSTER              shop, taken from that label. The sidecar refuses peers with a different CLUSTER.
+#
+# Common problems
+#   "new root cannot be absolute": write the path relative to your kustomization.yaml.
+#   "nothing selected by Deployment": your resources have no Deployment. See ../statefulset and ../daemonset.
+#   "multiple matches for selector Deployment": the component supports only one Deployment per kustomization. Give each application
+#   its own kustomization.yaml.
+#   The sidecar serves HTTP on port 4747, not 80. The containers of a pod share their ports, and the sidecar starts first, so an
+#   application that listens on port 80 would crash-loop. ../component/core/sidecar.yaml says how to change the port.
+#   If you remove a component, `kubectl apply -k` does not delete the objects that the component added: see docs/OPERATIONS.md.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+components:
+  - ../component/core
+  - ../ready
+  - ../encryption

@@ -1,0 +1,11 @@
+# ../../budget for a StatefulSet.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+components:
+  - ../as-deployment
+  - ../../budget
+patches:
+  - target: {group: apps, kind: Deployment}
+    patch: |-
+      - {op: replace, path: /kind, value: StatefulSet}
+    options: {allowKindChange: true}

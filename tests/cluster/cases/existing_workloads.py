@@ -1,0 +1,197 @@
+"""The README's install in a workload that has its own NetworkPolicy and PodDisruptionBudget, and the way there from the old install.
+
+This cluster stores network policies, but does not enforce them. So the cases check what the policies say.
+"""
+
+import re
+import time
+
+import logs
+import yaml
+from case import case
+from cases.changes import await_fresh_answer
+from cases.helm import add_values, create_chart
+from cases.installations import create_key
+from cases.surroundings import run_guest_job
+from commands import until
+from group import addresses, is_ready, readme_kustomization
+from project import block
+
+JOB = "deploy/encryption/job.yaml"
+REPLACEMENT_START_SECS = 10
+
+OWN_OBJECTS = """
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: own}
+spec:
+  podSelector: {matchLabels: {LABEL: my-shop}}
+  ingress: [{from: [{podSelector: {matchLabels: {app: frontend}}}], ports: [{port: 80}]}]
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {name: own}
+spec: {minAvailable: 2, selector: {matchLabels: {LABEL: my-shop}}}
+"""
+
+
+def add_own_objects(group, label):
+    (group.folder / "own.yaml").write_text(OWN_OBJECTS.replace("LABEL", label))
+    group.kubectl("apply", "-f", "own.yaml")
+
+
+def with_line_for_policy(text):
+    return re.sub(r"# (?=- \S+/allow-peers|allowPeers:)", "", text)
+
+
+def install_with_kustomize(group):
+    add_own_objects(group, "app")
+
+    text = with_line_for_policy(block("README.md", "components:"))
+    (group.folder / "kustomization.yaml").write_text(re.sub(r".*#.*PodDisruptionBudget.*\n", "", text))
+    group.shell(block("README.md", "kubectl apply"))
+
+
+def install_with_helm(group):
+    add_own_objects(group, "app.kubernetes.io/name")
+
+    patch = group.repository / "deploy/example/helm.patch"
+    patch.write_text(with_line_for_policy(patch.read_text()))
+    create_chart(group, **group.rack.placement)
+    add_values(group, {"gossip-sidecar": {"podDisruptionBudget": {"enabled": False}}})
+    group.shell(block("README.md", "helm install"))
+
+
+def policies(group):
+    return {it["metadata"]["name"]: it["spec"] for it in group.get("networkpolicies", "apis/networking.k8s.io/v1")}
+
+
+def check_added_policy(group):
+    rules = [rule for name, spec in policies(group).items() if name != "own" for rule in spec["ingress"]]
+    admitted = [(len(rule.get("from", [])), [port["port"] for port in rule["ports"]]) for rule in rules]
+    group.check(admitted == [(2, [46747, 46748])], "only the group and its guests are admitted, to the sidecar's ports", rules)
+
+
+def drain_a_node(group):
+    node = max(group.rack.nodes, key=lambda it: len(group.pods_on(it)))
+    group.kubectl("drain", node.name, "--timeout=3m")
+    group.await_roll_out()
+
+    group.check(not group.pods_on(node), "the drained node has no pod", group.pods_on(node))
+    group.check_health("a node was drained")
+
+
+def check_service_after_a_change(group):
+    said = group.try_sidecar("check", "--service", group.service)
+    group.check(said.stdout == "no problems in 3 pods\n", "right after a change, `check --service` asks the new pods", said)
+
+
+def delete_all_pods(group):
+    """No node takes the replacements until the old sidecars have had SIGTERM for a while."""
+
+    def count_of(words):
+        return sum(words in line for name in names for line in logs.lines(group.namespace, name))
+
+    # A replacement finds the old pods only through DNS.
+    until("DNS to list the pods", lambda: group.dns_answer().addresses == addresses(group.pods()))
+    names = [pod["metadata"]["name"] for pod in group.pods()]
+    nodes = [node.name for node in group.rack.nodes]
+    group.kubectl("cordon", *nodes)
+
+    group.kubectl("delete", "pod", "--wait=false", *names)
+    until("the sidecars to get SIGTERM", lambda: count_of("SIGTERM: draining") == len(names))
+    time.sleep(REPLACEMENT_START_SECS)
+    group.check(count_of("waiting for a replacement") > 0, "the last pods wait, and say so", "no log has that line")
+
+    group.kubectl("uncordon", *nodes)
+    until("three new pods", lambda: list(map(is_ready, group.pods())) == [True] * len(names))
+    group.await_roll_out()
+
+
+@case("workload-kustomize", install_with_kustomize, ci=True, dns_cache=True, nodes=2)
+@case("workload-helm", install_with_helm, ci=True, dns_cache=True, nodes=2)
+def the_readme_does_no_harm(group, install):
+    create_key(group)
+    install(group)
+    group.set_landmark()
+    check_added_policy(group)
+
+    drain_a_node(group)
+    run_guest_job(group, JOB)
+
+    delete_all_pods(group)
+    check_service_after_a_change(group)
+    group.check_health("all pods were deleted at once")
+
+
+@case("check-after-roll-out", dns_cache=True)
+def old_pods_that_still_answer_do_not_stand_in_for_the_new(group):
+    def stop_slowly(deployment, pod):
+        deployment["spec"].update(strategy={"rollingUpdate": {"maxSurge": "100%"}})
+        pod["containers"][0]["lifecycle"] = {"preStop": {"sleep": {"seconds": 20}}}
+
+    group.edit(stop_slowly)
+    group.install()
+    old = addresses(group.pods())
+    await_fresh_answer(group)
+
+    group.kubectl("rollout", "restart", group.workload)
+    group.kubectl("rollout", "status", group.workload)
+    group.check(group.dns_answer().addresses == old, "DNS lists only the old pods", group.dns_answer())
+
+    done = group.try_sidecar("check", "--service", group.service)
+    new = addresses(group.pods()) - old
+    group.check(done.returncode == 0 and new <= group.dns_answer().addresses, "the check passes once DNS lists the new pods", done)
+
+
+@case("job-with-wrong-key")
+def a_job_that_the_group_refuses_fails(group):
+    create_key(group)
+    group.write("kustomization.yaml", readme_kustomization())
+    group.install()
+
+    group.kubectl("create", "secret", "generic", "wrong", f"--from-literal=gossip.keys={group.sidecar('keygen')}")
+    group.shell(f"sed 's/secretName: my-shop-gossip/secretName: wrong/' {group.repository / JOB} | kubectl apply -f -")
+    group.kubectl("wait", "--for=condition=failed", "job/my-shop-publish", "--timeout=4m")
+
+    refusals = [line for line in logs.lines(group.namespace, "my-shop-publish-*") if "refuse" in line]
+    group.check(refusals, "the Job has failed, and its sidecar has said why", "no line speaks of a refusal")
+
+
+@case("move-to-sidecar")
+def a_running_group_without_a_key_moves_to_the_readmes_install(group):
+    group.install_with_ready_service()
+
+    create_key(group)
+    group.add_component("encryption")
+    for mode in ["accept", "send", "require"]:
+        group.customize(**yaml.safe_load(block("docs/ENCRYPTION.md", "value: accept").replace("accept", mode)))
+        group.apply()
+        group.check(list(policies(group)) == ["my-shop-gossip"], f"in the mode {mode}, the old policy is there", policies(group))
+
+    group.write("kustomization.yaml", readme_kustomization())
+    group.apply()
+    group.shell(block("deploy/README.md", "kubectl delete networkpolicy").splitlines()[0])
+
+    group.check(not policies(group), "the old policy is gone", policies(group))
+    group.check_health("moved")
+    until("an eviction", lambda: group.evict(group.pods()[0]))
+
+
+@case("reinstall", dns_cache=True)
+def a_reinstall_inherits_the_map_only_while_the_last_pods_wait(group):
+    create_key(group)
+    group.write("kustomization.yaml", readme_kustomization())
+    group.install()
+
+    group.kubectl("delete", "-k", ".")
+    until("the last pods to wait", lambda: any("waiting for a replacement" in line for line in logs.lines(group.namespace)))
+    group.apply()
+    group.check_health("installed again at once")
+
+    group.shell(block("docs/OPERATIONS.md", "kubectl wait --for=delete"))
+    group.await_roll_out()
+    group.check(group.try_sidecar("get", "landmark").returncode == 1, "after the manual's wait, the map is empty", "it has the old keys")
+
+    lines = [line for pod in group.pods() for line in logs.lines(group.namespace, pod["metadata"]["name"])]
+    group.check(any("starting with an empty map" in line for line in lines), "and the log says so", lines)
