@@ -49,8 +49,8 @@ last_copy() {
 cache() {
     mutation "DNS cache: $1" "src/core/gossip/$2" "${@:3}" --test core_tests scenarios::dns_cache
 }
-last_copy() {
-    mutation "the last copy: $1" src/core/gossip/drain.rs "${@:2}" --test core_tests scenarios::drain
+replacement() {
+    mutation "the wait for a replacement: $1" src/core/gossip/drain.rs "${@:2}" --test core_tests scenarios::drain
 }
 # Promises that broke once: the swarm of small clusters must find them by itself.
 promise() {

@@ -235,7 +235,7 @@ def a_pod_in_the_nodes_network(group):
     group.check(done.returncode == 1 and group.service in done.stdout, "without the cure, `check` reports the Service's name", done.stdout)
 
     group.customize(patches=[])
-    group.edit(lambda _, pod: pod.update(yaml.safe_load(cure("dnsPolicy"))))
+    group.edit(lambda _, pod: pod.update(yaml.safe_load(cure("dnsPolicy:"))))
     group.install()
     run_guest_job(group)
     group.check_health("with the cure")

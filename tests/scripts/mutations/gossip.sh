@@ -119,13 +119,13 @@ cache "the declared time is ignored" lifecycle.rs 'discovery.is_cache_time_decla
 cache "the wait outlasts an older startup probe" lifecycle.rs 'discovery.is_cache_time_declared()' 'true'
 cache "a pod that is ready by the clock denies keys" lifecycle.rs 'self.phase <= Phase::Hidden' 'self.phase < Phase::Hidden'
 cache "peers that DNS reveals late get no time" lifecycle.rs 'hidden_at_ms + self.timeout.ms()' 'hidden_at_ms + 1'
-cache "the only pod exits at once" drain.rs '&& !awaits_successor' ''
+mutation "the only pod ends its hand-over at once" src/core/gossip/drain.rs '&& !awaits_successor' '' --test core_tests scheduler::discovery
 cache "a guest is taken for a new pod" members.rs 'summary.peer_asks_for_addresses && ' ''
-last_copy "its pod does not wait" 'Some(_) if has_time_left &&' 'Some(_) if false && has_time_left &&'
-last_copy "its pod waits for ever" '< self.last_copy_timeout_ms;' '< 99 * self.last_copy_timeout_ms;'
-last_copy "a pod whose peer stays waits too" ' && unconfirmed > 0' ' && unconfirmed < u64::MAX'
-last_copy "a pod without keys waits too" 'store.live() > 0 && unconfirmed' 'unconfirmed'
-last_copy "a guest waits too" 'members.discovery.is_pod() && store' 'store'
+replacement "the last copy does not wait" 'Some(_) if has_time_left &&' 'Some(_) if false && has_time_left &&'
+replacement "the last copy waits for ever" '< self.last_copy_timeout_ms;' '< 99 * self.last_copy_timeout_ms;'
+replacement "a pod whose peer stays waits too" ' && unconfirmed > 0' ' && unconfirmed < u64::MAX'
+replacement "a pod without keys waits too" 'store.live() > 0 && unconfirmed' 'unconfirmed'
+replacement "a guest waits too" 'members.discovery.is_pod() && store' 'store'
 mutation "a node that starts says that a key is absent" src/core/gossip/lifecycle.rs \
     'self.is_searching() && may_have_peers' 'false && may_have_peers' --test core_tests scheduler::discovery
 mutation "a node that drains contacts only those that respond" src/core/gossip/scheduler.rs \
