@@ -208,7 +208,7 @@ impl Conclusions<'_> {
 
         // A full peer cannot pass on the tombstones that it had no room for. So it will do only if
         // there is no better one.
-        let is_best_peer = is_confirmed || (is_replica && self.identity.are_all_pods_full);
+        let is_best_peer = is_confirmed || (is_replica && self.identity.are_other_pods_full);
         self.summary.keeps_in_touch_despite_room = self.summary.lacks_only_room && is_best_peer;
         if !is_confirmed && !self.summary.keeps_in_touch_despite_room {
             return;

@@ -42,8 +42,8 @@ pub struct Identity {
     pub trust: ResponderTrust,
     /// Whether the responder had the map at our last call.
     pub is_calling_map_holder: bool,
-    /// Whether every listed pod that stays has said in our last call that it is full.
-    pub are_all_pods_full: bool,
+    /// Whether every listed pod that stays, except the responder, was full at our last call.
+    pub are_other_pods_full: bool,
     /// Whether a pod other than the responder holds entries for which we have no room.
     pub lacks_entries_of_others: bool,
     /// Pods that have not answered us. The responder is asked whether they have left.

@@ -38,10 +38,11 @@ pub(super) fn complete_identity<P: Address>(
     let nameable = addresses.filter(|&address| address != peer && has_port_of(address, peer));
 
     let process = members.get(peer).and_then(|member| member.process.as_deref());
+    let mut other_pods = members.listed().filter(|pod| pod.address != peer);
     Identity {
         trust,
         is_calling_map_holder: process.is_some_and(|process| process.claim == Claim::Whole),
-        are_all_pods_full: members.listed().all(|pod| pod.is_full() || pod.is_draining()),
+        are_other_pods_full: other_pods.all(|pod| pod.is_full() || pod.is_draining()),
         lacks_entries_of_others: members.with_excess().any(|other| other != peer),
         silent_peers: nameable.take(MAX_SILENT_ADDRESSES).map(|address| address.ip()).collect(),
         ..identity
