@@ -80,9 +80,12 @@ impl MirrorFolder {
     fn continue_links(&mut self, mode: FileMode, shown: &[String]) -> io::Result<()> {
         warn_if_links_are_protected(&self.path)?;
         let (generations, names) = Generations::open(&self.path, mode)?;
-        if generations.was_interrupted {
+
+        // An old tree is the only sign that watchers may have missed a batch, so it goes last.
+        if generations.was_interrupted() {
             names.iter().for_each(|name| self.visible.tell_watchers(name));
         }
+        generations.remove_old_trees()?;
         self.generations = Some(generations);
 
         for name in &names {

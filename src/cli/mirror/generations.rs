@@ -46,8 +46,6 @@ pub struct Generations {
     number: u64,
     home: Tree,
     staged: Tree,
-    /// Whether the previous mirror has ended between [`Generations::turn`] and its restaging.
-    pub was_interrupted: bool,
 }
 
 /// The link that `..data` was before. While it is open it is not freed: ext4 blanks a link when it
@@ -58,6 +56,7 @@ pub struct OldLink {
 
 impl Generations {
     /// Continues what an earlier mirror has published. Also returns the names of its files.
+    /// [`Generations::remove_old_trees`] has to follow.
     pub fn open(folder: &Path, mode: FileMode) -> io::Result<(Self, BTreeSet<String>)> {
         let linked = published_number(folder)?;
         let number =
@@ -66,7 +65,6 @@ impl Generations {
             folder: folder.into(),
             mode,
             number,
-            was_interrupted: number > 0 && folder.join(tree_name(number - 1)).exists(),
             home: Tree::new(folder, HOME, mode),
             staged: Tree::new(folder, STAGED, mode),
         };
@@ -76,7 +74,6 @@ impl Generations {
         }
 
         let published = this.published();
-        remove_trees_except(folder, Some(number))?;
         this.staged.clear()?;
 
         let mut names = BTreeSet::new();
@@ -104,6 +101,15 @@ impl Generations {
             }
         }
         Ok((this, names))
+    }
+
+    /// Whether an earlier mirror has ended between [`Generations::turn`] and its restaging.
+    pub fn was_interrupted(&self) -> bool {
+        self.has_published() && self.folder.join(tree_name(self.number - 1)).exists()
+    }
+
+    pub fn remove_old_trees(&self) -> io::Result<()> {
+        remove_trees_except(&self.folder, Some(self.number))
     }
 
     /// Removes all that [`Generations::open`] and its callers have hidden in the folder.

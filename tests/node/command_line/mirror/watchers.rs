@@ -67,6 +67,24 @@ fn a_file_gets_no_event_until_its_change_is_published() {
     }
 }
 
+/// In the other order, a second kill would leave the watchers with old values for good.
+#[test]
+fn watchers_hear_of_an_interrupted_batch_before_its_trace_is_removed() {
+    let node = Node::alone(&[]);
+    let folder = Scratch::new();
+    write_together(&node, &contents(&[("top", "0")]));
+    stdout_of(&node, &["mirror", PREFIX, &folder.path, "--once"]);
+
+    let replaced_tree = "..mirror-0";
+    fs::create_dir(format!("{}/{replaced_tree}", folder.path)).unwrap();
+    let watch = Watch::on(&folder, "", WatchFlags::MODIFY | WatchFlags::DELETE);
+    stdout_of(&node, &["mirror", PREFIX, &folder.path, "--once"]);
+
+    let mut names: Vec<String> = watch.events().into_iter().map(|(name, _)| name).collect();
+    names.retain(|name| name == "top" || name == replaced_tree);
+    assert_eq!(names, ["top", replaced_tree]);
+}
+
 #[test]
 fn the_real_path_of_a_file_outlasts_batches_and_restarts() {
     let node = Node::alone(&[]);
