@@ -84,6 +84,26 @@ fn a_guest_with_a_longer_tombstone_ttl_delays_no_purge() {
     assert_eq!(group.nodes[0].store.tombstones(), 0);
 }
 
+/// The settings of pods that have drained stand in for that of a pod which has never answered.
+#[test]
+fn nor_does_the_setting_of_a_guest_stand_in_for_a_silent_pod() {
+    let mut group = Simulator::new(Settings {
+        nodes: 1,
+        tombstone_ttl_ms: TOMBSTONE_TTL_US / 1000,
+        ..Settings::default()
+    });
+    let silent = group.join();
+    group.kill(silent);
+    group.run_for(40 * SECOND_US);
+    assert!(group.nodes[0].has_member(silent as u32));
+
+    group.settings.tombstone_ttl_ms = HOUR_MS;
+    group.visit(Role::Guest);
+    group.run_for(10 * SECOND_US);
+    assert!(group.counters.calls_to_guests > 0);
+    assert_eq!(group.nodes[0].store.expiry.ttl_ms(), TOMBSTONE_TTL_US / 1000);
+}
+
 #[test]
 fn only_the_first_job_waits_for_a_single_replica_that_has_started_from_its_files() {
     let mut group =
