@@ -1,7 +1,7 @@
 //! Pods that share a volume: one saves for all, and each answers for its own writes.
 
 use super::pod::{Pod, ROOMY, SNAPSHOT, Start, USUAL};
-use super::volume_sharers::{Health, Locks, Sharers, TICK_MS};
+use super::volume_sharers::{Health, Locks, SURVEY_MS, Sharers, TICK_MS};
 use fastrand::Rng;
 use gossip_sidecar::Limits;
 use gossip_sidecar::disk::{Rejection, SaveInterval, SaveOutcome, SaveReason};
@@ -346,6 +346,26 @@ fn of_files_that_do_not_fit_together_the_newer_are_restored_and_the_older_kept()
         next.save();
         assert_eq!(Pod::start(&group.disk, 4).values().len(), 3);
     }
+}
+
+/// No peer has confirmed a value that came from a file, so none could prove its deletion later.
+#[test]
+fn a_cut_off_pod_takes_deletions_from_files_that_it_has_no_room_for() {
+    let limits = Limits { max_store_bytes: 100_000, ..FORGETFUL.limits };
+    let mut group = Sharers::started_as(2, Locks::Work, Start { limits, ..USUAL });
+    group.sharer(1).health = Health::CutOff;
+    group.pod(2).put("login", "alice", None);
+    group.run_for(FEW_SECONDS_MS + SURVEY_MS);
+    assert!(group.pod(1).values().contains_key("login"), "the files were not merged");
+
+    group.pod(1).put("large", vec![b'v'; 90_000], None);
+    group.pod(2).put("also large", vec![b'v'; 90_000], None);
+    group.run_for(FEW_SECONDS_MS + SURVEY_MS);
+    assert_eq!(group.pod(1).faults(), [format!("{OWN}: {}", Rejection::CrowdedOut)]);
+
+    group.pod(2).delete("login");
+    group.run_for(limits.tombstone_ttl_ms);
+    assert_eq!(Vec::from_iter(group.pod(1).values().into_keys()), ["large"]);
 }
 
 #[test]

@@ -22,6 +22,7 @@ use crate::core::store::Store;
 use std::io;
 
 /// Files that could not be merged are read again after this time, even if they have not changed.
+/// Half of the tombstone TTL applies if that is shorter, or a deletion could come and go unseen.
 const RETRY_AFTER_MS: u64 = 60_000;
 
 /// The [marker of damage](DAMAGE_MARKER) stays until a process has reported the damage for this
@@ -359,7 +360,8 @@ impl Examined {
     /// Brings the finding up to date, given that the snapshot is still the same file. Returns
     /// `None` if the files have to be read from their start.
     fn update(self, volume: &mut dyn Volume, host: &mut dyn SaverHost) -> Option<Self> {
-        let is_retry_due = host.uptime_ms() >= self.at_ms + RETRY_AFTER_MS;
+        let retry_after_ms = RETRY_AFTER_MS.min(host.ask(|store, _| store.expiry.own_ttl_ms()) / 2);
+        let is_retry_due = host.uptime_ms() >= self.at_ms + retry_after_ms;
         let still_holds = match &self.finding {
             Ok(None) => false,
             Ok(Some(MergedFiles { waiting: None, .. })) => true,

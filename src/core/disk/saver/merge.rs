@@ -10,7 +10,8 @@
 //!    proof of deletion.
 //!
 //! Tombstones are merged at any age, like those of a peer that returns from an isolation, since a
-//! tombstone cannot bring a key back.
+//! tombstone cannot bring a key back. Even files that do not fit into the store delete its values:
+//! no peer has confirmed a value that came from a file, so none could prove the deletion later.
 
 use super::host::SaverHost;
 use crate::core::disk::contents::{Rejection, only_records};
@@ -68,11 +69,17 @@ impl MergedFiles {
             lack = Lack::default();
             read_again(&mut |record| lack.compare(record, &evidence, host))?;
         }
+
+        let mut files = Self::new(pair);
         if lack.added_bytes > lack.freed_bytes + host.ask(|store, _| store.room()) {
+            read_again(&mut |record| {
+                if deletes_stored_value(record, host) {
+                    files.merge(record, &evidence, host);
+                }
+            })?;
             return Err(Rejection::CrowdedOut);
         }
 
-        let mut files = Self::new(pair);
         if lack.added_bytes > 0 {
             read_again(&mut |record| files.merge(record, &evidence, host))?;
         }
@@ -108,6 +115,11 @@ impl MergedFiles {
             }
         });
     }
+}
+
+fn deletes_stored_value(record: &Entry, host: &mut dyn SaverHost) -> bool {
+    record.is_tombstone()
+        && host.ask(|store, wall_ms| store.has_stored_value(record.key(), wall_ms))
 }
 
 /// What the files say of the values that the store has had. The default is nothing.
