@@ -49,7 +49,7 @@ struct Inode {
 type NameChange = Vec<(String, Option<usize>)>;
 
 /// The capacity of a disk that was given none.
-const AMPLE_BYTES: u64 = 1 << 60;
+pub const AMPLE_BYTES: u64 = 1 << 60;
 
 const EIO: i32 = 5;
 

@@ -1,8 +1,9 @@
-//! Checks on what a node makes of each record that reaches it, in an exchange or as news.
+//! Checks on what a node makes of each record that reaches it, in an exchange, as news or
+//! from the files of another node.
 
 use super::Simulator;
 use super::legacy::without_attributes;
-use gossip_sidecar::{Entry, Message, Summary, Version};
+use gossip_sidecar::{Entry, Message, SHARDS, Summary, Version};
 
 /// A record that is about to be merged, and the state before the merge.
 pub(super) struct Arrival {
@@ -25,6 +26,21 @@ impl Simulator {
 
         let version_before = self.nodes[node].version_of(record.key());
         Some(Arrival { record: record.clone(), version_before, summary_before: *summary })
+    }
+
+    /// Checks the records that a node's saver has just taken from the files of other nodes.
+    pub(super) fn check_merged_from_files(&mut self, node: usize) {
+        self.check_reclaimed(node);
+
+        let process = &self.nodes[node];
+        let is_new = |entry: &&Entry| {
+            process.held.get(entry.key()).is_none_or(|held| held.version < entry.version)
+        };
+        let entries = (0..SHARDS).flat_map(|shard| process.store.entries(shard));
+        for entry in Vec::from_iter(entries.filter(is_new).cloned()) {
+            self.oracle.check_record(&entry);
+            self.note_held(node, entry.key(), entry.version);
+        }
     }
 
     /// The tombstone that stands for an expired value at a node that knows too few clocks.

@@ -1,7 +1,7 @@
 //! Keys come and go, many times more than the map holds.
 
+use super::volumes::SETTLES_WITHIN_MS;
 use super::{ENTRY_BYTES, Group, LOGIN_TTL_MS, add_counts};
-use crate::simulator::disks::SNAPSHOT_INTERVAL_US;
 use gossip_sidecar::EPHEMERAL_GRACE_MS;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -22,14 +22,17 @@ impl Group<'_> {
         self.churn_for_ms(ttl_ms, 6 * ttl_ms);
 
         let doomed: Vec<String> = (0..4).filter_map(|_| self.write_short(self.pods[0])).collect();
-        self.run_for_ms(4_000 + SNAPSHOT_INTERVAL_US / 1000);
+        self.run_for_ms(SETTLES_WITHIN_MS);
+        self.maybe_fill_volumes();
         let (node, absence) = self.leave();
+        let live_at_departure = self.live.clone();
         self.delete(self.pods[0], &doomed);
 
         // Just before or after the pod counts as isolated, or the tombstones end, or much later.
         let thresholds_ms = [ttl_ms / 2, ttl_ms, 6 * ttl_ms];
         let away_ms = thresholds_ms[self.draw.usize(..3)] - 2_000 + self.draw.u64(..4_000);
         self.churn_for_ms(ttl_ms, away_ms);
+        self.excuse_keys_taken_from_files(node, &live_at_departure);
         self.come_back(node, absence);
         self.churn_for_ms(ttl_ms, 25 * ttl_ms - away_ms);
 
@@ -74,12 +77,15 @@ impl Group<'_> {
         self.simulator.heal();
         self.simulator.list(node);
         if absence == Absence::PowerCut {
-            self.set_limits(self.simulator.nodes[node].limits);
-            self.simulator.power_on(node, &mut self.disks[node]);
+            self.power_on(node);
         }
 
         // A pod that has started from its files purges nothing until it has heard a peer's clock.
-        self.run_until(30_000, "the pod is ready", |group| group.simulator.nodes[node].is_ready());
+        // On a shared volume, those files may have all tombstones of a pod with a larger limit.
+        self.run_until(30_000, "the pod is ready, and has room", |group| {
+            let pod = &group.simulator.nodes[node];
+            pod.is_ready() && pod.store.bytes() + ENTRY_BYTES <= pod.limits.max_store_bytes
+        });
         self.pods.push(node);
     }
 
@@ -122,6 +128,7 @@ impl Group<'_> {
 
         self.delete(node, &[flag]);
         if !are_logged_out {
+            self.maybe_fill_volumes();
             self.delete(node, &logins);
         }
     }

@@ -6,6 +6,7 @@
 mod churn;
 mod roll_outs;
 mod full_pods;
+mod volumes;
 
 use super::{SECOND_US, Tally, add_counts, draw_event, swarm, swarm_from_env};
 use crate::simulator::disks::Disk;
@@ -14,6 +15,7 @@ use crate::support::assert_consistent;
 use fastrand::Rng;
 use gossip_sidecar::{Limits, USUAL_TOMBSTONE_TTL_MS};
 use std::collections::BTreeSet;
+use volumes::Volumes;
 
 const SHORT_TTL_MS: u64 = 12_000;
 
@@ -29,6 +31,7 @@ const IDLE_EXCHANGE_BYTES: u64 = 260;
 struct Group<'a> {
     simulator: Simulator,
     disks: Vec<Disk>,
+    volumes: Volumes,
     draw: Rng,
     tally: &'a mut Tally,
     /// The pods that are in touch with each other.
@@ -50,6 +53,7 @@ impl Group<'_> {
     }
 
     fn run_for_ms(&mut self, ms: u64) {
+        self.free_volumes_if_due();
         self.simulator.run_with_disks(&mut self.disks, ms * 1000, |_| {});
     }
 
@@ -161,8 +165,13 @@ impl Group<'_> {
     fn join(&mut self, limits: Limits) -> usize {
         self.set_limits(limits);
         let node = self.simulator.join();
-        self.simulator.attach_disk(node, &mut self.disks);
+        self.attach_volume(node);
         node
+    }
+
+    fn power_on(&mut self, node: usize) {
+        self.set_limits(self.simulator.nodes[node].limits);
+        self.simulator.power_on(node, &mut self.disks[node]);
     }
 
     fn shut_down(&mut self, node: usize) {
@@ -250,9 +259,17 @@ impl Group<'_> {
 }
 
 fn small_map(seed: u64, tally: &mut Tally) {
+    run_episodes(seed, Volumes::default(), tally);
+}
+
+fn small_map_on_difficult_volumes(seed: u64, tally: &mut Tally) {
+    run_episodes(seed, Volumes::difficult(seed), tally).check_group_survives_power_cut();
+}
+
+fn run_episodes(seed: u64, volumes: Volumes, tally: &mut Tally) -> Group<'_> {
     let mut draw = Rng::with_seed(seed);
     let quota = draw.u64(40..=60) * ENTRY_BYTES;
-    let mut simulator = Simulator::new(Settings {
+    let simulator = Simulator::new(Settings {
         seed,
         nodes: 1,
         starts_ready: false,
@@ -263,10 +280,18 @@ fn small_map(seed: u64, tally: &mut Tally) {
         ..Settings::default()
     });
 
-    let disks = simulator.attach_disks();
-    let live = BTreeSet::new();
-    let mut group =
-        Group { simulator, disks, draw, tally, pods: vec![0], quota, live, keys_written: 0 };
+    let mut group = Group {
+        simulator,
+        disks: Vec::new(),
+        volumes,
+        draw,
+        tally,
+        pods: vec![0],
+        quota,
+        live: BTreeSet::new(),
+        keys_written: 0,
+    };
+    group.attach_volume(0);
 
     let has_mixed_limits = group.happens("mixed limits", 3);
     let has_mixed_ttls = group.happens("mixed values of TOMBSTONE_TTL", 3);
@@ -303,7 +328,8 @@ fn small_map(seed: u64, tally: &mut Tally) {
         ("writes refused", counters.writes_refused),
         ("records refused", counters.refused),
     ];
-    add_counts(tally, counts);
+    add_counts(group.tally, counts);
+    group
 }
 
 #[test]
@@ -325,4 +351,16 @@ fn a_return_that_ends_at_a_full_peer_ends_the_isolation_too() {
 #[ignore = "run by ./test.sh swarm"]
 fn a_swarm_of_small_maps_gets_its_room_back() {
     swarm_from_env("small maps", small_map);
+}
+
+#[test]
+fn small_maps_on_shared_and_full_volumes_lose_nothing() {
+    let tally = swarm("small maps on difficult volumes", 0..30, small_map_on_difficult_volumes);
+    assert!(tally["saves without room"] > 0, "{tally:?}");
+}
+
+#[test]
+#[ignore = "run by ./test.sh swarm"]
+fn a_swarm_of_small_maps_bears_shared_and_full_volumes() {
+    swarm_from_env("small maps on difficult volumes", small_map_on_difficult_volumes);
 }

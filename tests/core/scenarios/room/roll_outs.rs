@@ -1,15 +1,18 @@
 //! Roll-outs to a shorter `TOMBSTONE_TTL`, and to a smaller `MAX_STORE_BYTES`.
 
+use super::volumes::SETTLES_WITHIN_MS;
 use super::{ENTRY_BYTES, Group, SECOND_US, SHORT_TTL_MS, add_counts};
 use gossip_sidecar::{Limits, USUAL_TOMBSTONE_TTL_MS, ceiling};
 
 impl Group<'_> {
     /// Tombstones of a day fill the map, and the operator does what the 507 says.
     pub(super) fn shorten_ttl(&mut self) {
+        self.compact_shared_files();
         self.roll_out(Limits { tombstone_ttl_ms: USUAL_TOMBSTONE_TTL_MS, ..self.usual_limits() });
         let guest = self.maybe_start_guest();
         let keys = self.fill(self.pods[0], self.quota);
         self.run_for_ms(5_000);
+        self.maybe_fill_volumes();
 
         let has_bystander = self.pods.len() > 2;
         if has_bystander && self.happens("an old pod that is cut off before a roll-out", 3) {
@@ -102,17 +105,22 @@ impl Group<'_> {
         let writer = self.pods[0];
         let bytes = self.draw.u64(self.quota..=larger.max_store_bytes);
         let mut keys = self.fill(writer, bytes);
+        self.maybe_fill_volumes();
         let deleted = keys.split_off(self.draw.usize(..=keys.len()));
         self.delete(writer, &deleted);
+
+        // A caller's hello carries its latest tombstones, which take much of so small a map.
+        self.run_for_ms(SETTLES_WITHIN_MS);
         self.run_until_pods_agree();
 
         let smaller = Limits { max_store_bytes: self.quota, ..larger };
         let size = self.simulator.nodes[writer].store.size();
+        let fits_whole = size.value_bytes + size.tombstone_bytes <= ceiling(self.quota);
         if size.value_bytes > ceiling(self.quota) {
             add_counts(self.tally, [("a roll-back that stalls", 1)]);
             self.stall_until_deleted(smaller, &keys);
             keys.clear();
-        } else if size.value_bytes + size.tombstone_bytes > ceiling(self.quota) {
+        } else if !fits_whole {
             add_counts(self.tally, [("a roll-back without room for tombstones", 1)]);
         }
 
@@ -120,19 +128,29 @@ impl Group<'_> {
         self.delete(self.pods[0], &keys);
         self.run_for_ms(10_000);
         self.roll_out(self.usual_limits());
+
+        if !fits_whole {
+            self.tidy_up_after_taking_only_values();
+        }
     }
 
     /// A guest becomes ready all the same. The operator deletes keys, and starts over.
     fn stall_until_deleted(&mut self, smaller: Limits, keys: &[String]) {
         let new = self.join(smaller);
         self.run_for_ms(90_000);
-        assert!(!self.simulator.nodes[new].is_ready() && self.simulator.is_outgrown(new));
+
+        // Files may hold more than a peer may send, so a shared volume can make the pod whole.
+        let pod = &self.simulator.nodes[new];
+        let is_whole = self.live.iter().all(|key| pod.has_value(key));
+        assert!(is_whole || (!pod.is_ready() && self.simulator.is_outgrown(new)));
+
         let guest = self.maybe_start_guest();
         self.end_guest(guest);
 
         // The new pod's own tombstones of these keys would leave the other values no room.
         self.delete(self.pods[0], keys);
         self.shut_down(new);
+        self.run_until_pods_agree();
         assert!(self.live.len() as u64 * ENTRY_BYTES < self.quota);
     }
 }
