@@ -2,6 +2,7 @@
 
 use super::{HOUR_MS, MINUTE_MS, SECOND_US};
 use crate::simulator::{Settings, Simulator};
+use gossip_sidecar::USUAL_TOMBSTONE_TTL_MS;
 
 const NODES: usize = 6;
 
@@ -94,4 +95,23 @@ fn a_pod_that_has_missed_a_drain_learns_of_it_from_a_peer() {
     simulator.heal();
     simulator.run_for(30 * SECOND_US);
     assert!(simulator.live().all(|node| simulator.nodes[node].store.tombstones() == 0));
+}
+
+/// Neither half of a split group counts as isolated, so only the tombstone keeps the key deleted.
+#[test]
+fn with_the_usual_ttl_a_deletion_outlasts_a_split_of_a_whole_night() {
+    let settings =
+        Settings { nodes: 4, tombstone_ttl_ms: USUAL_TOMBSTONE_TTL_MS, ..Settings::default() };
+    let mut simulator = Simulator::new(settings);
+    simulator.put(0, "login", b"value");
+    assert!(simulator.run_until_equal(10 * SECOND_US));
+
+    simulator.partition(&[2, 3]);
+    simulator.delete(0, "login");
+    simulator.run_for(8 * 3_600 * SECOND_US);
+    assert!(simulator.nodes[2].has_value("login"), "the group was not split");
+
+    simulator.heal();
+    assert!(simulator.run_until_equal(60 * SECOND_US));
+    assert!(!simulator.nodes[2].has_value("login"));
 }

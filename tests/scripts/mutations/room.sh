@@ -30,6 +30,7 @@ room "shortcut: a rewrite keeps the later expiry" store/map.rs 'start_ms.saturat
     '(start_ms + ttl_ms).max(current.and_then(Entry::value_expires_ms).unwrap_or(0))'
 room "shortcut: a full pod stays unready" exchange/conclusions.rs 'let Some(peer_size) = larger_peer else' \
     'let huge = crate::core::store::Size { value_bytes: u64::MAX, ..store.size() }; let Some(peer_size) = larger_peer.or(store.is_full().then_some(huge)) else'
+room_test "shortcut: the usual TOMBSTONE_TTL is shorter" wire/dialect.rs '= 24 * 3_600_000;' '= 600_000;' scenarios::tombstone_ttls
 
 room "the setting of a pod that has drained counts for an hour" gossip/tombstone_ttls.rs '(!stated.has_drained || unknown_pod.is_some())' 'true'
 room "a listed pod that has never answered holds nothing up" gossip/tombstone_ttls.rs ' || unknown_pod.is_some())' ')'
@@ -52,4 +53,6 @@ room_test "what does not fit fills the queue" exchange/comparison.rs 'if is_smal
 room_test "deleted logins leave no reserve" store/map.rs 'set_had_ttl(entry.is_tombstone() &&' 'set_had_ttl(false &&' store::quota
 room_test "a late deletion of a login ends at once" store/expiry.rs '.filter(|_| !is_early_record(record, now_ms))' '' store::tombstones
 room_test "the purge of a deleted login is not saved" store/unsaved.rs 'hid_unexpired_value && entry' 'false && hid_unexpired_value && entry' journal::
+room_test "files that do not fit delete nothing" disk/saver/merge.rs 'if deletes_stored_value(' 'if false && deletes_stored_value(' journal::sharing
+room_test "files that do not fit are read less often than tombstones last" disk/saver/inventory.rs 'own_ttl_ms()) / 2)' 'own_ttl_ms()) * 9)' journal::sharing
 room_test "files outgrow the limit" disk/saver/writer.rs 'if self.may_outgrow_quota {' 'if false && self.may_outgrow_quota {' journal::churn
