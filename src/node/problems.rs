@@ -25,12 +25,11 @@ const MAX_NONE_READY_MS: u64 = 5 * 60_000;
 /// The current problems of the node.
 pub fn problems(node: &Node) -> ProblemList {
     let store = node.store();
-    let is_full = store.is_full();
-    let room = room::describe(&store, wall_ms());
     let clock_fault = ClockFault::find(&node.members(), &store, wall_ms());
     let oldest_record_age_ms = store.oldest_record_age_ms(wall_ms());
     drop(store);
 
+    let lack_of_room = find_lack_of_room(node);
     let overdue_save =
         node.is_save_overdue.load(Relaxed).then(|| describe_overdue_save(node)).flatten();
     let members = node.members();
@@ -38,8 +37,7 @@ pub fn problems(node: &Node) -> ProblemList {
     let inspection = Inspection {
         node,
         members: &members,
-        is_full,
-        room,
+        lack_of_room,
         clock_fault,
         oldest_record_age_ms,
         overdue_save,
@@ -62,6 +60,18 @@ pub fn problems(node: &Node) -> ProblemList {
         advise_on_policy(&mut list.current);
     }
     list
+}
+
+/// Says that records or writes are refused, with the account of the map's room as the remedy.
+fn find_lack_of_room(node: &Node) -> Option<Symptom> {
+    let is_full = node.store().is_full();
+    let seen = if is_full {
+        "records from peers are refused, so this pod lacks writes that other pods have".to_owned()
+    } else {
+        node.incidents.current(ProblemKind::Full, node.uptime_ms())?
+    };
+
+    Some(Symptom::Special { seen, remedy: room::describe(&node.store(), wall_ms()) })
 }
 
 /// Pods that a network policy keeps apart may report any of three problems first.
@@ -100,6 +110,7 @@ pub fn describe_none_ready(node: &Node, members: &Members<SocketAddr>) -> Option
 }
 
 /// Something that is wrong, with a description of what was seen.
+#[derive(Clone)]
 enum Symptom {
     Problem(String),
     /// A problem whose remedy depends on what was seen.
@@ -127,8 +138,7 @@ impl Symptom {
 struct Inspection<'a> {
     node: &'a Node,
     members: &'a Members<SocketAddr>,
-    is_full: bool,
-    room: String,
+    lack_of_room: Option<Symptom>,
     clock_fault: Option<ClockFault>,
     oldest_record_age_ms: u64,
     overdue_save: Option<String>,
@@ -260,17 +270,8 @@ impl Inspection<'_> {
     }
 
     fn full(&self) -> Option<Symptom> {
-        if let Some(seen) = describe_larger_pod(self.members, &self.node.lifecycle()) {
-            return Some(Symptom::Problem(seen));
-        }
-
-        let seen = if self.is_full {
-            "records from peers are refused, so this pod lacks writes that other pods have"
-                .to_owned()
-        } else {
-            self.node.incidents.current(ProblemKind::Full, self.uptime_ms)?
-        };
-        Some(Symptom::Special { seen, remedy: self.room.clone() })
+        let larger_pod = describe_larger_pod(self.members, &self.node.lifecycle());
+        larger_pod.map(Symptom::Problem).or_else(|| self.lack_of_room.clone())
     }
 
     fn memory_limit(&self) -> Option<Symptom> {
