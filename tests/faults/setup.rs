@@ -21,7 +21,7 @@ pub enum Setup {
     /// The usual settings.
     Usual,
     /// The usual cluster, started anew: without the keys of earlier scenarios, and without the
-    /// small packets that an earlier stall makes nodes use.
+    /// small packets that an earlier stall makes nodes use. No later scenario inherits its nodes.
     Fresh,
     /// Tombstones are kept for [`SHORT_TOMBSTONE_TTL`] only.
     ShortTombstones,

@@ -14,7 +14,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 pub const BAD_ANSWERS: [Answer; 5] = [ServerFailure, Refused, Silence, NoSuchName, NoData];
 
 pub const SCENARIOS: &[Scenario] = &[
-    scenario("dns-modes", "errors, silence, no address, 1000, only dead ones, only our own", modes),
+    scenario("dns-modes", "errors, silence, no address, 1000, only dead ones, only our own", modes)
+        .with(Setup::Fresh),
     scenario("dns-aaaa", "nodes start while AAAA queries fail in every way", bad_aaaa),
     scenario("dns-hundred", "100 more nodes, in one answer over TCP", hundred),
     scenario("dns-one-name", "one of two names fails, and a node starts", |run| Ok(one_name(run)?))
