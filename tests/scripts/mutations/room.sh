@@ -53,6 +53,6 @@ room_test "what does not fit fills the queue" exchange/comparison.rs 'if is_smal
 room_test "deleted logins leave no reserve" store/map.rs 'set_had_ttl(entry.is_tombstone() &&' 'set_had_ttl(false &&' store::quota
 room_test "a late deletion of a login ends at once" store/expiry.rs '.filter(|_| !is_early_record(record, now_ms))' '' store::tombstones
 room_test "the purge of a deleted login is not saved" store/unsaved.rs 'hid_unexpired_value && entry' 'false && hid_unexpired_value && entry' journal::
-room_test "files that do not fit delete nothing" disk/saver/merge.rs 'if deletes_stored_value(' 'if false && deletes_stored_value(' journal::sharing
+room_test "files that do not fit delete nothing" disk/saver/merge.rs 'if deletes_stored_value {' 'if false && deletes_stored_value {' journal::sharing
 room_test "files that do not fit are read less often than tombstones last" disk/saver/inventory.rs 'own_ttl_ms()) / 2)' 'own_ttl_ms()) * 9)' journal::sharing
 room_test "files outgrow the limit" disk/saver/writer.rs 'if self.may_outgrow_quota {' 'if false && self.may_outgrow_quota {' journal::churn

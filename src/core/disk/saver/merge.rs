@@ -72,11 +72,10 @@ impl MergedFiles {
 
         let mut files = Self::new(pair);
         if lack.added_bytes > lack.freed_bytes + host.ask(|store, _| store.room()) {
-            read_again(&mut |record| {
-                if deletes_stored_value(record, host) {
-                    files.merge(record, &evidence, host);
-                }
-            })?;
+            // Only a record that replaces an entry can delete a value.
+            if lack.freed_bytes > 0 {
+                read_again(&mut |record| files.merge_deletion(record, &evidence, host))?;
+            }
             return Err(Rejection::CrowdedOut);
         }
 
@@ -100,6 +99,15 @@ impl MergedFiles {
         self.merged_ms.is_some_and(|merged_ms| uptime_ms < merged_ms + IN_USE_MS)
     }
 
+    /// Merges the record if it deletes a stored value, which takes no room.
+    fn merge_deletion(&mut self, record: &Entry, evidence: &Evidence, host: &mut dyn SaverHost) {
+        let deletes_stored_value = record.is_tombstone()
+            && host.ask(|store, wall_ms| store.has_stored_value(record.key(), wall_ms));
+        if deletes_stored_value {
+            self.merge(record, evidence, host);
+        }
+    }
+
     fn merge(&mut self, record: &Entry, evidence: &Evidence, host: &mut dyn SaverHost) {
         let uptime_ms = host.uptime_ms();
         host.with_store(&mut |store, wall_ms| {
@@ -115,11 +123,6 @@ impl MergedFiles {
             }
         });
     }
-}
-
-fn deletes_stored_value(record: &Entry, host: &mut dyn SaverHost) -> bool {
-    record.is_tombstone()
-        && host.ask(|store, wall_ms| store.has_stored_value(record.key(), wall_ms))
 }
 
 /// What the files say of the values that the store has had. The default is nothing.
