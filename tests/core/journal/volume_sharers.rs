@@ -1,6 +1,7 @@
 //! Several pods on one volume, with a lock and with gossip that can both fail.
 
 use super::pod::{JOURNAL, Pod, SNAPSHOT, Start, USUAL};
+use crate::simulator::disks::HEALS_WITHIN_MS;
 use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{exchange_as, member};
 use fastrand::Rng;
@@ -12,9 +13,6 @@ pub const TICK_MS: u64 = 50;
 
 /// By then each pod that runs has surveyed the volume.
 pub const SURVEY_MS: u64 = 5_100;
-
-/// The longest pause after a failed save, and the time for which files count as in use.
-const HEALS_WITHIN_MS: u64 = 45_000;
 
 /// How the file system treats the lock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,16 +1,13 @@
 //! The pods' volumes: one each or one for all, and ample or at times full.
 
 use super::{Group, SHORT_TTL_MS, add_counts};
-use crate::simulator::disks::{Disk, SNAPSHOT_INTERVAL_US};
+use crate::simulator::disks::{Disk, HEALS_WITHIN_MS, SNAPSHOT_INTERVAL_US};
 use crate::simulator::forgetful::{AMPLE_BYTES, ForgetfulDisk};
 use gossip_sidecar::disk::Volume;
 use std::collections::BTreeSet;
 
 /// By then peers have confirmed a write, and the files say so.
 pub(super) const SETTLES_WITHIN_MS: u64 = 4_000 + SNAPSHOT_INTERVAL_US / 1000;
-
-/// The longest pause after a failed save, and the time until redundant files are removed.
-const HEALS_WITHIN_MS: u64 = 45_000;
 
 const LONGEST_FULL_MS: u64 = 20 * SHORT_TTL_MS;
 
