@@ -84,7 +84,8 @@ impl Group<'_> {
         // On a shared volume, those files may have all tombstones of a pod with a larger limit.
         self.run_until(30_000, "the pod is ready, and has room", |group| {
             let pod = &group.simulator.nodes[node];
-            pod.is_ready() && pod.store.bytes() + ENTRY_BYTES <= pod.limits.max_store_bytes
+            let has_room = pod.store.bytes() + ENTRY_BYTES <= pod.limits.max_store_bytes;
+            pod.is_ready() && (has_room || !group.volumes.is_shared())
         });
         self.pods.push(node);
     }

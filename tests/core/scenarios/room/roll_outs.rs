@@ -141,7 +141,7 @@ impl Group<'_> {
 
         // Files may hold more than a peer may send, so a shared volume can make the pod whole.
         let pod = &self.simulator.nodes[new];
-        let is_whole = self.live.iter().all(|key| pod.has_value(key));
+        let is_whole = self.volumes.is_shared() && self.live.iter().all(|key| pod.has_value(key));
         assert!(is_whole || (!pod.is_ready() && self.simulator.is_outgrown(new)));
 
         let guest = self.maybe_start_guest();

@@ -26,6 +26,10 @@ impl Volumes {
         let (is_shared, may_run_full) = kinds[seed as usize % kinds.len()];
         Self { shared: is_shared.then(ForgetfulDisk::default), may_run_full, full_until_us: None }
     }
+
+    pub(super) fn is_shared(&self) -> bool {
+        self.shared.is_some()
+    }
 }
 
 impl Group<'_> {
@@ -73,7 +77,7 @@ impl Group<'_> {
     /// Has a snapshot written. A pod with a longer `TOMBSTONE_TTL` would otherwise restore the
     /// purged tombstones of earlier episodes, and start with a full map.
     pub(super) fn compact_shared_files(&mut self) {
-        if self.volumes.shared.is_some() {
+        if self.volumes.is_shared() {
             self.run_until_volumes_have_room();
             self.roll_out(self.usual_limits());
             self.run_for_ms(SETTLES_WITHIN_MS);
