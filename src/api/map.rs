@@ -53,6 +53,7 @@ pub fn get(
     let mut response = Response::ok(representation.media_type(), body);
     if let Some(entry) = single_entry {
         add_metadata(&mut response, entry, now_ms);
+        response.has_tombstone = entry.is_default() && store.entry(&keys[0]).is_some();
     }
     Ok(response)
 }
@@ -288,11 +289,12 @@ fn etag_of(entry: Option<&Entry>) -> Option<ETag> {
 
 /// The 404 for absent keys. For a single key it tells of the deletion, while the store knows of one.
 fn none_present(store: &Store, keys: &[String], wall_ms: u64) -> Response {
-    let deletion = match keys {
-        [key] => store.find_deletion(key, wall_ms),
-        _ => None,
-    };
-    Response { deletion, ..Response::problem(404, "none of these keys is present") }
+    let mut response = Response::problem(404, "none of these keys is present");
+    if let [key] = keys {
+        response.deletion = store.find_deletion(key, wall_ms);
+        response.has_tombstone = store.entry(key).is_some();
+    }
+    response
 }
 
 /// The 503 or 507 for a write or deletion that the store has refused.

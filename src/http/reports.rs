@@ -5,6 +5,7 @@
 
 use crate::api::response::PLAIN_TEXT;
 use crate::api::{Head, ProblemKind, Response, TextFormat, room};
+use crate::core::wire::Claim;
 use crate::node::{self, Node, wall_ms};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -56,7 +57,8 @@ pub fn problems(node: &Node, format: TextFormat) -> Response {
 
     // Pipelines gate on the body, so a map that is only nearly full stays out of it.
     let room = if problems.has(ProblemKind::Full) { None } else { note_on_room(node) };
-    Response { room, ..Response::text(body, format) }
+    let lacks_map = node.lifecycle().claim(node.uptime_ms()) != Claim::Whole;
+    Response { room, lacks_map, ..Response::text(body, format) }
 }
 
 fn note_on_room(node: &Node) -> Option<String> {

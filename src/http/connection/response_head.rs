@@ -133,7 +133,7 @@ fn encode_caching_fields(head: &mut String, response: &Response, now: SystemTime
     }
 }
 
-/// The fields that describe a value, a page of keys, a deletion, or the map's room.
+/// The fields that describe a value, a page of keys, a deletion, or the state of the map.
 fn encode_map_fields(head: &mut String, response: &Response, author_pod: Option<&str>) {
     if let Some(node) = response.written_by {
         encode_author(head, "Written-By", node, author_pod);
@@ -142,6 +142,9 @@ fn encode_map_fields(head: &mut String, response: &Response, author_pod: Option<
         let time = UNIX_EPOCH + Duration::from_millis(version.ms());
         write!(head, "Deleted-At: {}\r\n", humantime::format_rfc3339_millis(time));
         encode_author(head, "Deleted-By", version.node(), author_pod);
+    }
+    if response.has_tombstone {
+        head.push_str("Tombstone: true\r\n");
     }
 
     if let Some(ttl_ms) = response.ttl_ms {
@@ -166,6 +169,9 @@ fn encode_map_fields(head: &mut String, response: &Response, author_pod: Option<
     }
     if let Some(account) = &response.room {
         write!(head, "{ROOM_HEADER}: {account}\r\n");
+    }
+    if response.lacks_map {
+        head.push_str("Has-Map: false\r\n");
     }
 }
 

@@ -189,4 +189,8 @@ fn every_pod_tells_of_a_deletion_but_none_takes_an_expiry_for_one() {
             "{key}"
         );
     }
+
+    let has_tombstone =
+        |key| first.request("GET", &format!("/map/{key}"), &[]).header("Tombstone").is_some();
+    assert_eq!(["lasting", "expired", "unknown"].map(has_tombstone), [true, true, false]);
 }

@@ -19,6 +19,7 @@ fn nothing_from_a_request_is_echoed_into_a_header() {
         "Written-By",
         "Deleted-At",
         "Deleted-By",
+        "Tombstone",
         "Vary",
         "X-Content-Type-Options",
     ];
