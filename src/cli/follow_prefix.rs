@@ -5,11 +5,11 @@
 //! keys again, and reports as deleted each key that it knew before and no longer finds.
 //!
 //! But a sidecar that has started without the map lacks keys that nobody has deleted. So while the
-//! sidecar reports the problem `keys_missing`, the follower *keeps* the keys that it no longer
-//! finds: it does not report them as deleted, and does not replace their values by defaults. Writes
-//! and deletions that happen while the follower is watching are reported as usual.
+//! sidecar says that it may lack keys, the follower *keeps* the keys that it no longer finds: it
+//! does not report them as deleted, and does not replace their values by defaults. A key stops
+//! being kept once the sidecar has a written value for the key, or a tombstone.
 
-use super::client::with_parameter;
+use super::client::{ClientResponse, map_target, with_parameter};
 use super::error::{CommandResult, failed};
 use super::follow::LongPoller;
 use super::output::note;
@@ -20,6 +20,9 @@ use std::time::{Duration, Instant};
 
 /// How often a follower that keeps keys asks whether the sidecar still may lack some.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
+
+/// For how many of the kept keys the follower then asks, in turn.
+const KEYS_ASKED_AT_A_TIME: usize = 100;
 
 /// Takes the state of a key, which may be the same as before.
 type VisitState<'a> = &'a mut dyn FnMut(JsonLine) -> CommandResult;
@@ -54,10 +57,9 @@ pub struct PrefixFollower<'a> {
     present: BTreeSet<String>,
     /// Those of them for which the sidecar has no written value.
     kept: BTreeSet<String>,
-    /// What the sidecar has instead, for some of the kept keys.
-    defaults: Vec<JsonLine>,
-    /// Set while the sidecar may lack keys: when it was last asked about that.
-    keys_missing_at: Option<Instant>,
+    /// The kept keys whose turn to be asked for a tombstone is still to come.
+    unasked: Vec<String>,
+    asked_at: Instant,
 }
 
 impl<'a> PrefixFollower<'a> {
@@ -79,19 +81,18 @@ impl<'a> PrefixFollower<'a> {
             etag: None,
             present,
             kept: BTreeSet::new(),
-            defaults: Vec::new(),
-            keys_missing_at: None,
+            unasked: Vec::new(),
+            asked_at: Instant::now(),
         }
     }
 
-    /// Whether the sidecar may lack keys, so that none is taken for gone unless it is seen to go.
     pub fn is_keeping(&self) -> bool {
-        self.keys_missing_at.is_some()
+        !self.kept.is_empty()
     }
 
     /// Goes on from an earlier follower that was keeping keys.
     pub fn resume_keeping(&mut self) {
-        self.keys_missing_at = Some(Instant::now());
+        self.kept.clone_from(&self.present);
     }
 
     /// Visits the next changes, for which it waits up to `wait`. The first call visits all keys.
@@ -127,83 +128,126 @@ impl<'a> PrefixFollower<'a> {
 
         self.etag = response.etag.or(self.etag.take());
 
-        if self.keys_missing_at.is_some_and(|at| at.elapsed() >= ASK_AGAIN_AFTER) {
-            self.keys_missing_at = Some(Instant::now());
-            if !self.may_lack_keys()? {
-                self.rescan(visit)?;
-                return Ok(FollowerState::Behind);
-            }
+        let is_time_to_ask = self.is_keeping() && self.asked_at.elapsed() >= ASK_AGAIN_AFTER;
+        if is_time_to_ask && self.ask_again(visit)? {
+            return Ok(FollowerState::Behind);
         }
         Ok(standing)
     }
 
     fn rescan(&mut self, visit: VisitState<'_>) -> CommandResult {
         // The sidecar may get the map during the scan, or restart without it.
-        let may_lack_keys_before = self.may_lack_keys()?;
+        let was_keeping = self.is_keeping();
+        let may_lack_keys_before = self.may_lack_keys(was_keeping)?;
 
         self.kept.clone_from(&self.present);
-        self.defaults.clear();
+        let mut defaults = Vec::new();
         scan(self.poller, self.prefix, &mut |_, state| {
             if state.is_default && self.would_displace_kept(&state.key) {
-                self.defaults.push(state);
+                defaults.push(state);
                 return Ok(());
             }
             self.pass_on(state, visit)
         })?;
 
-        if may_lack_keys_before || self.may_lack_keys()? {
-            self.keys_missing_at = Some(Instant::now());
+        if may_lack_keys_before || self.may_lack_keys(was_keeping)? {
+            self.unasked.clear();
+            self.ask_for_tombstones(usize::MAX, visit)?;
             note(&format!(
-                "the sidecar may lack keys (keys_missing), so absent keys are not treated as \
-                 deleted until the sidecar has the map or reaches a peer; keeping {}",
+                "the sidecar may lack keys (see keys_missing and not_listed), so absent keys are \
+                 not treated as deleted until the sidecar has the map; keeping {}",
                 self.kept.len()
             ));
-            return Ok(());
+        } else {
+            self.stop_keeping(&defaults, visit)?;
+            if was_keeping {
+                note("the sidecar has the map again; keys that it lacks are treated as deleted");
+            }
         }
 
-        if self.keys_missing_at.take().is_some() {
-            note(
-                "the sidecar no longer says that keys may be missing; keys that it lacks are \
-                 treated as deleted",
-            );
-        }
-        for default in std::mem::take(&mut self.defaults) {
-            self.pass_on(default, visit)?;
-        }
-        while let Some(key) = self.kept.first().cloned() {
-            self.pass_on(JsonLine { key, value: None, ..JsonLine::default() }, visit)?;
+        for default in defaults {
+            if !self.would_displace_kept(&default.key) {
+                self.pass_on(default, visit)?;
+            }
         }
         Ok(())
     }
 
+    /// Visits the kept keys as gone, unless one of these defaults takes their place.
+    fn stop_keeping(&mut self, defaults: &[JsonLine], visit: VisitState<'_>) -> CommandResult {
+        for default in defaults {
+            self.kept.remove(&default.key);
+        }
+        while let Some(key) = self.kept.first().cloned() {
+            self.pass_on(absent(key), visit)?;
+        }
+        Ok(())
+    }
+
+    /// Asks for what no change tells: that the sidecar has got the map, or that a peer has brought
+    /// the tombstone of a key which the sidecar never had. Returns whether keys were visited.
+    fn ask_again(&mut self, visit: VisitState<'_>) -> CommandResult<bool> {
+        if !self.may_lack_keys(self.is_keeping())? {
+            self.rescan(visit)?;
+            return Ok(true);
+        }
+
+        let kept_before = self.kept.len();
+        self.ask_for_tombstones(KEYS_ASKED_AT_A_TIME, visit)?;
+        Ok(self.kept.len() < kept_before)
+    }
+
+    fn ask_for_tombstones(&mut self, limit: usize, visit: VisitState<'_>) -> CommandResult {
+        if self.unasked.is_empty() {
+            self.unasked.extend(self.kept.iter().cloned());
+        }
+
+        for _ in 0..limit {
+            let Some(key) = self.unasked.pop() else { break };
+            if self.kept.contains(&key) {
+                self.release_if_deleted(key, visit)?;
+            }
+        }
+        self.asked_at = Instant::now();
+        Ok(())
+    }
+
+    fn release_if_deleted(&mut self, key: String, visit: VisitState<'_>) -> CommandResult {
+        let response = self.poller.get(&map_target([key.as_str()]))?;
+        if response.header("Tombstone").is_none() {
+            return Ok(());
+        }
+
+        let default = JsonLine::of_response(&key, response)?;
+        self.pass_on(default.unwrap_or_else(|| absent(key)), visit)
+    }
+
     /// A sidecar before version 0.3 has no list of problems, and is believed.
-    fn may_lack_keys(&self) -> CommandResult<bool> {
-        let problems = self.read_text("/problems")?;
+    fn may_lack_keys(&self, was_keeping: bool) -> CommandResult<bool> {
+        let response = self.poller.get("/problems")?;
+        let lacks_map = response.header("Has-Map").is_some();
+        let problems = text_of(response)?;
         let has = |kind: ProblemKind| {
             let mut names = problems.lines().map(|line| line.trim_start_matches(PENDING_MARK));
             names.any(|line| line.split(':').next() == Some(kind.name()))
         };
-        if has(ProblemKind::KeysMissing) || !self.is_keeping() {
-            return Ok(has(ProblemKind::KeysMissing));
+
+        // Sidecars up to version 0.5 have the problem, but not the header.
+        if lacks_map || has(ProblemKind::KeysMissing) {
+            return Ok(true);
+        }
+        if !was_keeping {
+            return Ok(false);
         }
 
-        // The problem also ends after an hour, although the pod is still cut off.
-        let peers = self.read_text("/peers")?;
+        // Both also end after an hour, although the pod is still cut off.
+        let peers = text_of(self.poller.get("/peers")?)?;
         let is_reached = |peer: &str| {
             peer.split(' ').any(|field| field == "failures=0") && !peer.contains("state=unknown")
         };
         let is_alone =
             peers.is_empty() && !has(ProblemKind::DnsFailing) && !has(ProblemKind::NotListed);
         Ok(!is_alone && !peers.lines().any(is_reached))
-    }
-
-    /// Empty if the sidecar lacks the route.
-    fn read_text(&self, target: &str) -> CommandResult<String> {
-        let response = self.poller.get(target)?;
-        if response.status == 404 {
-            return Ok(String::new());
-        }
-        Ok(String::from_utf8_lossy(&response.require_success()?.body).into_owned())
     }
 
     /// A kept key that still has no written value has either got another default, which changes
@@ -213,14 +257,7 @@ impl<'a> PrefixFollower<'a> {
         if is_written || !self.would_displace_kept(&state.key) {
             return self.pass_on(state, visit);
         }
-
-        let index = self.defaults.iter().position(|default| default.key == state.key);
-        let default = index.and_then(|index| self.defaults.swap_remove(index).value);
-        if default == state.value || (state.value.is_none() && !self.kept.contains(&state.key)) {
-            return self.pass_on(state, visit);
-        }
-        self.defaults.push(state);
-        Ok(())
+        self.release_if_deleted(state.key, visit)
     }
 
     /// In a mirror, `a/b` also takes the place of `a`.
@@ -238,4 +275,16 @@ impl<'a> PrefixFollower<'a> {
         }
         visit(state)
     }
+}
+
+fn absent(key: String) -> JsonLine {
+    JsonLine { key, value: None, ..JsonLine::default() }
+}
+
+/// Empty if the sidecar lacks the route.
+fn text_of(response: ClientResponse) -> CommandResult<String> {
+    if response.status == 404 {
+        return Ok(String::new());
+    }
+    Ok(String::from_utf8_lossy(&response.require_success()?.body).into_owned())
 }

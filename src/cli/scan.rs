@@ -57,19 +57,7 @@ pub fn scan(reader: &dyn Reader, prefix: &str, visit: VisitLine<'_>) -> CommandR
 
 /// Reads one key, which works for a value of any size; `None` if the key is absent.
 pub fn read_key(reader: &dyn Reader, key: &str) -> CommandResult<Option<JsonLine>> {
-    let response = reader.read(&map_target([key]))?;
-    if response.status == 404 {
-        return Ok(None);
-    }
-
-    let response = response.require_success()?;
-    Ok(Some(JsonLine {
-        key: key.to_owned(),
-        value: Some(response.value_of(key).to_vec()),
-        ttl: response.header("Ttl").map(str::to_owned),
-        is_default: response.is_default(),
-        version: response.etag.unwrap_or_default(),
-    }))
+    JsonLine::of_response(key, reader.read(&map_target([key]))?)
 }
 
 /// The key that a 413 names. A pod with a higher `MAX_VALUE_BYTES` has written its value.
@@ -106,6 +94,22 @@ pub fn visit_lines(body: &[u8], visit: VisitLine<'_>) -> CommandResult {
 }
 
 impl JsonLine {
+    /// From the response to a read of this key alone; `None` if the key is absent.
+    pub fn of_response(key: &str, response: ClientResponse) -> CommandResult<Option<Self>> {
+        if response.status == 404 {
+            return Ok(None);
+        }
+
+        let response = response.require_success()?;
+        Ok(Some(Self {
+            key: key.to_owned(),
+            value: Some(response.value_of(key).to_vec()),
+            ttl: response.header("Ttl").map(str::to_owned),
+            is_default: response.is_default(),
+            version: response.etag.unwrap_or_default(),
+        }))
+    }
+
     fn parse(text: &str) -> Option<Self> {
         let object = Json::parse(text).ok()?;
         let [key, value, version, ttl_ms, default] =

@@ -2,7 +2,7 @@
 
 use super::{PREFIX, contents, delete, read_folder, start_mirror, wait_for_files, write_together};
 use crate::command_line::running::Running;
-use crate::command_line::{Scratch, run_client, stderr};
+use crate::command_line::{Scratch, run_client, stderr, stdout_of};
 use crate::support::{Cluster, Node, eventually, same};
 
 fn has_missing_keys(node: &Node) -> bool {
@@ -56,7 +56,7 @@ fn only_what_is_seen_to_happen_changes_the_files_until_the_map_is_back() {
 
     drop(mirror);
     let once = run_client(&own, &["mirror", PREFIX, &folder.path, "--once"], b"");
-    assert!(once.status.success() && stderr(&once).contains("keys_missing"));
+    assert!(once.status.success() && stderr(&once).contains("may lack keys"));
     assert_eq!(read_folder(folder.path.as_ref()).unwrap(), files);
 
     mirror = start_mirror(&own, &folder, &[]);
@@ -99,6 +99,90 @@ fn kept_files_outlast_the_problem_until_the_sidecar_reaches_a_peer() {
 
     peer.start_again(&[]);
     wait_for_files(&folder, &contents::<&str>(&[]));
+}
+
+#[test]
+fn a_key_that_ends_while_no_mirror_runs_loses_its_kept_file() {
+    let defaults = Scratch::new();
+    std::fs::create_dir(format!("{}/files", defaults.path)).unwrap();
+    defaults.file("files/overridden", "default");
+
+    let addresses = Cluster::addresses(2);
+    let [peer, mut own] =
+        [0, 1].map(|index| addresses.start(index, &[("DEFAULTS_DIR", &defaults.path)]));
+    own.wait_until_ready();
+    let folder = Scratch::new();
+    let names = ["kept", "revoked", "expired", "overridden"];
+    write_together(&own, &contents(&names.map(|name| (name, "1"))));
+    stdout_of(&own, &["mirror", PREFIX, &folder.path, "--once"]);
+
+    restart_cut_off(&mut own, &peer);
+    for name in ["revoked", "overridden"] {
+        write_together(&own, &contents(&[(name, "2")]));
+        delete(&own, name);
+    }
+    own.client().put(&format!("/map/{PREFIX}expired?ttl=1ms"), b"2");
+    eventually("the key has expired", || same(own.get(&format!("{PREFIX}expired")), None));
+
+    assert!(run_client(&own, &["mirror", PREFIX, &folder.path, "--once"], b"").status.success());
+    let files = contents(&[("kept", "1"), ("overridden", "default")]);
+    assert_eq!(read_folder(folder.path.as_ref()).unwrap(), files);
+    assert!(has_missing_keys(&own));
+}
+
+#[test]
+fn a_tombstone_from_a_peer_that_lacks_the_map_too_takes_a_kept_file_away() {
+    let folder = Scratch::new();
+    let earlier = Node::alone(&[]);
+    write_together(&earlier, &contents(&[("kept", "1"), ("revoked", "1")]));
+    stdout_of(&earlier, &["mirror", PREFIX, &folder.path, "--once"]);
+
+    // The third pod never answers.
+    let addresses = Cluster::addresses(3);
+    let [peer, own] = [0, 1].map(|index| addresses.start(index, &[("READY_TIMEOUT", "0s")]));
+    let mirror = start_mirror(&own, &folder, &[]);
+    mirror.wait_until_it_says("keeping 2");
+
+    // The mirror's sidecar never sees the value, and so reports no change.
+    own.signal("STOP");
+    let target = format!("/map/{PREFIX}revoked");
+    let write_and_delete = format!(
+        "PUT {target} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n\
+         DELETE {target} HTTP/1.1\r\nHost: localhost\r\n\r\n"
+    );
+    peer.client().send(write_and_delete.as_bytes());
+    eventually("the peer has the tombstone", || {
+        same(peer.client().get(&target).header("Tombstone").is_some(), true)
+    });
+    own.signal("CONT");
+
+    wait_for_files(&folder, &contents(&[("kept", "1")]));
+    assert!(has_missing_keys(&own));
+}
+
+/// A guest that finds no pod is in the state of a pod whose Service is gone, and needs no DNS.
+#[test]
+fn a_sidecar_that_does_not_claim_the_map_is_not_believed_even_without_the_problem() {
+    let folder = Scratch::new();
+    let earlier = Node::alone(&[]);
+    let lacks_map = |node: &Node| node.client().get("/problems").header("Has-Map") == Some("false");
+    write_together(&earlier, &contents(&[("kept", "1")]));
+    stdout_of(&earlier, &["mirror", PREFIX, &folder.path, "--once"]);
+    assert!(!lacks_map(&earlier));
+
+    let guest = Cluster::addresses(1).start(0, &[("GUEST", "true")]);
+    guest.wait_until_ready();
+    assert!(lacks_map(&guest) && !has_missing_keys(&guest));
+
+    write_together(&guest, &contents(&[("new", "2")]));
+    let mirror = start_mirror(&guest, &folder, &[]);
+    wait_for_files(&folder, &contents(&[("kept", "1"), ("new", "2")]));
+    mirror.wait_until_it_says("keeping 1");
+
+    drop(mirror);
+    delete(&guest, "new");
+    let _mirror = start_mirror(&guest, &folder, &[]);
+    wait_for_files(&folder, &contents(&[("kept", "1")]));
 }
 
 #[test]
