@@ -3,13 +3,14 @@
 use super::watchdog::{HookResult, Watchdog};
 use crate::cli::error::{CommandResult, usage};
 use std::fmt;
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Take, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// On loopback, connecting takes this long only if the program accepts no connections.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// For the final response, and for each interim one.
 const MAX_RESPONSE_BYTES: u64 = 8 * 1024;
 
 /// How much of a refusal's body goes into the log.
@@ -75,10 +76,9 @@ impl<'a> ReloadUrl<'a> {
         stream.write_all(request.as_bytes())?;
 
         let mut response = BufReader::new(stream.take(MAX_RESPONSE_BYTES));
-        let mut status_line = String::new();
-        response.read_line(&mut status_line)?;
-        let status = status_line.strip_prefix("HTTP/").and_then(|rest| rest.split_once(' '));
-        let Some((_, status)) = status else { return Ok(Err("no HTTP response".into())) };
+        let Some(status) = read_final_status(&mut response)? else {
+            return Ok(Err("no HTTP response".into()));
+        };
 
         // The rest is read even after a success: a program may log a connection that is reset.
         let mut rest = Vec::new();
@@ -88,10 +88,27 @@ impl<'a> ReloadUrl<'a> {
             return Ok(Ok(()));
         }
 
-        let whole = status_line.clone() + &String::from_utf8_lossy(&rest);
+        let whole = status.clone() + &String::from_utf8_lossy(&rest);
         let (_, body) = whole.split_once("\r\n\r\n").unwrap_or_default();
         let reason: String = body.trim().chars().take(MAX_REASON_CHARS).collect();
         Ok(Err(format!("{} {reason:?}", status.trim_end().escape_debug())))
+    }
+}
+
+/// The status line after its version. Interim responses, such as 103, are skipped (RFC 9110, 15.2).
+fn read_final_status(response: &mut BufReader<Take<&TcpStream>>) -> io::Result<Option<String>> {
+    loop {
+        let mut line = String::new();
+        response.read_line(&mut line)?;
+        let status = line.strip_prefix("HTTP/").and_then(|rest| rest.split_once(' '));
+        let Some((_, status)) = status else { return Ok(None) };
+        if !status.starts_with('1') {
+            return Ok(Some(status.to_owned()));
+        }
+
+        // An interim response ends with an empty line.
+        while response.skip_until(b'\n')? > "\r\n".len() {}
+        response.get_mut().set_limit(MAX_RESPONSE_BYTES);
     }
 }
 
