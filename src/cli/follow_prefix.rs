@@ -24,8 +24,14 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 /// For how many of the kept keys the follower then asks, in turn.
 const KEYS_ASKED_AT_A_TIME: usize = 100;
 
-/// Takes the state of a key, which may be the same as before.
-type VisitState<'a> = &'a mut dyn FnMut(JsonLine) -> CommandResult;
+/// Whoever keeps a copy of the keys.
+pub trait Visitor {
+    /// Takes the state of a key, which may be the same as before.
+    fn visit(&mut self, state: JsonLine) -> CommandResult;
+
+    /// Whether the copy has this state already.
+    fn has(&self, state: &JsonLine) -> bool;
+}
 
 /// Whether a write of the value that a key already has counts as a change.
 #[derive(Clone, Copy)]
@@ -99,7 +105,7 @@ impl<'a> PrefixFollower<'a> {
     pub fn advance(
         &mut self,
         wait: Duration,
-        visit: VisitState<'_>,
+        visitor: &mut dyn Visitor,
     ) -> CommandResult<FollowerState> {
         // Only a request that waits gets the changes, instead of a page of all keys.
         let wait = wait.max(Duration::from_millis(1));
@@ -111,31 +117,32 @@ impl<'a> PrefixFollower<'a> {
             None => Some(self.poller.get(&format!("{}&limit=1", self.target))?),
         };
         let Some(response) = response else { return Ok(FollowerState::Unanswered) };
+        self.etag = response.etag.clone().or(self.etag.take());
 
+        let kept_before = self.kept.len();
         let standing = match response.status {
             304 => FollowerState::Quiet,
             200 if response.is_delta => {
-                visit_lines(&response.body, &mut |_, state| self.pass_on_change(state, visit))?;
+                visit_lines(&response.body, &mut |_, state| self.pass_on_change(state, visitor))?;
                 if response.has_more { FollowerState::Behind } else { FollowerState::CaughtUp }
             }
             // A 413 stands for a value that has to be read alone, which a scan does.
             200 | 413 => {
-                self.rescan(visit)?;
-                FollowerState::Behind
+                self.rescan(visitor)?;
+                return Ok(FollowerState::Behind);
             }
             _ => return Err(failed(response.reason())),
         };
 
-        self.etag = response.etag.or(self.etag.take());
-
-        let is_time_to_ask = self.is_keeping() && self.asked_at.elapsed() >= ASK_AGAIN_AFTER;
-        if is_time_to_ask && self.ask_again(visit)? {
+        // Reading all keys again also brings the defaults that kept keys have held back.
+        if kept_before > 0 && !self.goes_on_keeping(visitor)? {
+            self.etag = None;
             return Ok(FollowerState::Behind);
         }
-        Ok(standing)
+        Ok(if self.kept.len() < kept_before { FollowerState::Behind } else { standing })
     }
 
-    fn rescan(&mut self, visit: VisitState<'_>) -> CommandResult {
+    fn rescan(&mut self, visitor: &mut dyn Visitor) -> CommandResult {
         // The sidecar may get the map during the scan, or restart without it.
         let was_keeping = self.is_keeping();
         let may_lack_keys_before = self.may_lack_keys(was_keeping)?;
@@ -143,23 +150,23 @@ impl<'a> PrefixFollower<'a> {
         self.kept.clone_from(&self.present);
         let mut defaults = Vec::new();
         scan(self.poller, self.prefix, &mut |_, state| {
-            if state.is_default && self.would_displace_kept(&state.key) {
+            if state.is_default && self.would_displace_kept(&state.key) && !visitor.has(&state) {
                 defaults.push(state);
                 return Ok(());
             }
-            self.pass_on(state, visit)
+            self.pass_on(state, visitor)
         })?;
 
         if may_lack_keys_before || self.may_lack_keys(was_keeping)? {
             self.unasked.clear();
-            self.ask_for_tombstones(usize::MAX, visit)?;
+            self.ask_for_tombstones(usize::MAX, visitor)?;
             note(&format!(
                 "the sidecar may lack keys (see keys_missing and not_listed), so absent keys are \
                  not treated as deleted until the sidecar has the map; keeping {}",
                 self.kept.len()
             ));
         } else {
-            self.stop_keeping(&defaults, visit)?;
+            self.stop_keeping(&defaults, visitor)?;
             if was_keeping {
                 note("the sidecar has the map again; keys that it lacks are treated as deleted");
             }
@@ -167,37 +174,35 @@ impl<'a> PrefixFollower<'a> {
 
         for default in defaults {
             if !self.would_displace_kept(&default.key) {
-                self.pass_on(default, visit)?;
+                self.pass_on(default, visitor)?;
             }
         }
         Ok(())
     }
 
     /// Visits the kept keys as gone, unless one of these defaults takes their place.
-    fn stop_keeping(&mut self, defaults: &[JsonLine], visit: VisitState<'_>) -> CommandResult {
+    fn stop_keeping(&mut self, defaults: &[JsonLine], visitor: &mut dyn Visitor) -> CommandResult {
         for default in defaults {
             self.kept.remove(&default.key);
         }
         while let Some(key) = self.kept.first().cloned() {
-            self.pass_on(absent(key), visit)?;
+            self.pass_on(absent(key), visitor)?;
         }
         Ok(())
     }
 
-    /// Asks for what no change tells: that the sidecar has got the map, or that a peer has brought
-    /// the tombstone of a key which the sidecar never had. Returns whether keys were visited.
-    fn ask_again(&mut self, visit: VisitState<'_>) -> CommandResult<bool> {
-        if !self.may_lack_keys(self.is_keeping())? {
-            self.rescan(visit)?;
-            return Ok(true);
+    /// Now and then asks for what no change tells: that a peer has brought the tombstone of a key
+    /// which the sidecar never had, or that the sidecar has got the map.
+    fn goes_on_keeping(&mut self, visitor: &mut dyn Visitor) -> CommandResult<bool> {
+        if self.asked_at.elapsed() < ASK_AGAIN_AFTER {
+            return Ok(self.is_keeping());
         }
 
-        let kept_before = self.kept.len();
-        self.ask_for_tombstones(KEYS_ASKED_AT_A_TIME, visit)?;
-        Ok(self.kept.len() < kept_before)
+        self.ask_for_tombstones(KEYS_ASKED_AT_A_TIME, visitor)?;
+        Ok(self.is_keeping() && self.may_lack_keys(true)?)
     }
 
-    fn ask_for_tombstones(&mut self, limit: usize, visit: VisitState<'_>) -> CommandResult {
+    fn ask_for_tombstones(&mut self, limit: usize, visitor: &mut dyn Visitor) -> CommandResult {
         if self.unasked.is_empty() {
             self.unasked.extend(self.kept.iter().cloned());
         }
@@ -205,21 +210,21 @@ impl<'a> PrefixFollower<'a> {
         for _ in 0..limit {
             let Some(key) = self.unasked.pop() else { break };
             if self.kept.contains(&key) {
-                self.release_if_deleted(key, visit)?;
+                self.release_if_deleted(key, visitor)?;
             }
         }
         self.asked_at = Instant::now();
         Ok(())
     }
 
-    fn release_if_deleted(&mut self, key: String, visit: VisitState<'_>) -> CommandResult {
+    fn release_if_deleted(&mut self, key: String, visitor: &mut dyn Visitor) -> CommandResult {
         let response = self.poller.get(&map_target([key.as_str()]))?;
         if response.header("Tombstone").is_none() {
             return Ok(());
         }
 
         let default = JsonLine::of_response(&key, response)?;
-        self.pass_on(default.unwrap_or_else(|| absent(key)), visit)
+        self.pass_on(default.unwrap_or_else(|| absent(key)), visitor)
     }
 
     /// A sidecar before version 0.3 has no list of problems, and is believed.
@@ -252,12 +257,12 @@ impl<'a> PrefixFollower<'a> {
 
     /// A kept key that still has no written value has either got another default, which changes
     /// nothing, or was written and deleted in quick succession.
-    fn pass_on_change(&mut self, state: JsonLine, visit: VisitState<'_>) -> CommandResult {
+    fn pass_on_change(&mut self, state: JsonLine, visitor: &mut dyn Visitor) -> CommandResult {
         let is_written = state.value.is_some() && !state.is_default;
         if is_written || !self.would_displace_kept(&state.key) {
-            return self.pass_on(state, visit);
+            return self.pass_on(state, visitor);
         }
-        self.release_if_deleted(state.key, visit)
+        self.release_if_deleted(state.key, visitor)
     }
 
     /// In a mirror, `a/b` also takes the place of `a`.
@@ -266,14 +271,14 @@ impl<'a> PrefixFollower<'a> {
         self.kept.contains(key) || parents.any(|parent| self.kept.contains(parent))
     }
 
-    fn pass_on(&mut self, state: JsonLine, visit: VisitState<'_>) -> CommandResult {
+    fn pass_on(&mut self, state: JsonLine, visitor: &mut dyn Visitor) -> CommandResult {
         self.kept.remove(&state.key);
         if state.value.is_some() {
             self.present.insert(state.key.clone());
         } else {
             self.present.remove(&state.key);
         }
-        visit(state)
+        visitor.visit(state)
     }
 }
 

@@ -4,7 +4,7 @@ use super::client::ApiClient;
 use super::command_line::CommandLine;
 use super::error::{CommandResult, failed};
 use super::follow::{LongPoller, RetryPolicy, follow_key};
-use super::follow_prefix::{PrefixFollower, Rewrites};
+use super::follow_prefix::{PrefixFollower, Rewrites, Visitor};
 use super::output::{print, print_pair};
 use super::read::suggest_prefix;
 use super::scan::JsonLine;
@@ -55,18 +55,35 @@ pub fn watch_prefix(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
     let poller = LongPoller::new(client, RetryPolicy::AfterFirstAnswer);
     let mut follower = PrefixFollower::new(&poller, prefix, rewrites, BTreeSet::new());
 
-    // The follower may repeat a state, so what was last reported of each present key is kept.
-    let mut reported = HashMap::new();
+    let mut reporter = Reporter { line, rewrites, reported: HashMap::new() };
     loop {
-        follower.advance(Duration::MAX, &mut |state| {
-            let current = fingerprint(&state, rewrites);
-            if current != reported.remove(&state.key) {
-                report_key(line, &state.key, state.value.as_deref())?;
-            }
+        follower.advance(Duration::MAX, &mut reporter)?;
+    }
+}
 
-            reported.extend(current.map(|current| (state.key, current)));
-            Ok(())
-        })?;
+struct Reporter<'a> {
+    line: &'a CommandLine,
+    rewrites: Rewrites,
+    /// The fingerprint of each present key, since the follower may repeat a state.
+    reported: HashMap<String, Vec<u8>>,
+}
+
+impl Visitor for Reporter<'_> {
+    fn visit(&mut self, state: JsonLine) -> CommandResult {
+        if self.has(&state) {
+            return Ok(());
+        }
+
+        report_key(self.line, &state.key, state.value.as_deref())?;
+        match fingerprint(&state, self.rewrites) {
+            Some(current) => self.reported.insert(state.key, current),
+            None => self.reported.remove(&state.key),
+        };
+        Ok(())
+    }
+
+    fn has(&self, state: &JsonLine) -> bool {
+        self.reported.get(&state.key) == fingerprint(state, self.rewrites).as_ref()
     }
 }
 

@@ -7,7 +7,9 @@
 use super::folder::MirrorFolder;
 use super::tree::{fault, parents};
 use crate::cli::error::{CommandError, CommandResult, failed};
+use crate::cli::follow_prefix::Visitor;
 use crate::cli::output::note;
+use crate::cli::scan::JsonLine;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
@@ -89,6 +91,17 @@ impl<'a> Files<'a> {
 
     fn key_of(&self, name: &str) -> String {
         format!("{}{name}", self.prefix)
+    }
+}
+
+impl Visitor for Files<'_> {
+    fn visit(&mut self, state: JsonLine) -> CommandResult {
+        self.stage(&state.key, state.value.as_deref())
+    }
+
+    fn has(&self, state: &JsonLine) -> bool {
+        let file = state.key.strip_prefix(self.prefix).zip(state.value.as_deref());
+        file.is_some_and(|(name, value)| self.folder.will_have_content(name, value))
     }
 }
 

@@ -6,7 +6,10 @@
 //! files one by one, each by a rename.
 
 use super::generations::{Generations, published_number};
-use super::tree::{FileMode, STAGED, Tree, UNFINISHED, remove_all};
+use super::inodes::count_dirty_inode;
+use super::stamp::Stamp;
+use super::suspects::Suspects;
+use super::tree::{FileMode, STAGED, Tree, UNFINISHED, kind_of, remove_all};
 use super::visible::{Moment, Visible};
 use crate::cli::output::note;
 use rustix::fs::FlockOperation;
@@ -16,6 +19,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 /// An empty file that is there while files are kept whose keys the sidecar lacks.
 const KEEPING: &str = "..mirror-keeping";
@@ -43,6 +47,8 @@ pub struct MirrorFolder {
     /// What is published under those names.
     replaced: BTreeMap<String, ContentHash>,
     hasher: RandomState,
+    stamp: Stamp,
+    suspects: Suspects,
     _lock: File,
 }
 
@@ -54,7 +60,7 @@ impl MirrorFolder {
         let has_links = published_number(path)? > 0;
         remove_all(&path.join(UNFINISHED))?;
 
-        let (visible, shown) = Visible::open(path, mode)?;
+        let (visible, shown) = Visible::open(path, layout, mode)?;
         let mut folder = Self {
             path: path.into(),
             visible,
@@ -64,11 +70,13 @@ impl MirrorFolder {
             changed: BTreeSet::new(),
             replaced: BTreeMap::new(),
             hasher: RandomState::new(),
+            stamp: Stamp::read(path),
+            suspects: Suspects::new(),
             _lock,
         };
 
         match layout {
-            Layout::Links => folder.continue_links(mode, &shown)?,
+            Layout::Links => folder.continue_links(mode, &shown, has_links)?,
             Layout::PlainFiles => folder.continue_plain_files(&shown)?,
         }
         if has_links && layout == Layout::PlainFiles {
@@ -77,22 +85,31 @@ impl MirrorFolder {
         Ok(folder)
     }
 
-    fn continue_links(&mut self, mode: FileMode, shown: &[String]) -> io::Result<()> {
+    fn continue_links(
+        &mut self,
+        mode: FileMode,
+        shown: &[String],
+        has_links: bool,
+    ) -> io::Result<()> {
         warn_if_links_are_protected(&self.path)?;
         let (generations, names) = Generations::open(&self.path, mode)?;
-
-        // An old tree is the only sign that watchers may have missed a batch, so it goes last.
-        if generations.was_interrupted() {
-            names.iter().for_each(|name| self.visible.tell_watchers(name));
-        }
-        generations.remove_old_trees()?;
         self.generations = Some(generations);
 
+        // Putting links back is a change for readers.
+        if !has_links || shown.len() != names.len() {
+            self.stamp.remove()?;
+        }
+        if self.stamp.changed_at().is_none() {
+            names.iter().for_each(|name| self.visible.tell_watchers(name));
+        }
+
         for name in &names {
-            let hash = self.hasher.hash_one(&fs::read(self.staged.path(name))?[..]);
-            self.files.insert(name.clone(), hash);
+            self.adopt(name, &self.staged.path(name))?;
         }
         self.convert(shown.iter().filter(|name| !names.contains(*name)))?;
+
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        self.visible.claim(&names)?;
         names.iter().try_for_each(|name| self.visible.link(name, Moment::Published))
     }
 
@@ -102,10 +119,16 @@ impl MirrorFolder {
         let (plain, links): (Vec<_>, Vec<_>) =
             shown.iter().partition(|name| self.visible.is_own_file(name));
         for name in plain {
-            let hash = self.hasher.hash_one(&fs::read(self.path.join(name))?[..]);
-            self.files.insert(name.clone(), hash);
+            self.adopt(name, &self.path.join(name))?;
         }
         self.convert(links.into_iter())
+    }
+
+    /// Takes over a file that an earlier mirror has published.
+    fn adopt(&mut self, name: &str, path: &Path) -> io::Result<()> {
+        self.files.insert(name.to_owned(), self.hasher.hash_one(&fs::read(path)?[..]));
+        count_dirty_inode(path);
+        Ok(())
     }
 
     /// Publishes anew what has these names in the other layout, and removes links that lead nowhere.
@@ -131,12 +154,21 @@ impl MirrorFolder {
         self.files.contains_key(name)
     }
 
+    pub fn will_have_content(&self, name: &str, content: &[u8]) -> bool {
+        self.files.get(name) == Some(&self.hasher.hash_one(content))
+    }
+
     pub fn will_have_folder(&self, name: &str) -> bool {
-        has_files_in(&self.files, name)
+        names_within(&self.files, &format!("{name}/")).next().is_some()
     }
 
     pub fn has_changes(&self) -> bool {
         !self.changed.is_empty()
+    }
+
+    /// When readers last saw a change, or now if that is unknown.
+    pub fn changed_at(&self) -> Instant {
+        self.stamp.changed_at().unwrap_or_else(Instant::now)
     }
 
     /// Stages a file, or with `None` its removal. No staged file or folder may be in the way.
@@ -150,9 +182,8 @@ impl MirrorFolder {
         let has_changed = self.changed.contains(name);
         let published = if has_changed { self.replaced.get(name).copied() } else { staged };
         match (&self.generations, content) {
-            (Some(links), _) if published.is_none() => links.stage_new(name, content)?,
-            (Some(links), _) if hash == published => links.stage_unchanged(name)?,
             (_, Some(content)) if hash != published => self.staged.write(name, content)?,
+            (Some(links), Some(_)) => links.stage_unchanged(name)?,
             _ => self.staged.remove(name)?,
         }
 
@@ -186,53 +217,76 @@ impl MirrorFolder {
         let changed: Vec<&str> = self.changed.iter().map(String::as_str).collect();
         let (written, removed): (Vec<&str>, Vec<&str>) =
             changed.iter().partition(|name| self.files.contains_key(**name));
-        let visible = &mut self.visible;
+        let Self { visible, stamp, .. } = self;
 
-        match &mut self.generations {
-            Some(links) if changed.is_empty() && links.has_published() => {}
-            Some(links) => {
-                // A link leads nowhere until `..data` turns, or from then on. So new and removed
-                // files appear and vanish at that instant too.
-                written.iter().try_for_each(|name| visible.link(name, Moment::BeforePublishing))?;
-                let old_link = links.turn()?;
-                removed.iter().try_for_each(|name| visible.remove(name))?;
-                written.iter().try_for_each(|name| visible.link(name, Moment::Published))?;
-                changed.iter().for_each(|name| visible.tell_watchers(name));
-
-                links.restage(old_link, &changed)?;
-                // A program that reads hidden folders too may have read the replaced tree.
-                visible.tell_watchers(".");
-            }
-            None => {
-                removed.iter().try_for_each(|name| visible.remove(name))?;
-                for name in written {
-                    visible.put_file(name, &self.staged.path(name))?;
-                    self.staged.remove_empty_parents(name)?;
-                }
-            }
+        self.staged.sync(&written)?;
+        visible.claim(&written)?;
+        if !changed.is_empty() {
+            stamp.remove()?;
         }
 
+        let changed_at = match &mut self.generations {
+            Some(links) if changed.is_empty() && links.has_published() => Instant::now(),
+            Some(links) => publish_links(links, visible, &written, &removed)?,
+            None => publish_plain_files(&self.staged, visible, &written, &removed)?,
+        };
+        visible.tidy(&removed, |folder| names_within(&self.files, folder).next().is_some())?;
+
+        // This is also the last event for a program that watches the hidden folders too, and may
+        // have read the replaced tree.
+        if stamp.changed_at().is_none() {
+            stamp.write(changed_at);
+        }
         self.changed.clear();
         self.replaced.clear();
-        self.visible.tidy(|folder| has_files_in(&self.files, folder))
+        Ok(())
     }
 
     /// Whether nothing is missing that the mirror has made. If something is, the folder has to be
-    /// closed and opened again.
+    /// opened again.
     pub fn is_whole(&mut self) -> bool {
-        let unchanged =
-            self.files.keys().map(String::as_str).filter(|name| !self.changed.contains(*name));
-        let published = unchanged.chain(self.replaced.keys().map(String::as_str));
+        let names = self.take_suspects();
+        let hidden_roots = self.generations.as_ref().map(Generations::roots);
+        let hidden_roots = hidden_roots.as_ref().map_or(&[][..], |roots| roots);
 
-        let is_staged = |name: &&str| self.generations.is_some() || self.changed.contains(*name);
-        self.staged.root.is_dir()
-            && self.visible.has_all(published)
-            && self.names().filter(is_staged).all(|name| self.staged.path(name).exists())
+        // Watching comes first, so that a removal is either seen now or reported later. With plain
+        // files, the staged tree has only changed names, which are always suspects.
+        let staged_root = self.generations.is_some().then_some(&self.staged.root);
+        for root in hidden_roots.iter().chain([&self.path]).chain(staged_root) {
+            self.suspects.watch(root, &names);
+        }
+
+        let has_roots = hidden_roots.iter().chain([&self.staged.root]).all(|root| root.is_dir());
+        let has_list = self.visible.restore_list().is_ok();
+        has_roots && has_list && names.iter().all(|name| self.has_entries_of(name, hidden_roots))
     }
 
-    /// Leaves the next mirror what it needs to tell its own subfolders from those of others.
-    pub fn close(mut self) {
-        let _ = self.visible.save_again();
+    /// The names whose files somebody may have removed since the last call.
+    fn take_suspects(&mut self) -> BTreeSet<String> {
+        let mut names = self.changed.clone();
+        let Some(suspects) = self.suspects.take(self.files.len()) else {
+            names.extend(self.files.keys().cloned());
+            return names;
+        };
+
+        for name in suspects {
+            names.extend(names_within(&self.files, &format!("{name}/")).cloned());
+            if self.will_have_file(&name) {
+                names.insert(name);
+            }
+        }
+        names
+    }
+
+    /// It follows no link, since that would set the link's time of access and so dirty its inode.
+    fn has_entries_of(&mut self, name: &str, hidden_roots: &[PathBuf]) -> bool {
+        let has_changed = self.changed.contains(name);
+        let is_published = !has_changed || self.replaced.contains_key(name);
+        let is_staged = self.will_have_file(name) && (has_changed || self.generations.is_some());
+        let is_in = |root: &PathBuf| kind_of(&root.join(name)).is_some();
+
+        (!is_staged || is_in(&self.staged.root))
+            && (!is_published || (hidden_roots.iter().all(is_in) && self.visible.has(name)))
     }
 
     /// Whether an earlier mirror has kept files because the sidecar may lack their keys.
@@ -249,9 +303,50 @@ impl MirrorFolder {
     }
 }
 
-fn has_files_in(files: &BTreeMap<String, ContentHash>, folder: &str) -> bool {
-    let start = format!("{folder}/");
-    files.range(start.clone()..).next().is_some_and(|(name, _)| name.starts_with(&start))
+/// Returns when readers saw the change.
+fn publish_links(
+    links: &mut Generations,
+    visible: &mut Visible,
+    written: &[&str],
+    removed: &[&str],
+) -> io::Result<Instant> {
+    written.iter().try_for_each(|name| links.send_ahead(name))?;
+
+    // A link leads nowhere until `..data` turns, or from then on. So new and removed files appear
+    // and vanish at that instant too.
+    written.iter().try_for_each(|name| visible.link(name, Moment::BeforePublishing))?;
+    let old_link = links.turn()?;
+    removed.iter().try_for_each(|name| visible.remove(name))?;
+    written.iter().try_for_each(|name| visible.link(name, Moment::Published))?;
+    let changed_at = Instant::now();
+
+    written.iter().chain(removed).for_each(|name| visible.tell_watchers(name));
+    links.restage(old_link, written, removed)?;
+    Ok(changed_at)
+}
+
+/// Returns when readers saw the last change.
+fn publish_plain_files(
+    staged: &Tree,
+    visible: &mut Visible,
+    written: &[&str],
+    removed: &[&str],
+) -> io::Result<Instant> {
+    removed.iter().try_for_each(|name| visible.remove(name))?;
+    for name in written {
+        visible.put_file(name, &staged.path(name))?;
+        staged.remove_empty_parents(name)?;
+    }
+    Ok(Instant::now())
+}
+
+/// `folder` ends with a slash.
+fn names_within<'a>(
+    files: &'a BTreeMap<String, ContentHash>,
+    folder: &'a str,
+) -> impl Iterator<Item = &'a String> {
+    let names = files.range(folder.to_owned()..).map(|(name, _)| name);
+    names.take_while(move |name| name.starts_with(folder))
 }
 
 fn lock(folder: &Path) -> io::Result<File> {

@@ -17,6 +17,7 @@
 //! The link `..data` alone decides which tree is published. [`Generations::open`] rebuilds
 //! everything else from that link, so the process may be killed at any moment.
 
+use super::inodes::count_dirty_inode;
 use super::tree::{
     FileMode, STAGED, Tree, UNFINISHED, kind_of, link_target, make_link, names_in, parents,
     remove_all,
@@ -56,7 +57,6 @@ pub struct OldLink {
 
 impl Generations {
     /// Continues what an earlier mirror has published. Also returns the names of its files.
-    /// [`Generations::remove_old_trees`] has to follow.
     pub fn open(folder: &Path, mode: FileMode) -> io::Result<(Self, BTreeSet<String>)> {
         let linked = published_number(folder)?;
         let number =
@@ -73,11 +73,14 @@ impl Generations {
             this.replace_by_link(&folder.join(DATA), Path::new(&tree_name(number)))?;
         }
 
+        // A replaced tree would show files of two batches once the new ones move home.
+        remove_trees_except(folder, Some(number))?;
         let published = this.published();
         this.staged.clear()?;
 
         let mut names = BTreeSet::new();
         for name in names_in(&published.root)? {
+            count_dirty_inode(&published.root);
             if published.path(&name).is_file() {
                 names.insert(name);
             } else {
@@ -103,15 +106,6 @@ impl Generations {
         Ok((this, names))
     }
 
-    /// Whether an earlier mirror has ended between [`Generations::turn`] and its restaging.
-    pub fn was_interrupted(&self) -> bool {
-        self.has_published() && self.folder.join(tree_name(self.number - 1)).exists()
-    }
-
-    pub fn remove_old_trees(&self) -> io::Result<()> {
-        remove_trees_except(&self.folder, Some(self.number))
-    }
-
     /// Removes all that [`Generations::open`] and its callers have hidden in the folder.
     pub fn remove(folder: &Path) -> io::Result<()> {
         remove_all(&folder.join(DATA))?;
@@ -123,20 +117,22 @@ impl Generations {
         self.number > 0
     }
 
-    /// Stages a file that is not published, or with `None` takes it back. A program may resolve the
-    /// name the moment that the file appears, so the file goes home at once if it can.
-    pub fn stage_new(&self, name: &str, content: Option<&[u8]>) -> io::Result<()> {
-        self.staged.remove(name)?;
-        self.home.remove(name)?;
+    /// The folders in which each published file has a link, or its home.
+    pub fn roots(&self) -> [PathBuf; 2] {
+        let published =
+            if self.has_published() { self.folder.join(DATA) } else { self.published().root };
+        [published, self.home.root.clone()]
+    }
 
-        match content {
-            Some(content) if self.home.has_room_for(name) => {
-                self.home.write(name, content)?;
-                self.staged.link(name, HOME)
-            }
-            Some(content) => self.staged.write(name, content),
-            None => Ok(()),
+    /// Moves a staged file home before it is published, unless that would displace a published
+    /// file. A program may resolve the name of a new file the moment that the file appears.
+    pub fn send_ahead(&self, name: &str) -> io::Result<()> {
+        if !self.home.has_room_for(name) {
+            return Ok(());
         }
+
+        self.home.take(&self.staged.path(name), name)?;
+        self.staged.link(name, HOME)
     }
 
     /// Stages a published file as it is.
@@ -156,22 +152,24 @@ impl Generations {
         Ok(old_link)
     }
 
-    /// Makes the replaced tree the staged one, and brings it up to date for the `changed` names.
-    pub fn restage(&self, _old_link: OldLink, changed: &[&str]) -> io::Result<()> {
+    /// Makes the replaced tree the staged one, and brings it up to date with the batch.
+    pub fn restage(
+        &self,
+        _old_link: OldLink,
+        written: &[&str],
+        removed: &[&str],
+    ) -> io::Result<()> {
         std::thread::sleep(READERS_GRACE);
 
         // A reader who still has the old name now fails, instead of getting files of two batches.
         fs::rename(self.folder.join(tree_name(self.number - 1)), &self.staged.root)?;
 
         // Removals go first, since a file may take the place of a folder, or the reverse.
-        let published = self.published();
-        let (kept, removed): (Vec<&str>, Vec<&str>) =
-            changed.iter().partition(|name| published.path(name).is_file());
         for name in removed {
             self.staged.remove(name)?;
             self.home.remove(name)?;
         }
-        kept.into_iter().try_for_each(|name| self.move_home(name))
+        written.iter().try_for_each(|name| self.move_home(name))
     }
 
     /// Moves a published file home unless it is there, and links both trees to it. The file can be

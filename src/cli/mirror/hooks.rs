@@ -106,8 +106,11 @@ impl<'a> Hooks<'a> {
         }
     }
 
-    pub fn request_reload(&mut self) {
+    pub fn request_reload(&mut self, changed_at: Instant) {
         for reload in &mut self.reloads {
+            if let Action::Signal(signal) = &mut reload.action {
+                signal.changed_at = changed_at;
+            }
             reload.due_at = Some(Instant::now());
             reload.pause = reload.pause.map(|_| Duration::ZERO);
         }

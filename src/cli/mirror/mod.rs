@@ -10,6 +10,9 @@ mod folder;
 mod generations;
 mod visible;
 mod tree;
+mod stamp;
+mod suspects;
+mod inodes;
 mod hooks;
 mod signal;
 mod url;
@@ -76,7 +79,6 @@ pub fn run(client: &ApiClient<'_>, prefix: &str, path: &Path) -> CommandResult {
 
         mirror.follow_while_whole()?;
         note(&format!("something has removed files from {path:?}; writing them again"));
-        mirror.files.folder.close();
     }
 }
 
@@ -121,7 +123,7 @@ impl Mirror<'_, '_> {
         }
 
         // An earlier process may have been killed between publishing and reloading.
-        self.hooks.request_reload();
+        self.hooks.request_reload(self.files.folder.changed_at());
         self.hooks.reload_if_due()
     }
 
@@ -185,8 +187,7 @@ impl Mirror<'_, '_> {
 
     fn advance(&mut self, wait: Duration) -> CommandResult<FollowerState> {
         let Self { follower, files, path, .. } = self;
-        let standing =
-            follower.advance(wait, &mut |state| files.stage(&state.key, state.value.as_deref()))?;
+        let standing = follower.advance(wait, files)?;
 
         files.folder.set_keeping(follower.is_keeping()).map_err(|error| unusable(path, error))?;
         Ok(standing)
@@ -205,9 +206,11 @@ impl Mirror<'_, '_> {
             }
         }
 
-        if folder.has_changes() {
-            hooks.request_reload();
+        let has_changes = folder.has_changes();
+        folder.publish().map_err(|error| unusable(path, error))?;
+        if has_changes {
+            hooks.request_reload(folder.changed_at());
         }
-        folder.publish().map_err(|error| unusable(path, error))
+        Ok(())
     }
 }

@@ -1,13 +1,16 @@
 //! `--reload-process`: finds a process by its name in `/proc`, and sends it a signal to reload.
 //!
 //! A signal kills a process that has no handler for it, and no program has a handler in its first
-//! moments. So the mirror delays the signal until `/proc` shows that the process has a handler.
+//! moments. So a process that started after the last change gets no signal, since it has read the
+//! current files. For others the mirror waits until `/proc` shows a handler, or the process is old.
 
 use super::watchdog::HookResult;
 use crate::cli::error::{CommandResult, usage};
+use crate::cli::output::note;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getpid, kill_process};
 use rustix::time::{ClockId, clock_gettime};
+use std::time::{Duration, Instant};
 use std::{fmt, fs};
 
 const SIGNALS: [(&str, Signal); 7] = [
@@ -24,22 +27,29 @@ const SIGNALS: [(&str, Signal); 7] = [
 const MAX_NAME_BYTES: usize = 15;
 
 /// The unit of times in `/proc`, on every architecture that the sidecar is built for.
-const TICKS_A_SECOND: u64 = 100;
+const TICK_MS: u64 = 10;
 
 /// Go's runtime catches every signal from the start, and dies of those that the program has not
 /// asked for yet. A process that catches every signal therefore has to be this old.
-const MIN_AGE_OF_GO_S: u64 = 5;
+const MIN_AGE_OF_GO: Duration = Duration::from_secs(5);
+
+/// `/proc` does not show every way of taking a signal, such as `sigwait`. A process of this age has
+/// finished starting.
+const MIN_AGE_WITHOUT_HANDLER: Duration = Duration::from_secs(60);
 
 pub struct ProcessSignal<'a> {
     process_name: &'a str,
     signal_name: &'static str,
     signal: Signal,
+    /// When the files last changed.
+    pub changed_at: Instant,
 }
 
 struct Process {
     pid: Pid,
     parent: i32,
-    age_s: u64,
+    /// Up to a tick too high.
+    age: Duration,
     /// Sets of signals, with a bit for each.
     caught: u64,
     blocked: u64,
@@ -57,12 +67,13 @@ impl<'a> ProcessSignal<'a> {
             let names = SIGNALS.map(|(name, _)| name).join(", ");
             return Err(usage(format!("--reload-signal is invalid: expected one of {names}")));
         };
-        Ok(Self { process_name, signal_name, signal })
+        Ok(Self { process_name, signal_name, signal, changed_at: Instant::now() })
     }
 
     /// Signals each process of that name, except for the children of one: a server passes the
     /// reload on to its workers itself.
     pub fn send(&self) -> HookResult {
+        let age_of_files = self.changed_at.elapsed();
         let entries = fs::read_dir("/proc").map_err(|error| format!("/proc: {error}"))?;
         let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         let named: Vec<Process> = pids.filter_map(|pid| self.read_if_named(pid)).collect();
@@ -74,8 +85,11 @@ impl<'a> ProcessSignal<'a> {
 
         let is_worker =
             |child: &&Process| named.iter().any(|it| it.pid.as_raw_nonzero().get() == child.parent);
-        let mut servers = named.iter().filter(|process| !is_worker(process));
-        if !servers.clone().all(|process| process.handles(self.signal)) {
+        let mut servers = named.iter().filter(|it| !is_worker(it) && it.age >= age_of_files);
+        if servers.clone().next().is_none() {
+            note(&format!("{self} is not needed: the process started after the last change"));
+        }
+        if !servers.clone().all(|process| process.is_ready_for(self.signal)) {
             return Err("the process has no handler for the signal yet".into());
         }
 
@@ -101,15 +115,17 @@ impl<'a> ProcessSignal<'a> {
         let stat = String::from_utf8_lossy(&read("stat")?).into_owned();
         let fields: Vec<&str> = stat.rsplit_once(") ")?.1.split(' ').collect();
         let field = |number_in_manual: usize| fields.get(number_in_manual - 3)?.parse::<u64>().ok();
-        if fields[0] == "Z" {
+
+        // The first thread may have ended while others run.
+        if fields[0] == "Z" && field(20)? == 1 {
             return None;
         }
 
-        let uptime_s = clock_gettime(ClockId::Boottime).tv_sec as u64;
+        let uptime = Duration::try_from(clock_gettime(ClockId::Boottime)).ok()?;
         Some(Process {
             pid,
             parent: field(4)? as i32,
-            age_s: uptime_s.saturating_sub(field(22)?.div_ceil(TICKS_A_SECOND)),
+            age: uptime.saturating_sub(Duration::from_millis(field(22)? * TICK_MS)),
             blocked: field(32)?,
             caught: field(34)?,
         })
@@ -117,16 +133,17 @@ impl<'a> ProcessSignal<'a> {
 }
 
 impl Process {
-    fn handles(&self, signal: Signal) -> bool {
+    fn is_ready_for(&self, signal: Signal) -> bool {
         let has = |set: u64, signal: Signal| set >> (signal.as_raw() - 1) & 1 == 1;
 
         // A program that reads a signal from a descriptor blocks that one. All signals are blocked,
         // even SIGSEGV, only for the moment of starting a thread or a child.
         let is_read = has(self.blocked, signal) && !has(self.blocked, Signal::SEGV);
         let catches_all = has(self.caught, Signal::URG) && has(self.caught, Signal::PROF);
-        let may_be_starting = catches_all && self.age_s < MIN_AGE_OF_GO_S;
+        let may_be_starting = catches_all && self.age < MIN_AGE_OF_GO;
 
-        (has(self.caught, signal) || is_read) && !may_be_starting
+        let has_handler = (has(self.caught, signal) || is_read) && !may_be_starting;
+        has_handler || self.age >= MIN_AGE_WITHOUT_HANDLER
     }
 }
 

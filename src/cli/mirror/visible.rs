@@ -3,9 +3,11 @@
 //! A subfolder stays when its last file is removed, because a program may be watching the
 //! subfolder. The mirror never touches what it has not created. It recognises its own links by
 //! their targets. It recognises its own subfolders and plain files from a list in a hidden file,
-//! and adds each name to that list before it creates the subfolder or file.
+//! and each name is in that list, and on the disk, before the mirror creates the subfolder or file.
 
+use super::folder::Layout;
 use super::generations::DATA;
+use super::inodes::count_dirty_inode;
 use super::tree::{FileMode, UNFINISHED, kind_of, link_target, make_link, names_in, parents};
 use crate::cli::output::note;
 use rustix::fs::{AtFlags, CWD, RenameFlags, Timespec, Timestamps};
@@ -22,13 +24,14 @@ const MAX_EMPTY_FOLDERS: usize = 256;
 
 pub struct Visible {
     root: PathBuf,
+    layout: Layout,
     mode: FileMode,
     /// The names in the file [`MADE`], which may have more until [`Visible::save`].
     made: BTreeSet<String>,
     is_saved: bool,
     /// The subfolders without a key, the longest empty first.
     empty: Vec<String>,
-    /// What others have put where a file or a subfolder belongs.
+    /// What others have put where a file or a subfolder belongs, and the log has named.
     obstacles: BTreeSet<String>,
 }
 
@@ -42,7 +45,7 @@ pub enum Moment {
 
 impl Visible {
     /// Also returns the names of the links and the plain files that earlier mirrors have made.
-    pub fn open(root: &Path, mode: FileMode) -> io::Result<(Self, Vec<String>)> {
+    pub fn open(root: &Path, layout: Layout, mode: FileMode) -> io::Result<(Self, Vec<String>)> {
         let list = match fs::read(root.join(MADE)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             list => list?,
@@ -52,6 +55,7 @@ impl Visible {
 
         let mut this = Self {
             root: root.into(),
+            layout,
             mode,
             made: BTreeSet::new(),
             is_saved: list.is_empty() || list.ends_with('\0'),
@@ -59,14 +63,13 @@ impl Visible {
             obstacles: BTreeSet::new(),
         };
         this.made.extend(whole_names.map(str::to_owned));
-        this.save()?;
         this.replace_links_to_folders()?;
 
         // A link vouches for its subfolders, in case that the list was deleted.
         let mut names = names_in(root)?;
-        names.retain(|name| this.is_own_link(name) || this.is_own_file(name));
+        names.retain(|name| this.is_own_entry(name));
         for parent in names.iter().flat_map(|name| parents(name)) {
-            this.record(format!("{parent}/"))?;
+            this.is_saved &= !this.made.insert(format!("{parent}/"));
         }
 
         for name in this.made.clone() {
@@ -77,6 +80,9 @@ impl Visible {
                 this.forget(&name);
             }
         }
+        this.empty.extend(this.made.iter().rev().filter(|name| name.ends_with('/')).cloned());
+
+        this.save()?;
         Ok((this, names))
     }
 
@@ -110,6 +116,33 @@ impl Visible {
         Ok(())
     }
 
+    /// Adds to the list what the mirror is about to create for these names, with one sync for all.
+    pub fn claim(&mut self, names: &[&str]) -> io::Result<()> {
+        let mut new_entries = String::new();
+        for &name in names {
+            let file = (self.layout == Layout::PlainFiles).then(|| name.to_owned());
+            for entry in parents(name).rev().map(|parent| format!("{parent}/")).chain(file) {
+                if self.made.contains(&entry) {
+                    continue;
+                }
+                if self.is_foreign(entry.trim_end_matches('/')) {
+                    break;
+                }
+
+                new_entries.extend([&entry, "\0"]);
+                self.made.insert(entry);
+            }
+        }
+        if new_entries.is_empty() {
+            return Ok(());
+        }
+
+        match File::options().append(true).open(self.root.join(MADE)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => self.write_list(),
+            list => write_and_sync(list?, &new_entries),
+        }
+    }
+
     /// Makes the link for this name, unless it is there.
     pub fn link(&mut self, name: &str, moment: Moment) -> io::Result<()> {
         if self.is_own_link(name) || !self.make_way(name, moment)? {
@@ -135,12 +168,11 @@ impl Visible {
             return fs::remove_file(source);
         }
 
-        self.record(name.to_owned())?;
         fs::rename(source, self.root.join(name))
     }
 
     pub fn remove(&mut self, name: &str) -> io::Result<()> {
-        if self.is_own_link(name) || self.is_own_file(name) {
+        if self.is_own_entry(name) {
             fs::remove_file(self.root.join(name))?;
         }
         self.forget(name);
@@ -159,17 +191,18 @@ impl Visible {
             let _ = rustix::fs::utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW);
         };
 
-        if name == "." || self.is_own_link(name) {
+        if self.is_own_link(name) {
             touch(name);
         }
         parents(name).filter(|parent| self.is_own_folder(parent)).for_each(touch);
     }
 
     /// Removes the empty subfolders beyond the limit, and saves the list.
-    pub fn tidy(&mut self, has_keys: impl Fn(&str) -> bool) -> io::Result<()> {
-        let is_empty = |name: &&String| name.strip_suffix('/').is_some_and(|it| !has_keys(it));
+    pub fn tidy(&mut self, removed: &[&str], has_keys: impl Fn(&str) -> bool) -> io::Result<()> {
+        let emptied = removed.iter().flat_map(|name| parents(name)).map(|it| format!("{it}/"));
+        let is_empty = |folder: &String| self.made.contains(folder) && !has_keys(folder);
         let mut empty = BTreeSet::new();
-        empty.extend(self.made.iter().filter(is_empty).cloned());
+        empty.extend(self.empty.iter().cloned().chain(emptied).filter(is_empty));
 
         // In reverse, each folder comes after those within it.
         self.empty.retain(|folder| empty.remove(folder));
@@ -182,22 +215,16 @@ impl Visible {
         self.save()
     }
 
-    /// Whether each of these names leads to a file, or is still taken by what others have made.
-    pub fn has_all<'a>(&mut self, mut names: impl Iterator<Item = &'a str>) -> bool {
+    /// Whether this name has its link or file, or is taken by what others have made.
+    pub fn has(&mut self, name: &str) -> bool {
         // A subfolder of the mirror's is an obstacle only while others have something in it.
-        self.obstacles.clone().iter().for_each(|name| self.remove_empty_folder(name));
-
-        let is_blocked = |name| parents(name).chain([name]).any(|it| self.obstacles.contains(it));
-        let has_list = self.made.is_empty() || self.root.join(MADE).exists();
-
-        has_list
-            && self.obstacles.iter().all(|path| kind_of(&self.root.join(path)).is_some())
-            && names.all(|name| is_blocked(name) || self.root.join(name).exists())
+        self.remove_empty_folder(name);
+        kind_of(&self.root.join(name)).is_some() || parents(name).any(|it| self.is_foreign(it))
     }
 
-    /// Writes the list even if it has not changed, since it may have been deleted.
-    pub fn save_again(&mut self) -> io::Result<()> {
-        self.is_saved = self.made.is_empty();
+    /// Without the list, the next mirror would take the subfolders and plain files for foreign.
+    pub fn restore_list(&mut self) -> io::Result<()> {
+        self.is_saved &= self.made.is_empty() || self.root.join(MADE).exists();
         self.save()
     }
 
@@ -206,8 +233,18 @@ impl Visible {
     }
 
     fn is_own_link(&self, name: &str) -> bool {
-        let target = fs::read_link(self.root.join(name));
-        target.is_ok_and(|target| target == link_target(name, DATA)) && self.kind_of(name).is_some()
+        let path = self.root.join(name);
+        let Ok(target) = fs::read_link(&path) else { return false };
+        count_dirty_inode(&path);
+        target == link_target(name, DATA) && self.kind_of(name).is_some()
+    }
+
+    fn is_own_entry(&self, name: &str) -> bool {
+        self.is_own_link(name) || self.is_own_file(name)
+    }
+
+    fn is_foreign(&self, name: &str) -> bool {
+        self.kind_of(name).is_some() && !self.is_own_folder(name) && !self.is_own_entry(name)
     }
 
     fn is_own_folder(&self, name: &str) -> bool {
@@ -222,9 +259,9 @@ impl Visible {
 
     /// Makes the subfolders for this name. Returns whether the name is free, or the mirror's own.
     fn make_way(&mut self, name: &str, moment: Moment) -> io::Result<bool> {
+        self.claim(&[name])?;
         for parent in parents(name).rev() {
             if kind_of(&self.root.join(parent)).is_none() {
-                self.record(format!("{parent}/"))?;
                 self.mode.create_folder(&self.root.join(parent))?;
             } else if !self.is_own_folder(parent) {
                 self.note_obstacle(parent, moment);
@@ -234,7 +271,7 @@ impl Visible {
 
         self.remove_empty_folder(name);
         let is_free = kind_of(&self.root.join(name)).is_none();
-        let is_usable = is_free || self.is_own_link(name) || self.is_own_file(name);
+        let is_usable = is_free || self.is_own_entry(name);
         if !is_usable {
             self.note_obstacle(name, moment);
         }
@@ -264,29 +301,24 @@ impl Visible {
         }
     }
 
-    fn record(&mut self, name: String) -> io::Result<()> {
-        let entry = format!("{name}\0");
-        if !self.made.insert(name) {
-            return Ok(());
-        }
-
-        match File::options().append(true).open(self.root.join(MADE)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => self.save_again(),
-            list => list?.write_all(entry.as_bytes()),
-        }
-    }
-
     fn forget(&mut self, name: &str) {
         self.is_saved &= !self.made.remove(name);
     }
 
     fn save(&mut self) -> io::Result<()> {
-        if !self.is_saved {
-            let list: String = self.made.iter().flat_map(|name| [name, "\0"]).collect();
-            fs::write(self.root.join(UNFINISHED), list)?;
-            fs::rename(self.root.join(UNFINISHED), self.root.join(MADE))?;
-            self.is_saved = true;
-        }
+        if self.is_saved { Ok(()) } else { self.write_list() }
+    }
+
+    fn write_list(&mut self) -> io::Result<()> {
+        let list: String = self.made.iter().flat_map(|name| [name, "\0"]).collect();
+        write_and_sync(File::create(self.root.join(UNFINISHED))?, &list)?;
+        fs::rename(self.root.join(UNFINISHED), self.root.join(MADE))?;
+        self.is_saved = true;
         Ok(())
     }
+}
+
+fn write_and_sync(mut file: File, text: &str) -> io::Result<()> {
+    file.write_all(text.as_bytes())?;
+    file.sync_data()
 }

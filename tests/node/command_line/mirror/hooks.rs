@@ -11,6 +11,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
+use std::time::Instant;
 
 fn spawn(command: &mut Command) -> Process {
     Process::spawn_with_stdout(command, Stdio::null(), |_| {}).expect("the program exists")
@@ -124,7 +125,12 @@ fn a_request_is_repeated_until_the_program_accepts_it() {
     mirror.wait_until_it_says("/-/reload: given up after 3000 ms");
     answer("HTTP/1.1 500 Oops\r\n\r\nbad rule\x1b\n");
     mirror.wait_until_it_says(r#"500 Oops "bad rule\u{1b}""#);
-    answer("HTTP/1.1 204 No Content\r\n\r\n");
+    answer("HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 503 Busy\r\n\r\n");
+    mirror.wait_until_it_says("503 Busy");
+
+    // Together they are longer than one response may be.
+    let interim = "HTTP/1.1 103 Early Hints\r\nLink: </style.css>\r\n\r\n".repeat(500);
+    answer(&(interim + "HTTP/1.1 204 No Content\r\n\r\n"));
     mirror.wait_until_it_says("has succeeded");
 
     write_together(&node, &contents(&[("file", "1")]));
@@ -134,12 +140,12 @@ fn a_request_is_repeated_until_the_program_accepts_it() {
 }
 
 #[test]
-fn a_signal_waits_for_the_process_and_for_its_handler() {
+fn a_signal_goes_only_to_a_process_from_before_the_change_and_waits_for_its_handler() {
     let node = Node::alone(&[]);
     let [scratch, folder] = [Scratch::new(), Scratch::new()];
     let name = format!("shop-{:016x}", fastrand::u64(..));
-    let mirror =
-        start_mirror(&node, &folder, &["--reload-process", &name, "--reload-signal", "SIGUSR1"]);
+    let options = ["--reload-process", &name, "--reload-signal", "SIGUSR1"];
+    let mut mirror = start_mirror(&node, &folder, &options);
     mirror.wait_until_it_says("there is no such process");
 
     // The subshell has the same name, and would end by the signal.
@@ -150,6 +156,19 @@ fn a_signal_waits_for_the_process_and_for_its_handler() {
     let program = format!("{}/{name}", scratch.path);
     symlink("/bin/sh", &program).unwrap();
     let mut process = spawn(Command::new(program).args(["-c", script]).current_dir(&scratch.path));
+    mirror.wait_until_it_says("the process started after the last change");
+
+    // The next mirror learns the time of that change from the folder.
+    drop(mirror);
+    mirror = start_mirror(&node, &folder, &options);
+    mirror.wait_until_it_says("the process started after the last change");
+
+    write_together(&node, &contents(&[("file", "0")]));
+    mirror.wait_until_it_says("no handler for the signal yet");
+
+    // This one owes the reload that its predecessor could not send.
+    drop(mirror);
+    mirror = start_mirror(&node, &folder, &options);
     mirror.wait_until_it_says("no handler for the signal yet");
 
     let reloads = || fs::read(format!("{}/reloads", scratch.path)).unwrap_or_default().len();
@@ -158,6 +177,37 @@ fn a_signal_waits_for_the_process_and_for_its_handler() {
     write_together(&node, &contents(&[("file", "1")]));
     eventually("it reloads after a change", || same(reloads(), 2));
     assert!(process.try_wait().is_none());
+}
+
+#[test]
+#[ignore = "sits out a minute"]
+fn a_process_that_shows_no_handler_gets_the_signal_at_the_age_of_a_minute() {
+    let node = Node::alone(&[]);
+    let [scratch, folder] = [Scratch::new(), Scratch::new()];
+    let name = format!("shop-{:08x}", fastrand::u32(..));
+
+    // While a thread is in sigwait, /proc shows the signal as neither caught nor blocked.
+    let source = "#include <signal.h>
+        int main(void) {
+            sigset_t set;
+            int number;
+            sigemptyset(&set);
+            sigaddset(&set, SIGHUP);
+            sigprocmask(SIG_BLOCK, &set, 0);
+            return sigwait(&set, &number);
+        }";
+    let program = format!("{}/{name}", scratch.path);
+    let mut compiler = Command::new("cc");
+    compiler.args(["-o", &program, &scratch.file("shop.c", source)]);
+    assert!(compiler.status().unwrap().success());
+
+    let began_at = Instant::now();
+    let mut process = spawn(&mut Command::new(program));
+    let mirror = start_mirror(&node, &folder, &["--reload-process", &name]);
+    mirror.wait_until_it_says("no handler for the signal yet");
+
+    let status = eventually("it gets the signal", || process.try_wait().ok_or(String::new()));
+    assert!(status.success() && began_at.elapsed().as_secs() >= 59, "{status}");
 }
 
 #[test]

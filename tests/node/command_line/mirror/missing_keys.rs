@@ -160,6 +160,32 @@ fn a_tombstone_from_a_peer_that_lacks_the_map_too_takes_a_kept_file_away() {
     assert!(has_missing_keys(&own));
 }
 
+#[test]
+fn a_default_is_followed_unless_it_would_displace_a_kept_file() {
+    let [defaults, folder] = [Scratch::new(), Scratch::new()];
+    let earlier = Node::alone(&[]);
+    write_together(&earlier, &contents(&[("kept", "1"), ("same", "default")]));
+    stdout_of(&earlier, &["mirror", PREFIX, &folder.path, "--once"]);
+
+    std::fs::create_dir_all(format!("{}/files/kept", defaults.path)).unwrap();
+    defaults.file("files/kept/inner", "default");
+    defaults.file("files/same", "default");
+    let settings = [("READY_TIMEOUT", "0s"), ("DEFAULTS_DIR", &defaults.path)];
+    let own = Cluster::addresses(2).start(0, &settings);
+    let mirror = start_mirror(&own, &folder, &[]);
+    mirror.wait_until_it_says("keeping 1");
+
+    defaults.file("files/same", "changed");
+    wait_for_files(&folder, &contents(&[("kept", "1"), ("same", "changed")]));
+
+    mirror.signal("STOP");
+    write_together(&own, &contents(&[("kept", "")]));
+    delete(&own, "kept");
+    mirror.signal("CONT");
+    wait_for_files(&folder, &contents(&[("kept/inner", "default"), ("same", "changed")]));
+    assert!(has_missing_keys(&own));
+}
+
 /// A guest that finds no pod is in the state of a pod whose Service is gone, and needs no DNS.
 #[test]
 fn a_sidecar_that_does_not_claim_the_map_is_not_believed_even_without_the_problem() {

@@ -5,6 +5,7 @@ mod watchers;
 mod ownership;
 mod missing_keys;
 mod hooks;
+mod disk;
 mod model;
 
 use super::Scratch;

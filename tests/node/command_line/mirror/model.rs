@@ -2,13 +2,17 @@
 //!
 //! All the while a reader checks that no file is torn or missing, and that two files which are
 //! always written together never differ. A watcher holds its watches through the whole run, and
-//! reads a file only after an event for it. `SEED=N` repeats the steps of a run.
+//! reads a file only after an event for it. A check reports what each batch has staged, and on a
+//! real disk the power fails at random steps. `SEED=N` repeats the steps of a run.
 
+use super::disk::Disk;
 use super::{
-    Contents, PREFIX, Watch, contents, delete, start_mirror, wait_for_files, write_together,
+    Contents, LAYOUTS, PREFIX, Watch, contents, delete, read_folder, start_mirror, wait_for_files,
+    write_together,
 };
-use crate::command_line::Scratch;
-use crate::support::{Cluster, KIB, Node, eventually, same};
+use crate::command_line::running::Running;
+use crate::command_line::{Scratch, run_client, stderr};
+use crate::support::{Cluster, KIB, Node, eventually, same, skip};
 use fastrand::Rng;
 use rustix::fs::inotify::{ReadFlags, WatchFlags};
 use std::fs;
@@ -29,6 +33,11 @@ const TWINS: [&str; 2] = ["certificate", "private/key"];
 /// No key has these names, so they stay folders. The last two often have no key.
 const WATCHED: [&str; 4] = ["", "private/", "routes/", "h/i/"];
 
+/// Names each link in `$STAGED` that hides a change, and then lists the files with their letters.
+const REPORT_STAGED: &str = r#"cd "$STAGED" && exec >&2
+    for name in $(find . -type l); do cmp -s $name ../$name || echo "only a link: $name"; done
+    echo staged: $(grep -Ro ^. . | LC_ALL=C sort -t: -k1,1)"#;
+
 /// A value in which a missing or a foreign part would show: one letter, as often as its rank says.
 fn whole_value(letter: u8) -> Vec<u8> {
     vec![letter; usize::from(letter - b'a' + 1) * KIB]
@@ -45,8 +54,7 @@ fn expected_files(map: &Contents) -> Contents {
     files
 }
 
-/// Returns whether it could compare the twins.
-fn check_files(folder: &str) -> bool {
+fn check_each_file_is_whole(folder: &str) {
     for name in USABLE.iter().chain(&TWINS) {
         match fs::read(format!("{folder}/{name}")) {
             Ok(value) => {
@@ -55,16 +63,52 @@ fn check_files(folder: &str) -> bool {
             Err(error) => assert!(!TWINS.contains(name), "{name}: {error}"),
         }
     }
+}
 
-    // As with a ConfigMap, the tree that a reader has resolved may vanish, but is never mixed.
+/// Returns whether it could compare the twins.
+fn check_twins(folder: &str) -> bool {
     let Ok(tree) = fs::read_link(format!("{folder}/..data")) else { return false };
     let [Ok(first), Ok(second)] =
         TWINS.map(|name| fs::read(format!("{folder}/{}/{name}", tree.display())))
     else {
         return false;
     };
-    assert!(first == second, "the twins differ");
-    true
+
+    // An `open` that is preempted within a replaced tree can reach the file of a later batch. That
+    // tree is gone by then, which tells the reader to start again.
+    let is_still_there = fs::exists(format!("{folder}/{}", tree.display())).unwrap();
+    assert!(first == second || !is_still_there, "the twins differ");
+    is_still_there
+}
+
+fn check_staged_links(mirror: &Running) {
+    assert!(!mirror.said().contains("only a link"));
+}
+
+/// Waits until the check's latest report lists these files.
+fn wait_for_staged(mirror: &Running, files: &Contents) {
+    let field = |(name, value): (&String, &Vec<u8>)| format!(" ./{name}:{}", char::from(value[0]));
+    let report = format!("staged:{}\n", files.iter().map(field).collect::<String>());
+    eventually("the check has seen the files", || same(mirror.said().ends_with(&report), true));
+}
+
+/// Halts the mirror for a moment, and goes on with what a power cut would leave of the disk.
+fn check_power_cut(disk: &Disk, mirror: &Running, layout: &[&str], node: &Node, map: &Contents) {
+    mirror.signal("STOP");
+    eventually("the mirror has left its system call", || {
+        let status = fs::read_to_string(format!("/proc/{}/status", mirror.pid())).unwrap();
+        same(status.contains("(stopped)"), true)
+    });
+    let after_cut = disk.after_power_cut();
+    mirror.signal("CONT");
+
+    // A sidecar that lacks the map could not mend a file.
+    let folder = &after_cut.folder.path;
+    check_each_file_is_whole(folder);
+
+    let once = run_client(node, &[&["mirror", PREFIX, folder, "--once"], layout].concat(), b"");
+    assert!(once.status.success() && !stderr(&once).contains("not created"), "{}", stderr(&once));
+    assert!(read_folder(folder.as_ref()).unwrap() == expected_files(map), "the files differ");
 }
 
 /// A program that knows the files of the watched folders from their events.
@@ -99,19 +143,42 @@ impl Watcher {
     }
 }
 
+/// What a history has besides writes, deletions and kills.
+#[derive(Clone, Copy)]
+enum Extra<'a> {
+    Nothing,
+    Check,
+    PowerCuts(&'a Disk),
+}
+
 #[test]
 fn a_folder_of_links_ends_equal_to_the_prefix_and_is_never_torn() {
-    let comparisons = check_random_history(&[]);
+    let comparisons = check_random_history(&Scratch::new(), &[], Extra::Nothing);
     assert!(comparisons > 0);
 }
 
 #[test]
 fn so_does_a_folder_of_plain_files() {
-    check_random_history(&["--plain-files"]);
+    check_random_history(&Scratch::new(), &["--plain-files"], Extra::Nothing);
+}
+
+#[test]
+fn a_check_finds_all_files_as_they_will_be_and_each_change_as_a_regular_file() {
+    for layout in LAYOUTS {
+        check_random_history(&Scratch::new(), layout, Extra::Check);
+    }
+}
+
+#[test]
+fn host_no_power_cut_tears_a_file_or_takes_it_from_the_mirror() {
+    for layout in LAYOUTS {
+        let Some(disk) = Disk::new() else { return skip("this needs root and mkfs.ext4") };
+        check_random_history(&disk.folder, layout, Extra::PowerCuts(&disk));
+    }
 }
 
 /// Returns how often the twins were compared.
-fn check_random_history(layout: &[&str]) -> u32 {
+fn check_random_history(folder: &Scratch, layout: &[&str], extra: Extra<'_>) -> u32 {
     let seed =
         std::env::var("SEED").map_or_else(|_| Rng::new().u64(..), |seed| seed.parse().unwrap());
     println!("SEED={seed}");
@@ -121,15 +188,17 @@ fn check_random_history(layout: &[&str]) -> u32 {
     let addresses = Cluster::addresses(2);
     let [other, mut own] = [0, 1].map(|index| addresses.start(index, &[]));
     other.wait_until_ready();
-    let folder = Scratch::new();
-    let options = [layout, &["--settle", "2ms"]].concat();
+    let mut options = [layout, &["--settle", "2ms"]].concat();
+    if let Extra::Check = extra {
+        options.extend(["--check", REPORT_STAGED]);
+    }
 
     let first_names = [TWINS[0], TWINS[1], "routes/shop", "h/i/j"];
     let mut map = contents(&first_names.map(|name| (name, whole_value(b'a'))));
     write_together(&other, &map);
-    let mut mirror = start_mirror(&own, &folder, &options);
-    wait_for_files(&folder, &map);
-    let watcher = &Mutex::new(Watcher::start(&folder, map.clone()));
+    let mut mirror = start_mirror(&own, folder, &options);
+    wait_for_files(folder, &map);
+    let watcher = &Mutex::new(Watcher::start(folder, map.clone()));
 
     std::thread::scope(|scope| {
         // Dropping the sender ends the reader, even after a panic.
@@ -138,7 +207,8 @@ fn check_random_history(layout: &[&str]) -> u32 {
         let reader = scope.spawn(move || {
             let mut comparisons = 0;
             while stopped.try_recv() == Err(TryRecvError::Empty) {
-                comparisons += u32::from(check_files(path));
+                check_each_file_is_whole(path);
+                comparisons += u32::from(check_twins(path));
                 watcher.lock().unwrap().follow_events();
             }
             comparisons
@@ -166,21 +236,36 @@ fn check_random_history(layout: &[&str]) -> u32 {
 
                 // Lets the kills fall into every phase of a batch.
                 std::thread::sleep(Duration::from_micros(rng.u64(..8_000)));
+                if let (Extra::PowerCuts(disk), 0) = (extra, rng.u8(..5)) {
+                    check_power_cut(disk, &mirror, layout, &other, &map);
+                }
                 if step == kills_sidecar_at || (round, step) == (0, 0) {
                     own.kill();
                     own.start_again(&[]);
                 }
                 if rng.u8(..8) == 0 || (round, step) == (1, 0) {
                     assert!(mirror.is_running(), "{}", mirror.said());
+                    check_staged_links(&mirror);
                     drop(mirror);
-                    mirror = start_mirror(&own, &folder, &options);
+                    mirror = start_mirror(&own, folder, &options);
                 }
             }
+
+            // So that the mirror which is running now has a batch to check.
+            let last = contents(&[("last", whole_value(b'a' + round as u8))]);
+            write_together(&other, &last);
+            map.extend(last);
+
             let mut expected = expected_files(&map);
-            wait_for_files(&folder, &expected);
+            wait_for_files(folder, &expected);
+            if let Extra::Check = extra {
+                wait_for_staged(&mirror, &expected);
+                check_staged_links(&mirror);
+            }
 
             expected.retain(|name, _| WATCHED.contains(&name.trim_end_matches(|it| it != '/')));
             eventually("the watcher has every current value", || {
+                assert!(!reader.is_finished(), "the reader has failed");
                 same(watcher.lock().unwrap().files == expected, true)
             });
         }

@@ -5,11 +5,13 @@ use super::{
     write_together,
 };
 use crate::command_line::{Scratch, stdout_of};
-use crate::support::{Node, eventually, same};
+use crate::harness::process::Process;
+use crate::support::{HANG_LIMIT, Node, eventually, same, skip};
 use rustix::fs::inotify::{ReadFlags, WatchFlags};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::process::Command;
+use std::time::Instant;
 
 #[test]
 fn every_kind_of_watcher_hears_of_each_batch() {
@@ -69,20 +71,43 @@ fn a_file_gets_no_event_until_its_change_is_published() {
 
 /// In the other order, a second kill would leave the watchers with old values for good.
 #[test]
-fn watchers_hear_of_an_interrupted_batch_before_its_trace_is_removed() {
+fn watchers_hear_of_an_interrupted_batch_before_it_is_stamped_and_then_no_more() {
     let node = Node::alone(&[]);
     let folder = Scratch::new();
     write_together(&node, &contents(&[("top", "0")]));
     stdout_of(&node, &["mirror", PREFIX, &folder.path, "--once"]);
 
-    let replaced_tree = "..mirror-0";
-    fs::create_dir(format!("{}/{replaced_tree}", folder.path)).unwrap();
-    let watch = Watch::on(&folder, "", WatchFlags::MODIFY | WatchFlags::DELETE);
-    stdout_of(&node, &["mirror", PREFIX, &folder.path, "--once"]);
+    let stamp = "..mirror-changed";
+    fs::remove_file(format!("{}/{stamp}", folder.path)).unwrap();
+    let watch = Watch::on(&folder, "", WatchFlags::MODIFY | WatchFlags::CREATE);
+    let events_of_a_run = || {
+        stdout_of(&node, &["mirror", PREFIX, &folder.path, "--once"]);
+        let mut names: Vec<String> = watch.events().into_iter().map(|(name, _)| name).collect();
+        names.retain(|name| name == "top" || name == stamp);
+        names.dedup();
+        names
+    };
 
-    let mut names: Vec<String> = watch.events().into_iter().map(|(name, _)| name).collect();
-    names.retain(|name| name == "top" || name == replaced_tree);
-    assert_eq!(names, ["top", replaced_tree]);
+    assert_eq!(events_of_a_run(), ["top", stamp]);
+    assert_eq!(events_of_a_run(), [""; 0]);
+}
+
+#[test]
+fn a_new_file_has_its_lasting_real_path_when_it_appears() {
+    let node = Node::alone(&[]);
+    let folder = Scratch::new();
+    let _mirror = start_mirror(&node, &folder, &[]);
+    write_together(&node, &contents(&[("new", "")]));
+
+    // Without a pause, so as to look within the batch.
+    let began_at = Instant::now();
+    let real_path = loop {
+        assert!(began_at.elapsed() < *HANG_LIMIT, "the file does not appear");
+        if let Ok(path) = fs::canonicalize(format!("{}/new", folder.path)) {
+            break path;
+        }
+    };
+    assert!(real_path.ends_with("..mirror-files/new"), "{real_path:?}");
 }
 
 #[test]
@@ -152,6 +177,81 @@ fn removed_files_come_back() {
         mirror.assert_prints("\n");
         assert_eq!(read_folder(folder.path.as_ref()).unwrap(), files);
         assert!(!mirror.said().contains("was not created by the mirror"));
+    }
+}
+
+/// So many that the mirror does not look at all of them while a test runs.
+fn write_many_files(node: &Node) {
+    for folder in 0..3 {
+        let names = (0..1000).map(|number| format!("sub/{folder}/{number}"));
+        write_together(node, &names.map(|name| (name, Vec::new())).collect());
+    }
+}
+
+#[test]
+fn one_removed_file_among_many_is_back_before_the_next_reload() {
+    let node = Node::alone(&[]);
+    write_many_files(&node);
+
+    let visible = ["rm $0/sub/0/0", "mv $0/sub/0 $0/..moved", "rm $0/late/file"];
+    let hidden = ["..mirror-files", "..data", "..mirror-staged"];
+    let hidden = hidden.map(|tree| format!("rm $0/{tree}/sub/0/0"));
+    let with_links = visible.into_iter().chain(hidden.iter().map(String::as_str)).collect();
+
+    for (layout, damages) in LAYOUTS.into_iter().zip([with_links, visible.to_vec()]) {
+        let folder = Scratch::new();
+        let count = format!("ls -L {0}/sub/0/0 {0}/late/file 2>&1 | grep -c ^/", folder.path);
+        let mut mirror = start_mirror(&node, &folder, &[layout, &["--exec", &count]].concat());
+        mirror.assert_prints("1\n");
+        write_together(&node, &contents(&[("late/file", "")]));
+        mirror.assert_prints("2\n");
+
+        for (number, damage) in damages.into_iter().enumerate() {
+            // The mirror begins to watch with its first batch after a repair.
+            write_together(&node, &contents(&[("trigger", "before")]));
+            mirror.assert_prints("2\n");
+
+            assert!(
+                Command::new("sh").args(["-c", damage, &folder.path]).status().unwrap().success()
+            );
+            write_together(&node, &contents(&[("trigger", damage)]));
+            mirror.assert_prints("2\n");
+            eventually("the mirror has said so", || {
+                same(mirror.said().matches("writing them again").count(), number + 1)
+            });
+        }
+        delete(&node, "late/file");
+    }
+}
+
+#[test]
+fn host_a_change_among_many_files_costs_few_system_calls() {
+    let node = Node::alone(&[]);
+    write_many_files(&node);
+
+    for layout in LAYOUTS {
+        let [folder, scratch] = [Scratch::new(), Scratch::new()];
+        let mut mirror = start_mirror(&node, &folder, &[layout, &["--exec", "echo"]].concat());
+        mirror.assert_prints("\n");
+
+        let trace = format!("{}/trace", scratch.path);
+        let mut strace = Command::new("strace");
+        strace.args(["-o", &trace, "-p", &mirror.pid().to_string()]);
+        let Ok(_strace) = Process::spawn(&mut strace, |_| {}) else {
+            return skip("strace is not installed");
+        };
+        let calls = || fs::read_to_string(&trace).unwrap_or_default().lines().count();
+        eventually("strace has attached", || same(calls() > 0, true));
+
+        // The median leaves out the look at all files, which the mirror takes now and then.
+        let mut costs = ["1", "2", "3", "4", "5"].map(|value| {
+            let before = calls();
+            write_together(&node, &contents(&[("sub/0/0", value)]));
+            mirror.assert_prints("\n");
+            calls() - before
+        });
+        costs.sort_unstable();
+        assert!((10..300).contains(&costs[2]), "{layout:?}: {costs:?}");
     }
 }
 
