@@ -17,6 +17,7 @@ PATH=$PATH:/usr/sbin:/sbin
 pattern=${2:-.}
 seconds=${3:-20}
 cuts=3
+disk=$scratch/disk
 RANDOM=${SEED:-$RANDOM}
 
 install "$1" "$scratch/gossip-sidecar" || exit 1
@@ -38,11 +39,22 @@ boot() {
     check $? "$name: it runs to its end ($((SECONDS - began)) s)"
 }
 
-# Each boot checks what the earlier ones have saved. The first cut comes straight after a save.
-power_cuts() {
-    local disk=$scratch/disk delay=0 cut
+new_disk() {
     rm -f "$disk"
     truncate --size 320M "$disk" && mkfs.ext4 -q "$disk" >/dev/null || exit 1
+}
+
+many_files() {
+    local limit_mib
+    limit_mib=$(grep -oPm1 'limits: {memory: \K[0-9]+' "$here/../../deploy/mirror/containers.yaml") || exit 1
+    new_disk
+    boot mirror -d "$disk" guest mirror "$limit_mib"
+}
+
+# Each boot checks what the earlier ones have saved. The first cut comes straight after a save.
+power_cuts() {
+    local delay=0 cut
+    new_disk
 
     for ((cut = 0; cut < cuts; cut++)); do
         boot "power-cuts, cut $((cut + 1)) after $delay s" -d "$disk" -c "$delay" guest restore-and-write "$cut"
@@ -62,6 +74,7 @@ for kernel in ${KERNELS:-linux-6.1}; do
         boot "bad-habits, $kernel" -k "$kernel" -t $((900 + 30 * seconds)) env HTTP_THREADS=4 guest bad-habits "$seconds"
 done
 [[ ! power-cuts =~ $pattern ]] || power_cuts
+[[ ! mirror =~ $pattern ]] || many_files
 [[ ! nfs =~ $pattern ]] || boot nfs -t $((900 + seconds)) guest nfs $((1 + seconds / 60))
 
 [ $((passed + failed)) -gt 0 ] || check 1 "a case matches '$pattern'"

@@ -12,6 +12,7 @@ mod witnesses;
 mod memory;
 mod habits;
 mod power;
+mod mirror;
 mod nfs;
 
 use std::time::Duration;
@@ -25,6 +26,7 @@ fn main() {
         ["list"] => memory::CASES.iter().for_each(|(name, _)| println!("{name}")),
         ["enter", ref arguments @ ..] => sidecar::enter_container(arguments),
         ["bad-habits", seconds] => habits::all_at_once(Duration::from_secs(number(seconds))),
+        ["mirror", limit_mib] => mirror::many_keys(number(limit_mib)),
         ["nfs", outages] => nfs::outages(number(outages) as usize),
         ["restore", cuts] => drop(power::restore(number(cuts))),
         ["restore-and-write", cuts] => {
