@@ -105,7 +105,8 @@ logChanges: []
 #   - {prefix: nginx/}
 #   - prefix: tls/
 #     name: tls
-#     memory: 32Mi         # follows settings.MAX_VALUE_BYTES by default
+#     memory: 32Mi         # follows settings.MAX_VALUE_BYTES by default. That is for a volume on disk: in memory, a key would
+#                          # take at least 8 KiB more, or 5 KiB with plainFiles
 #     settle: 50ms         # how long to wait for further changes; at most 30s
 #     plainFiles: true     # for programs that cannot handle symbolic links
 #     fileMode: "0644"     # by default the runtime's umask decides

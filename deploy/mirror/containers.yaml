@@ -34,6 +34,7 @@ spec:
             requests: {cpu: 5m, memory: 32Mi}
             limits: {memory: 32Mi}
       volumes:
-        # The volume is on disk. With medium: Memory, each file would permanently take at least 4 KiB of the memory limit.
+        # The volume is on disk. With medium: Memory, each key would permanently take at least 8 KiB of the memory limit, or 5 KiB
+        # with --plain-files.
         - name: gossip-mirror
           emptyDir: {}
