@@ -6,23 +6,20 @@
 use crate::api::encoding::{Sink, base64, leading_text};
 use crate::api::json;
 use crate::api::unprintable::is_invisible;
-use crate::core::store::{Entry, LocalChange};
+use crate::core::store::{Entry, LocalChange, Version};
 
 /// A longer value is cut.
 const MAX_VALUE_BYTES: usize = 1024;
 
-/// Whether a write only renews the value. Giving a permanent value a time to live is more than
-/// that, or a key could be made to vanish without a trace.
-pub fn is_renewal(&LocalChange { old, new, .. }: &LocalChange<'_>) -> bool {
-    let expires = |entry: &Entry| entry.value_expires_ms().is_some();
-    old.is_some_and(|old| old.value() == new.value() && expires(old) == expires(new))
-}
-
-/// The fields that describe a change.
-pub fn describe(&LocalChange { old, new, now_ms }: &LocalChange<'_>) -> String {
+/// The fields that describe a change. `previous` is the version of the key's change before it.
+pub fn describe(change: &LocalChange<'_>, previous: Option<Version>) -> String {
+    let &LocalChange { old, new, now_ms, .. } = change;
     let message = if new.is_tombstone() { "key deleted" } else { "key written" };
     let mut line = format!("msg=\"{message}\" key={} version={}", quoted(new.key()), new.version);
 
+    if let Some(previous) = previous {
+        write!(line, " previous={previous}");
+    }
     write_value(&mut line, "new", new, now_ms);
     if let Some(old) = old {
         write_value(&mut line, "old", old, now_ms);
@@ -71,32 +68,12 @@ pub fn quoted(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::store::Version;
     use proptest::prelude::*;
-
-    fn entry(value: &[u8], expires_ms: Option<u64>) -> Entry {
-        Entry::new("k", Version::new(1, 0, 2), value, expires_ms)
-    }
 
     fn fields_of(value: &[u8]) -> String {
         let mut line = String::new();
-        write_value(&mut line, "old", &entry(value, None), 0);
+        write_value(&mut line, "old", &Entry::lasting("k", Version::new(1, 0, 2), value), 0);
         line
-    }
-
-    #[test]
-    fn a_renewal_keeps_the_value_and_whether_it_expires() {
-        let renews = |old: Option<Entry>, new| {
-            is_renewal(&LocalChange { old: old.as_ref(), new: &new, now_ms: 0 })
-        };
-
-        assert!(renews(Some(entry(b"on", None)), entry(b"on", None)));
-        assert!(renews(Some(entry(b"on", Some(5))), entry(b"on", Some(9))));
-
-        assert!(!renews(Some(entry(b"on", None)), entry(b"on", Some(9))));
-        assert!(!renews(Some(entry(b"on", Some(5))), entry(b"on", None)));
-        assert!(!renews(Some(entry(b"on", None)), entry(b"off", None)));
-        assert!(!renews(None, entry(b"", None)));
     }
 
     #[test]

@@ -5,10 +5,12 @@
 //! peers do not.
 
 use crate::api::access::Credential;
+use crate::api::renewals::is_renewal;
 use crate::api::{Head, Operation, change_line};
 use crate::core::store::LocalChange;
 use crate::node::{Node, token_fingerprint};
 use crate::sys::logger;
+use crate::sys::sync::lock;
 use socket2::Socket;
 
 /// How much of the `User-Agent` is logged. A browser's has about 120 characters.
@@ -57,12 +59,19 @@ impl LoggedClient {
     }
 
     /// Logs a change that the client makes, if its key has one of the prefixes.
-    pub fn log(&self, prefixes: &[String], change: &LocalChange<'_>) {
+    pub fn log(&self, node: &Node, change: &LocalChange<'_>) {
         let key = change.new.key();
-        let is_chosen = prefixes.iter().any(|logged| key.starts_with(logged));
+        let is_chosen = node.config.logged_prefixes.iter().any(|logged| key.starts_with(logged));
+        if !is_chosen {
+            return;
+        }
 
-        if is_chosen && !change_line::is_renewal(change) {
-            logger::log_change(&|| change_line::describe(change) + &self.fields);
+        let previous = change.replaced.map(|entry| lock(&node.renewals).original_of(entry));
+        match previous {
+            Some(original) if is_renewal(change) => {
+                lock(&node.renewals).remember(change.new, original);
+            }
+            _ => logger::log_change(&|| change_line::describe(change, previous) + &self.fields),
         }
     }
 }

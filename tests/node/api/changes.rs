@@ -22,10 +22,11 @@ fn logged_changes(node: &Node) -> Vec<String> {
         .collect()
 }
 
-/// A line without its version and what it says about the client.
+/// A line without its versions and what it says about the client.
 fn essence(line: &str) -> String {
     let (change, _) = line.split_once(" client=").expect("a client over TCP has an address");
-    let words: Vec<&str> = change.split(' ').filter(|word| !word.starts_with("version=")).collect();
+    let is_version = |word: &str| word.starts_with("version=") || word.starts_with("previous=");
+    let words: Vec<&str> = change.split(' ').filter(|word| !is_version(word)).collect();
     words.join(" ")
 }
 
@@ -67,6 +68,23 @@ fn each_change_is_logged_once_in_the_group_by_the_pod_that_takes_it() {
         changes_at(second),
         [r#"written" key="flags/a" new="off" old="on""#, r#"written" key="flags/b" new="1""#]
     );
+}
+
+#[test]
+fn a_line_names_the_change_before_it_across_renewals_and_deletions() {
+    let node = Node::alone(&[LOG_FLAGS]);
+    for value in ["on", "on", "on", "off"] {
+        node.write("flags/a", value);
+    }
+    node.request("DELETE", "/map/flags/a", &[]);
+    node.write("flags/a", "on");
+
+    let lines = logged_changes(&node);
+    let column = |name| -> Vec<Option<&str>> {
+        lines.iter().map(|line| line.split(' ').find_map(|word| word.strip_prefix(name))).collect()
+    };
+    let versions = column("version=");
+    assert_eq!(column("previous="), [None, versions[0], versions[1], versions[2]]);
 }
 
 #[test]

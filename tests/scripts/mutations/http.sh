@@ -44,6 +44,6 @@ mutation "sockets are counted without their buffers" src/node/memory/budget.rs \
 mutation "a stall of the worker counts against its clients" src/node/memory/rate.rs \
     '.min(CHECK_INTERVAL)' '' --test node_tests slow_clients::a_halt
 mutation "a change outside LOG_CHANGES is logged with those inside" src/http/logged_client.rs \
-    'if is_chosen &&' 'if (is_chosen || true) &&' --test node_tests api::changes
+    'if !is_chosen {' 'if !is_chosen && false {' --test node_tests api::changes
 mutation "a deletion of a shorter prefix is not logged" src/http/logged_client.rs \
     ' || logged.starts_with(prefix)' '' --test node_tests api::changes
