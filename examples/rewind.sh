@@ -1,29 +1,102 @@
 #!/bin/sh
 # Reads the collected log of LOG_CHANGES, and prints the values that keys had at an earlier time, for `gossip-sidecar import`.
-# Prints nothing, and fails, if the log cannot tell them exactly. Needs jq.
+# Names the keys that have to be deleted instead. Prints nothing, and fails, if the log cannot tell a value exactly. Needs jq.
 #
 # Usage: rewind.sh TIME KEY <LOG    TIME is in UTC, such as 2026-11-22T13:00:00. A KEY that ends in * stands for a prefix.
+#
+# The lines may come in any order and repeatedly, behind a prefix, or as strings in JSON.
 set -eu
 usage='usage: rewind.sh TIME KEY <LOG'
+time=${1?$usage}
+key=${2?$usage}
+messages='(key written|key deleted|changes not logged)'
 
-# The value that a key had at TIME is the one that its first later change has replaced.
-first_changes=$(jq --null-input --raw-input --compact-output --arg time "${1?$usage}" --arg key "${2?$usage}" '
-    def refuse(reason): "rewind.sh: \(reason)\n" | halt_error(1);
+# With --raw-input, jq 1.6 would garble characters in lines of more than 4 KiB.
+grep -aE "$messages" | jq --null-input --raw-output --rawfile log /dev/stdin \
+    --arg time "${time%Z}" --arg key "$key" --arg messages "$messages" '
+    def refuse(reasons): [reasons | "rewind.sh: \(.)\n"] as $lines | if $lines == [] then . else $lines | add | halt_error(1) end;
+
+    # --- Reading the log ---
+
+    def quoted: "\"(?:[^\"\\\\]|\\\\.)*\"";
+    def field: " (\\w+)=(\(quoted)|[^\\s\"]+)";
     def unquoted: if startswith("\"") then fromjson else . end;
-    def fields: [scan(" ?(\\w+)=(\"(?:[^\"\\\\]|\\\\.)*\"|\\S*)") | {(.[0]): (.[1] | unquoted)}] | add;
+
+    # Of two fields with one name the first counts, since collectors append their own.
+    def fields: [" " + . | scan(field) | {(.[0]): (.[1] | unquoted)}] | reverse | add;
+
+    # The strings of a piece of JSON, which may be one line of an indented document.
+    def json_strings: [fromjson?] as $whole | if $whole == [] then scan(quoted) | [fromjson?] else $whole end | .. | strings;
+
+    # A line of the sidecar is never unwrapped further, since its strings come from clients, who could forge lines there.
+    # `rest` is the start of a field that is cut off.
+    def sidecar_lines:
+        if test("ts=\\S+ level=\\w+ msg=\"") then
+            capture("(?<whole>ts=\\S+ level=\\w+ msg=(?<msg>\(quoted))(?:(?! ts=)\(field))*)(?<rest> \\w+(?:=|\\s*$))?"; "g")
+            | if .msg | test("^\"\($messages)\"$") then (.whole | fields) + {rest} else "about something else" end
+        else json_strings | split("\n")[] | select(test($messages)) | sidecar_lines end;
+
+    def read_log:
+        [$log | split("\n")[] | {text: ., lines: [sidecar_lines]}]
+        | refuse(first(.[] | select(.lines == []) | .text | select(test("\"\($messages)\\\\*\"")))
+            | "cannot read \(.[:200] | tojson): give whole lines of the sidecar, as they are or as strings in JSON")
+        | map(.lines[] | objects);
+
+    def is_time: test("^\\d{4}-\\d\\d-\\d\\dT\\d\\d:\\d\\d(:[0-9.]+)?$");
+    def is_later: .ts >= $time;
     def is_chosen: if $key | endswith("*") then .key | startswith($key[:-1]) else .key == $key end;
 
-    if $time | test("^\\d{4}-\\d\\d-\\d\\dT\\d\\d:\\d\\d(:[0-9.]+)?Z?$") | not then
-        refuse("TIME must be in UTC, such as 2026-11-22T13:00:00")
-    else . end
-    | [inputs | select(test(" msg=\"(key written|key deleted|changes not logged)\" ")) | fields | select(.ts >= ($time | rtrimstr("Z")))]
-    | if any(.dropped) then refuse("a pod has dropped lines since then, so changes may be missing") else . end
-    | map(select(is_chosen)) | group_by(.key) | map(min_by(.version))
-    | if length == 0 then refuse("the log has no change of \($key) since then") else . end
-    | (.[] | select(.old_cut_from) | refuse("the log has only the start of \(.key | tojson): take that value from a backup")), .[]')
+    def has_old: .old // .old_base64 | . != null;
+    def has_new: .new // .new_base64 | . != null;
+    def is_cut_off: .rest or (if .msg == "key written" then has_new else has_old end | not);
 
-printf '%s\n' "$first_changes" |
-    jq --raw-output 'select(.old // .old_base64 | not) | "rewind.sh: \(.key | tojson) had no value then, and is left as it is"' >&2
+    # --- Judging the changes of one key ---
 
-printf '%s\n' "$first_changes" |
-    jq --compact-output 'select(.old // .old_base64) | {key, value: (.old // {base64: .old_base64})} + ({ttl: .old_ttl} | del(.[] | nulls))'
+    # A version begins with twelve hex digits for the Unix time in milliseconds.
+    def time_of_version:
+        reduce (.[:12] | explode[]) as $digit (0; 16 * . + $digit - (if $digit > 57 then 87 else 48 end))
+        | (. / 1000 | floor | todate | rtrimstr("Z")) + "." + ("00\(. % 1000)" | .[-3:]) + "Z";
+
+    # The value that a key had at TIME is the one that its first later change has replaced, unless a line before that is missing.
+    def history: sort_by(.version) | first(.[] | select(is_later)) as $first
+        | {$first, before: map(select(.version < $first.version)) | last, last: last};
+
+    def continues($before):
+        if has_old then [.old, .old_base64, .old_cut_from] == ($before | [.new, .new_base64, .new_cut_from])
+        else $before | (has_new | not) or .new_ttl end;
+
+    # Version 0.5.0 logs no `previous`, and neither does a pod that has no trace of the key. Then only the values can show a gap.
+    def gap: .before as $before | .first
+        | if .previous == null then select($before and (continues($before) | not)) | "a change between \($before.ts) and \(.ts) is missing"
+        elif .previous == $before.version then empty
+        elif .previous < $before.version then "the writer at \(.ts) had not seen the change of \($before.ts)"
+        else .previous | time_of_version | select(. >= $time) | "the write of \(.) is missing, or repeated the value" end;
+
+    def doubt: (.first.key | tojson) as $name
+        | (gap | "the log has a gap for \($name): \(.); add all logs, choose a later TIME, or use a backup"),
+        (select(.first.old_cut_from) | "the log has only the start of \($name): take that value from a backup");
+
+    # --- Printing ---
+
+    def record: {key, value: (.old // {base64: .old_base64})} + ({ttl: .old_ttl} | del(.[] | nulls)) | tojson;
+
+    def del_command: "gossip-sidecar del " + if test("\\A\\w[\\w/.:-]*\\z") then . else "--encoded -- \(@uri | @sh)" end;
+    def needed_deletion: select((.first | has_old | not) and (.last | has_new)) | .first.key
+        | "\(tojson) had no value then, apart from a default or one that has expired; still needed: \(del_command)";
+
+    refuse(select($time | is_time | not) | "TIME must be in UTC, such as 2026-11-22T13:00:00")
+    | read_log
+    | refuse(select(any(is_later and .dropped)) | "a pod has dropped lines since then, so changes may be missing")
+    | map(select(.dropped == null and (.key == null or is_chosen)))
+    | refuse(.[] | select(is_later and is_cut_off) | "the line of \(.ts) is cut off")
+
+    | map(select(is_cut_off | not)) | group_by(.key) | map(history)
+    | refuse(select(. == []) | "the log has no change of \($key) since then")
+    | refuse(.[] | doubt)
+
+    | map(.first | select(has_old) | record) as $records
+    | map(needed_deletion) as $deletions
+    | refuse(select($records == []) | $deletions[], "there is no value to put back")
+
+    # Only halt_error writes plain text to standard error. With 0, the script still succeeds.
+    | $records[], ($deletions | map("rewind.sh: \(.)\n") | add // "" | halt_error(0))'

@@ -13,29 +13,46 @@ cd "$scratch" || exit 1
 sidecar() { "$binary" --server "$net.$1:8081" "${@:2}"; }
 everywhere() { sidecar "$@" --replicas all --wait 60s 2>/dev/null; }
 
-# The lines that the nodes have logged until `an_hour_passes` are shown with an earlier time.
-declare -A old_lines
-an_hour_passes() { for node in 1 2; do old_lines[$node]=$(wc -l <"log-$node"); done; }
+# `an_hour_passes` notes the time, which the manual's `date` then gives as an hour ago. No change shares its millisecond.
+an_hour_passes() { sleep 0.002 && an_hour_ago=$(command date -u +%FT%T.%3N) && sleep 0.002; }
+date() { echo "$an_hour_ago"; }
 
 kubectl() {
     case $1 in
-    logs) for node in 1 2; do sed "1,${old_lines[$node]}s/^ts=[^ ]*/ts=2001-01-01T00:00:00.000Z/" "log-$node"; done ;;
+    logs) cat log-1 log-2 ;;
     exec) sidecar 1 "${@:8}" ;;
     esac
 }
 
-# go_back KEY: the manual's commands, for this key or prefix. The node's log is flushed by then.
-go_back() {
+flush_logs() {
     everywhere 1 put flags-end/1 "$((++marks))" && everywhere 2 put flags-end/2 "$marks"
     eventually "both logs are complete" has_marks
-    (eval "${manual//\'flags\/\*\'/\'$1\'}") >output 2>&1
 }
 marks=0
-has_marks() { grep -q "new=\"$marks\"" log-1 && grep -q "new=\"$marks\"" log-2; }
+has_marks() { grep -q "end/1\".* new=\"$marks\"" log-1 && grep -q "end/2\".* new=\"$marks\"" log-2; }
+
+# go_back KEY: the manual's commands, for this key or prefix.
+go_back() {
+    flush_logs
+    (eval "${manual//\'flags\/\*\'/\'$1\'}") >output 2>&1
+}
+
+# rewind KEY <LOG: only the script.
+rewind() { examples/rewind.sh "$an_hour_ago" "$1" 2>output; }
+
+# refuses KEY REASON TEXT <LOG
+refuses() {
+    local printed
+    ! printed=$(rewind "$1") && [ -z "$printed" ] && says "$2"
+    check $? "$3"
+}
+
 says() { grep -qF "$1" output; }
 flags() { sidecar 1 export flags/ | jq --compact-output 'if .ttl then .ttl = "some" else . end'; }
+as_of_0_5() { sed 's/ previous=[^ ]*//' "$@"; }
 
-export LOG_CHANGES=flags/,flags-end/,large/
+mkdir -p defaults/preset && printf on >defaults/preset/checkout
+export LOG_CHANGES=flags/,flags-end/,large/,preset/,gap/ DEFAULTS_DIR=$scratch/defaults
 service=$net.1,$net.2
 start_nodes 1 2
 
@@ -44,13 +61,14 @@ everywhere 1 put flags/shop old
 everywhere 1 put flags/shop on
 everywhere 2 put flags/shop-2 on
 everywhere 2 put 'flags/a "key" old=x' $'" old="forged" dropped=1\nts=2100 level=info msg="key deleted" key="flags/shop" \\ é \u202e'
+everywhere 2 put flags/forged 'ts=2100 level=warn msg="changes not logged" dropped=1'
+everywhere 1 put flags/wide "$(printf '€%.0s' {1..300})"
 everywhere 1 put flags/empty ''
 everywhere 1 put flags/expiring soon --ttl 1h
 printf '\0\377' | everywhere 2 put flags/binary
 head -c 1025 /dev/zero | tr '\0' x | everywhere 1 put large/value
 before=$(flags)
-same "$(wc -l <<<"$before")" 6 "there are flags"
-go_back nothing
+same "$(wc -l <<<"$before")" 8 "there are flags"
 an_hour_passes
 
 everywhere 2 put flags/shop off
@@ -67,10 +85,45 @@ same "$(flags)" "$before" "the deleted prefix is back, byte for byte"
 grep -q 'key="flags/shop" .* agent="gossip-sidecar/[0-9.]* (import)"' log-1
 check $? "the log names the command that has put the values back"
 
+# The forms in which collectors return lines.
+plain=$(rewind 'flags/*' <changes.log)
+same "$(wc -l <<<"$plain")" 8 "the plain log has all flags"
+while IFS='|' read -r name filter; do
+    same "$(jq --null-input --raw-output --rawfile log changes.log "\$log | rtrimstr(\"\n\") / \"\n\" | $filter" | rewind 'flags/*')" \
+        "$plain" "and so does the form: $name"
+done <<'END'
+a log in reverse order, with each line twice|reverse[] | ., .
+kubectl logs --prefix --timestamps|"[pod/shop-1/gossip-sidecar] 2001-01-01T00:00:00.123456789Z " + .[]
+a collector's own fields at the end|.[] + " version=2 key=shop"
+a prefix that puts a character across the first 4 KiB of a line|" " * 3500 + .[]
+that prefix with one byte more|" " * 3501 + .[]
+other lines that quote a client|.[], "ts=2100 level=info msg=\"prefix \\\"key written\\\" \\u{1b}\""
+a file from Windows|.[] + "\r"
+Docker's json-file|{log: (.[] + "\n"), stream: "stderr"} | tojson
+Fluent Bit's JSON behind a prefix|"shop: " + ([1, {log: .[]}] | tojson)
+Loki's response in one line|{data: {result: [{values: map(["1", .])}]}} | tojson
+CloudWatch's indented JSON around Fluent Bit's|{events: map({message: ({log: .} | tojson), timestamp: 1})}
+CloudWatch's text|join("\t")
+a log of version 0.5.0|.[] | sub(" previous=\\S+"; "")
+END
+refuses 'flags/*' 'strings in JSON' "a line whose fields a collector has taken apart is refused" \
+    < <(echo '{"msg":"key written","key":"flags/shop","old":"older"}' | cat - changes.log)
+refuses flags/shop 'is cut off' "a line that is cut off is refused" < <(sed 's/\( old="o\)n".*/\1/' changes.log)
+
 everywhere 1 put flags/young yes
-go_back 'flags/*'
-says '"flags/young" had no value then'
-check $? "a key that is younger is named"
+everywhere 1 put "flags/young 'n' odd" yes
+everywhere 1 put flags/passing yes && everywhere 2 del flags/passing
+go_back 'flags/*' && says '"flags/young" had no value then' && ! says flags/passing
+check $? "a key that is younger is named, unless it is gone again"
+delete_as_told() { eval "$(sed -n 's/.*still needed: gossip-sidecar/everywhere 1/p' output)"; }
+delete_as_told
+same "$(flags)" "$before" "the commands that the script names delete the younger keys"
+
+everywhere 2 put preset/checkout off
+! go_back preset/checkout && says 'no value to put back'
+check $? "a flag that was at its default leaves nothing to import"
+delete_as_told
+same "$(sidecar 1 get preset/checkout)" on "and the command that the script names brings the default back"
 
 everywhere 1 del large/value
 ! go_back 'large/*' && says 'only the start of "large/value"' && ! sidecar 1 get large/value 2>/dev/null
@@ -78,6 +131,39 @@ check $? "a value that was cut is refused"
 
 ! go_back flags/unknown && says 'no change of flags/unknown'
 check $? "a key without a change is refused"
+
+# Node 2 makes the changes whose lines will be missing.
+for key in changed toggled deleted renewed later; do everywhere 1 put gap/$key on; done
+everywhere 2 put gap/toggled off
+everywhere 2 put gap/earlier on
+everywhere 1 put gap/expired on --ttl 1ms
+an_hour_passes
+everywhere 2 put gap/changed off
+everywhere 2 put gap/toggled on
+everywhere 2 del gap/deleted
+everywhere 1 put gap/renewed on && everywhere 1 put gap/renewed on
+everywhere 1 put gap/later off && everywhere 2 put gap/later on
+for key in changed toggled deleted renewed later earlier expired; do everywhere 1 put gap/$key bad; done
+flush_logs
+
+same "$(cat log-2 log-1 | rewind 'gap/*' | jq --join-output '"\(.key[4:])=\(.value) "')" \
+    'changed=on deleted=on earlier=on later=on renewed=on toggled=off ' "the logs of both nodes have no gap"
+says 'del gap/expired'
+check $? "and an expiry is none"
+
+for key in changed toggled deleted; do
+    refuses gap/$key "gap for \"gap/$key\"" "a missing line is noticed: $key" <log-1
+    refuses gap/$key "gap for \"gap/$key\"" "also as the log's first line" < <(grep 'new="bad"' log-1)
+done
+for key in changed deleted; do
+    refuses gap/$key "gap for \"gap/$key\"" "in lines of 0.5.0 the values show that: $key" < <(as_of_0_5 log-1)
+done
+for key in renewed later earlier; do
+    same "$(rewind gap/$key <log-1)" "{\"key\":\"gap/$key\",\"value\":\"on\"}" "a write without a line that hides nothing is no gap: $key"
+done
+refuses 'gap/*' 'gap for "gap/changed"' "one gap keeps the other keys from being printed" <log-1
+refuses gap/toggled 'had not seen' "a writer that lacked an earlier change is noticed" \
+    < <(cat log-1 log-2 | sed 's/previous=[^ ]*/previous=0000000000010000-00000000/')
 
 # Node 2 logs to a pipe, whose reader stands still during a deletion that overflows the backlog.
 stop 2
