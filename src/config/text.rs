@@ -14,15 +14,15 @@ const SIZE_UNITS: [(&str, u64); 13] = [
     ("KiB", 1 << 10),
     ("MiB", 1 << 20),
     ("GiB", 1 << 30),
+    ("TiB", 1 << 40),
     ("Ki", 1 << 10),
     ("Mi", 1 << 20),
     ("Gi", 1 << 30),
+    ("Ti", 1 << 40),
     ("k", 1_000),
     ("M", 1_000_000),
     ("G", 1_000_000_000),
-    ("e3", 1_000),
-    ("e6", 1_000_000),
-    ("e9", 1_000_000_000),
+    ("T", 1_000_000_000_000),
 ];
 
 /// The longest DNS name, including a final dot.
@@ -284,25 +284,32 @@ pub fn parse_dns_name(text: &str) -> Option<String> {
     is_name.then(|| text.to_owned())
 }
 
-/// Parses a size such as `4096`, `64KiB` or `1.5Mi` into whole bytes.
+/// Parses a size such as `4096`, `64KiB`, `1.5Mi` or `1e7` into whole bytes.
 fn parse_size(text: &str) -> Option<u64> {
     let (number, unit) = split_size(text);
-    let (_, unit_bytes) = SIZE_UNITS.iter().find(|(name, _)| *name == unit)?;
+    let unit_bytes = bytes_of_unit(unit)?;
 
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let without_point: u64 = format!("{whole}{fraction}").parse().ok()?;
     let divisor = 10_u64.checked_pow(fraction.len().try_into().ok()?)?;
 
     // There is no half byte, so `1.5` has lost its unit.
-    let lacks_unit = unit.is_empty() && !fraction.is_empty();
-    if lacks_unit { None } else { Some(without_point.checked_mul(*unit_bytes)? / divisor) }
+    let lacks_unit = unit_bytes == 1 && !fraction.is_empty();
+    if lacks_unit { None } else { Some(without_point.checked_mul(unit_bytes)? / divisor) }
+}
+
+fn bytes_of_unit(unit: &str) -> Option<u64> {
+    match unit.strip_prefix(['e', 'E']) {
+        Some(exponent) => 10_u64.checked_pow(exponent.parse().ok()?),
+        None => SIZE_UNITS.iter().find(|(name, _)| *name == unit).map(|&(_, bytes)| bytes),
+    }
 }
 
 /// The two things that a size such as `64MB` or `64m` may mean. `None` for any other size.
 fn unambiguous_sizes(text: &str) -> Option<String> {
     let (number, unit) = split_size(text);
     let is_number = parse_size(&format!("{number}k")).is_some();
-    if !is_number || SIZE_UNITS.iter().any(|(name, _)| *name == unit) {
+    if !is_number || bytes_of_unit(unit).is_some() {
         return None;
     }
 

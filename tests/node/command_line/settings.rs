@@ -42,7 +42,7 @@ const BAD_SETTINGS: [(&str, &[&str], &str); 30] = [
     ("ALLOWED_HOSTS", &["map.example:80", "a,,b", "a b", "http://map.example"], "map.example"),
     (
         "MAX_STORE_BYTES",
-        &["0", "2048GiB", "99999999999999999999", "17179869185GiB", "1TB"],
+        &["0", "2048GiB", "99999999999999999999", "17179869185GiB", "1TB", "1e99", "1e", "1Ei"],
         "such as 64MiB",
     ),
     ("MAX_CONNECTIONS", &["0", "-1", "1k", "1000001", "many"], "such as 1000"),
@@ -163,6 +163,10 @@ fn sizes_mean_what_they_do_in_kubernetes() {
         ("300k", 300_000),
         ("4M", 4_000_000),
         ("129e6", 129_000_000),
+        ("1e7", 10_000_000),
+        ("1.5E+07", 15_000_000),
+        ("1Ti", 1 << 40),
+        ("0.5T", 500_000_000_000),
     ] {
         assert_eq!(
             Node::alone(&[("MAX_STORE_BYTES", size)]).count("maxStoreBytes"),
