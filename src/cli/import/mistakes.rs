@@ -57,9 +57,10 @@ impl Display for Mistake {
                 write!(f, r#"has a ttl without a unit: write "{number}s" or "{number}ms""#)
             }
 
-            Self::NotConsulRecord => f.write_str(
-                r#"is not {"key":"…","flags":0,"value":"…"}, as consul kv export prints it"#,
-            ),
+            Self::NotConsulRecord => f.write_str(concat!(
+                r#"is not {"key":"…","flags":0,"value":"…"}, as consul kv export prints it; "#,
+                "only in an array may flags be left out",
+            )),
             Self::ConsulKeyNotText => f.write_str("has a key that is not a string"),
             Self::NotEtcdRecord => f.write_str(
                 "is not what etcdctl get -w json prints: it lacks key or create_revision",
@@ -125,6 +126,7 @@ pub enum Warning {
     UnknownMember(String),
     LooksLikeEtcd,
     LooksLikeConsul,
+    LooksLikeFlagd,
     ConsulFlags,
     EtcdLease,
     EtcdHasMore,
@@ -143,6 +145,11 @@ impl Display for Warning {
             Self::LooksLikeConsul => f.write_str(
                 "the input looks like consul kv export, so its values are stored as base64 text; \
                  to decode them, use --from consul",
+            ),
+            Self::LooksLikeFlagd => f.write_str(
+                "the input has flag definitions for flagd, which the sidecar stores as text and \
+                 does not evaluate; see \"A percentage roll-out\" in docs/RECIPES.md, or import \
+                 plain values",
             ),
             Self::ConsulFlags => f.write_str("ignoring Consul's flags"),
             Self::EtcdLease => f.write_str("ignoring a lease: the key expires only with --ttl"),

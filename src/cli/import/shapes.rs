@@ -65,6 +65,11 @@ pub fn read_document(
         _ if document.is_array() => {
             document.for_each(|_, element| read_record(element, format, visit))
         }
+        // Consul reads only arrays. A record outside one may be a line of `export`, whose value can
+        // happen to be valid base64.
+        InputFormat::Consul if !document.has_member("flags") => {
+            visit(document, Extracted::Mistake(Mistake::NotConsulRecord))
+        }
         _ if is_plain_object(document, format) => read_plain_object(document, visit),
         _ if document.has_member("key") => read_record(document, format, visit),
         InputFormat::Unspecified if is_config_map(document) => read_config_map(document, visit),
@@ -145,9 +150,22 @@ fn read_members(
     }
 
     object.for_each(|name, value| match member_as_record(name, value, encoding) {
-        Ok(record) => visit(value, Extracted::Record(record)),
+        Ok(record) => {
+            if has_flagd_definition(&record.value) {
+                visit(value, Extracted::Warning(Warning::LooksLikeFlagd))?;
+            }
+            visit(value, Extracted::Record(record))
+        }
         Err(mistake) => visit(value, Extracted::Mistake(mistake)),
     })
+}
+
+/// Searches the text, since the value may be one flag, all flags, or a whole file in a ConfigMap.
+fn has_flagd_definition(value: &[u8]) -> bool {
+    let Ok(text) = std::str::from_utf8(value) else { return false };
+
+    let other_marks = [r#""defaultVariant""#, r#""ENABLED""#, r#""DISABLED""#];
+    text.contains(r#""variants""#) && other_marks.iter().any(|mark| text.contains(mark))
 }
 
 fn member_as_record(
@@ -256,14 +274,18 @@ fn warning_for_unknown_member(record: Json<'_>, name: Json<'_>) -> Warning {
 }
 
 fn parse_consul_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
-    // Without `flags` this might be a line of `export` whose value happens to be valid base64.
-    let [Some(key), Some(flags), value] = json.members(["key", "flags", "value"]) else {
+    let known = ["key", "flags", "value", "namespace", "partition"];
+    let ([key, flags, value, ..], unknown_name) = json.members_and_other(known);
+    let key = key.ok_or(Mistake::NotConsulRecord)?;
+
+    // A member such as `ttl` or `Value` shows that the record was not written for Consul.
+    if flags.is_none() && unknown_name.is_some() {
         return Err(Mistake::NotConsulRecord);
-    };
+    }
 
     let key = key.string().ok_or(Mistake::ConsulKeyNotText)?;
     let record = Record::new(key, base64_value(value)?);
-    let warning = (flags.text() != "0").then_some(Warning::ConsulFlags);
+    let warning = flags.is_some_and(|flags| flags.text() != "0").then_some(Warning::ConsulFlags);
     Ok(ParsedRecord { record, warning })
 }
 

@@ -2,6 +2,7 @@
 
 use super::{assert_fails, assert_notes, run_client, saved_forms, stderr, stdout_of};
 use crate::support::{MIB, Node};
+use serde_json::{Value, json};
 use std::process::Output;
 
 /// What `consul kv export` prints.
@@ -55,6 +56,7 @@ fn json_is_taken_where_it_can_mean_only_one_thing() {
     for (from, input, map) in [
         ("consul", CONSUL, "flags/=\nflags/shop=on\n"),
         ("consul", CONSUL_LINE, "flags/shop=on\n"),
+        ("consul", r#"[{"key":"a","value":"b24="}, {"key":"b/"}]"#, "a=on\nb/=\n"),
         ("etcd", ETCD, "a=on\nb=\n"),
         ("etcd", ETCD_LINE, "a=on\n"),
         ("", CONFIG_MAP, "a=1\nb=on\n"),
@@ -109,6 +111,32 @@ fn what_is_left_out_or_may_be_misread_is_named_once() {
 }
 
 #[test]
+fn definitions_for_flagd_get_one_warning_that_names_the_recipe() {
+    const RECIPE: &str = "A percentage roll-out";
+    assert!(include_str!("../../../docs/RECIPES.md").contains(&format!("## {RECIPE}\n")));
+
+    let node = Node::alone(&[]);
+    let warnings_for = |input: &Value| {
+        let Import { output, stored } = import(&node, "", input.to_string().as_bytes());
+        assert!(output.status.success() && !stored.is_empty(), "{output:?}");
+        stderr(&output).matches(RECIPE).count()
+    };
+
+    let flag = json!({"state": "ENABLED", "variants": {"on": true}, "defaultVariant": "on"});
+    let flags = json!({"a": flag, "b": flag});
+    let file = json!({"$schema": "flags.json", "flags": flags});
+    let data = json!({"flagd.json": file.to_string()});
+    let config_map = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": data});
+    for input in [&flags, &file, &config_map] {
+        assert_eq!(warnings_for(input), 1, "{input}");
+    }
+
+    let backup_of_the_recipe = json!({"key": "files/flagd.json", "value": file.to_string()});
+    assert_eq!(warnings_for(&backup_of_the_recipe), 0);
+    assert_eq!(warnings_for(&json!({"shirt": {"state": "sold", "variants": ["S", "M"]}})), 0);
+}
+
+#[test]
 fn other_input_is_refused_with_its_line_its_cause_and_the_way_out() {
     let node = Node::alone(&[]);
     for (from, input, words) in [
@@ -146,6 +174,8 @@ fn other_input_is_refused_with_its_line_its_cause_and_the_way_out() {
         ),
         ("", ETCD, ["line 1", "etcdctl", "--from etcd"]),
         ("consul", r#"{"key":"a","value":"true"}"#, ["line 1", "flags", "consul kv export"]),
+        ("consul", r#"[{"key":"a","value":"true","ttl":"1s"}]"#, ["line 1", "flags", "consul"]),
+        ("consul", r#"[{"key":"a","Value":"b24="}]"#, ["line 1", "flags", "consul"]),
         ("etcd", CONSUL, ["line 2", "create_revision", "etcdctl get -w json"]),
         ("etcd", r#"{"key":"/w==","create_revision":2}"#, ["line 1", "not UTF-8", "only the keys"]),
         ("redis", "{}", ["--from", "consul", "etcd"]),
