@@ -6,6 +6,7 @@
 
 use super::dev_container::dev_host;
 use super::error::{CommandResult, usage};
+use super::guesses::{command_meant_by, options_meant_by};
 use super::help::{command_names, find_command};
 use super::options::{DURATION, OPTIONS, PREFIX_COMMANDS, commands_with, find_option};
 use super::output::note;
@@ -33,11 +34,16 @@ pub struct CommandLine {
 
 impl CommandLine {
     pub fn parse(parser: Parser) -> CommandResult<Self> {
-        let mut line = read_arguments(parser).map_err(|error| usage(describe(error)))?;
-        match line.command() {
-            // These work behind an alias that names a server, and behind any mistake.
-            "help" | "version" => return Ok(line),
-            command => check_command(command)?,
+        let mut line = Self::default();
+        let read = read_arguments(parser, &mut line);
+
+        // In `rm -r`, the command is the first mistake.
+        check_command(line.command())?;
+        read.map_err(|error| usage(describe(error)))?;
+
+        // These work behind an alias that names a server, and behind any mistake.
+        if matches!(line.command(), "help" | "version") {
+            return Ok(line);
         }
         line.check_options()?;
         line.move_prefix_to_arguments()?;
@@ -180,8 +186,7 @@ fn last_value<'a>(flags: &'a Flags, name: &str) -> Option<&'a str> {
     Some(value)
 }
 
-fn read_arguments(mut parser: Parser) -> Result<CommandLine, lexopt::Error> {
-    let mut line = CommandLine::default();
+fn read_arguments(mut parser: Parser, line: &mut CommandLine) -> Result<(), lexopt::Error> {
     let mut options_have_ended = false;
     loop {
         options_have_ended |= is_at_double_dash(&mut parser);
@@ -190,15 +195,21 @@ fn read_arguments(mut parser: Parser) -> Result<CommandLine, lexopt::Error> {
             line.words.extend(take_put_value(&mut parser));
         }
 
-        let Some(argument) = parser.next()? else { return Ok(line) };
+        let Some(argument) = parser.next()? else { return Ok(()) };
         match argument {
             Value(word) => line.words.push(word.string()?),
-            Short('h') | Long("help") => return Ok(help_for(line)),
-            Short('V') | Long("version") => return Ok(bare_command("version")),
+            Short('h') | Long("help") => {
+                *line = help_for(line);
+                return Ok(());
+            }
+            Short('V') | Long("version") => {
+                *line = bare_command("version");
+                return Ok(());
+            }
             Short('0') => line.options.push(("null", String::new())),
             Short(_) => return Err(argument.unexpected()),
             Long("wait") if line.command() == "get" => {
-                let duration = take_optional_duration(&mut parser, &line)?;
+                let duration = take_optional_duration(&mut parser, line)?;
                 line.options.push(("wait", duration.unwrap_or_default()));
             }
             Long(name) => {
@@ -217,18 +228,21 @@ fn read_arguments(mut parser: Parser) -> Result<CommandLine, lexopt::Error> {
 }
 
 fn check_command(command: &str) -> CommandResult {
-    if find_command(command).is_some() {
+    if find_command(command).is_some() || matches!(command, "help" | "version") {
         return Ok(());
     }
 
-    let listed = command_names().join(", ");
-    Err(usage(format!("unknown command {command:?}; the commands are {listed}")))
+    let advice = match command_meant_by(command) {
+        Some(meant) => format!("did you mean {meant}? See `gossip-sidecar help {meant}`"),
+        None => format!("the commands are {}", command_names().join(", ")),
+    };
+    Err(usage(format!("unknown command {command:?}; {advice}")))
 }
 
 /// `put --help` means `help put`.
-fn help_for(line: CommandLine) -> CommandLine {
+fn help_for(line: &CommandLine) -> CommandLine {
     let mut help = bare_command("help");
-    help.words.extend(line.words.into_iter().take(1));
+    help.words.extend(line.words.first().cloned());
     help
 }
 
@@ -307,7 +321,7 @@ fn looks_like_option(word: &str) -> bool {
 
 /// Describes a parse error without quoting anything that may be a value: values can be secrets.
 fn describe(error: lexopt::Error) -> String {
-    use lexopt::Error::{NonUnicodeValue, UnexpectedOption, UnexpectedValue};
+    use lexopt::Error::{MissingValue, NonUnicodeValue, UnexpectedOption, UnexpectedValue};
 
     let may_be_value = |word: &str| word.len() > "-x".len() && !looks_like_option(word);
     match error {
@@ -315,21 +329,22 @@ fn describe(error: lexopt::Error) -> String {
             "an argument starts with a dash, but is not an option; put -- before it".into()
         }
         UnexpectedOption(word) => format!("invalid option '{word}'; {}", advice_for(&word)),
+        // For etcdctl, `--prefix` is a switch that follows the key.
+        MissingValue { option: Some(option) } => {
+            let known = long_name(&option).and_then(find_option);
+            let placeholder = known.and_then(|known| known.placeholder).unwrap_or("VALUE");
+            format!("missing argument for option '{option}'; write {option} {placeholder}")
+        }
         UnexpectedValue { option, .. } => format!("{option} takes no value"),
         NonUnicodeValue(_) => "an argument is not UTF-8; pass such values on standard input".into(),
         error => format!("{error}; see `gossip-sidecar --help`"),
     }
 }
 
-/// People leave out a part of a setting's name, as in `--port` or `--snapshot`.
 fn advice_for(unknown_option: &str) -> String {
-    let name = unknown_option.trim_start_matches('-');
-    let flags = SETTINGS.iter().map(flag);
-    let similar: Vec<String> =
-        flags.filter(|flag| flag.split('-').any(|part| part == name)).collect();
-
-    if similar.is_empty() {
+    let meant = options_meant_by(unknown_option.trim_start_matches('-'));
+    if meant.is_empty() {
         return "see `gossip-sidecar --help`".into();
     }
-    format!("did you mean --{}?", similar.join(" or --"))
+    format!("did you mean --{}?", meant.join(" or --"))
 }

@@ -6,7 +6,7 @@
 
 use super::client::{ApiClient, ClientResponse};
 use super::error::CommandResult;
-use super::output::{note, print, printable};
+use super::output::{note, print, printable, stdout_is_terminal};
 use super::scan::scan;
 use crate::api::encoding::Sink;
 use crate::api::json;
@@ -30,7 +30,9 @@ pub fn run(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
     let stats = client.get("/stats")?.require_success()?;
     report.deleted = deleted_in(&stats);
 
-    let text = if line.has("json") { report.json() } else { report.table(prefix) };
+    // Scripts rely on the rows that a pipe gets.
+    let limit = stats.stat("maxStoreBytes").filter(|_| stdout_is_terminal());
+    let text = if line.has("json") { report.json() } else { report.table(prefix, limit) };
     print(text.as_bytes())?;
 
     if let Some(account) = stats.header(ROOM_HEADER) {
@@ -137,7 +139,7 @@ impl Report {
         }
     }
 
-    fn table(&self, prefix: &str) -> String {
+    fn table(&self, prefix: &str, limit_bytes: Option<&str>) -> String {
         let mut table = "      keys        bytes  folder\n".to_owned();
         for Row { folder, usage } in &self.rows {
             let label = if folder == prefix { "(in no folder)" } else { &printable(folder) };
@@ -149,6 +151,9 @@ impl Report {
 
         self.total.write_line(&mut table, "total");
         self.deleted.write_line(&mut table, "deleted keys that still take room, in the whole map");
+        if let Some(bytes) = limit_bytes {
+            writeln!(table, "{bytes:>23}  limit of the whole map (MAX_STORE_BYTES)");
+        }
         table
     }
 

@@ -156,8 +156,8 @@ const COMMANDS: &[Command] = &[
     Command { synopsis: "del KEY…", summary: "delete keys", example: "del a b" },
     Command {
         synopsis: "list [PREFIX]",
-        summary: "list keys, percent-encoded, or with --values print KEY=VALUE lines; ls is short \
-                  for list",
+        summary: "list keys, in a pipe percent-encoded, or with --values print KEY=VALUE lines; ls \
+                  is short for list",
         example: "list flags/ --values",
     },
     Command {

@@ -7,6 +7,7 @@ use super::client::ApiClient;
 use super::error::{CommandError, CommandResult, failed, usage};
 use super::output::note;
 use crate::sys::threads::supervise;
+use std::fs::File;
 use std::io::{self, IsTerminal, Read};
 use std::time::Duration;
 
@@ -19,6 +20,38 @@ pub const MAX_HELD_BYTES: usize = MAX_HELD_MIB * 1024 * 1024;
 
 /// How long a failed command keeps discarding its input.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A command that waits for a terminal in silence seems to hang.
+pub fn note_if_terminal(alternative: &str) {
+    if io::stdin().is_terminal() {
+        note(&format!(
+            "reading from the terminal until Ctrl-D; or press Ctrl-C, and {alternative}"
+        ));
+    }
+}
+
+/// Stays at the end of its input. A terminal reports each Ctrl-D only once, and then waits again.
+pub struct UntilEnd {
+    unfinished: Option<File>,
+}
+
+impl UntilEnd {
+    pub fn new(input: File) -> Self {
+        Self { unfinished: Some(input) }
+    }
+}
+
+impl Read for UntilEnd {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let Some(input) = &mut self.unfinished else { return Ok(0) };
+
+        let bytes = input.read(buffer)?;
+        if bytes == 0 && !buffer.is_empty() {
+            self.unfinished = None;
+        }
+        Ok(bytes)
+    }
+}
 
 /// Reads all input as one value.
 pub fn read_value(client: &ApiClient<'_>) -> CommandResult<Vec<u8>> {

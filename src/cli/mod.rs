@@ -4,6 +4,7 @@
 mod dev_container;
 mod options;
 mod help;
+mod guesses;
 mod command_line;
 
 // Input, output and errors.
@@ -117,7 +118,8 @@ fn dispatch_to_sidecar(line: &CommandLine, arguments: &[&str]) -> CommandResult 
         ("import", [path], _) => import::run(&client()?, Some(path)),
 
         ("get" | "del" | "watch", [_, ..], Some(_)) => {
-            Err(usage(format!("{} takes either keys or --prefix, not both", line.command())))
+            let command = line.command();
+            Err(usage(format!("{command} takes either keys or --prefix PREFIX, not both")))
         }
         (command, ..) => Err(usage(format!(
             "wrong number of arguments for {command}; see `gossip-sidecar help {command}`"

@@ -10,6 +10,7 @@ use crate::api::json;
 use crate::api::json_input::Json;
 use crate::api::listing::folder_of;
 use crate::api::response::JSON;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// The keys that are present, with their values.
@@ -183,8 +184,8 @@ fn print_bare_value(value: &[u8]) -> CommandResult {
     Ok(())
 }
 
-/// Points out a key that was probably meant as a prefix, or copied from `ls`, which prints keys
-/// percent-encoded.
+/// Points out a key that was probably meant as a prefix, or copied from `ls`, which gives a
+/// pipe the keys percent-encoded.
 pub fn explain_absence(client: &ApiClient<'_>, keys: &[&str]) {
     if let [key] = keys {
         suggest_prefix(key);
@@ -238,6 +239,10 @@ pub fn list_keys(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
         let page = String::from_utf8_lossy(&response.body);
         if client.command_line().has("null") {
             print_nul_terminated(&page)?;
+        } else if stdout_is_terminal() && !client.command_line().has("encoded") {
+            for key in page.lines() {
+                print_pair(&decode_keys(key)?, None)?;
+            }
         } else {
             print(&response.body)?;
         }
@@ -257,8 +262,11 @@ fn print_nul_terminated(page: &str) -> CommandResult {
     }
 
     let terminated = page.replace('\n', "\0");
-    let decoded = decode_path(&terminated).map_err(|_| failed("not a list of keys"))?;
-    print(decoded.as_bytes())
+    print(decode_keys(&terminated)?.as_bytes())
+}
+
+fn decode_keys(encoded: &str) -> CommandResult<Cow<'_, str>> {
+    decode_path(encoded).map_err(|_| failed("not a list of keys"))
 }
 
 /// Prints the keys with their values, and fails if there are none. With `--separator`, a folder

@@ -3,8 +3,8 @@
 use super::client::{ApiClient, ClientResponse, map_target, with_parameter};
 use super::command_line::CommandLine;
 use super::error::{CommandResult, failed, succeed_if, usage};
-use super::input::read_value;
-use super::output::{note, print};
+use super::input::{note_if_terminal, read_value};
+use super::output::{note, print, print_pair, stdout_is_terminal};
 use super::read::explain_absence;
 use super::scan::{JsonLine, read_key, scan};
 use crate::api::encoding::{format_key_count, percent_encode};
@@ -28,11 +28,13 @@ pub fn put(client: &ApiClient<'_>, key: &str, value: &[u8]) -> CommandResult {
 }
 
 pub fn put_from_stdin(client: &ApiClient<'_>, key: &str) -> CommandResult {
+    note_if_terminal("type put KEY VALUE, with a space between them");
     let value = read_value(client)?;
 
     // Empty input usually comes from a command that failed earlier in the pipeline.
     if value.is_empty() && !client.command_line().has("empty") {
-        let advice = "give the value as an argument, or --empty to write an empty one";
+        let advice =
+            "give the value as an argument (put KEY VALUE), or --empty to write an empty one";
         return Err(usage(format!("no value: standard input is empty; {advice}")));
     }
     put(client, key, &value)
@@ -144,6 +146,10 @@ fn list_if_deletable(state: &JsonLine, count: &mut usize) -> CommandResult {
     }
 
     *count += 1;
+    if stdout_is_terminal() {
+        return print_pair(&state.key, None);
+    }
+
     let mut line = String::new();
     percent_encode(&mut line, &state.key);
     print((line + "\n").as_bytes())

@@ -160,8 +160,7 @@ impl<'a> ApiClient<'a> {
         }
         let request = ClientRequest { headers: &headers, ..request };
 
-        let no_response =
-            |why| failed(format!("no response from the sidecar at {}: {why}", self.server));
+        let no_response = |why| failed(self.server.describe_failure(&why));
         let timeout = if is_probe(self.command_line) { SHORT_TIMEOUT } else { TIMEOUT };
         let socket = self.reuse_or_connect().map_err(no_response)?;
         let response = request.send(&socket, timeout).map_err(no_response)?;

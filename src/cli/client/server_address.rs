@@ -15,6 +15,9 @@ use std::os::unix::net::UnixStream;
 
 const TCP_SETTINGS: &[&str] = &["CLIENT_PORT", "CLIENT_BIND"];
 
+/// The default of `CLIENT_PORT`.
+const DEFAULT_PORT: u16 = 80;
+
 pub enum ServerAddress {
     Tcp(SocketAddr),
     /// The path of a Unix socket.
@@ -97,6 +100,17 @@ impl ServerAddress {
         health_socket::connect(&address)
     }
 
+    /// The message for a request that got no response.
+    pub fn describe_failure(&self, why: &io::Error) -> String {
+        let mut message = format!("no response from the sidecar at {self}: {why}");
+
+        let has_default_port = matches!(self, Self::Tcp(address) if address.port() == DEFAULT_PORT);
+        if has_default_port && why.kind() == ErrorKind::ConnectionRefused {
+            message += "; for another port, set CLIENT_PORT (4747 for dev), or give --server";
+        }
+        message
+    }
+
     /// The value of the `Host` header.
     pub fn host(&self) -> String {
         match self {
@@ -118,4 +132,21 @@ impl fmt::Display for ServerAddress {
 fn invalid_server(server: &str) -> CommandError {
     let expected = "expected HOST:PORT, such as 127.0.0.1:80, or unix:PATH";
     usage(format!("--server {server:?} is invalid: {expected}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_refusal_on_the_default_port_names_the_port_of_dev() {
+        let names_dev = |address, kind: ErrorKind| {
+            ServerAddress::Tcp(address).describe_failure(&kind.into()).contains(DEV_PORT)
+        };
+        let default = Config::new(|_| None).unwrap().client_addresses[0];
+
+        assert!(names_dev(default, ErrorKind::ConnectionRefused));
+        assert!(!names_dev(default, ErrorKind::TimedOut));
+        assert!(!names_dev(SocketAddr::new(default.ip(), 8081), ErrorKind::ConnectionRefused));
+    }
 }

@@ -16,7 +16,7 @@ use self::writer::{BATCH_BYTES, BatchWriter, Tally};
 use super::client::ApiClient;
 use super::command_line::CommandLine;
 use super::error::{CommandError, CommandResult, failed, usage};
-use super::input::{report_and_discard_input, unreadable};
+use super::input::{UntilEnd, note_if_terminal, report_and_discard_input, unreadable};
 use super::output::note;
 use crate::api::encoding::format_key_count;
 use crate::daemon::{BadJournal, is_journal, is_snapshot};
@@ -66,6 +66,7 @@ pub fn run(client: &ApiClient<'_>, path: Option<&str>) -> CommandResult {
 
 fn open(path: Option<&str>) -> CommandResult<File> {
     let Some(path) = path else {
+        note_if_terminal("type import FILE");
         return io::stdin().as_fd().try_clone_to_owned().map(File::from).map_err(unreadable);
     };
 
@@ -79,7 +80,7 @@ fn read_input(input: File, client: &ApiClient<'_>, writer: &mut BatchWriter<'_>)
     let line = client.command_line();
     let format = format_option(line)?;
 
-    let mut input = BufReader::with_capacity(BATCH_BYTES, input);
+    let mut input = BufReader::with_capacity(BATCH_BYTES, UntilEnd::new(input));
     let beginning = input.fill_buf().map_err(unreadable)?;
     if is_snapshot(beginning) || is_journal(beginning) {
         let is_salvaging = line.has("salvage");

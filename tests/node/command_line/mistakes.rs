@@ -85,3 +85,23 @@ fn a_folder_in_the_place_of_a_key_and_half_a_flag_name_get_their_cure() {
 
     assert_fails(&run(&["dev", "--port", "0"], &[]), 2, &["--client-port or --peer-port?"]);
 }
+
+#[test]
+fn the_words_of_other_programs_get_ours() {
+    for (typed, advice) in [
+        ("set a 1", "did you mean put?"),
+        ("SET a -1", "did you mean put?"),
+        ("rm -r a", "did you mean del?"),
+        ("delete a", "did you mean del?"),
+        ("GET a", "did you mean get?"),
+        ("exprot", "did you mean export?"),
+        ("fetch a", "the commands are serve, "),
+        ("get flags/ --prefix", "write --prefix PREFIX"),
+        ("del flags/ --prefix --dry-run", "--prefix PREFIX"),
+        ("del flags/ --recursive", "did you mean --prefix?"),
+        ("get a --endpoints=localhost:4747", "did you mean --server?"),
+    ] {
+        let arguments: Vec<&str> = typed.split(' ').collect();
+        assert_fails(&run(&arguments, &[]), 2, &[advice]);
+    }
+}

@@ -1,9 +1,9 @@
 //! What the commands show on a terminal, and how they say that they have given up.
 
 use super::{assert_fails, assert_notes, run_client, stdout, stdout_of};
-use crate::support::{Node, binary_path, run_with_input};
+use crate::support::{Node, binary_path, eventually, run_with_input, same};
 use std::net::TcpListener;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 // A key and a value that would clear the screen, set the title, and fake a second line.
 const KEY: &str = "user/\x1b[2J";
@@ -12,8 +12,14 @@ const VALUE: &str = "x\x1b]0;title\x07\u{9b}é\nflags/shop=off";
 /// What a command shows on the pseudo-terminal that `script` gives it.
 fn on_terminal(node: &Node, arguments: &str) -> String {
     let command = format!("'{}' --server {} {arguments}", binary_path(), node.http);
-    let output = Command::new("script").args(["-qec", &command, "/dev/null"]).output();
-    stdout(&output.expect("util-linux is installed")).replace("\r\n", "\n")
+
+    // `script` passes the end of its input on as one Ctrl-D.
+    let mut script = Command::new("script");
+    script.args(["-qec", &command, "/dev/null"]).stdin(Stdio::null()).stdout(Stdio::piped());
+    let mut running = script.spawn().expect("util-linux is installed");
+
+    eventually("the command exits", || same(running.try_wait().unwrap().is_some(), true));
+    stdout(&running.wait_with_output().unwrap()).replace("\r\n", "\n")
 }
 
 #[test]
@@ -33,6 +39,43 @@ fn a_terminal_gets_no_control_characters_and_a_pipe_gets_the_bytes() {
     assert!(on_terminal(&node, "export").contains(r#"\u0007\u009bé\nflags"#));
 
     assert_eq!(stdout_of(&node, &["ls", "--values"]), format!("{KEY}={VALUE}\n"));
+}
+
+#[test]
+fn a_terminal_gets_keys_as_they_are_typed_and_a_pipe_gets_them_encoded() {
+    let node = Node::alone(&[]);
+    node.write("flags/a b", "on");
+    node.write("user/\x1b\n", "1");
+
+    let shown = "flags/a b\nuser/\\u001b\\n\n";
+    assert_eq!(on_terminal(&node, "ls"), shown);
+    assert!(on_terminal(&node, "del --all --dry-run").starts_with(shown));
+    assert_eq!(on_terminal(&node, "ls --separator /"), "flags/\nuser/\n");
+
+    let encoded = "flags%2Fa%20b\nuser%2F%1B%0A\n";
+    assert_eq!(on_terminal(&node, "ls --encoded"), encoded);
+    assert_eq!(stdout_of(&node, &["ls"]), encoded);
+}
+
+#[test]
+fn du_shows_the_limit_only_on_a_terminal() {
+    let node = Node::alone(&[("MAX_STORE_BYTES", "4M")]);
+
+    let limit = "                4000000  limit of the whole map (MAX_STORE_BYTES)\n";
+    assert_eq!(on_terminal(&node, "du"), stdout_of(&node, &["du"]) + limit);
+}
+
+#[test]
+fn a_command_that_waits_for_a_terminal_says_so_and_ends_at_ctrl_d() {
+    let node = Node::alone(&[]);
+    for (arguments, advice) in [("put a=b", "put KEY VALUE"), ("import", "import FILE")] {
+        let shown = on_terminal(&node, arguments);
+        assert!(shown.lines().any(|it| it.contains("Ctrl-D") && it.contains(advice)), "{shown}");
+    }
+    assert_eq!(node.count("keys"), 0);
+
+    let piped = run_client(&node, &["put", "a=b"], b"piped");
+    assert_eq!((piped.stderr.len(), node.read("a=b").as_str()), (0, "piped"));
 }
 
 #[test]
