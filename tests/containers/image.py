@@ -8,10 +8,12 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+import yaml
 from checks import HANG_LIMIT_SECS, check, until
 from pod import IMAGE, Pod, docker, group, network_of, request
 
 ROOT = Path(__file__).resolve().parents[2]
+DEVELOPMENT = (ROOT / "docs/DEVELOPMENT.md").read_text()
 HOST = "127.0.0.1"
 
 MAX_IMAGE_BYTES = 2_200_000
@@ -105,19 +107,25 @@ def check_compose(run):
     check(done.returncode == 0, "compose: the check finds no problem", done)
 
 
+def documented_services(first_line):
+    """The services of the YAML block in docs/DEVELOPMENT.md that begins with this comment."""
+    return yaml.safe_load(re.search(rf"```yaml\n# {first_line}\n(.*?)```", DEVELOPMENT, re.DOTALL)[1])["services"]
+
+
 def dev_in_compose():
-    """Starts the lines of docs/DEVELOPMENT.md, and a second service that waits for the health check and writes by the name."""
-    documented = re.search(r"```yaml\n# compose.yaml\n(.*?)```", (ROOT / "docs/DEVELOPMENT.md").read_text(), re.DOTALL)[1]
-    writer = f"""
-  writer:
-    image: {IMAGE}
-    command: [put, greeting, hello, --replicas, all, --server, "sidecar:4747"]
-    depends_on: {{sidecar: {{condition: service_healthy}}}}
-"""
+    """Starts the services of docs/DEVELOPMENT.md. The application writes once, by the sidecar's name."""
+    services = documented_services("compose.yaml")
+    is_built = f"docker build -f Dockerfile.scratch -t {services['sidecar']['image']} ." in DEVELOPMENT
+    check(is_built, "dev in Compose: the page builds the image that it runs")
+    check(services["app"]["depends_on"] == {"sidecar": {"condition": "service_healthy"}}, "dev in Compose: the application waits")
+
+    services["sidecar"]["image"] = IMAGE
+    del services["app"]["build"]
+    services["app"] |= {"image": IMAGE, "command": ["put", "greeting", "hello", "--replicas", "all", "--server", "sidecar:4747"]}
 
     with compose_project() as (folder, run):
-        (folder / "compose.yaml").write_text(re.sub(r"image: \S+", f"image: {IMAGE}", documented) + writer)
-        written = run("run", "--rm", "-T", "writer")
+        (folder / "compose.yaml").write_text(yaml.safe_dump({"services": services}))
+        written = run("run", "--rm", "-T", "app")
         check(written.returncode == 0, "dev in Compose: it turns healthy, and another service writes to it", written)
 
         read = run("exec", "-T", "sidecar", "/gossip-sidecar", "get", "greeting")
@@ -130,13 +138,26 @@ def dev_in_compose():
         check(statuses == [200, 403], "dev in Compose: it serves the name of its service, and no other", statuses)
 
 
-def dev_as_the_command():
-    container = docker("run", "--detach", "--network=none", "--health-interval=1s", IMAGE, "dev")
+def check_turns_healthy(text, *arguments):
+    container = docker("run", "--detach", "--network=none", "--health-interval=1s", *arguments)
     try:
         is_healthy = until(lambda: docker("inspect", "--format={{.State.Health.Status}}", container) == "healthy")
-        check(is_healthy, "dev as the command: the health check passes", docker("logs", container))
+        check(is_healthy, text, docker("logs", container))
     finally:
         docker("rm", "--force", container)
 
 
-CASES = [the_image, three_pods, compose, dev_in_compose, dev_as_the_command]
+def dev_as_the_command():
+    check_turns_healthy("dev as the command: the health check passes", IMAGE, "dev")
+
+
+def dev_in_gitlab():
+    """GitLab's runner gives a service the job's variables, followed by the service's own."""
+    of_job = {"LOG_LEVEL": "verbose", "CLIENT_PORT": "web", "ALLOWED_HOSTS": "*", "CLUSTER": "eu/1", "MAX_CONNECTIONS": "0"}
+    [service] = documented_services("A job of GitLab CI.")
+
+    options = [f"--env={name}={value}" for name, value in [*of_job.items(), *service["variables"].items()]]
+    check_turns_healthy("dev in GitLab: the application's variables do not stop it", *options, IMAGE)
+
+
+CASES = [the_image, three_pods, compose, dev_in_compose, dev_as_the_command, dev_in_gitlab]

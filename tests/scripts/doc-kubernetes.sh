@@ -109,6 +109,9 @@ check $? "the results are valid"
 # The commands of a blue-green change name the Deployment that its overlay renders.
 grep -h 'name: my-shop-green$' "$scratch"/blocks/*.out.yml >>"$scratch/rendered.yaml"
 
+# The image for development is named by the page's compose.yaml.
+grep -h ' image: gossip-sidecar:' "$root/docs/DEVELOPMENT.md" >>"$scratch/rendered.yaml"
+
 # Each kustomization that begins with the component is a new installation.
 for block in $(grep -l 'deploy/sidecar' "$scratch"/blocks/*.yaml); do
     grep -q 'name: READY_DNS_NAME' "$block.out.yml"
