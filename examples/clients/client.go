@@ -26,11 +26,12 @@ const DefaultAddress = "http://localhost:4747"
 
 const (
 	heartbeat = 5 * time.Second
-	// A sidecar that is silent for this long, beyond a request's Wait, counts as dead.
+	// A sidecar that is silent for this long, beyond a request's Wait, counts as dead, and a live copy that has read nothing as stale.
 	silence        = 3 * heartbeat
 	reconnectDelay = 500 * time.Millisecond
 	// The sidecar closes idle connections after 75 s, and a write must not race that.
-	idleTimeout = 30 * time.Second
+	idleTimeout        = 30 * time.Second
+	maxIdleConnections = 64
 )
 
 // Error is a refusal by the sidecar. A request that got no answer fails with the error of net/http instead.
@@ -68,7 +69,19 @@ type Options struct {
 	IfAbsent bool
 }
 
-// Client talks to one sidecar.
+// check finds a number that was meant as seconds or milliseconds, such as TTL: 3600, which Go takes for nanoseconds.
+func (o *Options) check() error {
+	// The limits leave room for durations that were computed, and are not round either.
+	if o.TTL < 100*time.Millisecond && o.TTL%time.Millisecond != 0 {
+		return fmt.Errorf("the TTL is only %v: give it a unit, as in %d * time.Second", o.TTL, o.TTL)
+	}
+	if o.Wait < 100*time.Microsecond && o.Wait > 0 {
+		return fmt.Errorf("the Wait is only %v: give it a unit, as in %d * time.Second", o.Wait, o.Wait)
+	}
+	return nil
+}
+
+// Client talks to one sidecar. The context of a call can shorten its timeout.
 type Client struct {
 	base  string
 	token string
@@ -78,7 +91,7 @@ type Client struct {
 // New takes a URL such as DefaultAddress, or the absolute path of a Unix socket. The token may be empty.
 func New(address, token string) *Client {
 	// Unlike the default transport, this one uses no proxy from the environment.
-	transport := &http.Transport{IdleConnTimeout: idleTimeout}
+	transport := &http.Transport{IdleConnTimeout: idleTimeout, MaxIdleConnsPerHost: maxIdleConnections}
 	base := strings.TrimSuffix(address, "/")
 	if strings.HasPrefix(address, "/") {
 		base = "http://localhost"
@@ -91,7 +104,7 @@ func New(address, token string) *Client {
 
 // Get returns the key's entry, and whether the key is there.
 func (c *Client) Get(ctx context.Context, key string, options *Options) (entry Entry, found bool, err error) {
-	header, body, err := c.do(ctx, keyRequest("GET", key, options))
+	header, body, err := c.doKey(ctx, "GET", key, "", options)
 	if StatusOf(err) == http.StatusNotFound {
 		return Entry{}, false, nil
 	}
@@ -127,15 +140,13 @@ func (c *Client) Entries(ctx context.Context, prefix string) (map[string]Entry, 
 
 // Put writes the key, and returns its new ETag.
 func (c *Client) Put(ctx context.Context, key, value string, options *Options) (etag string, err error) {
-	put := keyRequest("PUT", key, options)
-	put.body = value
-	header, _, err := c.do(ctx, put)
+	header, _, err := c.doKey(ctx, "PUT", key, value, options)
 	return header.Get("ETag"), err
 }
 
 // Delete returns whether the key was there. After a 504 the key may be left: call again.
 func (c *Client) Delete(ctx context.Context, key string, options *Options) (found bool, err error) {
-	_, _, err = c.do(ctx, keyRequest("DELETE", key, options))
+	_, _, err = c.doKey(ctx, "DELETE", key, "", options)
 	if StatusOf(err) == http.StatusNotFound {
 		return false, nil
 	}
@@ -154,7 +165,7 @@ func (c *Client) Follow(prefix string, onChange func(key string, entry *Entry), 
 		onError = func(err error) { log.Printf("live copy of %s: %v", prefix, err) }
 	}
 
-	live := &LiveCopy{client: c, prefix: prefix, onChange: onChange, onError: onError, status: Loading}
+	live := &LiveCopy{client: c, prefix: prefix, onChange: onChange, onError: onError, status: Loading, defaultETags: map[string]bool{}}
 	live.open, live.cancel = context.WithCancel(context.Background())
 	live.waiting, live.endWait = context.WithCancel(live.open)
 	go live.run()
@@ -167,8 +178,17 @@ type Status string
 const (
 	Loading     Status = "loading" // The first copy has not arrived.
 	Current     Status = "current"
-	Stale       Status = "stale"        // The sidecar is away, or the copy is closed. The last values are kept.
+	Stale       Status = "stale"        // The sidecar is away, a callback hangs, or the copy is closed. The last values are kept.
 	KeysMissing Status = "keys_missing" // The sidecar has started without the map. Keys that it lacks keep their last values.
+)
+
+// doubt is why the sidecar may lack keys.
+type doubt int
+
+const (
+	noDoubt          doubt = iota
+	keysMissingDoubt       // It reports this problem.
+	unconfirmedDoubt       // It only does not claim to have the map, like any sidecar that runs without a Service.
 )
 
 // LiveCopy has the keys under a prefix in memory. A goroutine follows the sidecar's feed, and reconnects until Close is called.
@@ -182,17 +202,19 @@ type LiveCopy struct {
 	waiting  context.Context // Ends when Wait is to return.
 	endWait  context.CancelFunc
 
-	// Guards the three fields that other goroutines read.
-	mutex   sync.RWMutex
-	status  Status
-	failure error
-	entries map[string]Entry
+	// Guards the four fields that other goroutines read.
+	mutex      sync.RWMutex
+	status     Status
+	lastReadAt time.Time
+	failure    error
+	entries    map[string]Entry
 
 	// A new copy while it is arriving. It begins with all old keys as gone.
 	incoming map[string]*Entry
-	// The keys of the old copy that the sidecar has not mentioned. They stay as they are while it may lack keys.
-	kept        map[string]bool
-	mayLackKeys bool
+	// The written keys of the old copy that the sidecar has not mentioned. They stay as they are while it may lack keys.
+	kept         map[string]bool
+	defaultETags map[string]bool
+	doubt        doubt
 }
 
 // Status returns how far the copy can be trusted now.
@@ -200,7 +222,8 @@ func (l *LiveCopy) Status() Status {
 	l.mutex.RLock()
 	defer l.mutex.RUnlock()
 
-	if l.isClosed() {
+	isStuck := l.entries != nil && time.Since(l.lastReadAt) > silence
+	if l.isClosed() || isStuck {
 		return Stale
 	}
 	return l.status
@@ -220,6 +243,10 @@ func (l *LiveCopy) Wait(ctx context.Context) error {
 
 // Get returns the key's entry, and whether the key is there. Like Entries, it fails until the first copy has arrived.
 func (l *LiveCopy) Get(key string) (entry Entry, found bool, err error) {
+	if !strings.HasPrefix(key, l.prefix) {
+		return Entry{}, false, fmt.Errorf("the key %q does not begin with the copy's prefix %q", key, l.prefix)
+	}
+
 	l.mutex.RLock()
 	defer l.mutex.RUnlock()
 
@@ -270,68 +297,109 @@ func (l *LiveCopy) readFeed() error {
 	if _, _, err := l.client.do(l.open, readRequest("/readyz", nil, "*/*")); err != nil {
 		return err
 	}
-	mayLackKeys, err := l.askIfKeysMayLack()
-	if err != nil {
+	if err := l.askForDoubt(); err != nil {
 		return err
 	}
-	l.mayLackKeys = mayLackKeys
 	askedAt := time.Now()
 
 	return l.client.events(l.open, l.prefix, func(name string, data record) (goOn bool, err error) {
+		l.mutex.Lock()
+		l.lastReadAt = time.Now()
+		l.mutex.Unlock()
+
 		switch name {
 		case "reset":
 			l.beginCopy()
 		case "synced":
-			l.finishCopy()
+			if err := l.finishCopy(); err != nil {
+				return false, err
+			}
 		case "put", "delete", "expire":
 			l.take(data)
 		}
 
-		if l.mayLackKeys && time.Since(askedAt) >= heartbeat {
+		if l.isKeeping() && time.Since(askedAt) >= heartbeat {
+			if err := l.askForDoubt(); err != nil || l.doubt == noDoubt {
+				return false, err
+			}
 			askedAt = time.Now()
-			return l.askIfKeysMayLack()
+		}
+
+		if l.status == KeysMissing && !l.isKeeping() {
+			l.setStatus(Current, nil)
 		}
 		return !l.isClosed(), nil
 	})
 }
 
-func (l *LiveCopy) askIfKeysMayLack() (bool, error) {
-	var answer struct {
-		Problems []struct{ Name string }
-		Peers    []struct {
-			State    string
-			Failures int
-		}
-	}
-	if err := l.client.readJSON(l.open, "/problems", &answer); err != nil {
-		return false, err
+func (l *LiveCopy) isKeeping() bool {
+	return l.doubt == keysMissingDoubt || (l.doubt == unconfirmedDoubt && len(l.kept) > 0)
+}
+
+func (l *LiveCopy) askForDoubt() error {
+	var answer struct{ Problems []struct{ Name string } }
+	header, err := l.client.readJSON(l.open, "/problems", &answer)
+	if err != nil {
+		return err
 	}
 	has := map[string]bool{}
 	for _, problem := range answer.Problems {
 		has[problem.Name] = true
 	}
-	if has["keys_missing"] || !l.mayLackKeys {
-		return has["keys_missing"], nil
-	}
 
-	// The problem also ends after an hour, although the sidecar may still be cut off.
-	if err := l.client.readJSON(l.open, "/peers", &answer); err != nil {
-		return false, err
+	switch {
+	case has["keys_missing"]:
+		l.doubt = keysMissingDoubt
+	case header.Get("Has-Map") == "false":
+		l.doubt = unconfirmedDoubt
+	case l.isKeeping():
+		// Both signs also end after an hour, although the sidecar may still be cut off.
+		return l.endDoubtUnlessCutOff(has["dns_failing"] || has["not_listed"])
+	default:
+		l.doubt = noDoubt
 	}
-	for _, peer := range answer.Peers {
-		if peer.State != "" && peer.Failures == 0 {
-			return false, nil
+	return nil
+}
+
+func (l *LiveCopy) endDoubtUnlessCutOff(lacksDNS bool) error {
+	var answer struct {
+		Peers []struct {
+			State    string
+			Failures int
 		}
 	}
-	return len(answer.Peers) > 0 || has["dns_failing"] || has["not_listed"], nil
+	if _, err := l.client.readJSON(l.open, "/peers", &answer); err != nil {
+		return err
+	}
+
+	reachesAPeer := false
+	for _, peer := range answer.Peers {
+		reachesAPeer = reachesAPeer || (peer.State != "" && peer.Failures == 0)
+	}
+	isAlone := len(answer.Peers) == 0 && !lacksDNS
+	if reachesAPeer || isAlone {
+		l.doubt = noDoubt
+	}
+	return nil
+}
+
+// wasDeleted is needed since a new feed does not mention the keys that were deleted or have expired before it began.
+func (l *LiveCopy) wasDeleted(key string) (bool, error) {
+	header, _, err := l.client.do(l.open, readRequest("/map", url.Values{"k": {key}}, "application/json"))
+	if err != nil && StatusOf(err) != http.StatusNotFound {
+		return false, err
+	}
+	return header.Get("Tombstone") == "true", nil
 }
 
 func (l *LiveCopy) beginCopy() {
 	l.incoming = map[string]*Entry{}
 	l.kept = map[string]bool{}
-	for key := range l.entries {
+	for key, entry := range l.entries {
 		l.incoming[key] = nil
-		l.kept[key] = true
+		if !l.defaultETags[entry.ETag] {
+			l.kept[key] = true
+		}
 	}
 	l.setStatus(Stale, l.failure)
 }
@@ -340,6 +408,8 @@ func (l *LiveCopy) take(data record) {
 	// Only writes and deletions have a time. A default does not prove that the kept value is gone.
 	if data.ModifiedMs != nil {
 		delete(l.kept, data.Key)
+	} else if entry := data.entry(); entry != nil {
+		l.defaultETags[entry.ETag] = true
 	}
 
 	if l.incoming != nil {
@@ -349,24 +419,34 @@ func (l *LiveCopy) take(data record) {
 	}
 }
 
-func (l *LiveCopy) finishCopy() {
-	if !l.mayLackKeys {
+func (l *LiveCopy) finishCopy() error {
+	if l.doubt == noDoubt {
 		l.kept = nil
 	}
 
 	for key := range l.kept {
-		delete(l.incoming, key)
+		wasDeleted, err := l.wasDeleted(key)
+		if err != nil {
+			return err
+		}
+
+		if wasDeleted {
+			delete(l.kept, key)
+		} else {
+			delete(l.incoming, key)
+		}
 	}
 	l.apply(l.incoming)
 	l.incoming = nil
 
-	if l.mayLackKeys {
+	if l.isKeeping() {
 		l.setStatus(KeysMissing, nil)
 		l.report(errors.New("the sidecar has started without the map, so keys may be missing"))
 	} else {
 		l.setStatus(Current, nil)
 	}
 	l.endWait()
+	return nil
 }
 
 // apply lets readers see all updates at once, and before the first callback.
@@ -445,12 +525,8 @@ func readRequest(path string, query url.Values, accept string) request {
 	return request{method: "GET", path: path, query: query, header: http.Header{"Accept": {accept}}}
 }
 
-func keyRequest(method, key string, options *Options) request {
-	r := request{method: method, path: "/map/" + url.PathEscape(key), query: url.Values{}, header: http.Header{}}
-	if options == nil {
-		return r
-	}
-
+func keyRequest(method, key, body string, options *Options) request {
+	r := request{method: method, path: "/map/" + url.PathEscape(key), body: body, query: url.Values{}, header: http.Header{}}
 	if options.TTL != 0 {
 		r.query.Set("ttl", duration(options.TTL))
 	}
@@ -470,11 +546,51 @@ func keyRequest(method, key string, options *Options) request {
 	return r
 }
 
-// send returns a response only if the sidecar has accepted the request.
-func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
+// doKey fails with 404 only if the address is that of a sidecar.
+func (c *Client) doKey(ctx context.Context, method, key, value string, options *Options) (http.Header, []byte, error) {
+	if options == nil {
+		options = &Options{}
+	}
+	if err := options.check(); err != nil {
+		return nil, nil, err
+	}
+
+	// Unless a proxy removes this part of the address, the sidecar takes it for the beginning of the key.
+	if strings.Contains(strings.TrimPrefix(c.base, "http://")+"/", "/map/") {
+		if err := c.checkAddress(ctx); err != nil {
+			return nil, nil, err
+		}
+	}
+
+	header, body, err := c.do(ctx, keyRequest(method, key, value, options))
+
+	// A wrong path gives 404 too, and so may any other server.
+	if StatusOf(err) == http.StatusNotFound && !strings.Contains(err.Error(), "none of these keys is present") {
+		if err := c.checkAddress(ctx); err != nil {
+			return nil, nil, err
+		}
+	}
+	return header, body, err
+}
+
+// checkAddress sends a request without a key, which only the sidecar's API answers with 422.
+func (c *Client) checkAddress(ctx context.Context) error {
+	_, _, err := c.do(ctx, readRequest("/map/", nil, "*/*"))
+	switch {
+	case StatusOf(err) == http.StatusUnprocessableEntity:
+		return nil
+	case err == nil || StatusOf(err) == http.StatusNotFound:
+		return fmt.Errorf("%s is not the address of a sidecar, such as %s", c.base, DefaultAddress)
+	default:
+		return err
+	}
+}
+
+// send returns the header also with a refusal, but a body only if the sidecar has accepted the request.
+func (c *Client) send(ctx context.Context, r request) (http.Header, io.ReadCloser, error) {
 	outgoing, err := http.NewRequestWithContext(ctx, r.method, c.base+r.path+"?"+r.query.Encode(), strings.NewReader(r.body))
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	outgoing.Header = r.header
 	if c.token != "" {
@@ -482,35 +598,38 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 	}
 
 	response, err := c.http.Do(outgoing)
-	if err != nil || response.StatusCode < 300 {
-		return response, err
+	if err != nil {
+		return nil, nil, err
+	}
+	if response.StatusCode < 300 {
+		return response.Header, response.Body, nil
 	}
 
 	defer response.Body.Close()
 	reason, _ := io.ReadAll(response.Body) // The status matters even if the reason is cut short.
-	return nil, &Error{response.StatusCode, strings.TrimSpace(string(reason))}
+	return response.Header, nil, &Error{response.StatusCode, strings.TrimSpace(string(reason))}
 }
 
 func (c *Client) do(ctx context.Context, r request) (http.Header, []byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.wait+silence)
 	defer cancel()
 
-	response, err := c.send(ctx, r)
+	header, stream, err := c.send(ctx, r)
 	if err != nil {
-		return nil, nil, err
+		return header, nil, err
 	}
-	defer response.Body.Close()
+	defer stream.Close()
 
-	body, err := io.ReadAll(response.Body)
-	return response.Header, body, err
+	body, err := io.ReadAll(stream)
+	return header, body, err
 }
 
-func (c *Client) readJSON(ctx context.Context, path string, into any) error {
-	_, body, err := c.do(ctx, readRequest(path, nil, "application/json"))
+func (c *Client) readJSON(ctx context.Context, path string, into any) (http.Header, error) {
+	header, body, err := c.do(ctx, readRequest(path, nil, "application/json"))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return json.Unmarshal(body, into)
+	return header, json.Unmarshal(body, into)
 }
 
 // events passes on each event and heartbeat of a feed, until visit says to stop. It fails when the feed ends.
@@ -521,13 +640,13 @@ func (c *Client) events(ctx context.Context, prefix string, visit func(name stri
 	defer watchdog.Stop()
 
 	query := url.Values{"prefix": {prefix}, "heartbeat": {duration(heartbeat)}}
-	response, err := c.send(ctx, readRequest("/map", query, "text/event-stream"))
+	_, stream, err := c.send(ctx, readRequest("/map", query, "text/event-stream"))
 	if err != nil {
 		return err
 	}
-	defer response.Body.Close()
+	defer stream.Close()
 
-	lines := bufio.NewReader(response.Body)
+	lines := bufio.NewReader(stream)
 	name := ""
 	for goOn := true; goOn && err == nil; {
 		watchdog.Reset(silence)

@@ -6,33 +6,79 @@
 #   sidecar_delete KEY
 #
 # They return 0 for success, 1 if the key is absent, and 2 for any other failure, whose reason goes to standard error. Keys must be
-# percent-encoded, as /keys prints them. SIDECAR is a URL or the absolute path of a Unix socket, and SIDECAR_TOKEN is optional.
+# percent-encoded, as /keys prints them. SIDECAR is a URL or the absolute path of a Unix socket. SIDECAR_TOKEN is optional, and so is
+# SIDECAR_TIMEOUT, in seconds [15].
 
-sidecar_get() { sidecar_request GET "$1"; }
-sidecar_put() { sidecar_request PUT "$1${3:+?ttl=$3}" --data-raw "$2"; }
-sidecar_delete() { sidecar_request DELETE "$1"; }
+sidecar_get() {
+    [ $# -eq 1 ] || sidecar_fail "usage: sidecar_get KEY" || return
+    sidecar_request GET "$1"
+}
+
+sidecar_put() {
+    [ $# -eq 2 ] || [ $# -eq 3 ] || sidecar_fail "usage: sidecar_put KEY VALUE [TTL]" || return
+
+    # An argument of curl could hold only 128 KiB.
+    printf %s "$2" | sidecar_request PUT "$1${3:+?ttl=$3}" --data-binary @-
+}
+
+sidecar_delete() {
+    [ $# -eq 1 ] || sidecar_fail "usage: sidecar_delete KEY" || return
+    sidecar_request DELETE "$1"
+}
 
 # sidecar_request METHOD TARGET [OPTION OF CURL]...
 sidecar_request() {
+    local status body
+    [[ $2 != *'#'* ]] || sidecar_fail "a # in a key must be written as %23" || return
+
+    # Unless a proxy removes this part of the address, the sidecar takes it for the beginning of the key.
+    [[ ${SIDECAR:-}/ != *://*/map/* ]] || sidecar_check_address || return
+
+    sidecar_send "$@" || return
+    case $status in
+    2??) printf %s "$body" ;;
+    404)
+        # A wrong path gives 404 too, and so may any other server.
+        [[ $body == 'none of these keys is present'* ]] || sidecar_check_address || return
+        return 1
+        ;;
+    *) sidecar_fail "$status $body" ;;
+    esac
+}
+
+# Only the sidecar's API answers a request without a key with 422.
+sidecar_check_address() {
+    local status body
+    sidecar_send GET '' || return
+    case $status in
+    422) ;;
+    2?? | 404) sidecar_fail "${SIDECAR:-the default} is not the address of a sidecar, such as http://localhost:4747" ;;
+    *) sidecar_fail "$status $body" ;;
+    esac
+}
+
+# sidecar_send METHOD TARGET [OPTION OF CURL]...: sets the caller's $status and $body.
+sidecar_send() {
     local url=${SIDECAR:-http://localhost:4747}
-    local options=(--silent --show-error --noproxy '*' --globoff --path-as-is --max-time 15 --request "$1" "${@:3}")
+
+    # As the first option, --disable keeps curl from reading ~/.curlrc, which may change the output or repeat a write.
+    local options=(--disable --silent --show-error --noproxy '*' --globoff --path-as-is --max-time "${SIDECAR_TIMEOUT:-15}")
     if [[ $url == /* ]]; then
         options+=(--unix-socket "$url")
         url=http://localhost
     fi
     [ -z "${SIDECAR_TOKEN:-}" ] || options+=(--oauth2-bearer "$SIDECAR_TOKEN")
 
-    local response
-    response=$(curl "${options[@]}" --write-out '%{http_code}' "$url/map/$2") || return 2
+    # In this locale, a character is a byte.
+    local LC_ALL=C response
+    response=$(curl "${options[@]}" --request "$1" "${@:3}" --write-out ' %{size_download} %{http_code}' "${url%/}/map/$2") || return 2
 
-    local status=${response: -3}
-    local body=${response%???}
-    case $status in
-    2??) printf %s "$body" ;;
-    404) return 1 ;;
-    *)
-        printf '%s %s' "$status" "$body" >&2
-        return 2
-        ;;
-    esac
+    status=${response: -3}
+    body=${response% * ???}
+    [ "${response:${#body}}" = " ${#body} $status" ] || sidecar_fail "the value is not text: bash cannot hold its NUL bytes"
+}
+
+sidecar_fail() {
+    printf '%s\n' "${1%$'\n'}" >&2
+    return 2
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"sync"
 	"time"
@@ -18,15 +19,18 @@ type object = map[string]any
 type request struct {
 	Call, Address, Token, Key, Hex, Replicas string
 	Keys                                     []string
-	TTL, Wait                                float64
+	TTL, Wait, Timeout                       float64
 	IfMatch                                  string `json:"if_match"`
 	IfAbsent                                 bool   `json:"if_absent"`
-	Throws, Logs                             bool
+	UntilFile                                string `json:"until_file"`
+	Throws, Logs, Hangs                      bool
 }
 
 var (
-	client *sidecar.Client
-	live   *sidecar.LiveCopy
+	client  *sidecar.Client
+	live    *sidecar.LiveCopy
+	timeout = time.Hour
+	mayGoOn = make(chan struct{})
 
 	heard    sync.Mutex
 	changes  = []any{}
@@ -49,7 +53,8 @@ func main() {
 }
 
 func call(r request) (any, error) {
-	ctx := context.Background()
+	ctx, cancel := context.WithTimeout(context.Background(), timeout+seconds(r.Wait))
+	defer cancel()
 	options := &sidecar.Options{TTL: seconds(r.TTL), Wait: seconds(r.Wait), Replicas: r.Replicas, IfMatch: r.IfMatch, IfAbsent: r.IfAbsent}
 
 	switch r.Call {
@@ -57,6 +62,9 @@ func call(r request) (any, error) {
 		return sidecar.DefaultAddress, nil
 	case "connect":
 		client = sidecar.New(r.Address, r.Token)
+		if r.Timeout > 0 {
+			timeout = seconds(r.Timeout)
+		}
 	case "get":
 		return showText(client.Get(ctx, r.Key, options))
 	case "entry":
@@ -74,9 +82,22 @@ func call(r request) (any, error) {
 	case "delete":
 		return client.Delete(ctx, r.Key, options)
 	case "put_at_once":
-		return putAtOnce(ctx, r.Keys), nil
+		return atOnce(r.Keys, func(key string) (any, error) { return client.Put(ctx, key, key, nil) }), nil
+	case "get_at_once":
+		return atOnce(r.Keys, func(key string) (any, error) { return showText(client.Get(ctx, key, nil)) }), nil
+	case "put_after_pause":
+		fmt.Fprintln(os.Stderr, "paused")
+		for isThere := false; !isThere; time.Sleep(10 * time.Millisecond) {
+			_, err := os.Stat(r.UntilFile)
+			isThere = err == nil
+		}
+		return client.Put(ctx, r.Key, r.Key, nil)
+	case "slips":
+		return slips(ctx), nil
 	case "follow":
 		follow(r)
+	case "end_hanging":
+		close(mayGoOn)
 	case "copy_wait":
 		ctx, cancel := context.WithTimeout(ctx, options.Wait)
 		defer cancel()
@@ -98,20 +119,35 @@ func call(r request) (any, error) {
 	return nil, nil
 }
 
-func putAtOnce(ctx context.Context, keys []string) []string {
-	etags := make([]string, len(keys))
-	var writers sync.WaitGroup
+func atOnce(keys []string, call func(key string) (any, error)) []any {
+	results := make([]any, len(keys))
+	var callers sync.WaitGroup
 	for index, key := range keys {
-		writers.Add(1)
+		callers.Add(1)
 		go func(index int, key string) {
-			defer writers.Done()
-			etag, err := client.Put(ctx, key, key, nil)
+			defer callers.Done()
+			result, err := call(key)
 			must(err)
-			etags[index] = etag
+			results[index] = result
 		}(index, key)
 	}
-	writers.Wait()
-	return etags
+	callers.Wait()
+	return results
+}
+
+func slips(ctx context.Context) [][2]string {
+	_, hour := client.Put(ctx, "bans/7", "new", &sidecar.Options{TTL: 3600})
+	_, day := client.Put(ctx, "bans/7", "new", &sidecar.Options{TTL: 86_400_000})
+	_, _, read := client.Get(ctx, "bans/8", &sidecar.Options{Wait: 30})
+	_, deletion := client.Delete(ctx, "bans/7", &sidecar.Options{Replicas: "all", Wait: 60_000})
+	_, _, outside := live.Get("7")
+	return [][2]string{
+		{"3600 * time.Second", fmt.Sprint(hour)},
+		{"TTL", fmt.Sprint(day)},
+		{"30 * time.Second", fmt.Sprint(read)},
+		{"Wait", fmt.Sprint(deletion)},
+		{"prefix", fmt.Sprint(outside)},
+	}
 }
 
 func follow(r request) {
@@ -128,7 +164,13 @@ func follow(r request) {
 	if r.Logs {
 		onError = nil
 	}
-	live = client.Follow(r.Key, func(key string, entry *sidecar.Entry) { note(&changes, []any{key, showEntry(entry)}) }, onError)
+	onChange := func(key string, entry *sidecar.Entry) {
+		note(&changes, []any{key, showEntry(entry)})
+		if r.Hangs {
+			<-mayGoOn
+		}
+	}
+	live = client.Follow(r.Key, onChange, onError)
 }
 
 func showText(entry sidecar.Entry, found bool, err error) (any, error) {

@@ -1,7 +1,21 @@
 // Lets scenarios.py use client.mjs. `Driver` in harness.py describes the lines that this reads and writes.
 
+import dns from "node:dns";
+import { existsSync, writeSync } from "node:fs";
+import net from "node:net";
 import { createInterface } from "node:readline";
 import { Client, DEFAULT_ADDRESS, SidecarError } from "../../examples/clients/client.mjs";
+
+// Like Node 18 on a machine with IPv6, whichever Node and machine this is.
+net.setDefaultAutoSelectFamily?.(false);
+const lookUp = dns.lookup;
+dns.lookup = (host, options, callback) => {
+  if (host !== "localhost") return lookUp(host, options, callback);
+
+  const all = [{ address: "::1", family: 6 }, { address: "127.0.0.1", family: 4 }];
+  if (options.verbatim === false) all.reverse();
+  process.nextTick(callback, null, ...(options.all ? [all] : [all[0].address, all[0].family]));
+};
 
 const showEntry = (entry) => entry && { hex: entry.value.toString("hex"), etag: entry.etag };
 const showEntries = (entries) => Object.fromEntries([...entries].map(([key, entry]) => [key, showEntry(entry)]));
@@ -11,14 +25,24 @@ function optionsOf({ ttl, wait, replicas, if_match, if_absent }) {
   return { ttl: ttl && ttl * 1000, wait: wait && wait * 1000, replicas, ifMatch: if_match, ifAbsent: if_absent };
 }
 
-let client, copy;
+async function messageOf(slip) {
+  try {
+    await slip();
+    return "no error";
+  } catch (error) {
+    return error.message;
+  }
+}
+
+let client, copy, endHanging;
+const mayGoOn = new Promise((resolve) => (endHanging = resolve));
 const changes = [];
 const errors = [];
 
 const calls = {
   default_address: () => DEFAULT_ADDRESS,
-  connect({ address, token }) {
-    client = new Client(address, token);
+  connect({ address, token, timeout }) {
+    client = new Client(address, token, { timeout: timeout && timeout * 1000 });
   },
   get: (request) => client.get(request.key, optionsOf(request)),
   entry: async ({ key }) => showEntry(await client.entry(key)),
@@ -26,9 +50,37 @@ const calls = {
   put: (request) => client.put(request.key, Buffer.from(request.hex, "hex"), optionsOf(request)),
   delete: (request) => client.delete(request.key, optionsOf(request)),
   put_at_once: ({ keys }) => Promise.all(keys.map((key) => client.put(key, key))),
-  follow({ key, throws, logs }) {
+  get_at_once: ({ keys }) => Promise.all(keys.map((key) => client.get(key))),
+  put_after_pause({ key, until_file }) {
+    writeSync(2, "paused\n");
+    while (!existsSync(until_file)) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10);
+    return client.put(key, key);
+  },
+  slips() {
+    const slips = [
+      ["if_absent", () => client.put("bans/7", "new", { if_absent: true })],
+      ["600000", () => client.put("bans/7", "new", 600000)],
+      ["ifAbsent", () => client.delete("bans/7", { ifAbsent: true })],
+      ["off", () => client.get("bans/7", "off")],
+      ["limit", () => client.entries("bans/", { limit: 1 })],
+      ["undefined", () => client.put(undefined, "new")],
+      ["id: 7", () => client.get({ id: 7 })],
+      ["NaN", () => client.delete(NaN)],
+      ["undefined", () => client.follow().close()],
+      ["function", () => client.follow("bans/", { onChange() {} }).close()],
+      ["prefix", () => copy.get(7)],
+      ["off", () => copy.get("bans/7", "off")],
+      ["bans/7", () => copy.entries("bans/7")],
+      ["timeOut", () => new Client(DEFAULT_ADDRESS, null, { timeOut: 1000 })],
+      ["timeout", () => new Client(DEFAULT_ADDRESS, null, { timeout: "1s" })],
+      ["options", () => new Client(DEFAULT_ADDRESS, { timeout: 1000 })],
+    ];
+    return Promise.all(slips.map(async ([word, slip]) => [word, await messageOf(slip)]));
+  },
+  follow({ key, throws, logs, hangs }) {
     async function onChange(key, entry) {
       changes.push([key, showEntry(entry)]);
+      if (hangs) await mayGoOn;
       if (throws) throw new TypeError("the application's own bug");
     }
     function onError(error) {
@@ -37,6 +89,7 @@ const calls = {
     }
     copy = client.follow(key, onChange, logs ? undefined : onError);
   },
+  end_hanging: () => endHanging(),
   copy_wait: ({ wait }) => copy.wait(wait * 1000),
   copy_get: ({ key }) => copy.get(key),
   copy_entries: () => showEntries(copy.entries()),

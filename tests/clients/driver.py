@@ -2,7 +2,10 @@
 
 import json
 import sys
+import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from client import DEFAULT_ADDRESS, Client, SidecarError
 
@@ -19,16 +22,29 @@ def show_error(error):
     return {"status": error.status or 0, "reason": error.reason} if isinstance(error, SidecarError) else {"status": 0, "reason": str(error)}
 
 
+def message_of(slip):
+    try:
+        slip()
+    except (TypeError, ValueError) as error:
+        return str(error)
+    return "no error"
+
+
+async def async_callback(*_):
+    pass
+
+
 class Calls:
     def __init__(self):
         self.changes = []
         self.errors = []
+        self.may_go_on = threading.Event()
 
     def default_address(self):
         return DEFAULT_ADDRESS
 
-    def connect(self, address, token):
-        self.client = Client(address, token)
+    def connect(self, address, token, **options):
+        self.client = Client(address, token, **options)
 
     def get(self, key, **options):
         return self.client.get(key, **options)
@@ -49,9 +65,37 @@ class Calls:
         with ThreadPoolExecutor(len(keys)) as pool:
             return list(pool.map(lambda key: self.client.put(key, key), keys))
 
-    def follow(self, key, throws=False, logs=False):
+    def get_at_once(self, keys):
+        with ThreadPoolExecutor(len(keys)) as pool:
+            return list(pool.map(self.client.get, keys))
+
+    def put_after_pause(self, key, until_file):
+        print("paused", file=sys.stderr, flush=True)
+        while not Path(until_file).exists():
+            time.sleep(0.01)
+        return self.client.put(key, key)
+
+    def slips(self):
+        slips = [
+            ("ifAbsent", lambda: self.client.put("bans/7", "new", ifAbsent=True)),
+            ("None", lambda: self.client.put(None, "new")),
+            ("True", lambda: self.client.delete(True)),
+            ("None", lambda: self.client.entries(None)),
+            ("None", lambda: self.client.follow(None)),
+            ("async", lambda: self.client.follow("bans/", async_callback)),
+            ("async", lambda: self.client.follow("bans/", on_error=async_callback)),
+            ("function", lambda: self.client.follow("bans/", "off")),
+            ("prefix", lambda: self.copy.get(7)),
+            ("('bans/7',)", lambda: self.copy.get(("bans/7",))),
+            ("timeout", lambda: Client(timeout=0)),
+        ]
+        return [[word, message_of(slip)] for word, slip in slips]
+
+    def follow(self, key, throws=False, logs=False, hangs=False):
         def on_change(key, entry):
             self.changes.append([key, show_entry(entry)])
+            if hangs:
+                self.may_go_on.wait()
             if throws:
                 raise TypeError("the application's own bug")
 
@@ -61,6 +105,9 @@ class Calls:
                 raise TypeError("another bug")
 
         self.copy = self.client.follow(key, on_change, None if logs else on_error)
+
+    def end_hanging(self):
+        self.may_go_on.set()
 
     def copy_wait(self, wait):
         self.copy.wait(wait)

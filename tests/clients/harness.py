@@ -7,11 +7,13 @@ import itertools
 import json
 import os
 import random
+import re
 import select
 import signal
 import socket
 import socketserver
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -43,6 +45,12 @@ def eventually(read, expected):
     same(found, expected)
 
 
+def await_idle_threads():
+    """Waits until all other threads read from a socket. After a fork without hooks, Python may hang if one of them wanted the GIL."""
+    own = threading.get_ident()
+    eventually(lambda: {frame.f_code.co_name for thread, frame in sys._current_frames().items() if thread != own}, {"readinto"})
+
+
 class Failure(Exception):
     """An error that the client has returned. Its status is 0 if there was no response."""
 
@@ -60,6 +68,14 @@ def fails(status, words=""):
         assert failure.status == status and words in failure.reason, f"{failure} is not {status} with {words!r}"
     else:
         raise AssertionError(f"there was no error {status}")
+
+
+@contextlib.contextmanager
+def frozen(process):
+    process.send_signal(signal.SIGSTOP)
+    os.waitpid(process.pid, os.WUNTRACED)
+    yield
+    process.send_signal(signal.SIGCONT)
 
 
 class Stage:
@@ -87,10 +103,36 @@ class Stage:
             sidecar.await_status("/readyz", 200)
         return group
 
-    def client(self, sidecar, token=""):
+    def defaults(self, **values):
+        """Returns a folder for DEFAULTS_DIR."""
+        folder = self.folder / "defaults"
+        folder.mkdir()
+        for key, value in values.items():
+            (folder / key).write_text(value)
+        return str(folder)
+
+    def address_of(self, sidecar):
+        return sidecar.socket if self.uses_socket else f"http://{sidecar.ip}:4747"
+
+    def client(self, sidecar, token="", **options):
+        return self.client_at(self.address_of(sidecar), token, **options)
+
+    def client_at(self, address, token="", **options):
         driver = Driver(self)
-        driver.call("connect", address=sidecar.socket if self.uses_socket else f"http://{sidecar.ip}:4747", token=token)
+        driver.call("connect", address=address, token=token, **options)
         return driver
+
+    def serve(self, address, handler):
+        """The address is the path of a Unix socket, or a pair of IP address and port."""
+
+        class Server(socketserver.ThreadingUnixStreamServer if isinstance(address, str) else socketserver.ThreadingTCPServer):
+            daemon_threads = True
+            request_queue_size = 128
+
+        server = self.stack.enter_context(Server(address, handler))
+        threading.Thread(target=server.serve_forever, args=[0.05]).start()
+        self.stack.callback(server.shutdown)
+        return server
 
 
 class Sidecar:
@@ -109,13 +151,9 @@ class Sidecar:
         self.process.send_signal(how)
         self.process.wait(HANG_LIMIT_S)
 
-    @contextlib.contextmanager
     def frozen(self):
         """Meanwhile the kernel accepts connections and keeps them open, but nothing is answered."""
-        self.process.send_signal(signal.SIGSTOP)
-        os.waitpid(self.process.pid, os.WUNTRACED)
-        yield
-        self.process.send_signal(signal.SIGCONT)
+        return frozen(self.process)
 
     def ask(self, method, target, body=None, headers=None):
         with contextlib.closing(http.client.HTTPConnection(self.ip, 4747, timeout=HANG_LIMIT_S)) as connection:
@@ -154,17 +192,14 @@ class StandIn:
 
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_GET(self):
-                self.wfile.write(f"HTTP/1.0 200 OK\r\n\r\n{answer(self.path.partition('?')[0])}".encode())
+                self.wfile.write(f"HTTP/1.0 200 OK\r\n\r\n{answer(self.path)}".encode())
 
-        if stage.uses_socket:
-            server = socketserver.UnixStreamServer(self.socket, Handler)
-        else:
-            server = socketserver.TCPServer((self.ip, 4747), Handler)
-        stage.stack.enter_context(server)
-        threading.Thread(target=server.serve_forever, args=[0.01]).start()
-        stage.stack.callback(server.shutdown)
+        stage.serve(self.socket if stage.uses_socket else (self.ip, 4747), Handler)
 
-    def answer(self, path):
+    def answer(self, target):
+        path, _, query = target.partition("?")
+        if query.startswith("k="):
+            return ""
         if path != "/map":
             return json.dumps(self.answers[path])
 
@@ -182,6 +217,61 @@ class StandIn:
         eventually(lambda: self.feeds >= feeds + 3, True)
 
 
+class Proxy:
+    """Passes the requests under a path on to a sidecar, and answers others with a 404 of its own."""
+
+    def __init__(self, stage, sidecar, path="", listens_on=None):
+        self.ip = new_ip()
+        self.socket = str(stage.folder / f"{self.ip}.sock")
+        self.sidecar = sidecar
+        self.path = path.encode()
+
+        self.connections = []
+        self.methods = []
+        self.answers_to_lose = 0
+        self.added_header = b""
+        relay = self.relay
+
+        class Handler(socketserver.BaseRequestHandler):
+            def handle(self):
+                with contextlib.suppress(OSError):
+                    relay(self.request)
+
+        self.server = stage.serve(listens_on or (self.socket if stage.uses_socket else (self.ip, 4747)), Handler)
+
+    def relay(self, client):
+        self.connections.append(client)
+        with socket.create_connection((self.sidecar.ip, 4747)) as sidecar:
+            pass_on = {client: self.pass_request, sidecar: self.pass_answer}
+            while True:
+                source = select.select([client, sidecar], [], [])[0][0]
+                data = source.recv(65536)
+                if not data or not pass_on[source](data, client, sidecar):
+                    return
+
+    def pass_request(self, data, client, sidecar):
+        """Returns whether the connection goes on."""
+        if head := re.match(rb"(GET|PUT|DELETE) (/.*)", data, re.DOTALL):
+            method, rest = head.groups()
+            self.methods.append(method.decode())
+            if not rest.startswith(self.path + b"/"):
+                client.sendall(b"HTTP/1.1 404 Not Found\r\nConnection: close\r\nContent-Length: 8\r\n\r\nno route")
+                return False
+            data = method + b" " + rest.removeprefix(self.path)
+
+        sidecar.sendall(data)
+        return True
+
+    def pass_answer(self, data, client, _):
+        """Returns whether the connection goes on."""
+        if self.answers_to_lose:
+            self.answers_to_lose -= 1
+            return False
+
+        client.sendall(re.sub(rb"^HTTP/1.1 .*\n", lambda status_line: status_line[0] + self.added_header, data))
+        return True
+
+
 class Driver:
     """The client in a process of its own.
 
@@ -196,16 +286,25 @@ class Driver:
         environment = dict.fromkeys(["http_proxy", "HTTP_PROXY"], f"http://127.0.0.1:{proxy.getsockname()[1]}")
         environment |= {"NODE_USE_ENV_PROXY": "1", "PYTHONPATH": str(ROOT / "examples/clients"), "PATH": os.environ["PATH"]}
 
+        # A client.sh that reads this file takes headers for values.
+        (stage.folder / ".curlrc").write_text("include\n")
+        environment["HOME"] = str(stage.folder)
+
         self.log = stage.folder / f"driver-{id(self)}.log"
         with self.log.open("w") as log:
             self.process = stage.spawn(stage.driver_command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
         self.changes_seen = 0
 
     def call(self, call, key=None, **arguments):
+        self.send(call, key, **arguments)
+        return self.receive(call)
+
+    def send(self, call, key=None, **arguments):
         request = {"call": call, **arguments} | ({} if key is None else {"key": key})
         self.process.stdin.write(json.dumps(request).encode() + b"\n")
         self.process.stdin.flush()
 
+    def receive(self, call):
         assert select.select([self.process.stdout], [], [], HANG_LIMIT_S)[0], f"{call} does not return"
         line = self.process.stdout.readline()
         assert line, f"the driver has died: {self.log.read_text()}"

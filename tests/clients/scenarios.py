@@ -1,4 +1,4 @@
-"""One set of scenarios for the clients in examples/clients. Each runs in every language, over TCP and over the Unix socket.
+"""One set of scenarios for the clients in examples/clients. Most run in every language, over TCP and over the Unix socket.
 
 Usage: tests/clients/scenarios.py BINARY LANGUAGE=COMMAND...    The command starts the driver. SCENARIOS=PATTERN picks some by name.
 
@@ -6,6 +6,7 @@ The last line is the verdict: "client-scenarios: N passed, N failed".
 """
 
 import contextlib
+import functools
 import itertools
 import json
 import os
@@ -15,14 +16,18 @@ import signal
 import sys
 import traceback
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 from harness import (
     HANG_LIMIT_S,
     TOKEN,
+    Failure,
+    Proxy,
     Stage,
     StandIn,
     eventually,
     fails,
+    frozen,
     same,
     values_of,
 )
@@ -32,6 +37,9 @@ RUNS_AT_ONCE = 18
 
 # After this many seconds the clients give up a sidecar that is silent.
 SILENCE_S = 15
+HEARTBEAT_S = 5
+# After this many they close an idle connection.
+IDLE_S = 30
 
 EVERYWHERE = "replicas=all&wait=60s"
 ODD_KEYS = ["a/b", "/", "a//b/", ".", "..", "a/../b", "100%", "%2F", "a?b=c&d", "a#b", "a+b c", "a;b", 'é€🦀"\\', "a\r\nb\0", "__proto__"]
@@ -40,9 +48,16 @@ ODD_VALUES = [b"", bytes(range(256)), b"\0" * 200, "\ufeffé\u2028\r\n\ndata: x\
 SCENARIOS = []
 
 
-def scenario(function):
-    SCENARIOS.append(function)
+def scenario(function=None, *, languages=("Python", "Node", "Go"), over_socket=True):
+    if function is None:
+        return functools.partial(scenario, languages=languages, over_socket=over_socket)
+
+    SCENARIOS.append((function, languages, [False, True] if over_socket else [False]))
     return function
+
+
+# client.sh has only get, put and delete.
+WITH_SHELL = ("Python", "Node", "Go", "shell")
 
 
 # --- scenarios that wait for the clients' timeouts come first, so that the others run beside them ------------------------------------
@@ -76,12 +91,51 @@ def a_silent_sidecar_counts_as_dead(stage):
     eventually(client.status, "current")
 
 
+@scenario(over_socket=False)
+def a_copy_whose_callback_hangs_is_stale(stage):
+    [sidecar] = stage.sidecars(1)
+    client = stage.client(sidecar)
+    client.follow("", hangs=True)
+    sidecar.put("a", b"1")
+    client.hears({"a": b"1"})
+
+    sidecar.put("b", b"1")
+    eventually(client.status, "stale")
+    same(client.copy(), {"a": b"1"})
+
+    client.call("end_hanging")
+    client.hears({"b": b"1"})
+    eventually(client.status, "current")
+
+
+@scenario(over_socket=False)
+def a_short_timeout_spares_the_feed(stage):
+    [sidecar] = stage.sidecars(1)
+    client = stage.client(sidecar, timeout=1)
+    client.follow("flags/")
+
+    same(client.call("get", "never", wait=HEARTBEAT_S + 1), None)
+    same((client.status(), client.errors(), sidecar.stat("nFeedResets")), ("current", [], 1))
+
+
+@scenario(languages=WITH_SHELL)
+def a_timeout_ends_a_call_sooner(stage):
+    [sidecar] = stage.sidecars(1)
+    patient, hasty = stage.client(sidecar), stage.client(sidecar, timeout=0.2)
+    sidecar.put("a", b"1")
+
+    # With the same timeout, the call that begins first would fail first.
+    with sidecar.frozen():
+        patient.send("get", "a")
+        for _ in range(2):
+            with fails(0):
+                hasty.call("get", "a")
+    same(patient.receive("get"), "1")
+
+
 @scenario
 def a_copy_keeps_what_a_sidecar_without_the_map_lacks(stage):
-    defaults = stage.folder / "defaults"
-    defaults.mkdir()
-    (defaults / "overridden").write_text("default")
-    sidecar, peer = stage.sidecars(2, DEFAULTS_DIR=str(defaults))
+    sidecar, peer = stage.sidecars(2, DEFAULTS_DIR=stage.defaults(overridden="default"))
     old = dict.fromkeys(["kept", "overridden", "rewritten", "revoked", "lost"], b"old")
     for key, value in old.items():
         peer.put(key, value, EVERYWHERE)
@@ -151,6 +205,70 @@ def a_copy_keeps_keys_while_the_sidecar_is_still_cut_off(stage):
 
     sidecar.play([], [("agree", 3), ("differ", 0)])
     client.hears({"kept": None})
+
+
+@scenario(over_socket=False)
+def a_copy_does_not_keep_what_was_deleted_while_it_was_away(stage):
+    sidecar, peer = stage.sidecars(2, DEFAULTS_DIR=stage.defaults(overridden="default"))
+    old = dict.fromkeys(["kept", "re voked+", "expired", "overridden"], b"old")
+    for key, value in old.items():
+        sidecar.put(key, value)
+    client = stage.client(sidecar)
+    client.follow("")
+    client.hears(old)
+
+    sidecar.stop()
+    with peer.frozen():
+        with frozen(client.process):
+            sidecar.start(READY_TIMEOUT="100ms")
+            sidecar.await_status("/readyz", 200)
+            for key in ["re voked+", "overridden"]:
+                sidecar.put(key, b"new")
+                sidecar.delete(key)
+            sidecar.put("expired", b"new", "ttl=1ms")
+            eventually(lambda: sidecar.stat("keys"), 0)
+
+        client.hears({"re voked+": None, "expired": None, "overridden": b"default"})
+        eventually(client.status, "keys_missing")
+        same(client.copy(), {"kept": b"old", "overridden": b"default"})
+
+
+@scenario(over_socket=False)
+def a_copy_keeps_keys_while_the_sidecar_does_not_claim_the_map(stage):
+    """A sidecar says so without a problem only if it has asked DNS in vain, so a proxy says it here."""
+    [sidecar] = stage.sidecars(1, DEFAULTS_DIR=stage.defaults(plain="default"))
+    proxy = Proxy(stage, sidecar)
+    proxy.added_header = b"Has-Map: false\r\n"
+    old = dict.fromkeys(["rewritten", "deleted"], b"old")
+    for key, value in old.items():
+        sidecar.put(key, value)
+
+    # A copy that keeps nothing has nothing to report.
+    client = stage.client(proxy)
+    client.follow("")
+    client.hears(old | {"plain": b"default"})
+    same((client.status(), client.errors()), ("current", []))
+
+    sidecar.stop()
+    sidecar.start()
+    eventually(client.status, "keys_missing")
+    eventually(lambda: "keys may be missing" in client.errors()[-1].reason, True)
+    client.hears({})
+
+    for key in old:
+        same(client.status(), "keys_missing")
+        sidecar.put(key, b"new")
+        client.hears({key: b"new"})
+    eventually(client.status, "current")
+    sidecar.delete("deleted")
+    client.hears({"deleted": None})
+
+    sidecar.stop()
+    sidecar.start()
+    eventually(client.status, "keys_missing")
+    proxy.added_header = b""
+    client.hears({"rewritten": None})
+    eventually(client.status, "current")
 
 
 # --- requests ---------------------------------------------------------------------------------------------------------------------------
@@ -272,6 +390,153 @@ def threads_share_a_client(stage):
 
     same(client.call("entries", ""), {key: {"hex": key.encode().hex(), "etag": etag} for key, etag in zip(keys, etags)})
     client.hears({key: key.encode() for key in keys})
+
+
+@scenario(languages=WITH_SHELL)
+def text_of_any_length_survives(stage):
+    [sidecar] = stage.sidecars(1)
+    client = stage.client(sidecar)
+
+    for text in ["", "@file", "-", " 1 200", "é\r\n\n", "€" * 70_000]:
+        client.put("text", text.encode())
+        same((sidecar.ask("GET", "/map/text")[1].decode(), client.call("get", "text")), (text, text))
+
+
+@scenario(over_socket=False)
+def a_slip_is_an_error_that_names_it(stage):
+    [sidecar] = stage.sidecars(1)
+    sidecar.put("bans/7", b"yes")
+    client = stage.client(sidecar)
+    client.follow("bans/")
+    before = client.call("entries", "")
+
+    slips = client.call("slips")
+
+    assert slips
+    same([(word, message) for word, message in slips if word not in message], [])
+    same(client.call("entries", ""), before)
+
+
+@scenario(languages=("Python", "Node"), over_socket=False)
+def a_number_is_a_key(stage):
+    [sidecar] = stage.sidecars(1)
+    client = stage.client(sidecar)
+    client.put(7, b"yes")
+    client.follow("")
+    same([client.call("get", "7"), client.call("get", 7), client.call("copy_get", 7)], ["yes"] * 3)
+
+
+# --- addresses and connections ----------------------------------------------------------------------------------------------------------
+
+
+@scenario(languages=WITH_SHELL, over_socket=False)
+def a_wrong_address_does_not_make_keys_absent(stage):
+    [sidecar] = stage.sidecars(1)
+    other_server = stage.address_of(Proxy(stage, sidecar, "/kv"))
+    addresses = [stage.address_of(sidecar) + path for path in ["/v1", "/map", "/map/bans/"]]
+
+    for address in [*addresses, other_server, f"{other_server}/typo", f"{other_server}/kv/map"]:
+        client = stage.client_at(address)
+        sidecar.put("ban", b"yes")
+        for call, arguments, result in [("get", {}, "yes"), ("put", {"hex": "31"}, mock.ANY), ("delete", {}, True)]:
+            try:
+                same(client.call(call, "ban", **arguments), result)
+            except Failure as failure:
+                assert "is not the address of a sidecar" in failure.reason or (call, failure.status) == ("put", 404), failure
+        same(sidecar.ask("GET", "/keys")[1].replace(b"ban\n", b""), b"")
+
+
+@scenario(languages=WITH_SHELL, over_socket=False)
+def a_path_may_lead_through_a_proxy(stage):
+    [sidecar] = stage.sidecars(1)
+    for path in ["/kv", "/map"]:
+        client = stage.client_at(stage.address_of(Proxy(stage, sidecar, path)) + path + "/")
+        client.put("ban", b"yes")
+        same((sidecar.ask("GET", "/map/ban")[1], client.call("get", "ban")), (b"yes", "yes"))
+        same([client.call("delete", "ban"), client.call("delete", "ban"), client.call("get", "ban")], [True, False, None])
+
+
+@scenario(over_socket=False)
+def a_copy_follows_through_a_proxy(stage):
+    [sidecar] = stage.sidecars(1)
+    client = stage.client_at(stage.address_of(Proxy(stage, sidecar, "/kv")) + "/kv")
+    client.follow("")
+    sidecar.put("a", b"1")
+    client.hears({"a": b"1"})
+
+
+@scenario(languages=WITH_SHELL, over_socket=False)
+def localhost_may_have_only_ipv4(stage):
+    [sidecar] = stage.sidecars(1)
+    sidecar.put("a", b"1")
+    _, port = Proxy(stage, sidecar, listens_on=("127.0.0.1", 0)).server.server_address
+    same(stage.client_at(f"http://localhost:{port}").call("get", "a"), "1")
+
+
+@scenario
+def connections_are_kept(stage):
+    [sidecar] = stage.sidecars(1)
+    proxy = Proxy(stage, sidecar)
+    client = stage.client(proxy)
+    keys = [f"key-{index}" for index in range(20)]
+
+    for key in keys:
+        same(client.call("get", key), None)
+        client.put(key, key.encode())
+    assert len(proxy.connections) <= 2, len(proxy.connections)
+
+    for _ in range(10):
+        same(client.call("get_at_once", keys=keys), keys)
+    assert len(proxy.connections) <= 2 * len(keys), len(proxy.connections)
+
+    # Kept connections do not keep the process.
+    client.process.stdin.close()
+    same((client.process.wait(IDLE_S / 2), client.log.read_text()), (0, ""))
+
+
+@scenario
+def a_write_avoids_connections_that_a_restart_has_closed(stage):
+    [sidecar] = stage.sidecars(1)
+    client = stage.client(sidecar)
+    client.call("put_at_once", keys=list("abcde"))
+
+    # In this pause Node's event loop stands still, as it does while a test restarts the sidecar with execSync.
+    restarted = stage.folder / "restarted"
+    client.send("put_after_pause", "f", until_file=str(restarted))
+    eventually(client.log.read_text, "paused\n")
+    sidecar.stop()
+    sidecar.start()
+    restarted.touch()
+
+    client.receive("put")
+    same(sidecar.ask("GET", "/map/f")[1], b"f")
+
+
+@scenario
+def only_a_read_is_repeated_when_its_answer_is_lost(stage):
+    [sidecar] = stage.sidecars(1)
+    proxy = Proxy(stage, sidecar)
+    client = stage.client(proxy)
+    client.put("a", b"1")
+
+    def lose_an_answer():
+        """Each call then begins on a kept connection."""
+        client.call("get", "a")
+        proxy.methods.clear()
+        proxy.answers_to_lose = 1
+
+    lose_an_answer()
+    same((client.call("get", "a"), proxy.methods), ("1", ["GET", "GET"]))
+
+    lose_an_answer()
+    with fails(0):
+        client.put("a", b"2")
+    same((proxy.methods, sidecar.ask("GET", "/map/a")[1]), (["PUT"], b"2"))
+
+    lose_an_answer()
+    with fails(0):
+        client.call("delete", "a")
+    same((proxy.methods, sidecar.stat("keys")), (["DELETE"], 0))
 
 
 # --- sidecars that refuse, and the live copy --------------------------------------------------------------------------------------------
@@ -434,9 +699,8 @@ def a_closed_copy_lets_go(stage):
     same(client.process.wait(HANG_LIMIT_S), 0)
 
 
-def run(binary, function, driver, uses_socket):
+def run(binary, function, language, command, uses_socket):
     """Returns whether the scenario has passed."""
-    language, _, command = driver.partition("=")
     name = f"{language} over {'the socket' if uses_socket else 'TCP'}: {function.__name__.replace('_', ' ')}"
     try:
         with contextlib.ExitStack() as stack:
@@ -451,9 +715,15 @@ def run(binary, function, driver, uses_socket):
 
 def main(binary, *drivers):
     sys.stdout.reconfigure(line_buffering=True)
-    chosen = [function for function in SCENARIOS if re.search(os.environ.get("SCENARIOS", ""), function.__name__)]
+    commands = dict(driver.split("=", 1) for driver in drivers)
+    cases = [
+        (function, language, commands[language], uses_socket)
+        for function, languages, transports in SCENARIOS
+        for language, uses_socket in itertools.product(languages, transports)
+        if language in commands and re.search(os.environ.get("SCENARIOS", ""), function.__name__)
+    ]
     with ThreadPoolExecutor(RUNS_AT_ONCE) as pool:
-        results = list(pool.map(lambda case: run(binary, *case), itertools.product(chosen, drivers, [False, True])))
+        results = list(pool.map(lambda case: run(binary, *case), cases))
 
     print(f"client-scenarios: {results.count(True)} passed, {results.count(False)} failed")
     return 0 if results and all(results) else 1

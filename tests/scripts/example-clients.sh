@@ -21,7 +21,10 @@ prepare_python() {
     cp "$clients/client.py" .
     snippet python >main.py
     check_snippet Python python3 main.py
-    drivers+=("Python=$(python3 -c 'import sys; print(sys.executable)') -B '$root/tests/clients/driver.py'")
+
+    local python
+    python=$(python3 -c 'import sys; print(sys.executable)')
+    drivers+=("Python=$python -B '$root/tests/clients/driver.py'" "shell=$python -B '$root/tests/clients/driver-shell.py'")
 }
 
 prepare_node() {
@@ -73,6 +76,11 @@ check_shell() {
         same "$(outcome sidecar_get a%2Fb), $(outcome sidecar_delete a%2Fb)" '1 , 1 ' "shell: an absent key gives 1"
     done
     same "$(outcome sidecar_put a b soon | cut -c-5)" '2 422' "shell: a refused write gives 2"
+    same "$(outcome sidecar_put a | cut -c-7), $(outcome sidecar_get a off | cut -c-7)" '2 usage, 2 usage' "shell: so does a wrong call"
+    same "$(outcome sidecar_put 'a#b' c)" '2 a # in a key must be written as %23' "shell: so does a key that curl would cut short"
+
+    printf 'a\0b' | fetch -X PUT --data-binary @- "${url[1]}/map/bytes"
+    same "$(sidecar_get bytes 2>/dev/null; echo $?)" 2 "shell: so does a value that bash would cut"
 
     SIDECAR=http://$net.2:8081
     same "$(outcome sidecar_get a | cut -c-6)" '2 curl' "shell: so does a sidecar that is down"
