@@ -136,21 +136,53 @@ def check_openfeature(group):
 
 def check_cache(group):
     writer, reader, _ = group.pods
-    cache = {"kept": 1}
-    copy = module("stale.py")["keep_fresh"](Client(reader.url), cache)
-    group.stack.callback(copy.close)
-    copy.wait(HANG_LIMIT_SECS)
+    stale = Client(reader.url).follow("stale/")
+    group.stack.callback(stale.close)
+    stale.wait(HANG_LIMIT_SECS)
+    cached = functools.partial(module("stale.py")["cached"], stale, {})
+    prices = {"kept": 1, "product": 1}
 
-    for text in ["it evicts what is named", "also when the same value is written again"]:
-        cache["product"] = 2
-        put(writer.url, "stale/product", "1")
-        eventually(f"cache: {text}", lambda: cache == {"kept": 1})
+    def change_price():
+        prices["product"] += 1
+        etag = Client(writer.url).put("stale/product", "1")
+        return lambda: getattr(stale.entry("stale/product"), "etag", None) == etag
 
-    cache["product"] = 3
+    def load_and_be_overtaken(name):
+        price = prices[name]
+        until("the invalidation", change_price())
+        return price
+
+    cached("kept", prices.get)
+    prices["kept"] = 2
+    same("cache: an invalidation overtakes a load", cached("product", load_and_be_overtaken), 1)
+    same("cache: the next read loads again", cached("product", prices.get), 2)
+
+    until("the invalidation", change_price())
+    same("cache: also when the same value is written again", cached("product", prices.get), 3)
+
     reader.kill()
-    Client(writer.url).put("stale/product", "1")
+    change_price()
     Node(group.stack, reader.ip, PODS)
-    eventually("cache: and when that happened while the sidecar was away", lambda: cache == {"kept": 1})
+    eventually("cache: and when that happened while the sidecar was away", lambda: cached("product", prices.get) == 4)
+    same("cache: other entries stay", cached("kept", prices.get), 1)
+
+
+def check_logins(group):
+    logins = module("logins.py")
+    first, second, _ = clients = [Client(pod.url) for pod in group.pods]
+
+    def renew():
+        second.put("sessions/7", "alice", ttl=3600, replicas="all", wait=60)
+
+    def logged_in():
+        return [logins["is_logged_in"](client, 7) for client in clients]
+
+    renew()
+    same("log-ins: all pods know the session", logged_in(), [True] * 3)
+
+    logins["log_out"](first, 7)
+    renew()
+    same("log-ins: a renewal that comes after the log-out does not undo it", logged_in(), [False] * 3)
 
 
 def offer_requests(url, all_started):
@@ -433,7 +465,7 @@ def main():
 
     # The rate limit is first, since it forks, and the others leave threads behind.
     with_programs = [check_nginx, check_nginx_stop, check_prometheus, check_traefik, check_traefik_with_files]
-    for check in [check_rate_limit, check_openfeature, check_cache, check_rollout, *with_programs]:
+    for check in [check_rate_limit, check_openfeature, check_cache, check_logins, check_rollout, *with_programs]:
         with contextlib.ExitStack() as stack:
             check(Group(stack))
 
