@@ -109,7 +109,7 @@ impl<'a> Hooks<'a> {
     pub fn request_reload(&mut self, changed_at: Instant) {
         for reload in &mut self.reloads {
             if let Action::Signal(signal) = &mut reload.action {
-                signal.changed_at = changed_at;
+                signal.note_change(changed_at);
             }
             reload.due_at = Some(Instant::now());
             reload.pause = reload.pause.map(|_| Duration::ZERO);
@@ -140,7 +140,7 @@ impl Hook<'_> {
     /// Returns whether the hook has succeeded. If not, the log also names the `consequence`.
     fn run(&mut self, staged: Option<&Path>, consequence: &str) -> CommandResult<bool> {
         let name = self.action.name();
-        let outcome = match &self.action {
+        let outcome = match &mut self.action {
             Action::Command(command) => {
                 run_command(command, staged, Watchdog { name: &name, limit: self.time_limit })?
             }

@@ -29,6 +29,9 @@ const MAX_NAME_BYTES: usize = 15;
 /// The unit of times in `/proc`, on every architecture that the sidecar is built for.
 const TICK_MS: u64 = 10;
 
+/// Among a process's flags: it has not run `exec` since its fork.
+const PF_FORKNOEXEC: u64 = 0x40;
+
 /// Go's runtime catches every signal from the start, and dies of those that the program has not
 /// asked for yet. A process that catches every signal therefore has to be this old.
 const MIN_AGE_OF_GO: Duration = Duration::from_secs(5);
@@ -42,7 +45,9 @@ pub struct ProcessSignal<'a> {
     signal_name: &'static str,
     signal: Signal,
     /// When the files last changed.
-    pub changed_at: Instant,
+    changed_at: Instant,
+    /// Whether the signal has had to wait for a process since then.
+    has_waited: bool,
 }
 
 struct Process {
@@ -50,6 +55,8 @@ struct Process {
     parent: i32,
     /// Up to a tick too high.
     age: Duration,
+    /// Whether it goes on with its parent's program and memory, as a daemon does.
+    is_forked: bool,
     /// Sets of signals, with a bit for each.
     caught: u64,
     blocked: u64,
@@ -67,12 +74,23 @@ impl<'a> ProcessSignal<'a> {
             let names = SIGNALS.map(|(name, _)| name).join(", ");
             return Err(usage(format!("--reload-signal is invalid: expected one of {names}")));
         };
-        Ok(Self { process_name, signal_name, signal, changed_at: Instant::now() })
+        Ok(Self {
+            process_name,
+            signal_name,
+            signal,
+            changed_at: Instant::now(),
+            has_waited: false,
+        })
+    }
+
+    pub fn note_change(&mut self, changed_at: Instant) {
+        self.changed_at = changed_at;
+        self.has_waited = false;
     }
 
     /// Signals each process of that name, except for the children of one: a server passes the
     /// reload on to its workers itself.
-    pub fn send(&self) -> HookResult {
+    pub fn send(&mut self) -> HookResult {
         let age_of_files = self.changed_at.elapsed();
         let entries = fs::read_dir("/proc").map_err(|error| format!("/proc: {error}"))?;
         let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
@@ -85,11 +103,15 @@ impl<'a> ProcessSignal<'a> {
 
         let is_worker =
             |child: &&Process| named.iter().any(|it| it.pid.as_raw_nonzero().get() == child.parent);
-        let mut servers = named.iter().filter(|it| !is_worker(it) && it.age >= age_of_files);
+        let has_waited = self.has_waited;
+        let has_old_files = |it: &Process| it.age >= age_of_files || (has_waited && it.is_forked);
+        let mut servers = named.iter().filter(|it| !is_worker(it) && has_old_files(it));
+
         if servers.clone().next().is_none() {
             note(&format!("{self} is not needed: the process started after the last change"));
         }
         if !servers.clone().all(|process| process.is_ready_for(self.signal)) {
+            self.has_waited = true;
             return Err("the process has no handler for the signal yet".into());
         }
 
@@ -126,6 +148,7 @@ impl<'a> ProcessSignal<'a> {
             pid,
             parent: field(4)? as i32,
             age: uptime.saturating_sub(Duration::from_millis(field(22)? * TICK_MS)),
+            is_forked: field(9)? & PF_FORKNOEXEC != 0,
             blocked: field(32)?,
             caught: field(34)?,
         })

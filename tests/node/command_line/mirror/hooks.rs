@@ -180,6 +180,28 @@ fn a_signal_goes_only_to_a_process_from_before_the_change_and_waits_for_its_hand
 }
 
 #[test]
+fn a_daemon_that_is_forked_while_the_signal_waits_still_gets_it() {
+    let node = Node::alone(&[]);
+    let [scratch, folder] = [Scratch::new(), Scratch::new()];
+    let name = format!("shop-{:08x}", fastrand::u32(..));
+
+    let script = "until test -e go; do sleep 0.1; done
+        (trap 'touch reloaded; exit' USR1; while test -e go; do sleep 0.1; done) 2>&1 &";
+    let program = format!("{}/{name}", scratch.path);
+    symlink("/bin/sh", &program).unwrap();
+    let _process = spawn(Command::new(program).args(["-c", script]).current_dir(&scratch.path));
+
+    let options = ["--reload-process", &name, "--reload-signal", "USR1"];
+    let mirror = start_mirror(&node, &folder, &options);
+    mirror.wait_until_it_says("no handler for the signal yet");
+
+    scratch.file("go", "");
+    eventually("it reloads", || {
+        same(fs::exists(format!("{}/reloaded", scratch.path)).unwrap(), true)
+    });
+}
+
+#[test]
 #[ignore = "sits out a minute"]
 fn a_process_that_shows_no_handler_gets_the_signal_at_the_age_of_a_minute() {
     let node = Node::alone(&[]);
