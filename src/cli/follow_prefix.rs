@@ -7,7 +7,8 @@
 //! But a sidecar that has started without the map lacks keys that nobody has deleted. So while the
 //! sidecar says that it may lack keys, the follower *keeps* the keys that it no longer finds: it
 //! does not report them as deleted, and does not replace their values by defaults. A key stops
-//! being kept once the sidecar has a written value for the key, or a tombstone.
+//! being kept once the sidecar has a written value for the key, or a tombstone. Nothing is kept if
+//! all keys have come from this very sidecar, which has not restarted since.
 
 use super::client::{ClientResponse, map_target, with_parameter};
 use super::error::{CommandResult, failed};
@@ -40,6 +41,16 @@ pub enum Rewrites {
     Skip,
 }
 
+/// Where the keys of the visitor's copy have come from.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Origin {
+    Unknown,
+    /// All are from the sidecar with this id, which changes at each start.
+    Sidecar(String),
+    /// Some are kept from an earlier sidecar.
+    PartlyKept,
+}
+
 /// Where the follower stands after a step.
 #[derive(Clone, Copy)]
 pub enum FollowerState {
@@ -59,6 +70,7 @@ pub struct PrefixFollower<'a> {
     target: String,
     /// How far the changes have been visited.
     etag: Option<String>,
+    origin: Origin,
     /// The keys that the visitor takes for present.
     present: BTreeSet<String>,
     /// Those of them for which the sidecar has no written value.
@@ -69,13 +81,7 @@ pub struct PrefixFollower<'a> {
 }
 
 impl<'a> PrefixFollower<'a> {
-    /// Those of the keys in `present` that the sidecar lacks are visited as gone.
-    pub fn new(
-        poller: &'a LongPoller<'a>,
-        prefix: &'a str,
-        rewrites: Rewrites,
-        present: BTreeSet<String>,
-    ) -> Self {
+    pub fn new(poller: &'a LongPoller<'a>, prefix: &'a str, rewrites: Rewrites) -> Self {
         let route = match rewrites {
             Rewrites::Include => "/map",
             Rewrites::Skip => "/map?changed=true",
@@ -85,20 +91,26 @@ impl<'a> PrefixFollower<'a> {
             prefix,
             target: with_parameter(route, "prefix", prefix),
             etag: None,
-            present,
+            origin: Origin::Unknown,
+            present: BTreeSet::new(),
             kept: BTreeSet::new(),
             unasked: Vec::new(),
             asked_at: Instant::now(),
         }
     }
 
-    pub fn is_keeping(&self) -> bool {
-        !self.kept.is_empty()
+    /// Goes on from the copy of an earlier follower, which has these keys.
+    pub fn resume(&mut self, present: BTreeSet<String>, origin: Origin) {
+        self.present = present;
+        self.origin = origin;
     }
 
-    /// Goes on from an earlier follower that was keeping keys.
-    pub fn resume_keeping(&mut self) {
-        self.kept.clone_from(&self.present);
+    pub fn origin(&self) -> &Origin {
+        &self.origin
+    }
+
+    fn is_keeping(&self) -> bool {
+        !self.kept.is_empty()
     }
 
     /// Visits the next changes, for which it waits up to `wait`. The first call visits all keys.
@@ -114,7 +126,7 @@ impl<'a> PrefixFollower<'a> {
             Some(etag) => self.poller.poll(&self.target, Some(etag), wait)?,
             // Only the ETag is used. Taking it before reading all keys ensures that no change in
             // between is missed.
-            None => Some(self.poller.get(&format!("{}&limit=1", self.target))?),
+            None => Some(self.read_first_key()?),
         };
         let Some(response) = response else { return Ok(FollowerState::Unanswered) };
         self.etag = response.etag.clone().or(self.etag.take());
@@ -144,8 +156,7 @@ impl<'a> PrefixFollower<'a> {
 
     fn rescan(&mut self, visitor: &mut dyn Visitor) -> CommandResult {
         // The sidecar may get the map during the scan, or restart without it.
-        let was_keeping = self.is_keeping();
-        let may_lack_keys_before = self.may_lack_keys(was_keeping)?;
+        let may_lack_keys_before = self.may_lack_keys()?;
 
         self.kept.clone_from(&self.present);
         let mut defaults = Vec::new();
@@ -157,7 +168,8 @@ impl<'a> PrefixFollower<'a> {
             self.pass_on(state, visitor)
         })?;
 
-        if may_lack_keys_before || self.may_lack_keys(was_keeping)? {
+        let may_lack_keys = may_lack_keys_before || self.may_lack_keys()?;
+        if may_lack_keys && self.origin != sidecar_of(self.read_first_key()?.etag.as_deref()) {
             self.unasked.clear();
             self.ask_for_tombstones(usize::MAX, visitor)?;
             note(&format!(
@@ -167,7 +179,7 @@ impl<'a> PrefixFollower<'a> {
             ));
         } else {
             self.stop_keeping(&defaults, visitor)?;
-            if was_keeping {
+            if self.origin == Origin::PartlyKept {
                 note("the sidecar has the map again; keys that it lacks are treated as deleted");
             }
         }
@@ -177,7 +189,14 @@ impl<'a> PrefixFollower<'a> {
                 self.pass_on(default, visitor)?;
             }
         }
+
+        self.origin =
+            if self.is_keeping() { Origin::PartlyKept } else { sidecar_of(self.etag.as_deref()) };
         Ok(())
+    }
+
+    fn read_first_key(&self) -> CommandResult<ClientResponse> {
+        self.poller.get(&format!("{}&limit=1", self.target))
     }
 
     /// Visits the kept keys as gone, unless one of these defaults takes their place.
@@ -199,7 +218,7 @@ impl<'a> PrefixFollower<'a> {
         }
 
         self.ask_for_tombstones(KEYS_ASKED_AT_A_TIME, visitor)?;
-        Ok(self.is_keeping() && self.may_lack_keys(true)?)
+        Ok(self.is_keeping() && self.may_lack_keys()?)
     }
 
     fn ask_for_tombstones(&mut self, limit: usize, visitor: &mut dyn Visitor) -> CommandResult {
@@ -219,7 +238,9 @@ impl<'a> PrefixFollower<'a> {
 
     fn release_if_deleted(&mut self, key: String, visitor: &mut dyn Visitor) -> CommandResult {
         let response = self.poller.get(&map_target([key.as_str()]))?;
-        if response.header("Tombstone").is_none() {
+
+        // Version 0.5 has only the second header.
+        if response.header("Tombstone").or(response.header("Deleted-At")).is_none() {
             return Ok(());
         }
 
@@ -228,7 +249,7 @@ impl<'a> PrefixFollower<'a> {
     }
 
     /// A sidecar before version 0.3 has no list of problems, and is believed.
-    fn may_lack_keys(&self, was_keeping: bool) -> CommandResult<bool> {
+    fn may_lack_keys(&self) -> CommandResult<bool> {
         let response = self.poller.get("/problems")?;
         let lacks_map = response.header("Has-Map").is_some();
         let problems = text_of(response)?;
@@ -241,11 +262,11 @@ impl<'a> PrefixFollower<'a> {
         if lacks_map || has(ProblemKind::KeysMissing) {
             return Ok(true);
         }
-        if !was_keeping {
+        if self.origin != Origin::PartlyKept {
             return Ok(false);
         }
 
-        // Both also end after an hour, although the pod is still cut off.
+        // The problem and the header also end after an hour, although the pod is still cut off.
         let peers = text_of(self.poller.get("/peers")?)?;
         let is_reached = |peer: &str| {
             peer.split(' ').any(|field| field == "failures=0") && !peer.contains("state=unknown")
@@ -280,6 +301,12 @@ impl<'a> PrefixFollower<'a> {
         }
         visitor.visit(state)
     }
+}
+
+/// The ETag of a prefix begins with the sidecar's id.
+fn sidecar_of(etag: Option<&str>) -> Origin {
+    let (id, _) = etag.and_then(|etag| etag.split_once('-')).unwrap_or(("none", ""));
+    Origin::Sidecar(id.to_owned())
 }
 
 fn absent(key: String) -> JsonLine {

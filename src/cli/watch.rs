@@ -11,7 +11,7 @@ use super::scan::JsonLine;
 use crate::api::json;
 use crate::sys::threads::supervise;
 use rustix::event::{PollFd, PollFlags, poll};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::io;
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -53,7 +53,7 @@ pub fn watch_prefix(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
 
     let rewrites = if line.has("changed") { Rewrites::Skip } else { Rewrites::Include };
     let poller = LongPoller::new(client, RetryPolicy::AfterFirstAnswer);
-    let mut follower = PrefixFollower::new(&poller, prefix, rewrites, BTreeSet::new());
+    let mut follower = PrefixFollower::new(&poller, prefix, rewrites);
 
     let mut reporter = Reporter { line, rewrites, reported: HashMap::new() };
     loop {

@@ -6,11 +6,12 @@
 //! files one by one, each by a rename.
 
 use super::generations::{Generations, published_number};
-use super::inodes::count_dirty_inode;
+use super::inodes::limit_dirty_inodes;
 use super::stamp::Stamp;
 use super::suspects::Suspects;
 use super::tree::{FileMode, STAGED, Tree, UNFINISHED, kind_of, remove_all};
 use super::visible::{Moment, Visible};
+use crate::cli::follow_prefix::Origin;
 use crate::cli::output::note;
 use rustix::fs::FlockOperation;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +24,12 @@ use std::time::Instant;
 
 /// An empty file that is there while files are kept whose keys the sidecar lacks.
 const KEEPING: &str = "..mirror-keeping";
+
+/// Holds the id of the sidecar that has had the keys of all files, if one has.
+const SOURCE: &str = "..mirror-source";
+
+/// Beyond this number of files, one sync of their file system is quicker than a sync of each.
+const MAX_SINGLE_SYNCS: usize = 32;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Layout {
@@ -49,14 +56,15 @@ pub struct MirrorFolder {
     hasher: RandomState,
     stamp: Stamp,
     suspects: Suspects,
-    _lock: File,
+    /// The folder itself. Its lock keeps other mirrors out.
+    locked: File,
 }
 
 impl MirrorFolder {
     /// Creates the folder, or continues what an earlier mirror has published in it, in any layout.
     pub fn open(path: &Path, layout: Layout, mode: FileMode) -> io::Result<Self> {
         mode.create_folder(path)?;
-        let _lock = lock(path)?;
+        let locked = lock(path)?;
         let has_links = published_number(path)? > 0;
         remove_all(&path.join(UNFINISHED))?;
 
@@ -72,7 +80,7 @@ impl MirrorFolder {
             hasher: RandomState::new(),
             stamp: Stamp::read(path),
             suspects: Suspects::new(),
-            _lock,
+            locked,
         };
 
         match layout {
@@ -95,12 +103,13 @@ impl MirrorFolder {
         let (generations, names) = Generations::open(&self.path, mode)?;
         self.generations = Some(generations);
 
-        // Putting links back is a change for readers.
-        if !has_links || shown.len() != names.len() {
-            self.stamp.remove()?;
-        }
         if self.stamp.changed_at().is_none() {
             names.iter().for_each(|name| self.visible.tell_watchers(name));
+        }
+
+        // Putting links back is a change for readers.
+        if !has_links || !names.iter().all(|name| self.visible.is_taken(name)) {
+            self.stamp.remove()?;
         }
 
         for name in &names {
@@ -109,7 +118,7 @@ impl MirrorFolder {
         self.convert(shown.iter().filter(|name| !names.contains(*name)))?;
 
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        self.visible.claim(&names)?;
+        self.visible.record(&names)?;
         names.iter().try_for_each(|name| self.visible.link(name, Moment::Published))
     }
 
@@ -127,7 +136,7 @@ impl MirrorFolder {
     /// Takes over a file that an earlier mirror has published.
     fn adopt(&mut self, name: &str, path: &Path) -> io::Result<()> {
         self.files.insert(name.to_owned(), self.hasher.hash_one(&fs::read(path)?[..]));
-        count_dirty_inode(path);
+        limit_dirty_inodes(path);
         Ok(())
     }
 
@@ -217,10 +226,10 @@ impl MirrorFolder {
         let changed: Vec<&str> = self.changed.iter().map(String::as_str).collect();
         let (written, removed): (Vec<&str>, Vec<&str>) =
             changed.iter().partition(|name| self.files.contains_key(**name));
-        let Self { visible, stamp, .. } = self;
+        self.sync_staged(&written)?;
 
-        self.staged.sync(&written)?;
-        visible.claim(&written)?;
+        let Self { visible, stamp, .. } = self;
+        visible.record(&written)?;
         if !changed.is_empty() {
             stamp.remove()?;
         }
@@ -242,8 +251,17 @@ impl MirrorFolder {
         Ok(())
     }
 
-    /// Whether nothing is missing that the mirror has made. If something is, the folder has to be
-    /// opened again.
+    /// After a power cut, a file whose name has reached the disk before its content is empty.
+    fn sync_staged(&self, names: &[&str]) -> io::Result<()> {
+        if names.len() > MAX_SINGLE_SYNCS {
+            // Unlike a new descriptor, this one also gets the errors that earlier syncs have met.
+            return Ok(rustix::fs::syncfs(&self.locked)?);
+        }
+        names.iter().try_for_each(|name| File::open(self.staged.path(name))?.sync_data())
+    }
+
+    /// Whether nothing is missing that the mirror has made, apart from its list, which this puts
+    /// back. If something is missing, the folder has to be opened again.
     pub fn is_whole(&mut self) -> bool {
         let names = self.take_suspects();
         let hidden_roots = self.generations.as_ref().map(Generations::roots);
@@ -286,19 +304,29 @@ impl MirrorFolder {
         let is_in = |root: &PathBuf| kind_of(&root.join(name)).is_some();
 
         (!is_staged || is_in(&self.staged.root))
-            && (!is_published || (hidden_roots.iter().all(is_in) && self.visible.has(name)))
+            && (!is_published || (hidden_roots.iter().all(is_in) && self.visible.is_taken(name)))
     }
 
-    /// Whether an earlier mirror has kept files because the sidecar may lack their keys.
-    pub fn was_keeping(&self) -> bool {
-        self.path.join(KEEPING).exists()
+    /// What an earlier mirror has known of where the files came from.
+    pub fn origin(&self) -> Origin {
+        if self.path.join(KEEPING).exists() {
+            return Origin::PartlyKept;
+        }
+        fs::read_to_string(self.path.join(SOURCE)).map_or(Origin::Unknown, Origin::Sidecar)
     }
 
-    pub fn set_keeping(&self, is_keeping: bool) -> io::Result<()> {
-        match (self.was_keeping(), is_keeping) {
-            (false, true) => fs::write(self.path.join(KEEPING), ""),
-            (true, false) => fs::remove_file(self.path.join(KEEPING)),
-            _ => Ok(()),
+    pub fn set_origin(&self, origin: &Origin) -> io::Result<()> {
+        let [keeping, source] = [KEEPING, SOURCE].map(|name| self.path.join(name));
+        remove_all(&source)?;
+
+        match origin {
+            Origin::Unknown => remove_all(&keeping),
+            Origin::PartlyKept => fs::write(keeping, ""),
+            Origin::Sidecar(id) => {
+                // The id only saves the next mirror from keeping files, so a full volume may lack it.
+                let _ = fs::write(source, id);
+                remove_all(&keeping)
+            }
         }
     }
 }

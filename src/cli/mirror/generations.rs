@@ -17,7 +17,7 @@
 //! The link `..data` alone decides which tree is published. [`Generations::open`] rebuilds
 //! everything else from that link, so the process may be killed at any moment.
 
-use super::inodes::count_dirty_inode;
+use super::inodes::limit_dirty_inodes;
 use super::tree::{
     FileMode, STAGED, Tree, UNFINISHED, kind_of, link_target, make_link, names_in, parents,
     remove_all,
@@ -80,7 +80,7 @@ impl Generations {
 
         let mut names = BTreeSet::new();
         for name in names_in(&published.root)? {
-            count_dirty_inode(&published.root);
+            limit_dirty_inodes(&published.root);
             if published.path(&name).is_file() {
                 names.insert(name);
             } else {

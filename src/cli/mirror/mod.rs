@@ -65,10 +65,8 @@ pub fn run(client: &ApiClient<'_>, prefix: &str, path: &Path) -> CommandResult {
         let folder =
             MirrorFolder::open(path, layout, mode).map_err(|error| unusable(path, error))?;
         let files = Files::new(folder, path, prefix);
-        let mut follower = PrefixFollower::new(&poller, prefix, Rewrites::Skip, files.keys());
-        if files.folder.was_keeping() {
-            follower.resume_keeping();
-        }
+        let mut follower = PrefixFollower::new(&poller, prefix, Rewrites::Skip);
+        follower.resume(files.keys(), files.folder.origin());
 
         let mut mirror =
             Mirror { poller: &poller, follower, files, hooks: &mut hooks, path, settle };
@@ -138,6 +136,7 @@ impl Mirror<'_, '_> {
             let is_due = Instant::now() >= inspect_at || self.hooks.is_reload_due();
             if is_due || stepped.is_err() {
                 if !self.files.folder.is_whole() {
+                    stepped.err().and_then(|error| error.message).inspect(|why| note(why));
                     return Ok(());
                 }
                 inspect_at = Instant::now() + INSPECT_EVERY;
@@ -187,9 +186,12 @@ impl Mirror<'_, '_> {
 
     fn advance(&mut self, wait: Duration) -> CommandResult<FollowerState> {
         let Self { follower, files, path, .. } = self;
+        let origin_before = follower.origin().clone();
         let standing = follower.advance(wait, files)?;
 
-        files.folder.set_keeping(follower.is_keeping()).map_err(|error| unusable(path, error))?;
+        if *follower.origin() != origin_before {
+            files.folder.set_origin(follower.origin()).map_err(|error| unusable(path, error))?;
+        }
         Ok(standing)
     }
 

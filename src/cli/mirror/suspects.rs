@@ -4,6 +4,7 @@
 //! names are *suspects*, whether the mirror or another program has changed them.
 
 use super::tree::parents;
+use crate::cli::output::note;
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use rustix::io::Errno;
 use std::collections::BTreeSet;
@@ -57,17 +58,22 @@ impl Suspects {
             Ok((watch, Err(index))) if self.watches.len() < MAX_WATCHES => {
                 self.watches.insert(index, (watch, folder));
             }
-            _ => self.inotify = None,
+            _ => {
+                note(
+                    "the folder is too large for inotify, so all files are inspected before a reload",
+                );
+                self.inotify = None;
+            }
         }
     }
 
     /// The names of the files and subfolders that have become suspects since the last call, or
     /// `None` if all of the mirror's files are.
-    pub fn take(&mut self, files: usize) -> Option<Vec<String>> {
-        let pause = PAUSE_FOR_EACH_FILE * files as u32;
-        let is_pause = self.all_taken_at.is_some_and(|at| at.elapsed() < pause);
+    pub fn take(&mut self, file_count: usize) -> Option<Vec<String>> {
+        let pause = PAUSE_FOR_EACH_FILE * file_count as u32;
+        let is_within_pause = self.all_taken_at.is_some_and(|at| at.elapsed() < pause);
 
-        let names = self.read_events().filter(|_| is_pause);
+        let names = self.read_events().filter(|_| is_within_pause);
         if names.is_none() {
             self.all_taken_at = Some(Instant::now());
         }

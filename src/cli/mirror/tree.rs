@@ -3,7 +3,7 @@
 //! A file's name is its key without the prefix, and is used as a path within the folder. Keys are
 //! untrusted, so names such as `../x`, which would lead out of the folder, are refused.
 
-use super::inodes::{count_dirty_inode, count_used_inode, sync_file_system_of};
+use super::inodes::{limit_cached_inodes, limit_dirty_inodes};
 use rustix::io::Errno;
 use std::fs::{self, File, FileType, Permissions};
 use std::io::{self, ErrorKind, Write};
@@ -27,9 +27,6 @@ const MAX_NAME_BYTES: usize = 1024;
 
 /// Removing a tree takes a file descriptor for each level.
 const MAX_PARTS: usize = 32;
-
-/// Beyond this number of files, one sync of their file system is quicker than a sync of each.
-const MAX_SINGLE_SYNCS: usize = 32;
 
 /// The permissions of files, from `--file-mode`. Without it, the umask decides.
 #[derive(Clone, Copy)]
@@ -59,7 +56,7 @@ impl FileMode {
 
         path.parent().map_or(Ok(()), |parent| self.create_folder(parent))?;
         fs::create_dir_all(path)?;
-        count_dirty_inode(path);
+        limit_dirty_inodes(path);
         self.apply(path)
     }
 }
@@ -97,21 +94,12 @@ impl Tree {
         let path = self.make_room(name)?;
         let mode = self.mode.0.unwrap_or(0o666);
         let mut file = File::options().write(true).create_new(true).mode(mode).open(&path)?;
-        count_dirty_inode(&path);
+        limit_dirty_inodes(&path);
 
         file.write_all(content).and_then(|()| self.mode.apply(&path)).inspect_err(|_| {
             // A part of the file would keep a full volume full.
             let _ = self.remove(name);
         })
-    }
-
-    /// Returns once the contents of these files are on the disk. After a power cut, a file whose
-    /// name has reached the disk before its content is empty.
-    pub fn sync(&self, names: &[&str]) -> io::Result<()> {
-        if names.len() > MAX_SINGLE_SYNCS {
-            return sync_file_system_of(&self.root);
-        }
-        names.iter().try_for_each(|name| File::open(self.path(name))?.sync_data())
     }
 
     /// Makes a link to the file of the same name in `folder`, a path from the user's folder.
@@ -169,7 +157,7 @@ pub fn link_target(name: &str, folder: &str) -> PathBuf {
 }
 
 pub fn make_link(target: &Path, link: &Path) -> io::Result<()> {
-    count_dirty_inode(link);
+    limit_dirty_inodes(link);
     symlink(target, link).map_err(|error| match Errno::from_io_error(&error) {
         Some(Errno::PERM | Errno::OPNOTSUPP | Errno::NOSYS) => {
             io::Error::other(format!("cannot make a link: {error}; use --plain-files"))
@@ -180,7 +168,7 @@ pub fn make_link(target: &Path, link: &Path) -> io::Result<()> {
 
 /// What is at the path, without following a last link.
 pub fn kind_of(path: &Path) -> Option<FileType> {
-    count_used_inode(path);
+    limit_cached_inodes(path);
     fs::symlink_metadata(path).ok().map(|found| found.file_type())
 }
 
@@ -206,7 +194,7 @@ pub fn names_in(root: &Path) -> io::Result<Vec<String>> {
             }
             entries => entries?,
         };
-        count_dirty_inode(&root.join(&folder));
+        limit_dirty_inodes(&root.join(&folder));
 
         for entry in entries {
             let entry = entry?;

@@ -7,7 +7,7 @@
 
 use super::folder::Layout;
 use super::generations::DATA;
-use super::inodes::count_dirty_inode;
+use super::inodes::limit_dirty_inodes;
 use super::tree::{FileMode, UNFINISHED, kind_of, link_target, make_link, names_in, parents};
 use crate::cli::output::note;
 use rustix::fs::{AtFlags, CWD, RenameFlags, Timespec, Timestamps};
@@ -117,7 +117,7 @@ impl Visible {
     }
 
     /// Adds to the list what the mirror is about to create for these names, with one sync for all.
-    pub fn claim(&mut self, names: &[&str]) -> io::Result<()> {
+    pub fn record(&mut self, names: &[&str]) -> io::Result<()> {
         let mut new_entries = String::new();
         for &name in names {
             let file = (self.layout == Layout::PlainFiles).then(|| name.to_owned());
@@ -215,8 +215,8 @@ impl Visible {
         self.save()
     }
 
-    /// Whether this name has its link or file, or is taken by what others have made.
-    pub fn has(&mut self, name: &str) -> bool {
+    /// Whether this name has its link or file, or else an obstacle that cannot be removed.
+    pub fn is_taken(&mut self, name: &str) -> bool {
         // A subfolder of the mirror's is an obstacle only while others have something in it.
         self.remove_empty_folder(name);
         kind_of(&self.root.join(name)).is_some() || parents(name).any(|it| self.is_foreign(it))
@@ -235,7 +235,7 @@ impl Visible {
     fn is_own_link(&self, name: &str) -> bool {
         let path = self.root.join(name);
         let Ok(target) = fs::read_link(&path) else { return false };
-        count_dirty_inode(&path);
+        limit_dirty_inodes(&path);
         target == link_target(name, DATA) && self.kind_of(name).is_some()
     }
 
@@ -259,7 +259,7 @@ impl Visible {
 
     /// Makes the subfolders for this name. Returns whether the name is free, or the mirror's own.
     fn make_way(&mut self, name: &str, moment: Moment) -> io::Result<bool> {
-        self.claim(&[name])?;
+        self.record(&[name])?;
         for parent in parents(name).rev() {
             if kind_of(&self.root.join(parent)).is_none() {
                 self.mode.create_folder(&self.root.join(parent))?;
@@ -273,6 +273,7 @@ impl Visible {
         let is_free = kind_of(&self.root.join(name)).is_none();
         let is_usable = is_free || self.is_own_entry(name);
         if !is_usable {
+            self.forget(name);
             self.note_obstacle(name, moment);
         }
         Ok(is_usable)

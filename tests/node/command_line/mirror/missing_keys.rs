@@ -121,6 +121,9 @@ fn a_key_that_ends_while_no_mirror_runs_loses_its_kept_file() {
         write_together(&own, &contents(&[(name, "2")]));
         delete(&own, name);
     }
+
+    // Only a value that has replaced a lasting one leaves a tombstone when it expires.
+    write_together(&own, &contents(&[("expired", "2")]));
     own.client().put(&format!("/map/{PREFIX}expired?ttl=1ms"), b"2");
     eventually("the key has expired", || same(own.get(&format!("{PREFIX}expired")), None));
 
@@ -209,6 +212,31 @@ fn a_sidecar_that_does_not_claim_the_map_is_not_believed_even_without_the_proble
     delete(&guest, "new");
     let _mirror = start_mirror(&guest, &folder, &[]);
     wait_for_files(&folder, &contents(&[("kept", "1")]));
+}
+
+#[test]
+fn a_sidecar_without_the_map_is_believed_about_the_keys_that_it_has_had_itself() {
+    let folder = Scratch::new();
+    let own = Cluster::addresses(2).start(0, &[("READY_TIMEOUT", "0s")]);
+    eventually("it says that keys may be missing", || same(has_missing_keys(&own), true));
+    let files_after_once = || {
+        assert!(
+            run_client(&own, &["mirror", PREFIX, &folder.path, "--once"], b"").status.success()
+        );
+        read_folder(folder.path.as_ref()).unwrap().len()
+    };
+
+    let target = format!("/map/{PREFIX}short-lived");
+    eventually("the key has a file before it expires", || {
+        own.client().put(&format!("{target}?ttl=1s"), b"");
+        same(files_after_once(), 1)
+    });
+    eventually("the key has left no trace", || {
+        let response = own.client().get(&target);
+        same((response.status, response.header("Tombstone")), (404, None))
+    });
+
+    assert_eq!(files_after_once(), 0);
 }
 
 #[test]

@@ -207,3 +207,26 @@ fn a_subfolder_gives_way_to_a_key_once_others_have_taken_their_file_out() {
     fs::remove_file(format!("{}/a/theirs", folder.path)).unwrap();
     wait_for_files(&folder, &files);
 }
+
+#[test]
+fn a_name_that_the_mirror_could_not_take_stays_free_for_others() {
+    let node = Node::alone(&[]);
+    let folder = Scratch::new();
+    let files = contents(&[("a/b", "1")]);
+    write_together(&node, &files);
+    let mirror = start_mirror(&node, &folder, &["--plain-files"]);
+    wait_for_files(&folder, &files);
+
+    folder.file("a/theirs", "");
+    delete(&node, "a/b");
+    write_together(&node, &contents(&[("a", "2"), ("last", "2")]));
+    wait_for_files(&folder, &contents(&[("a/theirs", ""), ("last", "2")]));
+
+    mirror.signal("STOP");
+    fs::remove_dir_all(format!("{}/a", folder.path)).unwrap();
+    folder.file("a", "theirs");
+    mirror.signal("CONT");
+
+    write_together(&node, &contents(&[("a", "3"), ("last", "3")]));
+    wait_for_files(&folder, &contents(&[("a", "theirs"), ("last", "3")]));
+}
