@@ -215,6 +215,8 @@ type LiveCopy struct {
 	kept         map[string]bool
 	defaultETags map[string]bool
 	doubt        doubt
+	// The id of the sidecar from which the whole copy has come, or else empty. An id changes at each start.
+	sourceID string
 }
 
 // Status returns how far the copy can be trusted now.
@@ -311,7 +313,7 @@ func (l *LiveCopy) readFeed() error {
 		case "reset":
 			l.beginCopy()
 		case "synced":
-			if err := l.finishCopy(); err != nil {
+			if err := l.finishCopy(data.sidecarID); err != nil {
 				return false, err
 			}
 		case "put", "delete", "expire":
@@ -419,8 +421,8 @@ func (l *LiveCopy) take(data record) {
 	}
 }
 
-func (l *LiveCopy) finishCopy() error {
-	if l.doubt == noDoubt {
+func (l *LiveCopy) finishCopy(sidecarID string) error {
+	if l.doubt == noDoubt || (sidecarID != "" && sidecarID == l.sourceID) {
 		l.kept = nil
 	}
 
@@ -436,6 +438,12 @@ func (l *LiveCopy) finishCopy() error {
 			delete(l.incoming, key)
 		}
 	}
+
+	l.sourceID = sidecarID
+	if len(l.kept) > 0 {
+		l.sourceID = ""
+	}
+
 	l.apply(l.incoming)
 	l.incoming = nil
 
@@ -647,7 +655,7 @@ func (c *Client) events(ctx context.Context, prefix string, visit func(name stri
 	defer stream.Close()
 
 	lines := bufio.NewReader(stream)
-	name := ""
+	name, sidecarID := "", ""
 	for goOn := true; goOn && err == nil; {
 		watchdog.Reset(silence)
 		line, readErr := lines.ReadString('\n')
@@ -658,7 +666,7 @@ func (c *Client) events(ctx context.Context, prefix string, visit func(name stri
 			return fmt.Errorf("the sidecar has ended the feed: %w", readErr)
 		}
 
-		var data record
+		data := record{sidecarID: sidecarID}
 		switch field, text, _ := strings.Cut(line, ": "); field {
 		case "event":
 			name = strings.TrimSpace(text)
@@ -666,6 +674,9 @@ func (c *Client) events(ctx context.Context, prefix string, visit func(name stri
 			if err = json.Unmarshal([]byte(text), &data); err == nil {
 				goOn, err = visit(name, data)
 			}
+		case "id":
+			sidecarID, _, _ = strings.Cut(text, "-")
+			goOn, err = visit("heartbeat", data)
 		default:
 			goOn, err = visit("heartbeat", data)
 		}
@@ -679,6 +690,7 @@ type record struct {
 	Value      *jsonValue
 	Version    string
 	ModifiedMs *int64
+	sidecarID  string // From the latest id of a feed.
 }
 
 func (r record) entry() *Entry {

@@ -173,6 +173,9 @@ class LiveCopy:
         self._kept: set[str] = set()
         self._default_etags: set[str] = set()
         self._doubt: _Doubt | None = None
+        # The ids of the feed's sidecar, and of the sidecar from which the whole copy has come. An id changes at each start.
+        self._sidecar_id = ""
+        self._source_id: str | None = None
 
         self._restart_locks: dict[int, threading.Lock] = {}
         self._start(catch_up_s=0)
@@ -282,7 +285,9 @@ class LiveCopy:
                 return
             self._last_read_at = time.monotonic()
 
-            if name == "reset":
+            if name == "id":
+                self._sidecar_id = record.partition("-")[0]
+            elif name == "reset":
                 self._begin_copy()
             elif name == "synced":
                 self._finish_copy()
@@ -346,7 +351,10 @@ class LiveCopy:
             self._apply({key: entry})
 
     def _finish_copy(self) -> None:
-        self._kept = {key for key in self._kept if self._doubt and not self._was_deleted(key)}
+        is_believed = not self._doubt or self._sidecar_id == self._source_id
+        self._kept = set() if is_believed else {key for key in self._kept if not self._was_deleted(key)}
+        self._source_id = self._sidecar_id if self._sidecar_id and not self._kept else None
+
         self._apply({key: entry for key, entry in (self._incoming or {}).items() if key not in self._kept})
         self._incoming = None
 
@@ -460,7 +468,7 @@ class _Transport:
             return self._exchange(_Connection(self.address), idle, method, path, **options)
 
     def events(self, prefix: str) -> Iterator[tuple[str, Any]]:
-        """Yields the name and data of each event and heartbeat of a feed. Raises when the feed ends."""
+        """Yields the name and data of each event, id and heartbeat of a feed. Raises when the feed ends."""
         query = {"prefix": prefix, "heartbeat": _duration(_HEARTBEAT_S)}
         headers = {"Accept": "text/event-stream"}
         with self._explaining_failures(), closing(_Connection(self.address)) as connection, \
@@ -475,6 +483,8 @@ class _Transport:
                     name = text.decode().strip()
                 elif field == b"data":
                     yield name, json.loads(text)
+                elif field == b"id":
+                    yield "id", text.decode()
                 else:
                     yield "heartbeat", None
         raise SidecarError(None, "the sidecar has ended the feed")

@@ -13,6 +13,7 @@ import os
 import re
 import shlex
 import signal
+import socket
 import sys
 import traceback
 from concurrent.futures import ThreadPoolExecutor
@@ -225,12 +226,35 @@ def a_copy_does_not_keep_what_was_deleted_while_it_was_away(stage):
             for key in ["re voked+", "overridden"]:
                 sidecar.put(key, b"new")
                 sidecar.delete(key)
+
+            # Only a value that has replaced a lasting one leaves a tombstone when it expires.
+            sidecar.put("expired", b"new")
             sidecar.put("expired", b"new", "ttl=1ms")
             eventually(lambda: sidecar.stat("keys"), 0)
 
         client.hears({"re voked+": None, "expired": None, "overridden": b"default"})
         eventually(client.status, "keys_missing")
         same(client.copy(), {"kept": b"old", "overridden": b"default"})
+
+
+@scenario(over_socket=False)
+def a_sidecar_without_the_map_is_believed_about_the_keys_that_it_has_had_itself(stage):
+    [sidecar] = stage.sidecars(1)
+    proxy = Proxy(stage, sidecar)
+    proxy.added_header = b"Has-Map: false\r\n"
+    client = stage.client(proxy)
+    client.follow("")
+    sidecar.put("short-lived", b"old", "ttl=5s")
+    client.hears({"short-lived": b"old"})
+
+    with frozen(client.process):
+        for connection in proxy.connections:
+            with contextlib.suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
+        eventually(lambda: (sidecar.stat("keys"), sidecar.stat("tombstones")), (0, 0))
+
+    client.hears({"short-lived": None})
+    eventually(client.status, "current")
 
 
 @scenario(over_socket=False)
