@@ -10,7 +10,7 @@ use super::inodes::limit_dirty_inodes;
 use super::stamp::Stamp;
 use super::suspects::Suspects;
 use super::tree::{FileMode, STAGED, Tree, UNFINISHED, kind_of, remove_all};
-use super::visible::{Moment, Visible};
+use super::visible::{Layout, Moment, Visible};
 use crate::cli::follow_prefix::Origin;
 use crate::cli::output::note;
 use rustix::fs::FlockOperation;
@@ -30,12 +30,6 @@ const SOURCE: &str = "..mirror-source";
 
 /// Beyond this number of files, one sync of their file system is quicker than a sync of each.
 const MAX_SINGLE_SYNCS: usize = 32;
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Layout {
-    Links,
-    PlainFiles,
-}
 
 /// Stands for the content of a file, since even reading a published file would wake its watchers.
 type ContentHash = u64;

@@ -19,9 +19,10 @@ mod url;
 mod watchdog;
 
 use self::files::{Files, unusable};
-use self::folder::{Layout, MirrorFolder};
+use self::folder::MirrorFolder;
 use self::hooks::Hooks;
 use self::tree::FileMode;
+use self::visible::Layout;
 use super::client::ApiClient;
 use super::command_line::CommandLine;
 use super::error::{CommandResult, failed, usage};

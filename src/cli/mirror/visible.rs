@@ -5,7 +5,6 @@
 //! their targets. It recognises its own subfolders and plain files from a list in a hidden file,
 //! and each name is in that list, and on the disk, before the mirror creates the subfolder or file.
 
-use super::folder::Layout;
 use super::generations::DATA;
 use super::inodes::limit_dirty_inodes;
 use super::tree::{FileMode, UNFINISHED, kind_of, link_target, make_link, names_in, parents};
@@ -21,6 +20,12 @@ const MADE: &str = "..mirror-made";
 
 /// Beyond this number, the subfolders that have been empty for longest are removed.
 const MAX_EMPTY_FOLDERS: usize = 256;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Layout {
+    Links,
+    PlainFiles,
+}
 
 pub struct Visible {
     root: PathBuf,
