@@ -70,12 +70,13 @@ struct Reporter<'a> {
 
 impl Visitor for Reporter<'_> {
     fn visit(&mut self, state: JsonLine) -> CommandResult {
-        if self.has(&state) {
+        let current = fingerprint(&state, self.rewrites);
+        if self.reported.get(&state.key) == current.as_ref() {
             return Ok(());
         }
 
         report_key(self.line, &state.key, state.value.as_deref())?;
-        match fingerprint(&state, self.rewrites) {
+        match current {
             Some(current) => self.reported.insert(state.key, current),
             None => self.reported.remove(&state.key),
         };
