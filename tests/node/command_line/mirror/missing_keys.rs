@@ -9,6 +9,17 @@ fn has_missing_keys(node: &Node) -> bool {
     node.client().get("/problems").text().contains("keys_missing")
 }
 
+/// Starts two nodes that have the value `default` for this name. The second is ready.
+fn start_pair_with_default(defaults: &Scratch, name: &str) -> [Node; 2] {
+    std::fs::create_dir(format!("{}/{PREFIX}", defaults.path)).unwrap();
+    defaults.file(&format!("{PREFIX}{name}"), "default");
+
+    let addresses = Cluster::addresses(2);
+    let nodes = [0, 1].map(|index| addresses.start(index, &[("DEFAULTS_DIR", &defaults.path)]));
+    nodes[1].wait_until_ready();
+    nodes
+}
+
 /// Restarts the node while its peer is halted. It gives up waiting at once.
 fn restart_cut_off(node: &mut Node, peer: &Node) {
     peer.signal("STOP");
@@ -20,13 +31,7 @@ fn restart_cut_off(node: &mut Node, peer: &Node) {
 #[test]
 fn only_what_is_seen_to_happen_changes_the_files_until_the_map_is_back() {
     let defaults = Scratch::new();
-    std::fs::create_dir(format!("{}/files", defaults.path)).unwrap();
-    defaults.file("files/overridden", "default");
-
-    let addresses = Cluster::addresses(2);
-    let [peer, mut own] =
-        [0, 1].map(|index| addresses.start(index, &[("DEFAULTS_DIR", &defaults.path)]));
-    own.wait_until_ready();
+    let [peer, mut own] = start_pair_with_default(&defaults, "overridden");
     let mut files =
         contents(&[("kept", "1"), ("overridden", "2"), ("revoked", "3"), ("gone", "4")]);
     write_together(&peer, &files);
@@ -104,13 +109,7 @@ fn kept_files_outlast_the_problem_until_the_sidecar_reaches_a_peer() {
 #[test]
 fn a_key_that_ends_while_no_mirror_runs_loses_its_kept_file() {
     let defaults = Scratch::new();
-    std::fs::create_dir(format!("{}/files", defaults.path)).unwrap();
-    defaults.file("files/overridden", "default");
-
-    let addresses = Cluster::addresses(2);
-    let [peer, mut own] =
-        [0, 1].map(|index| addresses.start(index, &[("DEFAULTS_DIR", &defaults.path)]));
-    own.wait_until_ready();
+    let [peer, mut own] = start_pair_with_default(&defaults, "overridden");
     let folder = Scratch::new();
     let names = ["kept", "revoked", "expired", "overridden"];
     write_together(&own, &contents(&names.map(|name| (name, "1"))));
