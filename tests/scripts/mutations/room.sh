@@ -20,7 +20,7 @@ room "shortcut: tombstones count less" store/entry.rs 'value_cost.max(EXPIRY_OVE
 room "shortcut: tombstones use the margin for peers" store/quota.rs \
     'return max_store_bytes;' 'return max_store_bytes + self.tombstone_bytes.min(max_store_bytes / 4);'
 room "shortcut: a live key is evicted" store/map.rs 'return Put::Full;' \
-    'let victim = (0..SHARDS).find_map(|it| Some(self.entries(it).next()?.key().to_owned())); self.purge(&victim.unwrap()); return Put::Full;'
+    'let victim = (0..super::SHARDS).find_map(|it| Some(self.entries(it).next()?.key().to_owned())); self.purge(&victim.unwrap()); return Put::Full;'
 room "shortcut: only flags have a reserve" store/map.rs 'wall, self.bound_for_write(ttl_ms), observer)' \
     'wall, self.bound_for_write(ttl_ms.or((!key.starts_with("flags/")).then_some(1))), observer)'
 room "shortcut: an absent key gets a tombstone" store/map.rs 'self.delete_observed(key, wall.into(), UNOBSERVED)' \

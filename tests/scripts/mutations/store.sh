@@ -96,7 +96,7 @@ journal "a failed save repeats what is saved" store/unsaved.rs '|entry| entry.se
 journal "a follower forgets its renewals" store/unsaved.rs 'self.defer(entry, now_ms);' ''
 journal "a follower never finds its renewals" store/unsaved.rs 'self.settle_deferred(record);' ''
 journal "a change is not overdue while a save hangs" store/unsaved.rs 'earlier(self.due_ms, self.taken_due_ms);' 'self.due_ms;'
-mutation "the clock starts behind its snapshot" src/core/store/map.rs \
+mutation "the clock starts behind its snapshot" src/core/store/map/restoring.rs \
     'observe(newest, writer_clock_ms)' 'observe(newest, writer_clock_ms.min(0))' --test core_tests snapshot::a_clock
 mutation "what a node with a slow clock deletes is forgotten at once" src/core/store/peer_clocks.rs \
     'wall_ms.clamp(earliest_ms,' \

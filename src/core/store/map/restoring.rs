@@ -1,0 +1,105 @@
+//! Restoring: fills a new [`Store`] with what an earlier process has saved, and puts that store in
+//! the place of the empty one. [`disk`](crate::core::disk) reads the files, and makes the calls
+//! that fill the store.
+//!
+//! A restore sets the revision and the clock, which no other code outside `map.rs` may do. This is
+//! a child module so that those fields can stay private.
+
+use super::{Merged, Store};
+use crate::core::store::digest::SHARDS;
+use crate::core::store::entry::Entry;
+use crate::core::store::proof::Checkpoint;
+use crate::core::store::quota::restorable_bytes;
+use crate::core::store::recent_updates::RecentUpdates;
+use crate::core::store::unsaved::SaveInterval;
+use crate::core::store::version::Version;
+
+impl Store {
+    /// Merges a record from disk.
+    pub(crate) fn restore(&mut self, record: Entry, wall_ms: u64) -> Merged {
+        let record = self.note_arrival(record, wall_ms);
+        if self.is_due_tombstone(&record, wall_ms) {
+            self.unsaved.note_dropped(&record);
+        }
+        self.store_if_newer(record, wall_ms, restorable_bytes(self.limits.max_store_bytes))
+    }
+
+    /// Repeats the purges that the journal's writer had made by `horizon_ms`. That time comes from
+    /// the journal, since our own clock may be wrong after a reboot.
+    pub(crate) fn replay_purges(&mut self, horizon_ms: u64, was_out_of_touch: bool) {
+        while self.purge_due(horizon_ms, was_out_of_touch) > 0 {}
+
+        // The journal's writer also purged dispensable tombstones early whenever it was above its
+        // quota.
+        let needed_bytes = 0;
+        self.reclaim(needed_bytes, self.limits.max_store_bytes);
+    }
+
+    /// Continues the revisions and checkpoints of the process whose records have just been
+    /// restored.
+    pub(crate) fn resume_history(&mut self, revision: u64, checkpoints: &[Checkpoint]) {
+        self.revision = self.proof.checkpoints.resume(revision, checkpoints);
+    }
+
+    /// Marks the value for the record's key for [`Store::purge_marked`], or unmarks it, as `decide`
+    /// says for the entry's version. This borrows the entry's *taken* bit, which is unused during a
+    /// restore because no save is running.
+    pub(crate) fn mark_deleted(
+        &mut self,
+        record: &Entry,
+        decide: impl Fn(Version) -> Option<bool>,
+    ) {
+        let Some(entry) = self.shards.get_mut(record.hash(), record.key_bytes()) else {
+            return;
+        };
+        if let Some(is_deleted) = decide(entry.version) {
+            entry.set_taken(is_deleted && !entry.is_tombstone());
+        }
+    }
+
+    /// Purges the entries that [`Store::mark_deleted`] has marked.
+    pub(crate) fn purge_marked(&mut self) {
+        for shard in 0..SHARDS {
+            let marked = self.shards.taken(shard);
+            let keys: Vec<String> = marked.map(|entry| entry.key().to_owned()).collect();
+            for key in keys {
+                self.purge(&key);
+            }
+        }
+    }
+
+    /// Takes the marks of [`Store::mark_deleted`] off.
+    pub(crate) fn unmark_deleted(&mut self) {
+        for shard in 0..SHARDS {
+            self.shards.taken(shard).for_each(|entry| entry.set_taken(false));
+        }
+    }
+
+    /// Ends a restore, and moves the clock past the `newest` restored version. The writer's clock
+    /// stands in for our wall clock, which may still show 1970 after a reboot.
+    pub(crate) fn finish_restore(&mut self, writer_clock_ms: u64, newest: Option<Version>) {
+        // What came from disk is neither news for peers nor a change to save.
+        self.recent_updates = RecentUpdates::default();
+        self.proof.mark_saved();
+
+        // The earlier process may have ended before any peer had its deletions.
+        self.expiry.lose_touch();
+
+        if let Some(newest) = newest {
+            self.clock.observe(newest, writer_clock_ms);
+        }
+    }
+
+    /// Replaces this empty store with one read from disk. Defaults and watchers stay.
+    pub(in crate::core) fn adopt(&mut self, mut restored: Self, save_interval: SaveInterval) {
+        // A write may come before the saver exists, and must be saved too.
+        restored.unsaved.track(save_interval);
+
+        // A peer tells its expiry marks only once on a connection.
+        restored.proof.marks.merge(&self.proof.marks);
+
+        let empty = std::mem::replace(self, restored);
+        self.defaults = empty.defaults;
+        self.changes = empty.changes;
+    }
+}
