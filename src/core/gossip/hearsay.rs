@@ -56,17 +56,17 @@ pub fn answer_about_peers<P: Address>(
     own: P,
     now_ms: u64,
 ) {
-    if exchange.is_asked_for_addresses() {
+    if exchange.other_pods().is_asked_for_addresses() {
         let nameable = members.introductions(now_ms).filter(|address| has_port_of(*address, own));
         exchange.send_addresses(&mut nameable.map(|address| address.ip()));
     }
-    if exchange.asked_about().is_empty() {
+    if exchange.other_pods().asked_about().is_empty() {
         return;
     }
 
     let departures = &members.departures;
     let mut lines = Vec::new();
-    for &address in exchange.asked_about() {
+    for &address in exchange.other_pods().asked_about() {
         let ago_ms = departures.drained_ago_ms(own.with_ip(address), now_ms);
         lines.extend(ago_ms.map(|ago_ms| Extension::Left { address, ago_ms }));
     }
@@ -81,11 +81,11 @@ pub(super) fn record_hearsay<P: Address>(
     peer: P,
     now_ms: u64,
 ) {
-    for &ip in exchange.received_addresses() {
+    for &ip in exchange.other_pods().received_addresses() {
         members.introduce(peer.with_ip(ip), now_ms);
     }
 
-    for line in exchange.received_departures() {
+    for line in exchange.other_pods().received_departures() {
         match *line {
             Extension::Left { address, ago_ms } => {
                 members.record_reported_drain(peer.with_ip(address), ago_ms, now_ms);

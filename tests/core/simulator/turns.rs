@@ -195,8 +195,8 @@ impl Simulator {
         self.keep_connection(node, connection);
         self.close(id, Side::Initiator);
 
-        self.counters.addresses_named += exchange.received_addresses().len() as u64;
-        self.counters.departures_named += exchange.received_departures().len() as u64;
+        self.counters.addresses_named += exchange.other_pods().received_addresses().len() as u64;
+        self.counters.departures_named += exchange.other_pods().received_departures().len() as u64;
 
         self.record_call(node, peer, exchange);
         self.end_call(node, peer, Outcome::of(&summary));

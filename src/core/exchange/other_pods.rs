@@ -1,0 +1,143 @@
+//! The lines in which two nodes talk about other pods. Only the initiator asks:
+//!
+//! - An empty `peers` line asks for the addresses of other pods, and a `peers` line names them.
+//! - `?silent` asks whether some pods have left, and `?left` and `?mixed` are the answer.
+//!
+//! An exchange knows no pods but its two. So it only keeps the questions and the answers for its
+//! caller, which has the membership list.
+
+use super::identity::{Identity, ResponderTrust, Role};
+use super::turn::Turn;
+use crate::core::wire::{
+    Dialect, Extension, MAX_PEER_ADDRESSES, MAX_SILENT_ADDRESSES, Message, Refusal,
+};
+use std::net::IpAddr;
+
+/// What the peer has asked or answered about other pods.
+#[derive(Default)]
+pub struct OtherPods {
+    introductions: Introductions,
+    /// The pods of the initiator's `?silent` line, until we have answered it.
+    asked_about: Vec<IpAddr>,
+    /// The `?left` and `?mixed` lines with which the responder has answered ours.
+    departures: Vec<Extension>,
+}
+
+/// The `peers` lines, by which an initiator learns the addresses of other pods.
+#[derive(Default)]
+enum Introductions {
+    /// Nothing is left to answer, and nothing was received.
+    #[default]
+    None,
+    /// The initiator has asked us for addresses, and we have not answered yet.
+    Requested,
+    /// The responder has answered our request.
+    Received(Vec<IpAddr>),
+}
+
+/// What the caller of the exchange may read.
+impl OtherPods {
+    pub fn is_asked_for_addresses(&self) -> bool {
+        matches!(self.introductions, Introductions::Requested)
+    }
+
+    /// The pods of which the initiator wants to know whether they have left.
+    pub fn asked_about(&self) -> &[IpAddr] {
+        &self.asked_about
+    }
+
+    /// The addresses of other pods that the responder has sent us.
+    pub fn received_addresses(&self) -> &[IpAddr] {
+        match &self.introductions {
+            Introductions::Received(addresses) => addresses,
+            Introductions::None | Introductions::Requested => &[],
+        }
+    }
+
+    /// The responder's answer about the pods in [`Identity::silent_peers`].
+    pub fn received_departures(&self) -> &[Extension] {
+        &self.departures
+    }
+}
+
+/// The peer's lines.
+impl OtherPods {
+    /// A responder is asked for addresses, or an initiator that has asked is sent some.
+    pub(super) fn hear_peers(
+        &mut self,
+        role: Role,
+        identity: &Identity,
+        addresses: Vec<IpAddr>,
+    ) -> Result<(), Refusal> {
+        self.introductions = match role {
+            Role::Responder if addresses.is_empty() => Introductions::Requested,
+            Role::Initiator if asks_for_addresses(identity) => Introductions::Received(addresses),
+            _ => return Err(Refusal::Grammar),
+        };
+        Ok(())
+    }
+
+    pub(super) fn hear_silent(&mut self, addresses: Vec<IpAddr>) {
+        self.asked_about = addresses;
+    }
+
+    /// Takes one `?left` for each address that we have asked about, and one `?mixed`.
+    pub(super) fn hear_departure(
+        &mut self,
+        identity: &Identity,
+        line: Extension,
+    ) -> Result<(), Refusal> {
+        if identity.silent_peers.is_empty() || self.departures.len() > MAX_SILENT_ADDRESSES {
+            return Err(Refusal::Grammar);
+        }
+
+        self.departures.push(line);
+        Ok(())
+    }
+}
+
+/// The responder's answers.
+impl OtherPods {
+    pub(super) fn owes_answer(&self) -> bool {
+        self.is_asked_for_addresses() || !self.asked_about.is_empty()
+    }
+
+    pub(super) fn say_addresses(
+        &mut self,
+        addresses: &mut dyn Iterator<Item = IpAddr>,
+        turn: &mut Turn,
+    ) {
+        self.introductions = Introductions::None;
+
+        let addresses: Vec<IpAddr> = addresses.take(MAX_PEER_ADDRESSES).collect();
+        if !addresses.is_empty() {
+            turn.say(Message::Peers(addresses));
+        }
+    }
+
+    pub(super) fn say_departures(
+        &mut self,
+        lines: Vec<Extension>,
+        dialect: &Dialect,
+        turn: &mut Turn,
+    ) {
+        self.asked_about.clear();
+        dialect.write_extensions(turn.buffer(), lines);
+    }
+}
+
+/// The initiator's questions, if it has any.
+pub(super) fn ask_about_other_pods(identity: &Identity, dialect: &Dialect, turn: &mut Turn) {
+    if asks_for_addresses(identity) {
+        turn.say(Message::Peers(Vec::new()));
+    }
+
+    if !identity.silent_peers.is_empty() {
+        let question = Extension::Silent(identity.silent_peers.clone());
+        dialect.write_extensions(turn.buffer(), vec![question]);
+    }
+}
+
+fn asks_for_addresses(identity: &Identity) -> bool {
+    identity.trust == ResponderTrust::TrustedAndAskedForAddresses
+}
