@@ -16,6 +16,7 @@ mod acquaintances;
 mod departures;
 mod members;
 mod tombstone_ttls;
+mod store_upkeep;
 mod hearsay;
 mod confirmations;
 mod deletion;

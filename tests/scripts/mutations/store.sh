@@ -168,16 +168,16 @@ mutation "short-lived pods displace those known for long" src/core/store/proof.r
 expiry "a deleted short-lived key leaves a lasting tombstone" src/core/store/map.rs 'ephemeral(true);' 'ephemeral(false);'
 expiry "its tombstone waits for no peer" src/core/store/expiry.rs 'if start_ms < self.confirmed_before_ms' 'if start_ms < u64::MAX'
 
-clocks "a visitor's clock outlasts the visit" gossip/members.rs 'store.peer_clocks.forget_visitors();' ''
-clocks "a visitor's clock outlasts its drain" gossip/members.rs 'store.peer_clocks.forget_drained_visitors();' ''
-clocks "a survivor forgets its predecessor's clock" gossip/members.rs \
+clocks "a visitor's clock outlasts the visit" gossip/store_upkeep.rs 'store.peer_clocks.forget_visitors();' ''
+clocks "a visitor's clock outlasts its drain" gossip/store_upkeep.rs 'store.peer_clocks.forget_drained_visitors();' ''
+clocks "a survivor forgets its predecessor's clock" gossip/store_upkeep.rs \
     'peer_uptime_ms < summary.began_at_uptime_ms' 'peer_uptime_ms < u64::MAX'
 clocks "a visitor's uptime is forgotten" store/peer_clocks.rs \
     'previous.map_or(self.has_been_alone, |clock| clock.is_visitor)' 'previous.is_none() && self.has_been_alone'
 mutation "clocks: a pod of an old release is never a visitor" src/core/store/peer_clocks.rs \
     'self.has_been_alone = true;' '' --lib peer_clocks::
 clocks "a guest has a vote" gossip/member.rs '!self.is_listed && self.is_draining()' 'false'
-clocks "a pod waits for a guest's clock" gossip/members.rs 'self.clock_voters().next().is_none()' 'self.members.is_empty()'
+clocks "a pod waits for a guest's clock" gossip/store_upkeep.rs 'self.clock_voters().next().is_none()' 'self.all().is_empty()'
 clocks "a former peer's clock goes unreported" gossip/clock_fault.rs '.filter(|_| is_on_its_own)' '.filter(|_| is_on_its_own && false)'
 clocks "versions from the future go unreported" gossip/clock_fault.rs '(ahead_ms >= CLOCK_WARNING_MS).then_some' 'false.then_some'
 clocks "a step counts every expiry" store/peer_clocks.rs 'step.skipped_ms.contains(&expires_ms)' 'step.skipped_ms.start < expires_ms'

@@ -1,0 +1,101 @@
+//! The changes to the store that follow from the membership list: whose clocks decide what has
+//! expired, whose tombstone TTL applies, and which tombstones need not wait for peers any more.
+//!
+//! The store knows no members, and the table of members knows no store. The methods here read the
+//! one and tell the other.
+
+use super::member::Member;
+use super::members::Members;
+use crate::core::exchange::Summary;
+use crate::core::news::Address;
+use crate::core::store::{MAX_CLOCKS, Store};
+
+impl<P: Address> Members<P> {
+    /// Gives the store the clock of a member that we have called. The store knows an address only
+    /// by its hash. Returns whether a clock has jumped.
+    pub(super) fn record_clock(
+        &self,
+        store: &mut Store,
+        address_hash: u64,
+        summary: &Summary,
+    ) -> bool {
+        let (Some(node), Some(offset_ms)) = (summary.peer, summary.clock_offset_ms) else {
+            return false;
+        };
+
+        if self.all().iter().any(|peer| peer.node() == Some(node) && peer.is_guest()) {
+            return false;
+        }
+
+        // In a group so small that each clock has a vote, a process that is no longer a member
+        // loses its vote.
+        let voter_count = self.clock_voters().count();
+        if voter_count <= MAX_CLOCKS {
+            let voters: Vec<u32> = self.clock_voters().filter_map(Member::node).collect();
+            store.peer_clocks.keep_only(&voters);
+        }
+
+        let has_jumped = store.peer_clocks.record(address_hash, node, offset_ms, voter_count);
+        if let Some(peer_uptime_ms) = summary.peer_uptime_ms {
+            store.peer_clocks.record_start(node, peer_uptime_ms < summary.began_at_uptime_ms);
+        }
+        has_jumped
+    }
+
+    /// Tells the store which clocks have left, and whether there is any clock to wait for.
+    fn release_clocks(&self, store: &mut Store) {
+        for node in self.all().iter().filter(|peer| peer.is_draining()).filter_map(Member::node) {
+            store.peer_clocks.record_drain(node);
+        }
+
+        let has_no_voter = self.clock_voters().next().is_none();
+        if has_no_voter && self.discovery.lists_us() && self.why_incomplete().is_none() {
+            store.peer_clocks.stop_waiting();
+            store.peer_clocks.forget_drained_visitors();
+        }
+
+        if self.stays_alone() {
+            store.peer_clocks.forget_visitors();
+        }
+    }
+
+    /// A guest's clock does not count, or any Job could shift the expiry of a single replica's keys.
+    fn clock_voters(&self) -> impl Iterator<Item = &Member<P>> {
+        self.all().iter().filter(|member| !member.is_guest())
+    }
+
+    /// Like [`Store::purge_expired`], but also purges the tombstones that have only been waiting
+    /// for these peers.
+    pub fn purge_store(&mut self, store: &mut Store, wall_ms: u64) -> usize {
+        self.apply_tombstone_ttl(store, store.uptime_ms(wall_ms));
+        self.release_clocks(store);
+        self.release_tombstones(store);
+        store.purge_expired(wall_ms)
+    }
+
+    /// Tells the store whose tombstone TTL applies now.
+    pub(super) fn apply_tombstone_ttl(&mut self, store: &mut Store, now_ms: u64) {
+        let own_ttl_ms = store.expiry.own_ttl_ms();
+        store.expiry.follow(self.poll_ttl_holder(own_ttl_ms, now_ms));
+    }
+
+    /// Tells the store which of its tombstones need not wait for peers any more.
+    fn release_tombstones(&self, store: &mut Store) {
+        if self.stays_alone() {
+            store.expiry.note_alone();
+            store.clear_full_flag(false);
+            return;
+        }
+
+        if self.has_other_pod() {
+            store.expiry.note_others_listed();
+        }
+        if store.expiry.awaits_confirmation() {
+            let revisions = self.listed().map(|member| match &member.process {
+                Some(process) => process.confirmed_revision,
+                None => 0,
+            });
+            store.record_confirmed_by_all(revisions.min().unwrap_or(0));
+        }
+    }
+}
