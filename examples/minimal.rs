@@ -289,6 +289,11 @@ fn route(node: &Mutex<Node>, request: &mut Request) -> Result<(u16, Vec<u8>), Pr
         return Err((404, "no such path; the only path is /map"));
     }
 
+    // Ignoring a condition would overwrite a value that the client meant to keep.
+    if has_header(request, "If-Match") || has_header(request, "If-None-Match") {
+        return Err((422, "If-Match and If-None-Match are not supported; the sidecar has them"));
+    }
+
     let fields = query.split('&').filter(|field| !field.is_empty());
     let has_other_fields = fields.clone().any(|field| !field.starts_with("k="));
     let keys = fields.filter_map(|field| field.strip_prefix("k=")).map(decode_key);
@@ -324,7 +329,7 @@ fn get(node: &Mutex<Node>, keys: &[String]) -> Result<Vec<u8>, Problem> {
 /// Writes to this node's map only. The peers get the value in later exchanges.
 fn put(node: &Mutex<Node>, key: &str, request: &mut Request) -> Result<u16, Problem> {
     // `tiny_http` would pass a chunked body that breaks off as if it were complete.
-    if request.headers().iter().any(|header| header.field.equiv("Transfer-Encoding")) {
+    if has_header(request, "Transfer-Encoding") {
         return Err((411, "send the value with a Content-Length"));
     }
     let length = request.body_length().unwrap_or(0);
@@ -343,6 +348,10 @@ fn put(node: &Mutex<Node>, key: &str, request: &mut Request) -> Result<u16, Prob
         Put::Closed => Err((503, "draining: writes are no longer accepted")),
         Put::Full | Put::EndOfTime => Err((507, "the store cannot take this write")),
     }
+}
+
+fn has_header(request: &Request, name: &'static str) -> bool {
+    request.headers().iter().any(|header| header.field.equiv(name))
 }
 
 fn decode_key(encoded: &str) -> Result<String, Problem> {

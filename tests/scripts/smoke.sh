@@ -41,6 +41,17 @@ head --bytes 1048577 /dev/zero >"$scratch/too-large"
 same "$(put 1 x "$scratch/too-large")" 413 "a value of more than 1 MiB"
 same "$(status 1 '/map?k=x') $(status 1 /nothing)" '404 404' "a refused write stores nothing; an unknown path"
 
+# The sidecar has conditional requests. The example must not pretend to.
+if $is_minimal; then
+    refusal=$'If-Match and If-None-Match are not supported; the sidecar has them\n422'
+    for condition in 'If-Match: "another-version"' 'If-None-Match: *' 'if-none-match: *'; do
+        request=(--header "$condition" --write-out '%{http_code}' "${url[1]}/map?k=a")
+        same "$(fetch "${request[@]}")" "$refusal" "a GET with $condition is refused"
+        same "$(fetch --request PUT --data overwritten "${request[@]}")" "$refusal" "a PUT with $condition is refused"
+        same "$(fetch "${url[1]}/map?k=a")" a=three "and leaves the value unchanged"
+    done
+fi
+
 stop 3 KILL
 same "$(put_text 1 meanwhile v)" 201 "node 1 takes a key while node 3 is dead"
 start 3
