@@ -42,6 +42,8 @@ Commands:
 {commands}
 Options of commands:
 {options}
+`gossip-sidecar help mirror` lists the options of mirror.
+
 All commands but serve, demo, dev, sizing and keygen talk to the sidecar at CLIENT_BIND:CLIENT_PORT,
 or at --server HOST:PORT. Exit codes: 0, success; 1, nothing found, request
 refused, sidecar unreachable, or output not written; 2, invalid command line
@@ -88,7 +90,9 @@ fn describe_commands() -> String {
 
 fn describe_options() -> String {
     let mut text = String::new();
-    for option in OPTIONS {
+
+    // The mirror has many options of its own, which would bury those that most readers look for.
+    for option in OPTIONS.iter().filter(|option| option.commands != ["mirror"]) {
         text += &describe_option(option);
 
         // The client commands are too many for a line. The paragraph below the options names them.

@@ -127,9 +127,19 @@ def flag(name):
 # --- what they say of themselves --------------------------------------------------------------------------------------
 
 
+def whole_help(binary):
+    """--help, and the options that it leaves to `help mirror` since 0.6.0, in the form in which it listed them before."""
+    text = run(binary, ["--help"])[1]
+    if binary == OLD and RELEASE < (0, 6, 0):
+        return text
+
+    options = re.findall(rb"^  --.*", run(binary, ["help", "mirror"])[1], re.MULTILINE)
+    return text + b"".join(option + b" (mirror)\n" for option in options)
+
+
 def words_of_help(binary):
     """The commands, options and settings that --help lists, each at the beginning of a line."""
-    return re.findall(r"^  (--[\w-]+|\w+)(?= )", run(binary, ["--help"])[1].decode(), re.MULTILINE)
+    return re.findall(r"^  (--[\w-]+|\w+)(?= )", whole_help(binary).decode(), re.MULTILINE)
 
 
 # Since 0.5.0 the page uses the manual's words.
@@ -148,7 +158,7 @@ REWORDED_IN_HELP = re.compile(
 def texts(binary):
     """The lines of --help and of the pages of a sidecar with one key, with numbers and ids masked."""
     # The wording of a setting's or a metric's help is no interface. Its name, and a setting's default, are.
-    found = {"--help": re.sub(rb"^(  [A-Z_]+) .*( \[.*\])$", rb"\1\2", run(binary, ["--help"])[1], flags=re.MULTILINE)}
+    found = {"--help": re.sub(rb"^(  [A-Z_]+) .*( \[.*\])$", rb"\1\2", whole_help(binary), flags=re.MULTILINE)}
     with Sidecar(binary, 249, {"CLIENT_PORT": "8081", "GOSSIP_KEY_FILE": ONE_KEY}) as sidecar:
         until(lambda: sidecar.status("GET", "/readyz") == 200)
         sidecar.request("PUT", "/map/greeting", b"hello")

@@ -63,6 +63,21 @@ fn the_help_of_a_command_has_only_its_own_options() {
 }
 
 #[test]
+fn the_whole_help_leaves_the_options_of_the_mirror_to_its_own_help() {
+    let whole_help = stdout(&run(&["--help"], &[]));
+    let mirror_help = stdout(&run(&["help", "mirror"], &[]));
+    assert!(whole_help.contains("`gossip-sidecar help mirror`"), "{whole_help}");
+
+    for option in ["--retry", "--reload-url", "--plain-files", "--once", "--settle"] {
+        assert!(!whole_help.contains(option), "{option} is in {whole_help}");
+        assert!(mirror_help.contains(option), "{option} is not in {mirror_help}");
+    }
+
+    // An option that other commands take too stays.
+    assert!(whole_help.contains("\n  --exec COMMAND"), "{whole_help}");
+}
+
+#[test]
 fn version_prints_the_versions_the_commit_and_the_architecture() {
     for argument in ["--version", "-V"] {
         let output = run(&[argument], &[]);

@@ -253,11 +253,12 @@ fn the_shells_complete_commands_options_and_keys() {
 
     assert_eq!(complete(&node, "gossip-sidecar ex"), "export\n");
     assert_eq!(complete(&node, "gossip-sidecar put k v --rep"), "--replicas\n");
+    assert_eq!(complete(&node, "gossip-sidecar mirror a/ dir --pla"), "--plain-files\n");
     assert_eq!(complete(&node, "gossip-sidecar get flags/n"), "flags/new-shop\n");
     assert_eq!(complete(&node, "gossip-sidecar get flags/o"), "flags/old\\ shop\n");
 
     // The script knows every command and option that the help lists.
-    let help = stdout(&run(&["--help"], &[]));
+    let help = stdout(&run(&["--help"], &[])) + &stdout(&run(&["help", "mirror"], &[]));
     let script = fs::read_to_string(COMPLETION_SCRIPT).expect("it is a file of the project");
     for line in help.lines().filter_map(|line| line.strip_prefix("  ")) {
         let word = line.split(' ').next().unwrap_or_default();
