@@ -12,7 +12,7 @@ group: ""
 namespaceOverride: ""
 
 # Adds the sidecar to a subchart that you cannot edit. Under labels, container, volumes and, in a service mesh, annotations, give
-# the path of the subchart's value for each, such as `labels: web.podLabels`: deploy/README.md.
+# the path of the subchart's value for each, such as `labels: web.podLabels`: docs/HELM.md.
 copyTo: {}
 
 image:

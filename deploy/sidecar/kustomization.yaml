@@ -1,5 +1,5 @@
 # Adds the sidecar to your Deployment, with encryption and both of its Services. It adds no NetworkPolicy and no PodDisruptionBudget,
-# so yours work as before. docs/KUBERNETES.md has the whole kustomization.yaml, and shows how to change settings.
+# so yours work as before. The README has the whole kustomization.yaml, and docs/KUBERNETES.md shows how to change settings.
 #
 # Create the key's Secret first, as ../encryption describes. Then, for a Deployment `shop`:
 #

@@ -22,7 +22,7 @@ import yaml
 ROOT = Path(__file__).resolve().parent.parent.parent
 BINARY = Path(sys.argv[1]).resolve()
 PATCH = ROOT / "deploy/example/helm.patch"
-PAGE = (ROOT / "docs/HELM.md").read_text() + (ROOT / "deploy/README.md").read_text().partition("\n## Helm\n")[2]
+PAGE = (ROOT / "docs/HELM.md").read_text()
 ANNOTATIONS = '      annotations: {{- include "gossip-sidecar.annotations" . | nindent 8 }}\n'
 
 # The settings that have values of their own, or that the chart derives.

@@ -214,7 +214,7 @@ def the_mesh_leaves_our_ports_alone():
 
 def documented_patches(words, *, uncommented=False):
     """The patches of each block in the documents that has these words."""
-    pages = "".join(page.read_text() for page in [*sorted(ROOT.glob("docs/*.md")), ROOT / "deploy/README.md"])
+    pages = "".join(page.read_text() for page in [*sorted(ROOT.glob("docs/**/*.md")), ROOT / "deploy/README.md"])
     blocks = re.findall(r"^```yaml\n(patches:.*?)^```", pages, re.DOTALL | re.MULTILINE)
     return [yaml.safe_load(block.replace("# - ", "- ") if uncommented else block)["patches"] for block in blocks if words in block]
 

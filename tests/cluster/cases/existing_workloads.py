@@ -59,7 +59,7 @@ def install_with_helm(group):
     patch.write_text(with_line_for_policy(patch.read_text()))
     create_chart(group, **group.rack.placement)
     add_values(group, {"gossip-sidecar": {"podDisruptionBudget": {"enabled": False}}})
-    group.shell(block("README.md", "helm install"))
+    group.shell(block("docs/HELM.md", "helm test"))
 
 
 def policies(group):
@@ -171,7 +171,7 @@ def a_running_group_without_a_key_moves_to_the_readmes_install(group):
 
     group.write("kustomization.yaml", readme_kustomization())
     group.apply()
-    group.shell(block("deploy/README.md", "kubectl delete networkpolicy").splitlines()[0])
+    group.shell(block("docs/internals/VERSIONS.md", "kubectl delete networkpolicy").splitlines()[0])
 
     group.check(not policies(group), "the old policy is gone", policies(group))
     group.check_health("moved")

@@ -32,8 +32,8 @@ def add_values(group, values):
 
 
 def create_chart(group, **values):
-    """The README's lines, and then those of a user for their own application."""
-    group.shell(block("README.md", "helm create"))
+    """The manual's lines, and then those of a user for their own application."""
+    group.shell(block("docs/HELM.md", "helm create"))
     add_values(group, APPLICATION | values)
 
     # The test that Helm has made needs kube-proxy, and an image from the internet.
@@ -44,11 +44,11 @@ def upgrade(group, release, *settings):
     helm(group, "upgrade", "--install", release, "./my-shop", "--wait", *(f"--set={it}" for it in settings))
 
 
-def install_as_in_the_readme(group):
+def install_as_in_the_manual(group):
     create_key(group)
-    group.shell(block("README.md", "helm install"))
+    group.shell(block("docs/HELM.md", "helm test"))
     group.set_landmark()
-    group.check_health("the README's steps")
+    group.check_health("the manual's steps")
 
     said = group.kubectl("logs", "my-shop-gossip-check")
     group.check(said.endswith("no problems in 3 pods\n"), "`helm test` has asked every pod, and is none of them", said)
@@ -89,7 +89,7 @@ def check_mirror(group):
 def the_life_of_a_release(group):
     create_chart(group)
     add_mirror(group)
-    install_as_in_the_readme(group)
+    install_as_in_the_manual(group)
     check_mirror(group)
 
     stats = group.sidecar("stats").splitlines()
@@ -106,7 +106,7 @@ def a_release_with_a_claim_behind_a_dns_cache(group):
     add_values(group, {"gossip-sidecar": {"snapshots": {"enabled": True, "claim": {"create": True}}}})
 
     provide_volume(group)
-    install_as_in_the_readme(group)
+    install_as_in_the_manual(group)
     change_under_writers(group)
 
     done = attempt("helm", "test", "my-shop", **group.options)
@@ -179,7 +179,7 @@ def another_namespace_an_assigned_user_and_a_budget_of_their_own(group):
 def move(group, when, steps):
     """Runs the page's steps, after which the group must be whole, and fit for a roll-out."""
     add_values(group, {"gossip-sidecar": {"group": "my-shop"}})
-    group.shell(block("deploy/README.md", steps))
+    group.shell(block("docs/HELM.md", steps))
 
     until("the old pods to stop", lambda: len(group.pods()) == 3)
     group.await_roll_out()
@@ -204,7 +204,7 @@ def the_move_from_kustomize(group):
 @case("helm-renamed", dns_cache=True)
 def the_move_to_another_release(group):
     create_chart(group)
-    install_as_in_the_readme(group)
+    install_as_in_the_manual(group)
 
     def service_id():
         return group.kubectl("get", "service", group.service, "--output=jsonpath={.metadata.uid}")

@@ -36,8 +36,9 @@ def the_manual_for_a_running_deployment(group):
     group.kubectl("apply", "-f", "deployment.yaml")
     group.await_roll_out()
 
-    group.write("kustomization.yaml", yaml.safe_load(block("docs/KUBERNETES.md", "resources: [deployment.yaml]")))
-    group.shell(mock_docker(group) + block("docs/ENCRYPTION.md", "key=$(docker run"))
+    group.write("kustomization.yaml", readme_kustomization())
+    create_key(group)
+    group.shell(block("README.md", "kubectl apply"))
     group.shell(block("docs/KUBERNETES.md", "put greeting"))
     group.await_roll_out()
     group.set_landmark()
@@ -210,7 +211,7 @@ def a_second_deployment_joins_the_group(group):
         label_pods(deployment, "worker")
 
     group.edit(become_worker)
-    group.customize(**yaml.safe_load(block("deploy/README.md", "gossip-sidecar/service: my-shop-gossip")))
+    group.customize(**yaml.safe_load(block("docs/internals/MANIFESTS.md", "gossip-sidecar/service: my-shop-gossip")))
     group.workload = "deployment/worker"
     group.apply()
 
