@@ -95,7 +95,7 @@ fn a_damaged_journal_is_refused_and_the_message_names_the_way_to_its_whole_batch
 
 /// Runs the manual's script on the volume. Returns the export, if the script has succeeded.
 fn export_as_documented(volume: &Volume, cluster: &str) -> Option<Vec<u8>> {
-    let page = include_str!("../../../docs/SNAPSHOTS.md");
+    let page = include_str!("../../../docs/internals/DISK.md");
     let (_, script) = page.split_once("# export-backup.sh\n").expect("the page has the script");
     let (script, _) = script.split_once("```").expect("the block ends");
 
