@@ -144,10 +144,11 @@ def new_addresses(count):
     return [f"127.66.{subnet}.{index + 1}" for index in range(count)]
 
 
-def start_sidecar(processes, binary, ip, peers, ready_timeout="1h", **settings):
+def start_sidecar(processes, binary, ip, peers, ready_timeout="1h", under=(), **settings):
+    """`under` is a command that runs the sidecar, such as a profiler."""
     settings.setdefault("MAX_STORE_BYTES", "2GiB")
     return processes.start(
-        [binary], SERVICE_DNS_NAME=",".join(peers), CLIENT_BIND=ip, CLIENT_PORT="8080", PEER_BIND=ip, CLUSTER="bench",
+        [*under, binary], SERVICE_DNS_NAME=",".join(peers), CLIENT_BIND=ip, CLIENT_PORT="8080", PEER_BIND=ip, CLUSTER="bench",
         READY_TIMEOUT=ready_timeout, LOG_LEVEL="error", **settings)
 
 
@@ -217,11 +218,15 @@ def start_etcd(processes):
     return start_http(processes, command, 7303, "/health")
 
 
-def start_nginx(processes, port, directives):
+def nginx_command(processes, port, directives):
     config = processes.file(
         f"nginx-{port}.conf",
         f"daemon off; user root; worker_processes 2; pid {processes.folder}/pid-{port}; error_log /dev/null crit;"
         " events { worker_connections 2000; }"
         " http { access_log off; client_body_buffer_size 64k; keepalive_requests 1000000000;"
         f" server {{ listen 127.0.0.1:{port}; {directives} }} }}")
-    return start_http(processes, ["nginx", "-p", processes.folder, "-c", config], port, "/map")
+    return ["nginx", "-p", processes.folder, "-c", config]
+
+
+def start_nginx(processes, port, directives):
+    return start_http(processes, nginx_command(processes, port, directives), port, "/map")
