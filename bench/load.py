@@ -43,7 +43,9 @@ def start_servers(options, processes, size, busy=False):
     if everything:
         servers.append(Server("etcd", start_etcd(processes), "etcd"))
         servers.append(Server("tiny_http", start_http(processes, [options.built / "examples/constant", "127.0.0.1:7306"], 7306)))
-    servers.append(Server("nginx", start_nginx(processes, 7305, "return 200 'constant';")))
+    # Its answer does not grow with the value, so a large GET would only repeat the small one.
+    kinds = READS + WRITES if size == VALUE_BYTES else WRITES
+    servers.append(Server("nginx", start_nginx(processes, 7305, "return 200 'constant';"), kinds=kinds))
     if size > VALUE_BYTES:
         processes.file("map", "x" * size)
         static = f"root {processes.folder}; open_file_cache max=1; sendfile on; tcp_nopush on;"

@@ -94,8 +94,6 @@ def features(options):
     for name, binary in options.binaries.items():
         output = example(options, "cluster", "--sealed", 1, "--binary", binary)
         yield "fetching 10,000 keys, time encrypted ÷ plain", name, *numbers("without the start: -?#", output)
-        plain, _, sealed, _ = numbers("plain #/# ms, sealed #/# ms", output)
-        yield "a write to 3 nodes, median time encrypted ÷ plain", name, sealed / plain
         output = example(options, "cluster", "--feeds", 20, "--seconds", 1 if options.smoke else 4, "--binary", binary)
         yield "a record's arrival to its event in 20 feeds, p99 ms", name, *numbers("p99 #,", output)
         with Processes() as processes, concurrent.futures.ProcessPoolExecutor(3) as pool:
