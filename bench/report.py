@@ -1,23 +1,26 @@
-"""Fills in page.md, and draws its plots.
+"""Fills in the templates of the pages, and draws their plots.
 
-In page.md, a line `@COMMAND ARGUMENT; ARGUMENT…` is replaced with the result of the Report method of that name. Figures are
+In a template, a line `@COMMAND ARGUMENT; ARGUMENT…` is replaced with the result of the Report method of that name. Figures are
 selected with regular expressions.
 """
 
 import html
+import os
 import pathlib
 import re
 import statistics
 
+# Each template in this folder, and its page in docs.
+PAGES = {"page.md": "BENCHMARKS.md", "internals.md": "internals/BENCHMARKING.md"}
 PANEL_PX, LABEL_PX, BAR_PX, ROW_PX, MARGIN_PX = 290, 120, 116, 17, 14
 
 
 def write(results, docs):
-    (docs / "benchmarks").mkdir(parents=True, exist_ok=True)
-    report = Report(results, docs)
-    template = pathlib.Path(__file__).with_name("page.md").read_text()
-    fill = lambda line: getattr(report, line[1])(*filter(None, line[2].split("; ")))
-    (docs / "BENCHMARKS.md").write_text(re.sub(r"^@(\w+) ?(.*)\n", fill, template, flags=re.MULTILINE))
+    plots = docs / "benchmarks"
+    plots.mkdir(parents=True, exist_ok=True)
+
+    for template, page in PAGES.items():
+        Report(results, docs / page, plots).write(pathlib.Path(__file__).with_name(template).read_text())
 
 
 def number(value):
@@ -29,8 +32,13 @@ def is_higher_better(figure):
 
 
 class Report:
-    def __init__(self, results, docs):
-        self.results, self.docs = results, docs
+    def __init__(self, results, page, plots):
+        self.results, self.page, self.plots = results, page, plots
+
+    def write(self, template):
+        fill = lambda line: getattr(self, line[1])(*filter(None, line[2].split("; ")))
+        self.page.parent.mkdir(exist_ok=True)
+        self.page.write_text(re.sub(r"^@(\w+) ?(.*)\n", fill, template, flags=re.MULTILINE))
 
     def select(self, pattern):
         """The samples of the matching figures, by figure and system."""
@@ -56,6 +64,12 @@ class Report:
 
         return line(label, "sidecar") + "".join(line("", rival) for rival in rivals)
 
+    def ratios(self, label: str, pattern: str, system: str, reference: str) -> str:
+        """A row with a column for each figure: the system's median as a multiple of the reference's."""
+        cells = [f"{number(statistics.median(samples[system]) / statistics.median(samples[reference]))} ×"
+                 for samples in self.select(pattern).values()]
+        return f"| {label} | {' | '.join(cells)} |\n" if cells else ""
+
     def figure(self, label, unit, pattern):
         """A row of two columns, for a figure that has no rival."""
         return "".join(f"| {label} | {number(statistics.median(samples['sidecar']))} {unit} |\n"
@@ -74,18 +88,25 @@ class Report:
                 shapes += [f'<g transform="translate({MARGIN_PX + column * PANEL_PX} {top})">', *panel(figure, samples), "</g>"]
             top += (max(len(samples) for _, samples in line) + 3) * ROW_PX
         width = columns * PANEL_PX + 2 * MARGIN_PX
-        (self.docs / "benchmarks" / f"{name}.svg").write_text("\n".join([
+        file = self.plots / f"{name}.svg"
+        file.write_text("\n".join([
             f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{top}" viewBox="0 0 {width} {top}"'
             ' font-family="Helvetica,Arial,sans-serif" font-size="12">',
             '<rect width="100%" height="100%" rx="8" fill="white"/>', *shapes, "</svg>\n"]))
-        return f"![{description}](benchmarks/{name}.svg)\n"
+        return f"![{description}]({os.path.relpath(file, self.page.parent)})\n"
 
     def conditions(self):
-        sections = {}
-        for name, about in self.results.items():
-            sections.setdefault(f"{about['date']} on {about['machine']}", []).append(f"`{name}`")
-        lines = [f"Measured {where}: {', '.join(names)}.\n" for where, names in sections.items()]
-        return "".join(lines) + "Request figures are medians of {runs} runs of {seconds} s.\n".format(**self.results["requests"])
+        """Names the machine. If the sections are from several, it warns instead."""
+        machines = sorted({about["machine"] for about in self.results.values()})
+        if len(machines) > 1:
+            return f"**These figures mix machines, so run all of `bench/run` again:** {'; '.join(machines)}.\n"
+
+        dates = sorted({about["date"] for about in self.results.values()})
+        when = f"on {dates[0]}" if len(dates) == 1 else f"between {dates[0]} and {dates[-1]}"
+        return f"All figures were measured {when} on one machine: {machines[0]}.\n"
+
+    def runs(self) -> str:
+        return "Request figures are medians of {runs} runs of {seconds} s.\n".format(**self.results["requests"])
 
 
 def panel(figure, samples):
