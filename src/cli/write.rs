@@ -11,7 +11,6 @@ use crate::api::encoding::{format_key_count, percent_encode};
 use crate::api::flags::boolean_meant_by;
 use crate::api::request::MAX_KEYS_TARGET_BYTES;
 use crate::config::Config;
-use std::collections::BTreeSet;
 
 pub fn put(client: &ApiClient<'_>, key: &str, value: &[u8]) -> CommandResult {
     let line = client.command_line();
@@ -125,8 +124,12 @@ fn note_deleted(count: usize) {
 
 /// `del --dry-run` lists the keys that `del` would delete, as `ls` prints them.
 fn dry_run_keys(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
+    let mut keys = keys.to_vec();
+    keys.sort_unstable();
+    keys.dedup();
+
     let mut count = 0;
-    for key in BTreeSet::from_iter(keys.iter().copied()) {
+    for key in keys {
         if let Some(state) = read_key(client, key)? {
             list_if_deletable(&state, &mut count)?;
         }
