@@ -86,7 +86,7 @@ impl Shards {
 impl Shards {
     pub fn get(&self, hash: u64, key: &[u8]) -> Option<&Entry> {
         let shard = self.shard(hash);
-        shard.entries.find(shard.hasher.of(hash), |entry| entry.key_bytes() == key)
+        shard.entries.find(shard.hasher.of(hash), |entry| entry.has_key(key))
     }
 
     /// The entries whose keys have this hash.
@@ -140,7 +140,7 @@ impl Shards {
 impl Shards {
     pub fn get_mut(&mut self, hash: u64, key: &[u8]) -> Option<&mut Entry> {
         let shard = &mut self.shards[shard_of(hash)];
-        shard.entries.find_mut(shard.hasher.of(hash), |entry| entry.key_bytes() == key)
+        shard.entries.find_mut(shard.hasher.of(hash), |entry| entry.has_key(key))
     }
 
     pub fn entries_mut(&mut self, shard: usize) -> impl Iterator<Item = &mut Entry> {
@@ -200,7 +200,7 @@ impl Shard {
         entry.set_slice(digit_at(SHARD_DEPTH, hash));
 
         let hasher = self.hasher;
-        let has_same_key = |old: &Entry| old.key_bytes() == entry.key_bytes();
+        let has_same_key = |old: &Entry| old.has_key(entry.key_bytes());
         if let Some(old) = self.entries.find_mut(hasher.of(hash), has_same_key) {
             self.digest.remove(Item { hash, version: old.version });
             return Some(std::mem::replace(old, entry));
@@ -215,7 +215,7 @@ impl Shard {
     }
 
     fn remove(&mut self, hash: u64, key: &[u8]) -> Option<Entry> {
-        let found = self.entries.find_entry(self.hasher.of(hash), |entry| entry.key_bytes() == key);
+        let found = self.entries.find_entry(self.hasher.of(hash), |entry| entry.has_key(key));
         let (old, _) = found.ok()?.remove();
         self.digest.remove(Item { hash, version: old.version });
 
