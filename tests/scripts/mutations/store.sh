@@ -52,18 +52,18 @@ mutation "values expire by the local clock alone" src/core/store/peer_clocks.rs 
     'wall_ms.saturating_add_signed(self.ahead_ms)' \
     'wall_ms.saturating_add_signed(self.ahead_ms * 0)' --test core_tests scenarios::hundred_nodes
 mutation "a clock that was set is believed alone" src/core/store/peer_clocks.rs \
-    'if jump_ms != 0 {' 'if jump_ms != 0 && false {' --test core_tests scenarios::clocks
+    'if jump_ms.unsigned_abs() > ROUNDING_MS {' 'if jump_ms.unsigned_abs() > ROUNDING_MS && false {' --test core_tests scenarios::clocks
 mutation "a resting node goes by old readings of clocks that were set" src/core/store/peer_clocks.rs \
     'ours_was_set || theirs_was_set' 'false && (ours_was_set || theirs_was_set)' \
     --test core_tests scenarios::clocks
 mutation "a newcomer forgets by its own clock" src/core/store/peer_clocks.rs \
     'if self.awaits_clocks(wall_ms) { self' 'if self.awaits_clocks(wall_ms) && wall_ms == 0 { self' --lib peer_clocks::
 mutation "the others' clocks are forgotten between rare rounds" src/core/store/peer_clocks.rs \
-    'if jump_ms != 0 {' 'if uptime_ms > 60_000 {
+    'if jump_ms.unsigned_abs() > ROUNDING_MS {' 'if uptime_ms > 60_000 {
             self.clocks.clear();
             self.update_median(0);
         }
-        if jump_ms != 0 {' --test core_tests scenarios::clocks
+        if jump_ms.unsigned_abs() > ROUNDING_MS {' --test core_tests scenarios::clocks
 mutation "a node that comes back elsewhere has two votes" src/core/store/peer_clocks.rs \
     'peers.clamp(1, MAX_CLOCKS)' 'peers.max(MAX_CLOCKS)' --lib peer_clocks::
 mutation "an isolation of any length counts" src/core/gossip/isolation.rs \
