@@ -12,8 +12,10 @@ use crate::node::{Counter, Node};
 use crate::peer::buffers::KernelBuffers;
 use crate::sys::send_queue::unacknowledged_bytes;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, recv, send};
 use socket2::SockRef;
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read};
 use std::mem::MaybeUninit;
 use std::net::TcpStream;
@@ -36,8 +38,8 @@ const WAIT_SLICE_MS: u64 = 250;
 /// Socket timeouts are rounded up to this, so that the value that is already set usually fits.
 const TIMEOUT_STEP_MS: u64 = 50;
 
-/// Enough for the whole first turn of an exchange without news, or with a small write.
-const PEEK_BYTES: usize = 512;
+/// Enough for the whole first turn of an exchange, or for a small write.
+const READ_AHEAD_BYTES: usize = ONE_PACKET_BYTES;
 
 /// Enough for the answers to fifty batches of news. If more are waiting, the last one read is
 /// usually cut off, and the connection is then replaced.
@@ -62,8 +64,8 @@ pub struct PeerSocket {
     unanswered_bytes: u64,
     /// How much of that had arrived at the last look at the send queue, if there was one.
     delivered_bytes: Option<u64>,
-    /// How many bytes a peek has found waiting. Reading them cannot block, so needs no timeout.
-    peeked_bytes: usize,
+    /// What [`PeerSocket::peek`] has received. Reads take this first, and need no system call then.
+    read_ahead: VecDeque<u8>,
     /// The segment size, if either side has asked for small segments.
     small_segment_bytes: Option<usize>,
     /// What the last wait that timed out was waiting for.
@@ -123,7 +125,7 @@ impl PeerSocket {
             delivery_timeout_ms: 0,
             unanswered_bytes: 0,
             delivered_bytes: None,
-            peeked_bytes: 0,
+            read_ahead: VecDeque::new(),
             small_segment_bytes: segment_bytes.filter(is_small),
             stalled_on: PollFlags::IN,
         })
@@ -133,17 +135,17 @@ impl PeerSocket {
     pub fn peek(&mut self, timeout_ms: u64) -> io::Result<Option<u8>> {
         self.set_read_timeout(timeout_ms)?;
 
-        let mut bytes = [0; PEEK_BYTES];
-        self.peeked_bytes = loop {
-            match self.tcp.peek(&mut bytes) {
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    return Err(timed_out("no answer within", timeout_ms));
-                }
-                result => break result?,
+        while self.read_ahead.is_empty() {
+            let mut buffer = [MaybeUninit::uninit(); READ_AHEAD_BYTES];
+            match recv(&*self.tcp, &mut buffer, RecvFlags::empty()) {
+                Ok((_, 0)) => break,
+                Ok(((received, _unused), _length)) => self.read_ahead.extend(&*received),
+                Err(Errno::INTR) => {}
+                Err(Errno::AGAIN) => return Err(timed_out("no answer within", timeout_ms)),
+                Err(error) => return Err(error.into()),
             }
-        };
-        Ok(bytes[..self.peeked_bytes].first().copied())
+        }
+        Ok(self.read_ahead.front().copied())
     }
 
     pub fn send(&mut self, mut bytes: &[u8]) -> io::Result<()> {
@@ -386,14 +388,15 @@ impl PeerSocket {
 
 impl Read for PeerSocket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let received = self.retry(PollFlags::IN, &mut |socket, timeout_ms| {
-            if socket.peeked_bytes == 0 {
+        let received = if self.read_ahead.is_empty() {
+            self.retry(PollFlags::IN, &mut |socket, timeout_ms| {
                 socket.set_read_timeout(timeout_ms)?;
-            }
-            (&*socket.tcp).read(buffer)
-        })?;
+                (&*socket.tcp).read(buffer)
+            })?
+        } else {
+            self.read_ahead.read(buffer)?
+        };
 
-        self.peeked_bytes = self.peeked_bytes.saturating_sub(received);
         self.progress.received_bytes += received as u64;
         if let Some(buffers) = &mut self.buffers {
             buffers.note_received(&self.node.memory, &self.tcp, self.progress.received_bytes);

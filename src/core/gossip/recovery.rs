@@ -201,10 +201,17 @@ impl Recovery {
     /// How the node presents itself to a peer now. If the node has become isolated since it last
     /// did so, its return begins.
     pub fn identity(&mut self, lifecycle: &Lifecycle, now: Now) -> Identity {
-        let mut identity = Identity {
-            protocol_version: *WIRE_VERSIONS.end(),
+        Identity {
             cluster: self.settings.cluster.clone(),
             pod_name: self.settings.pod_name.clone(),
+            ..self.nameless_identity(lifecycle, now)
+        }
+    }
+
+    /// The same without the names of the cluster and the pod, which news has no need for.
+    pub fn nameless_identity(&mut self, lifecycle: &Lifecycle, now: Now) -> Identity {
+        let mut identity = Identity {
+            protocol_version: *WIRE_VERSIONS.end(),
             uptime_ms: now.uptime_ms,
             is_isolated: self.is_isolated(now),
             confirmed_up_to: self.confirmed_up_to,
