@@ -12,17 +12,21 @@ mod input;
 mod request_head;
 mod request_body;
 mod response_head;
+mod head_buffer;
+mod date;
 mod output;
 
 pub use input::INPUT_BYTES;
 pub use output::Unsent;
 pub use request_body::Upload;
 
+use self::head_buffer::HeadBuffer;
 use self::input::Input;
 use self::output::Output;
 use self::request_body::{BodyReader, MAX_BODY_TIME, MAX_DISCARDED_BYTES};
 use self::request_head::{Framing, HeadVisitor, HttpVersion, Persistence, TransferRules};
 use crate::api::Response;
+use crate::api::encoding::Sink;
 use crate::http::pause::{Interrupt, Pause};
 use crate::node::memory::{CHECK_INTERVAL, RequestMemory, ResponseMemory, ResponseReservation};
 use crate::node::{Counter, Memory, Node, SessionId};
@@ -62,8 +66,10 @@ pub struct HttpConnection {
 #[derive(Default)]
 pub struct Buffers {
     input: Vec<u8>,
-    response_head: String,
+    response_head: HeadBuffer,
     response_body: Vec<u8>,
+    /// The session uses this one itself.
+    pub key: String,
 }
 
 /// Reading a request.
@@ -304,14 +310,14 @@ impl HttpConnection {
 
         // Changes that wait in the store's log cost nothing, unlike events in the kernel's queue.
         self.output.shorten_queue();
-        self.output.head = response_head::of_feed(self.rules.version);
+        response_head::encode_for_feed(&mut self.output.head, self.rules.version);
     }
 
     /// Takes the next events of a feed, once the previous ones are sent.
     pub fn set_events(&mut self, node: &Node, mut events: String, are_last: bool) {
         if self.rules.version == HttpVersion::Http11 {
             if !events.is_empty() {
-                self.output.head += &format!("{:x}\r\n", events.len());
+                write!(self.output.head, "{:x}\r\n", events.len());
                 events.push_str("\r\n");
             }
             if are_last {

@@ -6,6 +6,7 @@
 //! packet has left too. The memory reserved for the response therefore covers all that the kernel
 //! holds.
 
+use super::head_buffer::HeadBuffer;
 use crate::node::memory::{RateMeter, ResponseReservation, SMALL_RESPONSE_BYTES};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::Socket;
@@ -22,7 +23,7 @@ const SEND_FLAGS: i32 = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL | libc::MSG_EOR;
 /// What is being sent: a response, or some events of a feed.
 pub struct Output {
     socket: Arc<Socket>,
-    pub head: String,
+    pub head: HeadBuffer,
     pub body: Vec<u8>,
     /// Pays for the body.
     pub reservation: ResponseReservation,
@@ -51,7 +52,7 @@ impl Output {
     pub fn new(socket: Arc<Socket>, reservation: ResponseReservation) -> Self {
         Self {
             socket,
-            head: String::new(),
+            head: HeadBuffer::default(),
             body: Vec::new(),
             reservation,
             sent_bytes: 0,
@@ -73,11 +74,14 @@ impl Output {
     /// Sends as much as the client takes, usually all in one system call. In the end it returns the
     /// body's buffer, and the caller releases the reservation.
     pub fn send(&mut self) -> Result<Vec<u8>, Unsent> {
-        while self.sent_bytes < self.head.len() + self.body.len() {
-            let mut unsent = &mut [self.head.as_bytes(), &self.body].map(IoSlice::new)[..];
-            IoSlice::advance_slices(&mut unsent, self.sent_bytes);
+        while self.sent_bytes < self.head.bytes().len() + self.body.len() {
+            let head = self.head.bytes();
+            let sent_of_head = self.sent_bytes.min(head.len());
+            let sent_of_body = self.sent_bytes - sent_of_head;
+            let unsent =
+                [IoSlice::new(&head[sent_of_head..]), IoSlice::new(&self.body[sent_of_body..])];
 
-            match self.socket.send_vectored_with_flags(unsent, SEND_FLAGS) {
+            match self.socket.send_vectored_with_flags(&unsent, SEND_FLAGS) {
                 Ok(count) => self.sent_bytes += count,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Err(self.block()),
                 Err(_) => return Err(Unsent::ClientLeft),
@@ -120,17 +124,16 @@ impl Output {
     }
 
     /// Takes the `spare` buffer for heads, unless one is still being sent.
-    pub fn borrow_buffer(&mut self, spare: &mut String) {
+    pub fn borrow_buffer(&mut self, spare: &mut HeadBuffer) {
         if self.head.is_empty() {
-            self.head = std::mem::take(spare);
+            std::mem::swap(&mut self.head, spare);
         }
     }
 
     /// Makes the buffer for heads the `spare` one, unless it is in use.
-    pub fn return_buffer(&mut self, spare: &mut String) {
+    pub fn return_buffer(&mut self, spare: &mut HeadBuffer) {
         if self.head.is_empty() {
             *spare = std::mem::take(&mut self.head);
-            spare.shrink_to(SMALL_RESPONSE_BYTES);
         }
     }
 }

@@ -1,13 +1,15 @@
 //! Formats the head of a response: its status line and header fields.
 
+use super::date::http_date;
+use super::head_buffer::HeadBuffer;
 use super::request_head::{HttpVersion, Persistence};
 use crate::api::ETag;
 use crate::api::encoding::Sink;
 use crate::api::response::{EVENT_STREAM, HTML, Response};
 use crate::api::room::ROOM_HEADER;
+use crate::core::store::write_hex;
 use crate::sys::clock;
-use httpdate::HttpDate;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Defence in depth for the status page, which shows keys and values.
 const PAGE_HEADERS: &str = "Cache-Control: no-store\r\n\
@@ -15,36 +17,36 @@ const PAGE_HEADERS: &str = "Cache-Control: no-store\r\n\
     Referrer-Policy: no-referrer\r\n";
 
 /// The statuses that we send (RFC 9110, section 15), the frequent ones first.
-const STATUSES: [(u16, &str); 23] = [
-    (200, "200 OK"),
-    (204, "204 No Content"),
-    (201, "201 Created"),
-    (304, "304 Not Modified"),
-    (404, "404 Not Found"),
-    (400, "400 Bad Request"),
-    (401, "401 Unauthorized"),
-    (403, "403 Forbidden"),
-    (405, "405 Method Not Allowed"),
-    (406, "406 Not Acceptable"),
-    (408, "408 Request Timeout"),
-    (412, "412 Precondition Failed"),
-    (413, "413 Content Too Large"),
-    (414, "414 URI Too Long"),
-    (415, "415 Unsupported Media Type"),
-    (417, "417 Expectation Failed"),
-    (422, "422 Unprocessable Content"),
-    (431, "431 Request Header Fields Too Large"),
-    (500, "500 Internal Server Error"),
-    (503, "503 Service Unavailable"),
-    (504, "504 Gateway Timeout"),
-    (505, "505 HTTP Version Not Supported"),
-    (507, "507 Insufficient Storage"),
+const STATUS_LINES: [(u16, &str); 23] = [
+    (200, "HTTP/1.1 200 OK\r\n"),
+    (204, "HTTP/1.1 204 No Content\r\n"),
+    (201, "HTTP/1.1 201 Created\r\n"),
+    (304, "HTTP/1.1 304 Not Modified\r\n"),
+    (404, "HTTP/1.1 404 Not Found\r\n"),
+    (400, "HTTP/1.1 400 Bad Request\r\n"),
+    (401, "HTTP/1.1 401 Unauthorized\r\n"),
+    (403, "HTTP/1.1 403 Forbidden\r\n"),
+    (405, "HTTP/1.1 405 Method Not Allowed\r\n"),
+    (406, "HTTP/1.1 406 Not Acceptable\r\n"),
+    (408, "HTTP/1.1 408 Request Timeout\r\n"),
+    (412, "HTTP/1.1 412 Precondition Failed\r\n"),
+    (413, "HTTP/1.1 413 Content Too Large\r\n"),
+    (414, "HTTP/1.1 414 URI Too Long\r\n"),
+    (415, "HTTP/1.1 415 Unsupported Media Type\r\n"),
+    (417, "HTTP/1.1 417 Expectation Failed\r\n"),
+    (422, "HTTP/1.1 422 Unprocessable Content\r\n"),
+    (431, "HTTP/1.1 431 Request Header Fields Too Large\r\n"),
+    (500, "HTTP/1.1 500 Internal Server Error\r\n"),
+    (503, "HTTP/1.1 503 Service Unavailable\r\n"),
+    (504, "HTTP/1.1 504 Gateway Timeout\r\n"),
+    (505, "HTTP/1.1 505 HTTP Version Not Supported\r\n"),
+    (507, "HTTP/1.1 507 Insufficient Storage\r\n"),
 ];
 
 /// Appends the head of a response whose body is complete. `author_pod` is the name that goes with
 /// [`Response::author`].
 pub fn encode(
-    head: &mut String,
+    head: &mut HeadBuffer,
     response: &Response,
     author_pod: Option<&str>,
     persistence: Persistence,
@@ -57,91 +59,101 @@ pub fn encode(
     // A 304 gets no `Content-Length`, which would have to be that of the client's copy. A 204 does
     // get one, against RFC 9110, section 8.6, as clients written for k8s-gossipcar may expect it.
     if response.status != 304 {
-        write!(head, "Content-Length: {}\r\n", response.body.len());
+        let mut digits = itoa::Buffer::new();
+        encode_field(head, b"Content-Length: ", digits.format(response.body.len()).as_bytes());
     }
-    head.push_str("\r\n");
+    head.push(b"\r\n");
 }
 
-/// The head of a feed, which ends with its connection and must not be buffered by proxies.
-pub fn of_feed(version: HttpVersion) -> String {
-    let mut head = String::new();
-    encode_status_and_fields(&mut head, &Response::ok(EVENT_STREAM, Vec::new()), None);
+/// Appends the head of a feed, which ends with its connection and must not be buffered by proxies.
+pub fn encode_for_feed(head: &mut HeadBuffer, version: HttpVersion) {
+    encode_status_and_fields(head, &Response::ok(EVENT_STREAM, Vec::new()), None);
 
     head.push_str("Cache-Control: no-store\r\nX-Accel-Buffering: no\r\n");
     if version == HttpVersion::Http11 {
         head.push_str("Transfer-Encoding: chunked\r\n");
     }
     head.push_str("Connection: close\r\n\r\n");
-    head
 }
 
 /// Everything but the fields that say where the response ends.
-fn encode_status_and_fields(head: &mut String, response: &Response, author_pod: Option<&str>) {
-    let now = clock::now();
+fn encode_status_and_fields(head: &mut HeadBuffer, response: &Response, author_pod: Option<&str>) {
+    let now_s = clock::since_1970().as_secs();
     encode_status_line(head, response.status);
-    encode_general_fields(head, response, now);
-    encode_caching_fields(head, response, now);
+    encode_general_fields(head, response, now_s);
+    encode_caching_fields(head, response, now_s);
     encode_map_fields(head, response, author_pod);
 }
 
-fn encode_status_line(head: &mut String, status: u16) {
-    head.push_str("HTTP/1.1 ");
-    match STATUSES.iter().find(|(code, _)| *code == status) {
-        Some((_, text)) => head.push_str(text),
-        None => write!(head, "{status} "),
+fn encode_status_line(head: &mut HeadBuffer, status: u16) {
+    match STATUS_LINES.iter().find(|(code, _)| *code == status) {
+        Some((_, line)) => head.push(line.as_bytes()),
+        None => write!(head, "HTTP/1.1 {status} \r\n"),
     }
-    head.push_str("\r\n");
 }
 
-fn encode_general_fields(head: &mut String, response: &Response, now: SystemTime) {
+fn encode_general_fields(head: &mut HeadBuffer, response: &Response, now_s: u64) {
     // Without `nosniff` another site could load a value such as `visitors=42` as a script.
-    write!(head, "Date: {}\r\nX-Content-Type-Options: nosniff\r\n", HttpDate::from(now));
+    head.push(b"Date: ");
+    head.push(&http_date(now_s));
+    head.push(b"\r\nX-Content-Type-Options: nosniff\r\n");
 
     if let Some(content_type) = response.content_type {
-        head.extend(["Content-Type: ", content_type, "\r\n"]);
+        encode_field(head, b"Content-Type: ", content_type.as_bytes());
     }
     if response.content_type == Some(HTML) {
         head.push_str(PAGE_HEADERS);
     }
 
     if let Some(challenge) = response.challenge {
-        head.extend(["WWW-Authenticate: ", challenge, "\r\n"]);
+        write!(head, "WWW-Authenticate: {challenge}\r\n");
     }
     if let Some(allow) = response.allow {
-        head.extend(["Allow: ", allow, "\r\n"]);
+        write!(head, "Allow: {allow}\r\n");
     }
 }
 
-fn encode_caching_fields(head: &mut String, response: &Response, now: SystemTime) {
+fn encode_caching_fields(head: &mut HeadBuffer, response: &Response, now_s: u64) {
     if let Some(etag) = response.etag {
-        write!(head, "ETag: \"{etag}\"\r\n");
+        head.push(b"ETag: \"");
+        match etag {
+            ETag::Version(version) => head.push(&version.to_text()),
+            _ => write!(head, "{etag}"),
+        }
+        head.push(b"\"\r\n");
     }
 
     if let Some(modified_ms) = response.modified_ms {
         // A version may be ahead of the clock, but this date must not be (RFC 9110, section 8.8.2).
-        let modified = (UNIX_EPOCH + Duration::from_millis(modified_ms)).min(now);
-        write!(head, "Last-Modified: {}\r\n", HttpDate::from(modified));
+        let modified_s = (modified_ms / 1_000).min(now_s);
+        encode_field(head, b"Last-Modified: ", &http_date(modified_s));
     }
 
     if response.is_negotiated && response.status < 400 {
         // Without `no-cache`, a cache may infer from `Last-Modified` that a value is still fresh
         // (RFC 9111, section 4.2.2).
         if matches!(response.etag, Some(ETag::Version(_))) {
-            head.push_str("Cache-Control: no-cache\r\n");
+            head.push(b"Cache-Control: no-cache\r\n");
         }
-        head.push_str("Vary: Accept\r\n");
+        head.push(b"Vary: Accept\r\n");
     }
 }
 
 /// The fields that describe a value, a page of keys, a deletion, or the state of the map.
-fn encode_map_fields(head: &mut String, response: &Response, author_pod: Option<&str>) {
+fn encode_map_fields(head: &mut HeadBuffer, response: &Response, author_pod: Option<&str>) {
     if let Some(node) = response.written_by {
-        encode_author(head, "Written-By", node, author_pod);
+        encode_field(head, b"Written-By: ", &node_id(node));
+        if let Some(pod) = author_pod {
+            encode_field(head, b"Written-By-Pod: ", pod.as_bytes());
+        }
     }
     if let Some(version) = response.deletion {
         let time = UNIX_EPOCH + Duration::from_millis(version.ms());
         write!(head, "Deleted-At: {}\r\n", humantime::format_rfc3339_millis(time));
-        encode_author(head, "Deleted-By", version.node(), author_pod);
+        write!(head, "Deleted-By: {:08x}\r\n", version.node());
+        if let Some(pod) = author_pod {
+            write!(head, "Deleted-By-Pod: {pod}\r\n");
+        }
     }
     if response.has_tombstone {
         head.push_str("Tombstone: true\r\n");
@@ -158,7 +170,7 @@ fn encode_map_fields(head: &mut String, response: &Response, author_pod: Option<
         write!(head, "Has-More: {has_more}\r\n");
     }
     if let Some(next) = &response.next {
-        head.extend(["Link: <", next, ">; rel=\"next\"\r\n"]);
+        write!(head, "Link: <{next}>; rel=\"next\"\r\n");
     }
     if let Some(base) = response.delta_base {
         write!(head, "Delta-Base: \"{base}\"\r\n");
@@ -175,12 +187,15 @@ fn encode_map_fields(head: &mut String, response: &Response, author_pod: Option<
     }
 }
 
-/// A field with the node's id and, if the name is known, a second field with the node's pod.
-fn encode_author(head: &mut String, field: &str, node: u32, pod: Option<&str>) {
-    head.push_str(field);
-    write!(head, ": {node:08x}\r\n");
+#[inline(always)]
+fn encode_field(head: &mut HeadBuffer, name_and_colon: &[u8], value: &[u8]) {
+    head.push(name_and_colon);
+    head.push(value);
+    head.push(b"\r\n");
+}
 
-    if let Some(pod) = pod {
-        head.extend([field, "-Pod: ", pod, "\r\n"]);
-    }
+fn node_id(node: u32) -> [u8; 8] {
+    let mut digits = [0; 8];
+    write_hex(&node.to_be_bytes(), &mut digits);
+    digits
 }
